@@ -1,4 +1,4 @@
-/* Figures of the whole server: see context.h. */
+/* Statistics of the whole server: see context.h. */
 #include "server/loop/context.h"
 
 #include "base/clock.h"

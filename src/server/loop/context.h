@@ -1,8 +1,8 @@
 /*
- * What a protocol may know of the server it runs in, and ask of it.
+ * The server as protocols see it: its loops, shared settings and state, and a few actions.
  *
- * The server fills in one context and hands it to every loop. Actions and figures that belong to
- * higher layers are callbacks.
+ * The server fills in one context and passes it to every loop. Actions and statistics that belong
+ * to higher layers are reached through callbacks.
  *
  * Threads: any. All fields but the atomic ones are constant once the loops run.
  */
@@ -23,7 +23,7 @@ struct gb_loop;
 struct gb_origin;
 struct gb_server;
 
-/* X(name, help): as of now. */
+/* The server's gauges, as X(name, help). Each reports a current value. */
 #define GB_SERVER_GAUGES(X)                                                                        \
     X(connections, "open connections")                                                             \
     X(connections_limit, "maximum open connections")                                               \
@@ -48,21 +48,22 @@ struct gb_server_gauges {
 struct gb_context {
     struct gb_loop **loops;
     unsigned loop_count;
-    struct gb_origin *origin;   /* NULL: there is none */
-    enum goblin_mode mode;      /* of the store */
-    uint64_t value_limit_bytes; /* the most that the store could take if it were empty */
+    struct gb_origin *origin;   /* NULL: the server has no origin */
+    enum goblin_mode mode;      /* the store's mode */
+    uint64_t value_limit_bytes; /* the largest value that the store could hold if it were empty */
     int backlog;
     int64_t started_ms;
-    unsigned char ticket_key[GB_TLS_TICKET_KEY_BYTES]; /* so that any loop resumes a TLS session */
+    /* Shared, so that any loop can resume a TLS session. */
+    unsigned char ticket_key[GB_TLS_TICKET_KEY_BYTES];
     _Atomic bool
         ready; /* the store is open, all listeners accept, and the server is not draining */
-    _Atomic bool leaving; /* the end has been announced; it may still accept for a while */
+    _Atomic bool leaving; /* shutdown has been announced; the server may still accept for a while */
     struct gb_suspects *suspects;
 
-    struct gb_server *server; /* the argument of the callbacks */
+    struct gb_server *server; /* the first argument of the callbacks */
     void (*read_gauges)(struct gb_server *server, struct gb_server_gauges *gauges);
-    void (*reload)(struct gb_server *server);    /* as SIGHUP does */
-    void (*shut_down)(struct gb_server *server); /* as SIGTERM does */
+    void (*reload)(struct gb_server *server);    /* has the effect of SIGHUP */
+    void (*shut_down)(struct gb_server *server); /* has the effect of SIGTERM */
 };
 
 int64_t gb_context_uptime_ms(const struct gb_context *context);

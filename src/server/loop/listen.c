@@ -1,4 +1,4 @@
-/* Addresses and listening sockets: see listen.h. */
+/* Parses addresses and opens TCP and unix listening sockets: see listen.h. */
 #include "server/loop/listen.h"
 
 #include <arpa/inet.h>
@@ -20,7 +20,7 @@
 
 struct parsed {
     bool is_unix;
-    char host[GB_LOOP_ADDRESS_TEXT]; /* or the path; empty: all addresses */
+    char host[GB_LOOP_ADDRESS_TEXT]; /* the host, or a unix path; empty: all addresses */
     char port[PORT_TEXT];
 };
 
@@ -38,7 +38,7 @@ static int parse_port(struct parsed *out, const char *text)
     return 0;
 }
 
-static int parse(struct parsed *out, const char *address, struct goblin_error *error)
+static int parse_address(struct parsed *out, const char *address, struct goblin_error *error)
 {
     *out = (struct parsed){0};
     const char *path = strncmp(address, "unix:", 5) == 0 ? address + 5 : address;
@@ -72,7 +72,7 @@ static int parse(struct parsed *out, const char *address, struct goblin_error *e
 int gb_listen_check(const char *address, struct goblin_error *error)
 {
     struct parsed parsed;
-    return parse(&parsed, address, error);
+    return parse_address(&parsed, address, error);
 }
 
 static void format_address(char *text, const struct sockaddr_storage *from)
@@ -96,14 +96,16 @@ static int set_flag(int fd, int level, int name)
     return setsockopt(fd, level, name, &(int){1}, sizeof(int)) == 0 ? 0 : -errno;
 }
 
-static int bind_socket(const struct sockaddr_storage *address, socklen_t len, bool share, int *out)
+/* Creates a bound TCP socket, with SO_REUSEPORT if `reuse_port`. Returns 0 or a negative errno. */
+static int bind_socket(const struct sockaddr_storage *address, socklen_t len, bool reuse_port,
+                       int *out)
 {
     int fd = socket(address->ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0) {
         return -errno;
     }
     int rc = set_flag(fd, SOL_SOCKET, SO_REUSEADDR);
-    if (rc == 0 && share) {
+    if (rc == 0 && reuse_port) {
         rc = set_flag(fd, SOL_SOCKET, SO_REUSEPORT);
     }
     if (rc == 0 && address->ss_family == AF_INET6) {
@@ -120,8 +122,8 @@ static int bind_socket(const struct sockaddr_storage *address, socklen_t len, bo
     return 0;
 }
 
-/* Accepted sockets inherit what is set here. */
-static int listen_at(int fd, int backlog)
+/* Sets the socket's options and starts listening. Accepted sockets inherit the options. */
+static int start_listening(int fd, int backlog)
 {
     int rc = set_flag(fd, IPPROTO_TCP, TCP_NODELAY);
     if (rc == 0) {
@@ -140,6 +142,7 @@ static uint16_t port_of(const struct sockaddr_storage *address)
                : ((const struct sockaddr_in *)(const void *)address)->sin_port;
 }
 
+/* Opens options->sockets sockets on one resolved address. Returns 0 or a negative errno. */
 static int open_tcp_place(struct gb_listen_place *place, const struct addrinfo *info,
                           const struct gb_listen_options *options)
 {
@@ -148,6 +151,7 @@ static int open_tcp_place(struct gb_listen_place *place, const struct addrinfo *
     memcpy(&address, info->ai_addr, len);
     int rc = 0;
     int probe = -1;
+    /* A bind without SO_REUSEPORT fails if another process has the port. */
     if (port_of(&address) != 0) {
         rc = bind_socket(&address, len, false, &probe);
         if (rc < 0) {
@@ -166,11 +170,11 @@ static int open_tcp_place(struct gb_listen_place *place, const struct addrinfo *
             break;
         }
         place->fds[place->fd_count++] = fd;
-        /* The first one may have been given a port; the others take the same. */
+        /* With port 0 the first bind chooses a port, and the other sockets must use the same. */
         if (getsockname(fd, (struct sockaddr *)&address, &(socklen_t){sizeof(address)}) != 0) {
             rc = -errno;
         }
-        rc = rc == 0 ? listen_at(fd, options->backlog) : rc;
+        rc = rc == 0 ? start_listening(fd, options->backlog) : rc;
     }
     if (rc < 0) {
         gb_listen_close(place);
@@ -180,12 +184,15 @@ static int open_tcp_place(struct gb_listen_place *place, const struct addrinfo *
     return 0;
 }
 
-/* That one of several families is switched off on this host is no fault. */
-static bool is_absent(int rc)
+/* Returns whether the error means that this host has the address or its family disabled. That is
+ * acceptable if another address of the name works. */
+static bool is_unavailable(int rc)
 {
     return rc == -EAFNOSUPPORT || rc == -EADDRNOTAVAIL;
 }
 
+/* Resolves the address and opens a place for each result. Returns the number of places, or an error
+ * after closing them all. */
 static int open_tcp(struct gb_listen_place *places, const char *address,
                     const struct parsed *parsed, const struct gb_listen_options *options,
                     struct goblin_error *error)
@@ -203,7 +210,7 @@ static int open_tcp(struct gb_listen_place *places, const char *address,
                                gai_strerror(rc));
     }
     int count = 0;
-    int absent = 0;
+    int unavailable_rc = 0;
     rc = 0;
     for (const struct addrinfo *at = list; at != NULL && count < (int)GB_LISTEN_PLACES_MAX;
          at = at->ai_next) {
@@ -211,16 +218,16 @@ static int open_tcp(struct gb_listen_place *places, const char *address,
         rc = open_tcp_place(&places[count], at, options);
         if (rc == 0) {
             count++;
-        } else if (is_absent(rc)) {
-            absent = rc;
+        } else if (is_unavailable(rc)) {
+            unavailable_rc = rc;
         } else {
             break;
         }
     }
     freeaddrinfo(list);
-    rc = is_absent(rc) ? 0 : rc;
+    rc = is_unavailable(rc) ? 0 : rc;
     if (rc == 0 && count == 0) {
-        rc = absent;
+        rc = unavailable_rc;
     }
     if (rc < 0) {
         while (count > 0) {
@@ -231,10 +238,10 @@ static int open_tcp(struct gb_listen_place *places, const char *address,
     return count;
 }
 
-/* ---- unix ---------------------------------------------------------------------------------- */
+/* ---- unix sockets --------------------------------------------------------------------------- */
 
-/* Whether the path is a socket at which nobody listens. */
-static bool is_left_over(const struct sockaddr_un *address)
+/* Returns whether the path is a socket on which no process listens. */
+static bool is_stale_socket(const struct sockaddr_un *address)
 {
     struct stat status;
     if (stat(address->sun_path, &status) != 0 || !S_ISSOCK(status.st_mode)) {
@@ -251,7 +258,7 @@ static bool is_left_over(const struct sockaddr_un *address)
 
 static int bind_unix(int fd, const struct sockaddr_un *address, unsigned mode)
 {
-    /* Nobody may connect before the mode is set. */
+    /* Create the socket without permissions, so that no client connects before the mode is set. */
     mode_t before = umask(0777);
     int rc = bind(fd, (const struct sockaddr *)address, sizeof(*address)) == 0 ? 0 : -errno;
     (void)umask(before);
@@ -266,7 +273,7 @@ static int open_unix(struct gb_listen_place *place, const char *path,
                      const struct gb_listen_options *options)
 {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
-    memcpy(address.sun_path, path, strlen(path)); /* parse saw to it that it fits */
+    memcpy(address.sun_path, path, strlen(path)); /* parse_address checked the length */
     *place = (struct gb_listen_place){.is_unix = true};
     place->fds = calloc(1, sizeof(place->fds[0]));
     if (place->fds == NULL) {
@@ -274,7 +281,7 @@ static int open_unix(struct gb_listen_place *place, const char *path,
     }
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     int rc = fd < 0 ? -errno : bind_unix(fd, &address, options->unix_mode);
-    if (rc == -EADDRINUSE && is_left_over(&address) && unlink(path) == 0) {
+    if (rc == -EADDRINUSE && is_stale_socket(&address) && unlink(path) == 0) {
         rc = bind_unix(fd, &address, options->unix_mode);
     }
     if (rc == 0 && listen(fd, options->backlog) != 0) {
@@ -294,13 +301,13 @@ static int open_unix(struct gb_listen_place *place, const char *path,
     return 0;
 }
 
-/* ---- both ---------------------------------------------------------------------------------- */
+/* ---- interface ------------------------------------------------------------------------------ */
 
 int gb_listen_open(struct gb_listen_place places[GB_LISTEN_PLACES_MAX], const char *address,
                    const struct gb_listen_options *options, struct goblin_error *error)
 {
     struct parsed parsed;
-    int rc = parse(&parsed, address, error);
+    int rc = parse_address(&parsed, address, error);
     if (rc != GOBLIN_OK) {
         return rc;
     }

@@ -1,13 +1,14 @@
 /*
- * Addresses as people write them, and sockets that listen at them.
+ * Parses listening addresses and opens their sockets.
  *
- * "127.0.0.1:11211", "[::1]:0", "localhost:80" (every address of the name), ":11211" (all
- * addresses, IPv4 and IPv6), "/run/goblin.sock" and "unix:goblin.sock". Port 0: the system chooses
- * one.
+ * The forms are "127.0.0.1:11211", "[::1]:0", "localhost:80" (every address of the name), ":11211"
+ * (all addresses, IPv4 and IPv6), "/run/goblin.sock" and "unix:goblin.sock". With port 0 the system
+ * chooses the port.
  *
- * A TCP place has a socket per loop (SO_REUSEPORT); that another process has the port is found out
- * first, for with SO_REUSEPORT the kernel would share the port between the two. A unix socket that
- * is left over, with nobody listening, is replaced; anything else at its path is not touched.
+ * One such text can resolve to several socket addresses, called "places". A TCP place has one
+ * socket per loop (SO_REUSEPORT). A test bind first checks that no other process has the port,
+ * because the kernel would otherwise share it between the two. A stale unix socket, on which no
+ * process listens, is replaced; any other file at that path is left alone.
  */
 #ifndef GB_SERVER_LISTEN_H
 #define GB_SERVER_LISTEN_H
@@ -19,31 +20,34 @@
 
 #include "server/loop/loop.h"
 
-#define GB_LISTEN_PLACES_MAX 8u /* of one address */
+#define GB_LISTEN_PLACES_MAX 8u /* places per address text */
 
 struct gb_listen_options {
-    unsigned sockets; /* per TCP place */
+    unsigned sockets; /* sockets per TCP place */
     int backlog;
     unsigned unix_mode;
 };
 
+/* One bound address and its listening sockets. */
 struct gb_listen_place {
     bool is_unix;
-    char address[GB_LOOP_ADDRESS_TEXT]; /* the real one */
+    char address[GB_LOOP_ADDRESS_TEXT]; /* the address as bound, with the actual port */
     unsigned fd_count;
-    int *fds; /* who takes one puts -1 there */
+    int *fds; /* a caller that takes over a descriptor replaces it with -1 */
 };
 
-/* Whether the text is an address; resolves nothing. GOBLIN_OK, or GOBLIN_EOPTION explained. */
+/* Checks the syntax of an address without resolving it. Returns GOBLIN_OK, or GOBLIN_EOPTION with a
+ * message in `error`. */
 int gb_listen_check(const char *address, struct goblin_error *error);
 
-/* Returns how many places listen now (at least one), or a fault, explained. */
+/* Opens the listening sockets for an address. Returns the number of places, at least one, or a
+ * negative error code with a message in `error`. */
 int gb_listen_open(struct gb_listen_place places[GB_LISTEN_PLACES_MAX], const char *address,
                    const struct gb_listen_options *options, struct goblin_error *error);
 
-/* Closes what nobody took, and frees. */
+/* Closes the descriptors that the caller has not taken over, and frees the place's memory. */
 void gb_listen_close(struct gb_listen_place *place);
-/* Removes a unix socket's path; after its socket was closed. */
+/* Removes the path of a unix socket. Call after closing the socket. */
 void gb_listen_remove(const char *address);
 
 #endif

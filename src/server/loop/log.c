@@ -1,4 +1,4 @@
-/* Lines of logs: put together, written, and their files. */
+/* Formats log lines as text or JSON, and opens, writes and reopens the log files: see log.h. */
 #include "server/loop/log.h"
 
 #include <errno.h>
@@ -18,14 +18,15 @@
 #include "server/loop/loop.h"
 
 #define LINE_BYTES     32768u
-#define VALUE_BYTES    8000u /* of one value as it is written, so that those after it have room */
+#define VALUE_BYTES    8000u /* limit for one escaped value, so that later fields still fit */
 #define BUFFER_BYTES   65536u
 #define ACCESS_FIELDS  11u
-#define DURATION_FIELD 8u /* is written even if it is 0 */
+#define DURATION_FIELD 8u /* index of the access field that is written even if it is 0 */
 
 struct log_file {
-    const char *name; /* NULL: a descriptor of the process */
-    int fd;           /* -1: none */
+    const char *name; /* NULL: standard output or error, or no file */
+    int fd;           /* -1: this log is disabled */
+    /* Lines that could not be written and have not been reported yet. */
     _Atomic uint64_t lost;
     struct gb_log_queue queue;
 };
@@ -51,11 +52,11 @@ static _Thread_local bool never_waits;
 
 /* ---- lines --------------------------------------------------------------------------------- */
 
-/* What does not fit is cut off; room for the end stays. */
+/* Appends text to the line, truncating it so that space for the line's terminator remains. */
 static void put(struct line *line, const char *text, size_t len)
 {
-    size_t room = sizeof(line->bytes) - 16 - line->len;
-    len = len < room ? len : room;
+    size_t space = sizeof(line->bytes) - 16 - line->len;
+    len = len < space ? len : space;
     memcpy(line->bytes + line->len, text, len);
     line->len += len;
 }
@@ -65,13 +66,13 @@ static void put_text(struct line *line, const char *text)
     put(line, text, strlen(text));
 }
 
-/* Quoted, so that one request is one line whatever a key contains: backslash, quote and what is not
- * printable ASCII become \xNN, in JSON \u00NN. */
+/* Appends a quoted value. Backslash, quote and bytes that are not printable ASCII become \xNN, or
+ * \u00NN in JSON, so that a request is one line whatever its key contains. */
 static void put_quoted(struct line *line, const char *text, size_t len)
 {
     put_text(line, "\"");
-    size_t full = line->len + VALUE_BYTES;
-    for (size_t i = 0; i < len && line->len < full; i++) {
+    size_t limit = line->len + VALUE_BYTES;
+    for (size_t i = 0; i < len && line->len < limit; i++) {
         unsigned char c = (unsigned char)text[i];
         char code[GB_JSON_ESCAPE_BYTES];
         size_t n = gb_json_escape(code, c, GB_JSON_ESCAPE_NUMERIC);
@@ -83,6 +84,7 @@ static void put_quoted(struct line *line, const char *text, size_t len)
     put_text(line, "\"");
 }
 
+/* Returns whether the text format can show the value without quotes. */
 static bool is_plain(const char *text, size_t len)
 {
     for (size_t i = 0; i < len; i++) {
@@ -115,7 +117,8 @@ static void put_field(struct line *line, const struct gb_log_field *field)
     }
 }
 
-static void begin(struct line *line, bool json, const char *level, const char *event)
+/* Starts a line with the time, the level and the event's name. */
+static void begin_line(struct line *line, bool json, const char *level, const char *event)
 {
     struct timespec now;
     struct tm parts;
@@ -138,7 +141,7 @@ static void begin(struct line *line, bool json, const char *level, const char *e
     }
 }
 
-static void end(struct line *line)
+static void end_line(struct line *line)
 {
     const char *text = line->json ? "}\n" : "\n";
     memcpy(line->bytes + line->len, text, strlen(text));
@@ -172,7 +175,8 @@ void gb_log_never_wait(void)
     never_waits = true;
 }
 
-static void write_all(struct log_file *file, const char *bytes, size_t len)
+/* Writes whole lines, or queues them if the calling thread must not block. */
+static void write_or_queue(struct log_file *file, const char *bytes, size_t len)
 {
     if (file->fd < 0) {
         return;
@@ -190,12 +194,14 @@ static int open_name(const char *name)
     return fd < 0 ? -errno : fd;
 }
 
-static int open_file(struct log_file *file, char **copy, const char *name, int otherwise,
+/* Opens the log `name` and stores a copy of the name in `*copy`. NULL selects `default_fd`. "-"
+ * does too, except that it selects standard output if default_fd is -1. */
+static int open_file(struct log_file *file, char **copy, const char *name, int default_fd,
                      struct goblin_error *error)
 {
-    file->fd = otherwise;
+    file->fd = default_fd;
     if (name == NULL || strcmp(name, "-") == 0) {
-        file->fd = name == NULL || otherwise >= 0 ? otherwise : STDOUT_FILENO;
+        file->fd = name == NULL || default_fd >= 0 ? default_fd : STDOUT_FILENO;
         return GOBLIN_OK;
     }
     *copy = strdup(name);
@@ -261,8 +267,8 @@ void gb_log_close(struct gb_log *log)
     free(log);
 }
 
-/* The descriptor stays the same, so nobody who is writing need know. */
-static void reopen(struct gb_log *log, struct log_file *file)
+/* Reopens one file under the same descriptor, so that concurrent writers are unaffected. */
+static void reopen_file(struct gb_log *log, struct log_file *file)
 {
     if (file->name == NULL) {
         return;
@@ -285,9 +291,9 @@ static void reopen(struct gb_log *log, struct log_file *file)
 void gb_log_reopen(struct gb_log *log)
 {
     (void)pthread_mutex_lock(&log->reopen_lock);
-    reopen(log, &log->events);
-    reopen(log, &log->access);
-    reopen(log, &log->slow);
+    reopen_file(log, &log->events);
+    reopen_file(log, &log->access);
+    reopen_file(log, &log->slow);
     (void)pthread_mutex_unlock(&log->reopen_lock);
 }
 
@@ -310,7 +316,7 @@ void gb_log_always(struct gb_log *log, enum goblin_log_level level, const char *
                    const struct gb_log_field *fields, size_t count)
 {
     struct line line;
-    begin(&line, log->options.format == GB_LOG_FORMAT_JSON, level_names[level], event);
+    begin_line(&line, log->options.format == GB_LOG_FORMAT_JSON, level_names[level], event);
     for (size_t i = 0; i < count; i++) {
         put_field(&line, &fields[i]);
     }
@@ -320,8 +326,8 @@ void gb_log_always(struct gb_log *log, enum goblin_log_level level, const char *
     if (lost > 0) {
         put_field(&line, &(struct gb_log_field)GB_LOG_NUMBER("lines_lost", lost));
     }
-    end(&line);
-    write_all(&log->events, line.bytes, line.len);
+    end_line(&line);
+    write_or_queue(&log->events, line.bytes, line.len);
 }
 
 void gb_log_engine(void *arg, enum goblin_log_level level, const char *text)
@@ -358,13 +364,14 @@ static void format_access(struct line *line, bool json, const char *event,
         GB_LOG_SLICE("forwarded_for", access->forwarded_for),
         GB_LOG_SLICE("target", access->target),
     };
-    begin(line, json, strcmp(event, "slow") == 0 ? "warning" : "info", event);
+    begin_line(line, json, strcmp(event, "slow") == 0 ? "warning" : "info", event);
+    /* Omit absent texts and zero numbers, except the duration. */
     for (size_t i = 0; i < ACCESS_FIELDS; i++) {
         if (fields[i].text != NULL || fields[i].number != 0 || i == DURATION_FIELD) {
             put_field(line, &fields[i]);
         }
     }
-    end(line);
+    end_line(line);
 }
 
 void gb_log_access(struct gb_loop *loop, const struct gb_log_access *access)
@@ -375,7 +382,7 @@ void gb_log_access(struct gb_loop *loop, const struct gb_log_access *access)
     if (is_slow(log, access->duration_ns)) {
         gb_metrics_add(loop->metrics, GB_METRICS_slow_requests, 1);
         format_access(&line, json, "slow", access);
-        write_all(log->slow.fd >= 0 ? &log->slow : &log->events, line.bytes, line.len);
+        write_or_queue(log->slow.fd >= 0 ? &log->slow : &log->events, line.bytes, line.len);
     }
     if (log->access.fd < 0) {
         return;
@@ -387,7 +394,7 @@ void gb_log_access(struct gb_loop *loop, const struct gb_log_access *access)
         if (buffer->bytes != NULL) {
             gb_limits_take_anyway(loop->limits, BUFFER_BYTES);
         } else {
-            write_all(&log->access, line.bytes, line.len);
+            write_or_queue(&log->access, line.bytes, line.len);
             return;
         }
     }
@@ -402,7 +409,7 @@ void gb_log_flush(struct gb_loop *loop)
 {
     struct gb_log_buffer *buffer = &loop->access_lines;
     if (buffer->len > 0) {
-        write_all(&loop->log->access, buffer->bytes, buffer->len);
+        write_or_queue(&loop->log->access, buffer->bytes, buffer->len);
         buffer->len = 0;
     }
 }

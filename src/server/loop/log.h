@@ -1,16 +1,16 @@
 /*
- * The server's logs: events, accesses, slow requests; as text or as JSON, one line each.
+ * The server's logs of events, accesses and slow requests. Each entry is one line of text or JSON.
  *
- * A line is put together on the caller's stack and written by one write() to a descriptor opened
- * with O_APPEND, so lines of different threads never mix and no lock is held. Reopening puts the
- * new file under the same descriptor (dup3). Access lines are gathered per loop and written when
- * the loop is about to sleep, or the buffer is full. A loop does not write itself: its lines go
- * through a queue for each file (log_queue.h), and are counted as lost when that is full.
+ * A line is built on the caller's stack and written with one write() to a descriptor opened with
+ * O_APPEND, so lines of different threads never mix and no lock is needed. Reopening puts the new
+ * file under the same descriptor (dup3). Each loop buffers its access lines until it is about to
+ * sleep or the buffer is full. A loop must not block, so its lines go through one queue per file
+ * (log_queue.h), and are counted as lost when the queue is full.
  *
- * Text:  2026-01-31T12:00:00.123Z info listening protocol=memcache address=127.0.0.1:11211
- * JSON:  {"time":"2026-01-31T12:00:00.123Z","level":"info","event":"listening","protocol":…}
+ *     Text:  2026-01-31T12:00:00.123Z info listening protocol=memcache address=127.0.0.1:11211
+ *     JSON:  {"time":"2026-01-31T12:00:00.123Z","level":"info","event":"listening","protocol":…}
  *
- * Threads: any, but for gb_log_access and its flush: the loop's.
+ * Threads: any, except that functions which take a loop run on that loop's thread.
  */
 #ifndef GB_SERVER_LOG_H
 #define GB_SERVER_LOG_H
@@ -26,7 +26,7 @@
 struct gb_log;
 struct gb_loop;
 
-/* Access lines of one loop, on their way to the file. */
+/* The access lines of one loop that have not been flushed yet. */
 struct gb_log_buffer {
     char *bytes;
     size_t len;
@@ -35,17 +35,17 @@ struct gb_log_buffer {
 enum gb_log_format { GB_LOG_FORMAT_TEXT = 0, GB_LOG_FORMAT_JSON = 1 };
 
 struct gb_log_options {
-    const char *file;        /* of events; NULL or "-": standard error */
+    const char *file;        /* the event log; NULL or "-": standard error */
     const char *access_file; /* NULL: no access log; "-": standard output */
-    const char *slow_file;   /* of slow requests; NULL: among the events */
-    int64_t slow_ms;         /* what is slower is logged; 0: nothing is */
+    const char *slow_file;   /* the log of slow requests; NULL: use the event log */
+    int64_t slow_ms;         /* threshold for a slow request; 0: log none */
     enum gb_log_format format;
-    enum goblin_log_level level; /* of events; slow requests are warnings */
+    enum goblin_log_level level; /* least severe event to log; slow requests are warnings */
 };
 
 struct gb_log_field {
     const char *name;
-    const char *text; /* NULL: `number` counts */
+    const char *text; /* NULL: the value is `number` */
     size_t len;
     uint64_t number;
 };
@@ -63,50 +63,54 @@ struct gb_log_field {
         .name = (name_), .number = (number_)                                                       \
     }
 
-/* A request, when it has been answered. */
+/* A completed request, for the access log and the log of slow requests. */
 struct gb_log_access {
     const char *protocol;
     const char *peer;
     const char *command; /* "get", "PUT" */
     const char *status;  /* "HIT", "STORED", "206" */
     struct goblin_slice key;
-    uint64_t bytes_in; /* of the value */
+    uint64_t bytes_in; /* bytes of the value */
     uint64_t bytes_out;
     enum gb_metrics_tier tier;
     uint64_t duration_ns;
-    struct goblin_slice forwarded_for; /* of HTTP; left out if `data` is NULL */
+    struct goblin_slice forwarded_for; /* HTTP only; omitted if `data` is NULL */
     struct goblin_slice target;
 };
 
-/* Errors: of opening the files, explained. */
+/* Opens the log files. Errors: -ENOMEM, or the errno of open() with a message in `error`. */
 int gb_log_open(struct gb_log **out, const struct gb_log_options *options,
                 struct goblin_error *error);
 void gb_log_close(struct gb_log *log);
 
-/* Opens the files anew; what cannot be opened stays as it was, and is said there. */
+/* Reopens the files by name, as after a rotation. If one cannot be opened, the old file stays in
+ * use and the error is logged. */
 void gb_log_reopen(struct gb_log *log);
 
-/* The calling thread's lines are queued from now on. */
+/* Queues the calling thread's lines from now on, so that it never blocks on a log file. */
 void gb_log_never_wait(void);
 
 bool gb_log_wants(const struct gb_log *log, enum goblin_log_level level);
 
-/* Lines that cannot be written are counted, and the count is logged when one can be again. */
+/* Logs an event if the log's level includes it. Lines that cannot be written are counted, and a
+ * later event reports the count as lines_lost. */
 void gb_log_event(struct gb_log *log, enum goblin_log_level level, const char *event,
                   const struct gb_log_field *fields, size_t count);
 
-/* The same, whatever the log's level: for the few events that an operator must not miss. */
+/* Like gb_log_event, but ignores the log's level. For the few events that an operator must not
+ * miss. */
 void gb_log_always(struct gb_log *log, enum goblin_log_level level, const char *event,
                    const struct gb_log_field *fields, size_t count);
 
-/* For goblin_options.log: `arg` is the struct gb_log. */
+/* The callback for goblin_options.log; `arg` is the struct gb_log. */
 void gb_log_engine(void *arg, enum goblin_log_level level, const char *text);
 
-/* Whether gb_log_access would do anything for a request of this length: spares the filling in. */
+/* Returns whether gb_log_access would log a request of this duration. If not, the caller can skip
+ * filling in the struct. */
 bool gb_log_wants_access(const struct gb_log *log, uint64_t duration_ns);
 void gb_log_access(struct gb_loop *loop, const struct gb_log_access *access);
 void gb_log_flush(struct gb_loop *loop);
-/* At the loop's end. */
+/* Flushes and frees the loop's buffer of access lines. Call when the loop has ended. */
 void gb_log_drop_buffer(struct gb_loop *loop);
 
 #endif

@@ -23,6 +23,7 @@ void gb_log_queue_init(struct gb_log_queue *queue, gb_log_write_fn write)
     (void)pthread_cond_init(&queue->filled, NULL);
 }
 
+/* Runs the writer thread, until the queue is ending and empty. Writes without holding the lock. */
 static void *write_chunks(void *arg)
 {
     struct gb_log_queue *queue = arg;
@@ -48,11 +49,11 @@ static void *write_chunks(void *arg)
 void gb_log_queue_fini(struct gb_log_queue *queue)
 {
     (void)pthread_mutex_lock(&queue->lock);
-    bool runs = queue->state == GB_LOG_QUEUE_RUNNING;
+    bool running = queue->state == GB_LOG_QUEUE_RUNNING;
     queue->state = GB_LOG_QUEUE_ENDING;
     (void)pthread_cond_signal(&queue->filled);
     (void)pthread_mutex_unlock(&queue->lock);
-    if (runs) {
+    if (running) {
         (void)pthread_join(queue->thread, NULL);
     }
     (void)pthread_cond_destroy(&queue->filled);

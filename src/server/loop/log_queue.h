@@ -1,6 +1,6 @@
 /*
- * Log lines of threads that must not wait for a file. A thread of the queue's own, started with the
- * first line, writes them in order.
+ * A bounded queue of log lines, for threads that must not block on a file. The queue's own thread,
+ * started with the first line, writes them in order.
  *
  * Threads: any.
  */
@@ -19,7 +19,7 @@ enum gb_log_queue_state { GB_LOG_QUEUE_UNUSED, GB_LOG_QUEUE_RUNNING, GB_LOG_QUEU
 
 struct gb_log_queue {
     gb_log_write_fn write;
-    pthread_mutex_t lock; /* of the rest; a leaf */
+    pthread_mutex_t lock; /* guards the fields below; a leaf lock */
     pthread_cond_t filled;
     pthread_t thread;
     enum gb_log_queue_state state;
@@ -30,10 +30,11 @@ struct gb_log_queue {
 
 void gb_log_queue_init(struct gb_log_queue *queue, gb_log_write_fn write);
 
-/* Writes what is left first. */
+/* Writes the remaining lines, stops the thread and destroys the queue. */
 void gb_log_queue_fini(struct gb_log_queue *queue);
 
-/* Copies the bytes. False: they are lost, because the queue is full or memory is short. */
+/* Queues a copy of the bytes. Returns false, and drops them, if the queue is full or memory is
+ * short. */
 bool gb_log_queue_add(struct gb_log_queue *queue, void *file, const char *bytes, size_t len);
 
 #endif

@@ -1,4 +1,11 @@
-/* A loop's life, what wakes it, and what it does before it sleeps. */
+/*
+ * The core of an event loop: wait queues, posts, the timer, the work before each sleep, and the
+ * loop's start and stop.
+ *
+ * Callbacks mostly just record work, such as output to flush or a reader to poll. before_sleep then
+ * does that work once per iteration, in a batch. If any remains, it starts libuv's idle handle,
+ * which makes the next poll return at once.
+ */
 #include "server/loop/loop.h"
 
 #include <errno.h>
@@ -16,103 +23,108 @@
 #include "server/loop/protocol.h"
 #include "server/util/metrics.h"
 
-#define TICK_MOST_MS     500
-#define TICK_TEST_MS     20 /* with a clock that somebody turns */
-#define ROUNDS_PER_PAUSE 4
-#define REREADS_MOST     4u
-#define WARY_MS          1000
+#define TICK_MAX_MS      500
+#define TICK_TEST_MS     20 /* for a test's clock, which can jump at any time */
+/* Maximum rounds of polling the reader and flushing output in one iteration. */
+#define FLUSH_ROUNDS_MAX 4
+#define REREADS_MAX      4u
+#define SLOW_CLIENTS_MS  1000
 
 void gb_loop_refresh(struct gb_loop *loop)
 {
     const struct gb_loop_options *options = &loop->internal->options;
     int64_t now_ms =
         options->clock != NULL ? options->clock(options->clock_arg) : (int64_t)uv_now(&loop->uv);
-    int64_t turned_ms = (int64_t)uv_now(&loop->uv);
-    if (loop->internal->turned_ms == turned_ms && loop->now_ms == now_ms) {
+    int64_t uv_ms = (int64_t)uv_now(&loop->uv);
+    /* Read the wall clock only if time has advanced since the last call. */
+    if (loop->internal->turned_ms == uv_ms && loop->now_ms == now_ms) {
         return;
     }
-    loop->internal->turned_ms = turned_ms;
+    loop->internal->turned_ms = uv_ms;
     loop->now_ms = now_ms;
     loop->wall_ms =
         options->wall_clock != NULL ? options->wall_clock(options->wall_clock_arg) : gb_wall_ms();
 }
 
-/* ---- lines --------------------------------------------------------------------------------- */
+/* ---- wait queues ---------------------------------------------------------------------------- */
 
-static void line_init(struct gb_line *line, struct gb_loop *loop, _Atomic unsigned *total)
+static void init_queue(struct gb_line *queue, struct gb_loop *loop, _Atomic unsigned *total)
 {
-    line->ends.next = line->ends.prev = &line->ends;
-    line->woken = NULL;
-    line->total = total;
-    line->loop = loop;
+    queue->ends.next = queue->ends.prev = &queue->ends;
+    queue->woken = NULL;
+    queue->total = total;
+    queue->loop = loop;
 }
 
-void gb_loop_wait(struct gb_line *line, struct gb_waiter *waiter)
+void gb_loop_wait(struct gb_line *queue, struct gb_waiter *waiter)
 {
     GB_ASSERT(waiter->next == NULL);
-    bool first = line->woken == waiter;
-    struct gb_waiter *before = first ? &line->ends : line->ends.prev;
+    bool first = queue->woken == waiter;
+    struct gb_waiter *before = first ? &queue->ends : queue->ends.prev;
     if (first) {
-        line->woken = NULL;
+        queue->woken = NULL;
     }
     waiter->prev = before;
     waiter->next = before->next;
     before->next->prev = waiter;
     before->next = waiter;
-    if (line->total != NULL) {
-        /* Pairs with gb_loop_give_bytes: either it sees this waiter, or he, woken once more before
-         * the loop sleeps, sees what it gave. */
-        atomic_fetch_add(line->total, 1);
+    if (queue->total != NULL) {
+        /* Pairs with gb_loop_give_bytes: either that function sees this waiter, or the waiter,
+         * which retries once more before the loop sleeps, sees the returned bytes. */
+        atomic_fetch_add(queue->total, 1);
         if (!first) {
-            atomic_store(&line->loop->internal->wake_bytes, true);
+            atomic_store(&queue->loop->internal->wake_bytes, true);
         }
     }
 }
 
-static void unlink_waiter(struct gb_line *line, struct gb_waiter *waiter)
+static void unlink_waiter(struct gb_line *queue, struct gb_waiter *waiter)
 {
     waiter->prev->next = waiter->next;
     waiter->next->prev = waiter->prev;
     waiter->next = waiter->prev = NULL;
-    if (line->total != NULL) {
-        atomic_fetch_sub(line->total, 1);
+    if (queue->total != NULL) {
+        atomic_fetch_sub(queue->total, 1);
     }
 }
 
-void gb_loop_leave(struct gb_line *line, struct gb_waiter *waiter)
+void gb_loop_leave(struct gb_line *queue, struct gb_waiter *waiter)
 {
-    if (line->woken == waiter) {
-        line->woken = NULL;
+    if (queue->woken == waiter) {
+        queue->woken = NULL;
     }
     if (waiter->next != NULL) {
-        unlink_waiter(line, waiter);
+        unlink_waiter(queue, waiter);
     }
 }
 
-/* Until somebody stands in line again, for whom there was not enough. */
-static void wake_line(struct gb_line *line)
+/* Wakes waiters in order, until one queues itself again because the resource is still short. */
+static void wake_queue(struct gb_line *queue)
 {
-    /* The one who tries is out of the line. Bytes that are given meanwhile must still wake it. */
-    bool counted = line->total != NULL && line->ends.next != &line->ends;
+    /* A waiter is out of the queue while it retries. Keep `total` above zero meanwhile, so that
+     * bytes returned by another thread still cause a wake-up. */
+    bool counted = queue->total != NULL && queue->ends.next != &queue->ends;
     if (counted) {
-        atomic_fetch_add(line->total, 1);
+        atomic_fetch_add(queue->total, 1);
     }
-    while (line->woken == NULL && line->ends.next != &line->ends) {
-        struct gb_waiter *waiter = line->ends.next;
-        unlink_waiter(line, waiter);
-        line->woken = waiter;
+    while (queue->woken == NULL && queue->ends.next != &queue->ends) {
+        struct gb_waiter *waiter = queue->ends.next;
+        unlink_waiter(queue, waiter);
+        queue->woken = waiter;
         waiter->wake(waiter);
-        if (line->woken != waiter) {
+        /* gb_loop_wait and gb_loop_leave clear `on_async` when called for this waiter. */
+        if (queue->woken != waiter) {
             break;
         }
-        line->woken = NULL;
+        queue->woken = NULL;
     }
     if (counted) {
-        atomic_fetch_sub(line->total, 1);
+        atomic_fetch_sub(queue->total, 1);
     }
 }
 
-static void notify(struct gb_loop *loop)
+/* Wakes the loop from any thread, unless its async handle has been closed. */
+static void wake_loop(struct gb_loop *loop)
 {
     struct gb_loop_internal *internal = loop->internal;
     (void)pthread_mutex_lock(&internal->posts_lock);
@@ -134,13 +146,14 @@ void gb_loop_give_bytes(struct gb_loop *loop, uint64_t bytes)
     for (unsigned i = 0; i < loop->context->loop_count; i++) {
         struct gb_loop *other = loop->context->loops[i];
         if (!atomic_exchange(&other->internal->wake_bytes, true) && other != loop) {
-            notify(other);
+            wake_loop(other);
         }
     }
 }
 
 void gb_loop_give_buffer(struct gb_loop *loop, size_t bytes)
 {
+    /* gb_limits_take_buffer counts a buffer of the minimum size as fixed bytes. */
     if (bytes <= GB_LIMITS_LEAST_BYTES) {
         gb_limits_unfix(loop->limits, bytes);
     }
@@ -149,7 +162,7 @@ void gb_loop_give_buffer(struct gb_loop *loop, size_t bytes)
 
 void gb_loop_note_slow(struct gb_loop *loop)
 {
-    loop->internal->wary_until_ms = loop->now_ms + WARY_MS;
+    loop->internal->wary_until_ms = loop->now_ms + SLOW_CLIENTS_MS;
 }
 
 bool gb_loop_is_wary(const struct gb_loop *loop)
@@ -160,7 +173,7 @@ bool gb_loop_is_wary(const struct gb_loop *loop)
 bool gb_loop_begin_reread(struct gb_loop *loop, struct gb_waiter *waiter)
 {
     bool others_wait = loop->reread_line.ends.next != &loop->reread_line.ends;
-    if (loop->internal->rereads >= REREADS_MOST && (others_wait || gb_loop_is_wary(loop))) {
+    if (loop->internal->rereads >= REREADS_MAX && (others_wait || gb_loop_is_wary(loop))) {
         gb_loop_wait(&loop->reread_line, waiter);
         return false;
     }
@@ -178,8 +191,8 @@ void gb_loop_end_reread(struct gb_loop *loop)
 
 void gb_loop_request_ended(struct gb_loop *loop)
 {
-    /* Its room in the reader is free when on_done has returned; the line is woken before the loop
-     * sleeps. */
+    /* The request's slot is free only after on_done has returned, so the queue is woken by the next
+     * poll of the reader, before the loop sleeps. */
     if (loop->request_line.ends.next != &loop->request_line.ends) {
         loop->internal->touched = true;
     }
@@ -251,47 +264,49 @@ static void run_hooks(struct gb_loop *loop)
 
 /* ---- deadlines ----------------------------------------------------------------------------- */
 
-static void set_tick(struct gb_loop *loop);
+static void set_timer(struct gb_loop *loop);
 
-static void tick(uv_timer_t *timer)
+static void on_timer(uv_timer_t *timer)
 {
     struct gb_loop *loop = timer->data;
     loop->internal->tick_ms = INT64_MAX;
     gb_loop_refresh(loop);
     (void)gb_wheel_turn(&loop->wheel, loop->now_ms);
-    set_tick(loop);
+    set_timer(loop);
 }
 
-static void set_tick(struct gb_loop *loop)
+/* Sets the libuv timer for the wheel's next deadline, unless it is already set to fire earlier. */
+static void set_timer(struct gb_loop *loop)
 {
     struct gb_loop_internal *internal = loop->internal;
     if (loop->wheel.armed == 0 || internal->handles_closed) {
         return;
     }
-    int64_t most_ms = internal->options.clock != NULL ? TICK_TEST_MS : TICK_MOST_MS;
-    int64_t at_ms = gb_wheel_soonest_ms(&loop->wheel, most_ms);
+    int64_t max_delay_ms = internal->options.clock != NULL ? TICK_TEST_MS : TICK_MAX_MS;
+    int64_t at_ms = gb_wheel_soonest_ms(&loop->wheel, max_delay_ms);
     if (at_ms >= internal->tick_ms) {
         return;
     }
     internal->tick_ms = at_ms;
     int64_t delay_ms = at_ms > loop->now_ms ? at_ms - loop->now_ms : 1;
-    delay_ms = delay_ms < most_ms ? delay_ms : most_ms;
-    (void)uv_timer_start(&internal->tick, tick, (uint64_t)delay_ms, 0);
+    delay_ms = delay_ms < max_delay_ms ? delay_ms : max_delay_ms;
+    (void)uv_timer_start(&internal->tick, on_timer, (uint64_t)delay_ms, 0);
 }
 
 void gb_loop_arm(struct gb_loop *loop, struct gb_deadline *deadline, int64_t at_ms)
 {
     if (loop->wheel.armed == 0) {
-        (void)gb_wheel_turn(&loop->wheel, loop->now_ms); /* nothing: it only catches up */
+        (void)gb_wheel_turn(&loop->wheel, loop->now_ms); /* fires nothing; only advances the time */
     }
     gb_wheel_arm(&loop->wheel, deadline, at_ms);
     if (deadline->at_ms < loop->internal->tick_ms) {
-        set_tick(loop);
+        set_timer(loop);
     }
 }
 
-/* ---- rounds -------------------------------------------------------------------------------- */
+/* ---- iterations ----------------------------------------------------------------------------- */
 
+/* Delivers the reader's completed reads, then retries the reads that were waiting. */
 static void poll_reader(struct gb_loop *loop)
 {
     struct gb_loop_internal *internal = loop->internal;
@@ -301,21 +316,22 @@ static void poll_reader(struct gb_loop *loop)
         const struct gb_log_field field[] = {GB_LOG_TEXT("error", goblin_strerror(n))};
         gb_log_event(loop->log, GOBLIN_LOG_ERROR, "reader failed", field, 1);
     }
-    wake_line(&loop->request_line);
-    wake_line(&loop->reread_line);
+    wake_queue(&loop->request_line);
+    wake_queue(&loop->reread_line);
 }
 
-/* Before the loop sleeps: whatever the round has left to do. */
-static void settle_round(struct gb_loop *loop)
+/* Does the work that this iteration's callbacks have left for the end. */
+static void finish_iteration(struct gb_loop *loop)
 {
     struct gb_loop_internal *internal = loop->internal;
     run_deferred(loop);
     run_hooks(loop);
     if (atomic_exchange(&internal->wake_bytes, false)) {
-        wake_line(&loop->bytes_line);
+        wake_queue(&loop->bytes_line);
     }
+    /* Writing output frees reader buffers, and polling the reader produces output, so alternate. */
     bool more = internal->options.conns->run_dirty(loop);
-    for (int i = 0; i < ROUNDS_PER_PAUSE && (internal->touched || more); i++) {
+    for (int i = 0; i < FLUSH_ROUNDS_MAX && (internal->touched || more); i++) {
         if (internal->touched) {
             poll_reader(loop);
         }
@@ -324,38 +340,41 @@ static void settle_round(struct gb_loop *loop)
     gb_log_flush(loop);
 }
 
-/* The allocator keeps what connections were made of, scattered as it is; it is asked for it by a
- * worker, for that takes some milliseconds. */
-static void trim(struct gb_job *job)
+/* Returns freed memory to the system. malloc keeps the scattered memory of closed connections
+ * otherwise. Runs on a worker, because it takes some milliseconds. */
+static void run_trim(struct gb_job *job)
 {
     (void)job;
     (void)malloc_trim(0);
 }
 
-static void trimmed(struct gb_job *job)
+static void on_trim_done(struct gb_job *job)
 {
     job->loop->internal->trimming = false;
 }
 
-static void give_memory_back(struct gb_loop *loop)
+/* Starts a trim job if many connections have closed. */
+static void maybe_trim_memory(struct gb_loop *loop)
 {
     struct gb_loop_internal *internal = loop->internal;
     if (internal->trimming || internal->stopping || !gb_limits_crowd_left(loop->limits)) {
         return;
     }
     internal->trimming = true;
-    internal->trim.run = trim;
-    internal->trim.done = trimmed;
+    internal->trim.run = run_trim;
+    internal->trim.done = on_trim_done;
     gb_work_submit(loop->work, loop, &internal->trim);
 }
 
-static void keep_busy(uv_idle_t *idle)
+/* Runs the ready connections. While this idle callback is active, libuv does not sleep. */
+static void on_busy(uv_idle_t *idle)
 {
     struct gb_loop *loop = idle->data;
     gb_loop_refresh(loop);
     loop->internal->options.conns->run_ready(loop);
 }
 
+/* Closes the loop's own libuv handles, which lets uv_run finish. No post may follow. */
 static void close_handles(struct gb_loop *loop)
 {
     struct gb_loop_internal *internal = loop->internal;
@@ -378,42 +397,46 @@ static void close_handles(struct gb_loop *loop)
 static bool has_posts(struct gb_loop_internal *internal)
 {
     (void)pthread_mutex_lock(&internal->posts_lock);
-    bool some = internal->posts != NULL || internal->deferred != NULL;
+    bool pending = internal->posts != NULL || internal->deferred != NULL;
     (void)pthread_mutex_unlock(&internal->posts_lock);
-    return some;
+    return pending;
 }
 
+/* Runs in every iteration just before libuv polls. Finishes pending work, then ends the loop or
+ * decides whether it may sleep. */
 static void before_sleep(uv_prepare_t *prepare)
 {
     struct gb_loop *loop = prepare->data;
     struct gb_loop_internal *internal = loop->internal;
     gb_loop_refresh(loop);
-    settle_round(loop);
+    finish_iteration(loop);
     gb_loop_balance(loop);
-    give_memory_back(loop);
+    maybe_trim_memory(loop);
+    /* A stopping loop ends once nothing can call into it any more. */
     if (internal->stopping && internal->handles == 0 && atomic_load(&internal->jobs) == 0 &&
         !has_posts(internal) && !internal->listing.due && !internal->listing.under_way) {
         close_handles(loop);
         return;
     }
-    bool asleep = internal->options.conns->is_idle(loop) && !internal->touched &&
-                  internal->deferred == NULL && !atomic_load(&internal->wake_bytes) &&
-                  (!internal->listing.due || internal->listing.under_way);
-    if (asleep) {
+    /* A due listing needs the iteration to end (gb_loop_run), unless one is already in progress. */
+    bool may_sleep = internal->options.conns->is_idle(loop) && !internal->touched &&
+                     internal->deferred == NULL && !atomic_load(&internal->wake_bytes) &&
+                     (!internal->listing.due || internal->listing.under_way);
+    if (may_sleep) {
         (void)uv_idle_stop(&internal->busy);
     } else {
-        (void)uv_idle_start(&internal->busy, keep_busy);
+        (void)uv_idle_start(&internal->busy, on_busy);
     }
 }
 
-static void woken(uv_async_t *async)
+static void on_async(uv_async_t *async)
 {
     struct gb_loop *loop = async->data;
     gb_loop_refresh(loop);
     run_posts(loop);
 }
 
-static void completed(uv_poll_t *poll, int status, int events)
+static void on_reader_event(uv_poll_t *poll, int status, int events)
 {
     (void)status;
     (void)events;
@@ -422,8 +445,9 @@ static void completed(uv_poll_t *poll, int status, int events)
     poll_reader(loop);
 }
 
-/* ---- life ---------------------------------------------------------------------------------- */
+/* ---- lifecycle ------------------------------------------------------------------------------ */
 
+/* Polls the reader's eventfd, which signals completed reads. */
 static int add_completions(struct gb_loop *loop)
 {
     struct gb_loop_internal *internal = loop->internal;
@@ -432,7 +456,7 @@ static int add_completions(struct gb_loop *loop)
     if (rc == 0) {
         internal->completions.data = loop;
         internal->has_completions = true;
-        rc = uv_poll_start(&internal->completions, UV_READABLE, completed);
+        rc = uv_poll_start(&internal->completions, UV_READABLE, on_reader_event);
     }
     return rc;
 }
@@ -446,12 +470,12 @@ static int add_handles(struct gb_loop *loop)
     internal->async.data = internal->prepare.data = internal->busy.data = internal->tick.data =
         loop;
     (void)uv_prepare_start(&internal->prepare, before_sleep);
-    int rc = uv_async_init(&loop->uv, &internal->async, woken);
+    int rc = uv_async_init(&loop->uv, &internal->async, on_async);
     internal->has_async = rc == 0;
     return rc == 0 ? add_completions(loop) : rc;
 }
 
-static void fill_in(struct gb_loop *loop, const struct gb_loop_options *options)
+static void init_fields(struct gb_loop *loop, const struct gb_loop_options *options)
 {
     struct gb_loop_internal *internal = loop->internal;
     internal->options = *options;
@@ -465,11 +489,11 @@ static void fill_in(struct gb_loop *loop, const struct gb_loop_options *options)
     loop->limits = options->limits;
     loop->log = options->log;
     loop->uv.data = loop;
-    line_init(&loop->bytes_line, loop, &options->limits->waiters);
-    line_init(&loop->request_line, loop, NULL);
-    line_init(&loop->reread_line, loop, NULL);
-    line_init(&internal->listing.current, loop, NULL);
-    line_init(&internal->listing.next, loop, NULL);
+    init_queue(&loop->bytes_line, loop, &options->limits->waiters);
+    init_queue(&loop->request_line, loop, NULL);
+    init_queue(&loop->reread_line, loop, NULL);
+    init_queue(&internal->listing.current, loop, NULL);
+    init_queue(&internal->listing.next, loop, NULL);
     gb_loop_room_init(loop);
     (void)pthread_mutex_init(&internal->posts_lock, NULL);
 }
@@ -477,7 +501,7 @@ static void fill_in(struct gb_loop *loop, const struct gb_loop_options *options)
 int gb_loop_create(struct gb_loop **out, const struct gb_loop_options *options,
                    struct goblin_error *error)
 {
-    const char *what = "memory";
+    const char *component = "memory";
     int rc = -ENOMEM;
     struct gb_loop *loop = calloc(1, sizeof(*loop));
     if (loop == NULL) {
@@ -488,23 +512,23 @@ int gb_loop_create(struct gb_loop **out, const struct gb_loop_options *options,
     if (loop->internal == NULL || loop->metrics == NULL) {
         goto free_loop;
     }
-    what = "event loop";
+    component = "event loop";
     rc = uv_loop_init(&loop->uv);
     if (rc != 0) {
         goto free_loop;
     }
-    fill_in(loop, options);
-    what = "reader";
+    init_fields(loop, options);
+    component = "reader";
     rc = goblin_reader_create(&loop->reader, options->store, &options->reader);
     if (rc < 0) {
         goto close_loop;
     }
-    what = "memory";
+    component = "memory";
     rc = options->conns->create(loop);
     if (rc < 0) {
         goto close_loop;
     }
-    what = "event loop";
+    component = "event loop";
     rc = add_handles(loop);
     if (rc < 0) {
         close_handles(loop);
@@ -526,7 +550,7 @@ free_loop:
     free(loop->metrics);
     free(loop);
 fail:
-    gb_explain_set(error, "%s of loop %u: %s", what, options->number, goblin_strerror(rc));
+    gb_explain_set(error, "%s of loop %u: %s", component, options->number, goblin_strerror(rc));
     return rc;
 }
 
@@ -537,7 +561,7 @@ void gb_loop_serve(struct gb_loop *loop, const struct gb_protocol *protocol, voi
     internal->services[internal->service_count++] = (struct gb_loop_service){protocol, state};
 }
 
-static void *run(void *arg)
+static void *run_thread(void *arg)
 {
     gb_loop_run(arg);
     return NULL;
@@ -552,7 +576,7 @@ int gb_loop_start(struct gb_loop *loop)
     }
     char name[16];
     (void)snprintf(name, sizeof(name), "goblin-loop-%u", loop->number % 1000);
-    rc = gb_thread_start(&internal->thread, name, run, loop);
+    rc = gb_thread_start(&internal->thread, name, run_thread, loop);
     internal->started = rc == 0;
     return rc == 0 ? GOBLIN_OK : rc;
 }
@@ -572,7 +596,8 @@ void *gb_loop_protocol_state(const struct gb_loop *loop, const struct gb_protoco
     return NULL;
 }
 
-static void drain(struct gb_loop *loop)
+/* Stops accepting, and makes protocols and connections close when idle. May be repeated. */
+static void begin_drain(struct gb_loop *loop)
 {
     if (loop->draining) {
         return;
@@ -590,13 +615,13 @@ static void drain(struct gb_loop *loop)
 
 static void drain_posted(struct gb_post *post)
 {
-    drain(owner_of(post, offsetof(struct gb_loop_internal, drain_post))->async.data);
+    begin_drain(owner_of(post, offsetof(struct gb_loop_internal, drain_post))->async.data);
 }
 
 static void stop_posted(struct gb_post *post)
 {
     struct gb_loop *loop = owner_of(post, offsetof(struct gb_loop_internal, stop_post))->async.data;
-    drain(loop);
+    begin_drain(loop);
     loop->internal->options.conns->cut_all(loop);
     for (unsigned i = 0; i < loop->internal->service_count; i++) {
         const struct gb_loop_service *service = &loop->internal->services[i];
@@ -638,7 +663,7 @@ static void quiesce_posted(struct gb_post *post)
 {
     struct gb_loop *loop =
         owner_of(post, offsetof(struct gb_loop_internal, quiesce_post))->async.data;
-    drain(loop);
+    begin_drain(loop);
     uv_sem_post(&loop->internal->quiesced);
 }
 
@@ -646,7 +671,7 @@ void gb_loop_quiesce(struct gb_loop *loop)
 {
     struct gb_loop_internal *internal = loop->internal;
     if (!internal->started) {
-        return; /* it never accepted */
+        return; /* the loop never accepted anything */
     }
     int rc = uv_sem_init(&internal->quiesced, 0);
     GB_ASSERT(rc == 0);
@@ -665,7 +690,7 @@ void gb_loop_stop(struct gb_loop *loop)
         (void)pthread_join(internal->thread, NULL);
         internal->started = false;
     } else {
-        (void)uv_run(&loop->uv, UV_RUN_DEFAULT); /* the server did not get so far */
+        (void)uv_run(&loop->uv, UV_RUN_DEFAULT); /* no thread was started; run the stop here */
     }
 }
 

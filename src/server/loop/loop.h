@@ -1,15 +1,16 @@
 /*
- * A loop: one thread, one uv_loop_t, one reader of the store, and every protocol.
+ * An event loop of the server: one thread with a uv_loop_t and a store reader, serving every
+ * protocol (docs/adr/0013).
  *
- * A request is received, looked up, read and answered on one loop; other threads reach it only
- * through gb_loop_post. The loop polls its reader's eventfd, turns its wheel of deadlines, and runs
- * hooks before it goes to sleep.
+ * A request is received, looked up, read and responded to on one loop. Other threads reach the loop
+ * only through gb_loop_post. The loop polls its sockets and its reader's eventfd, fires the
+ * deadlines in its timer wheel, and runs hooks before it sleeps.
  *
- * TCP listeners are opened on every loop with SO_REUSEPORT, and the kernel spreads the connections;
- * a loop that has more of ours than another hands what it accepts to that one. Unix sockets are
- * opened on loop 0, which deals the connections out likewise.
+ * TCP listeners are opened on every loop with SO_REUSEPORT, and the kernel spreads the connections.
+ * Unix sockets are opened on loop 0 only. In both cases a loop hands an accepted socket to another
+ * loop if that one has fewer connections.
  *
- * Fields marked [any] may be read by any thread; all else belongs to the loop's thread.
+ * Threads: any thread may read fields marked [any]; everything else belongs to the loop's thread.
  */
 #ifndef GB_SERVER_LOOP_H
 #define GB_SERVER_LOOP_H
@@ -39,55 +40,57 @@ struct gb_work;
 #define GB_LOOP_LISTENERS_MAX GB_LIMITS_LISTENERS_MAX
 #define GB_LOOP_ADDRESS_TEXT  128u
 
-/* An address that one protocol is served at. Constant once the server runs. [any] */
+/* An address at which one protocol is served. Constant once the server runs. [any] */
 struct gb_listener {
     const struct gb_protocol *protocol;
-    const void *options; /* the protocol's own */
-    unsigned number;     /* among the server's */
+    const void *options; /* protocol-specific options */
+    unsigned number;     /* index among the server's listeners */
     bool tls;
     bool is_unix;
-    bool admin;                         /* of HTTP: serves the operator's routes, and no objects */
-    int64_t idle_ms;                    /* for connections of conn/conn.h; < 0: no limit */
-    char address[GB_LOOP_ADDRESS_TEXT]; /* the real one: "127.0.0.1:43211", "[::1]:80", a path */
+    bool admin;      /* HTTP only: serves the operator's routes, and no objects */
+    int64_t idle_ms; /* idle timeout of its connections; < 0: no limit */
+    char address[GB_LOOP_ADDRESS_TEXT]; /* as bound: "127.0.0.1:43211", "[::1]:80", a path */
 };
 
-/* Something to be called on the loop's thread. Embedded; zero at first. */
+/* A call to run on the loop's thread. Embed it in its owner, initially zeroed. */
 struct gb_post {
     struct gb_post *next;
-    void (*run)(struct gb_post *post); /* not queued any more when it is called */
+    void (*run)(struct gb_post *post); /* the post has left the queue when this is called */
 };
 
-/* Called in every round, before the loop sleeps. Embedded. */
+/* A callback that runs in every iteration, before the loop sleeps. Embed it in its owner. */
 struct gb_hook {
     struct gb_hook *next;
     void (*run)(struct gb_hook *hook);
 };
 
-/* Stands in a line for something that is short: bytes of the network budget, room for a request in
- * the reader. Embedded; zero: in no line. */
+/* An entry in a wait queue for a scarce resource, such as network memory or a request slot of the
+ * reader. Embed it in its owner; zero means not queued. */
 struct gb_waiter {
     struct gb_waiter *next;
     struct gb_waiter *prev;
-    /* Out of the line when it is called. Try again; if it is still short, stand in line again: that
-     * puts one at the front whose turn it was. */
+    /* Called after the waiter has left the queue, to retry. If the resource is still short, call
+     * gb_loop_wait again, which puts this waiter back at the front. */
     void (*wake)(struct gb_waiter *waiter);
 };
 
+/* A first-in, first-out queue of waiters on one loop. */
 struct gb_line {
-    struct gb_waiter ends;   /* head of a circular list */
-    struct gb_waiter *woken; /* whose turn it is */
-    _Atomic unsigned *total; /* of all loops' lines for the same thing, or NULL */
+    struct gb_waiter ends;   /* sentinel of a circular list */
+    struct gb_waiter *woken; /* the waiter whose `wake` is running, or NULL */
+    _Atomic unsigned *total; /* counts this resource's waiters on all loops; may be NULL */
     struct gb_loop *loop;
 };
 
-/* A connection between requests that may be closed to admit another. Embedded; zero: not idle. */
+/* An entry in the loop's list of idle connections, which may be closed to admit new ones. Embed it
+ * in the connection; zero means not idle. */
 struct gb_idler {
     struct gb_idler *next;
     struct gb_idler *prev;
     int64_t since_ms;
-    /* Out of the list when it is called. True: the connection is closed and its place is free, or
-     * will be within a moment; false: it was not idle after all. */
-    bool (*close)(struct gb_idler *idler);
+    /* Called after the entry has left the list. Returns true if the connection is closed and its
+     * slot is free, or soon will be; false if the connection was not idle after all. */
+    bool (*close)(struct gb_idler *entry);
 };
 
 struct gb_loop {
@@ -95,23 +98,23 @@ struct gb_loop {
     const struct gb_context *context; /* [any] */
     unsigned number;                  /* [any] */
     struct goblin *store;             /* [any] */
-    struct gb_backend *backend; /* [any] the way to the store for all but counting and listing */
-    struct gb_work *work;       /* [any] */
-    struct gb_limits *limits;   /* [any] */
-    struct gb_log *log;         /* [any] */
-    struct gb_metrics *metrics; /* of this loop; written by its thread alone [any may read] */
+    struct gb_backend *backend;       /* [any] all access to the store but counting and listing */
+    struct gb_work *work;             /* [any] */
+    struct gb_limits *limits;         /* [any] */
+    struct gb_log *log;               /* [any] */
+    struct gb_metrics *metrics;       /* [any] this loop's metrics; only its thread writes them */
     struct goblin_reader *reader;
 
-    int64_t now_ms;  /* monotonic (or the test's clock), as of the last time the loop woke */
-    int64_t wall_ms; /* milliseconds since 1970 by the store's clock, as of then */
+    int64_t now_ms;  /* monotonic time (or a test's clock) when the loop last woke */
+    int64_t wall_ms; /* the store's clock at that time, in ms since 1970 */
     struct gb_wheel wheel;
 
-    struct gb_line bytes_line;   /* for gb_limits_take */
-    struct gb_line request_line; /* for gb_backend_read that said -EAGAIN */
-    struct gb_line reread_line;  /* for gb_loop_begin_reread */
+    struct gb_line bytes_line;   /* waiters for network memory (gb_limits_take) */
+    struct gb_line request_line; /* waiters whose gb_backend_read returned -EAGAIN */
+    struct gb_line reread_line;  /* waiters that gb_loop_begin_reread has queued */
 
     struct gb_log_buffer access_lines;
-    struct gb_conn *conns;       /* all of this loop */
+    struct gb_conn *conns;       /* list of this loop's open connections */
     struct gb_conn_pools *pools; /* created and owned by the connection layer */
     bool draining;
 
@@ -120,76 +123,82 @@ struct gb_loop {
 
 /* ---- for protocols ------------------------------------------------------------------------- */
 
-/* Has `post->run` called on the loop's thread. Posts of one thread run in order. Never fails.
- * Owns: *post is the loop's until it runs. Threads: any. A loop that ends runs what was posted
- * before it returns. */
+/* Schedules `post->run` on the loop's thread. The posts of one thread run in order. Never fails,
+ * and a stopping loop runs all posts before it ends.
+ * Owns: the loop owns *post until it runs.
+ * Threads: any. */
 void gb_loop_post(struct gb_loop *loop, struct gb_post *post);
 
-/* The same from the loop's own thread, without a system call and in no particular order. */
+/* Like gb_loop_post, for the loop's own thread. Needs no system call, and keeps no order. */
 void gb_loop_defer(struct gb_loop *loop, struct gb_post *post);
 
-/* What the start of a protocol gave for this loop; NULL if it is not served. */
+/* Returns the state that the protocol's `start` created for this loop, or NULL if it is not
+ * served. */
 void *gb_loop_protocol_state(const struct gb_loop *loop, const struct gb_protocol *protocol);
 
 void gb_loop_add_hook(struct gb_loop *loop, struct gb_hook *hook);
 
-/* Arms a deadline in the loop's wheel. Drop it with gb_wheel_drop(&loop->wheel, …). */
+/* Arms a deadline in the loop's timer wheel. Cancel it with gb_wheel_drop(&loop->wheel, …). */
 void gb_loop_arm(struct gb_loop *loop, struct gb_deadline *deadline, int64_t at_ms);
 
-/* After goblin_release: the reader is polled before the loop sleeps. */
+/* Schedules a poll of the reader before the loop sleeps. Call after goblin_release. */
 void gb_loop_touch_reader(struct gb_loop *loop);
 
-/* A request of the reader is over, so another one may begin: wakes the request line. Whoever uses
- * gb_backend_read calls it from on_done. */
+/* Reports that a request slot of the reader is becoming free, so that reader_queue is woken. Every
+ * user of gb_backend_read must call this from on_done. */
 void gb_loop_request_ended(struct gb_loop *loop);
 
-/* Gives bytes back to the budget and wakes who waits for them, here and on other loops. */
+/* Returns bytes to the network budget, and wakes the waiters for memory on all loops. */
 void gb_loop_give_bytes(struct gb_loop *loop, uint64_t bytes);
 
-/* Takes bytes as gb_limits_take_spare does for a line, borrowing from the store if it must. */
+/* Takes bytes for a long command line, like gb_limits_take_spare with GB_LIMITS_FOR_LINE, but
+ * borrows from the store if necessary. Returns false if the bytes are unavailable. */
 bool gb_loop_take_or_borrow(struct gb_loop *loop, uint64_t bytes);
 
-/* Gives back what gb_limits_take_buffer returned. */
+/* Returns the bytes of a buffer from gb_limits_take_buffer to the budget. */
 void gb_loop_give_buffer(struct gb_loop *loop, size_t bytes);
 
-/* Makes a connection the youngest of the idle ones, or takes it out; either may be repeated. */
-void gb_loop_idle_begin(struct gb_loop *loop, struct gb_idler *idler);
-void gb_loop_idle_end(struct gb_loop *loop, struct gb_idler *idler);
+/* These add a connection to the end of the idle list, or remove it. Both may be repeated. */
+void gb_loop_idle_begin(struct gb_loop *loop, struct gb_idler *entry);
+void gb_loop_idle_end(struct gb_loop *loop, struct gb_idler *entry);
 
-/* A client has not kept up for limits.hold_ms. For a second after that the loop is wary: no
- * transfer whose socket is full may keep the reader's buffers, not even for hold_ms. */
+/* Reports that a client has not kept up for limits.hold_ms. For one second afterwards
+ * gb_loop_has_slow_clients returns true, and a transfer whose socket is full must release the
+ * reader's buffers at once instead of after hold_ms. */
 void gb_loop_note_slow(struct gb_loop *loop);
 bool gb_loop_is_wary(const struct gb_loop *loop);
 
-/* A wary loop reads for only a few slow clients at a time, so that new requests do not queue behind
- * a crowd of them. False: the waiter stands in reread_line. True: gb_loop_end_reread is due when
- * the read is over. */
+/* Limits concurrent rereads while the loop has slow clients, so that new requests do not queue
+ * behind many of them. Returns true if the read may start; call gb_loop_end_reread when it ends.
+ * Returns false if the waiter was put in reread_queue. */
 bool gb_loop_begin_reread(struct gb_loop *loop, struct gb_waiter *waiter);
 void gb_loop_end_reread(struct gb_loop *loop);
 
-/* Logs, now and then, that clients wait or are turned away because of a limit. */
+/* Logs, at a limited rate, that clients are waiting or being refused because of a limit. */
 void gb_loop_report_limit(struct gb_loop *loop, enum gb_limits_kind kind);
 
-/* Stands in line; at the front for who was just woken. */
-void gb_loop_wait(struct gb_line *line, struct gb_waiter *waiter);
-/* Leaves it; harmless for who is in none. */
-void gb_loop_leave(struct gb_line *line, struct gb_waiter *waiter);
+/* Adds a waiter to the end of the queue, or to the front if it is the one being woken. */
+void gb_loop_wait(struct gb_line *queue, struct gb_waiter *waiter);
+/* Removes a waiter from the queue. Does nothing if it is not queued. */
+void gb_loop_leave(struct gb_line *queue, struct gb_waiter *waiter);
 
-/* After a change on this loop, before it is acknowledged. False: the store has listed it, or need
- * not. True: the waiter is woken once it has, unless it leaves. May be repeated while it waits. */
+/* Waits until the store has put this loop's changes on its change list (docs/adr/0031). Call after
+ * a change and before acknowledging it. Returns false if no wait is needed. Returns true if the
+ * waiter will be woken later, unless gb_loop_leave_listing cancels that. May be called again while
+ * the waiter is queued. */
 bool gb_loop_await_listing(struct gb_loop *loop, struct gb_waiter *waiter);
 void gb_loop_leave_listing(struct gb_loop *loop, struct gb_waiter *waiter);
 
 /* ---- for the server ------------------------------------------------------------------------ */
 
-/* How a loop drives the connection layer above it. All run on the loop's thread, except that
- * `create` precedes its start and `destroy` follows its end. */
+/* The functions through which a loop drives the connection layer above it. All run on the loop's
+ * thread, except that `create` runs before the thread starts and `destroy` after it has ended. */
 struct gb_loop_conn_hooks {
-    int (*create)(struct gb_loop *loop); /* sets loop->pools; 0 or -ENOMEM */
+    int (*create)(struct gb_loop *loop); /* sets loop->pools; returns 0 or -ENOMEM */
     void (*destroy)(struct gb_loop *loop);
-    void (*run_ready)(struct gb_loop *loop);     /* a turn for each connection with more to do */
+    void (*run_ready)(struct gb_loop *loop);     /* runs each connection that has work */
     bool (*run_dirty)(struct gb_loop *loop);     /* writes pending output; true if there was any */
-    bool (*is_idle)(const struct gb_loop *loop); /* neither of the two has work */
+    bool (*is_idle)(const struct gb_loop *loop); /* true if neither of the above has work */
     void (*drain_all)(struct gb_loop *loop);
     void (*cut_all)(struct gb_loop *loop);
 };
@@ -210,33 +219,35 @@ struct gb_loop_options {
     void *wall_clock_arg;
 };
 
-/* Errors: -ENOMEM, those of goblin_reader_create, any errno of libuv's. */
+/* Creates a loop without starting it. Errors: -ENOMEM, those of goblin_reader_create and libuv. */
 int gb_loop_create(struct gb_loop **out, const struct gb_loop_options *options,
                    struct goblin_error *error);
 
-/* Serves a protocol from here on; `state` is what its start gave for this loop. Before
- * gb_loop_start, and on all loops in the same order. */
+/* Registers a protocol; `state` is the result of its `start` for this loop. Call before
+ * gb_loop_start, and in the same order on all loops. */
 void gb_loop_serve(struct gb_loop *loop, const struct gb_protocol *protocol, void *state);
 
-/* Accepts from a socket that listens, for a protocol that is served. Owns: fd, from here on. Before
- * gb_loop_start. Errors: any of libuv's. */
+/* Registers a listening socket for a registered protocol. Call before gb_loop_start.
+ * Owns: takes fd.
+ * Errors: those of libuv. */
 int gb_loop_listen(struct gb_loop *loop, const struct gb_listener *listener, int fd);
 
-/* Runs the loop in a thread of its own. */
+/* Starts accepting, and runs the loop on a new thread. */
 int gb_loop_start(struct gb_loop *loop);
 
-/* Has every protocol read its files anew. Threads: any. */
+/* Makes every protocol reload its files. Threads: any. */
 void gb_loop_reload(struct gb_loop *loop);
 
-/* Stops accepting and closes connections as they fall idle. Threads: any, once. */
+/* Stops accepting, and closes connections as they become idle. Threads: any; call only once. */
 void gb_loop_drain(struct gb_loop *loop);
 
-/* Returns when the loop accepts nothing any more, and so hands nothing to other loops: all of a
- * server's are brought there before the first one stops. Threads: not the loop's own. */
+/* Drains the loop, and waits until it has stopped accepting and so hands no more sockets to
+ * other loops. Quiesce all loops of a server before stopping the first. Threads: any but the
+ * loop's own. */
 void gb_loop_quiesce(struct gb_loop *loop);
 
-/* Closes everything, ends and joins the thread; then the loop can be destroyed. Threads: not the
- * loop's own. */
+/* Closes all connections, and ends and joins the thread; the loop can then be destroyed.
+ * Threads: any but the loop's own. */
 void gb_loop_stop(struct gb_loop *loop);
 void gb_loop_destroy(struct gb_loop *loop);
 

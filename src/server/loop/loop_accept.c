@@ -1,14 +1,15 @@
 /*
- * Accepting: a few sockets per round, none beyond the limits.
+ * Accepts connections within the server's limits, a few per iteration, and hands each to the loop
+ * that has the fewest.
  *
- * At a limit (connections, bytes of the budget, descriptors) room is made first (loop_room.c). If
- * there is none the client is turned away, in its protocol's words. Where there are no such words
- * the socket is not polled for a moment, and the client waits in its backlog. The log tells
- * of both.
+ * At a limit (connections, network memory, descriptors) the acceptor first tries to free capacity
+ * (loop_capacity.c). If that fails, the client gets its protocol's refusal. If the protocol has
+ * none, the acceptor stops polling for a moment, and the client waits in the kernel's backlog. Both
+ * outcomes are logged.
  *
- * A connection is counted once it is there, not before: a place taken for an accept that finds
- * nobody would stop another loop below the limit. So two loops may accept for the last place; the
- * loser keeps its socket unread, as the backlog would have, and tries again.
+ * A connection is counted only after accept() has returned it: a slot reserved for an accept() that
+ * finds no client would stop another loop below the limit. Two loops may therefore accept for the
+ * last slot. The loser keeps its socket unread, as the backlog would have, and retries.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -22,15 +23,16 @@
 #include "server/loop/protocol.h"
 #include "server/util/metrics.h"
 
-#define ACCEPTS_PER_ROUND 16
-#define AGAIN_MS          32
-#define SOON_MS           1
-#define PATIENCE_MS       64     /* for connections that have just fallen idle to stay so */
-#define SPARE_BYTES       49152u /* of the budget, for a connection to begin with */
-#define DEALT_BYTES       81920u /* set aside for a socket on its way: no connection costs more */
+#define ACCEPTS_PER_ITERATION 16
+/* Retry delays: after a limit or an error, and while capacity is being freed. */
+#define RETRY_MS              32
+#define RETRY_SOON_MS         1
+#define CAPACITY_WAIT_MS      64     /* longest wait for connections to age or close */
+#define NEW_CONN_BYTES        49152u /* budget that must be free to admit a connection */
+#define HANDOFF_BYTES         81920u /* reserved during a handoff; no connection costs more */
 
-/* A socket on its way to another loop. */
-struct dealt {
+/* An accepted socket that is being handed to another loop. */
+struct handoff {
     struct gb_post post;
     struct gb_loop *loop;
     const struct gb_listener *listener;
@@ -38,28 +40,30 @@ struct dealt {
     int fd;
 };
 
-static void serve(struct gb_loop *loop, unsigned service, const struct gb_listener *listener,
-                  int fd)
+/* Passes an admitted socket to its protocol on this loop, or closes it if the loop is draining. */
+static void serve_socket(struct gb_loop *loop, unsigned service, const struct gb_listener *listener,
+                         int fd)
 {
-    const struct gb_loop_service *at = &loop->internal->services[service];
+    const struct gb_loop_service *entry = &loop->internal->services[service];
     if (loop->draining) {
         (void)close(fd);
         gb_limits_end(loop->limits, listener->number);
         return;
     }
     gb_metrics_add(loop->metrics, GB_METRICS_accepted, 1);
-    at->protocol->accept(loop, at->state, listener, fd);
+    entry->protocol->accept(loop, entry->state, listener, fd);
 }
 
-static void take_dealt(struct gb_post *post)
+/* Receives a socket from another loop, and releases the memory and load reserved for it. */
+static void on_handoff(struct gb_post *post)
 {
-    struct dealt *dealt = (struct dealt *)(void *)post;
-    gb_loop_refresh(dealt->loop);
-    serve(dealt->loop, dealt->service, dealt->listener, dealt->fd);
-    gb_limits_unfix(dealt->loop->limits, DEALT_BYTES);
-    gb_loop_give_bytes(dealt->loop, DEALT_BYTES);
-    atomic_fetch_sub_explicit(&dealt->loop->internal->load, 1, memory_order_relaxed);
-    free(dealt);
+    struct handoff *handoff = (struct handoff *)(void *)post;
+    gb_loop_refresh(handoff->loop);
+    serve_socket(handoff->loop, handoff->service, handoff->listener, handoff->fd);
+    gb_limits_unfix(handoff->loop->limits, HANDOFF_BYTES);
+    gb_loop_give_bytes(handoff->loop, HANDOFF_BYTES);
+    atomic_fetch_sub_explicit(&handoff->loop->internal->load, 1, memory_order_relaxed);
+    free(handoff);
 }
 
 static unsigned load_of(const struct gb_loop *loop)
@@ -67,47 +71,49 @@ static unsigned load_of(const struct gb_loop *loop)
     return atomic_load_explicit(&loop->internal->load, memory_order_relaxed);
 }
 
-/* This loop, or one that has less to do. */
-static struct gb_loop *choose(struct gb_loop *loop)
+/* Returns the loop with the fewest connections, preferring `loop` on a tie. */
+static struct gb_loop *choose_loop(struct gb_loop *loop)
 {
     const struct gb_context *context = loop->context;
-    struct gb_loop *least = loop;
+    struct gb_loop *best = loop;
     for (unsigned i = 0; i < context->loop_count; i++) {
-        if (load_of(context->loops[i]) < load_of(least)) {
-            least = context->loops[i];
+        if (load_of(context->loops[i]) < load_of(best)) {
+            best = context->loops[i];
         }
     }
-    return least;
+    return best;
 }
 
-/* A socket is paid for while it is on its way, or all that wait for a busy loop would be accepted
- * against the same bytes. Where that would stop accepting, it stays here. */
-static void place(struct gb_acceptor *acceptor, int fd)
+/* Serves an admitted socket on the least loaded loop. A socket in transit is charged to the budget;
+ * otherwise all sockets that wait for a busy loop would be admitted against the same free bytes. If
+ * that charge could stop accepting, the socket stays on this loop. */
+static void assign_socket(struct gb_acceptor *acceptor, int fd)
 {
     struct gb_loop *loop = acceptor->loop;
-    /* An eighth is left for the sockets that come while a busy loop has yet to take these. */
+    /* Leave an eighth of the budget for sockets that arrive before a busy loop takes this one. */
     uint64_t budget = gb_limits_budget(loop->limits);
-    bool affordable = gb_limits_fits(loop->limits, 2 * (uint64_t)DEALT_BYTES + budget / 8, budget);
-    struct gb_loop *to = affordable ? choose(loop) : loop;
-    struct dealt *dealt = to != loop ? malloc(sizeof(*dealt)) : NULL;
-    if (dealt == NULL) {
-        serve(loop, acceptor->service, acceptor->listener, fd);
+    bool affordable =
+        gb_limits_fits(loop->limits, 2 * (uint64_t)HANDOFF_BYTES + budget / 8, budget);
+    struct gb_loop *to = affordable ? choose_loop(loop) : loop;
+    struct handoff *handoff = to != loop ? malloc(sizeof(*handoff)) : NULL;
+    if (handoff == NULL) {
+        serve_socket(loop, acceptor->service, acceptor->listener, fd);
         return;
     }
-    *dealt = (struct dealt){
-        .post.run = take_dealt,
+    *handoff = (struct handoff){
+        .post.run = on_handoff,
         .loop = to,
         .listener = acceptor->listener,
         .service = acceptor->service,
         .fd = fd,
     };
     atomic_fetch_add_explicit(&to->internal->load, 1, memory_order_relaxed);
-    gb_limits_take_fixed(loop->limits, DEALT_BYTES);
-    gb_loop_post(to, &dealt->post);
+    gb_limits_take_fixed(loop->limits, HANDOFF_BYTES);
+    gb_loop_post(to, &handoff->post);
 }
 
-static void ready(uv_poll_t *poll, int status, int events);
-static void go_on(uv_timer_t *timer);
+static void on_listener_readable(uv_poll_t *poll, int status, int events);
+static void on_retry_timer(uv_timer_t *timer);
 
 void gb_loop_report_limit(struct gb_loop *loop, enum gb_limits_kind kind)
 {
@@ -127,6 +133,7 @@ void gb_loop_report_limit(struct gb_loop *loop, enum gb_limits_kind kind)
     gb_log_always(loop->log, GOBLIN_LOG_WARN, "limit reached", fields, 3);
 }
 
+/* Records whether a limit is keeping this acceptor's clients out, for gb_limits_accepting. */
 static void set_stopped(struct gb_acceptor *acceptor, bool stopped)
 {
     _Atomic unsigned *count = &acceptor->loop->limits->stopped;
@@ -141,30 +148,32 @@ static void set_stopped(struct gb_acceptor *acceptor, bool stopped)
 static void pause_for(struct gb_acceptor *acceptor, uint64_t ms)
 {
     (void)uv_poll_stop(&acceptor->poll);
-    (void)uv_timer_start(&acceptor->again, go_on, ms, 0);
+    (void)uv_timer_start(&acceptor->again, on_retry_timer, ms, 0);
 }
 
-static void stop_for_a_moment(struct gb_acceptor *acceptor)
+static void pause_and_retry(struct gb_acceptor *acceptor)
 {
     gb_metrics_add(acceptor->loop->metrics, GB_METRICS_accept_stops, 1);
-    pause_for(acceptor, AGAIN_MS);
+    pause_for(acceptor, RETRY_MS);
 }
 
 static void stop_at_limit(struct gb_acceptor *acceptor, enum gb_limits_kind kind)
 {
     gb_loop_report_limit(acceptor->loop, kind);
     set_stopped(acceptor, true);
-    stop_for_a_moment(acceptor);
+    pause_and_retry(acceptor);
 }
 
 /* ---- at a limit ---------------------------------------------------------------------------- */
 
-static enum gb_limits_kind lack_of(const struct gb_acceptor *acceptor)
+/* Returns the limit that would keep a new client out, or GB_LIMITS_KINDS if there is none. */
+static enum gb_limits_kind exceeded_limit(const struct gb_acceptor *acceptor)
 {
-    return gb_limits_lack(acceptor->loop->limits, acceptor->listener->number, SPARE_BYTES);
+    return gb_limits_lack(acceptor->loop->limits, acceptor->listener->number, NEW_CONN_BYTES);
 }
 
-/* An HTTP client, whose refusal says when to try again, is never left waiting. */
+/* Returns whether clients beyond the limits are refused instead of left in the backlog. HTTP
+ * clients always are, because their refusal states when to retry. */
 static bool can_refuse(const struct gb_acceptor *acceptor)
 {
     const struct gb_protocol *protocol = acceptor->listener->protocol;
@@ -172,38 +181,43 @@ static bool can_refuse(const struct gb_acceptor *acceptor)
            (protocol->refuse != NULL || !acceptor->loop->limits->set.excess_waits);
 }
 
-/* Makes room for a client that waits. GB_ROOM_COMING: the acceptor has paused for it. */
-static enum gb_room press(struct gb_acceptor *acceptor, enum gb_limits_kind lack)
+/* Tries to free capacity for a waiting client. Returns GB_CAPACITY_FREED, GB_CAPACITY_NONE, or
+ * GB_CAPACITY_PENDING, in which case the acceptor has paused and will retry shortly. */
+static enum gb_capacity try_free_capacity(struct gb_acceptor *acceptor, enum gb_limits_kind limit)
 {
     int64_t now_ms = (int64_t)uv_now(&acceptor->loop->uv);
-    enum gb_room room = gb_loop_make_room(acceptor->loop, lack);
-    /* Before an HTTP client is refused, the loops get time to notice clients that have left. */
-    if (room == GB_ROOM_AGING ||
-        (room == GB_ROOM_NONE && acceptor->listener->protocol->refuse != NULL)) {
+    enum gb_capacity capacity = gb_loop_make_room(acceptor->loop, limit);
+    /* Wait up to CAPACITY_WAIT_MS for idle connections to age. Also wait before refusing an HTTP
+     * client, so that the loops can notice clients that have disconnected. */
+    if (capacity == GB_CAPACITY_AGING ||
+        (capacity == GB_CAPACITY_NONE && acceptor->listener->protocol->refuse != NULL)) {
         acceptor->pressed_ms = acceptor->pressed_ms != 0 ? acceptor->pressed_ms : now_ms;
-        room = now_ms - acceptor->pressed_ms < PATIENCE_MS ? GB_ROOM_COMING : GB_ROOM_NONE;
+        capacity = now_ms - acceptor->pressed_ms < CAPACITY_WAIT_MS ? GB_CAPACITY_PENDING
+                                                                    : GB_CAPACITY_NONE;
     }
-    if (room == GB_ROOM_COMING) {
-        pause_for(acceptor, SOON_MS);
+    if (capacity == GB_CAPACITY_PENDING) {
+        pause_for(acceptor, RETRY_SOON_MS);
     }
-    return room;
+    return capacity;
 }
 
-static void refuse(struct gb_acceptor *acceptor, int fd, enum gb_limits_kind lack)
+/* Refuses a client: through the protocol's `refuse_client` function if that takes the socket, and
+ * otherwise by sending the fixed refusal text and closing. */
+static void refuse_client(struct gb_acceptor *acceptor, int fd, enum gb_limits_kind limit)
 {
     struct gb_loop *loop = acceptor->loop;
-    const struct gb_loop_service *at = &loop->internal->services[acceptor->service];
-    gb_loop_report_limit(loop, lack);
+    const struct gb_loop_service *entry = &loop->internal->services[acceptor->service];
+    gb_loop_report_limit(loop, limit);
     gb_metrics_add(loop->metrics, GB_METRICS_rejected, 1);
     set_stopped(acceptor, true);
-    (void)uv_timer_start(&acceptor->again, go_on, AGAIN_MS, 0);
-    if (at->protocol->refuse != NULL &&
-        at->protocol->refuse(loop, at->state, acceptor->listener, fd)) {
+    (void)uv_timer_start(&acceptor->again, on_retry_timer, RETRY_MS, 0);
+    if (entry->protocol->refuse != NULL &&
+        entry->protocol->refuse(loop, entry->state, acceptor->listener, fd)) {
         return;
     }
     if (!acceptor->listener->tls) {
-        char unread[4096]; /* closing a socket with unread bytes resets it */
-        (void)send(fd, at->protocol->refusal, strlen(at->protocol->refusal), MSG_NOSIGNAL);
+        char unread[4096]; /* closing a socket with unread bytes would reset it */
+        (void)send(fd, entry->protocol->refusal, strlen(entry->protocol->refusal), MSG_NOSIGNAL);
         (void)recv(fd, unread, sizeof(unread), 0);
     }
     (void)close(fd);
@@ -211,105 +225,114 @@ static void refuse(struct gb_acceptor *acceptor, int fd, enum gb_limits_kind lac
 
 /* ---- accepting ----------------------------------------------------------------------------- */
 
-/* Serves or refuses an accepted socket, or keeps it and pauses: false. */
-static bool admit(struct gb_acceptor *acceptor, int fd)
+/* Serves or refuses an accepted socket, and returns true. Returns false if the socket must wait for
+ * capacity; it is then kept in pending_fd, and the acceptor has paused. */
+static bool admit_socket(struct gb_acceptor *acceptor, int fd)
 {
     struct gb_limits *limits = acceptor->loop->limits;
     acceptor->kept_fd = fd;
     for (;;) {
-        enum gb_limits_kind lack = lack_of(acceptor);
-        if (lack == GB_LIMITS_KINDS) {
+        enum gb_limits_kind limit = exceeded_limit(acceptor);
+        if (limit == GB_LIMITS_KINDS) {
+            /* This fails if another loop has just taken the last slot; then check the limits
+             * again. */
             if (gb_limits_begin(limits, acceptor->listener->number)) {
                 break;
             }
             continue;
         }
-        enum gb_room room = press(acceptor, lack);
-        if (room == GB_ROOM_NONE && can_refuse(acceptor)) {
+        enum gb_capacity capacity = try_free_capacity(acceptor, limit);
+        if (capacity == GB_CAPACITY_NONE && can_refuse(acceptor)) {
             acceptor->kept_fd = -1;
-            refuse(acceptor, fd, lack);
+            refuse_client(acceptor, fd, limit);
             return true;
         }
-        if (room == GB_ROOM_NONE) {
-            stop_at_limit(acceptor, lack);
+        if (capacity == GB_CAPACITY_NONE) {
+            stop_at_limit(acceptor, limit);
         }
-        if (room != GB_ROOM_MADE) {
+        if (capacity != GB_CAPACITY_FREED) {
             return false;
         }
     }
     acceptor->kept_fd = -1;
     acceptor->pressed_ms = 0;
     set_stopped(acceptor, false);
-    place(acceptor, fd);
+    assign_socket(acceptor, fd);
     return true;
 }
 
-static void go_on(uv_timer_t *timer)
+/* Ends a pause: retries the pending socket, if any, and polls the listening socket again. */
+static void on_retry_timer(uv_timer_t *timer)
 {
     struct gb_acceptor *acceptor = timer->data;
     gb_loop_refresh(acceptor->loop);
-    if (acceptor->kept_fd >= 0 && !admit(acceptor, acceptor->kept_fd)) {
+    if (acceptor->kept_fd >= 0 && !admit_socket(acceptor, acceptor->kept_fd)) {
         return;
     }
-    int rc = uv_poll_start(&acceptor->poll, UV_READABLE, ready);
+    int rc = uv_poll_start(&acceptor->poll, UV_READABLE, on_listener_readable);
     if (rc < 0) {
-        stop_for_a_moment(acceptor);
+        pause_and_retry(acceptor);
     } else if (acceptor->stopped && can_refuse(acceptor) && !acceptor->lacks_files) {
-        /* No client waits in the backlog to show when there is room again. */
-        set_stopped(acceptor, lack_of(acceptor) != GB_LIMITS_KINDS);
-        (void)uv_timer_start(&acceptor->again, go_on, AGAIN_MS, 0);
+        /* Refused clients do not wait in the backlog, so no accept will show that capacity is back.
+         * Check the limits periodically instead. */
+        set_stopped(acceptor, exceeded_limit(acceptor) != GB_LIMITS_KINDS);
+        (void)uv_timer_start(&acceptor->again, on_retry_timer, RETRY_MS, 0);
     }
 }
 
-/* Leaves a client in the backlog while room is made; the next round tells whether there is any. */
-static void leave_waiting(struct gb_acceptor *acceptor, enum gb_limits_kind lack)
+/* Frees capacity while the client stays in the backlog. The next attempt shows whether it
+ * worked. */
+static void leave_in_backlog(struct gb_acceptor *acceptor, enum gb_limits_kind limit)
 {
-    if (press(acceptor, lack) == GB_ROOM_NONE) {
-        stop_at_limit(acceptor, lack);
+    if (try_free_capacity(acceptor, limit) == GB_CAPACITY_NONE) {
+        stop_at_limit(acceptor, limit);
     }
 }
 
-/* False: no more in this round. Only for the first is it known that a client waits. */
+/* Accepts one client. Returns false if no more should be accepted in this iteration. Capacity is
+ * freed for a client in the backlog only on the `first` attempt, when one is known to be
+ * waiting. */
 static bool accept_one(struct gb_acceptor *acceptor, bool first)
 {
     struct gb_loop *loop = acceptor->loop;
-    enum gb_limits_kind lack = can_refuse(acceptor) ? GB_LIMITS_KINDS : lack_of(acceptor);
-    if (lack != GB_LIMITS_KINDS) {
+    /* A client that can be refused is always accepted. Others stay in the backlog at a limit. */
+    enum gb_limits_kind limit = can_refuse(acceptor) ? GB_LIMITS_KINDS : exceeded_limit(acceptor);
+    if (limit != GB_LIMITS_KINDS) {
         if (first) {
-            leave_waiting(acceptor, lack);
+            leave_in_backlog(acceptor, limit);
         }
         return false;
     }
     int fd = accept4(acceptor->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
     acceptor->lacks_files = fd < 0 && (errno == EMFILE || errno == ENFILE);
     if (fd >= 0) {
-        return admit(acceptor, fd);
+        return admit_socket(acceptor, fd);
     }
-    int fault = errno;
-    set_stopped(acceptor, acceptor->stopped && lack_of(acceptor) != GB_LIMITS_KINDS);
-    if (fault == EAGAIN || fault == EWOULDBLOCK) {
+    int error = errno;
+    set_stopped(acceptor, acceptor->stopped && exceeded_limit(acceptor) != GB_LIMITS_KINDS);
+    if (error == EAGAIN || error == EWOULDBLOCK) {
         acceptor->pressed_ms = 0;
         return false;
     }
-    if (fault == EINTR || fault == ECONNABORTED) {
+    if (error == EINTR || error == ECONNABORTED) {
         return true;
     }
     gb_metrics_add(loop->metrics, GB_METRICS_accept_errors, 1);
     if (!acceptor->lacks_files) {
-        stop_for_a_moment(acceptor);
+        pause_and_retry(acceptor);
     } else if (first) {
-        leave_waiting(acceptor, GB_LIMITS_FILES);
+        leave_in_backlog(acceptor, GB_LIMITS_FILES);
     }
     return false;
 }
 
-static void ready(uv_poll_t *poll, int status, int events)
+static void on_listener_readable(uv_poll_t *poll, int status, int events)
 {
     (void)status;
     (void)events;
     struct gb_acceptor *acceptor = poll->data;
     gb_loop_refresh(acceptor->loop);
-    for (int i = 0; i < ACCEPTS_PER_ROUND && accept_one(acceptor, i == 0); i++) {
+    for (int i = 0; i < ACCEPTS_PER_ITERATION && accept_one(acceptor, i == 0); i++) {
     }
 }
 
@@ -340,7 +363,7 @@ int gb_loop_accept_start(struct gb_loop *loop)
 {
     struct gb_loop_internal *internal = loop->internal;
     for (unsigned i = 0; i < internal->acceptor_count; i++) {
-        int rc = uv_poll_start(&internal->acceptors[i].poll, UV_READABLE, ready);
+        int rc = uv_poll_start(&internal->acceptors[i].poll, UV_READABLE, on_listener_readable);
         if (rc < 0) {
             return rc;
         }

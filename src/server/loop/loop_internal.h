@@ -1,4 +1,4 @@
-/* What the files of a loop, and the pool of workers, know of a loop. */
+/* The private state of a loop, shared by the loop's source files and the worker pool. */
 #ifndef GB_SERVER_LOOP_INTERNAL_H
 #define GB_SERVER_LOOP_INTERNAL_H
 
@@ -9,7 +9,7 @@
 
 #define GB_LOOP_SERVICES_MAX 8u
 
-/* A protocol on this loop. */
+/* A protocol that this loop serves, with its per-loop state. */
 struct gb_loop_service {
     const struct gb_protocol *protocol;
     void *state;
@@ -18,33 +18,36 @@ struct gb_loop_service {
 /* One listening socket of a loop. */
 struct gb_acceptor {
     uv_poll_t poll;
-    uv_timer_t again; /* accepting goes on */
+    uv_timer_t again; /* resumes accepting after a pause */
     struct gb_loop *loop;
     const struct gb_listener *listener;
-    unsigned service;   /* number of the protocol's, the same on all loops */
+    unsigned service;   /* the protocol's index in `services`, the same on all loops */
     int fd;             /* -1: closed */
     int kept_fd;        /* accepted, and waiting for capacity; -1: none */
-    bool stopped;       /* counted in the limits: its last client found no room */
-    bool lacks_files;   /* its last accept found no descriptor */
-    int64_t pressed_ms; /* libuv's time since when it has been short of room; 0: it is not */
+    bool stopped;       /* a limit kept its last client out; counted in gb_limits.stopped */
+    bool lacks_files;   /* its last accept failed for lack of descriptors */
+    int64_t pressed_ms; /* libuv time when the wait for capacity began; 0: no wait */
 };
 
-/* Who waits for changes to be listed. */
+/* The waiters for goblin_list_changes; see loop_listing.c. */
 struct gb_listing {
-    struct gb_line current; /* for the call that is under way */
+    struct gb_line current; /* waiters for the call in progress */
+    /* Waiters for the next call. */
     struct gb_line next;
     bool due; /* changes were made since the last call began */
     bool under_way;
 };
 
-/* Which thread may run the loop. */
-enum gb_turn {
-    GB_TURN_OWN,
-    GB_TURN_VACANT, /* the loop's thread is listing changes */
-    GB_TURN_RELIEF,
-    GB_TURN_RECLAIMED, /* the relief thread's, until its iteration ends */
+/* The thread that may run the loop. */
+enum gb_runner {
+    GB_RUNNER_LOOP_THREAD,
+    GB_RUNNER_NONE, /* none: the loop's thread is listing changes */
+    GB_RUNNER_FALLBACK,
+    GB_RUNNER_HANDING_BACK, /* still the fallback thread, until its iteration ends */
 };
 
+/* The state of the fallback thread: not started, checking periodically for a blocked listing,
+ * asleep until the next listing, or exiting. */
 enum gb_fallback_state {
     GB_FALLBACK_NONE,
     GB_FALLBACK_WATCHING,
@@ -53,12 +56,12 @@ enum gb_fallback_state {
 };
 
 struct gb_fallback {
-    pthread_mutex_t lock; /* of the rest; a leaf */
+    pthread_mutex_t lock; /* guards the fields below; a leaf lock */
     pthread_cond_t changed;
     pthread_t thread;
     enum gb_fallback_state state;
-    enum gb_turn turn;
-    uint64_t absences; /* of the loop's thread, so far */
+    enum gb_runner turn;
+    uint64_t absences; /* listings that the loop's thread has begun */
 };
 
 struct gb_loop_internal {
@@ -71,23 +74,24 @@ struct gb_loop_internal {
     uv_async_t async;
     bool has_async;
     uv_prepare_t prepare;
-    uv_idle_t busy;  /* runs while connections stand ready: the loop does not sleep */
-    uv_timer_t tick; /* turns the wheel while something is armed */
+    uv_idle_t busy;  /* active while work remains, so that the loop does not sleep */
+    uv_timer_t tick; /* advances the timer wheel while a deadline is armed */
     uv_poll_t completions;
     bool has_completions;
-    bool touched; /* the reader wants to be polled */
+    bool touched; /* poll the reader before sleeping */
 
-    pthread_mutex_t posts_lock; /* of the next three; a leaf */
+    pthread_mutex_t posts_lock; /* guards the next three fields; a leaf lock */
     struct gb_post *posts;
     struct gb_post **posts_last;
     bool ended;
 
-    /* Set by any thread (release), cleared by the loop's (acquire) before it looks. */
+    /* memory_queue should be woken. Any thread sets this (release); the loop's thread clears it
+     * (acquire) before it wakes the queue. */
     _Atomic bool wake_bytes;
-    int64_t turned_ms; /* libuv's, when the clocks were read */
+    int64_t turned_ms; /* libuv time when the clocks were last read */
 
-    _Atomic unsigned jobs; /* given to workers, not come back */
-    struct gb_job trim;    /* gives memory to the system */
+    _Atomic unsigned jobs; /* jobs submitted to workers whose `done` has not run */
+    struct gb_job trim;    /* the job that returns free memory to the system */
     bool trimming;
     struct gb_post *deferred;
     struct gb_hook *hooks;
@@ -96,57 +100,61 @@ struct gb_loop_internal {
     unsigned service_count;
     struct gb_acceptor acceptors[GB_LOOP_LISTENERS_MAX];
     unsigned acceptor_count;
-    _Atomic unsigned load; /* connections of ours, those on their way here among them */
+    _Atomic unsigned load; /* this loop's connections, including sockets in transit to it */
 
-    struct gb_idler idlers;         /* head of a circular list, oldest first */
-    _Atomic int64_t oldest_idle_ms; /* since_ms of the first; INT64_MAX: none; relaxed */
+    struct gb_idler idlers;         /* sentinel of a circular list, oldest first */
+    _Atomic int64_t oldest_idle_ms; /* since_ms of the oldest; INT64_MAX: none (relaxed) */
     struct gb_post shed_post;
-    _Atomic int64_t shed_age_ms; /* 0: shed_post is not posted (acq_rel) */
+    _Atomic int64_t shed_age_ms; /* minimum idle time for evict_post; 0: not posted (acq_rel) */
+    /* gb_loop_has_slow_clients returns true until this time. */
     int64_t wary_until_ms;
     unsigned rereads;
 
-    int64_t tick_ms; /* when the timer fires; INT64_MAX: it is not set */
+    int64_t tick_ms; /* when the timer will fire; INT64_MAX: it is not set */
 
     struct gb_post drain_post;
     struct gb_post reload_post;
-    _Atomic bool reloads; /* it is posted (acq_rel): who asks again need not post */
+    _Atomic bool reloads; /* reload_post is queued, so do not post it again (acq_rel) */
     struct gb_post quiesce_post;
     uv_sem_t quiesced;
     struct gb_post stop_post;
     bool stopping;
     bool handles_closed;
-    unsigned handles; /* of connections, open or closing */
+    unsigned handles; /* poll handles of connections, open or closing */
 };
 
 /* ---- loop_accept.c ------------------------------------------------------------------------- */
 
 int gb_loop_accept_start(struct gb_loop *loop);
-/* Closes the sockets: what waits in their backlog is refused. */
+/* Closes the listening sockets. Clients in their backlogs are refused. */
 void gb_loop_accept_end(struct gb_loop *loop);
 
 /* ---- loop_listing.c ------------------------------------------------------------------------ */
 
-/* Runs the loop until it has ended. */
+/* Runs the loop on the calling thread until it has ended. */
 void gb_loop_run(struct gb_loop *loop);
 
-/* ---- loop_room.c --------------------------------------------------------------------------- */
+/* ---- loop_capacity.c ------------------------------------------------------------------------ */
 
-enum gb_room {
-    GB_ROOM_MADE,   /* ask the limits again */
-    GB_ROOM_COMING, /* another loop closes idle connections */
-    GB_ROOM_AGING,  /* connections have just fallen idle, and may stay so */
-    GB_ROOM_NONE,
+/* The result of an attempt to free capacity for a new connection. */
+enum gb_capacity {
+    GB_CAPACITY_FREED,   /* check the limits again */
+    GB_CAPACITY_PENDING, /* another loop is about to close idle connections */
+    GB_CAPACITY_AGING,   /* idle connections exist, but are too recent to close yet */
+    GB_CAPACITY_NONE,
 };
 
 void gb_loop_room_init(struct gb_loop *loop);
-/* Tries to get what a new connection lacks: closes idle connections, or borrows memory. */
-enum gb_room gb_loop_make_room(struct gb_loop *loop, enum gb_limits_kind lack);
-/* Borrows for transfers that have begun, and returns what is not needed. Before the loop sleeps. */
+/* Tries to relieve `limit` for a new connection, by closing idle connections or borrowing
+ * memory. */
+enum gb_capacity gb_loop_make_room(struct gb_loop *loop, enum gb_limits_kind limit);
+/* Borrows memory from the store for transfers in progress, or returns memory that is no longer
+ * needed. Call before the loop sleeps. */
 void gb_loop_balance(struct gb_loop *loop);
 
 /* ---- loop.c -------------------------------------------------------------------------------- */
 
-/* Reads the clocks; called first by whatever the loop is woken for. */
+/* Updates now_ms and wall_ms. Every callback that wakes the loop calls this first. */
 void gb_loop_refresh(struct gb_loop *loop);
 
 #endif

@@ -1,9 +1,17 @@
 /*
- * Running a loop, and listing its changes between two iterations (docs/adr/0031).
+ * Runs a loop's iterations, and between them writes its changes to the store's change list, which
+ * is called "listing" them (docs/adr/0031).
  *
- * The loop's thread calls goblin_list_changes itself, because handing that to another thread would
- * cost far more than the call. It does so outside uv_run and holding nothing. If the file system
- * keeps it there, a relief thread runs the loop until it returns.
+ * Problem: A buffered change may be acknowledged only after it has been listed. goblin_list_changes
+ * is normally far cheaper than a handoff to another thread, but it blocks while the file system is
+ * frozen, and a loop must not block.
+ *
+ * Method: Responses to changes wait in a queue. Between two iterations, outside uv_run and holding
+ * no lock, the loop's thread makes the call itself and then wakes the waiters. A fallback thread
+ * watches it. If one call lasts too long, the fallback thread runs the loop until the call returns.
+ *
+ * Invariants: At most one thread is in uv_run; `runner` names it, and changes only under the
+ * fallback lock. A waiter is woken only by a call that began after its change.
  */
 #include <errno.h>
 #include <time.h>
@@ -13,92 +21,101 @@
 #include "base/thread.h"
 #include "server/loop/loop_internal.h"
 
-#define PATIENCE_NS 10000000 /* the relief thread takes over after one to two of these */
+#define WATCH_PERIOD_NS 10000000 /* the fallback thread takes over after one to two such periods */
 
-/* ---- the relief thread ---------------------------------------------------------------------- */
+/* ---- the fallback thread -------------------------------------------------------------------- */
 
-static void stand_in_locked(struct gb_loop *loop)
+/* Runs the loop on the fallback thread until the loop's thread wants it back. Releases the lock
+ * during each iteration. */
+static void take_over_locked(struct gb_loop *loop)
 {
-    struct gb_fallback *relief = &loop->internal->relief;
-    relief->turn = GB_TURN_RELIEF;
-    while (relief->turn == GB_TURN_RELIEF) {
-        (void)pthread_mutex_unlock(&relief->lock);
+    struct gb_fallback *fallback = &loop->internal->relief;
+    fallback->turn = GB_RUNNER_FALLBACK;
+    while (fallback->turn == GB_RUNNER_FALLBACK) {
+        (void)pthread_mutex_unlock(&fallback->lock);
         (void)uv_run(&loop->uv, UV_RUN_ONCE);
-        (void)pthread_mutex_lock(&relief->lock);
+        (void)pthread_mutex_lock(&fallback->lock);
     }
-    relief->turn = GB_TURN_OWN;
-    (void)pthread_cond_broadcast(&relief->changed);
+    fallback->turn = GB_RUNNER_LOOP_THREAD;
+    (void)pthread_cond_broadcast(&fallback->changed);
 }
 
-static void *run_relief(void *arg)
+/* Runs the fallback thread. If no listing begins during a whole period, then either one listing
+ * has been blocked all that time, and the thread takes over, or there was none, and the thread
+ * sleeps. */
+static void *run_fallback(void *arg)
 {
     struct gb_loop *loop = arg;
-    struct gb_fallback *relief = &loop->internal->relief;
+    struct gb_fallback *fallback = &loop->internal->relief;
     gb_log_never_wait();
-    (void)pthread_mutex_lock(&relief->lock);
-    while (relief->state != GB_FALLBACK_ENDING) {
-        if (relief->state == GB_FALLBACK_ASLEEP) {
-            (void)pthread_cond_wait(&relief->changed, &relief->lock);
+    (void)pthread_mutex_lock(&fallback->lock);
+    while (fallback->state != GB_FALLBACK_ENDING) {
+        if (fallback->state == GB_FALLBACK_ASLEEP) {
+            (void)pthread_cond_wait(&fallback->changed, &fallback->lock);
             continue;
         }
-        uint64_t absences = relief->absences;
-        int64_t until_ns = gb_now_ns() + PATIENCE_NS;
+        uint64_t listing_count = fallback->absences;
+        int64_t until_ns = gb_now_ns() + WATCH_PERIOD_NS;
         const struct timespec until = {until_ns / 1000000000, until_ns % 1000000000};
-        int rc = pthread_cond_clockwait(&relief->changed, &relief->lock, CLOCK_MONOTONIC, &until);
-        if (rc != ETIMEDOUT || absences != relief->absences) {
+        int rc =
+            pthread_cond_clockwait(&fallback->changed, &fallback->lock, CLOCK_MONOTONIC, &until);
+        if (rc != ETIMEDOUT || listing_count != fallback->absences) {
             continue;
         }
-        if (relief->turn == GB_TURN_VACANT) {
-            stand_in_locked(loop);
-        } else if (relief->state == GB_FALLBACK_WATCHING) {
-            relief->state = GB_FALLBACK_ASLEEP;
+        if (fallback->turn == GB_RUNNER_NONE) {
+            take_over_locked(loop);
+        } else if (fallback->state == GB_FALLBACK_WATCHING) {
+            fallback->state = GB_FALLBACK_ASLEEP;
         }
     }
-    (void)pthread_mutex_unlock(&relief->lock);
+    (void)pthread_mutex_unlock(&fallback->lock);
     return NULL;
 }
 
-/* A relief thread that cannot be started is tried again the next time. */
-static void step_out(struct gb_loop *loop)
+/* Gives up the loop before a listing, and wakes or starts the fallback thread. If that thread
+ * cannot be started, the next listing tries again. */
+static void release_loop(struct gb_loop *loop)
 {
-    struct gb_fallback *relief = &loop->internal->relief;
-    (void)pthread_mutex_lock(&relief->lock);
-    relief->turn = GB_TURN_VACANT;
-    relief->absences++;
-    if (relief->state == GB_FALLBACK_ASLEEP) {
-        relief->state = GB_FALLBACK_WATCHING;
-        (void)pthread_cond_broadcast(&relief->changed);
-    } else if (relief->state == GB_FALLBACK_NONE &&
-               gb_thread_start(&relief->thread, "goblin-relief", run_relief, loop) == 0) {
-        relief->state = GB_FALLBACK_WATCHING;
+    struct gb_fallback *fallback = &loop->internal->relief;
+    (void)pthread_mutex_lock(&fallback->lock);
+    fallback->turn = GB_RUNNER_NONE;
+    fallback->absences++;
+    if (fallback->state == GB_FALLBACK_ASLEEP) {
+        fallback->state = GB_FALLBACK_WATCHING;
+        (void)pthread_cond_broadcast(&fallback->changed);
+    } else if (fallback->state == GB_FALLBACK_NONE &&
+               gb_thread_start(&fallback->thread, "goblin-relief", run_fallback, loop) == 0) {
+        fallback->state = GB_FALLBACK_WATCHING;
     }
-    (void)pthread_mutex_unlock(&relief->lock);
+    (void)pthread_mutex_unlock(&fallback->lock);
 }
 
-static void step_in(struct gb_loop *loop)
+/* Takes the loop back after a listing. If the fallback thread is running it, interrupts that
+ * thread's poll and waits for its iteration to end. */
+static void reclaim_loop(struct gb_loop *loop)
 {
-    struct gb_fallback *relief = &loop->internal->relief;
-    (void)pthread_mutex_lock(&relief->lock);
-    if (relief->turn == GB_TURN_RELIEF) {
-        relief->turn = GB_TURN_RECLAIMED;
+    struct gb_fallback *fallback = &loop->internal->relief;
+    (void)pthread_mutex_lock(&fallback->lock);
+    if (fallback->turn == GB_RUNNER_FALLBACK) {
+        fallback->turn = GB_RUNNER_HANDING_BACK;
         (void)uv_async_send(&loop->internal->async);
     }
-    while (relief->turn == GB_TURN_RECLAIMED) {
-        (void)pthread_cond_wait(&relief->changed, &relief->lock);
+    while (fallback->turn == GB_RUNNER_HANDING_BACK) {
+        (void)pthread_cond_wait(&fallback->changed, &fallback->lock);
     }
-    relief->turn = GB_TURN_OWN;
-    (void)pthread_mutex_unlock(&relief->lock);
+    fallback->turn = GB_RUNNER_LOOP_THREAD;
+    (void)pthread_mutex_unlock(&fallback->lock);
 }
 
-static void end_relief(struct gb_fallback *relief)
+static void stop_fallback(struct gb_fallback *fallback)
 {
-    (void)pthread_mutex_lock(&relief->lock);
-    bool runs = relief->state != GB_FALLBACK_NONE;
-    relief->state = GB_FALLBACK_ENDING;
-    (void)pthread_cond_broadcast(&relief->changed);
-    (void)pthread_mutex_unlock(&relief->lock);
-    if (runs) {
-        (void)pthread_join(relief->thread, NULL);
+    (void)pthread_mutex_lock(&fallback->lock);
+    bool started = fallback->state != GB_FALLBACK_NONE;
+    fallback->state = GB_FALLBACK_ENDING;
+    (void)pthread_cond_broadcast(&fallback->changed);
+    (void)pthread_mutex_unlock(&fallback->lock);
+    if (started) {
+        (void)pthread_join(fallback->thread, NULL);
     }
 }
 
@@ -107,10 +124,12 @@ static void end_relief(struct gb_fallback *relief)
 bool gb_loop_await_listing(struct gb_loop *loop, struct gb_waiter *waiter)
 {
     struct gb_listing *listing = &loop->internal->listing;
+    /* With no unlisted changes, only a waiter that is already queued has to keep waiting. */
     if (!listing->due && goblin_list_changes(loop->store, true) != -EAGAIN) {
         return waiter->next != NULL;
     }
     listing->due = true;
+    /* A call in progress may have missed this change, so wait for the next one. */
     gb_loop_leave(&listing->current, waiter);
     gb_loop_wait(&listing->next, waiter);
     return true;
@@ -118,9 +137,11 @@ bool gb_loop_await_listing(struct gb_loop *loop, struct gb_waiter *waiter)
 
 void gb_loop_leave_listing(struct gb_loop *loop, struct gb_waiter *waiter)
 {
-    gb_loop_leave(&loop->internal->listing.current, waiter); /* works for either line */
+    gb_loop_leave(&loop->internal->listing.current, waiter); /* works for either queue */
 }
 
+/* Lists the changes made so far, and wakes their waiters. Changes that the fallback thread makes
+ * meanwhile wait for the next call. */
 static void list_changes(struct gb_loop *loop)
 {
     struct gb_listing *listing = &loop->internal->listing;
@@ -131,10 +152,10 @@ static void list_changes(struct gb_loop *loop)
     }
     listing->due = false;
     listing->under_way = true;
-    step_out(loop);
+    release_loop(loop);
     int rc = goblin_list_changes(loop->store, false);
     GB_ASSERT(rc == GOBLIN_OK);
-    step_in(loop);
+    reclaim_loop(loop);
     listing->under_way = false;
     while (listing->current.ends.next != &listing->current.ends) {
         struct gb_waiter *waiter = listing->current.ends.next;
@@ -145,16 +166,16 @@ static void list_changes(struct gb_loop *loop)
 
 void gb_loop_run(struct gb_loop *loop)
 {
-    struct gb_fallback *relief = &loop->internal->relief;
-    (void)pthread_mutex_init(&relief->lock, NULL);
-    (void)pthread_cond_init(&relief->changed, NULL);
+    struct gb_fallback *fallback = &loop->internal->relief;
+    (void)pthread_mutex_init(&fallback->lock, NULL);
+    (void)pthread_cond_init(&fallback->changed, NULL);
     gb_log_never_wait();
     while (uv_run(&loop->uv, UV_RUN_ONCE) != 0) {
         if (loop->internal->listing.due) {
             list_changes(loop);
         }
     }
-    end_relief(relief);
-    (void)pthread_cond_destroy(&relief->changed);
-    (void)pthread_mutex_destroy(&relief->lock);
+    stop_fallback(fallback);
+    (void)pthread_cond_destroy(&fallback->changed);
+    (void)pthread_mutex_destroy(&fallback->lock);
 }

@@ -1,11 +1,11 @@
 /*
- * What a protocol is to the server: a name, state of its own per loop, and what becomes of a socket
- * that was accepted for it.
+ * The interface that a protocol implements for the server: a name, per-loop state, and callbacks
+ * for accepted sockets and for the server's lifecycle.
  *
- * A protocol hands the socket to gb_conn_open (conn/conn.h). protocols.c lists the protocols of the
- * program; tests bring their own.
+ * A protocol passes each socket to gb_conn_open (conn/conn.h). protocols.c lists the program's
+ * protocols; tests define their own.
  *
- * Threads: those of a loop run on its thread; `start` before that begins, `stop` at its end.
+ * Threads: the callbacks run on the loop's thread, except `start`, which runs before that begins.
  */
 #ifndef GB_SERVER_PROTOCOL_H
 #define GB_SERVER_PROTOCOL_H
@@ -18,45 +18,48 @@ struct gb_loop;
 struct gb_listener;
 
 struct gb_protocol {
-    const char *name; /* "memcache", "http": in logs, metrics and options */
+    const char *name; /* such as "memcache" or "http"; used in logs, metrics, options */
 
-    /* A command line that talks to it, shown when the server starts: the words ADDRESS, HOST and
-     * PORT are replaced. */
+    /* An example client command, printed when the server starts. The words ADDRESS, HOST and PORT
+     * are replaced with the listener's values. */
     const char *example;
 
-    /* The last words to a plain connection for which there is no room; one over TLS is just closed.
-     * NULL: such connections wait in the kernel's queue. */
+    /* The text sent to a plain-text client that exceeds the limits; a TLS client is just
+     * disconnected. NULL: such clients wait in the kernel's backlog. */
     const char *refusal;
 
-    /* Once per loop and protocol that listens, before the first socket. `options` are those of the
-     * first of its listeners; each listener carries its own (gb_listener). *state is handed to the
-     * other calls. May be NULL. Returns GOBLIN_OK, or a fault explained in `error`: the server
-     * does not start. */
+    /* Creates the protocol's state for one loop, before any socket is accepted. Called once per
+     * loop if the protocol has a listener. `options` are those of its first listener; each
+     * gb_listener also carries its own. `*state` is passed to the other callbacks. Returns
+     * GOBLIN_OK, or an error with a message in `error`, which keeps the server from starting. May
+     * be NULL. */
     int (*start)(struct gb_loop *loop, const void *options, void **state,
                  struct goblin_error *error);
 
-    /* A connected socket, non-blocking and close-on-exec, already counted against the limits.
-     * Owns: fd, also when it fails; gb_limits_end is due once it is closed. */
+    /* Serves a connected socket, which is non-blocking, close-on-exec and already counted against
+     * the limits.
+     * Owns: takes fd, also on failure. gb_limits_end must be called once fd is closed. */
     void (*accept)(struct gb_loop *loop, void *state, const struct gb_listener *listener, int fd);
 
-    /* A socket for which there is no room, not counted against the limits. True: the protocol owns
-     * it, and answers its request with a refusal; false: it gets `refusal`. May be NULL. */
+    /* Offers the protocol a socket that exceeds the limits and is not counted against them. Returns
+     * true if the protocol takes the socket and will respond to its request with a refusal. After
+     * false the loop sends `refusal`. May be NULL. */
     bool (*refuse)(struct gb_loop *loop, void *state, const struct gb_listener *listener, int fd);
 
-    /* SIGHUP: certificates, tokens and the like are read anew. Faults are logged and leave what
-     * was there. May be NULL. */
+    /* Reloads certificates, tokens and similar files, on SIGHUP. Logs errors and keeps the old data
+     * in that case. May be NULL. */
     void (*reload)(struct gb_loop *loop, void *state);
 
-    /* Nothing is accepted any more: finish what has begun, close what is idle. Connections of ours
-     * are seen to by the loop. May be NULL. */
+    /* Called when the loop stops accepting: finish the work in progress and close idle resources.
+     * The loop itself drains the connections of conn/conn.h. May be NULL. */
     void (*drain)(struct gb_loop *loop, void *state);
 
-    /* The loop ends: whatever is open is closed now, nothing of the state stays behind. May be
+    /* Called when the loop ends: close everything that is still open and free the state. May be
      * NULL. */
     void (*stop)(struct gb_loop *loop, void *state);
 };
 
-/* The protocols of the program by name, or NULL. Static. */
+/* Returns the program's protocol with this name, a static object, or NULL if there is none. */
 const struct gb_protocol *gb_protocols_find(const char *name);
 
 #endif

@@ -1,4 +1,4 @@
-/* The pool of threads for what may block. */
+/* The pool of worker threads for blocking calls: see work.h. */
 #include "server/loop/work.h"
 
 #include <errno.h>
@@ -10,17 +10,17 @@
 #include "server/loop/loop_internal.h"
 
 struct gb_work {
-    pthread_mutex_t lock; /* of everything below; a leaf */
-    pthread_cond_t come;
+    pthread_mutex_t lock; /* guards the fields below; a leaf lock */
+    pthread_cond_t job_ready;
     struct gb_post *first;
     struct gb_post **last;
     unsigned waiting;
     unsigned idle;
     unsigned threads;
-    unsigned most_threads;
+    unsigned max_threads;
     uint64_t done;
     bool ending;
-    pthread_t ids[]; /* of `threads` */
+    pthread_t ids[]; /* the first `threads` entries are valid */
 };
 
 static struct gb_job *job_of(struct gb_post *post)
@@ -28,7 +28,8 @@ static struct gb_job *job_of(struct gb_post *post)
     return (struct gb_job *)(void *)((char *)post - offsetof(struct gb_job, post));
 }
 
-static void come_back(struct gb_post *post)
+/* Completes a job on the loop that submitted it. */
+static void on_job_done(struct gb_post *post)
 {
     struct gb_job *job = job_of(post);
     unsigned jobs = atomic_fetch_sub(&job->loop->internal->jobs, 1);
@@ -36,7 +37,7 @@ static void come_back(struct gb_post *post)
     job->done(job);
 }
 
-static struct gb_job *take_locked(struct gb_work *work)
+static struct gb_job *pop_job_locked(struct gb_work *work)
 {
     struct gb_post *post = work->first;
     work->first = post->next;
@@ -47,23 +48,23 @@ static struct gb_job *take_locked(struct gb_work *work)
     return job_of(post);
 }
 
-static void *work_on(void *arg)
+static void *run_worker(void *arg)
 {
     struct gb_work *work = arg;
     (void)pthread_mutex_lock(&work->lock);
     for (;;) {
         while (work->first == NULL && !work->ending) {
             work->idle++;
-            (void)pthread_cond_wait(&work->come, &work->lock);
+            (void)pthread_cond_wait(&work->job_ready, &work->lock);
             work->idle--;
         }
         if (work->first == NULL) {
             break;
         }
-        struct gb_job *job = take_locked(work);
+        struct gb_job *job = pop_job_locked(work);
         (void)pthread_mutex_unlock(&work->lock);
         job->run(job);
-        job->post.run = come_back;
+        job->post.run = on_job_done;
         gb_loop_post(job->loop, &job->post);
         (void)pthread_mutex_lock(&work->lock);
         work->done++;
@@ -72,25 +73,25 @@ static void *work_on(void *arg)
     return NULL;
 }
 
-static int start_locked(struct gb_work *work)
+static int start_worker_locked(struct gb_work *work)
 {
-    int rc = gb_thread_start(&work->ids[work->threads], "goblin-worker", work_on, work);
+    int rc = gb_thread_start(&work->ids[work->threads], "goblin-worker", run_worker, work);
     work->threads += rc == 0;
     return rc;
 }
 
-int gb_work_create(struct gb_work **out, unsigned most_threads)
+int gb_work_create(struct gb_work **out, unsigned max_threads)
 {
-    struct gb_work *work = calloc(1, sizeof(*work) + most_threads * sizeof(work->ids[0]));
+    struct gb_work *work = calloc(1, sizeof(*work) + max_threads * sizeof(work->ids[0]));
     if (work == NULL) {
         return -ENOMEM;
     }
     work->last = &work->first;
-    work->most_threads = most_threads;
+    work->max_threads = max_threads;
     (void)pthread_mutex_init(&work->lock, NULL);
-    (void)pthread_cond_init(&work->come, NULL);
+    (void)pthread_cond_init(&work->job_ready, NULL);
     (void)pthread_mutex_lock(&work->lock);
-    int rc = start_locked(work);
+    int rc = start_worker_locked(work);
     (void)pthread_mutex_unlock(&work->lock);
     if (rc < 0) {
         gb_work_destroy(work);
@@ -107,13 +108,13 @@ void gb_work_destroy(struct gb_work *work)
     }
     (void)pthread_mutex_lock(&work->lock);
     work->ending = true;
-    (void)pthread_cond_broadcast(&work->come);
+    (void)pthread_cond_broadcast(&work->job_ready);
     (void)pthread_mutex_unlock(&work->lock);
-    /* No more are started: who would submit a job has ended. */
+    /* `threads` is stable without the lock: all loops, which alone submit jobs, have ended. */
     for (unsigned i = 0; i < work->threads; i++) {
         (void)pthread_join(work->ids[i], NULL);
     }
-    (void)pthread_cond_destroy(&work->come);
+    (void)pthread_cond_destroy(&work->job_ready);
     (void)pthread_mutex_destroy(&work->lock);
     free(work);
 }
@@ -122,16 +123,16 @@ void gb_work_submit(struct gb_work *work, struct gb_loop *loop, struct gb_job *j
 {
     job->loop = loop;
     job->post.next = NULL;
-    atomic_fetch_add(&loop->internal->jobs, 1); /* the loop does not end before it is back */
+    atomic_fetch_add(&loop->internal->jobs, 1); /* keeps the loop running until on_job_done */
     (void)pthread_mutex_lock(&work->lock);
     GB_ASSERT(!work->ending);
     *work->last = &job->post;
     work->last = &job->post.next;
     work->waiting++;
-    if (work->waiting > work->idle && work->threads < work->most_threads) {
-        (void)start_locked(work); /* else those there are do it, later */
+    if (work->waiting > work->idle && work->threads < work->max_threads) {
+        (void)start_worker_locked(work); /* on failure an existing thread runs the job later */
     }
-    (void)pthread_cond_signal(&work->come);
+    (void)pthread_cond_signal(&work->job_ready);
     (void)pthread_mutex_unlock(&work->lock);
 }
 

@@ -1,11 +1,11 @@
 /*
- * Threads for whatever may block: puts that must wait for a device, durable ones, streams, sync and
- * clear, walks over the store.
+ * The pool of worker threads for calls that may block: puts that wait for a device, durable puts,
+ * streams, syncs, clears and walks over the store.
  *
- * A job is embedded in what it is about. `run` is called on a worker, then `done` on the loop that
- * asked, never before gb_work_submit has returned. Threads are started as jobs come and find none
- * idle, up to a limit: group commit wants many waiters at once. Jobs start in the order they came.
- * No job may wait for another one.
+ * A job is embedded in its request. Its `run` is called on a worker, and then its `done` on the
+ * loop that submitted it, never before gb_work_submit has returned. Jobs start in the order of
+ * submission. A job that finds no idle worker starts a new one, up to a limit, because group commit
+ * works best with many concurrent waiters. No job may wait for another job.
  */
 #ifndef GB_SERVER_WORK_H
 #define GB_SERVER_WORK_H
@@ -17,7 +17,7 @@
 struct gb_work;
 
 struct gb_job {
-    struct gb_post post; /* the way back; next in the line of jobs until then */
+    struct gb_post post; /* links the job into the pool's queue, then posts it to its loop */
     struct gb_loop *loop;
     void (*run)(struct gb_job *job);
     void (*done)(struct gb_job *job);
@@ -30,15 +30,16 @@ struct gb_work_counts {
     uint64_t done;
 };
 
-/* Errors: -ENOMEM, -EAGAIN (not even one thread). */
-int gb_work_create(struct gb_work **out, unsigned most_threads);
+/* Creates the pool with one thread. Errors: -ENOMEM; -EAGAIN if that thread cannot be started. */
+int gb_work_create(struct gb_work **out, unsigned max_threads);
 
-/* Waits for all jobs to have run, and joins the threads. Loops must still take posts, or have no
- * job under way. NULL is fine. */
+/* Waits until all jobs have run, joins the threads and frees the pool. A loop with a job in
+ * progress must still accept posts. `work` may be NULL. */
 void gb_work_destroy(struct gb_work *work);
 
-/* Owns: the job is the pool's until `done`. Never fails: a thread that cannot be started leaves the
- * job to those there are. Threads: that of `loop`. */
+/* Queues a job. Never fails: if no further thread can be started, an existing one runs the job.
+ * Owns: the pool owns the job until `done` is called.
+ * Threads: the thread of `loop`. */
 void gb_work_submit(struct gb_work *work, struct gb_loop *loop, struct gb_job *job);
 
 /* Threads: any. */
