@@ -1,4 +1,4 @@
-/* The protocols of the program. */
+/* The table of the protocols that the program serves. */
 #include <string.h>
 
 #include "server/grpc/grpc.h"
@@ -6,7 +6,7 @@
 #include "server/loop/protocol.h"
 #include "server/memcache/memcache.h"
 
-/* In the order in which help and start-up name them; NULL ends the list. */
+/* Help and start-up messages list the protocols in this order. NULL ends the list. */
 static const struct gb_protocol *const protocols[] = {
     &gb_memcache_protocol,
     &gb_http_protocol,

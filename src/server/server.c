@@ -1,4 +1,7 @@
-/* The server put together and taken apart. */
+/*
+ * Builds a server from its parts (log, store, listeners, workers, backend, origin and loops),
+ * drains it, and destroys it.
+ */
 #include "server/server.h"
 
 #include <errno.h>
@@ -24,9 +27,10 @@
 
 #define DRAIN_STEP_NS 5000000
 
-/* ---- what is to be ------------------------------------------------------------------------- */
+/* ---- options -------------------------------------------------------------------------------- */
 
-static void choose(struct gb_server *server, const struct gb_server_options *options)
+/* Copies the options into the server, fills in defaults and sizes them for this host. */
+static void resolve_options(struct gb_server *server, const struct gb_server_options *options)
 {
     struct gb_host host;
     gb_host_read(&host);
@@ -60,7 +64,7 @@ int gb_server_check(const struct gb_server_options *options, struct goblin_error
     if (server == NULL) {
         return -ENOMEM;
     }
-    choose(server, options);
+    resolve_options(server, options);
     int rc = GOBLIN_OK;
     const uint64_t network = server->limits.set.network_bytes;
     if (network >= server->options.memory_bytes) {
@@ -112,16 +116,18 @@ bool gb_server_is_exposed(const struct gb_listener *listener)
     return !local;
 }
 
+/* Opens the sockets for one configured address, and adds a listener for each address that it
+ * resolves to. Addresses beyond GB_LOOP_LISTENERS_MAX are closed again. */
 static int add_listener(struct gb_server *server, const struct gb_server_listen *listen,
                         struct goblin_error *error)
 {
     struct gb_listen_place places[GB_LISTEN_PLACES_MAX];
-    const struct gb_listen_options how = {
+    const struct gb_listen_options listen_options = {
         .sockets = server->options.threads,
         .backlog = server->options.backlog,
         .unix_mode = server->options.unix_mode,
     };
-    int count = gb_listen_open(places, listen->address, &how, error);
+    int count = gb_listen_open(places, listen->address, &listen_options, error);
     if (count < 0) {
         return count;
     }
@@ -178,6 +184,7 @@ static void close_listeners(struct gb_server *server)
 
 /* ---- loops --------------------------------------------------------------------------------- */
 
+/* Starts each protocol that has a listener on this loop, once. */
 static int start_protocols(struct gb_server *server, struct gb_loop *loop,
                            struct goblin_error *error)
 {
@@ -205,12 +212,13 @@ static int start_protocols(struct gb_server *server, struct gb_loop *loop,
     return GOBLIN_OK;
 }
 
-static int listen_on(struct gb_server *server, struct gb_loop *loop)
+/* Gives the loop its socket of each listener. */
+static int assign_listen_sockets(struct gb_server *server, struct gb_loop *loop)
 {
     for (unsigned i = 0; i < server->listener_count; i++) {
         struct gb_listen_place *place = &server->places[i];
         if (loop->number >= place->fd_count) {
-            continue; /* a unix socket, which is loop 0's */
+            continue; /* a unix socket, which only loop 0 serves */
         }
         int fd = place->fds[loop->number];
         place->fds[loop->number] = -1;
@@ -256,7 +264,7 @@ static int create_loops(struct gb_server *server, struct goblin_error *error)
         server->loop_count = i + 1;
         rc = start_protocols(server, server->context.loops[i], error);
         if (rc >= 0) {
-            rc = listen_on(server, server->context.loops[i]);
+            rc = assign_listen_sockets(server, server->context.loops[i]);
         }
         if (rc < 0) {
             return rc;
@@ -276,10 +284,12 @@ static int start_loops(struct gb_server *server)
     return GOBLIN_OK;
 }
 
-/* ---- files that say where it is ------------------------------------------------------------ */
+/* ---- the pid file and the port file --------------------------------------------------------- */
 
-static int write_file(const char *name, const struct gb_server *server, bool ports,
-                      struct goblin_error *error)
+/* Writes the port file if `ports` is set, and otherwise the pid file. Does nothing without a
+ * name. */
+static int write_pid_or_port_file(const char *name, const struct gb_server *server, bool ports,
+                                  struct goblin_error *error)
 {
     if (name == NULL) {
         return GOBLIN_OK;
@@ -312,18 +322,18 @@ static void log_listeners(struct gb_server *server)
     }
 }
 
-/* ---- life ---------------------------------------------------------------------------------- */
+/* ---- lifecycle ------------------------------------------------------------------------------ */
 
 static int64_t monotonic_ms(void)
 {
     return (int64_t)(gb_clock_ns() / 1000000);
 }
 
-static void ask_to_end(struct gb_server *server)
+static void request_stop(struct gb_server *server)
 {
     atomic_store(&server->end_asked, true);
     if (server->runs) {
-        (void)kill(getpid(), SIGTERM); /* blocked in all threads: the main one takes it */
+        (void)kill(getpid(), SIGTERM); /* blocked in all threads; the main thread waits for it */
     }
 }
 
@@ -336,7 +346,7 @@ static void fill_context(struct gb_server *server)
     context->server = server;
     context->read_gauges = gb_server_read_gauges;
     context->reload = gb_server_reload;
-    context->shut_down = ask_to_end;
+    context->shut_down = request_stop;
 }
 
 static int create_backend(struct gb_server *server, struct goblin_error *error)
@@ -346,23 +356,25 @@ static int create_backend(struct gb_server *server, struct goblin_error *error)
         return options->create_backend(&server->backend, options->create_backend_arg, server->store,
                                        server->log, error);
     }
-    const struct gb_backend_local_options how = {
+    const struct gb_backend_local_options backend_options = {
         .store = server->store,
         .work = server->work,
         .spool_dir = options->store.dirs[0],
         .streams = server->limits.set.streams,
         .durability = server->options.store.durability,
     };
-    return gb_backend_create_local(&server->backend, &how);
+    return gb_backend_create_local(&server->backend, &backend_options);
 }
 
-static const struct gb_replicated_ops *replicated(const struct gb_server *server)
+/* Returns the backend's cluster operations, or NULL if the server is not a cluster node. */
+static const struct gb_replicated_ops *replicated_ops(const struct gb_server *server)
 {
     return server->backend != NULL ? server->backend->ops->replicated : NULL;
 }
 
-/* Listeners come first, so that an address in use costs no recovery and early clients wait. But a
- * router must not see a cache with a limit on its downtime before that is judged. */
+/* Opens the listeners first, so that an address in use is reported before a long recovery, and
+ * early clients wait in the backlog. A cache with max_downtime_ms opens its store first instead: a
+ * router must not see it before its downtime has been checked. */
 static int open_store_and_listeners(struct gb_server *server, struct goblin_error *error)
 {
     if (server->options.store.max_downtime_ms != 0) {
@@ -373,7 +385,9 @@ static int open_store_and_listeners(struct gb_server *server, struct goblin_erro
     return rc < 0 ? rc : gb_server_open_store(server, error);
 }
 
-static int build(struct gb_server *server, struct goblin_error *error)
+/* Creates and starts the parts in dependency order, and stops at the first error. The caller then
+ * cleans up with destroy_server. */
+static int build_server(struct gb_server *server, struct goblin_error *error)
 {
     int rc = gb_log_open(&server->log, &server->options.log, error);
     if (rc >= 0) {
@@ -386,7 +400,7 @@ static int build(struct gb_server *server, struct goblin_error *error)
     if (rc >= 0) {
         rc = create_backend(server, error);
     }
-    if (rc >= 0 && server->options.origin.url != NULL && replicated(server) != NULL) {
+    if (rc >= 0 && server->options.origin.url != NULL && replicated_ops(server) != NULL) {
         rc = gb_explain_option(error, "a cluster node cannot have an origin");
     }
     if (rc >= 0 && server->options.origin.url != NULL) {
@@ -407,22 +421,23 @@ static int build(struct gb_server *server, struct goblin_error *error)
         rc = start_loops(server);
     }
     if (rc >= 0) {
-        rc = write_file(server->options.pid_file, server, false, error);
+        rc = write_pid_or_port_file(server->options.pid_file, server, false, error);
     }
     if (rc >= 0) {
-        rc = write_file(server->options.port_file, server, true, error);
+        rc = write_pid_or_port_file(server->options.port_file, server, true, error);
     }
     return rc;
 }
 
-/* What there is of it. Returns what goblin_close does. */
-static int take_apart(struct gb_server *server)
+/* Stops and frees a server, which may be only partly built. Returns the result of goblin_close. */
+static int destroy_server(struct gb_server *server)
 {
+    /* Loops post sockets to each other, so all must stop accepting before the first one ends. */
     for (unsigned i = 0; i < server->loop_count; i++) {
         gb_loop_quiesce(server->context.loops[i]);
     }
-    if (replicated(server) != NULL) {
-        replicated(server)->stop(server->backend);
+    if (replicated_ops(server) != NULL) {
+        replicated_ops(server)->stop(server->backend);
     }
     for (unsigned i = 0; i < server->loop_count; i++) {
         gb_loop_stop(server->context.loops[i]);
@@ -458,14 +473,14 @@ int gb_server_start(struct gb_server **out, const struct gb_server_options *opti
     if (server == NULL) {
         return -ENOMEM;
     }
-    choose(server, options);
+    resolve_options(server, options);
     fill_context(server);
-    int rc = build(server, error);
+    int rc = build_server(server, error);
     if (rc < 0) {
         if (error->text[0] == '\0') {
             gb_explain_set(error, "start: %s", goblin_strerror(rc));
         }
-        (void)take_apart(server);
+        (void)destroy_server(server);
         return rc;
     }
     atomic_store(&server->context.ready, true);
@@ -486,8 +501,8 @@ void gb_server_drain(struct gb_server *server)
     atomic_store(&server->context.ready, false);
     server->drain_until_ms = monotonic_ms() + server->limits.set.drain_ms;
     gb_log_event(server->log, GOBLIN_LOG_INFO, "draining", NULL, 0);
-    if (replicated(server) != NULL) {
-        replicated(server)->drain(server->backend);
+    if (replicated_ops(server) != NULL) {
+        replicated_ops(server)->drain(server->backend);
     }
     for (unsigned i = 0; i < server->loop_count; i++) {
         gb_loop_drain(server->context.loops[i]);
@@ -507,14 +522,14 @@ int gb_server_stop(struct gb_server *server)
         (void)nanosleep(&(struct timespec){.tv_nsec = DRAIN_STEP_NS}, NULL);
     }
     gb_log_event(server->log, GOBLIN_LOG_INFO, "stopping", NULL, 0);
-    return take_apart(server);
+    return destroy_server(server);
 }
 
 void gb_server_reload(struct gb_server *server)
 {
     gb_log_reopen(server->log);
-    if (replicated(server) != NULL) {
-        replicated(server)->reload(server->backend);
+    if (replicated_ops(server) != NULL) {
+        replicated_ops(server)->reload(server->backend);
     }
     for (unsigned i = 0; i < server->loop_count; i++) {
         gb_loop_reload(server->context.loops[i]);

@@ -1,13 +1,13 @@
 /*
- * The server as a whole: what src/cli fills in and runs. Protocols see it as loop/context.h.
+ * The whole server, which src/cli configures and runs. Protocols see it through loop/context.h.
  *
- * gb_server_run is the life of a process: it opens the store and the listeners, runs the loops,
- * tells systemd (if it listens) how it goes, and returns when SIGTERM or SIGINT has been obeyed.
- * gb_server_start and gb_server_stop are the same without signals, for tests.
+ * gb_server_run is the main function of a server process. It opens the store and the listeners,
+ * runs the loops, reports its state to systemd if present, and returns after a shutdown. Tests use
+ * gb_server_start and gb_server_stop, which do the same without signals.
  *
- * Signals: SIGTERM, SIGINT, SIGUSR1: after drain_delay_ms, drain (stop accepting, finish what has
- * begun up to drain_ms, close the store); each further one ends a wait. SIGHUP: reopen logs, reload
- * what protocols read from files.
+ * SIGTERM, SIGINT and SIGUSR1 start a shutdown: after drain_delay_ms the server stops accepting,
+ * gives requests in progress up to drain_ms, and closes the store. Each further such signal skips
+ * one of these waits. SIGHUP reopens the logs and makes the protocols reload their files.
  */
 #ifndef GB_SERVER_SERVER_H
 #define GB_SERVER_SERVER_H
@@ -31,41 +31,45 @@ struct gb_server;
 
 #define GB_SERVER_ADDRESSES_MAX 16u
 
-/* Where one protocol is served. */
+/* An address at which to serve one protocol. */
 struct gb_server_listen {
     const struct gb_protocol *protocol;
-    const void *options;    /* the protocol's own; lives as long as the server */
-    const char *address;    /* "127.0.0.1:11211", "[::1]:0", ":11211" (all), "/run/x.sock",
-                            "unix:relative.sock"; a name is resolved */
-    const char *if_exposed; /* a warning for when other hosts can reach it; may be NULL */
+    const void *options; /* protocol-specific; must outlive the server */
+    /* "127.0.0.1:11211", "[::1]:0", ":11211" (all addresses), "/run/x.sock" or
+     * "unix:relative.sock". A host name is resolved. */
+    const char *address;
+    const char *if_exposed; /* logged if other hosts can reach the address; may be NULL */
     bool tls;
     bool admin;
-    bool keeps_idle; /* its connections have no idle timeout unless limits.idle_ms gives one */
+    bool keeps_idle; /* no idle timeout unless limits.idle_ms is set explicitly */
 };
 
 struct gb_server_options {
-    struct goblin_options store; /* memory_bytes is set by the server, log and clocks as they are */
+    struct goblin_options store; /* the server sets memory_bytes; it keeps a given log and clock */
     uint64_t memory_bytes;       /* engine and network together; 0: 256 MiB, less on a small host */
     const enum goblin_mode *asked_mode; /* as goblin_resize_options.mode; may be NULL */
     const char *no_create_flag; /* the option that cleared store.create, for messages; or NULL */
-    const char *config_file;    /* where the options came from, to warn of changes; may be NULL */
+    const char *config_file;    /* the options' source, to warn if it changes; may be NULL */
 
     struct gb_server_listen listen[GB_SERVER_ADDRESSES_MAX];
     size_t listen_count;
-    unsigned unix_mode;    /* permissions of unix sockets; 0: 0700 */
-    int backlog;           /* 0: 1024 */
-    const char *port_file; /* written once all listen: a line "PROTOCOL ADDRESS" each; NULL: none */
+    unsigned unix_mode; /* permissions of unix sockets; 0: 0700 */
+    int backlog;        /* 0: 1024 */
+    /* Gets one line "PROTOCOL ADDRESS" per listener once all are listening; NULL: no file. */
+    const char *port_file;
     const char *pid_file;
 
-    unsigned threads; /* loops, lowered to what fits (sizing.h); 0: one per usable CPU */
+    unsigned threads; /* loops, lowered to fit the host (sizing.h); 0: one per usable CPU */
     struct gb_limits_options limits;
-    bool fit_connections;   /* lower limits.connections to what the open-file limit leaves */
-    int64_t drain_delay_ms; /* gb_server_run serves so long after a signal, but is not ready */
+    bool fit_connections; /* lower limits.connections to fit the open-file limit */
+    /* After a signal, gb_server_run keeps serving for this long while it reports that it is not
+     * ready. */
+    int64_t drain_delay_ms;
     struct gb_log_options log;
     struct gb_origin_options origin;
-    bool quiet_start; /* no words about how to talk to it on standard output */
+    bool quiet_start; /* print no addresses or examples on standard output */
 
-    /* Creates another backend than the local one over the store; may be NULL. */
+    /* Creates a backend over the store, such as a cluster node. NULL: use the local backend. */
     int (*create_backend)(struct gb_backend **out, void *arg, struct goblin *store,
                           struct gb_log *log, struct goblin_error *error);
     void *create_backend_arg;
@@ -81,30 +85,33 @@ struct gb_server_options {
     void *clock_arg;
 };
 
-/* Returns GOBLIN_OK after a drained end, or the fault, explained. */
+/* Runs the server until a shutdown. Returns GOBLIN_OK after a clean shutdown, or an error
+ * with a message in `error`. */
 int gb_server_run(const struct gb_server_options *options, struct goblin_error *error);
 
-/* Looks at everything that can be looked at without opening anything. */
+/* Validates the options as far as that is possible without opening anything. */
 int gb_server_check(const struct gb_server_options *options, struct goblin_error *error);
-/* For --check-config, after that: the store, the files and the addresses. Changes nothing, and
- * works beside a running server. */
+/* Checks the store, the files and the addresses, for --check-config; call after gb_server_check.
+ * Changes nothing, and works while a server is running on them. */
 int gb_server_check_files(const struct gb_server_options *options, struct goblin_error *error);
 
-/* Returns when all listeners accept. Owns: options are copied, not what they point to. */
+/* Starts a server, and returns once all listeners accept.
+ * Owns: copies *options, but not the data that its pointers refer to. */
 int gb_server_start(struct gb_server **out, const struct gb_server_options *options,
                     struct goblin_error *error);
-/* Begins to drain; returns at once. Threads: any. */
+/* Starts draining and returns at once. Threads: any. */
 void gb_server_drain(struct gb_server *server);
-/* Drains, ends after drain_ms at the latest, closes the store. Returns what goblin_close does. */
+/* Drains for at most drain_ms, closes the store and frees the server. Returns the result of
+ * goblin_close. */
 int gb_server_stop(struct gb_server *server);
 void gb_server_reload(struct gb_server *server);
 
-/* Whether a listener's address is neither loopback nor a unix socket. */
+/* Returns whether a listener's address is neither loopback nor a unix socket. */
 bool gb_server_is_exposed(const struct gb_listener *listener);
 
 /* ---- a running server. Threads: any -------------------------------------------------------- */
 
-/* The whole machine is ready: the store is open, all listeners accept, it is not draining. */
+/* Returns whether the store is open, all listeners accept, and the server is not draining. */
 bool gb_server_ready(const struct gb_server *server);
 
 unsigned gb_server_loop_count(const struct gb_server *server);

@@ -1,4 +1,7 @@
-/* The server from the inside: server.c puts it together, server_run.c is the life of a process. */
+/*
+ * The server's private state. server.c builds and destroys it, server_store.c opens its store, and
+ * server_run.c runs it as a process.
+ */
 #ifndef GB_SERVER_SERVER_INTERNAL_H
 #define GB_SERVER_SERVER_INTERNAL_H
 
@@ -10,7 +13,7 @@
 #include "server/sizing.h"
 
 struct gb_server {
-    struct gb_server_options options; /* with what was left to us filled in; constant */
+    struct gb_server_options options; /* with all defaults filled in; constant */
     struct gb_sizing sizing;
     struct gb_limits limits;
     struct gb_log *log;
@@ -19,28 +22,30 @@ struct gb_server {
     struct gb_backend *backend;
     struct gb_suspects suspects;
 
-    struct gb_listener listeners[GB_LOOP_LISTENERS_MAX]; /* constant once loops run */
+    struct gb_listener listeners[GB_LOOP_LISTENERS_MAX]; /* constant once the loops run */
     struct gb_listen_place places[GB_LOOP_LISTENERS_MAX];
     unsigned listener_count;
 
     struct gb_context context; /* owns the loops and the origin */
-    unsigned loop_count;       /* created so far */
+    unsigned loop_count;       /* loops created so far */
 
     int64_t drain_until_ms;
     _Atomic bool draining;
     _Atomic bool end_asked;
     bool ready_once;
-    bool hurry; /* the end waits for nobody any more */
+    bool hurry; /* gb_server_stop does not wait for connections */
 
-    _Atomic bool runs; /* gb_server_run waits for signals */
+    _Atomic bool runs; /* gb_server_run is waiting for signals */
 };
 
-/* Resizes a cache first if its options ask for another size or more drives. */
+/* Opens or creates the store. First resizes a cache whose options request another size or more
+ * drives. */
 int gb_server_open_store(struct gb_server *server, struct goblin_error *error);
 
-/* What the port file and the logs call it. */
+/* Returns the listener's name in the port file and the logs: "admin", or its protocol's name. */
 const char *gb_server_listener_name(const struct gb_listener *listener);
 
+/* Returns whether all connections have closed or the drain's deadline has passed. */
 bool gb_server_drained(const struct gb_server *server);
 bool gb_server_end_asked(const struct gb_server *server);
 

@@ -1,8 +1,9 @@
 /*
- * The life of a process: signals, systemd, the words at the start.
+ * Runs the server as a process: signals, systemd notifications and the start-up message.
  *
- * Signals are blocked in every thread and taken by the main one, which does nothing else but ask
- * the loops, for the watchdog, whether they still turn. A node's disk must answer as well.
+ * Signals are blocked in every thread, and the main thread waits for them. Between signals it
+ * serves systemd's watchdog, which it notifies only while every loop responds and, on a cluster
+ * node, the disk is not stalled.
  */
 #include <errno.h>
 #include <malloc.h>
@@ -25,28 +26,30 @@
 #include "server/server_internal.h"
 #include "server/util/patience.h"
 
-#define WAIT_MOST_MS  1000
-#define MANY          1024u /* connections, whose memory is worth giving back */
-#define DRAIN_STEP_MS 5
+#define WAIT_MAX_MS      1000
+#define MANY_CONNECTIONS 1024u /* from this peak on, freed memory is worth returning */
+#define DRAIN_STEP_MS    5
 
-/* A loop's sign of life. */
-struct pulse {
+/* A post that a loop runs to show that it is responsive. */
+struct heartbeat {
     struct gb_post post;
-    _Atomic bool came;
+    _Atomic bool responded;
 };
 
 struct process {
     struct gb_server *server;
     sigset_t signals;
-    struct pulse *pulses;           /* one per loop */
-    int64_t wait_ms;                /* between two looks */
-    struct timespec config_changed; /* of options.config_file, at the start */
-    bool watched;
-    unsigned peak; /* of connections, since memory was given back to the system */
+    struct heartbeat *heartbeats;   /* one per loop */
+    int64_t wait_ms;                /* longest wait for a signal between periodic checks */
+    struct timespec config_changed; /* ctime of options.config_file at the start */
+    /* systemd's watchdog is enabled. */
+    bool watchdog_enabled;
+    unsigned peak; /* most connections since memory was last returned to the system */
 };
 
-/* ---- words --------------------------------------------------------------------------------- */
+/* ---- the start-up message ------------------------------------------------------------------- */
 
+/* Prints the protocol's example command, with ADDRESS, HOST and PORT replaced. */
 static void print_example(const struct gb_listener *listener)
 {
     const char *colon = strrchr(listener->address, ':');
@@ -92,16 +95,16 @@ static void print_start(struct gb_server *server)
         }
     }
     if (fflush(stdout) != 0 && errno == EBADF) {
-        clearerr(stdout); /* a server started without standard output has not failed */
+        clearerr(stdout); /* running without standard output is not an error */
     }
 }
 
 /* ---- watchdog ------------------------------------------------------------------------------ */
 
-static void beat(struct gb_post *post)
+static void on_heartbeat(struct gb_post *post)
 {
-    struct pulse *pulse = (struct pulse *)(void *)post;
-    atomic_store(&pulse->came, true);
+    struct heartbeat *heartbeat = (struct heartbeat *)(void *)post;
+    atomic_store(&heartbeat->responded, true);
 }
 
 static bool is_stalled(struct gb_backend *backend)
@@ -113,44 +116,46 @@ static bool is_stalled(struct gb_backend *backend)
     return status.stalled != 0;
 }
 
-static void ask_pulse(struct process *process)
+/* Notifies systemd's watchdog if every loop has run its last heartbeat and the disk is not stalled,
+ * and then posts new heartbeats. */
+static void feed_watchdog(struct process *process)
 {
-    bool all = !is_stalled(process->server->backend);
+    bool healthy = !is_stalled(process->server->backend);
     for (unsigned i = 0; i < process->server->loop_count; i++) {
-        all = all && atomic_load(&process->pulses[i].came);
+        healthy = healthy && atomic_load(&process->heartbeats[i].responded);
     }
-    if (!all) {
-        return; /* who has been asked and does not answer is not asked again */
+    if (!healthy) {
+        return; /* a heartbeat that is still queued must not be posted again */
     }
     (void)sd_notify(0, "WATCHDOG=1");
     for (unsigned i = 0; i < process->server->loop_count; i++) {
-        atomic_store(&process->pulses[i].came, false);
-        process->pulses[i].post.run = beat;
-        gb_loop_post(process->server->context.loops[i], &process->pulses[i].post);
+        atomic_store(&process->heartbeats[i].responded, false);
+        process->heartbeats[i].post.run = on_heartbeat;
+        gb_loop_post(process->server->context.loops[i], &process->heartbeats[i].post);
     }
 }
 
 static int prepare_watchdog(struct process *process)
 {
     uint64_t interval_us = 0;
-    process->wait_ms = WAIT_MOST_MS;
-    process->watched = sd_watchdog_enabled(0, &interval_us) > 0;
-    process->pulses = calloc(process->server->loop_count, sizeof(struct pulse));
-    if (process->pulses == NULL) {
+    process->wait_ms = WAIT_MAX_MS;
+    process->watchdog_enabled = sd_watchdog_enabled(0, &interval_us) > 0;
+    process->heartbeats = calloc(process->server->loop_count, sizeof(struct heartbeat));
+    if (process->heartbeats == NULL) {
         return -ENOMEM;
     }
     for (unsigned i = 0; i < process->server->loop_count; i++) {
-        atomic_init(&process->pulses[i].came, true);
+        atomic_init(&process->heartbeats[i].responded, true);
     }
-    if (process->watched) {
-        process->wait_ms = (int64_t)gb_max(1, gb_min(WAIT_MOST_MS, interval_us / 1000 / 3));
+    if (process->watchdog_enabled) {
+        process->wait_ms = (int64_t)gb_max(1, gb_min(WAIT_MAX_MS, interval_us / 1000 / 3));
     }
     return GOBLIN_OK;
 }
 
 /* ---- signals ------------------------------------------------------------------------------- */
 
-/* The next signal, or 0 after wait_ms. */
+/* Returns the next signal, or 0 if none arrives within wait_ms. */
 static int next_signal(const struct process *process, int64_t wait_ms)
 {
     const struct timespec timeout = {
@@ -161,19 +166,19 @@ static int next_signal(const struct process *process, int64_t wait_ms)
     return signal > 0 ? signal : 0;
 }
 
-static bool asks_to_end(int signal)
+static bool is_stop_signal(int signal)
 {
     return signal == SIGTERM || signal == SIGINT || signal == SIGUSR1;
 }
 
-/* When the file last changed; zero if there is none. */
+/* Returns the time of the file's last change, or zero if there is no file. */
 static struct timespec change_time(const char *path)
 {
     struct stat status;
     return path != NULL && stat(path, &status) == 0 ? status.st_ctim : (struct timespec){0};
 }
 
-/* Whoever edits the options and reloads must not believe that they apply. */
+/* Warns if the configuration file has changed, because a reload does not apply new options. */
 static void warn_of_new_options(const struct process *process)
 {
     const char *path = process->server->options.config_file;
@@ -187,7 +192,7 @@ static void warn_of_new_options(const struct process *process)
     }
 }
 
-static void reload(const struct process *process)
+static void reload_server(const struct process *process)
 {
     struct gb_server *server = process->server;
     (void)sd_notifyf(0, "RELOADING=1\nMONOTONIC_USEC=%llu",
@@ -197,38 +202,41 @@ static void reload(const struct process *process)
     (void)sd_notify(0, "READY=1");
 }
 
-/* The C library keeps what many connections have taken, in case they come again. */
-static void give_memory_back(struct process *process)
+/* Returns free memory to the system once the connections have fallen to a quarter of a high peak.
+ * The C library would otherwise keep it for reuse. */
+static void maybe_trim_memory(struct process *process)
 {
     unsigned now = atomic_load_explicit(&process->server->limits.connections, memory_order_relaxed);
     if (now > process->peak) {
         process->peak = now;
     }
-    if (process->peak >= MANY && now < process->peak / 4) {
+    if (process->peak >= MANY_CONNECTIONS && now < process->peak / 4) {
         (void)malloc_trim(0);
         process->peak = now;
     }
 }
 
-static void wait_for_the_end(struct process *process)
+/* Handles reloads and periodic checks until a signal or a client requests a shutdown. */
+static void serve_until_stop(struct process *process)
 {
     for (;;) {
         int signal = next_signal(process, process->wait_ms);
-        if (asks_to_end(signal) || gb_server_end_asked(process->server)) {
+        if (is_stop_signal(signal) || gb_server_end_asked(process->server)) {
             return;
         }
         if (signal == SIGHUP) {
-            reload(process);
+            reload_server(process);
         }
-        if (process->watched) {
-            ask_pulse(process);
+        if (process->watchdog_enabled) {
+            feed_watchdog(process);
         }
-        give_memory_back(process);
+        maybe_trim_memory(process);
     }
 }
 
-/* Keeps serving while /readyz says 503, so that a balancer can take the server out first. */
-static void delay(struct process *process)
+/* Keeps serving for drain_delay_ms while /readyz returns 503, so that a load balancer can remove
+ * the server first. Another stop signal ends the delay. */
+static void delay_drain(struct process *process)
 {
     struct gb_server *server = process->server;
     int64_t left_ms = server->options.drain_delay_ms;
@@ -241,29 +249,29 @@ static void delay(struct process *process)
                      (long long)(left_ms + server->limits.set.drain_ms) * 1000);
     for (; left_ms > 0; left_ms = (int64_t)(until_ms - gb_clock_ns() / 1000000)) {
         int signal = next_signal(process, left_ms < process->wait_ms ? left_ms : process->wait_ms);
-        if (asks_to_end(signal)) {
+        if (is_stop_signal(signal)) {
             return;
         }
         if (signal == SIGHUP) {
             gb_server_reload(server);
         }
-        if (process->watched) {
-            ask_pulse(process);
+        if (process->watchdog_enabled) {
+            feed_watchdog(process);
         }
     }
 }
 
-static void drain(struct process *process)
+static void drain_server(struct process *process)
 {
     (void)sd_notify(0, "STOPPING=1");
     if (process->server->options.drain_delay_ms > 0) {
-        delay(process);
+        delay_drain(process);
     }
     gb_server_drain(process->server);
     while (!gb_server_drained(process->server)) {
         int signal = next_signal(process, DRAIN_STEP_MS);
-        if (asks_to_end(signal)) {
-            break; /* asked a second time */
+        if (is_stop_signal(signal)) {
+            break; /* another signal ends the wait */
         }
     }
     process->server->hurry = true;
@@ -279,10 +287,12 @@ int gb_server_run(const struct gb_server_options *options, struct goblin_error *
     (void)sigaddset(&process.signals, SIGUSR1);
     (void)sigaddset(&process.signals, SIGHUP);
     (void)pthread_sigmask(SIG_BLOCK, &process.signals, &before);
-    struct gb_patience patience;
-    gb_patience_begin(&patience);
+    /* Opening or closing a large store takes long, so keep extending systemd's timeout
+     * meanwhile. */
+    struct gb_patience extension;
+    gb_patience_begin(&extension);
     int rc = gb_server_start(&process.server, options, error);
-    gb_patience_end(&patience);
+    gb_patience_end(&extension);
     if (rc < 0) {
         goto unblock;
     }
@@ -295,17 +305,17 @@ int gb_server_run(const struct gb_server_options *options, struct goblin_error *
             print_start(process.server);
         }
         (void)sd_notify(0, "READY=1");
-        wait_for_the_end(&process);
-        drain(&process);
+        serve_until_stop(&process);
+        drain_server(&process);
     }
-    gb_patience_begin(&patience);
+    gb_patience_begin(&extension);
     int closed = gb_server_stop(process.server);
-    gb_patience_end(&patience);
+    gb_patience_end(&extension);
     if (rc >= 0 && closed < 0) {
         rc = closed;
         gb_explain_set(error, "close: %s", goblin_strerror(rc));
     }
-    free(process.pulses);
+    free(process.heartbeats);
 unblock:
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     return rc;

@@ -1,4 +1,7 @@
-/* The server's store and files: opening the one, and checking both without a start. */
+/*
+ * Opens the server's store, resizing a cache first if necessary. Also checks the store, files and
+ * addresses for --check-config, without starting a server.
+ */
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -13,8 +16,9 @@
 #include "base/explain.h"
 #include "server/server_internal.h"
 
-#define OBJECT_BYTES    88u /* of RAM, for a 20-byte key with nothing resident */
-#define INDEXED_PERCENT 85u /* of the store's memory; the rest is buffers and free blocks */
+#define OBJECT_BYTES    88u /* RAM per object with a 20-byte key and no resident bytes */
+/* The store's memory that can index objects; the rest is buffers and free blocks. */
+#define INDEXED_PERCENT 85u
 
 /* ---- opening ------------------------------------------------------------------------------- */
 
@@ -34,9 +38,11 @@ static void log_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
     }
 }
 
+/* Logs the downtime, and how many objects the open kept and dropped. */
 static void log_start(struct gb_server *server, const struct goblin_stats *stats)
 {
-    uint64_t found = stats->objects + stats->left_expired; /* some may be gone already */
+    /* Includes expired objects that have already been removed. */
+    uint64_t found = stats->objects + stats->left_expired;
     const struct gb_log_field known = GB_LOG_NUMBER("downtime_ms", stats->downtime_ms);
     const struct gb_log_field unknown = GB_LOG_TEXT("downtime_ms", "unknown");
     const struct gb_log_field fields[] = {
@@ -50,6 +56,7 @@ static void log_start(struct gb_server *server, const struct goblin_stats *stats
                   stats->expired_at_open > 0 ? 4 : 3);
 }
 
+/* Logs the number of objects, and an estimate of how many the store's memory can index. */
 static void log_capacity(struct gb_server *server, const struct goblin_stats *stats,
                          uint64_t memory_bytes)
 {
@@ -71,8 +78,8 @@ static void log_creation(struct gb_server *server, const struct goblin_options *
     gb_log_always(server->log, GOBLIN_LOG_INFO, "created", fields, 3);
 }
 
-/* Gives a cache the size, drives and mode that the options ask for. Returns GOBLIN_MISS if there is
- * no store. */
+/* Resizes a cache to the size, drives and mode in the options. Returns GOBLIN_MISS if there is no
+ * store, a negative error if the server must not start, and otherwise GOBLIN_OK. */
 static int adapt_store(struct gb_server *server, const struct goblin_options *options,
                        struct goblin_error *error)
 {
@@ -85,9 +92,10 @@ static int adapt_store(struct gb_server *server, const struct goblin_options *op
                                            .caches_only = true,
                                            .mode = server->options.asked_mode,
                                            .result = &result};
+    /* The first call only checks whether there is anything to change. */
     int rc = goblin_resize(&resize, error);
     if (rc != GOBLIN_OK) {
-        /* Whatever else is wrong, opening explains. */
+        /* Leave other errors to goblin_open, which explains them. */
         return rc == GOBLIN_EOPTION ? rc : rc == -ENOENT ? GOBLIN_MISS : GOBLIN_OK;
     }
     resize.check_only = false;
@@ -99,7 +107,8 @@ static int adapt_store(struct gb_server *server, const struct goblin_options *op
     return rc == -ENOENT ? GOBLIN_OK : rc;
 }
 
-static void explain_absence(const struct gb_server_options *options, struct goblin_error *error)
+static void explain_missing_store(const struct gb_server_options *options,
+                                  struct goblin_error *error)
 {
     if (options->no_create_flag != NULL) {
         gb_explain_set(error,
@@ -118,12 +127,13 @@ int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
     }
     options.catch_sigbus = true;
     options.defer_listing = true;
-    /* A test turns its clock to make objects expire, and a cluster has a time of its own. */
+    /* Expiry times normally follow steps of the clock. Not in tests, which move their clock to make
+     * objects expire, or in a cluster, which has its own time. */
     options.steady_expiry = options.clock == NULL && !options.keep_expired;
     int existed = adapt_store(server, &options, error);
     int rc = existed < 0 ? existed : goblin_open(&server->store, &options, error);
     if (existed == GOBLIN_MISS && rc == -ENOENT) {
-        explain_absence(&server->options, error);
+        explain_missing_store(&server->options, error);
     }
     if (rc >= 0) {
         struct goblin_stats stats;
@@ -141,19 +151,22 @@ int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
 
 /* ---- checking ------------------------------------------------------------------------------ */
 
-/* Whether `path` can be written, or created. `deep`: with the directories above it. */
-static int check_writable(const char *path, bool deep, struct goblin_error *error)
+/* Checks that `path` can be written or created. With `create_parents`, missing directories above it
+ * are acceptable too. */
+static int check_writable(const char *path, bool create_parents, struct goblin_error *error)
 {
     char at[PATH_MAX];
     (void)snprintf(at, sizeof(at), "%s", path);
+    /* Walk up to the nearest existing ancestor, which must be writable. */
     for (unsigned up = 0; faccessat(AT_FDCWD, at, W_OK, AT_EACCESS) != 0; up++) {
         char *slash = strrchr(at, '/');
-        if (errno != ENOENT || (up > 0 && !deep) || strcmp(at, ".") == 0) {
+        if (errno != ENOENT || (up > 0 && !create_parents) || strcmp(at, ".") == 0) {
             return gb_explain_fail(error, -errno, "%s: %s", path, strerror(errno));
         }
         if (slash == NULL) {
             (void)snprintf(at, sizeof(at), ".");
         } else {
+            /* Remove the last component, but keep the slash of the root. */
             slash[slash == at] = '\0';
         }
     }
@@ -167,18 +180,19 @@ static int check_store(const struct gb_server_options *options, struct goblin_er
         .store = store, .check_only = true, .caches_only = true, .mode = options->asked_mode};
     int rc = goblin_resize(&check, error);
     if (rc == -ENOENT) {
-        explain_absence(options, error);
+        explain_missing_store(options, error);
     }
     bool creates = rc == -ENOENT && store->create;
     rc = creates ? GOBLIN_OK : rc;
-    /* Of several drives, a cache may do without some. */
+    /* An existing cache with several drives may run without some of them, so skip that case. */
     for (size_t i = 0; rc >= 0 && i < store->dir_count && (creates || store->dir_count == 1); i++) {
         rc = check_writable(store->dirs[i], true, error);
     }
     return rc;
 }
 
-/* An address that is in use passes: the server may be running. */
+/* Checks that the server could listen at the address. An address in use passes, because the server
+ * may be running. */
 static int check_address(const char *address, struct goblin_error *error)
 {
     const char *path = strncmp(address, "unix:", 5) == 0 ? address + 5 : address;
@@ -186,8 +200,8 @@ static int check_address(const char *address, struct goblin_error *error)
         return check_writable(path, false, error);
     }
     struct gb_listen_place places[GB_LISTEN_PLACES_MAX];
-    const struct gb_listen_options how = {.sockets = 1, .backlog = 1};
-    int count = gb_listen_open(places, address, &how, error);
+    const struct gb_listen_options listen_options = {.sockets = 1, .backlog = 1};
+    int count = gb_listen_open(places, address, &listen_options, error);
     for (int i = 0; i < count; i++) {
         gb_listen_close(&places[i]);
     }

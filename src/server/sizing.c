@@ -1,4 +1,4 @@
-/* The sizing rules: see sizing.h. */
+/* Computes a server's memory, loops, reader buffers and connection limit: see sizing.h. */
 #include "server/sizing.h"
 
 #include "base/assert.h"
@@ -6,25 +6,26 @@
 #include "base/explain.h"
 #include "base/units.h"
 
-#define MEMORY_USUAL (256 * GB_MIB)
-#define MEMORY_LEAST (16 * GB_MIB)
+#define MEMORY_DEFAULT (256 * GB_MIB)
+#define MEMORY_MIN     (16 * GB_MIB)
 
-#define LOOPS_MOST         64u
-#define LOOP_NETWORK_BYTES (256 * GB_KIB) /* so that idle pools stay a small part of the budget */
+#define LOOPS_MAX          64u
+/* Minimum network budget per loop, so that idle pools stay a small part of the budget. */
+#define LOOP_NETWORK_BYTES (256 * GB_KIB)
 
-#define BUFFERS_LEAST  4u
-#define BUFFERS_MOST   64u
-#define REQUESTS_LEAST 32u
-#define REQUESTS_MOST  512u
-#define REQUEST_BYTES  9216u        /* about what the engine holds per request of a reader */
-#define HUGE_PAGE      (2 * GB_MIB) /* the engine may round a reader's buffers up to it */
-#define READ_THREADS   8u           /* per loop, where there is no io_uring */
+#define BUFFERS_MIN   4u
+#define BUFFERS_MAX   64u
+#define REQUESTS_MIN  32u
+#define REQUESTS_MAX  512u
+#define REQUEST_BYTES 9216u        /* the engine's approximate memory per request of a reader */
+#define HUGE_PAGE     (2 * GB_MIB) /* the engine may round a reader's buffers up to this */
+#define READ_THREADS  8u           /* per loop, where io_uring is unavailable */
 
-#define LOOP_FILES       12u /* 6 for libuv, 2 for the reader, 4 spare */
-#define ORIGIN_FILES     4u  /* per loop: libcurl's wake-up pair and connections */
-#define ADDRESS_FILES    2u  /* per loop: an IPv4 and an IPv6 socket */
-#define STORE_FILES      512u
-#define CONNECTIONS_MOST 65536u
+#define LOOP_FILES      12u /* 6 for libuv, 2 for the reader, 4 spare */
+#define ORIGIN_FILES    4u  /* per loop: libcurl's wake-up pair and connections */
+#define ADDRESS_FILES   2u  /* per loop: an IPv4 and an IPv6 socket */
+#define STORE_FILES     512u
+#define CONNECTIONS_MAX 65536u
 
 static struct goblin_error *next_warning(struct gb_sizing *sizing)
 {
@@ -32,39 +33,43 @@ static struct goblin_error *next_warning(struct gb_sizing *sizing)
     return &sizing->warnings[sizing->warning_count++];
 }
 
-/* The other half is for the program itself, thread stacks and the kernel's socket buffers. */
+/* Uses at most half of the host's memory, but no less than MEMORY_MIN. The other half is for the
+ * program itself, thread stacks and the kernel's socket buffers. */
 uint64_t gb_sizing_default_memory(const struct gb_host *host, uint64_t usual_bytes)
 {
     uint64_t half = gb_align_down(host->memory_bytes / 2, GB_MIB);
-    return gb_min(usual_bytes, gb_max(half, MEMORY_LEAST));
+    return gb_min(usual_bytes, gb_max(half, MEMORY_MIN));
 }
 
-/* Returns the part of the store's memory that loops and their buffers are sized by. */
+/* Divides the memory between network and store. Returns the amount by which to size the loops and
+ * their buffers: the store's memory, or less if the total does not fit the host. */
 static uint64_t plan_memory(struct gb_sizing *sizing, const struct gb_server_options *options,
                             const struct gb_host *host)
 {
     uint64_t memory = options->memory_bytes != 0 ? options->memory_bytes
-                                                 : gb_sizing_default_memory(host, MEMORY_USUAL);
+                                                 : gb_sizing_default_memory(host, MEMORY_DEFAULT);
     struct gb_limits limits;
     gb_limits_init(&limits, &options->limits, memory);
     sizing->memory_bytes = memory;
     sizing->limits = limits.set;
     if (options->create_backend != NULL) {
-        sizing->limits.loan_bytes = 0; /* a node's store must take whatever its cluster commits */
+        /* A node's store must accept everything that its cluster commits, so it lends nothing. */
+        sizing->limits.loan_bytes = 0;
     }
     sizing->store_memory_bytes = memory - gb_min(memory, limits.set.network_bytes);
     if (memory < host->memory_bytes) {
         return sizing->store_memory_bytes;
     }
-    char asked[GB_UNITS_TEXT];
+    char requested[GB_UNITS_TEXT];
     char limit[GB_UNITS_TEXT];
     gb_explain_set(next_warning(sizing),
                    "memory of %s does not fit in the %s available to this process",
-                   gb_units_format_size(asked, sizeof(asked), memory),
+                   gb_units_format_size(requested, sizeof(requested), memory),
                    gb_units_format_size(limit, sizeof(limit), host->memory_bytes));
     return gb_sizing_default_memory(host, sizing->store_memory_bytes);
 }
 
+/* Returns the size of one read buffer of a reader. */
 static uint64_t buffer_bytes(const struct gb_server_options *options)
 {
     uint64_t chunk = options->store.chunk_bytes == 0 ? 256 * GB_KIB : options->store.chunk_bytes;
@@ -77,18 +82,18 @@ static uint64_t files_per_loop(const struct gb_server_options *options)
            (options->origin.url != NULL ? ORIGIN_FILES : 0);
 }
 
-/* The engine gives readers half of its memory at most; loops take a third, and a quarter of the
- * descriptors. */
+/* Chooses the number of loops. Their readers may take a third of the memory (the engine allows
+ * half), and the loops a quarter of the descriptors. */
 static void plan_loops(struct gb_sizing *sizing, const struct gb_server_options *options,
                        const struct gb_host *host, uint64_t memory_bytes)
 {
-    uint64_t smallest_reader = gb_align_up(BUFFERS_LEAST * buffer_bytes(options), HUGE_PAGE) +
-                               (uint64_t)REQUESTS_LEAST * REQUEST_BYTES;
+    uint64_t smallest_reader = gb_align_up(BUFFERS_MIN * buffer_bytes(options), HUGE_PAGE) +
+                               (uint64_t)REQUESTS_MIN * REQUEST_BYTES;
     const struct {
         uint64_t loops;
         const char *reason;
     } bounds[] = {
-        {LOOPS_MOST, "the supported maximum"},
+        {LOOPS_MAX, "the supported maximum"},
         {memory_bytes / 3 / smallest_reader, "limited by memory"},
         {sizing->limits.network_bytes / LOOP_NETWORK_BYTES, "limited by network memory"},
         {host->files / 4 / files_per_loop(options), "limited by the open-file limit"},
@@ -96,9 +101,9 @@ static void plan_loops(struct gb_sizing *sizing, const struct gb_server_options 
     const char *reason = NULL;
     sizing->loops = options->threads != 0 ? options->threads : host->cpus;
     for (size_t i = 0; i < sizeof(bounds) / sizeof(bounds[0]); i++) {
-        uint64_t most = gb_max(bounds[i].loops, 1);
-        if (most < sizing->loops) {
-            sizing->loops = (unsigned)most;
+        uint64_t max_loops = gb_max(bounds[i].loops, 1);
+        if (max_loops < sizing->loops) {
+            sizing->loops = (unsigned)max_loops;
             reason = bounds[i].reason;
         }
     }
@@ -108,6 +113,8 @@ static void plan_loops(struct gb_sizing *sizing, const struct gb_server_options 
     }
 }
 
+/* Sizes each loop's reader: 1/16 of the loop's share of memory for buffers and 1/128 for requests,
+ * within fixed bounds. */
 static void plan_reader(struct gb_sizing *sizing, const struct gb_server_options *options,
                         uint64_t memory_bytes)
 {
@@ -115,25 +122,26 @@ static void plan_reader(struct gb_sizing *sizing, const struct gb_server_options
     uint64_t buffers = share / 16 / buffer_bytes(options);
     uint64_t requests = share / 128 / REQUEST_BYTES;
     sizing->reader = (struct goblin_reader_options){
-        .buffers = (unsigned)gb_min(gb_max(buffers, BUFFERS_LEAST), BUFFERS_MOST),
-        .requests = (unsigned)gb_min(gb_max(requests, REQUESTS_LEAST), REQUESTS_MOST),
+        .buffers = (unsigned)gb_min(gb_max(buffers, BUFFERS_MIN), BUFFERS_MAX),
+        .requests = (unsigned)gb_min(gb_max(requests, REQUESTS_MIN), REQUESTS_MAX),
         .threads = READ_THREADS,
     };
 }
 
+/* Derives the connection limit from the descriptors that the store and the loops leave. */
 static void plan_connections(struct gb_sizing *sizing, const struct gb_server_options *options,
                              const struct gb_host *host)
 {
     uint64_t taken = gb_min(STORE_FILES, host->files / 2) + sizing->loops * files_per_loop(options);
     uint64_t left = host->files > taken ? host->files - taken : 1;
-    unsigned asked = options->limits.connections;
-    if (asked == 0) {
-        sizing->limits.connections = (unsigned)gb_min(left, CONNECTIONS_MOST);
-    } else if (options->fit_connections && asked > left) {
+    unsigned requested = options->limits.connections;
+    if (requested == 0) {
+        sizing->limits.connections = (unsigned)gb_min(left, CONNECTIONS_MAX);
+    } else if (options->fit_connections && requested > left) {
         sizing->limits.connections = (unsigned)left;
         gb_explain_set(next_warning(sizing),
-                       "connections lowered from %u to %u (limited by the open-file limit)", asked,
-                       sizing->limits.connections);
+                       "connections lowered from %u to %u (limited by the open-file limit)",
+                       requested, sizing->limits.connections);
     }
 }
 

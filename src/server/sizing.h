@@ -11,21 +11,22 @@
 #include "server/server.h"
 #include "server/util/host.h"
 
-#define GB_SIZING_WARNINGS_MAX 3u /* memory, threads, connections */
+#define GB_SIZING_WARNINGS_MAX 3u /* one each for memory, threads and connections */
 
 struct gb_sizing {
     uint64_t memory_bytes;       /* engine and network together */
-    uint64_t store_memory_bytes; /* 0: the network budget leaves nothing */
+    uint64_t store_memory_bytes; /* 0: the network budget leaves nothing for the store */
     unsigned loops;
-    struct goblin_reader_options reader; /* of each loop */
+    struct goblin_reader_options reader; /* the options of each loop's reader */
     struct gb_limits_options limits;     /* with every default filled in */
 
-    /* About explicit options that do not fit. Lowering a default needs no warning. */
+    /* Warnings about explicit options that do not fit. Lowering a default needs no warning. */
     struct goblin_error warnings[GB_SIZING_WARNINGS_MAX];
     unsigned warning_count;
 };
 
-/* The memory of a server that was given none: `usual_bytes`, or less on a small host. */
+/* Returns the memory for a server without an explicit size: `usual_bytes`, or less on a small
+ * host. */
 uint64_t gb_sizing_default_memory(const struct gb_host *host, uint64_t usual_bytes);
 
 void gb_sizing_plan(struct gb_sizing *sizing, const struct gb_server_options *options,
