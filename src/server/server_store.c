@@ -94,9 +94,12 @@ static int adapt_store(struct gb_server *server, const struct goblin_options *op
                                            .result = &result};
     /* The first call only checks whether there is anything to change. */
     int rc = goblin_resize(&resize, error);
+    if (rc == -ENOENT) {
+        return GOBLIN_MISS;
+    }
     if (rc != GOBLIN_OK) {
         /* Leave other errors to goblin_open, which explains them. */
-        return rc == GOBLIN_EOPTION ? rc : rc == -ENOENT ? GOBLIN_MISS : GOBLIN_OK;
+        return rc == GOBLIN_EOPTION ? rc : GOBLIN_OK;
     }
     resize.check_only = false;
     rc = goblin_resize(&resize, error);

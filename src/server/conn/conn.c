@@ -596,9 +596,18 @@ static int input_events(const struct gb_conn *conn)
     if (conn->stage != GB_CONN_WORKING) {
         return gb_conn_wants_input(conn) || conn->is_ready ? readable : 0;
     }
-    return conn->seen == GB_CONN_SEEN_NOTHING ? readable
-           : conn->seen == GB_CONN_SEEN_INPUT ? UV_DISCONNECT
-                                              : UV_PRIORITIZED;
+    if (conn->seen == GB_CONN_SEEN_NOTHING) {
+        return readable;
+    }
+    return conn->seen == GB_CONN_SEEN_INPUT ? UV_DISCONNECT : UV_PRIORITIZED;
+}
+
+static enum gb_conn_end close_reason(const struct gb_conn *conn)
+{
+    if (conn->finishing) {
+        return GB_CONN_END_session;
+    }
+    return conn->ended ? GB_CONN_END_client : GB_CONN_END_drained;
 }
 
 void gb_conn_settle(struct gb_conn *conn)
@@ -611,9 +620,7 @@ void gb_conn_settle(struct gb_conn *conn)
         if (linger(conn)) {
             return;
         }
-        gb_conn_cut(conn, conn->finishing ? GB_CONN_END_session
-                          : conn->ended   ? GB_CONN_END_client
-                                          : GB_CONN_END_drained);
+        gb_conn_cut(conn, close_reason(conn));
         return;
     }
     /* Input that is already buffered raises no socket event. */

@@ -542,8 +542,9 @@ void gb_send_append(struct gb_send *send, const void *data, size_t len)
     if (conn->closed) {
         return;
     }
-    struct gb_pieces *to = !writes_to_main(send) ? &send->own
-                           : send->holds > 0     ? &send->trailer
-                                                 : &conn->main;
+    struct gb_pieces *to = &send->own;
+    if (writes_to_main(send)) {
+        to = send->holds > 0 ? &send->trailer : &conn->main;
+    }
     gb_conn_put(conn, to, data, len);
 }
