@@ -14,6 +14,7 @@
 
 #include <sys/random.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "base/explain.h"
 #include "base/rng.h"
@@ -319,6 +320,7 @@ static bool has_responded(struct gb_origin_fill *fill)
 static struct gb_origin_fill *find_locked(struct gb_origin *origin,
                                           const struct gb_origin_fetch_args *args)
 {
+    GB_ASSERT_LOCKED(&origin->lock);
     bool may_wait =
         !args->control.no_cache && !gb_origin_is_unshared(origin, args->key, args->with_cookie);
     struct gb_origin_fill *fill = *gb_origin_bucket(origin, args->base);
@@ -333,6 +335,7 @@ static struct gb_origin_fill *find_locked(struct gb_origin *origin,
 
 void gb_origin_unshare_locked(struct gb_origin_fill *fill)
 {
+    GB_ASSERT_LOCKED(&fill->origin->lock);
     if (fill->entry.listing == GB_ORIGIN_LISTED_SHARED) {
         fill->entry.listing = GB_ORIGIN_LISTED_PRIVATE;
     }
@@ -392,6 +395,8 @@ bool gb_origin_is_unshared(struct gb_origin *origin, struct goblin_slice key, bo
 
 static void insert_locked(struct gb_origin_fill *fill, bool shared)
 {
+    GB_ASSERT_LOCKED(&fill->origin->lock);
+    GB_DEV_ASSERT(fill->entry.listing == GB_ORIGIN_UNLISTED);
     struct gb_origin_fill **bucket = gb_origin_bucket(fill->origin, fill->request.base);
     fill->entry.listing = shared ? GB_ORIGIN_LISTED_SHARED : GB_ORIGIN_LISTED_PRIVATE;
     fill->entry.number = ++fill->origin->entered;
@@ -429,6 +434,7 @@ void gb_origin_leave_table(struct gb_origin_fill *fill)
 
 void gb_origin_ref(struct gb_origin_fill *fill)
 {
+    GB_DEV_ASSERT(atomic_load(&fill->refs) > 0);
     (void)atomic_fetch_add_explicit(&fill->refs, 1, memory_order_relaxed);
 }
 
@@ -437,6 +443,9 @@ void gb_origin_unref(struct gb_origin_fill *fill, struct gb_loop *loop)
     /* Release and acquire, so that the thread which frees the fill sees the writes of all
      * others. */
     if (atomic_fetch_sub_explicit(&fill->refs, 1, memory_order_acq_rel) == 1) {
+        GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_FINISHED && fill->purges == 0);
+        GB_DEV_ASSERT(fill->entry.listing == GB_ORIGIN_UNLISTED &&
+                      fill->audience.followers == NULL);
         uint64_t bytes = fill->window.size + fill->transfer.body.capacity + fill->s3.body_capacity;
         goblin_unpin(loop->reader, fill->object.pin);
         gb_origin_fill_free(fill);

@@ -6,10 +6,12 @@
 
 #include <string.h>
 
+#include "base/assert.h"
 #include "server/origin/origin_internal.h"
 
 static bool is_streaming_locked(const struct gb_origin_fill *fill, struct goblin_slice key)
 {
+    GB_ASSERT_LOCKED(&fill->origin->lock);
     return fill->entry.claim >= GB_ORIGIN_CLAIM_STREAM && fill->object.key_len == key.len &&
            memcmp(fill->object.key, key.data, key.len) == 0;
 }
@@ -37,6 +39,7 @@ static bool is_other_version(const struct gb_origin_fill *fill, const struct gb_
  * competitor is doomed and none is already committing. */
 static bool displace_competitors_locked(const struct gb_origin_fill *fill)
 {
+    GB_ASSERT_LOCKED(&fill->origin->lock);
     const struct goblin_slice base = fill->request.base;
     bool may_write = true;
     for (struct gb_origin_fill *other = *gb_origin_bucket(fill->origin, base); other != NULL;
@@ -57,6 +60,8 @@ static bool displace_competitors_locked(const struct gb_origin_fill *fill)
 bool gb_origin_claim_take(struct gb_origin_fill *fill, enum gb_origin_claim wanted)
 {
     (void)pthread_mutex_lock(&fill->origin->lock);
+    GB_DEV_ASSERT(fill->entry.claim == (wanted == GB_ORIGIN_CLAIM_COMMIT ? GB_ORIGIN_CLAIM_STREAM
+                                                                         : GB_ORIGIN_CLAIM_NONE));
     bool granted = !gb_origin_is_doomed(fill);
     if (granted) {
         /* A fill that is already streaming has won the key before. */
@@ -71,6 +76,7 @@ bool gb_origin_claim_take(struct gb_origin_fill *fill, enum gb_origin_claim want
 static struct gb_origin_fill *find_writer_locked(struct gb_origin *origin, struct goblin_slice base,
                                                  struct goblin_slice key)
 {
+    GB_ASSERT_LOCKED(&origin->lock);
     struct gb_origin_fill *fill = *gb_origin_bucket(origin, base);
     while (fill != NULL && (!is_streaming_locked(fill, key) || gb_origin_is_doomed(fill))) {
         fill = fill->entry.chain;
@@ -80,6 +86,7 @@ static struct gb_origin_fill *find_writer_locked(struct gb_origin *origin, struc
 
 static struct gb_origin_follower *join_locked(struct gb_origin_fill *fill, struct gb_loop *loop)
 {
+    GB_ASSERT_LOCKED(&fill->origin->lock);
     struct gb_origin_follower *follower = gb_origin_follower_create(fill, loop);
     if (follower != NULL) {
         gb_origin_ref(fill);

@@ -144,6 +144,7 @@ static void on_timeout(struct gb_deadline *deadline)
 
 void gb_origin_fill_progress(struct gb_origin_fill *fill)
 {
+    GB_DEV_ASSERT(fill->transfer.easy != NULL);
     struct gb_loop *loop = fill->loop;
     const struct gb_origin_options *options = &fill->origin->options;
     bool is_sent_write = fill->transfer.attempt.once && fill->transfer.attempt.sent;
@@ -154,6 +155,7 @@ void gb_origin_fill_progress(struct gb_origin_fill *fill)
 
 bool gb_origin_fill_allocate_window(struct gb_origin_fill *fill, size_t bytes)
 {
+    GB_DEV_ASSERT(fill->window.bytes == NULL && fill->outcome == GB_ORIGIN_ASKING);
     fill->window.bytes = malloc(bytes);
     if (fill->window.bytes == NULL) {
         gb_loop_give_bytes(fill->loop, bytes);
@@ -246,6 +248,7 @@ static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
  * invalidate. */
 static bool is_unwanted_locked(const struct gb_origin_fill *fill)
 {
+    GB_ASSERT_LOCKED(&fill->lock);
     bool awaited = fill->invalidation == GB_ORIGIN_INVALIDATION_DUE &&
                    (!gb_origin_has_head(fill) || gb_origin_s3_is_pending(fill)) &&
                    fill->transfer.attempt.sent &&
@@ -282,6 +285,7 @@ static void on_home_wake(struct gb_post *post)
     struct gb_origin_fill *fill = fill_of(post, offsetof(struct gb_origin_fill, audience.post));
     struct gb_loop *loop = fill->loop;
     (void)pthread_mutex_lock(&fill->lock);
+    GB_DEV_ASSERT(fill->audience.mailbox != GB_ORIGIN_MAILBOX_EMPTY);
     bool finished = fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED;
     if (!finished) {
         fill->audience.mailbox = GB_ORIGIN_MAILBOX_EMPTY;
@@ -300,6 +304,7 @@ static void on_home_wake(struct gb_post *post)
 
 void gb_origin_fill_poke_locked(struct gb_origin_fill *fill)
 {
+    GB_ASSERT_LOCKED(&fill->lock);
     if (fill->audience.mailbox == GB_ORIGIN_MAILBOX_EMPTY) {
         fill->audience.mailbox = GB_ORIGIN_MAILBOX_POSTED;
         fill->audience.post.run = on_home_wake;
@@ -359,6 +364,8 @@ static bool evaluate_sharing(struct gb_origin_fill *fill)
  * that it invalidates can still be served. */
 void gb_origin_fill_tell_head(struct gb_origin_fill *fill)
 {
+    GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_TRANSFER && fill->outcome == GB_ORIGIN_ASKING);
+    GB_DEV_ASSERT(fill->window.bytes != NULL || fill->paging.role == GB_ORIGIN_ROLE_RECORD);
     bool shared = fill->paging.role == GB_ORIGIN_ROLE_PAGE ? !gb_origin_is_unstored(fill)
                                                            : evaluate_sharing(fill);
     if (fill->storing != GB_ORIGIN_STORING_CHOSEN) {
@@ -400,6 +407,7 @@ void gb_origin_fill_read(const struct gb_origin_fill *fill, struct gb_origin_hea
 
 bool gb_origin_fill_select(struct gb_origin_fill *fill, const struct gb_origin_head *head)
 {
+    GB_DEV_ASSERT(fill->response.vary == NULL);
     /* For S3 the variant is the object's version, whatever Vary names. */
     if (fill->origin->options.s3) {
         const struct gb_origin_representation object = gb_origin_match_head(head, GB_HTTP_TEXT(""));
@@ -421,6 +429,7 @@ bool gb_origin_fill_select(struct gb_origin_fill *fill, const struct gb_origin_h
  * line. */
 void gb_origin_fill_omit_lines(struct gb_origin_fill *fill, bool (*omits)(struct gb_http_text name))
 {
+    GB_DEV_ASSERT(fill->outcome == GB_ORIGIN_ASKING);
     struct gb_http_text rest = fill->head.lines;
     struct gb_http_text name;
     struct gb_http_text value;
@@ -564,6 +573,7 @@ void gb_origin_fill_attach(struct gb_origin_handle *handle)
 
 int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args)
 {
+    GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_TRANSFER && fill->transfer.easy == NULL);
     struct gb_loop *loop = fill->loop;
     int rc = gb_origin_request_prepare(fill, args);
     if (rc < 0) {
@@ -596,6 +606,8 @@ static void close_transfer(struct gb_origin_fill *fill)
 
 void gb_origin_fill_finish(struct gb_origin_fill *fill)
 {
+    GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_FINISHED && fill->transfer.easy == NULL);
+    GB_DEV_ASSERT(fill->window.writing == 0 && fill->stream.backlog == NULL);
     struct gb_origin_loop *home = fill->at;
     gb_wheel_drop(&fill->loop->wheel, &fill->stream.deadline);
     gb_origin_leave_table(fill);
@@ -654,6 +666,7 @@ void gb_origin_fill_end(struct gb_origin_fill *fill, int error)
 
 void gb_origin_fill_done(struct gb_origin_fill *fill, CURLcode code)
 {
+    GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_TRANSFER);
     /* A page must have its full length. For a page cut from a 200, on_bytes ended the transfer on
      * purpose, so libcurl's error is ignored. */
     if (fill->paging.role == GB_ORIGIN_ROLE_PAGE && fill->outcome == GB_ORIGIN_ANSWERED) {

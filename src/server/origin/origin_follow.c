@@ -25,6 +25,7 @@ static void on_wake(struct gb_post *post)
     struct gb_origin_fill *fill = follower->fill;
     struct gb_loop *loop = follower->loop;
     (void)pthread_mutex_lock(&fill->lock);
+    GB_DEV_ASSERT(follower->queued);
     follower->queued = false;
     bool left = follower->left;
     (void)pthread_mutex_unlock(&fill->lock);
@@ -39,6 +40,8 @@ static void on_wake(struct gb_post *post)
 /* Posts a wake-up to the follower's loop if the follower waits. Runs on the fill's home loop. */
 static void wake_one_locked(struct gb_origin_follower *follower)
 {
+    GB_ASSERT_LOCKED(&follower->fill->lock);
+    GB_DEV_ASSERT(!follower->left);
     if (follower->waits && !follower->queued) {
         follower->waits = false;
         follower->queued = true;
@@ -50,6 +53,7 @@ static void wake_one_locked(struct gb_origin_follower *follower)
 
 void gb_origin_wake_locked(struct gb_origin_fill *fill)
 {
+    GB_ASSERT_LOCKED(&fill->lock);
     for (struct gb_origin_follower *follower = fill->audience.followers; follower != NULL;
          follower = follower->next) {
         wake_one_locked(follower);
@@ -58,6 +62,7 @@ void gb_origin_wake_locked(struct gb_origin_fill *fill)
 
 void gb_origin_refuse_locked(struct gb_origin_fill *fill)
 {
+    GB_ASSERT_LOCKED(&fill->lock);
     fill->audience.access = GB_ORIGIN_ACCESS_FIRST;
     for (struct gb_origin_follower *follower = fill->audience.followers; follower != NULL;
          follower = follower->next) {
@@ -119,6 +124,7 @@ void gb_origin_pass_interim(struct gb_origin_fill *fill, int status, struct gb_h
 static void unlink_locked(struct gb_origin_follower *follower)
 {
     struct gb_origin_fill *fill = follower->fill;
+    GB_ASSERT_LOCKED(&fill->lock);
     if (follower->prev != NULL) {
         follower->prev->next = follower->next;
     } else {
@@ -279,6 +285,7 @@ static uint64_t window_start(const struct gb_origin_fill *fill)
 
 void gb_origin_yield(struct gb_origin_fill *fill, struct gb_loop *loop)
 {
+    GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_FINISHED);
     /* Setting the pin needs no lock: no follower uses it while the window holds the whole
      * object. */
     if (fill->window.result == GB_ORIGIN_STORE_DONE && fill->window.received <= fill->window.size) {
@@ -298,6 +305,7 @@ void gb_origin_yield(struct gb_origin_fill *fill, struct gb_loop *loop)
 
 size_t gb_origin_room_locked(const struct gb_origin_fill *fill)
 {
+    GB_ASSERT_LOCKED(&fill->lock);
     /* The position of the oldest byte that must not be overwritten. */
     uint64_t oldest_needed = 0;
     if (fill->window.mode == GB_ORIGIN_MODE_STREAM) {
@@ -318,6 +326,7 @@ size_t gb_origin_room_locked(const struct gb_origin_fill *fill)
     if (fill->window.writing > 0) {
         oldest_needed = gb_min(oldest_needed, fill->window.stored);
     }
+    GB_DEV_ASSERT(fill->window.received - oldest_needed <= fill->window.size);
     return fill->window.size - (size_t)(fill->window.received - oldest_needed);
 }
 
@@ -325,6 +334,8 @@ size_t gb_origin_room_locked(const struct gb_origin_fill *fill)
 static size_t copy_locked(const struct gb_origin_fill *fill, uint64_t position, void *to,
                           size_t max_bytes)
 {
+    GB_ASSERT_LOCKED(&fill->lock);
+    GB_DEV_ASSERT(position >= window_start(fill) && position < fill->window.received);
     size_t len = (size_t)gb_min(max_bytes, fill->window.received - position);
     size_t offset = (size_t)(position % fill->window.size);
     size_t first = gb_min(len, fill->window.size - offset);
@@ -338,6 +349,7 @@ static size_t copy_locked(const struct gb_origin_fill *fill, uint64_t position, 
 static ssize_t read_behind_locked(struct gb_origin_follower *follower)
 {
     struct gb_origin_fill *fill = follower->fill;
+    GB_ASSERT_LOCKED(&fill->lock);
     if (fill->window.result == GB_ORIGIN_STORE_DONE) {
         return GB_ORIGIN_STORED;
     }
@@ -360,6 +372,7 @@ static ssize_t read_locked(struct gb_origin_follower *follower, uint64_t positio
                            size_t max_bytes)
 {
     struct gb_origin_fill *fill = follower->fill;
+    GB_ASSERT_LOCKED(&fill->lock);
     const struct gb_origin_backlog *backlog = follower->backlog;
     if (backlog != NULL && position - backlog->position < backlog->len) {
         size_t len = (size_t)gb_min(max_bytes, backlog->position + backlog->len - position);

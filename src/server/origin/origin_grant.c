@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "server/origin/origin_internal.h"
 
@@ -176,6 +177,7 @@ static bool is_listed(const struct gb_origin_marker *marker, const char *id, boo
 
 static void remove_id(struct gb_origin_marker *marker, size_t index)
 {
+    GB_DEV_ASSERT(index < marker->count);
     marker->count--;
     memmove(marker->ids[index], marker->ids[index + 1],
             (marker->count - index) * GB_ORIGIN_KEPT_ID_BYTES);
@@ -260,6 +262,7 @@ static bool put_grant(struct grant_write *grant_write)
             grant_write->update.epoch) {
         return false;
     }
+    GB_DEV_ASSERT(grant_write->grant_len >= ENTRY_BYTES);
     unsigned char *entry = grant_write->grant + grant_write->grant_len - ENTRY_BYTES;
     gb_store_le64(entry + AT_MARKER, grant_write->marker_version);
     grant_write->change = (struct gb_change){

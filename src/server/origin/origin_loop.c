@@ -55,6 +55,7 @@ static void handle_finished_transfers(struct gb_origin_loop *home)
             (handle->connection == GB_ORIGIN_CONNECTION_DEAD && restart_transfer(home, handle))) {
             continue;
         }
+        GB_DEV_ASSERT(handle->fill->transfer.easy == handle->easy);
         memcpy(handle->fill->transfer.attempt.error, handle->error, sizeof(handle->error));
         gb_origin_fill_done(handle->fill, code);
     }
@@ -173,6 +174,7 @@ static bool reserve_slot(struct gb_origin_sockets *sockets, curl_socket_t fd)
 static struct gb_origin_socket *open_socket(struct gb_origin_loop *home, curl_socket_t fd,
                                             int poll_fd)
 {
+    GB_DEV_ASSERT(find_socket(home, fd) == NULL);
     struct gb_origin_socket *socket =
         reserve_slot(&home->sockets, fd) ? calloc(1, sizeof(*socket)) : NULL;
     if (socket == NULL || uv_poll_init_socket(&home->loop->uv, &socket->poll, poll_fd) != 0) {
@@ -205,6 +207,7 @@ static void on_socket_closed(uv_handle_t *handle)
 /* Stops polling the socket and closes our duplicate, if any. libcurl's descriptor stays open. */
 static void close_socket(struct gb_origin_socket *socket)
 {
+    GB_DEV_ASSERT(find_socket(socket->at, socket->fd) == socket);
     socket->at->sockets.by_fd[socket->fd] = NULL;
     uv_close((uv_handle_t *)&socket->poll, on_socket_closed);
     if (!is_kept(socket)) {
@@ -405,6 +408,7 @@ void gb_origin_loop_unref(struct gb_origin_loop *home)
 {
     GB_ASSERT(home->refs > 0);
     if (--home->refs == 0) {
+        GB_DEV_ASSERT(home->stopped && home->fills == NULL);
         free(home->sockets.by_fd);
         free(home);
     }

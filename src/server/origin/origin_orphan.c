@@ -1,6 +1,7 @@
 /* Ends fills that have lost all followers. See origin_orphan.h. */
 #include "server/origin/origin_orphan.h"
 
+#include "base/assert.h"
 #include "server/origin/origin_internal.h"
 
 /* Aborts the fill unless a follower has joined it meanwhile. Joining needs the table's lock, so
@@ -41,6 +42,7 @@ static void on_deadline(struct gb_deadline *deadline)
 
 void gb_origin_orphan_watch(struct gb_origin_fill *fill)
 {
+    GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_TRANSFER);
     const struct goblin_slice key = fill->request.key;
     /* Do not wait for headers if the request was not sent yet or the response is unlikely to be
      * stored. */
@@ -68,6 +70,7 @@ void gb_origin_orphan_watch(struct gb_origin_fill *fill)
  */
 static bool mark_unwanted_locked(struct gb_origin_fill *fill, int status)
 {
+    GB_ASSERT_LOCKED(&fill->origin->lock);
     (void)pthread_mutex_lock(&fill->lock);
     const bool is_orphan = fill->audience.followers == NULL;
     const bool is_sending =

@@ -1,12 +1,14 @@
 /* Keeps slow followers from delaying fast ones. See origin_pace.h. */
 #include "server/origin/origin_pace.h"
 
+#include "base/assert.h"
 #include "server/origin/origin_internal.h"
 
 /* Stops waiting for the followers that are more than half a window behind, but only if another
  * follower has read everything. The caller holds the fill's lock. */
 static void drop_slow_locked(struct gb_origin_fill *fill)
 {
+    GB_ASSERT_LOCKED(&fill->lock);
     const struct gb_origin_follower *caught_up = fill->audience.followers;
     while (caught_up != NULL &&
            (caught_up->refused || caught_up->position < fill->window.received)) {

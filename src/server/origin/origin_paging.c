@@ -18,6 +18,7 @@
 
 #include <stdlib.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "server/origin/origin_internal.h"
 
@@ -150,6 +151,7 @@ static enum gb_origin_answer match_range(const struct gb_origin_fill *fill,
  * possible, and otherwise an ordinary one. Returns false if out of memory. */
 static bool begin_page(struct gb_origin_fill *fill)
 {
+    GB_DEV_ASSERT(fill->paging.role == GB_ORIGIN_ROLE_PAGE);
     fill->head.length = page_len(&fill->paging);
     if (fill->window.bytes == NULL && (gb_origin_is_unstored(fill) || !reserve_window(fill)) &&
         !gb_origin_fill_make_window(fill)) {
@@ -303,6 +305,7 @@ static struct gb_origin_fill *clone_fill(const struct gb_origin_fill *from,
 /* Makes the fill store a record: the headers of the whole object, without a body. */
 static void store_record(struct gb_origin_fill *fill, struct gb_origin_record record)
 {
+    GB_DEV_ASSERT(record.id != 0 && fill->paging.role != GB_ORIGIN_ROLE_PAGE);
     if (fill->head.cache.status == 206) {
         gb_origin_fill_omit_lines(fill, gb_origin_head_is_checksum);
         gb_origin_fill_take_as_whole(fill);
@@ -370,6 +373,7 @@ static enum gb_origin_paging_verdict split_fill(struct gb_origin_fill *fill,
         return GB_ORIGIN_PAGING_ABORT;
     }
     gb_origin_request_move(page, fill);
+    GB_DEV_ASSERT(page->paging.place == GB_ORIGIN_PLACE_NONE);
     page->paging.place = fill->paging.place;
     fill->paging.place = GB_ORIGIN_PLACE_NONE;
     store_record(fill, record);

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/assert.h"
 #include "server/origin/origin_internal.h"
 
 #define PAUSE_NS 1000000
@@ -34,6 +35,7 @@ static struct goblin_slice key_of_step(struct purge_state *state)
 {
     size_t len = state->args.key.len;
     if (state->step >= 2) {
+        GB_DEV_ASSERT(state->step / 2 <= state->ids_len / GB_ORIGIN_KEPT_ID_BYTES);
         const char *id = state->ids + (size_t)(state->step / 2 - 1) * GB_ORIGIN_KEPT_ID_BYTES;
         len = gb_origin_variant_key(state->key, len, id);
     }

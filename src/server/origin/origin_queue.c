@@ -68,6 +68,7 @@ void gb_origin_queue_init(struct gb_origin_queue *queue, struct gb_loop *loop, u
 void gb_origin_queue_fini(struct gb_origin_queue *queue)
 {
     GB_ASSERT(is_empty(queue));
+    GB_DEV_ASSERT(queue->running == 0);
     queue->called = 0;
     gb_wheel_drop(&queue->loop->wheel, &queue->tick);
 }
@@ -80,6 +81,7 @@ static bool admit_or_enqueue(struct gb_origin_queue *queue, struct gb_origin_tic
     }
     /* A ticket that was woken recently goes first, even if a tick has dropped its reservation. */
     if (queue->loop->now_ms < ticket->called_until_ms) {
+        GB_DEV_ASSERT(ticket->next == NULL);
         ticket->called_until_ms = 0;
         queue->called -= queue->called > 0;
         return true;

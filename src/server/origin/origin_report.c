@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "server/loop/log.h"
 #include "server/origin/origin_internal.h"
 
@@ -71,6 +72,7 @@ static const char *describe_failure(const struct gb_origin_fill *fill, CURLcode 
 /* The log line omits the request target, which may contain a signature or a session id. */
 void gb_origin_report(struct gb_origin_fill *fill, CURLcode code)
 {
+    GB_DEV_ASSERT(fill->transfer.easy != NULL);
     struct gb_origin_reports *reports = &fill->origin->reports;
     const int status = fill->head.cache.status;
     const enum gb_origin_reason reason = fill->paging.role == GB_ORIGIN_ROLE_PAGE && status >= 400

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "proto/cache/origin_url.h"
 #include "proto/http/http_date.h"
@@ -107,6 +108,7 @@ static size_t on_read_body(char *to, size_t size, size_t count, void *arg)
 {
     struct gb_origin_fill *fill = arg;
     struct gb_origin_body *body = &fill->transfer.body;
+    GB_DEV_ASSERT(body->at <= body->len && body->len <= body->capacity);
     size_t len = gb_min(size * count, body->len - body->at);
     if (len == 0 && !body->ended) {
         body->starved = true;
@@ -167,6 +169,7 @@ size_t gb_origin_send(struct gb_origin_follower *follower, const void *data, siz
 {
     struct gb_origin_fill *fill = follower->fill;
     struct gb_origin_body *body = &fill->transfer.body;
+    GB_DEV_ASSERT(follower->loop == fill->loop);
     /* Drop the bytes if the transfer has ended. After a refusal, too, libcurl sends no more. */
     if (fill->transfer.easy == NULL || gb_origin_refuses_body(follower)) {
         return len;
@@ -317,6 +320,7 @@ static CURL *acquire_handle(struct gb_origin_fill *fill)
     } else {
         return NULL;
     }
+    GB_DEV_ASSERT(handle->fill == NULL);
     handle->fill = fill;
     return handle->easy;
 }
@@ -353,6 +357,7 @@ void gb_origin_request_close(struct gb_origin_fill *fill)
 {
     struct gb_origin_spare_handles *spare = &fill->at->spare;
     struct gb_origin_handle *handle = gb_origin_loop_handle(fill->transfer.easy);
+    GB_DEV_ASSERT(handle->fill == fill);
     (void)curl_multi_remove_handle(fill->at->multi, fill->transfer.easy);
     /* Reuse the handle only after a plain GET that completed. */
     if (fill->transfer.attempt.plain && fill->window.flow == GB_ORIGIN_FLOW_COMPLETE &&
@@ -368,6 +373,8 @@ void gb_origin_request_close(struct gb_origin_fill *fill)
 
 void gb_origin_request_move(struct gb_origin_fill *to, struct gb_origin_fill *from)
 {
+    GB_DEV_ASSERT(to->transfer.easy == NULL && from->transfer.easy != NULL);
+    GB_DEV_ASSERT(to->loop == from->loop);
     to->transfer.easy = from->transfer.easy;
     to->transfer.fields = from->transfer.fields;
     to->transfer.attempt.socket = from->transfer.attempt.socket;

@@ -8,6 +8,7 @@
 
 #include <goblin/scan.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "proto/http/http_path.h"
 #include "server/origin/origin_internal.h"
@@ -137,6 +138,7 @@ static enum gb_origin_s3_scope find_scope(const struct gb_origin_fill *fill,
 /* Appends bytes to write->body, as far as they fit. */
 static void append_body(struct gb_origin_s3_write *write, const void *data, size_t len)
 {
+    GB_DEV_ASSERT(write->body_len <= write->body_capacity);
     len = gb_min(len, write->body_capacity - write->body_len);
     memcpy(write->body + write->body_len, data, len);
     write->body_len += len;
@@ -188,6 +190,7 @@ bool gb_origin_s3_is_pending(const struct gb_origin_fill *fill)
 static size_t write_prefix(const struct gb_origin_fill *fill, char key[GOBLIN_KEY_MAX])
 {
     size_t len = bucket_len(fill);
+    GB_DEV_ASSERT(len < GOBLIN_KEY_MAX);
     memcpy(key, fill->request.base.data, len);
     key[len] = '/';
     return len + 1;
@@ -350,6 +353,7 @@ static void on_bucket_purged(struct gb_job *job)
 static void begin_bucket_purge(struct gb_job *job)
 {
     struct gb_origin_fill *fill = fill_of(job);
+    GB_DEV_ASSERT(fill->purges > 0);
     struct gb_loop *loop = fill->loop;
     char key[GOBLIN_KEY_MAX];
     const struct goblin_slice prefix = {key, write_prefix(fill, key)};

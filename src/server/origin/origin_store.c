@@ -36,6 +36,7 @@ void gb_origin_store_maybe_finish(struct gb_origin_fill *fill)
  * stream. */
 static void stop_storing(struct gb_origin_fill *fill)
 {
+    GB_DEV_ASSERT(fill->window.result != GB_ORIGIN_STORE_DONE);
     gb_origin_leave_table(fill);
     gb_origin_drop_old(fill);
     gb_origin_paging_note_unstored(fill);
@@ -67,6 +68,9 @@ static uint64_t stored_version(const struct gb_origin_fill *fill)
  * remaining writes (origin_update.c). */
 static void on_store_result(struct gb_origin_fill *fill, int result, uint64_t version)
 {
+    GB_DEV_ASSERT(fill->stream.state == GB_ORIGIN_STREAM_NONE &&
+                  fill->object.step == GB_ORIGIN_WRITE_NONE);
+    GB_DEV_ASSERT(result != GOBLIN_OK || fill->window.flow == GB_ORIGIN_FLOW_COMPLETE);
     if (result != GOBLIN_OK) {
         stop_storing(fill);
         gb_origin_store_maybe_finish(fill);
@@ -114,6 +118,9 @@ static void on_put_done(struct gb_change *change)
 /* Stores a complete body that fits the window. A record has no window and an empty value. */
 static void put_whole(struct gb_origin_fill *fill)
 {
+    GB_DEV_ASSERT(fill->storing == GB_ORIGIN_STORING_CHOSEN &&
+                  fill->object.step == GB_ORIGIN_WRITE_NONE);
+    GB_DEV_ASSERT(fill->window.received <= fill->window.size);
     if (!gb_origin_claim_take(fill, GB_ORIGIN_CLAIM_WRITE)) {
         on_store_result(fill, GOBLIN_CHANGED, 0);
         return;
@@ -139,6 +146,7 @@ static void put_whole(struct gb_origin_fill *fill)
 static void on_stream_gone(struct gb_stream *stream)
 {
     struct gb_origin_fill *fill = stream->arg;
+    GB_DEV_ASSERT(fill->stream.state != GB_ORIGIN_STREAM_NONE);
     (void)pthread_mutex_lock(&fill->lock);
     fill->window.writing = 0;
     gb_origin_fill_poke_locked(fill);
@@ -163,6 +171,7 @@ static void on_stream_done(struct gb_stream *stream)
     struct gb_origin_fill *fill = stream->arg;
     struct gb_loop *loop = fill->loop;
     const enum gb_origin_stream_state call = fill->stream.state;
+    GB_DEV_ASSERT(call != GB_ORIGIN_STREAM_NONE && call != GB_ORIGIN_STREAM_IDLE);
     gb_origin_ref(fill);
     fill->stream.state = GB_ORIGIN_STREAM_IDLE;
     (void)pthread_mutex_lock(&fill->lock);
@@ -207,6 +216,8 @@ static void on_open_timeout(struct gb_deadline *deadline)
 
 static void begin_stream(struct gb_origin_fill *fill)
 {
+    GB_DEV_ASSERT(fill->stream.state == GB_ORIGIN_STREAM_NONE && fill->window.stored == 0);
+    GB_DEV_ASSERT(fill->entry.claim == GB_ORIGIN_CLAIM_STREAM);
     fill->stream.deadline.fire = on_open_timeout;
     gb_loop_arm(fill->loop, &fill->stream.deadline, fill->loop->now_ms + OPEN_TIMEOUT_MS);
     (void)pthread_mutex_lock(&fill->lock);
@@ -228,6 +239,8 @@ static void begin_stream(struct gb_origin_fill *fill)
 /* Writes the `unwritten` bytes of the window to the stream, up to the end of the ring. */
 static void write_stream(struct gb_origin_fill *fill, uint64_t unwritten)
 {
+    GB_DEV_ASSERT(fill->stream.state == GB_ORIGIN_STREAM_IDLE && fill->window.writing == 0);
+    GB_DEV_ASSERT(unwritten > 0 && unwritten <= fill->window.size);
     size_t offset = (size_t)(fill->window.stored % fill->window.size);
     (void)pthread_mutex_lock(&fill->lock);
     fill->window.writing = (size_t)gb_min(unwritten, fill->window.size - offset);
@@ -241,6 +254,7 @@ static void write_stream(struct gb_origin_fill *fill, uint64_t unwritten)
  * follower waits for one, or if out of memory. */
 static bool read_stream(struct gb_origin_fill *fill)
 {
+    GB_DEV_ASSERT(fill->stream.state == GB_ORIGIN_STREAM_IDLE && fill->stream.backlog == NULL);
     struct gb_limits *limits = fill->loop->limits;
     uint64_t position = 0;
     if (!gb_origin_next_laggard(fill, &position)) {
@@ -272,6 +286,9 @@ static void doom_fill(struct gb_origin_fill *fill)
  * long as followers may need to read from it. */
 static void end_stream(struct gb_origin_fill *fill)
 {
+    GB_DEV_ASSERT(fill->stream.state == GB_ORIGIN_STREAM_IDLE);
+    GB_ASSERT(fill->window.flow == GB_ORIGIN_FLOW_COMPLETE &&
+              fill->window.stored == fill->window.received);
     /* Check the commit's condition first: a commit that fails would discard bytes that followers
      * still need. */
     if (fill->stream.backend.options.condition != GOBLIN_ALWAYS &&
@@ -424,6 +441,7 @@ static bool prepare_to_store(struct gb_origin_fill *fill)
 
 void gb_origin_store_begin(struct gb_origin_fill *fill)
 {
+    GB_DEV_ASSERT(fill->storing != GB_ORIGIN_STORING_CHOSEN && fill->outcome == GB_ORIGIN_ASKING);
     bool streams =
         fill->head.length != GB_ORIGIN_HEAD_LENGTH_UNKNOWN && fill->head.length > fill->window.size;
     if (!prepare_to_store(fill) ||

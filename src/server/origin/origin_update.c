@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "proto/cache/origin_site.h"
 #include "proto/cache/origin_url.h"
@@ -24,6 +25,7 @@ static struct gb_http_text variant_of(const struct gb_origin_fill *fill)
 
 bool gb_origin_describe(struct gb_origin_fill *fill, const struct gb_origin_head *head)
 {
+    GB_DEV_ASSERT(fill->object.kept == NULL);
     struct gb_http_meta_writer writer;
     size_t size = head->lines.len + (GB_ORIGIN_KEPT_MAX - GB_ORIGIN_HEAD_MAX);
     fill->object.kept = malloc(size);
@@ -56,6 +58,7 @@ void gb_origin_update_purged(void *arg, int result)
 {
     struct gb_origin_fill *fill = arg;
     (void)result;
+    GB_DEV_ASSERT(fill->purges > 0);
     if (--fill->purges == 0) {
         gb_origin_fill_tell(fill);
     }
@@ -329,6 +332,7 @@ static bool begin_step(struct gb_origin_fill *fill)
  * lets the fill finish. */
 static void run_steps(struct gb_origin_fill *fill)
 {
+    GB_DEV_ASSERT(fill->object.step >= GB_ORIGIN_WRITE_PUT);
     while (fill->object.step < GB_ORIGIN_WRITE_MARKER) {
         fill->object.step++;
         if (begin_step(fill)) {
@@ -347,6 +351,9 @@ static void run_steps(struct gb_origin_fill *fill)
 
 void gb_origin_update(struct gb_origin_fill *fill)
 {
+    GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_STORE);
+    GB_DEV_ASSERT(fill->stream.state == GB_ORIGIN_STREAM_NONE &&
+                  fill->object.step == GB_ORIGIN_WRITE_NONE);
     gb_origin_claim_update(fill);
     fill->object.step = GB_ORIGIN_WRITE_PUT;
     run_steps(fill);
@@ -413,6 +420,7 @@ static bool merge_headers(struct gb_origin_fill *fill)
 
 void gb_origin_renew(struct gb_origin_fill *fill)
 {
+    GB_DEV_ASSERT(gb_origin_is_renewal(fill) && fill->outcome == GB_ORIGIN_ASKING);
     if (merge_headers(fill)) {
         gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_revalidated, 1);
         fill->object.version = fill->request.old_version;
