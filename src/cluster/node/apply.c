@@ -50,11 +50,13 @@ bool gb_apply_journal_is_at(const struct gb_node *node, unsigned percent)
 
 void gb_apply_set_ready(struct gb_node *node, bool ready)
 {
+    GB_DEV_ASSERT(!ready || (!node->damaged && !node->failed));
     if (ready == node->ready) {
         return;
     }
     node->ready = ready;
     node->view->epoch++;
+    GB_DEV_ASSERT((node->view->epoch % 2 == 1) == ready);
     if (!ready) {
         node->leading.deciding = false;
         node->options.host.changed(node->options.host.arg, NULL);
@@ -169,6 +171,7 @@ void gb_apply_sync(struct gb_node *node, enum gb_data_sync purpose)
 
 void gb_apply_synced(struct gb_node *node)
 {
+    GB_DEV_ASSERT(node->data_sync != GB_DATA_SYNC_NONE);
     enum gb_data_sync purpose = node->data_sync;
     node->data_sync = GB_DATA_SYNC_NONE;
     if (purpose == GB_DATA_SYNC_COPY) {
@@ -261,6 +264,7 @@ static void rewind_to_boundary(struct gb_node *node)
  * 0 if the entry could not be read. */
 static size_t apply_next(struct gb_node *node)
 {
+    GB_DEV_ASSERT(node->applied.index < node->commit && !node->damaged);
     struct gb_message_entry entry;
     uint64_t index = node->applied.index + 1;
     GB_ASSERT(index >= node->journal.first && index <= node->journal.last);

@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "backup/backup.h"
+#include "base/assert.h"
 #include "base/rng.h"
 #include "cluster/node/slice.h"
 
@@ -102,6 +103,7 @@ static void account_for_omitted(struct gb_node *node, struct gb_state *state)
  * is being repaired, GB_KV_EREAD or -ENOMEM. */
 static int add_objects(struct gb_node *node)
 {
+    GB_DEV_ASSERT(node->backing.index == node->applied.index);
     struct gb_backing *backup = &node->backing;
     gb_slice_begin(node, gb_slice_bulk_us(node));
     int rc = gb_data_walk(&node->data, &backup->walk, &node->body,
@@ -167,6 +169,7 @@ static const char *check_token(const struct gb_node *node, uint64_t token)
 
 void gb_backup_source_serve(struct gb_node *node, struct gb_call *call)
 {
+    GB_DEV_ASSERT(node->ready);
     struct gb_kv_admin admin;
     struct gb_outbuf page = {.data = NULL};
     (void)gb_call_decode_admin(&admin, gb_codec_slice(&call->request));

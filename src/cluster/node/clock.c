@@ -106,6 +106,7 @@ uint64_t gb_clock_last_term(const struct gb_node *node)
 /* The first timestamp of a term replaces the estimate. Later ones only advance it. */
 void gb_clock_take_stamp(struct gb_node *node, int64_t time_ms)
 {
+    GB_DEV_ASSERT(!gb_node_leads(node));
     struct gb_clock *clock = &node->clock;
     if (clock->term != node->journal.head.term || time_ms > gb_clock_time_ms(node)) {
         clock->term = node->journal.head.term;
@@ -181,6 +182,7 @@ void gb_clock_compare(struct gb_node *node)
     if (!node->leading.deciding) {
         return;
     }
+    GB_DEV_ASSERT(gb_clock_is_leading(node));
     uint64_t wall_ms = (uint64_t)node->wall_ms;
     uint64_t left_ms = gb_read_majority(node, GB_TIME_MS_MAX - wall_ms, peer_wall_time_left);
     int64_t reached_ms = (int64_t)gb_read_majority(node, wall_ms, peer_wall_time);

@@ -323,6 +323,7 @@ void gb_consensus_step(struct gb_node *node, struct gb_step *step)
 
 void gb_consensus_confirm(struct gb_node *node)
 {
+    GB_DEV_ASSERT(gb_consensus_is_changing(node));
     struct gb_step step = {.event = {.type = RAFT_CONFIGURATION}};
     step.event.configuration.index = node->consensus->raft.configuration_uncommitted_index;
     if (gb_consensus_configure(node, &step.event.configuration.conf, &node->members)) {
@@ -423,6 +424,7 @@ void gb_consensus_tick(struct gb_node *node)
 
 void gb_consensus_persisted(struct gb_node *node, uint64_t index)
 {
+    GB_DEV_ASSERT(index <= node->journal.synced && index <= node->journal.last);
     struct gb_step step = {.event = {.type = RAFT_PERSISTED_ENTRIES, .persisted_entries = {index}}};
     gb_consensus_step(node, &step);
 }
@@ -448,6 +450,7 @@ void gb_consensus_floored(struct gb_node *node)
 
 void gb_consensus_submit(struct gb_node *node, enum gb_entry_type type, struct goblin_slice payload)
 {
+    GB_DEV_ASSERT(type == GB_ENTRY_EFFECTS || node->leading.open.len == 0 || node->failed);
     const struct gb_message_entry full = {type, node->leading.term, payload};
     struct raft_entry entry;
     GB_ASSERT(gb_node_leads(node));
@@ -463,6 +466,7 @@ void gb_consensus_submit(struct gb_node *node, enum gb_entry_type type, struct g
 
 void gb_consensus_transfer(struct gb_node *node, uint64_t to)
 {
+    GB_DEV_ASSERT(gb_node_leads(node) && to != node->id);
     struct gb_step step = {.event = {.type = RAFT_TRANSFER, .transfer = {to}}};
     gb_consensus_step(node, &step);
 }

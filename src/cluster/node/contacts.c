@@ -408,6 +408,7 @@ static bool merge_roster(struct gb_node *node, uint64_t from, const struct gb_me
 static bool correct_incarnation(struct gb_node *node, const struct gb_sender *sender,
                                 const struct gb_message *roster)
 {
+    GB_DEV_ASSERT(is_recreated(node, sender));
     struct gb_roster_entry *entry = find_entry(&node->roster, sender->id);
     if ((roster->flags & GB_MESSAGE_MET_OLD) != 0 && entry->incarnation == 0) {
         entry->incarnation = sender->incarnation;

@@ -9,6 +9,7 @@
  * Each key arrives with the value that it had at the last chunk's index or at some later moment.
  * Replaying the log from any snapshot up to that index makes the store consistent.
  */
+#include "base/assert.h"
 #include "base/bits.h"
 #include "cluster/node/consensus.h"
 
@@ -118,6 +119,7 @@ static int store_damaged(struct gb_node *node, const struct gb_effect *object)
 /* Applies a chunk's effects. With GB_MESSAGE_DAMAGE, the last one describes a damaged object. */
 static int store_chunk(struct gb_node *node, const struct gb_message *chunk)
 {
+    GB_DEV_ASSERT(node->damaged && !node->ready);
     struct gb_inbuf in = gb_codec_reader(chunk->body);
     struct gb_effect effect;
     int rc = 0;
@@ -171,6 +173,7 @@ void gb_copy_take_chunk(struct gb_node *node, uint64_t from, const struct gb_mes
 
 void gb_copy_synced(struct gb_node *node)
 {
+    GB_DEV_ASSERT(node->copying.complete && node->damaged);
     struct gb_copying *copy = &node->copying;
     gb_data_abort(&node->data.pieces);
     node->journal.head.data_is_empty = false;

@@ -181,6 +181,7 @@ static int fill_chunk(struct gb_node *node)
  * receiver keeps waiting. Returns false if memory ran out. */
 static bool send_chunk(struct gb_node *node)
 {
+    GB_DEV_ASSERT(gb_node_leads(node) && !node->copy_out.walk.ended);
     struct gb_copy_out *out = &node->copy_out;
     out->floor_index = node->journal.head.floor.index;
     /* The offer must precede the last chunk, so that the receiver waits for the snapshot. */
@@ -241,6 +242,7 @@ bool gb_copy_send_turn(struct gb_node *node)
     if (out->to == 0) {
         return false;
     }
+    GB_DEV_ASSERT(out->acknowledged <= out->sent && out->sent - out->acknowledged <= WINDOW_MAX);
     const char *end = check_end(node);
     if (end == NULL && !out->walk.ended && out->sent - out->acknowledged < out->window &&
         node->now_ms >= out->paused_until_ms && host->can_send(host->arg, out->to)) {

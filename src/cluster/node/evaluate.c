@@ -35,6 +35,7 @@ int gb_evaluate_fetch(struct gb_evaluation *eval, struct goblin_slice key,
                       const struct gb_overlay_object *object, bool with_value,
                       struct gb_effect *put)
 {
+    GB_DEV_ASSERT(object->stored && object->put_index <= eval->node->journal.last + 1);
     struct gb_node *node = eval->node;
     /* The bytes are in the data store if their put has been applied. */
     if (object->put_index <= node->applied.index) {
@@ -130,6 +131,7 @@ static int evaluate_request(struct gb_evaluation *eval)
 
 void gb_evaluate_read(struct gb_node *node, struct gb_call *call)
 {
+    GB_DEV_ASSERT(node->ready);
     struct gb_kv_request request;
     struct gb_evaluation eval = {
         .node = node, .call = call, .request = &request, .time_ms = node->applied.state.time_ms};
@@ -163,6 +165,7 @@ static int evaluate_once(struct gb_evaluation *eval, const struct gb_usage *befo
 /* Returns the context for the leader's next write, with the current time and the next version. */
 static struct gb_evaluation next_evaluation(struct gb_node *node)
 {
+    GB_DEV_ASSERT(node->leading.open.len > 0 || node->leading.open.failed);
     uint64_t latest = node->leading.state.version;
     return (struct gb_evaluation){
         .node = node,

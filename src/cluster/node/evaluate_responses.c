@@ -18,6 +18,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "cluster/node/evaluate.h"
 
@@ -152,6 +153,7 @@ int gb_evaluate_recall(struct gb_evaluation *eval, struct goblin_slice key)
 static int emit_response(struct gb_evaluation *eval, struct gb_effect *effect, uint64_t serial,
                          const struct gb_outbuf *response)
 {
+    GB_DEV_ASSERT(eval->writes && gb_kv_is_internal(effect->key));
     unsigned char meta[8];
     struct gb_call marker = {.next = NULL};
     struct gb_overlay_object before;

@@ -9,6 +9,7 @@
 
 #include <goblin/stats.h>
 
+#include "base/assert.h"
 #include "cluster/node/node_internal.h"
 
 /* An outage ends after this many heartbeat intervals without a failure. */
@@ -81,6 +82,7 @@ static bool is_on_bad_sector(struct gb_node *node, uint64_t index)
 
 bool gb_journal_outage_read(struct gb_node *node, uint64_t index, struct gb_message_entry *entry)
 {
+    GB_DEV_ASSERT(node->failed || (index >= node->journal.first && index <= node->journal.last));
     if (gb_journal_outage_blocks(node, index)) {
         return false;
     }

@@ -17,6 +17,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "cluster/node/consensus.h"
 
@@ -178,6 +179,7 @@ static const char *change_members(struct gb_node *node, struct gb_call *call,
 static void submit_members(struct gb_node *node, struct gb_call *call,
                            const struct gb_kv_members *members)
 {
+    GB_DEV_ASSERT(!gb_consensus_is_changing(node));
     struct gb_outbuf payload = {.data = NULL};
     gb_effect_encode_members(&payload, members);
     if (payload.failed) {
@@ -215,6 +217,7 @@ static uint64_t choose_successor(struct gb_node *node, uint64_t wanted)
  * catch up. Returns false if there is no successor. */
 static bool begin_transfer(struct gb_node *node, uint64_t wanted)
 {
+    GB_DEV_ASSERT(gb_node_leads(node));
     uint64_t successor = choose_successor(node, wanted);
     if (successor != 0) {
         gb_propose_close(node);
@@ -291,6 +294,7 @@ bool gb_members_call_locally(struct gb_node *node, struct gb_call *call)
 
 void gb_members_call(struct gb_node *node, struct gb_call *call)
 {
+    GB_DEV_ASSERT(node->leading.deciding);
     struct gb_kv_admin admin;
     struct gb_kv_members members = node->members;
     const char *why = NULL;

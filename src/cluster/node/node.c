@@ -71,6 +71,7 @@ static void update_peers(struct gb_node *node)
     for (unsigned i = 0; i < node->members.count; i++) {
         uint64_t id = node->members.list[i].id;
         if (id != node->id && gb_node_peer(node, id) == NULL) {
+            GB_DEV_ASSERT(leading->peer_count < GB_KV_MEMBERS_MAX);
             leading->peers[leading->peer_count++] = (struct gb_peer){.id = id};
         }
     }
@@ -204,6 +205,7 @@ void gb_node_destroy(struct gb_node *node)
     gb_apply_set_ready(node, false);
     gb_read_revoke_lease(node);
     gb_route_expire(node, INT64_MAX);
+    GB_DEV_ASSERT(node->guest_bytes == 0 && node->slices.cache.bytes == 0);
     gb_consensus_stop(node);
     gb_overlay_fini(&node->overlay);
     gb_data_fini(&node->data);
@@ -379,6 +381,8 @@ bool gb_node_turn(struct gb_node *node)
     GB_ASSERT(node->failed || (node->journal.head.floor.index <= node->applied.index &&
                                node->applied.index <= node->journal.last &&
                                node->journal.synced <= node->journal.last));
+    GB_DEV_ASSERT(!(node->ready && node->damaged));
+    GB_DEV_ASSERT(!node->leading.deciding || (gb_node_leads(node) && node->ready));
     return more && !node->failed;
 }
 

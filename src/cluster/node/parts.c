@@ -16,6 +16,7 @@
  */
 #include <errno.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "cluster/node/node_internal.h"
 
@@ -94,6 +95,7 @@ static void end_upload(struct gb_node *node)
 
 void gb_parts_watch(struct gb_node *node)
 {
+    GB_DEV_ASSERT(node->leading.deciding);
     const struct gb_parts *parts = &node->leading.parts;
     bool too_long =
         parts->first_index != 0 && (parts->log_bytes > span_bytes(node) ||
@@ -169,6 +171,7 @@ static void log_part(struct gb_node *node, struct gb_call *call, const struct gb
 
 void gb_parts_call(struct gb_node *node, struct gb_call *call)
 {
+    GB_DEV_ASSERT(node->leading.deciding);
     const struct gb_parts *parts = &node->leading.parts;
     struct gb_call_part part;
     struct gb_kv_request request;

@@ -35,6 +35,7 @@
 /* Returns the memory used by effects that are evaluated but not applied. */
 static uint64_t window_used(const struct gb_node *node)
 {
+    GB_DEV_ASSERT(node->overlay.dropped <= node->overlay.last);
     return node->leading.window_bytes + node->leading.open.len +
            (node->overlay.last - node->overlay.dropped) * EFFECT_BYTES;
 }
@@ -116,6 +117,8 @@ void gb_propose_call(struct gb_node *node, struct gb_call *call)
     }
     call->index = node->journal.last + 1;
     call->term = node->leading.term;
+    GB_DEV_ASSERT(node->failed || node->decided.last == NULL ||
+                  node->decided.last->index <= call->index);
     gb_route_push(&node->decided, call);
     node->counts.proposed_requests++;
     if (node->leading.open.len >= node->options.batch_bytes) {
@@ -125,6 +128,7 @@ void gb_propose_call(struct gb_node *node, struct gb_call *call)
 
 void gb_propose_effect(struct gb_node *node, const struct gb_effect *effect)
 {
+    GB_DEV_ASSERT(effect->kind == GB_EFFECT_PART || effect->kind == GB_EFFECT_ABORT);
     open_entry(node);
     gb_effect_encode(&node->leading.open, effect);
     gb_propose_close(node);

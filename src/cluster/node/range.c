@@ -6,6 +6,7 @@
 
 #include <goblin/scan.h>
 
+#include "base/assert.h"
 #include "cluster/node/slice.h"
 
 #define STOP_SCAN (GOBLIN_OK + 1) /* returned by the callback to end the scan */
@@ -88,6 +89,7 @@ static int scan_range(struct listing *listing)
 
 void gb_range_read(struct gb_node *node, struct gb_call *call)
 {
+    GB_DEV_ASSERT(node->ready);
     struct listing listing = {.node = node, .call = call};
     gb_call_set_status(call, GOBLIN_OK);
     int rc = gb_call_decode_range(&listing.range, gb_codec_slice(&call->request));

@@ -21,6 +21,7 @@
  */
 #include <errno.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "base/rng.h"
 #include "cluster/node/consensus.h"
@@ -77,6 +78,7 @@ void gb_read_call(struct gb_node *node, struct gb_call *call)
 uint64_t gb_read_majority(struct gb_node *node, uint64_t own,
                           uint64_t (*of_peer)(const struct gb_node *, const struct gb_peer *))
 {
+    GB_DEV_ASSERT(gb_node_leads(node));
     uint64_t sorted[GB_KV_MEMBERS_MAX] = {0};
     unsigned count = 0;
     for (unsigned i = 0; i < node->members.count; i++) {
@@ -129,6 +131,7 @@ static void resolve_readiness(struct gb_node *node, uint64_t ticket, uint64_t in
 /* Assigns the read index to all reads with tickets up to `ticket`. */
 static void resolve_ticket(struct gb_node *node, uint64_t ticket, uint64_t index)
 {
+    GB_DEV_ASSERT(ticket < node->reads.next);
     struct gb_reads *reads = &node->reads;
     reads->answered = gb_max(reads->answered, ticket);
     resolve_readiness(node, ticket, index);
@@ -143,6 +146,7 @@ static void resolve_ticket(struct gb_node *node, uint64_t ticket, uint64_t index
  * the peer's earlier queries too. */
 static void respond_to_queries(struct gb_node *node, struct gb_peer *peer)
 {
+    GB_DEV_ASSERT(node->leading.barrier != 0 && node->commit >= node->leading.barrier);
     unsigned done = 0;
     while (done < peer->query_count && peer->queries[done].ours <= node->reads.confirmed) {
         done++;
@@ -164,6 +168,7 @@ static void respond_to_queries(struct gb_node *node, struct gb_peer *peer)
  * must be later than the last revocation, and recent enough to be in sent_ms. */
 static void extend_lease(struct gb_node *node)
 {
+    GB_DEV_ASSERT(node->reads.confirmed >= node->leading.first_ticket);
     struct gb_reads *reads = &node->reads;
     if (node->options.lease_reads && !node->leading.transferred &&
         reads->confirmed >= reads->lease_from && reads->next - reads->confirmed <= GB_READ_ROUNDS) {
@@ -248,6 +253,7 @@ static bool is_issued(const struct gb_reads *reads, uint64_t ticket)
 /* Handles a follower's query: responds at once under a lease, or else after the next round. */
 static void receive_query(struct gb_node *node, struct gb_peer *peer, uint64_t peer_ticket)
 {
+    GB_DEV_ASSERT(peer->query_count <= GB_PEER_ASKS);
     if (node->now_ms < node->view->lease_until_ms) {
         const struct gb_message message = {
             .type = GB_MESSAGE_READ_INDEX, .id = peer_ticket, .commit = node->commit};
@@ -290,6 +296,7 @@ static void send_ticket(struct gb_node *node)
     bool leads = gb_node_leads(node);
     uint64_t done =
         leads ? gb_max(reads->confirmed, node->leading.first_ticket - 1) : reads->answered;
+    GB_DEV_ASSERT(done < reads->next && reads->wanted <= reads->next);
     bool due = node->now_ms - reads->sent_ms[(reads->next - 1) % GB_READ_ROUNDS] >=
                gb_node_heartbeat_ms(node);
     bool wanted = reads->wanted == reads->next && reads->next - done <= ROUNDS_IN_FLIGHT;

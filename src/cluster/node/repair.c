@@ -14,6 +14,7 @@
  * Invariants: Only the version that the store already has is accepted. A repair therefore changes
  * the bytes and nothing else, and a failed repair leaves the key as it was.
  */
+#include "base/assert.h"
 #include "base/bits.h"
 #include "cluster/node/node_internal.h"
 
@@ -60,6 +61,7 @@ static void end_attempt(struct gb_node *node)
 
 static void complete_attempt(struct gb_node *node)
 {
+    GB_DEV_ASSERT(node->repair.phase != GB_REPAIR_IDLE);
     gb_repair_queue_remove(&node->view->repairs, current_key(&node->repair));
     end_attempt(node);
 }
@@ -79,6 +81,7 @@ static void log_key(struct gb_node *node, enum goblin_log_level level, const cha
  * means that all other members have reported their value as damaged too, so it is lost at once. */
 static void fail_attempt(struct gb_node *node, bool everywhere)
 {
+    GB_DEV_ASSERT(node->repair.phase != GB_REPAIR_IDLE);
     struct gb_repair_item *item = &node->repair.item;
     item->failures = (uint8_t)gb_min(item->failures + 1u, UINT8_MAX);
     enum gb_repair_state before = item->state;
@@ -126,6 +129,7 @@ void gb_repair_forget(struct gb_node *node)
 /* Requests the current piece from one member. */
 static void request_piece(struct gb_node *node, uint64_t source)
 {
+    GB_DEV_ASSERT(node->repair.phase == GB_REPAIR_FETCHING);
     struct gb_repair *repair = &node->repair;
     repair->id = node->next_id++;
     repair->source = source;
@@ -173,6 +177,7 @@ static void begin_piece(struct gb_repair *repair, uint64_t offset)
  * because the object stays the same. */
 static bool store_piece(struct gb_node *node, const struct gb_effect *piece)
 {
+    GB_DEV_ASSERT(node->repair.phase == GB_REPAIR_FETCHING && !node->damaged);
     void (*on_change)(void *, const struct gb_effect *) = node->data.on_change;
     node->data.on_change = NULL;
     int rc = gb_data_apply_one(&node->data, piece);

@@ -123,6 +123,7 @@ static void send_append(struct gb_node *node, struct gb_peer *peer)
     }
     peer->sent_to = node->body.len > 0 ? peer->previous : peer->sent_to;
     peer->has_append = peer->previous < peer->send_to;
+    GB_DEV_ASSERT(peer->previous <= peer->send_to && peer->sent_from <= peer->sent_to);
     peer->commit_sent = gb_min(node->commit, peer->previous);
     message.body = gb_codec_slice(&node->body);
     if (gb_node_check(node, node->body.failed ? -ENOMEM : 0, "sending entries")) {

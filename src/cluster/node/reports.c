@@ -6,6 +6,7 @@
  */
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "cluster/node/consensus.h"
 
@@ -52,6 +53,7 @@ void gb_reports_receive(struct gb_node *node, uint64_t from, const struct gb_mes
     /* Take a slot that belongs to no member. There is one, because this node needs none for
      * itself. */
     for (int i = 0; at < 0; i++) {
+        GB_DEV_ASSERT(i < (int)GB_KV_MEMBERS_MAX);
         at = gb_effect_find_member(&node->members, node->reports.list[i].id) == NULL ? i : -1;
     }
     node->reports.list[at] = (struct gb_report){

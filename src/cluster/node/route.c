@@ -28,6 +28,7 @@
 
 void gb_route_push(struct gb_calls *calls, struct gb_call *call)
 {
+    GB_DEV_ASSERT((calls->first == NULL) == (calls->last == NULL));
     call->next = NULL;
     *(calls->last != NULL ? &calls->last->next : &calls->first) = call;
     calls->last = call;
@@ -36,6 +37,7 @@ void gb_route_push(struct gb_calls *calls, struct gb_call *call)
 /* Removes a call from a queue. `before` is its predecessor, or NULL if it is the first. */
 static void unlink_call(struct gb_calls *calls, struct gb_call *before, const struct gb_call *call)
 {
+    GB_DEV_ASSERT((before != NULL ? before->next : calls->first) == call);
     *(before != NULL ? &before->next : &calls->first) = call->next;
     calls->last = calls->last == call ? before : calls->last;
 }
@@ -189,6 +191,7 @@ bool gb_route_has_leader(struct gb_node *node)
 
 static void forward_call(struct gb_node *node, struct gb_call *call)
 {
+    GB_DEV_ASSERT(call->from == 0 && !gb_node_leads(node));
     call->ticket = node->next_id++;
     call->to = node->leader;
     call->term = node->journal.head.term;

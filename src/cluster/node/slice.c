@@ -60,6 +60,7 @@ static struct gb_cached_value *find_cached(const struct gb_read_cache *cache,
 
 static void drop_cached(struct gb_read_cache *cache, struct gb_cached_value *cached)
 {
+    GB_DEV_ASSERT(cache->bytes >= cached->size);
     gb_key_table_remove(&cache->table, &cached->entry);
     LIST_REMOVE(cached, link);
     cache->bytes -= cached->size;
@@ -189,6 +190,8 @@ static void shed_load(struct gb_node *node)
 
 void gb_slice_resume(struct gb_node *node, void (*attempt)(struct gb_node *, struct gb_call *))
 {
+    GB_DEV_ASSERT(node->slices.attempt == GB_ATTEMPT_FIRST &&
+                  node->slices.long_calls.first != NULL);
     struct gb_slices *slices = &node->slices;
     slices->attempt = GB_ATTEMPT_RESUMED;
     attempt(node, gb_route_pop(&slices->long_calls));
