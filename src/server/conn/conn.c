@@ -83,6 +83,7 @@ static uint64_t empty_pools(struct gb_loop *loop)
 
 static void destroy_pools(struct gb_loop *loop)
 {
+    GB_DEV_ASSERT(loop->conns == NULL);
     gb_limits_give(loop->limits, empty_pools(loop));
     free(loop->pools);
     loop->pools = NULL;
@@ -131,6 +132,7 @@ static void run_ready(struct gb_loop *loop)
     pools->ready = pools->ready_last = NULL;
     while (conn != NULL) {
         struct gb_conn *next = conn->next_ready;
+        GB_DEV_ASSERT(conn->is_ready);
         conn->is_ready = false;
         if (!conn->closed) {
             run_conn(conn, false);
@@ -171,6 +173,7 @@ static bool run_dirty(struct gb_loop *loop)
     pools->dirty = NULL;
     while (conn != NULL) {
         struct gb_conn *next = conn->next_dirty;
+        GB_DEV_ASSERT(conn->is_dirty);
         if (!conn->closed && conn->ops->on_flush != NULL) {
             conn->ops->on_flush(conn);
         }
@@ -372,6 +375,7 @@ void gb_conn_unref(struct gb_conn *conn)
 /* Closes the socket and removes the connection from the limits' counts. May be called twice. */
 static void release_slot(struct gb_conn *conn)
 {
+    GB_DEV_ASSERT(conn->closed);
     if (conn->place == GB_CONN_PLACE_RELEASED) {
         return;
     }
@@ -388,6 +392,7 @@ static void on_handle_closed(uv_handle_t *handle)
 {
     struct gb_conn *conn = handle->data;
     struct gb_loop *loop = conn->loop;
+    GB_DEV_ASSERT(conn->closed && !conn->handle_closed && loop->internal->handles > 0);
     conn->handle_closed = true;
     loop->internal->handles--;
     atomic_fetch_sub_explicit(&loop->internal->load, 1, memory_order_relaxed);
@@ -400,6 +405,7 @@ static void on_handle_closed(uv_handle_t *handle)
 
 static void unlink_conn(struct gb_conn *conn)
 {
+    GB_DEV_ASSERT((conn->prev != NULL ? conn->prev->next : conn->loop->conns) == conn);
     if (conn->prev != NULL) {
         conn->prev->next = conn->next;
     } else {
@@ -441,6 +447,7 @@ void gb_conn_cut(struct gb_conn *conn, enum gb_conn_end why)
     unlink_conn(conn);
     gb_conn_send_close(conn);
     (void)gb_conn_drop_pieces(conn, &conn->main);
+    GB_DEV_ASSERT(conn->unsent == 0);
     gb_conn_upload_close(conn);
     /* Send the TLS close alert, except in the middle of a response: a truncated response must not
      * look complete. */
@@ -565,6 +572,7 @@ static bool linger(struct gb_conn *conn)
 static bool evict_idle(struct gb_idler *entry)
 {
     struct gb_conn *conn = (void *)((char *)entry - offsetof(struct gb_conn, idler));
+    GB_DEV_ASSERT(!conn->closed && conn->place == GB_CONN_PLACE_ADMITTED);
     char byte = 0;
     if (gb_conn_tls_has_more(conn) || recv(conn->fd, &byte, 1, MSG_PEEK) > 0) {
         return false;

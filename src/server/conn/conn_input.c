@@ -131,6 +131,7 @@ static void move_to_new_buffer(struct gb_conn *conn, size_t bytes)
         return;
     }
     size_t len = conn->in != NULL ? conn->len : 0;
+    GB_DEV_ASSERT(len <= bytes);
     if (len > 0) {
         memcpy(in, conn->in + conn->start, len);
     }
@@ -290,6 +291,7 @@ static void on_memory_available(struct gb_waiter *waiter)
 {
     struct gb_conn *conn =
         (struct gb_conn *)(void *)((char *)waiter - offsetof(struct gb_conn, waiter));
+    GB_DEV_ASSERT(conn->waiting && !conn->closed);
     conn->waiting = false;
     gb_conn_ref(conn);
     if (conn->len > 0) {
@@ -329,6 +331,7 @@ static size_t receive(struct gb_conn *conn, unsigned char *to, size_t space)
  * false if the connection is now waiting for memory or closed. */
 static bool begin_input(struct gb_conn *conn)
 {
+    GB_DEV_ASSERT(conn->in == NULL && conn->in_charge == 0);
     struct gb_limits *limits = conn->loop->limits;
     size_t scratch_bytes = conn->loop->pools->scratch_bytes;
     conn->start = conn->len = 0;
@@ -352,6 +355,7 @@ static bool begin_input(struct gb_conn *conn)
 
 void gb_conn_read(struct gb_conn *conn)
 {
+    GB_DEV_ASSERT(!conn->waiting && !conn->shaking);
     /* An upload receives directly into its own buffers. */
     if (conn->upload != NULL) {
         unsigned char *to = NULL;
@@ -369,6 +373,7 @@ void gb_conn_read(struct gb_conn *conn)
         return;
     }
     size_t used = conn->start + conn->len;
+    GB_DEV_ASSERT(used <= conn->in_capacity);
     if (used == conn->in_capacity) { /* full of commands that had to wait for output */
         gb_conn_turn(conn);
         return;
@@ -488,6 +493,7 @@ static void rearm_idle(struct gb_conn *conn)
 
 void gb_conn_turn(struct gb_conn *conn)
 {
+    GB_DEV_ASSERT(!conn->in_turn);
     gb_conn_ref(conn);
     conn->in_turn = true;
     dispatch_commands(conn);
@@ -496,6 +502,7 @@ void gb_conn_turn(struct gb_conn *conn)
         gb_conn_upload_feed(conn);
     }
     save_input(conn);
+    GB_DEV_ASSERT(conn->closed || conn->in == NULL || !is_scratch(conn));
     if (!conn->closed) {
         gb_conn_note_partial(conn);
         rearm_idle(conn);

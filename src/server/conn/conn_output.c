@@ -87,6 +87,7 @@ static void free_owned(struct gb_conn *conn, struct gb_piece_out *piece)
  * flag instead, so that the call returns GOBLIN_CHUNK_DONE. */
 static void release_held(struct gb_conn *conn, struct gb_piece_out *piece)
 {
+    GB_DEV_ASSERT(piece->kind == GB_PIECE_HELD);
     struct gb_conn_pools *pools = conn->loop->pools;
     if (piece->pending) {
         conn->sends->released = true;
@@ -117,6 +118,7 @@ size_t gb_conn_drop_pieces(struct gb_conn *conn, struct gb_pieces *pieces)
         free_piece(conn, piece);
     }
     pieces->last = NULL;
+    GB_DEV_ASSERT(bytes <= conn->unsent);
     conn->unsent -= bytes;
     return bytes;
 }
@@ -185,6 +187,7 @@ void gb_conn_put(struct gb_conn *conn, struct gb_pieces *pieces, const void *dat
 struct gb_piece_out *gb_conn_put_held(struct gb_conn *conn, struct gb_pieces *pieces,
                                       const struct goblin_chunk *chunk)
 {
+    GB_DEV_ASSERT(pieces == &conn->main && conn->sends != NULL);
     struct gb_conn_pools *pools = conn->loop->pools;
     struct gb_piece_out *piece = pools->held;
     if (piece != NULL) {
@@ -272,6 +275,7 @@ bool gb_conn_full(struct gb_conn *conn)
 /* Removes the `n` bytes that the socket has accepted from the front of `main`. */
 static void consume_sent(struct gb_conn *conn, size_t n)
 {
+    GB_DEV_ASSERT(n <= conn->unsent);
     conn->bytes_out += n;
     conn->unsent -= n;
     gb_metrics_add(conn->loop->metrics, GB_METRICS_bytes_out, n);

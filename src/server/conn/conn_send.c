@@ -127,6 +127,7 @@ static void on_reader_available(struct gb_waiter *waiter);
  * closed; the send has then been freed. */
 static bool submit_read(struct gb_send *send)
 {
+    GB_DEV_ASSERT(!send->reading && !send->submitting);
     struct gb_loop *loop = send->conn->loop;
     send->waiter.wake = on_reader_available;
     if (send->window != 0) {
@@ -258,6 +259,7 @@ static bool begin_body(struct gb_send *send, const struct goblin_chunk *chunk)
  * connection has closed. */
 static int deliver_held(struct gb_send *send, const struct goblin_chunk *chunk)
 {
+    GB_DEV_ASSERT(writes_to_main(send));
     struct gb_conn *conn = send->conn;
     struct gb_piece_out *piece = gb_conn_put_held(conn, &conn->main, chunk);
     if (piece == NULL) {
@@ -330,6 +332,7 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 /* Marks the send as fully delivered, and calls on_body the first time. */
 static void complete_send(struct gb_send *send)
 {
+    GB_DEV_ASSERT(send->head_called);
     send->done = true;
     stop_buffering(send);
     if (!send->body_called) {
@@ -403,6 +406,8 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
 static void pop_first_send(struct gb_conn *conn)
 {
     struct gb_send *send = conn->sends;
+    GB_DEV_ASSERT(conn->send_count > 0 && is_final(send));
+    GB_DEV_ASSERT(send->own.first == NULL && send->trailer.first == NULL);
     conn->sends = send->next;
     if (conn->sends == NULL) {
         conn->sends_last = NULL;
@@ -464,6 +469,7 @@ void gb_conn_send_unheld(struct gb_conn *conn)
 void gb_conn_send_dropped(struct gb_conn *conn, uint64_t offset)
 {
     struct gb_send *send = conn->sends;
+    GB_DEV_ASSERT(offset == UINT64_MAX || offset <= send->next_offset);
     if (offset != UINT64_MAX) {
         send->next_offset = offset;
         send->done = false;

@@ -38,6 +38,7 @@ static void restore_stream_callbacks(struct gb_upload *upload)
 /* Reports the result to the session, frees the upload and ends its pause. */
 static void finish_upload(struct gb_upload *upload)
 {
+    GB_DEV_ASSERT(upload->left == 0 && upload->feed.writing == NULL);
     struct gb_conn *conn = upload->conn;
     conn->upload = NULL;
     restore_stream_callbacks(upload);
@@ -113,6 +114,7 @@ size_t gb_conn_upload_room(struct gb_upload *upload, unsigned char **to)
 
 bool gb_conn_upload_take(struct gb_upload *upload, size_t len)
 {
+    GB_DEV_ASSERT(len <= upload->left);
     upload->left -= len;
     /* After a write error, further bytes are discarded. */
     upload->feed.filled += upload->result < 0 ? 0 : len;

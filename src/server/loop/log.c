@@ -11,6 +11,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "base/explain.h"
 #include "base/json.h"
@@ -55,6 +56,7 @@ static _Thread_local bool never_waits;
 /* Appends text to the line, truncating it so that space for the line's terminator remains. */
 static void put(struct line *line, const char *text, size_t len)
 {
+    GB_DEV_ASSERT(line->len <= sizeof(line->bytes) - 16);
     size_t space = sizeof(line->bytes) - 16 - line->len;
     len = len < space ? len : space;
     memcpy(line->bytes + line->len, text, len);

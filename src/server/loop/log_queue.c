@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "base/thread.h"
 
@@ -36,6 +37,7 @@ static void *write_chunks(void *arg)
         }
         queue->first = chunk->next;
         queue->last = queue->first == NULL ? &queue->first : queue->last;
+        GB_DEV_ASSERT(queue->bytes >= chunk->len);
         queue->bytes -= chunk->len;
         (void)pthread_mutex_unlock(&queue->lock);
         queue->write(chunk->file, chunk->bytes, chunk->len);
@@ -56,6 +58,7 @@ void gb_log_queue_fini(struct gb_log_queue *queue)
     if (running) {
         (void)pthread_join(queue->thread, NULL);
     }
+    GB_DEV_ASSERT(queue->first == NULL && queue->bytes == 0);
     (void)pthread_cond_destroy(&queue->filled);
     (void)pthread_mutex_destroy(&queue->lock);
 }

@@ -80,6 +80,7 @@ void gb_loop_wait(struct gb_line *queue, struct gb_waiter *waiter)
 
 static void unlink_waiter(struct gb_line *queue, struct gb_waiter *waiter)
 {
+    GB_DEV_ASSERT(waiter->prev->next == waiter && waiter->next->prev == waiter);
     waiter->prev->next = waiter->next;
     waiter->next->prev = waiter->prev;
     waiter->next = waiter->prev = NULL;
@@ -183,6 +184,7 @@ bool gb_loop_begin_reread(struct gb_loop *loop, struct gb_waiter *waiter)
 
 void gb_loop_end_reread(struct gb_loop *loop)
 {
+    GB_DEV_ASSERT(loop->internal->rereads > 0);
     loop->internal->rereads--;
     if (loop->reread_line.ends.next != &loop->reread_line.ends) {
         loop->internal->touched = true;
@@ -378,6 +380,7 @@ static void on_busy(uv_idle_t *idle)
 static void close_handles(struct gb_loop *loop)
 {
     struct gb_loop_internal *internal = loop->internal;
+    GB_DEV_ASSERT(!internal->handles_closed && internal->handles == 0);
     internal->handles_closed = true;
     (void)pthread_mutex_lock(&internal->posts_lock);
     internal->ended = true;
@@ -557,6 +560,7 @@ fail:
 void gb_loop_serve(struct gb_loop *loop, const struct gb_protocol *protocol, void *state)
 {
     struct gb_loop_internal *internal = loop->internal;
+    GB_DEV_ASSERT(!internal->started);
     GB_ASSERT(internal->service_count < GB_LOOP_SERVICES_MAX);
     internal->services[internal->service_count++] = (struct gb_loop_service){protocol, state};
 }
@@ -699,6 +703,7 @@ void gb_loop_destroy(struct gb_loop *loop)
     if (loop == NULL) {
         return;
     }
+    GB_DEV_ASSERT(!loop->internal->started && atomic_load(&loop->internal->jobs) == 0);
     loop->internal->options.conns->destroy(loop);
     goblin_reader_destroy(loop->reader);
     int rc = uv_loop_close(&loop->uv);

@@ -229,6 +229,7 @@ static void refuse_client(struct gb_acceptor *acceptor, int fd, enum gb_limits_k
  * capacity; it is then kept in pending_fd, and the acceptor has paused. */
 static bool admit_socket(struct gb_acceptor *acceptor, int fd)
 {
+    GB_DEV_ASSERT(acceptor->kept_fd == -1 || acceptor->kept_fd == fd);
     struct gb_limits *limits = acceptor->loop->limits;
     acceptor->kept_fd = fd;
     for (;;) {
@@ -339,6 +340,7 @@ static void on_listener_readable(uv_poll_t *poll, int status, int events)
 int gb_loop_listen(struct gb_loop *loop, const struct gb_listener *listener, int fd)
 {
     struct gb_loop_internal *internal = loop->internal;
+    GB_DEV_ASSERT(!internal->started);
     GB_ASSERT(internal->acceptor_count < GB_LOOP_LISTENERS_MAX);
     struct gb_acceptor *acceptor = &internal->acceptors[internal->acceptor_count];
     *acceptor = (struct gb_acceptor){.loop = loop, .listener = listener, .fd = fd, .kept_fd = -1};

@@ -30,12 +30,15 @@
 static void take_over_locked(struct gb_loop *loop)
 {
     struct gb_fallback *fallback = &loop->internal->relief;
+    GB_ASSERT_LOCKED(&fallback->lock);
+    GB_DEV_ASSERT(fallback->turn == GB_RUNNER_NONE);
     fallback->turn = GB_RUNNER_FALLBACK;
     while (fallback->turn == GB_RUNNER_FALLBACK) {
         (void)pthread_mutex_unlock(&fallback->lock);
         (void)uv_run(&loop->uv, UV_RUN_ONCE);
         (void)pthread_mutex_lock(&fallback->lock);
     }
+    GB_DEV_ASSERT(fallback->turn == GB_RUNNER_HANDING_BACK);
     fallback->turn = GB_RUNNER_LOOP_THREAD;
     (void)pthread_cond_broadcast(&fallback->changed);
 }
@@ -78,6 +81,7 @@ static void release_loop(struct gb_loop *loop)
 {
     struct gb_fallback *fallback = &loop->internal->relief;
     (void)pthread_mutex_lock(&fallback->lock);
+    GB_DEV_ASSERT(fallback->turn == GB_RUNNER_LOOP_THREAD);
     fallback->turn = GB_RUNNER_NONE;
     fallback->absences++;
     if (fallback->state == GB_FALLBACK_ASLEEP) {
@@ -96,6 +100,7 @@ static void reclaim_loop(struct gb_loop *loop)
 {
     struct gb_fallback *fallback = &loop->internal->relief;
     (void)pthread_mutex_lock(&fallback->lock);
+    GB_DEV_ASSERT(fallback->turn == GB_RUNNER_NONE || fallback->turn == GB_RUNNER_FALLBACK);
     if (fallback->turn == GB_RUNNER_FALLBACK) {
         fallback->turn = GB_RUNNER_HANDING_BACK;
         (void)uv_async_send(&loop->internal->async);
@@ -145,6 +150,7 @@ void gb_loop_leave_listing(struct gb_loop *loop, struct gb_waiter *waiter)
 static void list_changes(struct gb_loop *loop)
 {
     struct gb_listing *listing = &loop->internal->listing;
+    GB_DEV_ASSERT(!listing->under_way && listing->current.ends.next == &listing->current.ends);
     while (listing->next.ends.next != &listing->next.ends) {
         struct gb_waiter *waiter = listing->next.ends.next;
         gb_loop_leave(&listing->next, waiter);

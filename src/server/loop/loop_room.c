@@ -8,6 +8,7 @@
  *
  * Idle times use libuv's clock, which all loops share and tests do not change.
  */
+#include "base/assert.h"
 #include "server/loop/loop_internal.h"
 
 #define LONG_IDLE_MS  1000
@@ -60,6 +61,7 @@ static void evict_idle(struct gb_loop *loop, int64_t age_ms, unsigned count)
     int64_t before_ms = (int64_t)uv_now(&loop->uv) - age_ms;
     while (count > 0 && oldest_idle_since(loop) <= before_ms) {
         struct gb_idler *entry = loop->internal->idlers.next;
+        GB_DEV_ASSERT(entry != &loop->internal->idlers);
         gb_loop_idle_end(loop, entry);
         count -= entry->close(entry) ? 1 : 0;
     }
@@ -159,6 +161,7 @@ void gb_loop_balance(struct gb_loop *loop)
            atomic_compare_exchange_strong(&limits->budget_bytes, &budget, budget - step)) {
         goblin_return_memory(loop->store, step);
         budget -= step;
+        GB_DEV_ASSERT(budget >= limits->set.network_bytes);
     }
 }
 

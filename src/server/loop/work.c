@@ -39,6 +39,8 @@ static void on_job_done(struct gb_post *post)
 
 static struct gb_job *pop_job_locked(struct gb_work *work)
 {
+    GB_ASSERT_LOCKED(&work->lock);
+    GB_DEV_ASSERT(work->waiting > 0);
     struct gb_post *post = work->first;
     work->first = post->next;
     if (work->first == NULL) {
@@ -75,6 +77,8 @@ static void *run_worker(void *arg)
 
 static int start_worker_locked(struct gb_work *work)
 {
+    GB_ASSERT_LOCKED(&work->lock);
+    GB_DEV_ASSERT(work->threads < work->max_threads);
     int rc = gb_thread_start(&work->ids[work->threads], "goblin-worker", run_worker, work);
     work->threads += rc == 0;
     return rc;
@@ -114,6 +118,7 @@ void gb_work_destroy(struct gb_work *work)
     for (unsigned i = 0; i < work->threads; i++) {
         (void)pthread_join(work->ids[i], NULL);
     }
+    GB_DEV_ASSERT(work->first == NULL && work->waiting == 0);
     (void)pthread_cond_destroy(&work->job_ready);
     (void)pthread_mutex_destroy(&work->lock);
     free(work);
