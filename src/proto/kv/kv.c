@@ -1,4 +1,4 @@
-/* Limits and small parsers of the replicated key-value service. */
+/* Validates key-value requests (kv.h), and parses and compares member addresses (kv_member.h). */
 #include "proto/kv/kv.h"
 
 #include <errno.h>
@@ -14,7 +14,7 @@ bool gb_kv_is_internal(struct goblin_slice key)
     return key.len >= len && memcmp(key.data, GB_KV_INTERNAL_PREFIX, len) == 0;
 }
 
-static bool is_key(struct goblin_slice key)
+static bool is_valid_key(struct goblin_slice key)
 {
     return key.len >= 1 && key.len <= GOBLIN_KEY_MAX && !gb_kv_is_internal(key);
 }
@@ -22,14 +22,14 @@ static bool is_key(struct goblin_slice key)
 static int check_op(const struct gb_kv_op *op)
 {
     bool stamped = (op->options & GB_KV_STAMP) != 0;
-    if (!is_key(op->key) || (op->kind == GB_KV_TRANSFER && !is_key(op->value))) {
+    if (!is_valid_key(op->key) || (op->kind == GB_KV_TRANSFER && !is_valid_key(op->value))) {
         return GOBLIN_EKEY;
     }
     if (op->meta.len > (stamped ? GB_KV_META_USER_MAX : GOBLIN_META_MAX)) {
         return GOBLIN_EMETA;
     }
-    bool counts = op->kind == GB_KV_INCREASE || op->kind == GB_KV_DECREASE;
-    bool valid = (unsigned)op->kind <= GB_KV_PREPEND && (!counts || op->value.len == 8) &&
+    bool is_arithmetic = op->kind == GB_KV_INCREASE || op->kind == GB_KV_DECREASE;
+    bool valid = (unsigned)op->kind <= GB_KV_PREPEND && (!is_arithmetic || op->value.len == 8) &&
                  (unsigned)op->condition <= GOBLIN_IF_VERSION &&
                  ((op->marks | op->marks_clear) & ~GOBLIN_MARKS) == 0 &&
                  op->ttl_ms <= (int64_t)GB_KV_TTL_MS_MAX;
@@ -38,7 +38,7 @@ static int check_op(const struct gb_kv_op *op)
 
 static int check_condition(const struct gb_kv_condition *condition)
 {
-    if (!is_key(condition->key)) {
+    if (!is_valid_key(condition->key)) {
         return GOBLIN_EKEY;
     }
     if (condition->meta.len > GB_KV_META_USER_MAX) {
@@ -94,19 +94,21 @@ bool gb_kv_is_read_only(const struct gb_kv_request *request)
 
 /* ---- members ------------------------------------------------------------------------------- */
 
-/* A number from 1 to `most` that fills the text; else 0. */
-static uint64_t parse_number(const char *text, size_t len, uint64_t most)
+/* Parses all `len` bytes as a decimal number from 1 to `max`. Returns 0 if they are anything
+ * else. */
+static uint64_t parse_number(const char *text, size_t len, uint64_t max)
 {
     uint64_t number = 0;
     for (size_t i = 0; i < len; i++) {
-        if (text[i] < '0' || text[i] > '9' || number > most) {
+        if (text[i] < '0' || text[i] > '9' || number > max) {
             return 0;
         }
         number = number * 10 + (uint64_t)(text[i] - '0');
     }
-    return number <= most ? number : 0;
+    return number <= max ? number : 0;
 }
 
+/* Checks that the `len` bytes have the form HOST:PORT, and copies them to `to` as a string. */
 static bool parse_address(char to[GB_KV_ADDRESS_MAX], const char *text, size_t len)
 {
     static const char allowed[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
@@ -138,7 +140,8 @@ int gb_kv_member_parse(struct gb_kv_member *member, const char *text)
     return valid ? GOBLIN_OK : -EINVAL;
 }
 
-/* Apart from the case of the host and zeros before the port. An empty address equals none. */
+/* Compares two addresses, ignoring the case of the host and leading zeros in the port. An empty
+ * address is not equal to any address. */
 static bool is_same_address(const char *a, const char *b)
 {
     const char *port_a = strrchr(a, ':');

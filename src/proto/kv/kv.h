@@ -1,6 +1,7 @@
 /*
- * Requests, answers and status of the replicated key-value service, in plain structs. Every
- * protocol translates to these; docs/cluster-guarantees.md states their meaning for clients.
+ * The requests, responses and status of the replicated key-value service, as plain structs. Every
+ * protocol translates its commands to these. docs/cluster-guarantees.md states their meaning for
+ * clients.
  *
  * Threads: pure functions, any thread. Nothing is allocated.
  */
@@ -11,19 +12,20 @@
 
 #include "proto/kv/kv_member.h"
 
-#define GB_KV_BYTES_MAX  (4u << 20)  /* keys, values and metadata of a request, or of an answer */
-#define GB_KV_LONG_MAX   (64u << 20) /* a value that is put in parts */
-#define GB_KV_ITEMS_MAX  4096u       /* operations of a request; as many conditions */
+/* Total of keys, values and metadata in a request or response. */
+#define GB_KV_BYTES_MAX  (4u << 20)
+#define GB_KV_LONG_MAX   (64u << 20) /* length of a value that is written in parts */
+#define GB_KV_ITEMS_MAX  4096u       /* operations in a request, and also conditions */
 #define GB_KV_CLIENT_MAX 64u         /* bytes of a client id */
 #define GB_KV_TTL_MS_MAX (UINT64_C(1000) * UINT32_MAX)
 
-/* Errors beside negated errno values and GOBLIN_E codes. Except for GB_KV_EUNKNOWN, an error means
- * that nothing was written. */
+/* Errors in addition to negated errno values and GOBLIN_E codes. Except for GB_KV_EUNKNOWN, an
+ * error means that nothing was written. */
 enum gb_kv_error {
-    GB_KV_ENOTLEADER = -3001,   /* another node leads: see `leader` */
-    GB_KV_EUNAVAILABLE = -3002, /* no leader, no quorum or not ready within the timeout */
+    GB_KV_ENOTLEADER = -3001,   /* another node is the leader; the response names it */
+    GB_KV_EUNAVAILABLE = -3002, /* no leader, quorum or ready node within the timeout */
     GB_KV_EUNKNOWN = -3003,     /* the write may or may not have been committed */
-    GB_KV_ESERIAL = -3004,      /* the slot has seen a higher serial number */
+    GB_KV_ESERIAL = -3004,      /* the client's slot has already seen a higher serial number */
     GB_KV_EWATCHES = -3005,     /* too many keys with a TTL are under watched prefixes */
     GB_KV_EREAD = -3006,        /* a node's disk failed a read; the value may be intact */
 };
@@ -32,13 +34,22 @@ enum gb_kv_error {
 
 enum gb_kv_compare { GB_KV_EQUAL, GB_KV_GREATER, GB_KV_LESS, GB_KV_NOT_EQUAL };
 
+/* Conditions of a whole request. Unless noted, a false condition fails the request with
+ * GOBLIN_CHANGED. */
 enum gb_kv_condition_kind {
     GB_KV_IF_PRESENT,
     GB_KV_IF_ABSENT,
-    GB_KV_IF_VERSION, /* "stored `compare` number"; fails for an absent key */
-    /* "item `number` of `meta`, `compare`, the stored one". Holds for a key that is absent or has
-     * no user metadata. If it does not hold, puts of the key are skipped and the rest commits.
-     * -EINVAL: no such item, two on one key, or it holds and a put of the key has other `meta`. */
+    /* Tests "stored version OP `number`", where OP is `compare`. False for an absent key. */
+    GB_KV_IF_VERSION,
+    /*
+     * These two test "item of `meta` OP stored item" for one item of user metadata. `number` is the
+     * item's position among the numbers or among the texts. The condition is also true if the key
+     * is absent or has no user metadata.
+     *
+     * If it is false, puts of the key are skipped and the rest of the request commits. The request
+     * fails with -EINVAL if there is no such item, if one key has two such conditions, or if the
+     * condition is true and a put of the key has a different `meta`.
+     */
     GB_KV_IF_META_NUMBER,
     GB_KV_IF_META_TEXT,
 };
@@ -48,37 +59,43 @@ struct gb_kv_condition {
     enum gb_kv_compare compare;
     struct goblin_slice key;
     uint64_t number;
-    struct goblin_slice meta; /* of kv_meta.h */
+    struct goblin_slice meta; /* user metadata, encoded as in kv_meta.h */
 };
 
 enum gb_kv_op_kind {
     GB_KV_GET,
     GB_KV_PUT,
     GB_KV_DELETE,
+    /* A metadata update. */
     GB_KV_AMEND,
-    /* Moves `number` from the account `key` to the account whose key is `value`. Balances are
-     * decimal text. -EINVAL: no number, overdraft, overflow, or the same account twice. */
+    /* Moves the amount `number` from the account `key` to the account whose key is `value`.
+     * Balances are stored as decimal text. Fails with -EINVAL if a balance is not a number, on an
+     * overdraft or overflow, or if both accounts are the same. */
     GB_KV_TRANSFER,
-    /* Edits, as memcached has them. The first two take an amount of 8 bytes as `value`, and return
-     * the old value. Flags, metadata and, without GB_KV_SET_TTL, the expiry stay. GOBLIN_EXISTS:
-     * the old value is longer than `flags` or too long for a request, or is no number. */
+    /* Edits of an existing value: memcached's incr, decr, append and prepend. The first two take an
+     * 8-byte little-endian amount as `value`, and return the old value. An edit keeps the flags and
+     * metadata, and without GB_KV_SET_TTL also the expiry. Its result is GOBLIN_EXISTS if the old
+     * value is longer than `flags` bytes, is too long for a request, or must be a number and is
+     * not. */
     GB_KV_INCREASE,
     GB_KV_DECREASE,
     GB_KV_APPEND,
     GB_KV_PREPEND,
 };
 
+/* Bits of gb_kv_op.options. Each comment names the operations that use the bit. */
 enum gb_kv_op_option {
-    GB_KV_WANT_VALUE = 1u << 0,  /* GET, DELETE */
-    GB_KV_WANT_META = 1u << 1,   /* GET, DELETE */
-    GB_KV_STAMP = 1u << 2,       /* PUT: `meta` is of kv_meta.h; update time and TTL are added */
-    GB_KV_SET_TTL = 1u << 3,     /* PUT, AMEND: expires in `ttl_ms`; 0: never; negative: at once */
-    GB_KV_RESTART_TTL = 1u << 4, /* PUT with GB_KV_STAMP: the key's present TTL starts again */
-    GB_KV_SET_FLAGS = 1u << 5,   /* AMEND */
-    GB_KV_NEW_VERSION = 1u << 6, /* AMEND */
-    GB_KV_FROM_ZERO = 1u << 7,   /* TRANSFER: the account counts as 0, whatever it holds */
+    GB_KV_WANT_VALUE = 1u << 0,  /* GET, DELETE: return the value */
+    GB_KV_WANT_META = 1u << 1,   /* GET, DELETE: return the metadata */
+    GB_KV_STAMP = 1u << 2,       /* PUT: add the update time and TTL to `meta` (kv_meta.h) */
+    GB_KV_SET_TTL = 1u << 3,     /* PUT, AMEND: expire in `ttl_ms`; 0: never; negative: at once */
+    GB_KV_RESTART_TTL = 1u << 4, /* PUT with GB_KV_STAMP: restart the key's current TTL */
+    GB_KV_SET_FLAGS = 1u << 5,   /* AMEND: replace the object's flags */
+    GB_KV_NEW_VERSION = 1u << 6, /* AMEND: give the object a new version */
+    GB_KV_FROM_ZERO = 1u << 7,   /* TRANSFER: treat the source's balance as 0 */
+    /* TRANSFER: treat the destination's balance as 0. */
     GB_KV_TO_ZERO = 1u << 8,
-    GB_KV_KEEP_TTL = 1u << 9, /* PUT: a key that exists keeps its expiry */
+    GB_KV_KEEP_TTL = 1u << 9, /* PUT: an existing key keeps its expiry */
 };
 
 struct gb_kv_op {
@@ -87,64 +104,71 @@ struct gb_kv_op {
     struct goblin_slice key;
     struct goblin_slice value;
     struct goblin_slice meta;
-    /* As in the library, with `number` as the version. If it does not hold, this operation alone
-     * is left out. */
+    /* A condition of this operation alone, as in the library, with `number` as the version. If it
+     * is false, the operation has no effect, but the others still run. */
     enum goblin_condition condition;
     uint64_t number;
     int64_t ttl_ms;
     uint32_t flags;
-    uint8_t marks; /* PUT: all; AMEND: to set */
+    uint8_t marks; /* PUT: all of the object's marks; AMEND: the marks to set */
     uint8_t marks_clear;
 };
 
-/* All conditions are checked. Then the operations run in order, each seeing those before it, and
- * commit together under one version. */
+/* A request. All conditions are checked first. Then the operations run in order, each seeing the
+ * effects of the earlier ones, and commit together under one version. */
 struct gb_kv_request {
     const struct gb_kv_condition *conditions;
     size_t condition_count;
     const struct gb_kv_op *ops;
-    size_t op_count; /* 0 with no condition: only asks whether this node can serve */
-    const struct gb_kv_range *range; /* of kv_range.h, instead of the above; or NULL */
+    /* Without operations or conditions, the request only tests that the node can serve. */
+    size_t op_count;
+    const struct gb_kv_range *range; /* a range read (kv_range.h) in place of the above, or NULL */
 
-    bool allow_stale; /* counts only if nothing is written */
-    bool leader_only; /* a follower answers GB_KV_ENOTLEADER instead of serving or forwarding */
-    uint64_t known_version; /* a stale read waits until this node has it */
+    bool allow_stale; /* accept possibly outdated data; ignored if the request writes */
+    bool leader_only; /* a follower responds GB_KV_ENOTLEADER instead of serving or forwarding */
+    uint64_t known_version; /* a stale read waits until the node has applied this version */
     uint32_t timeout_ms;
 
-    /* A write with a client id applies once: a retry with the same three gets the first answer. */
+    /* A write with a client id is applied only once. A retry with the same client id, slot and
+     * serial number gets the response of the first attempt. */
     struct goblin_slice client;
     uint32_t slot;
     uint64_t serial;
 };
 
-/* GOBLIN_OK, or GOBLIN_EKEY (also for a key with the internal prefix), GOBLIN_EMETA,
- * GOBLIN_ETOOBIG, -EINVAL. */
+/* Checks a request against the limits. Returns GOBLIN_OK, GOBLIN_EKEY (also for a key with the
+ * internal prefix), GOBLIN_EMETA, GOBLIN_ETOOBIG or -EINVAL. */
 int gb_kv_check(const struct gb_kv_request *request);
 bool gb_kv_is_read_only(const struct gb_kv_request *request);
 
-/* Keys that start with these bytes are the cluster's own. */
+/* Keys that start with these bytes are reserved for the cluster. */
 #define GB_KV_INTERNAL_PREFIX "\xffgb/"
 bool gb_kv_is_internal(struct goblin_slice key);
 
-/* ---- answers ------------------------------------------------------------------------------- */
+/* ---- responses ------------------------------------------------------------------------------ */
 
+/* The result of one operation. */
 struct gb_kv_result {
     int result;   /* GOBLIN_OK, GOBLIN_MISS, GOBLIN_EXISTS or GOBLIN_CHANGED */
-    bool skipped; /* a put, because of a condition on metadata; the result is GOBLIN_OK */
-    /* PUT that was made, TRANSFER: the new object. Else the object that was found, if any; for
-     * an edit that was made, with the new version. */
+    bool skipped; /* a metadata condition suppressed this put; `result` is GOBLIN_OK */
+    /* After a successful PUT or a TRANSFER, describes the new object. Otherwise describes the
+     * object that was found, if any; after a successful edit, it has the new version. */
     struct goblin_info info;
     struct goblin_slice meta;
     struct goblin_slice value;
 };
 
 struct gb_kv_response {
-    /* GOBLIN_OK: there is a result for each operation. GOBLIN_CHANGED: a condition failed. Errors:
-     * enum gb_kv_error; -ENOSPC: the quota; -EBUSY: overloaded; GOBLIN_ETOOBIG: the answer;
-     * GOBLIN_EUNORDERED: the node lacks the memory to keep its keys in order. */
+    /* - GOBLIN_OK: there is a result for each operation.
+     * - GOBLIN_CHANGED: a condition of the request was false.
+     * - -ENOSPC: the quota is used up.
+     * - -EBUSY: the node is overloaded.
+     * - GOBLIN_ETOOBIG: the response would be too large.
+     * - GOBLIN_EUNORDERED: the node lacks the memory to keep its keys in order.
+     * - An enum gb_kv_error. */
     int status;
     uint64_t latest_version;
-    uint64_t leader; /* its id; 0: none is known */
+    uint64_t leader; /* the leader's id; 0: unknown */
     const struct gb_kv_result *results;
     size_t result_count;
 };
@@ -153,7 +177,8 @@ struct gb_kv_response {
 
 enum gb_kv_role { GB_KV_FOLLOWER, GB_KV_CANDIDATE, GB_KV_LEADER };
 
-/* X(name, help) */
+/* The metrics of a node, as X(name, help). Each becomes a field of struct gb_kv_status. In their
+ * names, "floor" means the node's snapshot and "answers" means responses. */
 #define GB_KV_COUNTERS(X)                                                                          \
     X(elections, "times this node became the leader")                                              \
     X(proposed_entries, "entries that this node closed as the leader")                             \
@@ -197,18 +222,20 @@ enum gb_kv_role { GB_KV_FOLLOWER, GB_KV_CANDIDATE, GB_KV_LEADER };
     X(stalled, "1 while this node's disk does not answer")                                         \
     X(copying, "1 while this node needs or receives a full copy")
 
+/* The state of a node, and its view of the other members. The arrays are in the order of
+ * members.list. */
 struct gb_kv_status {
     uint64_t cluster_id;
     uint64_t id;
-    uint64_t leader; /* 0: none is known */
+    uint64_t leader; /* the leader's id; 0: unknown */
     enum gb_kv_role role;
     bool ready;
     struct gb_kv_wait wait;
-    uint64_t route_version; /* at least 1; rises with every change of the members */
+    uint64_t route_version; /* at least 1; rises with every membership change */
     struct gb_kv_members members;
-    uint64_t match_index[GB_KV_MEMBERS_MAX]; /* of each member, at the leader */
-    bool member_ready[GB_KV_MEMBERS_MAX];    /* the same: it answered lately, and is ready */
-    struct gb_kv_sighting sightings[GB_KV_MEMBERS_MAX]; /* of each member, at any node */
+    uint64_t match_index[GB_KV_MEMBERS_MAX]; /* leader only: Raft's matchIndex */
+    bool member_ready[GB_KV_MEMBERS_MAX];    /* leader only: has responded recently, and is ready */
+    struct gb_kv_sighting sightings[GB_KV_MEMBERS_MAX]; /* available on any node */
 #define GB_X(name, help) uint64_t name;
     GB_KV_COUNTERS(GB_X)
     GB_KV_GAUGES(GB_X)

@@ -11,7 +11,7 @@
 #include <stdint.h>
 
 #define GB_KV_MEMBERS_MAX 9u
-#define GB_KV_ADDRESS_MAX 128u /* with its terminator */
+#define GB_KV_ADDRESS_MAX 128u /* including the terminating NUL */
 
 struct gb_kv_member {
     uint64_t id; /* 1 to INT32_MAX */
@@ -25,25 +25,30 @@ struct gb_kv_members {
     struct gb_kv_member list[GB_KV_MEMBERS_MAX];
 };
 
-/* "ID=PEER_HOST:PORT[,GRPC_HOST:PORT]", as a voter. GOBLIN_OK or -EINVAL. */
+/* Parses "ID=PEER_HOST:PORT[,GRPC_HOST:PORT]" and makes the member a voter. Returns GOBLIN_OK or
+ * -EINVAL. */
 int gb_kv_member_parse(struct gb_kv_member *member, const char *text);
-/* Why `member` cannot have its addresses beside the other ids in `members`, or NULL. */
+/* Checks that the two addresses of `member` differ from each other, and from the addresses of all
+ * `members` with another id. Returns a message that describes the conflict, or NULL. */
 const char *gb_kv_member_conflict(const struct gb_kv_member *member,
                                   const struct gb_kv_members *members);
 #define GB_KV_MEMBER_TEXT (2 * GB_KV_ADDRESS_MAX + 24)
+/* Writes the form that gb_kv_member_parse reads. */
 void gb_kv_member_format(char text[GB_KV_MEMBER_TEXT], const struct gb_kv_member *member);
 
 enum gb_kv_admin_kind {
-    GB_KV_ADMIN_ADD,     /* `member`, as a standby */
-    GB_KV_ADMIN_PROMOTE, /* this and the next two: `member.id` */
+    GB_KV_ADMIN_ADD,     /* add `member` as a standby */
+    GB_KV_ADMIN_PROMOTE, /* this and the next two act on `member.id` */
     GB_KV_ADMIN_DEMOTE,
     GB_KV_ADMIN_REMOVE,
-    GB_KV_ADMIN_TRANSFER,  /* leadership, to `member.id`; 0: to any ready voter */
-    GB_KV_ADMIN_FLOOR,     /* this node syncs its data, so that its journal can be trimmed */
-    GB_KV_ADMIN_BACKUP,    /* a page from this node: the first, or the one `member.id` names */
-    GB_KV_ADMIN_READDRESS, /* the member with that id gets the addresses of `member` */
+    GB_KV_ADMIN_TRANSFER, /* transfer leadership to `member.id`; 0: to any ready voter */
+    GB_KV_ADMIN_FLOOR,    /* sync this node's data, so that its journal can be trimmed */
+    /* Get a backup page from this node: the first, or the one `member.id` names. */
+    GB_KV_ADMIN_BACKUP,
+    GB_KV_ADMIN_READDRESS, /* change the addresses of `member.id` to those in `member` */
 };
 
+/* An administrative request. */
 struct gb_kv_admin {
     enum gb_kv_admin_kind kind;
     struct gb_kv_member member;
@@ -55,40 +60,42 @@ static inline bool gb_kv_admin_has_addresses(enum gb_kv_admin_kind kind)
 }
 
 enum gb_kv_health {
-    GB_KV_HEALTH_UNKNOWN, /* it is connected, but of a release that tells only the leader */
+    GB_KV_HEALTH_UNKNOWN, /* connected, but runs a release that reports only to the leader */
     GB_KV_HEALTH_GOOD,
     GB_KV_HEALTH_NOT_READY,
     GB_KV_HEALTH_UNREACHABLE,
+    /* Removed from the cluster, created again or rolled back. */
     GB_KV_HEALTH_WITHDRAWN,
-    GB_KV_HEALTH_MISADDRESSED, /* it is ready, but does not listen at a recorded address */
+    GB_KV_HEALTH_MISADDRESSED, /* ready, but does not listen at an address recorded for it */
 };
 
 enum gb_kv_misplaced { GB_KV_MISPLACED_PEER = 1u << 0, GB_KV_MISPLACED_GRPC = 1u << 1 };
 
-/* What a member has found wrong with the recorded addresses. All zero: nothing. */
+/* The problems that a member has found with the addresses in the member list. All zero means
+ * none. */
 struct gb_kv_reach {
-    unsigned misplaced; /* enum gb_kv_misplaced: its own, at which it does not listen */
+    unsigned misplaced; /* enum gb_kv_misplaced: own addresses at which it does not listen */
     unsigned unreached_count;
-    uint32_t
-        unreached[GB_KV_MEMBERS_MAX]; /* members that it does not reach at their peer address */
+    uint32_t unreached[GB_KV_MEMBERS_MAX]; /* ids of members whose peer address it cannot reach */
 };
 
-/* Why a new node does not help to found its cluster. */
+/* The reason why a new node does not yet take part in founding its cluster. */
 struct gb_kv_wait {
     enum gb_kv_wait_cause {
         GB_KV_WAIT_NONE,
+        /* The member has not responded. */
         GB_KV_WAIT_ANSWER,
         GB_KV_WAIT_RIVAL, /* the member belongs to another cluster of the same name */
     } cause;
-    uint64_t id; /* of the member that it waits for */
+    uint64_t id; /* the member that the node waits for */
 };
 
-/* A member as one node sees it. */
+/* The status of a member, as seen by one node. */
 struct gb_kv_sighting {
     enum gb_kv_health health;
     bool has_lag;
-    uint64_t lag; /* committed entries that it lacks */
-    /* The quota that it could hold; 0: unknown. */
+    uint64_t lag; /* committed entries that the member lacks; valid if has_lag */
+    /* The largest quota that the member could hold; 0: unknown. */
     uint64_t capacity_keys;
     uint64_t capacity_bytes;
     struct gb_kv_reach reach;

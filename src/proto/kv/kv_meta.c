@@ -1,15 +1,17 @@
-/* Metadata of objects written through gRPC. */
+/* Writes and reads the metadata of objects that are written through gRPC: see kv_meta.h. */
 #include "proto/kv/kv_meta.h"
 
 #include <string.h>
 
 #include "base/bits.h"
 
+/* The metadata starts with a magic byte and a version. Each entry starts with a u8 kind and a u16
+ * length. */
 #define PREAMBLE     2u
 #define ENTRY_HEADER 3u
 
-static void add(struct gb_http_meta_writer *writer, enum gb_http_meta_kind kind, const void *data,
-                size_t len)
+static void add_entry(struct gb_http_meta_writer *writer, enum gb_http_meta_kind kind,
+                      const void *data, size_t len)
 {
     gb_http_meta_entry(writer, kind, (struct gb_http_text){len > 0 ? data : "", len});
 }
@@ -18,7 +20,7 @@ static void add_u64(struct gb_http_meta_writer *writer, enum gb_http_meta_kind k
 {
     unsigned char bytes[8];
     gb_store_le64(bytes, value);
-    add(writer, kind, bytes, sizeof(bytes));
+    add_entry(writer, kind, bytes, sizeof(bytes));
 }
 
 void gb_kv_meta_add_number(struct gb_http_meta_writer *writer, uint64_t number)
@@ -28,7 +30,7 @@ void gb_kv_meta_add_number(struct gb_http_meta_writer *writer, uint64_t number)
 
 void gb_kv_meta_add_text(struct gb_http_meta_writer *writer, struct goblin_slice text)
 {
-    add(writer, GB_HTTP_META_USER_TEXT, text.data, text.len);
+    add_entry(writer, GB_HTTP_META_USER_TEXT, text.data, text.len);
 }
 
 size_t gb_kv_meta_stamp(unsigned char out[GOBLIN_META_MAX], struct goblin_slice user,
@@ -47,7 +49,8 @@ size_t gb_kv_meta_stamp(unsigned char out[GOBLIN_META_MAX], struct goblin_slice 
     return writer.len + user.len - PREAMBLE;
 }
 
-/* The kind of the next entry, or 0 at the end. */
+/* Reads the entry at *at into `value` and advances *at. Returns the entry's kind, or 0 at the end
+ * or if the metadata is malformed. */
 static unsigned next_entry(struct goblin_slice meta, size_t *at, struct goblin_slice *value)
 {
     const unsigned char *bytes = meta.data;

@@ -1,6 +1,7 @@
 /*
- * Metadata of objects written through gRPC: entries in the format of http_meta.h, so that each
- * protocol skips what it does not know. The update time is HTTP's GB_HTTP_META_MODIFIED.
+ * Encodes the metadata of objects that are written through gRPC. It consists of entries in the
+ * format of http_meta.h, so each protocol can skip the entries that it does not know. The update
+ * time is stored as HTTP's GB_HTTP_META_MODIFIED.
  *
  * Threads: pure functions, any thread. Nothing is allocated.
  */
@@ -11,19 +12,21 @@
 
 #include "proto/http/http_meta.h"
 
-/* What gb_kv_meta_stamp leaves for user metadata, with the two leading bytes. */
+/* The maximum length of encoded user metadata, including its two leading bytes. The rest is
+ * reserved for the entries that gb_kv_meta_stamp adds. */
 #define GB_KV_META_USER_MAX (GOBLIN_META_MAX - 22u)
 
-/* One item of user metadata each, after gb_http_meta_begin. Numbers first, then texts. */
+/* Append one item of user metadata. Call gb_http_meta_begin first, and add all numbers before the
+ * texts. */
 void gb_kv_meta_add_number(struct gb_http_meta_writer *writer, uint64_t number);
 void gb_kv_meta_add_text(struct gb_http_meta_writer *writer, struct goblin_slice text);
 
-/* Writes `user`, which may be empty, with the update time and the TTL (0: none). Returns the
- * length. */
+/* Writes the metadata to store: the update time, the TTL (unless `ttl_ms` is 0), and the items of
+ * `user`, which may be empty. Returns its length. */
 size_t gb_kv_meta_stamp(unsigned char out[GOBLIN_META_MAX], struct goblin_slice user,
                         int64_t now_ms, uint64_t ttl_ms);
 
-/* The length of the TTL that the object was written with; 0: none. */
+/* Returns the TTL with which the object was written, or 0 if the metadata records none. */
 uint64_t gb_kv_meta_ttl_ms(struct goblin_slice meta);
 
 struct gb_kv_meta_item {
@@ -32,7 +35,8 @@ struct gb_kv_meta_item {
     struct goblin_slice text;
 };
 
-/* The next item of user metadata; *at is 0 at first. */
+/* Reads the next item of user metadata and advances *at, which must start at 0. Returns false after
+ * the last item. */
 bool gb_kv_meta_next(struct goblin_slice meta, size_t *at, struct gb_kv_meta_item *item);
 
 #endif

@@ -1,5 +1,5 @@
 /*
- * Range reads of the replicated key-value service.
+ * The request and response of a range read in the replicated key-value service.
  *
  * Threads: pure functions, any thread. Nothing is allocated.
  */
@@ -8,11 +8,13 @@
 
 #include "proto/kv/kv.h"
 
-/* A response of so many bytes, or with one such value, fits the 4 MiB that gRPC clients accept. */
+/* A response of this many bytes, or with one value of this length, fits in the 4 MiB that gRPC
+ * clients accept. */
 #define GB_KV_RANGE_BYTES_MAX   (GB_KV_BYTES_MAX - (16u << 10))
-#define GB_KV_RANGE_ENTRY_BYTES 48u /* that a key counts for, besides its length and value */
+/* Charged for each key, in addition to the key and value bytes. */
+#define GB_KV_RANGE_ENTRY_BYTES 48u
 
-/* As struct goblin_range. */
+/* The keys to read. The fields mean the same as in struct goblin_range. */
 struct gb_kv_keys {
     struct goblin_slice from;
     struct goblin_slice to;
@@ -24,23 +26,25 @@ struct gb_kv_keys {
 
 struct gb_kv_range {
     struct gb_kv_keys keys;
-    uint32_t most_bytes; /* of the answer, which has at least one key */
+    uint32_t most_bytes; /* size limit of the response; the first key is returned regardless */
     bool keys_only;
 };
 
-/* The answer has a result for each key, which is in `meta`. A value that is left out is `skipped`.
- * The last result is GOBLIN_EXISTS instead of GOBLIN_OK if the range has more keys. */
+/* Returns the key of a result. A range's response has one result for each key, and carries the key
+ * in `meta`. `skipped` is set if the value was omitted. If the range has more keys, the last result
+ * is GOBLIN_EXISTS instead of GOBLIN_OK. */
 static inline struct goblin_slice gb_kv_range_key(const struct gb_kv_result *result)
 {
     return result->meta;
 }
 
-/* The key to go on after; empty at the end of the range. */
-static inline struct goblin_slice gb_kv_range_continuation(const struct gb_kv_response *answer)
+/* Returns the key to pass as `after` for the next page, or an empty slice at the end of the
+ * range. */
+static inline struct goblin_slice gb_kv_range_continuation(const struct gb_kv_response *response)
 {
-    size_t count = answer->result_count;
-    bool more = count > 0 && answer->results[count - 1].result == GOBLIN_EXISTS;
-    return more ? gb_kv_range_key(&answer->results[count - 1]) : (struct goblin_slice){NULL, 0};
+    size_t count = response->result_count;
+    bool more = count > 0 && response->results[count - 1].result == GOBLIN_EXISTS;
+    return more ? gb_kv_range_key(&response->results[count - 1]) : (struct goblin_slice){NULL, 0};
 }
 
 #endif

@@ -1,10 +1,11 @@
-/* The verdict on a status. */
+/* Derives the health summary of a node from its status: see kv_verdict.h. */
 #include "proto/kv/kv_verdict.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
+/* A cluster counts as degraded once it uses this share of a quota. */
 #define FULL_PERCENT 95u
 
 const char *gb_kv_verdict_health_name(enum gb_kv_health health)
@@ -24,8 +25,8 @@ static void add_reason(struct gb_kv_verdict *verdict, const char *text)
                    len > 0 ? "; " : "", text);
 }
 
-/* Why this node cannot serve, or NULL. */
-static const char *own_trouble(const struct gb_kv_status *status)
+/* Returns the reason why this node cannot serve, or NULL if it can. */
+static const char *own_problem(const struct gb_kv_status *status)
 {
     if (status->withdrawn != 0) {
         return "this node was removed, created again or rolled back";
@@ -43,7 +44,7 @@ static const char *own_trouble(const struct gb_kv_status *status)
     return status->ready ? NULL : "this node is catching up";
 }
 
-static void add_wait(struct gb_kv_verdict *verdict, const struct gb_kv_wait *wait)
+static void add_wait_reason(struct gb_kv_verdict *verdict, const struct gb_kv_wait *wait)
 {
     char text[128];
     if (wait->cause != GB_KV_WAIT_NONE) {
@@ -55,7 +56,8 @@ static void add_wait(struct gb_kv_verdict *verdict, const struct gb_kv_wait *wai
     }
 }
 
-/* Whether the verdict names this member for another reason, or it is no member. */
+/* Returns whether the verdict names member `id` anyway because of its health, or `id` is not a
+ * member. Either way, failures to reach it need no mention. */
 static bool is_named_already(const struct gb_kv_status *status, uint64_t id)
 {
     for (unsigned i = 0; i < status->members.count; i++) {
@@ -67,14 +69,16 @@ static bool is_named_already(const struct gb_kv_status *status, uint64_t id)
     return true;
 }
 
-/* Returns whether member `i` has found a fault that the verdict lacked. */
-static bool add_reach(struct gb_kv_verdict *verdict, const struct gb_kv_status *status, unsigned i)
+/* Adds the address problems that the member at position `i` has reported. Returns whether it added
+ * any. */
+static bool add_address_reasons(struct gb_kv_verdict *verdict, const struct gb_kv_status *status,
+                                unsigned i)
 {
     const struct gb_kv_reach *reach = &status->sightings[i].reach;
     uint64_t id = status->members.list[i].id;
-    bool troubled = status->sightings[i].health == GB_KV_HEALTH_MISADDRESSED;
+    bool has_problem = status->sightings[i].health == GB_KV_HEALTH_MISADDRESSED;
     char text[96];
-    if (troubled) {
+    if (has_problem) {
         (void)snprintf(text, sizeof(text), "node %" PRIu64 " does not listen at its recorded %s",
                        id,
                        reach->misplaced == GB_KV_MISPLACED_PEER   ? "peer address"
@@ -88,55 +92,56 @@ static bool add_reach(struct gb_kv_verdict *verdict, const struct gb_kv_status *
                            "node %" PRIu64 " does not reach node %" PRIu32 " at its peer address",
                            id, reach->unreached[j]);
             add_reason(verdict, text);
-            troubled = true;
+            has_problem = true;
         }
     }
-    return troubled;
+    return has_problem;
 }
 
-/* Returns whether a member is known to be in trouble. */
-static bool add_members(struct gb_kv_verdict *verdict, const struct gb_kv_status *status)
+/* Adds a reason for each other member that is not healthy, and for all address problems. Returns
+ * whether any member is known to have a problem; unknown health does not count. */
+static bool add_member_reasons(struct gb_kv_verdict *verdict, const struct gb_kv_status *status)
 {
-    bool troubled = false;
+    bool has_problem = false;
     for (unsigned i = 0; i < status->members.count; i++) {
         enum gb_kv_health health = status->sightings[i].health;
         uint64_t id = status->members.list[i].id;
         char text[64];
         if (health == GB_KV_HEALTH_GOOD || health == GB_KV_HEALTH_MISADDRESSED) {
-            troubled |= add_reach(verdict, status, i);
+            has_problem |= add_address_reasons(verdict, status, i);
         } else if (id != status->id) {
             bool known = health != GB_KV_HEALTH_UNKNOWN;
             (void)snprintf(text, sizeof(text), "node %" PRIu64 " is %s", id,
                            known ? gb_kv_verdict_health_name(health)
                                  : "older and reports only to the leader");
             add_reason(verdict, text);
-            troubled |= known;
+            has_problem |= known;
         }
     }
-    return troubled;
+    return has_problem;
 }
 
-static bool is_full(uint64_t used, uint64_t quota)
+static bool is_nearly_full(uint64_t used, uint64_t quota)
 {
     return quota != 0 && used >= quota / 100 * FULL_PERCENT;
 }
 
 void gb_kv_verdict_reach(struct gb_kv_verdict *verdict, const struct gb_kv_status *status)
 {
-    const char *own = own_trouble(status);
-    bool full = is_full(status->keys, status->quota_keys) ||
-                is_full(status->bytes, status->quota_bytes) ||
-                is_full(status->key_bytes, status->quota_key_bytes);
+    const char *own = own_problem(status);
+    bool full = is_nearly_full(status->keys, status->quota_keys) ||
+                is_nearly_full(status->bytes, status->quota_bytes) ||
+                is_nearly_full(status->key_bytes, status->quota_key_bytes);
     verdict->reason[0] = '\0';
     if (own != NULL) {
         add_reason(verdict, own);
     }
-    add_wait(verdict, &status->wait);
-    bool troubled = status->stalled == 0 && add_members(verdict, status);
+    add_wait_reason(verdict, &status->wait);
+    bool has_problem = status->stalled == 0 && add_member_reasons(verdict, status);
     if (full) {
         add_reason(verdict, "the quota is nearly used up");
     }
-    verdict->word = status->leader == 0               ? "no quorum"
-                    : own != NULL || troubled || full ? "degraded"
-                                                      : "healthy";
+    verdict->word = status->leader == 0                  ? "no quorum"
+                    : own != NULL || has_problem || full ? "degraded"
+                                                         : "healthy";
 }

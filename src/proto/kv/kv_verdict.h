@@ -1,4 +1,8 @@
-/* What a node's status means to an operator. Threads: pure functions, any thread. */
+/*
+ * Summarizes a node's status for an operator, as one word and a list of reasons.
+ *
+ * Threads: pure functions, any thread.
+ */
 #ifndef GB_PROTO_KV_VERDICT_H
 #define GB_PROTO_KV_VERDICT_H
 
@@ -6,7 +10,7 @@
 
 struct gb_kv_verdict {
     const char *word; /* "healthy", "degraded" or "no quorum" */
-    char reason[640]; /* may be empty; holds no text of a user's, and no quote or backslash */
+    char reason[640]; /* may be empty; contains no user-supplied text, quote or backslash */
 };
 
 void gb_kv_verdict_reach(struct gb_kv_verdict *verdict, const struct gb_kv_status *status);
