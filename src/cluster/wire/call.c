@@ -1,4 +1,4 @@
-/* Encodings of requests and answers. */
+/* Encodes and decodes the requests and responses of calls: see call.h. */
 #include "cluster/wire/call.h"
 
 #include <errno.h>
@@ -6,8 +6,8 @@
 
 #include "base/bits.h"
 
-#define TIMEOUT_MS_MAX 10000u
-#define ANSWER_HEADER  20u /* status, latest version, leader */
+#define TIMEOUT_MS_MAX  10000u
+#define RESPONSE_HEADER 20u /* status, latest version, leader */
 
 void gb_call_init_fence(struct gb_call *call, const struct gb_kv_request *request)
 {
@@ -83,7 +83,7 @@ static int init_range(struct gb_call *call, const struct gb_kv_range *range)
 int gb_call_decode_range(struct gb_kv_range *range, struct goblin_slice bytes)
 {
     struct gb_inbuf in = gb_codec_reader(bytes);
-    bool known = gb_codec_get(&in, 1) == GB_CALL_RANGE;
+    bool kind_matches = gb_codec_get(&in, 1) == GB_CALL_RANGE;
     *range = (struct gb_kv_range){.keys = {.reverse = gb_codec_get(&in, 1) != 0}};
     range->keys_only = gb_codec_get(&in, 1) != 0;
     range->keys.limit = gb_codec_get(&in, 2);
@@ -93,7 +93,8 @@ int gb_call_decode_range(struct gb_kv_range *range, struct goblin_slice bytes)
     range->keys.prefix = gb_codec_get_sized(&in);
     range->keys.after = gb_codec_get_sized(&in);
     const struct gb_kv_request request = {.range = range};
-    return known && gb_codec_is_done(&in) && gb_kv_check(&request) == GOBLIN_OK ? 0 : -EINVAL;
+    return kind_matches && gb_codec_is_done(&in) && gb_kv_check(&request) == GOBLIN_OK ? 0
+                                                                                       : -EINVAL;
 }
 
 int gb_call_init(struct gb_call *call, const struct gb_kv_request *request)
@@ -121,12 +122,14 @@ int gb_call_init(struct gb_call *call, const struct gb_kv_request *request)
     }
     for (size_t i = 0; i < request->op_count; i++) {
         encode_op(out, &request->ops[i]);
+        /* Format 1 has no edit operations. */
         call->format = request->ops[i].kind > GB_KV_TRANSFER ? 2 : call->format;
     }
     return out->failed ? -ENOMEM : 0;
 }
 
-static void *array_of(struct gb_outbuf *array, size_t count, size_t size)
+/* Reuses the buffer for an array of `count` elements. Returns NULL if memory runs out. */
+static void *reset_array(struct gb_outbuf *array, size_t count, size_t size)
 {
     gb_codec_reset(array);
     return gb_codec_extend(array, count * size);
@@ -144,8 +147,8 @@ int gb_call_decode(struct gb_kv_request *request, struct goblin_slice bytes,
     request->serial = gb_codec_get(&in, 8);
     request->client = gb_codec_get_sized(&in);
     struct gb_kv_condition *conditions =
-        array_of(&scratch->conditions, request->condition_count, sizeof(*conditions));
-    struct gb_kv_op *ops = array_of(&scratch->items, request->op_count, sizeof(*ops));
+        reset_array(&scratch->conditions, request->condition_count, sizeof(*conditions));
+    struct gb_kv_op *ops = reset_array(&scratch->items, request->op_count, sizeof(*ops));
     if (conditions == NULL || ops == NULL) {
         return -ENOMEM;
     }
@@ -171,6 +174,7 @@ int gb_call_init_part(struct gb_call *call, const struct gb_call_part *part,
     gb_codec_put(&call->request, part->upload, 8);
     gb_codec_put(&call->request, part->offset, 8);
     gb_codec_put(&call->request, part->size, 8);
+    /* Append an ordinary write after the part's header. */
     int rc = gb_call_init(call, request);
     call->kind = GB_CALL_PART;
     return rc;
@@ -180,14 +184,16 @@ int gb_call_decode_part(struct gb_call_part *part, struct gb_kv_request *request
                         struct goblin_slice bytes, struct gb_call_scratch *scratch)
 {
     struct gb_inbuf in = gb_codec_reader(bytes);
-    bool known = gb_codec_get(&in, 1) == GB_CALL_PART;
+    bool kind_matches = gb_codec_get(&in, 1) == GB_CALL_PART;
     part->upload = gb_codec_get(&in, 8);
     part->offset = gb_codec_get_to(&in, 8, GB_KV_LONG_MAX);
     part->size = gb_codec_get_to(&in, 8, GB_KV_LONG_MAX);
-    if (!known || in.failed || part->upload == 0 || part->size == 0) {
+    if (!kind_matches || in.failed || part->upload == 0 || part->size == 0) {
         return -EINVAL;
     }
     int rc = gb_call_decode(request, (struct goblin_slice){in.at, in.left}, scratch);
+    /* The write must be a single PUT with no conditions, no client id, and no options other than
+     * those for the TTL. */
     if (rc < 0 || request->op_count != 1 || request->condition_count + request->client.len > 0) {
         return rc < 0 ? rc : -EINVAL;
     }
@@ -200,6 +206,7 @@ int gb_call_decode_part(struct gb_call_part *part, struct gb_kv_request *request
 int gb_call_init_admin(struct gb_call *call, const struct gb_kv_admin *admin)
 {
     struct gb_outbuf *out = &call->request;
+    /* Addresses are encoded as a member list of length one. Other requests have an empty list. */
     const struct gb_kv_members added = {.count = gb_kv_admin_has_addresses(admin->kind),
                                         .list = {admin->member}};
     call->kind = GB_CALL_ADMIN;
@@ -216,11 +223,12 @@ int gb_call_decode_admin(struct gb_kv_admin *admin, struct goblin_slice bytes)
 {
     struct gb_inbuf in = gb_codec_reader(bytes);
     struct gb_kv_members added;
-    bool known = gb_codec_get(&in, 1) == GB_CALL_ADMIN;
+    bool kind_matches = gb_codec_get(&in, 1) == GB_CALL_ADMIN;
     admin->kind = (enum gb_kv_admin_kind)gb_codec_get_to(&in, 1, GB_KV_ADMIN_READDRESS);
     admin->member = (struct gb_kv_member){.id = gb_codec_get(&in, 8)};
     gb_effect_decode_members(&in, &added);
-    if (!known || !gb_codec_is_done(&in) || added.count != gb_kv_admin_has_addresses(admin->kind)) {
+    if (!kind_matches || !gb_codec_is_done(&in) ||
+        added.count != gb_kv_admin_has_addresses(admin->kind)) {
         return -EINVAL;
     }
     admin->member = added.count > 0 ? added.list[0] : admin->member;
@@ -231,6 +239,7 @@ int gb_call_init_forwarded(struct gb_call *call, struct goblin_slice request)
 {
     struct gb_inbuf in = gb_codec_reader(request);
     call->kind = (enum gb_call_kind)gb_codec_get_to(&in, 1, GB_CALL_PART);
+    /* A call is forwarded at most once. */
     call->leader_only = true;
     call->timeout_ms = TIMEOUT_MS_MAX;
     if (call->kind < GB_CALL_WRITE) {
@@ -240,7 +249,7 @@ int gb_call_init_forwarded(struct gb_call *call, struct goblin_slice request)
     return call->request.failed ? -ENOMEM : 0;
 }
 
-/* ---- answers ------------------------------------------------------------------------------- */
+/* ---- responses ------------------------------------------------------------------------------ */
 
 void gb_call_set_status(struct gb_call *call, int status)
 {
@@ -286,14 +295,14 @@ static void decode_result(struct gb_inbuf *in, struct gb_kv_result *result)
     result->value = gb_codec_get_sized(in);
 }
 
-static bool is_whole(const struct gb_call *call)
+static bool has_complete_response(const struct gb_call *call)
 {
-    return !call->response.failed && call->response.len >= ANSWER_HEADER;
+    return !call->response.failed && call->response.len >= RESPONSE_HEADER;
 }
 
 void gb_call_stamp(struct gb_call *call, uint64_t version, uint64_t leader)
 {
-    if (is_whole(call)) {
+    if (has_complete_response(call)) {
         unsigned char *header = call->response.data;
         gb_store_le64(header + 4, gb_max(version, gb_load_le64(header + 4)));
         gb_store_le64(header + 12, leader);
@@ -302,25 +311,25 @@ void gb_call_stamp(struct gb_call *call, uint64_t version, uint64_t leader)
 
 int gb_call_status(const struct gb_call *call)
 {
-    return is_whole(call) ? (int)(int32_t)gb_load_le32(call->response.data) : -ENOMEM;
+    return has_complete_response(call) ? (int)(int32_t)gb_load_le32(call->response.data) : -ENOMEM;
 }
 
-int gb_call_decode_answer(struct gb_kv_response *answer, struct goblin_slice bytes,
+int gb_call_decode_answer(struct gb_kv_response *response, struct goblin_slice bytes,
                           struct gb_call_scratch *scratch)
 {
     struct gb_inbuf in = gb_codec_reader(bytes);
-    *answer = (struct gb_kv_response){.status = (int)(int32_t)gb_codec_get(&in, 4)};
-    answer->latest_version = gb_codec_get(&in, 8);
-    answer->leader = gb_codec_get(&in, 8);
+    *response = (struct gb_kv_response){.status = (int)(int32_t)gb_codec_get(&in, 4)};
+    response->latest_version = gb_codec_get(&in, 8);
+    response->leader = gb_codec_get(&in, 8);
     gb_codec_reset(&scratch->items);
-    for (; !in.failed && in.left > 0 && answer->result_count < GB_KV_ITEMS_MAX;
-         answer->result_count++) {
+    for (; !in.failed && in.left > 0 && response->result_count < GB_KV_ITEMS_MAX;
+         response->result_count++) {
         struct gb_kv_result *result = (void *)gb_codec_extend(&scratch->items, sizeof(*result));
         if (result == NULL) {
             return -ENOMEM;
         }
         decode_result(&in, result);
     }
-    answer->results = (const void *)scratch->items.data;
+    response->results = (const void *)scratch->items.data;
     return gb_codec_is_done(&in) ? 0 : -EINVAL;
 }

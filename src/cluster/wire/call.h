@@ -1,8 +1,10 @@
 /*
- * A call: one request on its way through a node, and its answer. Both are kept encoded, so that a
- * call owns its memory, can be forwarded as it is, and its answer can be stored for a retry.
+ * A call is a request together with its response, while a node handles it. Both are kept in encoded
+ * form. The call therefore owns all of its memory, its request can be forwarded to the leader
+ * unchanged, and its response can be stored for a retry. docs/internals/cluster-format.md defines
+ * the bytes.
  *
- * Threads: whoever holds it; it belongs to the node from gb_node_call until it is answered.
+ * Threads: one at a time. The node owns a call from gb_node_call until it delivers the response.
  */
 #ifndef GB_CLUSTER_CALL_H
 #define GB_CLUSTER_CALL_H
@@ -11,12 +13,13 @@
 #include "proto/kv/kv_range.h"
 
 enum gb_call_kind {
-    GB_CALL_FENCE, /* answered, without results, when the store may be read */
+    GB_CALL_FENCE, /* a read barrier: completes, without results, once the store may be read */
     GB_CALL_READ,
     GB_CALL_WRITE,
     GB_CALL_ADMIN,
+    /* One part of a long value: see struct gb_call_part. */
     GB_CALL_PART,
-    GB_CALL_RANGE, /* as a read, it never leaves its node */
+    GB_CALL_RANGE, /* like GB_CALL_READ, it is never forwarded */
 };
 
 static inline bool gb_call_only_reads(enum gb_call_kind kind)
@@ -24,79 +27,95 @@ static inline bool gb_call_only_reads(enum gb_call_kind kind)
     return kind == GB_CALL_FENCE || kind == GB_CALL_READ || kind == GB_CALL_RANGE;
 }
 
-/* The entry by which a leader tests the voters before it changes them. */
+/* The log entry with which a leader tests that the voters work, before a membership change. */
 struct gb_call_probe {
-    uint64_t term; /* 0: none yet */
+    uint64_t term; /* 0: no entry has been logged yet */
     uint64_t index;
 };
 
 struct gb_call {
     enum gb_call_kind kind;
+    /* These four come from struct gb_kv_request. The timeout is capped. */
     bool allow_stale;
     bool leader_only;
     uint64_t known_version;
     uint32_t timeout_ms;
-    unsigned format;           /* that the leader must read; 0: any */
+    unsigned format;           /* the message format that the leader must support; 0: any */
     struct gb_outbuf request;  /* empty for a fence */
-    struct gb_outbuf response; /* use gb_call_decode_answer */
+    struct gb_outbuf response; /* decode with gb_call_decode_response */
 
-    /* The node's. */
+    /* The remaining fields are private to the node. */
     struct gb_call *next;
     int64_t deadline_ms;
+    /* The call is not retried before this time. */
     int64_t not_before_ms;
-    int64_t refuse_at_ms; /* of administration that waits for a member to be ready; 0: not yet */
-    uint64_t from;        /* the node that forwarded it; 0: none */
-    uint64_t to;          /* the node that it was forwarded to */
-    uint64_t ticket;      /* of a read; of a forwarded call, its id */
-    uint64_t index;       /* that must be applied first */
-    uint64_t term;        /* in which it was decided or forwarded */
+    /* An administrative call that waits for a member to become ready is refused at this time. 0: it
+     * has not begun to wait. */
+    int64_t refuse_at_ms;
+    uint64_t from;   /* the node that forwarded the call; 0: it is a local call */
+    uint64_t to;     /* the node to which the call was forwarded */
+    uint64_t ticket; /* a read's ticket, or a forwarded call's id */
+    uint64_t index;  /* the entry that must be applied before the call completes */
+    uint64_t term;   /* the term in which the call was evaluated or forwarded */
     struct gb_call_probe probe;
 };
 
-/* A long value is put by a series of calls, each sent when the one before has succeeded. All have
- * the same PUT, with the next bytes as its value. The first has none, and waits for its turn. The
- * last is answered as a write. -EAGAIN: nothing was written; start again under another id. */
+/*
+ * A long value is written by a series of GB_CALL_PART calls, each sent after the previous one has
+ * succeeded. All carry the same PUT, with the next bytes of the value. The first call has no bytes;
+ * it waits until the leader, which logs one long value at a time, can start this one. The last call
+ * gets the response of an ordinary write.
+ *
+ * The status -EAGAIN means that nothing was written: start again with another upload id.
+ */
 struct gb_call_part {
-    uint64_t upload; /* not 0 */
+    uint64_t upload; /* identifies the series; not 0 */
     uint64_t offset;
     uint64_t size;
 };
 
-/* These fill a zeroed call. 0 or -ENOMEM; the request has passed gb_kv_check. */
+/* Initialize a zeroed call from a request, which must have passed gb_kv_check. A fence takes only
+ * the request's read options and timeout. The others return 0 or -ENOMEM. */
 void gb_call_init_fence(struct gb_call *call, const struct gb_kv_request *request);
 int gb_call_init(struct gb_call *call, const struct gb_kv_request *request);
 int gb_call_init_part(struct gb_call *call, const struct gb_call_part *part,
                       const struct gb_kv_request *request);
 int gb_call_init_admin(struct gb_call *call, const struct gb_kv_admin *admin);
-/* From another node's `request`, which is checked: also -EINVAL. */
+/* Initializes a zeroed call with a copy of the encoded request that another node has forwarded.
+ * Returns 0, -ENOMEM, or -EINVAL if this kind of call cannot be forwarded. The rest of the request
+ * is checked when it is decoded. */
 int gb_call_init_forwarded(struct gb_call *call, struct goblin_slice request);
 void gb_call_fini(struct gb_call *call);
 
-/* Arrays that decoding fills and keeps for the next time. Zero it first. */
+/* Storage for the arrays that decoding fills. It is reused by the next decoding. Zero it before the
+ * first use. */
 struct gb_call_scratch {
     struct gb_outbuf conditions;
+    /* Operations of a request, or results of a response. */
     struct gb_outbuf items;
 };
 void gb_call_scratch_free(struct gb_call_scratch *scratch);
 
-/* What they fill points into the encoded bytes and `scratch`. 0, -EINVAL or -ENOMEM. */
+/* Decode and validate a request or response. The output points into `bytes` and `scratch`. Return
+ * 0, -EINVAL or -ENOMEM. */
 int gb_call_decode(struct gb_kv_request *request, struct goblin_slice bytes,
                    struct gb_call_scratch *scratch);
 int gb_call_decode_part(struct gb_call_part *part, struct gb_kv_request *request,
                         struct goblin_slice bytes, struct gb_call_scratch *scratch);
 int gb_call_decode_range(struct gb_kv_range *range, struct goblin_slice bytes);
 int gb_call_decode_admin(struct gb_kv_admin *admin, struct goblin_slice bytes);
-int gb_call_decode_answer(struct gb_kv_response *answer, struct goblin_slice bytes,
+int gb_call_decode_answer(struct gb_kv_response *response, struct goblin_slice bytes,
                           struct gb_call_scratch *scratch);
 
-/* Starts the answer again, without results. */
+/* Replaces the response with one that has `status` and no results. */
 void gb_call_set_status(struct gb_call *call, int status);
+/* Appends a result to the response. gb_call_status reports a lack of memory. */
 void gb_call_add_result(struct gb_call *call, const struct gb_kv_result *result);
-/* Changes `result` of the one that was added when the answer was `at` bytes long. */
+/* Changes the code of the result that starts at offset `at` of the encoded response. */
 void gb_call_set_result(struct gb_call *call, size_t at, int result);
-/* Raises the answer's latest version to `version`, and names the leader. */
+/* Raises the response's latest version to at least `version`, and sets the leader's id. */
 void gb_call_stamp(struct gb_call *call, uint64_t version, uint64_t leader);
-/* -ENOMEM if the answer is not whole. */
+/* Returns the response's status, or -ENOMEM if the response is incomplete. */
 int gb_call_status(const struct gb_call *call);
 
 #endif

@@ -1,4 +1,4 @@
-/* Encodings of what the log holds. */
+/* Encodes and validates member lists, quotas, snapshots and log entries: see effect.h. */
 #include "cluster/wire/effect.h"
 
 #include <string.h>
@@ -28,6 +28,7 @@ void gb_effect_decode_members(struct gb_inbuf *in, struct gb_kv_members *members
         char text[GB_KV_MEMBER_TEXT] = "";
         bool voter = gb_codec_get_to(in, 1, 1) != 0;
         const struct goblin_slice raw = gb_codec_get_sized(in);
+        /* An overlong text is left empty, so that parsing fails. */
         memcpy(text, raw.data, raw.len < sizeof(text) ? raw.len : 0);
         in->failed |= gb_kv_member_parse(&member, text) < 0;
         for (unsigned i = 0; i < members->count; i++) {
@@ -56,6 +57,8 @@ bool gb_effect_is_valid_entry(enum gb_entry_type type, struct goblin_slice paylo
         struct gb_state state;
         struct gb_effect effect;
         gb_effect_decode_state(&in, &state);
+        /* PIECEs are read from a store, for copies, repairs and backups. They never appear in the
+         * log. */
         while (gb_effect_next(&in, &effect)) {
             in.failed |= effect.kind == GB_EFFECT_PIECE;
         }
@@ -94,7 +97,7 @@ bool gb_effect_decode_damaged(struct gb_effect *effect)
     return effect->kind == GB_EFFECT_PUT && gb_codec_is_done(&in);
 }
 
-/* ---- the floor ----------------------------------------------------------------------------- */
+/* ---- quotas and snapshots ------------------------------------------------------------------- */
 
 void gb_effect_encode_quota(struct gb_outbuf *out, const struct gb_quota *quota)
 {
@@ -108,22 +111,22 @@ void gb_effect_decode_quota(struct gb_inbuf *in, struct gb_quota *quota)
     quota->bytes = gb_codec_get(in, 8);
 }
 
-void gb_effect_encode_floor(struct gb_outbuf *out, const struct gb_snapshot *floor)
+void gb_effect_encode_floor(struct gb_outbuf *out, const struct gb_snapshot *snapshot)
 {
-    gb_codec_put(out, floor->index, 8);
-    gb_codec_put(out, floor->term, 8);
-    gb_codec_put(out, floor->members_index, 8);
-    gb_effect_encode_quota(out, &floor->quota);
-    gb_effect_encode_state(out, &floor->state);
-    gb_effect_encode_members(out, &floor->members);
+    gb_codec_put(out, snapshot->index, 8);
+    gb_codec_put(out, snapshot->term, 8);
+    gb_codec_put(out, snapshot->members_index, 8);
+    gb_effect_encode_quota(out, &snapshot->quota);
+    gb_effect_encode_state(out, &snapshot->state);
+    gb_effect_encode_members(out, &snapshot->members);
 }
 
-void gb_effect_decode_floor(struct gb_inbuf *in, struct gb_snapshot *floor)
+void gb_effect_decode_floor(struct gb_inbuf *in, struct gb_snapshot *snapshot)
 {
-    floor->index = gb_codec_get_to(in, 8, INT64_MAX);
-    floor->term = gb_codec_get_to(in, 8, INT64_MAX);
-    floor->members_index = gb_codec_get_to(in, 8, floor->index);
-    gb_effect_decode_quota(in, &floor->quota);
-    gb_effect_decode_state(in, &floor->state);
-    gb_effect_decode_members(in, &floor->members);
+    snapshot->index = gb_codec_get_to(in, 8, INT64_MAX);
+    snapshot->term = gb_codec_get_to(in, 8, INT64_MAX);
+    snapshot->members_index = gb_codec_get_to(in, 8, snapshot->index);
+    gb_effect_decode_quota(in, &snapshot->quota);
+    gb_effect_decode_state(in, &snapshot->state);
+    gb_effect_decode_members(in, &snapshot->members);
 }

@@ -1,6 +1,7 @@
-/* The encoding of a greeting. */
+/* Encodes and decodes the greeting between nodes: see greeting.h. */
 #include "cluster/wire/greeting.h"
 
+/* "GOGBPEER" in little-endian order. */
 #define MAGIC UINT64_C(0x5245455042474F47)
 
 void gb_greeting_encode(struct gb_outbuf *out, const struct gb_greeting *greeting)

@@ -1,7 +1,7 @@
 /*
- * The first frame on a connection between nodes. Both sides send it before they read, so a node
- * also learns who answers when that is another cluster. docs/internals/cluster-format.md has the
- * bytes.
+ * The greeting is the first frame on a connection between nodes. Both sides send theirs before they
+ * read, so a node learns who the peer is even if the peer belongs to another cluster.
+ * docs/internals/cluster-format.md defines the bytes.
  */
 #ifndef GB_CLUSTER_GREETING_H
 #define GB_CLUSTER_GREETING_H
@@ -10,8 +10,9 @@
 
 #define GB_GREETING_BYTES_MAX 256u
 
+/* How far the sender is on its way to membership (ADR 48). */
 enum gb_phase {
-    GB_PHASE_UNTOLD,   /* the sender's format is below 3 */
+    GB_PHASE_UNTOLD,   /* the sender's format is below 3, which has no phase */
     GB_PHASE_BLANK,    /* a host that has not created its node yet; its cluster id is 0 */
     GB_PHASE_FOUNDING, /* a founding member that has never followed a leader */
     GB_PHASE_JOINING,  /* a node that waits to be added */
@@ -24,19 +25,22 @@ struct gb_greeting {
     uint32_t election_ms;
     uint64_t cluster_id;
 
+    /* The remaining fields exist from format 3 on. */
     enum gb_phase phase;
-    uint64_t name_hash;   /* 0: unknown */
-    uint64_t proposed_id; /* of the cluster that a blank host would found */
+    uint64_t name_hash;   /* hash of the cluster's name; 0: unknown */
+    uint64_t proposed_id; /* the id of the cluster that a blank host would found */
     unsigned used_count;
-    uint32_t used_ids[GB_ROSTER_MAX]; /* of nodes that have run in the cluster */
+    uint32_t used_ids[GB_ROSTER_MAX]; /* ids of the nodes that have run in the cluster */
 };
 
-/* In GB_MESSAGE_FORMAT. */
+/* Appends the greeting, always in format GB_MESSAGE_FORMAT. */
 void gb_greeting_encode(struct gb_outbuf *out, const struct gb_greeting *greeting);
-/* False: it is not a greeting. What a later format appends is ignored. */
+/* Decodes a greeting of any format, ignoring fields that later formats append. Returns false if the
+ * bytes are not a greeting. */
 bool gb_greeting_decode(struct gb_greeting *greeting, struct goblin_slice bytes);
 
-/* A name that is unknown could be any. */
+/* Returns whether the sender's cluster may have the name with that hash. An unknown name matches
+ * every name. */
 static inline bool gb_greeting_may_be_named(const struct gb_greeting *greeting, uint64_t name_hash)
 {
     return greeting->name_hash == 0 || name_hash == 0 || greeting->name_hash == name_hash;

@@ -1,4 +1,4 @@
-/* Encodings of the messages between nodes. */
+/* Encodes, decodes and validates the messages between nodes: see message.h. */
 #include "cluster/wire/message.h"
 
 #include "base/bits.h"
@@ -80,7 +80,8 @@ void gb_message_get_reach(struct gb_inbuf *in, struct gb_message_reach *reach)
     }
 }
 
-/* Terms never fall along a log, and none is above its leader's. */
+/* Validates the entries of an APPEND, and sets in->failed if one is invalid. Terms never decrease
+ * along a log, and no entry has a higher term than the leader that sends it. */
 static void check_entries(struct gb_inbuf *in, const struct gb_message *message)
 {
     struct gb_message_entry entry;
@@ -102,13 +103,17 @@ bool gb_message_decode(struct gb_message *message, struct goblin_slice bytes)
     message->log_term = gb_codec_get_to(&in, 8, INT64_MAX);
     message->commit = gb_codec_get_to(&in, 8, INT64_MAX);
     message->body = (struct goblin_slice){in.at, in.left};
+    /* Validate the body. Each branch must consume all of it; other types must have none. */
     if (message->type == GB_MESSAGE_APPEND) {
         check_entries(&in, message);
     } else if (message->type == GB_MESSAGE_OFFER) {
-        struct gb_snapshot floor;
-        gb_effect_decode_floor(&in, &floor);
-        in.failed |= floor.members_index == 0 || floor.term == 0 || floor.members.count == 0;
+        struct gb_snapshot snapshot;
+        gb_effect_decode_floor(&in, &snapshot);
+        in.failed |=
+            snapshot.members_index == 0 || snapshot.term == 0 || snapshot.members.count == 0;
     } else if (message->type == GB_MESSAGE_COPY || message->type == GB_MESSAGE_FETCHED) {
+        /* Without log effects, the body holds only objects. ABORT is a placeholder that fails the
+         * check for a damaged object below if the body is empty. */
         struct gb_effect effect = {.kind = GB_EFFECT_ABORT};
         bool logged = message->type == GB_MESSAGE_COPY && (message->flags & GB_MESSAGE_LOGGED) != 0;
         while (gb_effect_next(&in, &effect)) {

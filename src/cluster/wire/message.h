@@ -1,93 +1,113 @@
 /*
- * Messages between nodes. All have the same header; the table says what its three numbers mean.
- * docs/internals/cluster-format.md has the bytes.
+ * The messages between nodes. Each has the same header (type, flags, term and three numbers) and a
+ * body. docs/internals/cluster-format.md defines the bytes. The meaning of the numbers depends on
+ * the type:
  *
- *   type        index / id    log_term / step  commit / hint    body
- *   APPEND      previous      its term         commit index     entries
- *   APPENDED    rejected      -                last index       -
- *   VOTE        last index    its term         its version      -
- *   VOTED       -             -                -                -
- *   OFFER       -             -                -                a floor
- *   TAKE_OVER   last index    its term         -                -
- *   CONFIRM     ticket        majority's wall  cluster time     -
- *   CONFIRMED   ticket        cluster time     wall clock       -
- *   ASK_INDEX   ticket        -                -                -
- *   READ_INDEX  ticket        -                read index       -
- *   FORWARD     call          -                -                a call
- *   FORWARDED   call          -                -                its answer
- *   ASK_COPY    copy          -                the floor        -
- *   COPY        copy          chunk            applied index    effects
- *   COPIED      copy          chunks received  -                -
- *   FETCH       repair        offset           least applied    a key
- *   FETCHED     repair        offset           -                an effect; none: it is absent
- *   ROSTER      acknowledged  its term         applied index    entries of a roster
- *   REPORT      last index    keys it holds    bytes it holds   a reach
+ *     type        index / id      log_term / step      commit / hint      body
+ *     APPEND      previous index  previous term        commit index       entries
+ *     APPENDED    rejected index  -                    last index         -
+ *     VOTE        last index      last term            object version     -
+ *     VOTED       -               -                    -                  -
+ *     OFFER       -               -                    -                  a snapshot
+ *     TAKE_OVER   last index      last term            -                  -
+ *     CONFIRM     ticket          majority wall clock  cluster time       -
+ *     CONFIRMED   ticket          cluster time         wall clock         -
+ *     ASK_INDEX   ticket          -                    -                  -
+ *     READ_INDEX  ticket          -                    read index         -
+ *     FORWARD     call id         -                    -                  a call's request
+ *     FORWARDED   call id         -                    -                  its response
+ *     ASK_COPY    copy id         -                    snapshot index     -
+ *     COPY        copy id         chunk number         applied index      effects
+ *     COPIED      copy id         chunks received      -                  -
+ *     FETCH       repair id       offset               min applied index  a key
+ *     FETCHED     repair id       offset               -                  an effect, unless absent
+ *     ROSTER      match index     term of that entry   applied index      roster entries
+ *     REPORT      last index      capacity in keys     capacity in bytes  gb_message_reach
  *
- * The version of a VOTE is the latest as of that entry, or 0 if the candidate does not tell.
+ * VOTE carries the latest object version as of the candidate's last entry, or 0 if the candidate
+ * omits it.
  *
- * A leader that has no cluster time yet sends 0, and as the step the oldest term from which an
- * estimate of it counts.
+ * A leader that has no cluster time yet sends a CONFIRM with time 0. Its `step` is then the oldest
+ * term from which the leader accepts an estimate of cluster time.
  *
- * Format 1 has no ROSTER, no REPORT and no LOGGED flag, and leaves the times of CONFIRM, the
- * cluster time of CONFIRMED and the term of COPY at 0. That term names the walk. A ROSTER has a
- * term and the first two numbers if its sender leads, and its applied index and term if its
- * receiver is no member. Before format 3, a REPORT has no body.
+ * The term of a COPY identifies the sender's walk over its store.
+ *
+ * A ROSTER from the leader has a term and the first two numbers. A ROSTER to a node that is not a
+ * member has the sender's applied index, and the term of that entry.
+ *
+ * Format 1 has no ROSTER, no REPORT and no LOGGED flag. It sends 0 for the times of CONFIRM, the
+ * cluster time of CONFIRMED and the term of COPY. Before format 3, a REPORT has no body.
  */
 #ifndef GB_CLUSTER_MESSAGE_H
 #define GB_CLUSTER_MESSAGE_H
 
 #include "cluster/wire/effect.h"
 
-/* A request and its stored answer in one entry, behind a batch of others. */
+/* The largest message: one entry with a request's effects and its stored response, after a batch of
+ * other requests. */
 #define GB_MESSAGE_BYTES_MAX (2 * GB_KV_BYTES_MAX + (2u << 20))
 
-/* A node reads the messages of formats 1 to this one, and says so in its greeting. It sends a
- * message of a later format than 1 only to a peer that reads it. */
+/* A node reads the message formats from 1 to this one, and announces this number in its greeting.
+ * It sends a message of a format above 1 only to a peer that reads that format. */
 #define GB_MESSAGE_FORMAT 3u
 
-/* Who sends a message, as its greeting said. */
+/* The sender of a message, as identified by its greeting. */
 struct gb_sender {
     uint64_t id;
     uint64_t incarnation;
-    unsigned format; /* the latest that it reads */
+    unsigned format; /* the latest message format that the sender reads */
 };
 
 enum gb_message_type {
+    /* Raft's AppendEntries and RequestVote, each with its response (Raft paper, figure 2). */
     GB_MESSAGE_APPEND = 1,
     GB_MESSAGE_APPENDED,
     GB_MESSAGE_VOTE,
     GB_MESSAGE_VOTED,
+    /* A snapshot offer: InstallSnapshot (Raft paper, section 7) without the data. */
     GB_MESSAGE_OFFER,
+    /* TimeoutNow, for a leadership transfer (Ongaro's dissertation, section 3.10). */
     GB_MESSAGE_TAKE_OVER,
+    /* A round in which the leader confirms its leadership for reads, and a member's response
+     * (dissertation, section 6.4). */
     GB_MESSAGE_CONFIRM,
     GB_MESSAGE_CONFIRMED,
+    /* A follower's request for the index that its reads must wait for, and the response. */
     GB_MESSAGE_ASK_INDEX,
     GB_MESSAGE_READ_INDEX,
+    /* A call that is forwarded to the leader, and its response. */
     GB_MESSAGE_FORWARD,
     GB_MESSAGE_FORWARDED,
+    /* A request for a full copy of the data, one chunk of the copy, and its acknowledgement. */
     GB_MESSAGE_ASK_COPY,
     GB_MESSAGE_COPY,
     GB_MESSAGE_COPIED,
+    /* A request for one value that is damaged at the sender, and the response. */
     GB_MESSAGE_FETCH,
     GB_MESSAGE_FETCHED,
+    /* The incarnations that the sender knows (store/roster.h). */
     GB_MESSAGE_ROSTER,
+    /* The sender's readiness, capacity and address problems. */
     GB_MESSAGE_REPORT,
 };
 
 enum gb_message_flag {
-    GB_MESSAGE_PRE_VOTE = 1u << 0,  /* VOTE, VOTED */
-    GB_MESSAGE_DISRUPT = 1u << 1,   /* VOTE: the leader asked for this election */
-    GB_MESSAGE_GRANTED = 1u << 2,   /* VOTED */
-    GB_MESSAGE_READY = 1u << 3,     /* CONFIRMED, REPORT, FETCHED */
-    GB_MESSAGE_LAST = 1u << 4,      /* COPY */
-    GB_MESSAGE_LOGGED = 1u << 5,    /* ASK_COPY, COPY: the log's effects go between the objects */
-    GB_MESSAGE_MET_OLD = 1u << 6,   /* ROSTER: the sender knew the receiver in format 1 */
-    GB_MESSAGE_WITHDRAWN = 1u << 7, /* ROSTER: the sender takes no part */
-    /* ASK_COPY, FETCH: the answer may have this flag. FETCHED: the value is damaged at the sender.
-     * COPY: the last effect describes an object whose value is damaged at the sender. */
+    GB_MESSAGE_PRE_VOTE = 1u << 0, /* VOTE, VOTED: a pre-vote (dissertation, section 9.6) */
+    GB_MESSAGE_DISRUPT = 1u << 1,  /* VOTE: the leader requested this election */
+    GB_MESSAGE_GRANTED = 1u << 2,  /* VOTED: the vote is granted */
+    GB_MESSAGE_READY = 1u << 3,    /* CONFIRMED, REPORT, FETCHED: the sender is ready */
+    GB_MESSAGE_LAST = 1u << 4,     /* COPY: the last chunk */
+    GB_MESSAGE_LOGGED = 1u << 5,  /* ASK_COPY, COPY: log effects are interleaved with the objects */
+    GB_MESSAGE_MET_OLD = 1u << 6, /* ROSTER: the sender has met the receiver in format 1 */
+    GB_MESSAGE_WITHDRAWN = 1u << 7, /* ROSTER: the sender no longer takes part in the cluster */
+    /* Shares its bit with PRE_VOTE.
+     * - ASK_COPY, FETCH: the sender understands this flag in the response.
+     * - FETCHED: the value is damaged at the sender.
+     * - COPY: the last effect describes an object whose value is damaged at the sender. */
     GB_MESSAGE_DAMAGE = 1u << 0,
 };
 
+/* A decoded message. The table at the top of this file explains the three unions. */
 struct gb_message {
     enum gb_message_type type;
     unsigned flags;
@@ -110,35 +130,38 @@ struct gb_message {
 #define GB_MESSAGE_HEADER 34u
 void gb_message_encode_header(unsigned char out[GB_MESSAGE_HEADER],
                               const struct gb_message *message);
-/* Also checks the body, except a call or its answer. The body points into `bytes`. */
+/* Decodes a message and validates its body, except for the bodies of FORWARD and FORWARDED.
+ * message->body points into `bytes`. Returns false if the message is malformed. */
 bool gb_message_decode(struct gb_message *message, struct goblin_slice bytes);
 
 #define GB_ROSTER_MAX (3 * GB_KV_MEMBERS_MAX)
 
-/* What is known of one member. */
+/* A node's knowledge about the incarnation of one member. */
 struct gb_roster_entry {
     uint64_t id;
-    uint64_t since; /* the index at which the id was last removed; 0: never */
-    bool known;     /* the incarnation is set */
-    bool met_old;   /* the roster's node has met it while it read only format 1 */
+    uint64_t since; /* the log index at which the id was last removed; 0: never */
+    bool known;     /* `incarnation` is valid */
+    bool met_old;   /* the roster's owner has met the member while the member read only format 1 */
     uint64_t incarnation;
 };
 
 void gb_roster_put_entry(struct gb_outbuf *out, const struct gb_roster_entry *entry);
-/* False at the end of the input, or if it is malformed: then in->failed. */
+/* Decodes the next roster entry. Returns false at the end of the input, or if it is malformed; the
+ * latter sets in->failed. */
 bool gb_roster_next_entry(struct gb_inbuf *in, struct gb_roster_entry *entry);
 
-/* The body of a REPORT. */
+/* The body of a REPORT: the result of the sender's check of the recorded addresses. */
 struct gb_message_reach {
-    uint64_t members_index; /* of the members that were checked; 0: no check was made */
+    /* Log index of the member list that was checked; 0: no check was made. */
+    uint64_t members_index;
     struct gb_kv_reach found;
 };
 
 void gb_message_put_reach(struct gb_outbuf *out, const struct gb_message_reach *reach);
-/* An empty input gives all zero. */
+/* Decodes the body of a REPORT. An empty body yields all zeros. */
 void gb_message_get_reach(struct gb_inbuf *in, struct gb_message_reach *reach);
 
-/* One entry of an APPEND. */
+/* One log entry, as in the body of an APPEND. */
 struct gb_message_entry {
     enum gb_entry_type type;
     uint64_t term;
@@ -146,7 +169,8 @@ struct gb_message_entry {
 };
 
 void gb_message_put_entry(struct gb_outbuf *out, const struct gb_message_entry *entry);
-/* False at the end of the input, or if it is too short. */
+/* Decodes the next entry without validating its payload. Returns false at the end of the input, or
+ * if it is malformed; the latter sets in->failed. */
 bool gb_message_next_entry(struct gb_inbuf *in, struct gb_message_entry *entry);
 
 #endif
