@@ -1,4 +1,4 @@
-/* Entries of the log, applied to the data store. */
+/* Applies log entries to the data store, and stores placeholders for lost values: see data.h. */
 #include "cluster/store/data.h"
 
 #include <errno.h>
@@ -38,7 +38,8 @@ int gb_data_put_damaged(struct gb_data *data, struct goblin_slice key,
     };
     const struct gb_effect removal = {.kind = GB_EFFECT_DELETE, .key = key};
     struct goblin_writer *writer = NULL;
-    gb_data_abort(&data->pieces); /* the intact start of this value may have arrived */
+    /* The intact first pieces of this value may have arrived already; discard them. */
+    gb_data_abort(&data->pieces);
     int rc = gb_data_apply_one(data, &removal);
     rc = rc < 0 ? rc : goblin_writer_begin(&writer, data->store, key, info->size, &options);
     rc = rc < 0 ? rc : goblin_writer_mark_damaged(writer);
@@ -56,12 +57,13 @@ int gb_data_put_damaged(struct gb_data *data, struct goblin_slice key,
 
 bool gb_data_is_starved(struct goblin *store, int error)
 {
+    /* Only an errno qualifies, not a GOBLIN_E code. */
     if (error >= 0 || error <= GOBLIN_ENOTSTORE) {
         return false;
     }
     struct goblin_stats stats;
     goblin_stats(store, &stats);
-    /* The outage may have ended just now. */
+    /* The read outage may have ended just now, so -EIO after any earlier read error counts too. */
     return stats.writes_failing == 0 &&
            (stats.reads_failing != 0 || (error == -EIO && stats.read_errors > 0));
 }

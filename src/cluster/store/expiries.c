@@ -1,4 +1,4 @@
-/* Expiring keys in a hash table and a binary heap. */
+/* Keeps each expiring key in both a hash table and a binary min-heap: see expiries.h. */
 #include "cluster/store/expiries.h"
 
 #include <stdlib.h>
@@ -9,34 +9,35 @@ static struct gb_expiry **heap_of(const struct gb_expiries *set)
     return (struct gb_expiry **)(void *)set->heap.data;
 }
 
-static size_t length_of(const struct gb_expiries *set)
+static size_t heap_length(const struct gb_expiries *set)
 {
     return set->heap.len / sizeof(void *);
 }
 
-static void place(struct gb_expiries *set, struct gb_expiry *expiry, size_t position)
+static void set_position(struct gb_expiries *set, struct gb_expiry *expiry, size_t position)
 {
     heap_of(set)[position] = expiry;
     expiry->position = position;
 }
 
-/* Fills the gap at `at` with `expiry`, and restores the heap's order. */
-static void settle(struct gb_expiries *set, struct gb_expiry *expiry, size_t at)
+/* Fills the vacant heap position `at` with `expiry`, and sifts it up or down to restore the
+ * order. */
+static void sift(struct gb_expiries *set, struct gb_expiry *expiry, size_t at)
 {
     struct gb_expiry **heap = heap_of(set);
     for (; at > 0 && heap[(at - 1) / 2]->expires_ms > expiry->expires_ms; at = (at - 1) / 2) {
-        place(set, heap[(at - 1) / 2], at);
+        set_position(set, heap[(at - 1) / 2], at);
     }
-    for (size_t child = 2 * at + 1; child < length_of(set); child = 2 * at + 1) {
-        bool has_sibling = child + 1 < length_of(set);
+    for (size_t child = 2 * at + 1; child < heap_length(set); child = 2 * at + 1) {
+        bool has_sibling = child + 1 < heap_length(set);
         child += has_sibling && heap[child + 1]->expires_ms < heap[child]->expires_ms;
         if (heap[child]->expires_ms >= expiry->expires_ms) {
             break;
         }
-        place(set, heap[child], at);
+        set_position(set, heap[child], at);
         at = child;
     }
-    place(set, expiry, at);
+    set_position(set, expiry, at);
 }
 
 struct gb_expiry *gb_expiries_find(const struct gb_expiries *set, struct goblin_slice key)
@@ -46,11 +47,12 @@ struct gb_expiry *gb_expiries_find(const struct gb_expiries *set, struct goblin_
 
 struct gb_expiry *gb_expiries_earliest(const struct gb_expiries *set)
 {
-    return length_of(set) > 0 ? heap_of(set)[0] : NULL;
+    return heap_length(set) > 0 ? heap_of(set)[0] : NULL;
 }
 
-/* At the end of the heap, which it has not been sorted into. NULL: there is no room. */
-static struct gb_expiry *create(struct gb_expiries *set, struct goblin_slice key)
+/* Creates an entry and reserves the last heap position for it. The caller must sift it into place.
+ * Returns NULL if the set is full or memory runs out. */
+static struct gb_expiry *create_entry(struct gb_expiries *set, struct goblin_slice key)
 {
     bool fits = set->bytes + GB_EXPIRY_BYTES + key.len <= set->most_bytes;
     struct gb_expiry *expiry = fits ? malloc(sizeof(*expiry) + key.len) : NULL;
@@ -58,7 +60,7 @@ static struct gb_expiry *create(struct gb_expiries *set, struct goblin_slice key
         return NULL;
     }
     expiry->entry.key = (struct goblin_slice){memcpy(expiry->key, key.data, key.len), key.len};
-    expiry->position = length_of(set);
+    expiry->position = heap_length(set);
     if (gb_codec_extend(&set->heap, sizeof(void *)) == NULL ||
         !gb_key_table_add(&set->table, &expiry->entry)) {
         set->heap.len = expiry->position * sizeof(void *);
@@ -74,18 +76,18 @@ bool gb_expiries_set(struct gb_expiries *set, struct goblin_slice key,
                      const struct goblin_info *info)
 {
     struct gb_expiry *expiry = gb_expiries_find(set, key);
-    expiry = expiry != NULL ? expiry : create(set, key);
+    expiry = expiry != NULL ? expiry : create_entry(set, key);
     if (expiry == NULL) {
         return false;
     }
     expiry->version = info->version;
     expiry->expires_ms = info->expires_ms;
-    settle(set, expiry, expiry->position);
+    sift(set, expiry, expiry->position);
     return true;
 }
 
-/* All but its place in the heap. */
-static void destroy(struct gb_expiries *set, struct gb_expiry *expiry)
+/* Removes the entry from the table and frees it. The caller removes it from the heap. */
+static void destroy_entry(struct gb_expiries *set, struct gb_expiry *expiry)
 {
     set->bytes -= GB_EXPIRY_BYTES + expiry->entry.key.len;
     gb_key_table_remove(&set->table, &expiry->entry);
@@ -94,34 +96,35 @@ static void destroy(struct gb_expiries *set, struct gb_expiry *expiry)
 
 static void release_if_empty(struct gb_expiries *set)
 {
-    if (length_of(set) == 0) {
+    if (heap_length(set) == 0) {
         gb_codec_free(&set->heap);
     }
 }
 
 void gb_expiries_remove(struct gb_expiries *set, struct gb_expiry *expiry)
 {
-    struct gb_expiry *last = heap_of(set)[length_of(set) - 1];
+    struct gb_expiry *last = heap_of(set)[heap_length(set) - 1];
     set->heap.len -= sizeof(void *);
     if (last != expiry) {
-        settle(set, last, expiry->position);
+        sift(set, last, expiry->position);
     }
-    destroy(set, expiry);
+    destroy_entry(set, expiry);
     release_if_empty(set);
 }
 
 void gb_expiries_filter(struct gb_expiries *set, bool (*keeps)(void *arg, struct goblin_slice key),
                         void *arg)
 {
-    size_t count = length_of(set);
+    size_t count = heap_length(set);
+    /* Rebuild the heap in place. The new heap never grows past the position that is being read. */
     set->heap.len = 0;
     for (size_t i = 0; i < count; i++) {
         struct gb_expiry *expiry = heap_of(set)[i];
         if (keeps != NULL && keeps(arg, expiry->entry.key)) {
             set->heap.len += sizeof(void *);
-            settle(set, expiry, length_of(set) - 1);
+            sift(set, expiry, heap_length(set) - 1);
         } else {
-            destroy(set, expiry);
+            destroy_entry(set, expiry);
         }
     }
     release_if_empty(set);

@@ -1,6 +1,23 @@
-/* The Raft log in a store. An entry's term is its object's version and its type the marks. Its
- * flags hold the low half-word of its predecessor's term and, above that, how far it was ahead of
- * the last synced entry; so opening reads no payload. */
+/*
+ * Keeps the Raft log in a Goblin store: see journal.h.
+ *
+ * Problem: Raft needs a log without gaps, but the store holds independent objects, and a crash may
+ * keep any subset of the unsynced puts and deletes. A gap that a crash left is harmless, and the
+ * entries after it can be dropped. A gap among synced entries is damage, because the node may have
+ * acknowledged them. Opening the journal must distinguish the two kinds of gap.
+ *
+ * Method: An entry's attributes describe it, so opening reads no payloads except member lists. The
+ * object's version is the entry's term, and its marks are the entry's type. The low 16 bits of its
+ * flags are the low bits of the previous entry's term. The high 16 bits give its distance from the
+ * last synced entry at the time of the append. Opening loads the consecutive entries around the
+ * snapshot; all others are "orphans". The head, the sync mark and the flags of the orphans each
+ * give a lower bound for the synced index. If a bound is beyond the last loaded entry, the journal
+ * is damaged. Otherwise the orphans are deleted.
+ *
+ * Invariants: first - 1 <= snapshot index <= last, and synced <= last. Before entries are removed
+ * from the end of the log, the head records the index at which the removal starts
+ * (`truncate_from`), so that a crash cannot bring some of them back.
+ */
 #include "cluster/store/journal.h"
 
 #include <errno.h>
@@ -11,14 +28,14 @@
 #include "cluster/store/data.h"
 
 #define KEY_BYTES   9u
-#define SLOTS_LEAST 64u
-#define HALF_WORD   0xffffu
+#define SLOTS_MIN   64u
+#define LOW_16_BITS 0xffffu
 
 static const struct goblin_slice head_keys[2] = {{"head0", 5}, {"head1", 5}};
 static const struct goblin_slice clock_key = {"clock", 5};
 static const struct goblin_slice mark_key = {"synced", 6};
 
-static struct goblin_slice key_of(unsigned char key[KEY_BYTES], uint64_t index)
+static struct goblin_slice entry_key(unsigned char key[KEY_BYTES], uint64_t index)
 {
     key[0] = 'e';
     gb_store_le64(key + 1, index);
@@ -33,34 +50,36 @@ static int sync_store(struct gb_journal *journal)
 
 /* ---- the head ------------------------------------------------------------------------------ */
 
-static bool may_repeat(const struct gb_journal *journal, int rc)
+/* Returns whether to repeat a write that returned `rc`. May wait in the owner's callback. */
+static bool should_retry(const struct gb_journal *journal, int rc)
 {
     return gb_data_is_starved(journal->store, rc) && journal->wait != NULL &&
            journal->wait(journal->wait_arg);
 }
 
-static int put(struct gb_journal *journal, struct goblin_slice key, struct goblin_slice value,
-               const struct goblin_put_options *options)
+static int put_with_retry(struct gb_journal *journal, struct goblin_slice key,
+                          struct goblin_slice value, const struct goblin_put_options *options)
 {
     int rc = 0;
     do {
         rc = goblin_put(journal->store, key, value, options, NULL);
-    } while (may_repeat(journal, rc));
+    } while (should_retry(journal, rc));
     return rc;
 }
 
-static int erase(struct gb_journal *journal, struct goblin_slice key)
+static int delete_with_retry(struct gb_journal *journal, struct goblin_slice key)
 {
     int rc = 0;
     do {
         rc = goblin_delete(journal->store, key, NULL);
-    } while (may_repeat(journal, rc));
+    } while (should_retry(journal, rc));
     return rc;
 }
 
-/* `cut_from`: entries from there on are being removed; 0: none. The two copies are synced one after
- * the other, so that one bad block cannot bring back an older vote. */
-static int save(struct gb_journal *journal, uint64_t cut_from)
+/* Writes both copies of the head. `truncate_from` is the index from which entries are about to be
+ * removed, or 0. Each copy is synced before the next is written, so that one bad block cannot bring
+ * back an older vote. */
+static int save_head(struct gb_journal *journal, uint64_t truncate_from)
 {
     const struct gb_journal_head *head = &journal->head;
     struct gb_outbuf out = {.data = NULL};
@@ -73,13 +92,13 @@ static int save(struct gb_journal *journal, uint64_t cut_from)
     gb_codec_put(&out, journal->first, 8);
     gb_codec_put(&out, journal->synced, 8);
     journal->marked = journal->synced;
-    gb_codec_put(&out, cut_from, 8);
+    gb_codec_put(&out, truncate_from, 8);
     gb_codec_put(&out, head->data_is_empty, 1);
     gb_effect_encode_floor(&out, &head->floor);
     const struct goblin_put_options synced = {.durability = GOBLIN_DURABILITY_SYNCED};
     int rc = out.failed ? -ENOMEM : 0;
     for (unsigned i = 0; rc >= 0 && i < 2; i++) {
-        rc = put(journal, head_keys[i], gb_codec_slice(&out), &synced);
+        rc = put_with_retry(journal, head_keys[i], gb_codec_slice(&out), &synced);
     }
     gb_codec_free(&out);
     return rc < 0 ? rc : 0;
@@ -87,18 +106,19 @@ static int save(struct gb_journal *journal, uint64_t cut_from)
 
 int gb_journal_save(struct gb_journal *journal)
 {
-    return save(journal, 0);
+    return save_head(journal, 0);
 }
 
 int gb_journal_create(struct goblin *store, const struct gb_journal_head *head)
 {
     struct gb_journal journal = {
         .store = store, .head = *head, .first = head->floor.index + 1, .synced = head->floor.index};
-    return save(&journal, 0);
+    return save_head(&journal, 0);
 }
 
-/* Takes a copy of the head if it is newer than what has been read. */
-static int load_head(struct gb_journal *journal, unsigned copy, uint64_t *cut_from)
+/* Loads one copy of the head, if it is newer than the copy loaded so far. A missing or damaged copy
+ * is not an error. Returns a negative error, or a non-negative value otherwise. */
+static int load_head(struct gb_journal *journal, unsigned copy, uint64_t *truncate_from)
 {
     struct gb_effect object;
     int rc = gb_data_read_into(journal->reader, &journal->buffer, head_keys[copy], true, &object);
@@ -121,7 +141,7 @@ static int load_head(struct gb_journal *journal, unsigned copy, uint64_t *cut_fr
     head->vote = gb_codec_get(&in, 8);
     journal->first = gb_codec_get(&in, 8);
     journal->synced = gb_codec_get(&in, 8);
-    *cut_from = gb_codec_get(&in, 8);
+    *truncate_from = gb_codec_get(&in, 8);
     head->data_is_empty = gb_codec_get(&in, 1) != 0;
     gb_effect_decode_floor(&in, &head->floor);
     return gb_codec_is_done(&in) && journal->first > 0 ? 0 : GOBLIN_EFORMAT;
@@ -137,7 +157,8 @@ int gb_journal_put_clock(struct goblin *store, struct gb_journal_clock clock)
     return rc < 0 ? rc : 0;
 }
 
-/* A node of format 1 has none: its wall clock counts, as of its last term. */
+/* Loads the saved clock. A node of format 1 has none. Without one, the wall clock counts as cluster
+ * time, as of the node's last term. */
 static int load_clock(struct gb_journal *journal)
 {
     struct gb_effect object;
@@ -153,7 +174,8 @@ static int load_clock(struct gb_journal *journal)
     return 0;
 }
 
-/* A mark counts only with the head that it follows: a later one may have cut entries off. */
+/* The mark includes the head's serial number and is valid only with that head, because a later head
+ * may have truncated the log. */
 int gb_journal_mark(struct gb_journal *journal)
 {
     const struct goblin_put_options options = {.durability = GOBLIN_DURABILITY_NONE};
@@ -161,10 +183,11 @@ int gb_journal_mark(struct gb_journal *journal)
     gb_store_le64(bytes, journal->serial);
     gb_store_le64(bytes + 8, journal->synced);
     journal->marked = journal->synced;
-    int rc = put(journal, mark_key, (struct goblin_slice){bytes, 16}, &options);
+    int rc = put_with_retry(journal, mark_key, (struct goblin_slice){bytes, 16}, &options);
     return rc < 0 ? rc : 0;
 }
 
+/* Raises `synced` to the index in the sync mark, if the mark belongs to the current head. */
 static int load_mark(struct gb_journal *journal)
 {
     struct gb_effect object;
@@ -181,10 +204,11 @@ static int load_mark(struct gb_journal *journal)
 
 /* ---- slots --------------------------------------------------------------------------------- */
 
+/* Adds the slot for entry last + 1, and doubles the ring if it is full. Returns 0 or -ENOMEM. */
 static int add_slot(struct gb_journal *journal, const struct gb_journal_slot *slot)
 {
     if (journal->last + 1 - journal->first == journal->slot_count) {
-        uint64_t count = gb_max(2 * journal->slot_count, SLOTS_LEAST);
+        uint64_t count = gb_max(2 * journal->slot_count, SLOTS_MIN);
         struct gb_journal_slot *slots = calloc(count, sizeof(*slots));
         if (slots == NULL) {
             return -ENOMEM;
@@ -201,7 +225,7 @@ static int add_slot(struct gb_journal *journal, const struct gb_journal_slot *sl
     return 0;
 }
 
-static void uncache(struct gb_journal *journal, uint64_t index)
+static void uncache_entry(struct gb_journal *journal, uint64_t index)
 {
     struct gb_journal_slot *slot = gb_journal_slot(journal, index);
     journal->cached_bytes -= slot->cached != NULL ? slot->len : 0;
@@ -209,14 +233,15 @@ static void uncache(struct gb_journal *journal, uint64_t index)
     slot->cached = NULL;
 }
 
+/* Deletes the entries in [from, end) without syncing. The caller updates `first` or `last`. */
 static int remove_entries(struct gb_journal *journal, uint64_t from, uint64_t end)
 {
     int rc = 0;
     for (uint64_t index = from; index < end; index++) {
         unsigned char key[KEY_BYTES];
-        uncache(journal, index);
+        uncache_entry(journal, index);
         journal->bytes -= gb_journal_cost(gb_journal_slot(journal, index)->len);
-        rc = rc < 0 ? rc : erase(journal, key_of(key, index));
+        rc = rc < 0 ? rc : delete_with_retry(journal, entry_key(key, index));
     }
     return rc < 0 ? rc : 0;
 }
@@ -226,10 +251,11 @@ static int remove_entries(struct gb_journal *journal, uint64_t from, uint64_t en
 static bool stat_entry(struct gb_journal *journal, uint64_t index, struct goblin_info *info)
 {
     unsigned char key[KEY_BYTES];
-    return goblin_stat(journal->store, key_of(key, index), info) == GOBLIN_OK;
+    return goblin_stat(journal->store, entry_key(key, index), info) == GOBLIN_OK;
 }
 
-/* A node reads all changes of the members when it starts, so a damaged one counts as a gap. */
+/* Returns whether the entry exists. A node reads all member lists when it starts, so a damaged
+ * member list counts as missing. */
 static bool is_usable(struct gb_journal *journal, uint64_t index)
 {
     unsigned char key[KEY_BYTES];
@@ -237,12 +263,13 @@ static bool is_usable(struct gb_journal *journal, uint64_t index)
     struct gb_effect object;
     return stat_entry(journal, index, &info) &&
            (info.marks != GB_ENTRY_MEMBERS ||
-            gb_data_read_into(journal->reader, &journal->buffer, key_of(key, index), true,
+            gb_data_read_into(journal->reader, &journal->buffer, entry_key(key, index), true,
                               &object) != GOBLIN_ECORRUPT);
 }
 
-/* Finds the run of entries around the floor. A gap below the floor only costs history. */
-static int load_entries(struct gb_journal *journal, uint64_t cut_from)
+/* Sets `first` and `last` to the consecutive entries around the snapshot, and fills their slots. A
+ * gap before the snapshot only shortens the history, since those entries are already applied. */
+static int load_entries(struct gb_journal *journal, uint64_t truncate_from)
 {
     struct goblin_info info;
     uint64_t first = journal->head.floor.index + 1;
@@ -252,10 +279,11 @@ static int load_entries(struct gb_journal *journal, uint64_t cut_from)
     journal->first = first;
     journal->last = first - 1;
     int rc = 0;
-    while (rc == 0 && journal->last + 1 != cut_from &&
+    while (rc == 0 && journal->last + 1 != truncate_from &&
            stat_entry(journal, journal->last + 1, &info)) {
-        uint64_t before = gb_journal_term(journal, journal->last);
-        if (before != 0 && (before & HALF_WORD) != (info.flags & HALF_WORD)) {
+        /* The entry must have been appended after an entry of the term that now precedes it. */
+        uint64_t previous_term = gb_journal_term(journal, journal->last);
+        if (previous_term != 0 && (previous_term & LOW_16_BITS) != (info.flags & LOW_16_BITS)) {
             return GOBLIN_ECORRUPT;
         }
         const struct gb_journal_slot slot = {.term = info.version,
@@ -266,57 +294,64 @@ static int load_entries(struct gb_journal *journal, uint64_t cut_from)
     return rc;
 }
 
-struct strays {
+/* The argument of visit_orphan. */
+struct orphan_scan {
     struct gb_journal *journal;
-    uint64_t cut_from;
+    uint64_t truncate_from;
+    /* True: delete the orphans. False: only derive `synced` from them. */
     bool remove;
 };
 
-/* An entry outside the run. It may know that an entry in the gap before it had been synced. */
-static int visit_stray(void *arg, struct goblin_slice key, const struct goblin_info *info)
+/* Called for each object in the store; acts only on entries outside [first, last]. Either deletes
+ * the orphan, or raises `synced` to the index that was synced when the orphan was appended. That
+ * may prove that a missing entry before the orphan had been synced. */
+static int visit_orphan(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
-    const struct strays *strays = arg;
-    struct gb_journal *journal = strays->journal;
+    const struct orphan_scan *orphan_scan = arg;
+    struct gb_journal *journal = orphan_scan->journal;
     uint64_t index = key.len == KEY_BYTES ? gb_load_le64((const char *)key.data + 1) : 0;
     if (index == 0 || (index >= journal->first && index <= journal->last)) {
         return 0;
     }
-    if (strays->remove) {
+    if (orphan_scan->remove) {
         int rc = goblin_delete(journal->store, key, NULL);
         return rc < 0 ? rc : 0;
     }
-    uint64_t ahead = info->flags >> 16;
-    if (ahead < HALF_WORD && (strays->cut_from == 0 || index < strays->cut_from)) {
-        journal->synced = gb_max(journal->synced, index - gb_min(index, ahead));
+    /* A saturated distance proves nothing, nor does an entry that was being truncated. */
+    uint64_t distance = info->flags >> 16;
+    if (distance < LOW_16_BITS &&
+        (orphan_scan->truncate_from == 0 || index < orphan_scan->truncate_from)) {
+        journal->synced = gb_max(journal->synced, index - gb_min(index, distance));
     }
     return 0;
 }
 
 int gb_journal_drop_tail(struct gb_journal *journal)
 {
-    struct strays strays = {.journal = journal, .remove = true};
+    struct orphan_scan orphan_scan = {.journal = journal, .remove = true};
     uint64_t cursor = 0;
-    int rc = goblin_iterate(journal->store, &cursor, 0, visit_stray, &strays);
+    int rc = goblin_iterate(journal->store, &cursor, 0, visit_orphan, &orphan_scan);
     rc = rc < 0 ? rc : sync_store(journal);
     journal->synced = journal->last;
     journal->cached_from = journal->last + 1;
-    return rc < 0 ? rc : save(journal, 0);
+    return rc < 0 ? rc : save_head(journal, 0);
 }
 
 int gb_journal_init(struct gb_journal *journal, struct goblin *store, uint64_t cache_limit_bytes)
 {
     const struct goblin_reader_options options = {.buffers = 2, .requests = 2};
-    struct strays strays = {.journal = journal};
+    struct orphan_scan orphan_scan = {.journal = journal};
     uint64_t cursor = 0;
     *journal = (struct gb_journal){.store = store, .cache_limit_bytes = cache_limit_bytes};
     int rc = goblin_reader_create(&journal->reader, store, &options);
-    rc = rc < 0 ? rc : load_head(journal, 0, &strays.cut_from);
-    rc = rc < 0 ? rc : load_head(journal, 1, &strays.cut_from);
+    rc = rc < 0 ? rc : load_head(journal, 0, &orphan_scan.truncate_from);
+    rc = rc < 0 ? rc : load_head(journal, 1, &orphan_scan.truncate_from);
     rc = rc >= 0 && journal->serial == 0 ? GOBLIN_ECORRUPT : rc;
     rc = rc < 0 ? rc : load_mark(journal);
     rc = rc < 0 ? rc : load_clock(journal);
-    rc = rc < 0 ? rc : load_entries(journal, strays.cut_from);
-    rc = rc < 0 ? rc : goblin_iterate(store, &cursor, 0, visit_stray, &strays);
+    rc = rc < 0 ? rc : load_entries(journal, orphan_scan.truncate_from);
+    /* Look for evidence that entries after `last` were synced, before anything is deleted. */
+    rc = rc < 0 ? rc : goblin_iterate(store, &cursor, 0, visit_orphan, &orphan_scan);
     rc = rc >= 0 && journal->synced > journal->last ? GOBLIN_ECORRUPT : rc;
     return rc < 0 ? rc : gb_journal_drop_tail(journal);
 }
@@ -352,7 +387,7 @@ int gb_journal_read(struct gb_journal *journal, uint64_t index, struct gb_messag
     unsigned char key[KEY_BYTES];
     struct gb_effect object;
     int rc =
-        gb_data_read_into(journal->reader, &journal->buffer, key_of(key, index), true, &object);
+        gb_data_read_into(journal->reader, &journal->buffer, entry_key(key, index), true, &object);
     if (rc != GOBLIN_OK) {
         return rc < 0 ? rc : GOBLIN_ECORRUPT;
     }
@@ -360,7 +395,9 @@ int gb_journal_read(struct gb_journal *journal, uint64_t index, struct gb_messag
     return 0;
 }
 
-static void cache(struct gb_journal *journal, struct goblin_slice payload)
+/* Caches the payload of the last entry if memory allows. Then evicts the oldest payloads until the
+ * cache is within its limit, but never the new one. */
+static void cache_last_entry(struct gb_journal *journal, struct goblin_slice payload)
 {
     struct gb_journal_slot *slot = gb_journal_slot(journal, journal->last);
     slot->cached = payload.len > 0 ? malloc(payload.len) : NULL;
@@ -371,59 +408,62 @@ static void cache(struct gb_journal *journal, struct goblin_slice payload)
     journal->cached_from = gb_max(gb_min(journal->cached_from, journal->last), journal->first);
     while (journal->cached_bytes > journal->cache_limit_bytes &&
            journal->cached_from < journal->last) {
-        uncache(journal, journal->cached_from++);
+        uncache_entry(journal, journal->cached_from++);
     }
 }
 
 int gb_journal_append(struct gb_journal *journal, const struct gb_message_entry *entry)
 {
     uint64_t index = journal->last + 1;
-    uint64_t ahead = gb_min(index - journal->synced, HALF_WORD);
+    uint64_t distance = gb_min(index - journal->synced, LOW_16_BITS);
     const struct goblin_put_options options = {
         .version = entry->term,
-        .flags = (uint32_t)(ahead << 16 | (gb_journal_term(journal, journal->last) & HALF_WORD)),
+        .flags =
+            (uint32_t)(distance << 16 | (gb_journal_term(journal, journal->last) & LOW_16_BITS)),
         .marks = (uint8_t)entry->type,
         .durability = GOBLIN_DURABILITY_NONE,
     };
     const struct gb_journal_slot slot = {
         .term = entry->term, .len = (uint32_t)entry->payload.len, .type = entry->type};
     unsigned char key[KEY_BYTES];
-    int rc = put(journal, key_of(key, index), entry->payload, &options);
+    int rc = put_with_retry(journal, entry_key(key, index), entry->payload, &options);
     rc = rc < 0 ? rc : add_slot(journal, &slot);
     if (rc == 0) {
-        cache(journal, entry->payload);
+        cache_last_entry(journal, entry->payload);
     }
     return rc;
 }
 
-/* The head announces the cut first: a crash may keep any of the deletes and lose the others. */
+/* The head records the truncation first, because a crash may keep some of the deletes and lose
+ * others. The record is cleared once the deletes are synced. */
 int gb_journal_cut(struct gb_journal *journal, uint64_t index)
 {
     journal->synced = gb_min(journal->synced, index - 1);
-    int rc = save(journal, index);
+    int rc = save_head(journal, index);
     rc = rc < 0 ? rc : remove_entries(journal, index, journal->last + 1);
     journal->last = index - 1;
     rc = rc < 0 ? rc : sync_store(journal);
-    return rc < 0 ? rc : save(journal, 0);
+    return rc < 0 ? rc : save_head(journal, 0);
 }
 
 int gb_journal_trim(struct gb_journal *journal, uint64_t first)
 {
     uint64_t from = journal->first;
     journal->first = first;
-    int rc = save(journal, 0);
+    int rc = save_head(journal, 0);
     return rc < 0 ? rc : remove_entries(journal, from, first);
 }
 
-int gb_journal_restart(struct gb_journal *journal, const struct gb_snapshot *floor)
+int gb_journal_restart(struct gb_journal *journal, const struct gb_snapshot *snapshot)
 {
     uint64_t from = journal->first;
     uint64_t end = journal->last + 1;
-    journal->head.floor = *floor;
-    journal->first = floor->index + 1;
-    journal->last = journal->synced = floor->index;
-    int rc = save(journal, journal->first);
+    journal->head.floor = *snapshot;
+    journal->first = snapshot->index + 1;
+    journal->last = journal->synced = snapshot->index;
+    /* As in gb_journal_truncate: after a crash, old entries must not follow the new snapshot. */
+    int rc = save_head(journal, journal->first);
     rc = rc < 0 ? rc : remove_entries(journal, from, end);
     rc = rc < 0 ? rc : sync_store(journal);
-    return rc < 0 ? rc : save(journal, 0);
+    return rc < 0 ? rc : save_head(journal, 0);
 }

@@ -1,4 +1,4 @@
-/* A chained hash table of keys. */
+/* A hash table with chaining: see key_table.h. */
 #include "cluster/store/key_table.h"
 
 #include <stdlib.h>
@@ -9,7 +9,8 @@
 
 #define FIRST_BUCKETS 16u
 
-/* The table's address differs between runs, so clients cannot choose keys that collide. */
+/* The seed is the table's address, which differs between runs, so clients cannot choose keys that
+ * collide. */
 static uint64_t hash_of(const struct gb_key_table *table, struct goblin_slice key)
 {
     return XXH3_64bits_withSeed(key.data, key.len, (uintptr_t)table);
@@ -27,7 +28,8 @@ static void link_entry(struct gb_key_table *table, struct gb_key_entry *entry)
     *bucket = entry;
 }
 
-/* Without memory the chains only get longer. */
+/* Doubles the number of buckets. If memory runs out, the table stays as it is and its chains get
+ * longer. */
 static void grow(struct gb_key_table *table)
 {
     const struct gb_key_table old = *table;

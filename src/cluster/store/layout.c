@@ -1,4 +1,4 @@
-/* How a node divides its disk and memory. */
+/* Computes how a node divides its disk and memory, and handles the size file: see layout.h. */
 #include "cluster/store/layout.h"
 
 #include <errno.h>
@@ -12,21 +12,26 @@
 #include "base/explain.h"
 #include "base/units.h"
 
-#define SIZE_LEAST      (128 * GB_MIB)
-#define MEMORY_LEAST    (64 * GB_MIB)
+#define NODE_SIZE_MIN   (128 * GB_MIB)
+#define MEMORY_MIN      (64 * GB_MIB)
 #define MEMORY_DEFAULT  (256 * GB_MIB)
-#define MEMORY_MOST     (UINT64_C(1) << 40)
-#define TEXT_BYTES      128u /* of GB_LAYOUT_SIZE */
-#define JOURNAL_PERCENT 35u  /* of its store; followers go half beyond, and one entry beyond that */
-#define DATA_PERCENT    70u  /* the rest is left to garbage collection */
-#define INDEX_PERCENT   45u  /* of the server's memory */
+#define MEMORY_MAX      (UINT64_C(1) << 40)
+#define TEXT_BYTES      128u /* buffer for the size file */
+/* The share of the journal's store that a leader fills with entries. A follower may use half as
+ * much again, plus one entry. */
+#define JOURNAL_PERCENT 35u
+#define DATA_PERCENT    70u /* of the data store; the rest is left for garbage collection */
+#define INDEX_PERCENT   45u /* of the server's memory, for keys */
+/* The memory assumed for a key of average length. */
 #define KEY_MEMORY      (96u + GB_QUOTA_KEY_BYTES)
 
-static uint64_t clamp(uint64_t value, uint64_t least, uint64_t most)
+static uint64_t clamp(uint64_t value, uint64_t min, uint64_t max)
 {
-    return gb_min(gb_max(value, least), most);
+    return gb_min(gb_max(value, min), max);
 }
 
+/* Derives the store options, limits and capacity from the plan's two sizes and the node's
+ * memory. */
 static void plan_stores(struct gb_layout_plan *plan, uint64_t memory_bytes)
 {
     uint64_t journal_size = plan->journal_size_bytes;
@@ -48,34 +53,36 @@ static void plan_stores(struct gb_layout_plan *plan, uint64_t memory_bytes)
     plan->journal_entries = plan->journal.memory_bytes / 512;
     plan->window_bytes = clamp(memory_bytes / 64, GB_MIB, 4 * GB_MIB);
     plan->call_bytes = clamp(memory_bytes / 16, 2 * (uint64_t)GB_KV_BYTES_MAX, 64 * GB_MIB);
-    /* The window counts three times: the journal's cache, guests' calls, and peers' buffers. */
-    uint64_t own = plan->journal.memory_bytes + 3 * plan->window_bytes + plan->call_bytes;
+    /* The server gets the memory that the node does not need itself. The window is needed three
+     * times: for the journal's cache, for forwarded calls, and for the peers' buffers. */
+    uint64_t node_bytes = plan->journal.memory_bytes + 3 * plan->window_bytes + plan->call_bytes;
     plan->data = (struct goblin_options){
         .dirs = &plan->dirs[1],
         .dir_count = 1,
         .create = true,
         .size_bytes = plan->size_bytes - journal_size,
         .mode = GOBLIN_MODE_STORE,
-        .memory_bytes = memory_bytes - own,
+        .memory_bytes = memory_bytes - node_bytes,
         .keep_expired = true,
         .preallocate = true,
     };
-    /* While the journal is replayed, the store may hold that much more than the quota. */
+    /* While the journal is replayed, the store may exceed the quota by the reserved amount. */
     uint64_t reserved =
         plan->journal_bytes * 3 / 2 + gb_max(16 * GB_MIB, plan->data.size_bytes / 16);
     plan->capacity.bytes = (plan->data.size_bytes - reserved) / 100 * DATA_PERCENT;
     plan->capacity.keys = plan->data.memory_bytes / 100 * INDEX_PERCENT / KEY_MEMORY;
 }
 
-/* With the plan's two sizes. */
-static int make(struct gb_layout_plan *plan, const char *dir, uint64_t memory_bytes,
-                struct goblin_error *error)
+/* Validates the sizes and completes the plan. The caller has set size_bytes and
+ * journal_size_bytes. */
+static int complete_plan(struct gb_layout_plan *plan, const char *dir, uint64_t memory_bytes,
+                         struct goblin_error *error)
 {
     memory_bytes = memory_bytes != 0 ? memory_bytes : MEMORY_DEFAULT;
-    if (plan->size_bytes < SIZE_LEAST || plan->size_bytes > UINT64_C(1) << 50) {
+    if (plan->size_bytes < NODE_SIZE_MIN || plan->size_bytes > UINT64_C(1) << 50) {
         return gb_explain_option(error, "a node's size must be between 128 MiB and 1 PiB");
     }
-    if (memory_bytes < MEMORY_LEAST || memory_bytes > MEMORY_MOST) {
+    if (memory_bytes < MEMORY_MIN || memory_bytes > MEMORY_MAX) {
         return gb_explain_option(error, "a node's memory must be between 64 MiB and 1 TiB");
     }
     if (dir[0] == '\0' ||
@@ -89,17 +96,17 @@ static int make(struct gb_layout_plan *plan, const char *dir, uint64_t memory_by
     return GOBLIN_OK;
 }
 
-/* The journal holds a long value whole. parts.c relies on its limit being at least 30 % of the
- * byte quota, or 112 MiB. */
+/* The journal must be able to hold all parts of a long value at once. parts.c relies on
+ * `journal_bytes` being at least the smaller of 112 MiB and 30% of the byte quota. */
 int gb_layout_make(struct gb_layout_plan *plan, const char *dir, uint64_t size_bytes,
                    uint64_t memory_bytes, struct goblin_error *error)
 {
     plan->size_bytes = size_bytes != 0 ? size_bytes : GB_GIB;
     plan->record = (struct gb_layout_record){
         .present = true, .memory_bytes = memory_bytes != 0 ? memory_bytes : MEMORY_DEFAULT};
-    uint64_t least = clamp(plan->size_bytes / 16 * 5, 48 * GB_MIB, 320 * GB_MIB);
-    plan->journal_size_bytes = clamp(plan->size_bytes / 8, least, 4 * GB_GIB);
-    return make(plan, dir, memory_bytes, error);
+    uint64_t journal_min = clamp(plan->size_bytes / 16 * 5, 48 * GB_MIB, 320 * GB_MIB);
+    plan->journal_size_bytes = clamp(plan->size_bytes / 8, journal_min, 4 * GB_GIB);
+    return complete_plan(plan, dir, memory_bytes, error);
 }
 
 struct gb_quota gb_layout_offer(const struct gb_layout_plan *plan)
@@ -113,12 +120,13 @@ struct gb_quota gb_layout_offer(const struct gb_layout_plan *plan)
     return offer;
 }
 
-/* ---- the file with the sizes --------------------------------------------------------------- */
+/* ---- the size file -------------------------------------------------------------------------- */
 
 bool gb_layout_parse(struct gb_layout_plan *plan, const char *text)
 {
     struct gb_layout_record *record = &plan->record;
     char *end = NULL;
+    /* The first line is "SIZE [JOURNAL_SIZE]", and the optional second is "MEMORY NAME_HASH". */
     plan->size_bytes = strtoull(text, &end, 10);
     plan->journal_size_bytes = *end == ' ' ? strtoull(end, &end, 10)
                                            : clamp(plan->size_bytes / 8, 48 * GB_MIB, 4 * GB_GIB);
@@ -129,10 +137,10 @@ bool gb_layout_parse(struct gb_layout_plan *plan, const char *text)
     }
     return *end == '\n' && plan->journal_size_bytes <= plan->size_bytes / 2 &&
            (record->memory_bytes == 0 ||
-            (record->memory_bytes >= MEMORY_LEAST && record->memory_bytes <= MEMORY_MOST));
+            (record->memory_bytes >= MEMORY_MIN && record->memory_bytes <= MEMORY_MAX));
 }
 
-/* Closes the file. */
+/* Reads and parses a size file, and closes `fd`. Returns false if either step fails. */
 static bool read_sizes(struct gb_layout_plan *plan, int fd)
 {
     char text[TEXT_BYTES] = "";
@@ -183,7 +191,7 @@ int gb_layout_load(struct gb_layout_plan *plan, const char *dir, uint64_t memory
     if (!read_sizes(plan, fd)) {
         return gb_explain_fail(error, GOBLIN_ECORRUPT, "%s does not hold the node's size", path);
     }
-    return make(plan, dir, memory_bytes, error);
+    return complete_plan(plan, dir, memory_bytes, error);
 }
 
 int gb_layout_write(const struct gb_layout_plan *plan, int fd)

@@ -1,4 +1,7 @@
-/* How a node divides its disk and memory, and the options of its two stores. */
+/*
+ * Divides a node's disk space and memory between its two stores and its buffers. It derives the
+ * stores' options and the node's capacity, and reads and writes the file that records the sizes.
+ */
 #ifndef GB_CLUSTER_LAYOUT_H
 #define GB_CLUSTER_LAYOUT_H
 
@@ -6,13 +9,13 @@
 
 #include "cluster/wire/effect.h"
 
-/* In a node's directory. The file with the size marks it as whole. */
+/* Names in a node's directory. The size file is written last, so it marks the node as complete. */
 #define GB_LAYOUT_JOURNAL  "journal"
 #define GB_LAYOUT_DATA     "data"
 #define GB_LAYOUT_SIZE     "size"
-#define GB_LAYOUT_RESIZING "size.resizing" /* the next `size`, while the stores change */
+#define GB_LAYOUT_RESIZING "size.resizing" /* the next size file, while a resize is unfinished */
 
-/* The advice for a member whose journal is lost. */
+/* The advice in error messages about a member whose journal is lost. */
 #define GB_LAYOUT_NEW_ID                                                                           \
     "a member has forgotten its votes and must come back under a new id: remove it from the "      \
     "cluster, then add a new node in an empty directory"
@@ -20,37 +23,45 @@
 struct gb_layout_plan {
     char journal_dir[PATH_MAX];
     char data_dir[PATH_MAX];
-    const char *dirs[2]; /* the two above */
+    const char *dirs[2]; /* point to the two paths above */
     uint64_t size_bytes;
-    uint64_t journal_size_bytes; /* of them */
-    /* As `init` or `resize` recorded them. */
+    uint64_t journal_size_bytes; /* the journal's share of size_bytes */
+    /* The settings that `init` or `resize` recorded in the size file. */
     struct gb_layout_record {
-        bool present;          /* release 0.2 recorded none */
+        bool present;          /* false for release 0.2, which recorded none */
         uint64_t memory_bytes; /* 0: unknown */
-        uint64_t name_hash;    /* of the cluster's --name; 0: unknown */
+        uint64_t name_hash;    /* hash of the cluster's --name; 0: unknown */
     } record;
     struct goblin_options journal;
-    struct goblin_options data; /* memory_bytes is that of the server */
+    struct goblin_options data; /* its memory_bytes is the budget of the whole server */
+    /* The data that the node can hold. */
     struct gb_quota capacity;
-    uint64_t journal_bytes; /* as in gb_node_options */
+    uint64_t journal_bytes; /* this and the next two: see struct gb_node_options */
     uint64_t journal_entries;
     uint64_t window_bytes;
-    uint64_t call_bytes; /* of requests and answers under way */
+    uint64_t call_bytes; /* memory for pending requests and responses */
 };
 
-/* Sizes of 0 are the defaults. The plan points into itself. Errors are explained. */
+/* Makes the plan for a node of the given disk and memory size; 0 selects the default. The plan
+ * contains pointers into itself, so it must not be moved. Returns GOBLIN_OK, or GOBLIN_EOPTION with
+ * a message. */
 int gb_layout_make(struct gb_layout_plan *plan, const char *dir, uint64_t size_bytes,
                    uint64_t memory_bytes, struct goblin_error *error);
-/* With the recorded size of the node in `dir`. -ENOENT: there is no node. */
+/* Like gb_layout_make, but with the sizes that are recorded for the node in `dir`. Also fails if
+ * the size file cannot be read or is malformed; -ENOENT means that there is no node. */
 int gb_layout_load(struct gb_layout_plan *plan, const char *dir, uint64_t memory_bytes,
                    struct goblin_error *error);
-/* Takes the sizes and the record from the text of GB_LAYOUT_SIZE. False: it is malformed. */
+/* Parses the text of the size file into the plan's two sizes and its record. Returns false if the
+ * text is malformed. */
 bool gb_layout_parse(struct gb_layout_plan *plan, const char *text);
-/* -EINPROGRESS, with the command to run, if a resize of the node is unfinished. */
+/* Returns GOBLIN_OK, or -EINPROGRESS if a resize of the node is unfinished. The message then names
+ * the command that finishes it. */
 int gb_layout_check_settled(const char *dir, struct goblin_error *error);
-/* What the quota may rise to: the capacity, as far as the recorded sizes give it too. */
+/* Returns the largest quota that this node supports when the leader raises it (ADR 39). That is the
+ * capacity, limited to the capacity with the recorded sizes. A field is 0 if the size on which it
+ * depends was not recorded. */
 struct gb_quota gb_layout_offer(const struct gb_layout_plan *plan);
-/* Writes the contents of GB_LAYOUT_SIZE and syncs them. 0 or an errno. */
+/* Writes the text of the size file to `fd` and syncs it. Returns 0 or a negative errno. */
 int gb_layout_write(const struct gb_layout_plan *plan, int fd);
 
 #endif

@@ -1,4 +1,9 @@
-/* The keys changed by entries that are not applied yet. */
+/*
+ * Implements the overlay (overlay.h) as a ring of records with a hash index.
+ *
+ * Hash chains link records by number, from newer to older. Dropping the oldest records therefore
+ * needs no unlinking: a lookup stops at the first number that has been dropped.
+ */
 #include "cluster/store/overlay.h"
 
 #include <errno.h>
@@ -11,20 +16,21 @@
 #include "base/bits.h"
 
 struct gb_overlay_record {
-    uint64_t older; /* in its chain */
+    uint64_t older; /* the number of the next record in the hash chain */
     uint64_t hash;
+    /* The log entry that makes the change. */
     uint64_t index;
     struct gb_overlay_object object;
     size_t key_len;
     unsigned char key[];
 };
 
-static struct gb_overlay_record **slot(const struct gb_overlay *overlay, uint64_t number)
+static struct gb_overlay_record **ring_slot(const struct gb_overlay *overlay, uint64_t number)
 {
     return &overlay->ring[number & (overlay->capacity - 1)];
 }
 
-static int grow(struct gb_overlay *overlay)
+static int grow_ring(struct gb_overlay *overlay)
 {
     uint64_t capacity = gb_max(2 * overlay->capacity, 64);
     struct gb_overlay_record **ring = calloc(capacity, sizeof(struct gb_overlay_record *));
@@ -32,7 +38,7 @@ static int grow(struct gb_overlay *overlay)
         return -ENOMEM;
     }
     for (uint64_t number = overlay->dropped + 1; number <= overlay->last; number++) {
-        ring[number & (capacity - 1)] = *slot(overlay, number);
+        ring[number & (capacity - 1)] = *ring_slot(overlay, number);
     }
     free(overlay->ring);
     overlay->ring = ring;
@@ -43,7 +49,7 @@ static int grow(struct gb_overlay *overlay)
 int gb_overlay_add(struct gb_overlay *overlay, struct goblin_slice key, uint64_t index,
                    const struct gb_overlay_object *object)
 {
-    if (overlay->last - overlay->dropped == overlay->capacity && grow(overlay) < 0) {
+    if (overlay->last - overlay->dropped == overlay->capacity && grow_ring(overlay) < 0) {
         return -ENOMEM;
     }
     struct gb_overlay_record *record = malloc(sizeof(*record) + key.len);
@@ -59,7 +65,7 @@ int gb_overlay_add(struct gb_overlay *overlay, struct goblin_slice key, uint64_t
     record->key_len = key.len;
     memcpy(record->key, key.data, key.len);
     *bucket = ++overlay->last;
-    *slot(overlay, overlay->last) = record;
+    *ring_slot(overlay, overlay->last) = record;
     return 0;
 }
 
@@ -69,7 +75,7 @@ bool gb_overlay_find(const struct gb_overlay *overlay, struct goblin_slice key,
     uint64_t hash = XXH3_64bits(key.data, key.len);
     uint64_t number = overlay->buckets[hash % GB_OVERLAY_BUCKETS];
     while (number > overlay->dropped) {
-        const struct gb_overlay_record *record = *slot(overlay, number);
+        const struct gb_overlay_record *record = *ring_slot(overlay, number);
         if (record->hash == hash &&
             gb_codec_equal(key, (struct goblin_slice){record->key, record->key_len})) {
             *object = record->object;
@@ -83,7 +89,7 @@ bool gb_overlay_find(const struct gb_overlay *overlay, struct goblin_slice key,
 void gb_overlay_undo(struct gb_overlay *overlay, uint64_t last)
 {
     for (; overlay->last > last; overlay->last--) {
-        struct gb_overlay_record *record = *slot(overlay, overlay->last);
+        struct gb_overlay_record *record = *ring_slot(overlay, overlay->last);
         overlay->buckets[record->hash % GB_OVERLAY_BUCKETS] = record->older;
         free(record);
     }
@@ -92,8 +98,8 @@ void gb_overlay_undo(struct gb_overlay *overlay, uint64_t last)
 void gb_overlay_drop(struct gb_overlay *overlay, uint64_t index)
 {
     while (overlay->dropped < overlay->last &&
-           (*slot(overlay, overlay->dropped + 1))->index <= index) {
-        free(*slot(overlay, ++overlay->dropped));
+           (*ring_slot(overlay, overlay->dropped + 1))->index <= index) {
+        free(*ring_slot(overlay, ++overlay->dropped));
     }
 }
 

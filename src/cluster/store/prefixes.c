@@ -1,12 +1,28 @@
-/* The prefixes that are watched on a node. */
+/*
+ * Matches changes against the watched prefixes of a node: see prefixes.h.
+ *
+ * Problem: Each change must reach every watch whose prefix starts its key, at a cost that does not
+ * grow with the number of other watches. Expiries must be reported too, although no log entry marks
+ * the moment at which a key expires.
+ *
+ * Method: Watches with the same prefix form a group, and the groups are in a hash table. A change
+ * costs one lookup for each prefix length that is in use. The hash is computed incrementally, so
+ * all prefixes of a key take one pass over it. Every key with an expiry that a watch has seen, in a
+ * page or as a change, is tracked in `expiries`. When cluster time passes the expiry, a delete is
+ * reported.
+ *
+ * Invariants: Every group has at least one watch, and is counted in `lengths`. `expiries` is empty
+ * if there is no group. A watch never silently misses an expiry: if a key cannot be tracked, the
+ * watches that cover it end.
+ */
 #include "cluster/store/prefixes.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-/* The watches of one prefix; there is at least one. */
+/* The watches of one prefix. There is at least one, in either list. */
 struct gb_prefix_group {
-    struct gb_key_entry entry; /* first */
+    struct gb_key_entry entry; /* must be first: the table's entry is cast to this struct */
     LIST_ENTRY(gb_prefix_group) link;
     LIST_HEAD(gb_prefix_watches, gb_prefix_watch) watches;
     struct gb_prefix_watches muted;
@@ -15,34 +31,36 @@ struct gb_prefix_group {
 
 /* ---- groups -------------------------------------------------------------------------------- */
 
-/* A walk along a key. Its hash is extended byte by byte, so all prefixes cost one pass. */
-struct matching {
+/* An iterator over the prefixes of a key, from the shortest to the longest. */
+struct prefix_iter {
     struct goblin_slice key;
-    size_t len;    /* of the next prefix to look up */
+    size_t len;    /* length of the next prefix to look up */
     size_t hashed; /* bytes that `hash` covers */
     uint64_t hash;
 };
 
-/* As in key_table.c, an address is the seed. */
-static struct matching begin_matching(const struct gb_prefixes *prefixes, struct goblin_slice key)
+/* As in key_table.c, the seed is an address, so clients cannot choose prefixes that collide. */
+static struct prefix_iter begin_prefixes(const struct gb_prefixes *prefixes,
+                                         struct goblin_slice key)
 {
-    return (struct matching){.key = key, .hash = (uintptr_t)prefixes};
+    return (struct prefix_iter){.key = key, .hash = (uintptr_t)prefixes};
 }
 
-static uint64_t hash_up_to(struct matching *matching, size_t len)
+/* Extends the hash to the first `len` bytes of the key, and returns it. */
+static uint64_t hash_up_to(struct prefix_iter *iter, size_t len)
 {
-    const unsigned char *bytes = matching->key.data;
-    for (; matching->hashed < len; matching->hashed++) {
-        matching->hash = (matching->hash + bytes[matching->hashed]) * UINT64_C(0x9e3779b97f4a7c15);
-        matching->hash ^= matching->hash >> 32;
+    const unsigned char *bytes = iter->key.data;
+    for (; iter->hashed < len; iter->hashed++) {
+        iter->hash = (iter->hash + bytes[iter->hashed]) * UINT64_C(0x9e3779b97f4a7c15);
+        iter->hash ^= iter->hash >> 32;
     }
-    return matching->hash;
+    return iter->hash;
 }
 
 static uint64_t hash_of(const struct gb_prefixes *prefixes, struct goblin_slice prefix)
 {
-    struct matching matching = begin_matching(prefixes, prefix);
-    return hash_up_to(&matching, prefix.len);
+    struct prefix_iter iter = begin_prefixes(prefixes, prefix);
+    return hash_up_to(&iter, prefix.len);
 }
 
 static struct gb_prefix_group *find_group(const struct gb_prefixes *prefixes,
@@ -51,15 +69,15 @@ static struct gb_prefix_group *find_group(const struct gb_prefixes *prefixes,
     return (void *)gb_key_table_find_hashed(&prefixes->table, prefix, hash);
 }
 
-/* The next group that the key belongs to, or NULL. */
+/* Returns the next group whose prefix starts the key, or NULL after the last. */
 static struct gb_prefix_group *next_match(const struct gb_prefixes *prefixes,
-                                          struct matching *matching)
+                                          struct prefix_iter *iter)
 {
     struct gb_prefix_group *group = NULL;
-    for (; group == NULL && matching->len <= matching->key.len; matching->len++) {
-        if (prefixes->lengths[matching->len] > 0) {
-            group = find_group(prefixes, (struct goblin_slice){matching->key.data, matching->len},
-                               hash_up_to(matching, matching->len));
+    for (; group == NULL && iter->len <= iter->key.len; iter->len++) {
+        if (prefixes->lengths[iter->len] > 0) {
+            group = find_group(prefixes, (struct goblin_slice){iter->key.data, iter->len},
+                               hash_up_to(iter, iter->len));
         }
     }
     return group;
@@ -67,8 +85,8 @@ static struct gb_prefix_group *next_match(const struct gb_prefixes *prefixes,
 
 static bool is_watched(void *prefixes, struct goblin_slice key)
 {
-    struct matching matching = begin_matching(prefixes, key);
-    return next_match(prefixes, &matching) != NULL;
+    struct prefix_iter iter = begin_prefixes(prefixes, key);
+    return next_match(prefixes, &iter) != NULL;
 }
 
 static struct gb_prefix_group *create_group(struct gb_prefixes *prefixes,
@@ -91,7 +109,8 @@ static struct gb_prefix_group *create_group(struct gb_prefixes *prefixes,
     return group;
 }
 
-/* Without a watch, nobody keeps the expiries current. */
+/* Frees a group. After the last one, changes are no longer examined, so the tracked expiries would
+ * become outdated and are dropped. */
 static void destroy_group(struct gb_prefixes *prefixes, struct gb_prefix_group *group)
 {
     prefixes->lengths[group->entry.key.len]--;
@@ -104,6 +123,8 @@ static void destroy_group(struct gb_prefixes *prefixes, struct gb_prefix_group *
     }
 }
 
+/* Removes all watches of the group from the set, notifies those that are not muted, and frees the
+ * group. */
 static void end_group(struct gb_prefixes *prefixes, struct gb_prefix_group *group)
 {
     for (struct gb_prefix_watch *at = LIST_FIRST(&group->watches); at != NULL;
@@ -120,13 +141,15 @@ static void end_group(struct gb_prefixes *prefixes, struct gb_prefix_group *grou
 
 /* ---- watches ------------------------------------------------------------------------------- */
 
-/* The keys of watches that have ended are dropped only when their room is needed. */
-static bool follow(struct gb_prefixes *prefixes, struct goblin_slice key,
-                   const struct goblin_info *info)
+/* Tracks the expiry of a key. Returns false if there is no space. Keys that are no longer watched
+ * are dropped lazily, when their space is needed here. */
+static bool track_expiry(struct gb_prefixes *prefixes, struct goblin_slice key,
+                         const struct goblin_info *info)
 {
     if (gb_expiries_set(&prefixes->expiries, key, info)) {
         return true;
     }
+    /* Filtering cannot free anything unless a group was removed since the last time. */
     if (prefixes->filtered_at == prefixes->groups_removed) {
         return false;
     }
@@ -151,7 +174,7 @@ int gb_prefixes_add(struct gb_prefixes *prefixes, struct gb_prefix_watch *watch,
     for (size_t i = 0; i < page->result_count; i++) {
         const struct gb_kv_result *result = &page->results[i];
         if (result->info.expires_ms != 0 &&
-            !follow(prefixes, gb_kv_range_key(result), &result->info)) {
+            !track_expiry(prefixes, gb_kv_range_key(result), &result->info)) {
             gb_prefixes_remove(prefixes, watch);
             return GB_KV_EWATCHES;
         }
@@ -182,11 +205,12 @@ void gb_prefixes_mute(struct gb_prefix_watch *watch)
 
 /* ---- changes ------------------------------------------------------------------------------- */
 
-static void tell_all(struct gb_prefixes *prefixes, const struct gb_effect *effect)
+/* Reports the effect to every unmuted watch whose prefix starts its key. */
+static void notify_matching(struct gb_prefixes *prefixes, const struct gb_effect *effect)
 {
-    struct matching matching = begin_matching(prefixes, effect->key);
+    struct prefix_iter iter = begin_prefixes(prefixes, effect->key);
     prefixes->changes++;
-    for (struct gb_prefix_group *group = NULL; (group = next_match(prefixes, &matching)) != NULL;) {
+    for (struct gb_prefix_group *group = NULL; (group = next_match(prefixes, &iter)) != NULL;) {
         for (struct gb_prefix_watch *at = LIST_FIRST(&group->watches), *next = NULL; at != NULL;
              at = next) {
             next = LIST_NEXT(at, link);
@@ -195,27 +219,31 @@ static void tell_all(struct gb_prefixes *prefixes, const struct gb_effect *effec
     }
 }
 
-static void change(struct gb_prefixes *prefixes, const struct gb_effect *effect)
+/* Updates the tracked expiry of the effect's key, and reports the effect unless it is a metadata
+ * update or the delete of a key that has already expired. */
+static void handle_change(struct gb_prefixes *prefixes, const struct gb_effect *effect)
 {
     bool deletes = effect->kind == GB_EFFECT_DELETE;
     bool expires = !deletes && effect->info.expires_ms != 0 && is_watched(prefixes, effect->key);
-    if (expires && !follow(prefixes, effect->key, &effect->info)) {
-        struct matching matching = begin_matching(prefixes, effect->key);
-        for (struct gb_prefix_group *group = NULL;
-             (group = next_match(prefixes, &matching)) != NULL;) {
+    /* If the expiry cannot be tracked, end the watches that would miss it. */
+    if (expires && !track_expiry(prefixes, effect->key, &effect->info)) {
+        struct prefix_iter iter = begin_prefixes(prefixes, effect->key);
+        for (struct gb_prefix_group *group = NULL; (group = next_match(prefixes, &iter)) != NULL;) {
             end_group(prefixes, group);
         }
         return;
     }
-    struct gb_expiry *ended = expires ? NULL : gb_expiries_find(&prefixes->expiries, effect->key);
-    /* It only frees an expired key's space: the watchers have been told, or never saw the key. */
-    bool is_old =
-        deletes && ended == NULL && gb_effect_is_expired(&effect->info, prefixes->time_ms);
-    if (ended != NULL) {
-        gb_expiries_remove(&prefixes->expiries, ended);
+    struct gb_expiry *old_expiry =
+        expires ? NULL : gb_expiries_find(&prefixes->expiries, effect->key);
+    /* Such a delete only frees the space of an expired key. The watches have been notified of the
+     * expiry, or never saw the key. */
+    bool already_expired =
+        deletes && old_expiry == NULL && gb_effect_is_expired(&effect->info, prefixes->time_ms);
+    if (old_expiry != NULL) {
+        gb_expiries_remove(&prefixes->expiries, old_expiry);
     }
-    if (effect->kind != GB_EFFECT_AMEND && !is_old) {
-        tell_all(prefixes, effect);
+    if (effect->kind != GB_EFFECT_AMEND && !already_expired) {
+        notify_matching(prefixes, effect);
     }
 }
 
@@ -228,7 +256,7 @@ void gb_prefixes_change(struct gb_prefixes *prefixes, const struct gb_effect *ef
             end_group(prefixes, at);
         }
     } else if (prefixes->table.count > 0 && !gb_kv_is_internal(effect->key)) {
-        change(prefixes, effect);
+        handle_change(prefixes, effect);
     }
 }
 
@@ -239,7 +267,7 @@ void gb_prefixes_pass(struct gb_prefixes *prefixes, int64_t time_ms)
          (due = gb_expiries_earliest(&prefixes->expiries)) != NULL && due->expires_ms <= time_ms;) {
         const struct gb_effect removal = {
             .kind = GB_EFFECT_DELETE, .key = due->entry.key, .info = {.version = due->version}};
-        tell_all(prefixes, &removal);
+        notify_matching(prefixes, &removal);
         gb_expiries_remove(&prefixes->expiries, due);
     }
 }

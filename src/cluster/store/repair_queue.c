@@ -1,4 +1,7 @@
-/* The keys whose values a node has failed to read. */
+/*
+ * Keeps the keys that need repair in a packed byte array, which is searched linearly: see
+ * repair_queue.h.
+ */
 #include "cluster/store/repair_queue.h"
 
 #include <errno.h>
@@ -11,7 +14,7 @@
 #define HEADER_BYTES 4u
 #define ERRNO_MAX    255
 
-/* ---- items, by their offset; the queue's length stands for none ---------------------------- */
+/* ---- items, identified by their offset; the offset queue->len means "none" ------------------ */
 
 static struct goblin_slice key_at(const struct gb_repair_queue *queue, size_t at)
 {
@@ -47,7 +50,7 @@ static bool is_waiting(unsigned state)
     return state == GB_REPAIR_UNREADABLE || state == GB_REPAIR_FAILED;
 }
 
-/* False: there is no item at that offset. */
+/* Removes the item at offset `at`. Returns false if there is none. */
 static bool remove_locked(struct gb_repair_queue *queue, size_t at)
 {
     if (at == queue->len) {
@@ -62,7 +65,8 @@ static bool remove_locked(struct gb_repair_queue *queue, size_t at)
     return true;
 }
 
-/* In a full queue, new damage evicts keys that have had an attempt. */
+/* Appends an item. If the queue is full, a GB_REPAIR_NEW item evicts the oldest items in other
+ * states. An item that still does not fit is dropped. */
 static void append_locked(struct gb_repair_queue *queue, struct goblin_slice key,
                           enum gb_repair_state state, uint8_t failures)
 {
@@ -83,11 +87,12 @@ static void append_locked(struct gb_repair_queue *queue, struct goblin_slice key
     queue->fresh += state == GB_REPAIR_NEW;
 }
 
-/* ---- readers ------------------------------------------------------------------------------- */
+/* ---- called by readers ---------------------------------------------------------------------- */
 
-/* Returns the state that the key has afterwards. */
-static enum gb_repair_state note(struct gb_repair_queue *queue, struct goblin_slice key,
-                                 enum gb_repair_state state)
+/* Adds the key in `state`, unless it is queued in that state or a higher one. Returns the higher of
+ * the two states. */
+static enum gb_repair_state raise_state(struct gb_repair_queue *queue, struct goblin_slice key,
+                                        enum gb_repair_state state)
 {
     (void)pthread_mutex_lock(&queue->lock);
     size_t at = find_key_locked(queue, key);
@@ -103,23 +108,24 @@ static enum gb_repair_state note(struct gb_repair_queue *queue, struct goblin_sl
 
 void gb_repair_queue_note_damage(void *arg, const void *key, size_t key_len)
 {
-    (void)note(arg, (struct goblin_slice){key, key_len}, GB_REPAIR_NEW);
+    (void)raise_state(arg, (struct goblin_slice){key, key_len}, GB_REPAIR_NEW);
 }
 
-/* An errno of the device must not reach a client, to which -ENOSPC means the quota. */
+/* A device's errno must not reach the client, which would take -ENOSPC for an exhausted quota. */
 int gb_repair_queue_report(struct gb_repair_queue *queue, struct goblin_slice key, int result)
 {
     if (result == GOBLIN_ECORRUPT) {
-        return note(queue, key, GB_REPAIR_NEW) == GB_REPAIR_LOST ? result : GB_KV_EUNAVAILABLE;
+        return raise_state(queue, key, GB_REPAIR_NEW) == GB_REPAIR_LOST ? result
+                                                                        : GB_KV_EUNAVAILABLE;
     }
-    if (result == -EIO && note(queue, key, GB_REPAIR_UNREADABLE) == GB_REPAIR_LOST) {
+    if (result == -EIO && raise_state(queue, key, GB_REPAIR_UNREADABLE) == GB_REPAIR_LOST) {
         return GOBLIN_ECORRUPT;
     }
-    bool of_device = result < 0 && result >= -ERRNO_MAX && result != -ECANCELED;
-    return of_device ? GB_KV_EREAD : result;
+    bool is_device_error = result < 0 && result >= -ERRNO_MAX && result != -ECANCELED;
+    return is_device_error ? GB_KV_EREAD : result;
 }
 
-/* ---- the node ------------------------------------------------------------------------------ */
+/* ---- called by the node --------------------------------------------------------------------- */
 
 bool gb_repair_queue_peek(struct gb_repair_queue *queue, unsigned states,
                           struct gb_repair_item *item)

@@ -1,4 +1,6 @@
-/* The roster's two copies in the journal's store. */
+/*
+ * Loads and saves the roster, which is stored in two copies in the journal's store: see roster.h.
+ */
 #include "cluster/store/roster.h"
 
 #include <errno.h>
@@ -9,7 +11,8 @@
 
 static const struct goblin_slice keys[2] = {{"roster0", 7}, {"roster1", 7}};
 
-/* Takes a copy if it is newer than what has been read. */
+/* Loads one copy, if it belongs to the journal's cluster and is newer than the copy loaded so far.
+ * A missing or damaged copy is not an error. */
 static int load_copy(struct gb_roster *roster, struct gb_journal *journal, unsigned copy)
 {
     struct gb_effect object;

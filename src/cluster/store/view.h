@@ -1,9 +1,10 @@
 /*
- * What a node publishes, so that other threads can read the data store without asking it.
+ * The state that a node publishes, so that the event loops can read the data store without a call
+ * to the node's thread.
  *
- * The node writes all fields but `repairs`; any thread reads. All accesses are
- * sequentially consistent: `commit` is raised before any peer hears of it, and `applying` before
- * the store changes.
+ * Threads: the node writes all fields except `repairs`, and any thread may read them. All accesses
+ * are sequentially consistent. The node raises `commit` before any peer learns of the new value,
+ * and `applying` before it changes the store.
  */
 #ifndef GB_CLUSTER_VIEW_H
 #define GB_CLUSTER_VIEW_H
@@ -14,24 +15,27 @@
 #include "cluster/wire/call.h"
 
 struct gb_view {
-    _Atomic uint64_t epoch; /* odd while the node is ready; rises with each change of that */
+    _Atomic uint64_t epoch; /* incremented when readiness changes; odd while the node is ready */
+    /* `commit`, `applying` and `applied` are log indexes. */
     _Atomic uint64_t commit;
-    _Atomic uint64_t applying; /* the entry being applied, or the last one */
+    _Atomic uint64_t applying; /* the entry that is being applied, or else the last applied */
     _Atomic uint64_t applied;
-    _Atomic uint64_t version;        /* as of `applying` */
-    _Atomic int64_t time_ms;         /* as of `applied` */
-    _Atomic int64_t clock_offset_ms; /* turns cluster time into this node's wall-clock time */
+    _Atomic uint64_t version;        /* the latest object version, as of `applying` */
+    _Atomic int64_t time_ms;         /* cluster time, as of `applied` */
+    _Atomic int64_t clock_offset_ms; /* add to cluster time to get this node's wall-clock time */
+    /* Until this time, the node is a leader that may serve reads without a confirmation round. */
     _Atomic int64_t lease_until_ms;
     _Atomic uint64_t leader;
-    _Atomic unsigned leader_format; /* the latest that the leader reads */
+    _Atomic unsigned leader_format; /* the latest message format that the leader reads */
     _Atomic uint64_t route_version;
     struct gb_repair_queue repairs;
 };
 
-/* Taken before a read of the store; what was read counts only if gb_view_holds afterwards. */
+/* A reader takes a mark before it reads the store. The data that it reads is valid only if
+ * gb_view_mark_is_valid is true afterwards. */
 struct gb_view_mark {
     uint64_t epoch;
-    int64_t time_ms; /* objects that expire by then are absent */
+    int64_t time_ms; /* objects that expire at or before this cluster time count as absent */
 };
 
 static inline struct gb_view_mark gb_view_mark(const struct gb_view *view)
@@ -39,12 +43,14 @@ static inline struct gb_view_mark gb_view_mark(const struct gb_view *view)
     return (struct gb_view_mark){.epoch = view->epoch, .time_ms = view->time_ms};
 }
 
+/* Returns whether the node has been ready without interruption since the mark was taken. */
 static inline bool gb_view_holds(const struct gb_view *view, struct gb_view_mark mark)
 {
     return mark.epoch % 2 == 1 && view->epoch == mark.epoch;
 }
 
-/* Whether a fence may pass without the node. `now_ms` was read after the request arrived. */
+/* Returns whether a fence is satisfied already, so that the caller may read the store without
+ * sending the fence to the node. `now_ms` must have been read after the request arrived. */
 static inline bool gb_view_passes(const struct gb_view *view, const struct gb_call *fence,
                                   int64_t now_ms)
 {
@@ -54,6 +60,8 @@ static inline bool gb_view_passes(const struct gb_view *view, const struct gb_ca
     if (!fence->allow_stale && now_ms >= view->lease_until_ms) {
         return false;
     }
+    /* A linearizable read needs the lease (checked above), and all committed entries applied. A
+     * stale read needs the client's known version, and no entry half applied. */
     bool known = !fence->allow_stale || view->version >= fence->known_version;
     uint64_t needed = fence->allow_stale ? view->applying : view->commit;
     return known && view->applied >= needed;

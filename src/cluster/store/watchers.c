@@ -1,4 +1,7 @@
-/* The keys that are watched on a node. */
+/*
+ * Keeps the watched keys in a hash table of fixed size, and notifies their watchers: see
+ * watchers.h.
+ */
 #include "cluster/store/watchers.h"
 
 #include <xxhash.h>
@@ -8,7 +11,7 @@ static struct gb_watched **bucket_of(struct gb_watchers *watchers, struct goblin
     return &watchers->buckets[XXH3_64bits(key.data, key.len) % GB_WATCHERS_BUCKETS];
 }
 
-static void note_expiry(struct gb_watchers *watchers, int64_t expires_ms)
+static void lower_next_expiry(struct gb_watchers *watchers, int64_t expires_ms)
 {
     if (expires_ms != 0 &&
         (watchers->next_expiry_ms == 0 || expires_ms < watchers->next_expiry_ms)) {
@@ -16,13 +19,13 @@ static void note_expiry(struct gb_watchers *watchers, int64_t expires_ms)
     }
 }
 
-/* `info` NULL: the key is absent. */
+/* Records the key's version and expiry. `info` is NULL if the key is absent. */
 static void set_state(struct gb_watchers *watchers, struct gb_watched *watched,
                       const struct goblin_info *info)
 {
     watched->version = info != NULL ? info->version : 0;
     watched->expires_ms = info != NULL ? info->expires_ms : 0;
-    note_expiry(watchers, watched->expires_ms);
+    lower_next_expiry(watchers, watched->expires_ms);
 }
 
 void gb_watchers_add(struct gb_watchers *watchers, struct gb_watched *watched, struct goblin *store,
@@ -54,7 +57,9 @@ void gb_watchers_remove(struct gb_watchers *watchers, struct gb_watched *watched
     watchers->count--;
 }
 
-static void tell_key(struct gb_watchers *watchers, const struct gb_effect *effect)
+/* Updates all watchers of the effect's key, and notifies them unless the effect is a metadata
+ * update. A delete is skipped for a watcher that already regards the key as absent. */
+static void notify_key(struct gb_watchers *watchers, const struct gb_effect *effect)
 {
     bool deletes = effect->kind == GB_EFFECT_DELETE;
     watchers->changes++;
@@ -72,7 +77,7 @@ static void tell_key(struct gb_watchers *watchers, const struct gb_effect *effec
 void gb_watchers_change(struct gb_watchers *watchers, const struct gb_effect *effect)
 {
     if (watchers->count > 0 && effect != NULL) {
-        tell_key(watchers, effect);
+        notify_key(watchers, effect);
     }
     for (unsigned i = 0; watchers->count > 0 && effect == NULL && i < GB_WATCHERS_BUCKETS; i++) {
         for (struct gb_watched *at = watchers->buckets[i]; at != NULL; at = at->next) {
@@ -86,15 +91,16 @@ void gb_watchers_pass(struct gb_watchers *watchers, int64_t time_ms)
     if (watchers->next_expiry_ms == 0 || time_ms < watchers->next_expiry_ms) {
         return;
     }
+    /* Scan all keys: report those that have expired, and find the next expiry among the rest. */
     watchers->next_expiry_ms = 0;
     for (unsigned i = 0; i < GB_WATCHERS_BUCKETS; i++) {
         for (struct gb_watched *at = watchers->buckets[i]; at != NULL; at = at->next) {
             if (at->expires_ms != 0 && at->expires_ms <= time_ms) {
                 const struct gb_effect removal = {
                     .kind = GB_EFFECT_DELETE, .key = at->key, .info = {.version = at->version}};
-                tell_key(watchers, &removal);
+                notify_key(watchers, &removal);
             }
-            note_expiry(watchers, at->expires_ms);
+            lower_next_expiry(watchers, at->expires_ms);
         }
     }
 }

@@ -1,8 +1,9 @@
 /*
- * The keys that are watched on a node, and which changes their watchers are told of.
+ * The set of single keys that are watched on a node. It decides which watchers are notified of each
+ * change. prefixes.h does the same for prefixes.
  *
- * A key's expiry is told as a delete as soon as cluster time has passed it, which is when reads
- * stop finding the key. The delete that later frees its space is not told again.
+ * A key's expiry is reported as a delete as soon as cluster time has passed it, which is when reads
+ * stop finding the key. The delete that later frees the key's space is not reported again.
  *
  * Threads: one at a time.
  */
@@ -13,35 +14,40 @@
 
 #define GB_WATCHERS_BUCKETS 1024u
 
-/* The owner sets the first two. */
+/* One watcher's interest in one key. The caller sets `key` and `owner`. */
 struct gb_watched {
     struct goblin_slice key;
     void *owner;
-    uint64_t version; /* 0: the key is absent */
+    uint64_t version; /* the key's current version; 0: the key is absent */
     int64_t expires_ms;
-    struct gb_watched *next;  /* stays after a removal, for a walk that is under way */
-    struct gb_watched **link; /* what points to it; NULL: it is in no chain */
+    /* In the hash chain; left intact by a removal, so that a loop can continue. */
+    struct gb_watched *next;
+    struct gb_watched **link; /* the pointer that points to this struct; NULL: not in the set */
 };
 
-/* Zero it, and set the first two. */
+/* Zero it, and set `notify` and `arg`. */
 struct gb_watchers {
-    /* A put, a last part, or a delete with the version that it removes. NULL: changes are skipped
-     * from here on. It must not add a watched key, or remove another than this one. */
+    /* Reports a change to one watcher. The effect is a put, the last part of a long value, or a
+     * delete with the version that it removes. A NULL effect means that changes will be skipped
+     * from now on. The callback must not add a watched key, and may remove only `watched`. */
     void (*tell)(void *arg, struct gb_watched *watched, const struct gb_effect *effect);
     void *arg;
-    uint64_t changes; /* numbers them: a change has one number for all its watchers */
+    /* Counts changes; during `notify`, it identifies the change across watchers. */
+    uint64_t changes;
     size_t count;
-    int64_t next_expiry_ms; /* of a watched key, or earlier; 0: none */
+    int64_t next_expiry_ms; /* no watched key expires before this time; 0: none expires */
     struct gb_watched *buckets[GB_WATCHERS_BUCKETS];
 };
 
-/* From the key's state in `store`, which has applied everything up to `time_ms`. */
+/* Starts watching a key from its current state in `store`, which must have applied all changes up
+ * to cluster time `time_ms`. */
 void gb_watchers_add(struct gb_watchers *watchers, struct gb_watched *watched, struct goblin *store,
                      int64_t time_ms);
-/* Harmless for one that was never added. */
+/* Stops watching the key. Does nothing if `watched` is not in the set. */
 void gb_watchers_remove(struct gb_watchers *watchers, struct gb_watched *watched);
 
-/* As `changed` and `passed` of gb_node_host. */
+/* Report a change that is about to be applied, and the expiries up to a new cluster time. They take
+ * the arguments of `changed` and `time_passed` in struct gb_node_host. */
 void gb_watchers_change(struct gb_watchers *watchers, const struct gb_effect *effect);
 void gb_watchers_pass(struct gb_watchers *watchers, int64_t time_ms);
 
