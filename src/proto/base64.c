@@ -1,4 +1,4 @@
-/* Base64, able to decode in place. */
+/* Base64 encoding and decoding: see base64.h. The decoders can work in place. */
 #include "proto/base64.h"
 
 #include <errno.h>
@@ -12,26 +12,27 @@ size_t gb_base64_encode(char *to, const void *from, size_t len)
     const unsigned char *bytes = from;
     char *start = to;
     for (; len > 0; bytes += 3) {
-        size_t here = len < 3 ? len : 3;
+        size_t group_len = len < 3 ? len : 3;
         uint32_t word = (uint32_t)bytes[0] << 16;
-        word |= here > 1 ? (uint32_t)bytes[1] << 8 : 0;
-        word |= here > 2 ? bytes[2] : 0;
+        word |= group_len > 1 ? (uint32_t)bytes[1] << 8 : 0;
+        word |= group_len > 2 ? bytes[2] : 0;
         *to++ = alphabet[word >> 18];
         *to++ = alphabet[(word >> 12) & 63];
         *to++ = '=';
         *to++ = '=';
-        if (here > 1) {
+        if (group_len > 1) {
             to[-2] = alphabet[(word >> 6) & 63];
         }
-        if (here > 2) {
+        if (group_len > 2) {
             to[-1] = alphabet[word & 63];
         }
-        len -= here;
+        len -= group_len;
     }
     return (size_t)(to - start);
 }
 
-static int digit(char c)
+/* Returns the 6-bit value of a character, or -1 if it is not in the alphabet. */
+static int digit_value(char c)
 {
     if (c >= 'A' && c <= 'Z') {
         return c - 'A';
@@ -58,7 +59,7 @@ ssize_t gb_base64_decode(void *to, const char *from, size_t len)
     uint32_t word = 0;
     size_t digits = len - padding;
     for (size_t i = 0; i < digits; i++) {
-        int value = digit(from[i]);
+        int value = digit_value(from[i]);
         if (value < 0) {
             return -EINVAL;
         }
@@ -69,6 +70,7 @@ ssize_t gb_base64_decode(void *to, const char *from, size_t len)
             *out++ = (unsigned char)word;
         }
     }
+    /* A padded last group holds two bytes or one. Its unused low bits must be zero. */
     if (padding == 1) {
         if ((word & 3) != 0) {
             return -EINVAL;
@@ -92,7 +94,9 @@ ssize_t gb_base64_decode_lenient(void *to, const char *from, size_t len)
     size_t padding = 0;
     bool ended = false;
     for (size_t i = 0; i < len; i++) {
-        int value = from[i] == '=' ? 0 : digit(from[i]);
+        /* Padding counts as a digit with the value 0. Digits after the first padded group are not
+         * decoded, but still count towards the total, which must be a multiple of 4. */
+        int value = from[i] == '=' ? 0 : digit_value(from[i]);
         digits += value >= 0;
         if (value < 0 || ended) {
             continue;
