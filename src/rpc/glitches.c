@@ -5,11 +5,12 @@
 #include <stdint.h>
 #include <string.h>
 
-/* Five frames for each cancellation that the server allows. */
+/* These allow five frames for each stream cancellation that the server permits. */
 #define GLITCHES_BURST 1000000u
 #define GLITCHES_PER_S 500000u
 
-/* The function is looked up at run time, because the library may be newer than its headers were. */
+/* The setter is looked up at run time, because the loaded library may be newer than the headers
+ * used for the build. */
 void gb_glitches_allow(struct nghttp2_option *options)
 {
     void (*set_limit)(struct nghttp2_option *, uint64_t, uint64_t) = NULL;

@@ -1,7 +1,8 @@
 /*
- * From 1.67 on, nghttp2 counts a DATA frame for a closed stream as a "glitch", and ends the
- * connection after a thousand. Between well-behaved peers such frames are common: they are the rest
- * of a request that was refused, or of a response to a call that has timed out.
+ * Raises nghttp2's limit on "glitches". From version 1.67 on, nghttp2 counts a DATA frame for a
+ * closed stream as a glitch, and closes the connection after a thousand. Such frames are common
+ * between well-behaved peers: they are the rest of a request that was refused, or of the response
+ * to a call that has timed out.
  *
  * Threads: any.
  */
@@ -10,7 +11,7 @@
 
 struct nghttp2_option;
 
-/* Raises the limit, if the nghttp2 that this process has loaded has one. */
+/* Raises the limit in `options`, if the nghttp2 that this process has loaded has such a limit. */
 void gb_glitches_allow(struct nghttp2_option *options);
 
 #endif

@@ -1,4 +1,4 @@
-/* gRPC messages: see message.h. */
+/* gRPC framing, and the arena for protobuf decoding: see message.h. */
 #include "rpc/message.h"
 
 #include <stdlib.h>
@@ -6,7 +6,8 @@
 #include "base/bits.h"
 
 #define BLOCK_BYTES     (64 * GB_KIB)
-#define STRUCTURE_BYTES (6 * GB_MIB) /* for 4,096 operations and as many conditions */
+/* The allowance for decoded structs: enough for 4,096 operations and as many conditions. */
+#define STRUCTURE_BYTES (6 * GB_MIB)
 
 struct gb_rpc_block {
     struct gb_rpc_block *next;
@@ -54,6 +55,7 @@ void *gb_rpc_alloc(struct gb_rpc_arena *arena, size_t count, size_t item_bytes)
     }
     bytes = gb_align_up(bytes, 8);
     if (bytes > arena->room_bytes) {
+        /* A large allocation gets a block of its own, and the current block stays in use. */
         if (bytes > BLOCK_BYTES / 8) {
             return add_block(arena, bytes);
         }
@@ -75,7 +77,8 @@ static void *allocate(void *arena, size_t bytes)
     return gb_rpc_alloc(arena, 1, bytes);
 }
 
-static void keep(void *arena, void *memory)
+/* The `free` callback for protobuf-c. Memory is freed only with the whole arena. */
+static void free_nothing(void *arena, void *memory)
 {
     (void)arena;
     (void)memory;
@@ -84,7 +87,8 @@ static void keep(void *arena, void *memory)
 void *gb_rpc_decode(struct gb_rpc_arena *arena, const ProtobufCMessageDescriptor *type,
                     struct goblin_slice bytes)
 {
-    ProtobufCAllocator allocator = {.alloc = allocate, .free = keep, .allocator_data = arena};
+    ProtobufCAllocator allocator = {
+        .alloc = allocate, .free = free_nothing, .allocator_data = arena};
     return protobuf_c_message_unpack(type, &allocator, bytes.len, bytes.data);
 }
 

@@ -8,10 +8,10 @@
  *     compressed flag  length (4, big-endian)   protobuf ...
  *
  * The C code for the .proto files in this folder is generated with every `string` as `bytes`, so
- * that a zero byte cuts nothing short. No message that a peer sends contains itself, so the schema
- * bounds the depth of decoding; unknown fields are skipped without looking inside.
+ * that a zero byte does not truncate a value. No message type that a peer sends is recursive, so
+ * the schema bounds the depth of decoding. Unknown fields are skipped without being parsed.
  *
- * Threads: any; an arena belongs to one.
+ * Threads: any, but each arena is used by one thread.
  */
 #ifndef GB_RPC_MESSAGE_H
 #define GB_RPC_MESSAGE_H
@@ -26,7 +26,7 @@
 
 #define GB_RPC_PREFIX_BYTES 5u
 #define GB_RPC_REQUEST_MAX  (4u << 20)
-#define GB_RPC_RESPONSE_MAX (5u << 20) /* 4 MiB of keys and values, and their encoding */
+#define GB_RPC_RESPONSE_MAX (5u << 20) /* 4 MiB of keys and values, plus encoding overhead */
 
 enum gb_rpc_status {
     GB_RPC_OK = 0,
@@ -42,32 +42,39 @@ enum gb_rpc_status {
     GB_RPC_UNAUTHENTICATED = 16,
 };
 
-/* Memory that is freed all at once. It must not be moved after gb_rpc_arena_init. */
+/* A bump allocator with a size limit, whose memory is freed all at once. It starts with the
+ * embedded buffer `first`, so the struct must not be moved after gb_rpc_arena_init. */
 struct gb_rpc_arena {
     struct gb_rpc_block *blocks;
     unsigned char *next;
-    size_t room_bytes;  /* at `next` */
-    size_t limit_bytes; /* what may still be allocated */
+    size_t room_bytes;  /* available at `next` */
+    size_t limit_bytes; /* bytes that further blocks may still take */
     bool exhausted;     /* an allocation has failed */
     alignas(8) unsigned char first[4096];
 };
 
-/* With enough room to decode and translate any valid message of `message_bytes`. */
+/* Initializes an arena whose limit suffices to decode and translate any valid message of
+ * `message_bytes`. */
 void gb_rpc_arena_init(struct gb_rpc_arena *arena, size_t message_bytes);
 void gb_rpc_arena_fini(struct gb_rpc_arena *arena);
-/* Uninitialized room for `count` items, aligned to 8 bytes, or NULL. */
+/* Allocates uninitialized memory for `count` items, aligned to 8 bytes. Returns NULL and sets
+ * `exhausted` on failure. */
 void *gb_rpc_alloc(struct gb_rpc_arena *arena, size_t count, size_t item_bytes);
 
-/* A message of that type in the arena. NULL: malformed, or the arena is exhausted. */
+/* Decodes a message of that type into the arena. Returns NULL if the message is malformed or the
+ * arena is exhausted. */
 void *gb_rpc_decode(struct gb_rpc_arena *arena, const ProtobufCMessageDescriptor *type,
                     struct goblin_slice bytes);
 
-/* With the prefix. */
+/* Returns the length of the encoded message, including its prefix. */
 size_t gb_rpc_encoded_bytes(const ProtobufCMessage *message);
+/* Writes the prefix and the message to `out`, which must hold gb_rpc_encoded_bytes. */
 void gb_rpc_encode(const ProtobufCMessage *message, unsigned char *out);
+/* Returns the message length that a prefix announces. */
 uint32_t gb_rpc_prefix_length(const unsigned char prefix[GB_RPC_PREFIX_BYTES]);
 
-/* The value of grpc-timeout in milliseconds, rounded up; -1 if it is malformed. */
+/* Parses the value of a grpc-timeout header. Returns milliseconds, rounded up, or -1 if it is
+ * malformed. */
 int64_t gb_rpc_parse_timeout_ms(struct goblin_slice text);
 
 static inline struct goblin_slice gb_rpc_slice(ProtobufCBinaryData bytes)
