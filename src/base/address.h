@@ -1,4 +1,7 @@
-/* Splitting HOST:PORT and [IPV6]:PORT. Callers decide which hosts and ports they accept. */
+/*
+ * Splits addresses of the form HOST:PORT or [IPV6]:PORT. Callers decide which hosts and ports they
+ * accept.
+ */
 #ifndef GB_BASE_ADDRESS_H
 #define GB_BASE_ADDRESS_H
 
@@ -6,13 +9,14 @@
 #include <string.h>
 
 struct gb_address {
-    const char *host; /* without brackets; not terminated */
+    const char *host; /* without brackets; not NUL-terminated */
     int host_len;
     bool bracketed;
     const char *port; /* the rest of the text */
 };
 
-/* Splits at the last colon of the first `len` bytes. False if there is none. */
+/* Splits the text at the last colon in its first `len` bytes. Returns false if there is no
+ * colon. */
 static inline bool gb_address_split(struct gb_address *out, const char *text, size_t len)
 {
     const char *colon = memrchr(text, ':', len);
@@ -26,7 +30,7 @@ static inline bool gb_address_split(struct gb_address *out, const char *text, si
     return true;
 }
 
-/* Whether the host is an IPv6 address that lacks its brackets. */
+/* Returns whether the host is an IPv6 address without brackets. */
 static inline bool gb_address_is_bare_ipv6(const struct gb_address *address)
 {
     return !address->bracketed && memchr(address->host, ':', (size_t)address->host_len) != NULL;

@@ -1,4 +1,7 @@
-/* The one place that ends the process: a broken invariant inside Goblin itself. */
+/*
+ * Reports a failed assertion and aborts. A broken invariant is the only reason for which Goblin
+ * ends the process.
+ */
 #include "base/assert.h"
 
 #include <stdio.h>
@@ -12,7 +15,7 @@ void gb_assert_failed(const char *expression, const char *file, int line)
 
 bool gb_assert_is_locked(const pthread_mutex_t *mutex)
 {
-    pthread_mutex_t *tried = (pthread_mutex_t *)mutex; /* it is left as it was */
+    pthread_mutex_t *tried = (pthread_mutex_t *)mutex; /* the lock state is restored below */
     if (pthread_mutex_trylock(tried) != 0) {
         return true;
     }

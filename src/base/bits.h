@@ -1,4 +1,7 @@
-/* Small arithmetic every room needs: alignment, minima, little-endian loads and stores. */
+/*
+ * Integer helpers for all modules: size units, alignment, minimum and maximum, and unaligned
+ * little-endian loads and stores.
+ */
 #ifndef GB_BASE_BITS_H
 #define GB_BASE_BITS_H
 
@@ -11,7 +14,7 @@
 #define GB_MIB (1024 * GB_KIB)
 #define GB_GIB (1024 * GB_MIB)
 
-/* `alignment` is a power of two. */
+/* Here and in gb_align_down, `alignment` must be a power of two. */
 static inline uint64_t gb_align_up(uint64_t value, uint64_t alignment)
 {
     return (value + alignment - 1) & ~(alignment - 1);

@@ -1,9 +1,10 @@
 /*
- * The object in which a server notes a delayed clear of its store, so that the next run knows of
- * it.
+ * The clear note is the object in which a server records a delayed clear of its store, so that the
+ * clear survives a restart.
  *
- * It is empty, and its flags are the time in seconds since 1970, rounded up. No protocol can set
- * its mark. Listings leave it out, and so do backups: a restored note would empty another store.
+ * Its value is empty, and its flags hold the time of the clear in seconds since 1970, rounded up.
+ * It carries a mark that no protocol can set, so clients cannot forge it. Listings omit it. So do
+ * backups, because a restored note would clear another store.
  */
 #ifndef GB_BASE_CLEAR_NOTE_H
 #define GB_BASE_CLEAR_NOTE_H
@@ -14,6 +15,7 @@
 #define GB_CLEAR_NOTE_KEY  "\xffgb/clear-at"
 #define GB_CLEAR_NOTE_MARK 0x40u
 
+/* Returns whether the object with this key and these marks is the clear note. */
 static inline bool gb_clear_note_is(const void *key, size_t len, unsigned marks)
 {
     return (marks & GB_CLEAR_NOTE_MARK) != 0 && len == sizeof(GB_CLEAR_NOTE_KEY) - 1 &&

@@ -1,11 +1,11 @@
-/* Reading the system's clocks. */
+/* Reads the system's clocks. */
 #ifndef GB_BASE_CLOCK_H
 #define GB_BASE_CLOCK_H
 
 #include <stdint.h>
 #include <time.h>
 
-/* Nanoseconds of CLOCK_MONOTONIC. */
+/* Returns CLOCK_MONOTONIC in nanoseconds. */
 static inline int64_t gb_now_ns(void)
 {
     struct timespec now;
@@ -13,7 +13,8 @@ static inline int64_t gb_now_ns(void)
     return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
 }
 
-/* The same for what never subtracts a later moment from an earlier one. */
+/* Like gb_now_ns, but unsigned. Use it only where a later time is never subtracted from an earlier
+ * one. */
 static inline uint64_t gb_clock_ns(void)
 {
     return (uint64_t)gb_now_ns();
@@ -26,7 +27,7 @@ static inline int64_t gb_clock_read_ms(clockid_t clock)
     return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
-/* Milliseconds since 1970. This clock can be set back. */
+/* Returns the wall-clock time in milliseconds since 1970. This clock can be set back. */
 static inline int64_t gb_wall_ms(void)
 {
     return gb_clock_read_ms(CLOCK_REALTIME);

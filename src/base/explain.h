@@ -1,8 +1,9 @@
 /*
- * Formats the message of a struct goblin_error.
+ * Formats the message of a struct goblin_error. Other comments call an error that comes with such a
+ * message "explained".
  *
- * Every function takes a printf format, truncates what does not fit, preserves errno and accepts a
- * NULL `error`. An argument may be the current `error->text`.
+ * The functions take a printf format, truncate a message that does not fit, preserve errno and
+ * accept a NULL `error`. An argument may be the current `error->text`.
  */
 #ifndef GB_BASE_EXPLAIN_H
 #define GB_BASE_EXPLAIN_H
@@ -29,7 +30,8 @@ __attribute__((format(printf, 2, 3))) int gb_explain_option(struct goblin_error 
 __attribute__((format(printf, 2, 3))) void gb_explain_wrap(struct goblin_error *error,
                                                            const char *format, ...);
 
-/* Replaces control characters, for a message that quotes a file. */
+/* Replaces tabs with spaces and other control characters with '?'. Use it on a message that quotes
+ * a file. */
 void gb_explain_scrub(struct goblin_error *error);
 
 #endif

@@ -6,8 +6,9 @@
 #include <stdbool.h>
 #include <unistd.h>
 
-/* True when the call that failed with errno is worth repeating, after a wait if it would block. */
-static bool try_again(int fd, short events)
+/* Returns whether to repeat a call that has failed with errno. After EAGAIN, it first waits for
+ * `events`. */
+static bool should_retry(int fd, short events)
 {
     if (errno == EINTR) {
         return true;
@@ -29,7 +30,7 @@ int gb_read_all(int fd, void *buffer, size_t len, size_t *got)
         }
         if (n > 0) {
             *got += (size_t)n;
-        } else if (!try_again(fd, POLLIN)) {
+        } else if (!should_retry(fd, POLLIN)) {
             return -errno;
         }
     }
@@ -43,7 +44,7 @@ int gb_write_all(int fd, const void *data, size_t len)
         ssize_t n = write(fd, (const char *)data + done, len - done);
         if (n >= 0) {
             done += (size_t)n;
-        } else if (!try_again(fd, POLLOUT)) {
+        } else if (!should_retry(fd, POLLOUT)) {
             return -errno;
         }
     }

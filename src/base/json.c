@@ -46,28 +46,30 @@ size_t gb_json_escape(char out[GB_JSON_ESCAPE_BYTES], unsigned char c, enum gb_j
     return 1;
 }
 
+/* Writes a string in quotes. ASCII is escaped as needed, other valid UTF-8 is copied, and each
+ * invalid byte becomes U+FFFD. */
 static void put_quoted(struct gb_json *json, const char *text, size_t len)
 {
     const unsigned char *bytes = (const unsigned char *)text;
     (void)fputc('"', json->file);
     for (size_t i = 0; i < len;) {
-        size_t step = gb_utf8_length(bytes + i, len - i);
-        if (step == 1) {
+        size_t char_len = gb_utf8_length(bytes + i, len - i);
+        if (char_len == 1) {
             char escaped[GB_JSON_ESCAPE_BYTES];
             (void)gb_json_escape(escaped, bytes[i], GB_JSON_ESCAPE_SHORT);
             put(json, escaped);
-        } else if (step == 0) {
+        } else if (char_len == 0) {
             put(json, "\\ufffd");
-            step = 1;
+            char_len = 1;
         } else {
-            (void)fwrite(bytes + i, 1, step, json->file);
+            (void)fwrite(bytes + i, 1, char_len, json->file);
         }
-        i += step;
+        i += char_len;
     }
     (void)fputc('"', json->file);
 }
 
-/* The comma, the line and the name that come before any value. */
+/* Checks the nesting, and writes the comma, line break and member name that precede a value. */
 static void begin_value(struct gb_json *json, const char *name)
 {
     GB_ASSERT(!json->done);

@@ -1,9 +1,10 @@
 /*
- * A JSON writer to a FILE: commas, indentation and escaping are its business, nesting is checked.
+ * Writes JSON to a FILE. The writer handles commas, indentation and escaping, and checks the
+ * nesting.
  *
- * Inside an object every value call takes the member's name; inside an array and at the top the
- * name is NULL. Calls in a wrong order are programmer errors (GB_ASSERT). Write errors are kept by
- * the FILE and reported by gb_json_finish. A gb_json belongs to one thread.
+ * Inside an object, each function that writes a value takes the member's name. Inside an array and
+ * at the top level, the name is NULL. Calls in a wrong order are programmer errors (GB_ASSERT). The
+ * FILE remembers write errors, and gb_json_finish reports them. Each gb_json is used by one thread.
  *
  *     struct gb_json json;
  *     gb_json_init(&json, stdout);
@@ -27,7 +28,7 @@ enum { GB_JSON_DEPTH_MAX = 16 };
 
 struct gb_json {
     FILE *file;   /* borrowed */
-    bool compact; /* set after init for one line without spaces */
+    bool compact; /* set after gb_json_init to write one line without spaces */
     bool done;    /* the top-level value is complete */
     int depth;
     struct {
@@ -38,23 +39,26 @@ struct gb_json {
 
 void gb_json_init(struct gb_json *json, FILE *file);
 
-void gb_json_object(struct gb_json *json, const char *name); /* until the matching gb_json_end */
+/* Open an object or an array, which the matching gb_json_end closes. */
+void gb_json_object(struct gb_json *json, const char *name);
 void gb_json_array(struct gb_json *json, const char *name);
 void gb_json_end(struct gb_json *json);
 
-/* Text that is not UTF-8 is written with U+FFFD for each byte that does not belong. */
+/* Write a string. Each byte that is not part of a valid UTF-8 character becomes U+FFFD. */
 void gb_json_string(struct gb_json *json, const char *name, const char *text);
 void gb_json_string_len(struct gb_json *json, const char *name, const char *text, size_t len);
 void gb_json_unsigned(struct gb_json *json, const char *name, uint64_t value);
 void gb_json_signed(struct gb_json *json, const char *name, int64_t value);
-/* Shortest of up to 17 digits that reads back equal; not-a-number and infinities become null. */
+/* Writes the shortest form, of up to 17 digits, that parses to the same value. NaN and infinities
+ * become null. */
 void gb_json_real(struct gb_json *json, const char *name, double value);
-/* At most `digits` after the point, for figures whose further digits are noise. */
+/* Rounds to at most `digits` decimal places, for measurements whose further digits are noise. */
 void gb_json_rounded(struct gb_json *json, const char *name, double value, int digits);
 void gb_json_bool(struct gb_json *json, const char *name, bool value);
 void gb_json_null(struct gb_json *json, const char *name);
 
-/* Ends the document with a newline and flushes. Errors: -EIO if anything was not written. */
+/* Ends the document with a newline and flushes the file. Returns 0, or -EIO if any write has
+ * failed. */
 int gb_json_finish(struct gb_json *json);
 
 enum { GB_JSON_ESCAPE_BYTES = 7 };
@@ -64,8 +68,8 @@ enum gb_json_escaping {
     GB_JSON_ESCAPE_NUMERIC, /* always \u00NN */
 };
 
-/* Writes the code point U+00`c` as it appears in a JSON string, NUL-terminated and in printable
- * ASCII. Returns its length, which is 1 if it needs no escape. */
+/* Writes the code point `c` (U+0000 to U+00FF) as it appears in a JSON string, in printable ASCII
+ * and NUL-terminated. Returns the length, which is 1 if `c` needs no escape. */
 size_t gb_json_escape(char out[GB_JSON_ESCAPE_BYTES], unsigned char c, enum gb_json_escaping how);
 
 #endif

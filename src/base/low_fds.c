@@ -1,4 +1,7 @@
-/* Placeholders on closed standard descriptors while the library creates one of its own. */
+/*
+ * Puts placeholders on closed standard descriptors while the library creates a descriptor: see
+ * low_fds.h.
+ */
 #include "base/low_fds.h"
 
 #include <errno.h>
@@ -10,14 +13,16 @@
 
 #define LOW_COUNT 3
 
-/* Global, because the table of descriptors is. Under `lock`. */
+/* This state is global because the descriptor table is. `lock` guards it. The placeholders stay
+ * until the last user releases them. */
 static struct {
     pthread_mutex_t lock;
     unsigned users;
     bool occupied[LOW_COUNT];
 } placeholders = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
-/* poll(2) takes a placeholder for closed too, so another thread's is not relied on. */
+/* Returns whether descriptors 0 to 2 are all open. poll(2) reports an O_PATH placeholder as closed
+ * too, so a thread never relies on placeholders that another thread may be about to release. */
 static bool are_all_open(void)
 {
     struct pollfd fds[LOW_COUNT] = {{.fd = 0}, {.fd = 1}, {.fd = 2}};
@@ -32,6 +37,7 @@ bool gb_low_fds_acquire(void)
     }
     (void)pthread_mutex_lock(&placeholders.lock);
     placeholders.users++;
+    /* open(2) returns the lowest free number, so repeat it until the result is above 2. */
     int fd = open("/", O_PATH | O_CLOEXEC);
     for (; fd >= 0 && fd < LOW_COUNT; fd = open("/", O_PATH | O_CLOEXEC)) {
         placeholders.occupied[fd] = true;
@@ -43,7 +49,8 @@ bool gb_low_fds_acquire(void)
     return true;
 }
 
-/* The embedder may have put a file of its own there with dup2(2) meanwhile. */
+/* Returns whether `fd` is still a placeholder. The application may have replaced it with a file of
+ * its own, using dup2(2). */
 static bool is_placeholder(int fd)
 {
     int flags = fcntl(fd, F_GETFL);

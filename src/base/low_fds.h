@@ -1,10 +1,15 @@
 /*
- * Keeps the library off descriptors 0 to 2. A process may have closed them and still print to
- * stderr, which must not end up in a store. Moving a descriptor after opening it would leave a
- * window for other threads, so free numbers are occupied while a descriptor is created, by
- * placeholders that fail reads and writes as a closed descriptor does.
+ * Keeps the library from using descriptors 0 to 2. A process may have closed them and still print
+ * to stderr, and that output must not end up in a store's file.
  *
- * Every call that creates a descriptor stands between the two calls below. Threads: any.
+ * Moving a descriptor after opening it would leave a window in which another thread could write to
+ * it. Instead, any free numbers from 0 to 2 are occupied by placeholders while a descriptor is
+ * created. Reads and writes on a placeholder fail as on a closed descriptor.
+ *
+ * Every call that creates a descriptor must be made between gb_low_fds_acquire and
+ * gb_low_fds_release.
+ *
+ * Threads: any.
  */
 #ifndef GB_BASE_LOW_FDS_H
 #define GB_BASE_LOW_FDS_H
@@ -12,11 +17,12 @@
 #include <stdbool.h>
 #include <sys/types.h>
 
-/* The result goes to gb_low_fds_release, which preserves errno. */
+/* Occupy and free the closed standard descriptors. Pass the result of the first function to the
+ * second, which preserves errno. */
 bool gb_low_fds_acquire(void);
 void gb_low_fds_release(bool acquired);
 
-/* open(2) and eventfd(2) between the two. */
+/* Call open(2) and eventfd(2) between gb_low_fds_acquire and gb_low_fds_release. */
 int gb_low_fds_open(const char *path, int flags, mode_t mode);
 int gb_low_fds_eventfd(unsigned count, int flags);
 

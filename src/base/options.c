@@ -1,4 +1,6 @@
-/* Option tables over getopt_long: parsing into settings structs. */
+/*
+ * Parses option values and command lines into settings structs, using getopt_long: see options.h.
+ */
 #include "base/options.h"
 
 #include <errno.h>
@@ -9,15 +11,17 @@
 #include "base/assert.h"
 #include "base/units.h"
 
-/* getopt_long's answers for long options: outside the range of characters. */
+/* getopt_long returns LONG_BASE plus the row's index for a long option, which is outside the range
+ * of characters. */
 enum { LONG_BASE = 256, LETTERS_MAX = 2 * GB_OPTIONS_MAX + 3 };
 
 /* ---- values -------------------------------------------------------------------------------- */
 
-/* Each function here returns whether it accepts value->text for value->row. If not, value->problem
- * says why; it starts as GB_PROBLEM_MALFORMED. */
+/* Each store_ function parses value->text for value->row, stores the result, and returns whether
+ * the text was accepted. If it was not, value->problem holds the reason; the default is
+ * GB_PROBLEM_MALFORMED. */
 
-static bool take_choice(const struct gb_option_rejection *value, int *out)
+static bool store_choice(const struct gb_option_rejection *value, int *out)
 {
     const char *word = value->row->value;
     size_t text_len = strlen(value->text);
@@ -34,6 +38,8 @@ static bool take_choice(const struct gb_option_rejection *value, int *out)
     }
 }
 
+/* Parses a count. If the row is a time, it also accepts a duration that is a whole number of the
+ * row's units. */
 static int parse_count(const struct gb_option *row, const char *text, uint64_t *out)
 {
     uint64_t ns = 0;
@@ -46,7 +52,7 @@ static int parse_count(const struct gb_option *row, const char *text, uint64_t *
     return gb_units_parse_count(text, out);
 }
 
-static bool take_number(struct gb_option_rejection *value, uint64_t *out)
+static bool store_number(struct gb_option_rejection *value, uint64_t *out)
 {
     const struct gb_option *row = value->row;
     uint64_t number = 0;
@@ -69,7 +75,8 @@ static bool take_number(struct gb_option_rejection *value, uint64_t *out)
     return true;
 }
 
-static bool take_real(const struct gb_option_rejection *value, double *out)
+/* If the row is a time, this also accepts a duration and converts it to the row's unit. */
+static bool store_real(const struct gb_option_rejection *value, double *out)
 {
     const struct gb_option *row = value->row;
     uint64_t ns = 0;
@@ -85,7 +92,7 @@ static bool take_real(const struct gb_option_rejection *value, double *out)
     return true;
 }
 
-static bool take_flag(const struct gb_option_rejection *value, bool *out)
+static bool store_flag(const struct gb_option_rejection *value, bool *out)
 {
     static const char *const words[] = {"no", "yes", "false", "true", "off", "on", "0", "1"};
     for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i++) {
@@ -97,8 +104,9 @@ static bool take_flag(const struct gb_option_rejection *value, bool *out)
     return false;
 }
 
-static bool take_item(struct gb_option_rejection *value, struct gb_option_list *list,
-                      enum gb_option_source source)
+/* Appends to a list. The first item from a new source replaces the earlier items. */
+static bool store_list_item(struct gb_option_rejection *value, struct gb_option_list *list,
+                            enum gb_option_source source)
 {
     if (list->source != source) {
         *list = (struct gb_option_list){.source = source};
@@ -111,15 +119,15 @@ static bool take_item(struct gb_option_rejection *value, struct gb_option_list *
     return true;
 }
 
-static bool take_value(struct gb_option_rejection *value, void *settings,
-                       enum gb_option_source source, struct goblin_error *error)
+static bool store_value(struct gb_option_rejection *value, void *settings,
+                        enum gb_option_source source, struct goblin_error *error)
 {
     const struct gb_option *row = value->row;
     void *member = (char *)settings + row->offset;
     value->problem = GB_PROBLEM_MALFORMED;
     switch (row->kind) {
     case GB_OPTION_FLAG:
-        return take_flag(value, member);
+        return store_flag(value, member);
     case GB_OPTION_NAME:
     case GB_OPTION_TEXT:
         if (row->kind == GB_OPTION_NAME && value->text[0] == '\0') {
@@ -131,13 +139,13 @@ static bool take_value(struct gb_option_rejection *value, void *settings,
     case GB_OPTION_DURATION:
     case GB_OPTION_COUNT:
     case GB_OPTION_RATE:
-        return take_number(value, member);
+        return store_number(value, member);
     case GB_OPTION_REAL:
-        return take_real(value, member);
+        return store_real(value, member);
     case GB_OPTION_CHOICE:
-        return take_choice(value, member);
+        return store_choice(value, member);
     case GB_OPTION_LIST:
-        return take_item(value, member, source);
+        return store_list_item(value, member, source);
     case GB_OPTION_CUSTOM:
         value->problem = GB_PROBLEM_CUSTOM;
         return row->take(settings, value->text, error) >= 0;
@@ -169,7 +177,7 @@ int gb_options_set(const struct gb_option_group *groups, size_t group_count, con
         if (value.row == NULL) {
             continue;
         }
-        if (take_value(&value, groups[i].settings, source, error)) {
+        if (store_value(&value, groups[i].settings, source, error)) {
             return GOBLIN_OK;
         }
         gb_options_explain(&value, error);
@@ -196,7 +204,8 @@ static void add_row(struct parser *parser, const struct gb_option *row, void *se
     parser->rows[index] = row;
     parser->settings[index] = settings;
     bool takes_value = row->kind != GB_OPTION_FLAG && row->kind != GB_OPTION_HELP;
-    /* getopt_long sees no ambiguity between options that differ only in their names. */
+    /* getopt_long does not consider an abbreviation ambiguous if the matching options differ only
+     * in their names. Giving them all the same `val` therefore makes the first match win. */
     parser->longs[index] = (struct option){
         .name = row->name,
         .has_arg = takes_value ? required_argument : no_argument,
@@ -213,22 +222,25 @@ static void add_row(struct parser *parser, const struct gb_option *row, void *se
     }
 }
 
-/* The row of a long option's `val` or of a letter; parser->count if there is none. */
-static size_t find_row(const struct parser *parser, int answer)
+/* Returns the index of the row for a code from getopt_long, which is a long option's `val` or a
+ * letter. Returns parser->count if there is no such row. */
+static size_t find_row(const struct parser *parser, int code)
 {
-    if (answer >= LONG_BASE) {
-        return (size_t)(answer - LONG_BASE);
+    if (code >= LONG_BASE) {
+        return (size_t)(code - LONG_BASE);
     }
-    for (size_t i = 0; answer != 0 && i < parser->count; i++) {
-        if (parser->rows[i]->letter == answer) {
+    for (size_t i = 0; code != 0 && i < parser->count; i++) {
+        if (parser->rows[i]->letter == code) {
             return i;
         }
     }
     return parser->count;
 }
 
-/* What getopt_long rejected: an unknown option ('?') or a missing argument (':'). */
-static struct gb_option_rejection rejection_of(const struct parser *parser, int answer, char **argv)
+/* Describes the argument that getopt_long has rejected. `code` is ':' for a missing value, and '?'
+ * for an unknown option or an unwanted value. */
+static struct gb_option_rejection describe_rejection(const struct parser *parser, int code,
+                                                     char **argv)
 {
     size_t index = find_row(parser, optopt);
     struct gb_option_rejection rejection = {
@@ -237,7 +249,7 @@ static struct gb_option_rejection rejection_of(const struct parser *parser, int 
         .text = argv[optind - 1],
         .command = argv[0],
     };
-    if (answer == ':') {
+    if (code == ':') {
         rejection.problem = GB_PROBLEM_MISSING_VALUE;
     } else if (optopt >= LONG_BASE) {
         rejection.problem = GB_PROBLEM_UNWANTED_VALUE;
@@ -255,8 +267,9 @@ static int reject(const struct parser *parser, struct gb_option_rejection reject
     return GOBLIN_EOPTION;
 }
 
-/* A command line that is read again says everything anew, lists too. */
-static void forget_list(const struct gb_option *row, void *settings)
+/* Empties a list that an earlier command line filled, so that parsing a command line again does not
+ * duplicate its items. */
+static void reset_list(const struct gb_option *row, void *settings)
 {
     struct gb_option_list *list = (void *)((char *)settings + row->offset);
     if (row->kind == GB_OPTION_LIST && list->source == GB_SOURCE_COMMAND) {
@@ -275,24 +288,25 @@ int gb_options_parse_with(const struct gb_option_group *groups, size_t group_cou
     for (size_t i = 0; i < group_count; i++) {
         for (const struct gb_option *row = groups[i].options; row->name != NULL; row++) {
             add_row(&parser, row, groups[i].settings);
-            forget_list(row, groups[i].settings);
+            reset_list(row, groups[i].settings);
         }
     }
     opterr = 0;
-    optind = 0; /* makes glibc start afresh, permutation state included */
+    optind = 0; /* makes glibc reset all of its state, including the permutation */
     for (;;) {
         int long_index = 0;
-        int answer = getopt_long(argc, argv, parser.letters, parser.longs, &long_index);
-        if (answer == -1) {
+        int code = getopt_long(argc, argv, parser.letters, parser.longs, &long_index);
+        if (code == -1) {
             return optind;
         }
-        if (answer == '?' || answer == ':') {
-            struct gb_option_rejection rejection = rejection_of(&parser, answer, argv);
+        if (code == '?' || code == ':') {
+            struct gb_option_rejection rejection = describe_rejection(&parser, code, argv);
             const char *name = rejection.text + strspn(rejection.text, "-");
             rejection.similar = gb_options_suggest(groups, group_count, name);
             return reject(&parser, rejection, error);
         }
-        size_t index = answer == 0 ? (size_t)long_index : find_row(&parser, answer);
+        /* With first_match_wins, every `val` is 0, and only long_index identifies the row. */
+        size_t index = code == 0 ? (size_t)long_index : find_row(&parser, code);
         GB_ASSERT(index < parser.count);
         const struct gb_option *row = parser.rows[index];
         if (row->kind == GB_OPTION_HELP) {
@@ -303,7 +317,7 @@ int gb_options_parse_with(const struct gb_option_group *groups, size_t group_cou
             .text = row->kind == GB_OPTION_FLAG ? "yes" : optarg,
             .command = argv[0],
         };
-        if (!take_value(&value, parser.settings[index], GB_SOURCE_COMMAND, error)) {
+        if (!store_value(&value, parser.settings[index], GB_SOURCE_COMMAND, error)) {
             return reject(&parser, value, error);
         }
     }

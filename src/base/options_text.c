@@ -1,4 +1,7 @@
-/* What option tables print: the help, and the default messages for rejected arguments. */
+/*
+ * Produces the text for option tables (options.h): the help, spelling suggestions, and the default
+ * messages for rejected arguments.
+ */
 #include <ctype.h>
 #include <string.h>
 
@@ -9,8 +12,9 @@
 
 enum { HELP_COLUMN = 30, NAME_MAX_BYTES = 40 };
 
-/* The edit distance, ignoring case. `typed_len` is at most NAME_MAX_BYTES. */
-static size_t distance(const char *typed, size_t typed_len, const char *name)
+/* Returns the Levenshtein distance between `typed` and the lower-case `name`, ignoring the case of
+ * `typed`. `typed_len` must be at most NAME_MAX_BYTES. */
+static size_t edit_distance(const char *typed, size_t typed_len, const char *name)
 {
     size_t costs[NAME_MAX_BYTES + 1];
     for (size_t i = 0; i <= typed_len; i++) {
@@ -27,8 +31,8 @@ static size_t distance(const char *typed, size_t typed_len, const char *name)
     return costs[typed_len];
 }
 
-/* Whether `typed` is `name` without its first words: size for store-size. */
-static bool is_ending(const char *typed, size_t typed_len, const char *name)
+/* Returns whether `typed` is `name` without its first words, such as "size" for "store-size". */
+static bool is_name_suffix(const char *typed, size_t typed_len, const char *name)
 {
     size_t len = strlen(name);
     return len > typed_len && name[len - typed_len - 1] == '-' &&
@@ -39,13 +43,15 @@ const char *gb_options_suggest(const struct gb_option_group *groups, size_t grou
                                const char *name)
 {
     size_t len = strcspn(name, "=");
+    /* Accept one edit for a short name, and two for a longer one. */
     size_t best_cost = len < 5 ? 2 : 3;
     const char *best = NULL;
     for (size_t i = 0; len <= NAME_MAX_BYTES && i < group_count; i++) {
         for (const struct gb_option *row = groups[i].options; row->name != NULL; row++) {
-            size_t cost = is_ending(name, len, row->name) ? 1 : distance(name, len, row->name);
+            size_t cost =
+                is_name_suffix(name, len, row->name) ? 1 : edit_distance(name, len, row->name);
             if (cost <= best_cost) {
-                best = cost < best_cost ? row->name : NULL; /* a tie is no advice */
+                best = cost < best_cost ? row->name : NULL; /* a tie yields no suggestion */
                 best_cost = cost;
             }
         }
@@ -94,16 +100,17 @@ static void explain_malformed(const struct gb_option *row, const char *text,
                      row->kind == GB_OPTION_COUNT || row->kind == GB_OPTION_RATE ||
                      row->kind == GB_OPTION_REAL;
     const char *cause = is_number ? gb_units_diagnose(text) : NULL;
-    char least[GB_UNITS_TEXT];
-    char most[GB_UNITS_TEXT];
+    char min_text[GB_UNITS_TEXT];
+    char max_text[GB_UNITS_TEXT];
     if (cause != NULL && text[0] != '-') {
         gb_explain_set(error, "%s", cause);
     } else if (row->kind == GB_OPTION_REAL && row->unit_ns != 0) {
         double unit_ns = (double)row->unit_ns;
-        gb_explain_set(
-            error, "give a duration from %s to %s",
-            gb_units_format_duration(least, sizeof(least), (uint64_t)(row->real_least * unit_ns)),
-            gb_units_format_duration(most, sizeof(most), (uint64_t)(row->real_most * unit_ns)));
+        gb_explain_set(error, "give a duration from %s to %s",
+                       gb_units_format_duration(min_text, sizeof(min_text),
+                                                (uint64_t)(row->real_least * unit_ns)),
+                       gb_units_format_duration(max_text, sizeof(max_text),
+                                                (uint64_t)(row->real_most * unit_ns)));
     } else {
         gb_explain_set(error, "give %s%s%s%s", row->kind == GB_OPTION_CHOICE ? "one of " : "",
                        example_of(row), cause != NULL ? "; it " : "", cause != NULL ? cause : "");
@@ -111,7 +118,8 @@ static void explain_malformed(const struct gb_option *row, const char *text,
     gb_explain_wrap(error, "--%s %.200s", row->name, text[0] == '\0' ? "''" : text);
 }
 
-/* --election-timeout 1000 was meant as milliseconds, and --memory 64 as megabytes. */
+/* Returns a hint about the default unit, or "". A user who writes --election-timeout 1000 probably
+ * means milliseconds, and by --memory 64 megabytes. */
 static const char *unit_reminder(const struct gb_option_rejection *rejection)
 {
     const char *text = rejection->text;

@@ -1,4 +1,4 @@
-/* A moment's rest for a thread that spins on what another is about to do. */
+/* A CPU hint for spin loops, in which a thread waits briefly for another thread. */
 #ifndef GB_BASE_PAUSE_H
 #define GB_BASE_PAUSE_H
 

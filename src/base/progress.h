@@ -1,8 +1,10 @@
 /*
- * A progress line on standard error for work that takes a while: bar, bytes, rate and time left.
+ * Shows a progress line on standard error during long work, with a bar, the bytes done, the rate
+ * and the time left.
  *
- * Silent unless standard error is a terminal. Any thread may add; whoever adds when a fifth of a
- * second has passed redraws the line, so there is no thread and no lock.
+ * It prints nothing unless standard error is a terminal. Any thread may report progress. The first
+ * thread to do so 200 ms or more after the last redraw draws the line, so no extra thread or lock
+ * is needed.
  */
 #ifndef GB_BASE_PROGRESS_H
 #define GB_BASE_PROGRESS_H
@@ -16,28 +18,28 @@
 
 struct gb_progress {
     const char *label;
-    uint64_t total_bytes; /* 0: unknown, no bar and no time left */
+    uint64_t total_bytes; /* 0: unknown, so the bar and the time left are omitted */
     uint64_t start_ns;
     bool shown;
-    _Atomic uint64_t done_bytes; /* relaxed: a display */
-    _Atomic uint64_t drawn_ns;   /* relaxed: the thread that swaps it draws */
+    _Atomic uint64_t done_bytes; /* relaxed, since it is only displayed */
+    _Atomic uint64_t drawn_ns;   /* relaxed; the thread that updates it redraws the line */
 };
 
-/* Whether a progress line would be seen (so that totals are worth finding out). */
+/* Returns whether a progress line would be shown. If not, callers need not compute the total. */
 bool gb_progress_visible(void);
 
 void gb_progress_init(struct gb_progress *progress, const char *label, uint64_t total_bytes);
 
-/* Threads: any. */
+/* Adds `bytes` to the work done, and redraws the line if that is due. Threads: any. */
 void gb_progress_add(struct gb_progress *progress, uint64_t bytes);
 
-/* The same with all that has been done so far. */
+/* Like gb_progress_add, but sets the total of the work done so far. */
 void gb_progress_show(struct gb_progress *progress, uint64_t done_bytes);
 
-/* Wipes the line, before other text and at the end. */
+/* Erases the line. Call it before printing other text, and at the end. */
 void gb_progress_clear(const struct gb_progress *progress);
 
-/* The line alone, without control characters. Returns `line`. */
+/* Formats the line without control characters. Returns `line`. */
 const char *gb_progress_format(char line[GB_PROGRESS_LINE], const struct gb_progress *progress,
                                uint64_t now_ns);
 

@@ -1,4 +1,4 @@
-/* Files that appear whole. */
+/* Replaces a file atomically, through a temporary file: see publish.h. */
 #include "base/publish.h"
 
 #include <errno.h>
@@ -7,7 +7,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-/* Whether the file is the caller's own, or lies where only the caller and root can create files. */
+/* Returns whether no other user could have planted the file: it belongs to this process's user
+ * and has no other hard link, or it is in a directory where only this user and root can create
+ * files. */
 static bool is_trusted(const char *path, const struct stat *file)
 {
     char copy[PATH_MAX];
@@ -25,13 +27,14 @@ int gb_publish_open(struct gb_publish *publish, const char *path)
     if (snprintf(publish->temporary, PATH_MAX, "%s.new", path) >= PATH_MAX) {
         return -ENAMETOOLONG;
     }
-    (void)unlink(publish->temporary); /* left by a kill, or planted */
+    (void)unlink(publish->temporary); /* left by a killed process, or planted */
     publish->file = fopen(publish->temporary, "wxe");
     if (publish->file == NULL) {
         return -errno;
     }
     if (lstat(path, &old) == 0 && S_ISREG(old.st_mode) && is_trusted(path, &old)) {
-        /* Without the old group, its rights would go to another. */
+        /* If the old owner and group cannot be kept, do not pass the group's write and execute
+         * permissions to a different group. */
         bool owned = fchown(fileno(publish->file), old.st_uid, old.st_gid) == 0;
         (void)fchmod(fileno(publish->file), old.st_mode & (owned ? 0777 : 0747));
     }

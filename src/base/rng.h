@@ -1,7 +1,8 @@
 /*
- * Seeded random numbers: splitmix64 to mix and to seed, xoshiro256** to draw (Blackman and Vigna,
- * "Scrambled linear pseudorandom number generators", 2021). Not for secrets. One generator belongs
- * to one thread; the same seed draws the same numbers on every machine.
+ * A seeded random number generator. splitmix64 mixes bits and expands the seed, and xoshiro256**
+ * generates the numbers (Blackman and Vigna, "Scrambled linear pseudorandom number generators",
+ * 2021). It is not suitable for secrets. Each generator is used by one thread. The same seed yields
+ * the same numbers on every machine.
  */
 #ifndef GB_BASE_RNG_H
 #define GB_BASE_RNG_H
@@ -14,7 +15,7 @@ struct gb_rng {
     uint64_t state[4];
 };
 
-/* A bijection of 64 bits in which every input bit reaches every output bit. */
+/* Mixes 64 bits. The function is a bijection in which every input bit affects every output bit. */
 static inline uint64_t gb_rng_mix(uint64_t value)
 {
     value = (value ^ (value >> 30)) * UINT64_C(0xbf58476d1ce4e5b9);
@@ -55,13 +56,14 @@ static inline uint64_t gb_rng_next(struct gb_rng *rng)
     return result;
 }
 
-/* Uniform in [0, bound); bound is not 0. The bias, below bound / 2^64, is left in. */
+/* Returns a uniform number in [0, bound); `bound` must not be 0. The bias, less than bound / 2^64,
+ * is not corrected. */
 static inline uint64_t gb_rng_below(struct gb_rng *rng, uint64_t bound)
 {
     return (uint64_t)(((gb_rng_wide)gb_rng_next(rng) * bound) >> 64);
 }
 
-/* Uniform in [0, 1). */
+/* Returns a uniform number in [0, 1). */
 static inline double gb_rng_unit(struct gb_rng *rng)
 {
     return (double)(gb_rng_next(rng) >> 11) * 0x1.0p-53;

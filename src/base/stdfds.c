@@ -5,9 +5,10 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-/* /dev/null would let `put /dev/stdin` and `get -o /dev/stdout` succeed, because those paths reopen
- * the file behind the descriptor. A symbolic link cannot be reopened. Without /proc those paths do
- * not resolve, so any file will do. */
+/* Opens the symbolic link /proc/self itself, as a placeholder that cannot be reopened. With
+ * /dev/null, `put /dev/stdin` and `get -o /dev/stdout` would succeed, because those paths reopen
+ * the file that the descriptor refers to. Without /proc those paths do not resolve, so any file is
+ * safe. */
 static int open_placeholder(void)
 {
     int fd = open("/proc/self", O_PATH | O_NOFOLLOW);

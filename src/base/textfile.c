@@ -1,4 +1,4 @@
-/* Text files, decoded and cut into lines: see textfile.h. */
+/* Decodes text files and splits them into lines: see textfile.h. */
 #include "base/textfile.h"
 
 #include <errno.h>
@@ -29,7 +29,9 @@ static void replace_text(struct gb_textfile *file, char *text, size_t len)
     file->len = len;
 }
 
-/* The size is not known beforehand: the file may be a pipe. realloc would leave secrets behind. */
+/* Reads the whole file into a NUL-terminated buffer. The file may be a pipe, so the buffer grows as
+ * needed. It is copied and wiped rather than reallocated, because realloc would leave secrets in
+ * freed memory. Returns 0, -EFBIG or another negative errno. */
 static int read_all(struct gb_textfile *file, int fd)
 {
     size_t capacity = 0;
@@ -54,18 +56,20 @@ static int read_all(struct gb_textfile *file, int fd)
     return -EFBIG;
 }
 
+/* Writes a code point as UTF-8, and returns its length. */
 static size_t put_utf8(char *out, uint32_t code)
 {
     static const unsigned char leads[] = {0, 0xc0, 0xe0, 0xf0};
-    size_t more = (size_t)(code >= 0x80) + (size_t)(code >= 0x800) + (size_t)(code >= 0x10000);
-    for (size_t i = more; i > 0; i--, code >>= 6) {
+    size_t trailing = (size_t)(code >= 0x80) + (size_t)(code >= 0x800) + (size_t)(code >= 0x10000);
+    for (size_t i = trailing; i > 0; i--, code >>= 6) {
         out[i] = (char)(0x80 | (code & 0x3f));
     }
-    out[0] = (char)(leads[more] | code);
-    return more + 1;
+    out[0] = (char)(leads[trailing] | code);
+    return trailing + 1;
 }
 
-/* 0 beyond the end, and for half a unit. */
+/* Returns the UTF-16 code unit at offset `at`, in the byte order that the file's mark indicates.
+ * Returns 0 if fewer than two bytes remain. */
 static uint32_t utf16_unit(const struct gb_textfile *file, size_t at)
 {
     const unsigned char *bytes = (const unsigned char *)file->text;
@@ -73,7 +77,8 @@ static uint32_t utf16_unit(const struct gb_textfile *file, size_t at)
     return at + 1 < file->len ? (uint32_t)bytes[at + high] << 8 | bytes[at + 1 - high] : 0;
 }
 
-/* What is not valid becomes a NUL, which is then reported with its line. */
+/* Converts the text from UTF-16 to UTF-8. Invalid input becomes a NUL, which gb_textfile_open then
+ * reports with its line number. */
 static int decode_utf16(struct gb_textfile *file)
 {
     char *text = calloc(1, 2 * file->len + 1);
@@ -84,6 +89,7 @@ static int decode_utf16(struct gb_textfile *file)
     for (size_t at = 2; at < file->len; at += 2) {
         uint32_t code = utf16_unit(file, at);
         uint32_t next = utf16_unit(file, at + 2);
+        /* Combine a surrogate pair. A surrogate that remains unpaired is invalid. */
         if (code >> 10 == 0xd800 >> 10 && next >> 10 == 0xdc00 >> 10) {
             code = 0x10000 + ((code & 0x3ff) << 10 | (next & 0x3ff));
             at += 2;
@@ -94,6 +100,8 @@ static int decode_utf16(struct gb_textfile *file)
     return 0;
 }
 
+/* Advances to the line that contains the first NUL, and returns -EINVAL with a message for that
+ * line. NULs in alternate bytes at the start suggest another encoding. */
 static int refuse_nul(struct gb_textfile *file, struct goblin_error *error)
 {
     size_t nul = strlen(file->text);
@@ -140,12 +148,12 @@ char *gb_textfile_next(struct gb_textfile *file)
     }
     char *line = file->text + file->at;
     size_t len = strcspn(line, "\r\n");
-    /* A file that was converted twice has CR CR LF. */
+    /* A file whose line ends were converted twice has CR CR LF, which counts as one terminator. */
     size_t returns = line[len] == '\r' ? 1 + (size_t)(line[len + 1] == '\r') : 0;
     file->at += len + (line[len + returns] == '\n' ? returns : 0) + 1;
     file->line++;
     line[len] = '\0';
-    /* Files that were concatenated have a mark on later lines too. */
+    /* A concatenation of files can have byte-order marks on later lines too. */
     while (strncmp(line, BYTE_ORDER_MARK, strlen(BYTE_ORDER_MARK)) == 0) {
         line += strlen(BYTE_ORDER_MARK);
     }

@@ -1,9 +1,10 @@
 /*
- * Small text files that people write: configuration, tokens, passwords.
+ * Reads small hand-written text files, such as configurations, tokens and passwords.
  *
- * A file is read whole and handed out line by line. It is in UTF-8 or another superset of ASCII, or
- * in UTF-16 with a byte-order mark. Lines end in LF, CR LF or CR; the last needs no end. Only line
- * ends and byte-order marks are removed. The text is wiped before its memory is freed.
+ * A file is read whole and returned line by line. It may be in UTF-8 or another superset of ASCII,
+ * or in UTF-16 with a byte-order mark. Lines end in LF, CR LF or CR, and the last line needs no
+ * terminator. Only line terminators and byte-order marks are removed. The text may be secret, so it
+ * is wiped before its memory is freed.
  */
 #ifndef GB_BASE_TEXTFILE_H
 #define GB_BASE_TEXTFILE_H
@@ -18,20 +19,26 @@ struct gb_textfile {
     const char *path; /* borrowed */
     char *text;
     size_t len;
+    /* The offset of the next line. */
     size_t at;
     unsigned line; /* the number of the line last returned, from 1 */
 };
 
-/* Errors, explained with the path: any errno of reading; -ENOMEM; -EINVAL if the file is too large
- * or is not text. After an error there is nothing to close. */
+/*
+ * Reads and decodes the file. After an error, gb_textfile_close is not needed.
+ *
+ * Errors, each with a message that names the path: any errno from reading; -ENOMEM; -EINVAL if the
+ * file is too large or is not text.
+ */
 int gb_textfile_open(struct gb_textfile *file, const char *path, struct goblin_error *error);
 void gb_textfile_close(struct gb_textfile *file);
 
-/* The next line, which the caller may modify and keep until the close; NULL after the last. */
+/* Returns the next line, or NULL after the last. The caller may modify the line, which stays valid
+ * until gb_textfile_close. */
 char *gb_textfile_next(struct gb_textfile *file);
 
-/* Prefixes the message with "PATH:LINE: " and returns `code`. Control characters, which the
- * message may quote from the file, are replaced. */
+/* Prefixes the message with "PATH:LINE: " for the line last returned, and returns `code`. It also
+ * replaces control characters, which the message may quote from the file. */
 int gb_textfile_blame(const struct gb_textfile *file, int code, struct goblin_error *error);
 
 #endif

@@ -1,5 +1,7 @@
-/* Parsing and printing of sizes, rates, durations and counts; tables of units over one number
- * reader. */
+/*
+ * Parses and formats sizes, rates, durations and counts: see units.h. The parsers share one number
+ * reader, and differ in their table of units.
+ */
 #include "base/units.h"
 
 #include <ctype.h>
@@ -18,7 +20,7 @@
 #define GIGA UINT64_C(1000000000)
 
 struct unit {
-    const char *names; /* separated by |; the first may be empty */
+    const char *names; /* separated by |; an empty first name marks the default unit */
     uint64_t factor;
 };
 
@@ -53,22 +55,23 @@ static const struct unit count_units[] = {
     {"", 1}, {"k", 1000}, {"m", MEGA}, {"g", GIGA}, {NULL, 0},
 };
 
-/* A decimal number in two parts, so that 0.1 loses nothing on its way to an integer. */
+/* A decimal number, whole + fraction / scale. Unlike a double, it represents 0.1 exactly. */
 struct decimal {
     uint64_t whole;
-    uint64_t fraction; /* over `scale` */
-    uint64_t scale;    /* a power of ten */
+    uint64_t fraction;
+    uint64_t scale; /* a power of ten */
 };
 
 enum { FRACTION_DIGITS = 9 };
 
 __extension__ typedef unsigned __int128 wide;
 
-/* Reads digits[.digits] or .digits. Returns where it stopped, or NULL with errno in *fault. */
-static const char *parse_decimal(const char *text, struct decimal *out, int *fault)
+/* Parses "digits[.digits]" or ".digits". Returns the end of the number, or NULL with -EINVAL or
+ * -ERANGE in *error. */
+static const char *parse_decimal(const char *text, struct decimal *out, int *error)
 {
     *out = (struct decimal){.scale = 1};
-    *fault = -EINVAL;
+    *error = -EINVAL;
     if (!isdigit((unsigned char)*text) && *text != '.') {
         return NULL;
     }
@@ -76,7 +79,7 @@ static const char *parse_decimal(const char *text, struct decimal *out, int *fau
         uint64_t digit = (uint64_t)(*text - '0');
         if (__builtin_mul_overflow(out->whole, 10, &out->whole) ||
             __builtin_add_overflow(out->whole, digit, &out->whole)) {
-            *fault = -ERANGE;
+            *error = -ERANGE;
             return NULL;
         }
     }
@@ -89,6 +92,7 @@ static const char *parse_decimal(const char *text, struct decimal *out, int *fau
     }
     int digits = 0;
     for (; isdigit((unsigned char)*text); text++) {
+        /* Trailing zeros do not count towards the limit on digits. */
         if (*text == '0' && strspn(text, "0") == strspn(text, "0123456789")) {
             text += strspn(text, "0");
             break;
@@ -119,20 +123,20 @@ static const struct unit *find_unit(const struct unit *units, const char *text, 
 
 /* One number with its unit. */
 struct term {
-    uint64_t value; /* rounded down */
+    uint64_t value; /* in the smallest unit, rounded down */
     uint64_t factor;
     bool is_exact;
     bool has_unit;
 };
 
-/* Moves *text behind the term. */
+/* Parses a number and its unit, and advances *text past them. Returns 0, -EINVAL or -ERANGE. */
 static int parse_term(const char **text, const struct unit *units, struct term *term)
 {
     struct decimal number;
-    int fault;
-    const char *end = parse_decimal(*text, &number, &fault);
+    int error;
+    const char *end = parse_decimal(*text, &number, &error);
     if (end == NULL) {
-        return fault;
+        return error;
     }
     const char *name = end + gb_words_blanks_len(end);
     size_t len = gb_min(gb_words_word_len(name), strcspn(name, "0123456789"));
@@ -150,14 +154,16 @@ static int parse_term(const char **text, const struct unit *units, struct term *
     return value > UINT64_MAX ? -ERANGE : 0;
 }
 
-static int parse(const char *text, const struct unit *units, uint64_t *out)
+/* Parses a text that consists of exactly one term. */
+static int parse_single_term(const char *text, const struct unit *units, uint64_t *out)
 {
     struct term term = {0};
     int result = parse_term(&text, units, &term);
     if (result != 0) {
         return result;
     }
-    /* Few decimal fractions of a binary unit are whole bytes, yet 1.2G is a clear request. */
+    /* A decimal fraction of a binary unit is rarely a whole number of bytes, yet "1.2G" is
+     * unambiguous, so sizes may be rounded. */
     bool may_round = units == size_units && term.factor > 1 && term.value > 0;
     if (*text != '\0' || !(term.is_exact || may_round)) {
         return -EINVAL;
@@ -168,12 +174,12 @@ static int parse(const char *text, const struct unit *units, uint64_t *out)
 
 int gb_units_parse_size(const char *text, uint64_t *out_bytes)
 {
-    return parse(text, size_units, out_bytes);
+    return parse_single_term(text, size_units, out_bytes);
 }
 
 int gb_units_parse_rate(const char *text, uint64_t *out_bits_per_second)
 {
-    return parse(text, rate_units, out_bits_per_second);
+    return parse_single_term(text, rate_units, out_bits_per_second);
 }
 
 int gb_units_parse_duration(const char *text, uint64_t *out_ns)
@@ -185,6 +191,8 @@ int gb_units_parse_duration(const char *text, uint64_t *out_ns)
         if (result != 0) {
             return result;
         }
+        /* Each term needs a smaller unit than the previous one. Only a single term may omit its
+         * unit. */
         bool is_alone = last_factor == UINT64_MAX && *text == '\0';
         if (!term.is_exact || term.factor >= last_factor || !(term.has_unit || is_alone)) {
             return -EINVAL;
@@ -202,7 +210,7 @@ int gb_units_parse_duration(const char *text, uint64_t *out_ns)
 
 int gb_units_parse_count(const char *text, uint64_t *out)
 {
-    return parse(text, count_units, out);
+    return parse_single_term(text, count_units, out);
 }
 
 const char *gb_units_diagnose(const char *text)
@@ -217,7 +225,7 @@ const char *gb_units_diagnose(const char *text)
     return NULL;
 }
 
-int gb_units_parse_real(const char *text, double least, double most, double *out)
+int gb_units_parse_real(const char *text, double min, double max, double *out)
 {
     if (*text == '\0' || isspace((unsigned char)*text)) {
         return -EINVAL;
@@ -228,14 +236,15 @@ int gb_units_parse_real(const char *text, double least, double most, double *out
     if (*end != '\0' || isnan(value)) {
         return -EINVAL;
     }
-    if (errno == ERANGE || value < least || value > most) {
+    if (errno == ERANGE || value < min || value > max) {
         return -ERANGE;
     }
     *out = value;
     return 0;
 }
 
-/* Three significant figures, but never fewer than the whole part. */
+/* Prints the value and unit with three significant figures, or the whole integer part if that is
+ * longer. Trailing zeros of the fraction are removed. */
 static void print_scaled(char *text, size_t text_bytes, double value, const char *unit)
 {
     int digits = value < 9.995 ? 2 : value < 99.95 ? 1 : 0;

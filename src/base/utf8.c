@@ -5,35 +5,36 @@
 
 size_t gb_utf8_length(const unsigned char *bytes, size_t len)
 {
-    static const uint32_t least[] = {0, 0, 0x80, 0x800, 0x10000};
-    size_t need = bytes[0] < 0x80             ? 1
-                  : (bytes[0] & 0xe0) == 0xc0 ? 2
-                  : (bytes[0] & 0xf0) == 0xe0 ? 3
-                  : (bytes[0] & 0xf8) == 0xf0 ? 4
-                                              : 0;
-    if (need == 0 || need > len) {
+    /* The smallest code point for each length. A lower one is an overlong form. */
+    static const uint32_t min_point[] = {0, 0, 0x80, 0x800, 0x10000};
+    size_t char_len = bytes[0] < 0x80             ? 1
+                      : (bytes[0] & 0xe0) == 0xc0 ? 2
+                      : (bytes[0] & 0xf0) == 0xe0 ? 3
+                      : (bytes[0] & 0xf8) == 0xf0 ? 4
+                                                  : 0;
+    if (char_len == 0 || char_len > len) {
         return 0;
     }
-    uint32_t point = need == 1 ? bytes[0] : bytes[0] & (0xffu >> (need + 1));
-    for (size_t i = 1; i < need; i++) {
+    uint32_t point = char_len == 1 ? bytes[0] : bytes[0] & (0xffu >> (char_len + 1));
+    for (size_t i = 1; i < char_len; i++) {
         if ((bytes[i] & 0xc0) != 0x80) {
             return 0;
         }
         point = point << 6 | (bytes[i] & 0x3fu);
     }
     bool is_surrogate = point >= 0xd800 && point <= 0xdfff;
-    return point < least[need] || point > 0x10ffff || is_surrogate ? 0 : need;
+    return point < min_point[char_len] || point > 0x10ffff || is_surrogate ? 0 : char_len;
 }
 
 bool gb_utf8_is_valid(const void *text, size_t len)
 {
     const unsigned char *bytes = text;
     for (size_t at = 0; at < len;) {
-        size_t step = gb_utf8_length(bytes + at, len - at);
-        if (step == 0) {
+        size_t char_len = gb_utf8_length(bytes + at, len - at);
+        if (char_len == 0) {
             return false;
         }
-        at += step;
+        at += char_len;
     }
     return true;
 }

@@ -5,7 +5,8 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-/* The length of the character at `bytes`, or 0 if it is malformed. `len` is at least 1. */
+/* Returns the length of the character at `bytes`, or 0 if it is malformed. `len` must be at least
+ * 1. */
 size_t gb_utf8_length(const unsigned char *bytes, size_t len);
 
 bool gb_utf8_is_valid(const void *text, size_t len);

@@ -1,4 +1,4 @@
-/* Blanks, quotes and comments: see words.h. */
+/* Splits lines into words, and recognizes blanks, quotes and comments: see words.h. */
 #include "base/words.h"
 
 #include <string.h>
@@ -11,12 +11,14 @@ static const char *const blanks[] = {
     "\u202f", "\u2060", "\u3000", "\ufeff", NULL,
 };
 
-/* Any quote of a kind closes any other: languages and editors pair them differently. */
+/* Any double quote closes any other, and likewise for single quotes, because languages and editors
+ * pair them differently. */
 static const char *const double_quotes[] = {"\"",     "\u201c", "\u201d", "\u201e", "\u00ab",
                                             "\u00bb", "\x84",   "\x93",   "\x94",   NULL};
 static const char *const single_quotes[] = {"'",    "\u2018", "\u2019", "\u201a",
                                             "\x91", "\x92",   NULL};
 
+/* Returns the length of the first of `prefixes` with which `text` starts, or 0. */
 static size_t prefix_len(const char *text, const char *const *prefixes)
 {
     for (; *prefixes != NULL; prefixes++) {
@@ -31,8 +33,8 @@ size_t gb_words_char_len(const char *text)
 {
     const unsigned char *bytes = (const unsigned char *)text;
     size_t len = bytes[0] != 0;
-    size_t most = bytes[0] >= 0xf0 ? 4 : bytes[0] >= 0xe0 ? 3 : bytes[0] >= 0xc0 ? 2 : 0;
-    while (len < most && (bytes[len] & 0xc0) == 0x80) {
+    size_t max_len = bytes[0] >= 0xf0 ? 4 : bytes[0] >= 0xe0 ? 3 : bytes[0] >= 0xc0 ? 2 : 0;
+    while (len < max_len && (bytes[len] & 0xc0) == 0x80) {
         len++;
     }
     return len;
