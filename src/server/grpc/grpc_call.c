@@ -5,7 +5,8 @@
 #include "base/clock.h"
 #include "server/grpc/grpc_session.h"
 
-#define SHORT_BYTES   256u         /* a first response so short is paid for with the call */
+/* With no output queued, a response up to this size is accepted even if the budget is used up. */
+#define SHORT_BYTES   256u
 #define BACKLOG_BYTES (8 * GB_MIB) /* of responses that the client has not taken */
 
 /* ---- buffers ------------------------------------------------------------------------------- */
