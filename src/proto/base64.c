@@ -43,7 +43,10 @@ static int digit_value(char c)
     if (c >= '0' && c <= '9') {
         return c - '0' + 52;
     }
-    return c == '+' ? 62 : c == '/' ? 63 : -1;
+    if (c == '+') {
+        return 62;
+    }
+    return c == '/' ? 63 : -1;
 }
 
 ssize_t gb_base64_decode(void *to, const char *from, size_t len)

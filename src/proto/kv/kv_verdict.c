@@ -69,6 +69,14 @@ static bool is_named_already(const struct gb_kv_status *status, uint64_t id)
     return true;
 }
 
+static const char *misplaced_name(unsigned misplaced)
+{
+    if (misplaced == GB_KV_MISPLACED_PEER) {
+        return "peer address";
+    }
+    return misplaced == GB_KV_MISPLACED_GRPC ? "gRPC address" : "addresses";
+}
+
 /* Adds the address problems that the member at position `i` has reported. Returns whether it added
  * any. */
 static bool add_address_reasons(struct gb_kv_verdict *verdict, const struct gb_kv_status *status,
@@ -80,10 +88,7 @@ static bool add_address_reasons(struct gb_kv_verdict *verdict, const struct gb_k
     char text[96];
     if (has_problem) {
         (void)snprintf(text, sizeof(text), "node %" PRIu64 " does not listen at its recorded %s",
-                       id,
-                       reach->misplaced == GB_KV_MISPLACED_PEER   ? "peer address"
-                       : reach->misplaced == GB_KV_MISPLACED_GRPC ? "gRPC address"
-                                                                  : "addresses");
+                       id, misplaced_name(reach->misplaced));
         add_reason(verdict, text);
     }
     for (unsigned j = 0; j < reach->unreached_count; j++) {
@@ -141,7 +146,11 @@ void gb_kv_verdict_reach(struct gb_kv_verdict *verdict, const struct gb_kv_statu
     if (full) {
         add_reason(verdict, "the quota is nearly used up");
     }
-    verdict->word = status->leader == 0                  ? "no quorum"
-                    : own != NULL || has_problem || full ? "degraded"
-                                                         : "healthy";
+    if (status->leader == 0) {
+        verdict->word = "no quorum";
+    } else if (own != NULL || has_problem || full) {
+        verdict->word = "degraded";
+    } else {
+        verdict->word = "healthy";
+    }
 }
