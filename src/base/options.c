@@ -52,14 +52,26 @@ static int parse_count(const struct gb_option *row, const char *text, uint64_t *
     return gb_units_parse_count(text, out);
 }
 
+/* Parses a size, duration, rate or count, according to the row's kind. */
+static int parse_number(const struct gb_option *row, const char *text, uint64_t *out)
+{
+    switch (row->kind) {
+    case GB_OPTION_SIZE:
+        return gb_units_parse_size(text, out);
+    case GB_OPTION_DURATION:
+        return gb_units_parse_duration(text, out);
+    case GB_OPTION_RATE:
+        return gb_units_parse_rate(text, out);
+    default:
+        return parse_count(row, text, out);
+    }
+}
+
 static bool store_number(struct gb_option_rejection *value, uint64_t *out)
 {
     const struct gb_option *row = value->row;
     uint64_t number = 0;
-    int result = row->kind == GB_OPTION_SIZE       ? gb_units_parse_size(value->text, &number)
-                 : row->kind == GB_OPTION_DURATION ? gb_units_parse_duration(value->text, &number)
-                 : row->kind == GB_OPTION_RATE     ? gb_units_parse_rate(value->text, &number)
-                                                   : parse_count(row, value->text, &number);
+    int result = parse_number(row, value->text, &number);
     if (result != 0) {
         value->problem = result == -ERANGE ? GB_PROBLEM_OVERFLOW : GB_PROBLEM_MALFORMED;
         return false;

@@ -247,7 +247,12 @@ int gb_units_parse_real(const char *text, double min, double max, double *out)
  * longer. Trailing zeros of the fraction are removed. */
 static void print_scaled(char *text, size_t text_bytes, double value, const char *unit)
 {
-    int digits = value < 9.995 ? 2 : value < 99.95 ? 1 : 0;
+    int digits = 0;
+    if (value < 9.995) {
+        digits = 2;
+    } else if (value < 99.95) {
+        digits = 1;
+    }
     char number[GB_UNITS_TEXT];
     (void)snprintf(number, sizeof(number), "%.*f", digits, value);
     if (digits > 0) {

@@ -3,15 +3,26 @@
 
 #include <stdint.h>
 
+/* Returns the length of the character that starts with the byte `lead`, or 0 if none can. */
+static size_t length_from_lead(unsigned char lead)
+{
+    if (lead < 0x80) {
+        return 1;
+    }
+    if ((lead & 0xe0) == 0xc0) {
+        return 2;
+    }
+    if ((lead & 0xf0) == 0xe0) {
+        return 3;
+    }
+    return (lead & 0xf8) == 0xf0 ? 4 : 0;
+}
+
 size_t gb_utf8_length(const unsigned char *bytes, size_t len)
 {
     /* The smallest code point for each length. A lower one is an overlong form. */
     static const uint32_t min_point[] = {0, 0, 0x80, 0x800, 0x10000};
-    size_t char_len = bytes[0] < 0x80             ? 1
-                      : (bytes[0] & 0xe0) == 0xc0 ? 2
-                      : (bytes[0] & 0xf0) == 0xe0 ? 3
-                      : (bytes[0] & 0xf8) == 0xf0 ? 4
-                                                  : 0;
+    size_t char_len = length_from_lead(bytes[0]);
     if (char_len == 0 || char_len > len) {
         return 0;
     }

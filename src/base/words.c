@@ -33,7 +33,14 @@ size_t gb_words_char_len(const char *text)
 {
     const unsigned char *bytes = (const unsigned char *)text;
     size_t len = bytes[0] != 0;
-    size_t max_len = bytes[0] >= 0xf0 ? 4 : bytes[0] >= 0xe0 ? 3 : bytes[0] >= 0xc0 ? 2 : 0;
+    size_t max_len = 0;
+    if (bytes[0] >= 0xf0) {
+        max_len = 4;
+    } else if (bytes[0] >= 0xe0) {
+        max_len = 3;
+    } else if (bytes[0] >= 0xc0) {
+        max_len = 2;
+    }
     while (len < max_len && (bytes[len] & 0xc0) == 0x80) {
         len++;
     }
