@@ -106,7 +106,9 @@ static int form_new_cluster(struct gb_journal *journal, struct gb_data *data,
      * without the data, to report the number of logged keys. */
     bool refused = head->data_is_empty && !recovery->force;
     int rc = refused || recovery->force ? 0 : check_roster(journal);
-    rc = rc < 0 ? rc : replay_journal(journal, refused ? NULL : data, recovery->force, &snapshot);
+    if (rc >= 0) {
+        rc = replay_journal(journal, refused ? NULL : data, recovery->force, &snapshot);
+    }
     rc = rc < 0 || refused ? rc : count_damaged(data, &recovery->damaged);
     recovery->keys = data->totals.keys;
     recovery->logged_keys = snapshot.state.totals.keys;
