@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
+
 static struct gb_expiry **heap_of(const struct gb_expiries *set)
 {
     return (struct gb_expiry **)(void *)set->heap.data;
@@ -24,6 +26,7 @@ static void set_position(struct gb_expiries *set, struct gb_expiry *expiry, size
  * order. */
 static void sift(struct gb_expiries *set, struct gb_expiry *expiry, size_t at)
 {
+    GB_DEV_ASSERT(at < heap_length(set));
     struct gb_expiry **heap = heap_of(set);
     for (; at > 0 && heap[(at - 1) / 2]->expires_ms > expiry->expires_ms; at = (at - 1) / 2) {
         set_position(set, heap[(at - 1) / 2], at);
@@ -89,6 +92,7 @@ bool gb_expiries_set(struct gb_expiries *set, struct goblin_slice key,
 /* Removes the entry from the table and frees it. The caller removes it from the heap. */
 static void destroy_entry(struct gb_expiries *set, struct gb_expiry *expiry)
 {
+    GB_DEV_ASSERT(set->bytes >= GB_EXPIRY_BYTES + expiry->entry.key.len);
     set->bytes -= GB_EXPIRY_BYTES + expiry->entry.key.len;
     gb_key_table_remove(&set->table, &expiry->entry);
     free(expiry);
@@ -96,6 +100,8 @@ static void destroy_entry(struct gb_expiries *set, struct gb_expiry *expiry)
 
 static void release_if_empty(struct gb_expiries *set)
 {
+    GB_DEV_ASSERT(set->table.count == heap_length(set));
+    GB_DEV_ASSERT(heap_length(set) > 0 || set->bytes == 0);
     if (heap_length(set) == 0) {
         gb_codec_free(&set->heap);
     }
@@ -103,6 +109,7 @@ static void release_if_empty(struct gb_expiries *set)
 
 void gb_expiries_remove(struct gb_expiries *set, struct gb_expiry *expiry)
 {
+    GB_DEV_ASSERT(expiry->position < heap_length(set) && heap_of(set)[expiry->position] == expiry);
     struct gb_expiry *last = heap_of(set)[heap_length(set) - 1];
     set->heap.len -= sizeof(void *);
     if (last != expiry) {

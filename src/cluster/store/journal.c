@@ -24,6 +24,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "cluster/store/data.h"
 
@@ -207,6 +208,7 @@ static int load_mark(struct gb_journal *journal)
 /* Adds the slot for entry last + 1, and doubles the ring if it is full. Returns 0 or -ENOMEM. */
 static int add_slot(struct gb_journal *journal, const struct gb_journal_slot *slot)
 {
+    GB_DEV_ASSERT(journal->last + 1 - journal->first <= journal->slot_count);
     if (journal->last + 1 - journal->first == journal->slot_count) {
         uint64_t count = gb_max(2 * journal->slot_count, SLOTS_MIN);
         struct gb_journal_slot *slots = calloc(count, sizeof(*slots));
@@ -228,6 +230,7 @@ static int add_slot(struct gb_journal *journal, const struct gb_journal_slot *sl
 static void uncache_entry(struct gb_journal *journal, uint64_t index)
 {
     struct gb_journal_slot *slot = gb_journal_slot(journal, index);
+    GB_DEV_ASSERT(slot->cached == NULL || journal->cached_bytes >= slot->len);
     journal->cached_bytes -= slot->cached != NULL ? slot->len : 0;
     free(slot->cached);
     slot->cached = NULL;
@@ -240,6 +243,7 @@ static int remove_entries(struct gb_journal *journal, uint64_t from, uint64_t en
     for (uint64_t index = from; index < end; index++) {
         unsigned char key[KEY_BYTES];
         uncache_entry(journal, index);
+        GB_DEV_ASSERT(journal->bytes >= gb_journal_cost(gb_journal_slot(journal, index)->len));
         journal->bytes -= gb_journal_cost(gb_journal_slot(journal, index)->len);
         rc = rc < 0 ? rc : delete_with_retry(journal, entry_key(key, index));
     }
@@ -414,6 +418,7 @@ static void cache_last_entry(struct gb_journal *journal, struct goblin_slice pay
 
 int gb_journal_append(struct gb_journal *journal, const struct gb_message_entry *entry)
 {
+    GB_DEV_ASSERT(journal->synced <= journal->last);
     uint64_t index = journal->last + 1;
     uint64_t distance = gb_min(index - journal->synced, LOW_16_BITS);
     const struct goblin_put_options options = {
@@ -438,6 +443,7 @@ int gb_journal_append(struct gb_journal *journal, const struct gb_message_entry 
  * others. The record is cleared once the deletes are synced. */
 int gb_journal_cut(struct gb_journal *journal, uint64_t index)
 {
+    GB_DEV_ASSERT(index >= journal->first);
     journal->synced = gb_min(journal->synced, index - 1);
     int rc = save_head(journal, index);
     rc = rc < 0 ? rc : remove_entries(journal, index, journal->last + 1);
@@ -448,6 +454,7 @@ int gb_journal_cut(struct gb_journal *journal, uint64_t index)
 
 int gb_journal_trim(struct gb_journal *journal, uint64_t first)
 {
+    GB_DEV_ASSERT(first >= journal->first && first <= journal->head.floor.index + 1);
     uint64_t from = journal->first;
     journal->first = first;
     int rc = save_head(journal, 0);

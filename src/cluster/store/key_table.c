@@ -6,6 +6,8 @@
 #include <xxhash.h>
 
 #include "backup/codec.h"
+#include "base/assert.h"
+#include "base/bits.h"
 
 #define FIRST_BUCKETS 16u
 
@@ -18,6 +20,7 @@ static uint64_t hash_of(const struct gb_key_table *table, struct goblin_slice ke
 
 static struct gb_key_entry **bucket_of(const struct gb_key_table *table, uint64_t hash)
 {
+    GB_DEV_ASSERT(gb_is_power_of_two(table->bucket_count));
     return &table->buckets[hash & (table->bucket_count - 1)];
 }
 
@@ -74,6 +77,7 @@ bool gb_key_table_add(struct gb_key_table *table, struct gb_key_entry *entry)
 
 bool gb_key_table_add_hashed(struct gb_key_table *table, struct gb_key_entry *entry, uint64_t hash)
 {
+    GB_DEV_ASSERT(gb_key_table_find_hashed(table, entry->key, hash) == NULL);
     if (table->count >= table->bucket_count) {
         grow(table);
     }

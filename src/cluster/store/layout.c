@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "base/explain.h"
 #include "base/units.h"
@@ -93,6 +94,9 @@ static int complete_plan(struct gb_layout_plan *plan, const char *dir, uint64_t 
     plan->dirs[0] = plan->journal_dir;
     plan->dirs[1] = plan->data_dir;
     plan_stores(plan, memory_bytes);
+    /* The subtractions in plan_stores cannot wrap around for sizes within the limits. */
+    GB_DEV_ASSERT(plan->data.memory_bytes < memory_bytes);
+    GB_DEV_ASSERT(plan->capacity.bytes < plan->data.size_bytes);
     return GOBLIN_OK;
 }
 

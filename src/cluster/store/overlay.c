@@ -13,6 +13,7 @@
 #include <xxhash.h>
 
 #include "backup/codec.h"
+#include "base/assert.h"
 #include "base/bits.h"
 
 struct gb_overlay_record {
@@ -49,6 +50,9 @@ static int grow_ring(struct gb_overlay *overlay)
 int gb_overlay_add(struct gb_overlay *overlay, struct goblin_slice key, uint64_t index,
                    const struct gb_overlay_object *object)
 {
+    /* Records are added in log order. */
+    GB_DEV_ASSERT(overlay->last == overlay->dropped ||
+                  (*ring_slot(overlay, overlay->last))->index <= index);
     if (overlay->last - overlay->dropped == overlay->capacity && grow_ring(overlay) < 0) {
         return -ENOMEM;
     }
@@ -88,8 +92,10 @@ bool gb_overlay_find(const struct gb_overlay *overlay, struct goblin_slice key,
 
 void gb_overlay_undo(struct gb_overlay *overlay, uint64_t last)
 {
+    GB_DEV_ASSERT(last >= overlay->dropped && last <= overlay->last);
     for (; overlay->last > last; overlay->last--) {
         struct gb_overlay_record *record = *ring_slot(overlay, overlay->last);
+        GB_DEV_ASSERT(overlay->buckets[record->hash % GB_OVERLAY_BUCKETS] == overlay->last);
         overlay->buckets[record->hash % GB_OVERLAY_BUCKETS] = record->older;
         free(record);
     }

@@ -20,6 +20,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
+
 /* The watches of one prefix. There is at least one, in either list. */
 struct gb_prefix_group {
     struct gb_key_entry entry; /* must be first: the table's entry is cast to this struct */
@@ -92,6 +94,7 @@ static bool is_watched(void *prefixes, struct goblin_slice key)
 static struct gb_prefix_group *create_group(struct gb_prefixes *prefixes,
                                             struct goblin_slice prefix)
 {
+    GB_DEV_ASSERT(prefix.len <= GOBLIN_KEY_MAX);
     struct gb_prefix_group *group = calloc(1, sizeof(*group) + prefix.len);
     if (group == NULL) {
         return NULL;
@@ -113,6 +116,7 @@ static struct gb_prefix_group *create_group(struct gb_prefixes *prefixes,
  * become outdated and are dropped. */
 static void destroy_group(struct gb_prefixes *prefixes, struct gb_prefix_group *group)
 {
+    GB_DEV_ASSERT(prefixes->lengths[group->entry.key.len] > 0);
     prefixes->lengths[group->entry.key.len]--;
     prefixes->groups_removed++;
     gb_key_table_remove(&prefixes->table, &group->entry);
@@ -249,6 +253,8 @@ static void handle_change(struct gb_prefixes *prefixes, const struct gb_effect *
 
 void gb_prefixes_change(struct gb_prefixes *prefixes, const struct gb_effect *effect)
 {
+    GB_DEV_ASSERT(prefixes->table.count > 0 || prefixes->expiries.bytes == 0);
+    GB_DEV_ASSERT((prefixes->table.count == 0) == LIST_EMPTY(&prefixes->groups));
     if (effect == NULL) {
         for (struct gb_prefix_group *at = LIST_FIRST(&prefixes->groups), *next = NULL; at != NULL;
              at = next) {

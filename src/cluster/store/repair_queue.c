@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "backup/codec.h"
+#include "base/assert.h"
 #include "base/bits.h"
 #include "proto/kv/kv.h"
 
@@ -29,6 +30,7 @@ static size_t next_at(const struct gb_repair_queue *queue, size_t at)
 
 static size_t find_key_locked(const struct gb_repair_queue *queue, struct goblin_slice key)
 {
+    GB_ASSERT_LOCKED(&queue->lock);
     size_t at = 0;
     while (at < queue->len && !gb_codec_equal(key_at(queue, at), key)) {
         at = next_at(queue, at);
@@ -38,6 +40,7 @@ static size_t find_key_locked(const struct gb_repair_queue *queue, struct goblin
 
 static size_t find_oldest_locked(const struct gb_repair_queue *queue, unsigned states)
 {
+    GB_ASSERT_LOCKED(&queue->lock);
     size_t at = 0;
     while (at < queue->len && (states >> queue->bytes[at] & 1) == 0) {
         at = next_at(queue, at);
@@ -53,6 +56,8 @@ static bool is_waiting(unsigned state)
 /* Removes the item at offset `at`. Returns false if there is none. */
 static bool remove_locked(struct gb_repair_queue *queue, size_t at)
 {
+    GB_ASSERT_LOCKED(&queue->lock);
+    GB_DEV_ASSERT(at <= queue->len);
     if (at == queue->len) {
         return false;
     }
@@ -62,6 +67,8 @@ static bool remove_locked(struct gb_repair_queue *queue, size_t at)
     queue->fresh -= queue->bytes[at] == GB_REPAIR_NEW;
     memmove(queue->bytes + at, queue->bytes + next, queue->len - next);
     queue->len -= next - at;
+    GB_DEV_ASSERT(queue->fresh <= queue->damaged);
+    GB_DEV_ASSERT(queue->len > 0 || (queue->damaged == 0 && queue->waiting == 0));
     return true;
 }
 
@@ -70,6 +77,7 @@ static bool remove_locked(struct gb_repair_queue *queue, size_t at)
 static void append_locked(struct gb_repair_queue *queue, struct goblin_slice key,
                           enum gb_repair_state state, uint8_t failures)
 {
+    GB_ASSERT_LOCKED(&queue->lock);
     while (queue->len + HEADER_BYTES + key.len > sizeof(queue->bytes)) {
         if (state != GB_REPAIR_NEW ||
             !remove_locked(queue, find_oldest_locked(queue, ~(1u << GB_REPAIR_NEW)))) {

@@ -5,6 +5,7 @@
 
 #include <errno.h>
 
+#include "base/assert.h"
 #include "cluster/store/data.h"
 
 #define ROSTER_FORMAT 2u
@@ -46,6 +47,7 @@ int gb_roster_load(struct gb_roster *roster, struct gb_journal *journal)
 
 int gb_roster_save(struct gb_roster *roster, struct goblin *store, uint64_t cluster_id)
 {
+    GB_DEV_ASSERT(roster->count <= GB_ROSTER_MAX);
     struct gb_outbuf out = {.data = NULL};
     gb_codec_put(&out, ROSTER_FORMAT, 1);
     gb_codec_put(&out, ++roster->serial, 8);

@@ -6,6 +6,8 @@
 
 #include <xxhash.h>
 
+#include "base/assert.h"
+
 static struct gb_watched **bucket_of(struct gb_watchers *watchers, struct goblin_slice key)
 {
     return &watchers->buckets[XXH3_64bits(key.data, key.len) % GB_WATCHERS_BUCKETS];
@@ -49,6 +51,7 @@ void gb_watchers_remove(struct gb_watchers *watchers, struct gb_watched *watched
     if (watched->link == NULL) {
         return;
     }
+    GB_DEV_ASSERT(*watched->link == watched && watchers->count > 0);
     *watched->link = watched->next;
     if (watched->next != NULL) {
         watched->next->link = watched->link;
