@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 
 #define TIMEOUT_MS_MAX  10000u
@@ -106,6 +107,7 @@ int gb_call_init(struct gb_call *call, const struct gb_kv_request *request)
     }
     call->kind = gb_kv_is_read_only(request) ? GB_CALL_READ : GB_CALL_WRITE;
     call->allow_stale &= call->kind == GB_CALL_READ;
+    GB_DEV_ASSERT(request->op_count <= UINT16_MAX && request->condition_count <= UINT16_MAX);
     gb_codec_put(out, call->kind, 1);
     gb_codec_put(out, request->condition_count, 2);
     gb_codec_put(out, request->op_count, 2);
@@ -170,6 +172,7 @@ int gb_call_decode(struct gb_kv_request *request, struct goblin_slice bytes,
 int gb_call_init_part(struct gb_call *call, const struct gb_call_part *part,
                       const struct gb_kv_request *request)
 {
+    GB_DEV_ASSERT(call->request.len == 0);
     gb_codec_put(&call->request, GB_CALL_PART, 1);
     gb_codec_put(&call->request, part->upload, 8);
     gb_codec_put(&call->request, part->offset, 8);
@@ -237,6 +240,7 @@ int gb_call_decode_admin(struct gb_kv_admin *admin, struct goblin_slice bytes)
 
 int gb_call_init_forwarded(struct gb_call *call, struct goblin_slice request)
 {
+    GB_DEV_ASSERT(call->request.len == 0);
     struct gb_inbuf in = gb_codec_reader(request);
     call->kind = (enum gb_call_kind)gb_codec_get_to(&in, 1, GB_CALL_PART);
     /* A call is forwarded at most once. */
@@ -262,6 +266,8 @@ void gb_call_set_status(struct gb_call *call, int status)
 void gb_call_add_result(struct gb_call *call, const struct gb_kv_result *result)
 {
     struct gb_outbuf *out = &call->response;
+    /* gb_call_set_status has written the header. */
+    GB_DEV_ASSERT(out->failed || out->len >= RESPONSE_HEADER);
     gb_codec_put(out, (uint64_t)result->result, 1);
     gb_codec_put(out, result->skipped, 1);
     gb_codec_put(out, result->info.marks, 1);
@@ -276,6 +282,7 @@ void gb_call_add_result(struct gb_call *call, const struct gb_kv_result *result)
 
 void gb_call_set_result(struct gb_call *call, size_t at, int result)
 {
+    GB_DEV_ASSERT(call->response.failed || at >= RESPONSE_HEADER);
     if (at < call->response.len) {
         call->response.data[at] = (unsigned char)result;
     }

@@ -3,12 +3,14 @@
 
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 
 /* ---- members ------------------------------------------------------------------------------- */
 
 void gb_effect_encode_members(struct gb_outbuf *out, const struct gb_kv_members *members)
 {
+    GB_DEV_ASSERT(members->count <= GB_KV_MEMBERS_MAX);
     gb_codec_put(out, members->count, 1);
     for (unsigned i = 0; i < members->count; i++) {
         const struct gb_kv_member *member = &members->list[i];
@@ -113,6 +115,7 @@ void gb_effect_decode_quota(struct gb_inbuf *in, struct gb_quota *quota)
 
 void gb_effect_encode_floor(struct gb_outbuf *out, const struct gb_snapshot *snapshot)
 {
+    GB_DEV_ASSERT(snapshot->members_index <= snapshot->index);
     gb_codec_put(out, snapshot->index, 8);
     gb_codec_put(out, snapshot->term, 8);
     gb_codec_put(out, snapshot->members_index, 8);

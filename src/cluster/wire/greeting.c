@@ -1,11 +1,14 @@
 /* Encodes and decodes the greeting between nodes: see greeting.h. */
 #include "cluster/wire/greeting.h"
 
+#include "base/assert.h"
+
 /* "GOGBPEER" in little-endian order. */
 #define MAGIC UINT64_C(0x5245455042474F47)
 
 void gb_greeting_encode(struct gb_outbuf *out, const struct gb_greeting *greeting)
 {
+    GB_DEV_ASSERT(greeting->used_count <= GB_ROSTER_MAX);
     gb_codec_put(out, MAGIC, 8);
     gb_codec_put(out, GB_MESSAGE_FORMAT, 1);
     gb_codec_put(out, greeting->lease_reads, 1);

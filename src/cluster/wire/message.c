@@ -1,6 +1,7 @@
 /* Encodes, decodes and validates the messages between nodes: see message.h. */
 #include "cluster/wire/message.h"
 
+#include "base/assert.h"
 #include "base/bits.h"
 
 void gb_message_encode_header(unsigned char out[GB_MESSAGE_HEADER],
@@ -56,6 +57,7 @@ bool gb_roster_next_entry(struct gb_inbuf *in, struct gb_roster_entry *entry)
 
 void gb_message_put_reach(struct gb_outbuf *out, const struct gb_message_reach *reach)
 {
+    GB_DEV_ASSERT(reach->found.unreached_count <= GB_KV_MEMBERS_MAX);
     gb_codec_put(out, reach->members_index, 8);
     gb_codec_put(out, reach->found.misplaced, 1);
     gb_codec_put(out, reach->found.unreached_count, 1);
