@@ -1,12 +1,26 @@
 /*
- * GET and HEAD where an origin stands behind the store: is what the store has good enough, and if
- * not, what is the origin asked. docs/http-cache-rules.md says it in a client's words.
+ * Handles a GET or HEAD when the store caches an origin. docs/http-cache-rules.md has the rules
+ * from a client's point of view, and http_origin.h the terms.
  *
- *     look up -> fresh -> answer from the store (http_get.c)
- *             -> stale, but it may be used -> validate behind the client, answer from the store
- *             -> none, or stale -> ask, or follow who asks
- *                                  -> answer with what comes (http_origin_answer.c)
- *                                  -> unchanged, or failed and stale will do: look up again
+ * Problem: a request must get a response that a shared cache may give it (RFC 9111), with as few
+ * requests to the origin as possible. Concurrent misses should share one fill, but only the
+ * response's headers show whether it can be shared. The event loop must not block.
+ *
+ * Method: origin_step is a state machine that runs whenever the request is resumed. Without a
+ * follower it looks up the key (handle_lookup). With a follower it acts on the state of the fill
+ * (follow_fill).
+ *
+ *     lookup -> marker             -> select the variant, look it up
+ *            -> fresh              -> serve from the store (http_get.c, http_pages.c)
+ *            -> stale, but usable  -> serve from the store, revalidate in the background
+ *            -> missing or stale   -> start or join a fill
+ *     fill   -> usable response    -> relay it (http_origin_respond.c)
+ *            -> 304, or an error that allows a stale response -> look up again and serve
+ *            -> not usable for this client -> start over, or fetch without sharing
+ *
+ * Invariants: a request follows at most one fill, plus a parked one while two responses are
+ * compared. Its key always begins with the base key. After RESTARTS_MAX restarts it no longer
+ * shares fills, so other clients cannot keep it restarting.
  */
 #include "server/http/proxy/http_origin.h"
 
@@ -18,30 +32,32 @@
 #include "server/http/proxy/http_reuse.h"
 #include "server/loop/context.h"
 
-/* How often what it finds may send a request back to the start before it asks for itself alone. */
-#define TRIES_MOST 4u
+/* After this many restarts, a request makes a fetch of its own that is not shared. */
+#define RESTARTS_MAX 4u
 
-/* For abandoned fetches to end, and the origin to notice; four times as long with each try. */
+/* Time for orphans to end and for the origin to notice. It quadruples with each restart. */
 #define CLOSE_PAUSE_MS 100
 
-static enum gb_http_outcome step(struct gb_http_conn *conn, struct gb_http_input *input);
+static enum gb_http_outcome origin_step(struct gb_http_conn *conn, struct gb_http_input *input);
 
 enum gb_http_outcome gb_http_origin_begin(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
-    /* An origin may take it for a way out of the path that it was given. */
+    /* An origin could resolve ".." to a path outside its configured URL, so only the store serves
+     * such a path. */
     if (!gb_origin_is_proxy(conn->http->origin) && gb_origin_url_has_parent(request->parts.path)) {
         request->step = gb_http_get;
         return GB_HTTP_PENDING;
     }
     int rc = gb_http_origin_create(conn);
-    request->step = step;
+    request->step = origin_step;
     if (rc < 0) {
         return gb_http_respond_error(conn, rc);
     }
     if (request->s3 == NULL) {
         return GB_HTTP_PENDING;
     }
+    /* An S3 request uses the cache fully or not at all. */
     if (request->origin->use == GB_HTTP_CACHE_SHARED) {
         return gb_http_s3_read_begin(conn);
     }
@@ -49,7 +65,7 @@ enum gb_http_outcome gb_http_origin_begin(struct gb_http_conn *conn)
     return GB_HTTP_PENDING;
 }
 
-/* ---- asking -------------------------------------------------------------------------------- */
+/* ---- starting a fetch ----------------------------------------------------------------------- */
 
 bool gb_http_origin_forget(struct gb_http_conn *conn)
 {
@@ -58,7 +74,7 @@ bool gb_http_origin_forget(struct gb_http_conn *conn)
     if (look->reading) {
         goblin_cancel(conn->http->loop->reader, &look->request);
     }
-    gb_http_body_clean(conn); /* a page may have been opened */
+    gb_http_body_clean(conn); /* a read of a page may have begun */
     if (look->reading || body->active != NULL) {
         gb_http_suspend(conn);
         return false;
@@ -70,17 +86,20 @@ bool gb_http_origin_forget(struct gb_http_conn *conn)
     return true;
 }
 
-static enum gb_http_outcome again(struct gb_http_conn *conn)
+/* Runs the state machine again after a change of state. */
+static enum gb_http_outcome run_step(struct gb_http_conn *conn)
 {
-    return step(conn, NULL);
+    return origin_step(conn, NULL);
 }
 
-static enum gb_http_outcome begin_asking(struct gb_http_conn *conn)
+/* Starts or joins a fill for a response that is missing or stale. */
+static enum gb_http_outcome begin_fetch(struct gb_http_conn *conn)
 {
     if (conn->request.look.over && !gb_http_origin_forget(conn)) {
         return GB_HTTP_PENDING;
     }
     struct gb_http_origin *origin = conn->request.origin;
+    /* Paging may be suspended for this URL. A stale record is still revalidated as a record. */
     const struct goblin_slice base = {conn->request.key, origin->base_len};
     bool has_record =
         origin->stored.state == GB_HTTP_STORED_STALE && origin->stored.kept.record.id != 0;
@@ -88,6 +107,7 @@ static enum gb_http_outcome begin_asking(struct gb_http_conn *conn)
         gb_origin_is_unpaged(conn->http->origin, base, conn->http->loop->now_ms)) {
         origin->paging = GB_HTTP_PAGING_OFF;
     }
+    /* A proxy forwards a HEAD unchanged, unless a GET can revalidate a stale response for it. */
     if (conn->request.method == GB_HTTP_HEAD && gb_origin_is_proxy(conn->http->origin) &&
         (origin->stored.state != GB_HTTP_STORED_STALE || !gb_http_origin_may_widen(conn))) {
         origin->stored.state = GB_HTTP_STORED_NONE;
@@ -95,15 +115,17 @@ static enum gb_http_outcome begin_asking(struct gb_http_conn *conn)
         origin->use = GB_HTTP_CACHE_PASS;
     }
     int rc = gb_http_origin_ask(conn);
+    /* The fetch of a page waits for memory. When the request is resumed, it repeats its lookup. */
     if (rc == -EAGAIN) {
         origin->scope = GB_HTTP_SCOPE_CLIENT;
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
     }
-    return rc < 0 ? gb_http_origin_refuse(conn, rc) : again(conn);
+    return rc < 0 ? gb_http_origin_refuse(conn, rc) : run_step(conn);
 }
 
-static enum gb_http_outcome miss(struct gb_http_conn *conn)
+/* Fetches the response when the store has none that the request could use or revalidate. */
+static enum gb_http_outcome handle_miss(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     conn->request.tier = GB_METRICS_TIER_miss;
@@ -114,12 +136,14 @@ static enum gb_http_outcome miss(struct gb_http_conn *conn)
     origin->status.forward = origin->use >= GB_HTTP_CACHE_BYPASS ? "bypass"
                              : origin->variant.len > 0           ? "vary-miss"
                                                                  : "uri-miss";
-    return begin_asking(conn);
+    return begin_fetch(conn);
 }
 
-/* ---- what the store has -------------------------------------------------------------------- */
+/* ---- evaluating the stored response --------------------------------------------------------- */
 
-static int remember(struct gb_http_origin *origin, struct goblin_slice meta, int64_t expires_ms)
+/* Copies a response's metadata to `origin->stored` and marks the response as stale, so that the
+ * next fetch revalidates it. Errors: -ENOMEM. */
+static int save_meta(struct gb_http_origin *origin, struct goblin_slice meta, int64_t expires_ms)
 {
     free(origin->stored.meta);
     origin->stored.state = GB_HTTP_STORED_NONE;
@@ -134,15 +158,17 @@ static int remember(struct gb_http_origin *origin, struct goblin_slice meta, int
     return GOBLIN_OK;
 }
 
-static int remember_stale(struct gb_http_conn *conn)
+static int save_stale_meta(struct gb_http_conn *conn)
 {
     const struct gb_http_object *object = &conn->request.look.object;
-    return remember(conn->request.origin,
-                    (struct goblin_slice){object->meta, object->info.meta_len},
-                    object->info.expires_ms);
+    return save_meta(conn->request.origin,
+                     (struct goblin_slice){object->meta, object->info.meta_len},
+                     object->info.expires_ms);
 }
 
-static enum gb_http_outcome serve(struct gb_http_conn *conn)
+/* Responds with the request's object, which is either a whole response or the record of a paged
+ * one. */
+static enum gb_http_outcome serve_object(struct gb_http_conn *conn)
 {
     conn->request.origin->phase = GB_HTTP_ORIGIN_SERVE;
     return conn->request.look.object.record.id != 0 ? gb_http_pages_serve(conn)
@@ -152,10 +178,12 @@ static enum gb_http_outcome serve(struct gb_http_conn *conn)
 static enum gb_http_outcome serve_stale(struct gb_http_conn *conn)
 {
     gb_metrics_add(conn->http->loop->metrics, GB_METRICS_origin_stale, 1);
-    return serve(conn);
+    return serve_object(conn);
 }
 
-/* Which object is meant depends on the request. `marker` may be NULL: then it is not stored. */
+/* Sets the request's key to the variant that its headers select under `vary`, and continues with
+ * that key. `marker` is NULL if `vary` came from a fill rather than from the store; the variant is
+ * then a miss. */
 static enum gb_http_outcome choose_variant(struct gb_http_conn *conn, struct gb_http_text vary,
                                            const struct gb_origin_kept *marker)
 {
@@ -169,38 +197,46 @@ static enum gb_http_outcome choose_variant(struct gb_http_conn *conn, struct gb_
     request->key_len = origin->base_len;
     if (!gb_origin_select(vary, origin->headers.lines, old, &origin->variant)) {
         gb_http_origin_restrict(origin, GB_HTTP_CACHE_ALONE);
-        return miss(conn);
+        return handle_miss(conn);
     }
     request->key_len =
         old ? gb_origin_old_variant_key(request->key, origin->base_len, &origin->variant)
             : gb_origin_variant_key(request->key, origin->base_len, origin->variant.bytes);
     origin->stored.version = 0;
+    /* A variant is valid only while the marker lists it. Markers of release 0.1 have no list. */
     bool listed = old || (marker != NULL && gb_origin_kept_lists(marker, origin->variant.bytes));
     origin->phase = listed ? GB_HTTP_ORIGIN_DISCARD : GB_HTTP_ORIGIN_UNLISTED;
-    return again(conn);
+    return run_step(conn);
 }
 
+/* Returns whether `variant` is the one that the request has selected. Both are empty without
+ * Vary. */
 static bool is_variant(const struct gb_http_origin *origin, struct gb_http_text variant)
 {
     return gb_http_text_equal(variant,
                               (struct gb_http_text){origin->variant.bytes, origin->variant.len});
 }
 
-static enum gb_http_outcome judge(struct gb_http_conn *conn, const struct gb_origin_kept *kept)
+/* Serves the stored response if it is fresh enough for the request, and otherwise revalidates
+ * it. */
+static enum gb_http_outcome check_freshness(struct gb_http_conn *conn,
+                                            const struct gb_origin_kept *kept)
 {
     struct gb_http_origin *origin = conn->request.origin;
     int64_t now_s = conn->http->loop->wall_ms / 1000;
+    /* The origin has already failed, and this version was chosen as the fallback. */
     if (origin->stored.stand_in == origin->stored.version) {
         return serve_stale(conn);
     }
     switch (gb_cache_control_use(&kept->cache, &conn->request.fields.cache_control, now_s)) {
     case GB_CACHE_FRESH:
-        return serve(conn);
+        return serve_object(conn);
+    /* Within stale-while-revalidate (RFC 5861). */
     case GB_CACHE_BEHIND:
         if (!gb_http_origin_may_widen(conn)) {
             break;
         }
-        if (remember_stale(conn) >= 0) {
+        if (save_stale_meta(conn) >= 0) {
             gb_http_origin_fetch_in_background(conn);
         }
         return serve_stale(conn);
@@ -210,17 +246,19 @@ static enum gb_http_outcome judge(struct gb_http_conn *conn, const struct gb_ori
         break;
     }
     conn->request.tier = GB_METRICS_TIER_miss;
+    /* Cache-Status reports "request" if only the client's directives demand the validation. */
     origin->status.forward = gb_cache_control_age(&kept->cache, now_s) < kept->lifetime_s &&
                                      !kept->cache.control.no_cache
                                  ? "request"
                                  : "stale";
-    if (remember_stale(conn) < 0) {
+    if (save_stale_meta(conn) < 0) {
         return gb_http_respond_error(conn, -ENOMEM);
     }
-    return begin_asking(conn);
+    return begin_fetch(conn);
 }
 
-/* With the fields that the 304 has updated, whether or not the store has taken them. */
+/* Serves an object that a 304 has just confirmed. Uses the headers as the 304 has updated them,
+ * whether or not the store has accepted that update. */
 static enum gb_http_outcome serve_validated(struct gb_http_conn *conn)
 {
     const struct gb_http_origin *origin = conn->request.origin;
@@ -229,23 +267,26 @@ static enum gb_http_outcome serve_validated(struct gb_http_conn *conn)
     info.expires_ms = (origin->stored.kept.birth_s + origin->stored.kept.kept_s) * 1000;
     gb_http_object_fill(object, &info,
                         (struct goblin_slice){origin->stored.meta, origin->stored.meta_len});
-    return object->meta != NULL ? serve(conn) : gb_http_respond_error(conn, -ENOMEM);
+    return object->meta != NULL ? serve_object(conn) : gb_http_respond_error(conn, -ENOMEM);
 }
 
-/* A cache asks the origin whatever keeps it from answering. Store mode may hold the only copy. */
-static enum gb_http_outcome decide(struct gb_http_conn *conn)
+/* Acts on a finished lookup: serves the object, selects a variant, revalidates, or fetches. */
+static enum gb_http_outcome handle_lookup(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     const struct gb_http_object *object = &conn->request.look.object;
     struct gb_origin_kept kept;
+    /* A cache treats any failed lookup as a miss. Store mode reports a read error, since the store
+     * may hold the only copy. */
     if (gb_backend_classify_read(conn->request.look.result) != GB_READ_FAILURE_OTHER &&
         conn->http->loop->context->mode == GOBLIN_MODE_STORE) {
         return gb_http_respond_read_error(conn, conn->request.look.result);
     }
     if (conn->request.look.result != GOBLIN_OK) {
         origin->stored.version = 0;
-        return miss(conn);
+        return handle_miss(conn);
     }
+    /* A 304 confirms only the version that it revalidated. */
     if (origin->stored.state == GB_HTTP_STORED_VALIDATED &&
         object->info.version == origin->stored.version) {
         return serve_validated(conn);
@@ -263,65 +304,73 @@ static enum gb_http_outcome decide(struct gb_http_conn *conn)
     if (kept.is_vary && origin->variant.len == 0) {
         return choose_variant(conn, kept.vary, &kept);
     }
+    /* The object is not from an origin. With --origin, an object that a client has put is
+     * served. */
     if (!kept.is_object) {
-        bool own =
+        bool was_put =
             !kept.is_vary && origin->variant.len == 0 && !gb_origin_is_proxy(conn->http->origin);
-        return own ? serve(conn) : miss(conn);
+        return was_put ? serve_object(conn) : handle_miss(conn);
     }
+    /* The response belongs to another variant, has lost its separate headers, or does not apply. */
     if (!is_variant(origin, kept.variant) || (!kept.is_old && kept.lines.at == NULL) ||
         !gb_http_reuse_applies(conn, &kept)) {
-        return miss(conn);
+        return handle_miss(conn);
     }
     if (kept.record.id != 0 && !gb_http_pages_are_usable(conn)) {
-        /* The pages stay for other requests, unless paging is off altogether. */
+        /* Do not replace the record, which other requests can use, unless paging is disabled. */
         if (gb_origin_options(conn->http->origin)->page_bytes > 0) {
             gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSTORED);
         }
-        return miss(conn);
+        return handle_miss(conn);
     }
+    /* The stored encoding cannot serve this request, but stays in the store for others. */
     if (kept.record.id != 0 ? !gb_http_pages_suit(conn, kept.lines)
                             : gb_http_origin_is_encoded_range(conn, kept.lines)) {
         gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSTORED);
-        return miss(conn);
+        return handle_miss(conn);
     }
-    return judge(conn, &kept);
+    return check_freshness(conn, &kept);
 }
 
-/* ---- what the origin says ------------------------------------------------------------------ */
+/* ---- evaluating the origin's response ------------------------------------------------------- */
 
-static enum gb_http_outcome look_again(struct gb_http_conn *conn)
+/* Leaves the fill and continues with a lookup in the store. */
+static enum gb_http_outcome leave_and_resolve(struct gb_http_conn *conn)
 {
     gb_http_origin_leave(conn->request.origin);
-    return again(conn);
+    return run_step(conn);
 }
 
-static enum gb_http_outcome ask_alone(struct gb_http_conn *conn)
+/* Leaves the fill and sends the client's range and conditions in a fetch that is not shared. */
+static enum gb_http_outcome fetch_unshared(struct gb_http_conn *conn)
 {
     gb_http_origin_leave(conn->request.origin);
     gb_http_origin_restrict(conn->request.origin, GB_HTTP_CACHE_ALONE);
     conn->request.origin->scope = GB_HTTP_SCOPE_CLIENT;
-    return begin_asking(conn);
+    return begin_fetch(conn);
 }
 
-static void count_try(struct gb_http_origin *origin)
+static void count_restart(struct gb_http_origin *origin)
 {
-    if (++origin->tries >= TRIES_MOST) {
+    if (++origin->tries >= RESTARTS_MAX) {
         gb_http_origin_restrict(origin, GB_HTTP_CACHE_ALONE);
     }
 }
 
-/* From the key without a variant. */
+/* Leaves the fill and starts over with a lookup of the base key. */
 static enum gb_http_outcome start_over(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
-    count_try(origin);
+    count_restart(origin);
     origin->variant.len = 0;
     origin->phase = GB_HTTP_ORIGIN_DISCARD;
     conn->request.key_len = origin->base_len;
-    return look_again(conn);
+    return leave_and_resolve(conn);
 }
 
-static enum gb_http_outcome reset(struct gb_http_conn *conn)
+/* Like start_over, but first forgets all results so far and makes origin_step the request's
+ * step. */
+static enum gb_http_outcome reset_request(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     origin->scope = GB_HTTP_SCOPE_CLIENT;
@@ -330,23 +379,25 @@ static enum gb_http_outcome reset(struct gb_http_conn *conn)
     free(origin->stored.cookies);
     origin->stored.cookies = NULL;
     conn->request.status = 0;
-    conn->request.step = step;
+    conn->request.step = origin_step;
     return start_over(conn);
 }
 
-/* Another response may have taken the stale one's place by the time that it is looked up. */
-static enum gb_http_outcome fall_back(struct gb_http_conn *conn)
+/* Serves the stale response because the origin has failed. Only its version is marked as the
+ * fallback, since another response may replace it before the next lookup. */
+static enum gb_http_outcome fall_back_to_stale(struct gb_http_conn *conn)
 {
     conn->request.origin->stored.stand_in = conn->request.origin->stored.version;
-    return look_again(conn);
+    return leave_and_resolve(conn);
 }
 
-static bool is_error(int status)
+static bool is_server_error(int status)
 {
     return status == 500 || status == 502 || status == 503 || status == 504;
 }
 
-/* It is as good as stored, and revalidating it costs less than fetching it again. */
+/* Waits until the fill has stored its response, then starts over. The body has fully arrived, so
+ * revalidating it costs less than fetching it again. */
 static enum gb_http_outcome await_stored(struct gb_http_conn *conn)
 {
     if (!gb_origin_is_over(conn->request.origin->follower)) {
@@ -356,19 +407,22 @@ static enum gb_http_outcome await_stored(struct gb_http_conn *conn)
     return start_over(conn);
 }
 
-/* The response has become a record, which may not be in the store yet. */
+/* Serves a paged object whose record the fill has just created. The record may not be in the store
+ * yet, so the request's object is built from the fill. */
 static enum gb_http_outcome serve_record(struct gb_http_conn *conn,
                                          const struct gb_origin_facts *facts)
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_origin *origin = request->origin;
+    /* The record is not being stored, or this request cannot use its pages. */
     if (!facts->keeps || !gb_http_pages_are_usable(conn) ||
         (!facts->first && !gb_http_pages_suit(conn, gb_origin_head(origin->follower)->lines))) {
         gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSTORED);
         origin->stored.state = GB_HTTP_STORED_NONE;
-        return ask_alone(conn);
+        return fetch_unshared(conn);
     }
-    /* Then the client's next request finds it, and a change can delete it. */
+    /* Wait until the record is stored, so that the client's next request finds it and a change of
+     * the object can delete it. */
     if (!gb_origin_is_over(origin->follower)) {
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
@@ -383,18 +437,21 @@ static enum gb_http_outcome serve_record(struct gb_http_conn *conn,
     origin->status.stored = true;
     origin->status.collapsed = !facts->first;
     gb_http_origin_leave(origin);
-    return request->look.object.meta != NULL ? serve(conn) : gb_http_respond_error(conn, -ENOMEM);
+    return request->look.object.meta != NULL ? serve_object(conn)
+                                             : gb_http_respond_error(conn, -ENOMEM);
 }
 
-/* Whether a request that was made for paging has brought something else than the client wants. */
-static bool is_unusable(const struct gb_http_conn *conn, const struct gb_origin_facts *facts)
+/* Returns whether the fill requested a range for paging (a page, or the first byte) and got a
+ * partial response that did not become a record. That is not the range the client wants. */
+static bool is_unwanted_part(const struct gb_http_conn *conn, const struct gb_origin_facts *facts)
 {
     const struct gb_origin_head *head = gb_origin_head(conn->request.origin->follower);
     return (facts->role == GB_ORIGIN_ROLE_PROBE || facts->role == GB_ORIGIN_ROLE_CHECK) &&
            (head->cache.status == 206 || head->cache.status == 416 || head->partial);
 }
 
-/* The response to another client's request must be validated before this one may have it. */
+/* Handles another client's response that this client may use only after validation. Sends a
+ * conditional request if that can work, and otherwise makes a fetch of its own. */
 static enum gb_http_outcome validate_shared(struct gb_http_conn *conn,
                                             const struct gb_origin_facts *facts)
 {
@@ -404,14 +461,15 @@ static enum gb_http_outcome validate_shared(struct gb_http_conn *conn,
     }
     if (!gb_http_reuse_may_confirm(conn, facts) ||
         gb_http_origin_ask_again(conn, gb_origin_head(origin->follower)->etag) < 0) {
-        return ask_alone(conn);
+        return fetch_unshared(conn);
     }
     origin->confirmation = GB_HTTP_CONFIRMING;
-    return again(conn);
+    return run_step(conn);
 }
 
-/* The client reads along with `shared`, and gets only the cookies of its own response. */
-static enum gb_http_outcome switch_to(struct gb_http_conn *conn, struct gb_origin_follower *shared)
+/* Makes `shared` the request's follower. Of its own response, the client gets only the cookies. */
+static enum gb_http_outcome switch_to_shared(struct gb_http_conn *conn,
+                                             struct gb_origin_follower *shared)
 {
     struct gb_http_origin *origin = conn->request.origin;
     gb_http_origin_keep_cookies(origin);
@@ -419,19 +477,22 @@ static enum gb_http_outcome switch_to(struct gb_http_conn *conn, struct gb_origi
     gb_http_origin_leave(origin);
     origin->follower = shared;
     origin->confirmation = GB_HTTP_CONFIRMED;
-    return again(conn);
+    return run_step(conn);
 }
 
-/* A fill that brings the same bytes as the response to the client's own request; or NULL. */
+/* Returns a follower of another fill that carries the same bytes as the response to the client's
+ * own request, or NULL. */
 static struct gb_origin_follower *find_confirmed(struct gb_http_conn *conn,
                                                  const struct gb_origin_facts *facts)
 {
     struct gb_http_origin *origin = conn->request.origin;
+    /* If this response is not stored because another fill stores the key, follow that fill. */
     if (origin->confirmation != GB_HTTP_CONFIRMING) {
-        return facts->yielded && origin->tries++ < TRIES_MOST
+        return facts->yielded && origin->tries++ < RESTARTS_MAX
                    ? gb_origin_follow_rival(origin->follower)
                    : NULL;
     }
+    /* The conditional request confirms the parked fill by a 304 or by an identical 200. */
     const struct gb_origin_head *own = gb_origin_head(origin->follower);
     bool is_same = own->cache.status != 304
                        ? gb_http_origin_matches_parked(conn)
@@ -440,33 +501,38 @@ static struct gb_origin_follower *find_confirmed(struct gb_http_conn *conn,
     return is_same ? origin->parked : NULL;
 }
 
-static enum gb_http_outcome answered(struct gb_http_conn *conn)
+/* Acts on the headers of the fill's response. Each check handles one reason not to relay that
+ * response to this client. */
+static enum gb_http_outcome handle_response(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
     int status = gb_origin_head(origin->follower)->cache.status;
     origin->status.forward_status = status;
-    if (is_error(status) && gb_http_reuse_allows_stale(conn, false)) {
-        return fall_back(conn);
+    if (is_server_error(status) && gb_http_reuse_allows_stale(conn, false)) {
+        return fall_back_to_stale(conn);
     }
-    if (origin->tries + 1 < TRIES_MOST && gb_http_origin_make_room(conn)) {
+    /* The origin may have refused because orphans use up its connection limit: retry later. */
+    if (origin->tries + 1 < RESTARTS_MAX && gb_http_origin_make_room(conn)) {
         gb_http_resume_after(conn, (int64_t)CLOSE_PAUSE_MS << 2 * origin->tries);
-        return reset(conn);
+        return reset_request(conn);
     }
+    /* The shared response is another variant. Stay in its fill meanwhile: facts.vary points into
+     * it. */
     if (!facts.first && !gb_http_reuse_matches_variant(origin, &facts)) {
-        struct gb_origin_follower *others = origin->follower;
+        struct gb_origin_follower *other_fill = origin->follower;
         origin->follower = NULL;
-        count_try(origin);
+        count_restart(origin);
         enum gb_http_outcome result = choose_variant(conn, facts.vary, NULL);
-        gb_origin_leave(others);
+        gb_origin_leave(other_fill);
         return result;
     }
     struct gb_origin_follower *shared = find_confirmed(conn, &facts);
     if (shared != NULL) {
-        return switch_to(conn, shared);
+        return switch_to_shared(conn, shared);
     }
     if (origin->confirmation == GB_HTTP_CONFIRMING) {
-        return ask_alone(conn); /* the object has changed again, or is not this client's */
+        return fetch_unshared(conn); /* the object changed again, or differs for this client */
     }
     if (!facts.first && origin->confirmation != GB_HTTP_CONFIRMED &&
         !gb_http_reuse_may_share(conn, &facts)) {
@@ -475,16 +541,18 @@ static enum gb_http_outcome answered(struct gb_http_conn *conn)
     if (facts.role == GB_ORIGIN_ROLE_RECORD) {
         return serve_record(conn, &facts);
     }
-    if (is_unusable(conn, &facts)) {
+    /* The object cannot be paged, so fetch the client's own range. */
+    if (is_unwanted_part(conn, &facts)) {
         origin->paging = GB_HTTP_PAGING_OFF;
         origin->stored.state = GB_HTTP_STORED_NONE;
-        return ask_alone(conn);
+        return fetch_unshared(conn);
     }
+    /* The fill is for the whole object, and cannot supply the client's range soon or at all. */
     if ((!facts.first || origin->scope == GB_HTTP_SCOPE_WHOLE) &&
         gb_http_reuse_needs_own_range(conn, &facts)) {
         gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSTORED);
         origin->stored.state = GB_HTTP_STORED_NONE;
-        return ask_alone(conn);
+        return fetch_unshared(conn);
     }
     if (status == 206 || status == 304 || gb_origin_head(origin->follower)->partial) {
         gb_http_origin_prefetch_whole(conn, &facts);
@@ -492,7 +560,9 @@ static enum gb_http_outcome answered(struct gb_http_conn *conn)
     return gb_http_origin_answer(conn);
 }
 
-static enum gb_http_outcome validated(struct gb_http_conn *conn)
+/* Handles a 304 for the stale response: saves the updated metadata and repeats the lookup, which
+ * then leads to serve_validated. */
+static enum gb_http_outcome handle_not_modified(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
@@ -502,40 +572,45 @@ static enum gb_http_outcome validated(struct gb_http_conn *conn)
         !(gb_http_pages_are_usable(conn) && gb_http_pages_suit(conn, kept.lines))) {
         return start_over(conn);
     }
+    /* A 304 to another client counts only if the updated response needs no validation for this
+     * one. */
     if (!facts.first &&
         !(gb_http_reuse_matches_variant(origin, &facts) && gb_http_reuse_applies(conn, &kept) &&
           gb_http_reuse_is_usable(conn, &kept.cache))) {
-        return ask_alone(conn);
+        return fetch_unshared(conn);
     }
-    if (remember(origin, facts.meta, facts.expires_ms) >= 0) {
+    if (save_meta(origin, facts.meta, facts.expires_ms) >= 0) {
         origin->stored.state = GB_HTTP_STORED_VALIDATED;
     }
     origin->stored.version = facts.version;
     origin->status.forward_status = 304;
     origin->status.collapsed = !facts.first;
-    count_try(origin);
+    count_restart(origin);
     origin->phase = GB_HTTP_ORIGIN_RESOLVE;
     if (facts.first) {
         gb_http_origin_keep_cookies(origin);
     }
-    return look_again(conn);
+    return leave_and_resolve(conn);
 }
 
-/* Those who regroup ask for the whole, or the next range or condition would part them again. */
-static enum gb_http_outcome refused(struct gb_http_conn *conn)
+/* Handles a response that only the client who started the fill may have. If the cause was that
+ * client's range, conditions or cookies, the other clients start over and share a new fill. They
+ * request the whole object, or the next range or condition would separate them again. */
+static enum gb_http_outcome handle_not_shared(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     if (gb_origin_has_left_record(origin->follower)) {
         return start_over(conn);
     }
     if (!gb_origin_may_regroup(origin->follower, origin->client.has_cookie)) {
-        return ask_alone(conn);
+        return fetch_unshared(conn);
     }
     origin->scope = gb_http_origin_may_widen(conn) ? GB_HTTP_SCOPE_WHOLE : GB_HTTP_SCOPE_CLIENT;
     return start_over(conn);
 }
 
-static enum gb_http_outcome follow(struct gb_http_conn *conn)
+/* Acts on the state of the fill that the request follows. */
+static enum gb_http_outcome follow_fill(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     switch (gb_origin_state(origin->follower)) {
@@ -543,30 +618,32 @@ static enum gb_http_outcome follow(struct gb_http_conn *conn)
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
     case GB_ORIGIN_ANSWERED:
-        return answered(conn);
+        return handle_response(conn);
+    /* The stale response is unchanged but may no longer be stored: fetch it unconditionally. */
     case GB_ORIGIN_GONE:
         origin->stored.state = GB_HTTP_STORED_NONE;
         origin->stored.version = 0;
-        return ask_alone(conn);
+        return fetch_unshared(conn);
     case GB_ORIGIN_REFUSED:
-        return refused(conn);
+        return handle_not_shared(conn);
     case GB_ORIGIN_SAME:
-        return validated(conn);
+        return handle_not_modified(conn);
     case GB_ORIGIN_FAILED:
         break;
     }
     if (gb_http_reuse_allows_stale(conn, true)) {
-        return fall_back(conn);
+        return fall_back_to_stale(conn);
     }
     return gb_http_origin_answer_failure(conn);
 }
 
-static enum gb_http_outcome step(struct gb_http_conn *conn, struct gb_http_input *input)
+/* Advances the request as far as it can go without waiting. This is the request's step. */
+static enum gb_http_outcome origin_step(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     struct gb_http_origin *origin = conn->request.origin;
     (void)input;
     if (origin->phase == GB_HTTP_ORIGIN_SERVE) {
-        return serve(conn);
+        return serve_object(conn);
     }
     if (gb_http_is_paused(conn)) {
         gb_http_suspend(conn);
@@ -579,30 +656,30 @@ static enum gb_http_outcome step(struct gb_http_conn *conn, struct gb_http_input
         origin->phase = GB_HTTP_ORIGIN_RESOLVE;
     }
     if (origin->follower != NULL) {
-        return follow(conn);
+        return follow_fill(conn);
     }
     if (origin->use >= GB_HTTP_CACHE_BYPASS || origin->phase == GB_HTTP_ORIGIN_UNLISTED) {
-        return miss(conn);
+        return handle_miss(conn);
     }
     if (!gb_http_look(conn, gb_http_wants_body(conn))) {
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
     }
-    return decide(conn);
+    return handle_lookup(conn);
 }
 
 enum gb_http_outcome gb_http_origin_again(struct gb_http_conn *conn)
 {
     conn->request.origin->phase = GB_HTTP_ORIGIN_RESOLVE;
     gb_http_origin_drop_head(conn->request.origin);
-    return conn->request.s3 != NULL ? gb_http_s3_read_again(conn) : again(conn);
+    return conn->request.s3 != NULL ? gb_http_s3_read_again(conn) : run_step(conn);
 }
 
 enum gb_http_outcome gb_http_origin_forward(struct gb_http_conn *conn)
 {
     conn->request.origin->paging = GB_HTTP_PAGING_OFF;
     gb_http_origin_restrict(conn->request.origin, GB_HTTP_CACHE_BYPASS);
-    return reset(conn);
+    return reset_request(conn);
 }
 
 enum gb_http_outcome gb_http_origin_restart(struct gb_http_conn *conn)
@@ -613,5 +690,5 @@ enum gb_http_outcome gb_http_origin_restart(struct gb_http_conn *conn)
     }
     origin->paging = GB_HTTP_PAGING_RESTARTED;
     origin->phase = GB_HTTP_ORIGIN_RESOLVE;
-    return conn->request.s3 != NULL ? gb_http_s3_read_restart(conn) : reset(conn);
+    return conn->request.s3 != NULL ? gb_http_s3_read_restart(conn) : reset_request(conn);
 }

@@ -1,20 +1,37 @@
 /*
- * Requests that an origin answers.
+ * Handles the HTTP requests that involve an origin (--origin, --proxy and --s3).
  *
- *     http_origin_request.c  their keys, and starting a fetch
- *     http_origin_headers.c  the headers that go to the origin
- *     http_origin.c          GET and HEAD: the store, the origin, or both
- *     http_origin_answer.c   answers with what the origin sends
- *     http_origin_fields.c   the origin's fields in an answer
- *     http_origin_apart.c    reading a head that lies apart from its object
- *     http_pages.c           objects that are cached in pages
- *     http_rest.c            finishing a response whose pages or stored body fail
- *     http_s3.c              signatures, with --s3
- *     http_s3_rules.c        which of its requests are cached
- *     http_s3_read.c         those requests, in place of http_origin.c
- *     http_s3_versions.c     keeping their readers on one version
- *     http_proxy.c           a proxy's routes, and requests that it only passes on
+ *     http_origin_state.h    the state of such a request
+ *     http_origin.c          GET and HEAD: chooses between the store and the origin
+ *     http_reuse.c           whether a stored or shared response may serve a request
+ *     http_origin_request.c  builds the key and starts fetches
+ *     http_origin_headers.c  builds the headers that are sent to the origin
+ *     http_origin_respond.c  relays the origin's response while it arrives
+ *     http_origin_fields.c   adds the origin's headers to a response
+ *     http_origin_apart.c    reads headers that are stored in a separate object
+ *     http_pages.c           serves objects that are cached in pages
+ *     http_remainder.c       finishes a response whose pages or stored body fail
+ *     http_s3.c              --s3: verifies and signs requests
+ *     http_s3_rules.c        --s3: which requests are cacheable
+ *     http_s3_read.c         --s3: handles cacheable requests, in place of http_origin.c
+ *     http_s3_copy.c         --s3: finds and checks the stored bytes of a version
+ *     http_s3_versions.c     --s3: keeps a download on one version
+ *     http_proxy.c           routes a proxy's requests, and forwards the uncacheable ones
  *     http_purge.c           the admin listener's purge, by URL or prefix
+ *
+ * Terms that these files share:
+ * - A request's *step* is the function that the session calls until the request has a response. A
+ *   step that must wait suspends the request. The response's *producer* writes its body.
+ * - The *request's object* is the gb_http_object that describes the response. A lookup in the store
+ *   usually fills it in.
+ * - The *base key* is the key of the URL. If responses have Vary, it holds a *marker* that lists
+ *   the *variants*, whose keys are the base key plus a suffix (origin_keys.h).
+ * - *Lines* are headers in the form "Name:value\n" (origin_head.h).
+ * - A gb_origin_kept is the parsed metadata of a stored response or marker.
+ * - A *follower* is a request's handle on a fill (origin.h). The fill is the request's *own* if the
+ *   request started it (`first` in gb_origin_facts), and otherwise another client's.
+ *
+ * Threads: the connection's event loop.
  */
 #ifndef GB_SERVER_HTTP_ORIGIN_H
 #define GB_SERVER_HTTP_ORIGIN_H
@@ -25,106 +42,140 @@
 
 /* ---- http_origin_headers.c ------------------------------------------------------------------ */
 
-/* Fills in `headers`, once. Errors: -ENOMEM, GOBLIN_EMETA. */
+/* Builds the request's `origin->headers`, unless that has been done. Errors: -ENOMEM; GOBLIN_EMETA
+ * if the headers are too long. */
 int gb_http_origin_read_fields(struct gb_http_conn *conn);
-/* Whether the client used https, to this server or to a trusted proxy in front of it. */
+/* Returns whether the client used https, to this server or to a trusted proxy in front of it. */
 bool gb_http_origin_is_secure(const struct gb_http_conn *conn);
 
 /* ---- http_origin_request.c ------------------------------------------------------------------ */
 
-/* With --origin the query belongs to the key. Errors: -ENOMEM, -EINVAL. */
+/* Appends the query to the request's key, and allocates space for a variant suffix. Errors:
+ * -ENOMEM; -EINVAL for a malformed query. */
 int gb_http_origin_key(struct gb_http_conn *conn);
-/* Gives a request whose key is made its `origin`. Errors: -ENOMEM. */
+/* Creates the request's `origin` state and decides how far the request may use the cache. The key
+ * must be complete. Errors: -ENOMEM. */
 int gb_http_origin_create(struct gb_http_conn *conn);
-/* Whether a plain GET of the whole object may be sent in the request's name. */
+/* Returns whether the request may be replaced by a plain GET of the whole object. A signature that
+ * covers the method, the range or the conditions can forbid that. */
 bool gb_http_origin_may_widen(const struct gb_http_conn *conn);
-/* Whether a proxy is asked for a range of a whole response that has these headers and is encoded.
- * Only the origin can serve that: it may compress each range by itself, or ignore ranges. */
+/* Returns whether the request is a proxied GET of a range, and the whole response, whose headers
+ * are `lines`, has a Content-Encoding. Only the origin can serve such a range, because it may
+ * compress each range separately or ignore ranges. */
 bool gb_http_origin_is_encoded_range(const struct gb_http_conn *conn, struct gb_http_text lines);
-/* Follows a fill. Errors: also -ELOOP for a request that has been here before. */
+/* Starts or joins a fill for the client's request, as `use`, `scope` and `stored` of its state
+ * prescribe, and sets the request's follower. Errors: as gb_http_origin_fetch. */
 int gb_http_origin_ask(struct gb_http_conn *conn);
-/* The same for a request that the caller describes; the client's path and fields are added. */
-int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args *ask,
+/* Starts or joins the fill that `args` describes, after adding the client's path and headers to
+ * `args`. The follower in *out resumes the connection when the fill makes progress.
+ * Errors: those of gb_origin_follow and gb_http_origin_build_headers; -ELOOP if the request has
+ * already passed through this server. */
+int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args *args,
                          struct gb_origin_follower **out);
-/* Answers with what the fault of one of these means. */
-enum gb_http_outcome gb_http_origin_refuse(struct gb_http_conn *conn, int fault);
-/* Sends the client's request, without its range and conditions, in place of the follower's, which
- * is parked. With `etag` it is conditional on a change. Errors: as gb_http_origin_ask. */
+/* Responds with the status for an error of gb_http_origin_fetch. */
+enum gb_http_outcome gb_http_origin_refuse(struct gb_http_conn *conn, int error);
+/* Moves the request's follower to `parked`, and sends the client's request again, without its range
+ * and conditions. The new fetch is neither shared nor stored. A non-empty `etag` is sent as
+ * If-None-Match. Errors: as gb_http_origin_fetch. */
 int gb_http_origin_ask_again(struct gb_http_conn *conn, struct gb_http_text etag);
+/* Fetches or revalidates the whole object for the store, unless the request forbids storing. The
+ * client's own response is unaffected, and errors are ignored. */
 void gb_http_origin_fetch_in_background(struct gb_http_conn *conn);
+/* Fetches the whole object in the background for later requests, after the origin has responded to
+ * the client's range or condition. Does nothing if the object has been stored meanwhile or would
+ * not be stored. `facts` describe the request's follower. */
 void gb_http_origin_prefetch_whole(struct gb_http_conn *conn, const struct gb_origin_facts *facts);
-/* Whether the follower's response is a 200 with the parked one's representation. */
+/* Returns whether the follower's response is a 200 with the same representation as the response of
+ * the parked follower. */
 bool gb_http_origin_matches_parked(const struct gb_http_conn *conn);
-/* Ends abandoned fetches if the origin may have refused the follower because of them. True: the
- * request is worth repeating after a pause. */
+/* Ends the object's orphans (fills without clients) if they may have made the origin refuse the
+ * follower's request as one connection too many. Returns true if the request is worth repeating
+ * after a pause. */
 bool gb_http_origin_make_room(struct gb_http_conn *conn);
-/* The client gets the cookies of the follower's response, whichever body it is sent. */
+/* Saves the Set-Cookie headers of the follower's response, so that the client gets them even if its
+ * body is served from the store or from another fill. */
 void gb_http_origin_keep_cookies(struct gb_http_origin *origin);
-/* Leaves the follower and the parked one. */
+/* Leaves the fills of the follower and of the parked follower, if there are any. */
 void gb_http_origin_leave(struct gb_http_origin *origin);
+/* Frees the request's `origin` state, if it has one. */
 void gb_http_origin_clean(struct gb_http_conn *conn);
-/* Right before a DELETE of the request's key: its variants go too, and its fills store nothing.
- * False: a fill is writing; the connection is suspended for a moment, and must call again. */
+/* Prepares a DELETE of the request's key: deletes the variants, and stops running fills from
+ * storing their responses. Returns false if a fill is already writing. The request is then
+ * suspended for a moment, and the caller must call again. */
 bool gb_http_origin_purge(struct gb_http_conn *conn);
 
 /* ---- http_origin.c -------------------------------------------------------------------------- */
 
-/* Prepares a GET or HEAD whose key is made, and gives it its step; or answers. */
+/* Sets the step of a GET or HEAD whose key is complete, or responds with an error. */
 enum gb_http_outcome gb_http_origin_begin(struct gb_http_conn *conn);
-/* Forgets what was looked up, to ask or to look again. False: its read has to end first; the
- * request is suspended until then, and must call again. */
+/* Discards the result of the previous lookup, before a fetch or another lookup. Returns false if a
+ * read from the store must end first. The request is then suspended until it has, and the caller
+ * must call again. */
 bool gb_http_origin_forget(struct gb_http_conn *conn);
-/* The object is not the one any more that was looked at: it has been forgotten. */
+/* Repeats the lookup after the object has changed between its lookup and its read. The caller has
+ * already discarded the previous result. */
 enum gb_http_outcome gb_http_origin_again(struct gb_http_conn *conn);
-/* A paged object has changed, and its record has been deleted. */
+/* Starts the request again after a paged object has changed and its record has been deleted. The
+ * second time, it forwards the request instead. */
 enum gb_http_outcome gb_http_origin_restart(struct gb_http_conn *conn);
-/* The cache cannot serve the request: sends it as it came, and relays the response. */
+/* Sends the request to the origin unchanged and relays the response, because the cache cannot serve
+ * it. */
 enum gb_http_outcome gb_http_origin_forward(struct gb_http_conn *conn);
 
-/* ---- http_origin_answer.c ------------------------------------------------------------------- */
+/* ---- http_origin_respond.c ------------------------------------------------------------------ */
 
-/* Answers with what the follower reads. */
+/* Responds with the follower's response. Applies the client's range and conditions if the origin
+ * has not. */
 enum gb_http_outcome gb_http_origin_answer(struct gb_http_conn *conn);
-/* The same with the headers and validators of look.object, which describes the same bytes. */
+/* Responds with the follower's body, but with the headers and validators of the request's object,
+ * which must describe the same bytes. */
 enum gb_http_outcome gb_http_origin_answer_object(struct gb_http_conn *conn);
-/* Writes a fill's bytes from *at to `end` (UINT64_MAX: all) as far as they have come and the client
- * takes them. Returns GB_ORIGIN_END after the last, or a negative result of gb_origin_read. */
+/* Writes a fill's bytes from *at up to `end` (UINT64_MAX: all) to the client, as far as they have
+ * arrived and the client accepts them, and advances *at. Returns GB_ORIGIN_END after the last byte,
+ * -EPIPE if the body ends before `end`, or a negative result of gb_origin_read. */
 ssize_t gb_http_origin_relay(struct gb_http_conn *conn, struct gb_origin_follower *follower,
                              uint64_t *at, uint64_t end);
-/* Answers for a follower that has failed. */
+/* Responds with 502 or 504 for a follower whose fill has failed. */
 enum gb_http_outcome gb_http_origin_answer_failure(struct gb_http_conn *conn);
 
 /* ---- http_origin_fields.c ------------------------------------------------------------------- */
 
-/* Adds an origin's lines. `type` as for gb_http_add_object; `age_s` negative: no Age. */
+/* Adds the headers of a response that is relayed from the origin. `type` is as for
+ * gb_http_add_object. A negative `age_s` omits the Age header. */
 void gb_http_origin_add_lines(struct gb_http_conn *conn, struct gb_http_response *response,
                               struct gb_http_text lines, const char *type, int64_t age_s);
-/* What gb_http_add_object does, for an object with its origin's lines; false: it has none. */
+/* Adds the origin's headers that are stored with the object, in place of those that
+ * gb_http_add_object would generate. Returns false if the object has none. */
 bool gb_http_origin_add_object(struct gb_http_conn *conn, struct gb_http_response *response,
                                const struct gb_http_object *object, const char *type);
-/* Adds what tells of the age of an old object that is an origin's; false: it is none. */
+/* Adds Age and Expires for an origin's object that is stored without its headers, as by release
+ * 0.1. Returns false if the object is not from an origin. */
 bool gb_http_origin_add_age(struct gb_http_conn *conn, struct gb_http_response *response,
                             const struct gb_http_object *object);
-/* Via and Cache-Status, for every answer to a request that has an `origin`. */
+/* Adds Via and Cache-Status. Every response to a request with `origin` state gets them. */
 void gb_http_origin_add_status(struct gb_http_conn *conn, struct gb_http_response *response);
 
 /* ---- http_origin_apart.c -------------------------------------------------------------------- */
 
-/* Replaces the metadata of the look's object by its head that lies apart, if that is there. Call it
- * until it says true, suspending in between. */
+/* Replaces the metadata of the request's object by its separately stored headers. If those are
+ * missing, the object counts as stale. Returns false while the read is pending; the caller then
+ * suspends the request and calls again. */
 bool gb_http_origin_fetch_head(struct gb_http_conn *conn);
+/* Abandons a pending read of gb_http_origin_load_head, and allows a new read. */
 void gb_http_origin_drop_head(struct gb_http_origin *origin);
 
 /* ---- http_proxy.c --------------------------------------------------------------------------- */
 
-/* Whether every request on this connection is the origin's. */
+/* Returns whether all requests on this connection belong to the proxy's origin. */
 bool gb_http_is_proxied(const struct gb_http_conn *conn);
-/* Gives such a request its key and its step; or answers. */
+/* Sets the key and the step of such a request, or responds with an error. */
 enum gb_http_outcome gb_http_proxy_begin(struct gb_http_conn *conn);
 
 /* ---- http_purge.c --------------------------------------------------------------------------- */
 
+/* Runs a request for /purge. This is the request's step. */
 enum gb_http_outcome gb_http_purge(struct gb_http_conn *conn, struct gb_http_input *input);
+/* Frees the state of the request's purge, unless the purge is still running. */
 void gb_http_purge_clean(struct gb_http_conn *conn);
 
 #endif

@@ -1,7 +1,9 @@
 /*
- * Answers with what an origin sends, as it comes: see http_origin.c.
+ * Relays the response of a fill to the client while it arrives. http_origin.c decides when.
  *
- * One range of an answer whose length is known is cut out of it as it passes.
+ * If the body's length is known, a single range is cut out of it as it passes. A client that falls
+ * behind the fill's window continues from the stored object or, if the store has failed, from a
+ * second fetch.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -14,12 +16,13 @@
 #include "server/http/proxy/http_origin.h"
 #include "server/http/proxy/http_s3_versions.h"
 
-#define BLOCK_BYTES 131072u /* copied out of a fill at once, at most */
+#define BLOCK_BYTES 131072u /* the most bytes copied out of a fill at once */
 
-/* ---- going out ----------------------------------------------------------------------------- */
+/* ---- sending the body ----------------------------------------------------------------------- */
 
-/* It fell behind what the window holds, and all is stored now. */
-static int go_to_store(struct gb_http_conn *conn)
+/* Switches the relay to the stored object, after the client has fallen behind the fill's window and
+ * the whole body has been stored. Errors: -ENOMEM. */
+static int switch_to_store(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_origin *origin = request->origin;
@@ -41,27 +44,30 @@ static int go_to_store(struct gb_http_conn *conn)
     return gb_http_body_init(conn, &rest, 1, "");
 }
 
-static bool cut(struct gb_http_conn *conn)
+/* Closes the connection in mid-response. Returns false, as the result of a producer. */
+static bool abort_response(struct gb_http_conn *conn)
 {
     gb_http_cut(conn, GB_CONN_END_broken);
     return false;
 }
 
-/* The store has failed, and what this client lacks has gone by: it is fetched once more, for it
- * alone, if the origin's tag says that it is the same. */
-static bool fetch_again(struct gb_http_conn *conn)
+/* Starts a second, unshared fetch after the store has failed and the bytes that this client needs
+ * have left the window. That is done once, and only with a strong ETag, which can show that the
+ * object is the same. Returns false if it has closed the connection instead. */
+static bool refetch_body(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     const char *etag = conn->request.look.object.etag;
     if (origin->relay.source != GB_HTTP_RELAY_FILL || etag[0] != '"') {
-        return cut(conn);
+        return abort_response(conn);
     }
     origin->relay.source = GB_HTTP_RELAY_REFETCHING;
-    return gb_http_origin_ask_again(conn, GB_HTTP_TEXT("")) >= 0 || cut(conn);
+    return gb_http_origin_ask_again(conn, GB_HTTP_TEXT("")) >= 0 || abort_response(conn);
 }
 
-/* Whether the second answer has come and is the first one's. */
-static bool look_at_second(struct gb_http_conn *conn)
+/* Returns true once the second fetch has delivered headers that match the first response. Closes
+ * the connection if they differ or the fetch fails. */
+static bool check_refetch(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     switch (gb_origin_state(origin->follower)) {
@@ -70,13 +76,13 @@ static bool look_at_second(struct gb_http_conn *conn)
     case GB_ORIGIN_ANSWERED:
         origin->relay.source = GB_HTTP_RELAY_REFETCHED;
         if (!gb_http_origin_matches_parked(conn)) {
-            return cut(conn);
+            return abort_response(conn);
         }
         gb_origin_leave(origin->parked);
         origin->parked = NULL;
         return true;
     default:
-        return cut(conn);
+        return abort_response(conn);
     }
 }
 
@@ -85,8 +91,8 @@ ssize_t gb_http_origin_relay(struct gb_http_conn *conn, struct gb_origin_followe
 {
     char block[BLOCK_BYTES];
     while (*at < end) {
-        size_t most = gb_http_response_room(conn, gb_min(sizeof(block), end - *at));
-        ssize_t len = most > 0 ? gb_origin_read(follower, *at, block, most) : GB_ORIGIN_WAIT;
+        size_t max_len = gb_http_response_room(conn, gb_min(sizeof(block), end - *at));
+        ssize_t len = max_len > 0 ? gb_origin_read(follower, *at, block, max_len) : GB_ORIGIN_WAIT;
         if (len <= 0) {
             return len == GB_ORIGIN_END && end != UINT64_MAX ? -EPIPE : len;
         }
@@ -96,13 +102,14 @@ ssize_t gb_http_origin_relay(struct gb_http_conn *conn, struct gb_origin_followe
     return GB_ORIGIN_END;
 }
 
-static bool produce(struct gb_http_conn *conn)
+/* Writes as much of the body as possible. Returns true when the body is complete. */
+static bool produce_body(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     if (origin->relay.source == GB_HTTP_RELAY_STORE) {
         return gb_http_body_produce(conn);
     }
-    if (origin->relay.source == GB_HTTP_RELAY_REFETCHING && !look_at_second(conn)) {
+    if (origin->relay.source == GB_HTTP_RELAY_REFETCHING && !check_refetch(conn)) {
         return false;
     }
     switch (gb_http_origin_relay(conn, origin->follower, &origin->relay.at, origin->relay.end)) {
@@ -111,17 +118,18 @@ static bool produce(struct gb_http_conn *conn)
     case GB_ORIGIN_WAIT:
         return false;
     case GB_ORIGIN_LOST:
-        return fetch_again(conn) && produce(conn);
+        return refetch_body(conn) && produce_body(conn);
     case GB_ORIGIN_STORED:
-        return go_to_store(conn) < 0 ? cut(conn) : gb_http_body_produce(conn);
+        return switch_to_store(conn) < 0 ? abort_response(conn) : gb_http_body_produce(conn);
     default:
-        return cut(conn);
+        return abort_response(conn);
     }
 }
 
-/* ---- which bytes --------------------------------------------------------------------------- */
+/* ---- ranges --------------------------------------------------------------------------------- */
 
-/* Sets out at and end. Returns the status. */
+/* Sets `relay.at` and `relay.end` to the bytes that the client gets. Returns the status to send:
+ * 206 or 416 if the range is applied here, and otherwise the origin's status. */
 static int choose_range(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
@@ -131,6 +139,7 @@ static int choose_range(struct gb_http_conn *conn)
     struct gb_http_ranges ranges = {.count = 0};
     origin->relay.at = 0;
     origin->relay.end = head->length;
+    /* Apply a range only to a whole 200 of known length, and only if If-Range holds. */
     if (head->cache.status != 200 || head->partial ||
         head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN || request->method != GB_HTTP_GET ||
         origin->use == GB_HTTP_CACHE_PASS || gb_http_origin_is_encoded_range(conn, head->lines) ||
@@ -154,6 +163,7 @@ static int choose_range(struct gb_http_conn *conn)
     return 206;
 }
 
+/* Adds Content-Range for a range that is applied here. */
 static void add_range(struct gb_http_conn *conn, struct gb_http_response *response, int status)
 {
     const struct gb_http_origin *origin = conn->request.origin;
@@ -169,9 +179,10 @@ static void add_range(struct gb_http_conn *conn, struct gb_http_response *respon
     }
 }
 
-/* ---- the answer ---------------------------------------------------------------------------- */
+/* ---- the response --------------------------------------------------------------------------- */
 
-/* Its validators, as conditions and ranges are judged by them. */
+/* Fills the request's object with the response's length and validators, against which conditions
+ * and ranges are evaluated. */
 static void fill_object(struct gb_http_conn *conn)
 {
     struct gb_http_object *object = &conn->request.look.object;
@@ -184,56 +195,61 @@ static void fill_object(struct gb_http_conn *conn)
         head->cache.modified_s == GB_CACHE_CONTROL_ABSENT ? -1 : head->cache.modified_s * 1000;
 }
 
-/* What is stored has an Age, as it will have from the store; otherwise only what came with one. */
+/* Adds the origin's headers. A response that is being stored gets Age and Accept-Ranges, as it will
+ * when it is served from the store. Any other response has an Age only if the origin sent one. */
 static void add_fields(struct gb_http_conn *conn, struct gb_http_response *response,
                        const char *type)
 {
     const struct gb_http_origin *origin = conn->request.origin;
     const struct gb_origin_head *head = gb_origin_head(origin->follower);
-    bool aged = origin->status.stored || head->cache.age_s != GB_CACHE_CONTROL_ABSENT;
+    bool has_age = origin->status.stored || head->cache.age_s != GB_CACHE_CONTROL_ABSENT;
     gb_http_origin_add_lines(
         conn, response, head->lines, type,
-        aged ? gb_cache_control_age(&head->cache, conn->http->loop->wall_ms / 1000) : -1);
+        has_age ? gb_cache_control_age(&head->cache, conn->http->loop->wall_ms / 1000) : -1);
     if (origin->status.stored && type != NULL && head->cache.status == 200 &&
         gb_origin_head_find(head->lines, GB_HTTP_TEXT("Accept-Ranges")).at == NULL) {
         gb_http_add_field(response, "Accept-Ranges", "bytes");
     }
 }
 
-/* The client's conditions decide, unless the origin has seen them. */
-static enum gb_http_verdict judge(struct gb_http_conn *conn)
+/* Evaluates the client's conditions against the response, unless the origin has received and
+ * evaluated them. */
+static enum gb_http_verdict evaluate_conditions(struct gb_http_conn *conn)
 {
     const struct gb_http_origin *origin = conn->request.origin;
-    bool seen =
+    bool origin_evaluated =
         origin->use == GB_HTTP_CACHE_PASS ||
         (!origin->status.collapsed && origin->scope != GB_HTTP_SCOPE_WHOLE &&
          origin->stored.state != GB_HTTP_STORED_STALE && origin->headers.conditions.len > 0);
     int status = gb_origin_head(origin->follower)->cache.status;
-    return seen || status >= 300 ? GB_HTTP_PROCEED
-                                 : gb_http_judge(conn, &conn->request.look.object, true);
+    return origin_evaluated || status >= 300
+               ? GB_HTTP_PROCEED
+               : gb_http_judge(conn, &conn->request.look.object, true);
 }
 
-static enum gb_http_outcome answer_body(struct gb_http_conn *conn)
+/* Responds with the origin's body, or with the range of it that the client requested. */
+static enum gb_http_outcome respond_with_body(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
-    int given = gb_origin_head(origin->follower)->cache.status;
+    int origin_status = gb_origin_head(origin->follower)->cache.status;
     int status = choose_range(conn);
-    bool cuts = status != given;
+    bool applies_range = status != origin_status;
     struct gb_http_response *response = NULL;
-    if (cuts && status == 416 && gb_http_is_s3(conn)) {
+    if (applies_range && status == 416 && gb_http_is_s3(conn)) {
         return gb_http_respond_text(conn, 416, "the range is outside the object");
     }
-    if (status == 204 || status == 205 || (cuts && status == 416) ||
+    if (status == 204 || status == 205 || (applies_range && status == 416) ||
         origin->relay.at == origin->relay.end) {
         response = gb_http_response_empty(conn);
     } else {
         uint64_t size = origin->relay.end == UINT64_MAX ? GB_HTTP_LENGTH_UNKNOWN
                                                         : origin->relay.end - origin->relay.at;
-        response = gb_http_response_produced(conn, size, produce);
+        response = gb_http_response_produced(conn, size, produce_body);
     }
-    conn->request.status = cuts ? status : 0;
-    add_fields(conn, response, cuts && status == 416 ? NULL : "");
-    if (cuts) {
+    /* A nonzero status makes add_fields omit the headers that do not hold for the range. */
+    conn->request.status = applies_range ? status : 0;
+    add_fields(conn, response, applies_range && status == 416 ? NULL : "");
+    if (applies_range) {
         add_range(conn, response, status);
     }
     return gb_http_respond(conn, status, response);
@@ -252,7 +268,7 @@ enum gb_http_outcome gb_http_origin_answer(struct gb_http_conn *conn)
     fill_object(conn);
     conn->request.tier =
         origin->use == GB_HTTP_CACHE_PASS ? GB_METRICS_TIER_none : GB_METRICS_TIER_miss;
-    switch (judge(conn)) {
+    switch (evaluate_conditions(conn)) {
     case GB_HTTP_NOT_MODIFIED: {
         uint64_t size = origin->status.forward_status == 200 ? conn->request.look.object.info.size
                                                              : GB_HTTP_LENGTH_UNKNOWN;
@@ -266,7 +282,7 @@ enum gb_http_outcome gb_http_origin_answer(struct gb_http_conn *conn)
     case GB_HTTP_BAD_CONDITION:
         break;
     }
-    return answer_body(conn);
+    return respond_with_body(conn);
 }
 
 enum gb_http_outcome gb_http_origin_answer_object(struct gb_http_conn *conn)
@@ -274,7 +290,8 @@ enum gb_http_outcome gb_http_origin_answer_object(struct gb_http_conn *conn)
     struct gb_http_ranges ranges;
     if (gb_http_get_select(conn, &ranges) == GB_HTTP_PENDING) {
         const struct gb_http_range range = ranges.at[0];
-        struct gb_http_response *response = gb_http_response_produced(conn, range.len, produce);
+        struct gb_http_response *response =
+            gb_http_response_produced(conn, range.len, produce_body);
         conn->request.origin->relay.at = range.first;
         conn->request.origin->relay.end = range.first + range.len;
         gb_http_get_describe(conn, response, &range);

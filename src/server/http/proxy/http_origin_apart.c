@@ -1,19 +1,24 @@
-/* Reading a head that lies apart from its object: see origin_keys.h. */
+/*
+ * Reads the headers of a response that are stored apart from its body, in a second object
+ * (origin_keys.h). That happens when they exceed an object's metadata or a 304 has updated them.
+ */
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/bits.h"
 #include "server/http/proxy/http_origin.h"
 
-/* It outlives a request that ends while it is read. */
+/* A pending read. It outlives a request that ends meanwhile. */
 struct gb_http_origin_apart {
-    struct gb_http_conn *conn; /* NULL: nobody wants it any more */
-    struct gb_edit edit;       /* that only looks */
+    struct gb_http_conn *conn; /* NULL: the request has abandoned the read */
+    struct gb_edit edit;       /* an edit that reads the object and changes nothing */
     unsigned char key[];
 };
 
-static enum gb_edit_answer take(struct gb_edit *edit, const struct goblin_info *info,
-                                struct goblin_slice meta, struct goblin_slice value)
+/* Replaces the metadata and expiry of the request's object by those of the second object. The
+ * second object's own metadata is a store version, which must be that of the request's object. */
+static enum gb_edit_answer apply_headers(struct gb_edit *edit, const struct goblin_info *info,
+                                         struct goblin_slice meta, struct goblin_slice value)
 {
     const struct gb_http_origin_apart *apart = edit->arg;
     if (apart->conn == NULL || info == NULL || value.data == NULL || meta.len != 8) {
@@ -21,14 +26,15 @@ static enum gb_edit_answer take(struct gb_edit *edit, const struct goblin_info *
     }
     struct gb_http_object *object = &apart->conn->request.look.object;
     if (gb_load_le64(meta.data) == object->info.version) {
-        struct goblin_info joined = object->info;
-        joined.expires_ms = info->expires_ms;
-        gb_http_object_fill(object, &joined, value);
+        struct goblin_info updated = object->info;
+        updated.expires_ms = info->expires_ms;
+        gb_http_object_fill(object, &updated, value);
     }
     return GB_EDIT_LEAVE;
 }
 
-static void finish(struct gb_http_origin_apart *apart)
+/* Marks the headers as read, whether or not they were found, and frees the read. */
+static void finish_read(struct gb_http_origin_apart *apart)
 {
     if (apart->conn != NULL) {
         apart->conn->request.origin->joined.pending = NULL;
@@ -37,11 +43,11 @@ static void finish(struct gb_http_origin_apart *apart)
     free(apart);
 }
 
-static void fetched(struct gb_edit *edit)
+static void on_read_done(struct gb_edit *edit)
 {
     struct gb_http_origin_apart *apart = edit->arg;
     struct gb_http_conn *conn = apart->conn;
-    finish(apart);
+    finish_read(apart);
     if (conn != NULL) {
         gb_http_resume(conn);
     }
@@ -54,7 +60,7 @@ bool gb_http_origin_fetch_head(struct gb_http_conn *conn)
     if (origin->joined.state == GB_HTTP_APART_READ || origin->joined.pending != NULL) {
         return origin->joined.pending == NULL;
     }
-    /* Until the head is there the object is as old as can be: its own fields are out of date. */
+    /* The object's own headers are out of date, so it counts as stale until the others are read. */
     request->look.object.info.expires_ms = 0;
     struct gb_http_origin_apart *apart =
         malloc(sizeof(*apart) + request->key_len + GB_ORIGIN_KEY_MORE);
@@ -67,13 +73,13 @@ bool gb_http_origin_fetch_head(struct gb_http_conn *conn)
         .key = {apart->key, gb_origin_head_key(apart->key, request->key_len)},
         .flags = GOBLIN_GET_META,
         .value_bytes = GB_ORIGIN_KEPT_MAX,
-        .decide = take,
-        .done = fetched,
+        .decide = apply_headers,
+        .done = on_read_done,
         .arg = apart,
     };
     origin->joined.pending = apart;
     if (gb_backend_edit(conn->http->loop, &apart->edit) != GB_PENDING) {
-        finish(apart);
+        finish_read(apart);
     }
     return origin->joined.state == GB_HTTP_APART_READ;
 }

@@ -1,4 +1,8 @@
-/* The origin's fields in an answer, whether they come from the store or from the origin itself. */
+/*
+ * Adds the origin's headers to a response, whether they come from the store or from a fill, and
+ * adds the cache's own headers. `type` is always as for gb_http_add_object: a Content-Type, "" for
+ * the origin's own, or NULL for a response without the object's body.
+ */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -6,7 +10,7 @@
 #include "proto/cache/origin_url.h"
 #include "server/http/proxy/http_origin.h"
 
-static bool is(struct gb_http_text name, struct gb_http_text other)
+static bool is_name(struct gb_http_text name, struct gb_http_text other)
 {
     return name.len == other.len && gb_http_text_same_name(name, other);
 }
@@ -18,15 +22,16 @@ static void read_kept(struct gb_origin_kept *kept, const struct gb_http_object *
 
 /* ---- redirects ----------------------------------------------------------------------------- */
 
-static bool begins_with(struct gb_http_text text, const char *front)
+static bool begins_with(struct gb_http_text text, const char *prefix)
 {
-    size_t len = strlen(front);
-    return text.len >= len && memcmp(text.at, front, len) == 0;
+    size_t len = strlen(prefix);
+    return text.len >= len && memcmp(text.at, prefix, len) == 0;
 }
 
-/* Where this server has the origin's `path`, which lacks its first slash: takes what a rule puts in
- * front of keys off, and returns the rule's own path. NULL: nowhere. */
-static const char *map_back(const struct gb_http_conn *conn, struct gb_http_text *path)
+/* Maps a path at the origin, without its first slash, back to a path of this server. Removes the
+ * key prefix of the request's --http-map rule from *path, and returns the rule's path prefix to put
+ * in its place. Returns NULL if the path is outside the rule. */
+static const char *map_path_to_cache(const struct gb_http_conn *conn, struct gb_http_text *path)
 {
     const struct gb_http_rule *rule = conn->request.rule;
     if (rule == NULL) {
@@ -39,7 +44,8 @@ static const char *map_back(const struct gb_http_conn *conn, struct gb_http_text
     return rule->path;
 }
 
-/* A location at the origin becomes a path at the cache. False: it is elsewhere. */
+/* Adds a Location that points into the origin as a path on the cache. Returns false, and adds
+ * nothing, if the location points elsewhere. */
 static bool add_location(struct gb_http_conn *conn, struct gb_http_response *response,
                          struct gb_http_text value)
 {
@@ -53,14 +59,14 @@ static bool add_location(struct gb_http_conn *conn, struct gb_http_response *res
     if (begins_with(path, "/") && path.at != NULL) {
         path = (struct gb_http_text){path.at + 1, path.len - 1};
     }
-    const char *front = path.at != NULL ? map_back(conn, &path) : NULL;
-    if (front == NULL) {
+    const char *prefix = path.at != NULL ? map_path_to_cache(conn, &path) : NULL;
+    if (prefix == NULL) {
         return false;
     }
-    /* Two slashes would name another host. */
-    bool guard = front[1] == '\0' && (begins_with(path, "/") || begins_with(path, "\\"));
+    /* A path that begins with two slashes would name another host, so "/." is put before it. */
+    bool needs_dot = prefix[1] == '\0' && (begins_with(path, "/") || begins_with(path, "\\"));
     char *text = NULL;
-    if (asprintf(&text, "%s%s%.*s", guard ? "/." : "", front, (int)path.len, path.at) < 0) {
+    if (asprintf(&text, "%s%s%.*s", needs_dot ? "/." : "", prefix, (int)path.len, path.at) < 0) {
         gb_http_cut(conn, GB_CONN_END_session);
         return true;
     }
@@ -69,62 +75,66 @@ static bool add_location(struct gb_http_conn *conn, struct gb_http_response *res
     return true;
 }
 
-/* ---- lines --------------------------------------------------------------------------------- */
+/* ---- the origin's headers ------------------------------------------------------------------- */
 
-/* Whether the answer that is being made has no use for the field, or says something else. */
+/* Returns whether an origin's header must be omitted, because the response has no use for it or the
+ * cache writes its own value. */
 static bool is_superseded(const struct gb_http_conn *conn, struct gb_http_text name,
                           const char *type)
 {
-    int status = conn->request.status; /* only of what is cut here */
+    int status = conn->request.status; /* 206 or 416 only if the cache applies the range */
     if ((status == 206 || status == 416) && gb_origin_head_is_checksum(name)) {
         return true;
     }
     if (name.len < 8 ||
         !gb_http_text_same_name((struct gb_http_text){name.at, 8}, GB_HTTP_TEXT("Content-"))) {
-        return is(name, GB_HTTP_TEXT("Age"));
+        return is_name(name, GB_HTTP_TEXT("Age"));
     }
-    if (is(name, GB_HTTP_TEXT("Content-Type"))) {
+    if (is_name(name, GB_HTTP_TEXT("Content-Type"))) {
         return type == NULL || type[0] != '\0';
     }
-    if (is(name, GB_HTTP_TEXT("Content-Range"))) {
+    if (is_name(name, GB_HTTP_TEXT("Content-Range"))) {
         return type == NULL || conn->request.status == 206;
     }
-    return type == NULL && (is(name, GB_HTTP_TEXT("Content-Encoding")) ||
-                            is(name, GB_HTTP_TEXT("Content-Language")));
+    return type == NULL && (is_name(name, GB_HTTP_TEXT("Content-Encoding")) ||
+                            is_name(name, GB_HTTP_TEXT("Content-Language")));
 }
 
-/* With `stored`, all lines are known to pass. Returns whether they have Accept-Ranges. */
-static bool add_all(struct gb_http_conn *conn, struct gb_http_response *response,
-                    struct gb_http_text lines, const char *type, bool stored)
+/* Adds the headers in `lines` that belong in the response. With `stored`, they come from the store,
+ * which holds no hop-by-hop headers. Returns whether Accept-Ranges was among them. */
+static bool add_origin_lines(struct gb_http_conn *conn, struct gb_http_response *response,
+                             struct gb_http_text lines, const char *type, bool stored)
 {
     struct gb_http_text name;
     struct gb_http_text value;
-    bool ranges = false;
-    /* S3's clients set their clocks by the Date, so a stored one gives way to the present time. */
+    bool has_accept_ranges = false;
+    /* S3 clients set their clocks by Date, so the present time replaces a stored Date. */
     const bool omits_date = stored && gb_http_is_s3(conn);
     for (struct gb_http_text rest = lines; gb_origin_head_next(&rest, &name, &value);) {
-        if (is_superseded(conn, name, type) || (omits_date && is(name, GB_HTTP_TEXT("Date"))) ||
+        if (is_superseded(conn, name, type) ||
+            (omits_date && is_name(name, GB_HTTP_TEXT("Date"))) ||
             (!stored && !gb_origin_head_passes(lines, name)) ||
-            (is(name, GB_HTTP_TEXT("Location")) && add_location(conn, response, value))) {
+            (is_name(name, GB_HTTP_TEXT("Location")) && add_location(conn, response, value))) {
             continue;
         }
-        ranges = ranges || is(name, GB_HTTP_TEXT("Accept-Ranges"));
+        has_accept_ranges = has_accept_ranges || is_name(name, GB_HTTP_TEXT("Accept-Ranges"));
         gb_http_add_line(response, name, value);
     }
     if (type != NULL && type[0] != '\0') {
         gb_http_add_field(response, "Content-Type", type);
     }
     response->relayed = conn->request.origin != NULL;
-    return ranges;
+    return has_accept_ranges;
 }
 
+/* Adds the Set-Cookie headers that gb_http_origin_keep_cookies has saved. `origin` may be NULL. */
 static void add_cookies(const struct gb_http_origin *origin, struct gb_http_response *response)
 {
     struct gb_http_text lines = gb_http_text_of(origin != NULL ? origin->stored.cookies : NULL);
     struct gb_http_text name;
     struct gb_http_text value;
     while (gb_origin_head_next(&lines, &name, &value)) {
-        if (is(name, GB_HTTP_TEXT("Set-Cookie"))) {
+        if (is_name(name, GB_HTTP_TEXT("Set-Cookie"))) {
             gb_http_add_line(response, name, value);
         }
     }
@@ -133,7 +143,7 @@ static void add_cookies(const struct gb_http_origin *origin, struct gb_http_resp
 void gb_http_origin_add_lines(struct gb_http_conn *conn, struct gb_http_response *response,
                               struct gb_http_text lines, const char *type, int64_t age_s)
 {
-    (void)add_all(conn, response, lines, type, false);
+    (void)add_origin_lines(conn, response, lines, type, false);
     add_cookies(conn->request.origin, response);
     if (age_s >= 0) {
         gb_http_add_number(response, "Age", (uint64_t)age_s);
@@ -157,7 +167,8 @@ bool gb_http_origin_add_object(struct gb_http_conn *conn, struct gb_http_respons
     if (kept.lines.at == NULL) {
         return false;
     }
-    if (!add_all(conn, response, kept.lines, type, true) && type != NULL && object->status == 200) {
+    if (!add_origin_lines(conn, response, kept.lines, type, true) && type != NULL &&
+        object->status == 200) {
         gb_http_add_field(response, "Accept-Ranges", "bytes");
     }
     add_cookies(conn->request.origin, response);
@@ -180,9 +191,9 @@ bool gb_http_origin_add_age(struct gb_http_conn *conn, struct gb_http_response *
     return true;
 }
 
-/* ---- this cache's own ---------------------------------------------------------------------- */
+/* ---- the cache's own headers ---------------------------------------------------------------- */
 
-/* RFC 9211. */
+/* RFC 9211 defines Cache-Status. */
 void gb_http_origin_add_status(struct gb_http_conn *conn, struct gb_http_response *response)
 {
     const struct gb_http_origin *origin = conn->request.origin;

@@ -1,4 +1,8 @@
-/* Which of a client's headers go to the origin, and those that the cache adds. */
+/*
+ * Builds the headers for the origin: selects those of the client's headers that are forwarded, and
+ * adds the cache's own. They are sorted into the four groups of gb_origin_fetch_args, so that each
+ * fetch can choose whether to send the client's range and conditions.
+ */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -8,15 +12,18 @@
 #include "server/http/proxy/http_origin.h"
 #include "server/origin/origin_s3.h"
 
-/* Of a block of lines, of which there are six at a time. */
+/* Capacity of a block. The six blocks are on the stack together. */
 #define BLOCK_BYTES GB_ORIGIN_HEAD_MAX
 
+/* A buffer of header lines. `full` means that some text did not fit. */
 struct block {
     char *text;
     size_t len;
     bool full;
 };
 
+/* The blocks. ALL holds the client's headers as received, the next four become the members of
+ * gb_http_origin_headers, and LIST is scratch space for one comma-separated value. */
 enum { ALL, LINES, EXTRA, RANGE, CONDITIONS, LIST, BLOCKS };
 
 static void add_text(struct block *block, struct gb_http_text text)
@@ -41,27 +48,31 @@ static struct gb_http_text text_of(const struct block *block)
     return (struct gb_http_text){block->text, block->len};
 }
 
-static inline bool is(struct gb_http_text name, const char *other)
+static inline bool is_name(struct gb_http_text name, const char *other)
 {
     return gb_http_text_same_name(name, gb_http_text_of(other));
 }
 
-/* Otherwise X-Forwarded-Proto passes as it came. */
-static bool states_scheme(const struct gb_http_conn *conn)
+/* Returns whether the cache writes X-Forwarded-Proto itself. Otherwise a proxy forwards the
+ * client's header unchanged. */
+static bool writes_scheme(const struct gb_http_conn *conn)
 {
     const struct gb_origin_options *options = gb_origin_options(conn->http->origin);
     return options->preserve_host || options->trusted_proxy_count > 0;
 }
 
+/* Returns whether Accept-Encoding is reduced to a canonical list, so that more clients share a
+ * variant. Signed and S3 requests are exempt. */
 static bool reduces_encodings(const struct gb_http_conn *conn)
 {
     return conn->request.s3 == NULL &&
            conn->request.origin->client.signs == GB_ORIGIN_SIGNED_NOTHING;
 }
 
-/* The block that a field belongs in; ALL: it is not sent as it came. */
-static unsigned place_of(const struct gb_http_conn *conn, struct gb_http_text name,
-                         struct gb_http_text all)
+/* Returns the block for a header of the client. ALL means that the header is not forwarded
+ * unchanged: it is dropped, or sort_fields writes a replacement. */
+static unsigned choose_block(const struct gb_http_conn *conn, struct gb_http_text name,
+                             struct gb_http_text all)
 {
     const struct gb_http_origin *origin = conn->request.origin;
     const struct gb_http_fields *fields = &conn->request.fields;
@@ -69,33 +80,37 @@ static unsigned place_of(const struct gb_http_conn *conn, struct gb_http_text na
         return ALL;
     }
     if (origin->use != GB_HTTP_CACHE_PASS && fields->range.at != NULL &&
-        (is(name, "Range") || is(name, "If-Range"))) {
+        (is_name(name, "Range") || is_name(name, "If-Range"))) {
         return RANGE;
     }
-    if (is(name, "Accept-Encoding") && reduces_encodings(conn)) {
+    if (is_name(name, "Accept-Encoding") && reduces_encodings(conn)) {
         return ALL;
     }
+    /* With --origin, only the headers that may select a variant are sent, and Authorization. */
     if (!gb_origin_is_proxy(conn->http->origin)) {
-        return gb_origin_head_asks(name) || (origin->client.authorized && is(name, "Authorization"))
+        return gb_origin_head_asks(name) ||
+                       (origin->client.authorized && is_name(name, "Authorization"))
                    ? LINES
                    : ALL;
     }
-    if (is(name, "Expect") || is(name, "Content-Length")) { /* libcurl frames a body itself */
-        bool framed = is(name, "Content-Length") && origin->use == GB_HTTP_CACHE_PASS &&
+    if (is_name(name, "Expect") ||
+        is_name(name, "Content-Length")) { /* libcurl frames the body itself */
+        bool framed = is_name(name, "Content-Length") && origin->use == GB_HTTP_CACHE_PASS &&
                       conn->request.method != GB_HTTP_HEAD;
+        /* A signature may cover these headers, so a signed request keeps them. */
         return origin->client.signs >= GB_ORIGIN_SIGNED_FIELDS && !framed ? LINES : ALL;
     }
-    if (is(name, "Host") || is(name, "Via") || is(name, "X-Forwarded-For") ||
-        (is(name, "X-Forwarded-Proto") && states_scheme(conn)) ||
+    if (is_name(name, "Host") || is_name(name, "Via") || is_name(name, "X-Forwarded-For") ||
+        (is_name(name, "X-Forwarded-Proto") && writes_scheme(conn)) ||
         !gb_origin_head_passes(all, name)) {
         return ALL;
     }
-    bool condition = is(name, "If-None-Match") || is(name, "If-Modified-Since") ||
-                     is(name, "If-Match") || is(name, "If-Unmodified-Since");
+    bool condition = is_name(name, "If-None-Match") || is_name(name, "If-Modified-Since") ||
+                     is_name(name, "If-Match") || is_name(name, "If-Unmodified-Since");
     return condition && origin->use != GB_HTTP_CACHE_PASS ? CONDITIONS : LINES;
 }
 
-/* One line: the list that came under this name, and `own` after it. */
+/* Adds one line to block `to`: the client's values for the header `name`, followed by `own`. */
 static void add_to_list(struct block *blocks, unsigned to, struct gb_http_text name,
                         struct gb_http_text own)
 {
@@ -108,7 +123,7 @@ static void add_to_list(struct block *blocks, unsigned to, struct gb_http_text n
     add_line(&blocks[to], name, text_of(list));
 }
 
-/* Without port and brackets. */
+/* Returns a peer's address without port and brackets. */
 static struct gb_http_text address_of(const char *peer)
 {
     const char *colon = strrchr(peer, ':');
@@ -119,7 +134,8 @@ static struct gb_http_text address_of(const char *peer)
     return (struct gb_http_text){peer + bracket, (size_t)(colon - peer) - 2 * bracket};
 }
 
-/* The last value is the nearest proxy's; its client may have written the others. */
+/* Uses the last value of X-Forwarded-Proto, which the nearest proxy wrote. That proxy's client may
+ * have written the others. */
 bool gb_http_origin_is_secure(const struct gb_http_conn *conn)
 {
     struct gb_http_text scheme = {NULL, 0};
@@ -128,24 +144,26 @@ bool gb_http_origin_is_secure(const struct gb_http_conn *conn)
          gb_http_text_next(&rest, &element);) {
         scheme = element;
     }
-    if ((is(scheme, "https") || is(scheme, "http")) &&
+    if ((is_name(scheme, "https") || is_name(scheme, "http")) &&
         gb_origin_trusts(conn->http->origin, address_of(gb_conn_peer(conn->socket)))) {
-        return is(scheme, "https");
+        return is_name(scheme, "https");
     }
     return conn->listener->tls;
 }
 
+/* Adds Host and X-Forwarded-Proto if the options call for them. */
 static void add_site(const struct gb_http_conn *conn, struct block *lines)
 {
     if (gb_origin_options(conn->http->origin)->preserve_host && conn->request.fields.host.len > 0) {
         add_line(lines, GB_HTTP_TEXT("Host"), conn->request.fields.host);
     }
-    if (states_scheme(conn)) {
+    if (writes_scheme(conn)) {
         add_line(lines, GB_HTTP_TEXT("X-Forwarded-Proto"),
                  gb_http_origin_is_secure(conn) ? GB_HTTP_TEXT("https") : GB_HTTP_TEXT("http"));
     }
 }
 
+/* Adds the reduced Accept-Encoding, if the client sent that header. */
 static void add_encodings(struct block *blocks)
 {
     const struct gb_http_text name = GB_HTTP_TEXT("Accept-Encoding");
@@ -159,6 +177,8 @@ static void add_encodings(struct block *blocks)
     add_line(&blocks[LINES], name, gb_http_encoding_reduce(text_of(&blocks[LIST]), class));
 }
 
+/* Distributes the headers in blocks[ALL] over the other blocks, and adds the cache's own. Also
+ * detects a forwarding loop. */
 static void sort_fields(struct gb_http_conn *conn, struct block *blocks)
 {
     struct gb_http_origin *origin = conn->request.origin;
@@ -168,12 +188,12 @@ static void sort_fields(struct gb_http_conn *conn, struct block *blocks)
     struct gb_http_text name;
     struct gb_http_text value;
     for (struct gb_http_text rest = all; gb_origin_head_next(&rest, &name, &value);) {
-        unsigned place = place_of(conn, name, all);
-        if (place != ALL && (proxy || value.len > 0)) {
-            add_line(&blocks[place], name, value);
+        unsigned target = choose_block(conn, name, all);
+        if (target != ALL && (proxy || value.len > 0)) {
+            add_line(&blocks[target], name, value);
         }
         origin->headers.loops |=
-            is(name, "Via") && gb_origin_head_names(value, gb_http_text_of(own));
+            is_name(name, "Via") && gb_origin_head_names(value, gb_http_text_of(own));
     }
     char via[64];
     (void)snprintf(via, sizeof(via), "1.1 %s", own);
@@ -181,7 +201,7 @@ static void sort_fields(struct gb_http_conn *conn, struct block *blocks)
     if (proxy) {
         const struct gb_http_text address = address_of(gb_conn_peer(conn->socket));
         add_to_list(blocks, LINES, GB_HTTP_TEXT("X-Forwarded-For"),
-                    is(address, "unix") ? GB_HTTP_TEXT("unknown") : address);
+                    is_name(address, "unix") ? GB_HTTP_TEXT("unknown") : address);
     } else if (conn->request.fields.cache_control.no_cache) {
         add_line(&blocks[EXTRA], GB_HTTP_TEXT("Cache-Control"), GB_HTTP_TEXT("no-cache"));
     }
@@ -193,9 +213,9 @@ static void sort_fields(struct gb_http_conn *conn, struct block *blocks)
         add_line(&blocks[LINES], GB_HTTP_TEXT(GB_ORIGIN_S3_IDENTITY),
                  gb_http_s3_identity(conn->request.s3));
     }
-    /* The whole object is that range, and can be stored. */
+    /* The range "bytes=0-" is the whole object. Drop it, so that the response can be stored. */
     if (!proxy && origin->client.signs < GB_ORIGIN_SIGNED_FIELDS &&
-        is(conn->request.fields.range, "bytes=0-")) {
+        is_name(conn->request.fields.range, "bytes=0-")) {
         blocks[RANGE].len = 0;
     }
 }
@@ -223,6 +243,7 @@ int gb_http_origin_read_fields(struct gb_http_conn *conn)
             return GOBLIN_EMETA;
         }
     }
+    /* Copy the four groups into one allocation. */
     char *to = origin->headers.memory = malloc(len + 1);
     struct gb_http_text *const out[] = {&origin->headers.lines, &origin->headers.extra,
                                         &origin->headers.range, &origin->headers.conditions};

@@ -1,4 +1,7 @@
-/* A request's key at the origin, and starting a fetch for it. */
+/*
+ * Creates and frees a request's origin state, builds its key and its path at the origin, and starts
+ * its fetches.
+ */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -8,10 +11,12 @@
 #include "proto/cache/origin_site.h"
 #include "server/http/proxy/http_origin.h"
 
-/* ---- the client ---------------------------------------------------------------------------- */
+/* ---- the client's credentials and cookies --------------------------------------------------- */
 
-static void see_field(const struct gb_http_conn *conn, struct gb_http_text name,
-                      struct gb_http_text value)
+/* Updates `origin->client` with the signature or cookies in one request header. Without --proxy
+ * only Authorization matters, since the origin gets no other such header. */
+static void inspect_header(const struct gb_http_conn *conn, struct gb_http_text name,
+                           struct gb_http_text value)
 {
     const struct gb_origin_options *options = gb_origin_options(conn->http->origin);
     struct gb_http_origin *origin = conn->request.origin;
@@ -20,8 +25,8 @@ static void see_field(const struct gb_http_conn *conn, struct gb_http_text name,
                              gb_http_text_same_name(name, GB_HTTP_TEXT("Authorization")))) {
         return;
     }
-    const enum gb_origin_signed signs = gb_origin_client_signed_field(name, value);
-    client->signs = signs > client->signs ? signs : client->signs;
+    const enum gb_origin_signed signed_parts = gb_origin_client_signed_field(name, value);
+    client->signs = signed_parts > client->signs ? signed_parts : client->signs;
     if (gb_http_text_same_name(name, GB_HTTP_TEXT("Cookie"))) {
         client->has_cookie = true;
         for (unsigned i = 0; i < options->bypass_cookie_count; i++) {
@@ -31,7 +36,8 @@ static void see_field(const struct gb_http_conn *conn, struct gb_http_text name,
     }
 }
 
-static bool is_particular(const struct gb_http_conn *conn)
+/* Returns whether the request has a range or a condition. */
+static bool has_range_or_condition(const struct gb_http_conn *conn)
 {
     const struct gb_http_fields *fields = &conn->request.fields;
     return fields->range.at != NULL || fields->if_range.at != NULL || gb_http_has_conditions(conn);
@@ -39,9 +45,9 @@ static bool is_particular(const struct gb_http_conn *conn)
 
 bool gb_http_origin_may_widen(const struct gb_http_conn *conn)
 {
-    const enum gb_origin_signed signs = conn->request.origin->client.signs;
-    return (signs < GB_ORIGIN_SIGNED_METHOD || conn->request.method == GB_HTTP_GET) &&
-           (signs < GB_ORIGIN_SIGNED_FIELDS || !is_particular(conn));
+    const enum gb_origin_signed signed_parts = conn->request.origin->client.signs;
+    return (signed_parts < GB_ORIGIN_SIGNED_METHOD || conn->request.method == GB_HTTP_GET) &&
+           (signed_parts < GB_ORIGIN_SIGNED_FIELDS || !has_range_or_condition(conn));
 }
 
 bool gb_http_origin_is_encoded_range(const struct gb_http_conn *conn, struct gb_http_text lines)
@@ -53,7 +59,7 @@ bool gb_http_origin_is_encoded_range(const struct gb_http_conn *conn, struct gb_
 
 /* ---- key and path -------------------------------------------------------------------------- */
 
-static bool is_query(struct gb_http_text query)
+static bool is_valid_query(struct gb_http_text query)
 {
     for (size_t i = 0; i < query.len; i++) {
         unsigned char c = (unsigned char)query.at[i];
@@ -68,7 +74,7 @@ int gb_http_origin_key(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     const struct gb_http_text query = request->parts.query;
-    if (query.at != NULL && !is_query(query)) {
+    if (query.at != NULL && !is_valid_query(query)) {
         return -EINVAL;
     }
     unsigned char *key =
@@ -85,7 +91,7 @@ int gb_http_origin_key(struct gb_http_conn *conn)
     return GOBLIN_OK;
 }
 
-/* Of the key without its query. */
+/* Returns the length of the base key without its query. */
 static size_t path_len(const struct gb_http_request *request)
 {
     const struct gb_http_text query = request->parts.query;
@@ -102,16 +108,17 @@ int gb_http_origin_create(struct gb_http_conn *conn)
     memset(origin, 0, offsetof(struct gb_http_origin, variant.bytes));
     bool proxy = gb_origin_is_proxy(conn->http->origin);
     origin->base_len = request->key_len;
-    if (request->s3 == NULL) { /* there the cache signs, and the key selects a variant */
-        /* With tokens of our own the field is for us. */
+    if (request->s3 == NULL) { /* with --s3 the cache signs, and grants separate the clients */
+        /* If this server checks tokens itself, Authorization is not meant for the origin. */
         origin->client.authorized =
             request->fields.authorization.at != NULL && (proxy || conn->http->tokens == NULL);
         origin->client.signs = gb_origin_client_signed_query(request->parts.query);
         for (size_t i = 0; i < request->head->count; i++) {
-            see_field(conn, request->head->headers[i].name, request->head->headers[i].value);
+            inspect_header(conn, request->head->headers[i].name, request->head->headers[i].value);
         }
     }
-    /* Decoded, a path may look like one with a query, or like a variant's key. */
+    /* Bypass the cache if the key would be too long or ambiguous. With --origin the key is the
+     * decoded path, which may look like a path with a query, or like a variant's key. */
     bool bypasses =
         proxy ? request->key_len > GOBLIN_KEY_MAX || origin->client.bypasses
               : memchr(request->key, '?', path_len(request)) != NULL ||
@@ -126,6 +133,9 @@ int gb_http_origin_create(struct gb_http_conn *conn)
     return GOBLIN_OK;
 }
 
+/* Returns the path and query to request from the origin, for the caller to free, or NULL without
+ * memory. A proxy's key holds them unchanged, after an optional site (scheme and host). With
+ * --origin the key holds the decoded path, which is escaped again. */
 static char *make_path(const struct gb_http_conn *conn)
 {
     const struct gb_http_request *request = &conn->request;
@@ -135,25 +145,26 @@ static char *make_path(const struct gb_http_conn *conn)
         return strndup(key.at + site, key.len - site);
     }
     const struct gb_http_text plain = {(const char *)request->key, path_len(request)};
-    size_t tail = request->origin->base_len - plain.len;
-    size_t size = 1 + 3 * plain.len + tail + 1;
+    size_t query_len = request->origin->base_len - plain.len;
+    size_t size = 1 + 3 * plain.len + query_len + 1;
     char *path = malloc(size);
     if (path != NULL) {
         path[0] = '/';
         int64_t len = gb_http_path_encode(plain, path + 1, size - 1);
-        memcpy(path + 1 + len, request->key + plain.len, tail);
-        path[1 + (size_t)len + tail] = '\0';
+        memcpy(path + 1 + len, request->key + plain.len, query_len);
+        path[1 + (size_t)len + query_len] = '\0';
     }
     return path;
 }
 
-/* ---- asking -------------------------------------------------------------------------------- */
+/* ---- fetching ------------------------------------------------------------------------------- */
 
 static void wake(void *arg)
 {
     gb_http_resume(arg);
 }
 
+/* Sends a 1xx response of the origin to the client. */
 static void forward_interim(void *arg, int status, struct gb_http_text lines)
 {
     struct gb_http_response *response = gb_http_response_empty(arg);
@@ -167,7 +178,7 @@ static void forward_interim(void *arg, int status, struct gb_http_text lines)
     gb_http_response_send_interim(arg, status, response);
 }
 
-/* Those that IANA's registry of HTTP methods marks as safe. */
+/* Returns whether IANA's registry of HTTP methods marks the method as safe. */
 static bool is_safe(const char *method)
 {
     static const char *const safe[] = {"GET",      "HEAD",   "OPTIONS", "TRACE",
@@ -180,21 +191,22 @@ static bool is_safe(const char *method)
     return false;
 }
 
-static void describe_passing(const struct gb_http_request *request,
-                             struct gb_origin_fetch_args *ask)
+/* Sets the method and the body length of a request that is forwarded unchanged. */
+static void describe_forwarded(const struct gb_http_request *request,
+                               struct gb_origin_fetch_args *args)
 {
     const struct gb_http_fields *fields = &request->fields;
-    ask->method = request->method_name;
-    ask->unsafe = !is_safe(ask->method);
-    ask->has_body = request->method != GB_HTTP_HEAD &&
-                    (fields->transfer_encoding.at != NULL || fields->content_length.at != NULL);
-    ask->body_bytes = GB_ORIGIN_HEAD_LENGTH_UNKNOWN;
+    args->method = request->method_name;
+    args->unsafe = !is_safe(args->method);
+    args->has_body = request->method != GB_HTTP_HEAD &&
+                     (fields->transfer_encoding.at != NULL || fields->content_length.at != NULL);
+    args->body_bytes = GB_ORIGIN_HEAD_LENGTH_UNKNOWN;
     if (fields->content_length.at != NULL) {
-        (void)gb_http_text_number(fields->content_length, &ask->body_bytes);
+        (void)gb_http_text_number(fields->content_length, &args->body_bytes);
     }
 }
 
-int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args *ask,
+int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args *args,
                          struct gb_origin_follower **out)
 {
     struct gb_http_origin *origin = conn->request.origin;
@@ -205,12 +217,12 @@ int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args 
     }
     origin->ticket.wake = wake;
     origin->ticket.arg = conn;
-    ask->page.ticket = &origin->ticket;
-    ask->path = origin->path;
-    ask->lines = gb_http_pages_lines(conn);
-    ask->extra = origin->headers.extra;
-    rc = conn->request.s3 != NULL ? gb_http_s3_sign(conn, ask) : GOBLIN_OK;
-    rc = rc < 0 ? rc : gb_origin_follow(conn->http->origin, conn->http->loop, ask, out);
+    args->page.ticket = &origin->ticket;
+    args->path = origin->path;
+    args->lines = gb_http_pages_lines(conn);
+    args->extra = origin->headers.extra;
+    rc = conn->request.s3 != NULL ? gb_http_s3_sign(conn, args) : GOBLIN_OK;
+    rc = rc < 0 ? rc : gb_origin_follow(conn->http->origin, conn->http->loop, args, out);
     if (rc >= 0) {
         gb_origin_set_wake(*out, wake, conn);
         gb_origin_set_interim(*out,
@@ -229,9 +241,10 @@ int gb_http_origin_ask(struct gb_http_conn *conn)
         return rc;
     }
     const struct gb_http_text none = {NULL, 0};
-    const enum gb_origin_signed signs = origin->client.signs;
+    const enum gb_origin_signed signed_parts = origin->client.signs;
+    /* A HEAD that uses the cache is sent as a GET, so that the response can be stored. */
     bool becomes_get = request->method != GB_HTTP_GET && origin->use != GB_HTTP_CACHE_PASS;
-    struct gb_origin_fetch_args ask = {
+    struct gb_origin_fetch_args args = {
         .key = {request->key, request->key_len},
         .base = {request->key, origin->base_len},
         .range = origin->scope == GB_HTTP_SCOPE_WHOLE || becomes_get ? none : origin->headers.range,
@@ -244,14 +257,15 @@ int gb_http_origin_ask(struct gb_http_conn *conn)
         .unstored = origin->use >= GB_HTTP_CACHE_UNSTORED,
         .authorized = origin->client.authorized,
         .with_cookie = origin->client.has_cookie,
-        .verbatim = signs == GB_ORIGIN_SIGNED_ABSENCE ||
-                    (signs == GB_ORIGIN_SIGNED_FIELDS && origin->headers.conditions.len > 0),
+        /* Adding the cache's validators would break these signatures. */
+        .verbatim = signed_parts == GB_ORIGIN_SIGNED_ABSENCE ||
+                    (signed_parts == GB_ORIGIN_SIGNED_FIELDS && origin->headers.conditions.len > 0),
     };
     if (origin->use == GB_HTTP_CACHE_PASS) {
-        describe_passing(request, &ask);
+        describe_forwarded(request, &args);
     }
-    gb_http_pages_plan(conn, &ask, range);
-    return gb_http_origin_fetch(conn, &ask, &origin->follower);
+    gb_http_pages_plan(conn, &args, range);
+    return gb_http_origin_fetch(conn, &args, &origin->follower);
 }
 
 int gb_http_origin_ask_again(struct gb_http_conn *conn, struct gb_http_text etag)
@@ -263,7 +277,7 @@ int gb_http_origin_ask_again(struct gb_http_conn *conn, struct gb_http_text etag
         (void)snprintf(condition, sizeof(condition), "If-None-Match:%.*s\n", (int)etag.len,
                        etag.at);
     }
-    struct gb_origin_fetch_args ask = {
+    struct gb_origin_fetch_args args = {
         .key = {request->key, request->key_len},
         .base = {request->key, origin->base_len},
         .conditions = gb_http_text_of(condition),
@@ -273,10 +287,9 @@ int gb_http_origin_ask_again(struct gb_http_conn *conn, struct gb_http_text etag
     origin->parked = origin->follower;
     origin->follower = NULL;
     origin->scope = GB_HTTP_SCOPE_WHOLE;
-    return gb_http_origin_fetch(conn, &ask, &origin->follower);
+    return gb_http_origin_fetch(conn, &args, &origin->follower);
 }
 
-/* Fetches or validates the whole object in the background. The client's request is unaffected. */
 void gb_http_origin_fetch_in_background(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
@@ -286,6 +299,7 @@ void gb_http_origin_fetch_in_background(struct gb_http_conn *conn)
     if (use >= GB_HTTP_CACHE_UNSTORED) {
         return;
     }
+    /* Borrow the request's state for the fetch, and restore it afterwards. */
     origin->follower = NULL;
     origin->scope = GB_HTTP_SCOPE_WHOLE;
     origin->use = GB_HTTP_CACHE_SHARED;
@@ -298,8 +312,6 @@ void gb_http_origin_fetch_in_background(struct gb_http_conn *conn)
     origin->use = use;
 }
 
-/* The client's range or condition has been answered: the whole is fetched for the next one, unless
- * it has been stored meanwhile. */
 void gb_http_origin_prefetch_whole(struct gb_http_conn *conn, const struct gb_origin_facts *facts)
 {
     struct gb_http_request *request = &conn->request;
@@ -315,7 +327,8 @@ void gb_http_origin_prefetch_whole(struct gb_http_conn *conn, const struct gb_or
                      : gb_origin_variant_key(key, origin->base_len, facts->variant.at);
     const enum gb_http_stored_state stored = origin->stored.state;
     origin->paging = GB_HTTP_PAGING_OFF;
-    origin->stored.state = GB_HTTP_STORED_NONE; /* the range has replaced it */
+    origin->stored.state = GB_HTTP_STORED_NONE; /* the response to the range has superseded it */
+    /* Fetch unless the key has received a new object since the lookup. */
     if (gb_backend_stat(conn->http->loop, (struct goblin_slice){key, len}, &info) != GOBLIN_OK) {
         origin->stored.version = 0;
         gb_http_origin_fetch_in_background(conn);
@@ -337,13 +350,13 @@ bool gb_http_origin_matches_parked(const struct gb_http_conn *conn)
                            gb_origin_head(origin->follower)) == GB_ORIGIN_ANSWER_WHOLE;
 }
 
-enum gb_http_outcome gb_http_origin_refuse(struct gb_http_conn *conn, int fault)
+enum gb_http_outcome gb_http_origin_refuse(struct gb_http_conn *conn, int error)
 {
-    return fault == -ELOOP ? gb_http_respond_text(conn, 508, "request loop detected")
-                           : gb_http_respond_error(conn, fault);
+    return error == -ELOOP ? gb_http_respond_text(conn, 508, "request loop detected")
+                           : gb_http_respond_error(conn, error);
 }
 
-/* S3's clients retry by themselves. */
+/* Does nothing with --s3, because S3 clients retry by themselves. */
 bool gb_http_origin_make_room(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;

@@ -1,7 +1,7 @@
 /*
- * The state of a request that involves an origin.
+ * The state of a request that involves an origin. http_origin.h explains the terms.
  *
- * Threads: the loop's.
+ * Threads: the connection's event loop.
  */
 #ifndef GB_SERVER_HTTP_ORIGIN_STATE_H
 #define GB_SERVER_HTTP_ORIGIN_STATE_H
@@ -15,22 +15,24 @@
 
 struct gb_http_origin_apart;
 
-/* What the request reveals about its client. */
+/* The credentials and cookies of a request, which limit the sharing of its response. */
 struct gb_http_origin_client {
+    /* The parts of the request that a signature covers, and that must reach the origin
+     * unchanged. */
     enum gb_origin_signed signs;
-    bool authorized; /* its Authorization header is for the origin */
+    bool authorized; /* its Authorization header is meant for the origin */
     bool has_cookie;
-    bool bypasses; /* has a cookie of --bypass-cookie */
+    bool bypasses; /* it has a cookie named by --bypass-cookie */
 };
 
-/* The request's headers as the origin gets them, sorted as gb_origin_fetch_args describes. */
+/* The headers for the origin, in the four groups that gb_origin_fetch_args describes. */
 struct gb_http_origin_headers {
-    char *memory; /* owned: holds the texts; NULL until they are needed */
+    char *memory; /* owned: holds the texts; NULL until they are built */
     struct gb_http_text lines;
     struct gb_http_text extra;
     struct gb_http_text range;
     struct gb_http_text conditions;
-    bool loops; /* Via names this server */
+    bool loops; /* Via names this server, so the request is in a forwarding loop */
 };
 
 /* How far a request uses the cache. Each value includes the restrictions before it. */
@@ -39,106 +41,118 @@ enum gb_http_cache_use {
     GB_HTTP_CACHE_ALONE,    /* its fetch is not shared with other requests */
     GB_HTTP_CACHE_UNSTORED, /* its response is not stored */
     GB_HTTP_CACHE_BYPASS,   /* the store is not searched */
-    GB_HTTP_CACHE_PASS,     /* it is forwarded as it came, with its method and body */
+    GB_HTTP_CACHE_PASS,     /* it is forwarded unchanged, with its method and body */
 };
 
+/* The next action of the step in http_origin.c. */
 enum gb_http_origin_phase {
-    GB_HTTP_ORIGIN_RESOLVE,  /* looking up the key, or waiting for the origin */
-    GB_HTTP_ORIGIN_DISCARD,  /* the same, after dropping the previous lookup */
-    GB_HTTP_ORIGIN_UNLISTED, /* the marker does not list the variant, so it is a miss */
-    GB_HTTP_ORIGIN_SERVE,    /* look.object is the response */
+    GB_HTTP_ORIGIN_RESOLVE,  /* look up the key, or wait for the origin */
+    GB_HTTP_ORIGIN_DISCARD,  /* discard the previous lookup, then resolve */
+    GB_HTTP_ORIGIN_UNLISTED, /* a miss without a lookup: no marker lists the variant */
+    GB_HTTP_ORIGIN_SERVE,    /* respond with the request's object */
 };
 
-/* What a fetch asks for. */
+/* The part of the object that a fetch requests. */
 enum gb_http_origin_scope {
     GB_HTTP_SCOPE_CLIENT, /* with the client's range and conditions */
-    GB_HTTP_SCOPE_WHOLE,  /* without them; they are applied to the response */
+    GB_HTTP_SCOPE_WHOLE,  /* without them; the cache applies them to the response */
 };
 
 enum gb_http_stored_state {
     GB_HTTP_STORED_NONE,
     GB_HTTP_STORED_STALE,     /* the next fetch revalidates it */
-    GB_HTTP_STORED_VALIDATED, /* a 304 has confirmed `version` */
+    GB_HTTP_STORED_VALIDATED, /* a 304 has confirmed the object with `version` */
 };
 
 /* The stored response that the request revalidates. */
 struct gb_http_origin_stored {
     enum gb_http_stored_state state;
-    unsigned char *meta; /* owned: as it is stored, or as a 304 has updated it */
+    unsigned char *meta; /* owned: a copy of its metadata, as stored or as updated by a 304 */
     size_t meta_len;
     struct gb_origin_kept kept; /* parsed from `meta` */
-    uint64_t version;           /* of the object at the key; 0: there is none */
-    uint64_t stand_in; /* the version to serve stale, since the origin has failed; 0: none */
-    char *cookies;     /* owned: see gb_http_origin_keep_cookies */
+    uint64_t version;           /* store version of the object at the key; 0: there is none */
+    /* The store version that may be served stale because the origin has failed; 0: none. */
+    uint64_t stand_in;
+    char *cookies; /* owned: see gb_http_origin_keep_cookies */
 };
 
-/* Headers that are stored apart from the look's object. */
+/* The progress of reading separately stored headers (http_origin_apart.c). */
 struct gb_http_origin_joined {
-    struct gb_http_origin_apart *pending; /* the read; NULL: none */
+    struct gb_http_origin_apart *pending; /* the read in progress; NULL: none */
     enum { GB_HTTP_APART_UNREAD, GB_HTTP_APART_READ } state;
 };
 
 /* The parameters of Cache-Status (RFC 9211). */
 struct gb_http_cache_status {
-    const char *forward; /* why the origin was asked; NULL: it was not */
-    int forward_status;  /* 0: none */
+    const char *forward; /* why the request went to the origin; NULL: it did not */
+    int forward_status;  /* the status from the origin; 0: none */
+    /* The request shared another client's fill. */
     bool collapsed;
     bool stored;
 };
 
-/* Where a relayed body comes from. */
+/* The source of a relayed body. */
 enum gb_http_relay_source {
     GB_HTTP_RELAY_FILL,
-    GB_HTTP_RELAY_STORE,      /* the client fell behind the fill's window */
-    GB_HTTP_RELAY_REFETCHING, /* a second fetch, whose headers are awaited */
+    GB_HTTP_RELAY_STORE, /* the client fell behind the fill's window, and reads the stored object */
+    GB_HTTP_RELAY_REFETCHING, /* the bytes are lost; waiting for the headers of a second fetch */
+    /* The second fetch supplies the body. */
     GB_HTTP_RELAY_REFETCHED,
 };
 
+/* The progress of relaying a body from the origin to the client. */
 struct gb_http_relay {
     enum gb_http_relay_source source;
-    uint64_t at;  /* the next byte of the body */
-    uint64_t end; /* UINT64_MAX: unknown */
+    uint64_t at;  /* offset of the next byte to send */
+    uint64_t end; /* offset after the last byte to send; UINT64_MAX: unknown */
 };
 
-/* Whether the origin has told this client that the response of another's fill is current. */
+/* Whether the origin has confirmed to this client that the response of another client's fill is
+ * current. */
 enum gb_http_confirmation {
     GB_HTTP_UNCONFIRMED,
-    GB_HTTP_CONFIRMING, /* `follower` is the client's conditional request, `parked` that fill */
+    /* `follower` is the client's conditional request, and `parked` follows the shared fill. */
+    GB_HTTP_CONFIRMING,
     GB_HTTP_CONFIRMED,
 };
 
-/* Whether a refusal by the origin may be due to fetches that their clients have abandoned. */
+/* Whether the request has ended orphans (origin_orphan.h), because they may have made the origin
+ * refuse it. */
 enum gb_http_orphans {
     GB_HTTP_ORPHANS_NONE,
-    GB_HTTP_ORPHANS_ENDED, /* the origin may take a while to notice */
+    GB_HTTP_ORPHANS_ENDED, /* the origin may take a while to notice, so a retry is worthwhile */
 };
 
 struct gb_http_origin {
     struct gb_http_origin_client client;
     struct gb_http_origin_headers headers;
-    char *path;      /* owned: of the origin's URL; NULL until it is needed */
-    size_t base_len; /* of the request's key without a variant */
+    char *path;      /* owned: path and query for the origin; NULL until they are needed */
+    size_t base_len; /* length of the base key, with which the request's key begins */
     enum gb_http_origin_phase phase;
     enum gb_http_cache_use use;
     enum gb_http_origin_scope scope;
     enum gb_http_paging paging;
     enum gb_http_orphans orphans;
-    unsigned tries; /* how often it has started over */
+    unsigned tries; /* how often the request has started over */
     struct gb_http_origin_stored stored;
     struct gb_http_origin_joined joined;
+    /* The request's place in the fill that it reads or waits for; NULL: none. */
     struct gb_origin_follower *follower;
-    struct gb_origin_follower *parked; /* whose response `follower`'s is compared with; or NULL */
+    /* An earlier follower, kept to compare its response with that of `follower`; NULL: none. */
+    struct gb_origin_follower *parked;
     enum gb_http_confirmation confirmation;
+    /* Queues the request while a page fetch waits for memory. */
     struct gb_origin_ticket ticket;
     struct gb_http_relay relay;
     struct gb_http_rest rest;
-    struct gb_http_pages *pages;     /* owned; NULL: no record is being served */
-    struct gb_http_s3_read *s3_read; /* owned; NULL: it is no cacheable read of S3 */
+    struct gb_http_pages *pages;     /* owned; NULL: no paged object is being served */
+    struct gb_http_s3_read *s3_read; /* owned; NULL: not a cacheable S3 read */
     struct gb_http_cache_status status;
-    struct gb_origin_variant variant; /* last: its bytes are not zeroed */
+    /* The selected variant. It must be the last member, because its bytes are not zeroed. */
+    struct gb_origin_variant variant;
 };
 
-/* Restricts the request's use of the cache at least so far. */
+/* Raises the request's restriction to `use`, unless it is already stricter. */
 static inline void gb_http_origin_restrict(struct gb_http_origin *origin,
                                            enum gb_http_cache_use use)
 {

@@ -1,4 +1,26 @@
-/* Serving an object that is cached in pages: see http_pages.h. */
+/*
+ * Serves an object that is cached in pages (docs/adr/0036-pages.md).
+ *
+ * Problem: a direct download is one response from the origin, but a paged download takes many. Any
+ * of them may fail or show another version after the client has received the first bytes.
+ *
+ * Method: send the pages in order, each from the store or from a fill, and fetch the following ones
+ * ahead. Each result of a page request (origin_match.h) has a reaction that keeps the download
+ * working:
+ *
+ *     result           before the response has begun       afterwards
+ *     the page         send it                             send it
+ *     another version  delete the record, start again      delete it, fetch the remainder at once
+ *     a refusal        forward the client's own request    retry, then close the connection
+ *     an error         retry, then forward the request     retry for longer, then close it
+ *
+ * More can be rescued before the response has begun. So the response first waits for a *precheck*:
+ * the origin's response for the first missing page after the response's first page, even if the
+ * pages in between are stored.
+ *
+ * Invariants: a response never mixes two versions, since every page has matched the record. `at`
+ * never exceeds `end`. While pages are being sent, `at` is within the current page or at its end.
+ */
 #include "server/http/proxy/http_pages.h"
 
 #include <errno.h>
@@ -12,48 +34,55 @@
 #include "server/http/proxy/http_origin.h"
 #include "server/origin/origin_grant.h"
 
-#define RETRY_PAUSE_MS     100 /* four times as long each time */
-#define RETRY_PAUSE_MAX_MS 4000
-#define RETRIES_BEFORE     2u /* before the response has begun; S3's clients retry by themselves */
-#define RETRIES_AFTER      6u
-#define SCANNED_MAX        4096u /* pages that one search for a missing page looks at */
-#define PRECHECK_MS        1000
-#define WHOLE_ANSWERS_MAX  2u /* a response stops asking for pages after so many 200s */
+#define RETRY_PAUSE_MS      100 /* quadruples with each retry */
+#define RETRY_PAUSE_MAX_MS  4000
+#define RETRIES_BEFORE      2u /* before the response has begun; none for S3, whose clients retry */
+#define RETRIES_AFTER       6u
+#define SCANNED_MAX         4096u /* pages that one search for a missing page examines */
+/* The short time limit of the precheck: see precheck_limit_ms. */
+#define PRECHECK_MS         1000
+/* A response stops requesting single pages after the origin has sent this many inside a 200. */
+#define WHOLE_RESPONSES_MAX 2u
 
-/* Where the current page comes from. */
+/* The source of the current page, or the reason why it has none. */
 enum source {
+    /* Not chosen yet: open_page comes next. */
     SOURCE_NONE,
     SOURCE_QUEUED, /* its fetch waits for memory */
     SOURCE_STORE,
-    SOURCE_FILL,    /* the request's follower */
-    SOURCE_PURGE,   /* the object has changed, and its record is being deleted */
-    SOURCE_CHANGED, /* it has been deleted */
-    SOURCE_REST,    /* one fetch for all remaining bytes */
+    SOURCE_FILL,      /* the fill of the request's follower */
+    SOURCE_PURGE,     /* the object has changed, and its record is being deleted */
+    SOURCE_CHANGED,   /* the record has been deleted */
+    SOURCE_REMAINDER, /* one fetch supplies all remaining bytes (http_remainder.h) */
     SOURCE_FAILED,
 };
 
-/* The fetch whose answer the response waits for before it begins. */
+/* The page fetch whose headers the response waits for before it begins. */
 struct precheck {
-    struct gb_origin_follower *follower; /* NULL: none, or it waits in the queue */
+    struct gb_origin_follower *follower; /* NULL: no precheck, or its fetch waits for memory */
     struct gb_deadline deadline;         /* armed while the response waits */
     uint64_t page;
 };
 
-/* It outlives a request that ends during SOURCE_PURGE. */
+/* The state of a paged response. If the request ends during SOURCE_PURGE, on_purged frees it. */
 struct gb_http_pages {
-    struct gb_http_conn *conn; /* NULL: the request is over */
+    struct gb_http_conn *conn; /* NULL: the request has ended */
     struct gb_origin_record record;
-    uint64_t at; /* the next byte of the object to send */
+    uint64_t at; /* offset in the object of the next byte to send */
+    /* The offset after the last byte to send. */
     uint64_t end;
     uint64_t page;
-    uint64_t next_ahead; /* the first page that has not been asked for */
-    unsigned window;     /* pages in flight, with the current one */
+    uint64_t next_ahead; /* the first page that read-ahead has not handled */
+    unsigned window;     /* pages that may be in flight, including the current one */
     enum source source;
-    unsigned origin_failures; /* of the current page */
+    unsigned origin_failures; /* failed fetches of the current page */
+    /* Failed reads of the current page from the store. After one, the page is fetched again. After
+     * two, that fetch is neither shared nor stored. */
     unsigned store_failures;
-    unsigned whole_answers;
+    /* Pages that came as part of a 200, because the origin ignored the range. */
+    unsigned whole_responses;
     struct precheck precheck;
-    char *lines; /* owned: see gb_http_pages_lines; NULL: the request's own */
+    char *lines; /* owned: see gb_http_pages_lines; NULL: the request's own lines */
     char key[GB_ORIGIN_PAGE_KEY_MAX];
 };
 
@@ -64,7 +93,7 @@ static bool contains(struct gb_http_text text, const char *part)
     return text.len > 0 && memmem(text.at, text.len, part, strlen(part)) != NULL;
 }
 
-/* Whether all pages of the request's range are fetched at once. */
+/* Returns whether the request's range is short enough for all its pages to be fetched at once. */
 static bool has_short_range(const struct gb_http_conn *conn)
 {
     const struct gb_origin_options *options = gb_origin_options(conn->http->origin);
@@ -113,7 +142,7 @@ struct gb_http_text gb_http_pages_range(char text[GB_HTTP_PAGES_RANGE_MAX], uint
     return gb_http_text_of(text);
 }
 
-void gb_http_pages_plan(struct gb_http_conn *conn, struct gb_origin_fetch_args *ask,
+void gb_http_pages_plan(struct gb_http_conn *conn, struct gb_origin_fetch_args *args,
                         char range[GB_HTTP_PAGES_RANGE_MAX])
 {
     const struct gb_http_request *request = &conn->request;
@@ -123,31 +152,35 @@ void gb_http_pages_plan(struct gb_http_conn *conn, struct gb_origin_fetch_args *
     if (!gb_http_pages_are_usable(conn)) {
         return;
     }
-    ask->role = GB_ORIGIN_ROLE_GET;
+    args->role = GB_ORIGIN_ROLE_GET;
     if (origin->stored.state == GB_HTTP_STORED_STALE && origin->stored.kept.record.id != 0) {
-        ask->role = GB_ORIGIN_ROLE_CHECK;
-        ask->range = gb_http_pages_range(range, 0, 1);
+        args->role = GB_ORIGIN_ROLE_CHECK;
+        args->range = gb_http_pages_range(range, 0, 1);
     } else if (request->method == GB_HTTP_GET && !contains(request->fields.range, "=-") &&
                gb_http_range_resolve(request->fields.range, INT64_MAX, &ranges) ==
                    GB_HTTP_RANGE_PART) {
-        ask->role = GB_ORIGIN_ROLE_PROBE;
-        ask->page.number = ranges.at[0].first / page_bytes;
-        ask->range = gb_http_pages_range(range, ask->page.number * page_bytes,
-                                         (ask->page.number + 1) * page_bytes);
+        /* A suffix range ("=-") is excluded: its first page depends on the unknown size. */
+        args->role = GB_ORIGIN_ROLE_PROBE;
+        args->page.number = ranges.at[0].first / page_bytes;
+        args->range = gb_http_pages_range(range, args->page.number * page_bytes,
+                                          (args->page.number + 1) * page_bytes);
     } else {
         return;
     }
+    /* The cache applies the client's range and conditions to the result. */
     origin->scope = GB_HTTP_SCOPE_WHOLE;
-    ask->conditions.len = 0;
+    args->conditions.len = 0;
 }
 
 /* ---- finding a page ------------------------------------------------------------------------ */
 
+/* Returns the offset at which a page begins, or the object's size for a page beyond its end. */
 static uint64_t page_start(const struct gb_http_pages *pages, uint64_t page)
 {
     return gb_min(page * pages->record.page_bytes, pages->record.size);
 }
 
+/* Returns whether the store has the page, with the length that the record implies. */
 static bool is_stored(struct gb_loop *loop, const struct gb_origin_record *record, uint64_t page,
                       struct goblin_info *info)
 {
@@ -156,7 +189,8 @@ static bool is_stored(struct gb_loop *loop, const struct gb_origin_record *recor
            info->size == gb_min(record->page_bytes, record->size - page * record->page_bytes);
 }
 
-/* The first page from `page` on that is missing, starts at `end` or later, or is not looked at. */
+/* Returns the first page from `page` on that is missing or begins at `end` or later. Stops after
+ * SCANNED_MAX stored pages, and then returns the next one. */
 static uint64_t skip_stored(struct gb_loop *loop, const struct gb_origin_record *record,
                             uint64_t page, uint64_t end)
 {
@@ -175,9 +209,10 @@ bool gb_http_pages_are_stored(struct gb_loop *loop, const struct gb_origin_recor
     return skip_stored(loop, record, first / record->page_bytes, end) * record->page_bytes >= end;
 }
 
-/* A page that the store has failed to deliver twice passes it by. Errors: as gb_origin_follow. */
-static int fetch(struct gb_http_pages *pages, uint64_t page, enum gb_origin_need need,
-                 struct gb_origin_follower **follower)
+/* Starts or joins the fill of a page. If the store has failed twice to deliver the page, the fetch
+ * bypasses the store. Errors: as gb_origin_follow. */
+static int fetch_page(struct gb_http_pages *pages, uint64_t page, enum gb_origin_need need,
+                      struct gb_origin_follower **follower)
 {
     const struct gb_http_request *request = &pages->conn->request;
     const struct gb_http_object *object = &request->look.object;
@@ -185,7 +220,7 @@ static int fetch(struct gb_http_pages *pages, uint64_t page, enum gb_origin_need
     char range[GB_HTTP_PAGES_RANGE_MAX];
     char condition[GB_HTTP_ETAG_BYTES + sizeof("If-Match:\n")];
     (void)snprintf(condition, sizeof(condition), "If-Match:%s\n", object->etag);
-    struct gb_origin_fetch_args ask = {
+    struct gb_origin_fetch_args args = {
         .key = gb_origin_page_key(key, &pages->record, page),
         .range = gb_http_pages_range(range, page_start(pages, page), page_start(pages, page + 1)),
         .conditions = gb_http_text_of(condition),
@@ -195,22 +230,25 @@ static int fetch(struct gb_http_pages *pages, uint64_t page, enum gb_origin_need
         .role = GB_ORIGIN_ROLE_PAGE,
         .page = {.base = {request->key, request->origin->base_len}, .number = page, .need = need},
     };
-    ask.base = ask.key;
-    ask.alone = ask.unstored = need == GB_ORIGIN_NEED_AGAIN && pages->store_failures > 1;
-    return gb_http_origin_fetch(pages->conn, &ask, follower);
+    args.base = args.key;
+    args.alone = args.unstored = need == GB_ORIGIN_NEED_AGAIN && pages->store_failures > 1;
+    return gb_http_origin_fetch(pages->conn, &args, follower);
 }
 
+/* Starts the fills of the missing pages within the window, and leaves them at once: they run on and
+ * store their pages. Stops at the first fill that cannot start, and does nothing once the origin
+ * has ignored a range. */
 static void read_ahead(struct gb_http_pages *pages)
 {
     pages->next_ahead = gb_max(pages->next_ahead, pages->page + 1);
-    for (; pages->whole_answers == 0 && pages->next_ahead < pages->page + pages->window &&
+    for (; pages->whole_responses == 0 && pages->next_ahead < pages->page + pages->window &&
            page_start(pages, pages->next_ahead) < pages->end;
          pages->next_ahead++) {
         struct gb_origin_follower *follower = NULL;
         struct goblin_info info;
         int rc = is_stored(pages->conn->http->loop, &pages->record, pages->next_ahead, &info)
                      ? -EEXIST
-                     : fetch(pages, pages->next_ahead, GB_ORIGIN_NEED_LATER, &follower);
+                     : fetch_page(pages, pages->next_ahead, GB_ORIGIN_NEED_LATER, &follower);
         gb_origin_leave(follower);
         if (rc < 0 && rc != -EEXIST) {
             return;
@@ -218,6 +256,8 @@ static void read_ahead(struct gb_http_pages *pages)
     }
 }
 
+/* Prepares the request's body to read the current page from the store, from `at` on. Returns
+ * SOURCE_STORE, or SOURCE_NONE if the page is missing or memory is short. */
 static enum source open_stored(struct gb_http_pages *pages)
 {
     struct gb_http_request *request = &pages->conn->request;
@@ -237,6 +277,7 @@ static enum source open_stored(struct gb_http_pages *pages)
     return SOURCE_STORE;
 }
 
+/* Chooses the source of the current page: the store if possible, and otherwise a fill. */
 static enum source open_page(struct gb_http_pages *pages)
 {
     struct gb_http_origin *origin = pages->conn->request.origin;
@@ -245,15 +286,16 @@ static enum source open_page(struct gb_http_pages *pages)
     if (pages->store_failures == 0 && open_stored(pages) == SOURCE_STORE) {
         return SOURCE_STORE;
     }
-    if (pages->whole_answers >= WHOLE_ANSWERS_MAX) {
-        return SOURCE_REST;
+    if (pages->whole_responses >= WHOLE_RESPONSES_MAX) {
+        return SOURCE_REMAINDER;
     }
-    int rc = fetch(pages, pages->page,
-                   pages->store_failures > 0 ? GB_ORIGIN_NEED_AGAIN : GB_ORIGIN_NEED_NOW,
-                   &origin->follower);
+    int rc = fetch_page(pages, pages->page,
+                        pages->store_failures > 0 ? GB_ORIGIN_NEED_AGAIN : GB_ORIGIN_NEED_NOW,
+                        &origin->follower);
     if (rc == -EAGAIN) {
         return SOURCE_QUEUED;
     }
+    /* Another fill has stored the page meanwhile. */
     if (rc == -EEXIST) {
         enum source source = open_stored(pages);
         pages->store_failures += source == SOURCE_NONE;
@@ -263,10 +305,12 @@ static enum source open_page(struct gb_http_pages *pages)
     return rc < 0 ? SOURCE_FAILED : SOURCE_FILL;
 }
 
-/* ---- answers other than the page ----------------------------------------------------------- */
+/* ---- responses other than the page ---------------------------------------------------------- */
 
-/* The origin may limit concurrent requests, so reading ahead starts again from one page. */
-static enum source retry(struct gb_http_pages *pages)
+/* Pauses the request before another fetch of the current page, and returns SOURCE_NONE. Returns
+ * SOURCE_FAILED if no retry is left. The origin may limit concurrent requests, so read-ahead starts
+ * again from one page. */
+static enum source schedule_retry(struct gb_http_pages *pages)
 {
     struct gb_http_conn *conn = pages->conn;
     const unsigned before = conn->request.s3 != NULL ? 0 : RETRIES_BEFORE;
@@ -280,7 +324,7 @@ static enum source retry(struct gb_http_pages *pages)
     return SOURCE_NONE;
 }
 
-static void purged(void *arg, int result)
+static void on_purged(void *arg, int result)
 {
     struct gb_http_pages *pages = arg;
     (void)result;
@@ -292,20 +336,22 @@ static void purged(void *arg, int result)
     }
 }
 
-/* An S3 record belongs to its version, which a versionId may still name. Only its grants end. */
+/* Deletes the record after a page has shown another version. Returns SOURCE_CHANGED, or
+ * SOURCE_PURGE while the delete is pending. An S3 record is kept, since a versionId may still name
+ * its version; only the object's grants are ended. */
 static enum source discard_record(struct gb_http_pages *pages)
 {
     struct gb_http_conn *conn = pages->conn;
     struct gb_loop *loop = conn->http->loop;
     const struct goblin_slice base = {conn->request.key, conn->request.origin->base_len};
     if (conn->request.s3 != NULL) {
-        const struct gb_origin_grant_end end = {.key = base, .done = purged, .arg = pages};
+        const struct gb_origin_grant_end end = {.key = base, .done = on_purged, .arg = pages};
         return gb_origin_grant_end(loop, &end) == GB_PENDING ? SOURCE_PURGE : SOURCE_CHANGED;
     }
     const struct gb_origin_purge purge = {
         .key = {conn->request.key, conn->request.key_len},
         .version = conn->request.look.object.info.version,
-        .done = purged,
+        .done = on_purged,
         .arg = pages,
     };
     gb_origin_doubt_pages(conn->http->origin, base, purge.version, loop->now_ms);
@@ -313,12 +359,18 @@ static enum source discard_record(struct gb_http_pages *pages)
                                                                            : SOURCE_CHANGED;
 }
 
-/* Another client's request says nothing about this client's rights, and one that reads ahead does
- * not read a 200. In both cases this client asks for itself. */
-static enum source react(struct gb_http_pages *pages, const struct gb_origin_follower *follower)
+/*
+ * Returns the next source after the fill of the current page has failed.
+ *
+ * If another client started that fill, a refusal or a 200 makes this client fetch the page itself
+ * (SOURCE_NONE). A refusal of another client proves nothing about this client's rights, and a fetch
+ * for read-ahead does not read a 200.
+ */
+static enum source handle_failed_fill(struct gb_http_pages *pages,
+                                      const struct gb_origin_follower *follower)
 {
     if (gb_http_origin_make_room(pages->conn)) {
-        return retry(pages);
+        return schedule_retry(pages);
     }
     switch (gb_origin_page_answer(follower)) {
     case GB_ORIGIN_ANSWER_OTHER_VERSION:
@@ -327,29 +379,33 @@ static enum source react(struct gb_http_pages *pages, const struct gb_origin_fol
         if (!gb_origin_is_first(follower)) {
             return SOURCE_NONE;
         }
-        /* An origin may refuse only the second connection, and it is too late to forward. */
-        return pages->conn->request.answered ? retry(pages) : SOURCE_FAILED;
+        /* Too late to forward once the response has begun. Retry then, since the origin may have
+         * refused only a second connection. */
+        return pages->conn->request.answered ? schedule_retry(pages) : SOURCE_FAILED;
     case GB_ORIGIN_ANSWER_WHOLE:
-        return gb_origin_is_first(follower) ? SOURCE_REST : SOURCE_NONE;
+        return gb_origin_is_first(follower) ? SOURCE_REMAINDER : SOURCE_NONE;
     default:
-        return retry(pages);
+        return schedule_retry(pages);
     }
 }
 
-/* True: the fill has bytes of the page, or will resume the connection. */
+/* Returns true if the fill has bytes of the page or will resume the connection. Otherwise sets the
+ * next source. */
 static bool follow_fill(struct gb_http_pages *pages, enum gb_origin_state state)
 {
-    if (state == GB_ORIGIN_REFUSED) { /* the page is for another client alone */
+    /* The page may not be shared. Two failures make the next fetch an unshared one. */
+    if (state == GB_ORIGIN_REFUSED) {
         pages->store_failures += 2;
         pages->source = SOURCE_NONE;
     } else if (state == GB_ORIGIN_FAILED) {
-        pages->source = react(pages, pages->conn->request.origin->follower);
+        pages->source = handle_failed_fill(pages, pages->conn->request.origin->follower);
     }
     return state == GB_ORIGIN_ASKING || state == GB_ORIGIN_ANSWERED;
 }
 
-/* True: the source has bytes of the current page. Otherwise the connection will be resumed, unless
- * the source is SOURCE_CHANGED, SOURCE_REST or SOURCE_FAILED. */
+/* Tries sources for the current page until one can be read or the request has to wait. Returns true
+ * if the page can be sent now. After false the connection will be resumed, unless the source is
+ * SOURCE_CHANGED, SOURCE_REMAINDER or SOURCE_FAILED. */
 static bool await_page(struct gb_http_pages *pages)
 {
     struct gb_http_request *request = &pages->conn->request;
@@ -362,6 +418,7 @@ static bool await_page(struct gb_http_pages *pages)
             pages->source = open_page(pages);
             read_ahead(pages);
         } else if (pages->source == SOURCE_STORE) {
+            /* Before the response begins, wait until the first bytes have really been read. */
             if (!request->answered) {
                 gb_http_body_read(pages->conn);
             }
@@ -383,7 +440,8 @@ static bool await_page(struct gb_http_pages *pages)
 
 /* ---- sending ------------------------------------------------------------------------------- */
 
-/* These two return false if the request has to wait. */
+/* Sends bytes of the current page from the store. Returns false if the request has to wait, and
+ * true at the end of the page or after a read error. */
 static bool send_stored(struct gb_http_pages *pages)
 {
     const struct gb_http_body *body = &pages->conn->request.body;
@@ -392,6 +450,7 @@ static bool send_stored(struct gb_http_pages *pages)
     return complete || (body->count == 0 && body->fault != 0);
 }
 
+/* Sends bytes of the current page from its fill. Returns false if the request has to wait. */
 static bool send_fetched(struct gb_http_pages *pages)
 {
     struct gb_http_conn *conn = pages->conn;
@@ -402,26 +461,28 @@ static bool send_fetched(struct gb_http_pages *pages)
     ssize_t rc = gb_http_origin_relay(conn, follower, &offset, end);
     pages->at = start + offset;
     if (rc == GB_ORIGIN_WAIT) {
-        /* A slow client does not keep the fill's window. */
+        /* Move a slow client to the stored page, so that it does not hold the fill's window. */
         if (gb_conn_is_blocked(conn->socket) && pages->store_failures < 2 &&
             gb_origin_is_over(follower) && open_stored(pages) == SOURCE_STORE) {
             pages->source = SOURCE_STORE;
         }
         return false;
     }
+    /* The bytes have left the window. Read them from the store, or else fetch them unshared. */
     if (rc == GB_ORIGIN_STORED || rc == GB_ORIGIN_LOST) {
         pages->source = open_stored(pages);
         pages->store_failures += pages->source == SOURCE_NONE ? 2 : 0;
     } else if (rc != GB_ORIGIN_END) {
-        pages->source = retry(pages);
+        pages->source = schedule_retry(pages);
     }
     return true;
 }
 
-static void turn_page(struct gb_http_pages *pages)
+/* Advances to the next page, and doubles the read-ahead window up to its limit. */
+static void advance_page(struct gb_http_pages *pages)
 {
     const struct gb_origin_follower *follower = pages->conn->request.origin->follower;
-    pages->whole_answers += pages->source == SOURCE_FILL && gb_origin_facts(follower).unranged;
+    pages->whole_responses += pages->source == SOURCE_FILL && gb_origin_facts(follower).unranged;
     pages->page++;
     pages->source = SOURCE_NONE;
     pages->origin_failures = pages->store_failures = 0;
@@ -429,24 +490,26 @@ static void turn_page(struct gb_http_pages *pages)
                                      gb_origin_options(pages->conn->http->origin)->pages_ahead);
 }
 
-static bool produce(struct gb_http_conn *conn)
+/* Writes as much of the body as possible. Returns true when the body is complete. */
+static bool produce_body(struct gb_http_conn *conn)
 {
     struct gb_http_pages *pages = conn->request.origin->pages;
     while (pages->at < pages->end && !gb_conn_is_closed(conn->socket) &&
-           pages->source != SOURCE_REST) {
+           pages->source != SOURCE_REMAINDER) {
         if (pages->at == page_start(pages, pages->page + 1)) {
-            turn_page(pages);
+            advance_page(pages);
         }
         if (!await_page(pages) ||
             !(pages->source == SOURCE_STORE ? send_stored(pages) : send_fetched(pages))) {
             break;
         }
     }
-    /* All servers of S3 have the same version, so there the old one is gone. */
+    /* Another replica may still have the old version, so try to fetch the remainder. All S3 servers
+     * have the same version, so there the old one is gone. */
     if (pages->source == SOURCE_CHANGED && conn->request.s3 == NULL) {
-        pages->source = SOURCE_REST;
+        pages->source = SOURCE_REMAINDER;
     }
-    if (pages->source == SOURCE_REST) {
+    if (pages->source == SOURCE_REMAINDER) {
         gb_http_rest_send(conn, &conn->request.origin->rest, &pages->at, pages->end);
     } else if (pages->source == SOURCE_CHANGED || pages->source == SOURCE_FAILED) {
         gb_http_cut(conn,
@@ -472,8 +535,9 @@ static void on_precheck_timeout(struct gb_deadline *deadline)
     gb_http_resume(pages->conn);
 }
 
-/* An origin may give each response a new ETag, and no retry could then finish a response that has
- * begun. So the wait is short only if two responses have matched the record, or for S3. */
+/* Returns how long the response waits for the precheck. An origin may give each response a new
+ * ETag, and no retry could then finish a response that has begun. So the wait is short only for S3,
+ * or if the second page is stored, which shows that two responses have matched the record. */
 static int64_t precheck_limit_ms(const struct gb_http_pages *pages)
 {
     const struct gb_http_conn *conn = pages->conn;
@@ -482,8 +546,9 @@ static int64_t precheck_limit_ms(const struct gb_http_pages *pages)
                : gb_origin_options(conn->http->origin)->timeout_ms;
 }
 
-/* The first page is no check: it may be stored, or come from a fetch that began earlier. An S3
- * reader that has just asked the origin needs none. */
+/* Starts the precheck, if the response has a missing page after its first. The first page proves
+ * nothing, because it may be stored or come from a fetch that began earlier. An S3 request that has
+ * just contacted the origin needs no precheck. */
 static void begin_precheck(struct gb_http_pages *pages)
 {
     struct gb_loop *loop = pages->conn->http->loop;
@@ -496,22 +561,25 @@ static void begin_precheck(struct gb_http_pages *pages)
     struct precheck *check = &pages->precheck;
     check->page = skip_stored(loop, &pages->record, pages->page + 1, pages->end);
     int rc = page_start(pages, check->page) < pages->end
-                 ? fetch(pages, check->page, GB_ORIGIN_NEED_LATER, &check->follower)
+                 ? fetch_page(pages, check->page, GB_ORIGIN_NEED_LATER, &check->follower)
                  : -EEXIST;
-    /* Short of memory, only a response that would not hear from the origin at all queues for it. */
+    /* If memory is short, queue for the fetch only if the response would otherwise not hear from
+     * the origin at all. */
     if (rc >= 0 || (rc == -EAGAIN && pages->source == SOURCE_STORE)) {
         check->deadline.fire = on_precheck_timeout;
         gb_loop_arm(loop, &check->deadline, loop->now_ms + precheck_limit_ms(pages));
     }
 }
 
-/* True: the response may begin. If the origin has just sent the current page, an error or a
- * refusal is left to the retries of its own page. */
+/* Returns true if the response may begin. Returns false while the precheck is pending, or after it
+ * has failed and changed the source. If the origin has just sent the current page, an error or a
+ * refusal is left to the retries of the prechecked page. */
 static bool await_precheck(struct gb_http_pages *pages)
 {
     struct precheck *check = &pages->precheck;
+    /* The precheck had no memory when it began. Try again, and wait in the queue. */
     if (check->follower == NULL && gb_wheel_is_armed(&check->deadline) &&
-        fetch(pages, check->page, GB_ORIGIN_NEED_NOW, &check->follower) == -EAGAIN) {
+        fetch_page(pages, check->page, GB_ORIGIN_NEED_NOW, &check->follower) == -EAGAIN) {
         return false;
     }
     struct gb_origin_follower *follower = check->follower;
@@ -523,21 +591,21 @@ static bool await_precheck(struct gb_http_pages *pages)
     if (state == GB_ORIGIN_ASKING) {
         return false;
     }
-    const enum gb_origin_answer answer =
+    const enum gb_origin_answer result =
         state == GB_ORIGIN_FAILED ? gb_origin_page_answer(follower) : GB_ORIGIN_ANSWER_PART;
     bool fails = pages->conn->request.origin->status.forward == NULL &&
-                 (answer == GB_ORIGIN_ANSWER_ERROR ||
-                  (answer == GB_ORIGIN_ANSWER_REFUSAL && gb_origin_is_first(follower)));
+                 (result == GB_ORIGIN_ANSWER_ERROR ||
+                  (result == GB_ORIGIN_ANSWER_REFUSAL && gb_origin_is_first(follower)));
     end_precheck(pages);
-    if (answer == GB_ORIGIN_ANSWER_OTHER_VERSION || fails) {
+    if (result == GB_ORIGIN_ANSWER_OTHER_VERSION || fails) {
         pages->source = fails ? SOURCE_FAILED : discard_record(pages);
         return false;
     }
     return true;
 }
 
-/* nginx compresses without a Vary by default. A plain record then serves clients that accept gzip
- * too, and their fetches must not bring compressed bytes. */
+/* nginx compresses without Vary by default. An unencoded record then also serves clients that
+ * accept gzip, and their page fetches must not bring compressed bytes. */
 struct gb_http_text gb_http_pages_lines(struct gb_http_conn *conn)
 {
     struct gb_http_pages *pages = conn->request.origin->pages;
@@ -557,14 +625,17 @@ struct gb_http_text gb_http_pages_lines(struct gb_http_conn *conn)
         for (struct gb_http_text rest = gb_http_text_of(pages->lines);
              gb_origin_head_next(&rest, &name, &value);) {
             if (gb_http_text_same_name(name, header)) {
-                pages->lines[name.at - pages->lines] = ' '; /* such a line is skipped */
+                /* A line that begins with a blank is skipped. */
+                pages->lines[name.at - pages->lines] = ' ';
             }
         }
     }
     return pages->lines != NULL ? gb_http_text_of(pages->lines) : lines;
 }
 
-static enum gb_http_outcome begin(struct gb_http_conn *conn)
+/* Evaluates the client's conditions and range, and responds if no page is needed. Otherwise creates
+ * the paging state and starts the first fetches. */
+static enum gb_http_outcome begin_paging(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_object *object = &request->look.object;
@@ -578,21 +649,23 @@ static enum gb_http_outcome begin(struct gb_http_conn *conn)
     if (pages == NULL) {
         return gb_http_respond_error(conn, -ENOMEM);
     }
-    bool closed = request->status == 206 && range.at[range.len - 1] != '-';
+    /* A range with an explicit end reads ahead fully at once. Other requests start with one
+     * page. */
+    bool has_explicit_end = request->status == 206 && range.at[range.len - 1] != '-';
     *pages = (struct gb_http_pages){
         .conn = conn,
         .record = object->record,
         .at = ranges.at[0].first,
         .end = ranges.at[0].first + ranges.at[0].len,
         .page = ranges.at[0].first / object->record.page_bytes,
-        .window = closed ? gb_origin_options(conn->http->origin)->pages_ahead : 1,
+        .window = has_explicit_end ? gb_origin_options(conn->http->origin)->pages_ahead : 1,
     };
     request->origin->rest.first = pages->at;
     if (request->fields.cache_control.only_if_cached &&
         !gb_http_pages_are_stored(conn->http->loop, &pages->record, pages->at, pages->end)) {
         return gb_http_respond_text(conn, 504, "not in the cache");
     }
-    /* In the order of need, for an origin that limits a client's connections. */
+    /* Start the fetches in the order of need, in case the origin limits a client's connections. */
     if (request->body.active == NULL) {
         pages->source = open_page(pages);
     }
@@ -601,7 +674,8 @@ static enum gb_http_outcome begin(struct gb_http_conn *conn)
     return GB_HTTP_PENDING;
 }
 
-/* An origin that compresses on the fly counts ranges in the plain bytes, which may be more. */
+/* Returns whether the client's range is outside an encoded record. Such a range may still be valid:
+ * an origin that compresses on the fly counts ranges in the uncompressed bytes. */
 static bool is_beyond_encoded_size(const struct gb_http_conn *conn)
 {
     const struct gb_http_object *object = &conn->request.look.object;
@@ -621,24 +695,26 @@ enum gb_http_outcome gb_http_pages_serve(struct gb_http_conn *conn)
     if (request->origin->pages == NULL && is_beyond_encoded_size(conn)) {
         return gb_http_origin_forward(conn);
     }
-    if (request->origin->pages == NULL && begin(conn) == GB_HTTP_RESPONDED) {
+    if (request->origin->pages == NULL && begin_paging(conn) == GB_HTTP_RESPONDED) {
         return GB_HTTP_RESPONDED;
     }
     struct gb_http_pages *pages = request->origin->pages;
     if (await_page(pages) && await_precheck(pages)) {
         const struct gb_http_range range = {pages->at, pages->end - pages->at};
-        struct gb_http_response *response = gb_http_response_produced(conn, range.len, produce);
+        struct gb_http_response *response =
+            gb_http_response_produced(conn, range.len, produce_body);
         request->tier = request->origin->status.forward != NULL ? GB_METRICS_TIER_miss
                         : request->body.from_disk               ? GB_METRICS_TIER_disk
                                                                 : GB_METRICS_TIER_ram;
         gb_http_get_describe(conn, response, &range);
         return gb_http_respond(conn, request->status, response);
     }
+    /* Nothing has been sent yet, so the request can still restart or be forwarded. */
     if (pages->source == SOURCE_CHANGED) {
         gb_http_pages_clean(conn);
         return gb_http_origin_restart(conn);
     }
-    if (pages->source == SOURCE_FAILED || pages->source == SOURCE_REST) {
+    if (pages->source == SOURCE_FAILED || pages->source == SOURCE_REMAINDER) {
         gb_http_pages_clean(conn);
         return gb_http_origin_forward(conn);
     }

@@ -1,5 +1,8 @@
-/* --proxy: every path and method is the origin's. GET and HEAD are cached as with --origin, under
- * their targets as they came; everything else is passed on, with its body. */
+/*
+ * Routes the requests of --proxy, where every path and method belongs to the origin. GET and HEAD
+ * are cached as with --origin, with the unchanged request target as the key. All other requests are
+ * forwarded with their bodies.
+ */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,13 +16,20 @@ bool gb_http_is_proxied(const struct gb_http_conn *conn)
     return !conn->listener->admin && gb_origin_is_proxy(conn->http->origin);
 }
 
-/* Many clients read a response only once they have sent the body, so what the origin does not want
- * of it is dropped. One that sent Expect is ready for an early response. */
-static enum gb_http_outcome pass(struct gb_http_conn *conn, struct gb_http_input *input)
+/*
+ * Forwards the request's body to the origin, then relays the response. This is the step of a
+ * forwarded request; an empty `input` means that the body has ended.
+ *
+ * Many clients read a response only after they have sent the whole body. So if the origin refuses
+ * the body early, the rest is read and dropped. A client that sent Expect is ready for an early
+ * response, and gets it at once.
+ */
+static enum gb_http_outcome forward_step(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     struct gb_origin_follower *follower = conn->request.origin->follower;
     const bool ended = input->len == 0 ||
                        (conn->request.fields.expect.at != NULL && gb_origin_refuses_body(follower));
+    /* Signed chunks are verified and signed again on the way. That consumes all of the input. */
     if (gb_http_s3_has_chunks(conn->request.s3) && !gb_http_s3_send(conn, input)) {
         return conn->request.answered ? GB_HTTP_RESPONDED : GB_HTTP_PENDING;
     }
@@ -46,7 +56,7 @@ static enum gb_http_outcome pass(struct gb_http_conn *conn, struct gb_http_input
     }
 }
 
-static enum gb_http_outcome begin_passing(struct gb_http_conn *conn)
+static enum gb_http_outcome begin_forwarding(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     int rc = gb_http_origin_create(conn);
@@ -58,11 +68,12 @@ static enum gb_http_outcome begin_passing(struct gb_http_conn *conn)
     if (rc < 0) {
         return gb_http_origin_refuse(conn, rc);
     }
-    request->step = pass;
+    request->step = forward_step;
     return GB_HTTP_PENDING;
 }
 
-static bool is_visible(struct gb_http_text path)
+/* Returns whether the path is free of blanks, control characters and '#'. */
+static bool is_valid_path(struct gb_http_text path)
 {
     for (size_t i = 0; i < path.len; i++) {
         if ((unsigned char)path.at[i] <= ' ' || path.at[i] == 0x7f || path.at[i] == '#') {
@@ -72,12 +83,15 @@ static bool is_visible(struct gb_http_text path)
     return true;
 }
 
+/* Sets the request's key: the site (scheme and host) with --preserve-host, then the path and the
+ * query. Errors: -EINVAL, -ENOMEM. */
 static int make_key(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     const struct gb_http_text path = request->parts.path;
+    /* If the origin's URL has a path, a request must not climb out of it. */
     bool confined = gb_origin_url_path(gb_origin_base(conn->http->origin)).len > 0;
-    if (!is_visible(path) || (confined && gb_origin_url_climbs(path)) ||
+    if (!is_valid_path(path) || (confined && gb_origin_url_climbs(path)) ||
         (path.at[0] == '*' && request->method != GB_HTTP_OPTIONS)) {
         return -EINVAL;
     }
@@ -114,6 +128,7 @@ enum gb_http_outcome gb_http_proxy_begin(struct gb_http_conn *conn)
     if (gb_http_is_s3(conn) && gb_http_s3_begin(conn) == GB_HTTP_RESPONDED) {
         return GB_HTTP_RESPONDED;
     }
+    /* gb_http_s3_begin has already set the key of an S3 request. */
     int rc = request->s3 != NULL ? GOBLIN_OK : make_key(conn);
     if (rc < 0) {
         return rc == -ENOMEM ? gb_http_respond_error(conn, rc)
@@ -124,5 +139,5 @@ enum gb_http_outcome gb_http_proxy_begin(struct gb_http_conn *conn)
     }
     bool cacheable = request->s3 != NULL ? gb_http_s3_is_cacheable(request->s3)
                                          : reading && !gb_http_has_body(conn);
-    return cacheable ? gb_http_origin_begin(conn) : begin_passing(conn);
+    return cacheable ? gb_http_origin_begin(conn) : begin_forwarding(conn);
 }

@@ -1,10 +1,13 @@
 /*
- * /purge?url=URL and /purge?prefix=URL, on the admin listener.
+ * Handles /purge?url=URL and /purge?prefix=URL on the admin listener.
  *
- * For a prefix, a worker collects a batch of keys and the loop deletes them through the backend,
- * until a batch is the last. Variants and heads begin with their URL's key, so they go with it, but
- * are not counted. Where keys begin with a site (origin_site.h), a URL is purged under both
- * schemes, and a path is searched for among the keys of all sites.
+ * For a prefix, a worker thread scans the store for a batch of keys, and the event loop deletes
+ * them through the backend. The two alternate until the scan has no more keys. The keys of variants
+ * and of separately stored headers begin with their URL's key, so they are deleted too, but not
+ * counted.
+ *
+ * With --preserve-host, keys begin with a site: scheme and host (origin_site.h). A URL is then
+ * purged under both schemes, and a bare path is searched for among the keys of all sites.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -22,19 +25,20 @@
 #define BATCH_KEYS  256u
 #define BATCH_BYTES (4u * GOBLIN_KEY_MAX)
 
+/* The sites under which the request's key is purged. */
 enum sites {
-    SITES_ONE,  /* the key as it stands */
-    SITES_BOTH, /* then once more with the other scheme */
-    SITES_ALL,  /* the key is a target, behind any site */
+    SITES_ONE,  /* only the key itself */
+    SITES_BOTH, /* the key, and then the key with the other scheme */
+    SITES_ALL,  /* the key is a request target, and matches after any site */
 };
 
-/* What is to go, besides the request's key. */
+/* The keys to purge, relative to the request's key. */
 struct scope {
     bool by_prefix;
     enum sites sites;
 };
 
-/* The worker's while `job` runs, else the loop's. */
+/* A purge in progress. A worker owns it while `job` runs, and otherwise the event loop. */
 struct gb_http_purge {
     struct gb_job job;
     struct gb_http_conn *conn;
@@ -42,14 +46,17 @@ struct gb_http_purge {
     struct gb_origin_cutoff cutoff;
     struct gb_change change;
     uint64_t removed;
+    /* The result of the last scan or delete. An error ends the purge. */
     int result;
     bool running;
-    bool more; /* keys follow the batch */
+    bool more; /* another scan is needed after this batch */
     size_t count;
-    size_t next; /* of the batch's keys, to be deleted */
+    size_t next; /* index in `keys` of the next key to delete */
     size_t used_bytes;
     struct goblin_slice keys[BATCH_KEYS];
+    /* The text of `keys`, of which `used_bytes` are taken. */
     unsigned char bytes[BATCH_BYTES];
+    /* The last key of the previous batch, after which the scan resumes. */
     unsigned char after[GOBLIN_KEY_MAX];
 };
 
@@ -60,12 +67,14 @@ static struct goblin_slice key_of(const struct gb_http_purge *purge)
 
 /* ---- on the worker ------------------------------------------------------------------------- */
 
-/* What the keys to look at begin with. */
+/* Returns the prefix of the keys to scan. */
 static struct goblin_slice prefix_of(const struct gb_http_purge *purge)
 {
     return purge->scope.sites == SITES_ALL ? GOBLIN_LITERAL("") : key_of(purge);
 }
 
+/* Returns whether `key`, without its site, matches the purged target. A newline after the target
+ * begins the suffix of a variant or of separate headers. */
 static bool has_target(const struct gb_http_purge *purge, struct goblin_slice key)
 {
     const struct goblin_slice target = key_of(purge);
@@ -76,6 +85,7 @@ static bool has_target(const struct gb_http_purge *purge, struct goblin_slice ke
            (purge->scope.by_prefix || end == key.len || text[end] == '\n');
 }
 
+/* Adds a scanned key to the batch, and stops the scan when the batch is full. */
 static int collect_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     struct gb_http_purge *purge = arg;
@@ -86,7 +96,7 @@ static int collect_key(void *arg, struct goblin_slice key, const struct goblin_i
     }
     if (purge->count == BATCH_KEYS || key.len > sizeof(purge->bytes) - purge->used_bytes) {
         purge->more = true;
-        return GOBLIN_CHANGED; /* any answer ends the scan */
+        return GOBLIN_CHANGED; /* any nonzero result ends the scan */
     }
     unsigned char *copy = purge->bytes + purge->used_bytes;
     memcpy(copy, key.data, key.len);
@@ -95,7 +105,8 @@ static int collect_key(void *arg, struct goblin_slice key, const struct goblin_i
     return 0;
 }
 
-static void collect(struct gb_job *job)
+/* Replaces the batch with the next keys of the scan. */
+static void collect_batch(struct gb_job *job)
 {
     struct gb_http_purge *purge = (struct gb_http_purge *)(void *)job;
     struct goblin_range range = {.prefix = prefix_of(purge)};
@@ -111,50 +122,54 @@ static void collect(struct gb_job *job)
 
 /* ---- on the loop --------------------------------------------------------------------------- */
 
-static void go_on(struct gb_http_purge *purge);
-static void start(struct gb_http_purge *purge);
+static void continue_purge(struct gb_http_purge *purge);
+static void start_purge(struct gb_http_purge *purge);
 
-static void collected(struct gb_job *job)
+static void on_collected(struct gb_job *job)
 {
-    go_on((struct gb_http_purge *)(void *)job);
+    continue_purge((struct gb_http_purge *)(void *)job);
 }
 
-static void note(struct gb_http_purge *purge, struct goblin_slice key, int result)
+/* Records the result of a delete, and counts the key unless it is an internal one. */
+static void record_result(struct gb_http_purge *purge, struct goblin_slice key, int result)
 {
-    bool is_part = purge->conn->http->origin != NULL && gb_origin_is_own_key(key);
-    purge->removed += result == GOBLIN_OK && !is_part;
+    bool is_internal = purge->conn->http->origin != NULL && gb_origin_is_own_key(key);
+    purge->removed += result == GOBLIN_OK && !is_internal;
     purge->result = result;
 }
 
-static void deleted(struct gb_change *change)
+static void on_deleted(struct gb_change *change)
 {
-    note(change->arg, change->key, change->result);
-    go_on(change->arg);
+    record_result(change->arg, change->key, change->result);
+    continue_purge(change->arg);
 }
 
-static void purged(void *arg, int result)
+static void on_purged(void *arg, int result)
 {
-    note(arg, key_of(arg), result);
-    go_on(arg);
+    record_result(arg, key_of(arg), result);
+    continue_purge(arg);
 }
 
-static void go_on(struct gb_http_purge *purge)
+/* Advances the purge until it must wait for a delete or a scan, whose callback calls this function
+ * again. Deletes the batch, scans for the next one, repeats everything for the other scheme, and
+ * finally resumes the request. An error or an abandoned request skips to the end. */
+static void continue_purge(struct gb_http_purge *purge)
 {
     struct gb_http_conn *conn = purge->conn;
     struct gb_loop *loop = conn->http->loop;
     while (purge->result >= 0 && !conn->request.abandoned && purge->next < purge->count) {
         purge->change = (struct gb_change){.kind = GB_CHANGE_DELETE,
                                            .key = purge->keys[purge->next++],
-                                           .done = deleted,
+                                           .done = on_deleted,
                                            .arg = purge};
         int result = gb_backend_change(loop, &purge->change);
         if (result == GB_PENDING) {
             return;
         }
-        note(purge, purge->change.key, result);
+        record_result(purge, purge->change.key, result);
     }
     if (purge->result >= 0 && !conn->request.abandoned && purge->more) {
-        purge->job = (struct gb_job){.run = collect, .done = collected};
+        purge->job = (struct gb_job){.run = collect_batch, .done = on_collected};
         gb_work_submit(loop->work, loop, &purge->job);
         return;
     }
@@ -163,28 +178,31 @@ static void go_on(struct gb_http_purge *purge)
         purge->count = purge->next = 0;
         conn->request.key_len =
             gb_origin_site_switch((char *)conn->request.key, conn->request.key_len);
-        start(purge);
+        start_purge(purge);
         return;
     }
     purge->running = false;
     gb_http_end_operation(conn);
 }
 
-static void paused(struct gb_job *job)
+static void on_pause_done(struct gb_job *job)
 {
-    start((struct gb_http_purge *)(void *)job);
+    start_purge((struct gb_http_purge *)(void *)job);
 }
 
-static void start(struct gb_http_purge *purge)
+/* Starts to purge the request's current key: by a scan for a prefix or for all sites, and otherwise
+ * directly. */
+static void start_purge(struct gb_http_purge *purge)
 {
     struct gb_http *http = purge->conn->http;
     const struct goblin_slice key = key_of(purge);
     if (key.len > GOBLIN_KEY_MAX || (key.len == 0 && !purge->scope.by_prefix)) {
-        purge->more = false; /* no object has such a key */
+        purge->more = false; /* no object can have such a key */
     } else if (purge->scope.by_prefix || purge->scope.sites == SITES_ALL) {
+        /* Stop running fills from storing these keys. If one is already writing, retry later. */
         if (http->origin != NULL &&
             !gb_origin_purge_fills(http->origin, prefix_of(purge), false, &purge->cutoff)) {
-            purge->job = (struct gb_job){.run = gb_origin_purge_pause, .done = paused};
+            purge->job = (struct gb_job){.run = gb_origin_purge_pause, .done = on_pause_done};
             gb_work_submit(http->loop->work, http->loop, &purge->job);
             return;
         }
@@ -192,19 +210,20 @@ static void start(struct gb_http_purge *purge)
     } else if (http->origin == NULL) {
         purge->keys[purge->count++] = key;
     } else {
-        const struct gb_origin_purge ask = {.key = key, .done = purged, .arg = purge};
-        int result = gb_origin_purge(http->origin, http->loop, &ask);
+        const struct gb_origin_purge args = {.key = key, .done = on_purged, .arg = purge};
+        int result = gb_origin_purge(http->origin, http->loop, &args);
         if (result == GB_PENDING) {
             return;
         }
-        note(purge, key, result);
+        record_result(purge, key, result);
     }
-    go_on(purge);
+    continue_purge(purge);
 }
 
 /* ---- the request --------------------------------------------------------------------------- */
 
-static int append(struct gb_http_request *request, struct gb_http_text text)
+/* Appends text to the request's key. The spare byte lets the scheme change from http to https. */
+static int append_to_key(struct gb_http_request *request, struct gb_http_text text)
 {
     unsigned char *key = realloc(request->key, request->key_len + text.len + 1);
     if (key == NULL) {
@@ -216,6 +235,7 @@ static int append(struct gb_http_request *request, struct gb_http_text text)
     return GOBLIN_OK;
 }
 
+/* Appends the URL's site to the request's key, if the URL has a host, and sets scope->sites. */
 static int append_site(struct gb_http_request *request, struct gb_http_text url,
                        struct gb_http_text host, struct scope *scope)
 {
@@ -226,9 +246,11 @@ static int append_site(struct gb_http_request *request, struct gb_http_text url,
     }
     bool secure = gb_http_text_lower(url.at[strlen("http")]) == 's';
     int64_t len = gb_origin_site_write(secure, host, site);
-    return len < 0 ? -EINVAL : append(request, (struct gb_http_text){site, (size_t)len});
+    return len < 0 ? -EINVAL : append_to_key(request, (struct gb_http_text){site, (size_t)len});
 }
 
+/* Sets the request's key to the canonical S3 path of the URL. Errors: -ENXIO for a host that names
+ * no valid bucket or domain; -EINVAL; -ENOMEM. */
 static int make_s3_key(struct gb_http_conn *conn, const struct gb_http_target *url)
 {
     struct gb_http_request *request = &conn->request;
@@ -243,7 +265,7 @@ static int make_s3_key(struct gb_http_conn *conn, const struct gb_http_target *u
     if (rc < 0) {
         return rc;
     }
-    /* A bucket's "/" is kept, or the prefix would cover other buckets too. */
+    /* Keep the "/" after a bucket, or the prefix would also match buckets with longer names. */
     target.path.len = (size_t)(target.signed_path.at - target.path.at) + target.signed_path.len;
     request->key = malloc(3 * target.path.len);
     if (request->key != NULL) {
@@ -254,7 +276,8 @@ static int make_s3_key(struct gb_http_conn *conn, const struct gb_http_target *u
     return request->key != NULL ? GOBLIN_OK : -ENOMEM;
 }
 
-/* Gives the request the key that a GET of the URL would have. */
+/* Sets the request's key to the key that a GET of the URL would have. refuse_request explains the
+ * errors. */
 static int make_key(struct gb_http_conn *conn, struct gb_http_text url, struct scope *scope)
 {
     struct gb_origin *origin = conn->http->origin;
@@ -271,18 +294,20 @@ static int make_key(struct gb_http_conn *conn, struct gb_http_text url, struct s
     if (rc < 0) {
         return rc;
     }
-    rc = gb_origin_is_proxy(origin) ? append(&conn->request, target.path)
+    rc = gb_origin_is_proxy(origin) ? append_to_key(&conn->request, target.path)
                                     : (int)gb_http_route_key(conn, target.authority, target.path);
     if (rc < 0 || target.query.at == NULL) {
         return rc;
     }
-    if (origin == NULL) { /* the query is no part of a key, and dropping it would widen a prefix */
+    /* Without an origin, keys have no query. Dropping it would widen a prefix. */
+    if (origin == NULL) {
         return scope->by_prefix ? -EINVAL : GOBLIN_OK;
     }
-    rc = append(&conn->request, GB_HTTP_TEXT("?"));
-    return rc < 0 ? rc : append(&conn->request, target.query);
+    rc = append_to_key(&conn->request, GB_HTTP_TEXT("?"));
+    return rc < 0 ? rc : append_to_key(&conn->request, target.query);
 }
 
+/* Parses the single parameter, url or prefix, into the request's key and *scope. */
 static int read_parameter(struct gb_http_conn *conn, struct scope *scope)
 {
     struct gb_http_text query = conn->request.parts.query;
@@ -305,13 +330,13 @@ static int read_parameter(struct gb_http_conn *conn, struct scope *scope)
     return rc;
 }
 
-static enum gb_http_outcome refuse(struct gb_http_conn *conn, int fault)
+static enum gb_http_outcome refuse_request(struct gb_http_conn *conn, int error)
 {
-    return fault == -ENOMEM ? gb_http_respond_error(conn, fault)
-           : fault == -ENXIO
+    return error == -ENOMEM ? gb_http_respond_error(conn, error)
+           : error == -ENXIO
                ? gb_http_respond_text(conn, 400,
                                       "the URL's host is no --s3-domain, nor a bucket below one")
-           : fault == -ENOENT
+           : error == -ENOENT
                ? gb_http_respond_text(conn, 404, "no --http-map rule matches this URL")
                : gb_http_respond_text(conn, 400,
                                       "expected one parameter, url or prefix, "
@@ -327,15 +352,16 @@ enum gb_http_outcome gb_http_purge(struct gb_http_conn *conn, struct gb_http_inp
         int rc = read_parameter(conn, &scope);
         purge = rc < 0 ? NULL : calloc(1, sizeof(*purge));
         if (purge == NULL) {
-            return refuse(conn, rc < 0 ? rc : -ENOMEM);
+            return refuse_request(conn, rc < 0 ? rc : -ENOMEM);
         }
         gb_limits_take_anyway(conn->http->loop->limits, sizeof(*purge));
         conn->request.purge = purge;
         purge->conn = conn;
         purge->scope = scope;
         purge->running = true;
+        /* continue_purge releases this reference at the end. */
         gb_http_ref(conn);
-        start(purge);
+        start_purge(purge);
     }
     if (purge->running) {
         gb_http_suspend(conn);

@@ -5,21 +5,23 @@
 
 #include "server/http/proxy/http_origin.h"
 
-#define TRIES_MAX           20u /* one of three replicas is missed once in 3,000 times */
-#define TRIES_UNCONDITIONAL 2u  /* for origins that refuse every If-Match */
+#define TRIES_MAX           20u /* misses a given one of three replicas once in 3,000 times */
+#define TRIES_UNCONDITIONAL 2u  /* first tries without If-Match, which some origins always refuse */
+/* One try in this many, beginning with the second, requests the whole object. */
 #define WHOLE_EVERY         5u
 #define ERROR_PAUSE_MS      500
 
-static int request_rest(struct gb_http_conn *conn, const struct gb_http_rest *rest, uint64_t at,
-                        uint64_t end)
+/* Starts the fetch of one try. Errors: as gb_http_origin_fetch. */
+static int request_remainder(struct gb_http_conn *conn, const struct gb_http_rest *remainder,
+                             uint64_t at, uint64_t end)
 {
     struct gb_http_request *request = &conn->request;
     char range[GB_HTTP_PAGES_RANGE_MAX];
     char condition[GB_HTTP_ETAG_BYTES + sizeof("If-Match:\n")] = "";
-    if (rest->tries >= TRIES_UNCONDITIONAL) {
+    if (remainder->tries >= TRIES_UNCONDITIONAL) {
         (void)snprintf(condition, sizeof(condition), "If-Match:%s\n", request->look.object.etag);
     }
-    struct gb_origin_fetch_args ask = {
+    struct gb_origin_fetch_args args = {
         .key = {request->key, request->key_len},
         .base = {request->key, request->origin->base_len},
         .conditions = gb_http_text_of(condition),
@@ -27,14 +29,16 @@ static int request_rest(struct gb_http_conn *conn, const struct gb_http_rest *re
         .alone = true,
         .unstored = true,
     };
-    if (rest->tries % WHOLE_EVERY != 1 || rest->first > GB_ORIGIN_SKIP_MAX_BYTES) {
-        ask.range = gb_http_pages_range(range, at, end);
+    /* Never request the whole object for a range that begins far into it. */
+    if (remainder->tries % WHOLE_EVERY != 1 || remainder->first > GB_ORIGIN_SKIP_MAX_BYTES) {
+        args.range = gb_http_pages_range(range, at, end);
     }
-    return gb_http_origin_fetch(conn, &ask, &request->origin->follower);
+    return gb_http_origin_fetch(conn, &args, &request->origin->follower);
 }
 
-static enum gb_origin_answer match(const struct gb_http_conn *conn, uint64_t at, uint64_t end,
-                                   bool compares_dates)
+/* Compares the follower's response with the request's object. */
+static enum gb_origin_answer match_response(const struct gb_http_conn *conn, uint64_t at,
+                                            uint64_t end, bool compares_dates)
 {
     const struct gb_http_origin *origin = conn->request.origin;
     const struct gb_http_object *object = &conn->request.look.object;
@@ -47,55 +51,66 @@ static enum gb_origin_answer match(const struct gb_http_conn *conn, uint64_t at,
                            gb_origin_head(origin->follower));
 }
 
-/* Some origins send the present time as Last-Modified. It is ignored once it has been seen to move
- * with the clock, for which the next try waits. */
-static enum gb_origin_answer evaluate(struct gb_http_conn *conn, struct gb_http_rest *rest,
-                                      uint64_t at, uint64_t end)
+/*
+ * Returns how the follower's response relates to the request's object.
+ *
+ * Some origins send the present time as Last-Modified. If a response differs only in such a date,
+ * the result is GB_ORIGIN_MATCH_ERROR, so that the next try follows after a pause. Once the date
+ * has been seen to advance with the clock, it is ignored.
+ */
+static enum gb_origin_answer evaluate_response(struct gb_http_conn *conn,
+                                               struct gb_http_rest *remainder, uint64_t at,
+                                               uint64_t end)
 {
     const struct gb_cache_response *cache = &gb_origin_head(conn->request.origin->follower)->cache;
     const int64_t now_s =
         cache->date_s != GB_CACHE_CONTROL_ABSENT ? cache->date_s : cache->received_s;
-    const enum gb_origin_answer answer = match(conn, at, end, true);
-    if (answer != GB_ORIGIN_ANSWER_OTHER_VERSION || cache->modified_s + 1 < now_s) {
-        return answer;
+    const enum gb_origin_answer result = match_response(conn, at, end, true);
+    if (result != GB_ORIGIN_ANSWER_OTHER_VERSION || cache->modified_s + 1 < now_s) {
+        return result;
     }
-    const enum gb_origin_answer undated = match(conn, at, end, false);
-    if (undated == answer || (rest->modified_s != 0 && cache->modified_s > rest->modified_s)) {
+    const enum gb_origin_answer undated = match_response(conn, at, end, false);
+    if (undated == result ||
+        (remainder->modified_s != 0 && cache->modified_s > remainder->modified_s)) {
         return undated;
     }
-    rest->modified_s = cache->modified_s;
+    remainder->modified_s = cache->modified_s;
     return GB_ORIGIN_ANSWER_ERROR;
 }
 
-static void give_up_try(struct gb_http_conn *conn, struct gb_http_rest *rest,
-                        enum gb_origin_answer answer)
+/* Ends a failed try. Closes the connection after a refusal or the last try, and pauses after an
+ * error. */
+static void fail_try(struct gb_http_conn *conn, struct gb_http_rest *remainder,
+                     enum gb_origin_answer result)
 {
     gb_http_origin_leave(conn->request.origin);
-    rest->state = GB_HTTP_REST_IDLE;
-    if (++rest->tries >= TRIES_MAX || answer == GB_ORIGIN_ANSWER_REFUSAL) {
-        gb_http_cut(conn, answer == GB_ORIGIN_ANSWER_OTHER_VERSION ? GB_CONN_END_changed
+    remainder->state = GB_HTTP_REST_IDLE;
+    if (++remainder->tries >= TRIES_MAX || result == GB_ORIGIN_ANSWER_REFUSAL) {
+        gb_http_cut(conn, result == GB_ORIGIN_ANSWER_OTHER_VERSION ? GB_CONN_END_changed
                                                                    : GB_CONN_END_broken);
-    } else if (answer == GB_ORIGIN_ANSWER_ERROR) {
+    } else if (result == GB_ORIGIN_ANSWER_ERROR) {
         gb_http_resume_after(conn, ERROR_PAUSE_MS);
     }
 }
 
-/* These three return false if the request has to wait, or is over. */
-static bool start_try(struct gb_http_conn *conn, struct gb_http_rest *rest, uint64_t at,
+/* Starts the next try. Like check_response and relay_body, returns false if the request has to wait
+ * or is finished. */
+static bool start_try(struct gb_http_conn *conn, struct gb_http_rest *remainder, uint64_t at,
                       uint64_t end)
 {
     if (gb_http_is_paused(conn)) {
         return false;
     }
     gb_http_origin_leave(conn->request.origin);
-    rest->state = GB_HTTP_REST_REQUESTED;
-    if (request_rest(conn, rest, at, end) < 0) {
-        give_up_try(conn, rest, GB_ORIGIN_ANSWER_ERROR);
+    remainder->state = GB_HTTP_REST_REQUESTED;
+    if (request_remainder(conn, remainder, at, end) < 0) {
+        fail_try(conn, remainder, GB_ORIGIN_ANSWER_ERROR);
     }
     return true;
 }
 
-static bool check_response(struct gb_http_conn *conn, struct gb_http_rest *rest, uint64_t at,
+/* Checks the headers of the current try, and either begins to relay its body or ends the try. */
+static bool check_response(struct gb_http_conn *conn, struct gb_http_rest *remainder, uint64_t at,
                            uint64_t end)
 {
     const struct gb_http_origin *origin = conn->request.origin;
@@ -103,55 +118,60 @@ static bool check_response(struct gb_http_conn *conn, struct gb_http_rest *rest,
     if (state == GB_ORIGIN_ASKING) {
         return false;
     }
-    const enum gb_origin_answer answer =
-        state == GB_ORIGIN_ANSWERED ? evaluate(conn, rest, at, end) : GB_ORIGIN_ANSWER_ERROR;
-    if (answer != GB_ORIGIN_ANSWER_PART && answer != GB_ORIGIN_ANSWER_WHOLE) {
-        give_up_try(conn, rest, answer);
+    const enum gb_origin_answer result = state == GB_ORIGIN_ANSWERED
+                                             ? evaluate_response(conn, remainder, at, end)
+                                             : GB_ORIGIN_ANSWER_ERROR;
+    if (result != GB_ORIGIN_ANSWER_PART && result != GB_ORIGIN_ANSWER_WHOLE) {
+        fail_try(conn, remainder, result);
         return true;
     }
-    if (origin->pages != NULL) { /* the object has not changed, so they would fail again */
+    /* The object has not changed, so its pages would fail again: suspend paging for the URL. */
+    if (origin->pages != NULL) {
         gb_origin_stop_paging(conn->http->origin,
                               (struct goblin_slice){conn->request.key, origin->base_len},
                               conn->http->loop->now_ms);
     }
-    rest->offset = answer == GB_ORIGIN_ANSWER_PART ? at : 0;
-    rest->state = GB_HTTP_REST_RELAYING;
+    remainder->offset = result == GB_ORIGIN_ANSWER_PART ? at : 0;
+    remainder->state = GB_HTTP_REST_RELAYING;
     return true;
 }
 
-static bool relay(struct gb_http_conn *conn, struct gb_http_rest *rest, uint64_t *at, uint64_t end)
+/* Sends the fetched bytes. Any progress resets the count of tries. */
+static bool relay_body(struct gb_http_conn *conn, struct gb_http_rest *remainder, uint64_t *at,
+                       uint64_t end)
 {
-    uint64_t position = *at - rest->offset;
-    ssize_t rc =
-        gb_http_origin_relay(conn, conn->request.origin->follower, &position, end - rest->offset);
-    rest->tries = rest->offset + position > *at ? 0 : rest->tries;
-    *at = rest->offset + position;
+    uint64_t position = *at - remainder->offset;
+    ssize_t rc = gb_http_origin_relay(conn, conn->request.origin->follower, &position,
+                                      end - remainder->offset);
+    remainder->tries = remainder->offset + position > *at ? 0 : remainder->tries;
+    *at = remainder->offset + position;
     if (rc == GB_ORIGIN_WAIT || rc == GB_ORIGIN_END) {
         return false;
     }
-    give_up_try(conn, rest, GB_ORIGIN_ANSWER_ERROR);
+    fail_try(conn, remainder, GB_ORIGIN_ANSWER_ERROR);
     return true;
 }
 
-void gb_http_rest_send(struct gb_http_conn *conn, struct gb_http_rest *rest, uint64_t *at,
+void gb_http_rest_send(struct gb_http_conn *conn, struct gb_http_rest *remainder, uint64_t *at,
                        uint64_t end)
 {
     for (bool advances = true; advances && !gb_conn_is_closed(conn->socket);) {
-        switch (rest->state) {
+        switch (remainder->state) {
         case GB_HTTP_REST_IDLE:
-            advances = start_try(conn, rest, *at, end);
+            advances = start_try(conn, remainder, *at, end);
             break;
         case GB_HTTP_REST_REQUESTED:
-            advances = check_response(conn, rest, *at, end);
+            advances = check_response(conn, remainder, *at, end);
             break;
         case GB_HTTP_REST_RELAYING:
-            advances = relay(conn, rest, at, end);
+            advances = relay_body(conn, remainder, at, end);
             break;
         }
     }
 }
 
-static bool produce(struct gb_http_conn *conn)
+/* Replaces the producer of a stored response. Returns true when the body is complete. */
+static bool produce_body(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     gb_http_rest_send(conn, &origin->rest, &origin->relay.at, origin->relay.end);
@@ -171,7 +191,7 @@ bool gb_http_rest_take_over(struct gb_http_conn *conn)
     origin->rest.first = body->ranges[0].first;
     origin->relay.at = body->gone;
     origin->relay.end = body->ranges[0].first + body->ranges[0].len;
-    request->output.produce = produce;
+    request->output.produce = produce_body;
     gb_http_resume_after(conn, 0);
     return true;
 }

@@ -1,42 +1,51 @@
 /*
- * Finishing a response with one plain fetch, after its pages have stopped matching or the store has
- * lost its object.
+ * Finishes a response with one plain fetch of its remaining bytes, after its pages have stopped
+ * matching the record or the store has lost its object.
  *
- * Replicas behind one address often give one file different ETags. The response has begun with one
- * of them, and only that replica can finish it. So the rest is requested again and again, each time
- * closing the connection, until a response matches the record. Some tries ask for the whole object
- * and skip what was sent, for origins that compress or mishandle ranges. If none matches, the
- * object has really changed, and the response is cut.
+ * Problem: replicas behind one address often give the same file different ETags. The response has
+ * begun with one ETag, and only a replica with that ETag can finish it.
  *
- * Threads: the loop's.
+ * Method: request the remainder repeatedly, and close the connection after each try, until a
+ * response matches the request's object. Some tries request the whole object and skip the bytes
+ * already sent, for origins that compress or mishandle ranges. If no try matches, the object has
+ * really changed, and the client's connection is closed.
+ *
+ * Invariants: no byte is sent from a response that gb_origin_match has not accepted. These fetches
+ * are neither shared nor stored.
+ *
+ * Threads: the connection's event loop.
  */
 #ifndef GB_SERVER_HTTP_REST_H
 #define GB_SERVER_HTTP_REST_H
 
 #include "server/http/message/http_conn.h"
 
+/* The state of the current try: not started, waiting for headers, or sending the body. */
 enum gb_http_rest_state {
     GB_HTTP_REST_IDLE,
     GB_HTTP_REST_REQUESTED,
     GB_HTTP_REST_RELAYING,
 };
 
-/* Zero but for `first` before its first use. */
+/* Initially zero, except for `first`. */
 struct gb_http_rest {
     uint64_t first; /* the first byte of the client's range */
     enum gb_http_rest_state state;
-    unsigned tries;     /* since the last byte was sent */
-    int64_t modified_s; /* of the last response that differed only in that; 0: none */
-    uint64_t offset;    /* in the object, of the fetched body's first byte */
+    unsigned tries; /* failed tries since the last byte was sent */
+    /* Last-Modified of the last response that differed only in that header; 0: none. */
+    int64_t modified_s;
+    uint64_t offset; /* offset in the object of the fetched body's first byte */
 };
 
-/* From the producer of a response for look.object: sends from *at up to `end` as far
- * as it can, or cuts the connection. It uses the request's follower. */
-void gb_http_rest_send(struct gb_http_conn *conn, struct gb_http_rest *rest, uint64_t *at,
+/* Sends the bytes of the request's object from *at up to `end`, as far as possible without waiting,
+ * and advances *at. Closes the connection if the tries are exhausted. A response's producer calls
+ * it repeatedly. It replaces the request's follower. */
+void gb_http_rest_send(struct gb_http_conn *conn, struct gb_http_rest *remainder, uint64_t *at,
                        uint64_t end);
 
-/* From the producer of a stored response whose body can no longer be read: hands the rest over to
- * the origin. False: that is impossible. */
+/* Makes the origin supply the remainder of a stored response whose body can no longer be read. The
+ * response's producer calls it, and is replaced. Returns false if that is impossible: it takes a
+ * 200 from the origin with a strong ETag, a single range, and a request without signed headers. */
 bool gb_http_rest_take_over(struct gb_http_conn *conn);
 
 #endif

@@ -1,13 +1,14 @@
-/* Whether a response may be reused for a request: see http_reuse.h. */
+/* Decides whether a response may be reused for a request: see http_reuse.h. */
 #include "server/http/proxy/http_reuse.h"
 
 #include "base/bits.h"
 #include "server/origin/origin_source.h"
 
-/* A range that begins no further than this beyond what has come is waited for. */
+/* A client waits for a range that begins at most this far beyond the bytes that have arrived. */
 #define NEAR_BYTES GB_MIB
 
-/* The metadata has a lifetime, but only the lines tell whether the origin gave it. */
+/* Returns whether the cache estimated the response's lifetime (RFC 9111, 4.2.2). The metadata has
+ * the lifetime, but only the headers show whether the origin stated it. */
 static bool is_heuristic(const struct gb_origin_kept *kept)
 {
     struct gb_origin_head head;
@@ -16,9 +17,9 @@ static bool is_heuristic(const struct gb_origin_kept *kept)
     return gb_cache_control_is_heuristic(&head.cache);
 }
 
-/* Whether a stored answer is one to this request at all. If not, it is not even validated: a date
- * does not tell one user's page from another's. Earlier releases stored parts as the whole,
- * and pages of another encoding or variant than their record. */
+/* Rejects the responses of a former origin, and heuristically fresh ones for a client with cookies.
+ * Also rejects two faulty forms that earlier releases stored: a record whose pages may have another
+ * encoding or variant, and a part stored as the whole. */
 bool gb_http_reuse_applies(const struct gb_http_conn *conn, const struct gb_origin_kept *kept)
 {
     return gb_origin_source_owns(conn->http->origin, kept) &&
@@ -38,7 +39,6 @@ bool gb_http_reuse_allows_stale(const struct gb_http_conn *conn, bool offline)
              gb_cache_control_use_offline(&origin->stored.kept.cache, request, now_s)));
 }
 
-/* Whether another's answer is the variant that this request selects. */
 bool gb_http_reuse_matches_variant(const struct gb_http_origin *origin,
                                    const struct gb_origin_facts *facts)
 {
@@ -55,8 +55,6 @@ bool gb_http_reuse_is_usable(const struct gb_http_conn *conn, const struct gb_ca
     return use == GB_CACHE_FRESH || use == GB_CACHE_BEHIND;
 }
 
-/* Another's answer does only if the store could serve it without validation. With --origin, those
- * who waited also share an error. */
 bool gb_http_reuse_may_share(const struct gb_http_conn *conn, const struct gb_origin_facts *facts)
 {
     const struct gb_http_origin *origin = conn->request.origin;
@@ -68,7 +66,6 @@ bool gb_http_reuse_may_share(const struct gb_http_conn *conn, const struct gb_or
            !(origin->client.has_cookie && gb_cache_control_is_heuristic(&head->cache));
 }
 
-/* Whether the origin would bring the client's range sooner than another's fill, or differently. */
 bool gb_http_reuse_needs_own_range(const struct gb_http_conn *conn,
                                    const struct gb_origin_facts *facts)
 {
@@ -78,6 +75,8 @@ bool gb_http_reuse_needs_own_range(const struct gb_http_conn *conn,
         gb_http_origin_is_encoded_range(conn, head->lines)) {
         return true;
     }
+    /* A second fetch gains nothing without a range, if the origin ignores ranges, if the whole body
+     * has arrived, or if the range is the whole object. */
     if (conn->request.origin->headers.range.len == 0 || head->cache.status != 200 ||
         facts->unranged || facts->whole ||
         gb_http_text_same_name(conn->request.fields.range, GB_HTTP_TEXT("bytes=0-")) ||
@@ -85,13 +84,13 @@ bool gb_http_reuse_needs_own_range(const struct gb_http_conn *conn,
                                GB_HTTP_TEXT("none"))) {
         return false;
     }
+    /* Only a single range of a body of known length can be cut from the fill. */
     return head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN ||
            (gb_http_range_resolve(conn->request.fields.range, head->length, &ranges) ==
                 GB_HTTP_RANGE_PART &&
             (ranges.count > 1 || ranges.at[0].first > facts->come + NEAR_BYTES));
 }
 
-/* Whether a conditional request could allow the client to read along with another's fill. */
 bool gb_http_reuse_may_confirm(const struct gb_http_conn *conn, const struct gb_origin_facts *facts)
 {
     const struct gb_http_origin *origin = conn->request.origin;

@@ -1,4 +1,4 @@
-/* Requests for an S3 origin: see http_s3.h. */
+/* Verifies the requests of S3 clients, and signs the requests to an S3 origin: see http_s3.h. */
 #include "server/http/proxy/http_s3.h"
 
 #include <errno.h>
@@ -15,31 +15,35 @@
 
 enum upload_state {
     UPLOAD_PLAIN, /* the body has no signed chunks */
+    /* A chunk is being received. It is then sent, and the next one is received. */
     UPLOAD_GATHERING,
     UPLOAD_SENDING,
     UPLOAD_SENDING_LAST,
 };
 
-/* The one chunk that is held. */
+/* The buffer of a body with signed chunks. It holds one chunk at a time, because a chunk's
+ * signature precedes the data that it covers. */
 struct upload {
     enum upload_state state;
     char *bytes;
-    size_t capacity; /* charged */
+    size_t capacity; /* charged to the network budget */
     size_t len;
     size_t sent;
     struct gb_s3_chunks chunks;
 };
 
 struct gb_http_s3 {
-    struct gb_s3_keys *keys; /* a reference, for client.key */
+    struct gb_s3_keys *keys; /* a reference that keeps client.key alive */
     struct gb_s3_client client;
-    char *target;      /* owned: canonical, as the origin gets it */
-    char *signature;   /* owned: the header lines of the latest request to the origin */
-    size_t hosted_len; /* of "/bucket" in the target, if it came in the host name; otherwise 0 */
+    char *target;    /* owned: canonical path and query, as sent to the origin */
+    char *signature; /* owned: the signature headers of the latest request to the origin */
+    /* Length of "/bucket" in `target` if the host name supplied it; otherwise 0. */
+    size_t hosted_len;
     bool cacheable;
     struct upload upload;
 };
 
+/* Returns S3's usual error code for a status. */
 static const char *code_of(int status)
 {
     switch (status) {
@@ -62,6 +66,7 @@ enum gb_http_outcome gb_http_s3_answer(struct gb_http_conn *conn, int status, co
                                        const char *message)
 {
     char body[512];
+    /* The message is cut before the first character that XML would need escaped. */
     (void)snprintf(body, sizeof(body),
                    "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n"
                    "<Error><Code>%s</Code><Message>%.*s</Message></Error>\n",
@@ -72,6 +77,8 @@ enum gb_http_outcome gb_http_s3_answer(struct gb_http_conn *conn, int status, co
 
 /* ---- the client's request ------------------------------------------------------------------ */
 
+/* Creates the request's `s3` state and its key, decides whether the request is cacheable, and
+ * verifies its signature. */
 static struct gb_s3_error accept_request(struct gb_http_conn *conn,
                                          const struct gb_s3_target *target)
 {
@@ -92,10 +99,10 @@ static struct gb_s3_error accept_request(struct gb_http_conn *conn,
         s3->target = NULL;
         return GB_S3_BUSY;
     }
-    const struct gb_s3_request claimed = {request->method_name, target, request->head->lines,
-                                          conn->http->loop->wall_ms / 1000};
+    const struct gb_s3_request signed_request = {request->method_name, target, request->head->lines,
+                                                 conn->http->loop->wall_ms / 1000};
     struct gb_s3_error error =
-        gb_s3_keyring_verify(conn->http->s3_keys, &s3->client, &claimed, &s3->keys);
+        gb_s3_keyring_verify(conn->http->s3_keys, &s3->client, &signed_request, &s3->keys);
     if (gb_http_has_body(conn) && gb_s3_chunks_apply(&s3->upload.chunks, s3->client.payload)) {
         s3->upload.state = UPLOAD_GATHERING;
         s3->upload.chunks.client = s3->client.signer;
@@ -103,7 +110,8 @@ static struct gb_s3_error accept_request(struct gb_http_conn *conn,
     return error;
 }
 
-/* Without --s3-domain, nothing tells "bucket.cache.example" from a name of the cache itself. */
+/* Logs, once per loop, that a host name may contain a bucket. Without --s3-domain, the server
+ * cannot distinguish "bucket.cache.example" from a name of the cache itself. */
 static void warn_of_host(struct gb_http *http, struct gb_http_text host)
 {
     if (memchr(host.at, '.', host.len) != NULL && !http->warned_of_host) {
@@ -114,7 +122,8 @@ static void warn_of_host(struct gb_http *http, struct gb_http_text host)
     }
 }
 
-/* Leaves the bucket empty if it is in the path. */
+/* Extracts the bucket from the request's host name. Leaves `bucket` empty if the bucket is in the
+ * path. */
 static struct gb_s3_error read_host(struct gb_http_conn *conn, char bucket[GB_S3_BUCKET_MAX + 1])
 {
     const struct gb_http_request *request = &conn->request;
@@ -133,7 +142,8 @@ static struct gb_s3_error read_host(struct gb_http_conn *conn, char bucket[GB_S3
     return GB_S3_OK;
 }
 
-/* An absolute target overrides Host, but the signature covers Host. */
+/* Returns whether the signed Host header names the bucket that the request uses. They can differ,
+ * because an absolute request target overrides Host, but the signature covers only Host. */
 static bool is_bucket_signed(const struct gb_http_conn *conn, const char *bucket)
 {
     const struct gb_http_request *request = &conn->request;
@@ -197,7 +207,7 @@ struct gb_http_text gb_http_s3_identity(const struct gb_http_s3 *s3)
     return gb_http_text_of(s3->client.key != NULL ? s3->client.key->id : "");
 }
 
-/* ---- the cache's requests ------------------------------------------------------------------ */
+/* ---- requests to the origin ----------------------------------------------------------------- */
 
 bool gb_http_s3_withholds(const struct gb_http_s3 *s3, struct gb_http_text name)
 {
@@ -206,17 +216,17 @@ bool gb_http_s3_withholds(const struct gb_http_s3 *s3, struct gb_http_text name)
            (s3->client.key != NULL && gb_s3_auth_replaces(name));
 }
 
-int gb_http_s3_sign(struct gb_http_conn *conn, struct gb_origin_fetch_args *ask)
+int gb_http_s3_sign(struct gb_http_conn *conn, struct gb_origin_fetch_args *args)
 {
     struct gb_http_s3 *s3 = conn->request.s3;
-    ask->path = s3->target;
+    args->path = s3->target;
     if (s3->client.key == NULL) {
         return GOBLIN_OK;
     }
     struct gb_s3_message message = {
-        .method = gb_origin_method(ask),
+        .method = gb_origin_method(args),
         .query = gb_http_text_of(s3->target),
-        .lines = ask->lines,
+        .lines = args->lines,
         .payload = gb_http_text_of(s3->cacheable ? GB_S3_EMPTY_HASH : s3->client.payload),
     };
     message.path = gb_s3_sign_split(&message.query, '?');
@@ -224,7 +234,7 @@ int gb_http_s3_sign(struct gb_http_conn *conn, struct gb_origin_fetch_args *ask)
     free(s3->signature);
     s3->signature = gb_s3_auth_sign(&s3->client, message, gb_http_text_of(host),
                                     conn->http->loop->wall_ms / 1000, &s3->upload.chunks.own);
-    ask->extra = gb_http_text_of(s3->signature);
+    args->extra = gb_http_text_of(s3->signature);
     return s3->signature != NULL ? GOBLIN_OK : -ENOMEM;
 }
 
@@ -235,7 +245,8 @@ bool gb_http_s3_has_chunks(const struct gb_http_s3 *s3)
     return s3 != NULL && s3->upload.state != UPLOAD_PLAIN;
 }
 
-static bool reserve(struct gb_loop *loop, struct upload *upload, size_t capacity)
+/* Grows the chunk buffer to `capacity` bytes. Returns false if memory is short. */
+static bool grow_buffer(struct gb_loop *loop, struct upload *upload, size_t capacity)
 {
     if (capacity <= upload->capacity) {
         return true;
@@ -249,9 +260,10 @@ static bool reserve(struct gb_loop *loop, struct upload *upload, size_t capacity
     return bytes != NULL;
 }
 
-/* Takes input until the chunk is complete. */
-static struct gb_s3_error gather(struct gb_loop *loop, struct upload *upload,
-                                 struct gb_http_input *input, bool ended)
+/* Moves input into the buffer until the chunk is complete or the input is used up. A complete chunk
+ * has been verified and signed again, and changes the upload's state to sending. */
+static struct gb_s3_error gather_chunk(struct gb_loop *loop, struct upload *upload,
+                                       struct gb_http_input *input, bool ended)
 {
     for (;;) {
         size_t wanted = 0;
@@ -263,7 +275,7 @@ static struct gb_s3_error gather(struct gb_loop *loop, struct upload *upload,
         if (error.status != 0 || wanted == upload->len || input->len == 0) {
             return error;
         }
-        if (!reserve(loop, upload, wanted)) {
+        if (!grow_buffer(loop, upload, wanted)) {
             return GB_S3_BUSY;
         }
         size_t len = gb_min(input->len, wanted - upload->len);
@@ -280,10 +292,11 @@ bool gb_http_s3_send(struct gb_http_conn *conn, struct gb_http_input *input)
     const bool ended = input->len == 0;
     for (;;) {
         struct gb_s3_error error = upload->state == UPLOAD_GATHERING
-                                       ? gather(conn->http->loop, upload, input, ended)
+                                       ? gather_chunk(conn->http->loop, upload, input, ended)
                                        : GB_S3_OK;
         if (error.status != 0) {
-            gb_http_origin_leave(conn->request.origin); /* the origin never gets the last chunk */
+            /* Abort the upload: the origin never gets the last chunk. */
+            gb_http_origin_leave(conn->request.origin);
             (void)gb_http_s3_answer(conn, error.status, error.code, error.message);
             return false;
         }

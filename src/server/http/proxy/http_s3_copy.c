@@ -1,4 +1,4 @@
-/* The stored copy of an S3 object: see http_s3_copy.h. */
+/* Finds and checks the stored copy of an S3 object: see http_s3_copy.h. */
 #include "server/http/proxy/http_s3_copy.h"
 
 #include "server/http/proxy/http_origin.h"
@@ -9,7 +9,6 @@ static void wake(void *conn)
     gb_http_resume(conn);
 }
 
-/* Follows the fill that is streaming this copy to the store, whatever its request named. */
 struct gb_origin_follower *gb_http_s3_copy_follow_writer(struct gb_http_conn *conn, const char *id)
 {
     const struct goblin_slice base = {conn->request.key, conn->request.origin->base_len};
@@ -36,7 +35,6 @@ bool gb_http_s3_copy_may_exist(struct gb_http_conn *conn, const struct gb_origin
     return is_being_stored || gb_backend_stat(conn->http->loop, key, &info) == GOBLIN_OK;
 }
 
-/* Whether the object that was looked up has the bytes of the grant's version. */
 bool gb_http_s3_copy_matches(const struct gb_http_conn *conn, const struct gb_origin_grant *grant)
 {
     const struct gb_http_object *object = &conn->request.look.object;
@@ -51,6 +49,7 @@ bool gb_http_s3_copy_matches(const struct gb_http_conn *conn, const struct gb_or
         (kept.record.id != 0 && !gb_http_pages_are_usable(conn))) {
         return false;
     }
+    /* A copy of release 0.3 has its reader's id, so compute its version from its headers. */
     const struct gb_origin_representation stored = gb_origin_match_kept(&kept, object->info.size);
     return gb_http_text_equal(kept.variant, grant->kept.variant) ||
            (gb_origin_grant_version(&stored, &version) &&
@@ -71,7 +70,6 @@ bool gb_http_s3_copy_lacks_pages(const struct gb_http_conn *conn)
                                      ranges.at[0].first + ranges.at[0].len);
 }
 
-/* Puts the grant's headers in look.object. `info` is that of the bytes; `record` may be NULL. */
 bool gb_http_s3_copy_apply_grant(struct gb_http_conn *conn, const struct gb_origin_grant *grant,
                                  struct goblin_info info, const struct gb_origin_record *record)
 {

@@ -1,4 +1,7 @@
-/* GET and HEAD of an S3 object: see http_s3_read.h. */
+/*
+ * Handles a cacheable GET or HEAD of an S3 object. http_s3_read.h describes the method. read_step,
+ * at the end, calls one function for each phase.
+ */
 #include "server/http/proxy/http_s3_read.h"
 
 #include <errno.h>
@@ -13,10 +16,12 @@
 #include "server/http/proxy/http_s3_versions.h"
 #include "server/origin/origin_grant.h"
 
-#define FETCHES_MAX 4u /* that a request joins or starts before it is forwarded */
+#define FETCHES_MAX 4u /* fills that a request joins or starts before it is forwarded */
 
-#define NEAR_BYTES GB_MIB /* a range so short, or so near a fill of the whole, never waits */
-#define WAIT_MS    5000   /* for the fill to get that near */
+/* A range is *far* if it begins more than this beyond the bytes that a fill of the whole object has
+ * received. A far range of at most this length is forwarded at once. */
+#define NEAR_BYTES GB_MIB
+#define WAIT_MS    5000 /* how long a longer far range waits for the fill to come near */
 #define POLL_MS    50
 
 /* SDKs download smaller objects with one request. */
@@ -24,13 +29,13 @@
 
 enum phase {
     PHASE_START,
-    PHASE_MARKER,       /* looking it up */
-    PHASE_STORED_GRANT, /* likewise */
-    PHASE_HEAD,         /* asking the origin for a grant */
-    PHASE_FIRST_BYTE,   /* likewise, where a HEAD does not suffice */
-    PHASE_STORING,      /* the marker and the grant; then comes `after_storing` */
-    PHASE_GRANTED,      /* evaluating the conditions */
-    PHASE_COPY,         /* looking it up */
+    PHASE_MARKER,       /* looking up the marker */
+    PHASE_STORED_GRANT, /* looking up this reader's stored grant */
+    PHASE_HEAD,         /* requesting a grant from the origin by HEAD */
+    PHASE_FIRST_BYTE,   /* requesting a grant by a GET of one byte, if a HEAD does not suffice */
+    PHASE_STORING,      /* storing the marker and the grant; `after_storing` follows */
+    PHASE_GRANTED,      /* evaluating the client's conditions against the grant */
+    PHASE_COPY,         /* looking up the copy */
     PHASE_FETCH,        /* starting or joining a fill, and waiting for its response */
     PHASE_FETCHED,      /* the fill has the grant's version */
     PHASE_SERVE,
@@ -42,25 +47,27 @@ enum grant_source {
     GRANT_ORIGIN,
 };
 
-/* It outlives a request that ends during PHASE_STORING. */
+/* The state of one read. If the request ends during PHASE_STORING, on_stored frees it. */
 struct gb_http_s3_read {
-    struct gb_http_conn *conn; /* NULL: the request is over */
+    struct gb_http_conn *conn; /* NULL: the request has ended */
     enum phase phase;
     enum phase after_storing;
     struct gb_origin_marker marker;
-    uint64_t epoch; /* of the key, before the marker was read */
+    uint64_t epoch; /* gb_origin_epoch before the marker was read; detects a purge */
     struct gb_origin_grant grant;
     enum grant_source source;
+    /* Lookups that find_copy has finished without a usable copy. */
     size_t old_copies_tried;
     unsigned fetches;
-    int64_t waited_ms;                 /* for a fill to come near the range */
-    struct gb_origin_variant reader;   /* empty without --s3-ttl */
-    char if_match[GB_HTTP_ETAG_BYTES]; /* the conditions, if they came without quotes */
+    int64_t waited_ms; /* time spent waiting for a fill to come near the range */
+    /* Digest that names this reader's grant; empty without --s3-ttl. */
+    struct gb_origin_variant reader;
+    char if_match[GB_HTTP_ETAG_BYTES]; /* quoted copies of tags that came without quotes */
     char if_none_match[GB_HTTP_ETAG_BYTES];
 };
 
-/* The session calls the step again at once, unless the request is suspended. */
-static enum gb_http_outcome enter(struct gb_http_s3_read *read, enum phase phase)
+/* Changes the phase. The session calls the step again at once, unless the request is suspended. */
+static enum gb_http_outcome enter_phase(struct gb_http_s3_read *read, enum phase phase)
 {
     read->phase = phase;
     return GB_HTTP_PENDING;
@@ -77,6 +84,7 @@ static struct goblin_slice base_key(const struct gb_http_conn *conn)
     return (struct goblin_slice){conn->request.key, conn->request.origin->base_len};
 }
 
+/* Returns whether the request has a versionId. */
 static bool names_version(const struct gb_http_conn *conn)
 {
     return gb_http_s3_rules_name_version(gb_http_s3_query(conn->request.s3));
@@ -92,29 +100,31 @@ static struct goblin_slice meta_of(const struct gb_http_object *object)
     return (struct goblin_slice){object->meta, object->info.meta_len};
 }
 
-/* ---- asking for a grant -------------------------------------------------------------------- */
+/* ---- requesting a grant --------------------------------------------------------------------- */
 
-static enum gb_http_outcome ask(struct gb_http_s3_read *read, enum phase phase)
+/* Sends an unshared request for a grant: a HEAD for PHASE_HEAD, which drops any previous grant, or
+ * a GET of the first byte for PHASE_FIRST_BYTE. */
+static enum gb_http_outcome request_grant(struct gb_http_s3_read *read, enum phase phase)
 {
     struct gb_http_conn *conn = read->conn;
     struct gb_http_origin *origin = conn->request.origin;
     char range[GB_HTTP_PAGES_RANGE_MAX];
-    struct gb_origin_fetch_args request = {
+    struct gb_origin_fetch_args args = {
         .key = base_key(conn), .base = base_key(conn), .alone = true, .unstored = true};
     if (conn->request.fields.cache_control.only_if_cached) {
         return gb_http_respond_text(conn, 504, "not in the cache");
     }
     if (phase == PHASE_HEAD) {
-        request.role = GB_ORIGIN_ROLE_HEAD;
+        args.role = GB_ORIGIN_ROLE_HEAD;
         gb_origin_grant_clear(&read->grant);
         read->source = GRANT_NONE;
     } else {
-        request.range = gb_http_pages_range(range, 0, 1);
+        args.range = gb_http_pages_range(range, 0, 1);
     }
     origin->status.forward = read->marker.version != 0 ? "stale" : "uri-miss";
     gb_http_origin_leave(origin);
-    int rc = gb_http_origin_fetch(conn, &request, &origin->follower);
-    return rc < 0 ? gb_http_origin_refuse(conn, rc) : enter(read, phase);
+    int rc = gb_http_origin_fetch(conn, &args, &origin->follower);
+    return rc < 0 ? gb_http_origin_refuse(conn, rc) : enter_phase(read, phase);
 }
 
 static void on_stored(void *arg)
@@ -128,7 +138,9 @@ static void on_stored(void *arg)
     gb_http_resume(read->conn);
 }
 
-/* The response waits for this, so that the client's next request cannot meet an outdated grant. */
+/* Stores the new grant and lists its version in the marker, then continues with phase `next`.
+ * The response waits for these writes, so that the client's next request cannot find an outdated
+ * grant. */
 static enum gb_http_outcome store_grant(struct gb_http_s3_read *read, enum phase next)
 {
     struct gb_http_conn *conn = read->conn;
@@ -144,22 +156,25 @@ static enum gb_http_outcome store_grant(struct gb_http_s3_read *read, enum phase
     };
     read->source = GRANT_ORIGIN;
     read->after_storing = next;
+    /* A HEAD without --s3-ttl has no grant to store, and creates no marker. */
     if (conn->request.method == GB_HTTP_HEAD && read->reader.len == 0 &&
         read->marker.version == 0) {
-        return enter(read, next);
+        return enter_phase(read, next);
     }
     int rc = gb_origin_grant_store(conn->http->origin, conn->http->loop, &update);
-    return enter(read, rc == GB_PENDING ? PHASE_STORING : next);
+    return enter_phase(read, rc == GB_PENDING ? PHASE_STORING : next);
 }
 
-/* Whether the response to the request's own fetch names a version. */
+/* Returns whether the follower's response is a 200 or 206 that identifies a version. */
 static bool has_version(const struct gb_origin_follower *follower)
 {
     const int status = gb_origin_head(follower)->cache.status;
     return (status == 200 || status == 206) && gb_origin_facts(follower).variant.len > 0;
 }
 
-static bool take_grant(struct gb_http_s3_read *read, unsigned scope)
+/* Makes the follower's response the request's grant, with the GB_ORIGIN_GRANT_ flags in `scope`.
+ * Returns false if memory is short. */
+static bool set_grant(struct gb_http_s3_read *read, unsigned scope)
 {
     struct gb_http_origin *origin = read->conn->request.origin;
     const struct gb_origin_head *head = gb_origin_head(origin->follower);
@@ -176,38 +191,42 @@ static bool take_grant(struct gb_http_s3_read *read, unsigned scope)
     return true;
 }
 
-/* The refusal of a HEAD has no body, and so no error code for a GET. */
-static enum gb_http_outcome take_head(struct gb_http_s3_read *read)
+/* Handles the response to the HEAD. If it yields no grant, a client's HEAD gets that response. A
+ * client's GET tries the first byte, because the refusal of a HEAD has no body with an error
+ * code. */
+static enum gb_http_outcome handle_head_response(struct gb_http_s3_read *read)
 {
     struct gb_http_conn *conn = read->conn;
     const struct gb_origin_head *head = gb_origin_head(conn->request.origin->follower);
     const bool is_get = conn->request.method == GB_HTTP_GET;
     if (!has_version(conn->request.origin->follower)) {
-        return is_get ? ask(read, PHASE_FIRST_BYTE) : gb_http_origin_answer(conn);
+        return is_get ? request_grant(read, PHASE_FIRST_BYTE) : gb_http_origin_answer(conn);
     }
     const bool suffices = gb_http_s3_rules_head_suffices(head->lines);
-    if (!take_grant(read, GB_ORIGIN_GRANT_CHECKSUMS | (suffices ? GB_ORIGIN_GRANT_READ : 0))) {
+    if (!set_grant(read, GB_ORIGIN_GRANT_CHECKSUMS | (suffices ? GB_ORIGIN_GRANT_READ : 0))) {
         return gb_http_respond_error(conn, -ENOMEM);
     }
     if (is_get && !suffices) {
-        return ask(read, PHASE_FIRST_BYTE);
+        return request_grant(read, PHASE_FIRST_BYTE);
     }
     gb_http_origin_leave(conn->request.origin);
     return store_grant(read, PHASE_GRANTED);
 }
 
-/* The headers of a HEAD for the same version are kept, since they have the checksums. */
-static enum gb_http_outcome take_first_byte(struct gb_http_s3_read *read)
+/* Handles the response to the GET of the first byte, which proves the right to read. If the HEAD
+ * has shown the same version, its headers are kept, since they have the checksums. */
+static enum gb_http_outcome handle_first_byte(struct gb_http_s3_read *read)
 {
     struct gb_http_conn *conn = read->conn;
     struct gb_origin_follower *follower = conn->request.origin->follower;
     const int status = gb_origin_head(follower)->cache.status;
+    /* An error also applies to the client's request. A success or a 416 concerns only one byte. */
     if (!has_version(follower)) {
         return status < 300 || status == 416 ? gb_http_origin_forward(conn)
                                              : gb_http_origin_answer(conn);
     }
     if (!gb_http_text_equal(read->grant.kept.variant, gb_origin_facts(follower).variant) &&
-        !take_grant(read, 0)) {
+        !set_grant(read, 0)) {
         return gb_http_respond_error(conn, -ENOMEM);
     }
     read->grant.scope |= GB_ORIGIN_GRANT_READ;
@@ -223,7 +242,7 @@ static enum gb_http_outcome await_grant(struct gb_http_s3_read *read)
         return suspend(read->conn);
     case GB_ORIGIN_ANSWERED:
         origin->status.forward_status = gb_origin_head(origin->follower)->cache.status;
-        return read->phase == PHASE_HEAD ? take_head(read) : take_first_byte(read);
+        return read->phase == PHASE_HEAD ? handle_head_response(read) : handle_first_byte(read);
     default:
         return gb_http_origin_answer_failure(read->conn);
     }
@@ -231,7 +250,8 @@ static enum gb_http_outcome await_grant(struct gb_http_s3_read *read)
 
 /* ---- the marker and a stored grant --------------------------------------------------------- */
 
-static enum gb_http_outcome start(struct gb_http_s3_read *read)
+/* Drops the results of any earlier attempt, and prepares the lookup of the marker. */
+static enum gb_http_outcome start_read(struct gb_http_s3_read *read)
 {
     struct gb_http_conn *conn = read->conn;
     if (!gb_http_origin_forget(conn)) {
@@ -242,7 +262,7 @@ static enum gb_http_outcome start(struct gb_http_s3_read *read)
     read->source = GRANT_NONE;
     read->epoch = gb_origin_epoch(conn->http->origin, base_key(conn));
     conn->request.key_len = conn->request.origin->base_len;
-    return enter(read, PHASE_MARKER);
+    return enter_phase(read, PHASE_MARKER);
 }
 
 static bool is_suffix(struct gb_http_text range)
@@ -250,7 +270,9 @@ static bool is_suffix(struct gb_http_text range)
     return range.len > 0 && memmem(range.at, range.len, "=-", 2) != NULL;
 }
 
-/* A cold read fetches at once, unless it may need no bytes or needs the size to find its page. */
+/* Continues without a stored grant. A cold read fetches at once, and that response is its grant. A
+ * HEAD comes first if the request may need no bytes from the origin, or needs the object's size to
+ * find the page of a suffix range. */
 static enum gb_http_outcome consult_origin(struct gb_http_s3_read *read)
 {
     const struct gb_http_request *request = &read->conn->request;
@@ -259,11 +281,13 @@ static enum gb_http_outcome consult_origin(struct gb_http_s3_read *read)
     if (request->method == GB_HTTP_HEAD || gb_http_s3_copy_may_exist(read->conn, &read->marker) ||
         is_suffix(request->fields.range) || request->fields.conditions.if_none_match.at != NULL ||
         request->fields.conditions.if_modified_since.at != NULL) {
-        return ask(read, PHASE_HEAD);
+        return request_grant(read, PHASE_HEAD);
     }
-    return enter(read, PHASE_FETCH);
+    return enter_phase(read, PHASE_FETCH);
 }
 
+/* Reads the marker. Continues with the stored grant if there may be one, and otherwise with the
+ * origin. */
 static enum gb_http_outcome find_marker(struct gb_http_s3_read *read)
 {
     struct gb_http_conn *conn = read->conn;
@@ -283,9 +307,10 @@ static enum gb_http_outcome find_marker(struct gb_http_s3_read *read)
     }
     conn->request.key_len =
         gb_origin_grant_key(conn->request.key, base_key(conn).len, read->reader.bytes);
-    return enter(read, PHASE_STORED_GRANT);
+    return enter_phase(read, PHASE_STORED_GRANT);
 }
 
+/* Returns whether the stored grant is fresh enough and has the scope that the request needs. */
 static bool covers_request(const struct gb_http_s3_read *read)
 {
     const struct gb_http_request *request = &read->conn->request;
@@ -300,6 +325,7 @@ static bool covers_request(const struct gb_http_s3_read *read)
                                 read->conn->http->loop->wall_ms / 1000) == GB_CACHE_FRESH;
 }
 
+/* Reads this reader's stored grant, and consults the origin unless the grant covers the request. */
 static enum gb_http_outcome find_grant(struct gb_http_s3_read *read)
 {
     struct gb_http_conn *conn = read->conn;
@@ -318,7 +344,7 @@ static enum gb_http_outcome find_grant(struct gb_http_s3_read *read)
         return consult_origin(read);
     }
     read->source = GRANT_STORED;
-    return enter(read, PHASE_GRANTED);
+    return enter_phase(read, PHASE_GRANTED);
 }
 
 /* ---- with a grant -------------------------------------------------------------------------- */
@@ -328,15 +354,17 @@ static bool would_mix_versions(const struct gb_http_s3_read *read)
     return gb_http_s3_versions_would_mix(read->conn, read->grant.kept.variant);
 }
 
-static void note_download(const struct gb_http_s3_read *read)
+/* Records that the reader has received the grant's version (http_s3_versions.h). */
+static void track_download(const struct gb_http_s3_read *read)
 {
     gb_http_s3_versions_note(read->conn, read->grant.kept.variant, read->grant.size,
                              read->source == GRANT_STORED ? GB_ORIGIN_DOWNLOAD_REMEMBERED
                                                           : GB_ORIGIN_DOWNLOAD_ASKED);
 }
 
-/* Responds if no bytes are needed. */
-static enum gb_http_outcome answer_without_copy(struct gb_http_s3_read *read)
+/* Responds from the grant alone if the response needs no bytes, as for a HEAD, a 304 or a 412.
+ * Otherwise returns GB_HTTP_PENDING. */
+static enum gb_http_outcome respond_without_copy(struct gb_http_s3_read *read)
 {
     struct gb_http_conn *conn = read->conn;
     struct gb_http_ranges ranges;
@@ -346,7 +374,7 @@ static enum gb_http_outcome answer_without_copy(struct gb_http_s3_read *read)
     }
     conn->request.origin->phase = GB_HTTP_ORIGIN_SERVE;
     if (gb_http_get_select(conn, &ranges) == GB_HTTP_RESPONDED) {
-        note_download(read);
+        track_download(read);
         return GB_HTTP_RESPONDED;
     }
     conn->request.origin->phase = GB_HTTP_ORIGIN_RESOLVE;
@@ -354,7 +382,8 @@ static enum gb_http_outcome answer_without_copy(struct gb_http_s3_read *read)
     return GB_HTTP_PENDING;
 }
 
-/* A client that expects another version or size may have learnt of it from a listing. */
+/* Returns whether the request's range or conditions expect another size or version than the grant
+ * has. The client may have learnt of a newer version from a listing. */
 static bool contradicts_grant(struct gb_http_s3_read *read)
 {
     struct gb_http_conn *conn = read->conn;
@@ -366,43 +395,53 @@ static bool contradicts_grant(struct gb_http_s3_read *read)
             gb_http_judge(conn, &conn->request.look.object, true) == GB_HTTP_PRECONDITION_FAILED);
 }
 
+/* Evaluates the request against its grant. Responds if no bytes are needed, and otherwise continues
+ * with the copy. */
 static enum gb_http_outcome use_grant(struct gb_http_s3_read *read)
 {
     struct gb_http_conn *conn = read->conn;
     const bool is_head = conn->request.method == GB_HTTP_HEAD;
     GB_ASSERT(read->source != GRANT_NONE && (is_head || read->grant.scope & GB_ORIGIN_GRANT_READ));
     if (read->source == GRANT_STORED && contradicts_grant(read)) {
-        return ask(read, PHASE_HEAD);
+        return request_grant(read, PHASE_HEAD);
     }
     if (read->grant.size == 0 && conn->request.fields.range.at != NULL) {
-        return gb_http_origin_forward(conn); /* origins differ on a suffix of nothing */
+        /* Origins differ on a suffix range of an empty object. */
+        return gb_http_origin_forward(conn);
     }
     if (would_mix_versions(read)) {
         return gb_http_s3_versions_refuse(conn);
     }
+    /* A HEAD of a large object may begin a download in ranges: see respond_head_if_complete. */
     bool may_start_download =
         is_head && read->source == GRANT_STORED && read->grant.size > MULTIPART_MIN_BYTES;
-    if (!may_start_download && answer_without_copy(read) == GB_HTTP_RESPONDED) {
+    if (!may_start_download && respond_without_copy(read) == GB_HTTP_RESPONDED) {
         return GB_HTTP_RESPONDED;
     }
     read->old_copies_tried = 0;
     return read->grant.kept.cache.control.no_store ? gb_http_origin_forward(conn)
-                                                   : enter(read, PHASE_COPY);
+                                                   : enter_phase(read, PHASE_COPY);
 }
 
-/* The ranges that follow a HEAD would meet the origin's version in any missing page. So a stored
- * grant answers it only if no page is missing. */
-static enum gb_http_outcome answer_head_if_complete(struct gb_http_s3_read *read, bool found)
+/* Responds to a HEAD from a stored grant only if the copy is complete, and otherwise requests a new
+ * grant. The ranges that follow the HEAD would get the origin's current version for any missing
+ * page, and that may not be the grant's version. */
+static enum gb_http_outcome respond_head_if_complete(struct gb_http_s3_read *read, bool found)
 {
     struct gb_http_conn *conn = read->conn;
     if (found && !gb_http_s3_copy_lacks_pages(conn)) {
-        return answer_without_copy(read);
+        return respond_without_copy(read);
     }
-    return gb_http_origin_forget(conn) ? ask(read, PHASE_HEAD) : GB_HTTP_PENDING;
+    return gb_http_origin_forget(conn) ? request_grant(read, PHASE_HEAD) : GB_HTTP_PENDING;
 }
 
-/* Release 0.3 kept a copy for each reader. All that its marker lists are tried twice: first for one
- * that has all the wanted bytes, then for any. */
+/*
+ * Looks up the copy of the grant's version, and continues by serving it or by fetching it.
+ *
+ * Release 0.3 kept a copy for each reader. If the grant's own copy is missing and the marker is
+ * from that release, all listed copies are tried in two rounds: first for a copy that has all the
+ * wanted bytes, then for any copy of the version. Each call makes one lookup.
+ */
 static enum gb_http_outcome find_copy(struct gb_http_s3_read *read)
 {
     struct gb_http_conn *conn = read->conn;
@@ -422,20 +461,21 @@ static enum gb_http_outcome find_copy(struct gb_http_s3_read *read)
         return GB_HTTP_PENDING;
     }
     if (conn->request.method == GB_HTTP_HEAD) {
-        return answer_head_if_complete(read, found);
+        return respond_head_if_complete(read, found);
     }
     if (!found) {
-        return gb_http_origin_forget(conn) ? enter(read, PHASE_FETCH) : GB_HTTP_PENDING;
+        return gb_http_origin_forget(conn) ? enter_phase(read, PHASE_FETCH) : GB_HTTP_PENDING;
     }
     const struct gb_origin_record record = object->record;
     gb_metrics_add(conn->http->loop->metrics, GB_METRICS_origin_revalidated,
                    read->source == GRANT_ORIGIN);
     return gb_http_s3_copy_apply_grant(conn, &read->grant, object->info, &record)
-               ? enter(read, PHASE_SERVE)
+               ? enter_phase(read, PHASE_SERVE)
                : gb_http_respond_error(conn, -ENOMEM);
 }
 
-static enum gb_http_outcome serve(struct gb_http_s3_read *read)
+/* Responds with the request's object: the bytes of the copy and the headers of the grant. */
+static enum gb_http_outcome serve_copy(struct gb_http_s3_read *read)
 {
     struct gb_http_conn *conn = read->conn;
     conn->request.origin->phase = GB_HTTP_ORIGIN_SERVE;
@@ -443,14 +483,16 @@ static enum gb_http_outcome serve(struct gb_http_s3_read *read)
                                        ? gb_http_pages_serve(conn)
                                        : gb_http_get(conn, NULL);
     if (outcome == GB_HTTP_RESPONDED && conn->request.origin->use < GB_HTTP_CACHE_BYPASS) {
-        note_download(read);
+        track_download(read);
     }
     return outcome;
 }
 
 /* ---- fetching the bytes -------------------------------------------------------------------- */
 
-/* Fills are shared by object and query, whoever signed them. Errors: as gb_http_origin_fetch. */
+/* Starts or joins a fill for the object, or for the page in which the client's range begins. Fills
+ * are shared by object and query, whichever key signed them. The last allowed fetch is not shared.
+ * Errors: as gb_http_origin_fetch. */
 static int begin_fetch(struct gb_http_s3_read *read)
 {
     struct gb_http_conn *conn = read->conn;
@@ -460,36 +502,38 @@ static int begin_fetch(struct gb_http_s3_read *read)
     const uint64_t version = gb_origin_hash((struct goblin_slice){query.at, query.len});
     char range[GB_HTTP_PAGES_RANGE_MAX];
     struct gb_http_ranges ranges;
-    struct gb_origin_fetch_args fetch = {.base = base_key(conn),
-                                         .alone = ++read->fetches == FETCHES_MAX};
+    struct gb_origin_fetch_args args = {.base = base_key(conn),
+                                        .alone = ++read->fetches == FETCHES_MAX};
+    /* Fills are found by key, so a read of a versionId adds a hash of the query to its key. */
     request->key_len = names_version(conn)
-                           ? gb_origin_variant_key(request->key, fetch.base.len, &version)
-                           : fetch.base.len;
-    fetch.key = (struct goblin_slice){request->key, request->key_len};
-    fetch.role = page_bytes > 0 ? GB_ORIGIN_ROLE_GET : GB_ORIGIN_ROLE_UNPAGED;
-    gb_cache_control_init(&fetch.control);
+                           ? gb_origin_variant_key(request->key, args.base.len, &version)
+                           : args.base.len;
+    args.key = (struct goblin_slice){request->key, request->key_len};
+    args.role = page_bytes > 0 ? GB_ORIGIN_ROLE_GET : GB_ORIGIN_ROLE_UNPAGED;
+    gb_cache_control_init(&args.control);
     uint64_t size = read->source != GRANT_NONE ? read->grant.size : INT64_MAX;
     if (page_bytes > 0 && size > page_bytes &&
         gb_http_range_resolve(request->fields.range, size, &ranges) == GB_HTTP_RANGE_PART) {
-        fetch.role = GB_ORIGIN_ROLE_PROBE;
-        fetch.page.number = ranges.at[0].first / page_bytes;
-        fetch.range = gb_http_pages_range(range, fetch.page.number * page_bytes,
-                                          (fetch.page.number + 1) * page_bytes);
+        args.role = GB_ORIGIN_ROLE_PROBE;
+        args.page.number = ranges.at[0].first / page_bytes;
+        args.range = gb_http_pages_range(range, args.page.number * page_bytes,
+                                         (args.page.number + 1) * page_bytes);
     }
-    int rc = gb_http_origin_fetch(conn, &fetch, &request->origin->follower);
+    int rc = gb_http_origin_fetch(conn, &args, &request->origin->follower);
     read->fetches -= rc == -EAGAIN;
     return rc;
 }
 
-/* The request's own response is a grant, and newer than any that it had. */
-static enum gb_http_outcome take_own_fetch(struct gb_http_s3_read *read)
+/* Handles the response to the request's own fetch. That response is a grant, and is newer than any
+ * grant that the request had. */
+static enum gb_http_outcome handle_own_fetch(struct gb_http_s3_read *read)
 {
     struct gb_http_conn *conn = read->conn;
     struct gb_http_origin *origin = conn->request.origin;
     const struct gb_origin_head *head = gb_origin_head(origin->follower);
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
     const int status = head->cache.status;
-    if (status == 206 || status == 416 || head->partial) { /* a probe that made no record */
+    if (status == 206 || status == 416 || head->partial) { /* a probe that created no record */
         return gb_http_origin_forward(conn);
     }
     if (!has_version(origin->follower)) {
@@ -497,18 +541,21 @@ static enum gb_http_outcome take_own_fetch(struct gb_http_s3_read *read)
     }
     bool is_whole = facts.role == GB_ORIGIN_ROLE_GET || facts.role == GB_ORIGIN_ROLE_UNPAGED ||
                     conn->request.fields.range.at == NULL;
-    if (!take_grant(read, GB_ORIGIN_GRANT_READ | (is_whole ? GB_ORIGIN_GRANT_CHECKSUMS : 0))) {
+    if (!set_grant(read, GB_ORIGIN_GRANT_READ | (is_whole ? GB_ORIGIN_GRANT_CHECKSUMS : 0))) {
         return gb_http_respond_error(conn, -ENOMEM);
     }
-    struct gb_origin_follower *rival =
+    /* If another fill is already storing the same bytes, read them from that fill. */
+    struct gb_origin_follower *duplicate =
         facts.yielded ? gb_origin_follow_rival(origin->follower) : NULL;
-    if (rival != NULL) {
+    if (duplicate != NULL) {
         gb_http_origin_leave(origin);
-        origin->follower = rival;
+        origin->follower = duplicate;
     }
-    return store_grant(read, rival != NULL ? PHASE_FETCH : PHASE_FETCHED);
+    return store_grant(read, duplicate != NULL ? PHASE_FETCH : PHASE_FETCHED);
 }
 
+/* Waits for the fill's headers. Another reader's fill is used only if it carries the grant's
+ * version; otherwise the copy is looked up again. */
 static enum gb_http_outcome await_fetch(struct gb_http_s3_read *read)
 {
     struct gb_http_origin *origin = read->conn->request.origin;
@@ -522,17 +569,18 @@ static enum gb_http_outcome await_fetch(struct gb_http_s3_read *read)
             return gb_http_origin_answer_failure(read->conn);
         }
         origin->status.forward_status = gb_origin_head(follower)->cache.status;
-        return take_own_fetch(read);
+        return handle_own_fetch(read);
     }
     if (state == GB_ORIGIN_ANSWERED && gb_origin_head(follower)->cache.status == 200 &&
         gb_http_text_equal(gb_origin_facts(follower).variant, read->grant.kept.variant)) {
-        return enter(read, PHASE_FETCHED);
+        return enter_phase(read, PHASE_FETCHED);
     }
     gb_http_origin_leave(origin);
-    return enter(read, PHASE_COPY);
+    return enter_phase(read, PHASE_COPY);
 }
 
-static enum gb_http_outcome fetch(struct gb_http_s3_read *read)
+/* Starts or joins a fill for the bytes, or continues to wait for its headers. */
+static enum gb_http_outcome fetch_bytes(struct gb_http_s3_read *read)
 {
     struct gb_http_conn *conn = read->conn;
     struct gb_http_origin *origin = conn->request.origin;
@@ -548,23 +596,26 @@ static enum gb_http_outcome fetch(struct gb_http_s3_read *read)
         return gb_http_origin_forward(conn);
     }
     origin->status.forward = "uri-miss";
+    /* Prefer a fill that is already storing the grant's version. */
     if (read->source != GRANT_NONE && read->fetches == 0) {
         origin->follower = gb_http_s3_copy_follow_writer(conn, read->grant.kept.variant.at);
         read->fetches += origin->follower != NULL;
     }
     int rc = origin->follower != NULL ? GOBLIN_OK : begin_fetch(read);
-    if (rc == -EAGAIN) { /* the copy may be there when its turn has come */
+    /* The fetch is queued. The copy may have been stored by the time the request is resumed. */
+    if (rc == -EAGAIN) {
         read->phase = read->source == GRANT_NONE ? PHASE_START : PHASE_COPY;
         return suspend(conn);
     }
     if (rc < 0) {
         return gb_http_origin_refuse(conn, rc);
     }
+    /* Another reader's fill grants this reader nothing. */
     bool needs_grant = !gb_origin_is_first(origin->follower) && read->source == GRANT_NONE;
-    return needs_grant ? ask(read, PHASE_HEAD) : GB_HTTP_PENDING;
+    return needs_grant ? request_grant(read, PHASE_HEAD) : GB_HTTP_PENDING;
 }
 
-/* The length of the client's range if the fill of the whole is still far from it; otherwise 0. */
+/* Returns the length of the client's range if it is far (see NEAR_BYTES), and otherwise 0. */
 static uint64_t far_range_len(const struct gb_http_s3_read *read,
                               const struct gb_origin_facts *facts)
 {
@@ -576,6 +627,8 @@ static uint64_t far_range_len(const struct gb_http_s3_read *read,
     return is_far ? ranges.at[0].len : 0;
 }
 
+/* Responds with the bytes of a fill that has the grant's version, and with the grant's headers. If
+ * the fill has created a record, continues with its pages instead. */
 static enum gb_http_outcome use_fetch(struct gb_http_s3_read *read)
 {
     struct gb_http_conn *conn = read->conn;
@@ -590,6 +643,7 @@ static enum gb_http_outcome use_fetch(struct gb_http_s3_read *read)
         (far_len > 0 && (far_len <= NEAR_BYTES || read->waited_ms >= WAIT_MS))) {
         return gb_http_origin_forward(conn);
     }
+    /* Poll until the fill is near the range, or WAIT_MS have passed. */
     if (far_len > 0) {
         if (!gb_http_is_paused(conn)) {
             read->waited_ms += POLL_MS;
@@ -597,7 +651,8 @@ static enum gb_http_outcome use_fetch(struct gb_http_s3_read *read)
         }
         return suspend(conn);
     }
-    if (is_record && !gb_origin_is_over(origin->follower)) { /* so the next request finds it */
+    /* Wait until the record is stored, so that the client's next request finds it. */
+    if (is_record && !gb_origin_is_over(origin->follower)) {
         return suspend(conn);
     }
     origin->status.stored = facts.keeps;
@@ -611,18 +666,19 @@ static enum gb_http_outcome use_fetch(struct gb_http_s3_read *read)
         return gb_http_origin_answer_object(conn);
     }
     gb_http_origin_leave(origin);
-    return enter(read, PHASE_SERVE);
+    return enter_phase(read, PHASE_SERVE);
 }
 
 /* ---- the request --------------------------------------------------------------------------- */
 
-static enum gb_http_outcome step(struct gb_http_conn *conn, struct gb_http_input *input)
+/* Runs the current phase. This is the request's step. */
+static enum gb_http_outcome read_step(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     struct gb_http_s3_read *read = conn->request.origin->s3_read;
     (void)input;
     switch (read->phase) {
     case PHASE_START:
-        return start(read);
+        return start_read(read);
     case PHASE_MARKER:
         return find_marker(read);
     case PHASE_STORED_GRANT:
@@ -637,13 +693,13 @@ static enum gb_http_outcome step(struct gb_http_conn *conn, struct gb_http_input
     case PHASE_COPY:
         return find_copy(read);
     case PHASE_FETCH:
-        return fetch(read);
+        return fetch_bytes(read);
     case PHASE_FETCHED:
         return use_fetch(read);
     case PHASE_SERVE:
         break;
     }
-    return serve(read);
+    return serve_copy(read);
 }
 
 enum gb_http_outcome gb_http_s3_read_begin(struct gb_http_conn *conn)
@@ -663,21 +719,21 @@ enum gb_http_outcome gb_http_s3_read_begin(struct gb_http_conn *conn)
         return gb_http_respond_error(conn, -ENOMEM);
     }
     origin->scope = GB_HTTP_SCOPE_WHOLE; /* the origin never sees the client's conditions */
-    conn->request.step = step;
+    conn->request.step = read_step;
     return GB_HTTP_PENDING;
 }
 
 enum gb_http_outcome gb_http_s3_read_again(struct gb_http_conn *conn)
 {
     conn->request.status = 0;
-    return enter(conn->request.origin->s3_read, PHASE_COPY);
+    return enter_phase(conn->request.origin->s3_read, PHASE_COPY);
 }
 
 enum gb_http_outcome gb_http_s3_read_restart(struct gb_http_conn *conn)
 {
     conn->request.status = 0;
     conn->request.origin->status = (struct gb_http_cache_status){0};
-    return enter(conn->request.origin->s3_read, PHASE_START);
+    return enter_phase(conn->request.origin->s3_read, PHASE_START);
 }
 
 void gb_http_s3_read_clean(struct gb_http_conn *conn)

@@ -1,4 +1,4 @@
-/* Which S3 requests the cache serves: see http_s3_rules.h. */
+/* Decides which S3 requests are cacheable: see http_s3_rules.h. */
 #include "server/http/proxy/http_s3_rules.h"
 
 #include <stdio.h>
@@ -6,12 +6,14 @@
 #include "server/origin/origin_s3.h"
 #include "server/s3/s3_auth.h"
 
-/* MinIO takes the client's address and scheme from the last four. */
+/* The request headers that a policy or the response may depend on. MinIO takes the client's address
+ * and scheme from the last four. */
 #define READER_HEADERS                                                                             \
     GB_ORIGIN_S3_IDENTITY ",Cookie,Origin,Referer,User-Agent,x-amz-checksum-mode,"                 \
                           "x-amz-expected-bucket-owner,x-amz-request-payer,"                       \
                           "Forwarded,X-Forwarded-For,X-Forwarded-Proto,X-Real-IP"
 
+/* Returns whether a comma-separated list contains the name, ignoring case. */
 static bool is_listed(struct gb_http_text list, struct gb_http_text name)
 {
     for (struct gb_http_text element; gb_http_text_next(&list, &element);) {
@@ -28,12 +30,14 @@ bool gb_http_s3_rules_omit(struct gb_http_text name)
     return is_listed(GB_HTTP_TEXT("Accept-Encoding,x-amz-te"), name);
 }
 
-static bool is_familiar(struct gb_http_text name)
+/* Returns whether the cache knows how a header affects a read. */
+static bool is_known_header(struct gb_http_text name)
 {
     return is_listed(GB_HTTP_TEXT(READER_HEADERS ",x-amz-api-version,x-amz-user-agent"), name) ||
            gb_http_s3_rules_omit(name) || gb_s3_auth_replaces(name);
 }
 
+/* Returns whether a condition's value is a single entity tag without quotes. */
 static bool is_bare_tag(struct gb_http_text tags)
 {
     return tags.len <= GB_ORIGIN_HEAD_ETAG_MAX && gb_http_text_is_token(tags) && tags.at[0] != '*';
@@ -64,7 +68,8 @@ static bool has_parameter(struct gb_http_text query, struct gb_http_text wanted)
     return false;
 }
 
-/* SDKs add x-id, and the JavaScript SDK also puts the checksum mode into its links. */
+/* Returns whether the query has only parameters that the cache understands. SDKs add x-id, and the
+ * JavaScript SDK also puts the checksum mode into its links. */
 static bool is_plain_query(struct gb_http_text query)
 {
     struct gb_http_text name;
@@ -80,7 +85,7 @@ static bool is_plain_query(struct gb_http_text query)
     return true;
 }
 
-/* x-id sorts after the other two parameters. */
+/* The query is sorted and x-id comes after the other two parameters, so cutting it off suffices. */
 struct gb_http_text gb_http_s3_rules_query(struct gb_http_text query)
 {
     struct gb_http_text name;
@@ -94,7 +99,8 @@ struct gb_http_text gb_http_s3_rules_query(struct gb_http_text query)
     return query;
 }
 
-/* Origins differ in what they make of several ranges, a malformed one, or one on a HEAD. */
+/* Returns whether the request has no range, or is a GET of one well-formed range. Origins differ in
+ * how they treat several ranges, a malformed range, or a range on a HEAD. */
 static bool has_plain_range(const struct gb_http_request *request)
 {
     const struct gb_http_text range = request->fields.range;
@@ -109,7 +115,7 @@ bool gb_http_s3_rules_are_met(const struct gb_http_conn *conn, const struct gb_s
     const struct gb_http_request *request = &conn->request;
     for (size_t i = 0; i < request->head->count; i++) {
         const struct gb_http_text name = request->head->headers[i].name;
-        if (gb_s3_sign_is_amz(name) && !is_familiar(name)) {
+        if (gb_s3_sign_is_amz(name) && !is_known_header(name)) {
             return false;
         }
     }
@@ -158,8 +164,8 @@ bool gb_http_s3_rules_want_checksums(struct gb_http_text lines, struct gb_http_t
     return gb_origin_head_find(lines, mode).at != NULL || has_parameter(query, mode);
 }
 
-/* A GET also needs kms:Decrypt under SSE-KMS, and fails on an archived object. Any encryption but
- * S3's own may need such a right. */
+/* A GET also needs kms:Decrypt under SSE-KMS, and fails on an archived object. Any encryption other
+ * than S3's own (AES256) may need such a permission. */
 bool gb_http_s3_rules_head_suffices(struct gb_http_text lines)
 {
     const struct gb_http_text encryption =

@@ -1,4 +1,4 @@
-/* Keeping S3's readers on one version: see http_s3_versions.h. */
+/* Keeps an S3 download on one version: see http_s3_versions.h. */
 #include "server/http/proxy/http_s3_versions.h"
 
 #include "base/bits.h"
@@ -6,7 +6,7 @@
 #include "server/http/proxy/http_s3_rules.h"
 #include "server/origin/origin_grant.h"
 
-static bool applies(const struct gb_http_conn *conn)
+static bool tracks_versions(const struct gb_http_conn *conn)
 {
     return gb_origin_options(conn->http->origin)->s3_ttl_ms > 0 &&
            (conn->request.method == GB_HTTP_GET || conn->request.method == GB_HTTP_HEAD) &&
@@ -18,7 +18,8 @@ static uint64_t hash_text(struct gb_http_text text)
     return gb_origin_hash((struct goblin_slice){text.at, text.len});
 }
 
-/* A reader is an access key, an address and a program. SDKs vary the rest of User-Agent. */
+/* Describes the request as part of a download. A reader is identified by its access key, its
+ * address and the first word of User-Agent, since SDKs vary the rest of that header. */
 static struct gb_origin_download download_of(const struct gb_http_conn *conn,
                                              struct gb_http_text version)
 {
@@ -42,7 +43,8 @@ static struct gb_origin_download download_of(const struct gb_http_conn *conn,
     };
 }
 
-/* A request that checks the version by itself, or gets the whole object, mixes nothing. */
+/* Returns whether the request is a GET of a range without If-Match or If-Range. Other requests
+ * cannot mix versions: they check the version themselves, or get the whole object. */
 static bool is_unchecked_range(const struct gb_http_request *request)
 {
     const struct gb_http_fields *fields = &request->fields;
@@ -57,7 +59,7 @@ void gb_http_s3_versions_note(const struct gb_http_conn *conn, struct gb_http_te
     const bool is_part = request->method == GB_HTTP_HEAD
                              ? request->status == 200
                              : request->status == 206 && is_unchecked_range(request);
-    if (applies(conn) && is_part) {
+    if (tracks_versions(conn) && is_part) {
         struct gb_origin_download part = download_of(conn, version);
         struct gb_http_ranges ranges;
         part.source = source;
@@ -73,7 +75,7 @@ void gb_http_s3_versions_note(const struct gb_http_conn *conn, struct gb_http_te
 
 bool gb_http_s3_versions_would_mix(const struct gb_http_conn *conn, struct gb_http_text version)
 {
-    if (!applies(conn) || !is_unchecked_range(&conn->request)) {
+    if (!tracks_versions(conn) || !is_unchecked_range(&conn->request)) {
         return false;
     }
     const struct gb_origin_download part = download_of(conn, version);
@@ -92,7 +94,7 @@ enum gb_http_outcome gb_http_s3_versions_observe(struct gb_http_conn *conn)
     const int status = gb_origin_head(origin->follower)->cache.status;
     const struct gb_http_text version = gb_origin_facts(origin->follower).variant;
     const bool has_version = (status == 200 || status == 206) && version.len > 0;
-    if (!applies(conn) || origin->base_len > GOBLIN_KEY_MAX ||
+    if (!tracks_versions(conn) || origin->base_len > GOBLIN_KEY_MAX ||
         !(has_version || status == 404 || status == 412)) {
         return GB_HTTP_PENDING;
     }

@@ -1,10 +1,12 @@
 /*
- * Keeping S3's readers on one version of an object under --s3-ttl.
+ * Prevents a download in several ranges from mixing two versions of an S3 object. With --s3-ttl,
+ * one range may be served from a stored grant and the next from a newer version
+ * (origin_downloads.h).
  *
- * A `version` is the digest that names a copy (origin_grant.h). Without --s3-ttl, and for requests
- * with a versionId or for a subresource, these functions do nothing.
+ * A `version` is the digest that names a copy (origin_grant.h). These functions do nothing without
+ * --s3-ttl, or for a request with a versionId or for a subresource.
  *
- * Threads: the loop's.
+ * Threads: the connection's event loop.
  */
 #ifndef GB_SERVER_HTTP_S3_VERSIONS_H
 #define GB_SERVER_HTTP_S3_VERSIONS_H
@@ -12,17 +14,20 @@
 #include "server/http/message/http_conn.h"
 #include "server/origin/origin_downloads.h"
 
-/* The request has been served, and may be part of a download of this object of `size` bytes. */
+/* Records a served request that may be part of a download: a HEAD, or a range that does not check
+ * the version. `size` is the size of the object. */
 void gb_http_s3_versions_note(const struct gb_http_conn *conn, struct gb_http_text version,
                               uint64_t size, enum gb_origin_download_source source);
 
-/* Whether serving `version` would continue a download of another one (origin_downloads.h). The
- * request must then be refused. */
+/* Returns whether serving `version` would continue a download of another version. The request must
+ * then be refused. */
 bool gb_http_s3_versions_would_mix(const struct gb_http_conn *conn, struct gb_http_text version);
+/* Refuses such a request with 412. */
 enum gb_http_outcome gb_http_s3_versions_refuse(struct gb_http_conn *conn);
 
-/* Before the follower's response is relayed as it is: ends the object's grants if the response
- * contradicts them. Responds instead if it would mix versions. */
+/* Inspects the follower's response before it is relayed unchanged. Ends the object's stored grants
+ * if the response contradicts them. Refuses the request if the response would mix versions, and
+ * otherwise returns GB_HTTP_PENDING. */
 enum gb_http_outcome gb_http_s3_versions_observe(struct gb_http_conn *conn);
 
 #endif
