@@ -1,4 +1,4 @@
-/* Verifying and signing requests: see s3_auth.h. */
+/* Verifies and signs requests: see s3_auth.h. */
 #include "server/s3/s3_auth.h"
 
 #include <stdio.h>
@@ -10,20 +10,22 @@
 #include "proto/cache/origin_head.h"
 #include "proto/http/http_date.h"
 
+/* The allowed difference between the request's time and the cache's clock. */
 #define SKEW_S        900
 #define EXPIRES_MAX_S 604800u
 #define UNSIGNED      "UNSIGNED-PAYLOAD"
 
-/* What a request says about its signature, in its headers or its query. */
+/* The signature that a request claims to have, from its headers or its query. Not yet verified. */
 struct claim {
     struct gb_http_text parts[GB_S3_PRESIGNED_COUNT];
     bool presigned;
+    /* The two parts of the credential: the access key id, and "date/region/s3/aws4_request". */
     struct gb_http_text id;
     struct gb_http_text scope;
     int64_t time_s;
 };
 
-static bool is(struct gb_http_text name, const char *other)
+static bool is_name(struct gb_http_text name, const char *other)
 {
     return gb_http_text_same_name(name, gb_http_text_of(other));
 }
@@ -43,6 +45,7 @@ static struct gb_s3_error malformed(const struct claim *claim, const char *messa
 
 /* ---- reading the claim --------------------------------------------------------------------- */
 
+/* Fills in claim->parts for a request that is signed in its Authorization header. */
 static void read_headers(struct claim *claim, struct gb_http_text authorization,
                          struct gb_http_text lines)
 {
@@ -51,11 +54,11 @@ static void read_headers(struct claim *claim, struct gb_http_text authorization,
     parts[GB_S3_ALGORITHM] = gb_s3_sign_split(&authorization, ' ');
     while (gb_http_text_next(&authorization, &value)) {
         const struct gb_http_text name = gb_s3_sign_split(&value, '=');
-        if (is(name, "Credential")) {
+        if (is_name(name, "Credential")) {
             parts[GB_S3_CREDENTIAL] = value;
-        } else if (is(name, "SignedHeaders")) {
+        } else if (is_name(name, "SignedHeaders")) {
             parts[GB_S3_SIGNED_HEADERS] = value;
-        } else if (is(name, "Signature")) {
+        } else if (is_name(name, "Signature")) {
             parts[GB_S3_SIGNATURE] = value;
         }
     }
@@ -67,7 +70,8 @@ static void read_headers(struct claim *claim, struct gb_http_text authorization,
     parts[GB_S3_PAYLOAD] = gb_origin_head_find(lines, GB_HTTP_TEXT("x-amz-content-sha256"));
 }
 
-/* False: the text is too long, or would not be safe in a header. */
+/* Copies the text as a C string. Returns false if it is too long, or would not be safe in a
+ * header. */
 static bool copy_token(char *out, size_t size, struct gb_http_text text)
 {
     if (text.len >= size || (text.len > 0 && !gb_http_text_is_token(text))) {
@@ -93,7 +97,8 @@ static bool parse_time(struct gb_http_text text, const char *format, int64_t *ti
     return true;
 }
 
-/* A header may also have one of HTTP's dates, or one with a numeric zone as botocore writes it. */
+/* Parses the request's date into claim->time_s. Besides the form 20130524T000000Z, a header may
+ * have an HTTP date, or a date with a numeric zone as botocore writes it. */
 static bool read_time(struct claim *claim, int64_t now_s)
 {
     const struct gb_http_text text = claim->parts[GB_S3_DATE];
@@ -105,6 +110,7 @@ static bool read_time(struct claim *claim, int64_t now_s)
             (text.len > 0 && gb_http_date_parse(text, now_s, &claim->time_s) == 0));
 }
 
+/* Checks that the request's time is close to `now_s`, or that its presigned URL is valid now. */
 static struct gb_s3_error check_time(struct claim *claim, int64_t now_s)
 {
     uint64_t expires_s = 0;
@@ -127,6 +133,7 @@ static struct gb_s3_error check_time(struct claim *claim, int64_t now_s)
                                                          : GB_S3_OK;
 }
 
+/* Checks the syntax of the claim. Sets its id and scope, and the client's region and payload. */
 static struct gb_s3_error check_form(struct claim *claim, struct gb_s3_client *client,
                                      struct gb_http_text lines)
 {
@@ -141,7 +148,7 @@ static struct gb_s3_error check_form(struct claim *claim, struct gb_s3_client *c
     struct gb_http_text rest = claim->scope;
     (void)gb_s3_sign_split(&rest, '/');
     if (!copy_token(client->region, sizeof(client->region), gb_s3_sign_split(&rest, '/')) ||
-        !is(rest, "s3/aws4_request") || parts[GB_S3_SIGNED_HEADERS].len == 0 ||
+        !is_name(rest, "s3/aws4_request") || parts[GB_S3_SIGNED_HEADERS].len == 0 ||
         parts[GB_S3_SIGNATURE].len == 0) {
         return malformed(claim, "expected a credential for s3, signed headers and a signature");
     }
@@ -150,8 +157,8 @@ static struct gb_s3_error check_form(struct claim *claim, struct gb_s3_client *c
     }
     /* A presigned URL can also bind the body by signing this header. */
     struct gb_http_text payload = gb_origin_head_find(lines, GB_HTTP_TEXT("x-amz-content-sha256"));
-    payload =
-        payload.at != NULL && is(parts[GB_S3_PAYLOAD], UNSIGNED) ? payload : parts[GB_S3_PAYLOAD];
+    payload = payload.at != NULL && is_name(parts[GB_S3_PAYLOAD], UNSIGNED) ? payload
+                                                                            : parts[GB_S3_PAYLOAD];
     return payload.len > 0 && copy_token(client->payload, sizeof(client->payload), payload)
                ? GB_S3_OK
                : (struct gb_s3_error){400, "InvalidRequest",
@@ -170,8 +177,9 @@ static bool is_signed(const struct claim *claim, struct gb_http_text name)
     return false;
 }
 
-/* The cache signs every x-amz header, and drops those that Connection names. Neither may change
- * what the client's signature permits. */
+/* Checks that the signature covers Host and every x-amz header, and that Connection names no signed
+ * header. The cache signs all x-amz headers and drops the headers that Connection names, so either
+ * could otherwise change the request that the client's signature permits. */
 static struct gb_s3_error check_coverage(const struct claim *claim, struct gb_http_text lines)
 {
     struct gb_http_text name;
@@ -184,12 +192,12 @@ static struct gb_s3_error check_coverage(const struct claim *claim, struct gb_ht
         return denied("the signature must cover Host, and at most 256 headers");
     }
     while (gb_origin_head_next(&lines, &name, &value)) {
-        bool implied = !claim->presigned && is(name, "x-amz-content-sha256");
+        bool implied = !claim->presigned && is_name(name, "x-amz-content-sha256");
         if (gb_s3_sign_is_amz(name) && !implied && !is_signed(claim, name)) {
             return denied("the request has x-amz headers that are not signed");
         }
         for (struct gb_http_text option;
-             is(name, "Connection") && gb_http_text_next(&value, &option);) {
+             is_name(name, "Connection") && gb_http_text_next(&value, &option);) {
             if (is_signed(claim, option)) {
                 return denied("Connection names a signed header");
             }
@@ -198,6 +206,7 @@ static struct gb_s3_error check_coverage(const struct claim *claim, struct gb_ht
     return GB_S3_OK;
 }
 
+/* Verifies the signature and the session token against one key. Sets client->key on success. */
 static struct gb_s3_error check_key(struct gb_s3_client *client, const struct gb_s3_key *key,
                                     const struct claim *claim, const struct gb_s3_request *request)
 {
@@ -215,6 +224,7 @@ static struct gb_s3_error check_key(struct gb_s3_client *client, const struct gb
     if (!gb_http_text_equal(claim->scope, gb_http_text_of(client->signer.scope))) {
         return malformed(claim, "the credential's date is not the request's");
     }
+    /* Clients differ in how they sign a raw `+` in the path, so try each reading. */
     for (;; message.plus++) {
         if (!gb_s3_sign_request(&client->signer, &message)) {
             return GB_S3_BUSY;
@@ -245,11 +255,13 @@ struct gb_s3_error gb_s3_auth_verify(struct gb_s3_client *client, const struct g
         claim.parts[i] = request->target->presigned[i];
         claim.presigned |= claim.parts[i].at != NULL;
     }
-    /* A browser's preflight has the URL of the request that it asks about, signature and all. */
+    /* A browser's CORS preflight repeats the URL of the real request, including a signature for
+     * another method. Treat it as unsigned. */
     claim.presigned &=
         strcmp(request->method, "OPTIONS") != 0 || authorization.at != NULL ||
         gb_origin_head_find(request->lines, GB_HTTP_TEXT("Access-Control-Request-Method")).at ==
             NULL;
+    /* The request is signed in neither place, or in both. */
     if (claim.presigned == (authorization.at != NULL)) {
         return !claim.presigned ? GB_S3_OK
                                 : (struct gb_s3_error){
@@ -265,6 +277,7 @@ struct gb_s3_error gb_s3_auth_verify(struct gb_s3_client *client, const struct g
     if (error.status != 0) {
         return error;
     }
+    /* Several keys may have the same id, so try each. */
     error = (struct gb_s3_error){403, "InvalidAccessKeyId", "the cache does not have this key"};
     for (const struct gb_s3_key *key = NULL;
          error.status != 0 && (key = gb_s3_keys_find(keys, claim.id, key)) != NULL;) {
@@ -277,8 +290,8 @@ struct gb_s3_error gb_s3_auth_verify(struct gb_s3_client *client, const struct g
 
 bool gb_s3_auth_replaces(struct gb_http_text name)
 {
-    return is(name, "Authorization") || is(name, "x-amz-date") ||
-           is(name, "x-amz-content-sha256") || is(name, "x-amz-security-token");
+    return is_name(name, "Authorization") || is_name(name, "x-amz-date") ||
+           is_name(name, "x-amz-content-sha256") || is_name(name, "x-amz-security-token");
 }
 
 static int compare_names(struct gb_http_text a, struct gb_http_text b)
@@ -287,15 +300,16 @@ static int compare_names(struct gb_http_text a, struct gb_http_text b)
     return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
 }
 
-/* The first name after `last`, in alphabetical order, that S3 wants signed; or an absent text. */
+/* Returns the first header name after `last`, in alphabetical order, that S3 requires to be signed.
+ * Returns an absent text if there is none. */
 static struct gb_http_text next_to_sign(struct gb_http_text lines, struct gb_http_text last)
 {
     struct gb_http_text next = {NULL, 0};
     struct gb_http_text name;
     struct gb_http_text value;
     while (gb_origin_head_next(&lines, &name, &value)) {
-        if ((gb_s3_sign_is_amz(name) || is(name, "Host") || is(name, "Content-MD5") ||
-             is(name, "Content-Type")) &&
+        if ((gb_s3_sign_is_amz(name) || is_name(name, "Host") || is_name(name, "Content-MD5") ||
+             is_name(name, "Content-Type")) &&
             compare_names(name, last) > 0 && (next.at == NULL || compare_names(name, next) < 0)) {
             next = name;
         }
@@ -303,7 +317,8 @@ static struct gb_http_text next_to_sign(struct gb_http_text lines, struct gb_htt
     return next;
 }
 
-/* The caller frees the list. */
+/* Returns the value of SignedHeaders: the names to sign, sorted, in lower case and separated by
+ * semicolons. The caller frees it. Returns NULL if memory is short. */
 static char *list_names(struct gb_http_text lines)
 {
     char *names = calloc(lines.len + 1, 1);
@@ -333,6 +348,7 @@ char *gb_s3_auth_sign(const struct gb_s3_client *client, struct gb_s3_message me
                  key->token[0] != '\0' ? "\nx-amz-security-token:" : "", key->token) < 0) {
         return NULL;
     }
+    /* `all` is the message's lines followed by the added ones. Only the added ones are returned. */
     const char *own = all + message.lines.len;
     message.lines = gb_http_text_of(all);
     char *names = list_names(message.lines);

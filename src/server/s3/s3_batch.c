@@ -1,4 +1,4 @@
-/* The keys of a batch delete: see s3_batch.h. */
+/* Finds the keys of a batch delete: see s3_batch.h. */
 #include "server/s3/s3_batch.h"
 
 #include <expat.h>
@@ -11,23 +11,25 @@ struct batch {
     void *arg;
     unsigned depth;
     unsigned count;
+    /* The parser is inside a Key element, whose text so far is the `len` bytes of `key`. */
     bool in_key;
     size_t len;
     char key[GB_S3_OBJECT_KEY_MAX];
 };
 
-static void give_up(struct batch *batch)
+static void stop_parser(struct batch *batch)
 {
     (void)XML_StopParser(batch->parser, XML_FALSE);
 }
 
+/* Recognizes a Key element with any namespace prefix, and rejects elements nested in one. */
 static void on_start(void *arg, const XML_Char *name, const XML_Char **attributes)
 {
     struct batch *batch = arg;
     const char *colon = strchr(name, ':');
     (void)attributes;
     if (batch->in_key || ++batch->depth > DEPTH_MAX) {
-        give_up(batch);
+        stop_parser(batch);
     }
     batch->in_key = strcmp(colon != NULL ? colon + 1 : name, "Key") == 0;
     batch->len = 0;
@@ -37,7 +39,7 @@ static void on_text(void *arg, const XML_Char *text, int len)
 {
     struct batch *batch = arg;
     if (batch->in_key && (size_t)len > sizeof(batch->key) - batch->len) {
-        give_up(batch);
+        stop_parser(batch);
     } else if (batch->in_key) {
         memcpy(batch->key + batch->len, text, (size_t)len);
         batch->len += (size_t)len;
@@ -49,7 +51,7 @@ static void on_end(void *arg, const XML_Char *name)
     struct batch *batch = arg;
     (void)name;
     if (batch->in_key && ++batch->count > GB_S3_BATCH_KEYS_MAX) {
-        give_up(batch);
+        stop_parser(batch);
     } else if (batch->in_key) {
         batch->visit(batch->arg, (struct gb_http_text){batch->key, batch->len});
     }
@@ -57,6 +59,7 @@ static void on_end(void *arg, const XML_Char *name)
     batch->depth--;
 }
 
+/* Rejects any document type declaration. */
 static void on_doctype(void *arg, const XML_Char *name, const XML_Char *system_id,
                        const XML_Char *public_id, int has_subset)
 {
@@ -64,7 +67,7 @@ static void on_doctype(void *arg, const XML_Char *name, const XML_Char *system_i
     (void)system_id;
     (void)public_id;
     (void)has_subset;
-    give_up(arg);
+    stop_parser(arg);
 }
 
 bool gb_s3_batch_parse(struct gb_http_text body, void (*visit)(void *arg, struct gb_http_text key),

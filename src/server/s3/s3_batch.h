@@ -1,4 +1,4 @@
-/* The keys in the XML body of a batch delete, parsed by Expat. Threads: any. */
+/* Finds the keys in the XML body of a batch delete (DeleteObjects), using Expat. Threads: any. */
 #ifndef GB_SERVER_S3_BATCH_H
 #define GB_SERVER_S3_BATCH_H
 
@@ -8,8 +8,8 @@
 #define GB_S3_BATCH_KEYS_MAX 1000u
 #define GB_S3_OBJECT_KEY_MAX 1024u
 
-/* Calls `visit` with each key. False: the body is malformed, has no key or exceeds S3's limits,
- * and the keys visited may not be all. */
+/* Calls `visit` with each key. Returns false if the body is malformed, has no key or exceeds S3's
+ * limits; some keys may then not have been visited. */
 bool gb_s3_batch_parse(struct gb_http_text body, void (*visit)(void *arg, struct gb_http_text key),
                        void *arg);
 

@@ -1,4 +1,4 @@
-/* Signed aws-chunked bodies: see s3_chunks.h. */
+/* Verifies and signs aws-chunked bodies: see s3_chunks.h. */
 #include "server/s3/s3_chunks.h"
 
 #include <stdlib.h>
@@ -20,6 +20,7 @@ bool gb_s3_chunks_apply(struct gb_s3_chunks *chunks, const char *payload)
     return chunks->has_trailer || strcmp(payload, STREAMING) == 0;
 }
 
+/* Verifies the client's `signature` of `data`, and overwrites it with the cache's signature. */
 static struct gb_s3_error sign_again(struct gb_s3_chunks *chunks, struct gb_http_text data,
                                      char *signature,
                                      bool (*sign)(struct gb_s3_signer *signer, const char *hash))
@@ -36,7 +37,8 @@ static struct gb_s3_error sign_again(struct gb_s3_chunks *chunks, struct gb_http
     return GB_S3_OK;
 }
 
-/* Clients differ in the line ends and blank lines here; the signature covers lines ended by LF. */
+/* Verifies the trailer after the last chunk's size line, and signs it again. Clients differ in its
+ * line ends and blank lines, but the signature covers the lines ended by LF. */
 static struct gb_s3_error process_trailer(struct gb_s3_chunks *chunks, char *bytes, size_t len)
 {
     char covered[LAST_CHUNK_MAX];
@@ -74,6 +76,7 @@ static bool ends_line(const char *end)
 struct gb_s3_error gb_s3_chunks_process(struct gb_s3_chunks *chunks, char *bytes, size_t len,
                                         bool ended, size_t *wanted)
 {
+    /* Read the size line. Until DIGITS_MAX bytes are present, assume the shortest possible line. */
     char digits[DIGITS_MAX + 1] = "";
     if (len >= DIGITS_MAX) {
         memcpy(digits, bytes, DIGITS_MAX);
@@ -92,6 +95,7 @@ struct gb_s3_error gb_s3_chunks_process(struct gb_s3_chunks *chunks, char *bytes
         return (struct gb_s3_error){400, "InvalidChunkSizeError",
                                     "a signed chunk is at most 1 MiB"};
     }
+    /* The last chunk has no stated length: with its trailer, it runs to the end of the body. */
     *wanted = size > 0 ? line_len + size + 2 : LAST_CHUNK_MAX;
     if (len < *wanted && !ended) {
         return GB_S3_OK;

@@ -1,10 +1,11 @@
-/* The key of a form upload: see s3_form.h. */
+/* Finds the key of a form upload: see s3_form.h. */
 #include "server/s3/s3_form.h"
 
 #include "server/s3/s3_sign.h"
 
 #define BOUNDARY_MAX 70u
 
+/* The headers of one part of the form. `encoded` means that it has a transfer encoding. */
 struct part {
     struct gb_http_text name;
     struct gb_http_text filename;
@@ -13,12 +14,13 @@ struct part {
 
 static const struct gb_http_text absent = {NULL, 0};
 
-static bool is(struct gb_http_text name, const char *other)
+static bool is_word(struct gb_http_text name, const char *other)
 {
     return gb_http_text_same_name(gb_http_text_trim(name), gb_http_text_of(other));
 }
 
-/* Takes from *rest up to the mark, and that too. Absent: there is no mark, and nothing is taken. */
+/* Returns the text before the first `mark`, and advances *rest past the mark. If there is no mark,
+ * returns an absent text and leaves *rest unchanged. */
 static struct gb_http_text take_until(struct gb_http_text *rest, struct gb_http_text mark)
 {
     const char *start = rest->at;
@@ -31,6 +33,7 @@ static struct gb_http_text take_until(struct gb_http_text *rest, struct gb_http_
     return (struct gb_http_text){start, len};
 }
 
+/* Advances *rest past `front` if it begins with that text, and returns whether it did. */
 static bool skip(struct gb_http_text *rest, struct gb_http_text front)
 {
     if (rest->len < front.len || memcmp(rest->at, front.at, front.len) != 0) {
@@ -50,8 +53,9 @@ static bool has_any(struct gb_http_text text, const char *bytes)
     return false;
 }
 
-/* A value from a list of `; name=value`. Absent if it is missing or repeated, or if the list has
- * escapes or extended parameters (`name*`), which parsers read differently. */
+/* Returns a value from a list of `; name=value`. The result is absent if the name is missing or
+ * repeated, or if the list has escapes or extended parameters (`name*`), which parsers read
+ * differently. */
 static struct gb_http_text find_parameter(struct gb_http_text list, const char *wanted)
 {
     struct gb_http_text found = absent;
@@ -61,17 +65,17 @@ static struct gb_http_text find_parameter(struct gb_http_text list, const char *
         const struct gb_http_text quoted = skip(&list, quote) ? take_until(&list, quote) : absent;
         const struct gb_http_text bare = gb_http_text_trim(gb_s3_sign_split(&list, ';'));
         if (has_any(name, "*;,\"") || has_any(quoted, "\\") || has_any(bare, ",\"\\") ||
-            (quoted.at != NULL && bare.len > 0) || (is(name, wanted) && found.at != NULL)) {
+            (quoted.at != NULL && bare.len > 0) || (is_word(name, wanted) && found.at != NULL)) {
             return absent;
         }
-        if (is(name, wanted)) {
+        if (is_word(name, wanted)) {
             found = quoted.at != NULL ? quoted : bare;
         }
     }
     return found;
 }
 
-/* Reads a part's headers. False: they are malformed or incomplete. */
+/* Reads a part's headers. Returns false if they are malformed or incomplete. */
 static bool read_part(struct gb_http_text *body, struct part *part)
 {
     *part = (struct part){0};
@@ -84,10 +88,11 @@ static bool read_part(struct gb_http_text *body, struct part *part)
         if (!gb_http_text_is_token(name) || has_any(value, "\r\n")) {
             return false;
         }
-        if (is(name, "Content-Transfer-Encoding")) {
-            part->encoded |= !is(value, "8bit") && !is(value, "7bit") && !is(value, "binary");
-        } else if (is(name, "Content-Disposition")) {
-            if (part->name.at != NULL || !is(gb_s3_sign_split(&value, ';'), "form-data")) {
+        if (is_word(name, "Content-Transfer-Encoding")) {
+            part->encoded |=
+                !is_word(value, "8bit") && !is_word(value, "7bit") && !is_word(value, "binary");
+        } else if (is_word(name, "Content-Disposition")) {
+            if (part->name.at != NULL || !is_word(gb_s3_sign_split(&value, ';'), "form-data")) {
                 return false;
             }
             part->name = find_parameter(value, "name");
@@ -106,7 +111,9 @@ static bool append(char *key, size_t *len, struct gb_http_text text)
     return true;
 }
 
-/* Origins differ on a file name with a folder, and on the escapes that browsers put into one. */
+/* Writes the pattern to `key` with each ${filename} replaced, and returns the length. Returns 0 if
+ * the key is too long or the file name is ambiguous: origins differ on a name with a folder, and on
+ * the escapes that browsers put into a name. */
 static size_t expand(struct gb_http_text pattern, struct gb_http_text filename, char *key)
 {
     size_t len = 0;
@@ -124,9 +131,10 @@ static size_t expand(struct gb_http_text pattern, struct gb_http_text filename, 
 size_t gb_s3_form_key(struct gb_http_text type, struct gb_http_text body,
                       char key[GB_S3_OBJECT_KEY_MAX])
 {
-    const struct gb_http_text boundary = is(gb_s3_sign_split(&type, ';'), "multipart/form-data")
-                                             ? find_parameter(type, "boundary")
-                                             : absent;
+    const struct gb_http_text boundary =
+        is_word(gb_s3_sign_split(&type, ';'), "multipart/form-data")
+            ? find_parameter(type, "boundary")
+            : absent;
     if (boundary.len == 0 || boundary.len > BOUNDARY_MAX) {
         return 0;
     }
@@ -141,16 +149,16 @@ size_t gb_s3_form_key(struct gb_http_text type, struct gb_http_text body,
         return 0;
     }
     while (skip(&body, GB_HTTP_TEXT("\r\n")) && read_part(&body, &part)) {
-        if (is(part.name, "file")) { /* origins ignore what follows the file */
+        if (is_word(part.name, "file")) { /* origins ignore the parts after the file */
             return pattern.len > 0 ? expand(pattern, part.filename, key) : 0;
         }
         const struct gb_http_text value = take_until(&body, delimiter);
         /* A lenient parser could find another part in a value that contains the boundary. */
         if (value.at == NULL || memmem(value.at, value.len, dashed.at, dashed.len) != NULL ||
-            (is(part.name, "key") && (pattern.at != NULL || part.encoded))) {
+            (is_word(part.name, "key") && (pattern.at != NULL || part.encoded))) {
             return 0;
         }
-        pattern = is(part.name, "key") ? value : pattern;
+        pattern = is_word(part.name, "key") ? value : pattern;
     }
     return 0;
 }

@@ -1,4 +1,4 @@
-/* The bucket in a host name: see s3_host.h. */
+/* Finds the bucket in a host name: see s3_host.h. */
 #include "server/s3/s3_host.h"
 
 #include "server/s3/s3_sign.h"
@@ -31,8 +31,9 @@ static bool is_name(struct gb_http_text name)
            name.at[name.len - 1] != '.' && memmem(name.at, name.len, "..", 2) == NULL;
 }
 
-/* The length of the domain if the name is that domain or lies below it; otherwise 0. */
-static size_t match(struct gb_http_text name, const char *text)
+/* Returns the length of the domain `text` if the name is that domain or a subdomain; otherwise
+ * 0. */
+static size_t match_domain(struct gb_http_text name, const char *text)
 {
     const struct gb_http_text domain = without_final_dot(gb_http_text_of(text));
     if (name.len < domain.len) {
@@ -52,9 +53,9 @@ enum gb_s3_host gb_s3_host_parse(struct gb_s3_domains domains, struct gb_http_te
     if (is_address(name)) {
         return GB_S3_HOST_PLAIN;
     }
-    size_t longest = match(name, "localhost");
+    size_t longest = match_domain(name, "localhost");
     for (unsigned i = 0; i < domains.count; i++) {
-        size_t len = match(name, domains.names[i]);
+        size_t len = match_domain(name, domains.names[i]);
         longest = len > longest ? len : longest;
     }
     if (longest == 0 || longest == name.len) {

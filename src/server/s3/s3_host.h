@@ -1,8 +1,8 @@
 /*
- * The bucket in a host name, as in "bucket.localhost:9000" (virtual-hosted style).
+ * Finds the bucket in a host name, as in "bucket.localhost:9000" (virtual-hosted style).
  *
- * A name has a bucket if it lies below `localhost` or one of the server's domains; the longest
- * domain that fits counts. Case, a port and a final dot make no difference.
+ * A name has a bucket if it is a subdomain of `localhost` or of one of the server's domains. The
+ * longest matching domain counts. Case, a port and a final dot make no difference.
  *
  * Threads: any.
  */
@@ -25,12 +25,12 @@ enum gb_s3_host {
     GB_S3_HOST_UNKNOWN, /* any other name */
 };
 
-/* `host` is the value of a Host header, or absent. Writes the bucket in lower case; it is empty
- * unless the result is GB_S3_HOST_BUCKET. */
+/* Classifies `host`, which is the value of a Host header or absent. Writes the bucket in lower
+ * case; it is empty unless the result is GB_S3_HOST_BUCKET. */
 enum gb_s3_host gb_s3_host_parse(struct gb_s3_domains domains, struct gb_http_text host,
                                  char bucket[GB_S3_BUCKET_MAX + 1]);
 
-/* Whether the text can be a domain: a host name without a port, and no address. */
+/* Returns whether the text is a valid domain: a host name without a port, and not an address. */
 bool gb_s3_host_is_domain(const char *text);
 
 #endif

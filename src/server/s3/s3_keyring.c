@@ -1,4 +1,4 @@
-/* Access keys that follow their file: see s3_keyring.h. */
+/* Reloads access keys when their file changes: see s3_keyring.h. */
 #include "server/s3/s3_keyring.h"
 
 #include <errno.h>
@@ -10,7 +10,7 @@
 
 #define CHECK_MS     1000
 #define TICK_MS      50    /* two writes within this time may leave the same time stamp */
-#define GRACE_MS     2000  /* for the keys from before a change */
+#define GRACE_MS     2000  /* how long the keys from before a change stay valid */
 #define CUT_GRACE_MS 60000 /* the same, if the file ends in an unusable profile */
 #define FORMER_MAX   32u
 
@@ -31,11 +31,11 @@ struct former {
 struct gb_s3_keyring {
     struct gb_loop *loop;
     struct gb_s3_keys *current;
-    struct former former[FORMER_MAX]; /* the oldest first */
+    struct former former[FORMER_MAX]; /* oldest first */
     size_t former_count;
     struct stamp stamp; /* of the file when it was last read */
     int64_t read_wall_ms;
-    bool failed; /* that read, for a reason that may pass */
+    bool failed; /* the last read failed with an error that may be temporary */
     int64_t next_check_ms;
     char path[PATH_MAX];
 };
@@ -50,7 +50,7 @@ static struct stamp take_stamp(const char *path)
                           status.st_ctim.tv_sec * INT64_C(1000000000) + status.st_ctim.tv_nsec};
 }
 
-/* How long the file had been unchanged when it was last read. */
+/* Returns how long the file had been unchanged when it was last read. */
 static int64_t age_ms(const struct gb_s3_keyring *ring)
 {
     return llabs(ring->read_wall_ms - ring->stamp.changed_ns / 1000000);
@@ -69,6 +69,7 @@ static void report_skipped(const struct gb_s3_keyring *ring, const struct gb_s3_
     }
 }
 
+/* Drops the former keys whose grace period has ended at `now_ms`. */
 static void expire_former(struct gb_s3_keyring *ring, int64_t now_ms)
 {
     size_t kept = 0;
@@ -128,6 +129,8 @@ void gb_s3_keyring_destroy(struct gb_s3_keyring *ring)
     }
 }
 
+/* Adds the current keys to the former ones, valid until `grace_ms` after the file's change. No
+ * older set stays valid for longer, and the oldest is dropped if the list is full. */
 static void retire_current(struct gb_s3_keyring *ring, int64_t grace_ms)
 {
     const int64_t until_ms = ring->loop->now_ms + grace_ms - age_ms(ring);
@@ -143,12 +146,13 @@ static void retire_current(struct gb_s3_keyring *ring, int64_t grace_ms)
     ring->former[ring->former_count++] = (struct former){gb_s3_keys_ref(ring->current), until_ms};
 }
 
-/* True: the keys have been read again. */
-static bool refresh(struct gb_s3_keyring *ring)
+/* Reloads the keys if the file may have changed. Returns true if it has replaced them. */
+static bool refresh_keys(struct gb_s3_keyring *ring)
 {
     const struct stamp stamp = take_stamp(ring->path);
     const bool changed = memcmp(&stamp, &ring->stamp, sizeof(stamp)) != 0;
     ring->next_check_ms = ring->loop->now_ms + CHECK_MS;
+    /* An equal stamp proves nothing if the last read came within one tick of a write. */
     if (!changed && age_ms(ring) > TICK_MS && !ring->failed) {
         return false;
     }
@@ -182,10 +186,10 @@ struct gb_s3_error gb_s3_keyring_verify(struct gb_s3_keyring *ring, struct gb_s3
                                         struct gb_s3_keys **keys)
 {
     if (ring->loop->now_ms >= ring->next_check_ms) {
-        (void)refresh(ring);
+        (void)refresh_keys(ring);
     }
     struct gb_s3_error error = gb_s3_auth_verify(client, ring->current, request);
-    if (error.status == 403 && refresh(ring)) {
+    if (error.status == 403 && refresh_keys(ring)) {
         error = gb_s3_auth_verify(client, ring->current, request);
     }
     expire_former(ring, ring->loop->now_ms);

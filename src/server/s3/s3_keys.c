@@ -1,4 +1,4 @@
-/* Static AWS access keys: see s3_keys.h. */
+/* Loads static AWS access keys: see s3_keys.h. */
 #include "server/s3/s3_keys.h"
 
 #include <errno.h>
@@ -10,7 +10,7 @@
 #include "base/explain.h"
 #include "base/textfile.h"
 
-/* The strings point into the file or the environment. */
+/* A reference-counted set of keys. Their strings point into `file` or the environment. */
 struct gb_s3_keys {
     unsigned refs;
     struct gb_textfile file;
@@ -28,16 +28,17 @@ struct profile {
     const char *problem;          /* why it cannot be used, if that is known already */
 };
 
-/* A file that is being read. */
+/* The state of parsing a credentials file. */
 struct reader {
     struct profile defaults; /* [DEFAULT], whose settings all profiles inherit */
     struct profile *profiles;
     size_t count;
     size_t capacity;
     struct profile *current;
+    /* The previous setting of the current profile, which a more deeply indented line continues. */
     struct {
         const char *value; /* NULL: the profile has had no setting yet */
-        enum setting name; /* SETTINGS: another one */
+        enum setting name; /* SETTINGS: a setting that is not part of a key */
         size_t indent;
     } last;
 };
@@ -54,6 +55,8 @@ static void *grow(void *array, size_t count, size_t *capacity, size_t each)
 
 /* ---- keys ---------------------------------------------------------------------------------- */
 
+/* Returns whether the text is short enough and has only printable ASCII without blanks or
+ * quotes. */
 static bool is_word(const char *text, size_t max_len)
 {
     size_t len = 0;
@@ -63,7 +66,8 @@ static bool is_word(const char *text, size_t max_len)
     return text[len] == '\0' && len <= max_len;
 }
 
-/* Why the key cannot be used; NULL if it can. Its id and token go into headers. */
+/* Returns why the key cannot be used, or NULL if it can. Its id and token must be safe in
+ * headers. */
 static const char *find_problem(const struct gb_s3_key *key)
 {
     if (key->id[0] == '\0' || key->secret[0] == '\0') {
@@ -101,7 +105,8 @@ static const char *value_of(const struct profile *profile, const struct profile 
     return value != NULL ? value : "";
 }
 
-/* A profile without a key, such as one for a role, is skipped without a report. */
+/* Adds the profile's key, or records in the summary why it is unusable. A profile without a key,
+ * such as one for a role, is skipped without a report. */
 static int add_profile(struct gb_s3_keys *keys, const struct profile *profile,
                        const struct profile *defaults, struct goblin_error *error)
 {
@@ -128,8 +133,8 @@ static int add_profile(struct gb_s3_keys *keys, const struct profile *profile,
 
 /* ---- the file ------------------------------------------------------------------------------ */
 
-/* The length of the white space that the text begins with, or 0. Python, in which the AWS CLI is
- * written, also counts Unicode's spaces. */
+/* Returns the length of the white-space character with which the text begins, or 0. Python, in
+ * which the AWS CLI is written, also counts Unicode's spaces. */
 static size_t space_len(const char *text)
 {
     const unsigned char *bytes = (const unsigned char *)text;
@@ -190,8 +195,9 @@ static int begin_profile(struct reader *reader, const char *heading, unsigned li
     return GOBLIN_OK;
 }
 
-/* A line that is indented more than the last setting continues its value. A key's setting is still
- * taken there, unless it is nested in a setting without a value. */
+/* Parses one line of the file. A line that is indented more than the previous setting continues
+ * that setting's value. If such a line sets part of a key, it is still accepted, unless it is
+ * nested in a setting without a value. */
 static int read_line(struct reader *reader, char *raw, unsigned number, struct goblin_error *error)
 {
     char *line = trim(raw);
@@ -236,7 +242,9 @@ static int read_file(struct gb_s3_keys *keys, const char *path, struct goblin_er
         return rc;
     }
     struct reader reader = {0};
-    rc = begin_profile(&reader, "", 1, error); /* takes [DEFAULT], and settings before a heading */
+    /* An unnamed profile receives the settings before any heading, and yields a key that is only in
+     * [DEFAULT]. */
+    rc = begin_profile(&reader, "", 1, error);
     for (char *line = NULL; rc >= 0 && (line = gb_textfile_next(&keys->file)) != NULL;) {
         rc = read_line(&reader, line, keys->file.line, error);
     }
@@ -286,7 +294,8 @@ int gb_s3_keys_load(struct gb_s3_keys **out, struct goblin_error *error)
     }
     keys->refs = 1;
     int rc = read_environment(keys, error);
-    /* As with AWS's tools, naming a missing file is a way to use only the variables. */
+    /* As with AWS's tools, naming a missing file is a way to use only the variables. It is an error
+     * if they hold no key. */
     if (rc >= 0 && (access(path, F_OK) == 0 || (named && (errno != ENOENT || keys->count == 0)))) {
         rc = read_file(keys, path, error);
     }

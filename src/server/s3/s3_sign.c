@@ -1,4 +1,4 @@
-/* AWS Signature Version 4: see s3_sign.h. */
+/* Computes AWS Signature Version 4: see s3_sign.h. */
 #include "server/s3/s3_sign.h"
 
 #include <stdio.h>
@@ -67,6 +67,7 @@ bool gb_s3_sign_init(struct gb_s3_signer *signer, const char *secret, int64_t ti
     (void)snprintf(signer->scope, sizeof(signer->scope), "%.8s/%s/s3/aws4_request", signer->date,
                    region);
     (void)snprintf(key, sizeof(key), "AWS4%s", secret);
+    /* The signing key is a chain of HMACs, one for each part of the scope. */
     size_t key_len = strlen(key);
     bool good = true;
     for (struct gb_http_text rest = gb_http_text_of(signer->scope); good && rest.len > 0;) {
@@ -80,6 +81,8 @@ bool gb_s3_sign_init(struct gb_s3_signer *signer, const char *secret, int64_t ti
     return good;
 }
 
+/* Builds the "string to sign" and sets signer->signature to its HMAC. `kind` is the suffix of the
+ * algorithm's name, and `previous` the signature that a chunk or trailer is chained to. */
 static bool sign(struct gb_s3_signer *signer, const char *kind, const char *previous,
                  const char *between, const char *hash)
 {
@@ -103,13 +106,15 @@ bool gb_s3_sign_trailer(struct gb_s3_signer *signer, const char *lines_hash)
     return sign(signer, "-TRAILER", signer->signature, "\n", lines_hash);
 }
 
+/* Adds `before` and then `text` to the hash. */
 static void feed(gnutls_hash_hd_t hash, const char *before, struct gb_http_text text)
 {
     (void)gnutls_hash(hash, before, strlen(before));
     (void)gnutls_hash(hash, text.at, text.len);
 }
 
-/* The values of a name are joined by commas, and each run of blanks becomes one space. */
+/* Hashes one canonical header. Its values are joined by commas, and each run of blanks becomes one
+ * space. */
 static void feed_header(gnutls_hash_hd_t hash, struct gb_http_text name, struct gb_http_text lines)
 {
     struct gb_http_text other;
@@ -130,6 +135,7 @@ static void feed_header(gnutls_hash_hd_t hash, struct gb_http_text name, struct 
     }
 }
 
+/* Hashes the path, with each raw `+` spelled as message->plus prescribes. */
 static void feed_path(gnutls_hash_hd_t hash, const struct gb_s3_message *message)
 {
     struct gb_http_text rest = message->path;
@@ -148,6 +154,7 @@ bool gb_s3_sign_request(struct gb_s3_signer *signer, const struct gb_s3_message 
     if (gnutls_hash_init(&hash, GNUTLS_DIG_SHA256) != 0) {
         return false;
     }
+    /* Hash the "canonical request" piece by piece, without building it in memory. */
     feed(hash, "", gb_http_text_of(message->method));
     feed_path(hash, message);
     feed(hash, "\n", message->query);

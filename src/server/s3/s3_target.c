@@ -1,4 +1,4 @@
-/* The canonical form of an S3 request's target: see s3_target.h. */
+/* Builds the canonical form of an S3 request's target: see s3_target.h. */
 #include "server/s3/s3_target.h"
 
 #include <errno.h>
@@ -8,9 +8,9 @@
 #include "proto/http/http_path.h"
 
 struct parameter {
-    struct gb_http_text name; /* both escaped */
+    struct gb_http_text name; /* name and value are escaped */
     struct gb_http_text value;
-    enum gb_s3_presigned kind; /* GB_S3_PRESIGNED_COUNT: any other */
+    enum gb_s3_presigned kind; /* GB_S3_PRESIGNED_COUNT: not a parameter of a presigned URL */
 };
 
 static enum gb_s3_presigned kind_of(struct gb_http_text name)
@@ -27,7 +27,8 @@ static enum gb_s3_presigned kind_of(struct gb_http_text name)
     return (enum gb_s3_presigned)kind;
 }
 
-/* These write at *end, and advance it. A text is absent if it is malformed. */
+/* Writes the unescaped text at *end, advances *end and returns the result, which is absent if the
+ * text is malformed. */
 static struct gb_http_text decode(char **end, struct gb_http_text text, bool in_query)
 {
     char *start = *end;
@@ -37,6 +38,7 @@ static struct gb_http_text decode(char **end, struct gb_http_text text, bool in_
     return (struct gb_http_text){len < 0 ? NULL : start, (size_t)(*end - start)};
 }
 
+/* Like decode, but escapes the text. An absent text stays absent. */
 static struct gb_http_text encode(char **end, struct gb_http_text text, bool in_query)
 {
     char *start = *end;
@@ -50,6 +52,8 @@ static struct gb_http_text encode(char **end, struct gb_http_text text, bool in_
     return (struct gb_http_text){text.at == NULL ? NULL : start, (size_t)(*end - start)};
 }
 
+/* Writes the parameters as a query at *end, advances *end and returns the query. The parameters of
+ * a presigned URL are included only with `presigned`, and its signature never. */
 static struct gb_http_text join(char **end, const struct parameter *list, size_t count,
                                 bool presigned)
 {
@@ -79,6 +83,7 @@ static int compare(const void *left, const void *right)
     return order != 0 ? order : compare_texts(a->value, b->value);
 }
 
+/* Sets the target's two queries and its presigned parameters, using the memory from `end` on. */
 static int parse_query(struct gb_s3_target *target, struct gb_http_text query, char *end)
 {
     struct parameter list[GB_S3_PARAMETERS_MAX];
@@ -106,7 +111,8 @@ static int parse_query(struct gb_s3_target *target, struct gb_http_text query, c
     return 0;
 }
 
-/* Writes at *end, and advances it. `scratch` has room for the path. False: it is malformed. */
+/* Writes the canonical path at *end, and advances *end. `scratch` must be as long as the path.
+ * Returns false if the path is malformed. */
 static bool write_path(char **end, struct gb_http_text path, char *scratch)
 {
     for (;;) {
@@ -132,7 +138,7 @@ int gb_s3_target_parse(struct gb_s3_target *target, const char *bucket, struct g
     if (path.len == 0 || path.at[0] != '/') {
         return -EINVAL;
     }
-    /* Each is decoded, and escaped at three times its length; the query is also joined twice. */
+    /* Path and query are decoded (1x) and escaped (3x), and the query is also joined twice (6x). */
     char *memory = malloc(1 + strlen(bucket) + 4 * path.len + 10 * (query.len + 1));
     if (memory == NULL) {
         return -ENOMEM;
@@ -147,7 +153,7 @@ int gb_s3_target_parse(struct gb_s3_target *target, const char *bucket, struct g
     }
     target->memory = memory;
     target->signed_path = (struct gb_http_text){own, (size_t)(end - own)};
-    /* The bucket itself is "/" in one style, and "/bucket" in the other. */
+    /* The bucket itself is "/" in virtual-hosted style, and "/bucket" in path style. */
     target->path =
         (struct gb_http_text){start, (size_t)((own > start && path.len == 1 ? own : end) - start)};
     return 0;

@@ -1,9 +1,10 @@
 /*
- * The path and query of an S3 request in canonical form: escaped once, with sorted parameters.
- * That form is what signatures cover, what the origin gets and what names an object in the cache.
+ * Converts the path and query of an S3 request to canonical form: escaped once, with sorted
+ * parameters. Signatures cover that form, the origin receives it, and the cache names objects by
+ * it.
  *
  * One spelling has no canonical form. Amazon reads a raw `+` in a path as a blank and MinIO as a
- * plus, so it stays as it came.
+ * plus, so it is left unchanged.
  *
  * Threads: any.
  */
@@ -29,15 +30,15 @@ enum gb_s3_presigned {
 };
 
 struct gb_s3_target {
-    struct gb_http_text path;         /* in path style */
-    struct gb_http_text signed_path;  /* without a bucket that came in the host name */
+    struct gb_http_text path;         /* in path style: "/bucket/key" */
+    struct gb_http_text signed_path;  /* without a bucket from the host name */
     struct gb_http_text query;        /* without the parameters of a presigned URL */
-    struct gb_http_text signed_query; /* without only its signature */
+    struct gb_http_text signed_query; /* with them, except for the signature */
     struct gb_http_text presigned[GB_S3_PRESIGNED_COUNT]; /* decoded, or absent */
-    char *memory;                                         /* of the texts; the caller frees it */
+    char *memory;                                         /* holds the texts; the caller frees it */
 };
 
-/* What a raw `+` in a path may stand for. */
+/* The possible readings of a raw `+` in a path. */
 enum gb_s3_plus {
     GB_S3_PLUS_ESCAPED,
     GB_S3_PLUS_BLANK,
@@ -45,7 +46,7 @@ enum gb_s3_plus {
     GB_S3_PLUS_COUNT,
 };
 
-/* `bucket` is that of the host name, or empty.
+/* Builds the canonical target. `bucket` is the bucket in the host name, or empty.
  * Errors: -EINVAL, also for a repeated parameter of a presigned URL; -ENOMEM. */
 int gb_s3_target_parse(struct gb_s3_target *target, const char *bucket, struct gb_http_text path,
                        struct gb_http_text query);
@@ -55,13 +56,14 @@ static inline bool gb_s3_target_has_plus(struct gb_http_text path)
     return memchr(path.at, '+', path.len) != NULL;
 }
 
+/* Returns the spelling of a raw `+` under this reading: "%2B", "%20" or "+". */
 const char *gb_s3_target_plus(enum gb_s3_plus plus);
 
-/* Writes the path with each raw `+` replaced, in at most three times its length. Returns the new
- * length. */
+/* Writes the path to `out` with each raw `+` replaced, and returns the new length. `out` must hold
+ * three times the path's length. */
 size_t gb_s3_target_resolve(struct gb_http_text path, enum gb_s3_plus plus, char *out);
 
-/* The length of "/bucket" in a path. */
+/* Returns the length of "/bucket" in a path. */
 size_t gb_s3_target_bucket_len(struct gb_http_text path);
 
 #endif
