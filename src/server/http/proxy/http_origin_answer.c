@@ -156,7 +156,9 @@ static int choose_range(struct gb_http_conn *conn)
         break;
     }
     if (ranges.count > 1) {
-        return 200; /* a server may pass a Range over, and this is the only time we do */
+        /* Only a single range is cut from a passing body. A server may ignore Range (RFC 9110,
+         * 14.2). */
+        return 200;
     }
     origin->relay.at = ranges.at[0].first;
     origin->relay.end = ranges.at[0].first + ranges.at[0].len;

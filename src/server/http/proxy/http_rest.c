@@ -1,4 +1,4 @@
-/* Finishing a paged response with one plain fetch: see http_rest.h. */
+/* Finishes a paged or stored response with one plain fetch: see http_remainder.h. */
 #include "server/http/proxy/http_rest.h"
 
 #include <stdio.h>
