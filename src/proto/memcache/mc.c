@@ -1,9 +1,10 @@
-/* Words, numbers and times of the memcached protocol. */
+/* Parses the words and numbers of memcached commands, and converts expiry times. */
 #include "proto/memcache/mc.h"
 
 #include <errno.h>
 #include <string.h>
 
+/* A larger expiry time is a Unix time rather than a duration. */
 #define RELATIVE_MAX_S ((int64_t)60 * 60 * 24 * 30)
 
 struct gb_mc_text gb_mc_next_word(struct gb_mc_text *rest)
@@ -24,7 +25,9 @@ static bool is_space(char c)
     return c == ' ' || (c >= '\t' && c <= '\r');
 }
 
-static int read_decimal(struct gb_mc_text text, bool *negative, uint64_t *magnitude)
+/* Parses a number into its sign and magnitude. See gb_mc_read_unsigned for the syntax and
+ * errors. */
+static int parse_decimal(struct gb_mc_text text, bool *negative, uint64_t *magnitude)
 {
     size_t i = 0;
     while (i < text.len && is_space(text.data[i])) {
@@ -46,19 +49,21 @@ static int read_decimal(struct gb_mc_text text, bool *negative, uint64_t *magnit
     return fits ? 0 : -ERANGE;
 }
 
-int gb_mc_read_unsigned(struct gb_mc_text text, uint64_t most, uint64_t *out)
+int gb_mc_read_unsigned(struct gb_mc_text text, uint64_t max, uint64_t *out)
 {
     bool negative;
     uint64_t value;
-    int result = read_decimal(text, &negative, &value);
+    int result = parse_decimal(text, &negative, &value);
     if (result < 0) {
         return result;
     }
+    /* strtoull negates modulo 2^64. A number with a minus sign is rejected only if the result has
+     * its top bit set. */
     value = negative ? -value : value;
     if (negative && value > INT64_MAX) {
         return -EINVAL;
     }
-    if (value > most) {
+    if (value > max) {
         return -ERANGE;
     }
     *out = value;
@@ -69,10 +74,11 @@ int gb_mc_read_signed(struct gb_mc_text text, int64_t *out)
 {
     bool negative;
     uint64_t value;
-    int result = read_decimal(text, &negative, &value);
+    int result = parse_decimal(text, &negative, &value);
     if (result < 0) {
         return result;
     }
+    /* The magnitude of INT64_MIN is INT64_MAX + 1. */
     if (value > (uint64_t)INT64_MAX + negative) {
         return -ERANGE;
     }
@@ -112,6 +118,7 @@ int64_t gb_mc_expiry_ms(int64_t exptime_s, int64_t now_ms)
         return 0;
     }
     if (exptime_s < 0) {
+        /* The earliest possible expiry, since 0 means never. */
         return 1;
     }
     if (exptime_s <= RELATIVE_MAX_S) {
@@ -132,7 +139,7 @@ int64_t gb_mc_left_s(int64_t expires_ms, int64_t now_ms)
 const char *gb_mc_verb_name(enum gb_mc_verb verb)
 {
     static const char *const names[] = {
-#define GB_X(name, word, least, most) word,
+#define GB_X(name, word, min_words, max_words) word,
         GB_MC_VERBS(GB_X)
 #undef GB_X
     };

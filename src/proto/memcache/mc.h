@@ -1,11 +1,14 @@
 /*
- * The memcached protocol, text, meta and binary, as data: what a request is, and its limits.
+ * The request model of the memcached protocols (text, meta and binary), with their limits and the
+ * rules for numbers and expiry times. mc_parse.h turns input into requests, and mc_write.h formats
+ * responses.
  *
- * Written after memcached's doc/protocol.txt (1.6) and, where that is silent, after what
- * memcached 1.6.18 answers. What this room makes of bytes is in proto/mc_parse.h, what it makes of
- * answers in proto/mc_write.h. Texts are borrowed from whoever gave the bytes.
+ * The behaviour follows memcached's doc/protocol.txt (1.6) and, where that is silent, memcached
+ * 1.6.18. The meta commands are mg (get), ms (set), md (delete), ma (arithmetic), me (debug) and mn
+ * (no-op). They take one-letter flags, which comments here name by letter, such as T or N.
  *
- * Units: seconds for the times in a request, as the client gave them (see gb_mc_expiry_ms).
+ * Units: the times in a request are seconds, as the client sent them (see gb_mc_expiry_ms).
+ * Owns: a gb_mc_text points into the caller's bytes; nothing is copied.
  */
 #ifndef GB_PROTO_MC_H
 #define GB_PROTO_MC_H
@@ -16,26 +19,27 @@
 
 enum {
     GB_MC_KEY_MAX = 250,
-    GB_MC_OPAQUE_MAX = 32,  /* its letter O included */
-    GB_MC_LINE_MAX = 16384, /* of a command, its end included; get, gets, gat, gats: no limit */
-    GB_MC_WORDS_MAX = 23,   /* what follows is not looked at */
-    GB_MC_OPTIONS_MAX = 17, /* flags of a meta command */
+    GB_MC_OPAQUE_MAX = 32,  /* the O flag with its token, counting the letter */
+    GB_MC_LINE_MAX = 16384, /* with the line ending; get, gets, gat and gats have no limit */
+    GB_MC_WORDS_MAX = 23,   /* further words of a line are not split off */
+    GB_MC_OPTIONS_MAX = 17, /* flags in one meta command */
 };
 
-/* The longest value that memcached's numbers can announce. */
+/* The longest value length that memcached accepts in a command. */
 #define GB_MC_VALUE_MAX (UINT64_C(2147483647) - 2)
 
+/* A borrowed string, not NUL-terminated. */
 struct gb_mc_text {
     const char *data;
     size_t len;
 };
 
-/* A string literal as a text, its length taken by the compiler. */
+/* Makes a gb_mc_text of a string literal; the compiler computes the length. */
 #define GB_MC_LITERAL(literal) ((struct gb_mc_text){(literal), sizeof(literal) - 1})
 
-/* X(name, word, least, most): how many words a line of it has, itself included; a line with another
- * number is no command, so those with at most 0 exist only in the binary protocol. In the order of
- * how often they come. */
+/* The commands, most frequent first, as X(name, word, min_words, max_words). The word counts
+ * include the verb, and a line with any other count is rejected. A verb with max_words 0 therefore
+ * exists only in the binary protocol. */
 #define GB_MC_VERBS(X)                                                                             \
     X(GET, "get", 2, GB_MC_WORDS_MAX)                                                              \
     X(SET, "set", 5, 6)                                                                            \
@@ -76,51 +80,59 @@ struct gb_mc_text {
     X(SASL_STEP, "sasl_step", 1, 0)
 
 enum gb_mc_verb {
-#define GB_X(name, word, least, most) GB_MC_##name,
+#define GB_X(name, word, min_words, max_words) GB_MC_##name,
     GB_MC_VERBS(GB_X)
 #undef GB_X
 };
 
-/* The letter of a meta command's flag as a bit of `given`. */
+/* Returns the bit of gb_mc_request.flag_bits for the letter of a meta flag. */
 #define GB_MC_FLAG(letter) (UINT64_C(1) << ((unsigned)(letter)&63))
 
+/* One parsed command of any of the three protocols. A capital letter in a field's comment is the
+ * meta flag that sets the field. Arguments that the client omitted are zero, except the mode and
+ * delta of meta commands, which have defaults. */
 struct gb_mc_request {
     enum gb_mc_verb verb;
-    bool noreply;        /* text: no answer at all; meta, binary: none to the usual outcome */
-    bool binary;         /* it came as a packet (proto/mc_binary.h) */
-    uint8_t opcode;      /* of the packet */
-    uint32_t tag;        /* the packet's opaque field */
-    bool key_binary;     /* the key was given in base64 (b) */
-    char mode;           /* M of ms: S E A P R; of ma: I D; 0 for other verbs */
-    unsigned char words; /* of the line, its verb included */
+    bool noreply;    /* text: send no response; meta and binary: omit only the usual outcome */
+    bool binary;     /* arrived as a binary packet (mc_binary.h) */
+    uint8_t opcode;  /* binary: the packet's opcode */
+    uint32_t tag;    /* binary: the packet's opaque field, which the response repeats */
+    bool key_binary; /* the client sent the key in base64 (flag b) */
+    /* M. For ms: S set, E add, A append, P prepend, R replace. For ma: I increment, D decrement. 0
+     * for other verbs. */
+    char mode;
+    unsigned char words; /* words in the line, counting the verb */
+    /* The number of meta flags, and their letters in the order in which the client sent them. */
     unsigned char options;
-    char order[GB_MC_OPTIONS_MAX]; /* the letters of a meta command, as they came */
-    uint32_t client_flags;         /* text, F */
-    uint64_t given;                /* GB_MC_FLAG of each of them */
-    struct gb_mc_text key;         /* decoded */
-    struct gb_mc_text opaque;      /* of O, with its letter */
-    struct gb_mc_text rest;        /* what follows the verb, of verbs without a key */
-    int64_t exptime_s;             /* text, T; of flush_all the delay */
-    int64_t vivify_s;              /* N */
-    int64_t recache_s;             /* R */
-    uint64_t size;                 /* of the value that follows */
-    uint64_t cas;                  /* cas, C */
-    uint64_t new_cas;              /* E */
-    uint64_t delta;                /* incr, decr, D */
-    uint64_t initial;              /* J */
+    char order[GB_MC_OPTIONS_MAX];
+    uint32_t client_flags;    /* stored with the object; F */
+    uint64_t given;           /* GB_MC_FLAG of each meta flag in the request */
+    struct gb_mc_text key;    /* after base64 decoding */
+    struct gb_mc_text opaque; /* O, with its letter; the response repeats it */
+    struct gb_mc_text rest;   /* commands without a key: the text after the verb */
+    int64_t exptime_s;        /* expiry time, also T; for flush_all the delay */
+    int64_t vivify_s;         /* N: on a miss, create the object with this expiry time */
+    int64_t recache_s;        /* R: win the right to recache if less time than this remains */
+    uint64_t size;            /* length of the value that follows the command */
+    uint64_t cas;             /* the version that the object must have; C */
+    uint64_t new_cas;         /* E: the version to give the object */
+    uint64_t delta;           /* the amount for incr and decr; D */
+    uint64_t initial;         /* J: the value of a counter that N creates */
 };
 
+/* Returns whether the request has the meta flag `letter`. */
 static inline bool gb_mc_has(const struct gb_mc_request *request, char letter)
 {
     return (request->given & GB_MC_FLAG(letter)) != 0;
 }
 
-/* A value follows the line. */
+/* Returns whether the verb is a storage command, whose line is followed by a value. */
 static inline bool gb_mc_stores(enum gb_mc_verb verb)
 {
     return verb == GB_MC_SET || verb == GB_MC_MS || (verb >= GB_MC_ADD && verb <= GB_MC_CAS);
 }
 
+/* Returns whether a value follows the command: an object's data, or a SASL message. */
 static inline bool gb_mc_has_value(enum gb_mc_verb verb)
 {
     return gb_mc_stores(verb) || verb == GB_MC_SASL_AUTH || verb == GB_MC_SASL_STEP;
@@ -132,31 +144,35 @@ static inline bool gb_mc_is(struct gb_mc_text text, const char *word)
     return text.len == len && __builtin_memcmp(text.data, word, len) == 0;
 }
 
-/* Cuts the next word off *rest; of length 0 after the last. */
+/* Removes the next space-separated word from *rest and returns it. The word is empty if none is
+ * left. */
 struct gb_mc_text gb_mc_next_word(struct gb_mc_text *rest);
 
-/* Decimal numbers, as memcached reads them with strtoull: white space and a sign may come first,
- * and anything may follow after white space or a NUL. -EINVAL for anything else, -ERANGE for what
- * does not fit. */
-int gb_mc_read_unsigned(struct gb_mc_text text, uint64_t most, uint64_t *out);
+/* Parse a decimal number as memcached does with strtoull: white space and a sign may precede the
+ * digits, and anything may follow them after white space or a NUL.
+ * Errors: -ERANGE if the number exceeds `max` or the type; -EINVAL for any other text. */
+int gb_mc_read_unsigned(struct gb_mc_text text, uint64_t max, uint64_t *out);
 int gb_mc_read_signed(struct gb_mc_text text, int64_t *out);
 
-/* Where memcached has a field of 32 bits, it reads 64 and keeps the low half. Clients rely on it:
- * libmemcached sends the time -1 as 4294967295. */
+/* Parse a 64-bit number and keep its low 32 bits, as memcached does for its 32-bit fields. Clients
+ * rely on this: libmemcached sends the time -1 as 4294967295. */
 int gb_mc_read_unsigned32(struct gb_mc_text text, uint32_t *out);
 int gb_mc_read_signed32(struct gb_mc_text text, int64_t *out);
 
-/* What memcached compares with its -I: header, cas, key, flags unless 0, value and terminators. */
+/* Returns the size that memcached compares with its -I limit: item header, cas, key, client flags
+ * (unless 0), value and terminators. */
 uint64_t gb_mc_item_bytes(size_t key_len, uint32_t client_flags, uint64_t size);
 
-/* When an object expires, in the engine's terms: milliseconds since 1970, 0 for never. Up to 30
- * days a time counts from now, beyond it is a date; a negative one is past. */
+/* Converts a memcached expiry time to milliseconds since 1970, with 0 for never, as the engine
+ * expects. A time of up to 30 days is relative to now_ms, a larger one is a Unix time, and a
+ * negative one has already passed. */
 int64_t gb_mc_expiry_ms(int64_t exptime_s, int64_t now_ms);
 
-/* Whole seconds left, rounded up, -1 for ever. */
+/* Returns the seconds until expires_ms, rounded up: 0 if it has passed, -1 if there is no
+ * expiry. */
 int64_t gb_mc_left_s(int64_t expires_ms, int64_t now_ms);
 
-/* The name of a verb. Static. */
+/* Returns the verb's name as a static string. */
 const char *gb_mc_verb_name(enum gb_mc_verb verb);
 
 #endif

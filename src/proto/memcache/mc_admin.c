@@ -1,13 +1,17 @@
-/* Commands about the server: their words, and the answers that never differ. */
+/*
+ * Parses memcached's administrative commands, and chooses the fixed responses to those that have no
+ * effect in Goblin.
+ */
 #include "proto/memcache/mc_admin.h"
 
 #include <errno.h>
 
-#define CLASSES         64
-#define MEGABYTES_LEAST 8
-#define MEGABYTES_MOST  1000000000
+/* memcached's slab class ids are below CLASSES. Goblin reports every object as being in class 1. */
+#define CLASSES       64
+#define MEGABYTES_MIN 8
+#define MEGABYTES_MAX 1000000000
 
-static struct gb_mc_text answer_verbosity(struct gb_mc_text rest)
+static struct gb_mc_text verbosity_response(struct gb_mc_text rest)
 {
     uint32_t level;
     return gb_mc_read_unsigned32(gb_mc_next_word(&rest), &level) == 0
@@ -15,23 +19,24 @@ static struct gb_mc_text answer_verbosity(struct gb_mc_text rest)
                : GB_MC_LITERAL("CLIENT_ERROR bad command line format");
 }
 
-/* Memory is what the server was started with. */
-static struct gb_mc_text answer_memlimit(struct gb_mc_text rest)
+/* Rejects every cache_memlimit, because memory is fixed when the server starts. The argument only
+ * selects the error text. */
+static struct gb_mc_text memlimit_response(struct gb_mc_text rest)
 {
     uint32_t megabytes;
     if (gb_mc_read_unsigned32(gb_mc_next_word(&rest), &megabytes) < 0) {
         return GB_MC_LITERAL("ERROR");
     }
-    if (megabytes < MEGABYTES_LEAST) {
+    if (megabytes < MEGABYTES_MIN) {
         return GB_MC_LITERAL("MEMLIMIT_TOO_SMALL cannot set maxbytes to less than 8m");
     }
-    if (megabytes > MEGABYTES_MOST) {
+    if (megabytes > MEGABYTES_MAX) {
         return GB_MC_LITERAL("MEMLIMIT_ADJUST_FAILED input value is megabytes not bytes");
     }
     return GB_MC_LITERAL("MEMLIMIT_ADJUST_FAILED out of bounds or unable to adjust");
 }
 
-static struct gb_mc_text answer_automove(struct gb_mc_text rest)
+static struct gb_mc_text automove_response(struct gb_mc_text rest)
 {
     struct gb_mc_text level = gb_mc_next_word(&rest);
     uint32_t value;
@@ -44,36 +49,38 @@ static struct gb_mc_text answer_automove(struct gb_mc_text rest)
     return value <= 2 ? GB_MC_LITERAL("OK") : GB_MC_LITERAL("ERROR");
 }
 
-static struct gb_mc_text answer_slabs(const struct gb_mc_request *request)
+static struct gb_mc_text slabs_response(const struct gb_mc_request *request)
 {
     struct gb_mc_text rest = request->rest;
-    struct gb_mc_text what = gb_mc_next_word(&rest);
-    if (request->words == 4 && gb_mc_is(what, "reassign")) {
+    struct gb_mc_text subcommand = gb_mc_next_word(&rest);
+    if (request->words == 4 && gb_mc_is(subcommand, "reassign")) {
         return GB_MC_LITERAL("CLIENT_ERROR slab reassignment disabled");
     }
-    if (request->words >= 3 && gb_mc_is(what, "automove")) {
-        return answer_automove(rest);
+    if (request->words >= 3 && gb_mc_is(subcommand, "automove")) {
+        return automove_response(rest);
     }
     return GB_MC_LITERAL("ERROR");
 }
 
-static struct gb_mc_text answer_sleep(struct gb_mc_text rest, uint64_t most)
+/* Validates the number of `lru_crawler sleep` or `lru_crawler tocrawl`, which is then ignored. */
+static struct gb_mc_text crawler_setting_response(struct gb_mc_text rest, uint64_t max)
 {
     uint32_t value;
     if (gb_mc_read_unsigned32(gb_mc_next_word(&rest), &value) < 0) {
         return GB_MC_LITERAL("CLIENT_ERROR bad command line format");
     }
-    return value <= most ? GB_MC_LITERAL("OK")
-                         : GB_MC_LITERAL("CLIENT_ERROR sleep must be one second or less");
+    return value <= max ? GB_MC_LITERAL("OK")
+                        : GB_MC_LITERAL("CLIENT_ERROR sleep must be one second or less");
 }
 
-/* A list of slab classes: -EINVAL, or whether it includes class 1, which has all objects. */
-static int names_objects(struct gb_mc_text list)
+/* Parses "all", "hash" or a comma-separated list of slab classes. Returns 1 if the list includes
+ * class 1, which holds all objects, 0 if it does not, and -EINVAL for an invalid class. */
+static int includes_object_class(struct gb_mc_text list)
 {
     if (gb_mc_is(list, "all") || gb_mc_is(list, "hash")) {
         return 1;
     }
-    int named = 0;
+    int included = 0;
     for (size_t at = 0, end = 0; at < list.len; at = end + 1) {
         for (end = at; end < list.len && list.data[end] != ','; end++) {
         }
@@ -83,16 +90,17 @@ static int names_objects(struct gb_mc_text list)
              class < 1 || class >= CLASSES)) {
             return -EINVAL;
         }
-        named |= class == 1;
+        included |= class == 1;
     }
-    return named;
+    return included;
 }
 
-/* Settings of memcached's LRU and of extstore: accepted, and without effect. */
-static struct gb_mc_text answer_tuning(const struct gb_mc_request *request)
+/* Accepts the known settings of memcached's LRU and extstore, without effect. */
+static struct gb_mc_text tuning_response(const struct gb_mc_request *request)
 {
     static const struct {
         enum gb_mc_verb verb;
+        /* The minimum number of words in the line. */
         unsigned words;
         const char *name;
     } known[] = {
@@ -121,96 +129,101 @@ static struct gb_mc_text answer_tuning(const struct gb_mc_request *request)
     return GB_MC_LITERAL("ERROR");
 }
 
-static struct gb_mc_text answer_crawler(const struct gb_mc_request *request)
+static struct gb_mc_text crawler_response(const struct gb_mc_request *request)
 {
     struct gb_mc_text rest = request->rest;
-    struct gb_mc_text what = gb_mc_next_word(&rest);
-    if (request->words == 2 && (gb_mc_is(what, "enable") || gb_mc_is(what, "disable"))) {
+    struct gb_mc_text subcommand = gb_mc_next_word(&rest);
+    if (request->words == 2 &&
+        (gb_mc_is(subcommand, "enable") || gb_mc_is(subcommand, "disable"))) {
         return GB_MC_LITERAL("OK");
     }
     if (request->words != 3) {
         return GB_MC_LITERAL("ERROR");
     }
-    if (gb_mc_is(what, "crawl")) { /* expired objects are swept all the time */
-        return names_objects(gb_mc_next_word(&rest)) >= 0
+    if (gb_mc_is(subcommand,
+                 "crawl")) { /* nothing to start: expired objects are removed continuously */
+        return includes_object_class(gb_mc_next_word(&rest)) >= 0
                    ? GB_MC_LITERAL("OK")
                    : GB_MC_LITERAL("BADCLASS invalid class id");
     }
-    if (gb_mc_is(what, "sleep")) {
-        return answer_sleep(rest, 1000000);
+    if (gb_mc_is(subcommand, "sleep")) {
+        return crawler_setting_response(rest, 1000000);
     }
-    if (gb_mc_is(what, "tocrawl")) {
-        return answer_sleep(rest, UINT32_MAX);
+    if (gb_mc_is(subcommand, "tocrawl")) {
+        return crawler_setting_response(rest, UINT32_MAX);
     }
     return GB_MC_LITERAL("ERROR");
 }
 
-bool gb_mc_admin_dumps(const struct gb_mc_request *request, bool *mgdump, struct gb_mc_text *answer)
+bool gb_mc_admin_dumps(const struct gb_mc_request *request, bool *mgdump,
+                       struct gb_mc_text *response)
 {
     struct gb_mc_text rest = request->rest;
-    struct gb_mc_text what = gb_mc_next_word(&rest);
-    *mgdump = gb_mc_is(what, "mgdump");
+    struct gb_mc_text subcommand = gb_mc_next_word(&rest);
+    *mgdump = gb_mc_is(subcommand, "mgdump");
     if (request->verb != GB_MC_LRU_CRAWLER || request->words != 3 ||
-        (!*mgdump && !gb_mc_is(what, "metadump"))) {
+        (!*mgdump && !gb_mc_is(subcommand, "metadump"))) {
         return false;
     }
-    int named = names_objects(gb_mc_next_word(&rest));
+    int included = includes_object_class(gb_mc_next_word(&rest));
     struct gb_mc_text end = *mgdump ? GB_MC_LITERAL("EN") : GB_MC_LITERAL("END");
-    *answer = named > 0    ? (struct gb_mc_text){NULL, 0}
-              : named == 0 ? end
-                           : GB_MC_LITERAL("BADCLASS invalid class id");
+    *response = included > 0    ? (struct gb_mc_text){NULL, 0}
+                : included == 0 ? end
+                                : GB_MC_LITERAL("BADCLASS invalid class id");
     return true;
 }
 
 struct gb_mc_text gb_mc_admin_answer(const struct gb_mc_request *request)
 {
     bool mgdump;
-    struct gb_mc_text answer = {NULL, 0};
+    struct gb_mc_text response = {NULL, 0};
     switch (request->verb) {
     case GB_MC_VERBOSITY:
-        return answer_verbosity(request->rest);
+        return verbosity_response(request->rest);
     case GB_MC_CACHE_MEMLIMIT:
-        return answer_memlimit(request->rest);
+        return memlimit_response(request->rest);
     case GB_MC_SLABS:
-        return answer_slabs(request);
+        return slabs_response(request);
     case GB_MC_LRU:
     case GB_MC_EXTSTORE:
-        return answer_tuning(request);
+        return tuning_response(request);
     case GB_MC_SHUTDOWN:
         return GB_MC_LITERAL("ERROR: shutdown not enabled");
     case GB_MC_LRU_CRAWLER:
-        return gb_mc_admin_dumps(request, &mgdump, &answer) ? answer : answer_crawler(request);
+        return gb_mc_admin_dumps(request, &mgdump, &response) ? response
+                                                              : crawler_response(request);
     default:
-        return answer;
+        return response;
     }
 }
 
-static void refuse_stats(struct gb_mc_stats_request *stats, struct gb_mc_text answer)
+static void refuse_stats(struct gb_mc_stats_request *stats, struct gb_mc_text response)
 {
     stats->what = GB_MC_STATS_REFUSED;
-    stats->answer = answer;
+    stats->answer = response;
 }
 
-static void accept_stats(struct gb_mc_stats_request *stats, struct gb_mc_text answer)
+static void accept_stats(struct gb_mc_stats_request *stats, struct gb_mc_text response)
 {
     stats->what = GB_MC_STATS_EMPTY;
-    stats->answer = answer;
+    stats->answer = response;
 }
 
-/* Counts by prefix are not kept. */
-static void read_detail(struct gb_mc_text what, struct gb_mc_stats_request *stats)
+/* Handles `stats detail`. Goblin keeps no counters per key prefix, so the dump is always empty. */
+static void parse_detail(struct gb_mc_text subcommand, struct gb_mc_stats_request *stats)
 {
-    if (gb_mc_is(what, "on") || gb_mc_is(what, "off")) {
+    if (gb_mc_is(subcommand, "on") || gb_mc_is(subcommand, "off")) {
         accept_stats(stats, GB_MC_LITERAL("OK"));
-    } else if (gb_mc_is(what, "dump")) {
+    } else if (gb_mc_is(subcommand, "dump")) {
         accept_stats(stats, GB_MC_LITERAL("END"));
     } else {
         refuse_stats(stats, GB_MC_LITERAL("CLIENT_ERROR usage: stats detail on|off|dump"));
     }
 }
 
-static void read_cachedump(unsigned words, struct gb_mc_text rest,
-                           struct gb_mc_stats_request *stats)
+/* Parses `stats cachedump CLASS LIMIT`. Only class 1 has objects to list. */
+static void parse_cachedump(unsigned words, struct gb_mc_text rest,
+                            struct gb_mc_stats_request *stats)
 {
     uint64_t class;
     struct gb_mc_text first = gb_mc_next_word(&rest);
@@ -255,15 +268,16 @@ void gb_mc_admin_stats(const struct gb_mc_request *request, struct gb_mc_stats_r
             return;
         }
     }
+    /* Of the remaining subcommands, the binary protocol has only `detail`. */
     bool text = !request->binary;
     if (gb_mc_is(word, "detail")) {
-        read_detail(gb_mc_next_word(&rest), stats);
+        parse_detail(gb_mc_next_word(&rest), stats);
     } else if (text && gb_mc_is(word, "conns")) {
         stats->what = GB_MC_STATS_CONNS;
     } else if (text && gb_mc_is(word, "extstore")) {
         accept_stats(stats, GB_MC_LITERAL("END"));
     } else if (text && gb_mc_is(word, "cachedump")) {
-        read_cachedump(request->words, rest, stats);
+        parse_cachedump(request->words, rest, stats);
     } else {
         refuse_stats(stats, GB_MC_LITERAL("ERROR"));
     }

@@ -1,18 +1,19 @@
 /*
- * The memcached commands about the server itself: what their words mean, and the answers that are
- * always the same because Goblin has nothing to set there (slab classes, LRU queues, a memory limit
- * that moves).
+ * Parses the arguments of memcached's administrative commands, such as stats, watch and
+ * lru_crawler. Also provides fixed responses to the commands that tune features which Goblin does
+ * not have: slab classes, LRU queues and an adjustable memory limit.
  */
 #ifndef GB_PROTO_MC_ADMIN_H
 #define GB_PROTO_MC_ADMIN_H
 
 #include "proto/memcache/mc.h"
 
-/* The answer to verbosity, cache_memlimit, slabs, lru, extstore, shutdown and most of lru_crawler,
- * without its end. Of length 0 when the server has to see to it: lru_crawler metadump and mgdump,
- * and other verbs. */
+/* Returns the fixed response, without its line ending, to verbosity, cache_memlimit, slabs, lru,
+ * extstore, shutdown or lru_crawler. Returns an empty text if the server must handle the command: a
+ * metadump or mgdump that lists objects, or any other verb. */
 struct gb_mc_text gb_mc_admin_answer(const struct gb_mc_request *request);
 
+/* The subcommands of `stats`. */
 enum gb_mc_stats {
     GB_MC_STATS_GENERAL,
     GB_MC_STATS_SETTINGS,
@@ -24,18 +25,20 @@ enum gb_mc_stats {
     GB_MC_STATS_CONNS,
     GB_MC_STATS_RESET,
     GB_MC_STATS_CACHEDUMP,
-    GB_MC_STATS_EMPTY,   /* accepted, with nothing to list: `answer` says it all */
-    GB_MC_STATS_REFUSED, /* `answer` says it all */
+    GB_MC_STATS_EMPTY,   /* valid, but nothing to list; `answer` is the whole response */
+    GB_MC_STATS_REFUSED, /* invalid; `answer` is the error response */
 };
 
 struct gb_mc_stats_request {
     enum gb_mc_stats what;
-    uint64_t limit;           /* of cachedump: how many; 0: all */
-    struct gb_mc_text answer; /* a literal, so a NUL follows it */
+    uint64_t limit;           /* cachedump: the maximum number of objects; 0: all */
+    struct gb_mc_text answer; /* the response line of EMPTY or REFUSED; NUL-terminated */
 };
 
+/* Parses the arguments of a `stats` command into *stats. */
 void gb_mc_admin_stats(const struct gb_mc_request *request, struct gb_mc_stats_request *stats);
 
+/* The kinds of event to which `watch` can subscribe. */
 enum gb_mc_topic {
     GB_MC_WATCH_FETCHERS = 1u << 0,
     GB_MC_WATCH_MUTATIONS = 1u << 1,
@@ -44,12 +47,16 @@ enum gb_mc_topic {
     GB_MC_WATCH_DELETIONS = 1u << 4,
 };
 
-/* The topics of a watch; those of memcached that never happen here (rawcmds, sysevents, proxy…) are
- * no bit. Returns -EINVAL for a word that names none. */
+/* Parses the arguments of `watch` into a mask of enum gb_mc_topic. The default is fetchers. Topics
+ * of memcached that have no events here (rawcmds, sysevents and the proxy topics) are accepted and
+ * set no bit.
+ * Errors: -EINVAL for an unknown topic. */
 int gb_mc_admin_topics(const struct gb_mc_request *request, unsigned *topics);
 
-/* Of lru_crawler: metadump or mgdump of what there is. `answer` of length 0: it may begin. */
+/* Returns whether the request is `lru_crawler metadump` or `lru_crawler mgdump`; *mgdump
+ * distinguishes them. If so, *response is empty when the server should list the objects. Otherwise
+ * *response is the whole response: an empty listing or an error. */
 bool gb_mc_admin_dumps(const struct gb_mc_request *request, bool *mgdump,
-                       struct gb_mc_text *answer);
+                       struct gb_mc_text *response);
 
 #endif

@@ -1,4 +1,4 @@
-/* Packets of memcached's binary protocol. */
+/* Parses request packets and writes response headers of memcached's binary protocol. */
 #include "proto/memcache/mc_binary.h"
 
 #include <endian.h>
@@ -8,19 +8,21 @@
 
 enum { RESPONSE_MAGIC = 0x81 };
 
-/* What an opcode's packet must look like, and what it asks for beyond its verb. */
+/* Bits that describe an opcode: the parts that its packet has, and how it modifies its verb. */
 enum shape {
     KNOWN = 1u << 0,
-    KEY = 1u << 1,      /* has a key */
-    ARGUMENT = 1u << 2, /* may have a key, which names no object */
-    VALUE = 1u << 3,
-    QUIET = 1u << 4,
-    ECHO = 1u << 5,     /* the response repeats the key */
-    OPTIONAL = 1u << 6, /* the extras may be left out */
+    KEY = 1u << 1, /* the packet must have a key */
+    /* The packet may have a key, which is an argument and not an object's key. */
+    ARGUMENT = 1u << 2,
+    VALUE = 1u << 3,           /* the packet may have a value */
+    QUIET = 1u << 4,           /* the quiet variant of the command */
+    ECHO_KEY = 1u << 5,        /* the response repeats the key */
+    OPTIONAL_EXTRAS = 1u << 6, /* the extras may be omitted */
 };
 
 struct opcode {
     enum gb_mc_verb verb;
+    /* The required length of the extras, and the bits of enum shape. */
     unsigned char extras;
     unsigned char shape;
 };
@@ -34,12 +36,12 @@ static const struct opcode opcodes[] = {
     [0x05] = {GB_MC_INCR, 20, KNOWN | KEY},
     [0x06] = {GB_MC_DECR, 20, KNOWN | KEY},
     [0x07] = {GB_MC_QUIT, 0, KNOWN},
-    [0x08] = {GB_MC_FLUSH_ALL, 4, KNOWN | OPTIONAL},
+    [0x08] = {GB_MC_FLUSH_ALL, 4, KNOWN | OPTIONAL_EXTRAS},
     [0x09] = {GB_MC_GET, 0, KNOWN | KEY | QUIET},
     [0x0a] = {GB_MC_MN, 0, KNOWN},
     [0x0b] = {GB_MC_VERSION, 0, KNOWN},
-    [0x0c] = {GB_MC_GET, 0, KNOWN | KEY | ECHO},
-    [0x0d] = {GB_MC_GET, 0, KNOWN | KEY | ECHO | QUIET},
+    [0x0c] = {GB_MC_GET, 0, KNOWN | KEY | ECHO_KEY},
+    [0x0d] = {GB_MC_GET, 0, KNOWN | KEY | ECHO_KEY | QUIET},
     [0x0e] = {GB_MC_APPEND, 0, KNOWN | KEY | VALUE},
     [0x0f] = {GB_MC_PREPEND, 0, KNOWN | KEY | VALUE},
     [0x10] = {GB_MC_STATS, 0, KNOWN | ARGUMENT},
@@ -50,7 +52,7 @@ static const struct opcode opcodes[] = {
     [0x15] = {GB_MC_INCR, 20, KNOWN | KEY | QUIET},
     [0x16] = {GB_MC_DECR, 20, KNOWN | KEY | QUIET},
     [0x17] = {GB_MC_QUIT, 0, KNOWN | QUIET},
-    [0x18] = {GB_MC_FLUSH_ALL, 4, KNOWN | OPTIONAL | QUIET},
+    [0x18] = {GB_MC_FLUSH_ALL, 4, KNOWN | OPTIONAL_EXTRAS | QUIET},
     [0x19] = {GB_MC_APPEND, 0, KNOWN | KEY | VALUE | QUIET},
     [0x1a] = {GB_MC_PREPEND, 0, KNOWN | KEY | VALUE | QUIET},
     [0x1b] = {GB_MC_VERBOSITY, 4, KNOWN},
@@ -60,8 +62,8 @@ static const struct opcode opcodes[] = {
     [0x20] = {GB_MC_SASL_MECHS, 0, KNOWN},
     [0x21] = {GB_MC_SASL_AUTH, 0, KNOWN | KEY | ARGUMENT | VALUE},
     [0x22] = {GB_MC_SASL_STEP, 0, KNOWN | KEY | ARGUMENT | VALUE},
-    [0x23] = {GB_MC_GAT, 4, KNOWN | KEY | ECHO},
-    [0x24] = {GB_MC_GAT, 4, KNOWN | KEY | ECHO | QUIET},
+    [0x23] = {GB_MC_GAT, 4, KNOWN | KEY | ECHO_KEY},
+    [0x24] = {GB_MC_GAT, 4, KNOWN | KEY | ECHO_KEY | QUIET},
 };
 
 enum { OPCODES = sizeof(opcodes) / sizeof(opcodes[0]) };
@@ -90,28 +92,33 @@ static uint64_t load64(const char *from)
     return (uint64_t)load32(from) << 32 | load32(from + 4);
 }
 
+/* The length fields of a header. `body` is the total of extras, key and value. */
 struct lengths {
     size_t extras;
     size_t key;
     uint32_t body;
 };
 
-static struct lengths lengths_of(const char *header)
+static struct lengths load_lengths(const char *header)
 {
     return (struct lengths){.extras = (unsigned char)header[4],
                             .key = load32(header) & 0xffff,
                             .body = load32(header + 8)};
 }
 
-static bool fits(const struct opcode *opcode, struct lengths lengths)
+/* Returns whether the packet has the extras, key and value that its opcode requires or allows. */
+static bool has_valid_lengths(const struct opcode *opcode, struct lengths lengths)
 {
     unsigned shape = opcode->shape;
-    bool extras = lengths.extras == opcode->extras || (lengths.extras == 0 && (shape & OPTIONAL));
+    bool extras =
+        lengths.extras == opcode->extras || (lengths.extras == 0 && (shape & OPTIONAL_EXTRAS));
     bool key = lengths.key > 0 ? (shape & (KEY | ARGUMENT)) != 0 : (shape & KEY) == 0;
     return extras && key && (lengths.body == lengths.extras + lengths.key || (shape & VALUE));
 }
 
-static void read_store(struct gb_mc_request *request, const char *extras)
+/* Parses the extras of set, add and replace. A nonzero cas turns the command into a `cas`; `mode`
+ * still records the original verb. */
+static void parse_store_extras(struct gb_mc_request *request, const char *extras)
 {
     request->client_flags = load32(extras);
     request->exptime_s = load32(extras + 4);
@@ -123,8 +130,9 @@ static void read_store(struct gb_mc_request *request, const char *extras)
     }
 }
 
-/* An expiry of all ones means that a missing counter is not created. */
-static void read_delta(struct gb_mc_request *request, const char *extras)
+/* Parses the extras of increment and decrement: delta, initial value and expiry. An expiry of all
+ * ones means that a missing counter is not created. */
+static void parse_delta_extras(struct gb_mc_request *request, const char *extras)
 {
     request->delta = load64(extras);
     if (load32(extras + 16) != UINT32_MAX) {
@@ -135,7 +143,8 @@ static void read_delta(struct gb_mc_request *request, const char *extras)
     }
 }
 
-static void read_request(struct gb_mc_request *request, const struct opcode *opcode,
+/* Fills in the request from a valid packet whose header, extras and key have arrived. */
+static void fill_request(struct gb_mc_request *request, const struct opcode *opcode,
                          const char *header, struct lengths lengths)
 {
     const char *extras = header + GB_MC_BINARY_HEADER;
@@ -146,18 +155,20 @@ static void read_request(struct gb_mc_request *request, const struct opcode *opc
     request->size = lengths.body - lengths.extras - lengths.key;
     request->cas = load64(header + 16);
     request->given = (request->cas != 0 ? GB_MC_FLAG('C') : 0) |
-                     ((opcode->shape & ECHO) != 0 ? GB_MC_FLAG('k') : 0);
+                     ((opcode->shape & ECHO_KEY) != 0 ? GB_MC_FLAG('k') : 0);
+    /* The length of the extras identifies their layout. */
     if (lengths.extras == 4) {
         request->exptime_s = load32(extras);
     } else if (lengths.extras == 8) {
-        read_store(request, extras);
+        parse_store_extras(request, extras);
     } else if (lengths.extras == 20) {
-        read_delta(request, extras);
+        parse_delta_extras(request, extras);
     }
 }
 
-/* After a malformed packet nothing says where the next one begins. */
-static size_t give_up(struct gb_mc_event *event, enum gb_mc_status status)
+/* Makes the event close the connection, because the start of the next packet is unknown after a
+ * malformed one. With GB_MC_STATUS_OK no response is sent. Returns 0, the bytes consumed. */
+static size_t reject_and_close(struct gb_mc_event *event, enum gb_mc_status status)
 {
     event->kind = GB_MC_CLOSE;
     event->status = (uint16_t)status;
@@ -168,47 +179,49 @@ size_t gb_mc_binary_read(const char *data, size_t len, struct gb_mc_event *event
 {
     struct gb_mc_request *request = &event->request;
     if (len > 0 && (unsigned char)data[0] != GB_MC_BINARY_MAGIC) {
-        return give_up(event, GB_MC_STATUS_OK);
+        return reject_and_close(event, GB_MC_STATUS_OK);
     }
     if (len < GB_MC_BINARY_HEADER) {
         return 0;
     }
-    const struct lengths lengths = lengths_of(data);
+    const struct lengths lengths = load_lengths(data);
     request->binary = true;
     request->opcode = (uint8_t)data[1];
     request->tag = load32(data + 12);
     if (lengths.extras + lengths.key > lengths.body) {
-        return give_up(event, GB_MC_STATUS_UNKNOWN);
+        return reject_and_close(event, GB_MC_STATUS_UNKNOWN);
     }
     if (lengths.key > GB_MC_KEY_MAX) {
-        return give_up(event, GB_MC_STATUS_INVALID);
+        return reject_and_close(event, GB_MC_STATUS_INVALID);
     }
+    /* An unknown opcode is not fatal: the lengths are consistent, so its body can be skipped. */
     if (request->opcode >= OPCODES || opcodes[request->opcode].shape == 0) {
         event->kind = GB_MC_REFUSED;
         event->status = GB_MC_STATUS_UNKNOWN;
         event->swallow = lengths.body;
         return GB_MC_BINARY_HEADER;
     }
-    if (!fits(&opcodes[request->opcode], lengths)) {
-        return give_up(event, GB_MC_STATUS_INVALID);
+    if (!has_valid_lengths(&opcodes[request->opcode], lengths)) {
+        return reject_and_close(event, GB_MC_STATUS_INVALID);
     }
     size_t used = GB_MC_BINARY_HEADER + lengths.extras + lengths.key;
     if (len < used) {
         return 0;
     }
     event->kind = GB_MC_REQUEST;
-    read_request(request, &opcodes[request->opcode], data, lengths);
+    fill_request(request, &opcodes[request->opcode], data, lengths);
     return used;
 }
 
-size_t gb_mc_binary_peek(const char *data, size_t len, struct gb_mc_text *keys, size_t most,
+size_t gb_mc_binary_peek(const char *data, size_t len, struct gb_mc_text *keys, size_t max_keys,
                          size_t *covered)
 {
     size_t count = 0;
     size_t at = 0;
-    while (count < most && len - at >= GB_MC_BINARY_HEADER) {
-        const struct lengths lengths = lengths_of(data + at);
+    while (count < max_keys && len - at >= GB_MC_BINARY_HEADER) {
+        const struct lengths lengths = load_lengths(data + at);
         size_t body_at = at + GB_MC_BINARY_HEADER;
+        /* Stop at a malformed or incomplete packet. */
         if (lengths.extras + lengths.key > lengths.body || lengths.body > len - body_at) {
             break;
         }

@@ -1,17 +1,19 @@
 /*
- * memcached's binary protocol: packets in as the requests of proto/mc.h, response headers out.
+ * Parses the packets of memcached's binary protocol into the requests of mc.h, and writes response
+ * headers.
  *
- * A packet is a header, extras, a key and a value. Numbers are big-endian.
+ * A packet is a 24-byte header followed by a body: extras (fixed-size arguments), key and value.
+ * Numbers are big-endian. The header's fields, by byte offset:
  *
  *     0      1       2        4       5     6       8            12      16    24
  *     magic  opcode  key len  extras  type  status  body length  opaque  cas
  *
- * The magic is 0x80 in a request and 0x81 in a response. The body is extras, key and value
- * together.
+ * The magic is 0x80 in a request and 0x81 in a response. The field `extras` is the length of the
+ * extras.
  *
- * A request is expressed in the terms of the meta protocol, so that commands need one
- * implementation: a cas is the flag C, an initial value is N and J, "return the key" is k, a quiet
- * opcode is `noreply`, and set, add and replace have the modes S, E and R.
+ * A packet is translated into the terms of the meta protocol, so that each command needs only one
+ * implementation: a cas becomes the flag C, an initial value N and J, "return the key" k, and a
+ * quiet opcode `noreply`. Set, add and replace get the modes S, E and R.
  */
 #ifndef GB_PROTO_MC_BINARY_H
 #define GB_PROTO_MC_BINARY_H
@@ -21,13 +23,14 @@
 enum {
     GB_MC_BINARY_MAGIC = 0x80,
     GB_MC_BINARY_HEADER = 24,
-    GB_MC_BINARY_HEAD_MAX = GB_MC_BINARY_HEADER + 4 + GB_MC_KEY_MAX, /* of a hit or a miss */
+    /* A get response up to its value: header, 4 bytes of client flags, and key. */
+    GB_MC_BINARY_HEAD_MAX = GB_MC_BINARY_HEADER + 4 + GB_MC_KEY_MAX,
 };
 
-/* The longest value that fits a response. */
+/* The longest value that fits the 32-bit body length of a response, with flags and key. */
 #define GB_MC_BINARY_VALUE_MAX (UINT32_MAX - 4 - GB_MC_KEY_MAX)
 
-/* X(name, code, text): the text is the body of a response that has no other. */
+/* The response statuses, as X(name, code, text). The text is the default body of the response. */
 #define GB_MC_STATUSES(X)                                                                          \
     X(OK, 0x00, "")                                                                                \
     X(NOT_FOUND, 0x01, "Not found")                                                                \
@@ -50,26 +53,28 @@ enum gb_mc_status {
 #undef GB_X
 };
 
-/* Static. */
+/* Returns the status's default body, a static string. */
 struct gb_mc_text gb_mc_binary_status_text(enum gb_mc_status status);
 
-/* Reads a packet up to its value into a zeroed event, and returns the bytes used. The event is MORE
- * until header, extras and key are all there. */
+/* Parses a packet up to its value into a zeroed event, and returns the bytes consumed. The event
+ * stays GB_MC_MORE until header, extras and key have all arrived. An unknown opcode yields
+ * GB_MC_REFUSED, and a malformed packet GB_MC_CLOSE. */
 size_t gb_mc_binary_read(const char *data, size_t len, struct gb_mc_event *event);
 
-/* As gb_mc_parser_peek, from the start of a packet. */
-size_t gb_mc_binary_peek(const char *data, size_t len, struct gb_mc_text *keys, size_t most,
+/* Like gb_mc_parser_peek, for input that starts with a packet. */
+size_t gb_mc_binary_peek(const char *data, size_t len, struct gb_mc_text *keys, size_t max_keys,
                          size_t *covered);
 
 struct gb_mc_response {
     enum gb_mc_status status;
     uint64_t cas;
-    const uint32_t *flags; /* the extras of a hit, or NULL */
+    const uint32_t *flags; /* the client flags, sent as the extras of a hit; NULL: no extras */
     struct gb_mc_text key;
     uint64_t value_len; /* at most GB_MC_BINARY_VALUE_MAX */
 };
 
-/* Writes the response to `request` up to its value, and returns the end. */
+/* Writes the header, extras and key of the response to `request`, and returns the end of the
+ * output. The caller appends the value. */
 char *gb_mc_binary_write(char *to, const struct gb_mc_request *request,
                          const struct gb_mc_response *response);
 

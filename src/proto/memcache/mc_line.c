@@ -1,20 +1,24 @@
-/* Command lines of the text protocol, each verb by its own short reader. */
+/*
+ * Parses the command lines of the text protocol. A table identifies the verb and checks the number
+ * of words; a short function for each kind of command then parses the arguments.
+ */
 #include "proto/memcache/mc_line.h"
 
 #include <errno.h>
 #include <string.h>
 
-typedef void read_fn(const struct gb_mc_line *line, struct gb_mc_event *event);
+typedef void parse_fn(const struct gb_mc_line *line, struct gb_mc_event *event);
 
 struct command {
     const char *word;
     unsigned char len;
-    unsigned char least;
-    unsigned char most;
+    unsigned char min_words;
+    unsigned char max_words;
 };
 
+/* Indexed by enum gb_mc_verb. */
 static const struct command commands[] = {
-#define GB_X(name, word, least, most) {word, sizeof(word) - 1, least, most},
+#define GB_X(name, word, min_words, max_words) {word, sizeof(word) - 1, min_words, max_words},
     GB_MC_VERBS(GB_X)
 #undef GB_X
 };
@@ -46,7 +50,9 @@ static bool has_noreply(const struct gb_mc_line *line)
     return gb_mc_is(line->words[line->count - 1], "noreply");
 }
 
-static bool take_key(const struct gb_mc_line *line, struct gb_mc_event *event)
+/* Sets the request's key to the second word. Refuses the line and returns false if the key is too
+ * long. */
+static bool parse_key(const struct gb_mc_line *line, struct gb_mc_event *event)
 {
     event->request.key = line->words[1];
     if (line->words[1].len > GB_MC_KEY_MAX) {
@@ -56,7 +62,8 @@ static bool take_key(const struct gb_mc_line *line, struct gb_mc_event *event)
     return true;
 }
 
-/* A server that takes more than memcached can announce reads the whole number. */
+/* Reads the length as a 32-bit number, as memcached does, unless the server accepts longer values
+ * than memcached. Then all 64 bits count. */
 int gb_mc_line_size(const struct gb_mc_line *line, struct gb_mc_text word, uint64_t *size)
 {
     if (line->value_max > GB_MC_VALUE_MAX) {
@@ -71,11 +78,12 @@ int gb_mc_line_size(const struct gb_mc_line *line, struct gb_mc_text word, uint6
     return 0;
 }
 
-static void read_store(const struct gb_mc_line *line, struct gb_mc_event *event)
+/* Parses `VERB key flags exptime length [cas] [noreply]`. */
+static void parse_store(const struct gb_mc_line *line, struct gb_mc_event *event)
 {
     struct gb_mc_request *request = &event->request;
     request->noreply = has_noreply(line);
-    if (!take_key(line, event)) {
+    if (!parse_key(line, event)) {
         return;
     }
     bool bad = gb_mc_read_unsigned32(line->words[2], &request->client_flags) < 0 ||
@@ -89,33 +97,34 @@ static void read_store(const struct gb_mc_line *line, struct gb_mc_event *event)
     }
 }
 
-static void read_gat(const struct gb_mc_line *line, struct gb_mc_event *event)
+static void parse_gat(const struct gb_mc_line *line, struct gb_mc_event *event)
 {
     if (gb_mc_read_signed32(line->words[1], &event->request.exptime_s) < 0) {
         gb_mc_refuse(event, GB_MC_LITERAL("CLIENT_ERROR invalid exptime argument"));
     }
 }
 
-static void read_touch(const struct gb_mc_line *line, struct gb_mc_event *event)
+static void parse_touch(const struct gb_mc_line *line, struct gb_mc_event *event)
 {
     event->request.noreply = has_noreply(line);
-    if (take_key(line, event) &&
+    if (parse_key(line, event) &&
         gb_mc_read_signed32(line->words[2], &event->request.exptime_s) < 0) {
         gb_mc_refuse(event, GB_MC_LITERAL("CLIENT_ERROR invalid exptime argument"));
     }
 }
 
-static void read_delta(const struct gb_mc_line *line, struct gb_mc_event *event)
+static void parse_delta(const struct gb_mc_line *line, struct gb_mc_event *event)
 {
     event->request.noreply = has_noreply(line);
-    if (take_key(line, event) &&
+    if (parse_key(line, event) &&
         gb_mc_read_unsigned(line->words[2], UINT64_MAX, &event->request.delta) < 0) {
         gb_mc_refuse(event, GB_MC_LITERAL("CLIENT_ERROR invalid numeric delta argument"));
     }
 }
 
-/* Old clients send a time of 0 behind the key. */
-static void read_delete(const struct gb_mc_line *line, struct gb_mc_event *event)
+/* Parses `delete key [0] [noreply]`. Old clients send a time of 0 after the key; any other time is
+ * refused. */
+static void parse_delete(const struct gb_mc_line *line, struct gb_mc_event *event)
 {
     if (line->count > 2) {
         bool zero = gb_mc_is(line->words[2], "0");
@@ -127,10 +136,11 @@ static void read_delete(const struct gb_mc_line *line, struct gb_mc_event *event
             return;
         }
     }
-    (void)take_key(line, event);
+    (void)parse_key(line, event);
 }
 
-static void read_flush(const struct gb_mc_line *line, struct gb_mc_event *event)
+/* Parses `flush_all [delay] [noreply]`. */
+static void parse_flush(const struct gb_mc_line *line, struct gb_mc_event *event)
 {
     event->request.noreply = has_noreply(line);
     if (line->count != (event->request.noreply ? 2 : 1) &&
@@ -139,12 +149,13 @@ static void read_flush(const struct gb_mc_line *line, struct gb_mc_event *event)
     }
 }
 
-/* Of the server rather than of objects: whoever answers reads `rest`. */
-static void read_rest(const struct gb_mc_line *line, struct gb_mc_event *event)
+/* Stores the arguments of an administrative command unparsed in `rest`, for its handler. Only some
+ * of these commands accept noreply. */
+static void parse_admin(const struct gb_mc_line *line, struct gb_mc_event *event)
 {
-    const char *behind = line->words[0].data + line->words[0].len;
-    event->request.rest.data = behind;
-    event->request.rest.len = line->len - (size_t)(behind - line->base);
+    const char *arguments = line->words[0].data + line->words[0].len;
+    event->request.rest.data = arguments;
+    event->request.rest.len = line->len - (size_t)(arguments - line->base);
     switch (event->request.verb) {
     case GB_MC_VERBOSITY:
     case GB_MC_CACHE_MEMLIMIT:
@@ -159,7 +170,8 @@ static void read_rest(const struct gb_mc_line *line, struct gb_mc_event *event)
     }
 }
 
-static read_fn *reader_of(enum gb_mc_verb verb)
+/* Returns the function that parses the verb's arguments, or NULL if they are all keys. */
+static parse_fn *find_parser(enum gb_mc_verb verb)
 {
     switch (verb) {
     case GB_MC_GET:
@@ -167,14 +179,14 @@ static read_fn *reader_of(enum gb_mc_verb verb)
         return NULL;
     case GB_MC_GAT:
     case GB_MC_GATS:
-        return read_gat;
+        return parse_gat;
     case GB_MC_SET:
     case GB_MC_ADD:
     case GB_MC_REPLACE:
     case GB_MC_APPEND:
     case GB_MC_PREPEND:
     case GB_MC_CAS:
-        return read_store;
+        return parse_store;
     case GB_MC_MG:
     case GB_MC_MS:
     case GB_MC_MD:
@@ -182,20 +194,21 @@ static read_fn *reader_of(enum gb_mc_verb verb)
     case GB_MC_ME:
         return gb_mc_meta_read;
     case GB_MC_TOUCH:
-        return read_touch;
+        return parse_touch;
     case GB_MC_DELETE:
-        return read_delete;
+        return parse_delete;
     case GB_MC_INCR:
     case GB_MC_DECR:
-        return read_delta;
+        return parse_delta;
     case GB_MC_FLUSH_ALL:
-        return read_flush;
+        return parse_flush;
     default:
-        return read_rest;
+        return parse_admin;
     }
 }
 
-static const struct command *find(struct gb_mc_text word)
+/* Returns the command for a verb, or NULL. "bget" is an alias of "get". */
+static const struct command *find_command(struct gb_mc_text word)
 {
     for (size_t i = 0; i < COMMANDS; i++) {
         const struct command *command = &commands[i];
@@ -206,8 +219,9 @@ static const struct command *find(struct gb_mc_text word)
     return gb_mc_is(word, "bget") ? &commands[GB_MC_GET] : NULL;
 }
 
-/* The body of an HTTP request must not run as commands. memcached does not look at lines that start
- * like one of its frequent commands, and no HTTP method does. */
+/* Returns whether the line looks like the first line of an HTTP request, whose body must not run as
+ * commands. Like memcached, this exempts lines that start like a frequent command; no HTTP method
+ * starts that way. */
 static bool is_http(const struct gb_mc_line *line)
 {
     struct gb_mc_text first = line->words[0];
@@ -219,20 +233,20 @@ static bool is_http(const struct gb_mc_line *line)
 
 void gb_mc_line_read(const struct gb_mc_line *line, struct gb_mc_event *event)
 {
-    const struct command *command = line->count > 0 ? find(line->words[0]) : NULL;
+    const struct command *command = line->count > 0 ? find_command(line->words[0]) : NULL;
     if (command == NULL && line->count > 0 && is_http(line)) {
         event->kind = GB_MC_CLOSE;
         return;
     }
-    if (command == NULL || line->count < command->least || line->count > command->most) {
+    if (command == NULL || line->count < command->min_words || line->count > command->max_words) {
         gb_mc_refuse(event, GB_MC_LITERAL("ERROR"));
         return;
     }
     event->kind = GB_MC_REQUEST;
     event->request.verb = (enum gb_mc_verb)(command - commands);
     event->request.words = (unsigned char)line->count;
-    read_fn *reader = reader_of(event->request.verb);
-    if (reader != NULL) {
-        reader(line, event);
+    parse_fn *parse = find_parser(event->request.verb);
+    if (parse != NULL) {
+        parse(line, event);
     }
 }

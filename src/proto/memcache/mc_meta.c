@@ -1,113 +1,117 @@
 /*
- * Command lines of the meta protocol: mg ms md ma me, each a key, of ms a length, and flags of one
- * letter with a token behind some of them.
+ * Parses the command lines of the meta protocol: mg, ms, md, ma and me. The verb is followed by a
+ * key, for ms by the value's length, and then by flags. A flag is one letter, in some cases with a
+ * token attached, as in T30.
  *
- * A flag that means nothing to a verb is let through, as memcached does; one that nobody knows, or
- * the same twice, refuses the line. P and L are for proxies on the way and ignored.
+ * As in memcached, a flag that does not apply to the verb is accepted, while an unknown or repeated
+ * flag causes a refusal. P and L are hints for proxies, and are ignored.
  */
 #include <string.h>
 
 #include "proto/base64.h"
 #include "proto/memcache/mc_line.h"
 
-/* What may be wrong with a flag; the last of them is what the client hears. */
+/* The error for a flag with a malformed token. */
 #define BAD_TOKEN "CLIENT_ERROR bad token in command line format"
 
-/* Line and event at once, while the flags are read. */
-struct reading {
+/* The state while the flags of one line are parsed. */
+struct state {
     const struct gb_mc_line *line;
     struct gb_mc_event *event;
-    struct gb_mc_request *request; /* the event's */
-    struct gb_mc_text fault;       /* empty: none */
-    bool over;                     /* no use in reading on */
+    struct gb_mc_request *request; /* &event->request */
+    struct gb_mc_text error;       /* the error response; empty: none */
+    bool done;                     /* an unknown flag has ended the parsing */
 };
 
-static void fault(struct reading *reading, struct gb_mc_text text)
+/* Records an error. If several flags are invalid, the client gets the last error recorded. */
+static void set_error(struct state *state, struct gb_mc_text text)
 {
-    reading->fault = text;
+    state->error = text;
 }
 
-static void read_seconds(struct reading *reading, struct gb_mc_text token, int64_t *out)
+static void parse_seconds(struct state *state, struct gb_mc_text token, int64_t *out)
 {
     if (gb_mc_read_signed32(token, out) < 0) {
-        fault(reading, GB_MC_LITERAL(BAD_TOKEN));
+        set_error(state, GB_MC_LITERAL(BAD_TOKEN));
     }
 }
 
-static void read_number(struct reading *reading, struct gb_mc_text token, uint64_t *out,
-                        struct gb_mc_text complaint)
+static void parse_number(struct state *state, struct gb_mc_text token, uint64_t *out,
+                         struct gb_mc_text error_text)
 {
     if (gb_mc_read_unsigned(token, UINT64_MAX, out) < 0) {
-        fault(reading, complaint);
+        set_error(state, error_text);
     }
 }
 
-static void read_key(struct reading *reading)
+/* Handles the flag b: decodes the key from base64 into the event's buffer. */
+static void decode_key(struct state *state)
 {
-    struct gb_mc_text *key = &reading->request->key;
-    char *decoded = reading->event->decoded;
+    struct gb_mc_text *key = &state->request->key;
+    char *decoded = state->event->decoded;
     ssize_t len = gb_base64_decode_lenient(decoded, key->data, key->len);
-    reading->request->key_binary = true;
+    state->request->key_binary = true;
     if (len < 0) {
-        fault(reading, GB_MC_LITERAL("CLIENT_ERROR error decoding key"));
+        set_error(state, GB_MC_LITERAL("CLIENT_ERROR error decoding key"));
     } else {
         *key = (struct gb_mc_text){decoded, (size_t)len};
     }
 }
 
-static void read_client_flags(struct reading *reading, struct gb_mc_text token)
+/* Handles the flag F. Unlike the other flags, it does not replace an earlier error. */
+static void parse_client_flags(struct state *state, struct gb_mc_text token)
 {
-    if (gb_mc_read_unsigned32(token, &reading->request->client_flags) < 0 &&
-        reading->fault.len == 0) {
-        fault(reading, GB_MC_LITERAL(GB_MC_BAD_LINE));
+    if (gb_mc_read_unsigned32(token, &state->request->client_flags) < 0 && state->error.len == 0) {
+        set_error(state, GB_MC_LITERAL(GB_MC_BAD_LINE));
     }
 }
 
-static void read_mode(struct reading *reading, struct gb_mc_text token)
+static void parse_mode(struct state *state, struct gb_mc_text token)
 {
     if (token.len != 1) {
-        fault(reading, GB_MC_LITERAL("CLIENT_ERROR incorrect length for M token"));
+        set_error(state, GB_MC_LITERAL("CLIENT_ERROR incorrect length for M token"));
     } else {
-        reading->request->mode = token.data[0];
+        state->request->mode = token.data[0];
     }
 }
 
-static void read_flag(struct reading *reading, struct gb_mc_text word)
+/* Stores one flag's token in the request. */
+static void parse_flag(struct state *state, struct gb_mc_text word)
 {
-    struct gb_mc_request *request = reading->request;
+    struct gb_mc_request *request = state->request;
     struct gb_mc_text token = {word.data + 1, word.len - 1};
     switch (word.data[0]) {
     case 'b':
-        read_key(reading);
+        decode_key(state);
         break;
     case 'N':
-        read_seconds(reading, token, &request->vivify_s);
+        parse_seconds(state, token, &request->vivify_s);
         break;
     case 'T':
-        read_seconds(reading, token, &request->exptime_s);
+        parse_seconds(state, token, &request->exptime_s);
         break;
     case 'R':
-        read_seconds(reading, token, &request->recache_s);
+        parse_seconds(state, token, &request->recache_s);
         break;
     case 'F':
-        read_client_flags(reading, token);
+        parse_client_flags(state, token);
         break;
     case 'C':
-        read_number(reading, token, &request->cas, GB_MC_LITERAL(BAD_TOKEN));
+        parse_number(state, token, &request->cas, GB_MC_LITERAL(BAD_TOKEN));
         break;
     case 'E':
-        read_number(reading, token, &request->new_cas, GB_MC_LITERAL(BAD_TOKEN));
+        parse_number(state, token, &request->new_cas, GB_MC_LITERAL(BAD_TOKEN));
         break;
     case 'J':
-        read_number(reading, token, &request->initial,
-                    GB_MC_LITERAL("CLIENT_ERROR invalid numeric initial value"));
+        parse_number(state, token, &request->initial,
+                     GB_MC_LITERAL("CLIENT_ERROR invalid numeric initial value"));
         break;
     case 'D':
-        read_number(reading, token, &request->delta,
-                    GB_MC_LITERAL("CLIENT_ERROR invalid numeric delta value"));
+        parse_number(state, token, &request->delta,
+                     GB_MC_LITERAL("CLIENT_ERROR invalid numeric delta value"));
         break;
     case 'M':
-        read_mode(reading, token);
+        parse_mode(state, token);
         break;
     case 'O':
         request->opaque = word;
@@ -116,114 +120,122 @@ static void read_flag(struct reading *reading, struct gb_mc_text word)
         request->noreply = true;
         break;
     default:
+        /* These flags have no token to store. The caller has recorded their presence. */
         if (strchr("ILPcfhklstuvx", word.data[0]) == NULL) {
-            fault(reading, GB_MC_LITERAL("CLIENT_ERROR invalid flag"));
-            reading->over = true;
+            set_error(state, GB_MC_LITERAL("CLIENT_ERROR invalid flag"));
+            state->done = true;
         }
         break;
     }
 }
 
-static void read_flags(struct reading *reading, unsigned first)
+/* Parses the words from index `first` on as flags, and records their letters and order. */
+static void parse_flags(struct state *state, unsigned first)
 {
-    struct gb_mc_request *request = reading->request;
-    for (unsigned i = first; i < reading->line->count && !reading->over; i++) {
-        struct gb_mc_text word = reading->line->words[i];
+    struct gb_mc_request *request = state->request;
+    for (unsigned i = first; i < state->line->count && !state->done; i++) {
+        struct gb_mc_text word = state->line->words[i];
         unsigned char letter = (unsigned char)word.data[0];
         bool alphabetic = (letter | 32) >= 'a' && (letter | 32) <= 'z';
+        /* A byte of 127 or more gets the same error text as a duplicate. */
         if (letter >= 127 || (alphabetic && gb_mc_has(request, (char)letter))) {
-            fault(reading, GB_MC_LITERAL("CLIENT_ERROR duplicate flag"));
+            set_error(state, GB_MC_LITERAL("CLIENT_ERROR duplicate flag"));
             return;
         }
         if (!alphabetic) {
-            fault(reading, GB_MC_LITERAL("CLIENT_ERROR invalid flag"));
+            set_error(state, GB_MC_LITERAL("CLIENT_ERROR invalid flag"));
             return;
         }
         request->given |= GB_MC_FLAG(letter);
         request->order[request->options++] = (char)letter;
-        read_flag(reading, word);
+        parse_flag(state, word);
     }
 }
 
-/* A mode not given is the verb's own; the signs are other names. */
-static void settle_mode(struct reading *reading)
+/* Validates the mode of ms or ma and applies the default: S (set) for ms, I (increment) for ma. For
+ * ma, + and - are aliases of I and D. Other verbs get mode 0. */
+static void resolve_mode(struct state *state)
 {
-    struct gb_mc_request *request = reading->request;
-    bool sets = request->verb == GB_MC_MS;
-    if (!sets && request->verb != GB_MC_MA) {
+    struct gb_mc_request *request = state->request;
+    bool is_ms = request->verb == GB_MC_MS;
+    if (!is_ms && request->verb != GB_MC_MA) {
         request->mode = 0;
         return;
     }
     if (!gb_mc_has(request, 'M')) {
-        request->mode = sets ? 'S' : 'I';
+        request->mode = is_ms ? 'S' : 'I';
         return;
     }
-    if (!sets && (request->mode == '+' || request->mode == '-')) {
+    if (!is_ms && (request->mode == '+' || request->mode == '-')) {
         request->mode = request->mode == '+' ? 'I' : 'D';
     }
-    if (request->mode == 0 || strchr(sets ? "SEAPR" : "ID", request->mode) == NULL) {
-        fault(reading, sets ? GB_MC_LITERAL("CLIENT_ERROR invalid mode for ms M token")
-                            : GB_MC_LITERAL("CLIENT_ERROR invalid mode for ma M token"));
+    if (request->mode == 0 || strchr(is_ms ? "SEAPR" : "ID", request->mode) == NULL) {
+        set_error(state, is_ms ? GB_MC_LITERAL("CLIENT_ERROR invalid mode for ms M token")
+                               : GB_MC_LITERAL("CLIENT_ERROR invalid mode for ma M token"));
     }
 }
 
-static void read_me(const struct gb_mc_line *line, struct gb_mc_event *event)
+/* Parses `me key [b]`, which has no other flags. */
+static void parse_me(const struct gb_mc_line *line, struct gb_mc_event *event)
 {
-    struct reading reading = {.line = line, .event = event, .request = &event->request};
+    struct state state = {.line = line, .event = event, .request = &event->request};
     if (line->count > 2 && gb_mc_is(line->words[2], "b")) {
-        read_key(&reading);
+        decode_key(&state);
     }
-    if (reading.fault.len > 0) {
+    if (state.error.len > 0) {
         gb_mc_refuse(event, GB_MC_LITERAL(GB_MC_BAD_LINE));
     }
 }
 
-/* The refusals that memcached words differently for md and ma. */
-static struct gb_mc_text word_fault(enum gb_mc_verb verb, struct gb_mc_text text)
+/* Returns the text to send for an invalid flag. For md and ma, memcached uses one text for all such
+ * errors. */
+static struct gb_mc_text flag_error_text(enum gb_mc_verb verb, struct gb_mc_text text)
 {
     bool terse = verb == GB_MC_MD || verb == GB_MC_MA;
     return terse ? GB_MC_LITERAL("CLIENT_ERROR invalid or duplicate flag") : text;
 }
 
-static void read_options(const struct gb_mc_line *line, struct gb_mc_event *event)
+/* Parses and validates all flags, and refuses the line if any is invalid. */
+static void parse_options(const struct gb_mc_line *line, struct gb_mc_event *event)
 {
     struct gb_mc_request *request = &event->request;
-    struct reading reading = {.line = line, .event = event, .request = request};
+    struct state state = {.line = line, .event = event, .request = request};
     request->delta = 1;
-    read_flags(&reading, request->verb == GB_MC_MS ? 3 : 2);
-    if (reading.fault.len > 0) {
-        reading.fault = word_fault(request->verb, reading.fault);
+    parse_flags(&state, request->verb == GB_MC_MS ? 3 : 2);
+    if (state.error.len > 0) {
+        state.error = flag_error_text(request->verb, state.error);
     } else {
-        settle_mode(&reading);
-        if (reading.fault.len == 0 && request->opaque.len > GB_MC_OPAQUE_MAX) {
-            fault(&reading, GB_MC_LITERAL("CLIENT_ERROR opaque token too long"));
+        resolve_mode(&state);
+        if (state.error.len == 0 && request->opaque.len > GB_MC_OPAQUE_MAX) {
+            set_error(&state, GB_MC_LITERAL("CLIENT_ERROR opaque token too long"));
         }
     }
-    if (reading.fault.len > 0) {
+    if (state.error.len > 0) {
+        /* The error is sent despite q, and the value of an ms is skipped with its \r\n. */
         request->noreply = false;
         event->swallow = request->verb == GB_MC_MS ? request->size + 2 : 0;
-        gb_mc_refuse(event, reading.fault);
+        gb_mc_refuse(event, state.error);
     }
 }
 
 void gb_mc_meta_read(const struct gb_mc_line *line, struct gb_mc_event *event)
 {
     struct gb_mc_request *request = &event->request;
-    bool sets = request->verb == GB_MC_MS;
-    if (line->count < (sets ? 3U : 2U) || line->words[1].len > GB_MC_KEY_MAX) {
+    bool is_ms = request->verb == GB_MC_MS;
+    if (line->count < (is_ms ? 3U : 2U) || line->words[1].len > GB_MC_KEY_MAX) {
         gb_mc_refuse(event, GB_MC_LITERAL(GB_MC_BAD_LINE));
         return;
     }
     request->key = line->words[1];
     if (request->verb == GB_MC_ME) {
-        read_me(line, event);
+        parse_me(line, event);
     } else if (line->count > GB_MC_OPTIONS_MAX + 2) {
         gb_mc_refuse(event, request->verb == GB_MC_MG
                                 ? GB_MC_LITERAL("CLIENT_ERROR options flags are too long")
                                 : GB_MC_LITERAL("CLIENT_ERROR options flags too long"));
-    } else if (sets && gb_mc_line_size(line, line->words[2], &request->size) < 0) {
+    } else if (is_ms && gb_mc_line_size(line, line->words[2], &request->size) < 0) {
         gb_mc_refuse(event, GB_MC_LITERAL(GB_MC_BAD_LINE));
     } else {
-        read_options(line, event);
+        parse_options(line, event);
     }
 }

@@ -1,4 +1,18 @@
-/* The memcached parser's states: a line, keys of a get, a value and its end, what is skipped. */
+/*
+ * The state machine of the memcached parser.
+ *
+ * Problem: input arrives in arbitrary pieces, and a value or a key line (get, gets, gat, gats) can
+ * be longer than the caller's buffer.
+ *
+ * Method: an ordinary command is parsed only once its whole line has arrived (mc_line.c). A storage
+ * command then switches to MODE_VALUE, which passes the value on in pieces. A key line switches to
+ * MODE_KEYS, which yields one request per key. A key line of KEYS_LINE_MAX bytes or more does so
+ * before its end has arrived.
+ *
+ * Invariants: an incomplete line or key is never consumed, so the parser needs no buffer. A line
+ * counts as long by its length alone, even if all of it has arrived, so the events do not depend on
+ * how the input was split.
+ */
 #include "proto/memcache/mc_parse.h"
 
 #include <string.h>
@@ -9,17 +23,18 @@
 #include "proto/memcache/mc_line.h"
 
 enum {
-    MODE_LINE,
-    MODE_KEYS,
-    MODE_VALUE,
-    MODE_SWALLOW,
-    MODE_SKIP, /* to the end of the line */
+    MODE_LINE,    /* at the start of a command line or packet */
+    MODE_KEYS,    /* inside a key line */
+    MODE_VALUE,   /* inside a value or its terminator */
+    MODE_SWALLOW, /* discarding a known number of bytes */
+    MODE_SKIP,    /* discarding the rest of the line */
     MODE_CLOSED,
 };
 
 enum {
+    /* A long line with more spaces before its verb is not treated as a key line. */
     LEADING_SPACES_MAX = 100,
-    KEYS_LINE_MAX = 2048, /* a longer line of keys is not waited for */
+    KEYS_LINE_MAX = 2048, /* from this length on, a key line is parsed before it is complete */
 };
 
 void gb_mc_parser_init(struct gb_mc_parser *parser, uint64_t value_max_bytes)
@@ -82,12 +97,13 @@ bool gb_mc_parser_in_keys(const struct gb_mc_parser *parser)
     return parser->mode == MODE_KEYS;
 }
 
-static bool reads_keys(enum gb_mc_verb verb)
+static bool is_retrieval(enum gb_mc_verb verb)
 {
     return verb == GB_MC_GET || verb == GB_MC_GETS || verb == GB_MC_GAT || verb == GB_MC_GATS;
 }
 
-/* The keys of a line that is whole. A key too long refuses all of it, before any is answered. */
+/* Returns whether all keys of a complete line are within GB_MC_KEY_MAX. One key that is too long
+ * refuses the whole line, before any key gets a response. */
 static bool keys_fit(const struct gb_mc_line *line)
 {
     struct gb_mc_text rest = {line->words[1].data,
@@ -107,7 +123,8 @@ static void start_keys(struct gb_mc_parser *parser, const struct gb_mc_request *
     parser->any_key = false;
 }
 
-/* Where the keys of the line begin. */
+/* Returns the offset at which the line's keys begin: after the verb, or after the expiry time of
+ * gat and gats. */
 static size_t keys_offset(const struct gb_mc_line *line, enum gb_mc_verb verb)
 {
     const struct gb_mc_text *before = &line->words[0];
@@ -117,8 +134,9 @@ static size_t keys_offset(const struct gb_mc_line *line, enum gb_mc_verb verb)
     return (size_t)(before->data - line->base) + before->len;
 }
 
-/* A long line of keys is read key by key. Returns where they begin; 0: it is another command. */
-static size_t read_long_line(struct gb_mc_parser *parser, const char *data)
+/* Examines the first KEYS_LINE_MAX bytes of a long line. For a key line, enters MODE_KEYS and
+ * returns the offset of the keys. Returns 0 for any other command. */
+static size_t try_long_key_line(struct gb_mc_parser *parser, const char *data)
 {
     struct gb_mc_line line = {.value_max = parser->value_max};
     struct gb_mc_event event = {.kind = GB_MC_MORE};
@@ -127,17 +145,17 @@ static size_t read_long_line(struct gb_mc_parser *parser, const char *data)
         return 0;
     }
     gb_mc_line_read(&line, &event);
-    bool gets = event.kind == GB_MC_REQUEST && reads_keys(event.request.verb);
-    size_t offset = gets ? keys_offset(&line, event.request.verb) : 0;
-    if (!gets || offset >= KEYS_LINE_MAX) {
+    bool is_key_line = event.kind == GB_MC_REQUEST && is_retrieval(event.request.verb);
+    size_t offset = is_key_line ? keys_offset(&line, event.request.verb) : 0;
+    if (!is_key_line || offset >= KEYS_LINE_MAX) {
         return 0;
     }
     start_keys(parser, &event.request);
     return offset;
 }
 
-/* Prepares for what follows the line or the packet's key. */
-static void expect_rest(struct gb_mc_parser *parser, const struct gb_mc_event *event)
+/* Chooses the mode for the input that follows the event's line, or its packet's key. */
+static void set_next_mode(struct gb_mc_parser *parser, const struct gb_mc_event *event)
 {
     if (event->kind == GB_MC_CLOSE) {
         parser->mode = MODE_CLOSED;
@@ -152,16 +170,19 @@ static void expect_rest(struct gb_mc_parser *parser, const struct gb_mc_event *e
     }
 }
 
-static size_t read_line(struct gb_mc_parser *parser, const char *data, size_t len,
-                        struct gb_mc_event *event)
+/* Parses one command line and returns the bytes consumed. For a key line, consumes only the part
+ * before the keys and enters MODE_KEYS; the caller then discards the event. */
+static size_t parse_line(struct gb_mc_parser *parser, const char *data, size_t len,
+                         struct gb_mc_event *event)
 {
     size_t window = len < GB_MC_LINE_MAX ? len : GB_MC_LINE_MAX;
     const char *newline = window > 0 ? memchr(data, '\n', window) : NULL;
     size_t line_len = newline != NULL ? (size_t)(newline - data) : window;
-    size_t keys_at = line_len >= KEYS_LINE_MAX ? read_long_line(parser, data) : 0;
+    size_t keys_at = line_len >= KEYS_LINE_MAX ? try_long_key_line(parser, data) : 0;
     if (keys_at > 0) {
         return keys_at;
     }
+    /* Wait for the rest of the line, unless it already exceeds the limit. */
     if (newline == NULL) {
         parser->mode = window < GB_MC_LINE_MAX ? MODE_LINE : MODE_CLOSED;
         event->kind = window < GB_MC_LINE_MAX ? GB_MC_MORE : GB_MC_CLOSE;
@@ -171,12 +192,12 @@ static size_t read_line(struct gb_mc_parser *parser, const char *data, size_t le
     if (line_len > 1 && data[line_len - 1] == '\r') {
         line_len--;
     }
-    line_len = strnlen(data, line_len); /* a NUL ends the line, too */
+    line_len = strnlen(data, line_len); /* a NUL also ends the line */
     struct gb_mc_line line = {.value_max = parser->value_max};
     gb_mc_line_split(&line, data, line_len);
     gb_mc_line_read(&line, event);
-    expect_rest(parser, event);
-    if (event->kind != GB_MC_REQUEST || !reads_keys(event->request.verb)) {
+    set_next_mode(parser, event);
+    if (event->kind != GB_MC_REQUEST || !is_retrieval(event->request.verb)) {
         return used;
     }
     if (!keys_fit(&line)) {
@@ -187,6 +208,8 @@ static size_t read_line(struct gb_mc_parser *parser, const char *data, size_t le
     return keys_offset(&line, event->request.verb);
 }
 
+/* Ends a key line at data[at], a newline or a NUL. After a NUL, the rest of the line is skipped. A
+ * get or gets without any key is refused. */
 static size_t end_keys(struct gb_mc_parser *parser, const char *data, size_t at,
                        struct gb_mc_event *event)
 {
@@ -198,13 +221,17 @@ static size_t end_keys(struct gb_mc_parser *parser, const char *data, size_t at,
     return at + 1;
 }
 
-static size_t read_key(struct gb_mc_parser *parser, const char *data, size_t len,
-                       struct gb_mc_event *event)
+/* Parses the next key of a key line, or the line's end, and returns the bytes consumed. The
+ * delimiter after a key is left for the next call. */
+static size_t parse_key(struct gb_mc_parser *parser, const char *data, size_t len,
+                        struct gb_mc_event *event)
 {
     size_t start = 0;
     while (start < len && data[start] == ' ') {
         start++;
     }
+    /* Find the delimiter. The scan allows for the longest key, a \r, and one more byte, which
+     * proves that the key is too long. */
     size_t end = start;
     while (end < len && end - start < GB_MC_KEY_MAX + 2 && data[end] != ' ' && data[end] != '\n' &&
            data[end] != '\0') {
@@ -215,11 +242,13 @@ static size_t read_key(struct gb_mc_parser *parser, const char *data, size_t len
     if (delimited && data[end] == '\n' && key_len > 0 && data[end - 1] == '\r') {
         key_len--;
     }
+    /* Without a delimiter, one excess byte may still be the \r of the line ending. */
     if (key_len > GB_MC_KEY_MAX && (delimited || key_len > GB_MC_KEY_MAX + 1)) {
         parser->mode = MODE_SKIP;
         gb_mc_refuse(event, GB_MC_LITERAL(GB_MC_BAD_LINE));
         return end;
     }
+    /* The key is incomplete: consume only the spaces before it. */
     if (!delimited) {
         return start;
     }
@@ -234,8 +263,10 @@ static size_t read_key(struct gb_mc_parser *parser, const char *data, size_t len
     return end;
 }
 
-static size_t read_value(struct gb_mc_parser *parser, const char *data, size_t len,
-                         struct gb_mc_event *event)
+/* Yields the next piece of the value. After the last piece, checks the terminator, which may itself
+ * be split between calls. */
+static size_t parse_value(struct gb_mc_parser *parser, const char *data, size_t len,
+                          struct gb_mc_event *event)
 {
     if (parser->left > 0) {
         size_t piece = (size_t)gb_min(parser->left, len);
@@ -260,8 +291,9 @@ static size_t read_value(struct gb_mc_parser *parser, const char *data, size_t l
     return used;
 }
 
-/* Takes what tells nothing. Returns the bytes used; the mode says whether that was all of it. */
-static size_t pass_over(struct gb_mc_parser *parser, const char *data, size_t len)
+/* Discards input in MODE_SWALLOW or MODE_SKIP, and returns the bytes consumed. Switches to
+ * MODE_LINE when nothing more is to be discarded. */
+static size_t skip_input(struct gb_mc_parser *parser, const char *data, size_t len)
 {
     if (parser->mode == MODE_SWALLOW) {
         size_t piece = (size_t)gb_min(parser->left, len);
@@ -277,8 +309,8 @@ static size_t pass_over(struct gb_mc_parser *parser, const char *data, size_t le
     return (size_t)(newline - data) + 1;
 }
 
-/* All but the room for a decoded key. */
-static void clear(struct gb_mc_event *event)
+/* Resets the event to GB_MC_MORE, with every field zeroed except the buffer for a decoded key. */
+static void clear_event(struct gb_mc_event *event)
 {
     memset(event, 0, offsetof(struct gb_mc_event, decoded));
     event->kind = GB_MC_MORE;
@@ -287,28 +319,29 @@ static void clear(struct gb_mc_event *event)
 size_t gb_mc_parse(struct gb_mc_parser *parser, const char *data, size_t len,
                    struct gb_mc_event *event)
 {
-    clear(event);
+    clear_event(event);
     size_t used = 0;
     if (parser->mode == MODE_SWALLOW || parser->mode == MODE_SKIP) {
-        used = pass_over(parser, data, len);
+        used = skip_input(parser, data, len);
     }
     if (parser->mode == MODE_LINE && parser->binary) {
         used += gb_mc_binary_read(data + used, len - used, event);
-        expect_rest(parser, event);
+        set_next_mode(parser, event);
         return used;
     }
     if (parser->mode == MODE_LINE) {
-        used += read_line(parser, data + used, len - used, event);
+        used += parse_line(parser, data + used, len - used, event);
+        /* A key line has no event of its own: continue with its first key. */
         if (parser->mode != MODE_KEYS) {
             return used;
         }
-        clear(event);
+        clear_event(event);
     }
     switch (parser->mode) {
     case MODE_KEYS:
-        return used + read_key(parser, data + used, len - used, event);
+        return used + parse_key(parser, data + used, len - used, event);
     case MODE_VALUE:
-        return used + read_value(parser, data + used, len - used, event);
+        return used + parse_value(parser, data + used, len - used, event);
     case MODE_CLOSED:
         event->kind = GB_MC_CLOSE;
         return used;

@@ -1,24 +1,24 @@
 /*
- * The memcached parser: bytes in, events out.
+ * An incremental parser for the memcached protocols: it turns input bytes into events.
  *
- * It is fed what a connection has received and not yet consumed, any split of it, and owns no
- * buffer: an event's texts lie in the input and stay good as long as the caller leaves those bytes
- * alone (a key that was base64 lies in the event). A value is announced by its request and then
- * streamed, piece by piece as it arrives.
+ * The caller passes the bytes that a connection has received and not yet consumed. The parser has
+ * no buffer of its own. The texts of an event point into the input and are valid while those bytes
+ * stay in place; only a key decoded from base64 is stored in the event. A value follows its request
+ * in pieces, as it arrives:
  *
  *     get a b            REQUEST(get a)  REQUEST(get b)  KEYS_END
  *     set a 0 0 3        REQUEST(set, size 3)  VALUE(...)…  VALUE_END(good)
- *     anything wrong     REFUSED(text)
+ *     an invalid line    REFUSED(text)
  *
- * What comes out depends on the bytes alone, never on how they were split. After a line that is
- * refused, the next line is a command again, as with memcached: a refused `set` leaves its value to
- * be taken for commands, a refused `ms` whose length could be read is swallowed with its value.
+ * The events depend only on the bytes, never on how they were split between calls. As in memcached,
+ * the line after a refused one is parsed as a command, even if it is the value of a refused `set`.
+ * The value of a refused `ms` is skipped if its length had been parsed.
  *
- * After gb_mc_parser_binary the input is packets (proto/mc_binary.h). The events are the same, but
- * a get has no KEYS_END, and the VALUE_END of a value takes no bytes.
+ * After gb_mc_parser_set_binary the input consists of packets (mc_binary.h). The events are the
+ * same, but a get has no KEYS_END, and VALUE_END consumes no bytes.
  *
- * Keep in mind: a whole line must fit the caller's buffer (GB_MC_LINE_MAX); only get, gets, gat and
- * gats may be longer, and are then read key by key.
+ * The caller's buffer must hold a whole line (GB_MC_LINE_MAX). Only the lines of get, gets, gat and
+ * gats, called *key lines* here, may be longer; they are parsed key by key.
  */
 #ifndef GB_PROTO_MC_PARSE_H
 #define GB_PROTO_MC_PARSE_H
@@ -26,83 +26,93 @@
 #include "proto/memcache/mc.h"
 
 enum gb_mc_event_kind {
-    GB_MC_MORE,      /* nothing whole is left: come back with more bytes behind what is left */
+    GB_MC_MORE,      /* no complete event: call again when more input has arrived */
     GB_MC_REQUEST,   /* a request, or one key of a get; a value follows if gb_mc_has_value */
-    GB_MC_KEYS_END,  /* the last key of a get has been told */
-    GB_MC_VALUE,     /* `text`: bytes of the value */
-    GB_MC_VALUE_END, /* the value is complete; `good`: and ended as it must */
-    GB_MC_REFUSED,   /* answer with `text`, unless request.noreply; a packet with `status` */
-    GB_MC_CLOSE,     /* not this protocol: answer with `status` unless it is 0, and close */
+    GB_MC_KEYS_END,  /* the end of a key line */
+    GB_MC_VALUE,     /* `text` is the next piece of the value */
+    GB_MC_VALUE_END, /* the value is complete; see `good` */
+    GB_MC_REFUSED,   /* respond with `text` unless request.noreply; to a packet, with `status` */
+    GB_MC_CLOSE,     /* unparsable input: respond with `status` unless it is 0, then close */
 };
 
 struct gb_mc_event {
     enum gb_mc_event_kind kind;
-    bool good;
-    uint16_t status; /* enum gb_mc_status */
+    bool good;       /* VALUE_END: the value had a correct terminator */
+    uint16_t status; /* binary REFUSED and CLOSE: an enum gb_mc_status */
     struct gb_mc_text text;
-    uint64_t swallow; /* of REFUSED: bytes that follow, are no commands, and tell nothing */
+    uint64_t swallow; /* REFUSED: how many following bytes the parser will skip */
     struct gb_mc_request request;
-    char decoded[GB_MC_KEY_MAX / 4 * 3]; /* the key, if it was base64; an event is not copied */
+    /* A key decoded from base64. request.key then points here, so do not copy an event. */
+    char decoded[GB_MC_KEY_MAX / 4 * 3];
 };
 
-/* Owner: the connection. */
+/* The parser's state, owned by the connection. It holds no pointers, so the caller can undo a call
+ * by restoring a copy. */
 struct gb_mc_parser {
     uint64_t value_max;
-    uint64_t left; /* bytes of a value still to come, or to be swallowed */
+    uint64_t left; /* bytes of the value still to deliver, or bytes still to skip */
+    /* The expiry time and verb of the current key line, repeated in the request for each key. */
     int64_t exptime_s;
-    enum gb_mc_verb verb; /* of the keys being read */
+    enum gb_mc_verb verb;
     unsigned char mode;
-    unsigned char ends; /* bytes of a value's \r\n seen */
-    bool ends_good;
-    bool any_key;
+    unsigned char ends; /* bytes of the value's \r\n consumed so far */
+    bool ends_good;     /* those bytes were correct */
+    bool any_key;       /* the current key line has had at least one key */
     bool binary;
 };
 
-/* Values are announced up to the larger of value_max_bytes and GB_MC_VALUE_MAX; a longer one is a
- * line that cannot be read. */
+/* Initializes a parser for the text and meta protocols. A command that declares a value longer than
+ * both value_max_bytes and GB_MC_VALUE_MAX is refused as malformed. */
 void gb_mc_parser_init(struct gb_mc_parser *parser, uint64_t value_max_bytes);
 
-/* Before the first byte: the connection speaks the binary protocol. */
+/* Switches to the binary protocol. Call before parsing the first byte. */
 void gb_mc_parser_binary(struct gb_mc_parser *parser);
 
-/* Takes the next event from data[0…len) and returns how many bytes it used up; of MORE too, bytes
- * that were swallowed. After CLOSE nothing is taken. */
+/* Parses the next event from `data` and returns the number of bytes consumed. That number can be
+ * nonzero with GB_MC_MORE, when bytes were skipped. After GB_MC_CLOSE nothing more is consumed. */
 size_t gb_mc_parse(struct gb_mc_parser *parser, const char *data, size_t len,
                    struct gb_mc_event *event);
 
-/* Of the value that has been announced, and of its end, nothing more is to be told. */
+/* Skips the rest of the current value and its terminator, without events. */
 void gb_mc_parser_swallow(struct gb_mc_parser *parser);
 
-/* After a request: its value, or the other keys of its line, are not to be told. */
+/* Skips the remainder of the last request, without events: its value, or the other keys of its
+ * line. */
 void gb_mc_parser_skip(struct gb_mc_parser *parser);
 
-/* The bytes that follow a value: its \r\n, or none in a packet. */
+/* Returns the length of a value's terminator: 2 for \r\n, or 0 in the binary protocol. */
 static inline size_t gb_mc_parser_end_len(const struct gb_mc_parser *parser)
 {
     return parser->binary ? 0 : 2;
 }
 
-/* What is left of the value went another way; what comes next is its end. */
+/* Records that the caller has consumed the rest of the value itself. The terminator is next. */
 void gb_mc_parser_taken(struct gb_mc_parser *parser);
 
-/* The same, with all of the value and its end at hand: whether `end` is one. */
+/* Ends a value that the caller has consumed together with its terminator, which is at `end`.
+ * Returns whether the terminator is correct. The binary protocol ignores `end`. */
 bool gb_mc_parser_end(struct gb_mc_parser *parser, const char *end);
 
-/* After a key: if nothing but the end of its line follows, takes that (KEYS_END is not told) and
- * returns how many bytes it is, else 0. */
+/* Consumes the line ending if it directly follows the key that was just parsed, and returns its
+ * length; there is then no GB_MC_KEYS_END event. Returns 0 otherwise. */
 size_t gb_mc_parser_keys_end(struct gb_mc_parser *parser, const char *data, size_t len);
 
-/* Keys that data[0…len) will ask for or set, as far as a glance tells: those of a line of keys and
- * of the lines behind it, past values that are all there, up to `most`. *covered is how far it has
- * looked, at least one byte. Advice only: what is wrong is found by parsing. Keys in base64 are
- * none. */
+/*
+ * Scans ahead for the keys that the commands in `data` will read or write, without changing the
+ * parser. Covers the rest of the current key line and the following lines, and skips values that
+ * have arrived completely. Returns the number of keys stored, at most `max_keys`, and sets *covered
+ * to the bytes scanned, at least 1.
+ *
+ * The result is only a hint for prefetching: commands are not validated, and base64 keys are not
+ * decoded.
+ */
 size_t gb_mc_parser_peek(const struct gb_mc_parser *parser, const char *data, size_t len,
-                         struct gb_mc_text *keys, size_t most, size_t *covered);
+                         struct gb_mc_text *keys, size_t max_keys, size_t *covered);
 
-/* Between two lines: the next byte is the first of a command. */
+/* Returns whether the parser is between commands, so that the next byte starts one. */
 bool gb_mc_parser_idle(const struct gb_mc_parser *parser);
 
-/* Within a line of keys. */
+/* Returns whether the parser is inside a key line. */
 bool gb_mc_parser_in_keys(const struct gb_mc_parser *parser);
 
 #endif

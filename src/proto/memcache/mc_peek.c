@@ -1,98 +1,106 @@
-/* A glance ahead in a pipeline: which keys come. */
+/*
+ * Scans pipelined commands for their keys ahead of the parser, so that the server can prefetch
+ * them. The scan is approximate: the second word of any command counts as a key.
+ */
 #include <string.h>
 
 #include "proto/memcache/mc_binary.h"
 #include "proto/memcache/mc_parse.h"
 
-/* A run of words, up to the end of the line or of what is there. */
-struct glance {
+/* The input that has not been scanned yet. */
+struct cursor {
     const char *at;
     const char *end;
 };
 
-static struct gb_mc_text next_word(struct glance *glance)
+/* Returns the next word of the current line. The word is empty at the end of the line or of the
+ * input. */
+static struct gb_mc_text next_word(struct cursor *cursor)
 {
-    while (glance->at < glance->end && *glance->at == ' ') {
-        glance->at++;
+    while (cursor->at < cursor->end && *cursor->at == ' ') {
+        cursor->at++;
     }
-    const char *word = glance->at;
-    while (glance->at < glance->end && *glance->at != ' ' && *glance->at != '\r' &&
-           *glance->at != '\n') {
-        glance->at++;
+    const char *word = cursor->at;
+    while (cursor->at < cursor->end && *cursor->at != ' ' && *cursor->at != '\r' &&
+           *cursor->at != '\n') {
+        cursor->at++;
     }
-    return (struct gb_mc_text){word, (size_t)(glance->at - word)};
+    return (struct gb_mc_text){word, (size_t)(cursor->at - word)};
 }
 
-/* The words of the line, or of what is there of it: each is a key. */
-static size_t take_keys(struct glance *glance, struct gb_mc_text *keys, size_t most)
+/* Stores up to `max_keys` further words of the current line as keys, and returns their number. */
+static size_t collect_keys(struct cursor *cursor, struct gb_mc_text *keys, size_t max_keys)
 {
     size_t count = 0;
-    while (count < most) {
-        struct gb_mc_text key = next_word(glance);
-        if (key.len == 0 || glance->at == glance->end) {
-            break; /* the last may not be all there */
+    while (count < max_keys) {
+        struct gb_mc_text key = next_word(cursor);
+        if (key.len == 0 || cursor->at == cursor->end) {
+            break; /* a word at the very end of the input may be incomplete */
         }
         keys[count++] = key;
     }
     return count;
 }
 
-static bool skip_line(struct glance *glance)
+/* Advances past the next newline. Returns false if there is none. */
+static bool skip_line(struct cursor *cursor)
 {
-    const char *newline = memchr(glance->at, '\n', (size_t)(glance->end - glance->at));
-    glance->at = newline != NULL ? newline + 1 : glance->end;
+    const char *newline = memchr(cursor->at, '\n', (size_t)(cursor->end - cursor->at));
+    cursor->at = newline != NULL ? newline + 1 : cursor->end;
     return newline != NULL;
 }
 
-static bool takes_more_keys(struct gb_mc_text verb)
+static bool has_many_keys(struct gb_mc_text verb)
 {
     return gb_mc_is(verb, "get") || gb_mc_is(verb, "gets");
 }
 
-/* Behind the line of such a verb stands a value. */
-static bool brings_value(struct gb_mc_text verb)
+/* Returns whether a value follows the verb's line. Apart from ms, only the first letter is checked:
+ * set, add, append, replace, prepend, cas. */
+static bool has_value(struct gb_mc_text verb)
 {
     return verb.len > 0 && (strchr("sarpc", verb.data[0]) != NULL || gb_mc_is(verb, "ms"));
 }
 
-/* Behind the key: passes the rest of the line and the value. False if not all of it is there. */
-static bool skip_value(struct glance *glance, bool is_meta)
+/* Skips from the key of a storage command to the end of its value. Returns false if the length is
+ * invalid or the value has not arrived completely. */
+static bool skip_value(struct cursor *cursor, bool is_meta)
 {
     uint64_t size;
     for (unsigned i = 0; !is_meta && i < 2; i++) {
-        (void)next_word(glance); /* flags, exptime */
+        (void)next_word(cursor); /* flags, exptime */
     }
-    bool sized = gb_mc_read_unsigned(next_word(glance), GB_MC_VALUE_MAX, &size) == 0;
-    if (!sized || !skip_line(glance) || size + 2 > (uint64_t)(glance->end - glance->at)) {
+    bool sized = gb_mc_read_unsigned(next_word(cursor), GB_MC_VALUE_MAX, &size) == 0;
+    if (!sized || !skip_line(cursor) || size + 2 > (uint64_t)(cursor->end - cursor->at)) {
         return false;
     }
-    glance->at += size + 2;
+    cursor->at += size + 2;
     return true;
 }
 
 size_t gb_mc_parser_peek(const struct gb_mc_parser *parser, const char *data, size_t len,
-                         struct gb_mc_text *keys, size_t most, size_t *covered)
+                         struct gb_mc_text *keys, size_t max_keys, size_t *covered)
 {
     if (parser->binary && gb_mc_parser_idle(parser)) {
-        return gb_mc_binary_peek(data, len, keys, most, covered);
+        return gb_mc_binary_peek(data, len, keys, max_keys, covered);
     }
-    struct glance glance = {data, data + len};
+    struct cursor cursor = {data, data + len};
     size_t count = 0;
-    bool on = true;
+    bool more = true;
     if (gb_mc_parser_in_keys(parser)) {
-        count = take_keys(&glance, keys, most);
-        on = count < most && skip_line(&glance);
+        count = collect_keys(&cursor, keys, max_keys);
+        more = count < max_keys && skip_line(&cursor);
     } else if (!gb_mc_parser_idle(parser)) {
-        on = false; /* within a value */
+        more = false; /* not at a command, as inside a value */
     }
-    while (on && count < most && glance.at < glance.end) {
-        struct gb_mc_text verb = next_word(&glance);
-        size_t room = takes_more_keys(verb) ? most - count : 1;
-        count += take_keys(&glance, keys + count, room);
-        on = brings_value(verb) ? skip_value(&glance, gb_mc_is(verb, "ms"))
-                                : count < most && skip_line(&glance);
+    while (more && count < max_keys && cursor.at < cursor.end) {
+        struct gb_mc_text verb = next_word(&cursor);
+        size_t wanted = has_many_keys(verb) ? max_keys - count : 1;
+        count += collect_keys(&cursor, keys + count, wanted);
+        more = has_value(verb) ? skip_value(&cursor, gb_mc_is(verb, "ms"))
+                               : count < max_keys && skip_line(&cursor);
     }
-    size_t seen = (size_t)(glance.at - data);
+    size_t seen = (size_t)(cursor.at - data);
     *covered = seen > 0 ? seen : 1;
     return count;
 }

@@ -1,4 +1,4 @@
-/* Writers of memcached's answers. */
+/* Formats the responses of memcached's text and meta protocols. */
 #include "proto/memcache/mc_write.h"
 
 #include <string.h>
@@ -34,7 +34,7 @@ char *gb_mc_write_signed(char *to, int64_t value)
     return gb_mc_write_unsigned(to, -(uint64_t)value);
 }
 
-static char *write_end(char *to)
+static char *write_crlf(char *to)
 {
     *to++ = '\r';
     *to++ = '\n';
@@ -43,7 +43,7 @@ static char *write_end(char *to)
 
 char *gb_mc_write_line(char *to, struct gb_mc_text text)
 {
-    return write_end(gb_mc_write_text(to, text));
+    return write_crlf(gb_mc_write_text(to, text));
 }
 
 char *gb_mc_write_value_head(char *to, struct gb_mc_text key, uint32_t flags, uint64_t size,
@@ -59,7 +59,7 @@ char *gb_mc_write_value_head(char *to, struct gb_mc_text key, uint32_t flags, ui
         *to++ = ' ';
         to = gb_mc_write_unsigned(to, *cas);
     }
-    return write_end(to);
+    return write_crlf(to);
 }
 
 char *gb_mc_write_stat(char *to, struct gb_mc_text name, struct gb_mc_text value)
@@ -82,15 +82,16 @@ static char *write_field(char *to, char letter, uint64_t value)
     return gb_mc_write_unsigned(to, value);
 }
 
-/* Of the object: what each verb has to tell of it, asked for by a letter. */
-static char *write_asked(char *to, enum gb_mc_verb verb, char letter, int64_t left_s,
-                         const struct gb_mc_object *object)
+/* Writes the attribute of the object that the flag `letter` requests. Writes nothing if the verb
+ * does not report that attribute. */
+static char *write_attribute(char *to, enum gb_mc_verb verb, char letter, int64_t left_s,
+                             const struct gb_mc_object *object)
 {
-    const char *tells = verb == GB_MC_MG   ? "stcflh"
-                        : verb == GB_MC_MS ? "cs"
-                        : verb == GB_MC_MA ? "ct"
-                                           : "";
-    if (strchr(tells, letter) == NULL) {
+    const char *supported = verb == GB_MC_MG   ? "stcflh"
+                            : verb == GB_MC_MS ? "cs"
+                            : verb == GB_MC_MA ? "ct"
+                                               : "";
+    if (strchr(supported, letter) == NULL) {
         return to;
     }
     switch (letter) {
@@ -111,7 +112,8 @@ static char *write_asked(char *to, enum gb_mc_verb verb, char letter, int64_t le
     }
 }
 
-static char *write_asked_key(char *to, const struct gb_mc_request *request)
+/* Writes the k field. The key is in base64, followed by the flag b, if the request's key was. */
+static char *write_key_field(char *to, const struct gb_mc_request *request)
 {
     *to++ = ' ';
     *to++ = 'k';
@@ -128,18 +130,19 @@ char *gb_mc_write_meta(char *to, const struct gb_mc_request *request, const char
         *to++ = ' ';
         to = gb_mc_write_unsigned(to, object->size);
     }
-    bool changed = false;
+    /* Flags take effect in order: a t before the T reports the old time to live. */
+    bool expiry_changed = false;
     for (unsigned i = 0; i < request->options; i++) {
         char letter = request->order[i];
-        changed = changed || letter == 'T';
+        expiry_changed = expiry_changed || letter == 'T';
         if (letter == 'O') {
             *to++ = ' ';
             to = gb_mc_write_text(to, request->opaque);
         } else if (letter == 'k') {
-            to = write_asked_key(to, request);
+            to = write_key_field(to, request);
         } else if (object != NULL) {
-            int64_t left_s = changed ? object->left_s : object->left_before_s;
-            to = write_asked(to, request->verb, letter, left_s, object);
+            int64_t left_s = expiry_changed ? object->left_s : object->left_before_s;
+            to = write_attribute(to, request->verb, letter, left_s, object);
         }
     }
     if (object != NULL && request->verb == GB_MC_MG) {
@@ -147,11 +150,11 @@ char *gb_mc_write_meta(char *to, const struct gb_mc_request *request, const char
         to = gb_mc_write_text(to, object->stale ? GB_MC_LITERAL(" X") : GB_MC_LITERAL(""));
         to = gb_mc_write_text(to, object->won ? GB_MC_LITERAL(" W") : GB_MC_LITERAL(""));
     }
-    return write_end(to);
+    return write_crlf(to);
 }
 
-/* The fields that me and metadump share. */
-static char *write_fields(char *to, const struct gb_mc_object *object)
+/* Writes the fields that `me` and metadump share. */
+static char *write_debug_fields(char *to, const struct gb_mc_object *object)
 {
     to = gb_mc_write_text(to, GB_MC_LITERAL(" la="));
     to = gb_mc_write_unsigned(to, object->idle_s);
@@ -169,10 +172,10 @@ char *gb_mc_write_debug(char *to, const struct gb_mc_request *request,
     to = write_key(to, request->key, request->key_binary);
     to = gb_mc_write_text(to, GB_MC_LITERAL(" exp="));
     to = gb_mc_write_signed(to, object->left_s);
-    return write_end(write_fields(to, object));
+    return write_crlf(write_debug_fields(to, object));
 }
 
-static bool is_plain(unsigned char c)
+static bool is_unreserved(unsigned char c)
 {
     return (c >= '0' && c <= '9') || ((c | 32) >= 'a' && (c | 32) <= 'z') || c == '-' || c == '.' ||
            c == '_' || c == '~';
@@ -182,7 +185,7 @@ char *gb_mc_write_key_encoded(char *to, struct gb_mc_text key)
 {
     for (size_t i = 0; i < key.len; i++) {
         unsigned char c = (unsigned char)key.data[i];
-        if (is_plain(c)) {
+        if (is_unreserved(c)) {
             *to++ = (char)c;
         } else {
             *to++ = '%';
@@ -200,7 +203,7 @@ char *gb_mc_write_dump(char *to, struct gb_mc_text key, const struct gb_mc_objec
     to = gb_mc_write_key_encoded(to, key);
     to = gb_mc_write_text(to, GB_MC_LITERAL(" exp="));
     to = gb_mc_write_signed(to, expires_s);
-    to = write_fields(to, object);
+    to = write_debug_fields(to, object);
     *to++ = '\n';
     return to;
 }
