@@ -98,8 +98,8 @@ struct gb_mc_request {
     uint8_t opcode;  /* binary: the packet's opcode */
     uint32_t tag;    /* binary: the packet's opaque field, which the response repeats */
     bool key_binary; /* the client sent the key in base64 (flag b) */
-    /* M. For ms: S set, E add, A append, P prepend, R replace. For ma: I increment, D decrement. 0
-     * for other verbs. */
+    /* M. For ms: S set, E add, A append, P prepend, R replace. For ma: I increment, D decrement.
+     * Binary set, add and replace also have S, E and R. 0 for other requests. */
     char mode;
     unsigned char words; /* words in the line, counting the verb */
     /* The number of meta flags, and their letters in the order in which the client sent them. */
