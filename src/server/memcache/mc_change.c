@@ -85,8 +85,9 @@ static void emptied(struct gb_mc_session *session, int result)
     }
 }
 
-/* x: only the value goes, and its client flags. The version stays unless it is stale from now on,
- * or another was given. */
+/* Handles md with x: replaces the object with an empty value, whose client flags and expiry come
+ * from the request. The version is E if given, a new one with I, and otherwise unchanged. The put
+ * is conditional on the version that was looked up. */
 static void empty_object(struct gb_mc_session *session)
 {
     const struct gb_mc_request *request = &session->event.request;

@@ -77,7 +77,7 @@ struct gb_mc_answer {
     uint64_t begun_ns;
     uint64_t bytes;
     int64_t left_before_s; /* when the command itself has changed the expiry */
-    int fault;             /* in a cluster: the error that replaces EN or END */
+    int fault;             /* the error to send instead of the object; 0: none */
     bool last;             /* key of its line */
     bool hit;
     bool won;
@@ -124,7 +124,7 @@ struct gb_mc_session {
     bool keys_sent; /* a reply to a line of keys has begun */
     int sent_error; /* of a key in the line whose reply is going out */
 
-    const struct gb_replicated_ops *replicated; /* NULL: standalone, and the rest is unused */
+    const struct gb_replicated_ops *replicated; /* NULL: standalone, without rule or fence */
     struct gb_edit_rule rule;
     struct gb_fence fence;
     uint64_t fenced_bytes; /* of the input, that had arrived when the last fence began */

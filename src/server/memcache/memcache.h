@@ -1,13 +1,16 @@
 /*
- * The memcached protocol on the server: text, meta and binary, over server/conn/conn.h.
+ * The server's memcached protocols (text, meta and binary), built on server/conn/conn.h.
+ * mc_session.h lists the files of the implementation.
  *
- * What memcached answers is answered here with the same bytes; where Goblin has nothing to set
- * (slab classes, LRU queues) the command is accepted or refused as a memcached would that has the
- * feature switched off. cas is the object's version, client flags are its flags, exptime its
- * expiry; stale and token-sent of the meta protocol are its marks.
+ * Responses match those of memcached byte for byte; docs/protocol.md lists the differences. A
+ * command for a feature that Goblin lacks (slab classes, LRU queues) is accepted or refused as by a
+ * memcached with that feature disabled. The cas is the object's version, the client flags are its
+ * flags, and exptime is its expiry. The meta protocol's "stale" and "token sent" bits are two of
+ * its marks.
  *
- * A value whose head is resident goes out at once, while its tail is being read. Should the tail
- * turn out unreadable, what was announced cannot be taken back: the connection is closed.
+ * A value with a resident head is sent at once, while its tail is being read. If that read fails,
+ * the response cannot be retracted, so the connection is closed. In store mode and in a cluster,
+ * values of up to 1 MiB are therefore read completely first.
  *
  * Threads: one struct gb_memcache serves all loops.
  */
