@@ -1,5 +1,5 @@
 /* delete, md, touch, flush_all: objects that go, or change without a value. */
-#include "server/memcache/mc_session.h"
+#include "server/memcache/mc_command.h"
 
 /* ---- delete -------------------------------------------------------------------------------- */
 

@@ -5,7 +5,7 @@
  * round trip. A write of the same connection ends that: a follower may answer a write before it has
  * applied it.
  */
-#include "server/memcache/mc_session.h"
+#include "server/memcache/mc_command.h"
 
 static bool is_get(enum gb_mc_verb verb)
 {

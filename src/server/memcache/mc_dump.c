@@ -7,7 +7,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "server/memcache/mc_session.h"
+#include "server/memcache/mc_command.h"
 
 #define SLICE_OBJECTS 256u /* bucket by bucket: a few more may come */
 #define SLICE_BYTES   ((SLICE_OBJECTS + 64) * (size_t)GB_MC_DUMP_MAX)

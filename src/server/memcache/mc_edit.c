@@ -1,5 +1,5 @@
 /* append, prepend, incr, decr, ma: values that are made from the ones before. */
-#include "server/memcache/mc_session.h"
+#include "server/memcache/mc_command.h"
 
 #include <endian.h>
 #include <string.h>

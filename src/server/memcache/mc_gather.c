@@ -3,7 +3,7 @@
  * command may have to be tried again: append, prepend, and ms with I. It is collected in memory
  * that the network budget can spare.
  */
-#include "server/memcache/mc_session.h"
+#include "server/memcache/mc_command.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,5 +1,5 @@
 /* get, gets, gat, gats, mg, me: objects on their way to a client. */
-#include "server/memcache/mc_session.h"
+#include "server/memcache/mc_command.h"
 
 #include <errno.h>
 #include <stdlib.h>

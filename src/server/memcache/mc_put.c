@@ -1,5 +1,5 @@
 /* set, add, replace, cas, ms: values that come whole, and such as are streamed to disk. */
-#include "server/memcache/mc_session.h"
+#include "server/memcache/mc_command.h"
 
 #include <errno.h>
 #include <stdlib.h>

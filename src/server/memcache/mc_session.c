@@ -7,6 +7,7 @@
 #include "base/bits.h"
 #include "base/clock.h"
 #include "server/memcache/mc_auth.h"
+#include "server/memcache/mc_command.h"
 #include "server/memcache/mc_watch.h"
 
 enum { HINTS = 16 };

@@ -15,7 +15,7 @@
 #include <goblin/stats.h>
 
 #include "base/bits.h"
-#include "server/memcache/mc_session.h"
+#include "server/memcache/mc_command.h"
 
 enum { STAT_NAME_MAX = 100, STAT_TEXT_MAX = 200 };
 
