@@ -128,9 +128,10 @@ static struct gb_s3_error check_time(struct claim *claim, int64_t now_s)
         expires_s > EXPIRES_MAX_S) {
         return malformed(claim, "X-Amz-Expires must be at most 604800 seconds");
     }
-    return claim->time_s > now_s + SKEW_S                ? denied("Request is not valid yet")
-           : now_s >= claim->time_s + (int64_t)expires_s ? denied("Request has expired")
-                                                         : GB_S3_OK;
+    if (claim->time_s > now_s + SKEW_S) {
+        return denied("Request is not valid yet");
+    }
+    return now_s >= claim->time_s + (int64_t)expires_s ? denied("Request has expired") : GB_S3_OK;
 }
 
 /* Checks the syntax of the claim. Sets its id and scope, and the client's region and payload. */

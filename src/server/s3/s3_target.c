@@ -161,7 +161,10 @@ int gb_s3_target_parse(struct gb_s3_target *target, const char *bucket, struct g
 
 const char *gb_s3_target_plus(enum gb_s3_plus plus)
 {
-    return plus == GB_S3_PLUS_ESCAPED ? "%2B" : plus == GB_S3_PLUS_BLANK ? "%20" : "+";
+    if (plus == GB_S3_PLUS_ESCAPED) {
+        return "%2B";
+    }
+    return plus == GB_S3_PLUS_BLANK ? "%20" : "+";
 }
 
 size_t gb_s3_target_resolve(struct gb_http_text path, enum gb_s3_plus plus, char *out)

@@ -133,9 +133,11 @@ static enum gb_http_outcome handle_miss(struct gb_http_conn *conn)
     if (conn->request.fields.cache_control.only_if_cached) {
         return gb_http_respond_text(conn, 504, "not in the cache");
     }
-    origin->status.forward = origin->use >= GB_HTTP_CACHE_BYPASS ? "bypass"
-                             : origin->variant.len > 0           ? "vary-miss"
-                                                                 : "uri-miss";
+    if (origin->use >= GB_HTTP_CACHE_BYPASS) {
+        origin->status.forward = "bypass";
+    } else {
+        origin->status.forward = origin->variant.len > 0 ? "vary-miss" : "uri-miss";
+    }
     return begin_fetch(conn);
 }
 

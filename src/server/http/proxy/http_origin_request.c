@@ -212,8 +212,14 @@ int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args 
     struct gb_http_origin *origin = conn->request.origin;
     int rc = gb_http_origin_read_fields(conn);
     origin->path = origin->path != NULL ? origin->path : make_path(conn);
-    if (rc < 0 || origin->headers.loops || origin->path == NULL) {
-        return rc < 0 ? rc : origin->headers.loops ? -ELOOP : -ENOMEM;
+    if (rc < 0) {
+        return rc;
+    }
+    if (origin->headers.loops) {
+        return -ELOOP;
+    }
+    if (origin->path == NULL) {
+        return -ENOMEM;
     }
     origin->ticket.wake = wake;
     origin->ticket.arg = conn;

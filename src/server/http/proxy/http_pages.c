@@ -703,9 +703,11 @@ enum gb_http_outcome gb_http_pages_serve(struct gb_http_conn *conn)
         const struct gb_http_range range = {pages->at, pages->end - pages->at};
         struct gb_http_response *response =
             gb_http_response_produced(conn, range.len, produce_body);
-        request->tier = request->origin->status.forward != NULL ? GB_METRICS_TIER_miss
-                        : request->body.from_disk               ? GB_METRICS_TIER_disk
-                                                                : GB_METRICS_TIER_ram;
+        if (request->origin->status.forward != NULL) {
+            request->tier = GB_METRICS_TIER_miss;
+        } else {
+            request->tier = request->body.from_disk ? GB_METRICS_TIER_disk : GB_METRICS_TIER_ram;
+        }
         gb_http_get_describe(conn, response, &range);
         return gb_http_respond(conn, request->status, response);
     }

@@ -332,15 +332,19 @@ static int read_parameter(struct gb_http_conn *conn, struct scope *scope)
 
 static enum gb_http_outcome refuse_request(struct gb_http_conn *conn, int error)
 {
-    return error == -ENOMEM ? gb_http_respond_error(conn, error)
-           : error == -ENXIO
-               ? gb_http_respond_text(conn, 400,
-                                      "the URL's host is no --s3-domain, nor a bucket below one")
-           : error == -ENOENT
-               ? gb_http_respond_text(conn, 404, "no --http-map rule matches this URL")
-               : gb_http_respond_text(conn, 400,
-                                      "expected one parameter, url or prefix, "
-                                      "with a percent-encoded URL or path");
+    switch (error) {
+    case -ENOMEM:
+        return gb_http_respond_error(conn, error);
+    case -ENXIO:
+        return gb_http_respond_text(conn, 400,
+                                    "the URL's host is no --s3-domain, nor a bucket below one");
+    case -ENOENT:
+        return gb_http_respond_text(conn, 404, "no --http-map rule matches this URL");
+    default:
+        return gb_http_respond_text(conn, 400,
+                                    "expected one parameter, url or prefix, "
+                                    "with a percent-encoded URL or path");
+    }
 }
 
 enum gb_http_outcome gb_http_purge(struct gb_http_conn *conn, struct gb_http_input *input)

@@ -165,10 +165,13 @@ enum gb_http_outcome gb_http_s3_begin(struct gb_http_conn *conn)
     if (error.status == 0) {
         int rc = gb_s3_target_parse(&target, bucket, conn->request.parts.path,
                                     conn->request.parts.query);
-        error = rc == 0 ? accept_request(conn, &target)
-                : rc == -ENOMEM
-                    ? GB_S3_BUSY
-                    : (struct gb_s3_error){400, "InvalidURI", "malformed path or query"};
+        if (rc == 0) {
+            error = accept_request(conn, &target);
+        } else if (rc == -ENOMEM) {
+            error = GB_S3_BUSY;
+        } else {
+            error = (struct gb_s3_error){400, "InvalidURI", "malformed path or query"};
+        }
     }
     if (error.status == 0 && !is_bucket_signed(conn, bucket)) {
         error = GB_S3_MISMATCH;
