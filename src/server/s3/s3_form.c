@@ -1,6 +1,7 @@
 /* Finds the key of a form upload: see s3_form.h. */
 #include "server/s3/s3_form.h"
 
+#include "base/assert.h"
 #include "server/s3/s3_sign.h"
 
 #define BOUNDARY_MAX 70u
@@ -103,6 +104,7 @@ static bool read_part(struct gb_http_text *body, struct part *part)
 
 static bool append(char *key, size_t *len, struct gb_http_text text)
 {
+    GB_DEV_ASSERT(*len <= GB_S3_OBJECT_KEY_MAX);
     if (text.len > GB_S3_OBJECT_KEY_MAX - *len) {
         return false;
     }

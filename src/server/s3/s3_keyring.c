@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
+#include "base/assert.h"
 #include "base/explain.h"
 #include "server/loop/log.h"
 
@@ -143,6 +144,7 @@ static void retire_current(struct gb_s3_keyring *ring, int64_t grace_ms)
             ring->former[i].until_ms = until_ms;
         }
     }
+    GB_DEV_ASSERT(ring->former_count < FORMER_MAX);
     ring->former[ring->former_count++] = (struct former){gb_s3_keys_ref(ring->current), until_ms};
 }
 

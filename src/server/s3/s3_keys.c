@@ -7,6 +7,7 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "base/assert.h"
 #include "base/explain.h"
 #include "base/textfile.h"
 
@@ -314,12 +315,14 @@ const struct gb_s3_keys_summary *gb_s3_keys_summary(const struct gb_s3_keys *key
 
 struct gb_s3_keys *gb_s3_keys_ref(struct gb_s3_keys *keys)
 {
+    GB_DEV_ASSERT(keys->refs > 0);
     keys->refs++;
     return keys;
 }
 
 void gb_s3_keys_unref(struct gb_s3_keys *keys)
 {
+    GB_DEV_ASSERT(keys == NULL || keys->refs > 0);
     if (keys == NULL || --keys->refs > 0) {
         return;
     }
@@ -333,6 +336,7 @@ void gb_s3_keys_unref(struct gb_s3_keys *keys)
 const struct gb_s3_key *gb_s3_keys_find(const struct gb_s3_keys *keys, struct gb_http_text id,
                                         const struct gb_s3_key *after)
 {
+    GB_DEV_ASSERT(after == NULL || (after >= keys->list && after < keys->list + keys->count));
     for (size_t i = after != NULL ? (size_t)(after - keys->list) + 1 : 0; i < keys->count; i++) {
         if (gb_http_text_equal(id, gb_http_text_of(keys->list[i].id))) {
             return &keys->list[i];

@@ -6,6 +6,7 @@
 
 #include <gnutls/crypto.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "proto/cache/origin_head.h"
 #include "server/s3/s3_keys.h"
@@ -57,6 +58,7 @@ bool gb_s3_sign_hash(struct gb_http_text data, char hex[GB_S3_HEX_LEN + 1])
 bool gb_s3_sign_init(struct gb_s3_signer *signer, const char *secret, int64_t time_s,
                      const char *region)
 {
+    GB_DEV_ASSERT(strlen(secret) <= GB_S3_KEY_TEXT_MAX);
     const time_t time = (time_t)time_s;
     struct tm utc;
     char key[sizeof("AWS4") + GB_S3_KEY_TEXT_MAX];

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "proto/http/http_path.h"
 
@@ -161,6 +162,7 @@ int gb_s3_target_parse(struct gb_s3_target *target, const char *bucket, struct g
 
 const char *gb_s3_target_plus(enum gb_s3_plus plus)
 {
+    GB_DEV_ASSERT(plus < GB_S3_PLUS_COUNT);
     if (plus == GB_S3_PLUS_ESCAPED) {
         return "%2B";
     }

@@ -28,6 +28,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "proto/cache/origin_url.h"
 #include "server/http/proxy/http_reuse.h"
 #include "server/loop/context.h"
@@ -374,6 +375,7 @@ static enum gb_http_outcome start_over(struct gb_http_conn *conn)
  * step. */
 static enum gb_http_outcome reset_request(struct gb_http_conn *conn)
 {
+    GB_DEV_ASSERT(!conn->request.answered);
     struct gb_http_origin *origin = conn->request.origin;
     origin->scope = GB_HTTP_SCOPE_CLIENT;
     origin->stored.state = GB_HTTP_STORED_NONE;
@@ -644,6 +646,8 @@ static enum gb_http_outcome origin_step(struct gb_http_conn *conn, struct gb_htt
 {
     struct gb_http_origin *origin = conn->request.origin;
     (void)input;
+    GB_DEV_ASSERT(conn->request.key_len >= origin->base_len);
+    GB_DEV_ASSERT((origin->parked != NULL) == (origin->confirmation == GB_HTTP_CONFIRMING));
     if (origin->phase == GB_HTTP_ORIGIN_SERVE) {
         return serve_object(conn);
     }
@@ -686,6 +690,7 @@ enum gb_http_outcome gb_http_origin_forward(struct gb_http_conn *conn)
 
 enum gb_http_outcome gb_http_origin_restart(struct gb_http_conn *conn)
 {
+    GB_DEV_ASSERT(conn->request.origin->pages == NULL);
     struct gb_http_origin *origin = conn->request.origin;
     if (origin->paging != GB_HTTP_PAGING_ON) {
         return gb_http_origin_forward(conn);

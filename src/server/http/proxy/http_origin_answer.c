@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "server/conn/conn.h"
 #include "server/http/proxy/http_origin.h"
@@ -70,6 +71,7 @@ static bool refetch_body(struct gb_http_conn *conn)
 static bool check_refetch(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
+    GB_DEV_ASSERT(origin->relay.source == GB_HTTP_RELAY_REFETCHING && origin->parked != NULL);
     switch (gb_origin_state(origin->follower)) {
     case GB_ORIGIN_ASKING:
         return false;
@@ -89,6 +91,7 @@ static bool check_refetch(struct gb_http_conn *conn)
 ssize_t gb_http_origin_relay(struct gb_http_conn *conn, struct gb_origin_follower *follower,
                              uint64_t *at, uint64_t end)
 {
+    GB_DEV_ASSERT(*at <= end);
     char block[BLOCK_BYTES];
     while (*at < end) {
         size_t max_len = gb_http_response_room(conn, gb_min(sizeof(block), end - *at));
@@ -172,6 +175,7 @@ static void add_range(struct gb_http_conn *conn, struct gb_http_response *respon
     uint64_t length = gb_origin_head(origin->follower)->length;
     char text[96];
     if (status == 206) {
+        GB_DEV_ASSERT(origin->relay.at < origin->relay.end && origin->relay.end <= length);
         (void)snprintf(text, sizeof(text), "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64,
                        origin->relay.at, origin->relay.end - 1, length);
         gb_http_add_field(response, "Content-Range", text);

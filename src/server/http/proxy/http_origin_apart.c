@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "server/http/proxy/http_origin.h"
 
@@ -37,6 +38,7 @@ static enum gb_edit_answer apply_headers(struct gb_edit *edit, const struct gobl
 static void finish_read(struct gb_http_origin_apart *apart)
 {
     if (apart->conn != NULL) {
+        GB_DEV_ASSERT(apart->conn->request.origin->joined.pending == apart);
         apart->conn->request.origin->joined.pending = NULL;
         apart->conn->request.origin->joined.state = GB_HTTP_APART_READ;
     }

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "proto/cache/origin_site.h"
 #include "server/http/proxy/http_origin.h"
@@ -100,6 +101,7 @@ static size_t path_len(const struct gb_http_request *request)
 
 int gb_http_origin_create(struct gb_http_conn *conn)
 {
+    GB_DEV_ASSERT(conn->request.origin == NULL);
     struct gb_http_request *request = &conn->request;
     struct gb_http_origin *origin = request->origin = malloc(sizeof(*origin));
     if (origin == NULL) {
@@ -209,6 +211,7 @@ static void describe_forwarded(const struct gb_http_request *request,
 int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args *args,
                          struct gb_origin_follower **out)
 {
+    GB_DEV_ASSERT(*out == NULL);
     struct gb_http_origin *origin = conn->request.origin;
     int rc = gb_http_origin_read_fields(conn);
     origin->path = origin->path != NULL ? origin->path : make_path(conn);
@@ -290,6 +293,7 @@ int gb_http_origin_ask_again(struct gb_http_conn *conn, struct gb_http_text etag
         .alone = true,
         .unstored = true,
     };
+    GB_DEV_ASSERT(origin->follower != NULL && origin->parked == NULL);
     origin->parked = origin->follower;
     origin->follower = NULL;
     origin->scope = GB_HTTP_SCOPE_WHOLE;

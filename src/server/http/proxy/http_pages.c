@@ -29,6 +29,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "proto/http/http_encoding.h"
 #include "server/http/proxy/http_origin.h"
@@ -328,6 +329,7 @@ static void on_purged(void *arg, int result)
 {
     struct gb_http_pages *pages = arg;
     (void)result;
+    GB_DEV_ASSERT(pages->source == SOURCE_PURGE);
     pages->source = SOURCE_CHANGED;
     if (pages->conn == NULL) {
         free(pages);
@@ -341,6 +343,7 @@ static void on_purged(void *arg, int result)
  * its version; only the object's grants are ended. */
 static enum source discard_record(struct gb_http_pages *pages)
 {
+    GB_DEV_ASSERT(pages->source == SOURCE_STORE || pages->source == SOURCE_FILL);
     struct gb_http_conn *conn = pages->conn;
     struct gb_loop *loop = conn->http->loop;
     const struct goblin_slice base = {conn->request.key, conn->request.origin->base_len};
@@ -453,11 +456,13 @@ static bool send_stored(struct gb_http_pages *pages)
 /* Sends bytes of the current page from its fill. Returns false if the request has to wait. */
 static bool send_fetched(struct gb_http_pages *pages)
 {
+    GB_DEV_ASSERT(pages->source == SOURCE_FILL);
     struct gb_http_conn *conn = pages->conn;
     struct gb_origin_follower *follower = conn->request.origin->follower;
     uint64_t start = page_start(pages, pages->page);
     uint64_t offset = pages->at - start;
     uint64_t end = gb_min(pages->end, page_start(pages, pages->page + 1)) - start;
+    GB_DEV_ASSERT(pages->at >= start && offset < end);
     ssize_t rc = gb_http_origin_relay(conn, follower, &offset, end);
     pages->at = start + offset;
     if (rc == GB_ORIGIN_WAIT) {
@@ -515,6 +520,7 @@ static bool produce_body(struct gb_http_conn *conn)
         gb_http_cut(conn,
                     pages->source == SOURCE_CHANGED ? GB_CONN_END_changed : GB_CONN_END_broken);
     }
+    GB_DEV_ASSERT(pages->at <= pages->end);
     return pages->at == pages->end;
 }
 
@@ -551,6 +557,7 @@ static int64_t precheck_limit_ms(const struct gb_http_pages *pages)
  * just contacted the origin needs no precheck. */
 static void begin_precheck(struct gb_http_pages *pages)
 {
+    GB_DEV_ASSERT(pages->precheck.follower == NULL);
     struct gb_loop *loop = pages->conn->http->loop;
     const struct gb_http_request *request = &pages->conn->request;
     if (page_start(pages, pages->page + 1) >= pages->end ||

@@ -17,6 +17,7 @@
 
 #include <goblin/scan.h>
 
+#include "base/assert.h"
 #include "proto/cache/origin_site.h"
 #include "server/http/proxy/http_origin.h"
 #include "server/loop/work.h"
@@ -110,6 +111,7 @@ static void collect_batch(struct gb_job *job)
 {
     struct gb_http_purge *purge = (struct gb_http_purge *)(void *)job;
     struct goblin_range range = {.prefix = prefix_of(purge)};
+    GB_DEV_ASSERT(purge->next == purge->count);
     if (purge->count > 0) {
         const struct goblin_slice last = purge->keys[purge->count - 1];
         memcpy(purge->after, last.data, last.len);
@@ -157,6 +159,7 @@ static void continue_purge(struct gb_http_purge *purge)
 {
     struct gb_http_conn *conn = purge->conn;
     struct gb_loop *loop = conn->http->loop;
+    GB_DEV_ASSERT(purge->running && purge->next <= purge->count);
     while (purge->result >= 0 && !conn->request.abandoned && purge->next < purge->count) {
         purge->change = (struct gb_change){.kind = GB_CHANGE_DELETE,
                                            .key = purge->keys[purge->next++],
@@ -194,6 +197,7 @@ static void on_pause_done(struct gb_job *job)
  * directly. */
 static void start_purge(struct gb_http_purge *purge)
 {
+    GB_DEV_ASSERT(purge->running && purge->count == 0);
     struct gb_http *http = purge->conn->http;
     const struct goblin_slice key = key_of(purge);
     if (key.len > GOBLIN_KEY_MAX || (key.len == 0 && !purge->scope.by_prefix)) {

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "base/assert.h"
 #include "server/http/proxy/http_origin.h"
 
 #define TRIES_MAX           20u /* misses a given one of three replicas once in 3,000 times */
@@ -140,6 +141,7 @@ static bool check_response(struct gb_http_conn *conn, struct gb_http_rest *remai
 static bool relay_body(struct gb_http_conn *conn, struct gb_http_rest *remainder, uint64_t *at,
                        uint64_t end)
 {
+    GB_DEV_ASSERT(remainder->offset <= *at && *at <= end);
     uint64_t position = *at - remainder->offset;
     ssize_t rc = gb_http_origin_relay(conn, conn->request.origin->follower, &position,
                                       end - remainder->offset);
@@ -188,6 +190,7 @@ bool gb_http_rest_take_over(struct gb_http_conn *conn)
         origin->client.signs >= GB_ORIGIN_SIGNED_FIELDS) {
         return false;
     }
+    GB_DEV_ASSERT(origin->rest.state == GB_HTTP_REST_IDLE);
     origin->rest.first = body->ranges[0].first;
     origin->relay.at = body->gone;
     origin->relay.end = body->ranges[0].first + body->ranges[0].len;

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "server/http/proxy/http_origin.h"
 #include "server/http/proxy/http_s3_rules.h"
@@ -268,6 +269,7 @@ static bool grow_buffer(struct gb_loop *loop, struct upload *upload, size_t capa
 static struct gb_s3_error gather_chunk(struct gb_loop *loop, struct upload *upload,
                                        struct gb_http_input *input, bool ended)
 {
+    GB_DEV_ASSERT(upload->state == UPLOAD_GATHERING && upload->sent == 0);
     for (;;) {
         size_t wanted = 0;
         struct gb_s3_error error =
@@ -292,6 +294,8 @@ static struct gb_s3_error gather_chunk(struct gb_loop *loop, struct upload *uplo
 bool gb_http_s3_send(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     struct upload *upload = &conn->request.s3->upload;
+    GB_DEV_ASSERT(upload->state != UPLOAD_PLAIN);
+    GB_DEV_ASSERT(upload->sent <= upload->len && upload->len <= upload->capacity);
     const bool ended = input->len == 0;
     for (;;) {
         struct gb_s3_error error = upload->state == UPLOAD_GATHERING

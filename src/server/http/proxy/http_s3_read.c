@@ -130,6 +130,7 @@ static enum gb_http_outcome request_grant(struct gb_http_s3_read *read, enum pha
 static void on_stored(void *arg)
 {
     struct gb_http_s3_read *read = arg;
+    GB_DEV_ASSERT(read->phase == PHASE_STORING);
     if (read->conn == NULL) {
         free(read);
         return;
@@ -143,6 +144,7 @@ static void on_stored(void *arg)
  * grant. */
 static enum gb_http_outcome store_grant(struct gb_http_s3_read *read, enum phase next)
 {
+    GB_DEV_ASSERT(read->grant.meta != NULL);
     struct gb_http_conn *conn = read->conn;
     const struct gb_origin_grant_update update = {
         .key = base_key(conn),
@@ -366,6 +368,7 @@ static void track_download(const struct gb_http_s3_read *read)
  * Otherwise returns GB_HTTP_PENDING. */
 static enum gb_http_outcome respond_without_copy(struct gb_http_s3_read *read)
 {
+    GB_DEV_ASSERT(read->source != GRANT_NONE);
     struct gb_http_conn *conn = read->conn;
     struct gb_http_ranges ranges;
     if (!gb_http_s3_copy_apply_grant(conn, &read->grant,
@@ -444,6 +447,7 @@ static enum gb_http_outcome respond_head_if_complete(struct gb_http_s3_read *rea
  */
 static enum gb_http_outcome find_copy(struct gb_http_s3_read *read)
 {
+    GB_DEV_ASSERT(read->source != GRANT_NONE);
     struct gb_http_conn *conn = read->conn;
     const struct gb_http_object *object = &conn->request.look.object;
     const size_t tried = read->old_copies_tried;
@@ -477,6 +481,7 @@ static enum gb_http_outcome find_copy(struct gb_http_s3_read *read)
 /* Responds with the request's object: the bytes of the copy and the headers of the grant. */
 static enum gb_http_outcome serve_copy(struct gb_http_s3_read *read)
 {
+    GB_DEV_ASSERT(read->source != GRANT_NONE && (read->grant.scope & GB_ORIGIN_GRANT_READ) != 0);
     struct gb_http_conn *conn = read->conn;
     conn->request.origin->phase = GB_HTTP_ORIGIN_SERVE;
     enum gb_http_outcome outcome = conn->request.look.object.record.id != 0
@@ -495,6 +500,7 @@ static enum gb_http_outcome serve_copy(struct gb_http_s3_read *read)
  * Errors: as gb_http_origin_fetch. */
 static int begin_fetch(struct gb_http_s3_read *read)
 {
+    GB_DEV_ASSERT(read->conn->request.method == GB_HTTP_GET && read->fetches < FETCHES_MAX);
     struct gb_http_conn *conn = read->conn;
     struct gb_http_request *request = &conn->request;
     const uint64_t page_bytes = gb_origin_options(conn->http->origin)->page_bytes;
@@ -631,6 +637,7 @@ static uint64_t far_range_len(const struct gb_http_s3_read *read,
  * the fill has created a record, continues with its pages instead. */
 static enum gb_http_outcome use_fetch(struct gb_http_s3_read *read)
 {
+    GB_DEV_ASSERT(read->source != GRANT_NONE && (read->grant.scope & GB_ORIGIN_GRANT_READ) != 0);
     struct gb_http_conn *conn = read->conn;
     struct gb_http_origin *origin = conn->request.origin;
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
