@@ -1,5 +1,7 @@
-/* HTTP/1.1: objects by path, and the cache of an origin. docs/http.md says what a client
- * sees. */
+/*
+ * The options and the protocol table of the HTTP/1.1 server, which serves objects by path and can
+ * cache an origin. docs/http.md describes its behaviour for clients.
+ */
 #ifndef GB_SERVER_HTTP_H
 #define GB_SERVER_HTTP_H
 
@@ -8,28 +10,32 @@
 #include "server/loop/protocol.h"
 #include "server/tls/certs.h"
 
-/* Requests for `host` (NULL: any; in either case, without a port) whose path begins with `path` are
- * for the key `key` + what follows. The first rule that fits counts. */
+/* A rule that maps requests to keys (--http-map). A rule matches a request for `host` whose path
+ * begins with `path`. The object's key is then `key` followed by the rest of the path. The first
+ * matching rule applies. */
 struct gb_http_rule {
-    const char *host;
+    const char *host; /* compared without regard to case or port; NULL matches any host */
     const char *path; /* begins with a slash */
     const char *key;
 };
 
 struct gb_http_options {
-    bool read_only;          /* nothing but GET, HEAD and OPTIONS */
-    const char *tokens_file; /* who may do what; NULL: everybody everything */
+    bool read_only;          /* allow only GET, HEAD and OPTIONS */
+    const char *tokens_file; /* access tokens and their roles; NULL: no access control */
     const char *origins;     /* CORS: "*", or origins parted by spaces; NULL: none */
-    const struct gb_certs_files *certificates; /* the first is for who names no other */
+    /* The first certificate is the default, for a client that requests none of the others by
+     * name. */
+    const struct gb_certs_files *certificates;
     size_t certificate_count;
-    const struct gb_http_rule *rules; /* none: any host, "/", "" */
+    const struct gb_http_rule *rules; /* without rules, each path after "/" is a key, on any host */
     size_t rule_count;
-    uint64_t value_bytes; /* a larger value is refused; 0: 1 GiB */
+    uint64_t value_bytes; /* size limit of a value; 0: 1 GiB */
 };
 
 extern const struct gb_protocol gb_http_protocol;
 
-/* Reads every file that the options name, as a start would. */
+/* Loads the token and certificate files that the options name, as a starting server would, and
+ * discards them. Returns a negative error, described in *error, if a file is unusable. */
 int gb_http_check(const struct gb_http_options *options, struct goblin_error *error);
 
 #endif

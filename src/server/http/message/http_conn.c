@@ -1,4 +1,4 @@
-/* Suspending, resuming and ending a request: see http_conn.h. */
+/* Suspends, resumes and aborts the request of an HTTP connection. See http_conn.h. */
 #include "server/http/message/http_conn.h"
 
 void gb_http_ref(struct gb_http_conn *conn)
@@ -19,19 +19,20 @@ void gb_http_suspend(struct gb_http_conn *conn)
 void gb_http_resume(struct gb_http_conn *conn)
 {
     conn->session.suspended = false;
+    /* A running session sees the cleared flag by itself. */
     if (!conn->session.running) {
         gb_conn_flush_soon(conn->socket);
     }
 }
 
-static void pause_fired(struct gb_deadline *deadline)
+static void on_pause_expired(struct gb_deadline *deadline)
 {
     gb_http_resume((void *)((char *)deadline - offsetof(struct gb_http_conn, session.pause)));
 }
 
 void gb_http_resume_after(struct gb_http_conn *conn, int64_t ms)
 {
-    conn->session.pause.fire = pause_fired;
+    conn->session.pause.fire = on_pause_expired;
     gb_loop_arm(conn->http->loop, &conn->session.pause, conn->http->loop->now_ms + ms);
 }
 
@@ -43,7 +44,7 @@ bool gb_http_is_paused(const struct gb_http_conn *conn)
 void gb_http_cut(struct gb_http_conn *conn, enum gb_conn_end why)
 {
     gb_conn_set_stage(conn->socket, GB_CONN_WORKING);
-    (void)gb_conn_write(conn->socket, NULL, 0); /* earlier responses of a pipeline */
+    (void)gb_conn_write(conn->socket, NULL, 0); /* flush earlier pipelined responses */
     gb_conn_cut(conn->socket, why);
 }
 

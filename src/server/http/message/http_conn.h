@@ -1,12 +1,18 @@
 /*
- * An HTTP connection and its current request, as all layers see them.
+ * The state of an HTTP connection and of its current request, shared by all HTTP layers.
  *
  * The layers, lowest first, are message, object, proxy, admin and session. A layer calls only those
  * below it, and reaches the ones above through gb_http_hooks.
  *
- * A connection's state lives as long as any operation that was started for it holds a reference.
+ * Two callbacks serve a request. Its *step* is the handler, which the session calls repeatedly
+ * until it responds (http_session.h). If the response body is not yet in memory, a *producer* then
+ * writes it (http_response.h). Neither may block. To wait, a step starts an asynchronous operation,
+ * calls gb_http_suspend and returns GB_HTTP_PENDING; the operation's callback resumes the request.
  *
- * Threads: the loop's.
+ * Each pending operation holds a reference, which keeps the connection's state in memory even after
+ * the socket has closed.
+ *
+ * Threads: only the thread of the connection's loop.
  */
 #ifndef GB_SERVER_HTTP_CONN_H
 #define GB_SERVER_HTTP_CONN_H
@@ -24,48 +30,52 @@
 #include "server/http/message/http_transfer.h"
 #include "server/util/metrics.h"
 
+/* The phases of a request, in order: receive the head (the request line and the headers), prepare
+ * for the body, receive the body, run the step until it responds, and send the response. The
+ * connection then either cleans up for the next request or closes. */
 enum gb_http_phase {
     GB_HTTP_PHASE_HEAD,
     GB_HTTP_PHASE_PREPARE,
     GB_HTTP_PHASE_BODY,
     GB_HTTP_PHASE_HANDLE,
     GB_HTTP_PHASE_RESPOND,
-    GB_HTTP_PHASE_CLEAN, /* something that the request began still uses its memory */
+    GB_HTTP_PHASE_CLEAN, /* waiting until no pending operation uses the request's memory */
     GB_HTTP_PHASE_CLOSE,
 };
 
-/* A head that arrives in several pieces; charged to the network budget. */
+/* Buffers a head that arrives in several pieces. The memory is charged to the network budget. */
 struct gb_http_partial_head {
     char *bytes;
     size_t len;
     size_t capacity;
-    size_t blank_bytes; /* line ends before it */
+    size_t blank_bytes; /* CR and LF bytes skipped before the head */
 };
 
-/* What remains of a request's body. */
+/* The part of a request's body that has not been read yet. */
 struct gb_http_unread {
-    uint64_t bytes;                /* GB_HTTP_LENGTH_UNKNOWN: chunks, or unusable framing */
-    struct gb_http_chunks *chunks; /* owned; NULL: not chunked */
+    uint64_t bytes; /* GB_HTTP_LENGTH_UNKNOWN: the body is chunked, or its framing is invalid */
+    struct gb_http_chunks *chunks; /* the chunk parser; owned; NULL: not chunked */
 };
 
-/* A client that has closed its sending half during a response from the origin. */
+/* The timeout for a client that has closed its sending half during a response from the origin. */
 struct gb_http_hangup {
     struct gb_deadline deadline;
-    uint64_t bytes_out; /* of the response, at that time */
+    uint64_t bytes_out; /* request.bytes_out when the client did so */
 };
 
+/* The state of a connection that outlives a single request. */
 struct gb_http_session {
     enum gb_http_phase phase;
-    bool running; /* a step or a producer is on the stack */
-    bool suspended;
+    bool running;   /* the session's state machine is on the call stack */
+    bool suspended; /* the step is not called until gb_http_resume */
     struct gb_http_partial_head partial;
     struct gb_http_unread unread;
     struct gb_http_hangup hangup;
-    struct gb_deadline pause;
+    struct gb_deadline pause; /* the timer of gb_http_resume_after */
 };
 
-/* The fields of a request that anything depends on; absent ones have `at` NULL. They lie in
- * its head until the request is over. */
+/* The request headers that the server acts on. An absent header has `at` NULL. The texts point into
+ * the request's head, or into `joined`, and are valid until the request is cleaned up. */
 struct gb_http_fields {
     struct gb_http_text host;
     struct gb_http_text connection;
@@ -85,9 +95,9 @@ struct gb_http_fields {
     struct gb_http_text durability;
     struct gb_cache_control cache_control;
     unsigned hosts;
-    bool bad;     /* breaks the grammar, or says twice what may be said once */
-    char *joined; /* memory of lists that came in several lines */
-    bool no_memory;
+    bool bad;       /* breaks the grammar, or says twice what may be said once */
+    char *joined;   /* chain of allocations for list headers that were joined from several lines */
+    bool no_memory; /* such an allocation failed */
 };
 
 enum gb_http_method {
@@ -101,29 +111,32 @@ enum gb_http_method {
     GB_HTTP_OTHER,
 };
 
-/* Bytes of a body that have come and were not taken yet. */
+/* Received bytes of a request body, offered to a step. The step consumes bytes by reducing `len`;
+ * the remainder is offered again later. */
 struct gb_http_input {
     const char *data;
     size_t len;
 };
 
+/* One request and its response. All zero between requests. */
 struct gb_http_request {
+    /* The handler, chosen by routing. A step may replace itself. */
     enum gb_http_outcome (*step)(struct gb_http_conn *conn, struct gb_http_input *input);
-    struct gb_http_head *head; /* owned and charged; NULL: it could not be parsed */
-    struct gb_http_target parts;
-    const struct gb_http_rule *rule; /* that made the key; NULL: none */
+    struct gb_http_head *head;       /* owned, and charged to the budget; NULL: parsing failed */
+    struct gb_http_target parts;     /* the components of head->target */
+    const struct gb_http_rule *rule; /* the rule that produced the key; NULL: none */
     unsigned char *key;              /* owned */
     size_t key_len;
     struct gb_http_fields fields;
     enum gb_http_method method;
     const char *method_name;
-    bool begun;
+    bool begun; /* true from the arrival of the head until cleanup is complete */
     bool answered;
-    bool abandoned; /* it is over, but something that was begun for it is not */
+    bool abandoned; /* the request has ended, but one of its operations is still pending */
     int status;
     uint64_t begun_ns;
     uint64_t bytes_in;
-    uint64_t bytes_out; /* of the body, passed to the connection */
+    uint64_t bytes_out; /* response body bytes passed to the connection */
     enum gb_metrics_op op;
     enum gb_metrics_tier tier;
 
@@ -131,12 +144,13 @@ struct gb_http_request {
     struct gb_http_look look;
     struct gb_http_body body;
     struct gb_http_upload upload;
+    /* The state of the less common routes. Each is allocated on demand, and otherwise NULL. */
     struct gb_http_list *list;
     struct gb_http_backup *backup;
     struct gb_http_purge *purge;
     struct gb_http_origin *origin;
     struct gb_http_s3 *s3;
-    struct gb_http_cluster_call *cluster; /* owned; NULL: there was none */
+    struct gb_http_cluster_call *cluster; /* owned; NULL on a standalone server */
 };
 
 struct gb_http_conn {
@@ -147,22 +161,23 @@ struct gb_http_conn {
     struct gb_http_request request;
 };
 
-/* HTTP on one loop. */
+/* The state of the HTTP protocol on one event loop. */
 struct gb_http {
     struct gb_loop *loop;
     const struct gb_http_options *options;
-    struct gb_origin *origin;      /* NULL: there is none */
-    struct gb_tokens *tokens;      /* NULL: everybody may do everything */
+    struct gb_origin *origin;      /* NULL: the server has no origin */
+    struct gb_tokens *tokens;      /* NULL: no access control */
     struct gb_s3_keyring *s3_keys; /* NULL: the origin is not S3 */
-    bool warned_of_host;           /* an S3 request's host name may have held a bucket */
+    bool warned_of_host;           /* warned that an S3 request's host name may contain a bucket */
     struct gb_tls *tls;            /* NULL: no certificates */
-    unsigned refs;                 /* connections, and being open */
+    unsigned refs;                 /* one for each connection, and one until the protocol stops */
     const struct gb_http_hooks *hooks;
-    struct gb_http_hot *hot;          /* owned */
-    struct gb_http_response response; /* the one that is being built */
+    struct gb_http_hot *hot;          /* memory files of hot objects; owned */
+    struct gb_http_response response; /* the response under construction */
 };
 
-/* What the message and object layers need from the layers above. session/http.c has the table. */
+/* The functions of the upper layers that the message and object layers call. session/http.c defines
+ * the table. */
 struct gb_http_hooks {
     /* Frees an abandoned request once its last pending operation has finished. */
     void (*clean)(struct gb_http_conn *conn);
@@ -170,7 +185,7 @@ struct gb_http_hooks {
     enum gb_http_outcome (*answer_s3_error)(struct gb_http_conn *conn, int status, const char *code,
                                             const char *message);
 
-    /* These are documented in the headers of the proxy layer. */
+    /* These point to functions of the proxy layer, and are documented in its headers. */
     void (*add_cache_status)(struct gb_http_conn *conn, struct gb_http_response *response);
     bool (*add_origin_headers)(struct gb_http_conn *conn, struct gb_http_response *response,
                                const struct gb_http_object *object, const char *type);
@@ -182,24 +197,28 @@ struct gb_http_hooks {
     bool (*purge_variants)(struct gb_http_conn *conn);
 };
 
-/* From a step: it is called again after gb_http_resume. */
+/* Stops calling the request's step until gb_http_resume. Call from the step. */
 void gb_http_suspend(struct gb_http_conn *conn);
-/* Has the step or the producer called before the loop sleeps, never during this call. */
+/* Schedules a call of the step or the producer before the loop sleeps. Never calls either
+ * directly. */
 void gb_http_resume(struct gb_http_conn *conn);
-/* Resumes after a while; the request is paused until then. */
+/* Calls gb_http_resume after `ms` milliseconds. Until then gb_http_is_paused returns true. */
 void gb_http_resume_after(struct gb_http_conn *conn, int64_t ms);
 bool gb_http_is_paused(const struct gb_http_conn *conn);
+/* These take and drop a reference to the connection. Dropping the last one frees it. */
 void gb_http_ref(struct gb_http_conn *conn);
 void gb_http_unref(struct gb_http_conn *conn);
-/* From a step or a producer: closes the connection. The request stays valid until that returns. */
+/* Closes the connection at once. Call from a step or a producer; the request stays valid until that
+ * function returns. */
 void gb_http_cut(struct gb_http_conn *conn, enum gb_conn_end why);
 
-/* Ends an operation that held a reference: resumes the request, or frees it if it was abandoned
- * meanwhile. The connection may be gone afterwards. */
+/* Finishes an asynchronous operation: resumes the request, or cleans it up if it was abandoned
+ * meanwhile, and drops the operation's reference. `conn` may have been freed on return. */
 void gb_http_end_operation(struct gb_http_conn *conn);
 
+/* Returns whether the request's headers announce a body. */
 bool gb_http_has_body(const struct gb_http_conn *conn);
-/* Whether the connection's requests are for an S3 origin. */
+/* Returns whether the connection's requests are for an S3 origin. */
 bool gb_http_is_s3(const struct gb_http_conn *conn);
 
 #endif

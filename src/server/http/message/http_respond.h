@@ -1,5 +1,9 @@
-/* Finishing a response: the headers that all have, and the statuses of errors. Threads: the
- * loop's. */
+/*
+ * Completes and queues responses: adds the headers that all responses share, and maps errors to
+ * HTTP statuses. Every function returns GB_HTTP_RESPONDED, so a step can return its result.
+ *
+ * Threads: only the thread of the connection's loop.
+ */
 #ifndef GB_SERVER_HTTP_RESPOND_H
 #define GB_SERVER_HTTP_RESPOND_H
 
@@ -7,16 +11,18 @@
 
 #define GB_HTTP_BUSY_TEXT "the server is at its capacity"
 
-/* Answers with a line of text. */
+/* Responds with one line of plain text or, on an S3 connection, with S3's XML error document. */
 enum gb_http_outcome gb_http_respond_text(struct gb_http_conn *conn, int status, const char *text);
-/* With a copy of `body`, which no cache may keep. */
+/* Responds with a copy of `body`, marked "Cache-Control: no-store". `type` is its Content-Type. */
 enum gb_http_outcome gb_http_respond_copy(struct gb_http_conn *conn, int status, const char *type,
                                           struct gb_http_text body);
-/* With what a fault of the store means. */
-enum gb_http_outcome gb_http_respond_error(struct gb_http_conn *conn, int fault);
-/* The same for the result of a read; it tells a damaged value from one that could not be read. */
+/* Responds with the status and text that correspond to a result code of the store or backend. */
+enum gb_http_outcome gb_http_respond_error(struct gb_http_conn *conn, int error);
+/* Like gb_http_respond_error, for the result of a read. A Goblin-Error header distinguishes a
+ * damaged value from one that could not be read. */
 enum gb_http_outcome gb_http_respond_read_error(struct gb_http_conn *conn, int error);
-/* Adds the fields that every answer has, and queues. */
+/* Adds the common headers to `response`, decides whether the connection stays open, and queues the
+ * response. Sends 502 instead if the headers did not fit. */
 enum gb_http_outcome gb_http_respond(struct gb_http_conn *conn, int status,
                                      struct gb_http_response *response);
 

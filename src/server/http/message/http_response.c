@@ -1,4 +1,4 @@
-/* Building and writing a response: see http_response.h. */
+/* Builds a response and writes it to the connection. See http_response.h. */
 #include "server/http/message/http_response.h"
 
 #include <stdio.h>
@@ -6,9 +6,10 @@
 #include "base/bits.h"
 #include "server/http/message/http_conn.h"
 
-#define NUMBER_MAX  20u
-#define FRAMING_MAX 128u /* of the fields that gb_http_response_send adds */
-#define SPARE_SHARE 16u  /* of the spare budget, for what one slow client leaves unsent */
+/* The most decimal digits in a uint64_t. */
+#define NUMBER_MAX    20u
+#define FRAMING_MAX   128u /* bytes reserved for the fields that gb_http_response_send adds */
+#define SPARE_DIVISOR 16u  /* a slow client's unsent copy may use 1/16 of the spare budget */
 
 static const struct {
     int status;
@@ -71,7 +72,7 @@ static const struct {
     {511, "Network Authentication Required"},
 };
 
-static struct gb_http_text reason_of(int status)
+static struct gb_http_text reason_phrase(int status)
 {
     for (size_t i = 0; i < sizeof(reasons) / sizeof(reasons[0]); i++) {
         if (reasons[i].status == status) {
@@ -87,6 +88,7 @@ struct gb_http_response *gb_http_response_produced(struct gb_http_conn *conn, ui
                                                    gb_http_producer_fn produce)
 {
     struct gb_http_response *response = &conn->http->response;
+    /* Keep the cached date, and do not spend time clearing the large field buffer. */
     memset(response, 0, offsetof(struct gb_http_response, date_s));
     response->length = length;
     response->produce = produce;
@@ -111,14 +113,15 @@ struct gb_http_response *gb_http_response_copied(struct gb_http_conn *conn,
     return response;
 }
 
+/* The producer for gb_http_response_borrowed: writes directly from the caller's memory. */
 static bool produce_borrowed(struct gb_http_conn *conn)
 {
-    struct gb_http_text *rest = &conn->request.output.rest;
-    const struct iovec part = {(void *)(uintptr_t)rest->at, rest->len};
-    size_t taken = gb_conn_write(conn->socket, &part, 1);
-    *rest = (struct gb_http_text){rest->at + taken, rest->len - taken};
-    conn->request.bytes_out += taken;
-    return rest->len == 0;
+    struct gb_http_text *unsent = &conn->request.output.rest;
+    const struct iovec part = {(void *)(uintptr_t)unsent->at, unsent->len};
+    size_t written = gb_conn_write(conn->socket, &part, 1);
+    *unsent = (struct gb_http_text){unsent->at + written, unsent->len - written};
+    conn->request.bytes_out += written;
+    return unsent->len == 0;
 }
 
 struct gb_http_response *gb_http_response_borrowed(struct gb_http_conn *conn,
@@ -130,7 +133,8 @@ struct gb_http_response *gb_http_response_borrowed(struct gb_http_conn *conn,
 
 /* ---- fields -------------------------------------------------------------------------------- */
 
-static void put(struct gb_http_response *response, struct gb_http_text text)
+/* Appends to the field buffer. The caller ensures that the text fits. */
+static void append_text(struct gb_http_response *response, struct gb_http_text text)
 {
     if (text.len > 0) {
         memcpy(response->fields + response->fields_len, text.at, text.len);
@@ -138,13 +142,13 @@ static void put(struct gb_http_response *response, struct gb_http_text text)
     }
 }
 
-static void put_line(struct gb_http_response *response, struct gb_http_text name,
-                     struct gb_http_text value)
+static void append_field(struct gb_http_response *response, struct gb_http_text name,
+                         struct gb_http_text value)
 {
-    put(response, name);
-    put(response, GB_HTTP_TEXT(": "));
-    put(response, value);
-    put(response, GB_HTTP_TEXT("\r\n"));
+    append_text(response, name);
+    append_text(response, GB_HTTP_TEXT(": "));
+    append_text(response, value);
+    append_text(response, GB_HTTP_TEXT("\r\n"));
 }
 
 void gb_http_add_line(struct gb_http_response *response, struct gb_http_text name,
@@ -156,7 +160,7 @@ void gb_http_add_line(struct gb_http_response *response, struct gb_http_text nam
     }
     response->has_date |= gb_http_text_same_name(name, GB_HTTP_TEXT("Date"));
     response->has_cors |= gb_http_text_same_name(name, GB_HTTP_TEXT("Access-Control-Allow-Origin"));
-    put_line(response, name, value);
+    append_field(response, name, value);
 }
 
 void gb_http_add_field(struct gb_http_response *response, const char *name, const char *value)
@@ -167,6 +171,7 @@ void gb_http_add_field(struct gb_http_response *response, const char *name, cons
     }
 }
 
+/* Formats `value` in decimal at the end of `digits`, and returns the part used. */
 static struct gb_http_text format_number(uint64_t value, char digits[NUMBER_MAX])
 {
     size_t at = NUMBER_MAX;
@@ -191,18 +196,20 @@ void gb_http_add_date(struct gb_http_response *response, const char *name, int64
 
 /* ---- the head ------------------------------------------------------------------------------ */
 
+/* Appends the status line, the fields and the empty line to the connection's output. */
 static void queue_head(struct gb_http_conn *conn, int status,
                        const struct gb_http_response *response)
 {
     char line[64] = "HTTP/1.1 ";
     char digits[NUMBER_MAX];
     const struct gb_http_text parts[] = {format_number((unsigned)status, digits), GB_HTTP_TEXT(" "),
-                                         reason_of(status), GB_HTTP_TEXT("\r\n")};
+                                         reason_phrase(status), GB_HTTP_TEXT("\r\n")};
     size_t len = strlen(line);
     for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
         memcpy(line + len, parts[i].at, parts[i].len);
         len += parts[i].len;
     }
+    /* Skip the start of the line if gb_http_response_probe has sent it. */
     size_t sent = conn->request.output.sent_early;
     conn->request.output.sent_early = 0;
     gb_conn_append(conn->socket, line + sent, len - sent);
@@ -215,13 +222,14 @@ static bool is_1_0(const struct gb_http_request *request)
     return request->head != NULL && request->head->is_1_0;
 }
 
-static void put_date(struct gb_http_response *response, int64_t now_s)
+/* Appends the Date field. The text is formatted only once per second. */
+static void append_date(struct gb_http_response *response, int64_t now_s)
 {
     if (response->date[0] == '\0' || response->date_s != now_s) {
         response->date_s = now_s;
         (void)gb_http_date_write(now_s, response->date);
     }
-    put_line(response, GB_HTTP_TEXT("Date"), gb_http_text_of(response->date));
+    append_field(response, GB_HTTP_TEXT("Date"), gb_http_text_of(response->date));
 }
 
 void gb_http_response_send(struct gb_http_conn *conn, int status, struct gb_http_response *response)
@@ -231,21 +239,24 @@ void gb_http_response_send(struct gb_http_conn *conn, int status, struct gb_http
     bool has_body = request->method != GB_HTTP_HEAD && status != 204 && status != 304;
     char digits[NUMBER_MAX];
     if (!response->has_date) {
-        put_date(response, conn->http->loop->wall_ms / 1000);
+        append_date(response, conn->http->loop->wall_ms / 1000);
     }
+    /* Choose the framing. HTTP/1.0 has no chunks, so there a body of unknown length ends when the
+     * connection closes. */
     if (response->length != GB_HTTP_LENGTH_UNKNOWN && status != 204) {
-        put_line(response, GB_HTTP_TEXT("Content-Length"), format_number(response->length, digits));
+        append_field(response, GB_HTTP_TEXT("Content-Length"),
+                     format_number(response->length, digits));
     } else if (has_body && is_1_0(request)) {
         output->framing = GB_HTTP_FRAMING_CLOSE;
         output->closes = true;
     } else if (has_body) {
         output->framing = GB_HTTP_FRAMING_CHUNKS;
-        put(response, GB_HTTP_TEXT("Transfer-Encoding: chunked\r\n"));
+        append_text(response, GB_HTTP_TEXT("Transfer-Encoding: chunked\r\n"));
     }
     if (output->closes) {
-        put(response, GB_HTTP_TEXT("Connection: close\r\n"));
+        append_text(response, GB_HTTP_TEXT("Connection: close\r\n"));
     } else if (is_1_0(request)) {
-        put(response, GB_HTTP_TEXT("Connection: Keep-Alive\r\n"));
+        append_text(response, GB_HTTP_TEXT("Connection: Keep-Alive\r\n"));
     }
     queue_head(conn, status, response);
     if (has_body) {
@@ -273,11 +284,11 @@ void gb_http_response_probe(struct gb_http_conn *conn)
 
 /* ---- the body ------------------------------------------------------------------------------ */
 
-size_t gb_http_response_room(const struct gb_http_conn *conn, size_t most)
+size_t gb_http_response_room(const struct gb_http_conn *conn, size_t max_len)
 {
-    uint64_t share = gb_limits_spare(conn->http->loop->limits, GB_LIMITS_FOR_SPEED) / SPARE_SHARE;
+    uint64_t share = gb_limits_spare(conn->http->loop->limits, GB_LIMITS_FOR_SPEED) / SPARE_DIVISOR;
     return gb_conn_is_blocked(conn->socket) ? 0
-                                            : gb_min(most, gb_max(share, GB_LIMITS_LEAST_BYTES));
+                                            : gb_min(max_len, gb_max(share, GB_LIMITS_LEAST_BYTES));
 }
 
 void gb_http_response_write(struct gb_http_conn *conn, const void *data, size_t len)
@@ -293,10 +304,12 @@ void gb_http_response_write(struct gb_http_conn *conn, const void *data, size_t 
         parts[2].iov_len = 2;
     }
     conn->request.bytes_out += len;
-    size_t taken = len > GB_HTTP_COPY_BYTES ? gb_conn_write(conn->socket, parts, 3) : 0;
+    /* Try to write a long part without copying it. Then append a copy of everything not yet
+     * written, which is all of a short part. */
+    size_t written = len > GB_HTTP_COPY_BYTES ? gb_conn_write(conn->socket, parts, 3) : 0;
     for (size_t i = 0; i < 3; i++) {
-        size_t skip = gb_min(taken, parts[i].iov_len);
-        taken -= skip;
+        size_t skip = gb_min(written, parts[i].iov_len);
+        written -= skip;
         if (skip < parts[i].iov_len) {
             gb_conn_append(conn->socket, (char *)parts[i].iov_base + skip, parts[i].iov_len - skip);
         }

@@ -1,8 +1,10 @@
 /*
- * The state of a request's transfers to and from the store. The object layer works on it. It is
- * declared here because a request embeds it, which saves three allocations for each request.
+ * The state of a request's transfers to and from the store: the lookup of an object, the body of a
+ * GET, and the upload of a PUT. The object layer implements them (http_lookup.c, http_body.c and
+ * http_upload.c). They are declared in this layer because struct gb_http_request embeds them, which
+ * saves three allocations per request.
  *
- * Threads: the loop's.
+ * Threads: only the thread of the connection's loop.
  */
 #ifndef GB_SERVER_HTTP_TRANSFER_H
 #define GB_SERVER_HTTP_TRANSFER_H
@@ -12,114 +14,124 @@
 #include "server/backend/feed.h"
 #include "server/origin/origin_keys.h"
 
-#define GB_HTTP_ETAG_BYTES  208u   /* an origin may have long ones */
-#define GB_HTTP_BLOCK_BYTES 65536u /* what a client that keeps up takes within hold_ms */
-#define GB_HTTP_COPY_BYTES  4096u  /* what is not longer is copied rather than held */
-#define GB_HTTP_AHEAD       3u     /* tail chunks of one body in the reader's buffers */
-#define GB_HTTP_HELD_MAX    6u     /* chunks of one body in all */
+#define GB_HTTP_ETAG_BYTES  208u   /* an origin's entity tags may be long */
+#define GB_HTTP_BLOCK_BYTES 65536u /* a client is slow if it receives less within hold_ms */
+#define GB_HTTP_COPY_BYTES  4096u  /* data up to this size is copied rather than held */
+#define GB_HTTP_AHEAD       3u     /* tail chunks of one body in the reader's buffers at once */
+#define GB_HTTP_HELD_MAX    6u     /* chunks of one body that may wait to be sent */
 
 struct gb_http_hot_slot;
 
-/* A stretch of bytes that have come and have not gone. */
+/* A piece of a value that has been read but not yet sent. Its bytes are either held in the reader's
+ * memory or copied. */
 struct gb_http_chunk {
     const unsigned char *data;
     size_t len;
     uint64_t offset;
-    uint64_t hold; /* of the reader's, if `copy` is NULL */
+    uint64_t hold; /* the handle for goblin_release, if `copy` is NULL */
     unsigned char *copy;
-    size_t charge;
+    size_t charge; /* the bytes that `copy` takes from the network budget */
 };
 
-/* The bytes of an object on their way out, one range after another. */
+/* A response body that is read from the store and sent, one range after another. */
 struct gb_http_body {
-    struct goblin_slice key;      /* the request's, or a page's */
+    struct goblin_slice key;      /* the request's key, or that of a page */
     struct gb_http_range *ranges; /* owned */
     size_t range_count;
-    size_t range;     /* which one is being sent */
-    uint64_t at;      /* next byte of it that the reader has to bring */
-    uint64_t gone;    /* next byte of it that goes out */
-    uint64_t version; /* of the object; another one ends the response */
+    size_t range;     /* index of the range that is being sent */
+    uint64_t at;      /* offset in the value of the next byte to read */
+    uint64_t gone;    /* offset in the value of the next byte to send */
+    uint64_t version; /* of the object; reading any other version ends the response */
     uint64_t size;
-    uint64_t window; /* read per request, for a client that was slow; 0: all */
-    bool multipart;
-    char type[256]; /* of every part */
+    uint64_t window; /* length limit of the next read, once the client was slow; 0: none */
+    bool multipart;  /* there are several ranges, which are sent as multipart/byteranges */
+    char type[256];  /* the Content-Type of every part */
     char boundary[40];
-    char text[512]; /* a part's head, or the end */
+    char text[512]; /* the unsent header of a part, or the closing boundary */
     size_t text_len;
 
-    struct gb_http_chunk chunks[GB_HTTP_HELD_MAX]; /* a ring */
+    /* A ring buffer of `count` chunks, from `first`. */
+    struct gb_http_chunk chunks[GB_HTTP_HELD_MAX];
     size_t first;
     size_t count;
     struct goblin_request request;
-    struct goblin_request *active; /* what brings bytes: this one, the look's, or none */
-    struct goblin_pin *pin;        /* of the value, from its first chunk on */
-    struct gb_waiter waiter;       /* in the request line */
+    struct goblin_request *active; /* the pending read: `request`, lookup.request or NULL */
+    struct goblin_pin *pin;  /* keeps the value readable, from its first chunk on; may be NULL */
+    struct gb_waiter waiter; /* for the loop's reader_queue or reread_queue */
+    /* Fires every hold_ms while chunks are held, to check that the client keeps up. */
     struct gb_deadline hold;
-    uint64_t seen_gone; /* when `hold` was armed */
-    int64_t seen_acked; /* when the client was last asked whether it keeps up */
+    uint64_t seen_gone; /* send_offset when hold_timer was armed */
+    int64_t seen_acked; /* the last result of gb_conn_delivered */
 
-    struct gb_http_hot_slot *hot; /* whose copy is being sent; NULL: none */
+    struct gb_http_hot_slot *hot; /* the memory file that is being sent; NULL: none */
+    /* The error that ended reading, or 0; -ESTALE: the object changed or vanished. */
     int fault;
-    unsigned tries;
-    bool parking;   /* `active` was cancelled: it is to be read again later */
-    bool waiting;   /* in the request line */
-    bool rereading; /* `request` counts among the loop's reads for slow clients */
+    unsigned tries; /* how often a GET has started over after -ESTALE */
+    bool parking; /* `active` was stopped on purpose: ignore its result, and read the rest later */
+    bool waiting; /* `waiter` is queued */
+    bool rereading; /* `request` counts against the limit of gb_loop_begin_reread */
     bool from_disk;
-    bool fixed; /* all of it is one chunk in RAM, which stays where it is until the end */
+    /* The whole body is one resident chunk. It is held until it has been sent, even for a slow
+     * client. */
+    bool fixed;
 };
 
-/* An object as it was found: what conditions are judged by and answers tell of. */
+/* The description of an object, from which preconditions are evaluated and response headers
+ * built. */
 struct gb_http_object {
     struct goblin_info info;
     char etag[GB_HTTP_ETAG_BYTES];
     int64_t modified_ms; /* -1: unknown */
-    unsigned char *meta; /* meta_len of info */
-    int status;          /* 200, unless an origin said otherwise */
+    unsigned char *meta; /* an owned copy of the metadata, of info.meta_len bytes */
+    int status;          /* 200, or the status of a cached response from an origin */
+    /* Locates the pages of an object that is cached in pages; otherwise its id is 0. */
     struct gb_origin_record record;
-    bool is_origins;
+    bool is_origins; /* the object is a cached response from an origin */
 };
 
-/* A look at an object without its bytes, or with its first ones. */
+/* A lookup of the request's key: a read of the object's metadata, and optionally of its value. */
 struct gb_http_look {
     struct goblin_request request;
     struct gb_waiter waiter;
     struct gb_http_object object;
-    int result; /* once it is over: GOBLIN_OK, GOBLIN_MISS or a fault */
+    int result; /* valid when `done`: GOBLIN_OK, GOBLIN_MISS or an error */
     bool begun;
     bool over;
-    bool reading; /* the request is the reader's */
-    bool body;    /* the body is to be had with it: its first chunk is the body's */
+    bool reading; /* `request` is pending in the reader; this may outlast `done` */
+    bool body;    /* the same read also delivers the value to gb_http_body */
     bool from_disk;
 };
 
+/* The state of an upload's stream into the store. */
 enum gb_http_stream {
-    GB_HTTP_STREAM_NONE, /* all that has come is gathered */
+    GB_HTTP_STREAM_NONE, /* no stream so far: all received bytes are in one buffer */
     GB_HTTP_STREAM_OPEN,
-    GB_HTTP_STREAM_OVER, /* committed, failed, or given up */
+    GB_HTTP_STREAM_OVER, /* committed, failed or aborted */
 };
 
-/* The body of a PUT, and what becomes of it; of a DELETE, the change. */
+/* The state of a PUT, from its headers to its result. A DELETE uses it too, without a body. */
 struct gb_http_upload {
     struct goblin_put_options options;
     struct gb_change change;
-    struct gb_origin_cutoff cutoff; /* of a DELETE */
+    struct gb_origin_cutoff cutoff; /* for a DELETE, which purges the fills of its key */
     struct gb_stream stream;
     struct gb_feed feed;
-    unsigned char *meta; /* owned; options.meta */
-    uint64_t length;     /* announced, or GOBLIN_SIZE_UNKNOWN */
+    unsigned char *meta; /* owned; options.meta points here */
+    uint64_t length;     /* the Content-Length, or GOBLIN_SIZE_UNKNOWN */
+    /* Body bytes that were buffered, and those that were dropped after a failure. */
     uint64_t received;
     uint64_t discarded;
-    uint64_t version; /* of what was stored */
-    int result;       /* once it is decided */
+    uint64_t version; /* the version of the stored object */
+    int result;       /* valid when `has_result` */
     enum gb_http_stream state;
-    bool prepared; /* the head was found good */
-    bool judged;   /* and its conditions hold */
-    bool ready;    /* the body may come */
-    bool busy;     /* something of this is in use by the backend */
-    bool decided;  /* what still comes is thrown away */
-    bool opened;   /* the stream's begin has come back */
+    bool prepared; /* the headers have been parsed */
+    bool judged;   /* the preconditions have been evaluated */
+    bool ready;    /* the body may be received */
+    bool busy;     /* a backend operation is pending, and uses this struct */
+    bool decided;  /* the outcome is known; any further body bytes are discarded */
+    bool opened;   /* gb_backend_stream_begin has completed */
     bool committing;
-    bool existed;
+    bool existed; /* the key existed just before the write, so the status is 204 rather than 201 */
 };
 
 #endif
