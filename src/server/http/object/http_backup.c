@@ -1,10 +1,11 @@
 /*
- * Backing up and restoring the store of a standalone server.
+ * Backs up and restores the store of a standalone server.
  *
  *     GET /?backup                the backup, as one chunked response
  *     PUT /?restore[&overwrite]   the body is a backup
  *
- * Workers make or apply one page at a time, so a slow client occupies no thread.
+ * Workers produce or apply the backup stream one page (up to about 1 MiB) at a time. The loop moves
+ * the page to or from the socket between those jobs, so a slow client occupies no thread.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -16,25 +17,28 @@
 #include "server/http/object/http_object.h"
 
 #define BLOCK_BYTES (64 * GB_KIB)
-#define PAGES_HELD  4u /* about so many buffers of a page's size are in use */
+#define PAGES_HELD  4u /* approximate number of page-sized buffers in use, for the budget */
 
-/* A worker's while `running`, else the loop's. */
+/* The state of a backup or restore. A worker owns it while `running`, and the loop otherwise. */
 struct gb_http_backup {
     struct gb_job job;
     struct gb_http_conn *conn;
     size_t page_bytes;
     uint64_t charge;
     bool running;
-    bool ended; /* the last page is made, or the body has ended */
+    bool ended; /* the last page has been produced, or the request body has ended */
     int result;
     struct goblin_error error;
 
+    /* For a backup: the source of pages, and the remainder of the current page. */
     struct gb_dump *dump;
     struct gb_inbuf unsent;
 
+    /* For a restore. `received` collects body bytes for the next job, and `body_begun` is set once
+     * the client may send the body. */
     struct gb_restore restore;
     struct gb_outbuf received;
-    bool begun;
+    bool body_begun;
 };
 
 static bool query_is(const struct gb_http_request *request, const char *query)
@@ -67,7 +71,7 @@ void gb_http_backup_clean(struct gb_http_conn *conn)
     conn->request.backup = NULL;
 }
 
-static void done(struct gb_job *job)
+static void on_job_done(struct gb_job *job)
 {
     struct gb_http_backup *backup = (struct gb_http_backup *)(void *)job;
     struct gb_http_conn *conn = backup->conn;
@@ -75,12 +79,13 @@ static void done(struct gb_job *job)
     gb_http_end_operation(conn);
 }
 
-static void submit(struct gb_http_backup *backup, void (*run)(struct gb_job *job))
+/* Passes `run` to a worker, and suspends the request until the job has finished. */
+static void submit_job(struct gb_http_backup *backup, void (*run)(struct gb_job *job))
 {
     struct gb_loop *loop = backup->conn->http->loop;
     backup->running = true;
     backup->job.run = run;
-    backup->job.done = done;
+    backup->job.done = on_job_done;
     gb_http_ref(backup->conn);
     gb_work_submit(loop->work, loop, &backup->job);
     gb_http_suspend(backup->conn);
@@ -88,6 +93,7 @@ static void submit(struct gb_http_backup *backup, void (*run)(struct gb_job *job
 
 /* ---- backup -------------------------------------------------------------------------------- */
 
+/* Produces the next page of the backup. Runs on a worker. */
 static void make_page(struct gb_job *job)
 {
     struct gb_http_backup *backup = (struct gb_http_backup *)(void *)job;
@@ -100,7 +106,9 @@ static void make_page(struct gb_job *job)
     backup->ended = page.next == 0;
 }
 
-static bool produce(struct gb_http_conn *conn)
+/* The producer of the backup's body: sends the current page, then requests the next. The status has
+ * already been sent, so an error can only abort the connection. */
+static bool produce_backup(struct gb_http_conn *conn)
 {
     struct gb_http_backup *backup = conn->request.backup;
     if (backup->running) {
@@ -120,21 +128,22 @@ static bool produce(struct gb_http_conn *conn)
     if (backup->ended) {
         return true;
     }
-    submit(backup, make_page);
+    submit_job(backup, make_page);
     return false;
 }
 
-static enum gb_http_outcome answer_backup(struct gb_http_backup *backup)
+/* Produces the first page before responding, so that an early error gets an error status. */
+static enum gb_http_outcome step_backup(struct gb_http_backup *backup)
 {
     if (backup->result < 0) {
         return gb_http_respond_read_error(backup->conn, backup->result);
     }
     if (backup->dump == NULL) {
-        submit(backup, make_page);
+        submit_job(backup, make_page);
         return GB_HTTP_PENDING;
     }
     struct gb_http_response *response =
-        gb_http_response_produced(backup->conn, GB_HTTP_LENGTH_UNKNOWN, produce);
+        gb_http_response_produced(backup->conn, GB_HTTP_LENGTH_UNKNOWN, produce_backup);
     gb_http_add_field(response, "Content-Type", "application/octet-stream");
     gb_http_add_field(response, "Cache-Control", "no-store");
     return gb_http_respond(backup->conn, 200, response);
@@ -142,6 +151,8 @@ static enum gb_http_outcome answer_backup(struct gb_http_backup *backup)
 
 /* ---- restore ------------------------------------------------------------------------------- */
 
+/* Prepares the restore; any query other than plain "restore" permits overwriting. Runs on a
+ * worker. */
 static void begin_restore(struct gb_job *job)
 {
     struct gb_http_backup *backup = (struct gb_http_backup *)(void *)job;
@@ -149,6 +160,8 @@ static void begin_restore(struct gb_job *job)
                                      !query_is(&backup->conn->request, "restore"), &backup->error);
 }
 
+/* Applies the collected bytes to the store, and finishes the restore if the body has ended. Runs on
+ * a worker. */
 static void apply_received(struct gb_job *job)
 {
     struct gb_http_backup *backup = (struct gb_http_backup *)(void *)job;
@@ -159,36 +172,41 @@ static void apply_received(struct gb_job *job)
         rc == 0 && backup->ended ? gb_restore_finish(&backup->restore, NULL, &backup->error) : rc;
 }
 
-static enum gb_http_outcome answer_restore(struct gb_http_backup *backup)
+static enum gb_http_outcome respond_restore(struct gb_http_backup *backup)
 {
     int rc = backup->result;
     if (rc >= 0) {
         return gb_http_respond(backup->conn, 204, gb_http_response_empty(backup->conn));
     }
-    bool is_bad =
+    bool is_invalid =
         rc == GOBLIN_ENOTSTORE || rc == GOBLIN_EFORMAT || rc == GOBLIN_ECORRUPT || rc == -ENODATA;
     bool is_full = rc == -ENOSPC || rc == -EDQUOT || rc == GOBLIN_ETOOBIG;
-    int status = is_bad ? 422 : is_full ? 507 : rc == -EEXIST ? 409 : 500;
+    int status = is_invalid ? 422 : is_full ? 507 : rc == -EEXIST ? 409 : 500;
     return gb_http_respond_text(backup->conn, status,
                                 backup->error.text[0] != '\0' ? backup->error.text
                                                               : goblin_strerror(rc));
 }
 
-/* The first call has only the head; after the last bytes of the body comes one without any. The
- * rest of a body that has failed is dropped, because many clients read only after sending it. */
-static enum gb_http_outcome take_body(struct gb_http_backup *backup, struct gb_http_input *input)
+/* The step of a restore. The session calls it without input before the body, then with each piece
+ * of the body, and then again without input (http_session.h). */
+static enum gb_http_outcome step_restore(struct gb_http_backup *backup, struct gb_http_input *input)
 {
     if (backup->job.run == NULL) {
-        submit(backup, begin_restore);
+        /* First call: no job has run yet. */
+        submit_job(backup, begin_restore);
     } else if (input->len == 0 && (backup->result < 0 || backup->ended)) {
-        return answer_restore(backup);
-    } else if (!backup->begun) {
-        backup->begun = true;
+        return respond_restore(backup);
+    } else if (!backup->body_begun) {
+        /* The restore is prepared. Returning without suspending lets the body start. */
+        backup->body_begun = true;
     } else if (backup->result < 0) {
+        /* Discard the rest of the body after an error, because many clients read the response only
+         * after they have sent everything. */
         input->len = 0;
     } else if (input->len == 0 || backup->received.len >= backup->page_bytes) {
+        /* A page is full, or the body has ended. Any input is offered again after the job. */
         backup->ended = input->len == 0;
-        submit(backup, apply_received);
+        submit_job(backup, apply_received);
     } else {
         gb_codec_put_raw(&backup->received, (struct goblin_slice){input->data, input->len});
         backup->result = backup->received.failed ? -ENOMEM : 0;
@@ -199,7 +217,9 @@ static enum gb_http_outcome take_body(struct gb_http_backup *backup, struct gb_h
 
 /* ---- the route ----------------------------------------------------------------------------- */
 
-static int create(struct gb_http_conn *conn)
+/* Allocates the request's backup state, and charges its buffers to the network budget. Returns 0 or
+ * -ENOMEM. */
+static int create_state(struct gb_http_conn *conn)
 {
     struct gb_limits *limits = conn->http->loop->limits;
     size_t page_bytes = gb_min(GB_MIB, limits->set.network_bytes / 32);
@@ -222,7 +242,7 @@ enum gb_http_outcome gb_http_backup_route(struct gb_http_conn *conn, struct gb_h
         return gb_http_respond_text(
             conn, 400, "this is a cluster node: use goblin cluster backup and restore");
     }
-    if (conn->request.backup == NULL && create(conn) < 0) {
+    if (conn->request.backup == NULL && create_state(conn) < 0) {
         return gb_http_respond_error(conn, -ENOMEM);
     }
     struct gb_http_backup *backup = conn->request.backup;
@@ -230,5 +250,5 @@ enum gb_http_outcome gb_http_backup_route(struct gb_http_conn *conn, struct gb_h
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
     }
-    return conn->request.method == GB_HTTP_PUT ? take_body(backup, input) : answer_backup(backup);
+    return conn->request.method == GB_HTTP_PUT ? step_restore(backup, input) : step_backup(backup);
 }

@@ -1,12 +1,22 @@
 /*
- * An object's bytes, or parts of it, as the client takes them.
+ * Sends an object's value, or ranges of it, as a response body at the client's pace.
  *
- * The reader brings chunks, which are held where they are until the socket has taken them.
- * A client that takes nothing for limits.hold_ms must not keep them: what
- * it has not taken is dropped, unless it is short, and read again in small windows when it takes
- * more. On a wary loop (loop.h) that happens as soon as its socket is full. A pin keeps the value
- * readable whatever becomes of its key; if the pin has lost it, the connection is closed: half of
- * one and half of another is no answer.
+ * Problem: The body is sent directly from the reader's memory, to avoid a copy. All connections of
+ * the loop share that memory, so a slow client must not occupy it for long. The key may also be
+ * overwritten before the response is complete.
+ *
+ * Method: The reader delivers chunks, which are held in a ring until the socket has accepted them.
+ * A timer checks every limits.hold_ms that the client makes progress. If it does not, the body is
+ * *parked*: the read is cancelled and the unsent chunks are dropped, except for a short first one,
+ * which is copied. While the loop has slow clients (loop.h), that happens as soon as the socket is
+ * full. When the client accepts data again, the rest is reread in windows that start small and
+ * double. A pin keeps the value readable for those reads, whatever happens to its key. A hot object
+ * bypasses all this, and is sent from a memory file (http_hot.h).
+ *
+ * Invariants: The ring holds the bytes from send_offset to read_offset, in order. At most one read
+ * is pending. All bytes of a response come from one version of the object. If that version can no
+ * longer be read, even through the pin, the connection is closed unless the origin can supply the
+ * remainder.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -24,8 +34,9 @@
 #include "server/http/object/http_object.h"
 #include "server/loop/context.h"
 
-#define WINDOW_LEAST (64 * GB_KIB)
-#define WINDOW_MOST  (8 * GB_MIB)
+/* The initial and the maximum length of a reread for a slow client. */
+#define WINDOW_MIN (64 * GB_KIB)
+#define WINDOW_MAX (8 * GB_MIB)
 
 static struct gb_http_conn *conn_of(struct gb_http_body *body)
 {
@@ -40,9 +51,10 @@ static uint64_t range_end(const struct gb_http_body *body)
     return body->ranges[body->range].first + body->ranges[body->range].len;
 }
 
-/* ---- parts --------------------------------------------------------------------------------- */
+/* ---- multipart framing ---------------------------------------------------------------------- */
 
-static void put_part_head(struct gb_http_body *body)
+/* Formats the boundary and headers that precede the current range into body->text. */
+static void format_part_header(struct gb_http_body *body)
 {
     const struct gb_http_range *range = &body->ranges[body->range];
     int len = snprintf(body->text, sizeof(body->text),
@@ -54,7 +66,8 @@ static void put_part_head(struct gb_http_body *body)
     body->text_len = (size_t)len;
 }
 
-static void put_end(struct gb_http_body *body)
+/* Formats the closing boundary into body->text. */
+static void format_closing_boundary(struct gb_http_body *body)
 {
     int len = snprintf(body->text, sizeof(body->text), "\r\n--%s--\r\n", body->boundary);
     body->text_len = (size_t)len;
@@ -64,33 +77,36 @@ static void begin_range(struct gb_http_body *body)
 {
     body->at = body->gone = body->ranges[body->range].first;
     if (body->multipart) {
-        put_part_head(body);
+        format_part_header(body);
     }
 }
 
+/* Measures the multipart framing by formatting it, and then restores the state for the first
+ * range. */
 uint64_t gb_http_body_length(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
-    uint64_t sum = 0;
+    uint64_t total = 0;
     for (body->range = 0; body->range < body->range_count; body->range++) {
-        sum += body->ranges[body->range].len;
+        total += body->ranges[body->range].len;
         if (body->multipart) {
-            put_part_head(body);
-            sum += body->text_len;
+            format_part_header(body);
+            total += body->text_len;
         }
     }
     if (body->multipart) {
-        put_end(body);
-        sum += body->text_len;
+        format_closing_boundary(body);
+        total += body->text_len;
     }
     body->range = 0;
     if (body->multipart) {
-        put_part_head(body);
+        format_part_header(body);
     }
-    return sum;
+    return total;
 }
 
-static void name_boundary(struct gb_http_conn *conn)
+/* Generates a random multipart boundary. */
+static void generate_boundary(struct gb_http_conn *conn)
 {
     uint64_t state = gb_clock_ns() ^ conn->request.body.version;
     uint64_t a = gb_rng_split(&state) ^ (uintptr_t)conn;
@@ -101,6 +117,7 @@ static void name_boundary(struct gb_http_conn *conn)
 
 /* ---- chunks -------------------------------------------------------------------------------- */
 
+/* Frees a chunk's copy, or returns its held memory to the reader. */
 static void free_chunk(struct gb_http_conn *conn, struct gb_http_chunk *chunk)
 {
     struct gb_loop *loop = conn->http->loop;
@@ -122,15 +139,19 @@ static void drop_first(struct gb_http_conn *conn)
     free_chunk(conn, &chunk);
 }
 
+/* Appends the reader's chunk to the ring, which must have a free slot, and returns the new
+ * entry. */
 static struct gb_http_chunk *add_chunk(struct gb_http_body *body, const struct goblin_chunk *chunk)
 {
-    struct gb_http_chunk *at = &body->chunks[(body->first + body->count) % GB_HTTP_HELD_MAX];
-    *at = (struct gb_http_chunk){
+    struct gb_http_chunk *entry = &body->chunks[(body->first + body->count) % GB_HTTP_HELD_MAX];
+    *entry = (struct gb_http_chunk){
         .data = chunk->data, .len = chunk->len, .offset = chunk->offset, .hold = chunk->hold};
     body->count++;
-    return at;
+    return entry;
 }
 
+/* Makes `chunk` point to a private copy of its first `len` bytes. Returns false if memory is short.
+ * Does not release the reader's hold. */
 static bool copy_chunk(struct gb_loop *loop, struct gb_http_chunk *chunk, size_t len)
 {
     if (!gb_limits_take_spare(loop->limits, len, GB_LIMITS_FOR_COPY)) {
@@ -148,6 +169,8 @@ static bool copy_chunk(struct gb_loop *loop, struct gb_http_chunk *chunk, size_t
     return true;
 }
 
+/* Replaces the first chunk with a copy, and releases its hold. Returns whether the chunk is now a
+ * copy. */
 static bool copy_first(struct gb_http_conn *conn)
 {
     struct gb_http_chunk *first = &conn->request.body.chunks[conn->request.body.first];
@@ -159,8 +182,9 @@ static bool copy_first(struct gb_http_conn *conn)
     return first->copy != NULL;
 }
 
-/* The client was too slow: nothing of it stays in the reader's buffers. */
-static void park(struct gb_http_conn *conn)
+/* Releases all of the reader's memory that a slow client occupies. The dropped bytes are read again
+ * when the client accepts more. The ring must not be empty. */
+static void park_body(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
     struct gb_loop *loop = conn->http->loop;
@@ -168,15 +192,16 @@ static void park(struct gb_http_conn *conn)
         body->parking = true;
         goblin_cancel(loop->reader, body->active);
     }
-    uint64_t kept = body->gone;
+    /* Keep the first chunk if it is a copy, or is short enough to become one. Drop all others. */
+    uint64_t kept_end = body->gone;
     struct gb_http_chunk *first = &body->chunks[body->first];
     if (first->copy == NULL && first->len <= GB_LIMITS_LEAST_BYTES) {
         (void)copy_first(conn);
         gb_metrics_add(loop->metrics, GB_METRICS_holds_copied, first->copy != NULL);
     }
-    size_t keep = first->copy != NULL ? 1 : 0;
-    kept += keep == 1 ? first->len : 0;
-    while (body->count > keep) {
+    size_t keep_count = first->copy != NULL ? 1 : 0;
+    kept_end += keep_count == 1 ? first->len : 0;
+    while (body->count > keep_count) {
         struct gb_http_chunk *last =
             &body->chunks[(body->first + body->count - 1) % GB_HTTP_HELD_MAX];
         body->count--;
@@ -184,11 +209,13 @@ static void park(struct gb_http_conn *conn)
         gb_metrics_add(loop->metrics, GB_METRICS_holds_dropped, 1);
     }
     gb_loop_touch_reader(loop);
-    body->at = kept;
-    body->window = WINDOW_LEAST;
+    body->at = kept_end;
+    body->window = WINDOW_MIN;
 }
 
-static bool keeps_up(struct gb_http_conn *conn)
+/* Returns whether the client has made progress since the last check: the socket has accepted more
+ * bytes, or at least GB_HTTP_BLOCK_BYTES of its backlog have reached the client. */
+static bool client_keeps_up(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
     if (body->gone != body->seen_gone) {
@@ -196,12 +223,13 @@ static bool keeps_up(struct gb_http_conn *conn)
         return true;
     }
     int64_t acked = gb_conn_delivered(conn->socket);
-    bool moves = acked - body->seen_acked >= GB_HTTP_BLOCK_BYTES;
+    bool progressed = acked - body->seen_acked >= GB_HTTP_BLOCK_BYTES;
     body->seen_acked = acked;
-    return moves;
+    return progressed;
 }
 
-static void hold_fired(struct gb_deadline *deadline)
+/* Checks on a client whose chunks have been held for hold_ms, and parks its body if it is slow. */
+static void on_hold_timer(struct gb_deadline *deadline)
 {
     struct gb_http_body *body =
         (struct gb_http_body *)(void *)((char *)deadline - offsetof(struct gb_http_body, hold));
@@ -211,14 +239,15 @@ static void hold_fired(struct gb_deadline *deadline)
         return;
     }
     if (body->count == 0) {
+        /* Nothing is held, but a client that was parked and still blocks counts as slow. */
         if (body->window > 0 && gb_conn_is_blocked(conn->socket)) {
             gb_loop_note_slow(loop);
         }
-    } else if (keeps_up(conn)) {
+    } else if (client_keeps_up(conn)) {
         gb_loop_arm(loop, &body->hold, loop->now_ms + loop->limits->set.hold_ms);
     } else {
         gb_loop_note_slow(loop);
-        park(conn);
+        park_body(conn);
     }
 }
 
@@ -236,14 +265,17 @@ int gb_http_body_chunk(void *arg, const struct goblin_chunk *chunk)
         body->fault = -ESTALE;
         return GOBLIN_CHUNK_STOP;
     }
-    bool only = chunk->last && !body->multipart;
-    body->fixed = only && chunk->resident && body->pin == NULL && body->count == 0;
-    bool all = body->fixed || (only && chunk->len <= GB_HTTP_COPY_BYTES);
-    if (body->pin == NULL && !all && goblin_pin(loop->reader, body->active, &body->pin) < 0) {
-        body->pin = NULL; /* read again by key, which does unless the value changes */
+    /* Pin the value unless no reread can be needed. That is so if this chunk ends the body and will
+     * be either held until it is sent or copied. */
+    bool ends_body = chunk->last && !body->multipart;
+    body->fixed = ends_body && chunk->resident && body->pin == NULL && body->count == 0;
+    bool never_reread = body->fixed || (ends_body && chunk->len <= GB_HTTP_COPY_BYTES);
+    if (body->pin == NULL && !never_reread &&
+        goblin_pin(loop->reader, body->active, &body->pin) < 0) {
+        body->pin = NULL; /* reread by key, which works unless the value changes */
     }
     if (body->count == GB_HTTP_HELD_MAX) {
-        body->parking = true; /* read on when these have gone */
+        body->parking = true; /* the ring is full: read again once it is empty */
         return GOBLIN_CHUNK_STOP;
     }
     body->at = chunk->offset + chunk->len;
@@ -252,19 +284,21 @@ int gb_http_body_chunk(void *arg, const struct goblin_chunk *chunk)
     if (chunk->len == 0) {
         return GOBLIN_CHUNK_DONE;
     }
-    struct gb_http_chunk *at = add_chunk(body, chunk);
-    if (chunk->len <= GB_HTTP_COPY_BYTES && copy_chunk(loop, at, chunk->len)) {
+    /* Copy a short chunk. Hold any other, and start watching the client's progress. */
+    struct gb_http_chunk *entry = add_chunk(body, chunk);
+    if (chunk->len <= GB_HTTP_COPY_BYTES && copy_chunk(loop, entry, chunk->len)) {
         return GOBLIN_CHUNK_DONE;
     }
     if (!body->fixed && !gb_wheel_is_armed(&body->hold)) {
-        body->hold.fire = hold_fired;
+        body->hold.fire = on_hold_timer;
         body->seen_gone = body->gone;
         gb_loop_arm(loop, &body->hold, loop->now_ms + loop->limits->set.hold_ms);
     }
     return GOBLIN_CHUNK_HOLD;
 }
 
-/* For the look too, which has told of what it found. */
+/* Records a failed read in body->error. Also ends a lookup's read, after the lookup has reported
+ * its own result. */
 void gb_http_body_done(void *arg, int result, const struct goblin_info *info)
 {
     struct gb_http_conn *conn = arg;
@@ -275,6 +309,7 @@ void gb_http_body_done(void *arg, int result, const struct goblin_info *info)
         body->parking = false;
     } else if (result != GOBLIN_OK && body->fault == 0) {
         body->fault = result == GOBLIN_MISS ? -ESTALE : result;
+        /* Make the next GET verify this part of the value before it responds (suspects.h). */
         if (gb_backend_classify_read(result) != GB_READ_FAILURE_OTHER) {
             const struct goblin_slice key = {conn->request.key, conn->request.key_len};
             gb_suspects_add(conn->http->loop->context->suspects, key, body->at);
@@ -290,7 +325,7 @@ static void end_reread(struct gb_http_conn *conn)
     }
 }
 
-static void read_done(void *arg, int result, const struct goblin_info *info)
+static void on_read_done(void *arg, int result, const struct goblin_info *info)
 {
     struct gb_http_conn *conn = arg;
     gb_loop_request_ended(conn->http->loop);
@@ -299,11 +334,14 @@ static void read_done(void *arg, int result, const struct goblin_info *info)
     gb_http_end_operation(conn);
 }
 
-static void submit(struct gb_http_conn *conn)
+/* Starts a read from read_offset to the end of the current range, or queues the body to retry. Sets
+ * body->error on failure. */
+static void submit_read(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
     struct gb_loop *loop = conn->http->loop;
     uint64_t len = range_end(body) - body->at;
+    /* For a client that was slow, reread one window, subject to the loop's limit on rereads. */
     if (body->window > 0) {
         body->rereading = gb_loop_begin_reread(loop, &body->waiter);
         if (!body->rereading) {
@@ -312,7 +350,7 @@ static void submit(struct gb_http_conn *conn)
         }
         gb_metrics_add(loop->metrics, GB_METRICS_sends_resumed, 1);
         len = gb_min(len, body->window);
-        body->window = gb_min(body->window * 2, WINDOW_MOST);
+        body->window = gb_min(body->window * 2, WINDOW_MAX);
     }
     body->request = (struct goblin_request){
         .key = body->key,
@@ -321,7 +359,7 @@ static void submit(struct gb_http_conn *conn)
         .flags = GOBLIN_GET_LATER | (body->multipart ? (unsigned)GOBLIN_GET_PIN : 0),
         .ahead = GB_HTTP_AHEAD,
         .on_chunk = gb_http_body_chunk,
-        .on_done = read_done,
+        .on_done = on_read_done,
         .arg = conn,
     };
     body->active = &body->request;
@@ -332,6 +370,7 @@ static void submit(struct gb_http_conn *conn)
         gb_loop_touch_reader(loop);
         return;
     }
+    /* The read did not start. If the reader has no free request slot, wait for one. */
     body->active = NULL;
     end_reread(conn);
     gb_http_unref(conn);
@@ -344,13 +383,14 @@ static void submit(struct gb_http_conn *conn)
     body->fault = rc;
 }
 
-static void woken(struct gb_waiter *waiter)
+/* Retries a read that waited in one of the loop's queues. */
+static void on_woken(struct gb_waiter *waiter)
 {
     struct gb_http_body *body =
         (struct gb_http_body *)(void *)((char *)waiter - offsetof(struct gb_http_body, waiter));
     struct gb_http_conn *conn = conn_of(body);
     body->waiting = false;
-    submit(conn);
+    submit_read(conn);
     if (!body->waiting) {
         gb_http_resume(conn);
     }
@@ -361,7 +401,7 @@ void gb_http_body_read(struct gb_http_conn *conn)
     struct gb_http_body *body = &conn->request.body;
     if (body->active == NULL && !body->waiting && body->count == 0 && body->fault == 0 &&
         body->range < body->range_count && body->at < range_end(body)) {
-        submit(conn);
+        submit_read(conn);
     }
 }
 
@@ -379,19 +419,19 @@ int gb_http_body_init(struct gb_http_conn *conn, const struct gb_http_range *ran
     body->range_count = count;
     body->version = object->info.version;
     body->size = object->info.size;
-    body->waiter.wake = woken;
+    body->waiter.wake = on_woken;
     body->multipart = count > 1;
     if (body->multipart) {
         (void)snprintf(body->type, sizeof(body->type), "%s", type);
-        name_boundary(conn);
+        generate_boundary(conn);
     }
-    if (body->at == 0) { /* else the look has brought bytes of the only range already */
+    if (body->at == 0) { /* otherwise the lookup has already read part of the only range */
         begin_range(body);
     }
     return GOBLIN_OK;
 }
 
-/* ---- going out ----------------------------------------------------------------------------- */
+/* ---- sending -------------------------------------------------------------------------------- */
 
 void gb_http_body_use_hot_copy(struct gb_http_conn *conn)
 {
@@ -409,38 +449,43 @@ void gb_http_body_use_hot_copy(struct gb_http_conn *conn)
     }
 }
 
+/* Sends from the object's memory file with sendfile. Returns true when the range is complete. */
 static bool send_hot_copy(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
-    size_t taken =
+    size_t written =
         gb_conn_write_file(conn->socket, body->hot->fd, body->gone, range_end(body) - body->gone);
-    body->gone += taken;
-    conn->request.bytes_out += taken;
+    body->gone += written;
+    conn->request.bytes_out += written;
     return body->gone == range_end(body);
 }
 
-/* Returns how many bytes were taken. A short end is queued, so that a pipeline shares a write. */
+/* Passes chunks to the connection, and returns how many bytes it accepted. */
 static size_t write_chunks(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
     const struct gb_http_chunk *first = &body->chunks[body->first];
+    /* A chunked response needs framing. The short end of a body is queued rather than written, so
+     * that pipelined responses share one system call. */
     if (conn->request.output.framing == GB_HTTP_FRAMING_CHUNKS ||
         (!body->multipart && range_end(body) - body->gone <= GB_HTTP_COPY_BYTES)) {
         size_t len = gb_http_response_room(conn, first->len);
         gb_http_response_write(conn, first->data, len);
         return len;
     }
+    /* Otherwise write all chunks in one call, without a copy. */
     struct iovec parts[GB_HTTP_HELD_MAX];
     for (size_t i = 0; i < body->count; i++) {
         const struct gb_http_chunk *chunk = &body->chunks[(body->first + i) % GB_HTTP_HELD_MAX];
         parts[i] = (struct iovec){(void *)(uintptr_t)chunk->data, chunk->len};
     }
-    size_t taken = gb_conn_write(conn->socket, parts, body->count);
-    conn->request.bytes_out += taken;
-    return taken;
+    size_t written = gb_conn_write(conn->socket, parts, body->count);
+    conn->request.bytes_out += written;
+    return written;
 }
 
-static void consume(struct gb_http_conn *conn, size_t len)
+/* Advances past `len` sent bytes, and frees the chunks that are exhausted. */
+static void consume_sent(struct gb_http_conn *conn, size_t len)
 {
     struct gb_http_body *body = &conn->request.body;
     body->gone += len;
@@ -456,14 +501,15 @@ static void consume(struct gb_http_conn *conn, size_t len)
     }
 }
 
-/* False: it waits for the socket or the reader, or has failed. */
+/* Sends the current range, and returns true when it is complete. Returns false if it must wait for
+ * the socket or the reader, or if a read has failed. */
 static bool send_range(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
     while (body->gone < range_end(body)) {
         if (gb_conn_is_blocked(conn->socket)) {
             if (body->count > 0 && !body->fixed && gb_loop_is_wary(conn->http->loop)) {
-                park(conn);
+                park_body(conn);
             }
             return false;
         }
@@ -471,12 +517,13 @@ static bool send_range(struct gb_http_conn *conn)
         if (body->count == 0) {
             return false;
         }
-        consume(conn, write_chunks(conn));
+        consume_sent(conn, write_chunks(conn));
     }
     return true;
 }
 
-static void send_text(struct gb_http_conn *conn)
+/* Sends any multipart framing that is waiting in body->text. */
+static void send_framing(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
     gb_http_response_write(conn, body->text, body->text_len);
@@ -490,15 +537,15 @@ bool gb_http_body_send(struct gb_http_conn *conn)
         return send_hot_copy(conn);
     }
     while (body->range < body->range_count) {
-        send_text(conn);
+        send_framing(conn);
         if (!send_range(conn)) {
             return false;
         }
         if (++body->range < body->range_count) {
             begin_range(body);
         } else if (body->multipart) {
-            put_end(body);
-            send_text(conn);
+            format_closing_boundary(body);
+            send_framing(conn);
         }
     }
     return true;
@@ -547,7 +594,7 @@ void gb_http_body_clean(struct gb_http_conn *conn)
     goblin_unpin(loop->reader, body->pin);
     body->pin = NULL;
     if (body->active != NULL) {
-        body->parking = true; /* nobody wants to hear how it ended */
+        body->parking = true; /* its result no longer matters */
         goblin_cancel(loop->reader, body->active);
     }
 }

@@ -1,9 +1,10 @@
 /*
- * As much of WebDAV (RFC 4918) as a client needs that checks for directories before it writes.
+ * Implements the minimum of WebDAV (RFC 4918) for clients that check for directories before they
+ * write.
  *
  * A store has no directories, so every path that ends in a slash is a collection that exists, and
- * MKCOL has nothing to do. Members are never listed: a client would take an empty list for the
- * truth. PROPFIND returns the same few properties whichever its body asks for.
+ * MKCOL does nothing. A request to list a collection's members is refused, because a client would
+ * believe an empty list. PROPFIND ignores its body, and always returns the same few properties.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -18,12 +19,14 @@
 #define BODY_MAX       65536u
 #define BODY_TOO_LARGE "the body of a PROPFIND is at most 64 KiB"
 
+/* Returns whether the path ends in a slash or is exactly the path of its rule. */
 static bool is_collection(const struct gb_http_request *request)
 {
     const struct gb_http_text path = request->parts.path;
     return path.at[path.len - 1] == '/' || path.len == strlen(request->rule->path);
 }
 
+/* Writes a path as XML text, percent-encoding the bytes that are unsafe there. */
 static void write_href(FILE *out, struct gb_http_text path)
 {
     for (size_t i = 0; i < path.len; i++) {
@@ -36,8 +39,10 @@ static void write_href(FILE *out, struct gb_http_text path)
     }
 }
 
-/* `object` NULL: a collection. */
-static enum gb_http_outcome describe(struct gb_http_conn *conn, const struct gb_http_object *object)
+/* Responds with 207 and the properties of `object`, or those of a collection if `object` is
+ * NULL. */
+static enum gb_http_outcome respond_properties(struct gb_http_conn *conn,
+                                               const struct gb_http_object *object)
 {
     char *text = NULL;
     size_t len = 0;
@@ -78,6 +83,7 @@ static enum gb_http_outcome describe(struct gb_http_conn *conn, const struct gb_
 enum gb_http_outcome gb_http_dav_find(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     const struct gb_http_request *request = &conn->request;
+    /* Discard the body. */
     if (input->len > 0) {
         if (request->bytes_in + input->len > BODY_MAX) {
             return gb_http_respond_text(conn, 413, BODY_TOO_LARGE);
@@ -88,7 +94,7 @@ enum gb_http_outcome gb_http_dav_find(struct gb_http_conn *conn, struct gb_http_
     if (is_collection(request)) {
         return gb_http_text_equal(gb_http_parse_find(request->head, GB_HTTP_TEXT("Depth")),
                                   GB_HTTP_TEXT("0"))
-                   ? describe(conn, NULL)
+                   ? respond_properties(conn, NULL)
                    : gb_http_respond_text(conn, 403, "PROPFIND of a collection needs Depth: 0");
     }
     if (!gb_http_look(conn, false)) {
@@ -98,7 +104,7 @@ enum gb_http_outcome gb_http_dav_find(struct gb_http_conn *conn, struct gb_http_
     if (request->look.result != GOBLIN_OK) {
         return gb_http_respond_read_error(conn, request->look.result);
     }
-    return request->look.object.status == 200 ? describe(conn, &request->look.object)
+    return request->look.object.status == 200 ? respond_properties(conn, &request->look.object)
                                               : gb_http_respond_error(conn, GOBLIN_MISS);
 }
 

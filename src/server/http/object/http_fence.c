@@ -1,4 +1,4 @@
-/* The fence in front of a request that reads a replicated store. */
+/* Delays a request's reads of a replicated store until a fence has passed. See http_fence.h. */
 #include <errno.h>
 #include <stdlib.h>
 
@@ -23,17 +23,19 @@ void gb_http_fence_call_ended(struct gb_http_conn *conn, int result)
     gb_http_end_operation(conn);
 }
 
-static void fenced(struct gb_fence *fence, int result)
+static void on_fence_done(struct gb_fence *fence, int result)
 {
     gb_http_fence_call_ended(fence->arg, result);
 }
 
+/* The step that starts the fence and waits for it. It then restores and calls the request's
+ * original step. */
 static enum gb_http_outcome await_fence(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     struct gb_http_cluster_call *call = conn->request.cluster;
     struct gb_loop *loop = conn->http->loop;
     if (!call->begun) {
-        call->fence = (struct gb_fence){.done = fenced, .arg = conn};
+        call->fence = (struct gb_fence){.done = on_fence_done, .arg = conn};
         gb_http_fence_call_begun(conn, loop->backend->ops->replicated->fence(loop, &call->fence));
     }
     if (call->busy) {

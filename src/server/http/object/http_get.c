@@ -1,4 +1,8 @@
-/* GET and HEAD of an object. */
+/*
+ * Serves GET and HEAD of a stored object: looks it up, evaluates preconditions and ranges, and
+ * responds. A GET responds only once its first bytes have been read, so that an early read error
+ * still gets an error status.
+ */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -10,10 +14,10 @@
 #include "server/http/object/http_object.h"
 #include "server/loop/context.h"
 
-/* How often it is begun anew when the object changes between the look and the read. */
-#define TRIES_MOST 5u
+/* Attempts that a GET makes if the object keeps changing between the lookup and the read. */
+#define ATTEMPTS_MAX 5u
 
-static enum gb_http_outcome answer_head(struct gb_http_conn *conn)
+static enum gb_http_outcome respond_head(struct gb_http_conn *conn)
 {
     const struct gb_http_object *object = &conn->request.look.object;
     struct gb_http_response *response = gb_http_response_bodiless(conn, object->info.size);
@@ -21,7 +25,8 @@ static enum gb_http_outcome answer_head(struct gb_http_conn *conn)
     return gb_http_respond(conn, object->status, response);
 }
 
-static enum gb_http_outcome answer_unsatisfiable(struct gb_http_conn *conn)
+/* Responds with 416. */
+static enum gb_http_outcome respond_unsatisfiable(struct gb_http_conn *conn)
 {
     static const char text[] = "the range is outside the object\n";
     char range[48];
@@ -35,8 +40,9 @@ static enum gb_http_outcome answer_unsatisfiable(struct gb_http_conn *conn)
     return gb_http_respond(conn, 416, response);
 }
 
-/* A condition decides. False: none does. */
-static bool judge(struct gb_http_conn *conn, enum gb_http_outcome *result)
+/* Evaluates the preconditions, which apply only to objects with a status below 300. Returns true,
+ * and sets *result, if they led to a 304 or 412 response. */
+static bool respond_to_conditions(struct gb_http_conn *conn, enum gb_http_outcome *result)
 {
     const struct gb_http_object *object = &conn->request.look.object;
     switch (object->status < 300 ? gb_http_judge(conn, object, true) : GB_HTTP_PROCEED) {
@@ -56,10 +62,11 @@ static bool judge(struct gb_http_conn *conn, enum gb_http_outcome *result)
     return false;
 }
 
-/* ---- with bytes ---------------------------------------------------------------------------- */
+/* ---- responses with a body ------------------------------------------------------------------ */
 
-/* The Content-Type of parts. */
-static void name_type(const struct gb_http_object *object, char *type, size_t size)
+/* Copies the object's Content-Type to `type`, for the parts of a multipart body. The default is
+ * application/octet-stream. */
+static void get_content_type(const struct gb_http_object *object, char *type, size_t size)
 {
     struct gb_http_text rest = gb_http_meta_entries(object->meta, object->info.meta_len);
     struct gb_http_meta_entry entry;
@@ -80,34 +87,35 @@ enum gb_http_outcome gb_http_get_select(struct gb_http_conn *conn, struct gb_htt
 {
     struct gb_http_request *request = &conn->request;
     const struct gb_http_object *object = &request->look.object;
-    enum gb_http_range_answer answer = GB_HTTP_RANGE_WHOLE;
+    enum gb_http_range_answer selection = GB_HTTP_RANGE_WHOLE;
     enum gb_http_outcome outcome = GB_HTTP_PENDING;
     ranges->count = 0;
     request->tier = request->look.from_disk ? GB_METRICS_TIER_disk : GB_METRICS_TIER_ram;
-    if (judge(conn, &outcome)) {
+    if (respond_to_conditions(conn, &outcome)) {
         return outcome;
     }
     if (request->method == GB_HTTP_HEAD) {
-        return answer_head(conn);
+        return respond_head(conn);
     }
+    /* Range applies only to a 200 response, and only if any If-Range matches. */
     if (object->status == 200 &&
         gb_http_range_if(request->fields.if_range, gb_http_text_of(object->etag),
                          object->modified_ms / 1000, conn->http->loop->wall_ms / 1000)) {
-        answer = gb_http_range_resolve(request->fields.range, object->info.size, ranges);
+        selection = gb_http_range_resolve(request->fields.range, object->info.size, ranges);
     }
-    if (answer == GB_HTTP_RANGE_NONE) {
-        return answer_unsatisfiable(conn);
+    if (selection == GB_HTTP_RANGE_NONE) {
+        return respond_unsatisfiable(conn);
     }
-    request->status = answer == GB_HTTP_RANGE_PART ? 206 : object->status;
-    if (answer == GB_HTTP_RANGE_WHOLE) {
+    request->status = selection == GB_HTTP_RANGE_PART ? 206 : object->status;
+    if (selection == GB_HTTP_RANGE_WHOLE) {
         ranges->at[0] = (struct gb_http_range){0, object->info.size};
         ranges->count = 1;
     }
     return GB_HTTP_PENDING;
 }
 
-/* Which bytes are asked for. Sets up the body, or answers. */
-static enum gb_http_outcome choose_ranges(struct gb_http_conn *conn)
+/* Selects the bytes to send and prepares the body, or responds if there are none to send. */
+static enum gb_http_outcome prepare_body(struct gb_http_conn *conn)
 {
     struct gb_http_ranges ranges;
     char type[sizeof(conn->request.body.type)];
@@ -116,7 +124,7 @@ static enum gb_http_outcome choose_ranges(struct gb_http_conn *conn)
     }
     type[0] = '\0';
     if (ranges.count > 1) {
-        name_type(&conn->request.look.object, type, sizeof(type));
+        get_content_type(&conn->request.look.object, type, sizeof(type));
     }
     if (gb_http_body_init(conn, ranges.at, ranges.count, type) < 0) {
         return gb_http_respond_error(conn, -ENOMEM);
@@ -136,7 +144,8 @@ void gb_http_get_describe(struct gb_http_conn *conn, struct gb_http_response *re
     }
 }
 
-static void add_range(struct gb_http_conn *conn, struct gb_http_response *response)
+/* Adds the headers of a response with a body, which may be multipart. */
+static void add_body_headers(struct gb_http_conn *conn, struct gb_http_response *response)
 {
     const struct gb_http_body *body = &conn->request.body;
     char text[96];
@@ -148,27 +157,31 @@ static void add_range(struct gb_http_conn *conn, struct gb_http_response *respon
     }
 }
 
-static enum gb_http_outcome answer_body(struct gb_http_conn *conn)
+/* Responds with a body that gb_http_body_produce will send. */
+static enum gb_http_outcome respond_with_body(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
     struct gb_http_response *response =
         gb_http_response_produced(conn, gb_http_body_length(conn), gb_http_body_produce);
     conn->request.tier = body->from_disk ? GB_METRICS_TIER_disk : GB_METRICS_TIER_ram;
     gb_http_body_use_hot_copy(conn);
-    add_range(conn, response);
+    add_body_headers(conn, response);
     return gb_http_respond(conn, conn->request.status, response);
 }
 
-/* The read missed the object that was looked at. If that is still there, a cache could not read it,
- * and the request goes on as a miss. */
-static bool begin_again(struct gb_http_conn *conn)
+/* Resets the request after its read failed to find the version that the lookup saw. Returns false
+ * if the request cannot restart: the error was another one, the attempts are used up, or the
+ * lookup's read is still pending. */
+static bool reset_for_restart(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
-    if (request->body.fault != -ESTALE || ++request->body.tries >= TRIES_MOST ||
+    if (request->body.fault != -ESTALE || ++request->body.tries >= ATTEMPTS_MAX ||
         request->look.reading) {
         return false;
     }
     struct gb_loop *loop = conn->http->loop;
+    /* A cache reports a value that it cannot read as a miss. If the version still exists, that is
+     * what happened, so continue as a miss instead of repeating the lookup. */
     bool unreadable = loop->context->mode == GOBLIN_MODE_CACHE &&
                       gb_backend_has_version(loop, request->body.key, request->body.version);
     gb_http_body_drop(conn);
@@ -184,7 +197,9 @@ bool gb_http_wants_body(const struct gb_http_conn *conn)
            !gb_http_has_conditions(conn);
 }
 
-static enum gb_http_outcome go_on(struct gb_http_conn *conn)
+/* Advances a GET or HEAD as far as it can. Called again after each wait, and then skips the stages
+ * that are complete. */
+static enum gb_http_outcome advance_get(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_body *body = &request->body;
@@ -192,26 +207,27 @@ static enum gb_http_outcome go_on(struct gb_http_conn *conn)
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
     }
-    if (request->look.object.record.id != 0) { /* only a proxy can serve it */
+    if (request->look.object.record.id != 0) { /* only a proxy can serve a paged object */
         request->look.result = GOBLIN_MISS;
     }
     if (request->look.result != GOBLIN_OK) {
         request->tier = GB_METRICS_TIER_miss;
         return gb_http_respond_read_error(conn, request->look.result);
     }
-    if (body->range_count == 0 && choose_ranges(conn) == GB_HTTP_RESPONDED) {
+    if (body->range_count == 0 && prepare_body(conn) == GB_HTTP_RESPONDED) {
         return GB_HTTP_RESPONDED;
     }
+    /* Respond when the first chunk has arrived, or at once for an empty object. */
     gb_http_body_read(conn);
     if (body->count > 0 || body->ranges[0].len == 0) {
-        return answer_body(conn);
+        return respond_with_body(conn);
     }
     if (body->fault != 0) {
-        if (!begin_again(conn)) {
+        if (!reset_for_restart(conn)) {
             return body->fault == -ESTALE ? gb_http_respond_error(conn, body->fault)
                                           : gb_http_respond_read_error(conn, body->fault);
         }
-        return request->origin != NULL ? conn->http->hooks->repeat_lookup(conn) : go_on(conn);
+        return request->origin != NULL ? conn->http->hooks->repeat_lookup(conn) : advance_get(conn);
     }
     gb_http_suspend(conn);
     return GB_HTTP_PENDING;
@@ -220,5 +236,5 @@ static enum gb_http_outcome go_on(struct gb_http_conn *conn)
 enum gb_http_outcome gb_http_get(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     (void)input;
-    return go_on(conn);
+    return advance_get(conn);
 }

@@ -1,4 +1,19 @@
-/* Copies of hot objects: see http_hot.h. */
+/*
+ * Keeps copies of hot objects in memory files. See http_hot.h.
+ *
+ * Problem: Copying a large value into the socket dominates the cost of serving it. sendfile avoids
+ * the copy, but the socket then refers to the pages for an unknown time, and the store reuses its
+ * own memory.
+ *
+ * Method: A value's version selects one slot of a small table, which counts its requests. Values
+ * that share a slot compete: a request for another value subtracts one hit, and takes the slot when
+ * no hits remain. With GB_HTTP_HOT_HITS in one period the value is copied to a memory file, and
+ * then keeps its slot. The copy is dropped after a period with fewer hits, once no response uses
+ * it.
+ *
+ * Invariants: A copy is never written again. It is used only if key, version and size all match.
+ * Its bytes and its descriptor are charged to the limits, and taken only from their spare capacity.
+ */
 #include "server/http/object/http_hot.h"
 
 #include <stdlib.h>
@@ -13,11 +28,11 @@
 
 /* ---- copies -------------------------------------------------------------------------------- */
 
-/* A memory file with these bytes, or -1. */
+/* Returns the descriptor of a new memory file with these bytes, or -1. */
 static int make_file(const unsigned char *data, size_t size)
 {
-    struct rlimit most;
-    if (getrlimit(RLIMIT_FSIZE, &most) != 0 || most.rlim_cur < size) {
+    struct rlimit limit;
+    if (getrlimit(RLIMIT_FSIZE, &limit) != 0 || limit.rlim_cur < size) {
         return -1; /* writing would raise SIGXFSZ */
     }
     int fd = memfd_create("goblin-hot", MFD_CLOEXEC);
@@ -28,35 +43,39 @@ static int make_file(const unsigned char *data, size_t size)
     return fd;
 }
 
-struct copying {
+struct copy_context {
     const struct gb_http_hot_value *value;
     int fd;
 };
 
+/* The reader's callback: makes the file if this one chunk is the entire expected value. */
 static int copy_if_whole(void *arg, const struct goblin_chunk *chunk)
 {
-    struct copying *copying = arg;
-    if (chunk->info->version == copying->value->version && chunk->len == copying->value->size) {
-        copying->fd = make_file(chunk->data, chunk->len);
+    struct copy_context *copy_context = arg;
+    if (chunk->info->version == copy_context->value->version &&
+        chunk->len == copy_context->value->size) {
+        copy_context->fd = make_file(chunk->data, chunk->len);
     }
     return GOBLIN_CHUNK_DONE;
 }
 
-/* A memory file with the value if all of it is in RAM, or -1. */
+/* Returns the descriptor of a memory file with the value, or -1 unless the value is entirely in
+ * RAM. */
 static int copy_value(struct gb_loop *loop, const struct gb_http_hot_value *value)
 {
-    struct copying copying = {.value = value, .fd = -1};
+    struct copy_context copy_context = {.value = value, .fd = -1};
     struct goblin_request request = {
         .key = value->key,
         .flags = GOBLIN_GET_RESIDENT | GOBLIN_GET_QUIET,
         .on_chunk = copy_if_whole,
-        .arg = &copying,
+        .arg = &copy_context,
     };
-    return goblin_submit(loop->reader, &request) < 0 ? -1 : copying.fd;
+    return goblin_submit(loop->reader, &request) < 0 ? -1 : copy_context.fd;
 }
 
-/* A copy takes at most half of what is spare, which also pays for other responses' blocks. */
-static bool take_room(struct gb_limits *limits, size_t size)
+/* Reserves `size` bytes and a descriptor for a copy, and returns whether it could. A copy may take
+ * at most half of the spare memory, because the buffers of other responses come from there too. */
+static bool reserve_resources(struct gb_limits *limits, size_t size)
 {
     if (size > gb_limits_spare(limits, GB_LIMITS_FOR_SPEED) / 2 ||
         !gb_limits_take_descriptor(limits)) {
@@ -66,7 +85,7 @@ static bool take_room(struct gb_limits *limits, size_t size)
     return true;
 }
 
-static void give_room(struct gb_loop *loop, size_t size)
+static void release_resources(struct gb_loop *loop, size_t size)
 {
     gb_limits_give_descriptor(loop->limits);
     gb_loop_give_bytes(loop, size);
@@ -75,14 +94,14 @@ static void give_room(struct gb_loop *loop, size_t size)
 static bool make_copy(struct gb_loop *loop, struct gb_http_hot_slot *slot,
                       const struct gb_http_hot_value *value)
 {
-    if (!take_room(loop->limits, value->size)) {
+    if (!reserve_resources(loop->limits, value->size)) {
         return false;
     }
     unsigned char *key = malloc(value->key.len);
     slot->fd = key != NULL ? copy_value(loop, value) : -1;
     if (slot->fd < 0) {
         free(key);
-        give_room(loop, value->size);
+        release_resources(loop, value->size);
         return false;
     }
     memcpy(key, value->key.data, value->key.len);
@@ -98,14 +117,16 @@ static void drop_copy(struct gb_loop *loop, struct gb_http_hot_slot *slot)
         (void)close(slot->fd);
         free(slot->key);
         slot->key = NULL;
-        give_room(loop, slot->size);
+        release_resources(loop, slot->size);
     }
 }
 
-/* ---- what is hot --------------------------------------------------------------------------- */
+/* ---- counting requests ---------------------------------------------------------------------- */
 
 static void begin_period(struct gb_http_hot *hot);
 
+/* Drops the unused copies that had too few hits, and resets all counts. The timer keeps running
+ * only while copies remain. */
 static void end_period(struct gb_deadline *deadline)
 {
     struct gb_http_hot *hot = (void *)((char *)deadline - offsetof(struct gb_http_hot, period));
@@ -129,21 +150,23 @@ static void begin_period(struct gb_http_hot *hot)
     }
 }
 
-/* Values that one transaction wrote share their version, so a copy is also known by its key. */
-static bool is_of(const struct gb_http_hot_slot *slot, const struct gb_http_hot_value *value)
+/* Returns whether the slot belongs to this value. Values written by one transaction share a
+ * version, so a slot with a copy also compares the key. */
+static bool slot_matches(const struct gb_http_hot_slot *slot, const struct gb_http_hot_value *value)
 {
     return slot->version == value->version && slot->size == value->size &&
            (slot->key == NULL || (slot->key_len == value->key.len &&
                                   memcmp(slot->key, value->key.data, slot->key_len) == 0));
 }
 
-/* The slot, if the value holds it. Another value's request costs a candidate one hit. */
+/* Counts a request, and returns the value's slot, or NULL if another value occupies it. An occupant
+ * without a copy loses one hit, and is replaced once it has none. */
 static struct gb_http_hot_slot *count_hit(struct gb_http_hot *hot,
                                           const struct gb_http_hot_value *value)
 {
     struct gb_http_hot_slot *slot = &hot->slots[gb_rng_mix(value->version) % GB_HTTP_HOT_SLOTS];
     begin_period(hot);
-    if (!is_of(slot, value)) {
+    if (!slot_matches(slot, value)) {
         if (slot->key != NULL) {
             return NULL;
         }
@@ -169,7 +192,7 @@ struct gb_http_hot_slot *gb_http_hot_acquire(struct gb_http_hot *hot,
         return NULL;
     }
     if (slot->key == NULL && !make_copy(hot->loop, slot, value)) {
-        slot->hits = 0; /* not again with every request */
+        slot->hits = 0; /* do not retry on every request */
         return NULL;
     }
     slot->users++;

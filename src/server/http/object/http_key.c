@@ -1,4 +1,4 @@
-/* The key that --http-map's rules make of a host and a path. */
+/* Maps a request's host and path to a key, using the rules of --http-map. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,42 +18,45 @@ static struct gb_http_text without_port(struct gb_http_text host)
     return host;
 }
 
+/* Returns the first matching rule, or NULL if none matches. Without configured rules, returns a
+ * default rule that maps every path. */
 static const struct gb_http_rule *find_rule(const struct gb_http_options *options,
                                             struct gb_http_text host, struct gb_http_text path)
 {
-    static const struct gb_http_rule all = {.path = "/", .key = ""};
+    static const struct gb_http_rule default_rule = {.path = "/", .key = ""};
     for (size_t i = 0; i < options->rule_count; i++) {
         const struct gb_http_rule *rule = &options->rules[i];
         const struct gb_http_text prefix = gb_http_text_of(rule->path);
-        bool fits = rule->host == NULL ||
-                    gb_http_text_same_name(without_port(host), gb_http_text_of(rule->host));
-        if (fits && path.len >= prefix.len && memcmp(path.at, prefix.at, prefix.len) == 0) {
+        bool host_matches = rule->host == NULL ||
+                            gb_http_text_same_name(without_port(host), gb_http_text_of(rule->host));
+        if (host_matches && path.len >= prefix.len && memcmp(path.at, prefix.at, prefix.len) == 0) {
             return rule;
         }
     }
-    return options->rule_count == 0 ? &all : NULL;
+    return options->rule_count == 0 ? &default_rule : NULL;
 }
 
 int64_t gb_http_route_key(struct gb_http_conn *conn, struct gb_http_text host,
-                          struct gb_http_text whole)
+                          struct gb_http_text full_path)
 {
     struct gb_http_request *request = &conn->request;
-    const struct gb_http_rule *rule = find_rule(conn->http->options, host, whole);
+    const struct gb_http_rule *rule = find_rule(conn->http->options, host, full_path);
     if (rule == NULL) {
         return -ENOENT;
     }
     request->rule = rule;
-    const struct gb_http_text front = gb_http_text_of(rule->key);
+    /* The key is the rule's key prefix, followed by the percent-decoded rest of the path. */
+    const struct gb_http_text key_prefix = gb_http_text_of(rule->key);
     size_t skip = strlen(rule->path);
-    const struct gb_http_text path = {whole.at + skip, whole.len - skip};
-    request->key = malloc(front.len + path.len + 1);
+    const struct gb_http_text path = {full_path.at + skip, full_path.len - skip};
+    request->key = malloc(key_prefix.len + path.len + 1);
     if (request->key == NULL) {
         return -ENOMEM;
     }
-    memcpy(request->key, front.at, front.len);
-    int64_t len = gb_http_path_decode(path, (char *)request->key + front.len, path.len);
+    memcpy(request->key, key_prefix.at, key_prefix.len);
+    int64_t len = gb_http_path_decode(path, (char *)request->key + key_prefix.len, path.len);
     if (len >= 0) {
-        request->key_len = front.len + (size_t)len;
+        request->key_len = key_prefix.len + (size_t)len;
     }
     return len;
 }

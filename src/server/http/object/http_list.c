@@ -1,9 +1,9 @@
 /*
- * The keys of a prefix, a page at a time, as JSON.
+ * Lists the keys that have a given prefix as JSON, one page per request.
  *
- * A page is made by a worker, off the loop, and ends at its limit of keys or of bytes. Each key
- * stands there twice: as text, for people, and as the path that leads to the object and that
- * `after` takes, for keys need not be text.
+ * A worker builds the page, so the scan does not block the loop. A page ends at its limit of keys
+ * or of bytes. Keys need not be text, so each appears twice: as text, for people, and as the
+ * percent-encoded path of its object, which the `after` parameter also accepts.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -19,10 +19,11 @@
 #include "server/loop/work.h"
 
 #define KEYS_DEFAULT 1000u
-#define KEYS_MOST    10000u
-#define PAGE_BYTES   (1 * GB_MIB)                /* a page ends when it has become so long */
-#define ENTRY_BYTES  (9 * GOBLIN_KEY_MAX + 1024) /* one more may come on top */
+#define KEYS_MAX     10000u
+#define PAGE_BYTES   (1 * GB_MIB)                /* a page ends once it is this long */
+#define ENTRY_BYTES  (9 * GOBLIN_KEY_MAX + 1024) /* the last entry may add this much */
 
+/* The state of a listing. A worker owns it while `running`, and the loop otherwise. */
 struct gb_http_list {
     struct gb_job job;
     struct gb_http_conn *conn;
@@ -30,18 +31,22 @@ struct gb_http_list {
     struct goblin_range range;
     unsigned char prefix[GOBLIN_KEY_MAX];
     unsigned char after[GOBLIN_KEY_MAX];
-    unsigned char last[GOBLIN_KEY_MAX]; /* key that the page ends with */
+    unsigned char last[GOBLIN_KEY_MAX]; /* the last key on the page */
     size_t last_len;
-    size_t skip; /* bytes in front of a key that its rule has put there */
+    size_t skip; /* length of the rule's key prefix, which is not shown */
     size_t limit;
-    uint64_t page_bytes; /* PAGE_BYTES, less in a small budget */
+    uint64_t page_bytes; /* PAGE_BYTES, or less if the network budget is small */
     size_t count;
+    /* The memory stream that writes the page to `text` and `len`. */
     FILE *file;
     char *text;
     size_t len;
     struct gb_json json;
+    /* The client requested the additional fields. */
     bool details;
+    /* Omit the keys that may contain a query sent to the origin. */
     bool hides_queries;
+    /* Further keys follow this page. */
     bool more;
     bool running;
     bool done;
@@ -51,6 +56,7 @@ struct gb_http_list {
 
 /* ---- on the worker ------------------------------------------------------------------------- */
 
+/* Writes a key as a percent-encoded JSON string. */
 static void write_path(struct gb_json *json, const char *name, struct gb_http_text key)
 {
     char path[3 * GOBLIN_KEY_MAX];
@@ -58,13 +64,15 @@ static void write_path(struct gb_json *json, const char *name, struct gb_http_te
     gb_json_string_len(json, name, path, (size_t)len);
 }
 
-/* A query may hold a signature or a session. The index does not say where an object came from, but
- * whatever was fetched expires. */
+/* Returns whether the key may contain the query of a request to the origin. Such keys are hidden
+ * because a query can hold a signature or a session id. The index does not record where an object
+ * came from, but every fetched object has an expiry. */
 static bool may_be_fetched_query(struct goblin_slice key, const struct goblin_info *info)
 {
     return memchr(key.data, '?', key.len) != NULL && info->expires_ms != 0;
 }
 
+/* The scan's callback: appends one object to the page, or ends the scan if the page is full. */
 static int write_entry(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     struct gb_http_list *list = arg;
@@ -76,7 +84,7 @@ static int write_entry(void *arg, struct goblin_slice key, const struct goblin_i
     }
     if (list->count == list->limit || ftello(list->file) >= (off_t)list->page_bytes) {
         list->more = true;
-        return GOBLIN_CHANGED; /* any answer that ends the scan */
+        return GOBLIN_CHANGED; /* any nonzero result ends the scan */
     }
     const struct gb_http_text name = {(const char *)key.data + list->skip, key.len - list->skip};
     gb_json_object(&list->json, NULL);
@@ -102,7 +110,9 @@ static int write_entry(void *arg, struct goblin_slice key, const struct goblin_i
     return 0;
 }
 
-static void run(struct gb_job *job)
+/* Scans the store and builds the page. If more keys follow, "next" is the value of `after` for the
+ * next request. */
+static void build_page(struct gb_job *job)
 {
     struct gb_http_list *list = (struct gb_http_list *)(void *)job;
     struct gb_loop *loop = list->conn->http->loop;
@@ -131,7 +141,7 @@ static void run(struct gb_job *job)
 
 /* ---- on the loop --------------------------------------------------------------------------- */
 
-static void done(struct gb_job *job)
+static void on_job_done(struct gb_job *job)
 {
     struct gb_http_list *list = (struct gb_http_list *)(void *)job;
     struct gb_http_conn *conn = list->conn;
@@ -140,8 +150,9 @@ static void done(struct gb_job *job)
     gb_http_end_operation(conn);
 }
 
-/* Takes the bytes and gives the job away. False: it stands in line. */
-static bool submit(struct gb_http_list *list)
+/* Charges the page to the network budget, and passes the job to a worker. Returns false if the
+ * listing was queued to wait for memory. */
+static bool submit_job(struct gb_http_list *list)
 {
     struct gb_http_conn *conn = list->conn;
     struct gb_loop *loop = conn->http->loop;
@@ -154,18 +165,18 @@ static bool submit(struct gb_http_list *list)
     }
     list->charge = charge;
     list->running = true;
-    list->job.run = run;
-    list->job.done = done;
+    list->job.run = build_page;
+    list->job.done = on_job_done;
     gb_http_ref(conn);
     gb_work_submit(loop->work, loop, &list->job);
     return true;
 }
 
-static void woken(struct gb_waiter *waiter)
+static void on_woken(struct gb_waiter *waiter)
 {
     struct gb_http_list *list =
         (struct gb_http_list *)(void *)((char *)waiter - offsetof(struct gb_http_list, waiter));
-    (void)submit(list);
+    (void)submit_job(list);
 }
 
 void gb_http_list_clean(struct gb_http_conn *conn)
@@ -182,33 +193,36 @@ void gb_http_list_clean(struct gb_http_conn *conn)
     conn->request.list = NULL;
 }
 
-/* Puts what the rule stands for in front of a parameter's key. Returns its length, or -EINVAL. */
-static int64_t read_key(const struct gb_http_conn *conn, struct gb_http_text value,
-                        unsigned char *out)
+/* Decodes a key from a query parameter into `out`, after the rule's key prefix (the request's key).
+ * Returns the total length, or -EINVAL. */
+static int64_t parse_key(const struct gb_http_conn *conn, struct gb_http_text value,
+                         unsigned char *out)
 {
-    size_t front = conn->request.key_len;
-    if (front > 0) {
-        memcpy(out, conn->request.key, front);
+    size_t prefix_len = conn->request.key_len;
+    if (prefix_len > 0) {
+        memcpy(out, conn->request.key, prefix_len);
     }
-    int64_t len = gb_http_path_decode_query(value, (char *)out + front, GOBLIN_KEY_MAX - front);
-    return len < 0 ? -EINVAL : len + (int64_t)front;
+    int64_t len =
+        gb_http_path_decode_query(value, (char *)out + prefix_len, GOBLIN_KEY_MAX - prefix_len);
+    return len < 0 ? -EINVAL : len + (int64_t)prefix_len;
 }
 
-/* Returns 0 or -EINVAL. */
-static int read_parameters(struct gb_http_conn *conn, struct gb_http_list *list)
+/* Parses the query parameters prefix, after, limit and details into `list`. Returns 0 or
+ * -EINVAL. */
+static int parse_parameters(struct gb_http_conn *conn, struct gb_http_list *list)
 {
     struct gb_http_text query = conn->request.parts.query;
     struct gb_http_text name;
     struct gb_http_text value;
     uint64_t limit = KEYS_DEFAULT;
-    int64_t prefix_len = read_key(conn, (struct gb_http_text){NULL, 0}, list->prefix);
+    int64_t prefix_len = parse_key(conn, (struct gb_http_text){NULL, 0}, list->prefix);
     int64_t after_len = 0;
     while (prefix_len >= 0 && after_len >= 0 &&
            gb_http_path_next_parameter(&query, &name, &value)) {
         if (gb_http_text_equal(name, GB_HTTP_TEXT("prefix"))) {
-            prefix_len = read_key(conn, value, list->prefix);
+            prefix_len = parse_key(conn, value, list->prefix);
         } else if (gb_http_text_equal(name, GB_HTTP_TEXT("after"))) {
-            after_len = read_key(conn, value, list->after);
+            after_len = parse_key(conn, value, list->after);
         } else if (gb_http_text_equal(name, GB_HTTP_TEXT("details"))) {
             list->details = true;
         } else if (!gb_http_text_equal(name, GB_HTTP_TEXT("limit")) ||
@@ -219,13 +233,13 @@ static int read_parameters(struct gb_http_conn *conn, struct gb_http_list *list)
     if (prefix_len < 0 || after_len < 0) {
         return -EINVAL;
     }
-    list->limit = gb_min(limit, KEYS_MOST);
+    list->limit = gb_min(limit, KEYS_MAX);
     list->range.prefix = (struct goblin_slice){list->prefix, (size_t)prefix_len};
     list->range.after = (struct goblin_slice){list->after, (size_t)after_len};
     return 0;
 }
 
-static enum gb_http_outcome answer(struct gb_http_conn *conn)
+static enum gb_http_outcome respond_with_page(struct gb_http_conn *conn)
 {
     struct gb_http_list *list = conn->request.list;
     if (list->result < 0) {
@@ -242,6 +256,7 @@ enum gb_http_outcome gb_http_list(struct gb_http_conn *conn, struct gb_http_inpu
 {
     struct gb_http_list *list = conn->request.list;
     (void)input;
+    /* The first call starts the listing; later calls wait for it. */
     if (list == NULL) {
         list = calloc(1, sizeof(*list));
         if (list == NULL || conn->request.key_len > GOBLIN_KEY_MAX) {
@@ -251,19 +266,20 @@ enum gb_http_outcome gb_http_list(struct gb_http_conn *conn, struct gb_http_inpu
         conn->request.list = list;
         list->conn = conn;
         list->skip = conn->request.key_len;
-        list->waiter.wake = woken;
+        list->waiter.wake = on_woken;
+        /* Show keys with queries only on the admin listener or to a client with a token. */
         bool has_token =
             conn->http->tokens != NULL && conn->request.fields.authorization.at != NULL;
         list->hides_queries = conn->http->origin != NULL && !conn->listener->admin && !has_token;
-        if (read_parameters(conn, list) < 0) {
+        if (parse_parameters(conn, list) < 0) {
             return gb_http_respond_text(
                 conn, 400,
                 "a listing accepts only the parameters prefix, after, limit and details");
         }
-        (void)submit(list);
+        (void)submit_job(list);
     }
     if (list->done) {
-        return answer(conn);
+        return respond_with_page(conn);
     }
     gb_http_suspend(conn);
     return GB_HTTP_PENDING;

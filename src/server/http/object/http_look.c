@@ -1,4 +1,14 @@
-/* An object's metadata and validators, before anything is decided by them. */
+/*
+ * Looks up the object of a request, and derives its validators (ETag and Last-Modified) and its
+ * response headers from its metadata.
+ *
+ * A lookup is one asynchronous read of the store, in one of three forms:
+ * - Metadata only, when preconditions or ranges must be evaluated first or no body is needed.
+ * - Metadata and value, for a plain GET. The first chunk completes the lookup, and all chunks go to
+ *   http_body.c.
+ * - Verification, when a recent read of the key failed in mid-response (suspects.h). The failed
+ *   part is read first, so that a repeated failure gets an error status.
+ */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -10,9 +20,10 @@
 #include "server/http/object/http_object.h"
 #include "server/loop/context.h"
 
-#define VERIFY_BYTES (512 * GB_KIB) /* more than the chunk in which a read has failed */
+#define VERIFY_BYTES (512 * GB_KIB) /* more than the chunk in which the read failed */
 
-/* The version tells two values of a key apart, also across stores: their bases are random. */
+/* The version distinguishes the values of a key. It does so even across stores, because each
+ * store's versions start at a random number. */
 void gb_http_etag(char *etag, uint64_t version, uint64_t size)
 {
     (void)snprintf(etag, GB_HTTP_ETAG_BYTES, "\"%" PRIx64 "-%" PRIx64 "\"", version, size);
@@ -24,8 +35,9 @@ void gb_http_object_clear(struct gb_http_object *object)
     *object = (struct gb_http_object){.modified_ms = -1};
 }
 
-/* Takes the status and entity tag from a cached response. False: the object is not one. */
-static bool describe_cached(struct gb_http_object *object)
+/* Sets the status, entity tag and page record from the metadata of a cached origin response.
+ * Returns false if the object is not such a response. */
+static bool read_cached_response(struct gb_http_object *object)
 {
     struct gb_origin_kept kept;
     gb_origin_kept_read(&kept, object->meta, object->info.meta_len, object->info.expires_ms);
@@ -42,7 +54,7 @@ static bool describe_cached(struct gb_http_object *object)
     return true;
 }
 
-/* Without memory for it the metadata is left out; `info` then says that there is none. */
+/* If memory is short, the metadata is omitted and info.meta_len is 0. */
 void gb_http_object_fill(struct gb_http_object *object, const struct goblin_info *info,
                          struct goblin_slice meta)
 {
@@ -55,7 +67,7 @@ void gb_http_object_fill(struct gb_http_object *object, const struct goblin_info
         object->info.meta_len = (uint16_t)meta.len;
     }
     object->status = 200;
-    object->is_origins = describe_cached(object);
+    object->is_origins = read_cached_response(object);
     if (!object->is_origins) {
         gb_http_etag(object->etag, info->version, info->size);
     }
@@ -82,20 +94,22 @@ enum gb_http_verdict gb_http_judge(struct gb_http_conn *conn, const struct gb_ht
                                      conn->http->loop->wall_ms / 1000);
 }
 
-/* ---- looking ------------------------------------------------------------------------------- */
+/* ---- lookup --------------------------------------------------------------------------------- */
 
+/* Completes the lookup with the first chunk, and forwards the chunks to the body if the value was
+ * requested too. */
 static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct gb_http_conn *conn = arg;
-    struct gb_http_look *look = &conn->request.look;
-    if (look->over) {
+    struct gb_http_look *lookup = &conn->request.look;
+    if (lookup->over) {
         return gb_http_body_chunk(conn, chunk);
     }
-    gb_http_object_fill(&look->object, chunk->info, chunk->meta);
-    look->result = GOBLIN_OK;
-    look->over = true;
-    look->from_disk = !chunk->resident;
-    if (look->body) {
+    gb_http_object_fill(&lookup->object, chunk->info, chunk->meta);
+    lookup->result = GOBLIN_OK;
+    lookup->over = true;
+    lookup->from_disk = !chunk->resident;
+    if (lookup->body) {
         conn->request.body.version = chunk->info->version;
         return gb_http_body_chunk(conn, chunk);
     }
@@ -103,13 +117,14 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
     return GOBLIN_CHUNK_DONE;
 }
 
-/* The look at a suspect value ends only when the part that failed has been read. */
+/* Replaces on_chunk for a suspect value. It discards the bytes, and leaves the lookup incomplete
+ * until the whole part that failed has been read. */
 static int verify_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct gb_http_conn *conn = arg;
-    struct gb_http_look *look = &conn->request.look;
-    if (chunk->offset <= look->request.offset) {
-        gb_http_object_fill(&look->object, chunk->info, chunk->meta);
+    struct gb_http_look *lookup = &conn->request.look;
+    if (chunk->offset <= lookup->request.offset) {
+        gb_http_object_fill(&lookup->object, chunk->info, chunk->meta);
     }
     if (chunk->last) {
         const struct goblin_slice key = {conn->request.key, conn->request.key_len};
@@ -118,101 +133,110 @@ static int verify_chunk(void *arg, const struct goblin_chunk *chunk)
     return GOBLIN_CHUNK_DONE;
 }
 
+/* Ends the lookup's read. If no chunk has completed the lookup, `result` completes it now.
+ * Otherwise `result` concerns only the body. */
 static void on_done(void *arg, int result, const struct goblin_info *info)
 {
     struct gb_http_conn *conn = arg;
-    struct gb_http_look *look = &conn->request.look;
+    struct gb_http_look *lookup = &conn->request.look;
     gb_loop_request_ended(conn->http->loop);
-    look->reading = false;
-    if (!look->over) {
-        look->result = result;
-        look->over = true;
+    lookup->reading = false;
+    if (!lookup->over) {
+        lookup->result = result;
+        lookup->over = true;
         conn->request.body.active = NULL;
-    } else if (look->body) {
+    } else if (lookup->body) {
         gb_http_body_done(conn, result, info);
     }
     gb_http_end_operation(conn);
 }
 
-static void submit(struct gb_http_conn *conn)
+/* Starts the lookup's read, or queues the lookup if the reader has no free request slot. A miss or
+ * an error may complete the lookup at once. */
+static void submit_lookup(struct gb_http_conn *conn)
 {
-    struct gb_http_look *look = &conn->request.look;
+    struct gb_http_look *lookup = &conn->request.look;
     struct gb_loop *loop = conn->http->loop;
-    /* Pages and S3 copies are found through this object, so reading them counts as its access. */
-    bool counts =
-        look->body || (conn->request.origin != NULL && conn->request.method == GB_HTTP_GET &&
-                       (conn->request.s3 != NULL || conn->http->hooks->may_use_pages(conn)));
-    look->request = (struct goblin_request){
+    /* A read of metadata alone is normally not counted as an access. But pages and S3 copies are
+     * found through this object, so a GET of them counts as an access to it. */
+    bool counts_as_access =
+        lookup->body || (conn->request.origin != NULL && conn->request.method == GB_HTTP_GET &&
+                         (conn->request.s3 != NULL || conn->http->hooks->may_use_pages(conn)));
+    lookup->request = (struct goblin_request){
         .key = {conn->request.key, conn->request.key_len},
-        /* Behind the end of anything: metadata alone. */
-        .offset = look->body ? 0 : UINT64_MAX,
-        .flags = GOBLIN_GET_META | GOBLIN_GET_LATER | (counts ? 0 : (unsigned)GOBLIN_GET_QUIET),
+        /* An offset past the end of every value reads the metadata alone. */
+        .offset = lookup->body ? 0 : UINT64_MAX,
+        .flags = GOBLIN_GET_META | GOBLIN_GET_LATER |
+                 (counts_as_access ? 0 : (unsigned)GOBLIN_GET_QUIET),
         .ahead = gb_loop_is_wary(loop) ? 1 : GB_HTTP_AHEAD,
         .on_chunk = on_chunk,
         .on_done = on_done,
         .arg = conn,
     };
+    /* For a suspect value, verify the part that failed instead. The body is read separately. */
     if (conn->request.method == GB_HTTP_GET && conn->request.fields.range.at == NULL &&
-        gb_suspects_find(loop->context->suspects, look->request.key, &look->request.offset)) {
-        look->body = false;
-        look->request.length = VERIFY_BYTES;
-        look->request.on_chunk = verify_chunk;
+        gb_suspects_find(loop->context->suspects, lookup->request.key, &lookup->request.offset)) {
+        lookup->body = false;
+        lookup->request.length = VERIFY_BYTES;
+        lookup->request.on_chunk = verify_chunk;
     }
-    look->reading = true;
-    conn->request.body.active = look->body ? &look->request : NULL;
+    lookup->reading = true;
+    conn->request.body.active = lookup->body ? &lookup->request : NULL;
     gb_http_ref(conn);
-    int rc = gb_backend_read(loop, &look->request);
+    int rc = gb_backend_read(loop, &lookup->request);
     if (rc == GOBLIN_OK) {
-        if (look->reading) {
+        if (lookup->reading) {
             gb_loop_touch_reader(loop);
         }
         return;
     }
-    look->reading = false;
+    /* The read did not start, so no callback will run. */
+    lookup->reading = false;
     conn->request.body.active = NULL;
     gb_http_unref(conn);
     if (rc == -EAGAIN) {
         gb_metrics_add(loop->metrics, GB_METRICS_waits_request, 1);
-        gb_loop_wait(&loop->request_line, &look->waiter);
+        gb_loop_wait(&loop->request_line, &lookup->waiter);
         return;
     }
-    look->result = rc;
-    look->over = true;
+    lookup->result = rc;
+    lookup->over = true;
 }
 
-static void woken(struct gb_waiter *waiter)
+static void on_woken(struct gb_waiter *waiter)
 {
-    struct gb_http_look *look =
+    struct gb_http_look *lookup =
         (struct gb_http_look *)(void *)((char *)waiter - offsetof(struct gb_http_look, waiter));
-    struct gb_http_conn *conn = look->request.arg;
-    submit(conn);
-    if (look->over) {
+    struct gb_http_conn *conn = lookup->request.arg;
+    submit_lookup(conn);
+    if (lookup->over) {
         gb_http_resume(conn);
     }
 }
 
-bool gb_http_look(struct gb_http_conn *conn, bool body)
+bool gb_http_look(struct gb_http_conn *conn, bool with_body)
 {
-    struct gb_http_look *look = &conn->request.look;
-    if (!look->begun) {
-        look->begun = true;
-        look->body = body;
-        look->waiter.wake = woken;
-        look->object.modified_ms = -1;
-        submit(conn);
+    struct gb_http_look *lookup = &conn->request.look;
+    if (!lookup->begun) {
+        lookup->begun = true;
+        lookup->body = with_body;
+        lookup->waiter.wake = on_woken;
+        lookup->object.modified_ms = -1;
+        submit_lookup(conn);
     }
-    return look->over;
+    return lookup->over;
 }
 
 /* ---- headers ------------------------------------------------------------------------------- */
 
-/* The fields that were kept, but those about a body if there is none. */
-static void add_meta(struct gb_http_response *response, const struct gb_http_object *object,
-                     const char *type)
+/* Adds the header fields stored in the object's metadata. `type` is as for gb_http_add_object: NULL
+ * omits the fields that describe a body, and a non-empty string replaces the Content-Type. */
+static void add_stored_fields(struct gb_http_response *response,
+                              const struct gb_http_object *object, const char *type)
 {
     struct gb_http_text rest = gb_http_meta_entries(object->meta, object->info.meta_len);
     struct gb_http_meta_entry entry;
-    bool typed = false;
+    bool has_type = false;
     while (gb_http_meta_next(&rest, &entry)) {
         bool about_body = entry.kind == GB_HTTP_META_CONTENT_TYPE ||
                           entry.kind == GB_HTTP_META_CONTENT_ENCODING ||
@@ -225,9 +249,9 @@ static void add_meta(struct gb_http_response *response, const struct gb_http_obj
         if (entry.value.len > 0) {
             gb_http_add_line(response, entry.name, entry.value);
         }
-        typed = typed || entry.kind == GB_HTTP_META_CONTENT_TYPE;
+        has_type = has_type || entry.kind == GB_HTTP_META_CONTENT_TYPE;
     }
-    if (type != NULL && !typed) {
+    if (type != NULL && !has_type) {
         gb_http_add_field(response, "Content-Type",
                           type[0] != '\0' ? type : "application/octet-stream");
     }
@@ -237,6 +261,7 @@ void gb_http_add_object(struct gb_http_conn *conn, struct gb_http_response *resp
                         const struct gb_http_object *object, const char *type)
 {
     int64_t now_ms = conn->http->loop->wall_ms;
+    /* A cached response that has its origin's header lines is served with those. */
     if (object->is_origins && conn->http->hooks->add_origin_headers(conn, response, object, type)) {
         return;
     }
@@ -253,7 +278,7 @@ void gb_http_add_object(struct gb_http_conn *conn, struct gb_http_response *resp
             gb_http_add_number(response, "Age", (uint64_t)(now_ms - object->modified_ms) / 1000);
         }
     }
-    add_meta(response, object, type);
+    add_stored_fields(response, object, type);
     if (type != NULL) {
         gb_http_add_field(response, "Accept-Ranges", "bytes");
     }

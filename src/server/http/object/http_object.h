@@ -1,19 +1,21 @@
 /*
- * Requests for the store's own objects.
+ * The object layer: serves requests for the objects in the store.
  *
- *     http_key.c     the key that a host and a path name
- *     http_look.c    looking up an object's metadata and validators
+ *     http_key.c     mapping a host and a path to a key
+ *     http_lookup.c  looking up an object's metadata and validators
  *     http_get.c     GET and HEAD
  *     http_body.c    sending an object's bytes at the client's pace
  *     http_hot.c     copies of hot objects, for sendfile
  *     http_put.c     PUT and DELETE
- *     http_upload.c  the body of a PUT, gathered or streamed
- *     http_list.c    the keys of a prefix
+ *     http_upload.c  the body of a PUT, buffered or streamed
+ *     http_list.c    listing the keys with a prefix
  *     http_dav.c     PROPFIND and MKCOL
  *     http_backup.c  backing up and restoring the whole store
- *     http_fence.c   the fence before a read of a replicated store
+ *     http_fence.c   waiting for a fence before a read of a replicated store
  *
- * Threads: the loop's.
+ * The functions that take a struct gb_http_input are steps (see http_conn.h).
+ *
+ * Threads: only the thread of the connection's loop.
  */
 #ifndef GB_SERVER_HTTP_OBJECT_H
 #define GB_SERVER_HTTP_OBJECT_H
@@ -21,56 +23,67 @@
 #include "server/http/message/http_respond.h"
 #include "server/http/object/http_body.h"
 
-/* Sets the request's key to the one that the rules make of a host and a path. Returns its length
- * without the rule's prefix. Errors: -ENOENT (no rule matches), -EINVAL, -ENOMEM. */
+/* Sets the request's rule and key from a host and a path. Returns the key's length without the
+ * rule's key prefix.
+ * Errors: -ENOENT (no rule matches), -EINVAL (malformed path), -ENOMEM. */
 int64_t gb_http_route_key(struct gb_http_conn *conn, struct gb_http_text host,
-                          struct gb_http_text whole);
+                          struct gb_http_text full_path);
 
-/* ---- http_look.c --------------------------------------------------------------------------- */
+/* ---- http_lookup.c -------------------------------------------------------------------------- */
 
-/* Looks for the request's key: call it until it says true, suspending in between; look.result is
- * then what was found. With `body` the object's bytes are asked for in the same breath; the first
- * of them have come when it says true, and belong to the body. */
-bool gb_http_look(struct gb_http_conn *conn, bool body);
+/* Starts or polls the lookup of the request's key. Returns true once request.lookup has the result;
+ * after false, suspend and call again. If `with_body` is set, the same read also fetches the value,
+ * and request.body has its first chunk when the lookup completes (unless the value had to be
+ * verified). */
+bool gb_http_look(struct gb_http_conn *conn, bool with_body);
+/* Replaces *object with the description of a stored object. Copies `meta`. */
 void gb_http_object_fill(struct gb_http_object *object, const struct goblin_info *info,
                          struct goblin_slice meta);
+/* Frees the object's metadata, and resets the description. */
 void gb_http_object_clear(struct gb_http_object *object);
-/* `etag` has room for GB_HTTP_ETAG_BYTES. */
+/* Formats the quoted entity tag of a stored value into `etag`, a buffer of GB_HTTP_ETAG_BYTES. */
 void gb_http_etag(char *etag, uint64_t version, uint64_t size);
+/* Evaluates the request's preconditions against `object`, which is NULL if none exists. `reading`
+ * is true for GET and HEAD. */
 enum gb_http_verdict gb_http_judge(struct gb_http_conn *conn, const struct gb_http_object *object,
                                    bool reading);
+/* Returns whether the request has a precondition header other than If-Range. */
 bool gb_http_has_conditions(const struct gb_http_conn *conn);
-/* What tells of an object: validators, age, expiry, and its metadata. `type`: Content-Type, "" for
- * the object's own, NULL for an answer that has no body of it. */
+/* Adds the headers that describe an object: its validators, age, expiry and stored fields. `type`
+ * is the Content-Type to send, "" for the object's own, or NULL for a response such as 304, which
+ * describes no body. */
 void gb_http_add_object(struct gb_http_conn *conn, struct gb_http_response *response,
                         const struct gb_http_object *object, const char *type);
 
 /* ---- http_get.c, http_put.c, http_list.c, http_dav.c ---------------------------------------- */
 
-/* The largest value that a PUT may bring. */
+/* Returns the size limit of a PUT's value. */
 uint64_t gb_http_value_bytes(const struct gb_http_conn *conn);
 enum gb_http_outcome gb_http_get(struct gb_http_conn *conn, struct gb_http_input *input);
-/* Evaluates the conditions and ranges for look.object, and responds if none of its bytes are
- * needed. Otherwise it sets the request's status and `ranges`. */
+/* Evaluates the preconditions and ranges for lookup.object, and responds if none of its bytes are
+ * needed. Otherwise sets the request's status and `ranges`, and returns GB_HTTP_PENDING. */
 enum gb_http_outcome gb_http_get_select(struct gb_http_conn *conn, struct gb_http_ranges *ranges);
-/* Adds the fields of a response with one such range. */
+/* Adds the object's headers and, if the status is 206, the Content-Range of the single `range`. */
 void gb_http_get_describe(struct gb_http_conn *conn, struct gb_http_response *response,
                           const struct gb_http_range *range);
-/* Whether a look may bring the first bytes along: all of the object is asked for. */
+/* Returns whether the lookup should also read the value: true for a GET without ranges or
+ * preconditions. */
 bool gb_http_wants_body(const struct gb_http_conn *conn);
 enum gb_http_outcome gb_http_put(struct gb_http_conn *conn, struct gb_http_input *input);
 enum gb_http_outcome gb_http_delete(struct gb_http_conn *conn, struct gb_http_input *input);
 enum gb_http_outcome gb_http_list(struct gb_http_conn *conn, struct gb_http_input *input);
+/* Frees the listing's state, unless a worker is still using it. */
 void gb_http_list_clean(struct gb_http_conn *conn);
-/* Gives a PROPFIND or MKCOL whose key is made its step, or answers it. */
+/* Sets the step of a PROPFIND or MKCOL request whose key is known, or responds with an error. */
 enum gb_http_outcome gb_http_dav_begin(struct gb_http_conn *conn);
 enum gb_http_outcome gb_http_dav_find(struct gb_http_conn *conn, struct gb_http_input *input);
 
 /* ---- http_backup.c ------------------------------------------------------------------------- */
 
-/* Whether the request is GET /?backup or PUT /?restore. Neither can name a key. */
+/* Returns whether the request is GET /?backup or PUT /?restore. Neither can name a key. */
 bool gb_http_backup_is_route(const struct gb_http_request *request);
 enum gb_http_outcome gb_http_backup_route(struct gb_http_conn *conn, struct gb_http_input *input);
+/* Frees the state of a backup or restore, unless a worker is still using it. */
 void gb_http_backup_clean(struct gb_http_conn *conn);
 
 #endif

@@ -1,4 +1,7 @@
-/* PUT and DELETE. */
+/*
+ * Serves PUT and DELETE: parses their headers, evaluates their preconditions and responds.
+ * http_upload.c receives the body and changes the store.
+ */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,9 +19,11 @@ uint64_t gb_http_value_bytes(const struct gb_http_conn *conn)
     return bytes != 0 ? bytes : GB_GIB;
 }
 
-/* ---- the head ------------------------------------------------------------------------------ */
+/* ---- request headers ------------------------------------------------------------------------ */
 
-/* Seconds, however many, or a duration, which is rounded up so that it never means "no expiry". */
+/* Parses Goblin-TTL: a number of seconds, however large, or a duration such as "1h30m". A duration
+ * is rounded up to milliseconds, so that a tiny one does not become 0, which means no expiry.
+ * Returns false if the field is malformed. */
 static bool parse_ttl(struct gb_http_text field, uint64_t *ttl_ms)
 {
     char text[64];
@@ -38,7 +43,8 @@ static bool parse_ttl(struct gb_http_text field, uint64_t *ttl_ms)
     return true;
 }
 
-/* Returns 0, or 400 for a malformed field. */
+/* Computes the expiry from Goblin-TTL, or else from s-maxage or max-age in Cache-Control. Returns
+ * 0, or 400 for a malformed field. */
 static int read_ttl(struct gb_http_conn *conn, int64_t *expires_ms)
 {
     const struct gb_http_fields *fields = &conn->request.fields;
@@ -48,13 +54,14 @@ static int read_ttl(struct gb_http_conn *conn, int64_t *expires_ms)
     if (fields->ttl.at != NULL && !parse_ttl(fields->ttl, &ttl_ms)) {
         return 400;
     }
-    /* Three hundred years are for ever. */
+    /* A TTL above 300 years means no expiry. */
     *expires_ms = ttl_ms == 0 || ttl_ms > UINT64_C(9467280000000)
                       ? 0
                       : conn->http->loop->wall_ms + (int64_t)ttl_ms;
     return 0;
 }
 
+/* Parses Goblin-Durability, and leaves *durability unchanged if it is absent. Returns 0 or 400. */
 static int read_durability(struct gb_http_conn *conn, enum goblin_durability *durability)
 {
     static const struct {
@@ -78,7 +85,9 @@ static int read_durability(struct gb_http_conn *conn, enum goblin_durability *du
     return 400;
 }
 
-static int keep_fields(struct gb_http_conn *conn)
+/* Encodes the current time and the headers to be stored as the object's metadata (http_meta.h).
+ * Returns 0, 431 if they do not fit, or 503. */
+static int encode_metadata(struct gb_http_conn *conn)
 {
     struct gb_http_upload *upload = &conn->request.upload;
     struct gb_http_meta_writer writer;
@@ -92,12 +101,14 @@ static int keep_fields(struct gb_http_conn *conn)
     for (size_t i = 0; i < head->count; i++) {
         (void)gb_http_meta_field(&writer, head->headers[i].name, head->headers[i].value);
     }
-    unsigned char *fitted = realloc(upload->meta, gb_max(writer.len, 1)); /* it may wait long */
-    upload->meta = fitted != NULL ? fitted : upload->meta;
+    /* Shrink the buffer, because the upload may take a long time. */
+    unsigned char *shrunk = realloc(upload->meta, gb_max(writer.len, 1));
+    upload->meta = shrunk != NULL ? shrunk : upload->meta;
     upload->options.meta = (struct goblin_slice){upload->meta, writer.len};
     return writer.full ? 431 : 0;
 }
 
+/* Sets upload.length, which is unknown for a chunked body. Returns 0, 411 or 413. */
 static int read_length(struct gb_http_conn *conn)
 {
     const struct gb_http_fields *fields = &conn->request.fields;
@@ -113,7 +124,8 @@ static int read_length(struct gb_http_conn *conn)
     return upload->length > gb_http_value_bytes(conn) ? 413 : 0;
 }
 
-static const char *words(int status)
+/* Returns the response text for a status with which the headers of a PUT or DELETE are refused. */
+static const char *refusal_text(int status)
 {
     switch (status) {
     case 411:
@@ -131,7 +143,9 @@ static const char *words(int status)
     }
 }
 
-static int prepare(struct gb_http_conn *conn)
+/* Fills in the upload's length and options from the headers. Returns 0, or the status with which to
+ * refuse the PUT. */
+static int parse_put_headers(struct gb_http_conn *conn)
 {
     struct goblin_put_options *options = &conn->request.upload.options;
     int status = conn->request.fields.content_range.at != NULL ? 400 : read_length(conn);
@@ -141,12 +155,14 @@ static int prepare(struct gb_http_conn *conn)
     if (status == 0) {
         status = read_durability(conn, &options->durability);
     }
-    return status == 0 ? keep_fields(conn) : status;
+    return status == 0 ? encode_metadata(conn) : status;
 }
 
-/* ---- conditions ---------------------------------------------------------------------------- */
+/* ---- preconditions -------------------------------------------------------------------------- */
 
-/* An object whose metadata cannot be read is present, and has an ETag but no date. */
+/* Describes the object from the index alone, after the lookup missed or could not read it. An
+ * object with unreadable metadata still exists, and has an ETag. It has no date, so this does
+ * nothing for a request with If-Unmodified-Since. */
 static void describe_from_index(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
@@ -159,9 +175,10 @@ static void describe_from_index(struct gb_http_conn *conn)
     }
 }
 
-/* What was judged must still hold when it is done: the object must be the one that was seen, or
- * still be none. */
-static enum gb_http_outcome judge(struct gb_http_conn *conn)
+/* Evaluates the preconditions against the lookup's result, and responds if they fail. Otherwise
+ * makes the write conditional on the same state, since the key may change in the meantime: the
+ * object must still have the version that was seen, or still be absent. */
+static enum gb_http_outcome check_preconditions(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     struct goblin_put_options *options = &request->upload.options;
@@ -174,7 +191,7 @@ static enum gb_http_outcome judge(struct gb_http_conn *conn)
     }
     bool exists = request->look.result == GOBLIN_OK;
     if (!exists && request->method == GB_HTTP_DELETE) {
-        return gb_http_respond_error(conn, GOBLIN_MISS); /* with or without conditions */
+        return gb_http_respond_error(conn, GOBLIN_MISS); /* 404, whatever the preconditions */
     }
     switch (gb_http_judge(conn, exists ? &request->look.object : NULL, false)) {
     case GB_HTTP_PRECONDITION_FAILED:
@@ -190,7 +207,9 @@ static enum gb_http_outcome judge(struct gb_http_conn *conn)
     return GB_HTTP_PENDING;
 }
 
-/* False: it was answered, or waits. */
+/* Looks up the object and checks the preconditions, if there are any. Returns true if the write may
+ * proceed. After false the step must return *result: the request has been suspended or has a
+ * response. */
 static bool conditions_hold(struct gb_http_conn *conn, enum gb_http_outcome *result)
 {
     struct gb_http_upload *upload = &conn->request.upload;
@@ -202,22 +221,24 @@ static bool conditions_hold(struct gb_http_conn *conn, enum gb_http_outcome *res
         gb_http_suspend(conn);
         return false;
     }
-    *result = judge(conn);
+    *result = check_preconditions(conn);
     upload->judged = true;
     return *result == GB_HTTP_PENDING;
 }
 
 /* ---- PUT ----------------------------------------------------------------------------------- */
 
-static enum gb_http_outcome answer_put(struct gb_http_conn *conn)
+/* Responds with the result of the upload. */
+static enum gb_http_outcome respond_to_put(struct gb_http_conn *conn)
 {
     const struct gb_http_upload *upload = &conn->request.upload;
     char etag[GB_HTTP_ETAG_BYTES];
+    /* The object that met the preconditions has since been deleted. */
     if (upload->result == GOBLIN_MISS) {
         return gb_http_respond_text(conn, 412, "precondition failed");
     }
     if (upload->result == -EMSGSIZE) {
-        return gb_http_respond_text(conn, 413, words(413));
+        return gb_http_respond_text(conn, 413, refusal_text(413));
     }
     if (gb_http_upload_can_never_fit(conn)) {
         return gb_http_respond_error(conn, GOBLIN_ETOOBIG);
@@ -231,6 +252,9 @@ static enum gb_http_outcome answer_put(struct gb_http_conn *conn)
     return gb_http_respond(conn, upload->existed ? 204 : 201, response);
 }
 
+/* The step of a PUT. Until upload.ready, it parses the headers, checks the preconditions and starts
+ * the upload, all before the body is requested. It then passes on each piece of the body, and
+ * finishes the upload when it is called without input. */
 enum gb_http_outcome gb_http_put(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     struct gb_http_upload *upload = &conn->request.upload;
@@ -238,19 +262,19 @@ enum gb_http_outcome gb_http_put(struct gb_http_conn *conn, struct gb_http_input
     if (upload->ready) {
         if (input->len > 0) {
             gb_http_upload_take(conn, input);
-            return gb_http_upload_is_hopeless(conn) ? answer_put(conn) : GB_HTTP_PENDING;
+            return gb_http_upload_is_hopeless(conn) ? respond_to_put(conn) : GB_HTTP_PENDING;
         }
         if (gb_http_upload_finish(conn)) {
-            return answer_put(conn);
+            return respond_to_put(conn);
         }
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
     }
     if (!upload->prepared) {
         upload->prepared = true;
-        int status = prepare(conn);
+        int status = parse_put_headers(conn);
         if (status != 0) {
-            return gb_http_respond_text(conn, status, words(status));
+            return gb_http_respond_text(conn, status, refusal_text(status));
         }
     }
     if (!conditions_hold(conn, &result)) {
@@ -258,11 +282,11 @@ enum gb_http_outcome gb_http_put(struct gb_http_conn *conn, struct gb_http_input
     }
     gb_http_upload_begin(conn);
     if (upload->busy) {
-        gb_http_suspend(conn); /* the client that expects 100 Continue waits too */
+        gb_http_suspend(conn); /* this also delays 100 Continue */
         return GB_HTTP_PENDING;
     }
     if (upload->decided) {
-        return answer_put(conn);
+        return respond_to_put(conn);
     }
     upload->ready = true;
     return GB_HTTP_PENDING;
@@ -270,6 +294,8 @@ enum gb_http_outcome gb_http_put(struct gb_http_conn *conn, struct gb_http_input
 
 /* ---- DELETE -------------------------------------------------------------------------------- */
 
+/* The step of a DELETE. It checks the preconditions, purges the key's cached variants and fills,
+ * deletes the key and responds. */
 enum gb_http_outcome gb_http_delete(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     struct gb_http_upload *upload = &conn->request.upload;
@@ -278,7 +304,7 @@ enum gb_http_outcome gb_http_delete(struct gb_http_conn *conn, struct gb_http_in
     if (!upload->prepared) {
         upload->prepared = true;
         if (read_durability(conn, &upload->options.durability) != 0) {
-            return gb_http_respond_text(conn, 400, words(400));
+            return gb_http_respond_text(conn, 400, refusal_text(400));
         }
     }
     if (!upload->decided && !upload->busy) {

@@ -1,10 +1,19 @@
 /*
- * The body of a PUT.
+ * Writes the body of a PUT to the store.
  *
- * A value up to limits.whole_bytes is gathered in memory and stored at once. A longer one is
- * streamed, and so is one whose buffer falls due (feed.h) because its client is slow or memory is
- * short. While one buffer is due and the other is being written, the connection is suspended and
- * its socket is not read: that is all the back-pressure there is.
+ * Problem: A body can be much larger than the network budget, and the client may be faster or
+ * slower than the disk.
+ *
+ * Method: A value of up to limits.whole_bytes is collected in one buffer and stored with a single
+ * put. A longer value is streamed through two buffers (feed.h): one is filled while the other is
+ * written. A buffer is *due* when it must be written before more bytes are accepted. A short value,
+ * or one of unknown length, switches to a stream if its buffer becomes due, as also happens when
+ * the client is slow or memory is short. While one buffer is due and the other is still being
+ * written, the request is suspended and its socket is not read. That is the only back-pressure.
+ *
+ * Invariants: At most one backend operation is pending (upload.busy), and the request's memory
+ * stays allocated until it ends. An open stream holds one reference to the connection. Once the
+ * result is known, further body bytes are only counted and discarded.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -16,24 +25,26 @@
 #include "server/http/object/http_upload.h"
 #include "server/loop/context.h"
 
-/* So much of a body that the store refused is read and discarded before the response, which keeps
- * the connection and suits clients that read only after they have sent everything. */
-#define DISCARD_MOST (64 * GB_MIB)
+/* After the store has refused a value, up to this much of the remaining body is read and discarded
+ * before the response. That keeps the connection usable, and suits clients that read only after
+ * they have sent everything. */
+#define DISCARD_MAX (64 * GB_MIB)
 
 static struct gb_http_upload *upload_of(struct gb_http_conn *conn)
 {
     return &conn->request.upload;
 }
 
-static void decide(struct gb_http_upload *upload, int result, uint64_t version)
+static void set_result(struct gb_http_upload *upload, int result, uint64_t version)
 {
     upload->decided = true;
     upload->result = result;
     upload->version = version;
 }
 
-/* Something that the backend used is free again. */
-static void come_back(struct gb_http_conn *conn)
+/* Resumes the request after a backend operation has ended, or cleans it up if it was abandoned.
+ * Unlike gb_http_end_operation, drops no reference. */
+static void end_backend_call(struct gb_http_conn *conn)
 {
     upload_of(conn)->busy = false;
     if (conn->request.abandoned) {
@@ -43,7 +54,8 @@ static void come_back(struct gb_http_conn *conn)
     }
 }
 
-static void note_existence(struct gb_http_conn *conn)
+/* Records whether the key exists before the write, which decides between 204 and 201. */
+static void record_existence(struct gb_http_conn *conn)
 {
     struct goblin_info info;
     const struct goblin_slice key = {conn->request.key, conn->request.key_len};
@@ -52,40 +64,45 @@ static void note_existence(struct gb_http_conn *conn)
 
 /* ---- streams ------------------------------------------------------------------------------- */
 
-/* Writes what is filled, and goes on with another buffer. */
+/* Starts writing the filled buffer to the stream. Later bytes go to another buffer. */
 static void write_filled(struct gb_http_upload *upload)
 {
     upload->busy = true;
     gb_feed_write(&upload->feed, &upload->stream);
 }
 
-static void stream_done(struct gb_stream *stream)
+/* Handles the completion of a begin, write or commit of the stream. */
+static void on_stream_done(struct gb_stream *stream)
 {
     struct gb_http_conn *conn = stream->arg;
     struct gb_http_upload *upload = upload_of(conn);
     int result = stream->result;
-    bool over = upload->committing || (result < 0 && !upload->opened);
+    /* A commit or a failed begin ends the stream. After a failed write it stays open until
+     * gb_http_upload_clean aborts it. */
+    bool finished = upload->committing || (result < 0 && !upload->opened);
     upload->opened = true;
     if (upload->committing || result < 0) {
-        decide(upload, result, stream->version);
+        set_result(upload, result, stream->version);
     }
-    if (over) {
+    if (finished) {
         upload->state = GB_HTTP_STREAM_OVER;
     }
     gb_feed_written(&upload->feed);
-    come_back(conn);
-    if (!over && !upload->decided && gb_feed_is_due(&upload->feed)) {
+    end_backend_call(conn);
+    /* The other buffer may have become due during this operation. */
+    if (!finished && !upload->decided && gb_feed_is_due(&upload->feed)) {
         write_filled(upload);
     }
-    if (over) {
+    if (finished) {
         gb_http_unref(conn);
     }
 }
 
-static void stream_gone(struct gb_stream *stream)
+/* Handles the completion of an abort. */
+static void on_stream_aborted(struct gb_stream *stream)
 {
     struct gb_http_conn *conn = stream->arg;
-    come_back(conn);
+    end_backend_call(conn);
     gb_http_unref(conn);
 }
 
@@ -96,8 +113,8 @@ static void begin_stream(struct gb_http_conn *conn)
         .key = {conn->request.key, conn->request.key_len},
         .size = upload->length,
         .options = upload->options,
-        .done = stream_done,
-        .gone = stream_gone,
+        .done = on_stream_done,
+        .gone = on_stream_aborted,
         .arg = conn,
     };
     conn->request.op = GB_METRICS_OP_upload;
@@ -108,17 +125,18 @@ static void begin_stream(struct gb_http_conn *conn)
     gb_backend_stream_begin(conn->http->loop, &upload->stream);
 }
 
-static void give_up_stream(struct gb_http_upload *upload)
+static void abort_stream(struct gb_http_upload *upload)
 {
     upload->state = GB_HTTP_STREAM_OVER;
     upload->busy = true;
     gb_backend_stream_abort(&upload->stream);
 }
 
-/* ---- room ---------------------------------------------------------------------------------- */
+/* ---- buffers -------------------------------------------------------------------------------- */
 
-/* Passes on a buffer that is due. False: it must wait. */
-static bool make_room(struct gb_http_conn *conn)
+/* Starts writing the current buffer if it is due, and opens the stream first if necessary. Returns
+ * true if more bytes can be accepted, or false if a backend operation must finish first. */
+static bool flush_if_due(struct gb_http_conn *conn)
 {
     struct gb_http_upload *upload = upload_of(conn);
     if (!gb_feed_is_due(&upload->feed)) {
@@ -134,12 +152,13 @@ static bool make_room(struct gb_http_conn *conn)
     return true;
 }
 
-static void fell_due(struct gb_feed *feed)
+/* Handles a buffer that has become due through the passing of time, because the client is slow. */
+static void on_buffer_due(struct gb_feed *feed)
 {
     struct gb_http_conn *conn =
         (void *)((char *)feed - offsetof(struct gb_http_conn, request.upload.feed));
     if (!upload_of(conn)->decided) {
-        (void)make_room(conn);
+        (void)flush_if_due(conn);
     }
 }
 
@@ -155,16 +174,17 @@ void gb_http_upload_begin(struct gb_http_conn *conn)
     upload->feed = (struct gb_feed){
         .loop = loop,
         .wanted = (size_t)(is_short ? upload->length : (set->upload_bytes + 1) / 2),
-        .on_due = fell_due,
+        .on_due = on_buffer_due,
     };
+    /* A value that is known to be long opens its stream now, before the body arrives. */
     if (!is_short && upload->length != GOBLIN_SIZE_UNKNOWN) {
         begin_stream(conn);
     }
 }
 
-/* ---- bytes --------------------------------------------------------------------------------- */
+/* ---- receiving the body --------------------------------------------------------------------- */
 
-static bool lacks_space(const struct gb_http_upload *upload)
+static bool failed_for_space(const struct gb_http_upload *upload)
 {
     return upload->decided && (upload->result == -ENOSPC || upload->result == -EDQUOT);
 }
@@ -179,18 +199,18 @@ bool gb_http_upload_can_never_fit(const struct gb_http_conn *conn)
     }
     uint64_t len = upload->length != GOBLIN_SIZE_UNKNOWN ? upload->length
                                                          : upload->received + upload->discarded;
-    return lacks_space(upload) && len > limit;
+    return failed_for_space(upload) && len > limit;
 }
 
 bool gb_http_upload_is_hopeless(const struct gb_http_conn *conn)
 {
     const struct gb_http_upload *upload = &conn->request.upload;
     bool chunked = upload->length == GOBLIN_SIZE_UNKNOWN;
-    if (chunked && lacks_space(upload) && !gb_http_upload_can_never_fit(conn)) {
-        return false; /* its length decides between 507 and 413 */
+    if (chunked && failed_for_space(upload) && !gb_http_upload_can_never_fit(conn)) {
+        return false; /* read on: the final length decides between 507 and 413 */
     }
-    uint64_t rest = chunked ? upload->discarded : upload->length - upload->received;
-    return upload->decided && (upload->result == -EMSGSIZE || rest > DISCARD_MOST);
+    uint64_t discard_bytes = chunked ? upload->discarded : upload->length - upload->received;
+    return upload->decided && (upload->result == -EMSGSIZE || discard_bytes > DISCARD_MAX);
 }
 
 void gb_http_upload_take(struct gb_http_conn *conn, struct gb_http_input *input)
@@ -198,9 +218,9 @@ void gb_http_upload_take(struct gb_http_conn *conn, struct gb_http_input *input)
     struct gb_http_upload *upload = upload_of(conn);
     while (input->len > 0) {
         if (!upload->decided && input->len > gb_http_value_bytes(conn) - upload->received) {
-            decide(upload, -EMSGSIZE, 0);
+            set_result(upload, -EMSGSIZE, 0);
         }
-        if (!upload->decided && !make_room(conn)) {
+        if (!upload->decided && !flush_if_due(conn)) {
             gb_http_suspend(conn);
             return;
         }
@@ -210,12 +230,12 @@ void gb_http_upload_take(struct gb_http_conn *conn, struct gb_http_input *input)
             return;
         }
         unsigned char *to = NULL;
-        size_t room = gb_feed_room(&upload->feed, upload->length - upload->received, &to);
-        if (room == 0) {
-            decide(upload, -ENOMEM, 0);
+        size_t space = gb_feed_room(&upload->feed, upload->length - upload->received, &to);
+        if (space == 0) {
+            set_result(upload, -ENOMEM, 0);
             continue;
         }
-        size_t n = gb_min(input->len, room);
+        size_t n = gb_min(input->len, space);
         memcpy(to, input->data, n);
         upload->feed.filled += n;
         upload->received += n;
@@ -224,13 +244,13 @@ void gb_http_upload_take(struct gb_http_conn *conn, struct gb_http_input *input)
     }
 }
 
-/* ---- the end ------------------------------------------------------------------------------- */
+/* ---- completion ----------------------------------------------------------------------------- */
 
-static void change_done(struct gb_change *change)
+static void on_change_done(struct gb_change *change)
 {
     struct gb_http_conn *conn = change->arg;
-    decide(upload_of(conn), change->result, change->version);
-    come_back(conn);
+    set_result(upload_of(conn), change->result, change->version);
+    end_backend_call(conn);
     gb_http_unref(conn);
 }
 
@@ -243,7 +263,7 @@ void gb_http_upload_change(struct gb_http_conn *conn, enum gb_change_kind kind)
         .value = {upload->feed.filled > 0 ? upload->feed.bytes : (const unsigned char *)"",
                   upload->feed.filled},
         .options = upload->options,
-        .done = change_done,
+        .done = on_change_done,
         .arg = conn,
     };
     upload->busy = true;
@@ -251,7 +271,7 @@ void gb_http_upload_change(struct gb_http_conn *conn, enum gb_change_kind kind)
     int result = gb_backend_change(conn->http->loop, &upload->change);
     if (result != GB_PENDING) {
         upload->busy = false;
-        decide(upload, result, upload->change.version);
+        set_result(upload, result, upload->change.version);
         gb_http_unref(conn);
     }
 }
@@ -260,14 +280,15 @@ bool gb_http_upload_finish(struct gb_http_conn *conn)
 {
     struct gb_http_upload *upload = upload_of(conn);
     gb_feed_stop(&upload->feed);
+    /* Put a buffered value in one call. For a stream, write the last buffer and then commit. */
     while (!upload->busy && !upload->decided) {
         if (upload->state == GB_HTTP_STREAM_NONE) {
-            note_existence(conn);
+            record_existence(conn);
             gb_http_upload_change(conn, GB_CHANGE_PUT);
         } else if (upload->feed.filled > 0) {
             write_filled(upload);
         } else {
-            note_existence(conn);
+            record_existence(conn);
             upload->committing = true;
             upload->busy = true;
             gb_backend_stream_commit(&upload->stream);
@@ -281,7 +302,7 @@ void gb_http_upload_clean(struct gb_http_conn *conn)
     struct gb_http_upload *upload = upload_of(conn);
     gb_feed_stop(&upload->feed);
     if (upload->state == GB_HTTP_STREAM_OPEN && !upload->committing) {
-        give_up_stream(upload);
+        abort_stream(upload);
     }
     if (upload->busy) {
         return;
