@@ -1,4 +1,7 @@
-/* HTTP on a loop: its tokens, certificates and new connections. See http.h. */
+/*
+ * The HTTP protocol's entry points for an event loop: starting and stopping, accepting sockets, and
+ * reloading tokens, S3 keys and certificates. See http.h.
+ */
 #include "server/http/http.h"
 
 #include <errno.h>
@@ -46,7 +49,7 @@ void gb_http_release(struct gb_http *http)
     free(http);
 }
 
-/* Leaves *out alone if there are no certificates. */
+/* Loads the certificates into a new TLS context. Leaves *out unchanged if the options name none. */
 static int load_tls(struct gb_tls **out, const struct gb_http_options *options,
                     const unsigned char *ticket_key, struct goblin_error *error)
 {
@@ -60,8 +63,9 @@ static int load_tls(struct gb_tls **out, const struct gb_http_options *options,
     return tls.certificate_count > 0 ? gb_tls_load(out, &tls, error) : GOBLIN_OK;
 }
 
-/* Requests leave their fills before the origin stops. */
-static void stop(struct gb_loop *loop, void *state)
+/* Stops HTTP on a loop. Closes its connections first, so that their requests leave their fills
+ * before the origin stops. */
+static void stop_protocol(struct gb_loop *loop, void *state)
 {
     struct gb_http *http = state;
     struct gb_conn *next = NULL;
@@ -77,8 +81,10 @@ static void stop(struct gb_loop *loop, void *state)
     gb_http_release(http);
 }
 
-static int start(struct gb_loop *loop, const void *options, void **state,
-                 struct goblin_error *error)
+/* Creates the loop's struct gb_http in *state. Each loop loads its own tokens, certificates and S3
+ * keys. */
+static int start_protocol(struct gb_loop *loop, const void *options, void **state,
+                          struct goblin_error *error)
 {
     static const struct gb_http_options defaults;
     struct gb_http *http = calloc(1, sizeof(*http));
@@ -123,7 +129,8 @@ static void accept_socket(struct gb_loop *loop, void *state, const struct gb_lis
     }
 }
 
-/* Many clients take an answer that comes before their request for a broken connection. */
+/* Opens a connection for a socket beyond the limits, only to read its request and respond with 503.
+ * Many clients treat a response that precedes their request as a broken connection. */
 static bool refuse_socket(struct gb_loop *loop, void *state, const struct gb_listener *listener,
                           int fd)
 {
@@ -132,29 +139,32 @@ static bool refuse_socket(struct gb_loop *loop, void *state, const struct gb_lis
                                 listener->tls ? http->tls : NULL);
 }
 
-static void report(struct gb_loop *loop, const char *event, const struct goblin_error *error)
+static void log_reload_error(struct gb_loop *loop, const char *event,
+                             const struct goblin_error *error)
 {
     const struct gb_log_field field[] = {GB_LOG_TEXT("error", error->text)};
     gb_log_event(loop->log, GOBLIN_LOG_ERROR, event, field, 1);
 }
 
-static void reload(struct gb_loop *loop, void *state)
+/* Reloads the tokens, the S3 keys and the certificates. If one of them fails to load, logs the
+ * error and keeps its previous contents. */
+static void reload_files(struct gb_loop *loop, void *state)
 {
     struct gb_http *http = state;
     struct goblin_error error = {.text = ""};
     struct gb_tokens *tokens = NULL;
     if (gb_tokens_load(&tokens, http->options->tokens_file, &error) < 0) {
-        report(loop, "tokens kept as they were", &error);
+        log_reload_error(loop, "tokens kept as they were", &error);
     } else {
         gb_tokens_free(http->tokens);
         http->tokens = tokens;
     }
     if (http->s3_keys != NULL && gb_s3_keyring_reload(http->s3_keys, &error) < 0) {
-        report(loop, "access keys kept as they were", &error);
+        log_reload_error(loop, "access keys kept as they were", &error);
     }
     struct gb_tls *tls = NULL;
     if (load_tls(&tls, http->options, loop->context->ticket_key, &error) < 0) {
-        report(loop, "certificates kept as they were", &error);
+        log_reload_error(loop, "certificates kept as they were", &error);
         return;
     }
     gb_tls_unref(http->tls);
@@ -180,9 +190,9 @@ const struct gb_protocol gb_http_protocol = {
     .refusal =
         "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: 1\r\n"
         "Content-Type: text/plain; charset=utf-8\r\nContent-Length: " BUSY_LEN "\r\n\r\n" BUSY_TEXT,
-    .start = start,
+    .start = start_protocol,
     .accept = accept_socket,
     .refuse = refuse_socket,
-    .reload = reload,
-    .stop = stop,
+    .reload = reload_files,
+    .stop = stop_protocol,
 };

@@ -1,4 +1,7 @@
-/* A request's life: reading its head and logging it. */
+/*
+ * The beginning and the end of a request: validating its head and choosing its route, and later
+ * logging it and freeing its state.
+ */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,20 +17,21 @@
 #include "server/loop/context.h"
 #include "server/loop/log.h"
 
-#define FORWARDED_LOGGED 1024u /* bytes */
+#define FORWARDED_LOG_MAX 1024u /* the most bytes of X-Forwarded-For that are logged */
 
-/* ---- fields -------------------------------------------------------------------------------- */
+/* ---- header fields -------------------------------------------------------------------------- */
 
-/* Adds another line to a list. */
-static void join(struct gb_http_fields *fields, struct gb_http_text *list,
-                 struct gb_http_text value)
+/* Appends the value of another header line to a comma-separated list. Sets fields->no_memory on
+ * failure. */
+static void append_to_list(struct gb_http_fields *fields, struct gb_http_text *list,
+                           struct gb_http_text value)
 {
     if (list->at == NULL) {
         *list = value;
         return;
     }
-    /* Rare, so the memory of the former lines simply stays until the request is over: each block
-     * begins with the way to the one before. */
+    /* Repeated lines are rare, so superseded copies of a list are not freed until the request ends.
+     * Each block begins with a pointer to the previous block, for free_joined. */
     size_t len = list->len + 2 + value.len;
     char *block = malloc(sizeof(char *) + len);
     if (block == NULL) {
@@ -55,16 +59,21 @@ static void free_joined(struct gb_http_fields *fields)
     }
 }
 
+/* A header's name, and the offset of its member in struct gb_http_fields. */
 #define FIELD(name, member) {name, sizeof(name) - 1}, offsetof(struct gb_http_fields, member)
 
+/* How a header may repeat: the lines of a LIST are joined, and a second line of a ONCE header makes
+ * the request malformed. */
 enum repetition {
     LIST,
     ONCE,
-    ONCE_UNLESS_PROXIED, /* it affects neither framing nor caching, so the origin may judge it */
+    /* Affects neither framing nor caching, so a proxy leaves it to the origin. */
+    ONCE_UNLESS_PROXIED,
 };
 
-static void keep_field(struct gb_http_conn *conn, struct gb_http_text name,
-                       struct gb_http_text value)
+/* Records a header in request.fields if the server acts on it. */
+static void record_field(struct gb_http_conn *conn, struct gb_http_text name,
+                         struct gb_http_text value)
 {
     struct gb_http_fields *fields = &conn->request.fields;
     static const struct {
@@ -98,7 +107,7 @@ static void keep_field(struct gb_http_conn *conn, struct gb_http_text name,
         }
         struct gb_http_text *field = (void *)((char *)fields + known[i].offset);
         if (known[i].repetition == LIST) {
-            join(fields, field, value);
+            append_to_list(fields, field, value);
         } else if (field->at != NULL) {
             fields->bad |= known[i].repetition == ONCE || !gb_http_is_proxied(conn);
         } else {
@@ -111,8 +120,9 @@ static void keep_field(struct gb_http_conn *conn, struct gb_http_text name,
     }
 }
 
-/* Where a request ends must be beyond doubt: else what follows could be taken for another one. */
-static int judge_framing(const struct gb_http_fields *fields, bool is_1_0)
+/* Checks that the end of the request is unambiguous, since part of a body could otherwise be taken
+ * for another request (RFC 9112, 6.3). Returns 0, or the status 400, 413 or 501. */
+static int check_framing(const struct gb_http_fields *fields, bool is_1_0)
 {
     uint64_t length = 0;
     if (fields->transfer_encoding.at != NULL) {
@@ -136,8 +146,9 @@ static int judge_framing(const struct gb_http_fields *fields, bool is_1_0)
 
 /* ---- the head ------------------------------------------------------------------------------ */
 
-static enum gb_http_method method_of(const char *name)
+static enum gb_http_method parse_method(const char *name)
 {
+    /* In the order of enum gb_http_method. */
     static const char *const names[] = {"GET",     "HEAD",     "PUT",  "DELETE",
                                         "OPTIONS", "PROPFIND", "MKCOL"};
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
@@ -148,20 +159,23 @@ static enum gb_http_method method_of(const char *name)
     return GB_HTTP_OTHER;
 }
 
-static bool keeps_alive(const struct gb_http_request *request)
+/* Returns whether the client wants the connection kept open: by default with HTTP/1.1, and only on
+ * request with HTTP/1.0. */
+static bool wants_keep_alive(const struct gb_http_request *request)
 {
-    bool keeps = !request->head->is_1_0;
+    bool keep_alive = !request->head->is_1_0;
     struct gb_http_text option;
     for (struct gb_http_text rest = request->fields.connection;
          gb_http_text_next(&rest, &option);) {
         if (gb_http_text_same_name(option, GB_HTTP_TEXT("close"))) {
             return false;
         }
-        keeps = keeps || gb_http_text_same_name(option, GB_HTTP_TEXT("keep-alive"));
+        keep_alive = keep_alive || gb_http_text_same_name(option, GB_HTTP_TEXT("keep-alive"));
     }
-    return keeps;
+    return keep_alive;
 }
 
+/* Responds with `status` and its explanation to a request that is refused before routing. */
 static enum gb_http_outcome refuse_head(struct gb_http_conn *conn, int status)
 {
     switch (status) {
@@ -182,13 +196,14 @@ static enum gb_http_outcome refuse_head(struct gb_http_conn *conn, int status)
     }
 }
 
-/* The first answer that its head alone gives rise to; or none, and the request has a step. */
-static enum gb_http_outcome judge_head(struct gb_http_conn *conn)
+/* Validates the parsed head and routes the request. Either responds, if the head alone determines
+ * the response, or sets the request's step. */
+static enum gb_http_outcome validate_and_route(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_fields *fields = &request->fields;
     bool is_1_0 = request->head->is_1_0;
-    int status = judge_framing(fields, is_1_0);
+    int status = check_framing(fields, is_1_0);
     if (fields->no_memory) {
         return gb_http_respond_error(conn, -ENOMEM);
     }
@@ -198,17 +213,19 @@ static enum gb_http_outcome judge_head(struct gb_http_conn *conn)
     if (status != 0) {
         return refuse_head(conn, status);
     }
+    /* The framing is valid, so the length of a body without chunks is now known. */
     if (fields->transfer_encoding.at == NULL) {
         conn->session.unread.bytes = 0;
         (void)gb_http_text_number(fields->content_length, &conn->session.unread.bytes);
     }
-    request->output.closes = !keeps_alive(request) || gb_conn_is_refused(conn->socket);
+    request->output.closes = !wants_keep_alive(request) || gb_conn_is_refused(conn->socket);
     if (gb_conn_is_refused(conn->socket)) {
         return refuse_head(conn, 503);
     }
     if (gb_http_path_split(request->head->target, &request->parts) != 0) {
         return gb_http_respond_text(conn, 400, "malformed request target");
     }
+    /* A target in absolute form overrides the Host header (RFC 9112, 3.2.2). */
     if (request->parts.authority.at != NULL) {
         fields->host = request->parts.authority;
     }
@@ -218,7 +235,8 @@ static enum gb_http_outcome judge_head(struct gb_http_conn *conn)
     return gb_http_route(conn);
 }
 
-/* Every PUT reads: it answers 201 or 204 by whether the key exists. */
+/* Returns whether the request's step reads the store, and so needs a fence on a cluster node. Every
+ * PUT does, because it responds with 201 or 204 depending on whether the key exists. */
 static bool reads_store(const struct gb_http_conn *conn)
 {
     const struct gb_http_request *request = &conn->request;
@@ -237,6 +255,7 @@ void gb_http_begin(struct gb_http_conn *conn, struct gb_http_text head, int refu
     request->tier = GB_METRICS_TIER_none;
     refusal = refusal != 0 ? refusal : gb_http_parse_head(&request->head, head);
     if (refusal != 0) {
+        /* Recognize HEAD even without a parsed head, because its response must have no body. */
         request->method_name = "-";
         request->method =
             head.len > 5 && memcmp(head.at, "HEAD ", 5) == 0 ? GB_HTTP_HEAD : GB_HTTP_OTHER;
@@ -245,30 +264,32 @@ void gb_http_begin(struct gb_http_conn *conn, struct gb_http_text head, int refu
     }
     gb_limits_take_anyway(conn->http->loop->limits, request->head->allocated_bytes);
     request->method_name = request->head->method;
-    request->method = method_of(request->method_name);
+    request->method = parse_method(request->method_name);
     gb_cache_control_init(&request->fields.cache_control);
     for (size_t i = 0; i < request->head->count; i++) {
-        keep_field(conn, request->head->headers[i].name, request->head->headers[i].value);
+        record_field(conn, request->head->headers[i].name, request->head->headers[i].value);
     }
-    if (judge_head(conn) == GB_HTTP_PENDING &&
+    if (validate_and_route(conn) == GB_HTTP_PENDING &&
         gb_backend_is_replicated(conn->http->loop->backend)) {
         (void)gb_http_fence_prepare(conn, reads_store(conn));
     }
 }
 
-/* ---- the end ------------------------------------------------------------------------------- */
+/* ---- the end of a request ------------------------------------------------------------------- */
 
-/* The end of the list is what the nearest balancer wrote; a client can fill the front. */
+/* Returns the end of X-Forwarded-For, for the log. The nearest load balancer wrote the end, whereas
+ * a client can put anything at the front. */
 static struct goblin_slice forwarded_for(const struct gb_http_request *request)
 {
     const struct gb_http_text list = request->fields.forwarded_for;
-    if (list.len <= FORWARDED_LOGGED) {
+    if (list.len <= FORWARDED_LOG_MAX) {
         return (struct goblin_slice){list.at, list.len};
     }
-    return (struct goblin_slice){list.at + list.len - FORWARDED_LOGGED, FORWARDED_LOGGED};
+    return (struct goblin_slice){list.at + list.len - FORWARDED_LOG_MAX, FORWARDED_LOG_MAX};
 }
 
-static void account(struct gb_http_conn *conn)
+/* Updates the metrics for a finished request, and writes its line of the access log. */
+static void log_request(struct gb_http_conn *conn)
 {
     const struct gb_http_request *request = &conn->request;
     struct gb_loop *loop = conn->http->loop;
@@ -313,6 +334,7 @@ void gb_http_clean(struct gb_http_conn *conn)
     if (!request->begun) {
         return;
     }
+    /* Each part frees its state, unless a pending operation still uses it. */
     gb_loop_leave(&conn->http->loop->request_line, &request->look.waiter);
     gb_http_body_clean(conn);
     gb_http_upload_clean(conn);
@@ -325,7 +347,7 @@ void gb_http_clean(struct gb_http_conn *conn)
     if (request->look.reading || request->body.active != NULL || request->upload.busy ||
         request->list != NULL || request->backup != NULL || request->cluster != NULL ||
         request->purge != NULL) {
-        request->abandoned = true; /* whoever is not through yet calls again */
+        request->abandoned = true; /* the pending operation calls this function again */
         return;
     }
     gb_http_object_clear(&request->look.object);
@@ -342,7 +364,7 @@ void gb_http_clean(struct gb_http_conn *conn)
 void gb_http_complete(struct gb_http_conn *conn)
 {
     if (!gb_conn_is_refused(conn->socket)) {
-        account(conn);
+        log_request(conn);
     }
     gb_http_clean(conn);
 }

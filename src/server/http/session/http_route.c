@@ -1,4 +1,10 @@
-/* Which step serves a request to the store or the admin listener, and whether it is permitted. */
+/*
+ * Routes the requests that are not proxied, on a normal or an admin listener: checks their
+ * permissions and selects their steps.
+ *
+ * A function here returns GB_HTTP_RESPONDED if it has refused the request, and GB_HTTP_PENDING if
+ * the request may proceed.
+ */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,17 +17,20 @@
 
 /* ---- refusals ------------------------------------------------------------------------------ */
 
-/* An S3 client would take the store's answers for success: a listing for an empty bucket, say. */
+/* Refuses a request from an S3 client, which would misread the store's responses as success. For
+ * example, it would take a listing for an empty bucket. */
 static enum gb_http_outcome refuse_s3(struct gb_http_conn *conn)
 {
     return gb_http_s3_answer(conn, 501, NULL, "Goblin does not implement the S3 API.");
 }
 
-static bool is_s3(const struct gb_http_request *request)
+/* Returns whether the request carries an AWS signature. */
+static bool is_aws_signed(const struct gb_http_request *request)
 {
     return gb_http_auth_is_aws(request->fields.authorization, request->parts.query);
 }
 
+/* Responds with 405 to a known method, and with 501 to an unknown one. */
 static enum gb_http_outcome refuse_method(struct gb_http_conn *conn)
 {
     static const char *const known[] = {"POST", "PATCH", "TRACE", "CONNECT"};
@@ -40,7 +49,7 @@ static bool path_is(const struct gb_http_request *request, const char *path)
     return gb_http_text_equal(request->parts.path, gb_http_text_of(path));
 }
 
-static enum gb_http_outcome answer_options(struct gb_http_conn *conn, struct gb_http_input *input)
+static enum gb_http_outcome respond_options(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     (void)input;
     return gb_http_respond(conn, 204, gb_http_response_empty(conn));
@@ -49,7 +58,7 @@ static enum gb_http_outcome answer_options(struct gb_http_conn *conn, struct gb_
 static const struct endpoint {
     const char *path;
     enum gb_http_outcome (*step)(struct gb_http_conn *conn, struct gb_http_input *input);
-    bool open; /* no token is asked for */
+    bool is_public; /* needs no token */
 } endpoints[] = {
     {"/healthz", gb_http_health, true},
     {"/readyz", gb_http_readiness, true},
@@ -78,14 +87,15 @@ static bool is_writing(const struct gb_http_request *request)
            request->method == GB_HTTP_MKCOL;
 }
 
-/* ---- rights -------------------------------------------------------------------------------- */
+/* ---- permissions ---------------------------------------------------------------------------- */
 
-/* Answers if the request's token lacks the role. */
-static enum gb_http_outcome demand(struct gb_http_conn *conn, enum gb_role role)
+/* Responds with 401 or 403 unless the request's token has `role`. Permits the request if the server
+ * has no tokens or the endpoint is public. */
+static enum gb_http_outcome require_role(struct gb_http_conn *conn, enum gb_role role)
 {
     const struct gb_tokens *tokens = conn->http->tokens;
     const struct endpoint *endpoint = find_endpoint(&conn->request);
-    if (tokens == NULL || (endpoint != NULL && endpoint->open)) {
+    if (tokens == NULL || (endpoint != NULL && endpoint->is_public)) {
         return GB_HTTP_PENDING;
     }
     switch (gb_tokens_judge(tokens, conn->request.fields.authorization, role)) {
@@ -98,23 +108,25 @@ static enum gb_http_outcome demand(struct gb_http_conn *conn, enum gb_role role)
     }
 }
 
-static enum gb_http_outcome judge_rights(struct gb_http_conn *conn)
+/* Checks that the request's method and token are permitted on a normal listener. */
+static enum gb_http_outcome check_permissions(struct gb_http_conn *conn)
 {
     const struct gb_http_request *request = &conn->request;
     if (request->method == GB_HTTP_OTHER) {
         return refuse_method(conn);
     }
-    /* A backup or a restore reaches the keys that rules keep out of HTTP. */
-    bool whole = gb_http_backup_is_route(request);
-    bool beyond_rules = whole && conn->http->options->rule_count > 0;
-    if (beyond_rules && conn->http->tokens == NULL) {
+    /* A backup or restore covers all keys, including those that the rules hide from HTTP. It
+     * therefore needs the admin role if there are rules. */
+    bool is_backup = gb_http_backup_is_route(request);
+    bool bypasses_rules = is_backup && conn->http->options->rule_count > 0;
+    if (bypasses_rules && conn->http->tokens == NULL) {
         return gb_http_respond_text(conn, 403,
                                     "a server that maps paths needs an admin token for this");
     }
-    enum gb_role role = gb_http_cluster_is_route(conn) || beyond_rules ? GB_ROLE_ADMIN
-                        : is_writing(request) || whole                 ? GB_ROLE_WRITE
-                                                                       : GB_ROLE_READ;
-    enum gb_http_outcome result = demand(conn, role);
+    enum gb_role role = gb_http_cluster_is_route(conn) || bypasses_rules ? GB_ROLE_ADMIN
+                        : is_writing(request) || is_backup               ? GB_ROLE_WRITE
+                                                                         : GB_ROLE_READ;
+    enum gb_http_outcome result = require_role(conn, role);
     if (result == GB_HTTP_RESPONDED) {
         return result;
     }
@@ -124,7 +136,8 @@ static enum gb_http_outcome judge_rights(struct gb_http_conn *conn)
 
 /* ---- routes -------------------------------------------------------------------------------- */
 
-/* `is_root`: the path is exactly a rule's, and names no object. */
+/* Selects the step for a request whose key is set. `is_root` means that the path is exactly a
+ * rule's path, and so names a listing rather than an object. */
 static enum gb_http_outcome route_key(struct gb_http_conn *conn, bool is_root)
 {
     struct gb_http_request *request = &conn->request;
@@ -136,9 +149,9 @@ static enum gb_http_outcome route_key(struct gb_http_conn *conn, bool is_root)
     }
     if (is_root) {
         request->step = gb_http_list;
-        return is_s3(request)        ? refuse_s3(conn)
-               : is_reading(request) ? GB_HTTP_PENDING
-                                     : refuse_method(conn);
+        return is_aws_signed(request) ? refuse_s3(conn)
+               : is_reading(request)  ? GB_HTTP_PENDING
+                                      : refuse_method(conn);
     }
     if (is_reading(request)) {
         request->step = gb_http_get;
@@ -150,6 +163,8 @@ static enum gb_http_outcome route_key(struct gb_http_conn *conn, bool is_root)
     return GB_HTTP_PENDING;
 }
 
+/* Routes a request on a normal listener: to an endpoint, to cluster administration, to a backup, or
+ * else to the object that its path names. */
 static enum gb_http_outcome route_store(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
@@ -184,15 +199,17 @@ static enum gb_http_outcome route_purge(struct gb_http_conn *conn)
         strcmp(request->method_name, "PURGE") != 0) {
         return gb_http_respond_text(conn, 405, "method not allowed; see the Allow header");
     }
-    /* Browsers send Origin with all three methods. Comparing it with Host would let a page through
-     * whose own name has been pointed at this address. */
+    /* Refuse every request from a web page: browsers send Origin with all three methods. Comparing
+     * Origin with Host would admit a page whose own host name has been pointed at this address (DNS
+     * rebinding). */
     if (request->fields.origin.at != NULL) {
         return gb_http_respond_text(conn, 403, "a web page may not purge");
     }
     request->step = gb_http_purge;
-    return demand(conn, GB_ROLE_WRITE);
+    return require_role(conn, GB_ROLE_WRITE);
 }
 
+/* Routes a request on the admin listener, which serves no objects. */
 static enum gb_http_outcome route_admin(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
@@ -204,7 +221,7 @@ static enum gb_http_outcome route_admin(struct gb_http_conn *conn)
     if (endpoint != NULL) {
         request->step = endpoint->step;
     } else if (path_is(request, "/")) {
-        request->step = gb_http_list; /* also of the keys that rules keep out of HTTP */
+        request->step = gb_http_list; /* also lists the keys that the rules hide from HTTP */
         role = conn->http->options->rule_count > 0 ? GB_ROLE_ADMIN : GB_ROLE_READ;
     } else if (path_is(request, "/_cluster") && gb_http_cluster_is_route(conn)) {
         request->step = gb_http_cluster_route;
@@ -212,19 +229,19 @@ static enum gb_http_outcome route_admin(struct gb_http_conn *conn)
     } else {
         return gb_http_respond_text(conn, 404, "the admin listener serves nothing at this path");
     }
-    return is_reading(request) ? demand(conn, role) : refuse_method(conn);
+    return is_reading(request) ? require_role(conn, role) : refuse_method(conn);
 }
 
 enum gb_http_outcome gb_http_route(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     const struct gb_http_fields *fields = &request->fields;
-    /* An origin may well be S3, and reads are its to answer. */
-    if (is_s3(request) && (conn->http->origin == NULL || !is_reading(request))) {
+    /* Reads with an AWS signature are allowed if there is an origin, since that may be S3. */
+    if (is_aws_signed(request) && (conn->http->origin == NULL || !is_reading(request))) {
         return refuse_s3(conn);
     }
     if (request->method == GB_HTTP_OPTIONS) {
-        request->step = answer_options;
+        request->step = respond_options;
         return GB_HTTP_PENDING;
     }
     if (path_is(request, "*")) {
@@ -241,6 +258,6 @@ enum gb_http_outcome gb_http_route(struct gb_http_conn *conn)
     if (conn->listener->admin) {
         return route_admin(conn);
     }
-    enum gb_http_outcome result = judge_rights(conn);
+    enum gb_http_outcome result = check_permissions(conn);
     return result == GB_HTTP_RESPONDED ? result : route_store(conn);
 }

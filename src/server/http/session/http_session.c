@@ -1,4 +1,18 @@
-/* HTTP on a connection: see http_session.h. */
+/*
+ * The state machine of an HTTP connection. See http_session.h and docs/adr/0014.
+ *
+ * Problem: The loop must never block. Yet a request arrives in arbitrary pieces, its handler may
+ * wait for the disk or an origin, and the client may disconnect at any time.
+ *
+ * Method: on_bytes passes input to the parser of the head or to the request's step. run_session
+ * then advances through the phases until the request must wait, and tells the connection whether to
+ * read more. The connection calls run_session again when the request is resumed or the socket
+ * becomes writable.
+ *
+ * Invariants: A connection has one request at a time, and the next head is not parsed until the
+ * previous request has been cleaned up. The step is not called while the request is suspended, or
+ * after it has responded. A request does not end while its step or producer is on the call stack.
+ */
 #include "server/http/session/http_session.h"
 
 #include <errno.h>
@@ -7,15 +21,18 @@
 #include "base/bits.h"
 #include "server/http/proxy/http_origin.h"
 
+/* An incomplete head is buffered in increments of this size. */
 #define PARTIAL_STEP_BYTES 1024u
 
-/* For the origin to send more, which shows whether a client that has hung up still reads. */
+/* How long to wait for more data from the origin after a client has closed its sending half. Only
+ * writing that data shows whether the client still reads. The longer time applies to a response
+ * with a Content-Length. */
 #define STREAM_HANGUP_MS 500
 #define HANGUP_MS        5000
 
 /* ---- the head ------------------------------------------------------------------------------ */
 
-static void drop_partial(struct gb_http_conn *conn)
+static void free_partial_head(struct gb_http_conn *conn)
 {
     struct gb_http_partial_head *partial = &conn->session.partial;
     free(partial->bytes);
@@ -23,8 +40,9 @@ static void drop_partial(struct gb_http_conn *conn)
     *partial = (struct gb_http_partial_head){0};
 }
 
-/* Long heads take only spare memory, so that slow ones leave room for short requests. */
-static bool extend_partial(struct gb_http_conn *conn, struct gb_http_text text)
+/* Appends `text` to the buffered head, and returns false if memory is short. A long head gets only
+ * spare memory, so that slow clients with long heads cannot crowd out short requests. */
+static bool extend_partial_head(struct gb_http_conn *conn, struct gb_http_text text)
 {
     struct gb_http_partial_head *partial = &conn->session.partial;
     struct gb_loop *loop = conn->http->loop;
@@ -48,13 +66,14 @@ static bool extend_partial(struct gb_http_conn *conn, struct gb_http_text text)
     return true;
 }
 
-/* `head` is parsed unless `refusal` is a status. */
+/* Starts a request with `head`, or refuses it if `refusal` is a status. `head` may point into the
+ * buffered head, which is freed afterwards. */
 static void begin_request(struct gb_http_conn *conn, struct gb_http_text head, int refusal)
 {
     conn->session.phase = GB_HTTP_PHASE_PREPARE;
     conn->session.unread.bytes = GB_HTTP_LENGTH_UNKNOWN;
     gb_http_begin(conn, head, refusal);
-    drop_partial(conn);
+    free_partial_head(conn);
 }
 
 static size_t count_line_ends(struct gb_http_text text)
@@ -66,13 +85,16 @@ static size_t count_line_ends(struct gb_http_text text)
     return count;
 }
 
-/* Returns how many bytes were consumed. */
-static size_t take_head(struct gb_http_conn *conn, struct gb_http_text text)
+/* Consumes bytes of a request's head, and starts the request once the head is complete or clearly
+ * invalid. Returns the number of bytes consumed. */
+static size_t consume_head(struct gb_http_conn *conn, struct gb_http_text text)
 {
     struct gb_http_partial_head *partial = &conn->session.partial;
-    size_t before = partial->len;
-    text.len = gb_min(text.len, GB_HTTP_HEAD_MAX - before);
-    if (before == 0) {
+    size_t buffered = partial->len;
+    text.len = gb_min(text.len, GB_HTTP_HEAD_MAX - buffered);
+    /* Nothing is buffered. Skip empty lines before the request (RFC 9112, 2.2), or parse a head
+     * that has arrived whole without buffering it. */
+    if (buffered == 0) {
         size_t blank = count_line_ends(text);
         size_t len = blank > 0 ? 0 : gb_http_parse_head_len(text, 0);
         partial->blank_bytes += blank;
@@ -85,33 +107,36 @@ static size_t take_head(struct gb_http_conn *conn, struct gb_http_text text)
             return blank + len;
         }
     }
-    text.len = gb_min(text.len, PARTIAL_STEP_BYTES); /* the rest may be the body */
-    if (!extend_partial(conn, text)) {
+    /* Buffer only a little at a time, because the rest of the input may be the body. */
+    text.len = gb_min(text.len, PARTIAL_STEP_BYTES);
+    if (!extend_partial_head(conn, text)) {
         begin_request(conn, text, 503);
         return text.len;
     }
-    const struct gb_http_text all = {partial->bytes, partial->len};
-    size_t len = gb_http_parse_head_len(all, before);
+    const struct gb_http_text head = {partial->bytes, partial->len};
+    size_t len = gb_http_parse_head_len(head, buffered);
     if (len > 0) {
-        begin_request(conn, (struct gb_http_text){all.at, len}, 0);
-        return len - before;
+        begin_request(conn, (struct gb_http_text){head.at, len}, 0);
+        return len - buffered;
     }
-    if (!gb_http_parse_is_plausible(all)) {
-        begin_request(conn, all, 400);
-    } else if (all.len == GB_HTTP_HEAD_MAX) {
-        begin_request(conn, all, memchr(all.at, '\n', all.len) != NULL ? 431 : 414);
+    /* The head is still incomplete. Refuse it now if it is not HTTP, or has reached the size limit:
+     * 414 if the request line alone is too long, otherwise 431. */
+    if (!gb_http_parse_is_plausible(head)) {
+        begin_request(conn, head, 400);
+    } else if (head.len == GB_HTTP_HEAD_MAX) {
+        begin_request(conn, head, memchr(head.at, '\n', head.len) != NULL ? 431 : 414);
     }
     return text.len;
 }
 
 /* ---- the body ------------------------------------------------------------------------------ */
 
-static bool may_step(const struct gb_http_conn *conn)
+static bool can_run_step(const struct gb_http_conn *conn)
 {
     return !conn->session.suspended && !conn->request.answered && !gb_conn_is_closed(conn->socket);
 }
 
-/* Returns how many bytes the step took. */
+/* Calls the request's step with the given input, and returns how many bytes it consumed. */
 static size_t run_step(struct gb_http_conn *conn, const char *data, size_t len)
 {
     struct gb_http_input input = {data, len};
@@ -120,7 +145,8 @@ static size_t run_step(struct gb_http_conn *conn, const char *data, size_t len)
     return len - input.len;
 }
 
-static void invite_body(struct gb_http_conn *conn)
+/* Enters the BODY phase, and sends 100 Continue if the client waits for it. */
+static void begin_body(struct gb_http_conn *conn)
 {
     struct gb_http_unread *unread = &conn->session.unread;
     conn->session.phase = GB_HTTP_PHASE_BODY;
@@ -135,7 +161,9 @@ static void invite_body(struct gb_http_conn *conn)
     }
 }
 
-static size_t take_chunked(struct gb_http_conn *conn, struct gb_http_text text)
+/* Consumes the next part of a chunked body: either data, which goes to the step, or framing.
+ * Returns the number of bytes consumed. */
+static size_t consume_chunked(struct gb_http_conn *conn, struct gb_http_text text)
 {
     struct gb_http_unread *unread = &conn->session.unread;
     uint64_t left = gb_http_parse_chunks_left(unread->chunks);
@@ -155,17 +183,19 @@ static size_t take_chunked(struct gb_http_conn *conn, struct gb_http_text text)
     return (size_t)skipped;
 }
 
-static size_t take_body(struct gb_http_conn *conn, struct gb_http_text text)
+/* Passes body bytes to the step until the input or the body ends, or the step suspends or responds.
+ * Returns the number of bytes consumed. */
+static size_t consume_body(struct gb_http_conn *conn, struct gb_http_text text)
 {
     struct gb_http_unread *unread = &conn->session.unread;
     size_t at = 0;
-    while (at < text.len && unread->bytes > 0 && may_step(conn)) {
+    while (at < text.len && unread->bytes > 0 && can_run_step(conn)) {
         if (unread->chunks != NULL) {
-            at += take_chunked(conn, (struct gb_http_text){text.at + at, text.len - at});
+            at += consume_chunked(conn, (struct gb_http_text){text.at + at, text.len - at});
         } else {
-            size_t taken = run_step(conn, text.at + at, gb_min(text.len - at, unread->bytes));
-            unread->bytes -= taken;
-            at += taken;
+            size_t consumed = run_step(conn, text.at + at, gb_min(text.len - at, unread->bytes));
+            unread->bytes -= consumed;
+            at += consumed;
         }
     }
     return at;
@@ -173,6 +203,8 @@ static size_t take_body(struct gb_http_conn *conn, struct gb_http_text text)
 
 /* ---- phases -------------------------------------------------------------------------------- */
 
+/* Logs and cleans up the request, then either prepares for the next one or closes the
+ * connection. */
 static void end_request(struct gb_http_conn *conn)
 {
     struct gb_http_session *session = &conn->session;
@@ -189,18 +221,21 @@ static void end_request(struct gb_http_conn *conn)
     }
 }
 
-static void prepare(struct gb_http_conn *conn)
+/* Runs the PREPARE phase. The step of a PUT runs before the body is requested, so that it can
+ * refuse or delay the upload. */
+static void run_prepare_phase(struct gb_http_conn *conn)
 {
     if (conn->request.method == GB_HTTP_PUT && conn->request.origin == NULL) {
         (void)run_step(conn, NULL, 0);
     }
-    if (may_step(conn)) {
-        invite_body(conn);
+    if (can_run_step(conn)) {
+        begin_body(conn);
     }
 }
 
-/* False: the request waits for something. */
-static bool advance(struct gb_http_conn *conn)
+/* Does one unit of work in the current phase. Returns false if the session must now wait: for
+ * input, for gb_http_resume, or for the socket. */
+static bool advance_phase(struct gb_http_conn *conn)
 {
     struct gb_http_session *session = &conn->session;
     if (session->phase < GB_HTTP_PHASE_RESPOND && conn->request.answered) {
@@ -211,7 +246,7 @@ static bool advance(struct gb_http_conn *conn)
     }
     switch (session->phase) {
     case GB_HTTP_PHASE_PREPARE:
-        prepare(conn);
+        run_prepare_phase(conn);
         return true;
     case GB_HTTP_PHASE_BODY:
         session->phase = session->unread.bytes == 0 ? GB_HTTP_PHASE_HANDLE : GB_HTTP_PHASE_BODY;
@@ -226,6 +261,7 @@ static bool advance(struct gb_http_conn *conn)
         end_request(conn);
         return true;
     case GB_HTTP_PHASE_CLEAN:
+        /* gb_http_clean zeroes the request once no operation uses it. */
         session->phase = conn->request.begun ? GB_HTTP_PHASE_CLEAN : GB_HTTP_PHASE_HEAD;
         return false;
     default:
@@ -233,11 +269,13 @@ static bool advance(struct gb_http_conn *conn)
     }
 }
 
+/* Returns the connection's stage for the session's phase. The stage determines whether the socket
+ * is read, and which timeout applies. */
 static enum gb_conn_stage stage_of(const struct gb_http_session *session)
 {
     switch (session->phase) {
     case GB_HTTP_PHASE_HEAD:
-        /* Some clients send one CRLF after a body. */
+        /* Some clients send one CRLF after a body; that does not start a request. */
         return session->partial.len > 0 || session->partial.blank_bytes > 2 ? GB_CONN_RECEIVING
                                                                             : GB_CONN_BETWEEN;
     case GB_HTTP_PHASE_BODY:
@@ -249,14 +287,17 @@ static enum gb_conn_stage stage_of(const struct gb_http_session *session)
     }
 }
 
-/* ---- the connection's calls ---------------------------------------------------------------- */
+/* ---- callbacks of the connection ------------------------------------------------------------ */
 
+/* Ends the request that is in progress when the connection closes. If the session is running, does
+ * nothing: run_session calls this function again once the step or producer has returned. */
 static void on_close(struct gb_conn *socket)
 {
     struct gb_http_conn *conn = gb_conn_state(socket);
     enum gb_http_phase phase = conn->session.phase;
     if (!conn->session.running && phase > GB_HTTP_PHASE_HEAD && phase < GB_HTTP_PHASE_CLEAN) {
-        if (conn->request.output.framing == GB_HTTP_FRAMING_CLOSE) { /* or it would look complete */
+        /* A normal close would make this truncated body look complete, so send a reset. */
+        if (conn->request.output.framing == GB_HTTP_FRAMING_CLOSE) {
             const struct linger reset = {.l_onoff = 1};
             (void)setsockopt(gb_conn_fd(socket), SOL_SOCKET, SO_LINGER, &reset, sizeof(reset));
         }
@@ -264,11 +305,12 @@ static void on_close(struct gb_conn *socket)
     }
 }
 
-static void run(struct gb_conn *socket)
+/* Advances the session until it must wait or the connection closes. */
+static void run_session(struct gb_conn *socket)
 {
     struct gb_http_conn *conn = gb_conn_state(socket);
     conn->session.running = true;
-    while (!gb_conn_is_closed(socket) && advance(conn)) {
+    while (!gb_conn_is_closed(socket) && advance_phase(conn)) {
     }
     conn->session.running = false;
     if (gb_conn_is_closed(socket)) {
@@ -283,13 +325,15 @@ static ptrdiff_t on_bytes(struct gb_conn *socket, const unsigned char *data, siz
     struct gb_http_conn *conn = gb_conn_state(socket);
     const struct gb_http_text text = {(const char *)data, len};
     conn->session.running = true;
-    size_t taken =
-        conn->session.phase == GB_HTTP_PHASE_HEAD ? take_head(conn, text) : take_body(conn, text);
-    run(socket);
-    return (ptrdiff_t)taken;
+    size_t consumed = conn->session.phase == GB_HTTP_PHASE_HEAD ? consume_head(conn, text)
+                                                                : consume_body(conn, text);
+    run_session(socket);
+    return (ptrdiff_t)consumed;
 }
 
-static void hangup_fired(struct gb_deadline *deadline)
+/* Closes the connection of a client that has hung up, if the request is still waiting for the
+ * origin and has sent nothing since. */
+static void on_hangup_timeout(struct gb_deadline *deadline)
 {
     struct gb_http_conn *conn =
         (void *)((char *)deadline - offsetof(struct gb_http_conn, session.hangup.deadline));
@@ -299,8 +343,10 @@ static void hangup_fired(struct gb_deadline *deadline)
     }
 }
 
-/* Only a write tells a client that has left from one that still reads. The store has something to
- * write soon, but an origin may be silent for long. */
+/* Handles a client that has closed its sending half. Only a write reveals whether it has left or is
+ * still reading. A response from the store writes soon anyway, but an origin may be silent for a
+ * long time. A request for an origin therefore probes the client or, if its response has begun,
+ * starts a timeout. */
 static void on_hangup(struct gb_conn *socket)
 {
     struct gb_http_conn *conn = gb_conn_state(socket);
@@ -313,7 +359,7 @@ static void on_hangup(struct gb_conn *socket)
         return;
     }
     hangup->bytes_out = conn->request.bytes_out;
-    hangup->deadline.fire = hangup_fired;
+    hangup->deadline.fire = on_hangup_timeout;
     int64_t wait_ms =
         conn->request.output.framing == GB_HTTP_FRAMING_LENGTH ? HANGUP_MS : STREAM_HANGUP_MS;
     gb_loop_arm(conn->http->loop, &hangup->deadline, conn->http->loop->now_ms + wait_ms);
@@ -332,18 +378,18 @@ static int on_open(struct gb_conn *socket)
 static void on_free(struct gb_conn *socket)
 {
     struct gb_http_conn *conn = gb_conn_state(socket);
-    drop_partial(conn);
+    free_partial_head(conn);
     gb_http_release(conn->http);
 }
 
 const struct gb_conn_ops gb_http_session_ops = {
     .state_bytes = sizeof(struct gb_http_conn),
-    .turn_commands = 4, /* each may write megabytes */
+    .turn_commands = 4, /* few, because each request may write megabytes */
     .evictable = true,
     .lingers = true,
     .on_open = on_open,
     .on_bytes = on_bytes,
-    .on_flush = run,
+    .on_flush = run_session,
     .on_hangup = on_hangup,
     .on_close = on_close,
     .on_free = on_free,
