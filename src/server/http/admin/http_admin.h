@@ -1,8 +1,8 @@
 /*
- * Routes for operators: health, metrics and the page that draws them (http_status.c), and the
- * status and administration of a cluster (http_cluster.c).
+ * The routes for operators: health, metrics and the status page (http_status.c), and the status and
+ * administration of a cluster (http_cluster.c).
  *
- * Threads: the loop's.
+ * Threads: only the thread of the connection's loop.
  */
 #ifndef GB_SERVER_HTTP_ADMIN_H
 #define GB_SERVER_HTTP_ADMIN_H
@@ -11,18 +11,22 @@
 
 #include "server/http/message/http_respond.h"
 
+/* The steps for /healthz, /readyz, /metrics and /status, in that order. */
 enum gb_http_outcome gb_http_health(struct gb_http_conn *conn, struct gb_http_input *input);
 enum gb_http_outcome gb_http_readiness(struct gb_http_conn *conn, struct gb_http_input *input);
 enum gb_http_outcome gb_http_metrics(struct gb_http_conn *conn, struct gb_http_input *input);
 enum gb_http_outcome gb_http_status(struct gb_http_conn *conn, struct gb_http_input *input);
 
-/* status.html, from the build. */
+/* The contents of status.html, embedded by the build. */
 extern const unsigned char gb_http_page[];
 extern const size_t gb_http_page_len;
 
-/* Whether the request is for /_cluster or below. On a standalone server those are keys. */
+/* Returns whether the request is for /_cluster or a path below it on a cluster node. On a
+ * standalone server those paths are ordinary keys. */
 bool gb_http_cluster_is_route(const struct gb_http_conn *conn);
+/* The step for those paths. */
 enum gb_http_outcome gb_http_cluster_route(struct gb_http_conn *conn, struct gb_http_input *input);
+/* Writes the metrics of a replicated backend in Prometheus' text format. */
 void gb_http_cluster_write_metrics(FILE *out, struct gb_backend *backend);
 
 #endif

@@ -1,12 +1,12 @@
 /*
- * The status, metrics and administration of a cluster over HTTP.
+ * Serves the status, metrics and administration of a cluster over HTTP.
  *
  *     GET /_cluster                               the status as JSON
  *     PUT /_cluster/add?member=ID=PEER[,GRPC]     also readdress
  *     PUT /_cluster/promote?id=ID                 also demote, remove and transfer
  *     PUT /_cluster/backup[?id=NEXT]              the first page of a backup, or the next
  *
- * Changes are PUTs because a browser sends no PUT to another site without asking it first.
+ * Changes use PUT, because a browser sends no PUT to another site without a CORS preflight request.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -23,7 +23,8 @@
 static const char *const role_names[] = {
     [GB_KV_FOLLOWER] = "follower", [GB_KV_CANDIDATE] = "candidate", [GB_KV_LEADER] = "leader"};
 
-/* Entries of the leader's commit index that member `i` has not acknowledged. */
+/* Returns how many of the leader's committed entries the member at index `i` has not
+ * acknowledged. */
 static uint64_t lag_of(const struct gb_kv_status *status, unsigned i)
 {
     uint64_t match = status->match_index[i];
@@ -31,7 +32,8 @@ static uint64_t lag_of(const struct gb_kv_status *status, unsigned i)
     return behind ? status->commit_index - match : 0;
 }
 
-/* What a stalled node last saw is out of date. */
+/* Returns the health of the member at index `i`. If this node's disk is stalled, its last
+ * observations are out of date, so it reports itself as not ready and the others as unknown. */
 static enum gb_kv_health health_of(const struct gb_kv_status *status, unsigned i)
 {
     if (status->stalled == 0) {
@@ -42,23 +44,25 @@ static enum gb_kv_health health_of(const struct gb_kv_status *status, unsigned i
 
 /* ---- metrics ------------------------------------------------------------------------------- */
 
-static void put_head(FILE *out, const char *name, const char *help, const char *type)
+/* Writes the HELP and TYPE lines of a metric. */
+static void write_metric_header(FILE *out, const char *name, const char *help, const char *type)
 {
     (void)fprintf(out, "# HELP goblin_cluster_%s %s\n# TYPE goblin_cluster_%s %s\n", name, help,
                   name, type);
 }
 
-static void put_metric(FILE *out, const char *name, const char *help, const char *type,
-                       uint64_t value)
+static void write_metric(FILE *out, const char *name, const char *help, const char *type,
+                         uint64_t value)
 {
-    put_head(out, name, help, type);
+    write_metric_header(out, name, help, type);
     (void)fprintf(out, "goblin_cluster_%s %" PRIu64 "\n", name, value);
 }
 
-static void put_peers(FILE *out, const struct gb_kv_status *status)
+/* Writes the lag and readiness of each peer. Only the leader reports these. */
+static void write_peer_metrics(FILE *out, const struct gb_kv_status *status)
 {
     const struct gb_kv_members *members = &status->members;
-    put_head(out, "peer_lag_entries", "committed entries that a peer lacks", "gauge");
+    write_metric_header(out, "peer_lag_entries", "committed entries that a peer lacks", "gauge");
     for (unsigned i = 0; i < members->count; i++) {
         if (members->list[i].id != status->id) {
             (void)fprintf(out,
@@ -66,7 +70,7 @@ static void put_peers(FILE *out, const struct gb_kv_status *status)
                           members->list[i].id, lag_of(status, i));
         }
     }
-    put_head(out, "peer_ready", "1 if a peer answered lately and is ready", "gauge");
+    write_metric_header(out, "peer_ready", "1 if a peer answered lately and is ready", "gauge");
     for (unsigned i = 0; i < members->count; i++) {
         if (members->list[i].id != status->id) {
             (void)fprintf(out, "goblin_cluster_peer_ready{peer=\"%" PRIu64 "\"} %d\n",
@@ -75,16 +79,17 @@ static void put_peers(FILE *out, const struct gb_kv_status *status)
     }
 }
 
-/* The status page draws its verdict and its table from these. */
-static void put_sightings(FILE *out, const struct gb_kv_status *status)
+/* Writes this node's verdict on the cluster, and each member's health and lag. The status page
+ * displays these metrics. */
+static void write_member_metrics(FILE *out, const struct gb_kv_status *status)
 {
     const struct gb_kv_members *members = &status->members;
     struct gb_kv_verdict verdict;
     gb_kv_verdict_reach(&verdict, status);
-    put_head(out, "verdict", "1, with this node's verdict on the cluster", "gauge");
+    write_metric_header(out, "verdict", "1, with this node's verdict on the cluster", "gauge");
     (void)fprintf(out, "goblin_cluster_verdict{verdict=\"%s\",reason=\"%s\"} 1\n", verdict.word,
                   verdict.reason);
-    put_head(out, "member_health", "1, with a member's role and health", "gauge");
+    write_metric_header(out, "member_health", "1, with a member's role and health", "gauge");
     for (unsigned i = 0; i < members->count; i++) {
         const struct gb_kv_member *member = &members->list[i];
         const char *role = member->id == status->leader ? "leader"
@@ -95,7 +100,8 @@ static void put_sightings(FILE *out, const struct gb_kv_status *status)
                       "\",role=\"%s\",health=\"%s\"} 1\n",
                       member->id, role, gb_kv_verdict_health_name(health_of(status, i)));
     }
-    put_head(out, "member_lag_entries", "committed entries that a member lacks", "gauge");
+    write_metric_header(out, "member_lag_entries", "committed entries that a member lacks",
+                        "gauge");
     for (unsigned i = 0; i < members->count; i++) {
         if (status->sightings[i].has_lag) {
             (void)fprintf(out,
@@ -109,24 +115,25 @@ void gb_http_cluster_write_metrics(FILE *out, struct gb_backend *backend)
 {
     struct gb_kv_status status;
     backend->ops->replicated->status(backend, &status);
-    put_head(out, "role", "1 for the role that this node has", "gauge");
+    write_metric_header(out, "role", "1 for the role that this node has", "gauge");
     for (unsigned i = 0; i < sizeof(role_names) / sizeof(role_names[0]); i++) {
         (void)fprintf(out, "goblin_cluster_role{role=\"%s\"} %d\n", role_names[i],
                       (unsigned)status.role == i);
     }
-    put_metric(out, "node_id", "the id of this node", "gauge", status.id);
-    put_metric(out, "leader_id", "the id of the leader; 0: none is known", "gauge", status.leader);
-    put_metric(out, "ready", "1 while this node serves data", "gauge", status.ready);
-    put_metric(out, "members", "voters and standbys", "gauge", status.members.count);
-#define GB_X(name, help) put_metric(out, #name, help, "gauge", status.name);
+    write_metric(out, "node_id", "the id of this node", "gauge", status.id);
+    write_metric(out, "leader_id", "the id of the leader; 0: none is known", "gauge",
+                 status.leader);
+    write_metric(out, "ready", "1 while this node serves data", "gauge", status.ready);
+    write_metric(out, "members", "voters and standbys", "gauge", status.members.count);
+#define GB_X(name, help) write_metric(out, #name, help, "gauge", status.name);
     GB_KV_GAUGES(GB_X)
 #undef GB_X
-#define GB_X(name, help) put_metric(out, #name "_total", help, "counter", status.name);
+#define GB_X(name, help) write_metric(out, #name "_total", help, "counter", status.name);
     GB_KV_COUNTERS(GB_X)
 #undef GB_X
-    put_sightings(out, &status);
+    write_member_metrics(out, &status);
     if (status.role == GB_KV_LEADER) {
-        put_peers(out, &status);
+        write_peer_metrics(out, &status);
     }
 }
 
@@ -146,18 +153,18 @@ static void write_members(struct gb_json *json, const struct gb_kv_status *statu
             gb_json_bool(json, "ready",
                          member->id == status->id ? status->ready : status->member_ready[i]);
         }
-        const struct gb_kv_sighting *sighting = &status->sightings[i];
+        const struct gb_kv_sighting *member_status = &status->sightings[i];
         gb_json_string(json, "health", gb_kv_verdict_health_name(health_of(status, i)));
         if (status->role == GB_KV_LEADER) {
             gb_json_unsigned(json, "lag", lag_of(status, i));
-        } else if (sighting->has_lag) {
-            gb_json_unsigned(json, "lag", sighting->lag);
+        } else if (member_status->has_lag) {
+            gb_json_unsigned(json, "lag", member_status->lag);
         }
-        gb_json_unsigned(json, "capacity_keys", sighting->capacity_keys);
-        gb_json_unsigned(json, "capacity_bytes", sighting->capacity_bytes);
+        gb_json_unsigned(json, "capacity_keys", member_status->capacity_keys);
+        gb_json_unsigned(json, "capacity_bytes", member_status->capacity_bytes);
         gb_json_array(json, "unreached");
-        for (unsigned j = 0; j < sighting->reach.unreached_count; j++) {
-            gb_json_unsigned(json, NULL, sighting->reach.unreached[j]);
+        for (unsigned j = 0; j < member_status->reach.unreached_count; j++) {
+            gb_json_unsigned(json, NULL, member_status->reach.unreached[j]);
         }
         gb_json_end(json);
         gb_json_end(json);
@@ -194,9 +201,10 @@ static int write_status(FILE *out, struct gb_backend *backend)
     return gb_json_finish(&json);
 }
 
-/* Takes `bytes` over. */
-static enum gb_http_outcome answer_owned(struct gb_http_conn *conn, char *bytes, size_t len,
-                                         const char *type)
+/* Responds with 200 and `bytes` as the body. Takes ownership of `bytes`, which are freed with the
+ * request. */
+static enum gb_http_outcome respond_owned(struct gb_http_conn *conn, char *bytes, size_t len,
+                                          const char *type)
 {
     conn->request.cluster->text = bytes;
     struct gb_http_response *response =
@@ -206,7 +214,7 @@ static enum gb_http_outcome answer_owned(struct gb_http_conn *conn, char *bytes,
     return gb_http_respond(conn, 200, response);
 }
 
-static enum gb_http_outcome answer_status(struct gb_http_conn *conn)
+static enum gb_http_outcome respond_status(struct gb_http_conn *conn)
 {
     char *text = NULL;
     size_t len = 0;
@@ -219,11 +227,12 @@ static enum gb_http_outcome answer_status(struct gb_http_conn *conn)
         free(text);
         return gb_http_respond_error(conn, -ENOMEM);
     }
-    return answer_owned(conn, text, len, "application/json");
+    return respond_owned(conn, text, len, "application/json");
 }
 
 /* ---- administration ------------------------------------------------------------------------ */
 
+/* Sets *kind to the operation that `path` names. Returns false if there is none. */
 static bool find_action(struct gb_http_text path, enum gb_kv_admin_kind *kind)
 {
     static const char *const paths[] = {
@@ -244,8 +253,9 @@ static bool find_action(struct gb_http_text path, enum gb_kv_admin_kind *kind)
     return false;
 }
 
-/* Reads the one parameter of an action. */
-static bool read_member(struct gb_http_text query, struct gb_kv_admin *request)
+/* Parses an action's single parameter into request->member: `member` for an action with addresses,
+ * otherwise `id`. Only transfer and backup may omit it. Returns false if the query is invalid. */
+static bool parse_member(struct gb_http_text query, struct gb_kv_admin *request)
 {
     struct gb_http_text name;
     struct gb_http_text value;
@@ -263,13 +273,16 @@ static bool read_member(struct gb_http_text query, struct gb_kv_admin *request)
     }
     char text[2 * GB_KV_ADDRESS_MAX + 16] = "";
     int64_t len = gb_http_path_decode_query(value, text, sizeof(text) - 1);
-    bool good = gb_http_text_equal(name, GB_HTTP_TEXT("member")) && len == (int64_t)strlen(text) &&
-                gb_kv_member_parse(&request->member, text) == GOBLIN_OK;
+    /* The length check rejects a decoding error and an embedded NUL. */
+    bool valid = gb_http_text_equal(name, GB_HTTP_TEXT("member")) && len == (int64_t)strlen(text) &&
+                 gb_kv_member_parse(&request->member, text) == GOBLIN_OK;
     request->member.voter = false;
-    return good;
+    return valid;
 }
 
-static void administered(struct gb_admin *admin, int result, const char *why)
+/* Completes an administrative call. Copies the error text or the backup page, because both are
+ * valid only during this callback. */
+static void on_admin_done(struct gb_admin *admin, int result, const char *why)
 {
     struct gb_http_conn *conn = admin->arg;
     if (result != GOBLIN_OK && why != NULL && why[0] != '\0') {
@@ -283,11 +296,13 @@ static void administered(struct gb_admin *admin, int result, const char *why)
     gb_http_fence_call_ended(conn, result);
 }
 
-static enum gb_http_outcome answer_action(struct gb_http_conn *conn)
+/* Responds with the result of an administrative call: 200 with a backup page, 204, 503 for an error
+ * that may go away, or 409 for any other. */
+static enum gb_http_outcome respond_to_action(struct gb_http_conn *conn)
 {
     struct gb_http_cluster_call *call = conn->request.cluster;
     if (call->result == GOBLIN_OK && call->text != NULL) {
-        return answer_owned(conn, call->text, call->admin.page.len, "application/octet-stream");
+        return respond_owned(conn, call->text, call->admin.page.len, "application/octet-stream");
     }
     if (call->result == GOBLIN_OK) {
         return gb_http_respond(conn, 204, gb_http_response_empty(conn));
@@ -296,20 +311,21 @@ static enum gb_http_outcome answer_action(struct gb_http_conn *conn)
         return gb_http_respond_text(conn, 409,
                                     "the leader runs an older release: upgrade it first");
     }
-    bool passing = gb_backend_is_unavailable(call->result) || call->result == -ENOMEM;
+    bool transient = gb_backend_is_unavailable(call->result) || call->result == -ENOMEM;
     const char *why = call->text != NULL
                           ? call->text
                           : gb_backend_explain(conn->http->loop->backend, call->result);
-    return gb_http_respond_text(conn, passing ? 503 : 409, why);
+    return gb_http_respond_text(conn, transient ? 503 : 409, why);
 }
 
-static enum gb_http_outcome administer(struct gb_http_conn *conn, enum gb_kv_admin_kind kind)
+/* Starts the administrative call on the first invocation, and responds once it has completed. */
+static enum gb_http_outcome run_action(struct gb_http_conn *conn, enum gb_kv_admin_kind kind)
 {
     struct gb_http_cluster_call *call = conn->request.cluster;
     struct gb_loop *loop = conn->http->loop;
     if (!call->begun) {
-        call->admin = (struct gb_admin){.request.kind = kind, .done = administered, .arg = conn};
-        if (!read_member(conn->request.parts.query, &call->admin.request)) {
+        call->admin = (struct gb_admin){.request.kind = kind, .done = on_admin_done, .arg = conn};
+        if (!parse_member(conn->request.parts.query, &call->admin.request)) {
             return gb_http_respond_text(conn, 400,
                                         gb_kv_admin_has_addresses(kind)
                                             ? "expected ?member=ID=PEER_HOST:PORT[,GRPC_HOST:PORT]"
@@ -321,7 +337,7 @@ static enum gb_http_outcome administer(struct gb_http_conn *conn, enum gb_kv_adm
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
     }
-    return answer_action(conn);
+    return respond_to_action(conn);
 }
 
 /* ---- routes -------------------------------------------------------------------------------- */
@@ -341,11 +357,11 @@ enum gb_http_outcome gb_http_cluster_route(struct gb_http_conn *conn, struct gb_
     (void)input;
     if (gb_http_text_equal(request->parts.path, GB_HTTP_TEXT(ROUTE))) {
         bool reading = request->method == GB_HTTP_GET || request->method == GB_HTTP_HEAD;
-        return reading ? answer_status(conn) : gb_http_respond_text(conn, 405, "use GET");
+        return reading ? respond_status(conn) : gb_http_respond_text(conn, 405, "use GET");
     }
     if (!find_action(request->parts.path, &kind)) {
         return gb_http_respond_text(conn, 404, "no such cluster operation");
     }
-    return request->method == GB_HTTP_PUT ? administer(conn, kind)
+    return request->method == GB_HTTP_PUT ? run_action(conn, kind)
                                           : gb_http_respond_text(conn, 405, "use PUT");
 }

@@ -1,4 +1,4 @@
-/* Health, readiness, metrics, and the page that draws them. */
+/* Serves /healthz, /readyz, /metrics and the /status page, which displays the metrics. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,7 +18,8 @@ enum gb_http_outcome gb_http_health(struct gb_http_conn *conn, struct gb_http_in
     return gb_http_respond_text(conn, 200, "ok");
 }
 
-/* NULL: the store's drives work. */
+/* Returns the text for /readyz if the store's reads or writes are failing, or NULL if its drives
+ * work. */
 static const char *describe_outage(struct goblin *store)
 {
     struct goblin_stats stats;
@@ -50,13 +51,15 @@ enum gb_http_outcome gb_http_readiness(struct gb_http_conn *conn, struct gb_http
 
 /* ---- metrics, in Prometheus' text format, version 0.0.4 -------------------------------------- */
 
-static void put_head(FILE *out, const char *prefix, const char *name, const char *help,
-                     const char *type)
+/* Writes the HELP and TYPE lines of a metric. */
+static void write_metric_header(FILE *out, const char *prefix, const char *name, const char *help,
+                                const char *type)
 {
     (void)fprintf(out, "# HELP %s%s %s\n# TYPE %s%s %s\n", prefix, name, help, prefix, name, type);
 }
 
-static void put_store(FILE *out, struct goblin *store)
+/* Writes each field of struct goblin_stats as a metric. */
+static void write_store_metrics(FILE *out, struct goblin *store)
 {
     struct goblin_stats stats;
     size_t count = 0;
@@ -68,37 +71,40 @@ static void put_store(FILE *out, struct goblin *store)
         memcpy(&value, (const char *)&stats + fields[i].offset, sizeof(value));
         (void)snprintf(name, sizeof(name), "%s%s", fields[i].name,
                        fields[i].counter ? "_total" : "");
-        put_head(out, "goblin_", name, fields[i].help, fields[i].counter ? "counter" : "gauge");
+        write_metric_header(out, "goblin_", name, fields[i].help,
+                            fields[i].counter ? "counter" : "gauge");
         (void)fprintf(out, "goblin_%s %" PRIu64 "\n", name, value);
     }
 }
 
-static void put_gauges(FILE *out, const struct gb_context *context)
+static void write_gauges(FILE *out, const struct gb_context *context)
 {
     struct gb_server_gauges gauges;
     context->read_gauges(context->server, &gauges);
 #define GB_X(name, help)                                                                           \
-    put_head(out, "goblin_server_", #name, help, "gauge");                                         \
+    write_metric_header(out, "goblin_server_", #name, help, "gauge");                              \
     (void)fprintf(out, "goblin_server_" #name " %" PRIu64 "\n", gauges.name);
     GB_SERVER_GAUGES(GB_X)
 #undef GB_X
-    put_head(out, "goblin_server_", "has_origin", "1 with --proxy or --origin", "gauge");
+    write_metric_header(out, "goblin_server_", "has_origin", "1 with --proxy or --origin", "gauge");
     (void)fprintf(out, "goblin_server_has_origin %d\n", context->origin != NULL);
-    put_head(out, "goblin_server_", "uptime_seconds", "seconds since the server started", "gauge");
+    write_metric_header(out, "goblin_server_", "uptime_seconds", "seconds since the server started",
+                        "gauge");
     (void)fprintf(out, "goblin_server_uptime_seconds %.3f\n",
                   (double)gb_context_uptime_ms(context) / 1000);
 }
 
-/* Every protocol serves the same --certificate files. */
-static void put_expiry(FILE *out, const struct gb_certs *certs)
+/* Writes the certificate's expiry time. One metric suffices, because all protocols use the same
+ * --certificate files. */
+static void write_certificate_expiry(FILE *out, const struct gb_certs *certs)
 {
-    put_head(out, "goblin_server_", "certificate_expiry_seconds",
-             "the Unix time when the first --certificate expires; 0: none", "gauge");
+    write_metric_header(out, "goblin_server_", "certificate_expiry_seconds",
+                        "the Unix time when the first --certificate expires; 0: none", "gauge");
     (void)fprintf(out, "goblin_server_certificate_expiry_seconds %" PRIu64 "\n",
                   gb_certs_expiry_s(certs));
 }
 
-static void put_counters(FILE *out, const struct gb_metrics_snapshot *snapshot)
+static void write_counters(FILE *out, const struct gb_metrics_snapshot *snapshot)
 {
     static const char *const ends[] = {
 #define GB_X(name) #name,
@@ -108,38 +114,41 @@ static void put_counters(FILE *out, const struct gb_metrics_snapshot *snapshot)
     for (size_t i = 0; i < GB_METRICS_COUNTER_COUNT; i++) {
         char name[128];
         (void)snprintf(name, sizeof(name), "%s_total", gb_metrics_counter_names[i].name);
-        put_head(out, "goblin_server_", name, gb_metrics_counter_names[i].help, "counter");
+        write_metric_header(out, "goblin_server_", name, gb_metrics_counter_names[i].help,
+                            "counter");
         (void)fprintf(out, "goblin_server_%s %" PRIu64 "\n", name, snapshot->counters[i]);
     }
-    put_head(out, "goblin_server_", "closed_total", "connections closed, by reason", "counter");
+    write_metric_header(out, "goblin_server_", "closed_total", "connections closed, by reason",
+                        "counter");
     for (size_t i = 0; i < sizeof(ends) / sizeof(ends[0]); i++) {
         (void)fprintf(out, "goblin_server_closed_total{why=\"%s\"} %" PRIu64 "\n", ends[i],
                       snapshot->ends[i]);
     }
 }
 
-/* One series; a bound per factor of two is enough to be scraped. */
-static void put_times(FILE *out, const char *labels, const struct gb_metrics_times *times)
+/* Writes one histogram series with cumulative buckets. Only one bound per factor of two is written,
+ * which is enough for a scraper. */
+static void write_histogram(FILE *out, const char *labels, const struct gb_metrics_times *times)
 {
-    uint64_t sum = 0;
+    uint64_t cumulative = 0;
     for (unsigned i = 0; i < GB_METRICS_BUCKETS; i++) {
         uint64_t bound_ns = gb_metrics_bound_ns(i);
-        sum += times->buckets[i];
+        cumulative += times->buckets[i];
         if (bound_ns != UINT64_MAX && i % GB_METRICS_STEPS == 0) {
             (void)fprintf(out, "goblin_request_seconds_bucket{%s,le=\"%.9g\"} %" PRIu64 "\n",
-                          labels, (double)bound_ns / 1e9, sum);
+                          labels, (double)bound_ns / 1e9, cumulative);
         }
     }
     (void)fprintf(out,
                   "goblin_request_seconds_bucket{%s,le=\"+Inf\"} %" PRIu64
                   "\ngoblin_request_seconds_sum{%s} %.9f\ngoblin_request_seconds_count{%s} %" PRIu64
                   "\n",
-                  labels, sum, labels, (double)times->sum_ns / 1e9, labels, sum);
+                  labels, cumulative, labels, (double)times->sum_ns / 1e9, labels, cumulative);
 }
 
-static void put_latencies(FILE *out, const struct gb_metrics_snapshot *snapshot)
+static void write_latencies(FILE *out, const struct gb_metrics_snapshot *snapshot)
 {
-    put_head(out, "goblin_", "request_seconds", "request latency", "histogram");
+    write_metric_header(out, "goblin_", "request_seconds", "request latency", "histogram");
     for (size_t op = 0; op < GB_METRICS_OP_COUNT; op++) {
         for (size_t tier = 0; tier < GB_METRICS_TIER_COUNT; tier++) {
             const struct gb_metrics_times *times = &snapshot->latency[op][tier];
@@ -147,12 +156,14 @@ static void put_latencies(FILE *out, const struct gb_metrics_snapshot *snapshot)
                 char labels[96];
                 (void)snprintf(labels, sizeof(labels), "op=\"%s\",tier=\"%s\"",
                                gb_metrics_op_names[op].name, gb_metrics_tier_names[tier].name);
-                put_times(out, labels, times);
+                write_histogram(out, labels, times);
             }
         }
     }
 }
 
+/* Formats all metrics into a new string. Returns 0, or nonzero if memory is short. The caller frees
+ * *text in either case. */
 static int write_metrics(const struct gb_http *http, char **text, size_t *len)
 {
     const struct gb_loop *loop = http->loop;
@@ -163,11 +174,11 @@ static int write_metrics(const struct gb_http *http, char **text, size_t *len)
         return -1;
     }
     gb_context_sum_metrics(loop->context, snapshot);
-    put_store(out, loop->store);
-    put_gauges(out, loop->context);
-    put_expiry(out, gb_tls_certs(http->tls));
-    put_counters(out, snapshot);
-    put_latencies(out, snapshot);
+    write_store_metrics(out, loop->store);
+    write_gauges(out, loop->context);
+    write_certificate_expiry(out, gb_tls_certs(http->tls));
+    write_counters(out, snapshot);
+    write_latencies(out, snapshot);
     if (gb_backend_is_replicated(loop->backend)) {
         gb_http_cluster_write_metrics(out, loop->backend);
     }
@@ -190,9 +201,10 @@ enum gb_http_outcome gb_http_metrics(struct gb_http_conn *conn, struct gb_http_i
     return outcome;
 }
 
-/* ---- the page ------------------------------------------------------------------------------ */
+/* ---- the status page ------------------------------------------------------------------------ */
 
-/* It holds no data: those it asks /metrics for, which may want a token. */
+/* Serves the static page. It contains no data: its script fetches /metrics, which may require a
+ * token. */
 enum gb_http_outcome gb_http_status(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     (void)input;
