@@ -1,11 +1,12 @@
-/* The credentials of a request: see http_auth.h. */
+/* Extracts the credentials of an HTTP request. See http_auth.h. */
 #include "proto/http/http_auth.h"
 
 #include "proto/base64.h"
 #include "proto/http/http_path.h"
 
-/* What follows the scheme, or an absent text if the field begins otherwise. */
-static struct gb_http_text after(struct gb_http_text field, struct gb_http_text scheme)
+/* Returns the trimmed text after `scheme`, or an absent text if the field does not begin with
+ * it. */
+static struct gb_http_text strip_scheme(struct gb_http_text field, struct gb_http_text scheme)
 {
     if (field.len <= scheme.len ||
         !gb_http_text_same_name((struct gb_http_text){field.at, scheme.len}, scheme)) {
@@ -17,10 +18,11 @@ static struct gb_http_text after(struct gb_http_text field, struct gb_http_text 
 struct gb_http_text gb_http_auth_secret(struct gb_http_text authorization,
                                         char scratch[GB_HTTP_AUTH_BYTES])
 {
-    const struct gb_http_text basic = after(authorization, GB_HTTP_TEXT("Basic "));
+    const struct gb_http_text basic = strip_scheme(authorization, GB_HTTP_TEXT("Basic "));
     if (basic.at == NULL) {
-        return after(authorization, GB_HTTP_TEXT("Bearer "));
+        return strip_scheme(authorization, GB_HTTP_TEXT("Bearer "));
     }
+    /* Basic credentials are "user:password" in base64. The user name is ignored. */
     ssize_t len = basic.len / 4 * 3 > GB_HTTP_AUTH_BYTES
                       ? -1
                       : gb_base64_decode(scratch, basic.at, basic.len);
@@ -33,8 +35,8 @@ struct gb_http_text gb_http_auth_secret(struct gb_http_text authorization,
 
 bool gb_http_auth_is_aws(struct gb_http_text authorization, struct gb_http_text query)
 {
-    if (after(authorization, GB_HTTP_TEXT("AWS4-")).at != NULL ||
-        after(authorization, GB_HTTP_TEXT("AWS ")).at != NULL) {
+    if (strip_scheme(authorization, GB_HTTP_TEXT("AWS4-")).at != NULL ||
+        strip_scheme(authorization, GB_HTTP_TEXT("AWS ")).at != NULL) {
         return true;
     }
     struct gb_http_text name;

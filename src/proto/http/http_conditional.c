@@ -1,9 +1,9 @@
-/* Conditional requests: see http_conditional.h. */
+/* Evaluates the preconditions of a request. See http_conditional.h. */
 #include "proto/http/http_conditional.h"
 
 #include "proto/http/http_date.h"
 
-/* The tag without its mark of weakness. */
+/* Returns the entity tag without its W/ prefix. */
 static struct gb_http_text opaque_tag(struct gb_http_text etag)
 {
     if (etag.len >= 2 && etag.at[0] == 'W' && etag.at[1] == '/') {
@@ -32,9 +32,9 @@ bool gb_http_conditional_is_etag(struct gb_http_text text)
     return true;
 }
 
-/* The next member of a list of entity tags. Not the general list: a backslash is a letter like any
- * other here, and escapes nothing. Returns false at the end; *tag is empty where the list breaks
- * the grammar, and nothing follows. */
+/* Removes the next entity tag from the list *rest, and returns false at the end. If the list is
+ * malformed, sets *tag to an empty text and ends the list. gb_http_text_next would not do, because
+ * a backslash in an entity tag is an ordinary character and escapes nothing. */
 static bool next_tag(struct gb_http_text *rest, struct gb_http_text *tag)
 {
     while (rest->len > 0 && (rest->at[0] == ',' || rest->at[0] == ' ' || rest->at[0] == '\t')) {
@@ -44,27 +44,29 @@ static bool next_tag(struct gb_http_text *rest, struct gb_http_text *tag)
     if (rest->len == 0) {
         return false;
     }
-    size_t open = opaque_tag(*rest).at == rest->at ? 0 : 2;
-    size_t end = open + 1;
+    /* The tag extends from the opening quote, which may follow W/, to the next quote. Only blanks
+     * and then a comma or the end may follow. */
+    size_t open_quote = opaque_tag(*rest).at == rest->at ? 0 : 2;
+    size_t end = open_quote + 1;
     while (end < rest->len && rest->at[end] != '"') {
         end++;
     }
     *tag = (struct gb_http_text){rest->at, end < rest->len ? end + 1 : rest->len};
-    struct gb_http_text behind = {rest->at + tag->len, rest->len - tag->len};
-    const struct gb_http_text gap = gb_http_text_trim(behind);
+    struct gb_http_text remainder = {rest->at + tag->len, rest->len - tag->len};
+    const struct gb_http_text gap = gb_http_text_trim(remainder);
     if (!gb_http_conditional_is_etag(*tag) || (gap.len > 0 && gap.at[0] != ',')) {
         *tag = (struct gb_http_text){rest->at, 0};
-        behind.len = 0;
+        remainder.len = 0;
     }
-    *rest = behind;
+    *rest = remainder;
     return true;
 }
 
 enum match { MATCH_NO, MATCH_YES, MATCH_BAD };
 
-/* Whether a list holds the object's tag. Strong comparison: both strong, and the same; weak: the
- * same but for the mark. A list is read to its end, so that a bad one is bad whatever it begins
- * with. */
+/* Searches a list of entity tags, or "*", for the object's tag. A `strong` comparison needs two
+ * identical strong tags; a weak one ignores W/ (RFC 9110, 8.8.3.2). The whole list is parsed, so a
+ * malformed list gives MATCH_BAD even if an earlier tag matches. */
 static enum match find_tag(struct gb_http_text list, const struct gb_http_validators *validators,
                            bool strong)
 {

@@ -1,19 +1,19 @@
 /*
- * Conditional requests (RFC 9110, 13): what If-Match, If-None-Match, If-Modified-Since and
- * If-Unmodified-Since say of an object, in the order of precedence of section 13.2.2. If-Range,
- * which comes last, is http_range.h's.
+ * Evaluates the preconditions of a request (RFC 9110, 13): If-Match, If-None-Match,
+ * If-Modified-Since and If-Unmodified-Since, in the order of precedence of section 13.2.2.
+ * If-Range, which comes last in that order, is in http_range.h.
  *
- * A server asks only when it would answer with success otherwise (13.2.1). A field that comes in
- * several lines is handed over as one list.
+ * A server should evaluate them only if it would otherwise respond with success (13.2.1). The
+ * caller joins a field that arrives in several lines into one list.
  *
- * Threads: pure functions, any thread.
+ * Threads: any; the functions are pure.
  */
 #ifndef GB_PROTO_HTTP_CONDITIONAL_H
 #define GB_PROTO_HTTP_CONDITIONAL_H
 
 #include "proto/http/http_text.h"
 
-/* The fields of a request; absent ones have `at` NULL. */
+/* The precondition fields of a request. An absent field has `at` NULL. */
 struct gb_http_conditions {
     struct gb_http_text if_match;
     struct gb_http_text if_none_match;
@@ -21,29 +21,32 @@ struct gb_http_conditions {
     struct gb_http_text if_unmodified_since;
 };
 
-/* What there is. Without an object only `exists` counts. */
+/* The current state of the target object. If `exists` is false, the other members are ignored. */
 struct gb_http_validators {
     bool exists;
     bool has_modified;
-    struct gb_http_text etag; /* with its quotes, and W/ in front if it is weak */
+    struct gb_http_text etag; /* including its quotes, and the prefix W/ if it is weak */
     int64_t modified_s;
 };
 
+/* The result of an evaluation. Each value but GB_HTTP_PROCEED is the status to respond with. */
 enum gb_http_verdict {
     GB_HTTP_PROCEED = 0,
     GB_HTTP_NOT_MODIFIED = 304,
-    GB_HTTP_BAD_CONDITION = 400, /* a list of entity tags that is none, where guessing could harm */
+    GB_HTTP_BAD_CONDITION = 400, /* a malformed list of entity tags, on a write */
     GB_HTTP_PRECONDITION_FAILED = 412,
 };
 
-/* `reading`: the method is GET or HEAD. Then an entity tag that follows no grammar is one that
- * matches nothing; for methods that change something the whole request is refused. Dates that
- * follow no grammar are ignored, as the RFC says. */
+/* Evaluates ("judges") the preconditions against an object. `reading` is true for GET and HEAD, for
+ * which a malformed list of entity tags matches nothing. For other methods it gives
+ * GB_HTTP_BAD_CONDITION, because a wrong guess could change data. Malformed dates are ignored, as
+ * the RFC requires. `now_s` resolves two-digit years. */
 enum gb_http_verdict gb_http_conditional_judge(const struct gb_http_conditions *conditions,
                                                const struct gb_http_validators *validators,
                                                bool reading, int64_t now_s);
 
-/* Whether the text is an entity tag: a quoted string without escapes, perhaps with W/ in front. */
+/* Returns whether the text is an entity tag: a quoted string without escapes, optionally after
+ * W/. */
 bool gb_http_conditional_is_etag(struct gb_http_text text);
 
 #endif

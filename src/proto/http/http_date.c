@@ -1,4 +1,4 @@
-/* HTTP's dates: see http_date.h. */
+/* Parses and formats HTTP dates. See http_date.h. */
 #include "proto/http/http_date.h"
 
 #include <errno.h>
@@ -19,26 +19,34 @@ struct date {
     int second;
 };
 
-/* The calendar of years that begin in March, in which the leap day is the last one: a day of the
- * year is then a straight function of the month. Eras are of 400 years, 146,097 days. */
-static int64_t days_of(int year, int month, int day)
+/*
+ * Returns the number of days from 1970-01-01 to a Gregorian date.
+ *
+ * The calculation starts each year in March. The leap day is then the last day of a year, and the
+ * day of the year is a linear function of the month. An era is the calendar's cycle of 400 years,
+ * or 146,097 days, and 0000-03-01 is 719,468 days before 1970-01-01.
+ */
+static int64_t days_from_date(int year, int month, int day)
 {
     int64_t y = year - (month <= 2);
     int64_t era = (y >= 0 ? y : y - 399) / 400;
-    int64_t of_era = y - era * 400;
-    int64_t of_year = (153 * (month + (month > 2 ? -3 : 9)) + 2) / 5 + day - 1;
-    return era * 146097 + of_era * 365 + of_era / 4 - of_era / 100 + of_year - 719468;
+    int64_t year_of_era = y - era * 400;
+    int64_t day_of_year = (153 * (month + (month > 2 ? -3 : 9)) + 2) / 5 + day - 1;
+    return era * 146097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year -
+           719468;
 }
 
-static void date_of_days(int64_t days, struct date *date)
+/* Sets the year, month and day from the days since 1970-01-01. The inverse of days_from_date. */
+static void date_from_days(int64_t days, struct date *date)
 {
     days += 719468;
     int64_t era = (days >= 0 ? days : days - 146096) / 146097;
-    int64_t of_era = days - era * 146097;
-    int64_t year = (of_era - of_era / 1460 + of_era / 36524 - of_era / 146096) / 365;
-    int64_t of_year = of_era - (365 * year + year / 4 - year / 100);
-    int64_t month = (5 * of_year + 2) / 153;
-    date->day = (int)(of_year - (153 * month + 2) / 5 + 1);
+    int64_t day_of_era = days - era * 146097;
+    int64_t year =
+        (day_of_era - day_of_era / 1460 + day_of_era / 36524 - day_of_era / 146096) / 365;
+    int64_t day_of_year = day_of_era - (365 * year + year / 4 - year / 100);
+    int64_t month = (5 * day_of_year + 2) / 153;
+    date->day = (int)(day_of_year - (153 * month + 2) / 5 + 1);
     date->month = (int)(month < 10 ? month + 3 : month - 9);
     date->year = (int)(year + era * 400 + (date->month <= 2));
 }
@@ -50,35 +58,36 @@ static int days_in_month(int year, int month)
     return days[month - 1] + (month == 2 && leap ? 1 : 0);
 }
 
-/* Reads from the front of a text. Whatever does not fit sets `bad`, and from then on nothing is
- * read. */
+/* A position in the text being parsed. The first mismatch sets `failed`, after which nothing more
+ * is consumed, so a parser needs to check for errors only once, at the end. */
 struct cursor {
     struct gb_http_text rest;
-    bool bad;
+    bool failed;
 };
 
 static void expect(struct cursor *cursor, const char *literal)
 {
     size_t len = strlen(literal);
-    if (cursor->bad || cursor->rest.len < len || memcmp(cursor->rest.at, literal, len) != 0) {
-        cursor->bad = true;
+    if (cursor->failed || cursor->rest.len < len || memcmp(cursor->rest.at, literal, len) != 0) {
+        cursor->failed = true;
         return;
     }
     cursor->rest.at += len;
     cursor->rest.len -= len;
 }
 
-static int digits(struct cursor *cursor, size_t count)
+/* Parses exactly `count` decimal digits. */
+static int parse_digits(struct cursor *cursor, size_t count)
 {
     int value = 0;
-    if (cursor->bad || cursor->rest.len < count) {
-        cursor->bad = true;
+    if (cursor->failed || cursor->rest.len < count) {
+        cursor->failed = true;
         return 0;
     }
     for (size_t i = 0; i < count; i++) {
         char c = cursor->rest.at[i];
         if (c < '0' || c > '9') {
-            cursor->bad = true;
+            cursor->failed = true;
             return 0;
         }
         value = value * 10 + (c - '0');
@@ -88,86 +97,88 @@ static int digits(struct cursor *cursor, size_t count)
     return value;
 }
 
-/* One of `names`, three letters each; its number from 0. */
-static int name(struct cursor *cursor, const char *names)
+/* Parses one of `names`, a string of three-letter names, and returns its index from 0. */
+static int parse_name(struct cursor *cursor, const char *names)
 {
-    for (int i = 0; !cursor->bad && cursor->rest.len >= 3 && names[(ptrdiff_t)3 * i] != '\0'; i++) {
+    for (int i = 0; !cursor->failed && cursor->rest.len >= 3 && names[(ptrdiff_t)3 * i] != '\0';
+         i++) {
         if (memcmp(cursor->rest.at, names + (ptrdiff_t)3 * i, 3) == 0) {
             cursor->rest.at += 3;
             cursor->rest.len -= 3;
             return i;
         }
     }
-    cursor->bad = true;
+    cursor->failed = true;
     return 0;
 }
 
-static void time_of_day(struct cursor *cursor, struct date *date)
+static void parse_time_of_day(struct cursor *cursor, struct date *date)
 {
-    date->hour = digits(cursor, 2);
+    date->hour = parse_digits(cursor, 2);
     expect(cursor, ":");
-    date->minute = digits(cursor, 2);
+    date->minute = parse_digits(cursor, 2);
     expect(cursor, ":");
-    date->second = digits(cursor, 2);
+    date->second = parse_digits(cursor, 2);
 }
 
-/* "06 Nov 1994 08:49:37 GMT", behind "Sun, " */
-static void imf_fixdate(struct cursor *cursor, struct date *date)
+/* Parses "06 Nov 1994 08:49:37 GMT", the part after "Sun, ". */
+static void parse_imf_fixdate(struct cursor *cursor, struct date *date)
 {
-    date->day = digits(cursor, 2);
+    date->day = parse_digits(cursor, 2);
     expect(cursor, " ");
-    date->month = name(cursor, month_names) + 1;
+    date->month = parse_name(cursor, month_names) + 1;
     expect(cursor, " ");
-    date->year = digits(cursor, 4);
+    date->year = parse_digits(cursor, 4);
     expect(cursor, " ");
-    time_of_day(cursor, date);
+    parse_time_of_day(cursor, date);
     expect(cursor, " GMT");
 }
 
-/* "06-Nov-94 08:49:37 GMT", behind "Sunday, " */
-static void rfc850_date(struct cursor *cursor, int64_t now_s, struct date *date)
+/* Parses "06-Nov-94 08:49:37 GMT", the part after "Sunday, ". */
+static void parse_rfc850_date(struct cursor *cursor, int64_t now_s, struct date *date)
 {
-    date->day = digits(cursor, 2);
+    date->day = parse_digits(cursor, 2);
     expect(cursor, "-");
-    date->month = name(cursor, month_names) + 1;
+    date->month = parse_name(cursor, month_names) + 1;
     expect(cursor, "-");
-    int of_century = digits(cursor, 2);
+    int year_of_century = parse_digits(cursor, 2);
     expect(cursor, " ");
-    time_of_day(cursor, date);
+    parse_time_of_day(cursor, date);
     expect(cursor, " GMT");
 
     struct date now = {0};
-    date_of_days(now_s / DAY_S, &now);
-    date->year = now.year - now.year % 100 + of_century;
+    date_from_days(now_s / DAY_S, &now);
+    date->year = now.year - now.year % 100 + year_of_century;
     if (date->year > now.year + 50) {
         date->year -= 100;
     }
 }
 
-/* "Nov  6 08:49:37 1994", behind "Sun " */
-static void asctime_date(struct cursor *cursor, struct date *date)
+/* Parses "Nov  6 08:49:37 1994", the part after "Sun ". */
+static void parse_asctime_date(struct cursor *cursor, struct date *date)
 {
-    date->month = name(cursor, month_names) + 1;
+    date->month = parse_name(cursor, month_names) + 1;
     expect(cursor, " ");
     if (cursor->rest.len > 0 && cursor->rest.at[0] == ' ') {
         expect(cursor, " ");
-        date->day = digits(cursor, 1);
+        date->day = parse_digits(cursor, 1);
     } else {
-        date->day = digits(cursor, 2);
+        date->day = parse_digits(cursor, 2);
     }
     expect(cursor, " ");
-    time_of_day(cursor, date);
+    parse_time_of_day(cursor, date);
     expect(cursor, " ");
-    date->year = digits(cursor, 4);
+    date->year = parse_digits(cursor, 4);
 }
 
-static bool long_day_name(struct cursor *cursor)
+/* Consumes a prefix such as "Sunday, " and returns true, or leaves the cursor unchanged. */
+static bool skip_long_day_name(struct cursor *cursor)
 {
     for (size_t i = 0; i < sizeof(long_day_names) / sizeof(long_day_names[0]); i++) {
         struct cursor copy = *cursor;
         expect(&copy, long_day_names[i]);
         expect(&copy, ", ");
-        if (!copy.bad) {
+        if (!copy.failed) {
             *cursor = copy;
             return true;
         }
@@ -179,28 +190,30 @@ int gb_http_date_parse(struct gb_http_text text, int64_t now_s, int64_t *out_s)
 {
     struct cursor cursor = {.rest = text};
     struct date date = {0};
-    if (long_day_name(&cursor)) {
-        rfc850_date(&cursor, now_s, &date);
+    /* The weekday and the character after it identify the form. */
+    if (skip_long_day_name(&cursor)) {
+        parse_rfc850_date(&cursor, now_s, &date);
     } else {
-        (void)name(&cursor, day_names);
-        if (!cursor.bad && cursor.rest.len > 0 && cursor.rest.at[0] == ',') {
+        (void)parse_name(&cursor, day_names);
+        if (!cursor.failed && cursor.rest.len > 0 && cursor.rest.at[0] == ',') {
             expect(&cursor, ", ");
-            imf_fixdate(&cursor, &date);
+            parse_imf_fixdate(&cursor, &date);
         } else {
             expect(&cursor, " ");
-            asctime_date(&cursor, &date);
+            parse_asctime_date(&cursor, &date);
         }
     }
-    if (cursor.bad || cursor.rest.len > 0 || date.year < 0 || date.day < 1 ||
+    if (cursor.failed || cursor.rest.len > 0 || date.year < 0 || date.day < 1 ||
         date.day > days_in_month(date.year, date.month) || date.hour > 23 || date.minute > 59 ||
         date.second > 60) {
         return -EINVAL;
     }
-    *out_s = days_of(date.year, date.month, date.day) * DAY_S + date.hour * INT64_C(3600) +
+    *out_s = days_from_date(date.year, date.month, date.day) * DAY_S + date.hour * INT64_C(3600) +
              date.minute * INT64_C(60) + date.second;
     return 0;
 }
 
+/* Writes `value` as `count` digits with leading zeros, and returns the position after them. */
 static char *put_number(char *out, int value, int count)
 {
     for (int i = count - 1; i >= 0; i--) {
@@ -218,15 +231,15 @@ static char *put_text(char *out, const char *text, size_t len)
 
 const char *gb_http_date_write(int64_t time_s, char out[GB_HTTP_DATE_LEN + 1])
 {
-    int64_t least = days_of(0, 1, 1) * DAY_S;
-    int64_t most = days_of(9999, 12, 31) * DAY_S + DAY_S - 1;
-    time_s = time_s < least ? least : time_s > most ? most : time_s;
+    int64_t min_s = days_from_date(0, 1, 1) * DAY_S;
+    int64_t max_s = days_from_date(9999, 12, 31) * DAY_S + DAY_S - 1;
+    time_s = time_s < min_s ? min_s : time_s > max_s ? max_s : time_s;
     int64_t days = (time_s >= 0 ? time_s : time_s - DAY_S + 1) / DAY_S;
     int second = (int)(time_s - days * DAY_S);
     struct date date = {0};
-    date_of_days(days, &date);
+    date_from_days(days, &date);
 
-    /* 1970 began on a Thursday. */
+    /* 1970-01-01 was a Thursday, index 4. Adding 11 also makes a negative remainder positive. */
     char *at = put_text(out, day_names + 3 * ((days % 7 + 11) % 7), 3);
     at = put_text(at, ", ", 2);
     at = put_number(at, date.day, 2);

@@ -1,15 +1,16 @@
-/* Classes of Accept-Encoding: see http_encoding.h. */
+/* Normalizes Accept-Encoding. See http_encoding.h. */
 #include "proto/http/http_encoding.h"
 
 enum coding { GZIP, BR, ZSTD, IDENTITY, ANY, X_GZIP, CODINGS };
 
-/* If a coding is listed twice, the later of these wins. */
-enum verdict { UNLISTED, ACCEPTED, REFUSED };
+/* The client's preference for a coding. If the coding is listed twice, the higher value applies. */
+enum preference { UNLISTED, ACCEPTED, REFUSED };
 
 static const char *const names[CODINGS] = {"gzip", "br", "zstd", "identity", "*", "x-gzip"};
 
-/* Anything but a well-formed weight above zero refuses the coding. */
-static enum verdict read_weight(struct gb_http_text text)
+/* Parses a weight such as "q=0.5". Anything but a well-formed weight above zero refuses the
+ * coding. */
+static enum preference parse_weight(struct gb_http_text text)
 {
     if (text.len < 3 || text.len > sizeof("q=0.000") - 1 ||
         !gb_http_text_same_letters(text.at, "q=", 2) || (text.at[2] != '0' && text.at[2] != '1') ||
@@ -24,18 +25,20 @@ static enum verdict read_weight(struct gb_http_text text)
     return text.at[2] == '1' || fraction > 0 ? ACCEPTED : REFUSED;
 }
 
-static void read_element(struct gb_http_text element, enum verdict verdicts[CODINGS])
+/* Parses one list element, "coding" or "coding;q=weight", and updates that coding's preference. */
+static void parse_element(struct gb_http_text element, enum preference preferences[CODINGS])
 {
     const char *semicolon = memchr(element.at, ';', element.len);
     const size_t len = semicolon != NULL ? (size_t)(semicolon - element.at) : element.len;
     const struct gb_http_text name = gb_http_text_trim((struct gb_http_text){element.at, len});
-    const enum verdict verdict =
+    const enum preference preference =
         semicolon == NULL ? ACCEPTED
-                          : read_weight(gb_http_text_trim(
+                          : parse_weight(gb_http_text_trim(
                                 (struct gb_http_text){semicolon + 1, element.len - len - 1}));
     for (unsigned i = 0; i < CODINGS; i++) {
-        if (verdict > verdicts[i] && gb_http_text_same_name(name, gb_http_text_of(names[i]))) {
-            verdicts[i] = verdict;
+        if (preference > preferences[i] &&
+            gb_http_text_same_name(name, gb_http_text_of(names[i]))) {
+            preferences[i] = preference;
         }
     }
 }
@@ -43,24 +46,26 @@ static void read_element(struct gb_http_text element, enum verdict verdicts[CODI
 struct gb_http_text gb_http_encoding_reduce(struct gb_http_text list,
                                             char out[GB_HTTP_ENCODING_MAX])
 {
-    enum verdict verdicts[CODINGS] = {UNLISTED};
+    enum preference preferences[CODINGS] = {UNLISTED};
     struct gb_http_text element;
     for (struct gb_http_text rest = list; gb_http_text_next(&rest, &element);) {
-        read_element(element, verdicts);
+        parse_element(element, preferences);
     }
-    if (verdicts[GZIP] == UNLISTED && verdicts[X_GZIP] != REFUSED) {
-        verdicts[GZIP] = verdicts[ANY];
+    /* `*` applies to gzip and identity if they are not listed. A refusal of the alias x-gzip keeps
+     * it from enabling gzip. */
+    if (preferences[GZIP] == UNLISTED && preferences[X_GZIP] != REFUSED) {
+        preferences[GZIP] = preferences[ANY];
     }
-    if (verdicts[IDENTITY] == UNLISTED) {
-        verdicts[IDENTITY] = verdicts[ANY];
+    if (preferences[IDENTITY] == UNLISTED) {
+        preferences[IDENTITY] = preferences[ANY];
     }
     char *end = out;
     for (unsigned i = GZIP; i <= ZSTD; i++) {
-        if (verdicts[i] == ACCEPTED) {
+        if (preferences[i] == ACCEPTED) {
             end = stpcpy(stpcpy(end, end > out ? ", " : ""), names[i]);
         }
     }
-    if (verdicts[IDENTITY] == REFUSED) {
+    if (preferences[IDENTITY] == REFUSED) {
         if (end == out) {
             return list;
         }

@@ -1,15 +1,15 @@
-/* What HTTP keeps beside a value: see http_meta.h. */
+/* Encodes and decodes the metadata that HTTP stores with a value. See http_meta.h. */
 #include "proto/http/http_meta.h"
 
 #include "base/bits.h"
 
-#define HEADER_BYTES 2u
-#define ENTRY_BYTES  3u
+#define HEADER_BYTES       2u
+#define ENTRY_HEADER_BYTES 3u
 
 static const struct {
     enum gb_http_meta_kind kind;
     struct gb_http_text name;
-} kinds[] = {
+} header_kinds[] = {
     {GB_HTTP_META_CONTENT_TYPE, {"Content-Type", 12}},
     {GB_HTTP_META_CONTENT_ENCODING, {"Content-Encoding", 16}},
     {GB_HTTP_META_CONTENT_LANGUAGE, {"Content-Language", 16}},
@@ -18,7 +18,8 @@ static const struct {
     {GB_HTTP_META_VARY, {"Vary", 4}},
 };
 
-static void put(struct gb_http_meta_writer *writer, const void *bytes, size_t len)
+/* Appends bytes, or sets writer->full if they do not fit. */
+static void append_bytes(struct gb_http_meta_writer *writer, const void *bytes, size_t len)
 {
     if (writer->full || len > writer->size - writer->len) {
         writer->full = true;
@@ -30,16 +31,16 @@ static void put(struct gb_http_meta_writer *writer, const void *bytes, size_t le
     writer->len += len;
 }
 
-static void put_entry_header(struct gb_http_meta_writer *writer, enum gb_http_meta_kind kind,
-                             size_t len)
+static void append_entry_header(struct gb_http_meta_writer *writer, enum gb_http_meta_kind kind,
+                                size_t len)
 {
-    unsigned char header[ENTRY_BYTES] = {(unsigned char)kind};
+    unsigned char header[ENTRY_HEADER_BYTES] = {(unsigned char)kind};
     if (len > UINT16_MAX) {
         writer->full = true;
         return;
     }
     gb_store_le16(header + 1, (uint16_t)len);
-    put(writer, header, sizeof(header));
+    append_bytes(writer, header, sizeof(header));
 }
 
 void gb_http_meta_begin(struct gb_http_meta_writer *writer, unsigned char *out, size_t size)
@@ -47,15 +48,15 @@ void gb_http_meta_begin(struct gb_http_meta_writer *writer, unsigned char *out, 
     static const unsigned char header[HEADER_BYTES] = {GB_HTTP_META_MAGIC, GB_HTTP_META_VERSION};
     *writer = (struct gb_http_meta_writer){.size = size};
     writer->out = out;
-    put(writer, header, sizeof(header));
+    append_bytes(writer, header, sizeof(header));
 }
 
 void gb_http_meta_modified(struct gb_http_meta_writer *writer, int64_t modified_ms)
 {
     unsigned char bytes[8];
     gb_store_le64(bytes, (uint64_t)modified_ms);
-    put_entry_header(writer, GB_HTTP_META_MODIFIED, sizeof(bytes));
-    put(writer, bytes, sizeof(bytes));
+    append_entry_header(writer, GB_HTTP_META_MODIFIED, sizeof(bytes));
+    append_bytes(writer, bytes, sizeof(bytes));
 }
 
 void gb_http_meta_begin_copy(struct gb_http_meta_writer *writer, void *out, size_t size,
@@ -72,20 +73,21 @@ void gb_http_meta_begin_copy(struct gb_http_meta_writer *writer, void *out, size
 void gb_http_meta_entry(struct gb_http_meta_writer *writer, enum gb_http_meta_kind kind,
                         struct gb_http_text value)
 {
-    put_entry_header(writer, kind, value.len);
-    put(writer, value.at, value.len);
+    append_entry_header(writer, kind, value.len);
+    append_bytes(writer, value.at, value.len);
 }
 
 void gb_http_meta_extend(struct gb_http_meta_writer *writer, size_t at, struct gb_http_text more)
 {
-    put(writer, more.at, more.len);
-    writer->full = writer->full || writer->len - at - ENTRY_BYTES > UINT16_MAX;
+    append_bytes(writer, more.at, more.len);
+    writer->full = writer->full || writer->len - at - ENTRY_HEADER_BYTES > UINT16_MAX;
     if (!writer->full) {
-        gb_store_le16(writer->out + at + 1, (uint16_t)(writer->len - at - ENTRY_BYTES));
+        gb_store_le16(writer->out + at + 1, (uint16_t)(writer->len - at - ENTRY_HEADER_BYTES));
     }
 }
 
-static bool is_named(struct gb_http_text name)
+/* Returns whether a header of this name is stored as a GB_HTTP_META_NAMED entry. */
+static bool is_stored_by_name(struct gb_http_text name)
 {
     const struct gb_http_text prefix = GB_HTTP_TEXT("x-meta-");
     if (gb_http_text_same_name(name, GB_HTTP_TEXT("Content-Security-Policy"))) {
@@ -98,21 +100,23 @@ static bool is_named(struct gb_http_text name)
 bool gb_http_meta_field(struct gb_http_meta_writer *writer, struct gb_http_text name,
                         struct gb_http_text value)
 {
-    for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
-        if (kinds[i].kind != GB_HTTP_META_VARY && gb_http_text_same_name(name, kinds[i].name)) {
-            put_entry_header(writer, kinds[i].kind, value.len);
-            put(writer, value.at, value.len);
+    /* Vary is excluded: that kind belongs to the marker that lists an origin's variants. */
+    for (size_t i = 0; i < sizeof(header_kinds) / sizeof(header_kinds[0]); i++) {
+        if (header_kinds[i].kind != GB_HTTP_META_VARY &&
+            gb_http_text_same_name(name, header_kinds[i].name)) {
+            append_entry_header(writer, header_kinds[i].kind, value.len);
+            append_bytes(writer, value.at, value.len);
             return true;
         }
     }
-    if (!is_named(name)) {
+    if (!is_stored_by_name(name)) {
         return false;
     }
     const unsigned char name_len = (unsigned char)name.len;
-    put_entry_header(writer, GB_HTTP_META_NAMED, 1 + name.len + value.len);
-    put(writer, &name_len, 1);
-    put(writer, name.at, name.len);
-    put(writer, value.at, value.len);
+    append_entry_header(writer, GB_HTTP_META_NAMED, 1 + name.len + value.len);
+    append_bytes(writer, &name_len, 1);
+    append_bytes(writer, name.at, name.len);
+    append_bytes(writer, value.at, value.len);
     return true;
 }
 
@@ -125,8 +129,9 @@ struct gb_http_text gb_http_meta_entries(const void *meta, size_t len)
     return (struct gb_http_text){(const char *)bytes + HEADER_BYTES, len - HEADER_BYTES};
 }
 
-/* A value must not end the field it is sent in. */
-static bool is_value(struct gb_http_text value)
+/* Returns whether a stored value is safe to send as a header. A control character, such as CR or
+ * LF, could end the field early. */
+static bool is_safe_value(struct gb_http_text value)
 {
     for (size_t i = 0; i < value.len; i++) {
         unsigned char c = (unsigned char)value.at[i];
@@ -137,8 +142,9 @@ static bool is_value(struct gb_http_text value)
     return true;
 }
 
-/* Gives the entry its name and value. False: of no known kind, or broken. */
-static bool read_entry(struct gb_http_meta_entry *entry, struct gb_http_text bytes)
+/* Sets the name and value of an entry, whose kind is already set, from its bytes. Returns false if
+ * HTTP does not use that kind or the bytes are invalid. */
+static bool decode_entry(struct gb_http_meta_entry *entry, struct gb_http_text bytes)
 {
     entry->name = (struct gb_http_text){NULL, 0};
     entry->value = bytes;
@@ -150,7 +156,7 @@ static bool read_entry(struct gb_http_meta_entry *entry, struct gb_http_text byt
         return true;
     }
     if (entry->kind == GB_HTTP_META_ETAG) {
-        return is_value(bytes);
+        return is_safe_value(bytes);
     }
     if (entry->kind == GB_HTTP_META_NAMED) {
         size_t name_len = bytes.len == 0 ? 0 : (unsigned char)bytes.at[0];
@@ -159,12 +165,12 @@ static bool read_entry(struct gb_http_meta_entry *entry, struct gb_http_text byt
         }
         entry->name = (struct gb_http_text){bytes.at + 1, name_len};
         entry->value = (struct gb_http_text){bytes.at + 1 + name_len, bytes.len - 1 - name_len};
-        return is_named(entry->name) && is_value(entry->value);
+        return is_stored_by_name(entry->name) && is_safe_value(entry->value);
     }
-    for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
-        if (kinds[i].kind == entry->kind) {
-            entry->name = kinds[i].name;
-            return is_value(entry->value);
+    for (size_t i = 0; i < sizeof(header_kinds) / sizeof(header_kinds[0]); i++) {
+        if (header_kinds[i].kind == entry->kind) {
+            entry->name = header_kinds[i].name;
+            return is_safe_value(entry->value);
         }
     }
     return false;
@@ -172,15 +178,15 @@ static bool read_entry(struct gb_http_meta_entry *entry, struct gb_http_text byt
 
 bool gb_http_meta_next(struct gb_http_text *rest, struct gb_http_meta_entry *entry)
 {
-    while (rest->len >= ENTRY_BYTES) {
+    while (rest->len >= ENTRY_HEADER_BYTES) {
         size_t len = gb_load_le16(rest->at + 1);
         entry->kind = (enum gb_http_meta_kind)(unsigned char)rest->at[0];
-        if (len > rest->len - ENTRY_BYTES) {
+        if (len > rest->len - ENTRY_HEADER_BYTES) {
             break;
         }
-        const struct gb_http_text bytes = {rest->at + ENTRY_BYTES, len};
-        *rest = (struct gb_http_text){bytes.at + len, rest->len - ENTRY_BYTES - len};
-        if (read_entry(entry, bytes)) {
+        const struct gb_http_text bytes = {rest->at + ENTRY_HEADER_BYTES, len};
+        *rest = (struct gb_http_text){bytes.at + len, rest->len - ENTRY_HEADER_BYTES - len};
+        if (decode_entry(entry, bytes)) {
             return true;
         }
     }

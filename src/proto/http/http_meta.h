@@ -1,19 +1,20 @@
 /*
- * What HTTP keeps beside a value: the metadata of an object that was PUT.
+ * Encodes and decodes the metadata that HTTP stores with a value, such as its time and headers.
  *
- * It describes itself, so that other protocols may keep something else there and each passes over
- * what it does not know:
+ * The format identifies itself, so other protocols can store different metadata, and each protocol
+ * skips data that it does not know:
  *
  *     0       1         2
  *     0xB7    version   entries …
  *
  *     entry:  kind (1)   length (2, little-endian)   bytes
  *
- * Version is 1. Kinds are enum gb_http_meta_kind; a field of another name is its name's length (1),
- * its name and its value. Unknown kinds are passed over. Metadata that does not follow this is
- * somebody else's, and as good as none.
+ * The version is 1, and the kinds are enum gb_http_meta_kind. A header without a kind of its own is
+ * a GB_HTTP_META_NAMED entry: the name's length (1), the name and the value. Unknown kinds are
+ * skipped. Metadata in any other format is treated as absent. docs/internals/server-format.md
+ * describes the entries.
  *
- * Threads: pure functions, any thread. Nothing is allocated.
+ * Threads: any; the functions are pure and allocate nothing.
  */
 #ifndef GB_PROTO_HTTP_META_H
 #define GB_PROTO_HTTP_META_H
@@ -30,15 +31,15 @@ enum gb_http_meta_kind {
     GB_HTTP_META_CONTENT_DISPOSITION = 5,
     GB_HTTP_META_CACHE_CONTROL = 6,
     GB_HTTP_META_VARY = 7,
-    /* Of what came from an origin (origin_kept.h); these have no names. */
+    /* For a response from an origin (origin_kept.h). These entries have no header name. */
     GB_HTTP_META_ETAG = 8,
     GB_HTTP_META_ORIGIN = 9,
     GB_HTTP_META_VARIANT = 10,
-    /* Of what was written through gRPC (kv_meta.h); HTTP skips them. */
+    /* For an object written through gRPC (kv_meta.h). HTTP skips them. */
     GB_HTTP_META_TTL = 11,
     GB_HTTP_META_USER_NUMBER = 12,
     GB_HTTP_META_USER_TEXT = 13,
-    /* Also of what came from an origin. */
+    /* More entries for a response from an origin. */
     GB_HTTP_META_RESPONSE = 14,
     GB_HTTP_META_LINES = 15,
     GB_HTTP_META_VARIANTS = 16,
@@ -51,48 +52,53 @@ enum gb_http_meta_kind {
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
+/* Writes metadata into the caller's buffer of `size` bytes. Check `full` after the last entry. */
 struct gb_http_meta_writer {
     unsigned char *out;
     size_t size;
     size_t len;
-    bool full; /* something did not fit: what was written is of no use */
+    bool full; /* an entry did not fit, so the output is unusable */
 };
 
+/* Initializes the writer, and writes the magic byte and the version. */
 void gb_http_meta_begin(struct gb_http_meta_writer *writer, unsigned char *out, size_t size);
+/* Appends a GB_HTTP_META_MODIFIED entry. */
 void gb_http_meta_modified(struct gb_http_meta_writer *writer, int64_t modified_ms);
 
-/* As gb_http_meta_begin, but starts with a copy of the metadata `from`. */
+/* Like gb_http_meta_begin, but starts with a copy of the metadata `from`. */
 void gb_http_meta_begin_copy(struct gb_http_meta_writer *writer, void *out, size_t size,
                              struct gb_http_text from);
 
-/* Keeps an entry as it stands. */
+/* Appends an entry with the given bytes, without validating them. */
 void gb_http_meta_entry(struct gb_http_meta_writer *writer, enum gb_http_meta_kind kind,
                         struct gb_http_text value);
 
-/* Makes the entry that begins at `at`, and is the last, longer by `more`. */
+/* Appends `more` to the last entry, which begins at offset `at`. */
 void gb_http_meta_extend(struct gb_http_meta_writer *writer, size_t at, struct gb_http_text more);
 
-/* Keeps a field of a message if it is one of those that are kept: what describes the body,
- * Cache-Control, Content-Security-Policy, and every name that begins with "x-meta-". Others are
- * passed over. Returns whether it was kept, or would have been but for its length. */
+/* Appends a header field if it is one that is stored: Content-Type, Content-Encoding,
+ * Content-Language, Content-Disposition, Cache-Control, Content-Security-Policy, or a name that
+ * begins with "x-meta-". Returns whether the field is one of those, even if it did not fit. */
 bool gb_http_meta_field(struct gb_http_meta_writer *writer, struct gb_http_text name,
                         struct gb_http_text value);
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
 struct gb_http_meta_entry {
-    struct gb_http_text name; /* as it stands in an answer; empty for what is no field */
+    struct gb_http_text name; /* the header's name in a response; empty if not a header */
     struct gb_http_text value;
     enum gb_http_meta_kind kind;
 };
 
-/* The entries' bytes of metadata, or an absent text if it is not HTTP's. */
+/* Returns the entries of the metadata, after its two-byte header, or an absent text if the metadata
+ * is not in this format. */
 struct gb_http_text gb_http_meta_entries(const void *meta, size_t len);
 
-/* The next entry of a known kind; `rest` begins as gb_http_meta_entries gave it. */
+/* Removes the next valid entry from *rest, skipping unknown and invalid ones. Returns false at the
+ * end. Initialize *rest with gb_http_meta_entries. */
 bool gb_http_meta_next(struct gb_http_text *rest, struct gb_http_meta_entry *entry);
 
-/* When it was stored, or -1 if it does not say. */
+/* Returns the modification time in the metadata, or -1 if it has none. */
 int64_t gb_http_meta_modified_ms(const void *meta, size_t len);
 
 #endif

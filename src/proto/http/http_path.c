@@ -1,8 +1,9 @@
-/* Targets, paths and keys: see http_path.h. */
+/* Converts between request targets and keys. See http_path.h. */
 #include "proto/http/http_path.h"
 
 #include <errno.h>
 
+/* Returns the position of the first `c` in `text`, or text.len if there is none. */
 static size_t position_of(struct gb_http_text text, char c)
 {
     const char *found = text.len > 0 ? memchr(text.at, c, text.len) : NULL;
@@ -15,12 +16,13 @@ static bool begins_with(struct gb_http_text text, struct gb_http_text prefix)
            gb_http_text_same_name((struct gb_http_text){text.at, prefix.len}, prefix);
 }
 
-static struct gb_http_text behind(struct gb_http_text text, size_t count)
+static struct gb_http_text skip_bytes(struct gb_http_text text, size_t count)
 {
     return (struct gb_http_text){text.at + count, text.len - count};
 }
 
-/* Takes "http://authority" from the front. */
+/* Removes "http://authority" or "https://authority" from the front of *text. Returns 0 or
+ * -EINVAL. */
 static int split_authority(struct gb_http_text *text, struct gb_http_text *authority)
 {
     const struct gb_http_text plain = GB_HTTP_TEXT("http://");
@@ -28,12 +30,12 @@ static int split_authority(struct gb_http_text *text, struct gb_http_text *autho
     if (!begins_with(*text, plain) && !begins_with(*text, secure)) {
         return -EINVAL;
     }
-    *text = behind(*text, begins_with(*text, plain) ? plain.len : secure.len);
+    *text = skip_bytes(*text, begins_with(*text, plain) ? plain.len : secure.len);
     size_t slash = position_of(*text, '/');
-    size_t mark = position_of(*text, '?');
-    *authority = (struct gb_http_text){text->at, slash < mark ? slash : mark};
-    *text = behind(*text, authority->len);
-    /* A user's name in front of the host is for nobody but phishers (RFC 9110, 4.2.4). */
+    size_t question_mark = position_of(*text, '?');
+    *authority = (struct gb_http_text){text->at, slash < question_mark ? slash : question_mark};
+    *text = skip_bytes(*text, authority->len);
+    /* Reject a user name before the host, which serves mainly for phishing (RFC 9110, 4.2.4). */
     return authority->len == 0 || position_of(*authority, '@') < authority->len ? -EINVAL : 0;
 }
 
@@ -47,13 +49,13 @@ int gb_http_path_split(struct gb_http_text text, struct gb_http_target *out)
     if (text.len == 0 || (text.at[0] != '/' && split_authority(&text, &out->authority) != 0)) {
         return -EINVAL;
     }
-    size_t mark = position_of(text, '?');
-    out->path = (struct gb_http_text){text.at, mark};
-    if (mark == 0) {
+    size_t question_mark = position_of(text, '?');
+    out->path = (struct gb_http_text){text.at, question_mark};
+    if (question_mark == 0) {
         out->path = GB_HTTP_TEXT("/");
     }
-    if (mark < text.len) {
-        out->query = behind(text, mark + 1);
+    if (question_mark < text.len) {
+        out->query = skip_bytes(text, question_mark + 1);
     }
     return 0;
 }
@@ -112,22 +114,22 @@ bool gb_http_path_next_parameter(struct gb_http_text *query, struct gb_http_text
     while (query->len > 0) {
         size_t end = position_of(*query, '&');
         const struct gb_http_text pair = {query->at, end};
-        *query = behind(*query, end < query->len ? end + 1 : end);
+        *query = skip_bytes(*query, end < query->len ? end + 1 : end);
         if (pair.len == 0) {
             continue;
         }
-        size_t sign = position_of(pair, '=');
-        *name = (struct gb_http_text){pair.at, sign};
+        size_t equals = position_of(pair, '=');
+        *name = (struct gb_http_text){pair.at, equals};
         *value = (struct gb_http_text){NULL, 0};
-        if (sign < pair.len) {
-            *value = behind(pair, sign + 1);
+        if (equals < pair.len) {
+            *value = skip_bytes(pair, equals + 1);
         }
         return true;
     }
     return false;
 }
 
-static bool stands_for_itself(char c)
+static bool is_literal(char c)
 {
     return (c >= '0' && c <= '9') || (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || c == '-' ||
            c == '.' || c == '_' || c == '~' || c == '/';
@@ -139,7 +141,7 @@ int64_t gb_http_path_encode(struct gb_http_text key, char *out, size_t size)
     size_t len = 0;
     for (size_t i = 0; i < key.len; i++) {
         unsigned char c = (unsigned char)key.at[i];
-        size_t need = stands_for_itself(key.at[i]) ? 1 : 3;
+        size_t need = is_literal(key.at[i]) ? 1 : 3;
         if (size - len < need) {
             return -ENAMETOOLONG;
         }

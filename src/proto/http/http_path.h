@@ -1,44 +1,48 @@
 /*
- * From a request's target to a key and back (RFC 9112, 3.2; RFC 3986, 2.1).
+ * Converts between request targets and keys (RFC 9112, 3.2; RFC 3986, 2.1).
  *
- * A key is the target's path behind its first slash with every %HH turned into the byte it stands
- * for, and nothing else done to it: `..`, `.`, `//`, a last slash, letters in either case, %2F and
- * %00 are bytes of a key like any other. A store has no directories that one could climb out of;
- * and two paths that differ after decoding are two objects. What cannot stand in a path (controls,
- * spaces, DEL, `#`) and a % without two hexadecimal digits is an error; bytes from 0x80 on stand
- * for themselves, for many clients send them so.
+ * A key is the target's path after the first slash, with each %HH decoded. The path is not
+ * normalized: `..`, `.`, `//`, a trailing slash, letter case, %2F and %00 are all preserved in the
+ * key. That is safe because a store has no directories to escape from. Two paths that differ after
+ * decoding name two objects.
  *
- * Threads: pure functions, any thread. Nothing is allocated.
+ * Characters that a path must not contain (control characters, spaces, DEL and `#`) are errors, as
+ * is a % without two hexadecimal digits. Bytes from 0x80 up are accepted unencoded, because many
+ * clients send them that way.
+ *
+ * Threads: any; the functions are pure and allocate nothing.
  */
 #ifndef GB_PROTO_HTTP_PATH_H
 #define GB_PROTO_HTTP_PATH_H
 
 #include "proto/http/http_text.h"
 
+/* The components of a request target, not yet decoded. */
 struct gb_http_target {
-    struct gb_http_text authority; /* of the absolute form; absent otherwise */
-    struct gb_http_text path;      /* from its first slash on, as it came; `*` of OPTIONS too */
-    struct gb_http_text query;     /* behind the `?`; absent if there is none */
+    struct gb_http_text authority; /* host and port of the absolute form; otherwise absent */
+    struct gb_http_text path;      /* from the first slash on, or `*` for OPTIONS */
+    struct gb_http_text query;     /* after the `?`; absent if there is none */
 };
 
-/* Takes "/path?query", "http://host/path?query" and "*" apart; the parts lie in `text`. An absolute
- * form without a path has "/". Returns 0 or -EINVAL. */
+/* Splits "/path?query", "http://host/path?query" or "*". The parts point into `text`, except that
+ * an absolute form without a path gets the path "/". Returns 0 or -EINVAL. */
 int gb_http_path_split(struct gb_http_text text, struct gb_http_target *out);
 
-/* Decodes into `out`, which may be where `text` lies. Returns the number of bytes; -EINVAL;
- * -ENAMETOOLONG if they are more than `size`. */
+/* Percent-decodes `text` into `out`, which may be the same buffer. Returns the decoded length.
+ * Errors: -EINVAL; -ENAMETOOLONG if the result exceeds `size`. */
 int64_t gb_http_path_decode(struct gb_http_text text, char *out, size_t size);
 
-/* The same for a name or a value of a query, in which `+` is a space. */
+/* Like gb_http_path_decode, for a name or a value of a query, in which `+` is a space. */
 int64_t gb_http_path_decode_query(struct gb_http_text text, char *out, size_t size);
 
-/* The next `name=value` of a query, as it came; a name without `=` has an absent value. */
+/* Removes the next `name=value` from *query, without decoding it. A name without `=` has an absent
+ * value. Returns false at the end. */
 bool gb_http_path_next_parameter(struct gb_http_text *query, struct gb_http_text *name,
                                  struct gb_http_text *value);
 
-/* A key as a path without its first slash: everything but letters, digits, `-._~` and `/` becomes
- * %HH, so it decodes to the same key. At most three bytes per byte. Returns how many were written,
- * or -ENAMETOOLONG. */
+/* Encodes a key as a path without the leading slash. Every byte except letters, digits, `-._~` and
+ * `/` becomes %HH, so the path decodes to the same key and is at most three times as long. Returns
+ * its length, or -ENAMETOOLONG if that exceeds `size`. */
 int64_t gb_http_path_encode(struct gb_http_text key, char *out, size_t size);
 
 #endif

@@ -1,4 +1,4 @@
-/* Range and If-Range: see http_range.h. */
+/* Evaluates Range and If-Range. See http_range.h. */
 #include "proto/http/http_range.h"
 
 #include <errno.h>
@@ -6,21 +6,24 @@
 #include "base/bits.h"
 #include "proto/http/http_date.h"
 
+/* The result of parsing one range of the field. */
 enum spec {
     SPEC_BAD,
-    SPEC_OUTSIDE, /* follows the grammar, names no byte of the object */
-    SPEC_NOTHING, /* the last bytes of an object that has none */
+    SPEC_OUTSIDE,      /* well-formed, but selects no byte of the object */
+    SPEC_EMPTY_SUFFIX, /* a suffix of an empty object */
     SPEC_INSIDE,
 };
 
-/* A number too large for 64 bits is larger than any object: nothing else matters about it. */
-static bool read_position(struct gb_http_text text, uint64_t *out)
+/* Parses a byte position, and returns false if it is malformed. A number too large for 64 bits
+ * becomes UINT64_MAX, which is beyond the end of any object. */
+static bool parse_position(struct gb_http_text text, uint64_t *out)
 {
     return gb_http_text_number(text, out) != -EINVAL;
 }
 
-/* One of "first-last", "first-", "-suffix". */
-static enum spec read_spec(struct gb_http_text spec, uint64_t size, struct gb_http_range *out)
+/* Parses "first-last", "first-" or "-suffix". With SPEC_INSIDE, *out is the range, limited to the
+ * object's size. */
+static enum spec parse_spec(struct gb_http_text spec, uint64_t size, struct gb_http_range *out)
 {
     const char *dash = memchr(spec.at, '-', spec.len);
     if (dash == NULL) {
@@ -32,17 +35,17 @@ static enum spec read_spec(struct gb_http_text spec, uint64_t size, struct gb_ht
     uint64_t last = UINT64_MAX;
     if (before.len == 0) {
         uint64_t suffix = 0;
-        if (!read_position(after, &suffix)) {
+        if (!parse_position(after, &suffix)) {
             return SPEC_BAD;
         }
         if (suffix == 0 || size == 0) {
-            return suffix == 0 ? SPEC_OUTSIDE : SPEC_NOTHING;
+            return suffix == 0 ? SPEC_OUTSIDE : SPEC_EMPTY_SUFFIX;
         }
         suffix = gb_min(suffix, size);
         *out = (struct gb_http_range){size - suffix, suffix};
         return SPEC_INSIDE;
     }
-    if (!read_position(before, &first) || (after.len > 0 && !read_position(after, &last)) ||
+    if (!parse_position(before, &first) || (after.len > 0 && !parse_position(after, &last)) ||
         last < first) {
         return SPEC_BAD;
     }
@@ -53,7 +56,7 @@ static enum spec read_spec(struct gb_http_text spec, uint64_t size, struct gb_ht
     return SPEC_INSIDE;
 }
 
-/* Whether the two overlap, touch, or have no gap between them that is worth a part of its own. */
+/* Returns whether two ranges overlap or are at most GB_HTTP_RANGE_GAP bytes apart. */
 static bool are_near(struct gb_http_range a, struct gb_http_range b)
 {
     uint64_t a_end = a.first + a.len;
@@ -62,10 +65,11 @@ static bool are_near(struct gb_http_range a, struct gb_http_range b)
            b.first <= a_end + gb_min(GB_HTTP_RANGE_GAP, UINT64_MAX - a_end);
 }
 
-/* Adds a range, or joins it to those it is near to; what it has grown to may be near to more. */
+/* Adds a range, merging it with all nearby ranges. Each merge removes the other range and restarts
+ * the search, because the enlarged range may now be near further ones. */
 static void add_range(struct gb_http_ranges *ranges, struct gb_http_range range)
 {
-    size_t place = ranges->count;
+    size_t position = ranges->count;
     for (size_t i = 0; i < ranges->count;) {
         const struct gb_http_range other = ranges->at[i];
         if (!are_near(other, range)) {
@@ -77,11 +81,12 @@ static void add_range(struct gb_http_ranges *ranges, struct gb_http_range range)
         range.len = end - range.first;
         ranges->count--;
         memmove(&ranges->at[i], &ranges->at[i + 1], (ranges->count - i) * sizeof(range));
-        place = gb_min(place, i);
+        position = gb_min(position, i);
         i = 0;
     }
-    memmove(&ranges->at[place + 1], &ranges->at[place], (ranges->count - place) * sizeof(range));
-    ranges->at[place] = range;
+    memmove(&ranges->at[position + 1], &ranges->at[position],
+            (ranges->count - position) * sizeof(range));
+    ranges->at[position] = range;
     ranges->count++;
 }
 
@@ -99,15 +104,15 @@ enum gb_http_range_answer gb_http_range_resolve(struct gb_http_text field, uint6
     struct gb_http_text rest = {field.at + unit_len, field.len - unit_len};
     struct gb_http_text spec;
     size_t specs = 0;
-    bool nothing = false;
+    bool has_empty_suffix = false;
     while (gb_http_text_next(&rest, &spec)) {
         struct gb_http_range range;
-        enum spec kind = read_spec(spec, size, &range);
+        enum spec kind = parse_spec(spec, size, &range);
         if (kind == SPEC_BAD || ++specs > GB_HTTP_RANGES_MAX) {
             out->count = 0;
             return GB_HTTP_RANGE_WHOLE;
         }
-        nothing = nothing || kind == SPEC_NOTHING;
+        has_empty_suffix = has_empty_suffix || kind == SPEC_EMPTY_SUFFIX;
         if (kind == SPEC_INSIDE) {
             add_range(out, range);
         }
@@ -115,9 +120,9 @@ enum gb_http_range_answer gb_http_range_resolve(struct gb_http_text field, uint6
     if (out->count > 0) {
         return GB_HTTP_RANGE_PART;
     }
-    /* The last bytes of nothing are satisfiable, but there is no Content-Range that could say so.
-     * */
-    return specs == 0 || nothing ? GB_HTTP_RANGE_WHOLE : GB_HTTP_RANGE_NONE;
+    /* A suffix of an empty object is satisfiable, but no Content-Range can express it, so the
+     * response is 200. */
+    return specs == 0 || has_empty_suffix ? GB_HTTP_RANGE_WHOLE : GB_HTTP_RANGE_NONE;
 }
 
 bool gb_http_range_if(struct gb_http_text field, struct gb_http_text etag, int64_t modified_s,
@@ -127,6 +132,8 @@ bool gb_http_range_if(struct gb_http_text field, struct gb_http_text etag, int64
         return true;
     }
     field = gb_http_text_trim(field);
+    /* An entity tag matches only if it is strong. A value that begins with "W" but not "W/" may be
+     * a date on a Wednesday. */
     if (field.len > 0 && (field.at[0] == '"' || field.at[0] == 'W')) {
         bool is_strong = field.at[0] == '"';
         if (is_strong || (field.len > 1 && field.at[1] == '/')) {

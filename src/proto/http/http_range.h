@@ -1,45 +1,47 @@
 /*
- * Which bytes a Range field asks for (RFC 9110, 14), and whether an If-Range field lets it.
+ * Evaluates the Range and If-Range fields of a request (RFC 9110, 14 and 13.1.5).
  *
- * A field is ignored, and the whole object sent, if it is in another unit than bytes, if it does
- * not follow the grammar, or if it names more than GB_HTTP_RANGES_MAX ranges. What cannot be
- * satisfied is left out; ranges that overlap, or whose gap costs less than the head of another
- * part, become one. So no request makes more of an object than once its bytes.
+ * A Range field is ignored, and the whole object sent, if its unit is not bytes, if it is
+ * malformed, or if it has more than GB_HTTP_RANGES_MAX ranges. Unsatisfiable ranges are dropped.
+ * Ranges are merged if they overlap, or if their gap is smaller than the header of another part. A
+ * response therefore never contains a byte of the object twice.
  *
- * Threads: pure functions, any thread.
+ * Threads: any; the functions are pure.
  */
 #ifndef GB_PROTO_HTTP_RANGE_H
 #define GB_PROTO_HTTP_RANGE_H
 
 #include "proto/http/http_text.h"
 
-/* As many ranges as one request may name, and the gap that is sent rather than left out. */
+/* The most ranges in one request, and the largest gap in bytes across which ranges are merged. */
 enum { GB_HTTP_RANGES_MAX = 128, GB_HTTP_RANGE_GAP = 80 };
 
 struct gb_http_range {
     uint64_t first;
-    uint64_t len; /* never 0 */
+    uint64_t len; /* never 0 in a result of gb_http_range_resolve */
 };
 
-/* In the order in which they were asked for, a joined one at the place of its first. */
+/* The ranges to send, in the order of the request. A merged range takes the position of its
+ * earliest member. */
 struct gb_http_ranges {
     size_t count;
     struct gb_http_range at[GB_HTTP_RANGES_MAX];
 };
 
+/* The kind of response ("answer") that a Range field calls for. */
 enum gb_http_range_answer {
-    GB_HTTP_RANGE_WHOLE = 0, /* 200: as if there were no such field */
-    GB_HTTP_RANGE_PART = 1,  /* 206: what out->at says */
-    GB_HTTP_RANGE_NONE = 2,  /* 416: nothing of it lies within the object */
+    GB_HTTP_RANGE_WHOLE = 0, /* 200: ignore the field */
+    GB_HTTP_RANGE_PART = 1,  /* 206: send the ranges in out->at */
+    GB_HTTP_RANGE_NONE = 2,  /* 416: no range is within the object */
 };
 
-/* `field` is the value of Range, absent or not; `size` is the object's, in bytes. */
+/* Resolves the value of Range, which may be absent, against an object of `size` bytes. */
 enum gb_http_range_answer gb_http_range_resolve(struct gb_http_text field, uint64_t size,
                                                 struct gb_http_ranges *out);
 
-/* Whether the value of If-Range, absent or not, holds for an object with this entity tag (with its
- * quotes) and time of modification: else Range is to be ignored. A date holds only if it is the
- * very one, and at least a second old, for only then is it a strong validator. */
+/* Returns whether If-Range is absent or matches an object with this quoted entity tag and
+ * modification time. If not, Range must be ignored. A date matches only if it equals the
+ * modification time and is at least one second old, because only then is it a strong validator. */
 bool gb_http_range_if(struct gb_http_text field, struct gb_http_text etag, int64_t modified_s,
                       int64_t now_s);
 

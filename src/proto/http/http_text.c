@@ -1,10 +1,12 @@
-/* What HTTP's fields have in common: see http_text.h. */
+/* Implements the syntax that all HTTP fields share. See http_text.h. */
 #include "proto/http/http_text.h"
 
 #include <errno.h>
 
 static bool is_tchar(unsigned char c)
 {
+    /* Indexed by character code. A token character appears as itself; all others are a space or
+     * 0. */
     static const char by_code[256] = "                                "
                                      " ! #$%&'  *+ -. 0123456789      "
                                      " ABCDEFGHIJKLMNOPQRSTUVWXYZ   ^_"
@@ -54,7 +56,8 @@ struct gb_http_text gb_http_text_trim(struct gb_http_text text)
     return text;
 }
 
-/* Length of the element that `text` begins with: up to a comma outside of quotes, or all of it. */
+/* Returns the length of the first list element: up to the first comma outside quotes, or all of
+ * `text`. */
 static size_t element_length(struct gb_http_text text)
 {
     bool quoted = false;

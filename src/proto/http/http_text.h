@@ -1,9 +1,11 @@
 /*
- * The small grammar that all of HTTP's fields share (RFC 9110, 5.5 and 5.6): pieces of text that
- * lie in somebody else's buffer, lists parted by commas, tokens, quoted strings, whole numbers.
+ * Slices of text, and the syntax that all HTTP fields share (RFC 9110, 5.5 and 5.6):
+ * comma-separated lists, tokens, quoted strings and decimal numbers.
  *
- * A text whose `at` is NULL is an absent field; one of length 0 a field without a value.
- * Threads: pure functions, any thread. Nothing is allocated, nothing is kept.
+ * A gb_http_text points into the caller's buffer, and need not end in a NUL. If `at` is NULL the
+ * text is *absent*, which represents a missing field. A text of length 0 represents an empty field.
+ *
+ * Threads: any; the functions are pure, and allocate and retain nothing.
  */
 #ifndef GB_PROTO_HTTP_TEXT_H
 #define GB_PROTO_HTTP_TEXT_H
@@ -20,13 +22,13 @@ struct gb_http_text {
 
 #define GB_HTTP_TEXT(literal) ((struct gb_http_text){(literal), sizeof(literal) - 1})
 
-/* A C string, which may be NULL. */
+/* Returns the text of a C string, or an absent text for NULL. */
 static inline struct gb_http_text gb_http_text_of(const char *text)
 {
     return (struct gb_http_text){text, text == NULL ? 0 : strlen(text)};
 }
 
-/* ASCII letters only, whatever the locale. */
+/* Converts an ASCII letter to lower case, regardless of the locale. */
 static inline char gb_http_text_lower(char c)
 {
     if (c >= 'A' && c <= 'Z') {
@@ -35,10 +37,10 @@ static inline char gb_http_text_lower(char c)
     return c;
 }
 
-/* tchar: what names, methods and tokens are made of. */
+/* Returns whether the text is a token (one or more tchar), as field names and methods must be. */
 bool gb_http_text_is_token(struct gb_http_text text);
 
-/* Byte for byte; ASCII letters in either case. */
+/* These compare texts: the first exactly, the other two ignoring the case of ASCII letters. */
 bool gb_http_text_equal(struct gb_http_text a, struct gb_http_text b);
 bool gb_http_text_same_letters(const char *a, const char *b, size_t len);
 static inline bool gb_http_text_same_name(struct gb_http_text a, struct gb_http_text b)
@@ -46,16 +48,17 @@ static inline bool gb_http_text_same_name(struct gb_http_text a, struct gb_http_
     return a.len == b.len && gb_http_text_same_letters(a.at, b.at, a.len);
 }
 
-/* Without spaces and tabs at either end. */
+/* Returns the text without leading or trailing spaces and tabs. */
 struct gb_http_text gb_http_text_trim(struct gb_http_text text);
 
-/* The next element of a list parted by commas: trimmed, never empty (empty elements are passed
- * over, RFC 9110, 5.6.1.2). A comma inside a quoted string parts nothing. `*rest` is moved on.
- * Returns false at the end. */
+/* Removes the next element from the comma-separated list *rest, and stores it, trimmed, in
+ * *element. Skips empty elements (RFC 9110, 5.6.1.2). A comma inside a quoted string is not a
+ * separator. Returns false at the end. */
 bool gb_http_text_next(struct gb_http_text *rest, struct gb_http_text *element);
 
-/* Digits only, at least one. Returns 0; -EINVAL for anything else; -ERANGE, with *out UINT64_MAX,
- * for a number that does not fit. */
+/* Parses a decimal number of one or more digits. Returns 0 on success.
+ * Errors: -EINVAL for any other text; -ERANGE, with *out set to UINT64_MAX, if the number does not
+ * fit. */
 int gb_http_text_number(struct gb_http_text text, uint64_t *out);
 
 #endif
