@@ -22,7 +22,7 @@ struct gb_http_rule {
 struct gb_http_options {
     bool read_only;          /* allow only GET, HEAD and OPTIONS */
     const char *tokens_file; /* access tokens and their roles; NULL: no access control */
-    const char *origins;     /* CORS: "*", or origins parted by spaces; NULL: none */
+    const char *origins;     /* CORS: "*", or origins separated by spaces or commas; NULL: none */
     /* The first certificate is the default, for a client that requests none of the others by
      * name. */
     const struct gb_certs_files *certificates;

@@ -95,7 +95,7 @@ struct gb_http_fields {
     struct gb_http_text durability;
     struct gb_cache_control cache_control;
     unsigned hosts;
-    bool bad;       /* breaks the grammar, or says twice what may be said once */
+    bool bad;       /* a header that is allowed only once was repeated */
     char *joined;   /* chain of allocations for list headers that were joined from several lines */
     bool no_memory; /* such an allocation failed */
 };

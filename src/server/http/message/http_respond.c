@@ -13,7 +13,7 @@
 
 /* ---- CORS ---------------------------------------------------------------------------------- */
 
-/* Whether an origin is among those parted by spaces. */
+/* Returns whether `origin` is in the list `origins`, which is separated by spaces or commas. */
 static bool is_listed(const char *origins, struct gb_http_text origin)
 {
     while (*origins != '\0') {

@@ -92,7 +92,8 @@ void gb_http_add_date(struct gb_http_response *response, const char *name, int64
  * gb_http_respond instead. */
 void gb_http_response_send(struct gb_http_conn *conn, int status,
                            struct gb_http_response *response);
-/* Queues a 1xx response, unless the client speaks HTTP/1.0 or is not reading. */
+/* Queues a 1xx response. Does nothing for an HTTP/1.0 client, after the final response, or if the
+ * fields did not fit. While the socket is full, only 100 Continue is queued. */
 void gb_http_response_send_interim(struct gb_http_conn *conn, int status,
                                    const struct gb_http_response *response);
 /* Tests whether the client has left, by sending the first byte of the next status line, which is
