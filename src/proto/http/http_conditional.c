@@ -92,15 +92,15 @@ static enum match find_tag(struct gb_http_text list, const struct gb_http_valida
     return found ? MATCH_YES : MATCH_NO;
 }
 
-/* Whether the object was modified after the date, or is not there to tell; `ignore` where the field
- * says nothing. */
+/* Returns whether the object was modified after the date in `field`. Returns `fallback` if the date
+ * is malformed, or if the object is missing or has no modification time. */
 static bool modified_after(struct gb_http_text field, const struct gb_http_validators *validators,
-                           int64_t now_s, bool ignore)
+                           int64_t now_s, bool fallback)
 {
     int64_t date_s = 0;
     if (!validators->exists || !validators->has_modified ||
         gb_http_date_parse(gb_http_text_trim(field), now_s, &date_s) != 0) {
-        return ignore;
+        return fallback;
     }
     return validators->modified_s > date_s;
 }
