@@ -92,9 +92,10 @@ static void write_member_metrics(FILE *out, const struct gb_kv_status *status)
     write_metric_header(out, "member_health", "1, with a member's role and health", "gauge");
     for (unsigned i = 0; i < members->count; i++) {
         const struct gb_kv_member *member = &members->list[i];
-        const char *role = member->id == status->leader ? "leader"
-                           : member->voter              ? "voter"
-                                                        : "standby";
+        const char *role = member->voter ? "voter" : "standby";
+        if (member->id == status->leader) {
+            role = "leader";
+        }
         (void)fprintf(out,
                       "goblin_cluster_member_health{member=\"%" PRIu64
                       "\",role=\"%s\",health=\"%s\"} 1\n",

@@ -172,17 +172,25 @@ static void apply_received(struct gb_job *job)
         rc == 0 && backup->ended ? gb_restore_finish(&backup->restore, NULL, &backup->error) : rc;
 }
 
+/* Returns the HTTP status for a failed restore. 422 means that the backup itself is invalid. */
+static int restore_error_status(int rc)
+{
+    if (rc == GOBLIN_ENOTSTORE || rc == GOBLIN_EFORMAT || rc == GOBLIN_ECORRUPT || rc == -ENODATA) {
+        return 422;
+    }
+    if (rc == -ENOSPC || rc == -EDQUOT || rc == GOBLIN_ETOOBIG) {
+        return 507;
+    }
+    return rc == -EEXIST ? 409 : 500;
+}
+
 static enum gb_http_outcome respond_restore(struct gb_http_backup *backup)
 {
     int rc = backup->result;
     if (rc >= 0) {
         return gb_http_respond(backup->conn, 204, gb_http_response_empty(backup->conn));
     }
-    bool is_invalid =
-        rc == GOBLIN_ENOTSTORE || rc == GOBLIN_EFORMAT || rc == GOBLIN_ECORRUPT || rc == -ENODATA;
-    bool is_full = rc == -ENOSPC || rc == -EDQUOT || rc == GOBLIN_ETOOBIG;
-    int status = is_invalid ? 422 : is_full ? 507 : rc == -EEXIST ? 409 : 500;
-    return gb_http_respond_text(backup->conn, status,
+    return gb_http_respond_text(backup->conn, restore_error_status(rc),
                                 backup->error.text[0] != '\0' ? backup->error.text
                                                               : goblin_strerror(rc));
 }

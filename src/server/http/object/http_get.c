@@ -72,11 +72,12 @@ static void get_content_type(const struct gb_http_object *object, char *type, si
     struct gb_http_meta_entry entry;
     (void)snprintf(type, size, "application/octet-stream");
     while (gb_http_meta_next(&rest, &entry)) {
-        struct gb_http_text value =
-            entry.kind == GB_HTTP_META_CONTENT_TYPE ? entry.value
-            : entry.kind == GB_HTTP_META_LINES
-                ? gb_origin_head_find(entry.value, GB_HTTP_TEXT("Content-Type"))
-                : (struct gb_http_text){NULL, 0};
+        struct gb_http_text value = {NULL, 0};
+        if (entry.kind == GB_HTTP_META_CONTENT_TYPE) {
+            value = entry.value;
+        } else if (entry.kind == GB_HTTP_META_LINES) {
+            value = gb_origin_head_find(entry.value, GB_HTTP_TEXT("Content-Type"));
+        }
         if (value.at != NULL && value.len < size) {
             (void)snprintf(type, size, "%.*s", (int)value.len, value.at);
         }

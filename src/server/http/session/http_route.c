@@ -123,9 +123,12 @@ static enum gb_http_outcome check_permissions(struct gb_http_conn *conn)
         return gb_http_respond_text(conn, 403,
                                     "a server that maps paths needs an admin token for this");
     }
-    enum gb_role role = gb_http_cluster_is_route(conn) || bypasses_rules ? GB_ROLE_ADMIN
-                        : is_writing(request) || is_backup               ? GB_ROLE_WRITE
-                                                                         : GB_ROLE_READ;
+    enum gb_role role = GB_ROLE_READ;
+    if (gb_http_cluster_is_route(conn) || bypasses_rules) {
+        role = GB_ROLE_ADMIN;
+    } else if (is_writing(request) || is_backup) {
+        role = GB_ROLE_WRITE;
+    }
     enum gb_http_outcome result = require_role(conn, role);
     if (result == GB_HTTP_RESPONDED) {
         return result;
@@ -149,9 +152,10 @@ static enum gb_http_outcome route_key(struct gb_http_conn *conn, bool is_root)
     }
     if (is_root) {
         request->step = gb_http_list;
-        return is_aws_signed(request) ? refuse_s3(conn)
-               : is_reading(request)  ? GB_HTTP_PENDING
-                                      : refuse_method(conn);
+        if (is_aws_signed(request)) {
+            return refuse_s3(conn);
+        }
+        return is_reading(request) ? GB_HTTP_PENDING : refuse_method(conn);
     }
     if (is_reading(request)) {
         request->step = gb_http_get;
@@ -179,10 +183,14 @@ static enum gb_http_outcome route_store(struct gb_http_conn *conn)
         return GB_HTTP_PENDING;
     }
     int64_t len = gb_http_route_key(conn, request->fields.host, request->parts.path);
+    if (len == -ENOMEM) {
+        return gb_http_respond_error(conn, -ENOMEM);
+    }
+    if (len == -ENOENT) {
+        return gb_http_respond_text(conn, 404, "nothing is served at this path");
+    }
     if (len < 0) {
-        return len == -ENOMEM   ? gb_http_respond_error(conn, -ENOMEM)
-               : len == -ENOENT ? gb_http_respond_text(conn, 404, "nothing is served at this path")
-                                : gb_http_respond_text(conn, 400, "malformed path");
+        return gb_http_respond_text(conn, 400, "malformed path");
     }
     int rc = len > 0 && conn->http->origin != NULL ? gb_http_origin_key(conn) : GOBLIN_OK;
     if (rc < 0) {
