@@ -233,7 +233,11 @@ const char *gb_http_date_write(int64_t time_s, char out[GB_HTTP_DATE_LEN + 1])
 {
     int64_t min_s = days_from_date(0, 1, 1) * DAY_S;
     int64_t max_s = days_from_date(9999, 12, 31) * DAY_S + DAY_S - 1;
-    time_s = time_s < min_s ? min_s : time_s > max_s ? max_s : time_s;
+    if (time_s < min_s) {
+        time_s = min_s;
+    } else if (time_s > max_s) {
+        time_s = max_s;
+    }
     int64_t days = (time_s >= 0 ? time_s : time_s - DAY_S + 1) / DAY_S;
     int second = (int)(time_s - days * DAY_S);
     struct date date = {0};
