@@ -1,4 +1,10 @@
-/* The local backend: changes, reads, and the table. */
+/*
+ * The entry points of backend.h, which dispatch through the backend's method table, and the error
+ * texts of both backends. This file also has the local backend's constructor, changes and reads.
+ *
+ * A local change is first tried on the event loop with `nowait`. If it would block, a worker thread
+ * carries it out, and `done` is called back on the loop.
+ */
 #include "server/backend/backend.h"
 
 #include <errno.h>
@@ -14,7 +20,7 @@
 
 /* ---- changes ------------------------------------------------------------------------------- */
 
-static int touch(struct goblin *store, struct gb_change *change)
+static int touch_object(struct goblin *store, struct gb_change *change)
 {
     const struct goblin_amendment amendment = {
         .what = GOBLIN_AMEND_EXPIRES,
@@ -25,7 +31,9 @@ static int touch(struct goblin *store, struct gb_change *change)
     return goblin_amend(store, change->key, &amendment, &change->before);
 }
 
-static int make(struct goblin *store, struct gb_change *change, bool nowait)
+/* Applies a change to the store and returns the engine's result. With `nowait`, returns -EAGAIN
+ * instead of blocking. */
+static int apply_change(struct goblin *store, struct gb_change *change, bool nowait)
 {
     change->options.nowait = nowait;
     switch (change->kind) {
@@ -34,7 +42,7 @@ static int make(struct goblin *store, struct gb_change *change, bool nowait)
     case GB_CHANGE_DELETE:
         return goblin_delete(store, change->key, &change->options);
     case GB_CHANGE_TOUCH:
-        return touch(store, change);
+        return touch_object(store, change);
     case GB_CHANGE_AMEND:
         change->amendment.durability = change->options.durability;
         change->amendment.nowait = nowait;
@@ -52,22 +60,26 @@ static struct gb_change *change_of(struct gb_job *job)
     return (struct gb_change *)(void *)((char *)job - offsetof(struct gb_change, job));
 }
 
+/* Applies a change on a worker thread, where it may block. */
 static void run_change(struct gb_job *job)
 {
     struct gb_change *change = change_of(job);
-    change->result = make(change->loop->store, change, false);
-    /* Its answer may rest on another change that is not listed yet. */
+    change->result = apply_change(change->loop->store, change, false);
+    /* The result may depend on another change that is not yet on the change list. Write the list
+     * before the result is reported. */
     int rc = goblin_list_changes(change->loop->store, false);
     change->result = rc < 0 ? rc : change->result;
 }
 
-static void end_listed(struct gb_waiter *waiter)
+/* Completes a change that was made on the loop, once it is on the change list. */
+static void on_change_listed(struct gb_waiter *waiter)
 {
     struct gb_change *change =
         (struct gb_change *)(void *)((char *)waiter - offsetof(struct gb_change, listed));
     change->done(change);
 }
 
+/* Completes a change on the loop after run_change. */
 static void end_change(struct gb_job *job)
 {
     struct gb_change *change = change_of(job);
@@ -77,8 +89,9 @@ static void end_change(struct gb_job *job)
     change->done(change);
 }
 
-/* What is promised to be on the device waits for it; so does what goes over the whole store. */
-static bool waits(const struct gb_local *local, const struct gb_change *change)
+/* Returns whether the change always blocks: it must reach the device before it is acknowledged, or
+ * it affects the whole store (a sync or a clear). */
+static bool needs_worker(const struct gb_local *local, const struct gb_change *change)
 {
     enum goblin_durability durability = change->options.durability;
     if (durability == GOBLIN_DURABILITY_DEFAULT) {
@@ -87,14 +100,17 @@ static bool waits(const struct gb_local *local, const struct gb_change *change)
     return change->kind >= GB_CHANGE_SYNC || durability > GOBLIN_DURABILITY_NONE;
 }
 
+/* Implements gb_backend_change: tries the change on the loop, and falls back to a worker. */
 static int change(struct gb_backend *backend, struct gb_loop *loop, struct gb_change *change)
 {
     struct gb_local *local = gb_local_of(backend);
     change->loop = loop;
-    if (!waits(local, change)) {
-        change->result = make(local->store, change, true);
+    if (!needs_worker(local, change)) {
+        change->result = apply_change(local->store, change, true);
         if (change->result != -EAGAIN) {
-            change->listed = (struct gb_waiter){.wake = end_listed};
+            /* Finished. Delay the acknowledgement until the change is on the change list
+             * (docs/adr/0031), unless the caller does that itself. */
+            change->listed = (struct gb_waiter){.wake = on_change_listed};
             bool unlisted = !change->holds_output && gb_loop_await_listing(loop, &change->listed);
             return unlisted ? GB_PENDING : change->result;
         }
@@ -115,14 +131,14 @@ static int read_object(struct gb_backend *backend, struct gb_loop *loop,
     return goblin_submit(loop->reader, request);
 }
 
-static int look(struct gb_backend *backend, struct gb_loop *loop, struct goblin_slice key,
-                struct goblin_info *info)
+static int stat_object(struct gb_backend *backend, struct gb_loop *loop, struct goblin_slice key,
+                       struct goblin_info *info)
 {
     (void)loop;
     return goblin_stat(gb_local_of(backend)->store, key, info);
 }
 
-/* ---- the table ----------------------------------------------------------------------------- */
+/* ---- creation and dispatch ------------------------------------------------------------------ */
 
 static void destroy(struct gb_backend *backend)
 {
@@ -142,7 +158,7 @@ static const struct gb_backend_ops local_ops = {
     .stream_commit = gb_local_stream_commit,
     .stream_abort = gb_local_stream_abort,
     .read = read_object,
-    .stat = look,
+    .stat = stat_object,
     .count_streams = gb_local_count_streams,
     .destroy = destroy,
 };
@@ -158,7 +174,8 @@ int gb_backend_create_local(struct gb_backend **out, const struct gb_backend_loc
     local->work = options->work;
     struct goblin_stats stats;
     goblin_stats(local->store, &stats);
-    /* The engine has blocks for about 24 writers, and one more for each 16 MiB above 512. */
+    /* The engine has write blocks for about 24 writers, and for one more with each 16 MiB of memory
+     * above 512 MiB. Keep the number of direct streams (backend_stream.c) below that. */
     uint64_t affordable = gb_max(16, stats.memory_budget_bytes / (32 * GB_MIB));
     local->streams_most = options->streams;
     local->direct_most = (unsigned)gb_min((options->streams + 1) / 2, affordable);
@@ -266,9 +283,11 @@ enum gb_read_failure gb_backend_classify_read(int code)
     if (code == GOBLIN_ECORRUPT) {
         return GB_READ_FAILURE_DAMAGED;
     }
+    /* Every errno counts as an I/O error, except those that mean a lack of memory or an
+     * overload. */
     bool is_errno = code < 0 && code > GOBLIN_ENOTSTORE;
-    bool is_ours = code == -ENOMEM || code == -EAGAIN || code == -EBUSY;
-    return is_errno && !is_ours ? GB_READ_FAILURE_UNREADABLE : GB_READ_FAILURE_OTHER;
+    bool is_overload = code == -ENOMEM || code == -EAGAIN || code == -EBUSY;
+    return is_errno && !is_overload ? GB_READ_FAILURE_UNREADABLE : GB_READ_FAILURE_OTHER;
 }
 
 const char *gb_backend_explain_read(const struct gb_backend *backend, int code,

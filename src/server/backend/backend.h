@@ -1,15 +1,19 @@
 /*
- * The one way by which protocols reach the store: changes, streams, reads.
+ * The backend is the interface through which every protocol reads and writes the store. It has
+ * three kinds of write: a *change* is one operation whose value is in memory, an *edit* is a
+ * read-modify-write of one key, and a *stream* stores a value as it arrives.
  *
- * The local backend does what cannot block at once, on the loop, and gives the rest to the workers;
- * a replicated one takes the same table. Protocols never call goblin_put and its like themselves.
- * What only looks (goblin_stats, goblin_iterate, goblin_scan, goblin_hint) they call directly, the
- * walks from a job of server/loop/work.h.
+ * There are two implementations of struct gb_backend_ops. The local backend (backend_local.h) runs
+ * non-blocking operations at once on the event loop, and hands the others to the worker threads.
+ * The replicated backend (replicated.h, src/cluster) passes them to a cluster. Protocols therefore
+ * never call goblin_put or the other write functions themselves. They call only read-only functions
+ * directly: goblin_stats, goblin_hint, and, from a job of server/loop/work.h, goblin_iterate and
+ * goblin_scan.
  *
- * A change, an edit or a stream is the caller's memory, zeroed and filled in, and the backend's
- * from the call until it is over. Whatever it points to is borrowed as long.
+ * Owns: the caller allocates, zeroes and fills in a change, edit or stream. The backend borrows the
+ * struct, and all memory that it points to, until the operation has finished.
  *
- * Threads: that of the loop handed in; `done` is called there too.
+ * Threads: call on the thread of the given loop. The `done` callbacks run on that thread too.
  */
 #ifndef GB_SERVER_BACKEND_H
 #define GB_SERVER_BACKEND_H
@@ -25,7 +29,7 @@
 #include "server/loop/loop.h"
 #include "server/loop/work.h"
 
-/* "Not yet: done will be called", where else an answer or a fault stands. */
+/* Returned in place of a result or error: the operation is pending, and `done` will be called. */
 #define GB_PENDING INT_MAX
 
 /* ---- changes ------------------------------------------------------------------------------- */
@@ -33,62 +37,80 @@
 enum gb_change_kind {
     GB_CHANGE_PUT = 0,
     GB_CHANGE_DELETE = 1,
-    GB_CHANGE_TOUCH = 2, /* options.expires_ms, options.durability, `before` */
-    GB_CHANGE_AMEND = 3, /* `amendment` and `before`; options.durability */
+    /* Sets the expiry to options.expires_ms, with options.durability; fills in `before`. */
+    GB_CHANGE_TOUCH = 2,
+    GB_CHANGE_AMEND = 3, /* applies `amendment` with options.durability; fills in `before` */
     GB_CHANGE_SYNC = 4,
-    GB_CHANGE_CLEAR =
-        5, /* at options.expires_ms, or now if 0; replaces one that is still to come */
+    /* Clears the store at options.expires_ms, or now if that is 0. Replaces a pending delayed
+     * clear. */
+    GB_CHANGE_CLEAR = 5,
 };
 
+/* One write operation. The caller sets the members up to `arg`; the backend sets the others. */
 struct gb_change {
     enum gb_change_kind kind;
     struct goblin_slice key;
     struct goblin_slice value;
     struct goblin_put_options options;
     struct goblin_amendment amendment;
-    bool keeps_expiry; /* options.expires_ms was read from the object; a cluster keeps its own */
-    bool holds_output; /* the caller awaits the listing itself: see gb_conn_hold_output */
-    /* Not called when gb_backend_change answered at once. */
+    /* options.expires_ms was copied from the existing object. A cluster then keeps the expiry that
+     * it has stored. */
+    bool keeps_expiry;
+    /* The caller itself holds back its response until the change is on the change list
+     * (gb_conn_await_listing), so the backend does not wait for that. */
+    bool holds_output;
+    /* Called on completion, only if gb_backend_change returned GB_PENDING. */
     void (*done)(struct gb_change *change);
     void *arg;
 
-    int result;                /* as goblin_put, goblin_delete … return it */
-    uint64_t version;          /* as goblin_put tells it */
-    struct goblin_info before; /* as goblin_amend tells it */
+    int result;                /* the return value of goblin_put, goblin_delete etc. */
+    uint64_t version;          /* the version that goblin_put reports */
+    struct goblin_info before; /* the object before a touch or amend, as goblin_amend reports it */
 
-    struct gb_loop *loop; /* the backend's from here on */
+    struct gb_loop *loop; /* This and the following members are private to the backend. */
     struct gb_job job;
     struct gb_waiter listed;
 };
 
-/* Returns the answer or fault (also in change->result) if the change could be made at once, and
- * GB_PENDING if `done` will be called. */
+/* Starts a change. If it finishes at once, returns its result or error, which is also in
+ * change->result. Otherwise returns GB_PENDING and calls `done` later. */
 int gb_backend_change(struct gb_loop *loop, struct gb_change *change);
 
 /* ---- edits --------------------------------------------------------------------------------- */
 
-/* A value that is made from the one before: incr, append, prepend. Read, edit, stored if the
- * version is still the one that was read, else again from the start, as often as it takes. */
+/*
+ * An edit computes a key's new value from the old one, as incr, append and prepend do. The backend
+ * reads the object, calls the caller's `decide` callback, and stores the new value on condition
+ * that the version is unchanged. After a conflict it starts again, as often as necessary.
+ *
+ * This enum is the result of `decide`: the action that the backend is to take.
+ */
 enum gb_edit_answer {
-    GB_EDIT_STORE = 0, /* store edit->value under edit->options (condition and version are the
-                          backend's to set) */
-    GB_EDIT_LEAVE = 1, /* nothing is to be stored; edit->result is GOBLIN_MISS without an object,
-                          GOBLIN_OK with one; the caller keeps what he found in `arg` */
-    GB_EDIT_JOIN = 2,  /* the new value is edit->front, the old one, edit->back; of any length, it
-                          is never in memory as a whole if it is long */
+    /* Store edit->value with edit->options. The backend sets their condition and version. */
+    GB_EDIT_STORE = 0,
+    /* Store nothing. edit->result becomes GOBLIN_OK if the object exists, else GOBLIN_MISS. The
+     * callback can save its findings in `arg`. */
+    GB_EDIT_LEAVE = 1,
+    /* Store edit->front, the old value and edit->back, concatenated. The value may have any length;
+     * a long one is never held in memory as a whole. */
+    GB_EDIT_JOIN = 2,
 };
 
 enum gb_edit_kind { GB_EDIT_INCREASE, GB_EDIT_DECREASE, GB_EDIT_APPEND, GB_EDIT_PREPEND };
 
-/* What `decide` does in the usual cases, as data, so that a cluster's leader can do it. */
+/* Describes the usual cases of `decide` as data, so that a cluster's leader, which cannot call the
+ * callback, can carry out the edit. */
 struct gb_edit_rule {
     enum gb_edit_kind kind;
-    uint64_t amount;
-    struct goblin_slice piece; /* to be joined, and the value of an object that is created */
-    uint64_t if_version;       /* 0: any */
-    uint64_t old_bytes_most;   /* a longer value is left to `decide` */
+    uint64_t amount; /* the number to add or subtract */
+    /* The bytes to append or prepend; also the value of an object that the edit creates. */
+    struct goblin_slice piece;
+    uint64_t if_version;     /* the version that the object must have; 0: any */
+    uint64_t old_bytes_most; /* a longer old value is left to `decide` */
+    /* Set the expiry to expires_ms. If false, the object keeps its expiry. */
     bool sets_expiry;
     int64_t expires_ms;
+    /* Create a missing object, with the following flags and expiry. */
     bool creates;
     uint32_t created_flags;
     int64_t created_expires_ms;
@@ -96,120 +118,138 @@ struct gb_edit_rule {
 
 struct gb_edit {
     struct goblin_slice key;
-    unsigned flags;       /* GOBLIN_GET_META: metadata is handed to decide */
-    uint64_t value_bytes; /* decide is handed the value if it is not longer (at most 64 KiB or a
-                             quarter of the network budget; 0: it decides by info alone) */
+    unsigned flags; /* GOBLIN_GET_META: pass the metadata to `decide` */
+    /* The longest value that is passed to `decide`; 0: the object's info suffices. At most 64 KiB
+     * or a quarter of the network budget, whichever is larger. */
+    uint64_t value_bytes;
 
-    bool holds_output;               /* as of a change */
-    const struct gb_edit_rule *rule; /* or NULL; it lives until done */
+    bool holds_output;               /* as in struct gb_change */
+    const struct gb_edit_rule *rule; /* may be NULL; must live until the edit has finished */
 
-    /* Called once per try. `info` NULL: there is no object. `value` is empty with a NULL pointer if
-     * it is longer than value_bytes. Fills in options (expiry, flags, meta, durability) and value,
-     * or front and back; what they point to lives until done. */
+    /* Chooses the action; called once per attempt. `info` is NULL if the object does not exist.
+     * `value` is empty, with a NULL pointer, if the value is longer than value_bytes. The callback
+     * fills in `options` (expiry, flags, meta, durability) and either `value` or `front` and
+     * `back`. The memory that these point to must live until the edit has finished. */
     enum gb_edit_answer (*decide)(struct gb_edit *edit, const struct goblin_info *info,
                                   struct goblin_slice meta, struct goblin_slice value);
-    void (*done)(struct gb_edit *edit); /* not called when gb_backend_edit answered at once */
+    void (*done)(struct gb_edit *edit); /* called only if gb_backend_edit returned GB_PENDING */
     void *arg;
 
-    char *scratch; /* for decide: the bytes of its `value`, which it may overwrite and store */
+    /* A writable pointer to the `value` that `decide` receives. The callback may build the new
+     * value there. */
+    char *scratch;
 
+    /* Filled in by `decide`. */
     struct goblin_put_options options;
     struct goblin_slice value;
     struct goblin_slice front;
     struct goblin_slice back;
 
-    int result;       /* GOBLIN_OK: stored or left; GOBLIN_MISS; a fault */
-    uint64_t version; /* of what is there now */
+    int result;       /* GOBLIN_OK (stored or left unchanged), GOBLIN_MISS or an error */
+    uint64_t version; /* of the object after the edit */
 
-    struct gb_edit_work *work; /* the backend's */
+    struct gb_edit_work *work; /* private to the backend */
 };
 
-/* As gb_backend_change. Errors: also -ENOMEM, GOBLIN_ETOOBIG. */
+/* Starts an edit. Returns like gb_backend_change. Errors: also -ENOMEM and GOBLIN_ETOOBIG. */
 int gb_backend_edit(struct gb_loop *loop, struct gb_edit *edit);
 
 /* ---- streams ------------------------------------------------------------------------------- */
 
-/* A value that is stored as it arrives (goblin_writer). At most limits.streams have a writer, and
- * as many as the engine has write blocks for; others collect in the spool or wait in line, and are
- * never refused for that. One call at a time: the next may follow when `done` of the
- * one before has been called. */
+/*
+ * A stream stores a value as it arrives, through a goblin_writer. The number of writers is limited
+ * by limits.streams and by the engine's write blocks. A stream without a writer is not refused: it
+ * collects its bytes in the spool (spool.h) or waits in a queue.
+ *
+ * All calls on a stream are asynchronous. Except for an abort, make the next call only after `done`
+ * has reported the previous one.
+ */
 struct gb_stream {
     struct goblin_slice key;
-    uint64_t size; /* or GOBLIN_SIZE_UNKNOWN */
+    uint64_t size; /* total length, or GOBLIN_SIZE_UNKNOWN */
     struct goblin_put_options options;
-    bool keeps_expiry; /* as of a change */
-    /* A call is done: stream->result. Never during the call itself. */
+    bool keeps_expiry; /* as in struct gb_change */
+    /* Reports that a call has finished, with its result in stream->result. Never runs from within
+     * that call. */
     void (*done)(struct gb_stream *stream);
-    /* After an abort, when nothing of the stream is in use any more: it may be freed. Perhaps
-     * during gb_backend_stream_abort. */
+    /* Reports after an abort that the backend no longer uses the stream, which may now be freed.
+     * May run from within gb_backend_stream_abort. */
     void (*gone)(struct gb_stream *stream);
     void *arg;
 
     int result;
-    uint64_t version;
+    uint64_t version; /* of the new object, after a successful commit */
 
-    struct gb_loop *loop;         /* the backend's from here on */
-    struct goblin_writer *writer; /* the local backend's */
-    struct gb_spooled spooled;    /* likewise */
-    void *spool;                  /* a node's */
+    struct gb_loop *loop;         /* This and the following members are private to the backend. */
+    struct goblin_writer *writer; /* local backend; NULL while the stream has no writer */
+    struct gb_spooled spooled;    /* local backend: the bytes in the spool */
+    void *spool;                  /* replicated backend: its own spool state */
     struct gb_job job;
     struct gb_stream *next;
     struct gb_stream *prev;
+    /* The arguments of the pending write (`data`, `len`) or read (`to`, `offset`, `len`). */
     const void *data;
     void *to;
     uint64_t offset;
     size_t len;
     uint8_t state;
-    uint8_t place; /* these three are the local backend's */
+    /* This member and the next two are used only by the local backend. `usage` is an enum
+     * stream_usage, `resume_state` the state of the call that waits for a writer, and `begun` is
+     * set once a writer has been opened. */
+    uint8_t place;
     uint8_t resumes;
     bool begun;
     bool aborted;
     bool counted;
 };
 
-/* Result: GOBLIN_OK, or a fault, after which the stream is over (as after commit). */
+/* Begins a stream. Result: GOBLIN_OK, or an error, which ends the stream as a commit does. */
 void gb_backend_stream_begin(struct gb_loop *loop, struct gb_stream *stream);
-/* `data` is borrowed until done. Result: GOBLIN_OK, or a fault, after which only abort is left. */
+/* Appends `data`, which is borrowed until `done` runs. Result: GOBLIN_OK, or an error, after which
+ * the caller must abort the stream. */
 void gb_backend_stream_write(struct gb_stream *stream, const void *data, size_t len);
-/* Of the local backend only: reads bytes back that have been written. Result: as of a write. */
+/* Reads back bytes that have been written. Local backend only. Result: as for a write. */
 void gb_backend_stream_read(struct gb_stream *stream, uint64_t offset, void *to, size_t len);
-/* Result: as goblin_writer_commit. The stream is over. */
+/* Stores the value and ends the stream. Result: that of goblin_writer_commit. */
 void gb_backend_stream_commit(struct gb_stream *stream);
-/* At any time before the stream is over; `done` of a call that is under way is not called any
- * more. */
+/* Discards a stream, at any time before it has ended. `done` is not called for a pending call;
+ * `gone` is called instead. */
 void gb_backend_stream_abort(struct gb_stream *stream);
 
 /* ---- reads --------------------------------------------------------------------------------- */
 
-/* goblin_submit on the loop's reader, after whatever the backend asks of a read. -EAGAIN: too many
- * in flight; stand in loop->request_line. on_done must call gb_loop_request_ended. gb_conn_send
- * does all that by itself. */
+/* Submits a read to the loop's reader like goblin_submit, after any preparation that the backend
+ * requires. -EAGAIN means that too many reads are in flight: wait in loop->reader_queue and try
+ * again. The request's on_done must call gb_loop_request_ended. gb_conn_send does all of this for
+ * its callers. */
 int gb_backend_read(struct gb_loop *loop, struct goblin_request *request);
 
-/* Why a read failed, as far as it concerns the stored value. */
+/* The cause of a failed read, as far as it concerns the stored value. */
 enum gb_read_failure {
-    GB_READ_FAILURE_OTHER,      /* such as a lack of memory or of a quorum */
+    GB_READ_FAILURE_OTHER,      /* unrelated to the value, such as no memory or no quorum */
     GB_READ_FAILURE_UNREADABLE, /* the device or the file system returned an error */
-    GB_READ_FAILURE_DAMAGED,    /* it was read, and is wrong */
+    GB_READ_FAILURE_DAMAGED,    /* the bytes were read, but are corrupt */
 };
 enum gb_read_failure gb_backend_classify_read(int code);
 
-/* Like gb_backend_explain, for the result of a read. The text may lie in `buffer`. */
+/* Returns a text like gb_backend_explain, for the result of a read. The text may be stored in
+ * `buffer`. */
 #define GB_BACKEND_TEXT_MAX 128u
 const char *gb_backend_explain_read(const struct gb_backend *backend, int code,
                                     char buffer[GB_BACKEND_TEXT_MAX]);
 
-/* Whether the store still has this version of the key. A read of it that missed has then failed:
- * a cache answers a miss for what it cannot read. */
+/* Returns whether the store still has this version of the key. If so, a read of it that reported a
+ * miss has in fact failed, because a cache reports an unreadable value as a miss. */
 bool gb_backend_has_version(struct gb_loop *loop, struct goblin_slice key, uint64_t version);
 
-/* As goblin_stat. */
+/* Looks up an object's info, like goblin_stat. */
 int gb_backend_stat(struct gb_loop *loop, struct goblin_slice key, struct goblin_info *info);
 
-/* ---- the table ----------------------------------------------------------------------------- */
+/* ---- implementations ------------------------------------------------------------------------ */
 
 struct gb_replicated_ops;
 
+/* The methods of a backend. Each implements the gb_backend_ function of the same name. */
 struct gb_backend_ops {
     int (*change)(struct gb_backend *backend, struct gb_loop *loop, struct gb_change *change);
     int (*edit)(struct gb_backend *backend, struct gb_loop *loop, struct gb_edit *edit);
@@ -223,7 +263,7 @@ struct gb_backend_ops {
                 struct goblin_info *info);
     void (*count_streams)(struct gb_backend *backend, unsigned *active, unsigned *waiting);
     void (*destroy)(struct gb_backend *backend);
-    const struct gb_replicated_ops *replicated; /* replicated.h; NULL for the local one */
+    const struct gb_replicated_ops *replicated; /* see replicated.h; NULL for the local backend */
 };
 
 struct gb_backend {
@@ -231,26 +271,28 @@ struct gb_backend {
 };
 
 struct gb_backend_local_options {
-    struct goblin *store; /* borrowed, as the workers, until it is destroyed */
+    struct goblin *store; /* borrowed, like `work`, until the backend is destroyed */
     struct gb_work *work;
-    const char *spool_dir;             /* NULL: uploads without a writer wait */
-    unsigned streams;                  /* at once */
-    enum goblin_durability durability; /* as the store was opened with */
+    const char *spool_dir;             /* NULL: no spool, so streams without a writer wait */
+    unsigned streams;                  /* maximum number of streams with a writer */
+    enum goblin_durability durability; /* the default with which the store was opened */
 };
 
-/* The store of this process. */
+/* Creates a backend for a store of this process. Errors: -ENOMEM. */
 int gb_backend_create_local(struct gb_backend **out,
                             const struct gb_backend_local_options *options);
 void gb_backend_destroy(struct gb_backend *backend);
 
-/* Takes up a delayed clear that an earlier run has left in the store, and carries it out if it is
- * due. Once, for one loop, before any runs. Errors: those of goblin_clear, explained. */
+/* Resumes a delayed clear that an earlier run has recorded in the store, and carries it out if it
+ * is due. Call once, for one loop, before any loop runs. Errors: those of goblin_clear, with a text
+ * in `error`. */
 int gb_backend_resume(struct gb_loop *loop, struct goblin_error *error);
 
-/* As goblin_stats, less the object and the puts that record a delayed clear. Threads: any. */
+/* Reads the statistics like goblin_stats, but does not count the object and the puts that record a
+ * delayed clear. Threads: any. */
 void gb_backend_stats(struct gb_loop *loop, struct goblin_stats *stats);
 
-/* Streams under way, and in line. Threads: any. */
+/* Counts the streams that are active and those that wait. Threads: any. */
 void gb_backend_count_streams(struct gb_backend *backend, unsigned *active, unsigned *waiting);
 
 #endif

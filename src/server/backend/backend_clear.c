@@ -1,9 +1,16 @@
 /*
- * Clears of the local backend, at once or at a later time.
+ * Immediate and delayed clears of the local backend (memcached's flush_all).
  *
- * A later one is noted in the store itself (base/clear_note.h), so it outlives the process, and the
- * clear removes the note in the same step. A cache evicts its oldest records, so the note is
- * written again long before it becomes one of them.
+ * Problem: a delayed clear must take place even if the process restarts before its time.
+ *
+ * Method: the time is stored in the store itself, in an object called the clear note
+ * (base/clear_note.h). The clear removes the note in the same step as all other objects. While a
+ * clear is pending, one event loop runs a timer, and each tick has a worker check whether the time
+ * has come. A cache evicts its oldest records, so the tick also rewrites the note long before it
+ * becomes one of them.
+ *
+ * Invariants: at most one clear is pending, and a new clear replaces it. clear.at_ms changes only
+ * under clear.lock, after the store has been updated. At most one loop runs the timer.
  */
 #include <stddef.h>
 
@@ -13,10 +20,11 @@
 #include "server/backend/backend_local.h"
 #include "server/backend/replicated.h"
 
-#define TICK_MS       100
-#define RENEWAL_SHARE 8u /* of the disk, written between two notes */
+#define TICK_MS         100
+#define RENEWAL_DIVISOR 8u /* rewrite the note each time an eighth of the disk has been written */
 
-/* The time in the store's note, or 0. */
+/* Returns the time in the store's clear note, in milliseconds since 1970, or 0 if there is no
+ * note. */
 static int64_t read_note(struct goblin *store)
 {
     struct goblin_info info;
@@ -25,6 +33,7 @@ static int64_t read_note(struct goblin *store)
     return found ? (int64_t)info.flags * 1000 : 0;
 }
 
+/* Writes and syncs the clear note. Its flags hold the time in seconds, rounded up. */
 static int write_note_locked(struct gb_local *local, int64_t at_ms)
 {
     const struct goblin_put_options options = {
@@ -43,6 +52,7 @@ static int write_note_locked(struct gb_local *local, int64_t at_ms)
     return result;
 }
 
+/* Clears the store if at_ms is 0; otherwise records a clear for that time. */
 static int clear_locked(struct gb_local *local, int64_t at_ms)
 {
     int result = at_ms == 0 ? goblin_clear(local->store) : write_note_locked(local, at_ms);
@@ -60,21 +70,24 @@ int gb_local_clear(struct gb_local *local, int64_t at_ms)
     return result;
 }
 
-/* ---- waiting for the time ------------------------------------------------------------------ */
+/* ---- the timer of a delayed clear ----------------------------------------------------------- */
 
 static struct gb_local *local_of(void *member, size_t offset)
 {
     return (struct gb_local *)(void *)((char *)member - offset);
 }
 
+/* Returns whether the note must be rewritten, because it is missing or is getting closer to
+ * eviction. */
 static bool note_is_old_locked(struct gb_local *local)
 {
     struct goblin_stats stats;
     goblin_stats(local->store, &stats);
     return read_note(local->store) == 0 ||
-           stats.device_write_bytes - local->clear.noted_bytes > stats.disk_bytes / RENEWAL_SHARE;
+           stats.device_write_bytes - local->clear.noted_bytes > stats.disk_bytes / RENEWAL_DIVISOR;
 }
 
+/* Clears the store if the time has come, or else renews an old note. Runs on a worker. */
 static void run_tick(struct gb_job *job)
 {
     struct gb_local *local = local_of(job, offsetof(struct gb_local, clear.job));
@@ -87,13 +100,15 @@ static void run_tick(struct gb_job *job)
         result = clear_locked(local, due ? 0 : at_ms);
     }
     (void)pthread_mutex_unlock(&clear->lock);
-    if (result < 0 && result != clear->result) { /* it is tried again at every tick */
+    /* Every tick retries, so log an error only when it differs from the previous result. */
+    if (result < 0 && result != clear->result) {
         const struct gb_log_field fields[] = {GB_LOG_TEXT("error", goblin_strerror(result))};
         gb_log_event(clear->loop->log, GOBLIN_LOG_ERROR, "delayed_flush_failed", fields, 1);
     }
     clear->result = result;
 }
 
+/* Gives up the timer, and takes it again if a clear is still pending. Runs on the loop. */
 static void end_tick(struct gb_job *job)
 {
     struct gb_local *local = local_of(job, offsetof(struct gb_local, clear.job));
@@ -102,7 +117,8 @@ static void end_tick(struct gb_job *job)
     gb_local_watch_clear(local, loop);
 }
 
-static void tick(struct gb_deadline *deadline)
+/* Hands a tick to a worker, because clearing and writing the note block. */
+static void on_timer(struct gb_deadline *deadline)
 {
     struct gb_local *local = local_of(deadline, offsetof(struct gb_local, clear.tick));
     struct gb_local_clear *clear = &local->clear;
@@ -120,12 +136,12 @@ void gb_local_watch_clear(struct gb_local *local, struct gb_loop *loop)
     }
     int64_t left_ms = at_ms - loop->wall_ms;
     clear->loop = loop;
-    clear->tick.fire = tick;
+    clear->tick.fire = on_timer;
     gb_loop_arm(loop, &clear->tick,
                 loop->now_ms + (left_ms > 0 && left_ms < TICK_MS ? left_ms : TICK_MS));
 }
 
-/* ---- for the server ------------------------------------------------------------------------ */
+/* ---- startup and statistics ----------------------------------------------------------------- */
 
 int gb_backend_resume(struct gb_loop *loop, struct goblin_error *error)
 {
@@ -153,5 +169,6 @@ void gb_backend_stats(struct gb_loop *loop, struct goblin_stats *stats)
     uint64_t notes = atomic_load_explicit(&clear->notes, memory_order_relaxed);
     goblin_stats(loop->store, stats);
     stats->puts -= gb_min(notes, stats->puts);
+    /* While a clear is pending, its note is one of the objects. */
     stats->objects -= stats->objects > 0 && atomic_load(&clear->at_ms) != 0;
 }

@@ -1,8 +1,24 @@
 /*
- * Edits of the local backend: read, decide, store on condition that nobody was faster, else again.
+ * Edits of the local backend: read-modify-write of one key, such as incr or append.
  *
- * A joined value that is short is put together in memory. A long one goes through a stream: the
- * part in front, the old value window by window, the part behind; the commit has the condition.
+ * Problem: the new value depends on the old one, while other threads may write the key. The event
+ * loop must not block, and an appended value may be too long for memory.
+ *
+ * Method: optimistic concurrency. An attempt reads the object, calls edit->decide, and stores the
+ * new value on condition that the version is still the one that was read. After a conflict a new
+ * attempt starts. A *join* (GB_EDIT_JOIN) reads the old value separately. If the result is short,
+ * it is assembled in memory. A long one is written through a stream: edit->front, then the old
+ * value one window at a time, then edit->back; the commit carries the condition. Every step may
+ * finish at once or later, so the steps are a chain of callbacks:
+ *
+ *     run_attempts -> read_object -> on_object_read -> edit->decide, then
+ *       leave:       finish
+ *       store:       store_value -> on_stored
+ *       short join:  read_old_value -> on_old_value_read -> store_value -> on_stored
+ *       long join:   begin_stream -> advance_stream (repeatedly) -> on_stored
+ *
+ * Invariants: all bytes that an attempt uses come from one version of the object. An edit has at
+ * most one buffer, which is charged to the network budget, and at most one pending step.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -13,55 +29,59 @@
 #include "server/backend/backend_local.h"
 #include "server/util/metrics.h"
 
+/* Restarts with an unchanged version after which an edit fails; see is_stuck. */
 #define REPEATS_MAX 3u
 
+/* The part of the new value that a long join is writing. */
 enum join_step {
-    JOIN_FRONT = 0 /* until the stream has begun */,
+    JOIN_FRONT = 0, /* also while the stream begins */
     JOIN_OLD,
     JOIN_BACK,
     JOIN_COMMIT
 };
 
+/* The state of one edit, across all its attempts. */
 struct gb_edit_work {
-    struct gb_post post; /* first */
+    struct gb_post post; /* must be first: deliver_result casts it to this struct */
     struct gb_edit *edit;
     struct gb_loop *loop;
     struct goblin_request request;
-    struct gb_waiter waiter; /* for bytes of the budget, or room in the reader */
+    struct gb_waiter waiter; /* waits for the network budget, or for capacity in the reader */
     struct gb_change change;
     struct gb_stream stream;
-    void (*then)(struct gb_edit_work *work, int result); /* after a read */
-    void (*had_bytes)(struct gb_edit_work *work);        /* after a wait for the budget */
+    void (*after_read)(struct gb_edit_work *work, int result); /* the step after the pending read */
+    void (*after_reserve)(struct gb_edit_work *work);          /* the step after reserve_buffer */
 
-    struct goblin_info info;
+    struct goblin_info info; /* the object as this attempt first read it; valid if `found` */
     bool found;
-    bool first;                /* the read is the one that decides */
-    bool changed;              /* somebody was faster */
-    uint64_t repeated_version; /* of the key when the edit last started again */
-    unsigned repeats;          /* with that same version */
+    bool is_first_read; /* the pending read is the attempt's first, whose result goes to `decide` */
+    bool changed;       /* the last read found a version other than info.version */
+    uint64_t repeated_version; /* the key's version at the last restart; 0: absent */
+    unsigned repeats;          /* consecutive restarts that found that same version */
 
-    unsigned char *bytes; /* of the value, or of a window of it */
+    unsigned char *bytes; /* buffer for the value, or for one window of it */
     size_t capacity;
     size_t len;
     unsigned char meta[GOBLIN_META_MAX];
     size_t meta_len;
 
-    uint64_t at; /* of the old value, in a long join */
+    uint64_t old_offset; /* in a long join: the offset of the next window in the old value */
     uint64_t window_len;
     enum join_step step;
-    int fault; /* why the stream was aborted; GOBLIN_OK: to begin again */
+    int error; /* why the stream was aborted; GOBLIN_OK: a conflict, so restart */
 
-    bool in_call; /* gb_backend_edit has not returned */
+    bool in_call; /* gb_backend_edit has not returned yet */
     bool finished;
-    bool driving; /* run() is on the stack: begin again by returning to it */
-    bool again;
+    /* run_attempts is on the stack, so restart by setting restart_requested. */
+    bool in_attempt_loop;
+    bool restart_requested;
 };
 
-static void run(struct gb_edit_work *work);
+static void run_attempts(struct gb_edit_work *work);
 
-/* ---- the end ------------------------------------------------------------------------------- */
+/* ---- finishing and restarting --------------------------------------------------------------- */
 
-static void drop_bytes(struct gb_edit_work *work)
+static void free_buffer(struct gb_edit_work *work)
 {
     if (work->bytes != NULL) {
         free(work->bytes);
@@ -71,7 +91,8 @@ static void drop_bytes(struct gb_edit_work *work)
     }
 }
 
-static void tell(struct gb_post *post)
+/* Frees the state of a finished edit and calls its `done`. */
+static void deliver_result(struct gb_post *post)
 {
     struct gb_edit_work *work = (struct gb_edit_work *)(void *)post;
     struct gb_edit *edit = work->edit;
@@ -80,19 +101,23 @@ static void tell(struct gb_post *post)
     edit->done(edit);
 }
 
+/* Ends the edit with `result`. If gb_local_edit is still on the stack, it returns the result. */
 static void finish(struct gb_edit_work *work, int result)
 {
     work->edit->result = result;
-    drop_bytes(work);
+    free_buffer(work);
     work->finished = true;
-    if (!work->in_call) { /* nobody down the stack has lost it before he returns */
-        work->post.run = tell;
+    /* Deliver the result from a later post, so that `work` stays valid for the functions on the
+     * stack. */
+    if (!work->in_call) {
+        work->post.run = deliver_result;
         gb_loop_post(work->loop, &work->post);
     }
 }
 
-/* An edit starts again because another change came first. If the key's version stays the same, the
- * cause is a value that a cache cannot read and reports as a miss. */
+/* Counts a restart, and returns whether the edit can make no progress. A restart normally means
+ * that another write has changed the key's version. If the version stays the same, the cause is a
+ * value that a cache cannot read and therefore reports as a miss. */
 static bool is_stuck(struct gb_edit_work *work)
 {
     struct goblin_info info;
@@ -102,39 +127,41 @@ static bool is_stuck(struct gb_edit_work *work)
     return work->repeats == REPEATS_MAX;
 }
 
-static void begin_again(struct gb_edit_work *work)
+/* Starts a new attempt after a conflict, or fails with -EIO if the edit is stuck. */
+static void restart_edit(struct gb_edit_work *work)
 {
     if (is_stuck(work)) {
         finish(work, -EIO);
-    } else if (work->driving) {
-        work->again = true;
+    } else if (work->in_attempt_loop) {
+        work->restart_requested = true;
     } else {
-        run(work);
+        run_attempts(work);
     }
 }
 
-/* ---- bytes --------------------------------------------------------------------------------- */
+/* ---- the buffer ----------------------------------------------------------------------------- */
 
-static struct gb_edit_work *waiting(struct gb_waiter *waiter)
+static struct gb_edit_work *work_of(struct gb_waiter *waiter)
 {
     return (struct gb_edit_work *)(void *)((char *)waiter - offsetof(struct gb_edit_work, waiter));
 }
 
-static void reserve(struct gb_edit_work *work, size_t bytes);
+static void reserve_buffer(struct gb_edit_work *work, size_t bytes);
 
-static void bytes_came(struct gb_waiter *waiter)
+static void on_budget_available(struct gb_waiter *waiter)
 {
-    struct gb_edit_work *work = waiting(waiter);
-    reserve(work, work->capacity);
+    struct gb_edit_work *work = work_of(waiter);
+    reserve_buffer(work, work->capacity);
 }
 
-/* Goes on with had_bytes once there is a buffer of so many. */
-static void reserve(struct gb_edit_work *work, size_t bytes)
+/* Allocates a buffer of `bytes` (none for 0), waiting for the network budget if necessary, and then
+ * calls work->after_reserve. Finishes the edit with -ENOMEM if malloc fails. */
+static void reserve_buffer(struct gb_edit_work *work, size_t bytes)
 {
     GB_ASSERT(work->bytes == NULL);
     work->capacity = bytes;
     if (bytes > 0 && !gb_limits_take(work->loop->limits, bytes)) {
-        work->waiter.wake = bytes_came;
+        work->waiter.wake = on_budget_available;
         gb_loop_wait(&work->loop->bytes_line, &work->waiter);
         return;
     }
@@ -144,15 +171,17 @@ static void reserve(struct gb_edit_work *work, size_t bytes)
         finish(work, -ENOMEM);
         return;
     }
-    work->had_bytes(work);
+    work->after_reserve(work);
 }
 
 /* ---- reading ------------------------------------------------------------------------------- */
 
+/* Appends a chunk to the buffer. The first chunk of an attempt also supplies the object's info and
+ * metadata. Stops the read if it finds another version. */
 static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct gb_edit_work *work = arg;
-    if (work->first && !work->found) {
+    if (work->is_first_read && !work->found) {
         work->found = true;
         work->info = *chunk->info;
         work->meta_len = chunk->meta.len;
@@ -164,8 +193,8 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
         work->changed = true;
         return GOBLIN_CHUNK_STOP;
     }
-    if (work->first && chunk->info->size > work->edit->value_bytes) {
-        return GOBLIN_CHUNK_STOP; /* it decides without the value */
+    if (work->is_first_read && chunk->info->size > work->edit->value_bytes) {
+        return GOBLIN_CHUNK_STOP; /* too long: `decide` is called without the value */
     }
     GB_ASSERT(work->len + chunk->len <= work->capacity);
     if (chunk->len > 0) {
@@ -180,78 +209,84 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
     (void)info;
     struct gb_edit_work *work = arg;
     gb_loop_request_ended(work->loop);
-    if (result == GOBLIN_ECANCELED && work->first) {
+    /* on_chunk stopped the read because the value is too long, which is not an error. */
+    if (result == GOBLIN_ECANCELED && work->is_first_read) {
         result = GOBLIN_OK;
     }
-    work->then(work, result);
+    work->after_read(work, result);
 }
 
-static void room_came(struct gb_waiter *waiter);
+static void on_reader_available(struct gb_waiter *waiter);
 
-static void submit(struct gb_edit_work *work)
+/* Submits work->request, or waits until the reader has capacity for it. */
+static void submit_read(struct gb_edit_work *work)
 {
     int rc = gb_backend_read(work->loop, &work->request);
     if (rc == -EAGAIN) {
         gb_metrics_add(work->loop->metrics, GB_METRICS_waits_request, 1);
-        work->waiter.wake = room_came;
+        work->waiter.wake = on_reader_available;
         gb_loop_wait(&work->loop->request_line, &work->waiter);
     } else if (rc < 0) {
-        work->then(work, rc);
+        work->after_read(work, rc);
     }
 }
 
-static void room_came(struct gb_waiter *waiter)
+static void on_reader_available(struct gb_waiter *waiter)
 {
-    submit(waiting(waiter));
+    submit_read(work_of(waiter));
 }
 
+/* Reads a range of the value into the buffer, and then calls `after_read` with the result. */
 static void read_range(struct gb_edit_work *work, uint64_t offset, uint64_t length,
-                       void (*then)(struct gb_edit_work *work, int result))
+                       void (*after_read)(struct gb_edit_work *work, int result))
 {
-    work->then = then;
+    work->after_read = after_read;
     work->len = 0;
     work->changed = false;
     work->request = (struct goblin_request){
         .key = work->edit->key,
         .offset = offset,
         .length = length,
-        .flags = work->first ? work->edit->flags : GOBLIN_GET_QUIET,
+        .flags = work->is_first_read ? work->edit->flags : GOBLIN_GET_QUIET,
         .on_chunk = on_chunk,
         .on_done = on_done,
         .arg = work,
     };
-    submit(work);
+    submit_read(work);
 }
 
 /* ---- storing ------------------------------------------------------------------------------- */
 
+/* Makes a write conditional on the key being as this attempt found it. */
 static void set_condition(const struct gb_edit_work *work, struct goblin_put_options *options)
 {
     options->condition = work->found ? GOBLIN_IF_VERSION : GOBLIN_IF_ABSENT;
     options->if_version = work->found ? work->info.version : 0;
 }
 
+/* Returns whether the existing object keeps its expiry under the edit's rule. */
 static bool keeps_expiry(const struct gb_edit_work *work)
 {
     return work->found && work->edit->rule != NULL && !work->edit->rule->sets_expiry;
 }
 
-static void stored(struct gb_edit_work *work, int result, uint64_t version)
+/* Handles the result of the put or commit: restarts if its condition failed, else finishes. */
+static void on_stored(struct gb_edit_work *work, int result, uint64_t version)
 {
     if (result == GOBLIN_MISS || result == GOBLIN_EXISTS || result == GOBLIN_CHANGED) {
-        begin_again(work);
+        restart_edit(work);
         return;
     }
     work->edit->version = version;
     finish(work, result);
 }
 
-static void change_done(struct gb_change *change)
+static void on_change_done(struct gb_change *change)
 {
-    stored(change->arg, change->result, change->version);
+    on_stored(change->arg, change->result, change->version);
 }
 
-static void store(struct gb_edit_work *work, struct goblin_slice value)
+static void store_value(struct gb_edit_work *work, struct goblin_slice value)
 {
     work->change = (struct gb_change){
         .kind = GB_CHANGE_PUT,
@@ -260,23 +295,25 @@ static void store(struct gb_edit_work *work, struct goblin_slice value)
         .options = work->edit->options,
         .keeps_expiry = keeps_expiry(work),
         .holds_output = work->edit->holds_output,
-        .done = change_done,
+        .done = on_change_done,
         .arg = work,
     };
     set_condition(work, &work->change.options);
     int result = gb_backend_change(work->loop, &work->change);
     if (result != GB_PENDING) {
-        stored(work, result, work->change.version);
+        on_stored(work, result, work->change.version);
     }
 }
 
 /* ---- joining in memory --------------------------------------------------------------------- */
 
-static void old_came(struct gb_edit_work *work, int result)
+/* Stores front, old value and back as one value. The old value is at the start of the buffer, which
+ * has space for all three. */
+static void on_old_value_read(struct gb_edit_work *work, int result)
 {
     const struct gb_edit *edit = work->edit;
     if (work->changed || result == GOBLIN_MISS) {
-        begin_again(work);
+        restart_edit(work);
         return;
     }
     if (result != GOBLIN_OK) {
@@ -291,52 +328,58 @@ static void old_came(struct gb_edit_work *work, int result)
     if (edit->back.len > 0) {
         memcpy(work->bytes + edit->front.len + old_len, edit->back.data, edit->back.len);
     }
-    store(work, (struct goblin_slice){work->bytes, edit->front.len + old_len + edit->back.len});
+    store_value(work,
+                (struct goblin_slice){work->bytes, edit->front.len + old_len + edit->back.len});
 }
 
-static void read_old(struct gb_edit_work *work)
+static void read_old_value(struct gb_edit_work *work)
 {
     if (work->found && work->info.size > 0) {
-        read_range(work, 0, work->info.size, old_came);
+        read_range(work, 0, work->info.size, on_old_value_read);
     } else {
         work->changed = false;
-        old_came(work, GOBLIN_OK);
+        on_old_value_read(work, GOBLIN_OK);
     }
 }
 
 /* ---- joining through a stream -------------------------------------------------------------- */
 
-static void stream_gone(struct gb_stream *stream)
+/* Finishes or restarts the edit once its aborted stream has been released. */
+static void on_stream_gone(struct gb_stream *stream)
 {
     struct gb_edit_work *work = stream->arg;
-    if (work->fault < 0) {
-        finish(work, work->fault);
+    if (work->error < 0) {
+        finish(work, work->error);
     } else {
-        begin_again(work);
+        restart_edit(work);
     }
 }
 
-static void give_up_stream(struct gb_edit_work *work, int fault)
+/* Aborts the stream. The edit then fails with `error`, or restarts if that is GOBLIN_OK. */
+static void abort_stream(struct gb_edit_work *work, int error)
 {
-    work->fault = fault;
+    work->error = error;
     gb_backend_stream_abort(&work->stream);
 }
 
-static void window_came(struct gb_edit_work *work, int result)
+/* Writes a window of the old value to the stream, unless the read failed or the object changed. */
+static void on_window_read(struct gb_edit_work *work, int result)
 {
     if (work->changed || result == GOBLIN_MISS) {
-        give_up_stream(work, GOBLIN_OK);
+        abort_stream(work, GOBLIN_OK);
     } else if (result != GOBLIN_OK) {
-        give_up_stream(work, result);
+        abort_stream(work, result);
     } else if (work->len != work->window_len) {
-        give_up_stream(work, -EIO);
+        abort_stream(work, -EIO);
     } else {
-        work->at += work->len;
+        work->old_offset += work->len;
         gb_backend_stream_write(&work->stream, work->bytes, work->len);
     }
 }
 
-static void step_stream(struct gb_edit_work *work)
+/* Starts the next operation of a long join: write the front, read the next window, write the back,
+ * or commit. Skips empty parts. */
+static void advance_stream(struct gb_edit_work *work)
 {
     const struct gb_edit *edit = work->edit;
     if (work->step == JOIN_FRONT) {
@@ -346,9 +389,9 @@ static void step_stream(struct gb_edit_work *work)
             return;
         }
     }
-    if (work->step == JOIN_OLD && work->at < work->info.size) {
-        work->window_len = gb_min(work->capacity, work->info.size - work->at);
-        read_range(work, work->at, work->window_len, window_came);
+    if (work->step == JOIN_OLD && work->old_offset < work->info.size) {
+        work->window_len = gb_min(work->capacity, work->info.size - work->old_offset);
+        read_range(work, work->old_offset, work->window_len, on_window_read);
         return;
     }
     if (work->step == JOIN_OLD) {
@@ -362,54 +405,59 @@ static void step_stream(struct gb_edit_work *work)
     gb_backend_stream_commit(&work->stream);
 }
 
-static void stream_done(struct gb_stream *stream)
+/* Continues a long join after a call on its stream has finished. */
+static void on_stream_done(struct gb_stream *stream)
 {
     struct gb_edit_work *work = stream->arg;
     if (work->step == JOIN_COMMIT) {
-        stored(work, stream->result, stream->version);
+        on_stored(work, stream->result, stream->version);
     } else if (stream->result >= 0) {
-        step_stream(work);
-    } else if (work->step == JOIN_FRONT) { /* it did not begin */
+        advance_stream(work);
+        /* The stream failed to begin, so there is nothing to abort. */
+    } else if (work->step == JOIN_FRONT) {
         finish(work, stream->result);
     } else {
-        give_up_stream(work, stream->result);
+        abort_stream(work, stream->result);
     }
 }
 
 static void begin_stream(struct gb_edit_work *work)
 {
     const struct gb_edit *edit = work->edit;
-    work->at = 0;
+    work->old_offset = 0;
     work->step = JOIN_FRONT;
     work->stream = (struct gb_stream){
         .key = edit->key,
         .size = edit->front.len + work->info.size + edit->back.len,
         .options = edit->options,
         .keeps_expiry = keeps_expiry(work),
-        .done = stream_done,
-        .gone = stream_gone,
+        .done = on_stream_done,
+        .gone = on_stream_gone,
         .arg = work,
     };
     set_condition(work, &work->stream.options);
     gb_backend_stream_begin(work->loop, &work->stream);
 }
 
-/* ---- deciding ------------------------------------------------------------------------------ */
+/* ---- attempts ------------------------------------------------------------------------------- */
 
-static void join(struct gb_edit_work *work)
+/* Starts a join. Replaces the buffer with one for the whole new value, or for one window if the new
+ * value is long. */
+static void begin_join(struct gb_edit_work *work)
 {
     const struct gb_edit *edit = work->edit;
     const struct gb_limits_options *set = &work->loop->limits->set;
     uint64_t old = work->found ? work->info.size : 0;
     uint64_t size = old + edit->front.len + edit->back.len;
     bool is_long = size > set->whole_bytes;
-    drop_bytes(work);
-    work->first = false;
-    work->had_bytes = is_long ? begin_stream : read_old;
-    reserve(work, is_long ? (size_t)set->upload_bytes / 2 : (size_t)gb_max(size, 1));
+    free_buffer(work);
+    work->is_first_read = false;
+    work->after_reserve = is_long ? begin_stream : read_old_value;
+    reserve_buffer(work, is_long ? (size_t)set->upload_bytes / 2 : (size_t)gb_max(size, 1));
 }
 
-static void looked(struct gb_edit_work *work, int result)
+/* Passes the result of an attempt's first read to edit->decide, and starts the chosen action. */
+static void on_object_read(struct gb_edit_work *work, int result)
 {
     struct gb_edit *edit = work->edit;
     if (result < 0) {
@@ -419,43 +467,47 @@ static void looked(struct gb_edit_work *work, int result)
     bool has_value = work->found && work->info.size <= edit->value_bytes;
     const struct goblin_slice value = {has_value ? work->bytes : NULL, work->len};
     edit->scratch = (char *)work->bytes;
-    enum gb_edit_answer answer =
+    enum gb_edit_answer action =
         edit->decide(edit, work->found ? &work->info : NULL,
                      (struct goblin_slice){work->meta, work->meta_len}, value);
-    switch (answer) {
+    switch (action) {
     case GB_EDIT_STORE:
-        store(work, edit->value);
+        store_value(work, edit->value);
         break;
     case GB_EDIT_LEAVE:
         edit->version = work->found ? work->info.version : 0;
         finish(work, work->found ? GOBLIN_OK : GOBLIN_MISS);
         break;
     case GB_EDIT_JOIN:
-        join(work);
+        begin_join(work);
         break;
     }
 }
 
-static void look(struct gb_edit_work *work)
+/* Starts the first read of an attempt. If the caller wants no value, it reads at an offset past the
+ * end, which yields an empty chunk with the object's info. */
+static void read_object(struct gb_edit_work *work)
 {
     uint64_t bytes = work->edit->value_bytes;
-    read_range(work, bytes == 0 ? UINT64_MAX : 0, bytes, looked);
+    read_range(work, bytes == 0 ? UINT64_MAX : 0, bytes, on_object_read);
 }
 
-static void run(struct gb_edit_work *work)
+/* Starts an attempt. An attempt that meets a conflict without having waited is repeated by this
+ * loop rather than by recursion. */
+static void run_attempts(struct gb_edit_work *work)
 {
-    work->driving = true;
+    work->in_attempt_loop = true;
     do {
-        work->again = false;
+        work->restart_requested = false;
         work->found = false;
-        work->first = true;
+        work->is_first_read = true;
         work->meta_len = 0;
         work->info = (struct goblin_info){0};
-        drop_bytes(work);
-        work->had_bytes = look;
-        reserve(work, (size_t)work->edit->value_bytes);
-    } while (work->again);
-    work->driving = false;
+        free_buffer(work);
+        work->after_reserve = read_object;
+        reserve_buffer(work, (size_t)work->edit->value_bytes);
+    } while (work->restart_requested);
+    work->in_attempt_loop = false;
 }
 
 int gb_local_edit(struct gb_backend *backend, struct gb_loop *loop, struct gb_edit *edit)
@@ -471,7 +523,7 @@ int gb_local_edit(struct gb_backend *backend, struct gb_loop *loop, struct gb_ed
     work->loop = loop;
     work->in_call = true;
     edit->work = work;
-    run(work);
+    run_attempts(work);
     work->in_call = false;
     if (!work->finished) {
         return GB_PENDING;

@@ -1,5 +1,7 @@
-/* The local backend from the inside: backend.c (changes, reads), backend_stream.c,
- * backend_edit.c, backend_clear.c. */
+/*
+ * The internal state of the local backend, which serves a store of this process. It is shared by
+ * backend.c (changes and reads), backend_stream.c, backend_edit.c and backend_clear.c.
+ */
 #ifndef GB_SERVER_BACKEND_LOCAL_H
 #define GB_SERVER_BACKEND_LOCAL_H
 
@@ -7,36 +9,41 @@
 
 #include "server/backend/backend.h"
 
-/* A clear that is still to come. */
+/* The state of a delayed clear; see backend_clear.c. */
 struct gb_local_clear {
-    pthread_mutex_t lock;   /* held by a worker while it clears the store or writes the note */
-    _Atomic int64_t at_ms;  /* 0: none; written under the lock */
-    _Atomic uint64_t notes; /* written so far; relaxed */
-    uint64_t noted_bytes;   /* device_write_bytes at the last note; under the lock */
+    pthread_mutex_t lock; /* held by a worker while it clears the store or writes the clear note */
+    /* wall-clock time of the pending clear; 0: none; written under the lock */
+    _Atomic int64_t at_ms;
+    _Atomic uint64_t notes; /* number of clear notes written so far; relaxed ordering */
+    uint64_t noted_bytes;   /* device_write_bytes when the last note was written; under the lock */
 
-    _Atomic bool watched; /* a loop owns the rest; sequentially consistent, as is at_ms */
+    /* Set while a loop runs the timer; that loop owns the following members. Accesses to this flag
+     * and to at_ms are sequentially consistent. */
+    _Atomic bool watched;
     struct gb_loop *loop;
     struct gb_deadline tick;
     struct gb_job job;
-    int64_t now_ms; /* for the job */
-    int result;     /* of the job */
+    int64_t now_ms; /* the loop's wall clock, copied for the job */
+    int result;     /* the result of the last job */
 };
 
 struct gb_local {
-    struct gb_backend backend; /* first */
+    struct gb_backend backend; /* must be first: see gb_local_of */
     struct goblin *store;
     struct gb_work *work;
-    enum goblin_durability durability; /* of changes that do not say */
+    enum goblin_durability durability; /* for changes that specify GOBLIN_DURABILITY_DEFAULT */
+    /* Limit on `active`. */
     unsigned streams_most;
-    unsigned direct_most; /* of these: that keep a writer while their bytes arrive */
+    unsigned direct_most; /* limit on `direct` */
     struct gb_spool spool;
     struct gb_local_clear clear;
 
-    pthread_mutex_t lock;  /* of the rest; a leaf but for gb_work's */
-    unsigned active;       /* streams that have a writer, or are about to */
-    unsigned direct;       /* of these */
-    unsigned waiting;      /* in line, or in the spool */
-    struct gb_stream line; /* head of a circular list: who waits for another to end */
+    /* Guards the following members. Only the lock of gb_work may be taken while it is held. */
+    pthread_mutex_t lock;
+    unsigned active;       /* streams that have a writer, or are about to get one */
+    unsigned direct;       /* active streams that keep their writer while their bytes arrive */
+    unsigned waiting;      /* streams that are in the queue, or are collecting in the spool */
+    struct gb_stream line; /* head of the circular list of streams that wait for a writer */
 };
 
 static inline struct gb_local *gb_local_of(struct gb_backend *backend)
@@ -44,11 +51,14 @@ static inline struct gb_local *gb_local_of(struct gb_backend *backend)
     return (struct gb_local *)(void *)backend;
 }
 
-/* Clears the store now if at_ms is 0, else notes durably when to. Threads: a worker. */
+/* Clears the store now if at_ms is 0; otherwise durably records a clear for that time. Threads: a
+ * worker. */
 int gb_local_clear(struct gb_local *local, int64_t at_ms);
-/* After it: some loop is to watch the time. Threads: that of `loop`. */
+/* Starts the timer of a pending clear on `loop`, unless some loop runs it already. Call after
+ * gb_local_clear. Threads: that of `loop`. */
 void gb_local_watch_clear(struct gb_local *local, struct gb_loop *loop);
 
+/* The remaining functions are the local backend's methods in struct gb_backend_ops. */
 int gb_local_edit(struct gb_backend *backend, struct gb_loop *loop, struct gb_edit *edit);
 
 void gb_local_stream_begin(struct gb_backend *backend, struct gb_loop *loop,

@@ -1,13 +1,20 @@
 /*
- * Streams of the local backend: every call runs on a worker.
+ * Streams of the local backend. Every call runs as a job on a worker thread: a run_ function does
+ * the blocking part, and an end_ function continues on the stream's event loop.
  *
- * A limited number have a writer. Only half of those are direct, that is, keep it while their bytes
- * arrive, so slow clients cannot take them all. Other streams collect in the spool, and need a
- * writer only for as long as it takes to copy them at commit. When the spool has no room, a stream
- * stands in line to become direct.
+ * Problem: a stream needs a goblin_writer, and only a limited number of writers can be open. Slow
+ * clients must not occupy them all, and an upload must not be refused for lack of one.
  *
- * One for which the engine has no block, or no room for another uncommitted value, goes back in
- * line as long as others have writers: their end is what it waits for. Alone, it is told the fault.
+ * Method: at most half of the writers go to *direct* streams, which keep theirs while their bytes
+ * arrive. Other streams collect their bytes in the spool (spool.h), and need a writer only while
+ * these are copied at commit. When the spool has no space, a stream waits in a queue to become
+ * direct. If the engine has no write block, or no space for another uncommitted value, the stream
+ * returns to the queue until another stream ends. If no other stream has a writer, the error is
+ * reported instead.
+ *
+ * Invariants: active <= streams_max and direct <= direct_max. Each stream is counted according to
+ * its `usage`, which changes only in set_usage_locked. A stream has at most one job pending. All
+ * loops share the queue, so the thread of any loop may start a queued stream.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -17,25 +24,31 @@
 #include "server/backend/backend_local.h"
 #include "server/util/metrics.h"
 
-#define COPY_BYTES (64 * GB_KIB) /* from the spool to a writer */
+#define COPY_BYTES (64 * GB_KIB) /* size of the buffer for copying from the spool to a writer */
 
-/* What a stream is counted as. */
-enum stream_place {
-    PLACE_NONE = 0,
-    PLACE_WAITING,
-    PLACE_DIRECT,
-    PLACE_COPYING,
+/* Which counters of struct gb_local include a stream. The last two values count as `active`. */
+enum stream_usage {
+    USAGE_NONE = 0,
+    /* No writer: in the queue, or collecting in the spool. */
+    USAGE_WAITING,
+    /* Keeps a writer while its bytes arrive. */
+    USAGE_DIRECT,
+    /* Has a writer only to copy its spooled bytes and commit. */
+    USAGE_COPYING,
 };
 
 enum stream_state {
     STATE_NONE = 0,
-    STATE_LINE,
+    /* In the queue for a writer. */
+    STATE_QUEUED,
     STATE_BEGINNING,
+    /* Idle, and ready for the next call. */
     STATE_OPEN,
+    /* A write, or a read of written bytes, is pending. */
     STATE_WRITING,
     STATE_COMMITTING,
-    STATE_FAILED, /* only abort is left */
-    STATE_OVER,
+    STATE_FAILED, /* a write or read failed; only an abort may follow */
+    STATE_FINISHED,
 };
 
 static struct gb_stream *stream_of(struct gb_job *job)
@@ -51,91 +64,98 @@ static struct gb_local *local_of(const struct gb_stream *stream)
 static void run_begin(struct gb_job *job);
 static void end_begin(struct gb_job *job);
 
-/* ---- the line ------------------------------------------------------------------------------ */
+/* ---- the queue for writers ------------------------------------------------------------------ */
 
-static void set_place_locked(struct gb_local *local, struct gb_stream *stream, uint8_t place)
+/* Changes a stream's usage and updates the counters to match. */
+static void set_usage_locked(struct gb_local *local, struct gb_stream *stream, uint8_t usage)
 {
-    local->waiting -= stream->place == PLACE_WAITING;
-    local->direct -= stream->place == PLACE_DIRECT;
-    local->active -= stream->place >= PLACE_DIRECT;
-    stream->place = place;
-    local->waiting += place == PLACE_WAITING;
-    local->direct += place == PLACE_DIRECT;
-    local->active += place >= PLACE_DIRECT;
+    local->waiting -= stream->place == USAGE_WAITING;
+    local->direct -= stream->place == USAGE_DIRECT;
+    local->active -= stream->place >= USAGE_DIRECT;
+    stream->place = usage;
+    local->waiting += usage == USAGE_WAITING;
+    local->direct += usage == USAGE_DIRECT;
+    local->active += usage >= USAGE_DIRECT;
 }
 
-static void enter_line_locked(struct gb_local *local, struct gb_stream *stream, bool first)
+static void enqueue_locked(struct gb_local *local, struct gb_stream *stream, bool at_front)
 {
-    struct gb_stream *before = first ? &local->line : local->line.prev;
+    struct gb_stream *before = at_front ? &local->line : local->line.prev;
     stream->prev = before;
     stream->next = before->next;
     before->next->prev = stream;
     before->next = stream;
-    stream->state = STATE_LINE;
-    set_place_locked(local, stream, PLACE_WAITING);
+    stream->state = STATE_QUEUED;
+    set_usage_locked(local, stream, USAGE_WAITING);
 }
 
-static void leave_line_locked(struct gb_stream *stream)
+static void dequeue_locked(struct gb_stream *stream)
 {
     stream->prev->next = stream->next;
     stream->next->prev = stream->prev;
     stream->next = stream->prev = NULL;
 }
 
+/* Returns whether the limits allow the stream a writer. A stream that only has to commit is exempt
+ * from the limit on direct streams. */
 static bool may_start_locked(const struct gb_local *local, const struct gb_stream *stream)
 {
     return local->active < local->streams_most &&
            (stream->resumes == STATE_COMMITTING || local->direct < local->direct_most);
 }
 
+/* Counts the stream as active, and has a worker open its writer. */
 static void start_locked(struct gb_local *local, struct gb_stream *stream)
 {
-    set_place_locked(local, stream,
-                     stream->resumes == STATE_COMMITTING ? PLACE_COPYING : PLACE_DIRECT);
+    set_usage_locked(local, stream,
+                     stream->resumes == STATE_COMMITTING ? USAGE_COPYING : USAGE_DIRECT);
     stream->state = STATE_BEGINNING;
     stream->job.run = run_begin;
     stream->job.done = end_begin;
     gb_work_submit(local->work, stream->loop, &stream->job);
 }
 
+/* Starts the first queued stream that the limits allow, if there is one. */
 static void start_next_locked(struct gb_local *local)
 {
     for (struct gb_stream *next = local->line.next; next != &local->line; next = next->next) {
         if (may_start_locked(local, next)) {
-            leave_line_locked(next);
+            dequeue_locked(next);
             start_locked(local, next);
             return;
         }
     }
 }
 
-/* The stream has ended, so the next in line may try. */
-static void leave(struct gb_stream *stream)
+/* Marks the stream as finished. If it had a writer, the next stream in the queue may start. */
+static void finish_stream(struct gb_stream *stream)
 {
     struct gb_local *local = local_of(stream);
     (void)pthread_mutex_lock(&local->lock);
-    bool had_writer = stream->place >= PLACE_DIRECT;
-    stream->state = STATE_OVER;
-    set_place_locked(local, stream, PLACE_NONE);
+    bool had_writer = stream->place >= USAGE_DIRECT;
+    stream->state = STATE_FINISHED;
+    set_usage_locked(local, stream, USAGE_NONE);
     if (had_writer) {
         start_next_locked(local);
     }
     (void)pthread_mutex_unlock(&local->lock);
 }
 
-/* Gets a writer for a stream of the spool, which then goes on with a write or its commit. */
-static void ask_for_writer(struct gb_stream *stream, enum stream_state resumes)
+/* Queues a spooling stream for a writer. `resume_state` names the call that continues once it has
+ * one: STATE_WRITING or STATE_COMMITTING. */
+static void request_writer(struct gb_stream *stream, enum stream_state resume_state)
 {
     struct gb_local *local = local_of(stream);
     (void)pthread_mutex_lock(&local->lock);
-    stream->resumes = (uint8_t)resumes;
-    enter_line_locked(local, stream, false);
+    stream->resumes = (uint8_t)resume_state;
+    enqueue_locked(local, stream, false);
     start_next_locked(local);
     (void)pthread_mutex_unlock(&local->lock);
 }
 
 /* ---- on the workers ------------------------------------------------------------------------ */
 
+/* Copies the stream's spooled bytes, if any, to its writer. */
 static int copy_spooled(struct gb_stream *stream)
 {
     unsigned char bytes[COPY_BYTES];
@@ -156,6 +176,7 @@ static void run_abort(struct gb_job *job)
     gb_spool_drop(&local_of(stream)->spool, &stream->spooled);
 }
 
+/* Opens the writer, and moves any spooled bytes into it. */
 static void run_begin(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
@@ -209,42 +230,44 @@ static void run_commit(struct gb_job *job)
 static void end_abort(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
-    leave(stream);
+    finish_stream(stream);
     stream->gone(stream);
 }
 
-static void submit(struct gb_stream *stream, void (*run)(struct gb_job *job),
-                   void (*done)(struct gb_job *job))
+static void submit_job(struct gb_stream *stream, void (*run)(struct gb_job *job),
+                       void (*done)(struct gb_job *job))
 {
     stream->job.run = run;
     stream->job.done = done;
     gb_work_submit(local_of(stream)->work, stream->loop, &stream->job);
 }
 
-/* A call that was under way when the stream was aborted has come back. */
+/* Releases the writer and the spooled bytes of an aborted stream, and then calls `gone`. No job of
+ * the stream may be pending. */
 static void abort_now(struct gb_stream *stream)
 {
     if (stream->writer != NULL || stream->spooled.slots != NULL) {
-        submit(stream, run_abort, end_abort);
+        submit_job(stream, run_abort, end_abort);
     } else {
         end_abort(&stream->job);
     }
 }
 
-/* Others hold what it needs: it waits for one of them. */
-static bool goes_back_in_line(struct gb_local *local, struct gb_stream *stream)
+/* Puts the stream back at the front of the queue if its writer could not be opened for lack of
+ * memory or space, which other active streams may be holding. Returns whether it did. */
+static bool try_requeue(struct gb_local *local, struct gb_stream *stream)
 {
     if ((stream->result != -ENOMEM && stream->result != -ENOSPC) || stream->aborted ||
         stream->begun) {
         return false;
     }
     (void)pthread_mutex_lock(&local->lock);
-    bool back = local->active > 1;
-    if (back) {
-        enter_line_locked(local, stream, true);
+    bool requeued = local->active > 1;
+    if (requeued) {
+        enqueue_locked(local, stream, true);
     }
     (void)pthread_mutex_unlock(&local->lock);
-    return back;
+    return requeued;
 }
 
 static void end_write(struct gb_job *job)
@@ -258,6 +281,7 @@ static void end_write(struct gb_job *job)
     stream->done(stream);
 }
 
+/* Ends the stream and reports stream->result. */
 static void end_commit(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
@@ -265,61 +289,70 @@ static void end_commit(struct gb_job *job)
         abort_now(stream);
         return;
     }
-    leave(stream);
+    finish_stream(stream);
     stream->done(stream);
 }
 
+/* Reports a write to the spool. If the spool refused the bytes, the stream queues for a writer
+ * instead, and the write is repeated then. */
 static void end_spool(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
     if (stream->result < 0 && !stream->aborted) {
-        ask_for_writer(stream, STATE_WRITING);
+        request_writer(stream, STATE_WRITING);
     } else {
         end_write(job);
     }
 }
 
+/* Continues after run_begin with the call that needed the writer: a commit, a write, or the
+ * stream's begin. */
 static void end_begin(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
-    if (goes_back_in_line(local_of(stream), stream)) {
+    if (try_requeue(local_of(stream), stream)) {
         gb_metrics_add(stream->loop->metrics, GB_METRICS_waits_stream, 1);
     } else if (stream->aborted) {
         abort_now(stream);
     } else if (stream->resumes == STATE_COMMITTING) {
-        submit(stream, stream->result < 0 ? run_abort : run_commit, end_commit);
+        /* A commit ends the stream even if the open or the copy failed. */
+        submit_job(stream, stream->result < 0 ? run_abort : run_commit, end_commit);
     } else if (stream->resumes == STATE_WRITING && stream->result >= 0) {
-        submit(stream, run_write, end_write);
+        submit_job(stream, run_write, end_write);
     } else if (stream->resumes == STATE_WRITING || stream->result >= 0) {
+        /* Report a write that failed, or a begin that succeeded. */
         end_write(job);
     } else {
-        end_commit(job); /* it is over before it began */
+        end_commit(job); /* the begin failed, which ends the stream */
     }
 }
 
-/* ---- calls --------------------------------------------------------------------------------- */
+/* ---- backend methods ------------------------------------------------------------------------ */
 
+/* Gives the stream a writer if the limits allow it and no other stream is queued. Otherwise the
+ * stream starts in the spool, or joins the queue if the spool is too small for it. */
 void gb_local_stream_begin(struct gb_backend *backend, struct gb_loop *loop,
                            struct gb_stream *stream)
 {
     struct gb_local *local = gb_local_of(backend);
     uint64_t known_bytes = stream->size != GOBLIN_SIZE_UNKNOWN ? stream->size : 0;
-    stream->place = PLACE_NONE;
+    stream->place = USAGE_NONE;
     stream->resumes = STATE_NONE;
     stream->begun = false;
     (void)pthread_mutex_lock(&local->lock);
-    bool waits = !may_start_locked(local, stream) || local->line.next != &local->line;
-    if (!waits) {
+    bool must_wait = !may_start_locked(local, stream) || local->line.next != &local->line;
+    if (!must_wait) {
         start_locked(local, stream);
     } else if (known_bytes < local->spool.most_bytes) {
-        set_place_locked(local, stream, PLACE_WAITING);
+        set_usage_locked(local, stream, USAGE_WAITING);
         stream->state = STATE_BEGINNING;
-        submit(stream, run_nothing, end_write); /* `done` is never called during the call */
+        /* Use an empty job, because `done` must not run from within this call. */
+        submit_job(stream, run_nothing, end_write);
     } else {
-        enter_line_locked(local, stream, false);
+        enqueue_locked(local, stream, false);
     }
     (void)pthread_mutex_unlock(&local->lock);
-    if (waits) {
+    if (must_wait) {
         gb_metrics_add(loop->metrics, GB_METRICS_waits_stream, 1);
     }
 }
@@ -330,9 +363,9 @@ void gb_local_stream_write(struct gb_backend *backend, struct gb_stream *stream)
     GB_ASSERT(stream->state == STATE_OPEN);
     stream->state = STATE_WRITING;
     if (stream->writer != NULL) {
-        submit(stream, run_write, end_write);
+        submit_job(stream, run_write, end_write);
     } else {
-        submit(stream, run_spool, end_spool);
+        submit_job(stream, run_spool, end_spool);
     }
 }
 
@@ -343,7 +376,7 @@ void gb_backend_stream_read(struct gb_stream *stream, uint64_t offset, void *to,
     stream->offset = offset;
     stream->to = to;
     stream->len = len;
-    submit(stream, run_read, end_write);
+    submit_job(stream, run_read, end_write);
 }
 
 void gb_local_stream_commit(struct gb_backend *backend, struct gb_stream *stream)
@@ -352,9 +385,9 @@ void gb_local_stream_commit(struct gb_backend *backend, struct gb_stream *stream
     GB_ASSERT(stream->state == STATE_OPEN);
     stream->state = STATE_COMMITTING;
     if (stream->writer != NULL) {
-        submit(stream, run_commit, end_commit);
+        submit_job(stream, run_commit, end_commit);
     } else {
-        ask_for_writer(stream, STATE_COMMITTING);
+        request_writer(stream, STATE_COMMITTING);
     }
 }
 
@@ -362,16 +395,16 @@ void gb_local_stream_abort(struct gb_backend *backend, struct gb_stream *stream)
 {
     struct gb_local *local = gb_local_of(backend);
     (void)pthread_mutex_lock(&local->lock);
-    if (stream->state == STATE_LINE) {
-        leave_line_locked(stream);
+    if (stream->state == STATE_QUEUED) {
+        dequeue_locked(stream);
         stream->state = STATE_FAILED;
     }
     (void)pthread_mutex_unlock(&local->lock);
-    GB_ASSERT(stream->state != STATE_OVER && !stream->aborted);
+    GB_ASSERT(stream->state != STATE_FINISHED && !stream->aborted);
     stream->aborted = true;
     if (stream->state == STATE_OPEN || stream->state == STATE_FAILED) {
         abort_now(stream);
-    } /* else when the call that is under way comes back */
+    } /* otherwise the pending job's end_ function calls abort_now */
 }
 
 void gb_local_count_streams(struct gb_backend *backend, unsigned *active, unsigned *waiting)

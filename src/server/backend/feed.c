@@ -1,4 +1,4 @@
-/* Upload buffers that follow the client's speed: see feed.h. */
+/* Upload buffers whose size adapts to the client's speed; see feed.h. */
 #include "server/backend/feed.h"
 
 #include <stdlib.h>
@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 
+/* The factor by which the next buffer grows when one has filled quickly. */
 #define GROWTH 4u
 
 static void free_buffer(struct gb_feed *feed, unsigned char **bytes, size_t size)
@@ -18,8 +19,9 @@ static void free_buffer(struct gb_feed *feed, unsigned char **bytes, size_t size
     }
 }
 
-/* Replaces the buffer, keeping what is filled. False: no memory. */
-static bool allocate(struct gb_feed *feed, size_t wanted)
+/* Replaces the buffer being filled with one of up to `wanted` bytes, and keeps its contents.
+ * Returns false, and changes nothing, if there is no memory. */
+static bool replace_buffer(struct gb_feed *feed, size_t wanted)
 {
     size_t size = gb_limits_take_buffer(feed->loop->limits, wanted, GB_LIMITS_FOR_COPY);
     unsigned char *bytes = malloc(size);
@@ -36,24 +38,26 @@ static bool allocate(struct gb_feed *feed, size_t wanted)
     return true;
 }
 
-static void watch(struct gb_feed *feed)
+static void arm_stall_timer(struct gb_feed *feed)
 {
     feed->seen = feed->filled;
     gb_loop_arm(feed->loop, &feed->rest, feed->loop->now_ms + feed->loop->limits->set.hold_ms);
 }
 
-static void rest_fired(struct gb_deadline *deadline)
+/* Checks the client's progress every limits.hold_ms. If the client has stalled, releases the large
+ * buffer: by moving its contents to a small one if they fit, else by having the owner write it. */
+static void on_stall_timer(struct gb_deadline *deadline)
 {
     struct gb_feed *feed = (void *)((char *)deadline - offsetof(struct gb_feed, rest));
     if (feed->filled == feed->size) {
-        return; /* it waits for the store, not for the client */
+        return; /* the upload is waiting for the store, not for the client */
     }
     if (feed->filled - feed->seen >= GB_LIMITS_PROGRESS_BYTES) {
-        watch(feed);
+        arm_stall_timer(feed);
         return;
     }
     if (feed->filled < GB_LIMITS_LEAST_BYTES) {
-        (void)allocate(feed, GB_LIMITS_LEAST_BYTES); /* else it keeps the large one */
+        (void)replace_buffer(feed, GB_LIMITS_LEAST_BYTES); /* on failure the large buffer stays */
         return;
     }
     feed->slow = true;
@@ -68,13 +72,13 @@ bool gb_feed_is_due(const struct gb_feed *feed)
 size_t gb_feed_room(struct gb_feed *feed, uint64_t left, unsigned char **to)
 {
     if (feed->bytes == NULL) {
-        if (!allocate(feed, (size_t)gb_min(feed->wanted, left))) {
+        if (!replace_buffer(feed, (size_t)gb_min(feed->wanted, left))) {
             return 0;
         }
         feed->since_ms = feed->loop->now_ms;
         if (feed->size > GB_LIMITS_LEAST_BYTES) {
-            feed->rest.fire = rest_fired;
-            watch(feed);
+            feed->rest.fire = on_stall_timer;
+            arm_stall_timer(feed);
         }
     }
     *to = feed->bytes + feed->filled;
@@ -86,6 +90,8 @@ void gb_feed_write(struct gb_feed *feed, struct gb_stream *stream)
     const struct gb_limits_options *set = &feed->loop->limits->set;
     GB_ASSERT(feed->writing == NULL && feed->filled > 0);
     size_t len = feed->filled;
+    /* Size the next buffer: minimal after a stall, larger if this one filled quickly, else the
+     * same. The two buffers share upload_bytes. */
     bool quick = feed->loop->now_ms - feed->since_ms < set->hold_ms;
     uint64_t next = feed->slow ? 0 : (uint64_t)feed->size * (quick ? GROWTH : 1);
     feed->wanted = (size_t)gb_min(gb_max(next, GB_LIMITS_LEAST_BYTES), (set->upload_bytes + 1) / 2);

@@ -1,10 +1,12 @@
 /*
- * What a replicated backend offers beyond backend.h: transactions, read fences, watches, status
- * and administration. The local backend has none of them: see gb_backend_is_replicated.
+ * The operations that a replicated backend offers in addition to backend.h: transactions, read
+ * fences, watches, status and administration. The local backend has none of them, so test
+ * gb_backend_is_replicated first.
  *
- * Threads: that of the loop handed in, for calls and callbacks, unless said otherwise. A callback
- * never runs during the call that asks for it, and runs exactly once, at the latest when the
- * timeout has passed or the server stops. The struct must live until then.
+ * Threads: calls and callbacks run on the thread of the given loop, unless noted otherwise. A
+ * `done` callback never runs from within the call that starts its operation. It runs exactly once,
+ * at the latest when the timeout has passed or the server stops. The operation's struct must live
+ * until then.
  */
 #ifndef GB_SERVER_REPLICATED_H
 #define GB_SERVER_REPLICATED_H
@@ -12,23 +14,25 @@
 #include "proto/kv/kv.h"
 #include "server/backend/backend.h"
 
-#define GB_REPLICATED_TIMEOUT_MS 10000u /* where a timeout is 0; also the longest wait */
+/* Used for a request whose timeout is 0. It is also the maximum timeout. */
+#define GB_REPLICATED_TIMEOUT_MS 10000u
 
 static inline bool gb_backend_is_replicated(const struct gb_backend *backend)
 {
     return backend->ops->replicated != NULL;
 }
 
-/* goblin_strerror, with enum gb_kv_error too. */
+/* Returns an error text like goblin_strerror, and also knows enum gb_kv_error. */
 const char *gb_backend_strerror(int code);
-/* The same for a client of `backend`: in a cluster -EBUSY is overload and -ENOSPC the quota. */
+/* Returns the error text for a client of `backend`. In a cluster, -EBUSY means overload and -ENOSPC
+ * means that the quota is used up. */
 const char *gb_backend_explain(const struct gb_backend *backend, int code);
 
-/* Whether an error of a replicated backend is likely to pass by itself. */
+/* Returns whether an error of a replicated backend is likely to be temporary. */
 bool gb_backend_is_unavailable(int code);
 
-/* Whether a listing may show the object; its expiry is put on this server's clock.
- * Threads: any. */
+/* Returns whether a listing of keys may show the object. Also converts the expiry in `info` to this
+ * server's clock. Threads: any. */
 bool gb_backend_is_visible(struct gb_backend *backend, struct goblin_slice key,
                            struct goblin_info *info);
 
@@ -36,71 +40,81 @@ bool gb_backend_is_visible(struct gb_backend *backend, struct goblin_slice key,
 
 struct gb_watch_event {
     struct goblin_slice key;
-    struct goblin_slice value; /* empty if deleted, or put in parts */
+    struct goblin_slice value; /* empty for a delete, and for a value that was written in parts */
     uint64_t size;             /* of the whole value */
-    uint64_t version;          /* the new one, or the one that was removed */
+    uint64_t version;          /* the new version, or for a delete the removed one */
     bool deleted;
 };
 
-/* Starts with a read-only transaction: it watches the keys read, from the state that was read.
- * With a range it watches the prefix. Each later page is another transaction with the same watch;
- * its answer comes in order with the events, and its failure leaves the watch active. */
+/*
+ * A subscription to changes. It is started by a read-only transaction, and reports every change to
+ * the keys of that transaction after the state that was read.
+ *
+ * If the transaction reads a range, the watch covers the range's prefix. Each later page of the
+ * range is read by another transaction with the same watch. The response to such a transaction is
+ * delivered in order with the events, and its failure leaves the watch active.
+ */
 struct gb_watch {
-    /* In commit order. The event lives during the call. NULL: the watch has lost events and is
-     * silent from now on. */
+    /* Reports a change, in commit order. `event` is valid only during the callback. NULL means that
+     * the watch has lost events and will report no more. */
     void (*on_event)(struct gb_watch *watch, const struct gb_watch_event *event);
     void *arg;
-    void *internal; /* the backend's; NULL at first */
+    void *internal; /* private to the backend; initially NULL */
 };
 
 /* ---- transactions -------------------------------------------------------------------------- */
 
 struct gb_transaction {
-    struct gb_kv_request request; /* borrowed for the call only */
-    struct gb_watch *watch;       /* or NULL; active if the status is GOBLIN_OK */
-    /* The answer lives during the call. */
-    void (*done)(struct gb_transaction *transaction, const struct gb_kv_response *answer);
+    struct gb_kv_request request; /* borrowed only during the call of `transact` */
+    /* The watch to start, or NULL; it is active if the response's status is GOBLIN_OK. */
+    struct gb_watch *watch;
+    /* The response is valid only during the callback. */
+    void (*done)(struct gb_transaction *transaction, const struct gb_kv_response *response);
     void *arg;
 };
 
 /* ---- fences -------------------------------------------------------------------------------- */
 
-/* After a fence, gb_backend_read, gb_backend_stat and walks over the store see every write that
- * was acknowledged before it began. Changes, edits and streams need none. */
+/* A fence makes reads of the local store linearizable. Once it is done, gb_backend_read,
+ * gb_backend_stat and scans of the store see every write that was acknowledged before the fence
+ * began. Changes, edits and streams need no fence. */
 struct gb_fence {
     void (*done)(struct gb_fence *fence, int result); /* GOBLIN_OK, GB_KV_EUNAVAILABLE, -EBUSY */
     void *arg;
 };
 
-/* ---- the table ----------------------------------------------------------------------------- */
+/* ---- administration and the method table ---------------------------------------------------- */
 
 struct gb_admin {
-    struct gb_kv_admin request; /* borrowed for the call only */
-    /* As the status of a gb_kv_response; `why` explains an error and lives during the call. */
+    struct gb_kv_admin request; /* borrowed only during the call of `admin` */
+    /* `result` has the values of gb_kv_response.status. `why` explains an error, and is valid only
+     * during the callback. */
     void (*done)(struct gb_admin *admin, int result, const char *why);
     void *arg;
-    struct goblin_slice page; /* of a backup; lives during `done` */
+    struct goblin_slice page; /* a page of a backup; valid only during `done` */
 };
 
 struct gb_replicated_ops {
-    /* GB_PENDING, or an error (-ENOMEM, -EBUSY, and those of gb_kv_check), after which `done` is
-     * not called. */
+    /* Starts a transaction. Returns GB_PENDING, or an error (-ENOMEM, -EBUSY, or one of
+     * gb_kv_check), in which case `done` is not called. */
     int (*transact)(struct gb_loop *loop, struct gb_transaction *transaction);
-    /* Ends an active watch, also one that has lost events. No event follows. */
+    /* Ends an active watch, even one that has lost events. No event is delivered afterwards. */
     void (*unwatch)(struct gb_loop *loop, struct gb_watch *watch);
-    /* GOBLIN_OK if reading may start at once; else as `transact`. */
+    /* Starts a fence. Returns GOBLIN_OK if reading may start at once; otherwise like `transact`. */
     int (*fence)(struct gb_loop *loop, struct gb_fence *fence);
-    /* As `transact`. A follower forwards it to the leader, except a floor or a backup. */
+    /* Starts an administrative request, and returns like `transact`. A follower forwards the
+     * request to the leader, except for a snapshot or a backup. */
     int (*admin)(struct gb_loop *loop, struct gb_admin *admin);
-    /* As gb_backend_is_visible: the object is neither internal nor expired. */
+    /* Implements gb_backend_is_visible: an object is visible unless it is internal or expired. */
     bool (*visible)(struct gb_backend *backend, struct goblin_slice key, struct goblin_info *info);
-    /* Threads: any. Cheap enough for every request. */
+    /* Returns the route version, which rises with every membership change. Cheap enough to call for
+     * every request. Threads: any. */
     uint64_t (*route_version)(struct gb_backend *backend);
-    /* Threads: any. At most a few milliseconds old. */
+    /* Copies the node's status, which is at most a few milliseconds old. Threads: any. */
     void (*status)(struct gb_backend *backend, struct gb_kv_status *status);
 
-    /* For the server, from its main thread. `drain` starts handing leadership over. `stop` ends
-     * all that is pending, before the loops stop. `reload` is SIGHUP. */
+    /* The server calls these from its main thread. `drain` starts to hand over the leadership.
+     * `stop` ends all pending operations, before the loops stop. `reload` handles SIGHUP. */
     void (*drain)(struct gb_backend *backend);
     void (*stop)(struct gb_backend *backend);
     void (*reload)(struct gb_backend *backend);

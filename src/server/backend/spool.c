@@ -1,4 +1,4 @@
-/* The file of uploads that have no writer: see spool.h. */
+/* The temporary file for uploads that have no writer; see spool.h. */
 #include "server/backend/spool.h"
 
 #include <errno.h>
@@ -10,10 +10,10 @@
 
 #define SLOT_BYTES GB_MIB
 
-void gb_spool_open(struct gb_spool *spool, const char *dir, uint64_t most_bytes)
+void gb_spool_open(struct gb_spool *spool, const char *dir, uint64_t max_bytes)
 {
     int fd = dir != NULL ? open(dir, O_TMPFILE | O_EXCL | O_RDWR | O_CLOEXEC, 0600) : -1;
-    *spool = (struct gb_spool){.fd = fd, .most_bytes = fd >= 0 ? most_bytes : 0};
+    *spool = (struct gb_spool){.fd = fd, .most_bytes = fd >= 0 ? max_bytes : 0};
     (void)pthread_mutex_init(&spool->lock, NULL);
 }
 
@@ -26,6 +26,8 @@ void gb_spool_close(struct gb_spool *spool)
     (void)pthread_mutex_destroy(&spool->lock);
 }
 
+/* Adds a free slot to an upload, or a new one at the end of the file. Returns false if there is no
+ * memory. */
 static bool add_slot_locked(struct gb_spool *spool, struct gb_spooled *bytes)
 {
     uint32_t *slots = reallocarray(bytes->slots, (size_t)bytes->count + 1, sizeof(*slots));
@@ -34,6 +36,7 @@ static bool add_slot_locked(struct gb_spool *spool, struct gb_spooled *bytes)
     }
     bytes->slots = slots;
     if (spool->free_count == 0) {
+        /* Grow the free list with the file, so that gb_spool_drop never has to allocate. */
         uint32_t *list = reallocarray(spool->free, (size_t)spool->slot_count + 1, sizeof(*list));
         if (list == NULL) {
             return false;
@@ -45,6 +48,8 @@ static bool add_slot_locked(struct gb_spool *spool, struct gb_spooled *bytes)
     return true;
 }
 
+/* Charges `len` more bytes to the spool, and gives the upload enough slots for them. Returns false
+ * if they exceed the limit or there is no memory. */
 static bool reserve(struct gb_spool *spool, struct gb_spooled *bytes, size_t len)
 {
     (void)pthread_mutex_lock(&spool->lock);
@@ -57,11 +62,13 @@ static bool reserve(struct gb_spool *spool, struct gb_spooled *bytes, size_t len
     return fits;
 }
 
-static off_t place_of(const struct gb_spooled *bytes, uint64_t offset)
+/* Translates an offset in an upload to an offset in the file. */
+static off_t file_offset(const struct gb_spooled *bytes, uint64_t offset)
 {
     return (off_t)(bytes->slots[offset / SLOT_BYTES] * SLOT_BYTES + offset % SLOT_BYTES);
 }
 
+/* Returns how many of the `len` bytes at `offset` are in the same slot as the first. */
 static size_t within_slot(uint64_t offset, size_t len)
 {
     return (size_t)gb_min(len, SLOT_BYTES - offset % SLOT_BYTES);
@@ -75,7 +82,7 @@ bool gb_spool_append(struct gb_spool *spool, struct gb_spooled *bytes, const voi
     for (size_t done = 0; done < len;) {
         uint64_t at = bytes->len + done;
         ssize_t n = pwrite(spool->fd, (const char *)data + done, within_slot(at, len - done),
-                           place_of(bytes, at));
+                           file_offset(bytes, at));
         if (n <= 0) {
             (void)pthread_mutex_lock(&spool->lock);
             spool->used_bytes -= len;
@@ -96,8 +103,8 @@ int gb_spool_read(const struct gb_spool *spool, const struct gb_spooled *bytes, 
     }
     for (size_t done = 0; done < len;) {
         uint64_t at = offset + done;
-        ssize_t n =
-            pread(spool->fd, (char *)to + done, within_slot(at, len - done), place_of(bytes, at));
+        ssize_t n = pread(spool->fd, (char *)to + done, within_slot(at, len - done),
+                          file_offset(bytes, at));
         if (n <= 0) {
             return n < 0 ? -errno : -EIO;
         }
@@ -111,10 +118,11 @@ void gb_spool_drop(struct gb_spool *spool, struct gb_spooled *bytes)
     if (bytes->slots == NULL) {
         return;
     }
-    /* Where the file system cannot punch holes, the slots keep their space for the next upload. */
+    /* Return the disk space. If the file system cannot punch holes, the slots keep their space for
+     * the next upload. */
     for (uint32_t i = 0; i < bytes->count; i++) {
         (void)fallocate(spool->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
-                        place_of(bytes, i * SLOT_BYTES), (off_t)SLOT_BYTES);
+                        file_offset(bytes, i * SLOT_BYTES), (off_t)SLOT_BYTES);
     }
     (void)pthread_mutex_lock(&spool->lock);
     for (uint32_t i = 0; i < bytes->count; i++) {

@@ -1,10 +1,11 @@
 /*
- * The spool: one unnamed file in which uploads collect while they have no writer.
+ * The spool is an unnamed temporary file that holds the bytes of uploads while they have no
+ * goblin_writer (see backend_stream.c).
  *
- * The file is divided into slots, and an upload has a list of them, so any number of uploads share
- * one descriptor. A slot that is given back becomes a hole again.
+ * The file is divided into slots of equal size, and each upload has a list of slots, so any number
+ * of uploads share one descriptor. A freed slot becomes a hole in the file again.
  *
- * Threads: any, one at a time for each gb_spooled. Blocks: on the file.
+ * Threads: any, but only one at a time for each gb_spooled. Blocks: on file I/O.
  */
 #ifndef GB_SERVER_SPOOL_H
 #define GB_SERVER_SPOOL_H
@@ -16,31 +17,37 @@
 
 struct gb_spool {
     int fd; /* -1: there is no spool */
+    /* Limit on used_bytes; 0 if there is no spool. */
     uint64_t most_bytes;
-    pthread_mutex_t lock; /* of the rest; a leaf */
+    pthread_mutex_t lock; /* guards the following members; a leaf lock */
     uint64_t used_bytes;
     uint32_t slot_count;
     uint32_t free_count;
-    uint32_t *free; /* has room for slot_count */
+    uint32_t *free; /* stack of free_count free slot numbers, with capacity for all slot_count */
 };
 
-/* The bytes of one upload. Zero: none. */
+/* The spooled bytes of one upload. A zeroed struct is empty. */
 struct gb_spooled {
+    /* The numbers of its `count` slots, in the order of the bytes. */
     uint32_t *slots;
     uint32_t count;
     uint64_t len;
 };
 
-/* A directory that cannot have the file, or NULL, gives a spool that takes nothing. */
-void gb_spool_open(struct gb_spool *spool, const char *dir, uint64_t most_bytes);
+/* Creates the spool's file in `dir`. If `dir` is NULL or the file cannot be created, the spool
+ * refuses all bytes. */
+void gb_spool_open(struct gb_spool *spool, const char *dir, uint64_t max_bytes);
 void gb_spool_close(struct gb_spool *spool);
 
-/* False: there is no room, or the file failed; the upload has the bytes that it had. */
+/* Appends data to an upload. Returns false if there is no space or the write failed; the upload's
+ * contents are then unchanged. */
 bool gb_spool_append(struct gb_spool *spool, struct gb_spooled *bytes, const void *data,
                      size_t len);
-/* Returns 0 or a negative errno; -EINVAL beyond the end. */
+/* Reads a range of an upload. Returns 0 or a negative errno; -EINVAL if the range exceeds the
+ * upload. */
 int gb_spool_read(const struct gb_spool *spool, const struct gb_spooled *bytes, uint64_t offset,
                   void *to, size_t len);
+/* Frees the slots of an upload and makes it empty. */
 void gb_spool_drop(struct gb_spool *spool, struct gb_spooled *bytes);
 
 #endif
