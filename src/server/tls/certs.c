@@ -1,4 +1,4 @@
-/* Certificates: see certs.h. */
+/* Loads and checks the server's certificates, and selects one for each handshake; see certs.h. */
 #include "server/tls/certs.h"
 
 #include <errno.h>
@@ -11,26 +11,27 @@
 
 #include "base/explain.h"
 
-#define CHAIN_MOST 16u
-#define FILE_MOST  (1u << 20)
+#define CHAIN_MAX      16u
+#define FILE_MAX_BYTES (1u << 20)
 
 struct certificate {
-    gnutls_pcert_st chain[CHAIN_MOST];
+    gnutls_pcert_st chain[CHAIN_MAX];
     unsigned chain_len;
-    gnutls_x509_crt_t leaf; /* for matching names */
+    gnutls_x509_crt_t leaf; /* the first certificate of the chain, kept for matching host names */
     gnutls_privkey_t key;
-    time_t expiry; /* the earliest in the chain */
+    time_t expiry; /* the earliest expiry in the chain */
 };
 
 struct gb_certs {
-    unsigned refs; /* the loop's thread only */
+    unsigned refs; /* not atomic: only the loop's thread uses it */
     size_t count;
     struct certificate list[];
 };
 
 /* ---- reading ------------------------------------------------------------------------------- */
 
-/* Owns: out->data is the caller's. */
+/* Reads a whole file of at most FILE_MAX_BYTES. Owns: on success, the caller frees out->data with
+ * gnutls_free. */
 static int read_file(const char *file, gnutls_datum_t *out, struct goblin_error *error)
 {
     int rc = gnutls_load_file(file, out);
@@ -39,18 +40,19 @@ static int read_file(const char *file, gnutls_datum_t *out, struct goblin_error 
                        access(file, R_OK) != 0 ? strerror(errno) : gnutls_strerror(rc));
         return errno == ENOENT ? -ENOENT : -EINVAL;
     }
-    if (out->size > FILE_MOST) {
+    if (out->size > FILE_MAX_BYTES) {
         gnutls_free(out->data);
         return gb_explain_fail(error, -EINVAL, "%s: %s", file, "too large for a certificate");
     }
     return 0;
 }
 
+/* Loads a PEM chain into `certificate`, and sets its leaf and expiry. */
 static int read_chain(struct certificate *certificate, const char *file, struct goblin_error *error)
 {
     gnutls_datum_t text = {NULL, 0};
-    gnutls_x509_crt_t chain[CHAIN_MOST];
-    unsigned count = CHAIN_MOST;
+    gnutls_x509_crt_t chain[CHAIN_MAX];
+    unsigned count = CHAIN_MAX;
     int rc = read_file(file, &text, error);
     if (rc < 0) {
         return rc;
@@ -70,12 +72,14 @@ static int read_chain(struct certificate *certificate, const char *file, struct 
         certificate->chain_len = count;
         certificate->leaf = chain[0];
     }
+    /* Free the parsed certificates, except for the leaf if it was kept. */
     for (unsigned i = rc >= 0 ? 1 : 0; i < count; i++) {
         gnutls_x509_crt_deinit(chain[i]);
     }
     return rc < 0 ? gb_explain_fail(error, -EINVAL, "%s: %s", file, gnutls_strerror(rc)) : 0;
 }
 
+/* Loads a private key, trying PEM and then DER, and wipes the file's contents from memory. */
 static int read_key(struct certificate *certificate, const char *file, struct goblin_error *error)
 {
     gnutls_datum_t text = {NULL, 0};
@@ -96,32 +100,33 @@ static int read_key(struct certificate *certificate, const char *file, struct go
     return rc < 0 ? gb_explain_fail(error, -EINVAL, "%s: %s", file, gnutls_strerror(rc)) : 0;
 }
 
-/* A key that belongs to another certificate would be noticed by clients only. */
+/* Checks that the private key belongs to the leaf certificate, by comparing their key ids. Without
+ * this check, only clients would notice a mismatch. */
 static int check_pair(struct certificate *certificate, const char *file, struct goblin_error *error)
 {
-    unsigned char of_chain[64];
-    unsigned char of_key[64];
-    size_t chain_len = sizeof(of_chain);
-    size_t key_len = sizeof(of_key);
+    unsigned char chain_key_id[64];
+    unsigned char private_key_id[64];
+    size_t chain_len = sizeof(chain_key_id);
+    size_t key_len = sizeof(private_key_id);
     gnutls_pubkey_t key = NULL;
     int rc = gnutls_pubkey_init(&key);
     if (rc >= 0) {
         rc = gnutls_pubkey_import_privkey(key, certificate->key, 0, 0);
     }
     if (rc >= 0) {
-        rc = gnutls_pubkey_get_key_id(key, GNUTLS_KEYID_USE_SHA256, of_key, &key_len);
+        rc = gnutls_pubkey_get_key_id(key, GNUTLS_KEYID_USE_SHA256, private_key_id, &key_len);
     }
     if (key != NULL) {
         gnutls_pubkey_deinit(key);
     }
     if (rc >= 0) {
-        rc = gnutls_x509_crt_get_key_id(certificate->leaf, GNUTLS_KEYID_USE_SHA256, of_chain,
+        rc = gnutls_x509_crt_get_key_id(certificate->leaf, GNUTLS_KEYID_USE_SHA256, chain_key_id,
                                         &chain_len);
     }
     if (rc < 0) {
         return gb_explain_fail(error, -EINVAL, "%s: %s", file, gnutls_strerror(rc));
     }
-    if (chain_len != key_len || memcmp(of_chain, of_key, key_len) != 0) {
+    if (chain_len != key_len || memcmp(chain_key_id, private_key_id, key_len) != 0) {
         return gb_explain_fail(error, -EINVAL, "%s: %s", file,
                                "the key does not match its certificate");
     }
@@ -157,14 +162,14 @@ int gb_certs_load(struct gb_certs **out, const struct gb_certs_files *files, siz
 
 uint64_t gb_certs_expiry_s(const struct gb_certs *certs)
 {
-    time_t first = 0;
+    time_t earliest = 0;
     for (size_t i = 0; certs != NULL && i < certs->count; i++) {
-        first = i == 0 || certs->list[i].expiry < first ? certs->list[i].expiry : first;
+        earliest = i == 0 || certs->list[i].expiry < earliest ? certs->list[i].expiry : earliest;
     }
-    return first > 0 ? (uint64_t)first : 0;
+    return earliest > 0 ? (uint64_t)earliest : 0;
 }
 
-/* ---- life ---------------------------------------------------------------------------------- */
+/* ---- reference counting --------------------------------------------------------------------- */
 
 struct gb_certs *gb_certs_ref(struct gb_certs *certs)
 {
@@ -194,7 +199,8 @@ void gb_certs_unref(struct gb_certs *certs)
 
 /* ---- handshakes ---------------------------------------------------------------------------- */
 
-static struct certificate *choose(struct gb_certs *certs, gnutls_session_t session)
+/* Returns the first certificate that matches the client's server name, or else the default. */
+static struct certificate *find_by_server_name(struct gb_certs *certs, gnutls_session_t session)
 {
     char name[256];
     size_t len = sizeof(name) - 1;
@@ -214,7 +220,7 @@ static struct certificate *choose(struct gb_certs *certs, gnutls_session_t sessi
 void gb_certs_choose(struct gb_certs *certs, gnutls_session_t session, gnutls_pcert_st **chain,
                      unsigned *chain_len, gnutls_privkey_t *key)
 {
-    struct certificate *certificate = choose(certs, session);
+    struct certificate *certificate = find_by_server_name(certs, session);
     *chain = certificate->chain;
     *chain_len = certificate->chain_len;
     *key = certificate->key;

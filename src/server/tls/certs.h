@@ -1,10 +1,11 @@
 /*
- * Certificates, chosen by the name that the client asks for.
+ * A set of server certificates, from which each handshake selects one by the host name that the
+ * client requests (SNI).
  *
- * A set of them is read when the server starts and again at SIGHUP. A connection keeps the set of
- * its handshake until it ends, for GnuTLS only borrows them.
+ * The set is loaded at startup and again on SIGHUP. It is reference-counted: GnuTLS only borrows
+ * the certificates, so a connection keeps the set of its handshake until it closes.
  *
- * Threads: a set belongs to one loop.
+ * Threads: a set belongs to one event loop.
  */
 #ifndef GB_SERVER_CERTS_H
 #define GB_SERVER_CERTS_H
@@ -17,13 +18,14 @@
 
 #include <goblin/error.h>
 
-/* What is spoken, on every port with TLS: 1.2 and 1.3, with keys that are new for each connection
- * and ciphers that authenticate. */
+/* The GnuTLS priority string of every TLS port: TLS 1.2 and 1.3, with ephemeral key exchange
+ * (forward secrecy) and authenticated ciphers only. */
 #define GB_CERTS_PRIORITIES                                                                        \
     "NORMAL:-VERS-ALL:+VERS-TLS1.3:+VERS-TLS1.2:-RSA:-CIPHER-ALL:+AES-256-GCM:+AES-128-GCM:"       \
     "+CHACHA20-POLY1305:%SERVER_PRECEDENCE"
 
-/* A certificate chain in PEM and its key in PEM or DER; in PEM they may be one file. */
+/* The paths of a certificate chain in PEM and of its key in PEM or DER. If both are PEM, they may
+ * be the same file. */
 struct gb_certs_files {
     const char *chain;
     const char *key;
@@ -31,17 +33,23 @@ struct gb_certs_files {
 
 struct gb_certs;
 
-/* The first of the files is for who names no other.
- * Errors: -ENOENT, -EINVAL, explained; -ENOMEM. */
+/*
+ * Loads `count` certificates into a set with one reference. The first is the default, for clients
+ * that request no name or one that no certificate matches.
+ *
+ * Errors: -ENOENT or -EINVAL, with a text in `error`; -ENOMEM.
+ */
 int gb_certs_load(struct gb_certs **out, const struct gb_certs_files *files, size_t count,
                   struct goblin_error *error);
 struct gb_certs *gb_certs_ref(struct gb_certs *certs);
-void gb_certs_unref(struct gb_certs *certs); /* NULL is nothing */
+void gb_certs_unref(struct gb_certs *certs); /* accepts NULL */
 
-/* When the first certificate of any chain expires, in seconds since 1970. 0 for NULL. */
+/* Returns the earliest expiry of any certificate in any chain, in seconds since 1970. Returns 0 for
+ * NULL. */
 uint64_t gb_certs_expiry_s(const struct gb_certs *certs);
 
-/* What a gnutls_certificate_retrieve_function2 answers. */
+/* Selects the chain and key for a handshake, and sets the output arguments of a
+ * gnutls_certificate_retrieve_function2. */
 void gb_certs_choose(struct gb_certs *certs, gnutls_session_t session, gnutls_pcert_st **chain,
                      unsigned *chain_len, gnutls_privkey_t *key);
 

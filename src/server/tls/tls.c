@@ -1,4 +1,10 @@
-/* TLS of connections: see tls.h. */
+/*
+ * TLS contexts and sessions on top of GnuTLS; see tls.h.
+ *
+ * GnuTLS reaches the socket through the callbacks `push` and `pull`. `push` always reports that all
+ * bytes were sent, and buffers those that the socket refused, so GnuTLS never has to repeat a
+ * write.
+ */
 #include "server/tls/tls.h"
 
 #include <errno.h>
@@ -11,8 +17,8 @@
 #include "base/bits.h"
 #include "base/explain.h"
 
-#define RECORD_BYTES 16384u /* of plain text, at most: RFC 8446, 5.1 */
-#define RECORDS_MOST 16u    /* received in one go */
+#define RECORD_BYTES 16384u /* maximum plaintext of a record (RFC 8446, 5.1) */
+#define RECORDS_MAX  16u    /* records that one gb_tls_receive reads at most */
 
 struct gb_tls {
     unsigned refs;
@@ -29,11 +35,13 @@ struct gb_tls_session {
     struct gb_tls *tls;
     gnutls_session_t gnutls;
     int fd;
-    int send_flags; /* MSG_MORE while another record follows at once */
-    bool over;      /* the end, or a fault, stood behind what was received last */
+    int send_flags;   /* MSG_MORE while another record will follow at once, else 0 */
+    bool input_ended; /* the end of the input, or an error, followed the last bytes received */
     size_t unsent_at;
     size_t unsent_len;
-    unsigned char *unsent; /* NULL while the socket takes everything */
+    /* Encrypted bytes that the socket has not accepted: unsent_len of them, from offset unsent_at.
+     * NULL if there are none. */
+    unsigned char *unsent;
 };
 
 /* ---- contexts ------------------------------------------------------------------------------ */
@@ -45,9 +53,10 @@ static int fail_with_gnutls(struct goblin_error *error, const char *what, int rc
 }
 
 /* NOLINTNEXTLINE(readability-function-size): the signature is GnuTLS's */
-static int retrieve(gnutls_session_t gnutls, const gnutls_datum_t *authorities, int authority_count,
-                    const gnutls_pk_algorithm_t *algorithms, int algorithm_count,
-                    gnutls_pcert_st **chain, unsigned *chain_len, gnutls_privkey_t *key)
+static int retrieve_certificate(gnutls_session_t gnutls, const gnutls_datum_t *authorities,
+                                int authority_count, const gnutls_pk_algorithm_t *algorithms,
+                                int algorithm_count, gnutls_pcert_st **chain, unsigned *chain_len,
+                                gnutls_privkey_t *key)
 {
     (void)authorities;
     (void)authority_count;
@@ -58,9 +67,10 @@ static int retrieve(gnutls_session_t gnutls, const gnutls_datum_t *authorities, 
     return 0;
 }
 
-/* Of a client's certificate: that it comes from one of our authorities, is valid now, and is for
- * clients. */
-static int verify(gnutls_session_t gnutls)
+/* Verifies the client's certificate: it must be signed by a configured authority, be valid now, and
+ * be meant for client authentication. Returns 0 to accept the client, or -1. A client without a
+ * certificate is accepted unless one is required. */
+static int verify_client(gnutls_session_t gnutls)
 {
     const struct gb_tls_session *session = gnutls_session_get_ptr(gnutls);
     gnutls_typed_vdata_st purpose = {
@@ -112,7 +122,7 @@ int gb_tls_load(struct gb_tls **out, const struct gb_tls_options *options,
     if (rc < 0) {
         rc = fail_with_gnutls(error, "TLS", rc);
     } else {
-        gnutls_certificate_set_retrieve_function2(tls->credentials, retrieve);
+        gnutls_certificate_set_retrieve_function2(tls->credentials, retrieve_certificate);
         rc = gb_certs_load(&tls->certs, options->certificates, options->certificate_count, error);
     }
     if (rc >= 0) {
@@ -148,7 +158,8 @@ const struct gb_certs *gb_tls_certs(const struct gb_tls *tls)
 
 /* ---- the socket ---------------------------------------------------------------------------- */
 
-/* False: the socket does not take all of it, or is broken (errno). */
+/* Sends the buffered bytes. Returns true if none remain. Otherwise errno is EAGAIN if the socket is
+ * full, or the socket's error. */
 static bool send_unsent(struct gb_tls_session *session)
 {
     errno = EAGAIN;
@@ -170,8 +181,10 @@ static bool send_unsent(struct gb_tls_session *session)
     return true;
 }
 
-/* Keeps what lies behind the first `sent` bytes. */
-static int keep(struct gb_tls_session *session, const giovec_t *iov, int count, size_t sent)
+/* Appends the contents of `iov`, without the first `sent` bytes, to the unsent buffer. Returns 0 or
+ * -ENOMEM. */
+static int buffer_unsent(struct gb_tls_session *session, const giovec_t *iov, int count,
+                         size_t sent)
 {
     size_t more = 0;
     for (int i = 0; i < count; i++) {
@@ -197,7 +210,8 @@ static int keep(struct gb_tls_session *session, const giovec_t *iov, int count, 
     return 0;
 }
 
-/* GnuTLS's way to the socket: takes everything. */
+/* Sends encrypted bytes for GnuTLS, and buffers those that the socket does not accept. Returns
+ * their total length, or -1 if the socket is broken or there is no memory. */
 static ssize_t push(gnutls_transport_ptr_t arg, const giovec_t *iov, int count)
 {
     struct gb_tls_session *session = arg;
@@ -206,6 +220,7 @@ static ssize_t push(gnutls_transport_ptr_t arg, const giovec_t *iov, int count)
         total += iov[i].iov_len;
     }
     ssize_t n = 0;
+    /* To keep the order, write to the socket only if no earlier bytes are waiting. */
     if (session->unsent_len == 0) {
         const struct msghdr message = {.msg_iov = (struct iovec *)(uintptr_t)iov,
                                        .msg_iovlen = (size_t)count};
@@ -215,17 +230,17 @@ static ssize_t push(gnutls_transport_ptr_t arg, const giovec_t *iov, int count)
             return -1;
         }
     }
-    if (keep(session, iov, count, n < 0 ? 0 : (size_t)n) < 0) {
+    if (buffer_unsent(session, iov, count, n < 0 ? 0 : (size_t)n) < 0) {
         gnutls_transport_set_errno(session->gnutls, ENOMEM);
         return -1;
     }
     return (ssize_t)total;
 }
 
-static ssize_t pull(gnutls_transport_ptr_t arg, void *to, size_t room)
+static ssize_t pull(gnutls_transport_ptr_t arg, void *to, size_t capacity)
 {
     struct gb_tls_session *session = arg;
-    ssize_t n = recv(session->fd, to, room, 0);
+    ssize_t n = recv(session->fd, to, capacity, 0);
     if (n < 0) {
         gnutls_transport_set_errno(session->gnutls, errno);
     }
@@ -266,12 +281,13 @@ int gb_tls_open(struct gb_tls_session **out, struct gb_tls *tls, int fd)
     gnutls_transport_set_ptr(session->gnutls, session);
     gnutls_transport_set_vec_push_function(session->gnutls, push);
     gnutls_transport_set_pull_function(session->gnutls, pull);
-    gnutls_handshake_set_timeout(session->gnutls, 0); /* the connection has deadlines */
+    /* No timeout: the connection has its own deadlines. */
+    gnutls_handshake_set_timeout(session->gnutls, 0);
     if (tls->clients != GB_TLS_CLIENTS_ANY) {
         bool required = tls->clients == GB_TLS_CLIENTS_REQUIRED;
         gnutls_certificate_server_set_request(session->gnutls,
                                               required ? GNUTLS_CERT_REQUIRE : GNUTLS_CERT_REQUEST);
-        gnutls_session_set_verify_function(session->gnutls, verify);
+        gnutls_session_set_verify_function(session->gnutls, verify_client);
     }
     *out = session;
     return GOBLIN_OK;
@@ -306,48 +322,53 @@ int gb_tls_shake(struct gb_tls_session *session, const char **why)
         rc == GNUTLS_E_PUSH_ERROR) {
         return -ECONNRESET;
     }
-    if (rc != GNUTLS_E_UNEXPECTED_PACKET) { /* a client that speaks no TLS would print the alert */
+    /* Send no alert to a client that does not speak TLS, because it would print the bytes. */
+    if (rc != GNUTLS_E_UNEXPECTED_PACKET) {
         (void)gnutls_alert_send_appropriate(session->gnutls, rc);
     }
-    char unread[4096]; /* it would turn the close into a reset */
+    char unread[4096]; /* Discard unread input, which would turn the close into a TCP reset. */
     (void)!recv(session->fd, unread, sizeof(unread), MSG_DONTWAIT);
     *why = gnutls_strerror(rc);
     return -EPROTO;
 }
 
-/* One record, or what is left of one. */
-static ssize_t receive_some(struct gb_tls_session *session, unsigned char *to, size_t room)
+/* Reads one record, or the remainder of one. Returns like gb_tls_receive. */
+static ssize_t receive_record(struct gb_tls_session *session, unsigned char *to, size_t capacity)
 {
-    ssize_t n = gnutls_record_recv(session->gnutls, to, room);
+    ssize_t n = gnutls_record_recv(session->gnutls, to, capacity);
     if (n >= 0) {
         return n;
     }
     if (n == GNUTLS_E_PREMATURE_TERMINATION) {
-        return 0; /* many clients just leave; half a command counts for nothing, nor half a value */
+        /* Treat a close without close_notify as a normal end, because many clients close that way.
+         * This is safe: an incomplete command or value has no effect. */
+        return 0;
     }
-    /* Who wants to shake hands again is not listened to. */
-    bool again = n != GNUTLS_E_REHANDSHAKE && gnutls_error_is_fatal((int)n) == 0;
-    errno = again ? EAGAIN : EPROTO;
+    /* A request for renegotiation counts as a fatal error. */
+    bool may_retry = n != GNUTLS_E_REHANDSHAKE && gnutls_error_is_fatal((int)n) == 0;
+    errno = may_retry ? EAGAIN : EPROTO;
     return -1;
 }
 
-ssize_t gb_tls_receive(struct gb_tls_session *session, void *to, size_t room)
+ssize_t gb_tls_receive(struct gb_tls_session *session, void *to, size_t capacity)
 {
     size_t got = 0;
     ssize_t n = 0;
-    for (unsigned i = 0; i < RECORDS_MOST && got < room && !session->over; i++) {
-        n = receive_some(session, (unsigned char *)to + got, room - got);
+    for (unsigned i = 0; i < RECORDS_MAX && got < capacity && !session->input_ended; i++) {
+        n = receive_record(session, (unsigned char *)to + got, capacity - got);
         if (n <= 0) {
             break;
         }
         got += (size_t)n;
-        /* Behind a full record there is mostly another; else the socket will tell. */
+        /* A full record is usually followed by another. After a short one, stop and let the socket
+         * signal more input. */
         if (n < RECORD_BYTES && gnutls_record_check_pending(session->gnutls) == 0) {
             break;
         }
     }
     if (got > 0) {
-        session->over = n == 0 || (n < 0 && errno != EAGAIN);
+        /* Return the bytes first. After an end or an error, the next call returns 0. */
+        session->input_ended = n == 0 || (n < 0 && errno != EAGAIN);
         return (ssize_t)got;
     }
     return n;
@@ -355,54 +376,59 @@ ssize_t gb_tls_receive(struct gb_tls_session *session, void *to, size_t room)
 
 bool gb_tls_has_more(const struct gb_tls_session *session)
 {
-    return session->over || gnutls_record_check_pending(session->gnutls) > 0;
+    return session->input_ended || gnutls_record_check_pending(session->gnutls) > 0;
 }
 
-/* Where gb_tls_send is in what it was given. */
-struct place {
+/* A position in the iovec array of gb_tls_send. */
+struct iov_cursor {
     const struct iovec *iov;
-    size_t left; /* of the iov */
+    size_t left; /* elements that remain, including *iov */
+    /* Bytes of *iov that have been consumed. */
     size_t offset;
 };
 
-/* The next record's text: in place if one piece has all of it, else gathered. */
-static size_t gather(struct place *at, unsigned char *room, size_t most, const void **text)
+/* Takes the plaintext of the next record, up to max_len bytes, and advances the cursor. Returns its
+ * length, which is 0 at the end. *text points into the caller's data if one element holds the whole
+ * record; otherwise the pieces are copied to `buffer`. */
+static size_t next_record(struct iov_cursor *cursor, unsigned char *buffer, size_t max_len,
+                          const void **text)
 {
     size_t len = 0;
-    while (at->left > 0 && len < most) {
-        const unsigned char *from = (const unsigned char *)at->iov->iov_base + at->offset;
-        size_t n = (size_t)gb_min(at->iov->iov_len - at->offset, most - len);
-        at->offset += n;
-        if (at->offset == at->iov->iov_len) {
-            at->iov++;
-            at->left--;
-            at->offset = 0;
+    while (cursor->left > 0 && len < max_len) {
+        const unsigned char *from = (const unsigned char *)cursor->iov->iov_base + cursor->offset;
+        size_t n = (size_t)gb_min(cursor->iov->iov_len - cursor->offset, max_len - len);
+        cursor->offset += n;
+        if (cursor->offset == cursor->iov->iov_len) {
+            cursor->iov++;
+            cursor->left--;
+            cursor->offset = 0;
         }
-        if (len == 0 && (n == most || at->left == 0)) {
+        if (len == 0 && (n == max_len || cursor->left == 0)) {
             *text = from;
             return n;
         }
-        memcpy(room + len, from, n);
+        memcpy(buffer + len, from, n);
         len += n;
     }
-    *text = room;
+    *text = buffer;
     return len;
 }
 
 ssize_t gb_tls_send(struct gb_tls_session *session, const struct iovec *iov, size_t count)
 {
-    unsigned char room[RECORD_BYTES];
-    struct place at = {.iov = iov, .left = count};
+    unsigned char buffer[RECORD_BYTES];
+    struct iov_cursor cursor = {.iov = iov, .left = count};
     /* With TLS 1.2, GnuTLS 3.7 does not enforce a client's max_fragment_length itself. */
-    size_t most = (size_t)gb_min(RECORD_BYTES, gnutls_record_get_max_size(session->gnutls));
+    size_t max_len = (size_t)gb_min(RECORD_BYTES, gnutls_record_get_max_size(session->gnutls));
     size_t taken = 0;
+    /* Encrypt one record at a time, as long as the socket has accepted all earlier ones. */
     while (send_unsent(session)) {
         const void *text = NULL;
-        size_t len = gather(&at, room, most, &text);
+        size_t len = next_record(&cursor, buffer, max_len, &text);
         if (len == 0) {
             return (ssize_t)taken;
         }
-        session->send_flags = at.left > 0 && at.iov->iov_len > 0 ? MSG_MORE : 0;
+        session->send_flags = cursor.left > 0 && cursor.iov->iov_len > 0 ? MSG_MORE : 0;
         ssize_t n = gnutls_record_send(session->gnutls, text, len);
         session->send_flags = 0;
         if (n < 0) {
@@ -411,7 +437,7 @@ ssize_t gb_tls_send(struct gb_tls_session *session, const struct iovec *iov, siz
         }
         taken += (size_t)n;
         if ((size_t)n < len) {
-            return (ssize_t)taken; /* a client that takes shorter records only */
+            return (ssize_t)taken; /* the client accepts only shorter records */
         }
     }
     return taken > 0 ? (ssize_t)taken : -1;

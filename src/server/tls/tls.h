@@ -1,14 +1,16 @@
 /*
- * TLS between a connection (conn.h) and its socket, by GnuTLS.
+ * The server's TLS layer, between a connection (conn.h) and its non-blocking socket. It uses
+ * GnuTLS.
  *
- * A context has what sessions begin with: certificates, and the authorities from which clients must
- * have theirs. A session keeps the context of its handshake.
+ * A *context* (struct gb_tls) holds the configuration for new sessions: the server's certificates,
+ * and the authorities that must have signed client certificates. A *session* is the TLS state of
+ * one connection. It holds a reference to the context that it was opened with.
  *
- * A session never waits. What it takes to be sent is encrypted at once; what the socket does not
- * take of that, at most a record, stays with the session until it does, and nothing more is taken
- * meanwhile. So what was taken is never to be given again.
+ * A session never blocks. It encrypts the bytes that it accepts at once. If the socket does not
+ * take a whole record, the session buffers the remainder, and accepts no more bytes until that is
+ * sent. The caller therefore never passes accepted bytes again.
  *
- * Units: bytes. Threads: a context belongs to one loop, and its sessions to the same.
+ * Units: bytes. Threads: a context and its sessions belong to one event loop.
  */
 #ifndef GB_SERVER_TLS_H
 #define GB_SERVER_TLS_H
@@ -20,28 +22,30 @@
 
 #include "server/tls/certs.h"
 
-/* What a session costs, GnuTLS's part included; for the network budget. Measured: 11 KiB at rest,
- * some more during the handshake. */
+/* The memory that a session is charged in the network budget, including that of GnuTLS. Measured:
+ * 11 KiB when idle, and somewhat more during the handshake. */
 #define GB_TLS_SESSION_BYTES 20480u
 
-/* The secret from which GnuTLS derives its rotating keys for session tickets. */
+/* The length of the secret from which GnuTLS derives its rotating keys for session tickets. */
 #define GB_TLS_TICKET_KEY_BYTES 64u
 
+/* The policy for client certificates. */
 enum gb_tls_clients {
-    GB_TLS_CLIENTS_ANY,      /* are asked for no certificate */
-    GB_TLS_CLIENTS_ASKED,    /* may have none, but no bad one */
-    GB_TLS_CLIENTS_REQUIRED, /* must have one */
+    GB_TLS_CLIENTS_ANY,      /* no certificate is requested */
+    GB_TLS_CLIENTS_ASKED,    /* a client may present none, but not an invalid one */
+    GB_TLS_CLIENTS_REQUIRED, /* a client must present a valid one */
 };
 
 struct gb_tls_options {
-    const struct gb_certs_files *certificates; /* the first is for who names no other */
-    size_t certificate_count;                  /* 0: there is no TLS */
+    const struct gb_certs_files *certificates; /* the first is the default */
+    size_t certificate_count;                  /* 0: TLS is off */
     enum gb_tls_clients clients;
-    const char *ca_file; /* authorities for clients' certificates, PEM */
-    const char *alpn;    /* the protocol offered by ALPN, static; NULL: none */
-    bool alpn_optional;  /* a client that offers only others is served too */
-    bool newest_only;    /* TLS 1.3; else 1.2 too */
-    /* GB_TLS_TICKET_KEY_BYTES that outlive the context; NULL: sessions cannot be resumed. */
+    const char *ca_file; /* PEM file of the authorities for client certificates */
+    const char *alpn;    /* the protocol offered by ALPN, a static string; NULL: none */
+    bool alpn_optional;  /* also serve a client that offers only other protocols */
+    bool newest_only;    /* refuse TLS 1.2 */
+    /* A secret of GB_TLS_TICKET_KEY_BYTES, which must outlive the context; NULL: sessions cannot be
+     * resumed. */
     const unsigned char *ticket_key;
 };
 
@@ -50,37 +54,50 @@ struct gb_tls_session;
 
 /* ---- contexts ------------------------------------------------------------------------------ */
 
-/* Owns: options are borrowed for the call. Errors: those of the files, explained; -ENOMEM. */
+/*
+ * Creates a context with one reference, from the files that the options name.
+ *
+ * Owns: `options` is borrowed only during the call. Errors: -ENOMEM, or an error in one of the
+ * files, with a text in `error`.
+ */
 int gb_tls_load(struct gb_tls **out, const struct gb_tls_options *options,
                 struct goblin_error *error);
-void gb_tls_unref(struct gb_tls *tls);                         /* NULL is nothing */
-const struct gb_certs *gb_tls_certs(const struct gb_tls *tls); /* NULL for NULL */
+void gb_tls_unref(struct gb_tls *tls);                         /* accepts NULL */
+const struct gb_certs *gb_tls_certs(const struct gb_tls *tls); /* returns NULL for NULL */
 
 /* ---- sessions ------------------------------------------------------------------------------ */
 
-/* Over a connected, non-blocking socket, which must outlive the session. Errors: -ENOMEM. */
+/* Creates a session on a connected, non-blocking socket, which must outlive the session. Errors:
+ * -ENOMEM. */
 int gb_tls_open(struct gb_tls_session **out, struct gb_tls *tls, int fd);
-/* Sends nothing. NULL is nothing. */
+/* Frees a session without sending anything. Accepts NULL. */
 void gb_tls_close(struct gb_tls_session *session);
 
-/* A step of the handshake. GOBLIN_OK: it is done; -EAGAIN: call again when the socket has more, or
- * takes more if gb_tls_is_unsent; -ECONNRESET: the client has left; -EPROTO: the two do not come
- * together, *why says it (static), and the client was told. */
+/* Advances the handshake. Returns:
+ * - GOBLIN_OK: the handshake is complete.
+ * - -EAGAIN: call again when the socket is readable, or writable if gb_tls_has_unsent.
+ * - -ECONNRESET: the client has disconnected.
+ * - -EPROTO: the negotiation failed, and *why is a static text with the reason. A client that
+ *   speaks TLS has been sent an alert. */
 int gb_tls_shake(struct gb_tls_session *session, const char **why);
 
-/* As recv: how many bytes came; 0: the end; -1 and errno, EAGAIN if none are there. */
-ssize_t gb_tls_receive(struct gb_tls_session *session, void *to, size_t room);
-/* Whether gb_tls_receive has something to say without the socket. */
+/* Reads decrypted bytes, like recv. Returns their number, 0 at the end of the input, or -1 with
+ * errno set, to EAGAIN if no bytes are available. */
+ssize_t gb_tls_receive(struct gb_tls_session *session, void *to, size_t capacity);
+/* Returns whether gb_tls_receive has buffered bytes or the end of the input to report. The socket
+ * does not signal these. */
 bool gb_tls_has_more(const struct gb_tls_session *session);
 
-/* As writev on a socket: how many bytes were taken; -1 and errno, EAGAIN if none were. */
+/* Encrypts and sends bytes, like writev on a socket. Returns the number accepted, or -1 with errno
+ * set, to EAGAIN if none could be accepted. */
 ssize_t gb_tls_send(struct gb_tls_session *session, const struct iovec *iov, size_t count);
-/* Whether the socket has not taken all that was: gb_tls_send goes on with it, also with count 0. */
+/* Returns whether encrypted bytes are still waiting for the socket. gb_tls_send sends them, even
+ * with a count of 0. */
 bool gb_tls_is_unsent(const struct gb_tls_session *session);
-/* Memory that this takes, besides GB_TLS_SESSION_BYTES. */
+/* Returns the size of the buffer for those bytes, which is not part of GB_TLS_SESSION_BYTES. */
 size_t gb_tls_unsent_bytes(const struct gb_tls_session *session);
 
-/* Says goodbye, if the socket takes it at once. */
+/* Sends the close_notify alert, if the socket accepts it at once. */
 void gb_tls_finish(struct gb_tls_session *session);
 
 #endif
