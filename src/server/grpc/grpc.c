@@ -1,4 +1,8 @@
-/* gRPC as the server sees it: the state of each loop, and the files that it reads. */
+/*
+ * The struct gb_protocol of gRPC, through which the server starts, reloads, drains and stops the
+ * protocol on each event loop and hands it accepted sockets. Each loop loads its own copy of the
+ * tokens and certificates.
+ */
 #include "server/grpc/grpc.h"
 
 #include <errno.h>
@@ -7,6 +11,8 @@
 #include "base/explain.h"
 #include "server/grpc/grpc_session.h"
 
+/* Creates the TLS context, which offers HTTP/2 by ALPN. Sets *out to NULL if no certificate is
+ * configured. */
 static int load_tls(struct gb_tls **out, const struct gb_grpc_options *options,
                     struct goblin_error *error)
 {
@@ -32,10 +38,10 @@ int gb_grpc_check(const struct gb_grpc_options *options, struct goblin_error *er
 static void stop(struct gb_loop *loop, void *state)
 {
     (void)loop;
-    struct gb_grpc_loop *home = state;
-    gb_tokens_free(home->tokens);
-    gb_tls_unref(home->tls);
-    free(home);
+    struct gb_grpc_loop *loop_state = state;
+    gb_tokens_free(loop_state->tokens);
+    gb_tls_unref(loop_state->tls);
+    free(loop_state);
 }
 
 static int start(struct gb_loop *loop, const void *options, void **state,
@@ -44,29 +50,29 @@ static int start(struct gb_loop *loop, const void *options, void **state,
     if (!gb_backend_is_replicated(loop->backend)) {
         return gb_explain_fail(error, -EINVAL, "grpc: only a node of a cluster serves gRPC");
     }
-    struct gb_grpc_loop *home = calloc(1, sizeof(*home));
-    if (home == NULL) {
+    struct gb_grpc_loop *loop_state = calloc(1, sizeof(*loop_state));
+    if (loop_state == NULL) {
         return gb_explain_fail(error, -ENOMEM, "grpc: %s", goblin_strerror(-ENOMEM));
     }
-    *home = (struct gb_grpc_loop){.loop = loop, .options = options};
-    int rc = gb_tokens_load(&home->tokens, home->options->tokens_file, error);
+    *loop_state = (struct gb_grpc_loop){.loop = loop, .options = options};
+    int rc = gb_tokens_load(&loop_state->tokens, loop_state->options->tokens_file, error);
     if (rc >= 0) {
-        rc = load_tls(&home->tls, home->options, error);
+        rc = load_tls(&loop_state->tls, loop_state->options, error);
     }
     if (rc < 0) {
-        stop(loop, home);
+        stop(loop, loop_state);
         return rc;
     }
-    *state = home;
+    *state = loop_state;
     return GOBLIN_OK;
 }
 
 static void accept_socket(struct gb_loop *loop, void *state, const struct gb_listener *listener,
                           int fd)
 {
-    const struct gb_grpc_loop *home = state;
-    int rc =
-        gb_conn_open(loop, listener, fd, &gb_grpc_session_ops, listener->tls ? home->tls : NULL);
+    const struct gb_grpc_loop *loop_state = state;
+    int rc = gb_conn_open(loop, listener, fd, &gb_grpc_session_ops,
+                          listener->tls ? loop_state->tls : NULL);
     if (rc < 0) {
         const char *why = goblin_strerror(rc);
         const struct gb_log_field fields[] = {GB_LOG_TEXT("error", why)};
@@ -91,32 +97,37 @@ static void drain(struct gb_loop *loop, void *state)
     for_each_session(loop, gb_grpc_session_drain);
 }
 
-static void log_kept(struct gb_loop *loop, const char *event, const struct goblin_error *error)
+/* Logs that a reload failed, and that the previous tokens or certificates stay in use. */
+static void log_reload_failure(struct gb_loop *loop, const char *event,
+                               const struct goblin_error *error)
 {
     const struct gb_log_field fields[] = {GB_LOG_TEXT("error", error->text)};
     gb_log_event(loop->log, GOBLIN_LOG_ERROR, event, fields, 1);
 }
 
+/* Loads the tokens and the certificates again, on SIGHUP. Each keeps its previous state if its
+ * files cannot be loaded. */
 static void reload(struct gb_loop *loop, void *state)
 {
-    struct gb_grpc_loop *home = state;
+    struct gb_grpc_loop *loop_state = state;
     struct gb_tokens *tokens = NULL;
     struct gb_tls *tls = NULL;
     struct goblin_error error = {{0}};
-    if (gb_tokens_load(&tokens, home->options->tokens_file, &error) < 0) {
-        log_kept(loop, "tokens kept as they were", &error);
+    if (gb_tokens_load(&tokens, loop_state->options->tokens_file, &error) < 0) {
+        log_reload_failure(loop, "tokens kept as they were", &error);
     } else {
-        if (tokens != NULL && gb_tokens_revoke_any(home->tokens, tokens)) {
+        /* Open calls may have been authorized by a token that is now revoked. */
+        if (tokens != NULL && gb_tokens_revoke_any(loop_state->tokens, tokens)) {
             for_each_session(loop, gb_grpc_session_revoke);
         }
-        gb_tokens_free(home->tokens);
-        home->tokens = tokens;
+        gb_tokens_free(loop_state->tokens);
+        loop_state->tokens = tokens;
     }
-    if (load_tls(&tls, home->options, &error) < 0) {
-        log_kept(loop, "certificates kept as they were", &error);
+    if (load_tls(&tls, loop_state->options, &error) < 0) {
+        log_reload_failure(loop, "certificates kept as they were", &error);
     } else {
-        gb_tls_unref(home->tls);
-        home->tls = tls;
+        gb_tls_unref(loop_state->tls);
+        loop_state->tls = tls;
     }
 }
 

@@ -1,6 +1,7 @@
 /*
- * gRPC on the server: the replicated key-value service, server reflection and health checks, over
- * nghttp2. docs/grpc.md says what a client sees. It needs a replicated backend.
+ * The server's gRPC protocol: the replicated key-value service, server reflection and health
+ * checks, on top of nghttp2. It requires a replicated backend. docs/grpc.md describes the services
+ * for clients, and grpc_call.h lists the files of this folder.
  */
 #ifndef GB_SERVER_GRPC_H
 #define GB_SERVER_GRPC_H
@@ -10,16 +11,18 @@
 #include "server/loop/protocol.h"
 #include "server/tls/tls.h"
 
-/* What gb_server_listen.options of this protocol points to. Files are read again at SIGHUP. */
+/* The options of this protocol, to which gb_server_listen.options points. The files are read again
+ * on SIGHUP. */
 struct gb_grpc_options {
     const char *tokens_file; /* see util/tokens.h; NULL: every call is allowed */
-    /* For listeners with TLS. `clients` and `ca_file` make it mutual; `alpn` is ignored. */
+    /* For listeners with TLS. `clients` and `ca_file` enable mutual TLS; `alpn` is ignored. */
     struct gb_tls_options tls;
 };
 
 extern const struct gb_protocol gb_grpc_protocol;
 
-/* Reads every file that the options name, as a start would. */
+/* Checks the options by loading every file that they name, as a server's start would. Returns a
+ * negative error, with a text in `error`, if one cannot be loaded. */
 int gb_grpc_check(const struct gb_grpc_options *options, struct goblin_error *error);
 
 #endif

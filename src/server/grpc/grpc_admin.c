@@ -1,4 +1,7 @@
-/* Calls about the node itself: AppNetAdmin and grpc.health.v1. */
+/*
+ * The calls that concern the node itself: AppNetAdmin (replication progress and snapshots) and the
+ * standard health service, grpc.health.v1.
+ */
 #include <errno.h>
 
 #include "generated/goblin_admin.pb-c.h"
@@ -14,7 +17,10 @@ static void read_status(const struct gb_grpc_call *call, struct gb_kv_status *st
 
 /* ---- AppNetAdmin --------------------------------------------------------------------------- */
 
-static void member_offsets(struct gb_grpc_call *call, const void *arg, struct gb_rpc_arena *arena)
+/* Handles GetMemberOffsets. The leader reports its commit index and the match index of every other
+ * member. Any other node responds with code 301 and the leader's id. */
+static void get_member_offsets(struct gb_grpc_call *call, const void *arg,
+                               struct gb_rpc_arena *arena)
 {
     (void)arg;
     (void)arena;
@@ -27,15 +33,15 @@ static void member_offsets(struct gb_grpc_call *call, const void *arg, struct gb
     char texts[GB_KV_MEMBERS_MAX][GB_GRPC_MEMBER_TEXT];
     char leader[GB_GRPC_ID_TEXT];
     read_status(call, &status);
-    bool leads = status.role == GB_KV_LEADER && status.leader == status.id;
-    header.code = leads ? 200 : 301;
-    if (!leads) {
+    bool is_leader = status.role == GB_KV_LEADER && status.leader == status.id;
+    header.code = is_leader ? 200 : 301;
+    if (!is_leader) {
         header.message = gb_rpc_text("this node is not the leader");
         header.reserved = gb_grpc_id_text(leader, status.leader);
     }
     message.header = &header;
     message.followers = followers;
-    for (unsigned i = 0; leads && i < status.members.count; i++) {
+    for (unsigned i = 0; is_leader && i < status.members.count; i++) {
         gringofts__app__protos__server_offset_info__init(&servers[i]);
         servers[i].server = gb_grpc_member_text(texts[i], &status.members.list[i]);
         if (status.members.list[i].id == status.id) {
@@ -49,7 +55,8 @@ static void member_offsets(struct gb_grpc_call *call, const void *arg, struct gb
     gb_grpc_reply(call, &message.base);
 }
 
-static void applied_index(struct gb_grpc_call *call, const void *arg, struct gb_rpc_arena *arena)
+static void get_applied_index(struct gb_grpc_call *call, const void *arg,
+                              struct gb_rpc_arena *arena)
 {
     (void)arg;
     (void)arena;
@@ -65,8 +72,9 @@ static void applied_index(struct gb_grpc_call *call, const void *arg, struct gb_
     gb_grpc_reply(call, &message.base);
 }
 
-/* TruncatePrefix.Response has the same fields and values. */
-static void reply_floor(struct gb_grpc_call *call, int result, const char *text)
+/* Responds to CreateSnapshot, or to TruncatePrefix, whose response has the same fields and values.
+ * `text` explains an error; NULL selects the standard text for `result`. */
+static void reply_snapshot(struct gb_grpc_call *call, int result, const char *text)
 {
     Gringofts__App__Protos__CreateSnapshot__Response message =
         GRINGOFTS__APP__PROTOS__CREATE_SNAPSHOT__RESPONSE__INIT;
@@ -81,10 +89,10 @@ static void reply_floor(struct gb_grpc_call *call, int result, const char *text)
     gb_grpc_reply(call, &message.base);
 }
 
-static void floor_raised(struct gb_admin *admin, int result, const char *why)
+static void on_snapshot_done(struct gb_admin *admin, int result, const char *why)
 {
     struct gb_grpc_call *call = admin->arg;
-    reply_floor(call, result, why);
+    reply_snapshot(call, result, why);
     gb_grpc_release(call);
 }
 
@@ -93,22 +101,24 @@ static void create_snapshot(struct gb_grpc_call *call, const void *arg, struct g
     (void)arg;
     (void)arena;
     call->admin =
-        (struct gb_admin){.request.kind = GB_KV_ADMIN_FLOOR, .done = floor_raised, .arg = call};
+        (struct gb_admin){.request.kind = GB_KV_ADMIN_FLOOR, .done = on_snapshot_done, .arg = call};
     int rc = gb_grpc_backend(call)->admin(call->loop, &call->admin);
     if (rc == GB_PENDING) {
         gb_grpc_hold(call);
     } else {
-        reply_floor(call, rc, NULL);
+        reply_snapshot(call, rc, NULL);
     }
 }
 
+/* Handles TruncatePrefix as a snapshot, after which the journal may drop all applied entries. Fails
+ * if the request would drop entries that this node has not applied. */
 static void truncate_prefix(struct gb_grpc_call *call, const void *arg, struct gb_rpc_arena *arena)
 {
     const Gringofts__App__Protos__TruncatePrefix__Request *message = arg;
     struct gb_kv_status status;
     read_status(call, &status);
     if (message->firstindexkept > status.applied_index + 1) {
-        reply_floor(call, -EINVAL, "firstIndexKept is beyond what this node has applied");
+        reply_snapshot(call, -EINVAL, "firstIndexKept is beyond what this node has applied");
     } else {
         create_snapshot(call, NULL, arena);
     }
@@ -116,12 +126,14 @@ static void truncate_prefix(struct gb_grpc_call *call, const void *arg, struct g
 
 /* ---- health -------------------------------------------------------------------------------- */
 
-static bool is_known(const Grpc__Health__V1__HealthCheckRequest *message)
+/* Returns whether the request names a service of this server. An empty name means the whole
+ * server. */
+static bool is_known_service(const Grpc__Health__V1__HealthCheckRequest *message)
 {
     return message->service.len == 0 || gb_grpc_is_service(gb_rpc_slice(message->service));
 }
 
-/* Sends the status if it differs from the last one sent, which is call->tag. */
+/* Sends the serving status, unless it equals the last one sent, which call->tag holds. */
 static void send_health(struct gb_grpc_call *call, bool known)
 {
     struct gb_kv_status status;
@@ -142,7 +154,7 @@ static void send_health(struct gb_grpc_call *call, bool known)
 static void check_health(struct gb_grpc_call *call, const void *arg, struct gb_rpc_arena *arena)
 {
     (void)arena;
-    if (is_known(arg)) {
+    if (is_known_service(arg)) {
         send_health(call, true);
         gb_grpc_finish(call, GB_RPC_OK, NULL);
     } else {
@@ -156,11 +168,14 @@ static void poll_health(struct gb_grpc_call *call)
     gb_grpc_tick_in(call, HEALTH_POLL_MS);
 }
 
+/* Handles Health.Watch: polls the node's status and sends each change. For an unknown service it
+ * sends one response and leaves the stream open. */
 static void watch_health(struct gb_grpc_call *call, const void *arg, struct gb_rpc_arena *arena)
 {
     (void)arena;
+    /* Set even if no tick follows, so that gb_grpc_call_is_endless is true. */
     call->on_tick = poll_health;
-    if (is_known(arg)) {
+    if (is_known_service(arg)) {
         poll_health(call);
     } else {
         send_health(call, false);
@@ -169,9 +184,9 @@ static void watch_health(struct gb_grpc_call *call, const void *arg, struct gb_r
 
 const struct gb_grpc_method gb_grpc_admin_methods[] = {
     {"/gringofts.app.protos.AppNetAdmin/GetMemberOffsets", GB_ROLE_READ, GB_METRICS_OP_other,
-     &gringofts__app__protos__get_member_offsets__request__descriptor, member_offsets, false},
+     &gringofts__app__protos__get_member_offsets__request__descriptor, get_member_offsets, false},
     {"/gringofts.app.protos.AppNetAdmin/GetAppliedIndex", GB_ROLE_READ, GB_METRICS_OP_other,
-     &gringofts__app__protos__get_applied_index__request__descriptor, applied_index, false},
+     &gringofts__app__protos__get_applied_index__request__descriptor, get_applied_index, false},
     {"/gringofts.app.protos.AppNetAdmin/CreateSnapshot", GB_ROLE_ADMIN, GB_METRICS_OP_other,
      &gringofts__app__protos__create_snapshot__request__descriptor, create_snapshot, false},
     {"/gringofts.app.protos.AppNetAdmin/TruncatePrefix", GB_ROLE_ADMIN, GB_METRICS_OP_other,

@@ -1,4 +1,11 @@
-/* The life of a gRPC call: its buffers, responses and deadlines. */
+/*
+ * The lifetime, timeouts and responses of a gRPC call; see grpc_call.h.
+ *
+ * Responses are encoded into a queue of buffers, from which nghttp2 pulls bytes (read_output) as
+ * flow control allows. The status follows in the trailers once the call is finished and the queue
+ * is empty. One timer serves the call's three times: the client's deadline, the stall timeout and
+ * the service's next tick.
+ */
 #include <stdlib.h>
 
 #include "base/bits.h"
@@ -7,11 +14,13 @@
 
 /* With no output queued, a response up to this size is accepted even if the budget is used up. */
 #define SHORT_BYTES   256u
-#define BACKLOG_BYTES (8 * GB_MIB) /* of responses that the client has not taken */
+#define BACKLOG_BYTES (8 * GB_MIB) /* limit on a call's queued responses */
 
 /* ---- buffers ------------------------------------------------------------------------------- */
 
-static struct gb_grpc_buffer *allocate(struct gb_loop *loop, size_t size)
+/* Allocates a buffer whose bytes the caller has already taken from the budget. On failure, gives
+ * them back and returns NULL. */
+static struct gb_grpc_buffer *allocate_buffer(struct gb_loop *loop, size_t size)
 {
     struct gb_grpc_buffer *buffer = malloc(sizeof(*buffer) + size);
     if (buffer == NULL) {
@@ -25,11 +34,11 @@ static struct gb_grpc_buffer *allocate(struct gb_loop *loop, size_t size)
 struct gb_grpc_buffer *gb_grpc_buffer_create(struct gb_loop *loop, size_t size)
 {
     size_t bytes = sizeof(struct gb_grpc_buffer) + size;
-    /* Long messages leave the last quarter of the budget to short ones. */
+    /* Reserve the last quarter of the budget for short messages. */
     if (size > 4 * GB_KIB && !gb_limits_may_read(loop->limits, bytes)) {
         return NULL;
     }
-    return gb_limits_take(loop->limits, bytes) ? allocate(loop, size) : NULL;
+    return gb_limits_take(loop->limits, bytes) ? allocate_buffer(loop, size) : NULL;
 }
 
 void gb_grpc_buffer_destroy(struct gb_loop *loop, struct gb_grpc_buffer *buffer)
@@ -51,7 +60,9 @@ static void drop_first_output(struct gb_grpc_call *call)
 
 /* ---- deadlines ----------------------------------------------------------------------------- */
 
-static void arm(struct gb_grpc_call *call)
+/* Sets the timer to the earliest of the stall timeout, the tick and the deadline. For a finished
+ * call only the stall timeout counts. */
+static void arm_timer(struct gb_grpc_call *call)
 {
     int64_t at_ms = call->stall_ms;
     if (!call->finished) {
@@ -69,7 +80,7 @@ void gb_grpc_call_expect(struct gb_grpc_call *call, int64_t within_ms)
 {
     call->stall_ms = within_ms > 0 ? call->loop->now_ms + within_ms : INT64_MAX;
     call->moved_bytes = 0;
-    arm(call);
+    arm_timer(call);
 }
 
 void gb_grpc_call_progress(struct gb_grpc_call *call, size_t bytes, int64_t within_ms)
@@ -83,10 +94,11 @@ void gb_grpc_call_progress(struct gb_grpc_call *call, size_t bytes, int64_t with
 void gb_grpc_tick_in(struct gb_grpc_call *call, int64_t delay_ms)
 {
     call->tick_ms = call->loop->now_ms + delay_ms;
-    arm(call);
+    arm_timer(call);
 }
 
-static void reset(struct gb_grpc_call *call, uint32_t code)
+/* Aborts the call's stream with RST_STREAM. If that fails, ends the whole connection. */
+static void reset_stream(struct gb_grpc_call *call, uint32_t code)
 {
     call->finished = true;
     call->stall_ms = INT64_MAX;
@@ -102,14 +114,18 @@ bool gb_grpc_call_is_endless(const struct gb_grpc_call *call)
     return call->on_tick != NULL || (call->method != NULL && call->method->streams);
 }
 
-static void timer_fired(struct gb_deadline *timer)
+/* Handles the first of these that is due: the stall timeout, the deadline, the tick. A stall means
+ * that the client is not reading, that the request is still waiting for the budget, or that the
+ * client is not sending. */
+static void on_timer(struct gb_deadline *timer)
 {
     struct gb_grpc_call *call = GB_GRPC_CALL_OF(timer, timer);
     int64_t now_ms = call->loop->now_ms;
     if (now_ms >= call->stall_ms && (call->finished || call->output != NULL)) {
-        /* Trailers cannot follow half a message. REFUSED_STREAM is the only code that clients
-         * report as UNAVAILABLE, but it lets them repeat the call, so a write must not get it. */
-        reset(call, gb_grpc_call_is_endless(call) ? NGHTTP2_REFUSED_STREAM : NGHTTP2_CANCEL);
+        /* The client is not reading. Trailers cannot follow a partly sent message, so reset the
+         * stream. REFUSED_STREAM is the only code that clients report as UNAVAILABLE, but it also
+         * allows them to repeat the call, so it must not be used for a call that may write. */
+        reset_stream(call, gb_grpc_call_is_endless(call) ? NGHTTP2_REFUSED_STREAM : NGHTTP2_CANCEL);
     } else if (now_ms >= call->stall_ms && call->waiting) {
         gb_grpc_finish_no_memory(call);
     } else if (now_ms >= call->stall_ms) {
@@ -120,10 +136,10 @@ static void timer_fired(struct gb_deadline *timer)
         call->tick_ms = INT64_MAX;
         call->on_tick(call);
     }
-    arm(call);
+    arm_timer(call);
 }
 
-/* ---- life ---------------------------------------------------------------------------------- */
+/* ---- lifetime ------------------------------------------------------------------------------- */
 
 struct gb_grpc_call *gb_grpc_call_create(struct gb_grpc_session *session, int32_t stream_id)
 {
@@ -142,9 +158,9 @@ struct gb_grpc_call *gb_grpc_call_create(struct gb_grpc_session *session, int32_
         .deadline_ms = INT64_MAX,
         .next = session->calls,
         .stream_id = stream_id,
-        .holds = 1, /* the stream's */
+        .holds = 1, /* released by gb_grpc_call_close */
         .begun_ns = gb_clock_ns(),
-        .timer.fire = timer_fired,
+        .timer.fire = on_timer,
         .tick_ms = INT64_MAX,
     };
     if (call->next != NULL) {
@@ -181,7 +197,7 @@ void gb_grpc_call_close(struct gb_grpc_call *call)
 {
     call->closed = true;
     call->finished = true;
-    arm(call);
+    arm_timer(call);
     gb_grpc_input_drop(call);
     while (call->output != NULL) {
         drop_first_output(call);
@@ -199,7 +215,7 @@ void gb_grpc_call_close(struct gb_grpc_call *call)
 
 /* ---- responses ----------------------------------------------------------------------------- */
 
-/* Of two static texts. */
+/* Returns a header field that refers to two static strings without copying them. */
 static nghttp2_nv field(const char *name, const char *value)
 {
     return (nghttp2_nv){(uint8_t *)(uintptr_t)name, (uint8_t *)(uintptr_t)value, strlen(name),
@@ -214,6 +230,7 @@ static const char *status_number(const struct gb_grpc_call *call)
     return numbers[call->status];
 }
 
+/* Fills in grpc-status and, if there is a text, grpc-message. Returns the number of fields. */
 static size_t status_fields(const struct gb_grpc_call *call, nghttp2_nv fields[2])
 {
     fields[0] = field("grpc-status", status_number(call));
@@ -225,15 +242,16 @@ static size_t status_fields(const struct gb_grpc_call *call, nghttp2_nv fields[2
 }
 
 /* NOLINTNEXTLINE(readability-function-size): the signature is nghttp2's */
-static ssize_t read_output(nghttp2_session *h2, int32_t stream_id, uint8_t *to, size_t room,
+static ssize_t read_output(nghttp2_session *h2, int32_t stream_id, uint8_t *to, size_t capacity,
                            uint32_t *flags, nghttp2_data_source *source, void *arg)
 {
     (void)arg;
+    /* nghttp2 calls this for the payload of each DATA frame. Copy as many queued bytes as fit. */
     struct gb_grpc_call *call = source->ptr;
     size_t filled = 0;
-    while (call->output != NULL && filled < room) {
+    while (call->output != NULL && filled < capacity) {
         struct gb_grpc_buffer *buffer = call->output;
-        size_t len = gb_min(room - filled, buffer->size - buffer->len);
+        size_t len = gb_min(capacity - filled, buffer->size - buffer->len);
         memcpy(to + filled, buffer->bytes + buffer->len, len);
         filled += len;
         buffer->len += len;
@@ -246,10 +264,13 @@ static ssize_t read_output(nghttp2_session *h2, int32_t stream_id, uint8_t *to, 
         gb_grpc_call_progress(call, filled, limits->stall_ms);
         return (ssize_t)filled;
     }
+    /* The queue is empty, but more responses may follow. Only a partly received request needs a
+     * timeout now. A deferred stream is resumed by submit_output. */
     if (!call->finished) {
         gb_grpc_call_expect(call, call->prefix_len > 0 ? limits->request_ms : 0);
         return filled > 0 ? (ssize_t)filled : NGHTTP2_ERR_DEFERRED;
     }
+    /* All responses are sent: end the data, and let the trailers end the stream. */
     nghttp2_nv fields[2];
     *flags |= NGHTTP2_DATA_FLAG_EOF | NGHTTP2_DATA_FLAG_NO_END_STREAM;
     return nghttp2_submit_trailer(h2, stream_id, fields, status_fields(call, fields)) == 0
@@ -257,23 +278,27 @@ static ssize_t read_output(nghttp2_session *h2, int32_t stream_id, uint8_t *to, 
                : NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
 }
 
-/* Submits the response headers, or has nghttp2 ask for output again. */
-static void wake(struct gb_grpc_call *call)
+/* Notifies nghttp2 of new output or of the final status. The first call submits the response
+ * headers; later calls resume the stream's data. */
+static void submit_output(struct gb_grpc_call *call)
 {
     nghttp2_session *h2 = call->session->h2;
     gb_grpc_session_mark(call->session);
     if (call->responding) {
-        (void)nghttp2_session_resume_data(h2, call->stream_id); /* fails if it is not deferred */
+        /* Fails harmlessly unless deferred. */
+        (void)nghttp2_session_resume_data(h2, call->stream_id);
         return;
     }
     nghttp2_nv fields[5] = {field(":status", "200"), field("content-type", "application/grpc"),
                             field("grpc-accept-encoding", "identity,gzip")};
     const nghttp2_data_provider body = {.source.ptr = call, .read_callback = read_output};
+    /* A call that finishes without a message carries its status in the headers (gRPC's
+     * "Trailers-Only" response). */
     bool has_body = call->output != NULL;
     size_t count = has_body ? 3 : 3 + status_fields(call, fields + 3);
     call->responding = true;
     if (nghttp2_submit_response(h2, call->stream_id, fields, count, has_body ? &body : NULL) != 0) {
-        reset(call, NGHTTP2_INTERNAL_ERROR);
+        reset_stream(call, NGHTTP2_INTERNAL_ERROR);
     }
 }
 
@@ -291,7 +316,7 @@ void gb_grpc_send(struct gb_grpc_call *call, const ProtobufCMessage *message)
     }
     if (call->output == NULL && size <= SHORT_BYTES) {
         gb_limits_take_anyway(call->loop->limits, sizeof(*buffer) + size);
-        buffer = allocate(call->loop, size);
+        buffer = allocate_buffer(call->loop, size);
     } else {
         buffer = gb_grpc_buffer_create(call->loop, size);
     }
@@ -308,10 +333,12 @@ void gb_grpc_send(struct gb_grpc_call *call, const ProtobufCMessage *message)
     }
     call->output_last = buffer;
     call->output_bytes += size;
-    wake(call);
+    submit_output(call);
 }
 
-static void account(const struct gb_grpc_call *call)
+/* Counts a finished call in the metrics. Unless it is a long-lived stream, also records its
+ * duration and writes the access log. */
+static void record_finished_call(const struct gb_grpc_call *call)
 {
     struct gb_loop *loop = call->loop;
     const struct gb_grpc_method *method = call->method;
@@ -348,10 +375,10 @@ void gb_grpc_finish(struct gb_grpc_call *call, enum gb_rpc_status status, const 
     call->finished = true;
     call->status = status;
     call->status_text = text;
-    account(call);
+    record_finished_call(call);
     gb_grpc_input_drop(call);
     gb_grpc_call_expect(call, call->loop->limits->set.stall_ms);
-    wake(call);
+    submit_output(call);
 }
 
 void gb_grpc_finish_no_memory(struct gb_grpc_call *call)
@@ -371,7 +398,7 @@ void gb_grpc_call_refuse_http(struct gb_grpc_call *call, const char *status)
     gb_metrics_add(call->loop->metrics, GB_METRICS_bad_requests, 1);
     call->finished = true;
     if (nghttp2_submit_response(call->session->h2, call->stream_id, fields, 1, NULL) != 0) {
-        reset(call, NGHTTP2_INTERNAL_ERROR);
+        reset_stream(call, NGHTTP2_INTERNAL_ERROR);
     }
 }
 

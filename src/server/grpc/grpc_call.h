@@ -1,18 +1,21 @@
 /*
- * A call: one HTTP/2 stream, as the services see it.
+ * A gRPC call, which is one HTTP/2 stream, and the functions with which the services respond to it.
  *
- * A service's handler gets each request decoded, and answers now or later with gb_grpc_send and
- * gb_grpc_finish. Neither does I/O or frees the call: the connection is flushed before the loop
- * sleeps. A call is freed once its stream is closed and nothing holds it; sending on a finished or
- * closed call does nothing.
+ * A method's handler receives each request decoded. It responds, at once or later, with
+ * gb_grpc_send and gb_grpc_finish. Neither function does I/O or frees the call: they queue output,
+ * and the connection is flushed before the event loop sleeps. A call is freed once its stream is
+ * closed and every gb_grpc_hold has been released. Sending on a finished or closed call does
+ * nothing.
  *
- *     grpc.c             the protocol; the state of each loop
+ * The files of this folder, first the transport and then the services:
+ *
+ *     grpc.c             the protocol's entry points; the state of each loop
  *     grpc_session.c     a connection: nghttp2, limits on streams and resets
- *     grpc_frames.c      resets that must not reach nghttp2
+ *     grpc_frames.c      filters out resets that must not reach nghttp2
  *     grpc_headers.c     request headers: method, deadline, encoding, token, retry identity
  *     grpc_input.c       request messages, and flow control by the network budget
- *     grpc_gzip.c        inflating them
- *     grpc_call.c        responses, deadlines, the life of a call
+ *     grpc_gzip.c        inflates compressed requests
+ *     grpc_call.c        responses, deadlines, the lifetime of a call
  *     grpc_kv.c          KVStore's unary calls, with grpc_translate.c
  *     grpc_watch.c       KVStore.Watch
  *     grpc_range.c       Coordination.Range and Renew
@@ -21,7 +24,7 @@
  *     grpc_admin.c       AppNetAdmin and health checks
  *     grpc_reflection.c  server reflection
  *
- * Threads: the loop's.
+ * Threads: the thread of the call's loop.
  */
 #ifndef GB_SERVER_GRPC_CALL_H
 #define GB_SERVER_GRPC_CALL_H
@@ -35,12 +38,15 @@
 
 struct gb_grpc_call;
 
+/* One method of a service, as an element of the tables below. */
 struct gb_grpc_method {
-    const char *path; /* NULL ends a table */
+    const char *path; /* "/package.Service/Method"; NULL ends a table */
+    /* The role that the client's token must have. */
     enum gb_role role;
     enum gb_metrics_op op;
     const ProtobufCMessageDescriptor *request;
-    /* The request and the arena live during the call. */
+    /* Handles one decoded request. `request` and `arena` are valid only until the handler
+     * returns. */
     void (*handle)(struct gb_grpc_call *call, const void *request, struct gb_rpc_arena *arena);
     bool streams; /* the client may send any number of requests */
 };
@@ -53,15 +59,16 @@ extern const struct gb_grpc_method gb_grpc_route_methods[];
 extern const struct gb_grpc_method gb_grpc_admin_methods[];
 extern const struct gb_grpc_method gb_grpc_reflection_methods[];
 
-/* Bytes taken from the network budget. */
+/* A message buffer whose memory is charged to the network budget. */
 struct gb_grpc_buffer {
     struct gb_grpc_buffer *next;
     size_t size;
-    size_t len; /* filled, or sent */
+    size_t len; /* bytes received so far (a request), or sent so far (a response) */
     unsigned char bytes[];
 };
 
-/* What grpc-encoding names; it applies to the messages that are flagged as compressed. */
+/* The value of the grpc-encoding header. It applies only to messages that are flagged as
+ * compressed. */
 enum gb_grpc_encoding { GB_GRPC_IDENTITY, GB_GRPC_GZIP, GB_GRPC_UNKNOWN_ENCODING };
 
 struct gb_grpc_call {
@@ -69,17 +76,22 @@ struct gb_grpc_call {
     struct gb_grpc_session *session;
     const struct gb_grpc_method *method;
 
-    /* From the request headers. */
-    int64_t deadline_ms; /* INT64_MAX: none */
+    /* Set from the request headers. */
+    int64_t deadline_ms; /* on the clock of loop->now_ms; INT64_MAX: none */
     enum gb_grpc_encoding encoding;
+    /* The token has the write role, or the server uses no tokens. */
     bool may_write;
+    /* A follower may serve or forward the request, instead of responding NOT_LEADER. */
     bool any_node;
+    /* The retry identity: client id, slot and serial number, by which the cluster recognizes a
+     * repeated write. client_len is 0 if the client sent none. */
     uint8_t client_len;
     unsigned char client[GB_KV_CLIENT_MAX];
     uint32_t slot;
     uint64_t serial;
 
-    /* The service's. The callbacks may be NULL. */
+    /* For the method's handler to use; `state` and `tag` mean whatever it chooses. The callbacks
+     * may be NULL. */
     union {
         struct gb_transaction transaction;
         struct gb_admin admin;
@@ -87,66 +99,79 @@ struct gb_grpc_call {
     void *state;
     uint64_t tag;
     void (*on_tick)(struct gb_grpc_call *call); /* see gb_grpc_tick_in */
-    void (*on_end)(struct gb_grpc_call *call);  /* the client has sent its last request */
+    /* Called when the client has sent its last request. */
+    void (*on_end)(struct gb_grpc_call *call);
     void (*on_free)(struct gb_grpc_call *call);
 
-    /* The transport's. */
+    /* Private to the transport. `next` and `prev` link the session's open calls. */
     struct gb_grpc_call *next;
     struct gb_grpc_call *prev;
     int32_t stream_id;
+    /* Reference count: one for the open stream, and one for each gb_grpc_hold. */
     unsigned holds;
     uint64_t begun_ns;
     struct gb_deadline timer;
-    int64_t tick_ms;  /* INT64_MAX: none */
-    int64_t stall_ms; /* when the client must have sent or taken more; INT64_MAX: nothing is due */
+    int64_t tick_ms;  /* when to call on_tick; INT64_MAX: never */
+    int64_t stall_ms; /* deadline for the client to send or read more bytes; INT64_MAX: none */
+    /* The prefix (compressed flag and length) of the request message being received. prefix_len
+     * counts its bytes so far, and is 0 between messages. */
     unsigned char prefix[GB_RPC_PREFIX_BYTES];
     uint8_t prefix_len;
     struct gb_grpc_buffer *input;
     struct gb_waiter waiter;
-    bool waiting; /* for the budget to hold all of a long request */
+    bool waiting; /* a long request is waiting for the budget to allow its full buffer */
+    /* Number of complete request messages so far. */
     unsigned requests;
+    /* Queue of encoded responses that nghttp2 has not yet taken; NULL: empty. */
     struct gb_grpc_buffer *output;
     struct gb_grpc_buffer *output_last;
     size_t output_bytes;
-    size_t moved_bytes; /* since stall_ms was set */
-    bool responding;    /* response headers are submitted */
-    bool finished;      /* the status is set */
-    bool closed;        /* the stream is gone */
+    size_t moved_bytes; /* bytes sent or received since stall_ms was set */
+    bool responding;    /* the response headers have been submitted */
+    bool finished;      /* the status is set; no more messages are accepted or queued */
+    bool closed;        /* the HTTP/2 stream no longer exists */
     enum gb_rpc_status status;
     const char *status_text;
 };
 
-/* What a call takes of the network budget, with nghttp2's stream and frames. */
+/* The memory that a call is charged in the network budget, including nghttp2's stream and
+ * frames. */
 #define GB_GRPC_CALL_BYTES (sizeof(struct gb_grpc_call) + 768)
 
 #define GB_GRPC_CALL_OF(pointer, member)                                                           \
     ((struct gb_grpc_call *)(void *)((char *)(pointer)-offsetof(struct gb_grpc_call, member)))
 
-/* Queues a response. If the budget has no room, or the client is far behind, the call is finished
- * with UNAVAILABLE instead. */
+/* Encodes and queues a response. If the network budget has no space, or the client has too many
+ * unread responses, finishes the call with UNAVAILABLE instead. */
 void gb_grpc_send(struct gb_grpc_call *call, const ProtobufCMessage *message);
-/* Ends the call after what is queued. `text` is static ASCII without '%', or NULL. */
+/* Ends the call with a status, which is sent after the queued responses. Does nothing if the call
+ * is already finished. `text` is a static ASCII string without '%', or NULL. */
 void gb_grpc_finish(struct gb_grpc_call *call, enum gb_rpc_status status, const char *text);
 void gb_grpc_finish_no_memory(struct gb_grpc_call *call);
-/* The only response, and status OK. */
+/* Sends the call's only response, and finishes it with status OK. */
 void gb_grpc_reply(struct gb_grpc_call *call, const ProtobufCMessage *message);
 
-/* Keeps a call in memory while the backend works on it. */
+/* These take and release a reference, which keeps the call in memory while the backend works on it.
+ * The release may free the call. */
 void gb_grpc_hold(struct gb_grpc_call *call);
 void gb_grpc_release(struct gb_grpc_call *call);
 
-/* Has on_tick called once after so long, unless the call is finished by then. */
+/* Schedules one call of on_tick after delay_ms, in place of any earlier one. A finished call gets
+ * no tick. */
 void gb_grpc_tick_in(struct gb_grpc_call *call, int64_t delay_ms);
 
-/* A unary request is dropped after its handler returns, unless the handler keeps it. */
+/* Transfers the buffer with the encoded request to the handler, which must destroy it. Otherwise
+ * the buffer is freed when the handler returns. */
 struct gb_grpc_buffer *gb_grpc_keep_request(struct gb_grpc_call *call);
 
-/* NULL if the budget, or memory, has no room. */
+/* Allocates a buffer. Returns NULL if the network budget or the memory is exhausted. */
 struct gb_grpc_buffer *gb_grpc_buffer_create(struct gb_loop *loop, size_t size);
 void gb_grpc_buffer_destroy(struct gb_loop *loop, struct gb_grpc_buffer *buffer);
 
-/* Watch events queued on this call's connection go out before what is sent next. The second is for
- * callbacks of the backend on a held call, and may close the call. */
+/* These send watch events ahead of later responses on the same connection. Call the first after
+ * queueing an event. Call the second before queueing a response: it flushes the connection if
+ * events are queued. That may close the call, so use it only on a held call, in a callback of the
+ * backend. */
 void gb_grpc_note_event(struct gb_grpc_call *call);
 void gb_grpc_flush_events(struct gb_grpc_call *call);
 
@@ -155,7 +180,7 @@ static inline const struct gb_replicated_ops *gb_grpc_backend(const struct gb_gr
     return call->loop->backend->ops->replicated;
 }
 
-/* Whether the server offers a service of this full name. */
+/* Returns whether the server offers a service with this fully qualified name. */
 bool gb_grpc_is_service(struct goblin_slice name);
 
 #endif

@@ -1,5 +1,6 @@
 /*
- * Messages in gRPC's encoding "gzip": one or more members as RFC 1952 defines them.
+ * Decompresses messages in gRPC's "gzip" encoding, which consist of one or more gzip members (RFC
+ * 1952).
  *
  * Threads: any.
  */
@@ -10,8 +11,13 @@
 
 #include <goblin/goblin.h>
 
-/* Returns the inflated length. It stops as soon as `room` is exceeded. Both lengths are below
- * 4 GiB. Errors: -EMSGSIZE, -EBADMSG (also for bytes after the last member), -ENOMEM. */
-ssize_t gb_grpc_gzip_inflate(unsigned char *to, size_t room, struct goblin_slice packed);
+/*
+ * Inflates `compressed` into `to`, and returns the inflated length. Stops as soon as the output
+ * exceeds `capacity`. Both lengths must be below 4 GiB.
+ *
+ * Errors: -EMSGSIZE if the output does not fit; -EBADMSG for invalid input, including bytes after
+ * the last member; -ENOMEM.
+ */
+ssize_t gb_grpc_gzip_inflate(unsigned char *to, size_t capacity, struct goblin_slice compressed);
 
 #endif

@@ -1,4 +1,8 @@
-/* The headers of a gRPC request: its method, deadline, encoding, token and retry identity. */
+/*
+ * Parses and checks the headers of a gRPC request: its method, deadline, encoding, token and retry
+ * identity. Headers arrive one at a time. Errors are collected in session->headers, and
+ * gb_grpc_headers_end reports the first in its order of precedence.
+ */
 #include "server/grpc/grpc_session.h"
 
 #define IS(text, literal) gb_http_text_equal(text, GB_HTTP_TEXT(literal))
@@ -10,8 +14,9 @@ static const struct gb_grpc_method *const services[] = {
     gb_grpc_reflection_methods, NULL,
 };
 
-/* The first method whose path has `name` at `offset`, followed by `end`. */
-static const struct gb_grpc_method *find(struct gb_http_text name, size_t offset, char end)
+/* Returns the first method whose path has `name` at `offset`, followed by the character `end`; or
+ * NULL. Offset 0 with '\0' matches a whole path, and offset 1 with '/' matches a service name. */
+static const struct gb_grpc_method *find_method(struct gb_http_text name, size_t offset, char end)
 {
     for (size_t i = 0; services[i] != NULL; i++) {
         for (const struct gb_grpc_method *method = services[i]; method->path != NULL; method++) {
@@ -27,7 +32,7 @@ static const struct gb_grpc_method *find(struct gb_http_text name, size_t offset
 
 bool gb_grpc_is_service(struct goblin_slice name)
 {
-    return name.len > 0 && find((struct gb_http_text){name.data, name.len}, 1, '/') != NULL;
+    return name.len > 0 && find_method((struct gb_http_text){name.data, name.len}, 1, '/') != NULL;
 }
 
 static bool is_grpc_type(struct gb_http_text type)
@@ -37,8 +42,9 @@ static bool is_grpc_type(struct gb_http_text type)
     return IS(type, "application/grpc") || IS(type, "application/grpc+proto");
 }
 
-/* Pseudo-headers come first, so the method is known by now. */
-static void judge(struct gb_grpc_call *call, struct gb_http_text authorization)
+/* Checks the bearer token against the method's role, and records the verdict and whether the call
+ * may write. HTTP/2 sends pseudo-headers such as :path first, so the method is already known. */
+static void authorize(struct gb_grpc_call *call, struct gb_http_text authorization)
 {
     const struct gb_tokens *tokens = call->session->home->tokens;
     struct gb_grpc_headers *headers = &call->session->headers;
@@ -52,7 +58,8 @@ static void judge(struct gb_grpc_call *call, struct gb_http_text authorization)
     call->may_write = gb_tokens_judge(tokens, authorization, GB_ROLE_WRITE) == GB_TOKENS_ALLOWED;
 }
 
-/* Returns what is wrong with it, or NULL. */
+/* Stores the value of a gRPC or Goblin metadata header in the call, and ignores unknown names.
+ * Returns NULL, or an error text if the value is malformed. */
 static const char *add_metadata(struct gb_grpc_call *call, struct gb_http_text name,
                                 struct gb_http_text value)
 {
@@ -91,18 +98,18 @@ void gb_grpc_headers_add(struct gb_grpc_call *call, struct gb_http_text name,
                          struct gb_http_text value)
 {
     struct gb_grpc_headers *headers = &call->session->headers;
-    headers->bytes += name.len + value.len + 32; /* RFC 9113, 6.5.2 */
+    headers->bytes += name.len + value.len + 32; /* a field's size by RFC 9113, 6.5.2 */
     if (headers->bytes > GB_GRPC_HEADERS_MAX) {
         return;
     }
     if (IS(name, ":path")) {
-        call->method = find(value, 0, '\0');
+        call->method = find_method(value, 0, '\0');
     } else if (IS(name, ":method")) {
         headers->is_post = IS(value, "POST");
     } else if (IS(name, "content-type")) {
         headers->is_grpc = is_grpc_type(value);
     } else if (IS(name, "authorization")) {
-        judge(call, value);
+        authorize(call, value);
     } else if (headers->malformed == NULL) {
         headers->malformed = add_metadata(call, name, value);
     }
@@ -112,7 +119,7 @@ void gb_grpc_headers_end(struct gb_grpc_call *call)
 {
     const struct gb_grpc_headers *headers = &call->session->headers;
     if (!headers->has_token) {
-        judge(call, (struct gb_http_text){NULL, 0});
+        authorize(call, (struct gb_http_text){NULL, 0});
     }
     if (headers->bytes > GB_GRPC_HEADERS_MAX) {
         gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED, "the metadata is larger than 16 KiB");

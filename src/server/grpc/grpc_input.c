@@ -1,10 +1,19 @@
 /*
- * Request messages of a call.
+ * Assembles the request messages of a call from DATA frames, and passes them to the method's
+ * handler. A message is a prefix (compressed flag and length) followed by a protobuf.
  *
- * A message gets its whole buffer from the network budget when its prefix arrives. If a long one
- * cannot have it, it gets a buffer of one stream window and waits in the loop's line; the window
- * stays shut meanwhile, so the client sends no more of it while other calls go on. A compressed
- * message trades its buffer for one of the inflated size once it is complete.
+ * Problem: a message must be complete in memory to be decoded, and the messages of all calls must
+ * fit the network budget. A message that waits for memory must not hold up the other calls of its
+ * connection.
+ *
+ * Method: when the prefix arrives, the message gets its whole buffer from the budget, and the
+ * stream's flow-control window is opened by that size. If the budget cannot supply a long message,
+ * the message gets a buffer of one initial window and waits in the loop's memory queue. Its window
+ * stays closed meanwhile, so the client sends no more of it while other calls continue. Once a
+ * compressed message is complete, its buffer is exchanged for one of the inflated size.
+ *
+ * Invariants: a call has at most one input buffer. A stream's window is opened only for a message
+ * that has its whole buffer. Waiting messages hold at most an eighth of the budget.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -13,8 +22,9 @@
 #include "server/grpc/grpc_gzip.h"
 #include "server/grpc/grpc_session.h"
 
-/* Compression makes random bytes slightly longer. */
-#define PACKED_MAX (GB_RPC_REQUEST_MAX + GB_RPC_REQUEST_MAX / 64)
+/* The limit on a compressed message. It has a margin, because compression makes random bytes
+ * slightly longer. */
+#define COMPRESSED_MAX (GB_RPC_REQUEST_MAX + GB_RPC_REQUEST_MAX / 64)
 
 void gb_grpc_input_drop(struct gb_grpc_call *call)
 {
@@ -42,9 +52,9 @@ static void open_window(struct gb_grpc_call *call, size_t bytes)
     gb_grpc_session_mark(call->session);
 }
 
-/* The window is opened by the size of each message that has room. A short unary request fits the
- * initial window and needs nothing. */
-static void admit(struct gb_grpc_call *call)
+/* Lets the client send a message that has its whole buffer, by opening the stream's window by the
+ * message's size. A short unary request fits the initial window and needs no update. */
+static void admit_message(struct gb_grpc_call *call)
 {
     size_t bytes = GB_RPC_PREFIX_BYTES + call->input->size;
     if (call->method->streams || bytes > GB_GRPC_WINDOW_BYTES / 2) {
@@ -52,7 +62,9 @@ static void admit(struct gb_grpc_call *call)
     }
 }
 
-static void woken(struct gb_waiter *waiter)
+/* Tries again to allocate the whole buffer of a waiting message. On success, moves the bytes
+ * received so far into it and lets the client continue. */
+static void on_budget_available(struct gb_waiter *waiter)
 {
     struct gb_grpc_call *call = GB_GRPC_CALL_OF(waiter, waiter);
     struct gb_grpc_buffer *whole =
@@ -68,7 +80,7 @@ static void woken(struct gb_waiter *waiter)
     call->waiting = false;
     call->input = whole;
     gb_grpc_call_expect(call, call->loop->limits->set.request_ms);
-    admit(call);
+    admit_message(call);
 }
 
 static void refuse_too_large(struct gb_grpc_call *call)
@@ -76,7 +88,8 @@ static void refuse_too_large(struct gb_grpc_call *call)
     gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED, "the request is larger than 4 MiB");
 }
 
-/* For a message that has found no room. */
+/* Finishes the call if a message that got no buffer is larger than half the budget, and so cannot
+ * get one later either. */
 static void refuse_if_it_never_fits(struct gb_grpc_call *call, size_t len)
 {
     if (len > call->loop->limits->set.network_bytes / 2) {
@@ -90,6 +103,8 @@ static bool is_compressed(const struct gb_grpc_call *call)
     return call->prefix[0] != 0;
 }
 
+/* Checks the compressed flag and the length. Returns false if it has finished the call with an
+ * error. */
 static bool accept_prefix(struct gb_grpc_call *call)
 {
     if (call->prefix[0] > 1) {
@@ -99,12 +114,14 @@ static bool accept_prefix(struct gb_grpc_call *call)
     } else if (is_compressed(call) && call->encoding != GB_GRPC_GZIP) {
         gb_grpc_finish(call, GB_RPC_UNIMPLEMENTED, "the only supported compression is gzip");
     } else if (gb_rpc_prefix_length(call->prefix) >
-               (is_compressed(call) ? PACKED_MAX : GB_RPC_REQUEST_MAX)) {
+               (is_compressed(call) ? COMPRESSED_MAX : GB_RPC_REQUEST_MAX)) {
         refuse_too_large(call);
     }
     return !call->finished;
 }
 
+/* Allocates the buffer for a message whose prefix is complete. If the budget has no space, makes
+ * the message wait or finishes the call. */
 static void begin_message(struct gb_grpc_call *call)
 {
     uint32_t len = gb_rpc_prefix_length(call->prefix);
@@ -113,17 +130,19 @@ static void begin_message(struct gb_grpc_call *call)
     }
     call->input = gb_grpc_buffer_create(call->loop, len);
     if (call->input != NULL) {
-        admit(call);
+        admit_message(call);
         return;
     }
     refuse_if_it_never_fits(call, len);
     if (call->finished) {
         return;
     }
-    /* Those who wait must not hold the memory that they wait for. */
+    /* Only a message longer than one window may wait. Limit the number of waiting messages, so that
+     * their temporary buffers do not use up the memory that they wait for. */
     uint64_t budget_bytes = call->loop->limits->set.network_bytes;
-    uint64_t most = budget_bytes / 8 / GB_GRPC_WINDOW_BYTES / call->loop->context->loop_count;
-    if (len > GB_GRPC_WINDOW_BYTES && call->session->home->waiting < most) {
+    uint64_t max_waiting =
+        budget_bytes / 8 / GB_GRPC_WINDOW_BYTES / call->loop->context->loop_count;
+    if (len > GB_GRPC_WINDOW_BYTES && call->session->home->waiting < max_waiting) {
         call->input = gb_grpc_buffer_create(call->loop, GB_GRPC_WINDOW_BYTES);
     }
     if (call->input == NULL) {
@@ -133,7 +152,7 @@ static void begin_message(struct gb_grpc_call *call)
     gb_metrics_add(call->loop->metrics, GB_METRICS_waits_bytes, 1);
     call->waiting = true;
     call->session->home->waiting++;
-    call->waiter.wake = woken;
+    call->waiter.wake = on_budget_available;
     gb_loop_wait(&call->loop->bytes_line, &call->waiter);
 }
 
@@ -142,6 +161,7 @@ static bool is_complete(const struct gb_grpc_call *call)
     return call->input != NULL && !call->waiting && call->input->len == call->input->size;
 }
 
+/* Replaces the input buffer with a copy of `data`, or finishes the call if there is no space. */
 static void replace_input(struct gb_grpc_call *call, const unsigned char *data, size_t len)
 {
     gb_grpc_input_drop(call);
@@ -155,13 +175,14 @@ static void replace_input(struct gb_grpc_call *call, const unsigned char *data, 
     call->input->len = len;
 }
 
-/* False: the call is finished. The scratch space is outside the budget, like that of decoding. */
+/* Replaces a compressed message with its inflated form. Returns false if it has finished the call
+ * with an error. The scratch buffer is not charged to the budget, nor is the arena for decoding. */
 static bool inflate_input(struct gb_grpc_call *call)
 {
-    const struct goblin_slice packed = {call->input->bytes, call->input->len};
+    const struct goblin_slice compressed = {call->input->bytes, call->input->len};
     unsigned char *scratch = malloc(GB_RPC_REQUEST_MAX);
     ssize_t len =
-        scratch != NULL ? gb_grpc_gzip_inflate(scratch, GB_RPC_REQUEST_MAX, packed) : -ENOMEM;
+        scratch != NULL ? gb_grpc_gzip_inflate(scratch, GB_RPC_REQUEST_MAX, compressed) : -ENOMEM;
     if (len >= 0) {
         replace_input(call, scratch, (size_t)len);
     } else if (len == -EMSGSIZE) {
@@ -175,7 +196,8 @@ static bool inflate_input(struct gb_grpc_call *call)
     return !call->finished;
 }
 
-static void dispatch(struct gb_grpc_call *call)
+/* Decodes a complete message, calls the method's handler, and prepares for the next message. */
+static void dispatch_message(struct gb_grpc_call *call)
 {
     if (is_compressed(call) && !inflate_input(call)) {
         return;
@@ -186,6 +208,8 @@ static void dispatch(struct gb_grpc_call *call)
         &arena, call->method->request, (struct goblin_slice){call->input->bytes, call->input->len});
     call->requests++;
     call->prefix_len = 0;
+    /* The client owes no more bytes. Cancel the stall timeout, unless it is timing queued
+     * output. */
     if (call->output == NULL) {
         gb_grpc_call_expect(call, 0);
     }
@@ -202,10 +226,12 @@ static void dispatch(struct gb_grpc_call *call)
     gb_grpc_input_drop(call);
 }
 
-/* Returns how many bytes it took. */
-static size_t take(struct gb_grpc_call *call, const unsigned char *data, size_t len)
+/* Copies bytes into the prefix or, once that is complete, into the message's buffer. Returns the
+ * number consumed, which is 0 only if it has finished the call. */
+static size_t consume_bytes(struct gb_grpc_call *call, const unsigned char *data, size_t len)
 {
     if (call->input == NULL) {
+        /* A further message of a stream begins, so restart the request timeout. */
         if (call->prefix_len == 0 && call->requests > 0 && call->output == NULL) {
             gb_grpc_call_expect(call, call->loop->limits->set.request_ms);
         }
@@ -219,6 +245,8 @@ static size_t take(struct gb_grpc_call *call, const unsigned char *data, size_t 
     }
     struct gb_grpc_buffer *input = call->input;
     len = gb_min(len, input->size - input->len);
+    /* If the buffer is full, either a waiting message has overrun its temporary buffer, or a unary
+     * call is sending a second message. */
     if (len == 0 && call->waiting) {
         gb_grpc_finish_no_memory(call);
     } else if (len == 0) {
@@ -236,11 +264,12 @@ void gb_grpc_input_add(struct gb_grpc_call *call, const unsigned char *data, siz
         gb_grpc_call_progress(call, len, call->loop->limits->set.request_ms);
     }
     while (len > 0 && !call->finished) {
-        size_t taken = take(call, data, len);
+        size_t taken = consume_bytes(call, data, len);
         data += taken;
         len -= taken;
+        /* A unary request is dispatched later, by gb_grpc_input_end. */
         if (!call->finished && call->method->streams && is_complete(call)) {
-            dispatch(call);
+            dispatch_message(call);
         }
     }
 }
@@ -251,7 +280,7 @@ void gb_grpc_input_end(struct gb_grpc_call *call)
         return;
     }
     if (is_complete(call)) {
-        dispatch(call);
+        dispatch_message(call);
     } else if (call->prefix_len > 0 || call->requests == 0) {
         gb_grpc_finish(call, GB_RPC_INTERNAL, "the request is missing or cut short");
     } else if (call->on_end != NULL) {

@@ -1,18 +1,24 @@
-/* The unary calls of KVStore. Each becomes one transaction of the replicated backend. */
+/*
+ * The unary calls of KVStore. Each becomes one transaction of the replicated backend: a handle_
+ * function translates the request and submits it, and on_transaction_done passes the results to a
+ * respond_ function.
+ */
 #include "server/grpc/grpc_kv.h"
 
 #include "generated/goblin_kv.pb-c.h"
 
-/* What a call does with a successful answer. */
+/* The arguments of the respond_ functions, which build the response to a successful transaction. */
 struct response {
     struct gb_grpc_call *call;
-    const struct gb_kv_response *answer;
+    const struct gb_kv_response *kv_response;
     Goblin__Proto__ResponseHeader header;
     struct gb_rpc_arena arena;
 };
 
+/* The method of a call, kept in call->tag to select the respond_ function. */
 enum kind { CONNECT, PUT, GET, DELETE, TRANSFER, BATCH, TRANSACTION };
 
+/* Sends the message, unless it is incomplete because the arena is exhausted. */
 static void reply(struct response *response, const ProtobufCMessage *message)
 {
     if (response->arena.exhausted) {
@@ -35,7 +41,7 @@ static void respond_put(struct response *response)
 {
     Goblin__Proto__Put__Response message = GOBLIN__PROTO__PUT__RESPONSE__INIT;
     Goblin__Proto__Write__Result result;
-    gb_grpc_from_put(&result, response->answer->results);
+    gb_grpc_from_put(&result, response->kv_response->results);
     message.header = &response->header;
     message.result = &result;
     reply(response, &message.base);
@@ -45,7 +51,7 @@ static void respond_get(struct response *response)
 {
     Goblin__Proto__Get__Response message = GOBLIN__PROTO__GET__RESPONSE__INIT;
     Goblin__Proto__Read__Result result;
-    gb_grpc_from_get(&result, response->answer->results, &response->arena);
+    gb_grpc_from_get(&result, response->kv_response->results, &response->arena);
     message.header = &response->header;
     message.result = &result;
     reply(response, &message.base);
@@ -55,7 +61,7 @@ static void respond_delete(struct response *response)
 {
     Goblin__Proto__Delete__Response message = GOBLIN__PROTO__DELETE__RESPONSE__INIT;
     Goblin__Proto__Remove__Result result;
-    gb_grpc_from_delete(&result, response->answer->results);
+    gb_grpc_from_delete(&result, response->kv_response->results);
     message.header = &response->header;
     message.result = &result;
     reply(response, &message.base);
@@ -66,12 +72,15 @@ static void respond_transfer(struct response *response)
     Goblin__Proto__GenerateKV__Response message = GOBLIN__PROTO__GENERATE_KV__RESPONSE__INIT;
     Goblin__Proto__Generate__Result result = GOBLIN__PROTO__GENERATE__RESULT__INIT;
     result.code = GOBLIN__PROTO__RESPONSE_CODE__OK;
-    result.outputinfo = gb_rpc_text("transferDemoOutputInfo"); /* the interface fixes this text */
+    /* The service's interface prescribes this text. */
+    result.outputinfo = gb_rpc_text("transferDemoOutputInfo");
     message.header = &response->header;
     message.result = &result;
     reply(response, &message.base);
 }
 
+/* The result of one entry of a batch or transaction, with storage for the message that it points
+ * to. */
 struct entry_result {
     Goblin__Proto__ReadWrite__Result result;
     union {
@@ -100,6 +109,7 @@ static void from_entry(struct entry_result *out, const Goblin__Proto__ReadWrite_
     }
 }
 
+/* Adds a key to ignoredPutKeys, unless it is already listed. */
 static void add_ignored(Goblin__Proto__Transaction__Response *message, ProtobufCBinaryData key)
 {
     for (size_t i = 0; i < message->n_ignoredputkeys; i++) {
@@ -110,10 +120,12 @@ static void add_ignored(Goblin__Proto__Transaction__Response *message, ProtobufC
     message->ignoredputkeys[message->n_ignoredputkeys++] = key;
 }
 
-/* ExeBatch.Response is Transaction.Response without the last field. */
+/* Responds to a batch or transaction with a result for each of its entries, and lists the keys
+ * whose puts a metadata condition has skipped. One message type serves both, because
+ * ExeBatch.Response is Transaction.Response without the last field. */
 static void respond_entries(struct response *response, Goblin__Proto__ReadWrite__Entry **entries)
 {
-    size_t count = response->answer->result_count;
+    size_t count = response->kv_response->result_count;
     struct gb_rpc_arena *arena = &response->arena;
     Goblin__Proto__Transaction__Response message = GOBLIN__PROTO__TRANSACTION__RESPONSE__INIT;
     struct entry_result *results = gb_rpc_alloc(arena, count, sizeof(*results));
@@ -121,7 +133,7 @@ static void respond_entries(struct response *response, Goblin__Proto__ReadWrite_
     message.results = gb_rpc_alloc(arena, count, sizeof(void *));
     message.ignoredputkeys = gb_rpc_alloc(arena, count, sizeof(*message.ignoredputkeys));
     for (size_t i = 0; i < count && !arena->exhausted; i++) {
-        const struct gb_kv_result *result = &response->answer->results[i];
+        const struct gb_kv_result *result = &response->kv_response->results[i];
         from_entry(&results[i], entries[i], result, arena);
         message.results[message.n_results++] = &results[i].result;
         if (result->skipped &&
@@ -132,7 +144,8 @@ static void respond_entries(struct response *response, Goblin__Proto__ReadWrite_
     reply(response, &message.base);
 }
 
-/* The request is decoded again: its bytes are smaller than its decoded form. */
+/* Responds to a batch or transaction, which requires the entries of the request. The call has kept
+ * the encoded request, because it is smaller than the decoded form, so decode it again. */
 static void respond_many(struct response *response)
 {
     const struct gb_grpc_call *call = response->call;
@@ -148,7 +161,9 @@ static void respond_many(struct response *response)
     }
 }
 
-static void done(struct gb_transaction *transaction, const struct gb_kv_response *answer)
+/* Sends the response or the error of a transaction, and releases the call. */
+static void on_transaction_done(struct gb_transaction *transaction,
+                                const struct gb_kv_response *kv_response)
 {
     static void (*const respond[])(struct response *) = {
         [CONNECT] = respond_connect,  [PUT] = respond_put,           [GET] = respond_get,
@@ -159,14 +174,17 @@ static void done(struct gb_transaction *transaction, const struct gb_kv_response
     struct response response;
     char leader[GB_GRPC_ID_TEXT];
     response.call = call;
-    response.answer = answer;
+    response.kv_response = kv_response;
     gb_grpc_flush_events(call);
-    if (call->tag == TRANSFER && answer->status == GOBLIN_CHANGED) {
+    /* The only conditions of a transfer are that its srcKeys exist. */
+    if (call->tag == TRANSFER && kv_response->status == GOBLIN_CHANGED) {
         gb_grpc_refuse(call, "a key in srcKeys does not exist");
-    } else if (answer->status == GOBLIN_OK &&
-               answer->result_count != transaction->request.op_count) {
+    } else if (kv_response->status == GOBLIN_OK &&
+               kv_response->result_count != transaction->request.op_count) {
+        /* The backend took the request for a retry, and returned the stored response of a different
+         * one. */
         gb_grpc_refuse(call, "this serial number was used for another request");
-    } else if (gb_grpc_accept_answer(call, answer, &response.header, leader)) {
+    } else if (gb_grpc_accept_answer(call, kv_response, &response.header, leader)) {
         gb_rpc_arena_init(&response.arena, GB_RPC_REQUEST_MAX);
         respond[call->tag](&response);
         gb_rpc_arena_fini(&response.arena);
@@ -177,17 +195,18 @@ static void done(struct gb_transaction *transaction, const struct gb_kv_response
 
 /* ---- requests ------------------------------------------------------------------------------ */
 
-/* Submits the request, unless `wrong` says what is wrong with it. */
-static void submit(struct gb_grpc_call *call, enum kind kind,
-                   const Goblin__Proto__RequestHeader *header, const struct gb_kv_request *request,
-                   const char *wrong)
+/* Submits the request, or responds BAD_REQUEST if `error_text` is not NULL. A batch or transaction
+ * keeps its encoded request in call->state, for respond_many. */
+static void submit_request(struct gb_grpc_call *call, enum kind kind,
+                           const Goblin__Proto__RequestHeader *header,
+                           const struct gb_kv_request *request, const char *error_text)
 {
-    if (wrong != NULL) {
-        gb_grpc_refuse(call, wrong);
+    if (error_text != NULL) {
+        gb_grpc_refuse(call, error_text);
         return;
     }
     call->tag = kind;
-    call->transaction = (struct gb_transaction){.request = *request, .done = done};
+    call->transaction = (struct gb_transaction){.request = *request, .done = on_transaction_done};
     if (gb_grpc_submit(call, header) && (kind == BATCH || kind == TRANSACTION)) {
         call->state = gb_grpc_keep_request(call);
     }
@@ -197,15 +216,16 @@ static void handle_connect(struct gb_grpc_call *call, const void *arg, struct gb
 {
     (void)arena;
     const Goblin__Proto__Connect__Request *message = arg;
-    submit(call, CONNECT, message->header, &(struct gb_kv_request){0}, NULL);
+    submit_request(call, CONNECT, message->header, &(struct gb_kv_request){0}, NULL);
 }
 
 static void handle_put(struct gb_grpc_call *call, const void *arg, struct gb_rpc_arena *arena)
 {
     const Goblin__Proto__Put__Request *message = arg;
     struct gb_kv_op op;
-    const char *wrong = gb_grpc_to_put(&op, message->entry, arena);
-    submit(call, PUT, message->header, &(struct gb_kv_request){.ops = &op, .op_count = 1}, wrong);
+    const char *error_text = gb_grpc_to_put(&op, message->entry, arena);
+    submit_request(call, PUT, message->header, &(struct gb_kv_request){.ops = &op, .op_count = 1},
+                   error_text);
 }
 
 static void handle_get(struct gb_grpc_call *call, const void *arg, struct gb_rpc_arena *arena)
@@ -223,7 +243,7 @@ static void handle_get(struct gb_grpc_call *call, const void *arg, struct gb_rpc
     };
     const struct gb_kv_request request = {
         .ops = &op, .op_count = 1, .allow_stale = message->allowstale};
-    submit(call, GET, message->header, &request, NULL);
+    submit_request(call, GET, message->header, &request, NULL);
 }
 
 static void handle_delete(struct gb_grpc_call *call, const void *arg, struct gb_rpc_arena *arena)
@@ -231,12 +251,14 @@ static void handle_delete(struct gb_grpc_call *call, const void *arg, struct gb_
     (void)arena;
     const Goblin__Proto__Delete__Request *message = arg;
     struct gb_kv_op op;
-    const char *wrong =
+    const char *error_text =
         gb_grpc_to_delete(&op, message->entry, message->returnvalue ? GB_KV_WANT_VALUE : 0);
-    submit(call, DELETE, message->header, &(struct gb_kv_request){.ops = &op, .op_count = 1},
-           wrong);
+    submit_request(call, DELETE, message->header,
+                   &(struct gb_kv_request){.ops = &op, .op_count = 1}, error_text);
 }
 
+/* Translates and submits the preconditions and entries of a transaction, or of a batch in the same
+ * form. Only the deletes of a transaction return the old value. */
 static void submit_many(struct gb_grpc_call *call, enum kind kind,
                         const Goblin__Proto__Transaction__Request *message,
                         struct gb_rpc_arena *arena)
@@ -250,12 +272,13 @@ static void submit_many(struct gb_grpc_call *call, enum kind kind,
         gb_rpc_alloc(arena, message->n_preconds, sizeof(*conditions));
     unsigned read_options = GB_KV_WANT_VALUE | (message->ismetareturned ? GB_KV_WANT_META : 0);
     unsigned delete_options = kind == TRANSACTION ? GB_KV_WANT_VALUE : 0;
-    const char *wrong = arena->exhausted ? "the request has too many fields" : NULL;
-    for (size_t i = 0; wrong == NULL && i < message->n_preconds; i++) {
-        wrong = gb_grpc_to_condition(&conditions[i], message->preconds[i], arena);
+    const char *error_text = arena->exhausted ? "the request has too many fields" : NULL;
+    for (size_t i = 0; error_text == NULL && i < message->n_preconds; i++) {
+        error_text = gb_grpc_to_condition(&conditions[i], message->preconds[i], arena);
     }
-    for (size_t i = 0; wrong == NULL && i < message->n_entries; i++) {
-        wrong = gb_grpc_to_op(&ops[i], message->entries[i], read_options, delete_options, arena);
+    for (size_t i = 0; error_text == NULL && i < message->n_entries; i++) {
+        error_text =
+            gb_grpc_to_op(&ops[i], message->entries[i], read_options, delete_options, arena);
     }
     const struct gb_kv_request request = {
         .conditions = conditions,
@@ -264,7 +287,7 @@ static void submit_many(struct gb_grpc_call *call, enum kind kind,
         .op_count = message->n_entries,
         .allow_stale = message->allowstale,
     };
-    submit(call, kind, message->header, &request, wrong);
+    submit_request(call, kind, message->header, &request, error_text);
 }
 
 static void handle_transaction(struct gb_grpc_call *call, const void *arg,
@@ -293,6 +316,8 @@ static bool contains(const ProtobufCBinaryData *keys, size_t count, ProtobufCBin
     return false;
 }
 
+/* Translates the TRANSFER command of GenerateKV, which moves an amount between two accounts (keys).
+ * An account that is not in srcKeys counts as 0. Returns NULL, or an error text. */
 static const char *to_transfer(struct gb_kv_op *op, const Goblin__Proto__Generate__Entry *entry,
                                struct gb_rpc_arena *arena)
 {
@@ -321,12 +346,13 @@ static const char *to_transfer(struct gb_kv_op *op, const Goblin__Proto__Generat
     return entry->n_srckeys > GB_KV_ITEMS_MAX ? "srcKeys has more than 4,096 keys" : NULL;
 }
 
+/* Handles GenerateKV: submits the transfer, on condition that every key in srcKeys exists. */
 static void handle_generate(struct gb_grpc_call *call, const void *arg, struct gb_rpc_arena *arena)
 {
     const Goblin__Proto__GenerateKV__Request *message = arg;
     struct gb_kv_op op;
-    const char *wrong = to_transfer(&op, message->entry, arena);
-    size_t count = wrong == NULL ? message->entry->n_srckeys : 0;
+    const char *error_text = to_transfer(&op, message->entry, arena);
+    size_t count = error_text == NULL ? message->entry->n_srckeys : 0;
     struct gb_kv_condition *conditions = gb_rpc_alloc(arena, count, sizeof(*conditions));
     if (conditions == NULL) {
         gb_grpc_finish_no_memory(call);
@@ -338,10 +364,11 @@ static void handle_generate(struct gb_grpc_call *call, const void *arg, struct g
     }
     const struct gb_kv_request request = {
         .conditions = conditions, .condition_count = count, .ops = &op, .op_count = 1};
-    submit(call, TRANSFER, message->header, &request, wrong);
+    submit_request(call, TRANSFER, message->header, &request, error_text);
 }
 
-/* Whether a batch or a transaction needs the write role depends on its entries. */
+/* Transaction and ExeBatch are listed with the read role. gb_grpc_submit requires the write role if
+ * one of their entries writes. */
 const struct gb_grpc_method gb_grpc_kv_methods[] = {
     {"/goblin.proto.KVStore/Get", GB_ROLE_READ, GB_METRICS_OP_get,
      &goblin__proto__get__request__descriptor, handle_get, false},

@@ -1,10 +1,18 @@
 /*
- * Coordination.WatchPrefix.
+ * Coordination.WatchPrefix, which sends all keys under a prefix, then a SYNCED event, and then
+ * every change (docs/adr/0040).
  *
- * The state is read in pages, as fast as the client takes them, and the watch starts with the
- * first. Pages and changes reach the loop in the node's order. A change to a key that has been
- * listed is sent; any other is dropped, because a later page shows its outcome. So nothing is held
- * back, and at the last page the client has the state of that moment.
+ * Problem: the client needs the current keys and all later changes without a gap. The store keeps
+ * no history, and the keys may not fit one response.
+ *
+ * Method: the keys are listed in pages, in key order, as fast as the client reads them. The
+ * backend's watch starts with the first page, and pages and changes reach the loop in the order in
+ * which the node produced them. A change to a key that has already been listed is sent. Any other
+ * change is dropped, because a later page will show its outcome.
+ *
+ * Invariants: no change is buffered for the listing. The client's view of all keys up to last_key
+ * is current, so with the last page it has the state of that moment. At most one page is being
+ * read.
  */
 #include "base/bits.h"
 #include "generated/goblin_coordination.pb-c.h"
@@ -14,15 +22,18 @@
 #define PAGE_KEYS  1024u
 #define PAGE_BYTES (256 * GB_KIB)
 
+/* STARTING: the backend's watch is not active yet. LISTING: more pages follow. SYNCED: the last
+ * page has arrived. */
 enum phase { STARTING, LISTING, SYNCED };
 
-/* In a buffer of the network budget. */
+/* The state of a call. It is stored in the buffer call->state, which is charged to the network
+ * budget. */
 struct watch {
     struct gb_watch watch;
     enum phase phase;
     bool keys_only;
     uint64_t latest_version;
-    struct gb_grpc_buffer *listed; /* the last key, while LISTING */
+    struct gb_grpc_buffer *last_key; /* the last key listed so far; NULL unless LISTING */
     size_t prefix_len;
     unsigned char prefix[];
 };
@@ -35,6 +46,8 @@ static struct watch *watch_of(const struct gb_grpc_call *call)
 
 static void send_heartbeat(struct gb_grpc_call *call);
 
+/* Sends a response with these events. Once the listing is complete, also restarts the heartbeat
+ * timer. */
 static void send_events(struct gb_grpc_call *call, Goblin__V1__Event **events, size_t count)
 {
     const struct watch *watch = watch_of(call);
@@ -60,15 +73,18 @@ static void send_heartbeat(struct gb_grpc_call *call)
 
 /* ---- changes ------------------------------------------------------------------------------- */
 
+/* Returns whether the pages sent so far cover this key. */
 static bool is_listed(const struct watch *watch, struct goblin_slice key)
 {
-    if (watch->listed == NULL) {
+    if (watch->last_key == NULL) {
         return watch->phase == SYNCED;
     }
-    int order = memcmp(key.data, watch->listed->bytes, gb_min(key.len, watch->listed->size));
-    return order < 0 || (order == 0 && key.len <= watch->listed->size);
+    int order = memcmp(key.data, watch->last_key->bytes, gb_min(key.len, watch->last_key->size));
+    return order < 0 || (order == 0 && key.len <= watch->last_key->size);
 }
 
+/* Sends a change that the backend reports, if its key has been listed. NULL means that the backend
+ * has lost events. */
 static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event *change)
 {
     struct gb_grpc_call *call = backend_watch->arg;
@@ -87,6 +103,8 @@ static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event
     entry.key = gb_rpc_bytes(change->key);
     entry.version = change->version;
     entry.size = change->size;
+    /* Omit the value if the client wants only keys, the event lacks part of it, or it is too long
+     * for a page. */
     entry.value_omitted = !change->deleted && (watch->keys_only || change->value.len < entry.size ||
                                                entry.size > GB_KV_RANGE_BYTES_MAX);
     entry.value = entry.value_omitted ? entry.value : gb_rpc_bytes(change->value);
@@ -94,8 +112,9 @@ static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event
     send_events(call, (Goblin__V1__Event *[]){&event}, 1);
 }
 
-/* ---- the state ----------------------------------------------------------------------------- */
+/* ---- listing the keys ----------------------------------------------------------------------- */
 
+/* Sends the keys of a page as PUT events. The last page also gets the SYNCED event. */
 static void send_page(struct gb_grpc_call *call, const struct gb_kv_response *page)
 {
     size_t count = page->result_count + (watch_of(call)->phase == SYNCED);
@@ -124,6 +143,7 @@ static void send_page(struct gb_grpc_call *call, const struct gb_kv_response *pa
 
 static void read_page(struct gb_grpc_call *call, const Goblin__Proto__RequestHeader *header);
 
+/* Reads the next page if no output is queued; otherwise checks again in a millisecond. */
 static void read_page_when_drained(struct gb_grpc_call *call)
 {
     if (call->output != NULL) {
@@ -133,25 +153,29 @@ static void read_page_when_drained(struct gb_grpc_call *call)
     }
 }
 
-static void take_page(struct gb_grpc_call *call, const struct gb_kv_response *page)
+/* Records how far a page reaches and sends it. Then arranges for the next page to be read, unless
+ * this was the last. */
+static void process_page(struct gb_grpc_call *call, const struct gb_kv_response *page)
 {
     struct watch *watch = watch_of(call);
     const struct goblin_slice last = gb_kv_range_continuation(page);
     bool keeps_up = call->output == NULL;
-    gb_grpc_buffer_destroy(call->loop, watch->listed);
-    watch->listed = last.len > 0 ? gb_grpc_buffer_create(call->loop, last.len) : NULL;
+    gb_grpc_buffer_destroy(call->loop, watch->last_key);
+    watch->last_key = last.len > 0 ? gb_grpc_buffer_create(call->loop, last.len) : NULL;
     watch->latest_version = page->latest_version;
     if (last.len == 0) {
         watch->phase = SYNCED;
         send_page(call, page);
         return;
     }
-    if (watch->listed == NULL) {
+    if (watch->last_key == NULL) {
         gb_grpc_finish_no_memory(call);
         return;
     }
-    memcpy(watch->listed->bytes, last.data, last.len);
+    memcpy(watch->last_key->bytes, last.data, last.len);
     send_page(call, page);
+    /* Read one page ahead if the client had consumed all earlier output; otherwise wait for the
+     * client. */
     if (keeps_up && call->output_bytes <= PAGE_BYTES && !call->finished) {
         read_page(call, NULL);
     } else {
@@ -159,22 +183,24 @@ static void take_page(struct gb_grpc_call *call, const struct gb_kv_response *pa
     }
 }
 
-static void page_done(struct gb_transaction *transaction, const struct gb_kv_response *answer)
+static void on_page_read(struct gb_transaction *transaction,
+                         const struct gb_kv_response *kv_response)
 {
     struct gb_grpc_call *call = transaction->arg;
     struct watch *watch = watch_of(call);
     Goblin__Proto__ResponseHeader header;
     char leader[GB_GRPC_ID_TEXT];
-    if (watch->phase == STARTING && answer->status == GOBLIN_OK) {
+    if (watch->phase == STARTING && kv_response->status == GOBLIN_OK) {
         watch->phase = LISTING;
     }
-    if (gb_grpc_accept_answer(call, answer, &header, leader)) {
-        take_page(call, answer);
+    if (gb_grpc_accept_answer(call, kv_response, &header, leader)) {
+        process_page(call, kv_response);
     }
     gb_grpc_release(call);
 }
 
-/* The first page is a linearizable read. The others only need to follow it on this node. */
+/* Submits the read of the next page. The first is a linearizable read. The others may be stale
+ * reads, because they only have to follow the first on this node. */
 static void read_page(struct gb_grpc_call *call, const Goblin__Proto__RequestHeader *header)
 {
     struct watch *watch = watch_of(call);
@@ -183,13 +209,13 @@ static void read_page(struct gb_grpc_call *call, const Goblin__Proto__RequestHea
         .most_bytes = PAGE_BYTES,
         .keys_only = watch->keys_only,
     };
-    if (watch->listed != NULL) {
-        range.keys.after = (struct goblin_slice){watch->listed->bytes, watch->listed->size};
+    if (watch->last_key != NULL) {
+        range.keys.after = (struct goblin_slice){watch->last_key->bytes, watch->last_key->size};
     }
     call->transaction = (struct gb_transaction){
         .request = {.range = &range, .allow_stale = watch->phase != STARTING},
         .watch = &watch->watch,
-        .done = page_done,
+        .done = on_page_read,
     };
     (void)gb_grpc_submit(call, header);
 }
@@ -202,7 +228,7 @@ static void on_free(struct gb_grpc_call *call)
     if (watch->phase != STARTING) {
         gb_grpc_backend(call)->unwatch(call->loop, &watch->watch);
     }
-    gb_grpc_buffer_destroy(call->loop, watch->listed);
+    gb_grpc_buffer_destroy(call->loop, watch->last_key);
     gb_grpc_watch_give_room(call);
 }
 

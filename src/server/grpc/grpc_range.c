@@ -1,4 +1,7 @@
-/* Coordination.Range and Coordination.Renew. */
+/*
+ * Two unary calls of the Coordination service. Range reads one page of keys in order. Renew gives
+ * keys a new TTL without changing their values or versions.
+ */
 #include "base/bits.h"
 #include "generated/goblin_coordination.pb-c.h"
 #include "proto/kv/kv_range.h"
@@ -6,20 +9,23 @@
 
 #define DEFAULT_LIMIT 1000u
 
-/* Sends the response to a successful answer, unless the arena is exhausted. */
-typedef void (*respond_fn)(struct gb_grpc_call *call, const struct gb_kv_response *answer,
+/* Builds and sends the response to a successful transaction. Sends nothing if the arena is
+ * exhausted. */
+typedef void (*respond_fn)(struct gb_grpc_call *call, const struct gb_kv_response *kv_response,
                            Goblin__Proto__ResponseHeader *header, struct gb_rpc_arena *arena);
 
-static void finish(struct gb_grpc_call *call, const struct gb_kv_response *answer,
-                   respond_fn respond)
+/* Completes a call whose transaction is done: sends the error, or has `respond` send the results,
+ * and releases the call. */
+static void complete_call(struct gb_grpc_call *call, const struct gb_kv_response *kv_response,
+                          respond_fn respond)
 {
     Goblin__Proto__ResponseHeader header;
     char leader[GB_GRPC_ID_TEXT];
     gb_grpc_flush_events(call);
-    if (gb_grpc_accept_answer(call, answer, &header, leader)) {
+    if (gb_grpc_accept_answer(call, kv_response, &header, leader)) {
         struct gb_rpc_arena arena;
         gb_rpc_arena_init(&arena, GB_RPC_REQUEST_MAX);
-        respond(call, answer, &header, &arena);
+        respond(call, kv_response, &header, &arena);
         if (arena.exhausted) {
             gb_grpc_finish_no_memory(call);
         }
@@ -40,27 +46,27 @@ void gb_grpc_from_range(Goblin__V1__Entry *out, const struct gb_kv_result *resul
     out->value_omitted = result->skipped;
 }
 
-static void respond_range(struct gb_grpc_call *call, const struct gb_kv_response *answer,
+static void respond_range(struct gb_grpc_call *call, const struct gb_kv_response *kv_response,
                           Goblin__Proto__ResponseHeader *header, struct gb_rpc_arena *arena)
 {
     Goblin__V1__RangeResponse message = GOBLIN__V1__RANGE_RESPONSE__INIT;
-    Goblin__V1__Entry *entries = gb_rpc_alloc(arena, answer->result_count, sizeof(*entries));
-    message.entries = gb_rpc_alloc(arena, answer->result_count, sizeof(void *));
+    Goblin__V1__Entry *entries = gb_rpc_alloc(arena, kv_response->result_count, sizeof(*entries));
+    message.entries = gb_rpc_alloc(arena, kv_response->result_count, sizeof(void *));
     if (arena->exhausted) {
         return;
     }
-    for (size_t i = 0; i < answer->result_count; i++) {
-        gb_grpc_from_range(&entries[i], &answer->results[i]);
+    for (size_t i = 0; i < kv_response->result_count; i++) {
+        gb_grpc_from_range(&entries[i], &kv_response->results[i]);
         message.entries[message.n_entries++] = &entries[i];
     }
     message.header = header;
-    message.continuation = gb_rpc_bytes(gb_kv_range_continuation(answer));
+    message.continuation = gb_rpc_bytes(gb_kv_range_continuation(kv_response));
     gb_grpc_reply(call, &message.base);
 }
 
-static void range_done(struct gb_transaction *transaction, const struct gb_kv_response *answer)
+static void range_done(struct gb_transaction *transaction, const struct gb_kv_response *kv_response)
 {
-    finish(transaction->arg, answer, respond_range);
+    complete_call(transaction->arg, kv_response, respond_range);
 }
 
 static void handle_range(struct gb_grpc_call *call, const void *arg, struct gb_rpc_arena *arena)
@@ -75,7 +81,8 @@ static void handle_range(struct gb_grpc_call *call, const void *arg, struct gb_r
                  .limit =
                      message->limit == 0 ? DEFAULT_LIMIT : gb_min(message->limit, GB_KV_ITEMS_MAX),
                  .reverse = message->reverse},
-        /* A response that the network budget can never hold would fail at every try. */
+        /* Limit the page to a quarter of the network budget. A response that the budget can never
+         * hold would fail at every attempt. */
         .most_bytes =
             (uint32_t)gb_min(GB_KV_RANGE_BYTES_MAX, call->loop->limits->set.network_bytes / 4),
         .keys_only = message->keys_only,
@@ -87,39 +94,43 @@ static void handle_range(struct gb_grpc_call *call, const void *arg, struct gb_r
 
 /* ---- Renew --------------------------------------------------------------------------------- */
 
-static void respond_renew(struct gb_grpc_call *call, const struct gb_kv_response *answer,
+static void respond_renew(struct gb_grpc_call *call, const struct gb_kv_response *kv_response,
                           Goblin__Proto__ResponseHeader *header, struct gb_rpc_arena *arena)
 {
-    if (answer->result_count != call->transaction.request.op_count) {
+    /* A different count means that the backend took the request for a retry, and returned the
+     * stored response of another one. */
+    if (kv_response->result_count != call->transaction.request.op_count) {
         gb_grpc_refuse(call, "this serial number was used for another request");
         return;
     }
     Goblin__V1__RenewResponse message = GOBLIN__V1__RENEW_RESPONSE__INIT;
-    Goblin__V1__RenewResult *results = gb_rpc_alloc(arena, answer->result_count, sizeof(*results));
-    message.results = gb_rpc_alloc(arena, answer->result_count, sizeof(void *));
+    Goblin__V1__RenewResult *results =
+        gb_rpc_alloc(arena, kv_response->result_count, sizeof(*results));
+    message.results = gb_rpc_alloc(arena, kv_response->result_count, sizeof(void *));
     if (arena->exhausted) {
         return;
     }
-    for (size_t i = 0; i < answer->result_count; i++) {
-        int result = answer->results[i].result;
+    for (size_t i = 0; i < kv_response->result_count; i++) {
+        int result = kv_response->results[i].result;
         goblin__v1__renew_result__init(&results[i]);
         results[i].code = result == GOBLIN_OK ? GOBLIN__PROTO__RESPONSE_CODE__OK
                           : result == GOBLIN_MISS
                               ? GOBLIN__PROTO__RESPONSE_CODE__KEY_NOT_EXIST
                               : GOBLIN__PROTO__RESPONSE_CODE__PRECOND_NOT_MATCHED;
-        results[i].version = answer->results[i].info.version;
+        results[i].version = kv_response->results[i].info.version;
         message.results[message.n_results++] = &results[i];
     }
     message.header = header;
     gb_grpc_reply(call, &message.base);
 }
 
-static void renew_done(struct gb_transaction *transaction, const struct gb_kv_response *answer)
+static void renew_done(struct gb_transaction *transaction, const struct gb_kv_response *kv_response)
 {
-    finish(transaction->arg, answer, respond_renew);
+    complete_call(transaction->arg, kv_response, respond_renew);
 }
 
-/* Every release can decide and apply these operations. */
+/* Handles Renew as one metadata update for each key. Every release of Goblin can evaluate and apply
+ * these operations, so the call works under any leader (docs/adr/0040). */
 static void handle_renew(struct gb_grpc_call *call, const void *arg, struct gb_rpc_arena *arena)
 {
     const Goblin__V1__RenewRequest *message = arg;

@@ -1,5 +1,10 @@
-/* Server reflection, v1 and v1alpha, over the descriptors that the build embeds. No file has
- * extensions, and an imported one has no imports. */
+/*
+ * Server reflection (v1 and v1alpha), with which tools such as grpcurl discover the services. Each
+ * request is served from the descriptors of the .proto files, which the build embeds.
+ *
+ * The code relies on two properties of those files: none has extensions, and an imported file has
+ * no imports of its own.
+ */
 #include <stdio.h>
 
 #include "generated/reflection.pb-c.h"
@@ -7,21 +12,24 @@
 #include "server/grpc/grpc_call.h"
 
 #define SERVICES_MAX 16u
-#define FILES_MAX    8u /* a file and its imports */
+#define FILES_MAX    8u /* descriptors in a response: a file and its imports */
 
 #define REQUEST(kind)  GRPC__REFLECTION__V1__SERVER_REFLECTION_REQUEST__MESSAGE_REQUEST_##kind
 #define RESPONSE(kind) GRPC__REFLECTION__V1__SERVER_REFLECTION_RESPONSE__MESSAGE_RESPONSE_##kind
 
-/* A google.protobuf.FileDescriptorSet. */
+/* An encoded google.protobuf.FileDescriptorSet. */
 extern const unsigned char gb_rpc_descriptors[];
 extern const size_t gb_rpc_descriptors_len;
 
+/* The embedded descriptors: set->files[i] is a file in encoded form, and files[i] is the same file
+ * decoded. */
 struct schema {
     const Schema__Set *set;
     const Schema__File **files;
 };
 
-static bool load(struct schema *schema, struct gb_rpc_arena *arena)
+/* Decodes the embedded descriptors into the arena. Returns false if the arena is exhausted. */
+static bool load_schema(struct schema *schema, struct gb_rpc_arena *arena)
 {
     schema->set = gb_rpc_decode(arena, &schema__set__descriptor,
                                 (struct goblin_slice){gb_rpc_descriptors, gb_rpc_descriptors_len});
@@ -36,8 +44,9 @@ static bool load(struct schema *schema, struct gb_rpc_arena *arena)
     return !arena->exhausted;
 }
 
-/* Removes "scope." from the front of a name; false if it does not start so. */
-static bool enter(ProtobufCBinaryData *name, ProtobufCBinaryData scope)
+/* Removes `scope` and a dot from the front of *name. Returns false, and changes nothing, if the
+ * name does not start with them. */
+static bool strip_scope(ProtobufCBinaryData *name, ProtobufCBinaryData scope)
 {
     if (name->len <= scope.len || name->data[scope.len] != '.' ||
         memcmp(name->data, scope.data, scope.len) != 0) {
@@ -47,6 +56,8 @@ static bool enter(ProtobufCBinaryData *name, ProtobufCBinaryData scope)
     return true;
 }
 
+/* Returns whether the dotted `name` denotes one of `symbols`, a member of one, or a type nested in
+ * one at any depth. */
 static bool declares(Schema__Symbol *const *symbols, size_t count, ProtobufCBinaryData name)
 {
     for (size_t i = 0; i < count; i++) {
@@ -54,7 +65,7 @@ static bool declares(Schema__Symbol *const *symbols, size_t count, ProtobufCBina
         if (gb_rpc_equal(symbol->name, name)) {
             return true;
         }
-        if (!enter(&name, symbol->name)) {
+        if (!strip_scope(&name, symbol->name)) {
             continue;
         }
         for (size_t j = 0; j < symbol->n_members; j++) {
@@ -68,7 +79,8 @@ static bool declares(Schema__Symbol *const *symbols, size_t count, ProtobufCBina
     return false;
 }
 
-/* The descriptor of the file that has this name, or declares this symbol; or NULL. */
+/* Returns the encoded descriptor of the file that is named `wanted` or, with is_symbol, declares
+ * that fully qualified symbol. Returns NULL if there is none. */
 static ProtobufCBinaryData *find_file(const struct schema *schema, ProtobufCBinaryData wanted,
                                       bool is_symbol)
 {
@@ -76,7 +88,7 @@ static ProtobufCBinaryData *find_file(const struct schema *schema, ProtobufCBina
         const Schema__File *file = schema->files[i];
         ProtobufCBinaryData name = wanted;
         bool found = !is_symbol ? gb_rpc_equal(file->name, name)
-                                : enter(&name, file->package) &&
+                                : strip_scope(&name, file->package) &&
                                       (declares(file->messages, file->n_messages, name) ||
                                        declares(file->enums, file->n_enums, name) ||
                                        declares(file->services, file->n_services, name));
@@ -125,6 +137,8 @@ static void send_not_found(struct gb_grpc_call *call,
     gb_grpc_send(call, &message.base);
 }
 
+/* Sends a descriptor that find_file returned, followed by those of its imports. Sends NOT_FOUND for
+ * NULL. */
 static void send_file(struct gb_grpc_call *call, const struct schema *schema,
                       const ProtobufCBinaryData *descriptor,
                       Grpc__Reflection__V1__ServerReflectionResponse message)
@@ -150,6 +164,7 @@ static void send_file(struct gb_grpc_call *call, const struct schema *schema,
     gb_grpc_send(call, &message.base);
 }
 
+/* Sends an empty list of extensions if the requested type exists, else NOT_FOUND. */
 static void send_extensions(struct gb_grpc_call *call, const struct schema *schema,
                             Grpc__Reflection__V1__ServerReflectionResponse message)
 {
@@ -165,22 +180,25 @@ static void send_extensions(struct gb_grpc_call *call, const struct schema *sche
     gb_grpc_send(call, &message.base);
 }
 
-static void finish(struct gb_grpc_call *call)
+static void finish_call(struct gb_grpc_call *call)
 {
     gb_grpc_finish(call, GB_RPC_OK, NULL);
 }
 
-static void reflect(struct gb_grpc_call *call, const void *arg, struct gb_rpc_arena *arena)
+/* Handles one request of the stream, with one response. The call ends when the client closes its
+ * side. */
+static void handle_reflection(struct gb_grpc_call *call, const void *arg,
+                              struct gb_rpc_arena *arena)
 {
     Grpc__Reflection__V1__ServerReflectionRequest *request = (void *)(uintptr_t)arg;
     Grpc__Reflection__V1__ServerReflectionResponse message =
         GRPC__REFLECTION__V1__SERVER_REFLECTION_RESPONSE__INIT;
     struct schema schema;
-    if (!load(&schema, arena)) {
+    if (!load_schema(&schema, arena)) {
         gb_grpc_finish_no_memory(call);
         return;
     }
-    call->on_end = finish;
+    call->on_end = finish_call;
     message.valid_host = request->host;
     message.original_request = request;
     switch (request->message_request_case) {
@@ -204,9 +222,9 @@ static void reflect(struct gb_grpc_call *call, const void *arg, struct gb_rpc_ar
 
 const struct gb_grpc_method gb_grpc_reflection_methods[] = {
     {"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", GB_ROLE_READ, GB_METRICS_OP_other,
-     &grpc__reflection__v1__server_reflection_request__descriptor, reflect, true},
+     &grpc__reflection__v1__server_reflection_request__descriptor, handle_reflection, true},
     {"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", GB_ROLE_READ,
-     GB_METRICS_OP_other, &grpc__reflection__v1__server_reflection_request__descriptor, reflect,
-     true},
+     GB_METRICS_OP_other, &grpc__reflection__v1__server_reflection_request__descriptor,
+     handle_reflection, true},
     {0},
 };

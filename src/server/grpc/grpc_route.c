@@ -1,4 +1,11 @@
-/* The route check, response header and errors of every KVStore call, and KVManager.Router. */
+/*
+ * The steps that all key-value calls share: checking the route, submitting the transaction, and
+ * mapping the backend's status to a response header or gRPC status. Also KVManager.Router.
+ *
+ * The *route* is the list of the cluster's members, which a client fetches with Router. Its version
+ * rises with every membership change. A client may send that version with a request, which is
+ * refused if the node has a different one.
+ */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -9,7 +16,9 @@
 
 #define SHARDS (1u << GOBLIN__PROTO__SHARD__SHARD_FACTOR__DEFAULT)
 
-#define ROUTER_WAIT_MS 1500 /* enough for most elections; then another node is a better bet */
+/* Router's timeout. It suffices for most elections; after that, the client should rather try
+ * another node. */
+#define ROUTER_WAIT_MS 1500
 
 ProtobufCBinaryData gb_grpc_member_text(char text[GB_GRPC_MEMBER_TEXT],
                                         const struct gb_kv_member *member)
@@ -27,7 +36,8 @@ ProtobufCBinaryData gb_grpc_id_text(char text[GB_GRPC_ID_TEXT], uint64_t id)
     return gb_rpc_text(at);
 }
 
-/* The members that clients can reach. It points into itself. */
+/* The members that have a gRPC address, as a message, and the status from which they were taken.
+ * The struct points into itself, so it must not be copied. */
 struct addresses {
     Goblin__Proto__Cluster__ClusterAddress cluster;
     Goblin__Proto__Cluster__ServerAddress servers[GB_KV_MEMBERS_MAX];
@@ -53,7 +63,8 @@ static void list_members(struct addresses *out, const struct gb_grpc_call *call)
 
 /* ---- errors -------------------------------------------------------------------------------- */
 
-/* The header is field 1 of every response, so this one stands in for any of them. */
+/* Finishes the call with a response that has only a header. The header is field 1 of every response
+ * type, so a Connect response is valid for any method. */
 static void reply_header(struct gb_grpc_call *call, Goblin__Proto__ResponseHeader *header)
 {
     Goblin__Proto__Connect__Response response = GOBLIN__PROTO__CONNECT__RESPONSE__INIT;
@@ -89,7 +100,7 @@ static Goblin__Proto__ResponseCode code_of(int status)
     }
 }
 
-static const char *explain(int status)
+static const char *explain_status(int status)
 {
     switch (status) {
     case GOBLIN_CHANGED:
@@ -107,7 +118,8 @@ static const char *explain(int status)
     }
 }
 
-/* NULL for any other error. */
+/* Returns the text for an error that is reported as RESOURCE_EXHAUSTED, or NULL for any other
+ * status. */
 static const char *explain_exhaustion(int status)
 {
     switch (status) {
@@ -122,43 +134,48 @@ static const char *explain_exhaustion(int status)
     }
 }
 
-bool gb_grpc_accept_answer(struct gb_grpc_call *call, const struct gb_kv_response *answer,
+bool gb_grpc_accept_answer(struct gb_grpc_call *call, const struct gb_kv_response *kv_response,
                            Goblin__Proto__ResponseHeader *header, char leader[GB_GRPC_ID_TEXT])
 {
     if (call->finished) {
         return false;
     }
     goblin__proto__response_header__init(header);
-    header->code = code_of(answer->status);
-    header->latestversion = answer->latest_version;
-    header->leaderhint = gb_grpc_id_text(leader, answer->leader);
-    const char *exhausted = explain_exhaustion(answer->status);
-    if (exhausted != NULL) { /* clients retry every code of a header elsewhere, but not these two */
+    header->code = code_of(kv_response->status);
+    header->latestversion = kv_response->latest_version;
+    header->leaderhint = gb_grpc_id_text(leader, kv_response->leader);
+    const char *exhausted = explain_exhaustion(kv_response->status);
+    /* Clients retry at another node after any error code in a response header. They do not retry
+     * after RESOURCE_EXHAUSTED or DATA_LOSS, so these errors are sent as a gRPC status. */
+    if (exhausted != NULL) {
         gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED, exhausted);
-    } else if (answer->status == GOBLIN_ECORRUPT) {
+    } else if (kv_response->status == GOBLIN_ECORRUPT) {
         gb_grpc_finish(
             call, GB_RPC_DATA_LOSS,
             "a value is damaged, and no node supplies it; put its key again or delete it");
-    } else if (answer->status != GOBLIN_OK) {
-        header->message = gb_rpc_text(explain(answer->status));
+    } else if (kv_response->status != GOBLIN_OK) {
+        header->message = gb_rpc_text(explain_status(kv_response->status));
         reply_header(call, header);
     }
-    return answer->status == GOBLIN_OK;
+    return kv_response->status == GOBLIN_OK;
 }
 
 /* ---- submitting ---------------------------------------------------------------------------- */
 
-static bool check_route(struct gb_grpc_call *call, uint64_t claimed)
+/* Returns true if the client's route version is 0 (not given) or equals this node's. Otherwise
+ * responds which side is out of date, with the members if this node is ready, and returns false. */
+static bool check_route(struct gb_grpc_call *call, uint64_t client_version)
 {
-    uint64_t version = claimed == 0 ? 0 : gb_grpc_backend(call)->route_version(call->loop->backend);
-    if (claimed == version) {
+    uint64_t version =
+        client_version == 0 ? 0 : gb_grpc_backend(call)->route_version(call->loop->backend);
+    if (client_version == version) {
         return true;
     }
     struct addresses addresses;
     Goblin__Proto__ResponseHeader header = GOBLIN__PROTO__RESPONSE_HEADER__INIT;
     list_members(&addresses, call);
-    header.code = claimed < version ? GOBLIN__PROTO__RESPONSE_CODE__CLIENT_ROUTE_OUT_OF_DATE
-                                    : GOBLIN__PROTO__RESPONSE_CODE__SERVER_ROUTE_OUT_OF_DATE;
+    header.code = client_version < version ? GOBLIN__PROTO__RESPONSE_CODE__CLIENT_ROUTE_OUT_OF_DATE
+                                           : GOBLIN__PROTO__RESPONSE_CODE__SERVER_ROUTE_OUT_OF_DATE;
     header.message = gb_rpc_text("routeVersion differs from this node's");
     header.latestversion = addresses.status.version;
     header.routehint = addresses.status.ready ? &addresses.cluster : NULL;
@@ -191,6 +208,7 @@ bool gb_grpc_submit(struct gb_grpc_call *call, const Goblin__Proto__RequestHeade
         gb_grpc_hold(call);
         return true;
     }
+    /* The backend refused the transaction at once. Report that like an error in a response. */
     Goblin__Proto__ResponseHeader unused;
     char leader[GB_GRPC_ID_TEXT];
     (void)gb_grpc_accept_answer(call, &(struct gb_kv_response){.status = rc}, &unused, leader);
@@ -214,6 +232,8 @@ static Goblin__Proto__Shard__ShardInfo **list_shards(struct gb_rpc_arena *arena)
     return pointers;
 }
 
+/* Sends the route. The message can describe several clusters that divide the shards among them;
+ * here one cluster owns all shards. */
 static void reply_route(struct gb_grpc_call *call, Goblin__Proto__ResponseHeader *header,
                         struct addresses *addresses, Goblin__Proto__Shard__ShardInfo **shards)
 {
@@ -258,7 +278,9 @@ static void refuse_route(struct gb_grpc_call *call)
     reply_header(call, &header);
 }
 
-/* After the read. The backend's status may trail it by a moment; call->tag is when to give up. */
+/* Sends the route after Router's read has succeeded. The backend's status may lag behind that
+ * read by a moment, so poll every millisecond until it is current, and give up at the time in
+ * call->tag. */
 static void send_route(struct gb_grpc_call *call)
 {
     struct addresses addresses;
@@ -272,7 +294,7 @@ static void send_route(struct gb_grpc_call *call)
     struct gb_rpc_arena arena;
     gb_rpc_arena_init(&arena, 0);
     Goblin__Proto__Shard__ShardInfo **shards = list_shards(&arena);
-    const struct gb_kv_response answer = {
+    const struct gb_kv_response kv_response = {
         .status = addresses.cluster.n_servers > 0 ? GOBLIN_OK : GB_KV_EUNAVAILABLE,
         .latest_version = addresses.status.version,
         .leader = addresses.status.leader,
@@ -282,16 +304,17 @@ static void send_route(struct gb_grpc_call *call)
     call->on_tick = NULL;
     if (shards == NULL) {
         gb_grpc_finish_no_memory(call);
-    } else if (gb_grpc_accept_answer(call, &answer, &header, leader)) {
+    } else if (gb_grpc_accept_answer(call, &kv_response, &header, leader)) {
         reply_route(call, &header, &addresses, shards);
     }
     gb_rpc_arena_fini(&arena);
 }
 
-static void route_confirmed(struct gb_transaction *transaction, const struct gb_kv_response *answer)
+static void on_router_read_done(struct gb_transaction *transaction,
+                                const struct gb_kv_response *kv_response)
 {
     struct gb_grpc_call *call = transaction->arg;
-    if (answer->status != GOBLIN_OK) {
+    if (kv_response->status != GOBLIN_OK) {
         refuse_route(call);
     } else if (!call->finished) {
         send_route(call);
@@ -299,13 +322,15 @@ static void route_confirmed(struct gb_transaction *transaction, const struct gb_
     gb_grpc_release(call);
 }
 
-/* A linearizable read of nothing shows that this node has every change of the members. */
-static void router(struct gb_grpc_call *call, const void *request, struct gb_rpc_arena *arena)
+/* Handles Router, on any node. It first submits an empty linearizable read, whose success shows
+ * that this node has applied every membership change. The call fails after ROUTER_WAIT_MS. */
+static void handle_router(struct gb_grpc_call *call, const void *request,
+                          struct gb_rpc_arena *arena)
 {
     (void)request;
     (void)arena;
     call->any_node = true;
-    call->transaction = (struct gb_transaction){.done = route_confirmed};
+    call->transaction = (struct gb_transaction){.done = on_router_read_done};
     if (gb_grpc_submit(call, NULL)) {
         call->tag = (uint64_t)(call->loop->now_ms + ROUTER_WAIT_MS);
         call->on_tick = refuse_route;
@@ -315,6 +340,6 @@ static void router(struct gb_grpc_call *call, const void *request, struct gb_rpc
 
 const struct gb_grpc_method gb_grpc_route_methods[] = {
     {"/goblin.proto.KVManager/Router", GB_ROLE_READ, GB_METRICS_OP_other,
-     &goblin__proto__router__request__descriptor, router, false},
+     &goblin__proto__router__request__descriptor, handle_router, false},
     {0},
 };

@@ -1,4 +1,8 @@
-/* A gRPC connection: bytes to and from nghttp2, and the limits that keep a client from flooding. */
+/*
+ * A gRPC connection. This file passes the connection's bytes to and from nghttp2, turns nghttp2's
+ * callbacks into operations on calls, and enforces the limits that keep a client from flooding the
+ * server with streams.
+ */
 #include "server/grpc/grpc_session.h"
 
 #include <errno.h>
@@ -7,17 +11,23 @@
 #include "base/clock.h"
 #include "rpc/glitches.h"
 
-#define SESSION_BYTES     (40 * GB_KIB) /* nghttp2's frame buffer and header tables */
-#define CONNECTION_WINDOW (8 << 20) /* streams are what limits memory; this only must not slow */
-#define INPUT_SLICE_BYTES (16 * GB_KIB) /* between two looks at how much output is unsent */
+/* The budget's charge for nghttp2's frame buffer and header tables. */
+#define SESSION_BYTES     (40 * GB_KIB)
+/* The flow-control window of the whole connection. The stream windows limit memory, so this one
+ * only has to be large enough not to slow the client. */
+#define CONNECTION_WINDOW (8 << 20)
+/* The most input that is parsed between two checks of the amount of unsent output. */
+#define INPUT_SLICE_BYTES (16 * GB_KIB)
 
-/* The limit on open streams does not hold back a client that resets them at once, so such resets
- * are rationed. All others are as cheap as a finished call, and get only nghttp2's wide limit. */
-#define HASTY_NS           10000000u
-#define HASTY_BURST        (UINT64_C(16) * GB_GRPC_STREAMS_MAX)
-#define HASTY_PER_MS       8u
-#define RESET_FRAMES_BURST 200000u
-#define RESET_FRAMES_PER_S 100000u
+/* The limit on open streams does not restrain a client that resets each stream at once. Such *rapid
+ * resets*, within RAPID_RESET_NS and before any response, therefore have a rate limit of their own.
+ * Other resets cost no more than a finished call, and are subject only to nghttp2's generous limit
+ * (RESET_FRAMES_). */
+#define RAPID_RESET_NS      10000000u
+#define RAPID_RESET_BURST   (UINT64_C(16) * GB_GRPC_STREAMS_MAX)
+#define RAPID_RESETS_PER_MS 8u
+#define RESET_FRAMES_BURST  200000u
+#define RESET_FRAMES_PER_S  100000u
 
 /* ---- output -------------------------------------------------------------------------------- */
 
@@ -29,6 +39,7 @@ void gb_grpc_session_mark(struct gb_grpc_session *session)
 void gb_grpc_session_flush(struct gb_grpc_session *session)
 {
     session->has_events = false;
+    /* Send nothing before the client's first bytes: a TLS handshake may still be in progress. */
     while (session->greeted && session->h2 != NULL && !gb_conn_full(session->conn)) {
         const uint8_t *data = NULL;
         ssize_t len = nghttp2_session_mem_send(session->h2, &data);
@@ -46,7 +57,7 @@ void gb_grpc_session_flush(struct gb_grpc_session *session)
     }
 }
 
-static void say_goodbye(struct gb_grpc_session *session)
+static void submit_goaway(struct gb_grpc_session *session)
 {
     (void)nghttp2_submit_goaway(session->h2, NGHTTP2_FLAG_NONE,
                                 nghttp2_session_get_last_proc_stream_id(session->h2),
@@ -71,7 +82,7 @@ void gb_grpc_session_drain(struct gb_grpc_session *session)
         }
     }
     if (session->greeted) {
-        say_goodbye(session);
+        submit_goaway(session);
         gb_grpc_session_flush(session);
     }
 }
@@ -88,13 +99,16 @@ static bool is_request(const nghttp2_frame *frame)
     return frame->hd.type == NGHTTP2_HEADERS && frame->headers.cat == NGHTTP2_HCAT_REQUEST;
 }
 
+/* Creates the call for a new stream, or refuses the stream if there are too many calls or no
+ * memory. */
 static int on_begin_headers(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
 {
     struct gb_grpc_session *session = arg;
     if (!is_request(frame)) {
         return 0;
     }
-    /* A cancelled call still costs work until the backend has answered it. */
+    /* A cancelled call no longer counts as an open stream, but costs work until the backend has
+     * responded. So the number of calls has a limit too. */
     struct gb_grpc_call *call = session->call_count < 2 * GB_GRPC_STREAMS_MAX
                                     ? gb_grpc_call_create(session, frame->hd.stream_id)
                                     : NULL;
@@ -132,6 +146,7 @@ static int on_data(nghttp2_session *h2, uint8_t flags, int32_t stream_id, const 
     if (call != NULL) {
         gb_grpc_input_add(call, data, len);
     }
+    /* Reopen only the connection's window. grpc_input.c controls the windows of streams. */
     return nghttp2_session_consume_connection(h2, len) == 0 ? 0 : NGHTTP2_ERR_CALLBACK_FAILURE;
 }
 
@@ -154,7 +169,7 @@ static int on_frame_received(nghttp2_session *h2, const nghttp2_frame *frame, vo
     return 0;
 }
 
-/* After a complete response, a client that is still sending is told to stop (RFC 9113, 8.1). */
+/* Tells a client that is still sending to stop, once the response is complete (RFC 9113, 8.1). */
 static int on_frame_sent(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
 {
     (void)arg;
@@ -167,13 +182,15 @@ static int on_frame_sent(nghttp2_session *h2, const nghttp2_frame *frame, void *
     return 0;
 }
 
-static void count_hasty_reset(struct gb_grpc_session *session)
+/* Adds a reset to the leaky bucket, and ends the connection if the bucket overflows. */
+static void count_rapid_reset(struct gb_grpc_session *session)
 {
     struct gb_grpc_resets *resets = &session->hasty;
     int64_t now_ms = session->home->loop->now_ms;
-    resets->count -= gb_min(resets->count, (uint64_t)(now_ms - resets->last_ms) * HASTY_PER_MS);
+    resets->count -=
+        gb_min(resets->count, (uint64_t)(now_ms - resets->last_ms) * RAPID_RESETS_PER_MS);
     resets->last_ms = now_ms;
-    if (++resets->count > HASTY_BURST) {
+    if (++resets->count > RAPID_RESET_BURST) {
         (void)nghttp2_session_terminate_session(session->h2, NGHTTP2_ENHANCE_YOUR_CALM);
     }
 }
@@ -182,8 +199,9 @@ static int on_stream_closed(nghttp2_session *h2, int32_t stream_id, uint32_t cod
 {
     (void)code;
     struct gb_grpc_call *call = call_of(h2, stream_id);
-    if (call == NULL || (!call->responding && gb_clock_ns() - call->begun_ns < HASTY_NS)) {
-        count_hasty_reset(arg);
+    /* A stream without a call is one that was refused. */
+    if (call == NULL || (!call->responding && gb_clock_ns() - call->begun_ns < RAPID_RESET_NS)) {
+        count_rapid_reset(arg);
     }
     if (call != NULL) {
         gb_grpc_call_close(call);
@@ -193,6 +211,7 @@ static int on_stream_closed(nghttp2_session *h2, int32_t stream_id, uint32_t cod
 
 /* ---- the connection's callbacks ------------------------------------------------------------ */
 
+/* Creates the nghttp2 session, with manual flow control. Returns 0 or an nghttp2 error. */
 static int create_h2(struct gb_grpc_session *session)
 {
     nghttp2_session_callbacks *callbacks = NULL;
@@ -233,7 +252,8 @@ static int on_open(struct gb_conn *conn)
     gb_grpc_frames_init(&session->frames);
     session->home = gb_loop_protocol_state(loop, gb_conn_listener(conn)->protocol);
     gb_limits_take_fixed(loop->limits, SESSION_BYTES);
-    /* The settings go out with the answer to the client's preface, so after a TLS handshake. */
+    /* The settings are only queued here. They are sent in response to the client's preface, and
+     * thus after any TLS handshake. */
     int rc = create_h2(session);
     if (rc == 0) {
         rc = nghttp2_submit_settings(session->h2, NGHTTP2_FLAG_NONE, settings, 2);
@@ -245,6 +265,8 @@ static int on_open(struct gb_conn *conn)
     return rc == 0 ? GOBLIN_OK : -ENOMEM;
 }
 
+/* Passes a slice of the input to nghttp2, except for the frames that grpc_frames.h drops. Returns
+ * the number of bytes consumed, or GB_CONN_CLOSE after a fatal error. */
 static ptrdiff_t on_bytes(struct gb_conn *conn, const unsigned char *data, size_t len)
 {
     struct gb_grpc_session *session = gb_conn_state(conn);
@@ -252,7 +274,7 @@ static ptrdiff_t on_bytes(struct gb_conn *conn, const unsigned char *data, size_
     len = gb_min(len, INPUT_SLICE_BYTES);
     enum gb_grpc_frames_step step = gb_grpc_frames_next(&session->frames, data, &len);
     if (step == GB_GRPC_FRAMES_DROP) {
-        count_hasty_reset(session);
+        count_rapid_reset(session);
     } else if (step == GB_GRPC_FRAMES_PASS &&
                nghttp2_session_mem_recv(session->h2, data, len) < 0) {
         gb_metrics_add(gb_conn_loop(conn)->metrics, GB_METRICS_bad_requests, 1);
@@ -267,11 +289,12 @@ static void on_flush(struct gb_conn *conn)
     gb_grpc_session_flush(gb_conn_state(conn));
 }
 
+/* Sends GOAWAY before the server closes an idle connection. */
 static void on_cut(struct gb_conn *conn, enum gb_conn_end why)
 {
     struct gb_grpc_session *session = gb_conn_state(conn);
     if (why == GB_CONN_END_idle) {
-        say_goodbye(session);
+        submit_goaway(session);
         gb_grpc_session_flush(session);
     }
 }

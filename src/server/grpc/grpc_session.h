@@ -1,7 +1,8 @@
 /*
- * The transport under grpc_call.h: connections, and what their files share.
+ * The transport below grpc_call.h: the state of a gRPC connection (a *session*), and the functions
+ * that the transport's files call in each other. The services do not need this header.
  *
- * Threads: the loop's.
+ * Threads: the thread of the session's loop.
  */
 #ifndef GB_SERVER_GRPC_SESSION_H
 #define GB_SERVER_GRPC_SESSION_H
@@ -13,20 +14,22 @@
 #include "server/grpc/grpc_call.h"
 #include "server/grpc/grpc_frames.h"
 
-#define GB_GRPC_STREAMS_MAX  1024u  /* open on one connection */
-#define GB_GRPC_HEADERS_MAX  16384u /* bytes of a request's headers, as HTTP/2 counts them */
-#define GB_GRPC_WINDOW_BYTES 65535u /* what a stream may send before its request has room */
+#define GB_GRPC_STREAMS_MAX  1024u  /* open streams on one connection */
+#define GB_GRPC_HEADERS_MAX  16384u /* size of a request's headers, as HTTP/2 counts it */
+/* HTTP/2's initial stream window: a client may send this much before its request has a buffer. */
+#define GB_GRPC_WINDOW_BYTES 65535u
 
-/* What gRPC keeps for each loop. */
+/* The gRPC state of one event loop. */
 struct gb_grpc_loop {
     struct gb_loop *loop;
     const struct gb_grpc_options *options;
     struct gb_tokens *tokens; /* NULL: every call is allowed */
     struct gb_tls *tls;
-    unsigned waiting; /* calls whose request waits for the budget */
+    unsigned waiting; /* number of calls whose request is waiting for the network budget */
 };
 
-/* The header block being received. HTTP/2 allows only one at a time on a connection. */
+/* The findings about the header block being received. HTTP/2 allows only one block at a time on a
+ * connection, so the session holds them rather than the call. */
 struct gb_grpc_headers {
     size_t bytes;
     bool is_post;
@@ -34,10 +37,10 @@ struct gb_grpc_headers {
     bool has_token;
     bool has_serial;
     enum gb_tokens_verdict verdict;
-    const char *malformed; /* what is wrong with the metadata, or NULL */
+    const char *malformed; /* the first error in the metadata, as a text; NULL: none */
 };
 
-/* A leaky bucket of streams that were refused, or reset right after they began. */
+/* A leaky bucket that counts streams which were refused, or were reset right after they began. */
 struct gb_grpc_resets {
     uint64_t count;
     int64_t last_ms;
@@ -45,47 +48,61 @@ struct gb_grpc_resets {
 
 struct gb_grpc_session {
     struct gb_conn *conn;
-    struct gb_grpc_loop *home; /* not to be used once the connection is closed */
-    nghttp2_session *h2;       /* NULL once it is */
+    struct gb_grpc_loop *home; /* must not be used once the connection is closed */
+    nghttp2_session *h2;       /* NULL once the connection is closed */
+    /* List of the calls whose stream is open. */
     struct gb_grpc_call *calls;
-    unsigned call_count; /* also those that are closed but still held */
+    unsigned call_count; /* includes calls that are closed but still held */
     struct gb_grpc_frames frames;
     struct gb_grpc_headers headers;
     struct gb_grpc_resets hasty;
+    /* Watch events have been queued since the last flush. */
     bool has_events;
-    bool greeted; /* the client has sent something, so a TLS handshake is over */
+    bool greeted; /* the client has sent bytes, so any TLS handshake is complete */
 };
 
 extern const struct gb_conn_ops gb_grpc_session_ops;
 
-void gb_grpc_session_mark(struct gb_grpc_session *session); /* it has something to send */
+/* Schedules a flush before the loop sleeps. */
+void gb_grpc_session_mark(struct gb_grpc_session *session);
+/* Moves nghttp2's pending frames to the connection's output, until that is full. May close calls.
+ * Ends the connection if nghttp2 has nothing more to read or write. */
 void gb_grpc_session_flush(struct gb_grpc_session *session);
-/* Sends GOAWAY and ends the calls that would never end by themselves. */
+/* Begins a graceful shutdown: sends GOAWAY, and finishes the calls that would never end by
+ * themselves. */
 void gb_grpc_session_drain(struct gb_grpc_session *session);
-/* Ends the streams that a token let in, and the calls whose request is still to come. A call does
- * not keep its token, so each client has to present it again. */
+/* Handles the revocation of a token. Among the calls that need a token, finishes the endless ones
+ * and those whose request has not arrived yet. A call does not remember its token, so every client
+ * has to call again and present its own. */
 void gb_grpc_session_revoke(struct gb_grpc_session *session);
 
+/* Processes one request header. */
 void gb_grpc_headers_add(struct gb_grpc_call *call, struct gb_http_text name,
                          struct gb_http_text value);
-/* Finishes the call if the headers are not acceptable. */
+/* Checks the complete request headers, and finishes the call if they are not acceptable. */
 void gb_grpc_headers_end(struct gb_grpc_call *call);
 
+/* Processes the payload of a DATA frame. */
 void gb_grpc_input_add(struct gb_grpc_call *call, const unsigned char *data, size_t len);
+/* Handles the end of the client's side of the stream, which dispatches a unary request. */
 void gb_grpc_input_end(struct gb_grpc_call *call);
+/* Frees the input buffer, and ends any wait for the budget. */
 void gb_grpc_input_drop(struct gb_grpc_call *call);
 
-/* NULL if the budget, or memory, has no room. */
+/* Creates the call for a new stream. Returns NULL if the network budget or the memory is
+ * exhausted. */
 struct gb_grpc_call *gb_grpc_call_create(struct gb_grpc_session *session, int32_t stream_id);
-/* Its stream is gone. */
+/* Drops the buffers of a call whose stream has closed. Frees the call unless it is held. */
 void gb_grpc_call_close(struct gb_grpc_call *call);
-/* Whether it is a stream that lasts until one side ends it. None of these writes. */
+/* Returns whether the call is a stream that lasts until one side ends it, such as a watch. No such
+ * call writes to the store. */
 bool gb_grpc_call_is_endless(const struct gb_grpc_call *call);
-/* Answers a request that is not gRPC. `status` is static. */
+/* Responds to a request that is not gRPC with an HTTP status, which must be a static string. */
 void gb_grpc_call_refuse_http(struct gb_grpc_call *call, const char *status);
-/* The client has so long to send or take more; 0 or less: as long as it likes. */
+/* Gives the client within_ms from now to send or read more bytes. 0 or less removes the timeout. */
 void gb_grpc_call_expect(struct gb_grpc_call *call, int64_t within_ms);
-/* It has moved bytes: enough of them earn it as long again. */
+/* Counts bytes that the client has sent or read. After GB_LIMITS_PROGRESS_BYTES, the stall timeout
+ * starts again with within_ms. */
 void gb_grpc_call_progress(struct gb_grpc_call *call, size_t bytes, int64_t within_ms);
 
 #endif

@@ -1,4 +1,8 @@
-/* Operations, conditions and results of goblin.proto, to and from those of proto/kv.h. */
+/*
+ * Translates the entries and preconditions of package goblin.proto into the operations and
+ * conditions of proto/kv/kv.h, and results in the other direction. grpc_kv.h states the
+ * conventions.
+ */
 #include "base/bits.h"
 #include "base/utf8.h"
 #include "generated/goblin_kv.pb-c.h"
@@ -7,6 +11,8 @@
 
 #define TOO_COMPLEX "the request has too many fields"
 
+/* Encodes user-defined metadata (numbers and texts) in its stored format, in the arena. Returns
+ * NULL, or an error text. */
 static const char *to_meta(struct goblin_slice *out, const Goblin__Proto__UserDefinedMeta *meta,
                            struct gb_rpc_arena *arena)
 {
@@ -14,7 +20,9 @@ static const char *to_meta(struct goblin_slice *out, const Goblin__Proto__UserDe
     if (meta == NULL || meta->n_uintfield + meta->n_strfield == 0) {
         return NULL;
     }
-    size_t size = 2 + 11 * meta->n_uintfield + 3 * meta->n_strfield; /* see http_meta.h */
+    /* The format of http_meta.h: a 2-byte header, 3 bytes before each item, and 8 bytes for a
+     * number. */
+    size_t size = 2 + 11 * meta->n_uintfield + 3 * meta->n_strfield;
     for (size_t i = 0; i < meta->n_strfield; i++) {
         if (!gb_utf8_is_valid(meta->strfield[i].data, meta->strfield[i].len)) {
             return "udfMeta.strField is not UTF-8";
@@ -46,6 +54,7 @@ const char *gb_grpc_to_put(struct gb_kv_op *op, const Goblin__Proto__Write__Entr
     if (entry == NULL) {
         return "the request has no entry";
     }
+    /* A put that enables the TTL but gives none restarts the key's current TTL. */
     bool restarts = entry->enablettl && entry->ttl == 0;
     *op = (struct gb_kv_op){
         .kind = GB_KV_PUT,
@@ -107,6 +116,8 @@ static const char *to_compare(enum gb_kv_compare *out, Goblin__Proto__Preconditi
     return NULL;
 }
 
+/* Translates a condition that compares the number or text at position `pos` of the given metadata
+ * with the stored one. */
 static const char *to_meta_condition(struct gb_kv_condition *condition,
                                      const Goblin__Proto__Precondition__UserMetaCondition *message,
                                      struct gb_rpc_arena *arena)
@@ -122,8 +133,8 @@ static const char *to_meta_condition(struct gb_kv_condition *condition,
     condition->kind = is_text ? GB_KV_IF_META_TEXT : GB_KV_IF_META_NUMBER;
     condition->key = gb_rpc_slice(message->key);
     condition->number = message->pos;
-    const char *wrong = to_compare(&condition->compare, message->op);
-    return wrong != NULL ? wrong : to_meta(&condition->meta, meta, arena);
+    const char *error_text = to_compare(&condition->compare, message->op);
+    return error_text != NULL ? error_text : to_meta(&condition->meta, meta, arena);
 }
 
 const char *gb_grpc_to_condition(struct gb_kv_condition *condition,
@@ -168,6 +179,8 @@ void gb_grpc_from_delete(Goblin__Proto__Remove__Result *out, const struct gb_kv_
     }
 }
 
+/* Decodes stored metadata into a message, in two passes: one counts the items, and one copies them.
+ * Returns NULL if there are no user-defined items, or no memory for the message. */
 static Goblin__Proto__UserDefinedMeta *from_meta(struct goblin_slice meta,
                                                  struct gb_rpc_arena *arena)
 {

@@ -1,4 +1,12 @@
-/* KVStore.Watch: one watch of exact keys on a stream. */
+/*
+ * KVStore.Watch, which sends the changes to a fixed list of keys over one stream.
+ *
+ * The first request lists the keys, each optionally with the version that the client already has.
+ * One transaction reads the keys and starts the backend's watch, so no change is missed in between.
+ * The first response carries the initial state. Each later response carries one change, or a
+ * heartbeat. This file also accounts for the memory of both kinds of watch; grpc_prefix.c has the
+ * other.
+ */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -8,15 +16,18 @@
 
 struct key {
     struct goblin_slice key;
-    uint64_t version; /* that the client has; 0: none */
+    uint64_t version; /* the version that the client already has; 0: none */
 };
 
-/* In a buffer of the network budget, followed by the bytes of the keys. */
+/* The state of a call, followed by the bytes of the keys. It is stored in the buffer call->state,
+ * which is charged to the network budget. */
 struct watch {
     struct gb_watch watch;
+    /* The backend's watch has started, and must be ended with `unwatch`. */
     bool active;
-    bool retrieves;
-    uint64_t newest_known; /* the highest version of `keys` */
+    /* The client wants the initial state of every key. */
+    bool sends_all_keys;
+    uint64_t newest_known; /* the highest version in `keys` */
     uint64_t latest_version;
     char id[48];
     size_t key_count;
@@ -29,6 +40,7 @@ static struct watch *watch_of(const struct gb_grpc_call *call)
     return (struct watch *)(void *)buffer->bytes;
 }
 
+/* Sends a response with these changes, and restarts the heartbeat timer. */
 static void send_changes(struct gb_grpc_call *call, Goblin__Proto__Watch__Change **changes,
                          size_t count)
 {
@@ -53,9 +65,10 @@ static void send_heartbeat(struct gb_grpc_call *call)
     send_changes(call, (Goblin__Proto__Watch__Change *[]){&change}, 1);
 }
 
-/* Whether the client said that it has this change already. It cannot have a delete: that carries
- * the version that it removed, which says nothing of when it happened. */
-static bool is_known(const struct watch *watch, const struct gb_watch_event *event)
+/* Returns whether the client already has this change, according to the versions in its request. A
+ * delete never counts as known: it carries the removed version, which does not show when the delete
+ * happened. */
+static bool client_has_change(const struct watch *watch, const struct gb_watch_event *event)
 {
     if (event->deleted || event->version > watch->newest_known) {
         return false;
@@ -69,6 +82,8 @@ static bool is_known(const struct watch *watch, const struct gb_watch_event *eve
     return true;
 }
 
+/* Sends a change that the backend reports, unless the client has it. NULL means that the backend
+ * has lost events. */
 static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event *event)
 {
     struct gb_grpc_call *call = backend_watch->arg;
@@ -77,7 +92,7 @@ static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event
         gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "this node cannot continue the watch");
         return;
     }
-    if (call->finished || is_known(watch, event)) {
+    if (call->finished || client_has_change(watch, event)) {
         return;
     }
     Goblin__Proto__Watch__Change change = GOBLIN__PROTO__WATCH__CHANGE__INIT;
@@ -90,7 +105,8 @@ static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event
     send_changes(call, (Goblin__Proto__Watch__Change *[]){&change}, 1);
 }
 
-/* The first response: the state of the keys that were asked for, or that have changed. */
+/* Sends the first response. It has the state of every key if the client requested that, and
+ * otherwise of the keys for which the client gave a version that is now outdated. */
 static void send_state(struct gb_grpc_call *call, const struct gb_kv_result *results)
 {
     const struct watch *watch = watch_of(call);
@@ -105,7 +121,7 @@ static void send_state(struct gb_grpc_call *call, const struct gb_kv_result *res
         const struct key *key = &watch->keys[i];
         bool exists = results[i].result == GOBLIN_OK;
         bool outdated = key->version != 0 && (!exists || results[i].info.version > key->version);
-        if (!watch->retrieves && !outdated) {
+        if (!watch->sends_all_keys && !outdated) {
             continue;
         }
         Goblin__Proto__Watch__Change *change = pointers[count++] = &changes[i];
@@ -126,16 +142,18 @@ static void send_state(struct gb_grpc_call *call, const struct gb_kv_result *res
     gb_rpc_arena_fini(&arena);
 }
 
-static void started(struct gb_transaction *transaction, const struct gb_kv_response *answer)
+/* Handles the response to the transaction that reads the keys and starts the watch. */
+static void on_watch_started(struct gb_transaction *transaction,
+                             const struct gb_kv_response *kv_response)
 {
     struct gb_grpc_call *call = transaction->arg;
     struct watch *watch = watch_of(call);
     Goblin__Proto__ResponseHeader header;
     char leader[GB_GRPC_ID_TEXT];
-    watch->active = answer->status == GOBLIN_OK;
-    watch->latest_version = answer->latest_version;
-    if (gb_grpc_accept_answer(call, answer, &header, leader)) {
-        send_state(call, answer->results);
+    watch->active = kv_response->status == GOBLIN_OK;
+    watch->latest_version = kv_response->latest_version;
+    if (gb_grpc_accept_answer(call, kv_response, &header, leader)) {
+        send_state(call, kv_response->results);
     }
     gb_grpc_release(call);
 }
@@ -171,9 +189,10 @@ bool gb_grpc_watch_take_room(struct gb_grpc_call *call, size_t size)
     return call->state != NULL;
 }
 
-/* NULL: there is no room, and the call is finished. */
-static struct watch *create(struct gb_grpc_call *call,
-                            const Goblin__Proto__Watch__CreateRequest *request)
+/* Allocates the call's state and copies the keys into it. Returns NULL if it has finished the call
+ * for lack of memory. */
+static struct watch *create_watch(struct gb_grpc_call *call,
+                                  const Goblin__Proto__Watch__CreateRequest *request)
 {
     size_t size = sizeof(struct watch) + request->n_entries * sizeof(struct key);
     for (size_t i = 0; i < request->n_entries; i++) {
@@ -185,7 +204,7 @@ static struct watch *create(struct gb_grpc_call *call,
     struct watch *watch = watch_of(call);
     *watch = (struct watch){
         .watch = {.on_event = on_event, .arg = call},
-        .retrieves = request->retrieveonconnected,
+        .sends_all_keys = request->retrieveonconnected,
         .key_count = request->n_entries,
     };
     (void)snprintf(watch->id, sizeof(watch->id), "%" PRIx64 "-%u-%" PRIx32, call->begun_ns,
@@ -208,6 +227,7 @@ static struct watch *create(struct gb_grpc_call *call,
 static void handle_watch(struct gb_grpc_call *call, const void *arg, struct gb_rpc_arena *arena)
 {
     const Goblin__Proto__Watch__Request *message = arg;
+    /* Any second request cancels the watch. */
     if (call->requests > 1) {
         gb_grpc_finish(call, GB_RPC_OK, NULL);
         return;
@@ -222,12 +242,13 @@ static void handle_watch(struct gb_grpc_call *call, const void *arg, struct gb_r
         gb_grpc_finish_no_memory(call);
         return;
     }
-    struct watch *watch = create(call, message->createreq);
+    struct watch *watch = create_watch(call, message->createreq);
     if (watch == NULL) {
         return;
     }
     for (size_t i = 0; i < watch->key_count; i++) {
-        bool wants_value = watch->retrieves || watch->keys[i].version != 0;
+        /* Read the value only if send_state may have to send it. */
+        bool wants_value = watch->sends_all_keys || watch->keys[i].version != 0;
         ops[i] = (struct gb_kv_op){
             .kind = GB_KV_GET,
             .options = wants_value ? GB_KV_WANT_VALUE : 0,
@@ -237,7 +258,7 @@ static void handle_watch(struct gb_grpc_call *call, const void *arg, struct gb_r
     call->transaction = (struct gb_transaction){
         .request = {.ops = ops, .op_count = watch->key_count},
         .watch = &watch->watch,
-        .done = started,
+        .done = on_watch_started,
     };
     (void)gb_grpc_submit(call, message->header);
 }
