@@ -93,7 +93,8 @@ void gb_feed_write(struct gb_feed *feed, struct gb_stream *stream)
     /* Size the next buffer: minimal after a stall, larger if this one filled quickly, else the
      * same. The two buffers share upload_bytes. */
     bool quick = feed->loop->now_ms - feed->since_ms < set->hold_ms;
-    uint64_t next = feed->slow ? 0 : (uint64_t)feed->size * (quick ? GROWTH : 1);
+    uint64_t growth = quick ? GROWTH : 1;
+    uint64_t next = feed->slow ? 0 : feed->size * growth;
     feed->wanted = (size_t)gb_min(gb_max(next, GB_LIMITS_LEAST_BYTES), (set->upload_bytes + 1) / 2);
     gb_feed_stop(feed);
     feed->writing = feed->bytes;

@@ -94,6 +94,18 @@ static void handle_range(struct gb_grpc_call *call, const void *arg, struct gb_r
 
 /* ---- Renew --------------------------------------------------------------------------------- */
 
+/* Returns the response code for the result of one renewal. */
+static Goblin__Proto__ResponseCode renewal_code(int result)
+{
+    if (result == GOBLIN_OK) {
+        return GOBLIN__PROTO__RESPONSE_CODE__OK;
+    }
+    if (result == GOBLIN_MISS) {
+        return GOBLIN__PROTO__RESPONSE_CODE__KEY_NOT_EXIST;
+    }
+    return GOBLIN__PROTO__RESPONSE_CODE__PRECOND_NOT_MATCHED;
+}
+
 static void respond_renew(struct gb_grpc_call *call, const struct gb_kv_response *kv_response,
                           Goblin__Proto__ResponseHeader *header, struct gb_rpc_arena *arena)
 {
@@ -113,10 +125,7 @@ static void respond_renew(struct gb_grpc_call *call, const struct gb_kv_response
     for (size_t i = 0; i < kv_response->result_count; i++) {
         int result = kv_response->results[i].result;
         goblin__v1__renew_result__init(&results[i]);
-        results[i].code = result == GOBLIN_OK ? GOBLIN__PROTO__RESPONSE_CODE__OK
-                          : result == GOBLIN_MISS
-                              ? GOBLIN__PROTO__RESPONSE_CODE__KEY_NOT_EXIST
-                              : GOBLIN__PROTO__RESPONSE_CODE__PRECOND_NOT_MATCHED;
+        results[i].code = renewal_code(result);
         results[i].version = kv_response->results[i].info.version;
         message.results[message.n_results++] = &results[i];
     }

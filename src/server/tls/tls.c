@@ -95,9 +95,10 @@ static int load_authorities(struct gb_tls *tls, const struct gb_tls_options *opt
     }
     int rc = gnutls_certificate_set_x509_trust_file(tls->credentials, options->ca_file,
                                                     GNUTLS_X509_FMT_PEM);
-    return rc > 0 ? GOBLIN_OK
-                  : fail_with_gnutls(error, options->ca_file,
-                                     rc == 0 ? GNUTLS_E_NO_CERTIFICATE_FOUND : rc);
+    if (rc > 0) {
+        return GOBLIN_OK;
+    }
+    return fail_with_gnutls(error, options->ca_file, rc == 0 ? GNUTLS_E_NO_CERTIFICATE_FOUND : rc);
 }
 
 int gb_tls_load(struct gb_tls **out, const struct gb_tls_options *options,
