@@ -1,4 +1,7 @@
-/* A gRPC channel, as a list of connections: see channel.h. */
+/*
+ * A gRPC channel: assigns calls to connections, polls the connections, and closes those that have
+ * failed or are no longer needed. See channel.h.
+ */
 #include "client/channel.h"
 
 #include <stdio.h>
@@ -16,8 +19,9 @@ void gb_channel_init(struct gb_channel *channel, const char *address,
     (void)snprintf(channel->address, sizeof(channel->address), "%s", address);
 }
 
-/* It stays in the list while callbacks run, which may append others. */
-static void discard(struct gb_connection *connection, const char *why)
+/* Closes a connection, removes it from its channel and frees it. It stays in the list while the
+ * callbacks of its calls run, because they may append new connections. */
+static void remove_connection(struct gb_connection *connection, const char *why)
 {
     struct gb_channel *channel = connection->channel;
     gb_connection_close(connection, why);
@@ -35,7 +39,7 @@ void gb_channel_drop(struct gb_channel *channel, const char *why)
 {
     channel->dropping = true;
     while (channel->connections != NULL) {
-        discard(channel->connections, why);
+        remove_connection(channel->connections, why);
     }
     channel->dropping = false;
 }
@@ -49,23 +53,26 @@ void gb_channel_retire(struct gb_channel *channel)
 
 /* ---- calls --------------------------------------------------------------------------------- */
 
-/* The link to the oldest connection that takes such a call, or the one at the end of the list. */
-static struct gb_connection **find_room(struct gb_channel *channel, bool lasting)
+/* Finds the oldest connection with capacity for such a call, and returns the list pointer that
+ * refers to it. If there is none, returns the NULL pointer at the end of the list, where a new
+ * connection belongs. */
+static struct gb_connection **find_connection(struct gb_channel *channel, bool long_lived)
 {
     struct gb_connection **at = &channel->connections;
-    while (*at != NULL && !gb_connection_has_room(*at, lasting)) {
+    while (*at != NULL && !gb_connection_has_room(*at, long_lived)) {
         at = &(*at)->next;
     }
     return at;
 }
 
-static const char *start(struct gb_channel *channel, struct gb_channel_call *call,
-                         const char *const *metadata)
+/* Starts a call, opening a connection if necessary. Returns NULL or a static error text. */
+static const char *start_call(struct gb_channel *channel, struct gb_channel_call *call,
+                              const char *const *metadata)
 {
     if (channel->dropping) {
         return "the connection is closing";
     }
-    struct gb_connection **at = find_room(channel, call->lasting);
+    struct gb_connection **at = find_connection(channel, call->lasting);
     if (*at == NULL) {
         const char *why = channel->connection_count < GB_CHANNEL_CONNECTIONS_MAX
                               ? gb_connection_create(at, channel)
@@ -81,7 +88,7 @@ static const char *start(struct gb_channel *channel, struct gb_channel_call *cal
 bool gb_channel_start(struct gb_channel *channel, struct gb_channel_call *call,
                       const char *const *metadata)
 {
-    const char *why = start(channel, call, metadata);
+    const char *why = start_call(channel, call, metadata);
     call->unsent = why != NULL;
     if (why != NULL) {
         call->status = GB_RPC_UNAVAILABLE;
@@ -99,19 +106,21 @@ void gb_channel_cancel(struct gb_channel_call *call)
 
 /* ---- I/O ----------------------------------------------------------------------------------- */
 
-/* Of those without calls, only the one that the next call would use is kept. Watches may stay on a
- * connection after its GOAWAY until its place is needed. */
-static bool is_spare(struct gb_connection *connection)
+/* Returns whether a connection should be closed. Among idle connections, only the one that the next
+ * call would use is kept. A connection that accepts no new calls (after a GOAWAY) may keep serving
+ * its watches until the channel reaches its connection limit. */
+static bool is_surplus(struct gb_connection *connection)
 {
     struct gb_channel *channel = connection->channel;
     if (connection->calls == NULL) {
-        return connection != *find_room(channel, false);
+        return connection != *find_connection(channel, false);
     }
     return channel->connection_count == GB_CHANNEL_CONNECTIONS_MAX &&
            !gb_connection_is_open(connection);
 }
 
-/* Returns whether callbacks have run. */
+/* Sends the output of all connections, and closes those that have failed or are surplus. Returns
+ * whether any call has ended, which means that callbacks have run. */
 static bool send_all(struct gb_channel *channel, int64_t now_ms)
 {
     uint64_t ended_calls = channel->ended_calls;
@@ -119,14 +128,16 @@ static bool send_all(struct gb_channel *channel, int64_t now_ms)
     for (struct gb_connection *at = channel->connections; at != NULL; at = next) {
         const char *why = gb_connection_send(at, now_ms);
         next = at->next;
-        if (why != NULL || is_spare(at)) {
-            discard(at, why != NULL ? why : "the node closed the connection");
+        if (why != NULL || is_surplus(at)) {
+            remove_connection(at, why != NULL ? why : "the node closed the connection");
         }
     }
     return channel->ended_calls != ended_calls;
 }
 
-static int shorten(int timeout_ms, int64_t wake_ms, int64_t now_ms)
+/* Returns the poll timeout, reduced so that poll returns by `wake_ms`. INT64_MAX means no
+ * wake-up. */
+static int limit_timeout(int timeout_ms, int64_t wake_ms, int64_t now_ms)
 {
     if (wake_ms == INT64_MAX || (timeout_ms >= 0 && wake_ms - now_ms >= timeout_ms)) {
         return timeout_ms;
@@ -146,6 +157,7 @@ void gb_channel_poll_or_wake(struct gb_channel *channels, size_t count, int time
     size_t polled_count = 0;
     int64_t now_ms = gb_now_ns() / 1000000;
     GB_ASSERT(count <= GB_CHANNEL_POLL_MAX);
+    /* If a callback runs while sending, do not wait: the caller may now have its result. */
     for (size_t i = 0; i < count; i++) {
         timeout_ms = send_all(&channels[i], now_ms) ? 0 : timeout_ms;
     }
@@ -153,7 +165,7 @@ void gb_channel_poll_or_wake(struct gb_channel *channels, size_t count, int time
         for (struct gb_connection *at = channels[i].connections; at != NULL; at = at->next) {
             fds[polled_count] = gb_connection_events(at);
             polled[polled_count++] = at;
-            timeout_ms = shorten(timeout_ms, gb_connection_wake_ms(at), now_ms);
+            timeout_ms = limit_timeout(timeout_ms, gb_connection_wake_ms(at), now_ms);
         }
     }
     fds[polled_count] = (struct pollfd){.fd = wake_fd, .events = POLLIN};
@@ -164,7 +176,7 @@ void gb_channel_poll_or_wake(struct gb_channel *channels, size_t count, int time
     for (size_t i = 0; i < polled_count; i++) {
         const char *why = gb_connection_receive(polled[i], fds[i].revents, now_ms);
         if (why != NULL) {
-            discard(polled[i], why);
+            remove_connection(polled[i], why);
         }
     }
 }

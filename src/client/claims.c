@@ -1,59 +1,61 @@
-/* Attempts at locks whose outcome is not known: see claims.h. */
+/* The list of lock attempts whose outcome is unknown: see claims.h. */
 #include "client/claims.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-#define CLAIMS_MAX 1024u
+#define ENTRIES_MAX 1024u
 
-struct gb_claim {
-    struct gb_claim *older;
+struct gb_unresolved_lock {
+    struct gb_unresolved_lock *older;
     struct gb_claim_identity identity;
     size_t key_len;
     unsigned char key[];
 };
 
-static void drop(struct gb_claim **link)
+static void remove_entry(struct gb_unresolved_lock **link)
 {
-    struct gb_claim *claim = *link;
-    *link = claim->older;
-    free(claim);
+    struct gb_unresolved_lock *entry = *link;
+    *link = entry->older;
+    free(entry);
 }
 
-void gb_claims_add(struct gb_claims *claims, struct goblin_slice key,
+void gb_claims_add(struct gb_claims *locks, struct goblin_slice key,
                    const struct gb_claim_identity *identity)
 {
-    struct gb_claim *claim = malloc(sizeof(*claim) + key.len);
-    if (claim == NULL) {
+    struct gb_unresolved_lock *entry = malloc(sizeof(*entry) + key.len);
+    if (entry == NULL) {
         return;
     }
-    *claim = (struct gb_claim){.older = claims->newest, .identity = *identity, .key_len = key.len};
-    memcpy(claim->key, key.data, key.len);
-    claims->newest = claim;
-    for (unsigned count = 1; claim->older != NULL; claim = claim->older, count++) {
-        if (count == CLAIMS_MAX) {
-            drop(&claim->older);
+    *entry = (struct gb_unresolved_lock){
+        .older = locks->newest, .identity = *identity, .key_len = key.len};
+    memcpy(entry->key, key.data, key.len);
+    locks->newest = entry;
+    /* Drop the oldest entry if the list has become too long. */
+    for (unsigned count = 1; entry->older != NULL; entry = entry->older, count++) {
+        if (count == ENTRIES_MAX) {
+            remove_entry(&entry->older);
             return;
         }
     }
 }
 
-bool gb_claims_take(struct gb_claims *claims, struct goblin_slice key,
+bool gb_claims_take(struct gb_claims *locks, struct goblin_slice key,
                     struct gb_claim_identity *identity)
 {
-    for (struct gb_claim **link = &claims->newest; *link != NULL; link = &(*link)->older) {
+    for (struct gb_unresolved_lock **link = &locks->newest; *link != NULL; link = &(*link)->older) {
         if ((*link)->key_len == key.len && memcmp((*link)->key, key.data, key.len) == 0) {
             *identity = (*link)->identity;
-            drop(link);
+            remove_entry(link);
             return true;
         }
     }
     return false;
 }
 
-void gb_claims_fini(struct gb_claims *claims)
+void gb_claims_fini(struct gb_claims *locks)
 {
-    while (claims->newest != NULL) {
-        drop(&claims->newest);
+    while (locks->newest != NULL) {
+        remove_entry(&locks->newest);
     }
 }

@@ -1,34 +1,39 @@
 /*
- * A client's attempts at locks whose outcome is not known. The next attempt at such a lock goes on
- * under the same identity. It thus recognizes its own key, and the cluster refuses a late copy of
- * the earlier request.
+ * A client's unresolved locks: attempts to take a lock that ended without a known outcome, so the
+ * key may or may not have been written.
  *
- * Threads: the client's.
+ * The next attempt at such a lock continues under the same identity. It can thus recognize the key
+ * as its own, and the cluster refuses a delayed copy of the earlier request.
+ *
+ * Threads: only the thread that uses the client.
  */
 #ifndef GB_CLIENT_CLAIMS_H
 #define GB_CLIENT_CLAIMS_H
 
 #include <goblin-client.h>
 
+/* A client id is 32 hexadecimal digits and a terminating zero. */
 #define GB_CLIENT_ID_BYTES 33u
 
+/* The identity under which a lock's own client sent its writes (see retry.c). */
 struct gb_claim_identity {
     char id[GB_CLIENT_ID_BYTES];
-    uint64_t serial; /* of its last write */
+    uint64_t serial; /* serial number of the last write */
 };
 
-/* Starts zeroed. */
+/* A list of unresolved locks, newest first. A zeroed struct is empty. */
 struct gb_claims {
-    struct gb_claim *newest;
+    struct gb_unresolved_lock *newest;
 };
 
-/* Beyond 1,024 claims the oldest is forgotten, as is this one without memory. Such a key is waited
- * for like that of another holder. */
-void gb_claims_add(struct gb_claims *claims, struct goblin_slice key,
+/* Remembers the identity that tried to lock `key`. Beyond 1,024 entries the oldest is dropped, and
+ * the new entry is dropped if memory runs out. A later attempt then waits for that key as if
+ * another client held it. */
+void gb_claims_add(struct gb_claims *locks, struct goblin_slice key,
                    const struct gb_claim_identity *identity);
-/* Removes the claim to `key`. False: there is none. */
-bool gb_claims_take(struct gb_claims *claims, struct goblin_slice key,
+/* Removes the entry for `key` and returns its identity. Returns false if there is none. */
+bool gb_claims_take(struct gb_claims *locks, struct goblin_slice key,
                     struct gb_claim_identity *identity);
-void gb_claims_fini(struct gb_claims *claims);
+void gb_claims_fini(struct gb_claims *locks);
 
 #endif

@@ -1,4 +1,4 @@
-/* A client's life: opening, polling, closing. */
+/* Opens, polls and closes a client, and provides its error messages. */
 #include "client/client.h"
 
 #include <errno.h>
@@ -62,20 +62,24 @@ int gb_client_import(void *to, size_t size, const void *from, size_t from_size)
 
 /* ---- opening and closing ------------------------------------------------------------------- */
 
-#define TEXT_COUNT 5u
+#define STRING_OPTION_COUNT 5u
 
-static const char **text_of(struct goblin_client_options *options, unsigned number)
+/* Returns the address of one of the options' string fields, so that callers can loop over them. */
+static const char **string_option(struct goblin_client_options *options, unsigned number)
 {
-    const char **const texts[TEXT_COUNT] = {&options->servers, &options->token, &options->ca_file,
-                                            &options->cert_file, &options->key_file};
+    const char **const texts[STRING_OPTION_COUNT] = {&options->servers, &options->token,
+                                                     &options->ca_file, &options->cert_file,
+                                                     &options->key_file};
     return texts[number];
 }
 
-static bool copy_texts(struct goblin_client *client)
+/* Replaces the options' strings with copies, and builds the authorization header. Returns false if
+ * memory ran out. Every string is then a copy or NULL, so that closing can free them all. */
+static bool copy_strings(struct goblin_client *client)
 {
     bool copied = true;
-    for (unsigned i = 0; i < TEXT_COUNT; i++) {
-        const char **text = text_of(&client->options, i);
+    for (unsigned i = 0; i < STRING_OPTION_COUNT; i++) {
+        const char **text = string_option(&client->options, i);
         if (*text != NULL && (*text = strdup(*text)) == NULL) {
             copied = false;
         }
@@ -88,11 +92,13 @@ static bool copy_texts(struct goblin_client *client)
     return copied;
 }
 
-static int set_up(struct goblin_client *client, struct goblin_error *error)
+/* Validates the options and fills in defaults, then creates the client's id, TLS credentials and
+ * nodes. After an error the caller closes the client. */
+static int init_client(struct goblin_client *client, struct goblin_error *error)
 {
     struct goblin_client_options *options = &client->options;
     unsigned char random[16];
-    if (!copy_texts(client)) {
+    if (!copy_strings(client)) {
         return gb_explain_fail(error, -ENOMEM, "out of memory");
     }
     if (options->timeout_ms > TIMEOUT_MAX_MS || options->attempt_ms > TIMEOUT_MAX_MS) {
@@ -136,7 +142,7 @@ int goblin_client_open_sized(struct goblin_client **out,
     }
     client->options = ours;
     client->wake_ms = INT64_MAX;
-    int rc = set_up(client, error);
+    int rc = init_client(client, error);
     if (rc < 0) {
         goblin_client_close(client);
         return rc;
@@ -150,6 +156,7 @@ void goblin_client_close(struct goblin_client *client)
     if (client == NULL) {
         return;
     }
+    /* The callbacks of the cancelled calls can neither start new calls nor block. */
     client->closing = true;
     client->polling = true;
     while (client->calls != NULL) {
@@ -162,8 +169,8 @@ void goblin_client_close(struct goblin_client *client)
     if (client->credentials != NULL) {
         gnutls_certificate_free_credentials(client->credentials);
     }
-    for (unsigned i = 0; i < TEXT_COUNT; i++) {
-        free((void *)(uintptr_t)*text_of(&client->options, i));
+    for (unsigned i = 0; i < STRING_OPTION_COUNT; i++) {
+        free((void *)(uintptr_t)*string_option(&client->options, i));
     }
     gb_claims_fini(&client->claims);
     free(client->authorization);
@@ -183,6 +190,7 @@ int gb_client_poll_or_wake(struct goblin_client *client, int timeout_ms, int wak
     }
     client->polling = true;
     gb_watch_collect(client, false);
+    /* Wait no longer than until the next member refresh or call timer. */
     int64_t wake_ms = gb_nodes_refresh(client);
     wake_ms = client->wake_ms < wake_ms ? client->wake_ms : wake_ms;
     if (wake_ms != INT64_MAX) {

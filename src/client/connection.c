@@ -1,4 +1,7 @@
-/* An HTTP/2 connection over nghttp2: see connection.h. */
+/*
+ * A client's HTTP/2 connection, built on nghttp2. It maps each gRPC call to a stream, reassembles
+ * response messages, and detects a dead server with pings. See connection.h.
+ */
 #include "client/connection.h"
 
 #include <stdio.h>
@@ -10,12 +13,13 @@
 #include "rpc/glitches.h"
 
 #define OUTPUT_BYTES   (128 * GB_KIB)
-#define FRAME_BYTES    (32 * GB_KIB) /* more than nghttp2 hands out at once */
+#define FRAME_BYTES    (32 * GB_KIB) /* more than nghttp2 returns at once */
 #define WINDOW_BYTES   (8 << 20)
 #define READS_PER_POLL 16
 #define NO_STATUS      (-1)
-#define STREAMS_MAX    1024u /* that a node allows; assumed until the server has spoken */
-#define QUIET_MS       1000  /* before a ping */
+/* Concurrent streams that a node allows. Assumed until the server's settings arrive. */
+#define STREAMS_MAX    1024u
+#define QUIET_MS       1000 /* silence before a ping is sent */
 
 /* ---- calls --------------------------------------------------------------------------------- */
 
@@ -25,7 +29,8 @@ static void set_status(struct gb_channel_call *call, int status, const char *tex
     (void)snprintf(call->text, sizeof(call->text), "%s", text);
 }
 
-static void attach(struct gb_connection *connection, struct gb_channel_call *call)
+/* Makes a call active: resets its progress and adds it to the connection's list. */
+static void attach_call(struct gb_connection *connection, struct gb_channel_call *call)
 {
     call->status = NO_STATUS;
     call->text[0] = '\0';
@@ -40,7 +45,8 @@ static void attach(struct gb_connection *connection, struct gb_channel_call *cal
     connection->lasting_calls += call->lasting;
 }
 
-static void detach(struct gb_connection *connection, struct gb_channel_call *call)
+/* Makes a call inactive, without running its callback. */
+static void detach_call(struct gb_connection *connection, struct gb_channel_call *call)
 {
     if (connection->calls == call) {
         connection->calls = call->next;
@@ -65,18 +71,19 @@ void gb_connection_cancel(struct gb_channel_call *call)
         (void)nghttp2_submit_rst_stream(connection->h2, NGHTTP2_FLAG_NONE, call->stream_id,
                                         NGHTTP2_CANCEL);
     }
-    detach(connection, call);
+    detach_call(connection, call);
 }
 
 /* ---- nghttp2's callbacks ------------------------------------------------------------------- */
 
+/* Returns the call of a stream, or NULL if the call was cancelled. */
 static struct gb_channel_call *call_of(nghttp2_session *h2, int32_t stream_id)
 {
     return nghttp2_session_get_stream_user_data(h2, stream_id);
 }
 
 /* NOLINTNEXTLINE(readability-function-size): the signature is nghttp2's */
-static ssize_t read_request(nghttp2_session *h2, int32_t stream_id, uint8_t *to, size_t room,
+static ssize_t read_request(nghttp2_session *h2, int32_t stream_id, uint8_t *to, size_t capacity,
                             uint32_t *flags, nghttp2_data_source *source, void *arg)
 {
     (void)source;
@@ -85,7 +92,7 @@ static ssize_t read_request(nghttp2_session *h2, int32_t stream_id, uint8_t *to,
     if (call == NULL) {
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     }
-    size_t len = gb_min(room, call->request.len - call->sent_bytes);
+    size_t len = gb_min(capacity, call->request.len - call->sent_bytes);
     memcpy(to, (const unsigned char *)call->request.data + call->sent_bytes, len);
     call->sent_bytes += len;
     if (call->sent_bytes == call->request.len) {
@@ -99,6 +106,7 @@ static bool is_name(nghttp2_vec name, const char *text)
     return name.len == strlen(text) && memcmp(name.base, text, name.len) == 0;
 }
 
+/* Records the gRPC status and message, from headers or trailers. */
 static int on_header(nghttp2_session *h2, const nghttp2_frame *frame, nghttp2_rcbuf *name_buffer,
                      nghttp2_rcbuf *value_buffer, uint8_t flags, void *arg)
 {
@@ -106,7 +114,8 @@ static int on_header(nghttp2_session *h2, const nghttp2_frame *frame, nghttp2_rc
     (void)arg;
     struct gb_channel_call *call = call_of(h2, frame->hd.stream_id);
     nghttp2_vec name = nghttp2_rcbuf_get_buf(name_buffer);
-    const char *value = (const char *)nghttp2_rcbuf_get_buf(value_buffer).base; /* terminated */
+    /* nghttp2 terminates the value with a zero byte. */
+    const char *value = (const char *)nghttp2_rcbuf_get_buf(value_buffer).base;
     if (call != NULL && is_name(name, "grpc-status")) {
         char *end = NULL;
         unsigned long status = strtoul(value, &end, 10);
@@ -124,8 +133,10 @@ static void abort_call(struct gb_channel_call *call, const char *why)
     call->on_end(call);
 }
 
-/* Returns how many bytes it took. The call may be gone afterwards. */
-static size_t take(struct gb_channel_call *call, const unsigned char *data, size_t len)
+/* Consumes bytes of at most one response message, and passes the message to on_message once it is
+ * complete. Returns the number of bytes consumed. A callback may have freed the call by then. */
+static size_t consume_message_bytes(struct gb_channel_call *call, const unsigned char *data,
+                                    size_t len)
 {
     size_t taken = 0;
     while (call->received_bytes < GB_RPC_PREFIX_BYTES && taken < len) {
@@ -135,22 +146,24 @@ static size_t take(struct gb_channel_call *call, const unsigned char *data, size
         return taken;
     }
     size_t size = gb_rpc_prefix_length(call->prefix);
-    size_t have = call->received_bytes - GB_RPC_PREFIX_BYTES;
-    size_t part = gb_min(len - taken, size - have);
+    size_t received = call->received_bytes - GB_RPC_PREFIX_BYTES;
+    size_t part = gb_min(len - taken, size - received);
+    /* The first byte of the prefix is the compression flag. */
     if (call->prefix[0] != 0 || size > GB_RPC_RESPONSE_MAX) {
         abort_call(call, "the response is compressed or too large");
         return len;
     }
+    /* Only a message that spans chunks needs a buffer. Others are delivered in place. */
     if (part < size && call->message == NULL && (call->message = malloc(size)) == NULL) {
         abort_call(call, "out of memory");
         return len;
     }
     unsigned char *message = call->message;
     if (message != NULL) {
-        memcpy(message + have, data + taken, part);
+        memcpy(message + received, data + taken, part);
     }
     call->received_bytes += part;
-    if (have + part == size) {
+    if (received + part == size) {
         call->received_bytes = 0;
         call->message = NULL;
         call->on_message(call,
@@ -166,8 +179,9 @@ static int on_data(nghttp2_session *h2, uint8_t flags, int32_t stream_id, const 
     (void)flags;
     (void)arg;
     struct gb_channel_call *call = NULL;
+    /* Look the call up again after each message, because its callback may have cancelled it. */
     for (size_t at = 0; at < len && (call = call_of(h2, stream_id)) != NULL;) {
-        at += take(call, data + at, len - at);
+        at += consume_message_bytes(call, data + at, len - at);
     }
     return 0;
 }
@@ -178,10 +192,12 @@ static int on_stream_closed(nghttp2_session *h2, int32_t stream_id, uint32_t cod
     if (call == NULL) {
         return 0;
     }
-    detach(arg, call);
+    detach_call(arg, call);
     if (call->status == NO_STATUS) {
         set_status(call, GB_RPC_UNAVAILABLE, "the stream ended without a gRPC status");
     }
+    /* The server cannot have processed a refused stream (RFC 9113, 8.7) or an incomplete
+     * request. */
     call->unsent = code == NGHTTP2_REFUSED_STREAM || call->sent_bytes < call->request.len;
     call->on_end(call);
     return 0;
@@ -189,6 +205,8 @@ static int on_stream_closed(nghttp2_session *h2, int32_t stream_id, uint32_t cod
 
 /* ---- opening and closing ------------------------------------------------------------------- */
 
+/* Creates the nghttp2 session and the output buffer, and queues the client's settings. Returns
+ * false if memory ran out. */
 static bool create_h2(struct gb_connection *connection)
 {
     static const nghttp2_settings_entry settings[] = {
@@ -252,7 +270,7 @@ void gb_connection_close(struct gb_connection *connection, const char *why)
     gb_transport_close(&connection->transport);
     while (connection->calls != NULL) {
         struct gb_channel_call *call = connection->calls;
-        detach(connection, call);
+        detach_call(connection, call);
         set_status(call, GB_RPC_UNAVAILABLE, why);
         call->unsent = call->sent_bytes < call->request.len;
         call->on_end(call);
@@ -274,7 +292,7 @@ bool gb_connection_is_open(const struct gb_connection *connection)
            nghttp2_session_check_request_allowed(connection->h2) != 0;
 }
 
-bool gb_connection_has_room(const struct gb_connection *connection, bool lasting)
+bool gb_connection_has_room(const struct gb_connection *connection, bool long_lived)
 {
     if (!gb_connection_is_open(connection)) {
         return false;
@@ -283,10 +301,10 @@ bool gb_connection_has_room(const struct gb_connection *connection, bool lasting
         gb_min(STREAMS_MAX, nghttp2_session_get_remote_settings(
                                 connection->h2, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS));
     streams = connection->greeted ? streams : STREAMS_MAX;
-    return connection->lasting_calls == 0 || connection->lasting_calls + lasting <= streams / 2;
+    return connection->lasting_calls == 0 || connection->lasting_calls + long_lived <= streams / 2;
 }
 
-static nghttp2_nv field(const char *name, const char *value)
+static nghttp2_nv make_header(const char *name, const char *value)
 {
     return (nghttp2_nv){(uint8_t *)(uintptr_t)name, (uint8_t *)(uintptr_t)value, strlen(name),
                         strlen(value), NGHTTP2_NV_FLAG_NONE};
@@ -297,23 +315,23 @@ const char *gb_connection_start(struct gb_connection *connection, struct gb_chan
 {
     static const nghttp2_data_provider body = {.read_callback = read_request};
     nghttp2_nv fields[6 + GB_CHANNEL_METADATA_MAX] = {
-        field(":method", "POST"),
-        field(":scheme", connection->transport.credentials != NULL ? "https" : "http"),
-        field(":path", call->path),
-        field(":authority", connection->transport.address),
-        field("content-type", "application/grpc"),
-        field("te", "trailers"),
+        make_header(":method", "POST"),
+        make_header(":scheme", connection->transport.credentials != NULL ? "https" : "http"),
+        make_header(":path", call->path),
+        make_header(":authority", connection->transport.address),
+        make_header("content-type", "application/grpc"),
+        make_header("te", "trailers"),
     };
     size_t count = 6;
     for (; metadata[0] != NULL; metadata += 2) {
         GB_ASSERT(count < 6 + GB_CHANNEL_METADATA_MAX);
-        fields[count++] = field(metadata[0], metadata[1]);
+        fields[count++] = make_header(metadata[0], metadata[1]);
     }
     call->stream_id = nghttp2_submit_request(connection->h2, NULL, fields, count, &body, call);
     if (call->stream_id < 0) {
         return nghttp2_strerror(call->stream_id);
     }
-    attach(connection, call);
+    attach_call(connection, call);
     return NULL;
 }
 
@@ -322,12 +340,11 @@ const char *gb_connection_start(struct gb_connection *connection, struct gb_chan
 int64_t gb_connection_wake_ms(const struct gb_connection *connection)
 {
     const struct gb_liveness *liveness = &connection->liveness;
-    uint32_t patience_ms = connection->channel->patience_ms;
+    uint32_t timeout_ms = connection->channel->patience_ms;
     if (liveness->pinged_ms != 0) {
-        return liveness->pinged_ms + patience_ms + (int64_t)(liveness->sent_bytes / GB_KIB);
+        return liveness->pinged_ms + timeout_ms + (int64_t)(liveness->sent_bytes / GB_KIB);
     }
-    return patience_ms != 0 && connection->calls != NULL ? liveness->heard_ms + QUIET_MS
-                                                         : INT64_MAX;
+    return timeout_ms != 0 && connection->calls != NULL ? liveness->heard_ms + QUIET_MS : INT64_MAX;
 }
 
 static void ping_if_quiet(struct gb_connection *connection, int64_t now_ms)
@@ -340,7 +357,8 @@ static void ping_if_quiet(struct gb_connection *connection, int64_t now_ms)
 
 /* ---- I/O ----------------------------------------------------------------------------------- */
 
-static const char *gather(struct gb_connection *connection)
+/* Refills the output buffer with nghttp2's pending frames. Returns NULL or an error text. */
+static const char *fill_output(struct gb_connection *connection)
 {
     connection->output_at = connection->output_len = 0;
     while (connection->output_len <= OUTPUT_BYTES - FRAME_BYTES) {
@@ -355,11 +373,13 @@ static const char *gather(struct gb_connection *connection)
     return NULL;
 }
 
-static const char *flush(struct gb_connection *connection)
+/* Sends until nghttp2 has no more output or the socket is full. Returns NULL or an error text, also
+ * when the session has ended. */
+static const char *flush_output(struct gb_connection *connection)
 {
     for (;;) {
         const char *why =
-            connection->output_at == connection->output_len ? gather(connection) : NULL;
+            connection->output_at == connection->output_len ? fill_output(connection) : NULL;
         if (why != NULL) {
             return why;
         }
@@ -381,7 +401,7 @@ static const char *flush(struct gb_connection *connection)
 const char *gb_connection_send(struct gb_connection *connection, int64_t now_ms)
 {
     ping_if_quiet(connection, now_ms);
-    return connection->transport.ready ? flush(connection) : NULL;
+    return connection->transport.ready ? flush_output(connection) : NULL;
 }
 
 struct pollfd gb_connection_events(const struct gb_connection *connection)
@@ -402,8 +422,9 @@ bool gb_connection_feed(struct gb_connection *connection, const unsigned char *d
     return nghttp2_session_mem_recv(connection->h2, data, len) >= 0;
 }
 
-/* The buffer holds a whole TLS record, so none is left half read where poll cannot see it. */
-static const char *receive(struct gb_connection *connection)
+/* Reads and processes the available input, in at most READS_PER_POLL reads. The buffer holds a
+ * whole TLS record, so no part of a record stays inside GnuTLS, where poll cannot see it. */
+static const char *read_input(struct gb_connection *connection)
 {
     unsigned char buffer[32 * GB_KIB];
     for (int i = 0; i < READS_PER_POLL; i++) {
@@ -414,6 +435,7 @@ static const char *receive(struct gb_connection *connection)
         if (!gb_connection_feed(connection, buffer, (size_t)len)) {
             return "the node does not speak HTTP/2";
         }
+        /* Without TLS, a short read means that the socket is drained. */
         if (connection->transport.tls == NULL && (size_t)len < sizeof(buffer)) {
             break;
         }
@@ -421,10 +443,12 @@ static const char *receive(struct gb_connection *connection)
     return NULL;
 }
 
-/* Silence is judged only right after a poll, so an application that was busy is not misled. */
+/* The ping timeout is checked only here, right after a poll. An application that was too busy to
+ * poll therefore does not mistake its own delay for a dead server. */
 const char *gb_connection_receive(struct gb_connection *connection, short events, int64_t now_ms)
 {
     struct gb_transport *transport = &connection->transport;
+    /* Nothing has arrived. Once the connection is established, POLLOUT is no sign of life. */
     if (transport->ready ? (events & ~POLLOUT) == 0 : events == 0) {
         bool silent =
             connection->liveness.pinged_ms != 0 && now_ms >= gb_connection_wake_ms(connection);
@@ -434,5 +458,5 @@ const char *gb_connection_receive(struct gb_connection *connection, short events
     if (!transport->ready) {
         return gb_transport_advance(transport) < 0 ? transport->why : NULL;
     }
-    return receive(connection);
+    return read_input(connection);
 }

@@ -1,8 +1,9 @@
 /*
- * One HTTP/2 connection of a channel, and the calls on it.
+ * One HTTP/2 connection of a channel, and the calls on it. Only channel.c and tests use this
+ * interface.
  *
- * Threads: the channel's. Callbacks of calls run in all functions that do I/O and in
- * gb_connection_close. They never destroy a connection.
+ * Threads: the thread that uses the channel. Callbacks of calls run in all functions that do I/O
+ * and in gb_connection_close. They never destroy a connection.
  */
 #ifndef GB_CLIENT_CONNECTION_H
 #define GB_CLIENT_CONNECTION_H
@@ -13,52 +14,58 @@
 
 #include "client/channel.h"
 
-/* Whether the server is alive. Any byte from it counts as the answer to a ping. */
+/* State for detecting a dead server. Any byte from the server counts as the response to a ping. */
 struct gb_liveness {
+    /* When the socket last showed activity from the server. */
     int64_t heard_ms;
-    int64_t pinged_ms;   /* 0: no ping is unanswered */
-    uint64_t sent_bytes; /* since heard_ms; the ping may be queued behind them */
+    int64_t pinged_ms;   /* when the outstanding ping was sent; 0: there is none */
+    uint64_t sent_bytes; /* since received_ms; the ping may be queued after these bytes */
 };
 
 struct gb_connection {
     struct gb_channel *channel;
-    struct gb_connection *next; /* the channel's */
+    struct gb_connection *next; /* in the channel's list */
     struct gb_transport transport;
-    nghttp2_session *h2; /* NULL once it is closed */
+    nghttp2_session *h2; /* NULL once the connection is closed */
     struct gb_channel_call *calls;
     unsigned lasting_calls;
-    bool greeted; /* the server has sent something; its settings come first */
-    bool retired; /* it takes no more calls */
+    bool greeted; /* the server has sent bytes, which begin with its settings */
+    bool retired; /* accepts no new calls */
     struct gb_liveness liveness;
-    unsigned char *output; /* frames that the socket has not taken */
+    /* Serialized frames. The socket has not yet accepted the bytes from output_at to output_len. */
+    unsigned char *output;
     size_t output_at;
     size_t output_len;
 };
 
-/* Those below that return a text return NULL, or why they failed; it is static. */
+/* The functions below that return a string return NULL on success, or a static error text. */
 
-/* Starts to connect. Blocks: while a name is resolved. */
+/* Creates a connection and starts to connect. Blocks: while a name is resolved. */
 const char *gb_connection_create(struct gb_connection **out, struct gb_channel *channel);
-/* Ends its calls with UNAVAILABLE. */
+/* Closes the socket and ends all calls with UNAVAILABLE and the text `why`. */
 void gb_connection_close(struct gb_connection *connection, const char *why);
-void gb_connection_destroy(struct gb_connection *connection); /* one that is closed */
+void gb_connection_destroy(struct gb_connection *connection); /* only after gb_connection_close */
 
-/* False after a GOAWAY, when the stream ids are used up, and once it is retired or closed. */
+/* Returns whether the connection accepts new calls. It does not after a GOAWAY, when the stream ids
+ * are used up, or once it is retired or closed. */
 bool gb_connection_is_open(const struct gb_connection *connection);
-/* Lasting calls get half of the streams, so that they never keep the others waiting. */
-bool gb_connection_has_room(const struct gb_connection *connection, bool lasting);
+/* Returns whether the connection can take another call. Long-lived calls get only half of the
+ * streams, so that they never keep other calls waiting. */
+bool gb_connection_has_room(const struct gb_connection *connection, bool long_lived);
 const char *gb_connection_start(struct gb_connection *connection, struct gb_channel_call *call,
                                 const char *const *metadata);
-void gb_connection_cancel(struct gb_channel_call *call); /* one that is active */
+void gb_connection_cancel(struct gb_channel_call *call); /* the call must be active */
 
-/* One round of I/O, in this order. After a failure the caller closes the connection. */
+/* One round of I/O calls the next four functions in order, with poll() before the last. After an
+ * error the caller closes the connection. */
 const char *gb_connection_send(struct gb_connection *connection, int64_t now_ms);
 struct pollfd gb_connection_events(const struct gb_connection *connection);
-/* When the next round is due although the socket has nothing; INT64_MAX: never. */
+/* Returns when the next round is due even without socket events, to send a ping or to time it out.
+ * INT64_MAX means never. */
 int64_t gb_connection_wake_ms(const struct gb_connection *connection);
 const char *gb_connection_receive(struct gb_connection *connection, short events, int64_t now_ms);
 
-/* Hands it bytes from the server. False: they break the protocol. */
+/* Processes bytes from the server. Returns false if they violate HTTP/2. */
 bool gb_connection_feed(struct gb_connection *connection, const unsigned char *data, size_t len);
 
 #endif

@@ -1,11 +1,12 @@
-/* User metadata, to protobuf and back. */
+/* Converts user metadata to and from protobuf: see meta.h. */
 #include "client/meta.h"
 
 #include <errno.h>
 
 #include "generated/goblin_kv.pb-c.h"
 
-/* The server checks the exact size; these bounds keep the encoding from overflowing. */
+/* Returns whether the counts and lengths are small enough that encoding cannot overflow. The server
+ * checks the exact size. */
 static bool is_bounded(const struct goblin_client_meta *meta)
 {
     bool bounded = meta->number_count <= GOBLIN_META_MAX && meta->text_count <= GOBLIN_META_MAX;

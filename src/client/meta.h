@@ -1,4 +1,7 @@
-/* User metadata, to protobuf and back. Results live in the arena and point into the input. */
+/*
+ * Converts user metadata to and from protobuf. Results are allocated in the arena and point into
+ * the input.
+ */
 #ifndef GB_CLIENT_META_H
 #define GB_CLIENT_META_H
 
@@ -8,10 +11,10 @@
 
 struct Goblin__Proto__UserDefinedMeta;
 
-/* *out is NULL for empty metadata. Errors: -EINVAL, -ENOMEM. */
+/* Converts `meta` to a message. *out is NULL for empty metadata. Errors: -EINVAL, -ENOMEM. */
 int gb_meta_encode(struct Goblin__Proto__UserDefinedMeta **out,
                    const struct goblin_client_meta *meta, struct gb_rpc_arena *arena);
-/* `message` may be NULL. Errors: -ENOMEM. */
+/* Converts a message to metadata; NULL gives empty metadata. Errors: -ENOMEM. */
 int gb_meta_decode(struct goblin_client_meta *out,
                    const struct Goblin__Proto__UserDefinedMeta *message,
                    struct gb_rpc_arena *arena);

@@ -1,4 +1,11 @@
-/* The nodes that a client knows: the configured servers, and the members that Router names. */
+/*
+ * The nodes that a client knows, and the choice of a node for each attempt.
+ *
+ * The list starts with the configured servers and grows by the members that the Router call
+ * returns. The client keeps a guess of the leader, follows the hints in NOT_LEADER responses, and
+ * moves to the next node after a failure. With GOBLIN_CLIENT_BALANCED it uses only the configured
+ * servers.
+ */
 #include <errno.h>
 #include <stdio.h>
 
@@ -7,10 +14,10 @@
 #include "client/client.h"
 #include "generated/goblin_kv.pb-c.h"
 
-#define AVOID_MS       500   /* after a failure, a hint that names the node is not followed */
-#define RETURN_MS      30000 /* until stale reads try the first server again */
-#define ROUTE_PAUSE_MS 1000  /* between two requests for the members */
-#define REFRESH_MS     5000  /* the same, while nothing fails */
+#define AVOID_MS       500   /* after a node fails, hints that name it are ignored this long */
+#define RETURN_MS      30000 /* until stale reads return to the first server after it failed */
+#define ROUTE_PAUSE_MS 1000  /* minimum time between Router calls caused by redirects */
+#define REFRESH_MS     5000  /* time between Router calls while nothing fails */
 
 static void init_channel(struct goblin_client *client, size_t node, const char *address)
 {
@@ -68,27 +75,30 @@ uint64_t gb_nodes_parse_id(ProtobufCBinaryData text)
 
 /* ---- members ------------------------------------------------------------------------------- */
 
-/* The node with this address, added if need be; GB_CLIENT_NODES_MAX if there is no room. */
-static size_t find_node(struct goblin_client *client, const char *address)
+/* Returns the index of the node with this address, adding the node if necessary. A new node reuses
+ * the entry of an unconnected former member, if there is one. Returns GB_CLIENT_NODES_MAX if the
+ * table is full. */
+static size_t find_or_add_node(struct goblin_client *client, const char *address)
 {
-    size_t spare = client->node_count;
+    size_t free_index = client->node_count;
     for (size_t i = 0; i < client->node_count; i++) {
         if (strcmp(client->channels[i].address, address) == 0) {
             return i;
         }
         if (i >= client->server_count && client->nodes[i].id == 0 &&
             client->channels[i].connections == NULL) {
-            spare = i;
+            free_index = i;
         }
     }
-    if (spare < GB_CLIENT_NODES_MAX) {
-        init_channel(client, spare, address);
-        client->nodes[spare] = (struct gb_client_node){0};
-        client->node_count += spare == client->node_count;
+    if (free_index < GB_CLIENT_NODES_MAX) {
+        init_channel(client, free_index, address);
+        client->nodes[free_index] = (struct gb_client_node){0};
+        client->node_count += free_index == client->node_count;
     }
-    return spare;
+    return free_index;
 }
 
+/* Adds a member given as "ID@HOST:PORT". Skips it if the text is malformed or a table is full. */
 static void add_member(struct goblin_client *client, ProtobufCBinaryData text, uint64_t leader_id)
 {
     char address[GB_TRANSPORT_ADDRESS_MAX];
@@ -99,7 +109,7 @@ static void add_member(struct goblin_client *client, ProtobufCBinaryData text, u
     }
     (void)snprintf(address, sizeof(address), "%.*s", (int)(text.data + text.len - at - 1),
                    (const char *)at + 1);
-    size_t node = find_node(client, address);
+    size_t node = find_or_add_node(client, address);
     if (node == GB_CLIENT_NODES_MAX) {
         return;
     }
@@ -112,7 +122,10 @@ static void add_member(struct goblin_client *client, ProtobufCBinaryData text, u
     }
 }
 
-static int take_route(struct goblin_client *client, const Goblin__Proto__Router__Response *message)
+/* Replaces the member list with that of a Router response. Returns the number of members, or
+ * -EPROTO. */
+static int update_members(struct goblin_client *client,
+                          const Goblin__Proto__Router__Response *message)
 {
     const Goblin__Proto__Placement *placement =
         message->routeinfo != NULL ? message->routeinfo->placementinfo : NULL;
@@ -132,16 +145,17 @@ static int take_route(struct goblin_client *client, const Goblin__Proto__Router_
     return (int)client->member_count;
 }
 
-static void route_arrived(struct gb_client_call *call, int status,
+static void on_route_done(struct gb_client_call *call, int status,
                           struct gb_client_response *response)
 {
     struct goblin_client *client = call->client;
     client->asks_route = false;
-    client->route_status = response != NULL ? take_route(client, response->message) : status;
+    client->route_status = response != NULL ? update_members(client, response->message) : status;
     goblin_client_answer_free(response != NULL ? &response->answer : NULL);
 }
 
-static void ask_route(struct goblin_client *client, bool any_node)
+/* Starts a Router call, unless one is pending. */
+static void request_route(struct goblin_client *client, bool any_node)
 {
     static const unsigned char empty[GB_RPC_PREFIX_BYTES];
     if (client->asks_route) {
@@ -151,7 +165,7 @@ static void ask_route(struct goblin_client *client, bool any_node)
         .attempt = {.path = "/goblin.proto.KVManager/Router", .request = {empty, sizeof(empty)}},
         .response_type = &goblin__proto__router__response__descriptor,
         .any_node = any_node,
-        .done = route_arrived,
+        .done = on_route_done,
     };
     client->next_route_ms = gb_client_now_ms() + ROUTE_PAUSE_MS;
     client->route_status = gb_retry_start(client, &client->route_call);
@@ -163,7 +177,7 @@ int goblin_client_members(struct goblin_client *client)
     if (client->polling) {
         return gb_client_fail(client, -EDEADLK);
     }
-    ask_route(client, true);
+    request_route(client, true);
     while (client->asks_route) {
         (void)goblin_client_poll(client, -1);
     }
@@ -176,11 +190,12 @@ int64_t gb_nodes_refresh(struct goblin_client *client)
         client->next_route_ms == INT64_MAX || gb_client_is_balanced(client)) {
         return INT64_MAX;
     }
+    /* The last Router call started at next_route_ms - ROUTE_PAUSE_MS. */
     int64_t due_ms = client->next_route_ms - ROUTE_PAUSE_MS + REFRESH_MS;
     if (gb_client_now_ms() < due_ms) {
         return due_ms;
     }
-    ask_route(client, false); /* the leader: a connection to it is open */
+    request_route(client, false); /* to the leader, whose connection is already open */
     return INT64_MAX;
 }
 
@@ -190,14 +205,15 @@ const struct goblin_client_member *goblin_client_member(const struct goblin_clie
     return index < client->member_count ? &client->members[index] : NULL;
 }
 
-/* ---- choosing ------------------------------------------------------------------------------ */
+/* ---- choosing a node ------------------------------------------------------------------------ */
 
 size_t gb_nodes_choose(struct goblin_client *client, bool any_node)
 {
-    /* The members are learned early: the only configured server may be the one that fails. */
+    /* Fetch the members early, because the only configured server may be the node that fails. */
     if (!any_node && client->next_route_ms == 0 && !gb_client_is_balanced(client)) {
-        ask_route(client, true);
+        request_route(client, true);
     }
+    /* The first server is the nearest, so return to it some time after its failure. */
     if (any_node && client->nearest != 0 &&
         client->nodes[0].avoid_until_ms + RETURN_MS <= gb_client_now_ms()) {
         client->nearest = 0;
@@ -214,6 +230,7 @@ static size_t next_node(const struct goblin_client *client, size_t node)
 void gb_nodes_failed(struct goblin_client *client, size_t node)
 {
     client->nodes[node].avoid_until_ms = gb_client_now_ms() + AVOID_MS;
+    /* A load balancer may direct a new connection to another node. */
     if (gb_client_is_balanced(client)) {
         gb_channel_retire(&client->channels[node]);
     }
@@ -232,17 +249,20 @@ void gb_nodes_redirect(struct goblin_client *client, size_t node, uint64_t leade
         return;
     }
     int64_t now_ms = gb_client_now_ms();
-    size_t named = 0;
-    while (named < client->node_count && (leader_id == 0 || client->nodes[named].id != leader_id)) {
-        named++;
+    size_t hinted = 0;
+    while (hinted < client->node_count &&
+           (leader_id == 0 || client->nodes[hinted].id != leader_id)) {
+        hinted++;
     }
-    if (named < client->node_count && named != node &&
-        client->nodes[named].avoid_until_ms <= now_ms) {
-        client->leader = named;
+    /* Follow the hint, unless it names an unknown node, the sender or a node that has just
+     * failed. */
+    if (hinted < client->node_count && hinted != node &&
+        client->nodes[hinted].avoid_until_ms <= now_ms) {
+        client->leader = hinted;
     } else if (client->leader == node) {
         client->leader = next_node(client, node);
     }
     if (now_ms >= client->next_route_ms) {
-        ask_route(client, true);
+        request_route(client, true);
     }
 }

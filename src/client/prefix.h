@@ -1,8 +1,8 @@
 /*
- * What a prefix watch has reported. Every stream lists the keys anew; this turns the list into the
- * difference from what the application knows.
+ * The keys that a prefix watch has reported to the application. After a reconnect the server lists
+ * all keys again; this module reduces that list to the differences from the reported state.
  *
- * Threads: the client's.
+ * Threads: only the thread that uses the client.
  */
 #ifndef GB_CLIENT_PREFIX_H
 #define GB_CLIENT_PREFIX_H
@@ -11,14 +11,15 @@
 
 struct Goblin__V1__WatchPrefixResponse;
 
-/* Zero it, and set the first two. */
+/* To initialize, zero the struct and set `report` and `arg`. */
 struct gb_prefix {
     goblin_client_event_fn report;
     void *arg;
-    void *keys; /* those last reported as present: a tree of <search.h> */
+    void *keys; /* the keys last reported as present, in a <search.h> tree */
 };
 
-/* Reports what is new in a response. `stream` differs for each stream. Errors: -ENOMEM, -EPROTO. */
+/* Reports those events of a response that are new to the application. `stream` must differ for each
+ * stream. Errors: -ENOMEM, -EPROTO. */
 int gb_prefix_take(struct gb_prefix *prefix, uint64_t stream,
                    const struct Goblin__V1__WatchPrefixResponse *message);
 void gb_prefix_fini(struct gb_prefix *prefix);

@@ -1,11 +1,12 @@
-/* Range reads, a page at a time. */
+/* Range reads: each call fetches one page of keys and waits for it. */
 #include <errno.h>
 
 #include "client/client.h"
 #include "generated/goblin_coordination.pb-c.h"
 
+/* A page and the response whose arena holds it. */
 struct page {
-    struct goblin_client_page page; /* first, for goblin_client_page_free */
+    struct goblin_client_page page; /* first member: goblin_client_page_free casts it */
     struct gb_client_response *response;
 };
 
@@ -64,6 +65,7 @@ int goblin_client_read_range_sized(struct goblin_client *client,
     }
     Goblin__Proto__RequestHeader header = GOBLIN__PROTO__REQUEST_HEADER__INIT;
     Goblin__V1__RangeRequest message = GOBLIN__V1__RANGE_REQUEST__INIT;
+    /* A stale read must not be older than anything that this client has seen. */
     header.knownversion = client->known_version;
     message.header = ours.allow_stale ? &header : NULL;
     message.prefix = gb_rpc_bytes(ours.prefix);

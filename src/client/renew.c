@@ -1,4 +1,7 @@
-/* Renewals of TTLs. Repeating one does no harm, so it is retried like a read, without identity. */
+/*
+ * TTL renewals. Repeating a renewal is harmless, so it is retried like a read, without a write
+ * identity.
+ */
 #include <errno.h>
 
 #include "client/client.h"
@@ -6,8 +9,10 @@
 
 #define RENEWALS_MAX 4096u
 
-static int encode(Goblin__V1__RenewRequest *out, const void *renewals, size_t count,
-                  size_t renewal_size, struct gb_rpc_arena *arena)
+/* Validates the caller's renewals, each of `renewal_size` bytes, and builds the request in the
+ * arena. Errors: -EINVAL, -E2BIG, -ENOMEM. */
+static int build_request(Goblin__V1__RenewRequest *out, const void *renewals, size_t count,
+                         size_t renewal_size, struct gb_rpc_arena *arena)
 {
     if (count == 0 || count > RENEWALS_MAX) {
         return -EINVAL;
@@ -93,7 +98,7 @@ int goblin_client_renew_sized(struct goblin_client *client,
         *answer = NULL;
     }
     gb_rpc_arena_init(&arena, GB_RPC_REQUEST_MAX);
-    int rc = encode(&message, renewals, count, renewal_size, &arena);
+    int rc = build_request(&message, renewals, count, renewal_size, &arena);
     rc = rc < 0 ? gb_client_fail(client, rc)
                 : gb_blocking_call(client, &call, &message.base, &response);
     gb_rpc_arena_fini(&arena);

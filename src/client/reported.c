@@ -1,11 +1,11 @@
-/* What a watch has last reported of a key: see reported.h. */
+/* The last reported state of a watched key: see reported.h. */
 #include "client/reported.h"
 
 #include <string.h>
 
 #include "base/bits.h"
 
-/* For a given digest, no two words give the same result. */
+/* Mixes a word into the digest. For a given digest, no two words give the same result. */
 static uint64_t mix(uint64_t digest, uint64_t word)
 {
     digest = (digest ^ word) * UINT64_C(0x9e3779b97f4a7c15);

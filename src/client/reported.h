@@ -1,8 +1,11 @@
 /*
- * What a watch has last reported of a key. The version alone does not identify a value: a request
- * that puts a key twice gives both values one version, and a stream can end between them.
+ * The state of a key that a watch last reported, used to suppress duplicates after a reconnect.
  *
- * Threads: any; a struct belongs to one.
+ * The version alone does not identify a value: a request that puts a key twice gives both values
+ * the same version, and a stream can end between the two events. So a digest of the value is kept
+ * too.
+ *
+ * Threads: any, but each struct is used by one thread.
  */
 #ifndef GB_CLIENT_REPORTED_H
 #define GB_CLIENT_REPORTED_H
@@ -10,8 +13,8 @@
 #include <goblin-client.h>
 
 struct gb_reported {
-    uint64_t version; /* 0: absent */
-    uint64_t digest;  /* of the value and its size */
+    uint64_t version; /* 0: the key is absent */
+    uint64_t digest;  /* hash of the value and its size */
 };
 
 /* Records the event, and returns whether it differs from the previous one. */

@@ -1,4 +1,7 @@
-/* Transactions: to protobuf and back. A lone operation travels as Put, Get or Delete. */
+/*
+ * Transactions: encodes a request as protobuf, starts its call, and decodes the results. A single
+ * operation without conditions is sent as Put, Get or Delete instead of Transaction.
+ */
 #include <errno.h>
 #include <stdlib.h>
 
@@ -6,6 +9,7 @@
 #include "client/meta.h"
 #include "generated/goblin_kv.pb-c.h"
 
+/* The maximum number of operations in a request, and also of conditions. */
 #define ITEMS_MAX 4096u
 
 enum method {
@@ -26,24 +30,26 @@ static const struct {
                      &goblin__proto__transaction__response__descriptor},
 };
 
-/* Where a blocking call waits for its answer. */
+/* Receives the result of a blocking call. */
 struct waiter {
     bool done;
     int status;
     struct gb_client_response *response;
 };
 
+/* A pending request, followed by its encoded message. Freed when the call finishes. */
 struct request {
     struct gb_client_call call;
     enum method method;
     size_t op_count;
-    goblin_client_done_fn done; /* NULL: `arg` is a struct waiter */
+    goblin_client_done_fn done; /* NULL for a blocking call; `arg` is then a struct waiter */
     void *arg;
     unsigned char body[];
 };
 
 /* ---- encoding ------------------------------------------------------------------------------ */
 
+/* The protobuf message of one operation, with storage for its submessage. */
 struct entry {
     Goblin__Proto__ReadWrite__Entry entry;
     union {
@@ -53,6 +59,7 @@ struct entry {
     };
 };
 
+/* The protobuf message of one condition, with storage for its submessage. */
 struct condition {
     Goblin__Proto__Precondition condition;
     union {
@@ -110,7 +117,8 @@ static int to_meta_condition(struct condition *out, const struct goblin_client_c
                              ? GOBLIN__PROTO__PRECONDITION__UDF_META_TYPE__STR
                              : GOBLIN__PROTO__PRECONDITION__UDF_META_TYPE__NUM;
     out->meta.pos = condition->position;
-    out->meta.op = (Goblin__Proto__Precondition__CompareOp)condition->compare; /* the same order */
+    /* The two enums have the same order. */
+    out->meta.op = (Goblin__Proto__Precondition__CompareOp)condition->compare;
     out->condition.kind_case = GOBLIN__PROTO__PRECONDITION__KIND_USER_META_COND;
     out->condition.usermetacond = &out->meta;
     return gb_meta_encode(&out->meta.udfmeta, &condition->meta, arena);
@@ -138,7 +146,7 @@ static int to_condition(struct condition *out, const struct goblin_client_condit
     goblin__proto__precondition__version_condition__init(&out->version);
     out->version.key = gb_rpc_bytes(condition->key);
     out->version.version = condition->version;
-    /* The comparisons are declared in the same order. */
+    /* The version conditions are declared in the same order as protobuf's CompareOp. */
     out->version.op =
         (Goblin__Proto__Precondition__CompareOp)(condition->kind - GOBLIN_CLIENT_IF_VERSION);
     out->condition.kind_case = GOBLIN__PROTO__PRECONDITION__KIND_VERSION_COND;
@@ -146,6 +154,8 @@ static int to_condition(struct condition *out, const struct goblin_client_condit
     return GOBLIN_OK;
 }
 
+/* Converts the caller's operations and conditions to a Transaction message in the arena. `sizes`
+ * gives the sizes of the caller's structs. Errors: -EINVAL, -EMSGSIZE, -E2BIG, -ENOMEM. */
 static int to_transaction(Goblin__Proto__Transaction__Request *out,
                           const struct goblin_client_request *request,
                           struct goblin_client_sizes sizes, struct gb_rpc_arena *arena)
@@ -177,7 +187,8 @@ static int to_transaction(Goblin__Proto__Transaction__Request *out,
     return rc;
 }
 
-static int create(struct request **out, enum method method, const ProtobufCMessage *message)
+/* Allocates a request that holds the encoded `message`. Errors: -EMSGSIZE, -ENOMEM. */
+static int create_request(struct request **out, enum method method, const ProtobufCMessage *message)
 {
     size_t size = gb_rpc_encoded_bytes(message);
     if (size > GB_RPC_PREFIX_BYTES + GB_RPC_REQUEST_MAX) {
@@ -196,33 +207,36 @@ static int create(struct request **out, enum method method, const ProtobufCMessa
     return GOBLIN_OK;
 }
 
-static int encode(struct request **out, const Goblin__Proto__Transaction__Request *message)
+/* Creates the request for a transaction, as Put, Delete or Get if it has one operation and no
+ * condition. */
+static int encode_request(struct request **out, const Goblin__Proto__Transaction__Request *message)
 {
     if (message->n_entries != 1 || message->n_preconds != 0) {
-        return create(out, TRANSACTION, &message->base);
+        return create_request(out, TRANSACTION, &message->base);
     }
     const Goblin__Proto__ReadWrite__Entry *entry = message->entries[0];
     if (entry->kind_case == GOBLIN__PROTO__READ_WRITE__ENTRY__KIND_WRITE_ENTRY) {
         Goblin__Proto__Put__Request put = GOBLIN__PROTO__PUT__REQUEST__INIT;
         put.entry = entry->writeentry;
-        return create(out, PUT, &put.base);
+        return create_request(out, PUT, &put.base);
     }
     if (entry->kind_case == GOBLIN__PROTO__READ_WRITE__ENTRY__KIND_REMOVE_ENTRY) {
         Goblin__Proto__Delete__Request delete = GOBLIN__PROTO__DELETE__REQUEST__INIT;
         delete.entry = entry->removeentry;
-        return create(out, DELETE, &delete.base);
+        return create_request(out, DELETE, &delete.base);
     }
     Goblin__Proto__Get__Request get = GOBLIN__PROTO__GET__REQUEST__INIT;
     get.header = message->header;
     get.entry = entry->readentry;
     get.allowstale = message->allowstale;
     get.ismetareturned = message->ismetareturned;
-    return create(out, GET, &get.base);
+    return create_request(out, GET, &get.base);
 }
 
 /* ---- decoding ------------------------------------------------------------------------------ */
 
-/* One of the three is not NULL, or else the response is malformed. */
+/* Converts the result of one operation, given in one of `get`, `put` and `delete`. Returns false if
+ * all are NULL, the response code is unexpected, or memory ran out. */
 static bool from_result(struct goblin_client_result *out, const Goblin__Proto__Read__Result *get,
                         const Goblin__Proto__Write__Result *put,
                         const Goblin__Proto__Remove__Result *delete, struct gb_rpc_arena *arena)
@@ -245,6 +259,7 @@ static bool from_result(struct goblin_client_result *out, const Goblin__Proto__R
         out->version = delete->version;
     }
     out->status = code == GOBLIN__PROTO__RESPONSE_CODE__OK ? GOBLIN_OK : GOBLIN_MISS;
+    /* A put without a version was skipped because of a condition on metadata. */
     if (put != NULL && put->version == 0) {
         out->status = GOBLIN_CHANGED;
     }
@@ -252,6 +267,8 @@ static bool from_result(struct goblin_client_result *out, const Goblin__Proto__R
            code == GOBLIN__PROTO__RESPONSE_CODE__KEY_NOT_EXIST;
 }
 
+/* Converts the result of operation number `index`. Returns false if the response is malformed or
+ * memory ran out. */
 static bool from_message(struct goblin_client_result *out, enum method method,
                          struct gb_client_response *response, size_t index)
 {
@@ -286,7 +303,9 @@ static bool from_message(struct goblin_client_result *out, enum method method,
     }
 }
 
-static int decode(const struct request *request, struct gb_client_response *response)
+/* Converts all results into `response->answer`. If that fails for a write, returns
+ * GOBLIN_CLIENT_EUNKNOWN, because any other error would promise that nothing was written. */
+static int decode_results(const struct request *request, struct gb_client_response *response)
 {
     size_t count = request->op_count;
     struct goblin_client_result *results = gb_rpc_alloc(&response->arena, count, sizeof(*results));
@@ -316,10 +335,12 @@ void goblin_client_answer_free(struct goblin_client_answer *answer)
     }
 }
 
-static void finished(struct gb_client_call *call, int status, struct gb_client_response *response)
+/* Delivers the result to the waiter or to the application's callback, and frees the request. A
+ * waiter takes over the response. */
+static void on_done(struct gb_client_call *call, int status, struct gb_client_response *response)
 {
     struct request *request = (struct request *)call;
-    if (response != NULL && (status = decode(request, response)) < 0) {
+    if (response != NULL && (status = decode_results(request, response)) < 0) {
         goblin_client_answer_free(&response->answer);
         response = NULL;
     }
@@ -338,8 +359,9 @@ static void finished(struct gb_client_call *call, int status, struct gb_client_r
 
 /* ---- calls --------------------------------------------------------------------------------- */
 
-static int submit(struct goblin_client *client, const struct goblin_client_request *theirs,
-                  goblin_client_done_fn done, void *arg, struct goblin_client_sizes sizes)
+/* Encodes the caller's request and starts its call. If `done` is NULL, `arg` is a struct waiter. */
+static int submit_request(struct goblin_client *client, const struct goblin_client_request *given,
+                          goblin_client_done_fn done, void *arg, struct goblin_client_sizes sizes)
 {
     Goblin__Proto__Transaction__Request message = GOBLIN__PROTO__TRANSACTION__REQUEST__INIT;
     Goblin__Proto__RequestHeader header = GOBLIN__PROTO__REQUEST_HEADER__INIT;
@@ -348,23 +370,25 @@ static int submit(struct goblin_client *client, const struct goblin_client_reque
     struct gb_rpc_arena arena;
     bool writes = false;
     gb_rpc_arena_init(&arena, GB_RPC_REQUEST_MAX);
-    int rc = gb_client_import(&ours, sizeof(ours), theirs, sizes.request);
+    int rc = gb_client_import(&ours, sizeof(ours), given, sizes.request);
     rc = rc < 0 ? rc : to_transaction(&message, &ours, sizes, &arena);
     for (size_t i = 0; rc >= 0 && i < message.n_entries; i++) {
         writes |=
             message.entries[i]->kind_case != GOBLIN__PROTO__READ_WRITE__ENTRY__KIND_READ_ENTRY;
     }
+    /* Only a request without writes may be stale, and not older than anything that this client has
+     * seen. */
     header.knownversion = client->known_version;
     message.allowstale = ours.allow_stale && !writes;
     message.header = message.allowstale ? &header : NULL;
-    rc = rc < 0 ? rc : encode(&request, &message);
+    rc = rc < 0 ? rc : encode_request(&request, &message);
     gb_rpc_arena_fini(&arena);
     if (rc < 0) {
         return gb_client_fail(client, rc);
     }
     request->call.writes = writes;
     request->call.any_node = message.allowstale;
-    request->call.done = finished;
+    request->call.done = on_done;
     request->op_count = ours.op_count;
     request->done = done;
     request->arg = arg;
@@ -380,7 +404,7 @@ int goblin_client_submit_sized(struct goblin_client *client,
                                goblin_client_done_fn done, void *arg,
                                struct goblin_client_sizes sizes)
 {
-    return done != NULL ? submit(client, request, done, arg, sizes)
+    return done != NULL ? submit_request(client, request, done, arg, sizes)
                         : gb_client_fail(client, -EINVAL);
 }
 
@@ -391,15 +415,15 @@ int goblin_client_execute_sized(struct goblin_client *client,
 {
     struct waiter waiter = {0};
     int rc = client->polling ? gb_client_fail(client, -EDEADLK)
-                             : submit(client, request, NULL, &waiter, sizes);
+                             : submit_request(client, request, NULL, &waiter, sizes);
     while (rc >= 0 && !waiter.done) {
         (void)goblin_client_poll(client, -1);
     }
-    struct goblin_client_answer *got = waiter.response != NULL ? &waiter.response->answer : NULL;
+    struct goblin_client_answer *result = waiter.response != NULL ? &waiter.response->answer : NULL;
     if (answer != NULL) {
-        *answer = got;
+        *answer = result;
     } else {
-        goblin_client_answer_free(got);
+        goblin_client_answer_free(result);
     }
     return rc < 0 ? rc : waiter.status;
 }

@@ -1,8 +1,19 @@
 /*
- * A call, attempt after attempt, until a node answers it or its time is up.
+ * Retries: repeats a call, on one node after another, until it gets a final response or its
+ * deadline passes.
  *
- * A write holds a slot while it is pending, and keeps its serial number through all attempts. The
- * next write in that slot has a higher one, so the cluster refuses a late copy of the earlier.
+ * Problem: An attempt can fail without showing whether its write was committed, and a request can
+ * arrive late. Repeating a write must not apply it twice.
+ *
+ * Method: A write carries an identity: the client's id, a slot and a serial number (docs/grpc.md).
+ * The write holds its slot while it is pending and keeps its serial number through all attempts, so
+ * the cluster recognizes a repetition. The next write in that slot has a higher serial number, so
+ * the cluster refuses a late copy of the earlier write. Each call has one timer, wake_ms, which
+ * ends the current attempt or starts the next.
+ *
+ * Invariants: A write without an identity is not sent again once it may have been applied. If such
+ * an uncertain write fails, with or without an identity, its status is GOBLIN_CLIENT_EUNKNOWN.
+ * `done` is called exactly once.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -14,10 +25,11 @@
 #include "client/client.h"
 #include "generated/goblin_kv.pb-c.h"
 
-#define PAUSE_MAX_MS 50    /* between attempts */
-#define SILENCE_MS   45000 /* of a stream; the server's heartbeats come every 30 s */
+#define PAUSE_MAX_MS 50    /* longest pause between attempts */
+#define SILENCE_MS   45000 /* timeout of a silent stream; the server sends heartbeats every 30 s */
 
-static void wake_at(struct gb_client_call *call, int64_t at_ms)
+/* Sets the call's timer to `at_ms`, or to its deadline if that is earlier. */
+static void set_timer(struct gb_client_call *call, int64_t at_ms)
 {
     call->wake_ms = at_ms < call->deadline_ms ? at_ms : call->deadline_ms;
     if (call->wake_ms < call->client->wake_ms) {
@@ -62,20 +74,23 @@ void gb_retry_finish(struct gb_client_call *call, int status)
 
 /* ---- the end of an attempt ----------------------------------------------------------------- */
 
-/* Never ends the call itself: the timer does. */
+/* Schedules the next attempt: the first retry at once, later ones after a growing pause. This
+ * function never finishes the call; if the deadline has passed, the timer does. */
 static void retry_later(struct gb_client_call *call)
 {
     int64_t now_ms = gb_client_now_ms();
     drop_response(call);
+    /* Without an identity a retry could apply the write twice, so let the call expire now. */
     if (call->may_be_applied && call->serial == 0) {
         call->deadline_ms = now_ms;
     }
     int64_t pause_ms =
         call->attempts < 2 ? 0 : (int64_t)gb_min(PAUSE_MAX_MS, (uint64_t)call->attempts * 2);
-    wake_at(call, now_ms + pause_ms);
+    set_timer(call, now_ms + pause_ms);
 }
 
-static void node_failed(struct gb_client_call *call)
+/* Handles an attempt that the node did not serve, and schedules a retry. */
+static void handle_node_failure(struct gb_client_call *call)
 {
     call->may_be_applied |= call->writes && !call->attempt.unsent;
     gb_nodes_failed(call->client, call->node);
@@ -89,9 +104,10 @@ static void finish_unsupported(struct gb_client_call *call)
     gb_retry_finish(call, -ENOTSUP);
 }
 
-/* During an upgrade another node may have the method. A stream looks for one as long as other
- * calls do. */
-static void node_lacks_method(struct gb_client_call *call)
+/* Handles UNIMPLEMENTED for a method that older releases lack. During an upgrade another node may
+ * have the method, so the call fails early only if all nodes lack it and no further nodes can turn
+ * up. A stream, which normally has no deadline, searches only as long as other calls do. */
+static void handle_unsupported_method(struct gb_client_call *call)
 {
     struct goblin_client *client = call->client;
     _Static_assert(GB_CLIENT_NODES_MAX <= 32, "lacking_nodes has a bit for each");
@@ -104,10 +120,10 @@ static void node_lacks_method(struct gb_client_call *call)
     if (call->deadline_ms == INT64_MAX) {
         call->deadline_ms = gb_client_now_ms() + client->options.timeout_ms;
     }
-    node_failed(call);
+    handle_node_failure(call);
 }
 
-/* It is the first field of every response. */
+/* Returns the header of a response of any type. The header is the first field of every response. */
 static const Goblin__Proto__ResponseHeader *header_of(const void *message)
 {
     const void *header = NULL;
@@ -116,7 +132,8 @@ static const Goblin__Proto__ResponseHeader *header_of(const void *message)
     return header;
 }
 
-static void judge_header(struct gb_client_call *call, const Goblin__Proto__ResponseHeader *header)
+/* Finishes or retries a call according to the code in its response header. */
+static void handle_header(struct gb_client_call *call, const Goblin__Proto__ResponseHeader *header)
 {
     if (header->message.len > 0) {
         (void)snprintf(call->attempt.text, sizeof(call->attempt.text), "%.*s",
@@ -137,15 +154,17 @@ static void judge_header(struct gb_client_call *call, const Goblin__Proto__Respo
         retry_later(call);
         break;
     default:
-        node_failed(call);
+        handle_node_failure(call);
     }
 }
 
+/* Handles the end of an attempt. The response decides the outcome if there is one, and the gRPC
+ * status otherwise. */
 static void on_end(struct gb_channel_call *attempt)
 {
     struct gb_client_call *call = (struct gb_client_call *)attempt;
     if (call->response != NULL) {
-        judge_header(call, header_of(call->response->message));
+        handle_header(call, header_of(call->response->message));
         return;
     }
     switch (attempt->status) {
@@ -161,7 +180,7 @@ static void on_end(struct gb_channel_call *attempt)
         break;
     case GB_RPC_UNIMPLEMENTED:
         if (call->optional) {
-            node_lacks_method(call);
+            handle_unsupported_method(call);
         } else {
             gb_retry_finish(call, -EPROTO);
         }
@@ -170,10 +189,12 @@ static void on_end(struct gb_channel_call *attempt)
         gb_retry_finish(call, -EPROTO);
         break;
     default:
-        node_failed(call);
+        handle_node_failure(call);
     }
 }
 
+/* Decodes a response. It is kept in call->response for on_end, except that a successful response of
+ * a stream is delivered at once. */
 static void on_message(struct gb_channel_call *attempt, struct goblin_slice bytes)
 {
     struct gb_client_call *call = (struct gb_client_call *)attempt;
@@ -189,19 +210,20 @@ static void on_message(struct gb_channel_call *attempt, struct goblin_slice byte
     if (header == NULL) {
         gb_channel_cancel(attempt);
         (void)snprintf(attempt->text, sizeof(attempt->text), "the response could not be decoded");
-        node_failed(call);
+        handle_node_failure(call);
         return;
     }
     response->answer = (struct goblin_client_answer){.latest_version = header->latestversion};
     if (call != &client->route_call) {
         client->known_version = gb_max(client->known_version, header->latestversion);
     }
+    /* The stream works: reset the retry state and restart the silence timer. */
     if (call->on_response != NULL && header->code == GOBLIN__PROTO__RESPONSE_CODE__OK) {
         call->attempts = 0;
         call->lacking_nodes = 0;
         call->deadline_ms = INT64_MAX;
         call->node_received_bytes = client->channels[call->node].received_bytes;
-        wake_at(call, gb_client_now_ms() + SILENCE_MS);
+        set_timer(call, gb_client_now_ms() + SILENCE_MS);
         call->on_response(call, response->message);
         drop_response(call);
     }
@@ -209,6 +231,7 @@ static void on_message(struct gb_channel_call *attempt, struct goblin_slice byte
 
 /* ---- the start of an attempt --------------------------------------------------------------- */
 
+/* Chooses a node, sets the attempt's timeout and sends the request with its metadata. */
 static void begin_attempt(struct gb_client_call *call, int64_t now_ms)
 {
     struct goblin_client *client = call->client;
@@ -221,8 +244,8 @@ static void begin_attempt(struct gb_client_call *call, int64_t now_ms)
     call->node_received_bytes = client->channels[call->node].received_bytes;
     call->attempts++;
     call->stream++;
-    wake_at(call,
-            now_ms + client->options.attempt_ms + (int64_t)(call->attempt.request.len / GB_KIB));
+    set_timer(call,
+              now_ms + client->options.attempt_ms + (int64_t)(call->attempt.request.len / GB_KIB));
     if (call->on_response == NULL) {
         (void)snprintf(timeout, sizeof(timeout), "%" PRId64 "m", call->wake_ms - now_ms);
         *at++ = "grpc-timeout";
@@ -246,11 +269,12 @@ static void begin_attempt(struct gb_client_call *call, int64_t now_ms)
     }
     *at = NULL;
     if (!gb_channel_start(&client->channels[call->node], &call->attempt, metadata)) {
-        node_failed(call);
+        handle_node_failure(call);
     }
 }
 
-static int take_slot(struct goblin_client *client, struct gb_client_call *call)
+/* Gives a write its identity: a free or new slot, and the next serial number. Errors: -ENOMEM. */
+static int assign_identity(struct goblin_client *client, struct gb_client_call *call)
 {
     if (client->free_slot_count == 0) {
         uint32_t *slots = reallocarray(client->free_slots, client->slot_count + 1, sizeof(*slots));
@@ -270,7 +294,7 @@ int gb_retry_start(struct goblin_client *client, struct gb_client_call *call)
     if (client->closing) {
         return gb_client_fail(client, -ECANCELED);
     }
-    if (call->writes && !client->options.no_retry_identity && take_slot(client, call) < 0) {
+    if (call->writes && !client->options.no_retry_identity && assign_identity(client, call) < 0) {
         return gb_client_fail(client, -ENOMEM);
     }
     int64_t now_ms = gb_client_now_ms();
@@ -290,19 +314,21 @@ int gb_retry_start(struct goblin_client *client, struct gb_client_call *call)
 
 /* ---- timers -------------------------------------------------------------------------------- */
 
-/* Returns whether the node has sent nothing at all meanwhile. */
-static bool give_up_attempt(struct gb_client_call *call)
+/* Cancels an attempt that has timed out, and schedules a retry. Returns whether the node has sent
+ * nothing at all, for any call, since it was last known to be alive. */
+static bool time_out_attempt(struct gb_client_call *call)
 {
     struct gb_channel_call *attempt = &call->attempt;
     bool silent = call->client->channels[call->node].received_bytes == call->node_received_bytes;
     gb_channel_cancel(attempt);
     attempt->unsent = attempt->sent_bytes < attempt->request.len;
     (void)snprintf(attempt->text, sizeof(attempt->text), "no answer in time");
-    node_failed(call);
+    handle_node_failure(call);
     return silent;
 }
 
-/* A callback may add calls, at the front of the list, but never removes another. */
+/* Saving `next` is safe: a callback may add calls at the front of the list, but never removes
+ * another call. */
 void gb_retry_run_timers(struct goblin_client *client)
 {
     int64_t now_ms = gb_client_now_ms();
@@ -314,10 +340,11 @@ void gb_retry_run_timers(struct goblin_client *client)
     struct gb_client_call *next = NULL;
     for (struct gb_client_call *call = client->calls; call != NULL; call = next) {
         next = call->next;
+        /* A call that is not due only contributes its timer to the new client->wake_ms. */
         if (now_ms < call->wake_ms) {
-            wake_at(call, call->wake_ms);
+            set_timer(call, call->wake_ms);
         } else if (call->attempt.connection != NULL) {
-            silent[call->node] |= give_up_attempt(call);
+            silent[call->node] |= time_out_attempt(call);
         } else if (now_ms >= call->deadline_ms && call->lacking_nodes != 0) {
             finish_unsupported(call);
         } else if (now_ms >= call->deadline_ms) {
@@ -326,6 +353,7 @@ void gb_retry_run_timers(struct goblin_client *client)
             begin_attempt(call, now_ms);
         }
     }
+    /* Close the connections to silent nodes, which also makes their other calls retry. */
     for (size_t i = 0; i < client->node_count; i++) {
         if (silent[i]) {
             gb_channel_drop(&client->channels[i], "the node does not answer");

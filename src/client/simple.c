@@ -1,12 +1,13 @@
-/* Put, get and delete as blocking calls. */
+/* Put, get and delete of one key, as blocking wrappers around goblin_client_execute. */
 #include <errno.h>
 #include <stdlib.h>
 
 #include "client/client.h"
 
-/* Returns the operation's status. *answer is NULL after an error. */
-static int run(struct goblin_client *client, const struct goblin_client_op *op,
-               struct goblin_client_answer **answer, uint64_t *version)
+/* Executes one operation and returns its status. *answer is NULL after an error. `version` may be
+ * NULL. */
+static int execute_op(struct goblin_client *client, const struct goblin_client_op *op,
+                      struct goblin_client_answer **answer, uint64_t *version)
 {
     int rc = goblin_client_execute(
         client, &(struct goblin_client_request){.ops = op, .op_count = 1}, answer);
@@ -25,7 +26,7 @@ int goblin_client_put(struct goblin_client *client, struct goblin_slice key,
     const struct goblin_client_op op = {
         .kind = GOBLIN_CLIENT_PUT, .key = key, .value = value, .ttl_s = ttl_s};
     struct goblin_client_answer *answer = NULL;
-    int rc = run(client, &op, &answer, version);
+    int rc = execute_op(client, &op, &answer, version);
     goblin_client_answer_free(answer);
     return rc;
 }
@@ -34,8 +35,8 @@ int goblin_client_get(struct goblin_client *client, struct goblin_slice key, voi
                       size_t *len, uint64_t *version)
 {
     struct goblin_client_answer *answer = NULL;
-    int rc = run(client, &(struct goblin_client_op){.kind = GOBLIN_CLIENT_GET, .key = key}, &answer,
-                 version);
+    int rc = execute_op(client, &(struct goblin_client_op){.kind = GOBLIN_CLIENT_GET, .key = key},
+                        &answer, version);
     *value = NULL;
     *len = 0;
     if (rc == GOBLIN_OK) {
@@ -55,8 +56,9 @@ int goblin_client_get(struct goblin_client *client, struct goblin_slice key, voi
 int goblin_client_delete(struct goblin_client *client, struct goblin_slice key)
 {
     struct goblin_client_answer *answer = NULL;
-    int rc = run(client, &(struct goblin_client_op){.kind = GOBLIN_CLIENT_DELETE, .key = key},
-                 &answer, NULL);
+    int rc =
+        execute_op(client, &(struct goblin_client_op){.kind = GOBLIN_CLIENT_DELETE, .key = key},
+                   &answer, NULL);
     goblin_client_answer_free(answer);
     return rc;
 }

@@ -1,16 +1,19 @@
-/* TRANSFER, which is a call of its own and cannot be part of a transaction. */
+/*
+ * The TRANSFER command, which moves an amount between two keys. It is a GenerateKV call of its own
+ * and cannot be part of a transaction.
+ */
 #include <errno.h>
 
 #include "client/client.h"
 #include "generated/goblin_kv.pb-c.h"
 
 struct transfer {
-    struct gb_client_call call; /* first */
+    struct gb_client_call call; /* first member, so that on_done can cast it */
     bool done;
     int status;
 };
 
-static void finished(struct gb_client_call *call, int status, struct gb_client_response *response)
+static void on_done(struct gb_client_call *call, int status, struct gb_client_response *response)
 {
     struct transfer *transfer = (struct transfer *)call;
     transfer->done = true;
@@ -18,9 +21,10 @@ static void finished(struct gb_client_call *call, int status, struct gb_client_r
     goblin_client_answer_free(response != NULL ? &response->answer : NULL);
 }
 
-/* Both accounts are among the keys that are read: one that is not would lose its balance. */
-static int encode(struct goblin_slice *out, const Goblin__Proto__TransferCommand *command,
-                  struct gb_rpc_arena *arena)
+/* Encodes the GenerateKV request into the arena. Both accounts are listed among the keys to read,
+ * because an account that is not read would lose its balance. Errors: -ENOMEM. */
+static int encode_request(struct goblin_slice *out, const Goblin__Proto__TransferCommand *command,
+                          struct gb_rpc_arena *arena)
 {
     ProtobufCBinaryData accounts[] = {command->fromaccount, command->toaccount};
     Goblin__Proto__Generate__Entry entry = GOBLIN__PROTO__GENERATE__ENTRY__INIT;
@@ -62,11 +66,11 @@ int goblin_client_transfer(struct goblin_client *client, struct goblin_slice fro
         .call.attempt.path = "/goblin.proto.KVStore/GenerateKV",
         .call.response_type = &goblin__proto__generate_kv__response__descriptor,
         .call.writes = true,
-        .call.done = finished,
+        .call.done = on_done,
     };
     struct gb_rpc_arena arena;
     gb_rpc_arena_init(&arena, GB_RPC_REQUEST_MAX);
-    int rc = encode(&transfer.call.attempt.request, &command, &arena);
+    int rc = encode_request(&transfer.call.attempt.request, &command, &arena);
     rc = rc < 0 ? gb_client_fail(client, rc) : gb_retry_start(client, &transfer.call);
     while (rc >= 0 && !transfer.done) {
         (void)goblin_client_poll(client, -1);

@@ -1,4 +1,4 @@
-/* A client socket: see transport.h. */
+/* A non-blocking client socket with optional TLS: see transport.h. */
 #include "client/transport.h"
 
 #include <arpa/inet.h>
@@ -25,7 +25,7 @@ int gb_transport_credentials(gnutls_certificate_credentials_t *out, const char *
         *out = NULL;
         return gb_explain_fail(error, -ENOMEM, "TLS: out of memory");
     }
-    const char *what = ca_file != NULL ? ca_file : "the system's certificate authorities";
+    const char *source = ca_file != NULL ? ca_file : "the system's certificate authorities";
     int rc = 0;
     if (!insecure) {
         rc = ca_file != NULL
@@ -34,17 +34,19 @@ int gb_transport_credentials(gnutls_certificate_credentials_t *out, const char *
         rc = rc == 0 ? GNUTLS_E_NO_CERTIFICATE_FOUND : rc;
     }
     if (rc >= 0 && cert_file != NULL) {
-        what = cert_file;
+        source = cert_file;
         rc = gnutls_certificate_set_x509_key_file(*out, cert_file, key_file, GNUTLS_X509_FMT_PEM);
     }
     if (rc < 0) {
         gnutls_certificate_free_credentials(*out);
         *out = NULL;
-        return gb_explain_fail(error, -EINVAL, "%s: %s", what, gnutls_strerror(rc));
+        return gb_explain_fail(error, -EINVAL, "%s: %s", source, gnutls_strerror(rc));
     }
     return GOBLIN_OK;
 }
 
+/* Records an error and returns -ECONNRESET. A failure to connect is counted, so that the next
+ * connection tries another address. */
 static int fail(struct gb_transport *transport, const char *why)
 {
     transport->why = why;
@@ -52,6 +54,7 @@ static int fail(struct gb_transport *transport, const char *why)
     return -ECONNRESET;
 }
 
+/* Starts to connect to one address of `list`. Each failed connect moves on to the next address. */
 static int connect_to(struct gb_transport *transport, const struct addrinfo *list)
 {
     unsigned count = 1;
@@ -104,6 +107,8 @@ void gb_transport_close(struct gb_transport *transport)
     transport->ready = false;
 }
 
+/* Creates the TLS session, for TLS 1.2 or later and HTTP/2. Returns a negative GnuTLS code on
+ * failure. */
 static int begin_tls(struct gb_transport *transport)
 {
     const gnutls_datum_t h2 = {(unsigned char *)(uintptr_t) "h2", 2};
@@ -116,7 +121,7 @@ static int begin_tls(struct gb_transport *transport)
     }
     transport->tls = tls;
     gnutls_transport_set_int(tls, transport->fd);
-    gnutls_handshake_set_timeout(tls, 0); /* calls have deadlines */
+    gnutls_handshake_set_timeout(tls, 0); /* no timeout here: calls have their own deadlines */
     if (!transport->insecure) {
         gnutls_session_set_verify_cert(tls, host, 0);
     }
@@ -124,6 +129,7 @@ static int begin_tls(struct gb_transport *transport)
     if (rc >= 0) {
         rc = gnutls_credentials_set(tls, GNUTLS_CRD_CERTIFICATE, transport->credentials);
     }
+    /* The server name extension must not carry an IP address (RFC 6066, 3). */
     if (rc >= 0 && inet_pton(AF_INET, host, &number) != 1 &&
         inet_pton(AF_INET6, host, &number) != 1) {
         rc = gnutls_server_name_set(tls, GNUTLS_NAME_DNS, host, strlen(host));
@@ -156,30 +162,34 @@ int gb_transport_advance(struct gb_transport *transport)
                                                     : GOBLIN_OK;
 }
 
-static ssize_t judge(struct gb_transport *transport, ssize_t moved)
+/* Converts the result of a send or receive, by GnuTLS or the kernel: returns the byte count, 0 if
+ * the call would block, or -ECONNRESET after an error or the end of the stream. */
+static ssize_t convert_io_result(struct gb_transport *transport, ssize_t result)
 {
-    if (moved > 0) {
-        return moved;
+    if (result > 0) {
+        return result;
     }
-    if (moved == 0) {
+    if (result == 0) {
         return fail(transport, "the node closed the connection");
     }
     if (transport->tls != NULL) {
-        return gnutls_error_is_fatal((int)moved) == 0
+        return gnutls_error_is_fatal((int)result) == 0
                    ? 0
-                   : fail(transport, gnutls_strerror((int)moved));
+                   : fail(transport, gnutls_strerror((int)result));
     }
     return errno == EAGAIN || errno == EINTR ? 0 : fail(transport, strerror(errno));
 }
 
 ssize_t gb_transport_send(struct gb_transport *transport, const void *data, size_t len)
 {
-    return judge(transport, transport->tls != NULL ? gnutls_record_send(transport->tls, data, len)
-                                                   : send(transport->fd, data, len, MSG_NOSIGNAL));
+    return convert_io_result(transport, transport->tls != NULL
+                                            ? gnutls_record_send(transport->tls, data, len)
+                                            : send(transport->fd, data, len, MSG_NOSIGNAL));
 }
 
-ssize_t gb_transport_receive(struct gb_transport *transport, void *to, size_t room)
+ssize_t gb_transport_receive(struct gb_transport *transport, void *to, size_t capacity)
 {
-    return judge(transport, transport->tls != NULL ? gnutls_record_recv(transport->tls, to, room)
-                                                   : recv(transport->fd, to, room, 0));
+    return convert_io_result(transport, transport->tls != NULL
+                                            ? gnutls_record_recv(transport->tls, to, capacity)
+                                            : recv(transport->fd, to, capacity, 0));
 }

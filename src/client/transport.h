@@ -14,38 +14,44 @@
 
 #define GB_TRANSPORT_ADDRESS_MAX 272u
 
+/* The caller sets the first four fields, sets `fd` to -1 and zeroes the rest. */
 struct gb_transport {
     const char *address;                          /* borrowed; HOST:PORT */
     gnutls_certificate_credentials_t credentials; /* borrowed; NULL: no TLS */
     bool insecure;                                /* any certificate is accepted */
-    unsigned *failures; /* borrowed; counts failures to connect, and chooses among addresses */
+    /* Borrowed. Counts failed connects, which selects the next of the host's addresses to try. */
+    unsigned *failures;
 
     int fd; /* -1: closed */
     bool connected;
-    bool ready; /* also the handshake is done */
+    bool ready; /* connected, and the TLS handshake, if any, is done */
     gnutls_session_t tls;
     char host[GB_TRANSPORT_ADDRESS_MAX];
-    const char *why; /* static text about the last failure */
+    const char *why; /* static text that describes the last error */
 };
 
-/* Loads what TLS needs. Each file may be NULL; if `insecure`, no authorities are needed.
- * Errors: -EINVAL, -ENOMEM, explained. */
+/* Creates TLS credentials. Each file may be NULL; without `ca_file` the system's certificate
+ * authorities are used, and with `insecure` none are loaded. Errors: -EINVAL, -ENOMEM, with a
+ * message in `error`. */
 int gb_transport_credentials(gnutls_certificate_credentials_t *out, const char *ca_file,
                              const char *cert_file, const char *key_file, bool insecure,
                              struct goblin_error *error);
 
-/* The calls below fail with -ECONNRESET and `why`; the caller then closes the transport. */
+/* On failure the functions below return -ECONNRESET and set `why`. The caller then closes the
+ * transport. */
 
 /* Starts to connect. Blocks: while a name is resolved. */
 int gb_transport_open(struct gb_transport *transport);
 void gb_transport_close(struct gb_transport *transport);
 
-/* Until it is ready: the poll events to wait for, and the step to take after them. */
+/* Until `ready` is set, the caller polls for gb_transport_events and then calls
+ * gb_transport_advance, which completes the connect and continues the TLS handshake. */
 short gb_transport_events(const struct gb_transport *transport);
 int gb_transport_advance(struct gb_transport *transport);
 
-/* The number of bytes moved; 0: none for now. After a send of 0, offer the same bytes again. */
+/* These return the number of bytes transferred, or 0 if the call would block. After a send returns
+ * 0, the next send must pass the same bytes. */
 ssize_t gb_transport_send(struct gb_transport *transport, const void *data, size_t len);
-ssize_t gb_transport_receive(struct gb_transport *transport, void *to, size_t room);
+ssize_t gb_transport_receive(struct gb_transport *transport, void *to, size_t capacity);
 
 #endif

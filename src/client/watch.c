@@ -1,8 +1,17 @@
 /*
- * Watches. Every attempt asks for the keys' state; what was reported already is filtered here.
+ * Watches of keys and of prefixes. prefix.c filters the events of prefix watches.
  *
- * If that state fits no response, the stream is opened without it, and each key is then read by a
- * call of its own unless a change of it arrives first.
+ * Problem: A watch must report each key's state and then its changes in order, although its stream
+ * can break at any time. The state of all keys may also be too large for one response.
+ *
+ * Method: retry.c reopens a broken stream. Each new stream requests the state of all keys, and
+ * states that were already reported are filtered out (reported.h). If the server refuses because
+ * the state does not fit a response, the stream is opened without it. Each key is then read by a
+ * Get call of its own, one at a time, unless a change of that key arrives first.
+ *
+ * Invariants: A read and the stream can overtake each other. A read is dropped if a change of its
+ * key arrived first, and a change is dropped if a read has already reported that version or a later
+ * one. No event follows an error or goblin_client_unwatch.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -14,15 +23,17 @@
 #include "generated/goblin_coordination.pb-c.h"
 #include "generated/goblin_kv.pb-c.h"
 
+/* Keys per watch; a version that differs from any real state; the size of an encoded Get. */
 #define KEYS_MAX   4096u
 #define UNREPORTED UINT64_MAX
 #define GET_BYTES  (GB_RPC_PREFIX_BYTES + GOBLIN_KEY_MAX + 16)
 
+/* Where a key's reported state comes from. Only WATCH_KEY_BY_KEY uses the last three. */
 enum key_state {
-    KEY_STREAMED, /* the stream has told its state */
+    KEY_STREAMED, /* the stream has delivered its state */
     KEY_UNREAD,
     KEY_READING,
-    KEY_READ, /* the stream may still bring older changes */
+    KEY_READ, /* read by a Get; the stream may still deliver older changes */
 };
 
 struct key {
@@ -32,35 +43,37 @@ struct key {
 };
 
 enum watch_state {
-    WATCH_WHOLE,      /* the first response has the state of all keys */
-    WATCH_KEY_BY_KEY, /* they are read */
-    WATCH_PREFIX,     /* it has no list of keys */
-    WATCH_FAILED,     /* its error has been reported */
+    WATCH_ALL_AT_ONCE, /* the first response has the state of all keys */
+    WATCH_KEY_BY_KEY,  /* the keys' state is read by separate Get calls */
+    WATCH_PREFIX,      /* a prefix watch, which has no list of keys */
+    WATCH_FAILED,      /* its error has been reported */
 };
 
-struct reading {
+/* The one Get call at a time that a watch in WATCH_KEY_BY_KEY makes. */
+struct key_read {
     struct gb_client_call call;
     struct goblin_client_watch *watch;
-    struct key *key; /* NULL: no call is under way */
+    struct key *key; /* the key being read; NULL: no call is pending */
     unsigned char request[GET_BYTES];
 };
 
 struct goblin_client_watch {
     struct gb_client_call call;
     struct goblin_client_watch *next;
-    struct goblin_client_watch **link; /* what points to it */
+    struct goblin_client_watch **link; /* the list pointer that points to this watch */
     goblin_client_event_fn on_event;   /* NULL after goblin_client_unwatch */
     void *arg;
-    bool active; /* the call is under way */
+    bool active; /* `call` is pending */
     enum watch_state state;
-    struct reading *reading; /* NULL until the state is WATCH_KEY_BY_KEY */
-    size_t next_unread;      /* no earlier key is */
-    struct key *keys;        /* sorted */
+    struct key_read *key_read; /* NULL until the state is WATCH_KEY_BY_KEY */
+    size_t next_unread;        /* no key before this index is KEY_UNREAD */
+    struct key *keys;          /* sorted by compare_keys, without duplicates */
     size_t key_count;
-    struct gb_prefix prefix;   /* WATCH_PREFIX */
+    struct gb_prefix prefix;   /* used only in WATCH_PREFIX */
     struct gb_rpc_arena arena; /* holds the keys and the request */
 };
 
+/* Orders keys by length, then by bytes. */
 static int compare_keys(const void *left, const void *right)
 {
     ProtobufCBinaryData a = ((const struct key *)left)->key;
@@ -71,14 +84,17 @@ static int compare_keys(const void *left, const void *right)
     return memcmp(a.data, b.data, a.len);
 }
 
-static bool is_wanted(const struct goblin_client_watch *watch)
+/* Returns whether the application still gets events: the watch has neither failed nor been
+ * unwatched. */
+static bool is_reporting(const struct goblin_client_watch *watch)
 {
     return watch->on_event != NULL && watch->state != WATCH_FAILED;
 }
 
-static void fail(struct goblin_client_watch *watch, int status)
+/* Reports an error as the watch's last event. */
+static void fail_watch(struct goblin_client_watch *watch, int status)
 {
-    if (is_wanted(watch)) {
+    if (is_reporting(watch)) {
         watch->state = WATCH_FAILED;
         watch->on_event(watch->arg,
                         &(struct goblin_client_event){.status = status < 0 ? status : -EPROTO});
@@ -87,10 +103,11 @@ static void fail(struct goblin_client_watch *watch, int status)
 
 /* ---- reading key by key -------------------------------------------------------------------- */
 
-static void read_next(struct goblin_client_watch *watch);
+static void read_next_key(struct goblin_client_watch *watch);
 
-static void take_read(struct goblin_client_watch *watch, struct key *key,
-                      const Goblin__Proto__Read__Result *result)
+/* Reports the result of a Get, unless that state has been reported already. */
+static void report_read(struct goblin_client_watch *watch, struct key *key,
+                        const Goblin__Proto__Read__Result *result)
 {
     bool exists = result->code == GOBLIN__PROTO__RESPONSE_CODE__OK;
     const struct goblin_client_event event = {
@@ -106,30 +123,34 @@ static void take_read(struct goblin_client_watch *watch, struct key *key,
     }
 }
 
-static void read_ended(struct gb_client_call *call, int status, struct gb_client_response *response)
+/* Handles the end of a Get, and starts the next. A Get that found no node in time is repeated. */
+static void on_read_done(struct gb_client_call *call, int status,
+                         struct gb_client_response *response)
 {
-    struct reading *reading = (struct reading *)call;
-    struct goblin_client_watch *watch = reading->watch;
-    struct key *key = reading->key;
+    struct key_read *key_read = (struct key_read *)call;
+    struct goblin_client_watch *watch = key_read->watch;
+    struct key *key = key_read->key;
     const Goblin__Proto__Get__Response *message = response != NULL ? response->message : NULL;
-    reading->key = NULL;
-    if (is_wanted(watch) && key->state == KEY_READING) {
+    key_read->key = NULL;
+    /* The result is outdated if a change or a new stream has altered the key's state meanwhile. */
+    if (is_reporting(watch) && key->state == KEY_READING) {
         if (message != NULL && message->result != NULL) {
-            take_read(watch, key, message->result);
+            report_read(watch, key, message->result);
         } else if (status == GOBLIN_CLIENT_EUNAVAILABLE) {
             key->state = KEY_UNREAD;
         } else {
-            fail(watch, status);
+            fail_watch(watch, status);
         }
     }
     goblin_client_answer_free(response != NULL ? &response->answer : NULL);
-    read_next(watch);
+    read_next_key(watch);
 }
 
-static void read_next(struct goblin_client_watch *watch)
+/* Starts a Get of the next unread key, unless a Get is pending or all keys have been read. */
+static void read_next_key(struct goblin_client_watch *watch)
 {
-    struct reading *reading = watch->reading;
-    if (!is_wanted(watch) || reading->key != NULL) {
+    struct key_read *key_read = watch->key_read;
+    if (!is_reporting(watch) || key_read->key != NULL) {
         return;
     }
     while (watch->keys[watch->next_unread].state != KEY_UNREAD) {
@@ -143,50 +164,56 @@ static void read_next(struct goblin_client_watch *watch)
     Goblin__Proto__Get__Request message = GOBLIN__PROTO__GET__REQUEST__INIT;
     entry.key = key->key;
     message.entry = &entry;
-    gb_rpc_encode(&message.base, reading->request);
-    reading->call = (struct gb_client_call){
+    gb_rpc_encode(&message.base, key_read->request);
+    key_read->call = (struct gb_client_call){
         .attempt = {.path = "/goblin.proto.KVStore/Get",
-                    .request = {reading->request, gb_rpc_encoded_bytes(&message.base)}},
+                    .request = {key_read->request, gb_rpc_encoded_bytes(&message.base)}},
         .response_type = &goblin__proto__get__response__descriptor,
-        .done = read_ended,
+        .done = on_read_done,
     };
-    int rc = gb_retry_start(watch->call.client, &reading->call);
+    int rc = gb_retry_start(watch->call.client, &key_read->call);
     if (rc < 0) {
-        fail(watch, rc);
+        fail_watch(watch, rc);
         return;
     }
-    reading->key = key;
+    key_read->key = key;
     key->state = KEY_READING;
 }
 
-/* A stream has begun. A read that is under way may be older, so its key is read again. */
-static void read_all(struct goblin_client_watch *watch)
+/* Starts to read all keys, because a new stream has begun. A pending read may predate the stream,
+ * so its key is read again too. */
+static void read_all_keys(struct goblin_client_watch *watch)
 {
     for (size_t i = 0; i < watch->key_count; i++) {
         watch->keys[i].state = KEY_UNREAD;
     }
     watch->next_unread = 0;
-    read_next(watch);
+    read_next_key(watch);
 }
 
-/* Whether a read has overtaken the change. A delete has the version that it removed. */
-static bool is_overtaken(const struct key *key, const Goblin__Proto__Watch__Change *change)
+/* Returns whether a read has already reported this change or a later version. A delete carries the
+ * version that it removed, so it is newer than a read of that same version. A read that found the
+ * key absent has version 0 and outdates nothing. */
+static bool is_outdated_change(const struct key *key, const Goblin__Proto__Watch__Change *change)
 {
     bool deletes = change->eventtype == GOBLIN__PROTO__WATCH__EVENT_TYPE__DELETED;
-    uint64_t read = key->reported.version;
-    return key->state == KEY_READ && (deletes ? change->version < read : change->version <= read);
+    uint64_t read_version = key->reported.version;
+    return key->state == KEY_READ &&
+           (deletes ? change->version < read_version : change->version <= read_version);
 }
 
 /* ---- the stream ---------------------------------------------------------------------------- */
 
+/* Reports the states and changes in a response of the stream. */
 static void on_response(struct gb_client_call *call, const void *arg)
 {
     struct goblin_client_watch *watch = (struct goblin_client_watch *)call;
     const Goblin__Proto__Watch__Response *message = arg;
+    /* A stream that was opened without the keys' state begins with an empty response. */
     if (watch->state == WATCH_KEY_BY_KEY && message->n_changes == 0) {
-        read_all(watch);
+        read_all_keys(watch);
     }
-    for (size_t i = 0; i < message->n_changes && is_wanted(watch); i++) {
+    for (size_t i = 0; i < message->n_changes && is_reporting(watch); i++) {
         const Goblin__Proto__Watch__Change *change = message->changes[i];
         bool exists = change->eventtype == GOBLIN__PROTO__WATCH__EVENT_TYPE__INIT_EXIST ||
                       change->eventtype == GOBLIN__PROTO__WATCH__EVENT_TYPE__OVERWRITTEN;
@@ -199,47 +226,54 @@ static void on_response(struct gb_client_call *call, const void *arg)
         };
         bool is_change = change->eventtype == GOBLIN__PROTO__WATCH__EVENT_TYPE__OVERWRITTEN;
         struct key *key = bsearch(&(struct key){.key = change->key}, watch->keys, watch->key_count,
-                                  sizeof(*key), compare_keys); /* a heartbeat has none */
-        if (key == NULL || is_overtaken(key, change)) {
+                                  sizeof(*key), compare_keys); /* a heartbeat has no key */
+        if (key == NULL || is_outdated_change(key, change)) {
             continue;
         }
         key->state = KEY_STREAMED;
+        /* An initial state or a delete is reported only if it is new, an overwrite always. */
         if (gb_reported_update(&key->reported, &event) || is_change) {
             watch->on_event(watch->arg, &event);
         }
     }
 }
 
-static int encode(struct goblin_client_watch *watch);
+static int encode_watch(struct goblin_client_watch *watch);
 
+/* Switches the watch to WATCH_KEY_BY_KEY and opens its stream again. */
 static int restart_key_by_key(struct goblin_client_watch *watch)
 {
     struct goblin_client *client = watch->call.client;
     watch->state = WATCH_KEY_BY_KEY;
-    watch->reading = calloc(1, sizeof(*watch->reading));
-    if (watch->reading == NULL) {
+    watch->key_read = calloc(1, sizeof(*watch->key_read));
+    if (watch->key_read == NULL) {
         return -ENOMEM;
     }
-    watch->reading->watch = watch;
-    int rc = encode(watch);
+    watch->key_read->watch = watch;
+    int rc = encode_watch(watch);
     watch->call.client = client;
     return rc < 0 ? rc : gb_retry_start(client, &watch->call);
 }
 
-static void ended(struct gb_client_call *call, int status, struct gb_client_response *response)
+/* Handles the final end of the streaming call; retry.c handles broken connections. -EINVAL may mean
+ * that the keys' state does not fit one response, so the watch then falls back to reading key by
+ * key. */
+static void on_stream_done(struct gb_client_call *call, int status,
+                           struct gb_client_response *response)
 {
     struct goblin_client_watch *watch = (struct goblin_client_watch *)call;
     goblin_client_answer_free(response != NULL ? &response->answer : NULL);
     watch->active = false;
-    if (status == -EINVAL && watch->state == WATCH_WHOLE && is_wanted(watch)) {
+    if (status == -EINVAL && watch->state == WATCH_ALL_AT_ONCE && is_reporting(watch)) {
         status = restart_key_by_key(watch);
         watch->active = status >= 0;
     }
     if (!watch->active) {
-        fail(watch, status);
+        fail_watch(watch, status);
     }
 }
 
+/* Copies the keys into the watch, sorts them and removes duplicates. Errors: -EINVAL, -ENOMEM. */
 static int copy_keys(struct goblin_client_watch *watch, const struct goblin_slice *keys,
                      size_t count)
 {
@@ -264,7 +298,8 @@ static int copy_keys(struct goblin_client_watch *watch, const struct goblin_slic
     return GOBLIN_OK;
 }
 
-static int encode(struct goblin_client_watch *watch)
+/* Encodes the Watch request and initializes watch->call. Errors: -EMSGSIZE, -ENOMEM. */
+static int encode_watch(struct goblin_client_watch *watch)
 {
     Goblin__Proto__Watch__CreateRequest create = GOBLIN__PROTO__WATCH__CREATE_REQUEST__INIT;
     Goblin__Proto__Watch__Request message = GOBLIN__PROTO__WATCH__REQUEST__INIT;
@@ -276,7 +311,7 @@ static int encode(struct goblin_client_watch *watch)
         entries[i].key = watch->keys[i].key;
         create.entries[create.n_entries++] = &entries[i];
     }
-    create.retrieveonconnected = watch->state == WATCH_WHOLE;
+    create.retrieveonconnected = watch->state == WATCH_ALL_AT_ONCE;
     message.kind_case = GOBLIN__PROTO__WATCH__REQUEST__KIND_CREATE_REQ;
     message.createreq = &create;
     size_t size = gb_rpc_encoded_bytes(&message.base);
@@ -292,17 +327,17 @@ static int encode(struct goblin_client_watch *watch)
         .attempt = {.path = "/goblin.proto.KVStore/Watch", .request = {body, size}},
         .response_type = &goblin__proto__watch__response__descriptor,
         .on_response = on_response,
-        .done = ended,
+        .done = on_stream_done,
     };
     return GOBLIN_OK;
 }
 
 /* ---- prefixes ------------------------------------------------------------------------------ */
 
-static void report(void *arg, const struct goblin_client_event *event)
+static void report_prefix_event(void *arg, const struct goblin_client_event *event)
 {
     struct goblin_client_watch *watch = arg;
-    if (is_wanted(watch)) {
+    if (is_reporting(watch)) {
         watch->on_event(watch->arg, event);
     }
 }
@@ -310,9 +345,10 @@ static void report(void *arg, const struct goblin_client_event *event)
 static void on_prefix_response(struct gb_client_call *call, const void *message)
 {
     struct goblin_client_watch *watch = (struct goblin_client_watch *)call;
-    int rc = is_wanted(watch) ? gb_prefix_take(&watch->prefix, call->stream, message) : GOBLIN_OK;
+    int rc =
+        is_reporting(watch) ? gb_prefix_take(&watch->prefix, call->stream, message) : GOBLIN_OK;
     if (rc < 0) {
-        fail(watch, gb_client_fail(call->client, rc));
+        fail_watch(watch, gb_client_fail(call->client, rc));
     }
 }
 
@@ -329,28 +365,28 @@ static int encode_prefix(struct goblin_client_watch *watch,
     }
     gb_rpc_encode(&message.base, body);
     watch->state = WATCH_PREFIX;
-    watch->prefix = (struct gb_prefix){.report = report, .arg = watch};
+    watch->prefix = (struct gb_prefix){.report = report_prefix_event, .arg = watch};
     watch->call = (struct gb_client_call){
         .attempt = {.path = "/goblin.v1.Coordination/WatchPrefix", .request = {body, size}},
         .response_type = &goblin__v1__watch_prefix_response__descriptor,
         .optional = true,
         .on_response = on_prefix_response,
-        .done = ended,
+        .done = on_stream_done,
     };
     return GOBLIN_OK;
 }
 
-/* ---- a watch's life ------------------------------------------------------------------------ */
+/* ---- creating and freeing watches ----------------------------------------------------------- */
 
-static void destroy(struct goblin_client_watch *watch)
+static void destroy_watch(struct goblin_client_watch *watch)
 {
     gb_prefix_fini(&watch->prefix);
     gb_rpc_arena_fini(&watch->arena);
-    free(watch->reading);
+    free(watch->key_read);
     free(watch);
 }
 
-static void push(struct goblin_client_watch **list, struct goblin_client_watch *watch)
+static void link_watch(struct goblin_client_watch **list, struct goblin_client_watch *watch)
 {
     watch->link = list;
     watch->next = *list;
@@ -360,7 +396,7 @@ static void push(struct goblin_client_watch **list, struct goblin_client_watch *
     *list = watch;
 }
 
-static void unlist(struct goblin_client_watch *watch)
+static void unlink_watch(struct goblin_client_watch *watch)
 {
     *watch->link = watch->next;
     if (watch->next != NULL) {
@@ -368,8 +404,9 @@ static void unlist(struct goblin_client_watch *watch)
     }
 }
 
-static int create(struct goblin_client_watch **out, struct goblin_client *client,
-                  goblin_client_event_fn on_event, void *arg)
+/* Allocates a watch. After an error, *out is unchanged. */
+static int create_watch(struct goblin_client_watch **out, struct goblin_client *client,
+                        goblin_client_event_fn on_event, void *arg)
 {
     if (on_event == NULL) {
         return gb_client_fail(client, -EINVAL);
@@ -388,17 +425,18 @@ static int create(struct goblin_client_watch **out, struct goblin_client *client
     return GOBLIN_OK;
 }
 
-/* `encoded` is the status of preparing its call. Frees the watch after an error. */
-static int start(struct goblin_client_watch **out, struct goblin_client *client,
-                 struct goblin_client_watch *watch, int encoded)
+/* Starts the watch's call and adds the watch to the client. `encode_status` is the result of
+ * preparing that call. Frees the watch after an error. */
+static int start_watch(struct goblin_client_watch **out, struct goblin_client *client,
+                       struct goblin_client_watch *watch, int encode_status)
 {
-    int rc = encoded < 0 ? encoded : gb_retry_start(client, &watch->call);
+    int rc = encode_status < 0 ? encode_status : gb_retry_start(client, &watch->call);
     if (rc < 0) {
-        destroy(watch);
+        destroy_watch(watch);
         return gb_client_fail(client, rc);
     }
     watch->active = true;
-    push(&client->watches, watch);
+    link_watch(&client->watches, watch);
     client->watch_count++;
     *out = watch;
     return GOBLIN_OK;
@@ -413,12 +451,12 @@ int goblin_client_watch(struct goblin_client_watch **out, struct goblin_client *
     if (key_count == 0 || key_count > KEYS_MAX) {
         return gb_client_fail(client, -EINVAL);
     }
-    int rc = create(&watch, client, on_event, arg);
+    int rc = create_watch(&watch, client, on_event, arg);
     if (watch == NULL) {
         return rc;
     }
     rc = copy_keys(watch, keys, key_count);
-    return start(out, client, watch, rc < 0 ? rc : encode(watch));
+    return start_watch(out, client, watch, rc < 0 ? rc : encode_watch(watch));
 }
 
 int goblin_client_watch_prefix_sized(struct goblin_client_watch **out, struct goblin_client *client,
@@ -432,23 +470,24 @@ int goblin_client_watch_prefix_sized(struct goblin_client_watch **out, struct go
     if (rc < 0 || ours.prefix.len > GOBLIN_KEY_MAX) {
         return gb_client_fail(client, rc < 0 ? rc : -EINVAL);
     }
-    rc = create(&watch, client, on_event, arg);
-    return watch == NULL ? rc : start(out, client, watch, encode_prefix(watch, &ours));
+    rc = create_watch(&watch, client, on_event, arg);
+    return watch == NULL ? rc : start_watch(out, client, watch, encode_prefix(watch, &ours));
 }
 
 bool goblin_client_watch_is_connected(const struct goblin_client_watch *watch)
 {
-    return watch->active && is_wanted(watch) && watch->call.attempts == 0 &&
+    return watch->active && is_reporting(watch) && watch->call.attempts == 0 &&
            watch->call.attempt.connection != NULL;
 }
 
-/* It may be called from the watch's own callback, so the next poll does the work. */
+/* Only moves the watch to a list, because the caller may be the watch's own callback. The next poll
+ * cancels its calls and frees it. */
 void goblin_client_unwatch(struct goblin_client_watch *watch)
 {
     if (watch != NULL && watch->on_event != NULL) {
         watch->on_event = NULL;
-        unlist(watch);
-        push(&watch->call.client->unwatched, watch);
+        unlink_watch(watch);
+        link_watch(&watch->call.client->unwatched, watch);
         watch->call.client->watch_count--;
     }
 }
@@ -466,9 +505,9 @@ void gb_watch_collect(struct goblin_client *client, bool all)
         if (watch->active) {
             gb_retry_finish(&watch->call, GOBLIN_MISS);
         }
-        if (watch->reading != NULL && watch->reading->key != NULL) {
-            gb_retry_finish(&watch->reading->call, GOBLIN_MISS);
+        if (watch->key_read != NULL && watch->key_read->key != NULL) {
+            gb_retry_finish(&watch->key_read->call, GOBLIN_MISS);
         }
-        destroy(watch);
+        destroy_watch(watch);
     }
 }
