@@ -113,7 +113,7 @@ size_t gb_limits_take_buffer(struct gb_limits *limits, size_t wanted, enum gb_li
 void gb_limits_take_anyway(struct gb_limits *limits, uint64_t bytes);
 void gb_limits_give(struct gb_limits *limits, uint64_t bytes);
 
-/* Takes a connection's fixed part, for which gb_limits_begin has found room. */
+/* Takes a connection's fixed part, for which gb_limits_lack has found room. */
 void gb_limits_take_fixed(struct gb_limits *limits, uint64_t bytes);
 /* Makes bytes like any others of it, to be given back. */
 void gb_limits_unfix(struct gb_limits *limits, uint64_t bytes);

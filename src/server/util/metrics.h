@@ -5,7 +5,7 @@
  * load relaxed. Each number is exact by itself; a snapshot of several is not one moment. Lists are
  * X-macros, so that whoever prints them need not know them.
  *
- * Latencies go into histograms of log-scaled buckets: eight per factor of two from 1 µs to 64 s, so
+ * Latencies go into histograms of log-scaled buckets: eight per factor of two from 1 µs to 69 s, so
  * a bucket's bounds are less than 13 % apart.
  */
 #ifndef GB_SERVER_METRICS_H
@@ -85,7 +85,7 @@ enum gb_metrics_counter {
 };
 
 #define GB_METRICS_STEPS   8u  /* buckets per factor of two */
-#define GB_METRICS_OCTAVES 26u /* 1 µs to 67 s */
+#define GB_METRICS_OCTAVES 26u /* 2^10 to 2^36 ns: about 1 µs to 69 s */
 #define GB_METRICS_BUCKETS (GB_METRICS_STEPS * GB_METRICS_OCTAVES + 2u) /* below, above */
 #define GB_METRICS_ENDS    16u                                          /* enum gb_conn_end fits */
 

@@ -3,7 +3,8 @@
  *
  * A deadline fires at the first tick at or after its time; a tick is GB_WHEEL_TICK_MS. Deadlines
  * further away than the wheel goes round are passed over until their round comes. Times are those
- * of the loop's clock. The wheel knows no timer: its owner asks gb_wheel_armed and turns it.
+ * of the loop's clock. The wheel has no timer: its owner reads `armed`, sets a timer by
+ * gb_wheel_soonest_ms and calls gb_wheel_turn.
  *
  * Threads: the owner's.
  */
