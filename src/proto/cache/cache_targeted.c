@@ -105,7 +105,8 @@ static enum type take_value(struct gb_http_text *rest)
     return TYPE_OTHER;
 }
 
-/* Of a directive that comes twice the last one counts here. False: its type is wrong. */
+/* Of a numeric directive that comes twice the last one counts here; a flag that is set stays set.
+ * False: its type is wrong. */
 static bool apply(struct gb_cache_control *control, struct gb_http_text member, enum type type)
 {
     struct gb_cache_control one;
