@@ -1,4 +1,7 @@
-/* The authentication file of the memcached port, and the commands that log a client in. */
+/*
+ * Loads the authentication file of the memcached port, and handles the commands that log a client
+ * in.
+ */
 #include "server/memcache/mc_auth.h"
 
 #include <errno.h>
@@ -12,23 +15,25 @@
 #include "base/textfile.h"
 #include "base/words.h"
 
+/* Limits in bytes: for all entries together, and for the credentials of one login. */
 enum { TABLE_MAX = 65536, TOKEN_MAX = 1024 };
 
 struct gb_mc_auth {
-    int reload_fault; /* of the last attempt to replace this table */
+    int reload_error; /* of the last failed attempt to replace this table; 0: none */
     size_t len;
-    char text[TABLE_MAX + 1]; /* NAME:PASSWORD, each with a NUL behind it */
+    char text[TABLE_MAX + 1]; /* NAME:PASSWORD entries, each followed by a NUL */
 };
 
-/* The entry at *at, which is moved behind it. */
-static struct gb_mc_text next_line(const struct gb_mc_auth *auth, size_t *at)
+/* Returns the entry at offset *at, and advances *at to the next entry. */
+static struct gb_mc_text next_entry(const struct gb_mc_auth *auth, size_t *at)
 {
     const struct gb_mc_text line = {auth->text + *at, strlen(auth->text + *at)};
     *at += line.len + 1;
     return line;
 }
 
-/* Messages never quote the line: any part of it may be a password. */
+/* Adds one line of the file to the table. Error messages never quote the line, because any part of
+ * it may be a password. */
 static int add_line(struct gb_mc_auth *auth, char *line, struct goblin_error *error)
 {
     if (gb_words_at_end(line)) {
@@ -92,28 +97,30 @@ void gb_mc_auth_free(struct gb_mc_auth *auth)
     }
 }
 
-void gb_mc_auth_reload(struct gb_mc_loop *home, enum gb_mc_auth_occasion occasion)
+void gb_mc_auth_reload(struct gb_mc_loop *mc_loop, enum gb_mc_auth_occasion occasion)
 {
     struct gb_mc_auth *auth = NULL;
     struct goblin_error error = {{0}};
-    if (home->auth == NULL) {
+    if (mc_loop->auth == NULL) {
         return;
     }
-    int result = gb_mc_auth_load(&auth, home->memcache->options.auth_file, &error);
+    int result = gb_mc_auth_load(&auth, mc_loop->memcache->options.auth_file, &error);
     if (result >= 0) {
-        gb_mc_auth_free(home->auth);
-        home->auth = auth;
+        gb_mc_auth_free(mc_loop->auth);
+        mc_loop->auth = auth;
         return;
     }
-    if (occasion == GB_MC_AUTH_AT_SIGNAL || result != home->auth->reload_fault) {
+    if (occasion == GB_MC_AUTH_AT_SIGNAL || result != mc_loop->auth->reload_error) {
         const struct gb_log_field fields[] = {GB_LOG_TEXT("error", error.text)};
-        gb_log_event(home->loop->log, GOBLIN_LOG_ERROR, "passwords kept as they were", fields, 1);
+        gb_log_event(mc_loop->loop->log, GOBLIN_LOG_ERROR, "passwords kept as they were", fields,
+                     1);
     }
-    home->auth->reload_fault = result;
+    mc_loop->auth->reload_error = result;
 }
 
-/* Bytes that differ are counted to the end, so that how long it took says nothing. */
-static bool same(struct gb_mc_text line, const char *given, size_t len)
+/* Compares an entry with the given credentials. Always examines all `len` bytes, so that the time
+ * taken does not reveal where they differ. */
+static bool equal_constant_time(struct gb_mc_text line, const char *given, size_t len)
 {
     unsigned different = line.len != len;
     for (size_t i = 0; i < len; i++) {
@@ -133,16 +140,17 @@ bool gb_mc_auth_check(const struct gb_mc_auth *auth, struct gb_mc_text name,
     memcpy(given, name.data, name.len);
     given[name.len] = ':';
     memcpy(given + name.len + 1, password.data, password.len);
+    /* Compare with every entry, even after a match, to keep the time constant. */
     bool found = false;
     for (size_t at = 0; at < auth->len;) {
-        bool match = same(next_line(auth, &at), given, len);
+        bool match = equal_constant_time(next_entry(auth, &at), given, len);
         found = found || match;
     }
     explicit_bzero(given, sizeof(given));
     return found;
 }
 
-/* memcached's SASL library looks up a name without "@" as NAME@HOST. */
+/* Checks a name without "@" as NAME@HOST, as memcached's SASL library does. */
 static bool check_with_host(const struct gb_mc_auth *auth, struct gb_mc_text name,
                             struct gb_mc_text password)
 {
@@ -157,8 +165,9 @@ static bool check_with_host(const struct gb_mc_auth *auth, struct gb_mc_text nam
     return gb_mc_auth_check(auth, (struct gb_mc_text){full, len}, password);
 }
 
-static bool admits(const struct gb_mc_session *session, struct gb_mc_text name,
-                   struct gb_mc_text password)
+/* Returns whether the credentials are valid as given or, for SASL, with the host name added. */
+static bool credentials_are_valid(const struct gb_mc_session *session, struct gb_mc_text name,
+                                  struct gb_mc_text password)
 {
     const struct gb_mc_auth *auth = session->home->auth;
     bool as_given = gb_mc_auth_check(auth, name, password);
@@ -166,13 +175,15 @@ static bool admits(const struct gb_mc_session *session, struct gb_mc_text name,
     return as_given || with_host;
 }
 
+/* Rereads the file, checks the credentials and counts the attempt. Sets and returns
+ * session->authenticated. */
 static bool log_in(struct gb_mc_session *session, struct gb_mc_text name,
                    struct gb_mc_text password)
 {
     gb_mc_auth_reload(session->home, GB_MC_AUTH_AT_LOGIN);
-    /* The colon would move the boundary between name and password. */
-    session->authenticated =
-        name.len > 0 && memchr(name.data, ':', name.len) == NULL && admits(session, name, password);
+    /* A colon in the name would shift the boundary between name and password. */
+    session->authenticated = name.len > 0 && memchr(name.data, ':', name.len) == NULL &&
+                             credentials_are_valid(session, name, password);
     gb_mc_session_count(session, GB_MC_COUNT_auth_cmds);
     if (!session->authenticated) {
         gb_mc_session_count(session, GB_MC_COUNT_auth_errors);
@@ -192,7 +203,8 @@ void gb_mc_auth_deny(struct gb_mc_session *session)
 
 /* ---- text: a set of "NAME PASSWORD" -------------------------------------------------------- */
 
-static void take_token(struct gb_mc_session *session, struct gb_mc_text token)
+/* Logs in with the value of a `set`, and responds. */
+static void handle_text_login(struct gb_mc_session *session, struct gb_mc_text token)
 {
     struct gb_mc_text name = gb_mc_next_word(&token);
     struct gb_mc_text password = gb_mc_next_word(&token);
@@ -207,7 +219,8 @@ static void take_token(struct gb_mc_session *session, struct gb_mc_text token)
 
 /* ---- binary: SASL -------------------------------------------------------------------------- */
 
-/* Cuts *rest behind its first NUL and returns what came before. Without one, nothing is left. */
+/* Returns the bytes of *rest before the first NUL, and removes them and the NUL. Without a NUL,
+ * returns all of *rest and leaves it empty. */
 static struct gb_mc_text next_field(struct gb_mc_text *rest)
 {
     struct gb_mc_text field = {rest->data, strnlen(rest->data, rest->len)};
@@ -216,9 +229,10 @@ static struct gb_mc_text next_field(struct gb_mc_text *rest)
     return field;
 }
 
-/* The message is "IDENTITY\0NAME\0PASSWORD", in the first packet or in a step after an empty one.
- * All users have the same rights, so the identity to act as is ignored. */
-static void take_plain(struct gb_mc_session *session, struct gb_mc_text message)
+/* Handles a SASL PLAIN message, "IDENTITY\0NAME\0PASSWORD". It arrives in the auth packet, or in a
+ * step packet after an empty auth packet. All users have the same rights, so the identity to act as
+ * is ignored. */
+static void handle_sasl_plain(struct gb_mc_session *session, struct gb_mc_text message)
 {
     const struct gb_mc_request *request = &session->event.request;
     bool first = request->verb == GB_MC_SASL_AUTH;
@@ -231,6 +245,7 @@ static void take_plain(struct gb_mc_session *session, struct gb_mc_text message)
     }
     (void)next_field(&message);
     struct gb_mc_text name = next_field(&message);
+    /* An unexpected packet or a missing password counts as a failed login, with an empty name. */
     if (log_in(session, expected && message.len > 0 ? name : GB_MC_LITERAL(""), message)) {
         gb_mc_reply_packet(session, GB_MC_STATUS_OK, 0, GB_MC_LITERAL("Authenticated"));
     } else {
@@ -238,14 +253,16 @@ static void take_plain(struct gb_mc_session *session, struct gb_mc_text message)
     }
 }
 
-/* -------------------------------------------------------------------------------------------- */
+/* ---- dispatch ------------------------------------------------------------------------------- */
 
-/* Answers a command that brings no credentials to check. */
-static bool answer_other(struct gb_mc_session *session)
+/* Responds to a command that has no credentials to check, and returns true. Returns false, without
+ * responding, for a login attempt. */
+static bool respond_unless_login(struct gb_mc_session *session)
 {
     const struct gb_mc_request *request = &session->event.request;
     bool logs_in = request->binary ? request->verb >= GB_MC_SASL_AUTH : request->verb == GB_MC_SET;
     if (session->home->auth == NULL) {
+        /* Without authentication, the SASL opcodes are unknown commands. */
         gb_mc_parser_skip(&session->parser);
         gb_mc_reply_packet(session, GB_MC_STATUS_UNKNOWN, 0, GB_MC_LITERAL(""));
     } else if (request->verb == GB_MC_SASL_MECHS) {
@@ -262,23 +279,24 @@ ptrdiff_t gb_mc_auth_take(struct gb_mc_session *session, const struct gb_mc_pars
                           const char *data, size_t len, size_t used)
 {
     session->event.request.noreply = false;
-    if (answer_other(session)) {
+    if (respond_unless_login(session)) {
         return (ptrdiff_t)used;
     }
     const struct gb_mc_text value = {data + used, (size_t)session->event.request.size};
-    size_t whole = used + value.len + gb_mc_parser_end_len(&session->parser);
-    if (len < whole) {
+    size_t total_len = used + value.len + gb_mc_parser_end_len(&session->parser);
+    /* Parse the command again when all of the credentials have arrived. */
+    if (len < total_len) {
         session->parser = *before;
-        gb_conn_want(session->conn, whole);
+        gb_conn_want(session->conn, total_len);
         return 0;
     }
     gb_mc_parser_taken(&session->parser);
     if (!gb_mc_parser_end(&session->parser, value.data + value.len)) {
         gb_mc_reply_line(session, GB_MC_LITERAL("CLIENT_ERROR bad command line termination"));
     } else if (session->event.request.binary) {
-        take_plain(session, value);
+        handle_sasl_plain(session, value);
     } else {
-        take_token(session, value);
+        handle_text_login(session, value);
     }
-    return (ptrdiff_t)whole;
+    return (ptrdiff_t)total_len;
 }

@@ -1,9 +1,13 @@
-/* delete, md, touch, flush_all: objects that go, or change without a value. */
+/*
+ * The memcached commands that carry no value and remove objects or update their metadata: delete,
+ * md, touch and flush_all.
+ */
 #include "server/memcache/mc_command.h"
 
 /* ---- delete -------------------------------------------------------------------------------- */
 
-/* memcached does not count marking an object stale, or a packet whose cas differs. */
+/* Counts a delete as memcached does: marking an object stale is not a hit, and a binary delete
+ * whose cas differs is not a miss. */
 static void count_delete(struct gb_mc_session *session, int result)
 {
     const struct gb_mc_request *request = &session->event.request;
@@ -14,7 +18,8 @@ static void count_delete(struct gb_mc_session *session, int result)
     }
 }
 
-static void deleted(struct gb_mc_session *session, int result)
+/* Responds to delete and to every form of md. */
+static void on_deleted(struct gb_mc_session *session, int result)
 {
     if (result < 0) {
         gb_mc_reply_fault(session, result);
@@ -22,18 +27,18 @@ static void deleted(struct gb_mc_session *session, int result)
         return;
     }
     count_delete(session, result);
-    bool gone = result == GOBLIN_OK;
-    bool other = result == GOBLIN_CHANGED;
+    bool removed = result == GOBLIN_OK;
+    bool cas_differs = result == GOBLIN_CHANGED;
     const char *word = NULL;
     if (session->event.request.verb == GB_MC_MD) {
-        word = gone ? "HD" : other ? "EX" : "NF";
-        gb_mc_reply_meta(session, word, NULL, gone);
+        word = removed ? "HD" : cas_differs ? "EX" : "NF";
+        gb_mc_reply_meta(session, word, NULL, removed);
     } else {
-        word = gone ? "DELETED" : other ? "EXISTS" : "NOT_FOUND";
+        word = removed ? "DELETED" : cas_differs ? "EXISTS" : "NOT_FOUND";
         gb_mc_reply_status(session,
-                           gone    ? GB_MC_STATUS_OK
-                           : other ? GB_MC_STATUS_EXISTS
-                                   : GB_MC_STATUS_NOT_FOUND,
+                           removed       ? GB_MC_STATUS_OK
+                           : cas_differs ? GB_MC_STATUS_EXISTS
+                                         : GB_MC_STATUS_NOT_FOUND,
                            word);
     }
     gb_mc_session_done(session, GB_METRICS_OP_delete, word);
@@ -47,12 +52,13 @@ void gb_mc_change_delete(struct gb_mc_session *session)
         change->options.condition = GOBLIN_IF_VERSION;
         change->options.if_version = request->cas;
     }
-    gb_mc_session_change(session, deleted);
+    gb_mc_session_change(session, on_deleted);
 }
 
 /* ---- md ------------------------------------------------------------------------------------ */
 
-/* I: the object stays and is marked stale, for the next client to win. */
+/* Handles md with I: keeps the value, gives it a new version and marks it stale, so that the next
+ * client to read it wins the right to recache it. */
 static void mark_stale(struct gb_mc_session *session)
 {
     const struct gb_mc_request *request = &session->event.request;
@@ -70,18 +76,20 @@ static void mark_stale(struct gb_mc_session *session)
         amendment->condition = GOBLIN_IF_VERSION;
         amendment->if_version = request->cas;
     }
-    gb_mc_session_change(session, deleted);
+    gb_mc_session_change(session, on_deleted);
 }
 
 static void empty_object(struct gb_mc_session *session);
 
-static void emptied(struct gb_mc_session *session, int result)
+/* Retries if another write came between the lookup and the put, unless the client demanded a
+ * version with C. */
+static void on_emptied(struct gb_mc_session *session, int result)
 {
-    bool theirs = gb_mc_has(&session->event.request, 'C');
-    if (result == GOBLIN_CHANGED && !theirs) {
+    bool has_cas = gb_mc_has(&session->event.request, 'C');
+    if (result == GOBLIN_CHANGED && !has_cas) {
         empty_object(session);
     } else {
-        deleted(session, result);
+        on_deleted(session, result);
     }
 }
 
@@ -94,7 +102,7 @@ static void empty_object(struct gb_mc_session *session)
     int found = gb_backend_stat(session->home->loop, gb_mc_slice(request->key), &session->info);
     bool stale = gb_mc_has(request, 'I');
     if (found != GOBLIN_OK || (gb_mc_has(request, 'C') && session->info.version != request->cas)) {
-        deleted(session, found == GOBLIN_OK ? GOBLIN_CHANGED : found);
+        on_deleted(session, found == GOBLIN_OK ? GOBLIN_CHANGED : found);
         return;
     }
     struct goblin_put_options *options = &gb_mc_session_new_change(session, GB_CHANGE_PUT)->options;
@@ -106,7 +114,7 @@ static void empty_object(struct gb_mc_session *session)
     options->version = gb_mc_has(request, 'E') ? request->new_cas
                        : stale                 ? 0
                                                : session->info.version;
-    gb_mc_session_change(session, emptied);
+    gb_mc_session_change(session, on_emptied);
 }
 
 void gb_mc_change_delete_meta(struct gb_mc_session *session)
@@ -123,8 +131,8 @@ void gb_mc_change_delete_meta(struct gb_mc_session *session)
 
 /* ---- touch --------------------------------------------------------------------------------- */
 
-/* The response to a packet has the object's flags and cas. */
-static void say_touched(struct gb_mc_session *session)
+/* Responds to a binary touch, which returns the object's flags and cas. */
+static void reply_touched_packet(struct gb_mc_session *session)
 {
     const struct goblin_info *info = &session->change.before;
     const struct gb_mc_response response = {.cas = info->version, .flags = &info->flags};
@@ -133,7 +141,7 @@ static void say_touched(struct gb_mc_session *session)
     gb_conn_append(session->conn, head, (size_t)(end - head));
 }
 
-static void touched(struct gb_mc_session *session, int result)
+static void on_touched(struct gb_mc_session *session, int result)
 {
     gb_mc_session_count(session, GB_MC_COUNT_cmd_touch);
     if (result < 0) {
@@ -146,7 +154,7 @@ static void touched(struct gb_mc_session *session, int result)
     if (result != GOBLIN_OK) {
         gb_mc_reply_status(session, GB_MC_STATUS_NOT_FOUND, "NOT_FOUND");
     } else if (session->event.request.binary) {
-        say_touched(session);
+        reply_touched_packet(session);
     } else {
         gb_mc_reply_line(session, GB_MC_LITERAL("TOUCHED"));
     }
@@ -157,12 +165,12 @@ void gb_mc_change_touch(struct gb_mc_session *session)
 {
     struct gb_change *change = gb_mc_session_new_change(session, GB_CHANGE_TOUCH);
     change->options.expires_ms = gb_mc_session_expiry(session, session->event.request.exptime_s);
-    gb_mc_session_change(session, touched);
+    gb_mc_session_change(session, on_touched);
 }
 
 /* ---- flush_all ----------------------------------------------------------------------------- */
 
-static void flushed(struct gb_mc_session *session, int result)
+static void on_flushed(struct gb_mc_session *session, int result)
 {
     if (result < 0) {
         gb_mc_reply_fault(session, result);
@@ -174,16 +182,17 @@ static void flushed(struct gb_mc_session *session, int result)
 
 void gb_mc_change_flush(struct gb_mc_session *session)
 {
-    struct gb_mc_loop *home = session->home;
+    struct gb_mc_loop *mc_loop = session->home;
     int64_t at_ms = gb_mc_session_expiry(session, session->event.request.exptime_s);
-    if (!home->memcache->options.no_flush || !session->event.request.binary) {
+    /* A forbidden flush is counted in the text protocol, but not in the binary one. */
+    if (!mc_loop->memcache->options.no_flush || !session->event.request.binary) {
         gb_mc_session_count(session, GB_MC_COUNT_cmd_flush);
     }
-    if (home->memcache->options.no_flush) {
+    if (mc_loop->memcache->options.no_flush) {
         gb_mc_reply_status(session, GB_MC_STATUS_DENIED, "CLIENT_ERROR flush_all not allowed");
         return;
     }
     struct gb_change *change = gb_mc_session_new_change(session, GB_CHANGE_CLEAR);
-    change->options.expires_ms = at_ms > home->loop->wall_ms ? at_ms : 0;
-    gb_mc_session_change(session, flushed);
+    change->options.expires_ms = at_ms > mc_loop->loop->wall_ms ? at_ms : 0;
+    gb_mc_session_change(session, on_flushed);
 }

@@ -1,9 +1,17 @@
 /*
- * memcached on a replicated backend: read fences, and the commands that a cluster refuses.
+ * Adapts memcached commands to a cluster node: adds read fences, and refuses flush_all and the flag
+ * E.
  *
- * One fence serves every command that had arrived when it began, so a pipeline of gets costs one
- * round trip. A write of the same connection ends that: a follower may answer a write before it has
- * applied it.
+ * Problem: reads go to the node's own store, which may lack writes that the cluster has already
+ * acknowledged. A fence (replicated.h) waits until the store has them, but can cost a round trip.
+ *
+ * Method: a command that reads first waits for a fence. One fence covers every command that had
+ * arrived when it began, so a pipeline of gets costs one round trip. session->fenced_bytes records
+ * how much input the last fence covers.
+ *
+ * Invariants: every read follows a fence that began after its command had arrived, and after the
+ * connection's last write. A write resets fenced_bytes to 0, because a follower may acknowledge a
+ * write before it has applied it.
  */
 #include "server/memcache/mc_command.h"
 
@@ -17,7 +25,7 @@ static bool is_gat(enum gb_mc_verb verb)
     return verb == GB_MC_GAT || verb == GB_MC_GATS;
 }
 
-/* Whether the command starts with a read, a stat or a walk. */
+/* Returns whether the command begins by reading the store: a get, a stat or a listing. */
 static bool reads_first(const struct gb_mc_request *request)
 {
     struct gb_mc_text text = request->rest;
@@ -39,7 +47,8 @@ static bool reads_first(const struct gb_mc_request *request)
     }
 }
 
-/* Whether the command looks at its key again after a change with this result. */
+/* Returns whether the command reads its key again after a change with this result. gat and mg go on
+ * to read the object; md with x and ms with I look it up again after a version conflict. */
 static bool reads_after(const struct gb_mc_request *request, int result)
 {
     if (request->verb == GB_MC_MD || request->verb == GB_MC_MS) {
@@ -49,6 +58,8 @@ static bool reads_after(const struct gb_mc_request *request, int result)
     return result >= 0 && (is_gat(request->verb) || request->verb == GB_MC_MG);
 }
 
+/* Starts a fence. Returns its result, or GB_PENDING with the connection paused until `done` is
+ * called. */
 static int begin_fence(struct gb_mc_session *session, void (*done)(struct gb_fence *, int))
 {
     session->fence = (struct gb_fence){.done = done, .arg = session};
@@ -61,25 +72,30 @@ static int begin_fence(struct gb_mc_session *session, void (*done)(struct gb_fen
 
 /* ---- before a command ---------------------------------------------------------------------- */
 
-static void fenced_before(struct gb_fence *fence, int result)
+/* Records the fence's result and resumes the connection, which then parses the command again. */
+static void on_fence_before_command(struct gb_fence *fence, int result)
 {
     struct gb_mc_session *session = fence->arg;
     session->fence_result = result;
     gb_conn_resume(session->conn);
 }
 
-/* The result of the fence that covers a command with `unread` bytes after it, or GB_PENDING. */
+/* Returns the result of the fence that covers the current command, or GB_PENDING. Starts a new
+ * fence if the command arrived after the last one began. `unread` is the number of input bytes
+ * after the command. */
 static int fence_command(struct gb_mc_session *session, size_t unread)
 {
     uint64_t received = gb_conn_bytes_in(session->conn);
     if (received - unread > session->fenced_bytes) {
         session->fenced_bytes = received;
-        session->fence_result = begin_fence(session, fenced_before);
+        session->fence_result = begin_fence(session, on_fence_before_command);
     }
     return session->fence_result;
 }
 
-static bool refuse(struct gb_mc_session *session)
+/* Refuses flush_all, and meta commands that set their own version with E. Returns whether it
+ * responded. */
+static bool refuse_unsupported(struct gb_mc_session *session)
 {
     struct gb_mc_request *request = &session->event.request;
     if (request->verb == GB_MC_FLUSH_ALL) {
@@ -98,11 +114,13 @@ static bool refuse(struct gb_mc_session *session)
     return true;
 }
 
-/* One key of a get or gat. An error in any key replaces the END of the line, so the last key waits
- * for those before it. */
-static enum gb_mc_admission admit_key(struct gb_mc_session *session, int fenced, const char *rest,
-                                      size_t rest_len, size_t *used)
+/* Prepares one key of a text get or gat. `fenced` is the result of its fence, and `rest` the input
+ * after the key. An error in any key replaces the END of the line, so the last key waits for those
+ * before it. */
+static enum gb_mc_admission prepare_key(struct gb_mc_session *session, int fenced, const char *rest,
+                                        size_t rest_len, size_t *used)
 {
+    /* Test for the end of the line on a copy of the parser, so that nothing is consumed yet. */
     struct gb_mc_parser parser = session->parser;
     size_t end = gb_mc_parser_keys_end(&parser, rest, rest_len);
     if (end > 0 && gb_mc_cluster_await_keys(session)) {
@@ -112,6 +130,7 @@ static enum gb_mc_admission admit_key(struct gb_mc_session *session, int fenced,
     if (fenced >= 0) {
         return GB_MC_RUN;
     }
+    /* The fence has failed, so the key is not read. */
     session->parser = parser;
     *used += end;
     gb_mc_get_fail(session, fenced, end > 0);
@@ -122,7 +141,7 @@ enum gb_mc_admission gb_mc_cluster_admit(struct gb_mc_session *session, const ch
                                          size_t len, size_t *used)
 {
     const struct gb_mc_request *request = &session->event.request;
-    if (refuse(session)) {
+    if (refuse_unsupported(session)) {
         return GB_MC_ANSWERED;
     }
     int fenced = reads_first(request) ? fence_command(session, len - *used) : GOBLIN_OK;
@@ -130,7 +149,7 @@ enum gb_mc_admission gb_mc_cluster_admit(struct gb_mc_session *session, const ch
         return GB_MC_WAIT;
     }
     if (!request->binary && (is_get(request->verb) || is_gat(request->verb))) {
-        return admit_key(session, fenced, data + *used, len - *used, used);
+        return prepare_key(session, fenced, data + *used, len - *used, used);
     }
     if (fenced < 0) {
         gb_mc_reply_fault(session, fenced);
@@ -138,12 +157,12 @@ enum gb_mc_admission gb_mc_cluster_admit(struct gb_mc_session *session, const ch
         return GB_MC_ANSWERED;
     }
     if (request->key.len > 0 && request->verb != GB_MC_MG && !reads_first(request)) {
-        session->fenced_bytes = 0; /* it writes */
+        session->fenced_bytes = 0; /* a write: the next read needs a new fence */
     }
     return GB_MC_RUN;
 }
 
-/* ---- lines of keys ------------------------------------------------------------------------- */
+/* ---- key lines ------------------------------------------------------------------------------ */
 
 bool gb_mc_cluster_await_keys(struct gb_mc_session *session)
 {
@@ -152,16 +171,20 @@ bool gb_mc_cluster_await_keys(struct gb_mc_session *session)
 
 /* ---- after a change ------------------------------------------------------------------------ */
 
+/* Runs the command's next step with the result of its change, or with an error if the fence after
+ * the change failed. */
 static void continue_command(struct gb_mc_session *session, int fenced)
 {
     int result = session->change.result;
-    if (fenced < 0) { /* any other error would say that nothing was written */
+    /* After a successful change, report an unknown outcome: any other error would imply that
+     * nothing was written. */
+    if (fenced < 0) {
         result = result == GOBLIN_OK ? GB_KV_EUNKNOWN : fenced;
     }
     session->next_step(session, result);
 }
 
-static void fenced_after(struct gb_fence *fence, int result)
+static void on_fence_after_change(struct gb_fence *fence, int result)
 {
     struct gb_mc_session *session = fence->arg;
     struct gb_conn *conn = session->conn;
@@ -175,8 +198,9 @@ void gb_mc_cluster_changed(struct gb_mc_session *session, int result)
 {
     session->fenced_bytes = 0;
     session->change.result = result;
-    int fenced = reads_after(&session->event.request, result) ? begin_fence(session, fenced_after)
-                                                              : GOBLIN_OK;
+    int fenced = reads_after(&session->event.request, result)
+                     ? begin_fence(session, on_fence_after_change)
+                     : GOBLIN_OK;
     if (fenced != GB_PENDING) {
         continue_command(session, fenced);
     }

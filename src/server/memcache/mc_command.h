@@ -12,83 +12,104 @@
 
 /* ---- mc_get.c ------------------------------------------------------------------------------ */
 
-/* One key of get, gets, gat, gats; `last`: nothing but the end of the line follows. */
+/* Handles one key of get, gets, gat or gats. `last` means that the caller has also consumed the end
+ * of the line. */
 void gb_mc_get_key(struct gb_mc_session *session, bool last);
-/* The end of a line of keys: END, or the error that one of them met. */
+/* Ends the response to a key line with END, or with the error of one of its keys. */
 void gb_mc_get_end(struct gb_mc_session *session);
-/* A key that cannot be looked up: the error replaces the line's END, or is the packet's
- * response. */
-void gb_mc_get_fail(struct gb_mc_session *session, int fault, bool last);
+/* Records that a key cannot be looked up. The error replaces the line's END, or is the response to
+ * a binary packet. */
+void gb_mc_get_fail(struct gb_mc_session *session, int error, bool last);
+/* Handles mg. */
 void gb_mc_get_meta(struct gb_mc_session *session);
+/* Handles me. */
 void gb_mc_get_debug(struct gb_mc_session *session);
+/* Releases the pending responses of a connection that has closed. */
 void gb_mc_get_close(struct gb_mc_session *session);
 
 /* ---- mc_put.c ------------------------------------------------------------------------------ */
 
-/* A value of the command that is all there. */
+/* Stores a value that is completely in memory. */
 void gb_mc_put_value(struct gb_mc_session *session, struct goblin_slice value);
-/* One that is to be streamed; the session pauses until it has begun. */
+/* Starts streaming the command's value to the store. The session pauses until the stream is
+ * open. */
 void gb_mc_put_upload(struct gb_mc_session *session);
-/* What is left of one when the connection is. */
+/* Releases session->failed_upload, if there is one. */
 void gb_mc_put_free(struct gb_mc_session *session);
-/* Its end has come. */
+/* Handles the terminator of a streamed value: commits the stream if it is `good`, and otherwise
+ * aborts it. */
 void gb_mc_put_end(struct gb_mc_session *session, bool good);
-/* The value does not end as it must. */
+/* Responds to a value that does not end in \r\n. */
 void gb_mc_put_bad(struct gb_mc_session *session);
-/* It will not be stored: what the key held before must not pass for it. */
-void gb_mc_put_refuse(struct gb_mc_session *session, int fault);
+/* Fails the storage command with `error`. In a cache, a set first deletes the key, so that the old
+ * value cannot be mistaken for the new one. */
+void gb_mc_put_refuse(struct gb_mc_session *session, int error);
+/* Aborts an upload that was waiting for its terminator when the connection closed. */
 void gb_mc_put_close(struct gb_mc_session *session);
 
 /* ---- mc_gather.c --------------------------------------------------------------------------- */
 
-/* Begins to collect the command's long value in session->gather. False: there is no memory. */
+/* Starts collecting the command's value in session->gather. Returns false if there is no memory. */
 bool gb_mc_gather_begin(struct gb_mc_session *session);
-/* More of it. Returns as gb_conn_ops.on_bytes. */
+/* Collects more of the value, and executes the command once the terminator has arrived. Returns as
+ * gb_conn_ops.on_bytes does. */
 ptrdiff_t gb_mc_gather_take(struct gb_mc_session *session, const char *data, size_t len);
-/* Frees it, if there is one. */
+/* Frees the collected value, if there is one. */
 void gb_mc_gather_end(struct gb_mc_session *session);
 
 /* ---- mc_edit.c ----------------------------------------------------------------------------- */
 
+/* Handles append, prepend, and ms in mode A or P. `value` must stay valid until the command
+ * ends. */
 void gb_mc_edit_join(struct gb_mc_session *session, struct goblin_slice value);
+/* Handles incr, decr and ma. */
 void gb_mc_edit_delta(struct gb_mc_session *session);
 
 /* ---- mc_change.c --------------------------------------------------------------------------- */
 
+/* Handles delete. */
 void gb_mc_change_delete(struct gb_mc_session *session);
+/* Handles md, which deletes the object, marks it stale (I) or empties it (x). */
 void gb_mc_change_delete_meta(struct gb_mc_session *session);
+/* Handles touch. */
 void gb_mc_change_touch(struct gb_mc_session *session);
+/* Handles flush_all, immediate or delayed. */
 void gb_mc_change_flush(struct gb_mc_session *session);
 
 /* ---- mc_stats.c ---------------------------------------------------------------------------- */
 
+/* Handles `stats` and its subcommands. */
 void gb_mc_stats_answer(struct gb_mc_session *session);
 
 /* ---- mc_dump.c ----------------------------------------------------------------------------- */
 
+/* The formats of lru_crawler metadump, lru_crawler mgdump and stats cachedump. */
 enum gb_mc_dump_form { GB_MC_DUMP_META, GB_MC_DUMP_MG, GB_MC_DUMP_CACHE };
 
-/* Lists objects, at most `limit` (0: all), in slices on a worker. */
+/* Starts listing at most `limit` objects (0: all). The connection pauses until the listing ends. */
 void gb_mc_dump_begin(struct gb_mc_session *session, enum gb_mc_dump_form form, uint64_t limit);
-/* The client has taken what was listed. */
+/* Continues a listing that was waiting for the client to read its output. */
 void gb_mc_dump_drained(struct gb_mc_session *session);
-/* The connection is closed. */
+/* Ends a listing whose connection has closed. */
 void gb_mc_dump_close(struct gb_mc_session *session);
 
-/* ---- mc_cluster.c: only if session->replicated ---------------------------------------------- */
+/* ---- mc_cluster.c: for sessions with `replicated` set --------------------------------------- */
 
 enum gb_mc_admission {
-    GB_MC_RUN,
-    GB_MC_WAIT,     /* the command is to be parsed again later */
-    GB_MC_ANSWERED, /* with an error; *used bytes are consumed */
+    GB_MC_RUN,      /* execute the command */
+    GB_MC_WAIT,     /* parse the command again later */
+    GB_MC_ANSWERED, /* the command has failed; *used bytes are consumed */
 };
 
-/* Fences or refuses the command that was parsed from the first *used bytes of `data`. */
+/* Decides whether the current command, parsed from the first *used bytes of `data`, can run on a
+ * cluster node. Starts a read fence if the command needs one, and refuses unsupported commands. */
 enum gb_mc_admission gb_mc_cluster_admit(struct gb_mc_session *session, const char *data,
                                          size_t len, size_t *used);
-/* As gb_conn_await_sends, for the earlier keys of the current line. */
+/* Returns true if earlier keys of the current line are still being read; on_bytes must then return
+ * 0, as after gb_conn_await_sends. Always false on a standalone server. */
 bool gb_mc_cluster_await_keys(struct gb_mc_session *session);
-/* Calls next_step with the result of a change, after a fence if that step reads. */
+/* Calls session->next_step with the result of a change, after a fence if that step reads the
+ * store. */
 void gb_mc_cluster_changed(struct gb_mc_session *session, int result);
 
 #endif

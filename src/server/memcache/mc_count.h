@@ -1,12 +1,16 @@
-/* What the memcached sessions of one loop count, under memcached's names. One writer, its loop; but
- * anyone adds to log_watcher_skipped, atomically. */
+/*
+ * The counters that the memcached sessions of one loop keep, under memcached's names.
+ *
+ * Threads: only the loop writes its counters, so an increment need not be atomic. The exception is
+ * log_watcher_skipped, to which any thread adds atomically.
+ */
 #ifndef GB_SERVER_MC_COUNT_H
 #define GB_SERVER_MC_COUNT_H
 
 #include <stdatomic.h>
 #include <stdint.h>
 
-/* X(name), in the order of `stats` */
+/* The counters as X(name), in the order in which `stats` reports them. */
 #define GB_MC_COUNTERS(X)                                                                          \
     X(cmd_get)                                                                                     \
     X(cmd_set)                                                                                     \
@@ -35,15 +39,18 @@
     X(log_watcher_sent)                                                                            \
     X(log_watcher_skipped)
 
+/* The last counter, `rewrites`, is not reported. It counts the puts of an incr or decr that
+ * memcached would do in place, which are subtracted from total_items. */
 enum gb_mc_counter {
 #define GB_X(name) GB_MC_COUNT_##name,
     GB_MC_COUNTERS(GB_X)
 #undef GB_X
-        GB_MC_COUNT_rewrites, /* not reported: puts of a counter that memcached changes in place */
+        GB_MC_COUNT_rewrites,
     GB_MC_COUNTER_COUNT,
 };
 
-/* X(name): what else `stats reset` sets to zero. The store and the server count these. */
+/* The other statistics that `stats reset` zeroes, as X(name). The store and the server count
+ * these. */
 #define GB_MC_TOTALS(X)                                                                            \
     X(total_connections)                                                                           \
     X(rejected_connections)                                                                        \
@@ -60,7 +67,7 @@ enum gb_mc_counter {
     X(badcrc_from_extstore)                                                                        \
     X(recache_from_extstore)
 
-/* Numbered after the counters. */
+/* The totals are numbered after the counters, so that one array can hold both. */
 enum gb_mc_total {
     GB_MC_TOTAL_BEFORE = GB_MC_COUNTER_COUNT - 1,
 #define GB_X(name) GB_MC_TOTAL_##name,
@@ -70,7 +77,7 @@ enum gb_mc_total {
 };
 
 struct gb_mc_counts {
-    _Atomic uint64_t counters[GB_MC_COUNTER_COUNT]; /* relaxed: each is a number by itself */
+    _Atomic uint64_t counters[GB_MC_COUNTER_COUNT]; /* relaxed: the counters are independent */
 };
 
 static inline void gb_mc_count_many(struct gb_mc_counts *counts, enum gb_mc_counter counter,

@@ -1,25 +1,26 @@
 /*
- * lru_crawler metadump and mgdump, stats cachedump: lists of what there is.
+ * Lists the store's objects for lru_crawler metadump, lru_crawler mgdump and stats cachedump.
  *
- * A worker walks the index a slice at a time and writes lines; the loop appends them and asks for
- * the next slice when the client has taken enough. The connection is paused meanwhile.
+ * A worker iterates over one slice of the index at a time and formats its lines. The loop appends
+ * them to the output, and submits the next slice as soon as the output is not full. The connection
+ * is paused for the whole listing.
  */
 #include <errno.h>
 #include <stdlib.h>
 
 #include "server/memcache/mc_command.h"
 
-#define SLICE_OBJECTS 256u /* bucket by bucket: a few more may come */
+#define SLICE_OBJECTS 256u /* a few more may follow, to finish an index bucket */
 #define SLICE_BYTES   ((SLICE_OBJECTS + 64) * (size_t)GB_MC_DUMP_MAX)
 
 struct gb_mc_dump {
     struct gb_job job;
     struct gb_mc_session *session;
     enum gb_mc_dump_form form;
-    bool working; /* a worker has it */
-    bool over;
-    uint64_t cursor;
-    uint64_t left; /* objects still to be listed */
+    bool working; /* a slice has been submitted and has not returned */
+    bool finished;
+    uint64_t cursor; /* for goblin_iterate; 0 again after the last slice */
+    uint64_t left;   /* how many more objects may be listed */
     int64_t now_ms;
     int result;
     size_t len;
@@ -49,8 +50,9 @@ static char *write_line(const struct gb_mc_dump *dump, struct gb_mc_text key,
     }
 }
 
-/* Keys that memcached cannot have are not its to tell. */
-static int visit(void *arg, struct goblin_slice key, const struct goblin_info *info)
+/* Adds an object's line to the slice, on the worker. Omits keys that are too long for memcached,
+ * and internal or expired objects. */
+static int visit_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     struct gb_mc_dump *dump = arg;
     struct goblin_info shown = *info;
@@ -69,12 +71,12 @@ static int visit(void *arg, struct goblin_slice key, const struct goblin_info *i
 
 static void run_slice(struct gb_job *job)
 {
-    struct gb_mc_dump *dump = (struct gb_mc_dump *)job; /* its first member */
-    dump->result =
-        goblin_iterate(dump->session->home->loop->store, &dump->cursor, SLICE_OBJECTS, visit, dump);
+    struct gb_mc_dump *dump = (struct gb_mc_dump *)job; /* `job` is the first member */
+    dump->result = goblin_iterate(dump->session->home->loop->store, &dump->cursor, SLICE_OBJECTS,
+                                  visit_object, dump);
 }
 
-static void next_slice(struct gb_mc_dump *dump)
+static void submit_slice(struct gb_mc_dump *dump)
 {
     struct gb_loop *loop = dump->session->home->loop;
     dump->working = true;
@@ -83,6 +85,7 @@ static void next_slice(struct gb_mc_dump *dump)
     gb_work_submit(loop->work, loop, &dump->job);
 }
 
+/* Frees the dump and ends the pause of its connection. */
 static void end_dump(struct gb_mc_dump *dump)
 {
     struct gb_mc_session *session = dump->session;
@@ -92,7 +95,9 @@ static void end_dump(struct gb_mc_dump *dump)
     gb_conn_resume(session->conn);
 }
 
-static void slice_done(struct gb_job *job)
+/* Sends a finished slice, on the loop, and then ends the listing or submits the next slice. If the
+ * output is full, gb_mc_dump_drained submits it later. */
+static void on_slice_done(struct gb_job *job)
 {
     struct gb_mc_dump *dump = (struct gb_mc_dump *)job;
     struct gb_conn *conn = dump->session->conn;
@@ -103,7 +108,7 @@ static void slice_done(struct gb_job *job)
     }
     gb_conn_append(conn, dump->text, dump->len);
     if (gb_conn_is_closed(conn)) {
-        return; /* gb_mc_dump_close has ended it */
+        return; /* gb_mc_dump_close has freed the dump */
     }
     if (dump->result < 0 || dump->cursor == 0 || dump->left == 0) {
         dump->session->event.request.noreply = false;
@@ -116,18 +121,18 @@ static void slice_done(struct gb_job *job)
         gb_mc_session_done(dump->session, GB_METRICS_OP_other, "DUMPED");
         end_dump(dump);
     } else if (!gb_conn_full(conn)) {
-        next_slice(dump);
+        submit_slice(dump);
     }
 }
 
 void gb_mc_dump_drained(struct gb_mc_session *session)
 {
     if (session->dump != NULL && !session->dump->working) {
-        next_slice(session->dump);
+        submit_slice(session->dump);
     }
 }
 
-/* One that a worker has is ended when it comes back. */
+/* If a worker has the dump, on_slice_done ends it instead. */
 void gb_mc_dump_close(struct gb_mc_session *session)
 {
     if (session->dump != NULL && !session->dump->working) {
@@ -150,12 +155,12 @@ void gb_mc_dump_begin(struct gb_mc_session *session, enum gb_mc_dump_form form, 
         return;
     }
     *dump = (struct gb_mc_dump){
-        .job = {.run = run_slice, .done = slice_done},
+        .job = {.run = run_slice, .done = on_slice_done},
         .session = session,
         .form = form,
         .left = limit == 0 ? UINT64_MAX : limit,
     };
     session->dump = dump;
     gb_conn_pause(session->conn);
-    next_slice(dump);
+    submit_slice(dump);
 }

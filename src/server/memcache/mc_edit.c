@@ -1,4 +1,12 @@
-/* append, prepend, incr, decr, ma: values that are made from the ones before. */
+/*
+ * The memcached commands that compute a new value from the old one: append, prepend, incr, decr and
+ * ma.
+ *
+ * Each is a backend edit (backend.h): the backend reads the object, calls an evaluate_* function
+ * here, and stores the result if the version is unchanged; otherwise it tries again. The evaluation
+ * leaves an enum outcome in the session, from which the response is made. In a cluster the edit is
+ * also described as data, a gb_edit_rule, so that the leader can execute the usual cases itself.
+ */
 #include "server/memcache/mc_command.h"
 
 #include <endian.h>
@@ -6,19 +14,23 @@
 
 #include "base/bits.h"
 
-/* Anything may follow a number after a blank. Nearly all counters fit the first size; a longer
- * value is read again. memcached takes no item above the second size for a number. */
+/* A counter's value can be long, because anything may follow the number after a blank. The first
+ * attempt reads only values of up to NUMBER_BYTES, which covers nearly all counters; a longer value
+ * needs a second attempt. Like memcached, Goblin treats an item above NUMBER_ITEM_BYTES as not a
+ * number. */
 #define NUMBER_BYTES      64u
 #define NUMBER_ITEM_BYTES (512 * GB_KIB)
 
 enum outcome {
     OUTCOME_STORED,
-    OUTCOME_REWRITTEN, /* a number that fits the old value: to memcached, no new item */
-    OUTCOME_MADE,      /* stored where nothing was */
-    OUTCOME_MISSING,   /* no object */
-    OUTCOME_OTHER,     /* another version than was asked for */
+    OUTCOME_REWRITTEN,   /* the number fits the old value; memcached counts no new item */
+    OUTCOME_CREATED,     /* the key was absent, and the object was created */
+    OUTCOME_MISSING,     /* the key is absent */
+    OUTCOME_CAS_DIFFERS, /* the version differs from the request's cas */
     OUTCOME_NO_NUMBER,
-    OUTCOME_TOO_LONG, /* joined, to be stored; as a number, to have been read */
+    /* Append, prepend: the result exceeds the size limit; arithmetic: the value was too long to be
+     * read in this attempt. */
+    OUTCOME_TOO_LONG,
 };
 
 static struct gb_edit *new_edit(struct gb_mc_session *session)
@@ -30,7 +42,7 @@ static struct gb_edit *new_edit(struct gb_mc_session *session)
     return &session->edit;
 }
 
-static void edit_done(struct gb_edit *edit)
+static void on_edit_done(struct gb_edit *edit)
 {
     struct gb_mc_session *session = edit->arg;
     struct gb_conn *conn = session->conn;
@@ -41,10 +53,11 @@ static void edit_done(struct gb_edit *edit)
     gb_conn_resume(conn);
 }
 
+/* Submits session->edit and calls `step` with the result, at once or after a pause. */
 static void run_edit(struct gb_mc_session *session, gb_mc_step *step)
 {
     session->edit.holds_output = true;
-    session->edit.done = edit_done;
+    session->edit.done = on_edit_done;
     session->next_step = step;
     int result = gb_backend_edit(session->home->loop, &session->edit);
     if (result == GB_PENDING) {
@@ -55,9 +68,9 @@ static void run_edit(struct gb_mc_session *session, gb_mc_step *step)
     }
 }
 
-/* Everything but the value stays as it was. */
-static void keep_rest(struct gb_edit *edit, const struct goblin_info *info,
-                      struct goblin_slice meta)
+/* Gives the new value the old object's client flags, expiry and metadata. */
+static void keep_attributes(struct gb_edit *edit, const struct goblin_info *info,
+                            struct goblin_slice meta)
 {
     edit->options.flags = info->flags;
     edit->options.expires_ms = info->expires_ms;
@@ -71,13 +84,15 @@ static bool is_other_version(const struct gb_mc_request *request, const struct g
 
 /* ---- append, prepend ----------------------------------------------------------------------- */
 
-static bool goes_in_front(const struct gb_mc_request *request)
+static bool is_prepend(const struct gb_mc_request *request)
 {
     return request->verb == GB_MC_PREPEND || request->mode == 'P';
 }
 
-static enum gb_edit_answer decide_join(struct gb_edit *edit, const struct goblin_info *info,
-                                       struct goblin_slice meta, struct goblin_slice value)
+/* Evaluates an append or prepend against the current object; `info` is NULL if there is none. An ms
+ * with N creates a missing object. Leaves the new size in session->info for the response. */
+static enum gb_edit_answer evaluate_join(struct gb_edit *edit, const struct goblin_info *info,
+                                         struct goblin_slice meta, struct goblin_slice value)
 {
     struct gb_mc_session *session = edit->arg;
     const struct gb_mc_request *request = &session->event.request;
@@ -88,7 +103,7 @@ static enum gb_edit_answer decide_join(struct gb_edit *edit, const struct goblin
             session->outcome = OUTCOME_MISSING;
             return GB_EDIT_LEAVE;
         }
-        session->outcome = OUTCOME_MADE;
+        session->outcome = OUTCOME_CREATED;
         session->info.size = request->size;
         edit->options.flags = request->client_flags;
         edit->options.expires_ms = gb_mc_session_expiry(session, request->vivify_s);
@@ -96,22 +111,23 @@ static enum gb_edit_answer decide_join(struct gb_edit *edit, const struct goblin
         return GB_EDIT_STORE;
     }
     if (is_other_version(request, info)) {
-        session->outcome = OUTCOME_OTHER;
+        session->outcome = OUTCOME_CAS_DIFFERS;
         return GB_EDIT_LEAVE;
     }
     if (gb_mc_session_too_large(session, info->flags, info->size + request->size)) {
         session->outcome = OUTCOME_TOO_LONG;
         return GB_EDIT_LEAVE;
     }
-    keep_rest(edit, info, meta);
+    keep_attributes(edit, info, meta);
     session->outcome = OUTCOME_STORED;
     session->info.size = info->size + request->size;
-    edit->front = goes_in_front(request) ? session->piece : (struct goblin_slice){NULL, 0};
-    edit->back = goes_in_front(request) ? (struct goblin_slice){NULL, 0} : session->piece;
+    edit->front = is_prepend(request) ? session->piece : (struct goblin_slice){NULL, 0};
+    edit->back = is_prepend(request) ? (struct goblin_slice){NULL, 0} : session->piece;
     return GB_EDIT_JOIN;
 }
 
-static void joined(struct gb_mc_session *session, int result)
+/* Responds to an append or prepend. */
+static void on_join_done(struct gb_mc_session *session, int result)
 {
     gb_mc_session_count(session, GB_MC_COUNT_cmd_set);
     if (result < 0) {
@@ -119,36 +135,38 @@ static void joined(struct gb_mc_session *session, int result)
         gb_mc_session_done(session, GB_METRICS_OP_edit, "FAILED");
         return;
     }
-    bool stored = session->outcome == OUTCOME_STORED || session->outcome == OUTCOME_MADE;
-    bool other = session->outcome == OUTCOME_OTHER;
-    const char *status = stored ? "STORED" : other ? "EXISTS" : "NOT_STORED";
+    bool stored = session->outcome == OUTCOME_STORED || session->outcome == OUTCOME_CREATED;
+    bool cas_differs = session->outcome == OUTCOME_CAS_DIFFERS;
+    const char *status = stored ? "STORED" : cas_differs ? "EXISTS" : "NOT_STORED";
     uint64_t cas = stored ? session->edit.version : 0;
     if (session->event.request.binary) {
         gb_mc_reply_packet(session,
-                           stored  ? GB_MC_STATUS_OK
-                           : other ? GB_MC_STATUS_EXISTS
-                                   : GB_MC_STATUS_NOT_STORED,
+                           stored        ? GB_MC_STATUS_OK
+                           : cas_differs ? GB_MC_STATUS_EXISTS
+                                         : GB_MC_STATUS_NOT_STORED,
                            cas, GB_MC_LITERAL(""));
     } else if (session->event.request.verb == GB_MC_MS) {
         const struct gb_mc_object object = {.size = session->info.size, .cas = cas};
-        gb_mc_reply_meta(session, stored ? "HD" : other ? "EX" : "NS", &object, stored);
+        gb_mc_reply_meta(session, stored ? "HD" : cas_differs ? "EX" : "NS", &object, stored);
     } else {
         gb_mc_reply_line(session, (struct gb_mc_text){status, strlen(status)});
     }
     gb_mc_session_done(session, GB_METRICS_OP_edit, status);
 }
 
-static void describe_join(struct gb_mc_session *session, struct goblin_slice value)
+/* Describes the append or prepend as a rule for the leader. The rule covers only old values for
+ * which the result is certain to fit the size limit; evaluate_join handles longer ones. */
+static void set_join_rule(struct gb_mc_session *session, struct goblin_slice value)
 {
     const struct gb_mc_request *request = &session->event.request;
-    uint64_t most = session->home->memcache->options.value_max_bytes;
+    uint64_t max_bytes = session->home->memcache->options.value_max_bytes;
     uint64_t added = gb_mc_item_bytes(request->key.len, UINT32_MAX, value.len);
     session->edit.rule = &session->rule;
     session->rule = (struct gb_edit_rule){
-        .kind = goes_in_front(request) ? GB_EDIT_PREPEND : GB_EDIT_APPEND,
+        .kind = is_prepend(request) ? GB_EDIT_PREPEND : GB_EDIT_APPEND,
         .piece = value,
         .if_version = request->cas,
-        .old_bytes_most = most - gb_min(most, added),
+        .old_bytes_most = max_bytes - gb_min(max_bytes, added),
         .creates = gb_mc_has(request, 'N'),
         .created_flags = request->client_flags,
         .created_expires_ms = gb_mc_session_expiry(session, request->vivify_s),
@@ -158,25 +176,26 @@ static void describe_join(struct gb_mc_session *session, struct goblin_slice val
 void gb_mc_edit_join(struct gb_mc_session *session, struct goblin_slice value)
 {
     struct gb_edit *edit = new_edit(session);
-    edit->decide = decide_join;
+    edit->decide = evaluate_join;
     if (session->replicated != NULL) {
-        describe_join(session, value);
+        set_join_rule(session, value);
     }
     session->piece = value;
     session->info.size = session->event.request.size;
-    run_edit(session, joined);
+    run_edit(session, on_join_done);
 }
 
 /* ---- arithmetic ---------------------------------------------------------------------------- */
 
-static bool adds(const struct gb_mc_request *request)
+static bool is_increment(const struct gb_mc_request *request)
 {
     return request->verb == GB_MC_INCR || (request->verb == GB_MC_MA && request->mode == 'I');
 }
 
-/* The number as it is stored. One that fits overwrites the old value and is padded to its length,
- * as in memcached. Returns whether it did. */
-static bool lay_number(struct gb_mc_session *session, uint64_t number, size_t old_len)
+/* Makes `number` the edit's new value, and keeps its digits for the response. As in memcached, a
+ * number that fits the old value is padded with spaces to that length. Returns whether it
+ * fitted. */
+static bool set_number(struct gb_mc_session *session, uint64_t number, size_t old_len)
 {
     struct gb_edit *edit = &session->edit;
     size_t len = (size_t)(gb_mc_write_unsigned(session->number, number) - session->number);
@@ -191,35 +210,40 @@ static bool lay_number(struct gb_mc_session *session, uint64_t number, size_t ol
     return true;
 }
 
-static enum gb_edit_answer make_number(struct gb_edit *edit, struct gb_mc_session *session)
+/* Evaluates arithmetic on a missing key: with N, creates the counter with its initial value. */
+static enum gb_edit_answer create_number(struct gb_edit *edit, struct gb_mc_session *session)
 {
     const struct gb_mc_request *request = &session->event.request;
     if (!gb_mc_has(request, 'N')) {
         session->outcome = OUTCOME_MISSING;
         return GB_EDIT_LEAVE;
     }
-    session->outcome = OUTCOME_MADE;
+    session->outcome = OUTCOME_CREATED;
     session->info = (struct goblin_info){0};
     edit->options.expires_ms = gb_mc_session_expiry_at(session, 0, true, 0);
-    (void)lay_number(session, request->initial, 0);
+    (void)set_number(session, request->initial, 0);
     return GB_EDIT_STORE;
 }
 
+/* Returns whether the object's size allows it to be a number: not empty, at most a quarter of the
+ * network budget, and within NUMBER_ITEM_BYTES. */
 static bool may_be_number(const struct gb_mc_session *session, const struct goblin_info *info)
 {
-    uint64_t room = session->home->loop->limits->set.network_bytes / 4;
-    return info->size > 0 && info->size <= room &&
+    uint64_t max_bytes = session->home->loop->limits->set.network_bytes / 4;
+    return info->size > 0 && info->size <= max_bytes &&
            gb_mc_item_bytes(session->edit.key.len, info->flags, info->size) <= NUMBER_ITEM_BYTES;
 }
 
-static enum gb_edit_answer decide_delta(struct gb_edit *edit, const struct goblin_info *info,
-                                        struct goblin_slice meta, struct goblin_slice value)
+/* Evaluates an increment or decrement against the current object. value.data is NULL if the value
+ * was too long to be read in this attempt. */
+static enum gb_edit_answer evaluate_delta(struct gb_edit *edit, const struct goblin_info *info,
+                                          struct goblin_slice meta, struct goblin_slice value)
 {
     struct gb_mc_session *session = edit->arg;
     const struct gb_mc_request *request = &session->event.request;
     edit->options.version = request->new_cas;
     if (info == NULL) {
-        return make_number(edit, session);
+        return create_number(edit, session);
     }
     session->info = *info;
     if (!may_be_number(session, info)) {
@@ -227,7 +251,7 @@ static enum gb_edit_answer decide_delta(struct gb_edit *edit, const struct gobli
         return GB_EDIT_LEAVE;
     }
     if (is_other_version(request, info)) {
-        session->outcome = OUTCOME_OTHER;
+        session->outcome = OUTCOME_CAS_DIFFERS;
         return GB_EDIT_LEAVE;
     }
     uint64_t number = 0;
@@ -235,20 +259,22 @@ static enum gb_edit_answer decide_delta(struct gb_edit *edit, const struct gobli
         session->outcome = value.data == NULL ? OUTCOME_TOO_LONG : OUTCOME_NO_NUMBER;
         return GB_EDIT_LEAVE;
     }
-    if (adds(request)) {
-        number += request->delta; /* wraps, as promised */
+    if (is_increment(request)) {
+        number += request->delta; /* wraps around at 2^64, as the protocol specifies */
     } else {
         number = number > request->delta ? number - request->delta : 0;
     }
-    bool in_place = lay_number(session, number, value.len);
+    bool in_place = set_number(session, number, value.len);
     session->outcome = in_place ? OUTCOME_REWRITTEN : OUTCOME_STORED;
-    keep_rest(edit, info, meta);
+    keep_attributes(edit, info, meta);
     edit->options.marks = in_place ? info->marks : 0;
     edit->options.expires_ms = gb_mc_session_expiry_at(session, info->expires_ms, false, 0);
     return GB_EDIT_STORE;
 }
 
-static void say_number(struct gb_mc_session *session)
+/* Responds with the new number: 8 bytes in a binary packet, a line for incr and decr, or a meta
+ * response for ma. */
+static void reply_number(struct gb_mc_session *session)
 {
     const struct gb_mc_request *request = &session->event.request;
     const struct gb_mc_text number = {session->number, session->number_len};
@@ -264,7 +290,8 @@ static void say_number(struct gb_mc_session *session)
         gb_mc_reply_line(session, number);
         return;
     }
-    bool nominal = session->outcome != OUTCOME_MADE;
+    /* The flag q does not suppress the response when ma has created the counter. */
+    bool nominal = session->outcome != OUTCOME_CREATED;
     const struct goblin_info info = {
         .size = session->number_len,
         .version = session->edit.version,
@@ -279,8 +306,8 @@ static void say_number(struct gb_mc_session *session)
     }
 }
 
-/* What was not stored. */
-static const char *say_why_not(struct gb_mc_session *session)
+/* Responds to arithmetic that stored nothing. Returns the status for the access log. */
+static const char *reply_not_stored(struct gb_mc_session *session)
 {
     struct gb_mc_request *request = &session->event.request;
     bool meta = request->verb == GB_MC_MA;
@@ -290,23 +317,26 @@ static const char *say_why_not(struct gb_mc_session *session)
                            "CLIENT_ERROR cannot increment or decrement non-numeric value");
         return "NO_NUMBER";
     }
-    bool other = session->outcome == OUTCOME_OTHER;
-    const char *status = other ? "EXISTS" : "NOT_FOUND";
-    if (!other) {
-        gb_mc_session_count(session,
-                            adds(request) ? GB_MC_COUNT_incr_misses : GB_MC_COUNT_decr_misses);
+    bool cas_differs = session->outcome == OUTCOME_CAS_DIFFERS;
+    const char *status = cas_differs ? "EXISTS" : "NOT_FOUND";
+    if (!cas_differs) {
+        gb_mc_session_count(session, is_increment(request) ? GB_MC_COUNT_incr_misses
+                                                           : GB_MC_COUNT_decr_misses);
     }
     if (meta) {
-        gb_mc_reply_meta(session, other ? "EX" : "NF", NULL, false);
+        gb_mc_reply_meta(session, cas_differs ? "EX" : "NF", NULL, false);
     } else {
-        gb_mc_reply_status(session, other ? GB_MC_STATUS_EXISTS : GB_MC_STATUS_NOT_FOUND, status);
+        gb_mc_reply_status(session, cas_differs ? GB_MC_STATUS_EXISTS : GB_MC_STATUS_NOT_FOUND,
+                           status);
     }
     return status;
 }
 
 static void begin_delta(struct gb_mc_session *session, uint64_t value_bytes);
 
-static void counted(struct gb_mc_session *session, int result)
+/* Responds to incr, decr or ma. If the value was too long to be read, starts a second attempt with
+ * the value's actual size instead. */
+static void on_delta_done(struct gb_mc_session *session, int result)
 {
     const struct gb_mc_request *request = &session->event.request;
     if (result >= 0 && session->outcome == OUTCOME_TOO_LONG) {
@@ -317,26 +347,28 @@ static void counted(struct gb_mc_session *session, int result)
     if (result < 0) {
         gb_mc_reply_fault(session, result);
         status = "FAILED";
-    } else if (session->outcome == OUTCOME_MADE) {
-        say_number(session);
+    } else if (session->outcome == OUTCOME_CREATED) {
+        reply_number(session);
     } else if (session->outcome == OUTCOME_STORED || session->outcome == OUTCOME_REWRITTEN) {
-        gb_mc_session_count(session, adds(request) ? GB_MC_COUNT_incr_hits : GB_MC_COUNT_decr_hits);
+        gb_mc_session_count(session,
+                            is_increment(request) ? GB_MC_COUNT_incr_hits : GB_MC_COUNT_decr_hits);
         gb_mc_count_many(&session->home->counts, GB_MC_COUNT_rewrites,
                          session->outcome == OUTCOME_REWRITTEN);
-        say_number(session);
+        reply_number(session);
     } else {
-        status = say_why_not(session);
+        status = reply_not_stored(session);
     }
     gb_mc_session_done(session, GB_METRICS_OP_edit, status);
 }
 
-static void describe_delta(struct gb_mc_session *session, uint64_t value_bytes)
+/* Describes the increment or decrement as a rule for the leader. */
+static void set_delta_rule(struct gb_mc_session *session, uint64_t value_bytes)
 {
     const struct gb_mc_request *request = &session->event.request;
     const char *end = gb_mc_write_unsigned(session->number, request->initial);
     session->edit.rule = &session->rule;
     session->rule = (struct gb_edit_rule){
-        .kind = adds(request) ? GB_EDIT_INCREASE : GB_EDIT_DECREASE,
+        .kind = is_increment(request) ? GB_EDIT_INCREASE : GB_EDIT_DECREASE,
         .amount = request->delta,
         .piece = {session->number, (size_t)(end - session->number)},
         .if_version = request->cas,
@@ -348,15 +380,17 @@ static void describe_delta(struct gb_mc_session *session, uint64_t value_bytes)
     };
 }
 
+/* Starts an increment or decrement that reads the old value only if it has at most
+ * `value_bytes`. */
 static void begin_delta(struct gb_mc_session *session, uint64_t value_bytes)
 {
     struct gb_edit *edit = new_edit(session);
     edit->value_bytes = value_bytes;
-    edit->decide = decide_delta;
+    edit->decide = evaluate_delta;
     if (session->replicated != NULL) {
-        describe_delta(session, value_bytes);
+        set_delta_rule(session, value_bytes);
     }
-    run_edit(session, counted);
+    run_edit(session, on_delta_done);
 }
 
 void gb_mc_edit_delta(struct gb_mc_session *session)

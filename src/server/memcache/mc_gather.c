@@ -1,7 +1,7 @@
 /*
- * A value that is too long for the connection's input buffer, and cannot stream to disk because its
- * command may have to be tried again: append, prepend, and ms with I. It is collected in memory
- * that the network budget can spare.
+ * Collects a long value in memory that the network budget can spare. This is for values that are
+ * too long for the connection's input buffer, but cannot be streamed to disk because their command
+ * may need a retry: append, prepend, and ms with I.
  */
 #include "server/memcache/mc_command.h"
 
@@ -13,6 +13,7 @@
 struct gb_mc_gather {
     size_t size;
     size_t filled;
+    /* Copies of the request's texts, because the input buffer is reused. */
     char key[GB_MC_KEY_MAX];
     char opaque[GB_MC_OPAQUE_MAX];
     char bytes[];
@@ -41,31 +42,31 @@ bool gb_mc_gather_begin(struct gb_mc_session *session)
     return true;
 }
 
-/* One byte is left in the input until the end has come. The connection then knows that a request is
- * under way, and applies its timeout. */
+/* Leaves at least one byte in the input until the terminator has arrived. The connection then sees
+ * an incomplete request, and applies its request timeout. */
 ptrdiff_t gb_mc_gather_take(struct gb_mc_session *session, const char *data, size_t len)
 {
     struct gb_mc_gather *gather = session->gather;
-    size_t left = gather->size - gather->filled;
-    size_t rest = left + gb_mc_parser_end_len(&session->parser);
-    size_t piece = len >= rest ? left : (size_t)gb_min(left, len - 1);
+    size_t missing = gather->size - gather->filled;
+    size_t needed = missing + gb_mc_parser_end_len(&session->parser);
+    size_t piece = len >= needed ? missing : (size_t)gb_min(missing, len - 1);
     memcpy(gather->bytes + gather->filled, data, piece);
     gather->filled += piece;
-    if (len < rest) {
+    if (len < needed) {
         if (piece == 0) {
             gb_conn_want(session->conn,
-                         (size_t)gb_min(rest, session->home->loop->limits->set.whole_bytes));
+                         (size_t)gb_min(needed, session->home->loop->limits->set.whole_bytes));
         }
         return (ptrdiff_t)piece;
     }
     gb_mc_parser_taken(&session->parser);
-    if (gb_mc_parser_end(&session->parser, data + left)) {
+    if (gb_mc_parser_end(&session->parser, data + missing)) {
         gb_mc_session_store(session, (struct goblin_slice){gather->bytes, gather->size});
     } else {
         gb_mc_put_bad(session);
         gb_mc_gather_end(session);
     }
-    return (ptrdiff_t)rest;
+    return (ptrdiff_t)needed;
 }
 
 void gb_mc_gather_end(struct gb_mc_session *session)

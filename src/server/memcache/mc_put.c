@@ -1,25 +1,36 @@
-/* set, add, replace, cas, ms: values that come whole, and such as are streamed to disk. */
+/*
+ * The memcached commands that store a new value: set, add, replace, cas and ms.
+ *
+ * A short value is stored with one backend change. A long one is an *upload*, which is streamed to
+ * disk in these steps:
+ *
+ * 1. gb_mc_put_upload opens a stream.
+ * 2. on_upload_begun passes the stream to the connection, which writes the value to it.
+ * 3. on_upload_received returns the input to the parser, for the terminator.
+ * 4. gb_mc_put_end commits the stream, and on_upload_committed responds.
+ */
 #include "server/memcache/mc_command.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
-/* A stream outlives its connection until nothing of it is in use any more; and the command's texts
- * outlive the stream while it is being refused. */
+/* A value that is being streamed. It is reference-counted: the backend may use the stream after the
+ * connection has closed, and a failed command needs its texts after the stream has ended. */
 struct gb_mc_upload {
     struct gb_stream stream;
-    unsigned holds;                /* by the stream, by the session as `refused` */
-    struct gb_mc_session *session; /* not once the connection has aborted the stream */
-    struct gb_mc_request request;  /* its texts lie below */
+    unsigned refs; /* one for the stream, and one while it is session->failed_upload */
+    struct gb_mc_session *session; /* invalid once the connection has aborted the stream */
+    struct gb_mc_request request;  /* a copy; its texts point to the arrays below */
     uint64_t begun_ns;
     char key[GB_MC_KEY_MAX];
     char opaque[GB_MC_OPAQUE_MAX];
 };
 
-/* ---- what is asked of the store, and how its answer is called ------------------------------ */
+/* ---- conditions and responses --------------------------------------------------------------- */
 
-static bool compares(const struct gb_mc_request *request)
+/* Returns whether the command requires a particular version. An ms in add mode ignores its C. */
+static bool compares_cas(const struct gb_mc_request *request)
 {
     return request->verb == GB_MC_CAS ||
            (request->verb == GB_MC_MS && gb_mc_has(request, 'C') && request->mode != 'E');
@@ -27,7 +38,7 @@ static bool compares(const struct gb_mc_request *request)
 
 static enum goblin_condition condition_of(const struct gb_mc_request *request)
 {
-    if (compares(request)) {
+    if (compares_cas(request)) {
         return GOBLIN_IF_VERSION;
     }
     if (request->verb == GB_MC_ADD || (request->verb == GB_MC_MS && request->mode == 'E')) {
@@ -49,32 +60,34 @@ static void fill_options(const struct gb_mc_session *session, struct goblin_put_
     options->version = request->new_cas;
 }
 
-struct verdict {
+/* The outcome of a put, as the text, meta and binary protocols express it. */
+struct outcome {
     const char *text;
     char code[3];
     enum gb_mc_status status;
 };
 
-static struct verdict judge(const struct gb_mc_request *request, int result)
+/* Translates a put's result, which is not an error, into its outcome. */
+static struct outcome outcome_of(const struct gb_mc_request *request, int result)
 {
     switch (result) {
     case GOBLIN_OK:
-        return (struct verdict){"STORED", "HD", GB_MC_STATUS_OK};
+        return (struct outcome){"STORED", "HD", GB_MC_STATUS_OK};
     case GOBLIN_CHANGED:
-        return (struct verdict){"EXISTS", "EX", GB_MC_STATUS_EXISTS};
+        return (struct outcome){"EXISTS", "EX", GB_MC_STATUS_EXISTS};
     case GOBLIN_MISS:
-        if (compares(request)) {
-            return (struct verdict){"NOT_FOUND", "NF", GB_MC_STATUS_NOT_FOUND};
+        if (compares_cas(request)) {
+            return (struct outcome){"NOT_FOUND", "NF", GB_MC_STATUS_NOT_FOUND};
         }
-        return (struct verdict){"NOT_STORED", "NS", GB_MC_STATUS_NOT_FOUND};
+        return (struct outcome){"NOT_STORED", "NS", GB_MC_STATUS_NOT_FOUND};
     default:
-        return (struct verdict){"NOT_STORED", "NS", GB_MC_STATUS_EXISTS};
+        return (struct outcome){"NOT_STORED", "NS", GB_MC_STATUS_EXISTS};
     }
 }
 
-static void count_compare(struct gb_mc_session *session, int result)
+static void count_cas(struct gb_mc_session *session, int result)
 {
-    if (!compares(&session->event.request) || result < 0) {
+    if (!compares_cas(&session->event.request) || result < 0) {
         return;
     }
     gb_mc_session_count(session, result == GOBLIN_OK        ? GB_MC_COUNT_cas_hits
@@ -82,30 +95,31 @@ static void count_compare(struct gb_mc_session *session, int result)
                                                             : GB_MC_COUNT_cas_misses);
 }
 
-static void answer_put(struct gb_mc_session *session, int result, uint64_t version)
+/* Counts a put that ended without an error, responds, and finishes the command. */
+static void reply_put(struct gb_mc_session *session, int result, uint64_t version)
 {
     const struct gb_mc_request *request = &session->event.request;
-    struct verdict verdict = judge(request, result);
+    struct outcome outcome = outcome_of(request, result);
     gb_mc_session_count(session, GB_MC_COUNT_cmd_set);
-    count_compare(session, result);
+    count_cas(session, result);
     uint64_t cas = result == GOBLIN_OK ? version : 0;
     if (request->binary) {
-        gb_mc_reply_packet(session, verdict.status, cas, GB_MC_LITERAL(""));
+        gb_mc_reply_packet(session, outcome.status, cas, GB_MC_LITERAL(""));
     } else if (request->verb == GB_MC_MS) {
         const struct gb_mc_object object = {.size = request->size, .cas = cas};
-        gb_mc_reply_meta(session, verdict.code, &object, result == GOBLIN_OK);
+        gb_mc_reply_meta(session, outcome.code, &object, result == GOBLIN_OK);
     } else {
         gb_mc_reply_line(session,
-                         (struct gb_mc_text){verdict.text, __builtin_strlen(verdict.text)});
+                         (struct gb_mc_text){outcome.text, __builtin_strlen(outcome.text)});
     }
-    gb_mc_session_done(session, GB_METRICS_OP_put, verdict.text);
+    gb_mc_session_done(session, GB_METRICS_OP_put, outcome.text);
 }
 
-/* ---- refusals ------------------------------------------------------------------------------ */
+/* ---- failures ------------------------------------------------------------------------------- */
 
-static void let_go(struct gb_mc_upload *upload)
+static void unref_upload(struct gb_mc_upload *upload)
 {
-    if (--upload->holds == 0) {
+    if (--upload->refs == 0) {
         free(upload);
     }
 }
@@ -113,37 +127,38 @@ static void let_go(struct gb_mc_upload *upload)
 void gb_mc_put_free(struct gb_mc_session *session)
 {
     if (session->refused != NULL) {
-        let_go(session->refused);
+        unref_upload(session->refused);
         session->refused = NULL;
     }
 }
 
-static void dropped(struct gb_mc_session *session, int result)
+/* Reports the error of a failed put, after any deletion of the old value. */
+static void finish_failed_put(struct gb_mc_session *session, int result)
 {
-    (void)result; /* the client hears of the fault that led here */
+    (void)result; /* the client gets the put's error, not the result of the delete */
     gb_mc_reply_fault(session, session->fault);
     gb_mc_session_done(session, GB_METRICS_OP_put, "FAILED");
     gb_mc_put_free(session);
 }
 
-/* In a cache a value that could not be set takes the one before along, as with memcached; a store
- * keeps what it has, unless it stands in for memcached -M. */
-void gb_mc_put_refuse(struct gb_mc_session *session, int fault)
+/* As in memcached, a failed set in a cache also removes the key's old value. In store mode the old
+ * value stays, unless the server is emulating memcached -M (limits_item). */
+void gb_mc_put_refuse(struct gb_mc_session *session, int error)
 {
     const struct gb_mc_request *request = &session->event.request;
     bool sets = request->verb == GB_MC_SET || request->verb == GB_MC_MS || request->mode == 'S';
     bool caches = session->home->loop->context->mode == GOBLIN_MODE_CACHE ||
                   session->home->memcache->options.limits_item;
-    session->fault = fault;
+    session->fault = error;
     if (sets && caches) {
         (void)gb_mc_session_new_change(session, GB_CHANGE_DELETE);
-        gb_mc_session_change(session, dropped);
+        gb_mc_session_change(session, finish_failed_put);
     } else {
-        dropped(session, GOBLIN_OK);
+        finish_failed_put(session, GOBLIN_OK);
     }
 }
 
-/* Of meta commands every error is told. */
+/* A meta command reports every error, even with q. */
 void gb_mc_put_bad(struct gb_mc_session *session)
 {
     struct gb_mc_request *request = &session->event.request;
@@ -152,12 +167,14 @@ void gb_mc_put_bad(struct gb_mc_session *session)
     gb_mc_reply_line(session, GB_MC_LITERAL("CLIENT_ERROR bad data chunk"));
 }
 
-/* ---- values that are all there ------------------------------------------------------------- */
+/* ---- values in memory ----------------------------------------------------------------------- */
 
-static void put_done(struct gb_mc_session *session, int result);
+static void on_put_done(struct gb_mc_session *session, int result);
 
-/* ms with I: a value older than what is there is stored all the same, and marked stale. */
-static bool puts_stale(struct gb_mc_session *session, int result)
+/* Handles a version conflict of ms with I: a value whose cas is older than the object's is stored
+ * anyway, and marked stale. In that case, changes the put to replace the current version and keep
+ * its expiry, and returns true so that the caller submits it again. */
+static bool prepare_stale_put(struct gb_mc_session *session, int result)
 {
     const struct gb_mc_request *request = &session->event.request;
     struct goblin_put_options *options = &session->change.options;
@@ -173,14 +190,14 @@ static bool puts_stale(struct gb_mc_session *session, int result)
     return true;
 }
 
-static void put_done(struct gb_mc_session *session, int result)
+static void on_put_done(struct gb_mc_session *session, int result)
 {
-    if (puts_stale(session, result)) {
-        gb_mc_session_change(session, put_done);
+    if (prepare_stale_put(session, result)) {
+        gb_mc_session_change(session, on_put_done);
     } else if (result < 0) {
         gb_mc_put_refuse(session, result);
     } else {
-        answer_put(session, result, session->change.version);
+        reply_put(session, result, session->change.version);
     }
 }
 
@@ -189,22 +206,23 @@ void gb_mc_put_value(struct gb_mc_session *session, struct goblin_slice value)
     struct gb_change *change = gb_mc_session_new_change(session, GB_CHANGE_PUT);
     change->value = value;
     fill_options(session, &change->options);
-    gb_mc_session_change(session, put_done);
+    gb_mc_session_change(session, on_put_done);
 }
 
-/* ---- values that are streamed -------------------------------------------------------------- */
+/* ---- streamed values ------------------------------------------------------------------------ */
 
 static struct gb_mc_upload *upload_of(struct gb_stream *stream)
 {
-    return (struct gb_mc_upload *)stream; /* its first member */
+    return (struct gb_mc_upload *)stream; /* `stream` is the first member */
 }
 
-static void upload_gone(struct gb_stream *stream)
+/* Drops the stream's reference once the backend has finished with an aborted stream. */
+static void on_upload_gone(struct gb_stream *stream)
 {
-    let_go(upload_of(stream));
+    unref_upload(upload_of(stream));
 }
 
-/* The stream ends here; its memory goes when the backend is through with it. */
+/* Aborts the session's stream. on_upload_gone releases it when the backend has finished with it. */
 static void abort_upload(struct gb_mc_session *session)
 {
     struct gb_stream *stream = &session->upload->stream;
@@ -213,23 +231,25 @@ static void abort_upload(struct gb_mc_session *session)
     gb_backend_stream_abort(stream);
 }
 
-/* The stream is over by itself. */
-static void free_upload(struct gb_mc_session *session)
+/* Releases the session's upload after its stream has ended without an abort. */
+static void release_upload(struct gb_mc_session *session)
 {
-    let_go(session->upload);
+    unref_upload(session->upload);
     session->upload = NULL;
 }
 
-/* What it was to replace may still have to be dropped when the stream is over. */
-static void refuse_upload(struct gb_mc_session *session, int fault)
+/* Fails the upload's command. Keeps a reference, because deleting the old value may need the key
+ * after the stream has ended. */
+static void refuse_upload(struct gb_mc_session *session, int error)
 {
     session->refused = session->upload;
-    session->refused->holds++;
-    gb_mc_put_refuse(session, fault);
+    session->refused->refs++;
+    gb_mc_put_refuse(session, error);
 }
 
-/* The command is the upload's again, for answering. */
-static struct gb_mc_session *take_back(struct gb_mc_upload *upload)
+/* Makes the upload's request the session's current command again, for the response, and returns the
+ * session. */
+static struct gb_mc_session *restore_command(struct gb_mc_upload *upload)
 {
     struct gb_mc_session *session = upload->session;
     session->event.request = upload->request;
@@ -237,29 +257,31 @@ static struct gb_mc_session *take_back(struct gb_mc_upload *upload)
     return session;
 }
 
-static void upload_committed(struct gb_stream *stream)
+static void on_upload_committed(struct gb_stream *stream)
 {
-    struct gb_mc_session *session = take_back(upload_of(stream));
+    struct gb_mc_session *session = restore_command(upload_of(stream));
     struct gb_conn *conn = session->conn;
     if (!gb_conn_is_closed(conn)) {
         if (stream->result < 0) {
             refuse_upload(session, stream->result);
         } else {
-            answer_put(session, stream->result, stream->version);
+            reply_put(session, stream->result, stream->version);
         }
     }
-    free_upload(session);
+    release_upload(session);
     gb_conn_resume(conn);
 }
 
-static void upload_received(struct gb_conn *conn, struct gb_stream *stream, int result)
+/* Continues after the connection has received the whole value. On success, waits for the
+ * terminator. After a write error, skips the terminator and fails the command. */
+static void on_upload_received(struct gb_conn *conn, struct gb_stream *stream, int result)
 {
-    struct gb_mc_session *session = take_back(upload_of(stream));
+    struct gb_mc_session *session = restore_command(upload_of(stream));
     (void)conn;
     gb_mc_parser_taken(&session->parser);
     if (result == GOBLIN_OK) {
         session->upload_ends = true;
-        if (session->event.request.binary) { /* nothing follows its value */
+        if (session->event.request.binary) { /* a packet has no terminator */
             gb_mc_put_end(session, gb_mc_parser_end(&session->parser, NULL));
         }
         return;
@@ -269,21 +291,23 @@ static void upload_received(struct gb_conn *conn, struct gb_stream *stream, int 
     abort_upload(session);
 }
 
-static void upload_begun(struct gb_stream *stream)
+/* Passes the open stream to the connection, or skips the value if the stream could not be
+ * opened. */
+static void on_upload_begun(struct gb_stream *stream)
 {
-    struct gb_mc_session *session = take_back(upload_of(stream));
+    struct gb_mc_session *session = restore_command(upload_of(stream));
     struct gb_conn *conn = session->conn;
     bool closed = gb_conn_is_closed(conn);
-    if (stream->result < 0) { /* the stream is over */
+    if (stream->result < 0) { /* the stream has ended, and needs no abort */
         if (!closed) {
             gb_mc_parser_swallow(&session->parser);
             refuse_upload(session, stream->result);
         }
-        free_upload(session);
+        release_upload(session);
     } else if (closed) {
         abort_upload(session);
     } else {
-        gb_conn_upload(conn, stream, stream->size, upload_received);
+        gb_conn_upload(conn, stream, stream->size, on_upload_received);
     }
     gb_conn_resume(conn);
 }
@@ -296,7 +320,7 @@ void gb_mc_put_upload(struct gb_mc_session *session)
         gb_mc_put_refuse(session, -ENOMEM);
         return;
     }
-    upload->holds = 1;
+    upload->refs = 1;
     upload->session = session;
     upload->begun_ns = session->begun_ns;
     upload->request = session->event.request;
@@ -305,8 +329,8 @@ void gb_mc_put_upload(struct gb_mc_session *session)
     struct gb_stream *stream = &upload->stream;
     stream->key = gb_mc_slice(upload->request.key);
     stream->size = upload->request.size;
-    stream->done = upload_begun;
-    stream->gone = upload_gone;
+    stream->done = on_upload_begun;
+    stream->gone = on_upload_gone;
     fill_options(session, &stream->options);
     session->upload = upload;
     gb_conn_pause(session->conn);
@@ -316,10 +340,10 @@ void gb_mc_put_upload(struct gb_mc_session *session)
 void gb_mc_put_end(struct gb_mc_session *session, bool good)
 {
     struct gb_stream *stream = &session->upload->stream;
-    (void)take_back(session->upload);
+    (void)restore_command(session->upload);
     session->upload_ends = false;
     if (good) {
-        stream->done = upload_committed;
+        stream->done = on_upload_committed;
         gb_conn_pause(session->conn);
         gb_backend_stream_commit(stream);
         return;
@@ -328,8 +352,9 @@ void gb_mc_put_end(struct gb_mc_session *session, bool good)
     abort_upload(session);
 }
 
-/* The session sees to an upload only while it waits for its end; before that the connection does,
- * and what has been asked of the backend is answered all the same. */
+/* The session is responsible for an upload only while it waits for the terminator. While the value
+ * is arriving, the connection aborts the stream. A pending backend call still runs its callback,
+ * which cleans up. */
 void gb_mc_put_close(struct gb_mc_session *session)
 {
     if (session->upload_ends) {

@@ -1,4 +1,7 @@
-/* Answers that carry no object, in the form of the command's protocol. */
+/*
+ * Writes the responses that carry no object, in the text, meta or binary form that the command
+ * requires, and translates backend errors into responses.
+ */
 #include "server/memcache/mc_session.h"
 
 #include <errno.h>
@@ -59,32 +62,33 @@ void gb_mc_reply_status(struct gb_mc_session *session, enum gb_mc_status status,
     }
 }
 
-/* ---- faults -------------------------------------------------------------------------------- */
+/* ---- errors --------------------------------------------------------------------------------- */
 
-static enum gb_mc_status status_of(int fault)
+static enum gb_mc_status status_of(int error)
 {
-    if (fault == GOBLIN_ETOOBIG) {
+    if (error == GOBLIN_ETOOBIG) {
         return GB_MC_STATUS_TOO_LARGE;
     }
-    if (fault == -ENOMEM || fault == -ENOSPC || fault == -EDQUOT) {
+    if (error == -ENOMEM || error == -ENOSPC || error == -EDQUOT) {
         return GB_MC_STATUS_NO_MEMORY;
     }
-    return gb_backend_is_unavailable(fault) ? GB_MC_STATUS_UNAVAILABLE : GB_MC_STATUS_FAILED;
+    return gb_backend_is_unavailable(error) ? GB_MC_STATUS_UNAVAILABLE : GB_MC_STATUS_FAILED;
 }
 
-static bool reads(enum gb_mc_verb verb)
+static bool is_retrieval(enum gb_mc_verb verb)
 {
     return verb == GB_MC_GET || verb == GB_MC_GETS || verb == GB_MC_GAT || verb == GB_MC_GATS;
 }
 
-/* memcached's words where it has any, else Goblin's. */
-static struct gb_mc_text explain(const struct gb_mc_session *session,
-                                 const struct gb_mc_request *request, int fault)
+/* Returns the message for an error. Uses memcached's wording for "too large" and "out of memory",
+ * and Goblin's own for everything else, including a cluster's full quota. */
+static struct gb_mc_text error_text(const struct gb_mc_session *session,
+                                    const struct gb_mc_request *request, int error)
 {
-    enum gb_mc_status status = status_of(fault);
-    bool quota = fault == -ENOSPC && session->replicated != NULL;
+    enum gb_mc_status status = status_of(error);
+    bool quota = error == -ENOSPC && session->replicated != NULL;
     if (status != GB_MC_STATUS_TOO_LARGE && (status != GB_MC_STATUS_NO_MEMORY || quota)) {
-        const char *text = gb_backend_explain(session->home->loop->backend, fault);
+        const char *text = gb_backend_explain(session->home->loop->backend, error);
         return (struct gb_mc_text){text, strnlen(text, GB_MC_FAULT_MAX - GB_MC_BINARY_HEADER)};
     }
     if (request->binary) {
@@ -93,17 +97,17 @@ static struct gb_mc_text explain(const struct gb_mc_session *session,
     if (status == GB_MC_STATUS_TOO_LARGE) {
         return GB_MC_LITERAL("object too large for cache");
     }
-    return reads(request->verb) ? GB_MC_LITERAL("out of memory writing get response")
-                                : GB_MC_LITERAL("out of memory storing object");
+    return is_retrieval(request->verb) ? GB_MC_LITERAL("out of memory writing get response")
+                                       : GB_MC_LITERAL("out of memory storing object");
 }
 
 char *gb_mc_reply_write_fault(const struct gb_mc_session *session,
-                              const struct gb_mc_request *request, int fault,
+                              const struct gb_mc_request *request, int error,
                               char to[GB_MC_FAULT_MAX])
 {
-    const struct gb_mc_text text = explain(session, request, fault);
+    const struct gb_mc_text text = error_text(session, request, error);
     if (request->binary) {
-        return write_packet(to, request, status_of(fault), 0, text);
+        return write_packet(to, request, status_of(error), 0, text);
     }
     return gb_mc_write_line(gb_mc_write_text(to, GB_MC_LITERAL("SERVER_ERROR ")), text);
 }
@@ -117,27 +121,29 @@ char *gb_mc_reply_write_read_error(const struct gb_mc_session *session,
         return gb_mc_reply_write_fault(session, request, error, to);
     }
     char buffer[GB_BACKEND_TEXT_MAX];
-    const char *why = gb_backend_explain_read(session->home->loop->backend, error, buffer);
-    const struct gb_mc_text text = {why, strlen(why)};
+    const char *reason = gb_backend_explain_read(session->home->loop->backend, error, buffer);
+    const struct gb_mc_text text = {reason, strlen(reason)};
     if (request->binary) {
         return write_packet(to, request, GB_MC_STATUS_FAILED, 0, text);
     }
     return gb_mc_write_line(gb_mc_write_text(to, GB_MC_LITERAL("SERVER_ERROR ")), text);
 }
 
-void gb_mc_reply_fault(struct gb_mc_session *session, int fault)
+void gb_mc_reply_fault(struct gb_mc_session *session, int error)
 {
     const struct gb_mc_request *request = &session->event.request;
     enum gb_mc_verb verb = request->verb;
     bool meta = verb == GB_MC_MG || verb == GB_MC_MS || verb == GB_MC_MD || verb == GB_MC_MA;
-    if (status_of(fault) == GB_MC_STATUS_TOO_LARGE && !request->binary) { /* as memcached counts */
+    /* Count as memcached does: store_too_large excludes binary commands, and store_no_memory
+     * excludes gets. */
+    if (status_of(error) == GB_MC_STATUS_TOO_LARGE && !request->binary) {
         gb_mc_session_count(session, GB_MC_COUNT_store_too_large);
-    } else if (status_of(fault) == GB_MC_STATUS_NO_MEMORY && !reads(verb)) {
+    } else if (status_of(error) == GB_MC_STATUS_NO_MEMORY && !is_retrieval(verb)) {
         gb_mc_session_count(session, GB_MC_COUNT_store_no_memory);
     }
     if (!request->noreply || meta || request->binary) {
         char text[GB_MC_FAULT_MAX];
-        const char *end = gb_mc_reply_write_fault(session, request, fault, text);
+        const char *end = gb_mc_reply_write_fault(session, request, error, text);
         gb_conn_append(session->conn, text, (size_t)(end - text));
     }
 }

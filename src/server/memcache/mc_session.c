@@ -1,4 +1,19 @@
-/* A memcached connection: its commands one at a time, and how they are answered. */
+/*
+ * A memcached connection: parses its input, and dispatches one command at a time to the handlers in
+ * mc_command.h.
+ *
+ * Problem: a parsed command may be unable to run yet. Its value may be incomplete, an earlier get
+ * of the same key may still be reading, or a cluster's fence may be pending. The loop must not
+ * block.
+ *
+ * Method: dispatch_event saves the parser's state (`before`) and then parses. If the command must
+ * wait, the session restores that state and consumes nothing, so the connection later offers the
+ * same bytes again. A command that has started and needs a slow backend call pauses the connection
+ * instead, and continues in session->next_step.
+ *
+ * Invariants: the session has one current command, session->event. A change never overtakes an
+ * earlier read of its key on the same connection. Responses leave in request order.
+ */
 #include "server/memcache/mc_session.h"
 
 #include <errno.h>
@@ -10,16 +25,19 @@
 #include "server/memcache/mc_command.h"
 #include "server/memcache/mc_watch.h"
 
-enum { HINTS = 16 };
-enum { KEYS_LINE_BYTES = 10 << 20 }; /* read whole: 200,000 keys of 50 bytes */
+/* The maximum number of keys in one prefetch. */
+enum { PREFETCH_KEYS_MAX = 16 };
+/* The longest key line that is received completely before any response: 200,000 keys of 50
+ * bytes. */
+enum { KEYS_LINE_BYTES = 10 << 20 };
 
 /* ---- helpers ------------------------------------------------------------------------------- */
 
-void gb_mc_session_keep(struct gb_mc_text *text, char *room)
+void gb_mc_session_keep(struct gb_mc_text *text, char *buffer)
 {
     if (text->len > 0) {
-        memcpy(room, text->data, text->len);
-        text->data = room;
+        memcpy(buffer, text->data, text->len);
+        text->data = buffer;
     }
 }
 
@@ -106,7 +124,9 @@ struct gb_change *gb_mc_session_new_change(struct gb_mc_session *session, enum g
     return &session->change;
 }
 
-static void changed(struct gb_mc_session *session, int result)
+/* Continues the command after its change. A standalone server first holds back the output until the
+ * change is on the change list (docs/adr/0031). */
+static void continue_after_change(struct gb_mc_session *session, int result)
 {
     if (session->replicated != NULL) {
         gb_mc_cluster_changed(session, result);
@@ -116,12 +136,12 @@ static void changed(struct gb_mc_session *session, int result)
     }
 }
 
-static void change_done(struct gb_change *change)
+static void on_change_done(struct gb_change *change)
 {
     struct gb_mc_session *session = change->arg;
     struct gb_conn *conn = session->conn;
     if (!gb_conn_is_closed(conn)) {
-        changed(session, change->result);
+        continue_after_change(session, change->result);
     }
     gb_conn_resume(conn);
 }
@@ -129,20 +149,21 @@ static void change_done(struct gb_change *change)
 void gb_mc_session_change(struct gb_mc_session *session, gb_mc_step *step)
 {
     session->change.holds_output = true;
-    session->change.done = change_done;
+    session->change.done = on_change_done;
     session->change.arg = session;
     session->next_step = step;
     int result = gb_backend_change(session->home->loop, &session->change);
     if (result == GB_PENDING) {
         gb_conn_pause(session->conn);
     } else {
-        changed(session, result);
+        continue_after_change(session, result);
     }
 }
 
 /* ---- commands ------------------------------------------------------------------------------ */
 
-static void debug_time(struct gb_mc_session *session)
+/* Handles `debugtime N`, which shifts the server's clock by N seconds. Only tests enable it. */
+static void handle_debugtime(struct gb_mc_session *session)
 {
     _Atomic int64_t *offset_ms = session->home->memcache->options.clock_offset_ms;
     struct gb_mc_text rest = session->event.request.rest;
@@ -168,7 +189,7 @@ static void refresh_certificates(struct gb_mc_session *session)
     gb_mc_reply_line(session, GB_MC_LITERAL("OK"));
 }
 
-static void shut_down(struct gb_mc_session *session)
+static void handle_shutdown(struct gb_mc_session *session)
 {
     const struct gb_mc_request *request = &session->event.request;
     struct gb_mc_text rest = request->rest;
@@ -184,23 +205,24 @@ static void shut_down(struct gb_mc_session *session)
     }
 }
 
-static void crawl(struct gb_mc_session *session)
+/* Handles lru_crawler: starts a listing, or sends a fixed response. */
+static void handle_lru_crawler(struct gb_mc_session *session)
 {
     bool mgdump;
-    struct gb_mc_text answer;
-    if (!gb_mc_admin_dumps(&session->event.request, &mgdump, &answer)) {
+    struct gb_mc_text response;
+    if (!gb_mc_admin_dumps(&session->event.request, &mgdump, &response)) {
         gb_mc_reply_line(session, gb_mc_admin_answer(&session->event.request));
     } else if (session->home->memcache->options.no_dump) {
         gb_mc_reply_line(session, mgdump ? GB_MC_LITERAL("ERROR mgdump not allowed")
                                          : GB_MC_LITERAL("ERROR metadump not allowed"));
-    } else if (answer.len > 0) {
-        gb_mc_reply_line(session, answer);
+    } else if (response.len > 0) {
+        gb_mc_reply_line(session, response);
     } else {
         gb_mc_dump_begin(session, mgdump ? GB_MC_DUMP_MG : GB_MC_DUMP_META, 0);
     }
 }
 
-static void say_version(struct gb_mc_session *session)
+static void handle_version(struct gb_mc_session *session)
 {
     if (session->event.request.binary) {
         gb_mc_reply_packet(session, GB_MC_STATUS_OK, 0, GB_MC_LITERAL(GB_MC_VERSION_TEXT));
@@ -209,7 +231,7 @@ static void say_version(struct gb_mc_session *session)
     }
 }
 
-static void quit(struct gb_mc_session *session)
+static void handle_quit(struct gb_mc_session *session)
 {
     if (session->event.request.binary) {
         gb_mc_reply_packet(session, GB_MC_STATUS_OK, 0, GB_MC_LITERAL(""));
@@ -217,7 +239,7 @@ static void quit(struct gb_mc_session *session)
     gb_conn_finish(session->conn);
 }
 
-/* What is of the server rather than of objects. */
+/* Executes a command that concerns the server or the connection rather than an object. */
 static void run_admin(struct gb_mc_session *session)
 {
     switch (session->event.request.verb) {
@@ -225,10 +247,10 @@ static void run_admin(struct gb_mc_session *session)
         gb_mc_reply_status(session, GB_MC_STATUS_OK, "MN");
         break;
     case GB_MC_VERSION:
-        say_version(session);
+        handle_version(session);
         break;
     case GB_MC_QUIT:
-        quit(session);
+        handle_quit(session);
         break;
     case GB_MC_STATS:
         gb_mc_stats_answer(session);
@@ -237,19 +259,19 @@ static void run_admin(struct gb_mc_session *session)
         gb_mc_watch_begin(session);
         break;
     case GB_MC_LRU_CRAWLER:
-        crawl(session);
+        handle_lru_crawler(session);
         break;
     case GB_MC_REFRESH_CERTS:
         refresh_certificates(session);
         break;
     case GB_MC_DEBUGTIME:
-        debug_time(session);
+        handle_debugtime(session);
         break;
     case GB_MC_SHUTDOWN:
-        shut_down(session);
+        handle_shutdown(session);
         break;
     default:
-        if (session->event.request.binary) { /* verbosity */
+        if (session->event.request.binary) { /* only verbosity gets here */
             gb_mc_reply_packet(session, GB_MC_STATUS_OK, 0, GB_MC_LITERAL(""));
         } else {
             gb_mc_reply_line(session, gb_mc_admin_answer(&session->event.request));
@@ -258,7 +280,8 @@ static void run_admin(struct gb_mc_session *session)
     }
 }
 
-static void run(struct gb_mc_session *session)
+/* Executes a command that is neither a storage command nor a get or gat. */
+static void run_command(struct gb_mc_session *session)
 {
     switch (session->event.request.verb) {
     case GB_MC_MG:
@@ -290,7 +313,8 @@ static void run(struct gb_mc_session *session)
     }
 }
 
-static bool joins(const struct gb_mc_request *request)
+/* Returns whether the command appends or prepends to the existing value. */
+static bool is_join(const struct gb_mc_request *request)
 {
     return request->verb == GB_MC_APPEND || request->verb == GB_MC_PREPEND ||
            (request->verb == GB_MC_MS && (request->mode == 'A' || request->mode == 'P'));
@@ -298,29 +322,33 @@ static bool joins(const struct gb_mc_request *request)
 
 void gb_mc_session_store(struct gb_mc_session *session, struct goblin_slice value)
 {
-    if (joins(&session->event.request)) {
+    if (is_join(&session->event.request)) {
         gb_mc_edit_join(session, value);
     } else {
         gb_mc_put_value(session, value);
     }
 }
 
-/* It streams, unless the command may need it a second time. */
-/* Whether the command is never tried again, for which its value would have to be at hand. */
+/* Returns whether the value can be streamed to disk. It cannot if the command may be retried, which
+ * needs the value in memory: an append, a prepend, or on a standalone server an ms with I and a
+ * cas. */
 static bool can_stream(const struct gb_mc_session *session)
 {
     const struct gb_mc_request *request = &session->event.request;
     bool may_be_stale = gb_mc_has(request, 'I') && request->cas != 0 && session->replicated == NULL;
-    return !joins(request) && !may_be_stale;
+    return !is_join(request) && !may_be_stale;
 }
 
-static void take_long_value(struct gb_mc_session *session)
+/* Starts receiving a value that is too long for the input buffer: streams it, or collects it in
+ * memory if it cannot be streamed. Without that memory, an append or prepend fails, while an ms
+ * with I is streamed after all and cannot be stored as stale. */
+static void begin_long_value(struct gb_mc_session *session)
 {
     const struct gb_mc_request *request = &session->event.request;
     if (!can_stream(session) && gb_mc_gather_begin(session)) {
         return;
     }
-    if (joins(request)) {
+    if (is_join(request)) {
         gb_mc_parser_swallow(&session->parser);
         gb_mc_put_refuse(session, -ENOMEM);
     } else {
@@ -328,9 +356,11 @@ static void take_long_value(struct gb_mc_session *session)
     }
 }
 
-/* A command with a value. A short one waits until all of it is there. */
-static ptrdiff_t take_value(struct gb_mc_session *session, const struct gb_mc_parser *before,
-                            const char *data, size_t len, size_t used)
+/* Handles a storage command whose line is the first `used` bytes of `data`. A short value is stored
+ * directly from the input buffer, once all of it has arrived. Returns as on_bytes does. */
+static ptrdiff_t handle_storage_command(struct gb_mc_session *session,
+                                        const struct gb_mc_parser *before, const char *data,
+                                        size_t len, size_t used)
 {
     const struct gb_mc_request *request = &session->event.request;
     uint64_t whole_bytes = session->home->loop->limits->set.whole_bytes;
@@ -340,18 +370,20 @@ static ptrdiff_t take_value(struct gb_mc_session *session, const struct gb_mc_pa
         return (ptrdiff_t)used;
     }
     if (request->size > whole_bytes) {
-        take_long_value(session);
+        begin_long_value(session);
         return (ptrdiff_t)used;
     }
     size_t size = (size_t)request->size;
-    size_t whole = used + size + gb_mc_parser_end_len(&session->parser);
+    size_t total_len = used + size + gb_mc_parser_end_len(&session->parser);
+    /* If the client is slow or memory is short, stream even a short value. */
     if (len < used + size && gb_conn_is_cramped(session->conn) && can_stream(session)) {
         gb_mc_put_upload(session);
         return (ptrdiff_t)used;
     }
-    if (len < whole) {
+    /* Parse the command again when the value and its terminator have arrived. */
+    if (len < total_len) {
         session->parser = *before;
-        gb_conn_want(session->conn, whole);
+        gb_conn_want(session->conn, total_len);
         return 0;
     }
     struct goblin_slice value = {data + used, size};
@@ -361,9 +393,11 @@ static ptrdiff_t take_value(struct gb_mc_session *session, const struct gb_mc_pa
     } else {
         gb_mc_session_store(session, value);
     }
-    return (ptrdiff_t)whole;
+    return (ptrdiff_t)total_len;
 }
 
+/* Returns whether the command may change objects, and must therefore wait for earlier reads.
+ * flush_all has an empty key, so it waits for all of them. */
 static bool may_change(const struct gb_mc_request *request)
 {
     switch (request->verb) {
@@ -380,8 +414,10 @@ static bool may_change(const struct gb_mc_request *request)
     }
 }
 
-static ptrdiff_t carry_out(struct gb_mc_session *session, const struct gb_mc_parser *before,
-                           const char *data, size_t len, size_t used)
+/* Executes the request that was parsed from the first `used` bytes of `data`. Returns the bytes
+ * consumed, or 0 with the parser restored to `before` if the command must wait. */
+static ptrdiff_t execute_request(struct gb_mc_session *session, const struct gb_mc_parser *before,
+                                 const char *data, size_t len, size_t used)
 {
     const struct gb_mc_request *request = &session->event.request;
     enum gb_mc_verb verb = request->verb;
@@ -389,43 +425,48 @@ static ptrdiff_t carry_out(struct gb_mc_session *session, const struct gb_mc_par
         session->parser = *before;
         return 0;
     }
-    enum gb_mc_admission admission =
+    enum gb_mc_admission action =
         session->replicated != NULL ? gb_mc_cluster_admit(session, data, len, &used) : GB_MC_RUN;
-    if (admission == GB_MC_WAIT) {
+    if (action == GB_MC_WAIT) {
         session->parser = *before;
         return 0;
     }
-    if (admission == GB_MC_ANSWERED) {
+    if (action == GB_MC_ANSWERED) {
         return (ptrdiff_t)used;
     }
     if (gb_mc_stores(verb)) {
-        return take_value(session, before, data, len, used);
+        return handle_storage_command(session, before, data, len, used);
     }
     if (verb == GB_MC_GET || verb == GB_MC_GETS || verb == GB_MC_GAT || verb == GB_MC_GATS) {
+        /* If the line ends after this key, consume the ending now, so that the key's send can end
+         * the response. */
         size_t end =
             request->binary ? 0 : gb_mc_parser_keys_end(&session->parser, data + used, len - used);
         gb_mc_get_key(session, end > 0);
         return (ptrdiff_t)(used + end);
     }
-    run(session);
+    run_command(session);
     return (ptrdiff_t)used;
 }
 
-/* In a pipeline a command begins when the one before has ended: one look at the clock for both. */
-static void begin(struct gb_mc_session *session)
+/* Records the command's start time. In a pipeline this is the end time of the previous command,
+ * which saves a reading of the clock. */
+static void start_timer(struct gb_mc_session *session)
 {
     bool chained = session->ended_ns != 0 && gb_conn_in_row(session->conn);
     session->begun_ns = chained ? session->ended_ns : gb_clock_ns();
     session->ended_ns = 0;
 }
 
-static void refuse(struct gb_mc_session *session)
+/* Responds to a command that the parser has refused. The error also ends any current key line. */
+static void handle_refusal(struct gb_mc_session *session)
 {
     session->keys_begun = session->keys_sent = false;
     session->keys_fault = 0;
     gb_metrics_add(session->home->loop->metrics, GB_METRICS_bad_requests, 1);
+    /* memcached counts a flush_all before it parses the arguments. */
     if (session->authenticated && session->event.request.verb == GB_MC_FLUSH_ALL) {
-        gb_mc_session_count(session, GB_MC_COUNT_cmd_flush); /* memcached counts before it reads */
+        gb_mc_session_count(session, GB_MC_COUNT_cmd_flush);
     }
     if (!session->authenticated) {
         gb_mc_auth_deny(session);
@@ -436,8 +477,9 @@ static void refuse(struct gb_mc_session *session)
     }
 }
 
-/* What came before is answered to its end. */
-static void give_up(struct gb_mc_session *session)
+/* Closes the connection after unparsable input. Earlier commands still get their complete
+ * responses. */
+static void close_after_bad_input(struct gb_mc_session *session)
 {
     gb_metrics_add(session->home->loop->metrics, GB_METRICS_bad_requests, 1);
     if (session->event.status != GB_MC_STATUS_OK) {
@@ -446,47 +488,51 @@ static void give_up(struct gb_mc_session *session)
     gb_conn_finish(session->conn);
 }
 
-/* A blocking client reads nothing until it has written its whole line of keys, so answering sooner
- * could leave both sides waiting for each other. */
-static bool awaits_keys(struct gb_mc_session *session, const struct gb_mc_parser *before)
+/* Returns true if a key line has just begun and the session should wait for its end. A blocking
+ * client reads nothing until it has written the whole line, so responding sooner could deadlock. */
+static bool awaits_key_line(struct gb_mc_session *session, const struct gb_mc_parser *before)
 {
     return gb_mc_parser_in_keys(&session->parser) && gb_mc_parser_idle(before) &&
            session->authenticated && gb_conn_await_line(session->conn, KEYS_LINE_BYTES);
 }
 
-static ptrdiff_t take_one(struct gb_conn *conn, const unsigned char *bytes, size_t len)
+/* Parses one event from the input and handles it. Returns as on_bytes does. */
+static ptrdiff_t dispatch_event(struct gb_conn *conn, const unsigned char *bytes, size_t len)
 {
     struct gb_mc_session *session = gb_conn_state(conn);
     const char *data = (const char *)bytes;
     if (session->watcher != NULL) {
-        return (ptrdiff_t)len; /* a watcher is not listened to any more */
+        return (ptrdiff_t)len; /* a watcher's input is discarded */
     }
     const struct gb_mc_parser before = session->parser;
     size_t used = gb_mc_parse(&session->parser, data, len, &session->event);
+    /* Wait for the rest of a new key line. In a cluster, the end of a line also waits for the reads
+     * of its keys. */
     bool ends_keys = session->event.kind == GB_MC_KEYS_END || session->event.kind == GB_MC_REFUSED;
-    if (awaits_keys(session, &before) || (ends_keys && gb_mc_cluster_await_keys(session))) {
+    if (awaits_key_line(session, &before) || (ends_keys && gb_mc_cluster_await_keys(session))) {
         session->parser = before;
         return 0;
     }
     switch (session->event.kind) {
     case GB_MC_REQUEST:
-        begin(session);
-        ptrdiff_t taken = gb_mc_auth_takes(session)
-                              ? gb_mc_auth_take(session, &before, data, len, used)
-                              : carry_out(session, &before, data, len, used);
-        gb_metrics_add(session->home->loop->metrics, GB_METRICS_requests, taken != 0);
-        return taken;
+        start_timer(session);
+        ptrdiff_t consumed = gb_mc_auth_takes(session)
+                                 ? gb_mc_auth_take(session, &before, data, len, used)
+                                 : execute_request(session, &before, data, len, used);
+        gb_metrics_add(session->home->loop->metrics, GB_METRICS_requests, consumed != 0);
+        return consumed;
     case GB_MC_KEYS_END:
         (session->authenticated ? gb_mc_get_end : gb_mc_auth_deny)(session);
         break;
     case GB_MC_REFUSED:
-        refuse(session);
+        handle_refusal(session);
         break;
+    /* Only an upload leaves its terminator to the parser. */
     case GB_MC_VALUE_END:
         gb_mc_put_end(session, session->event.good);
         break;
     case GB_MC_CLOSE:
-        give_up(session);
+        close_after_bad_input(session);
         return 0;
     case GB_MC_VALUE:
     case GB_MC_MORE:
@@ -495,12 +541,14 @@ static ptrdiff_t take_one(struct gb_conn *conn, const unsigned char *bytes, size
     return (ptrdiff_t)used;
 }
 
-/* Has the store fetch for several keys at once what each would wait for in its turn. */
-static void look_ahead(struct gb_mc_session *session, const char *data, size_t len)
+/* Lets the store prefetch the index entries of the next pipelined keys together, so that their
+ * lookups need not each wait for memory. */
+static void prefetch_keys(struct gb_mc_session *session, const char *data, size_t len)
 {
-    struct gb_mc_text keys[HINTS];
-    struct goblin_slice slices[HINTS];
-    size_t count = gb_mc_parser_peek(&session->parser, data, len, keys, HINTS, &session->hinted);
+    struct gb_mc_text keys[PREFETCH_KEYS_MAX];
+    struct goblin_slice slices[PREFETCH_KEYS_MAX];
+    size_t count =
+        gb_mc_parser_peek(&session->parser, data, len, keys, PREFETCH_KEYS_MAX, &session->hinted);
     for (size_t i = 0; i < count; i++) {
         slices[i] = gb_mc_slice(keys[i]);
     }
@@ -509,6 +557,7 @@ static void look_ahead(struct gb_mc_session *session, const char *data, size_t l
     }
 }
 
+/* Implements gb_conn_ops.on_bytes. */
 static ptrdiff_t on_bytes(struct gb_conn *conn, const unsigned char *bytes, size_t len)
 {
     struct gb_mc_session *session = gb_conn_state(conn);
@@ -521,14 +570,15 @@ static ptrdiff_t on_bytes(struct gb_conn *conn, const unsigned char *bytes, size
     }
     session->undecided = false;
     if (session->hinted == 0) {
-        look_ahead(session, (const char *)bytes, len);
+        prefetch_keys(session, (const char *)bytes, len);
     }
-    ptrdiff_t used = take_one(conn, bytes, len);
+    ptrdiff_t used = dispatch_event(conn, bytes, len);
+    /* Prefetch again once the scanned bytes are consumed, or after the command had to wait. */
     session->hinted -= used > 0 ? gb_min((uint64_t)used, session->hinted) : session->hinted;
     return used;
 }
 
-/* ---- life ---------------------------------------------------------------------------------- */
+/* ---- lifecycle ------------------------------------------------------------------------------ */
 
 static int on_open(struct gb_conn *conn)
 {

@@ -1,16 +1,24 @@
 /*
- * What the parts of the memcached session know of each other: memcache.c (the protocol, and what
- * its loops share), mc_session.c (a connection and its commands), mc_reply.c (answers in each
- * protocol's form), mc_get.c, mc_put.c (values that come), mc_gather.c, mc_edit.c (values made from
- * old ones), mc_change.c (delete, touch, flush_all), mc_stats.c, mc_dump.c, mc_watch.c, mc_auth.c
- * and mc_cluster.c.
+ * The state of the memcached server, and the helpers that all commands use. Internal to this
+ * folder:
  *
- * A command is carried out in steps. Each asks the backend for something and names what follows;
- * what is answered at once follows at once, else the connection pauses, and the command's texts
- * stay where they were received. Objects on their way out (struct gb_mc_answer) outlive their
- * command.
+ *     memcache.c     the protocol's setup, and the state that its loops share
+ *     mc_session.c   a connection: parses commands and dispatches them to mc_command.h
+ *     mc_reply.c     responses without an object, in text, meta or binary form
+ *     mc_get.c       get, gets, gat, gats, mg, me
+ *     mc_put.c       set, add, replace, cas, ms
+ *     mc_edit.c      append, prepend, incr, decr, ma
+ *     mc_change.c    delete, md, touch, flush_all
+ *     mc_gather.c    collects long values that cannot be streamed
+ *     mc_cluster.c   read fences on a cluster node
+ *     mc_stats.c, mc_dump.c, mc_watch.c, mc_auth.c: statistics, listings, events, logins
  *
- * Threads: the loop's, but for struct gb_memcache.
+ * A command runs in steps. Each step calls the backend and names the next step, which runs at once
+ * if the result is available. Otherwise the connection pauses, and the command's texts stay valid
+ * in its input buffer. A get does not pause: its pending response (struct gb_mc_answer) outlives
+ * the command.
+ *
+ * Threads: the thread of the session's loop, except for struct gb_memcache.
  */
 #ifndef GB_SERVER_MC_SESSION_H
 #define GB_SERVER_MC_SESSION_H
@@ -29,9 +37,11 @@
 #include "server/memcache/memcache.h"
 #include "server/util/metrics.h"
 
-/* The marks of an object (GOBLIN_MARKS) that are memcached's. */
-#define GB_MC_STALE 0x01u /* invalidated, still served */
-#define GB_MC_SENT  0x02u /* a client was told to make it anew */
+/* The object marks (GOBLIN_MARKS) that the meta protocol uses. When mg finds an object stale,
+ * nearly expired (R) or missing (N), exactly one client *wins*: it gets the flag W, and is expected
+ * to store a fresh value. */
+#define GB_MC_STALE 0x01u /* invalidated, but still served */
+#define GB_MC_SENT  0x02u /* a client has already won */
 
 struct gb_mc_auth;
 struct gb_mc_dump;
@@ -40,113 +50,128 @@ struct gb_mc_note;
 struct gb_mc_session;
 struct gb_mc_watcher;
 
+/* The state that all loops share. */
 struct gb_memcache {
     struct gb_memcache_options options; /* constant */
-    _Atomic unsigned topics;            /* that somebody watches; relaxed: a hint */
-    _Atomic uint64_t last_line;         /* number of the last line told to watchers; relaxed */
-    pthread_mutex_t topics_lock; /* while they change, with what follows from it; `lock` is taken
-                                    under it, and the store's evictions are */
-    pthread_mutex_t lock;        /* for what follows; the store's threads take it, see mc_watch.c */
+    _Atomic unsigned topics;            /* the topics watched on any loop; relaxed, only a hint */
+    _Atomic uint64_t last_line;         /* the number of the last watch line; relaxed */
+    /* Serializes changes of the topics with the matching change of the store's eviction callback.
+     * Taken before `lock` and before the store's evictions lock. */
+    pthread_mutex_t topics_lock;
+    /* Guards the fields below. The store's threads also take it; see mc_watch.c. */
+    pthread_mutex_t lock;
     struct gb_mc_loop *loops;
-    uint64_t baseline[GB_MC_TOTAL_COUNT]; /* what `stats reset` subtracts */
+    uint64_t baseline[GB_MC_TOTAL_COUNT]; /* the counters at the last `stats reset` */
 };
 
+/* The state that the sessions of one loop share. */
 struct gb_mc_loop {
     struct gb_memcache *memcache;
     struct gb_loop *loop;
     struct gb_mc_loop *next; /* under memcache->lock */
     struct gb_mc_counts counts;
-    struct gb_mc_answer *free_answers; /* charged */
+    /* Unused responses, kept for reuse and still charged to the network budget. */
+    struct gb_mc_answer *free_answers;
     unsigned free_answer_count;
-    struct gb_mc_auth *auth; /* NULL: none is asked for */
-    struct gb_tls *tls;      /* NULL: no listener has it */
+    struct gb_mc_auth *auth; /* NULL: no login is required */
+    struct gb_tls *tls;      /* NULL: no listener uses TLS */
     struct gb_mc_watcher *watchers;
-    _Atomic unsigned
-        topics; /* of theirs; written under memcache->lock, read with it or as a hint */
-    struct gb_mc_note *gathering; /* posted, lines may still be added; under memcache->lock */
+    /* The topics of these watchers. Written under memcache->lock; read under it, or as a hint. */
+    _Atomic unsigned topics;
+    /* Eviction lines that are posted to this loop and not yet delivered, so that more can be added.
+     * NULL: none. Under memcache->lock. */
+    struct gb_mc_note *gathering;
 };
 
-#define GB_MC_ANSWERS_KEPT 256u /* free ones, for answers to come */
+#define GB_MC_ANSWERS_KEPT 256u /* unused responses that a loop keeps for reuse */
 
-/* An object on its way to the client. In the list of its session from gb_conn_send to on_body. */
+/* The pending response ("answer") for one key of a get, gat or mg. It is in its session's list from
+ * before gb_conn_send until on_body. */
 struct gb_mc_answer {
     struct gb_mc_answer *next;
     struct gb_mc_answer *prev;
     struct gb_mc_session *session;
-    struct gb_mc_request request; /* its texts are kept below once they must outlive the command */
-    uint64_t begun_ns;
-    uint64_t bytes;
-    int64_t left_before_s; /* when the command itself has changed the expiry */
-    int fault;             /* the error to send instead of the object; 0: none */
-    bool last;             /* key of its line */
+    struct gb_mc_request request; /* a copy; see `key` below */
+    uint64_t begun_ns;            /* when the command began */
+    uint64_t bytes;               /* the size of the object, for the access log */
+    int64_t left_before_s;        /* seconds to live before the flag T changed the expiry */
+    int fault;                    /* the error to send instead of the object; 0: none */
+    bool last;                    /* the last key of its line */
     bool hit;
-    bool won;
-    bool touches; /* it counts as a touch, not as a get; left_before_s is set */
-    bool expires; /* the object expires once it is sent; the session is paused until then */
-    bool over;
+    bool won;     /* this client has won the right to recache */
+    bool touches; /* counts as a touch, not a get; for mg, left_before_s is set */
+    bool expires; /* expire the object once it is sent; the session pauses until then */
+    bool over;    /* set by on_body */
+    /* Copies of the request's texts, made only if the response outlives the command. */
     char key[GB_MC_KEY_MAX];
     char opaque[GB_MC_OPAQUE_MAX];
 };
 
-/* What follows a change: `result` is the backend's. */
+/* The continuation of a command after a change or an edit, called with the backend's result. */
 typedef void gb_mc_step(struct gb_mc_session *session, int result);
 
+/* The state of one connection. A *key line* is the command line of a text get, gets, gat or gats;
+ * each of its keys is handled as a command of its own. */
 struct gb_mc_session {
     struct gb_conn *conn;
     struct gb_mc_loop *home;
     struct gb_mc_parser parser;
-    struct gb_mc_event event; /* the command that is being carried out */
-    struct gb_mc_answer *answers;
-    struct gb_mc_upload *upload;  /* a value that is streamed in, the command's own */
-    bool upload_ends;             /* all of it is here, its end is not */
-    struct gb_mc_upload *refused; /* one that is over, while its key is still needed */
-    struct gb_mc_gather *gather;  /* a long value that is collected in memory */
+    struct gb_mc_event event;     /* the current command */
+    struct gb_mc_answer *answers; /* the list of pending responses */
+    struct gb_mc_upload *upload;  /* the value being streamed, or NULL */
+    bool upload_ends;             /* only that value's \r\n is missing */
+    struct gb_mc_upload *refused; /* kept while its key is still needed */
+    struct gb_mc_gather *gather;  /* a long value being collected, or NULL */
     struct gb_mc_watcher *watcher;
     struct gb_mc_dump *dump;
-    uint64_t begun_ns;
-    uint64_t ended_ns; /* of the command before, if it has ended by itself; 0: it has not */
-    size_t hinted;     /* bytes of the input whose keys were hinted at */
-    bool undecided;    /* the first byte will choose the protocol */
+    uint64_t begun_ns; /* when the command began */
+    uint64_t ended_ns; /* when the previous command ended; 0: not known */
+    size_t hinted;     /* input bytes whose keys have been prefetched */
+    bool undecided;    /* the first byte will select text or binary */
     bool authenticated;
-    bool challenged; /* a SASL exchange waits for its step */
-    bool expiring;   /* the command sets an expiry that has passed, and still returns the object */
+    bool challenged; /* a SASL exchange is waiting for its step packet */
+    bool expiring;   /* the command sets a past expiry, but still returns the object */
     gb_mc_step *next_step;
     union {
         struct gb_change change;
         struct gb_edit edit;
     };
-    struct goblin_info info;       /* of the object, when a step looked first */
-    struct goblin_slice piece;     /* what append and prepend add */
-    char number[GB_MC_NUMBER_MAX]; /* of arithmetic: the new value */
+    struct goblin_info info;       /* the object, as an earlier step found it */
+    struct goblin_slice piece;     /* the bytes that append or prepend adds */
+    char number[GB_MC_NUMBER_MAX]; /* incr, decr, ma: the new value in decimal */
     size_t number_len;
-    int fault;
+    int fault; /* the error of a failed put, until it is reported */
+    /* In mc_edit.c an enum outcome; in mc_get.c nonzero for the last key of a line. */
     uint8_t outcome;
-    bool keys_sent; /* a reply to a line of keys has begun */
-    int sent_error; /* of a key in the line whose reply is going out */
+    bool keys_sent; /* an earlier key of the current key line has started a send */
+    int sent_error; /* a read error in the key line whose response is being sent */
 
     const struct gb_replicated_ops *replicated; /* NULL: standalone, without rule or fence */
     struct gb_edit_rule rule;
     struct gb_fence fence;
-    uint64_t fenced_bytes; /* of the input, that had arrived when the last fence began */
-    int fence_result;
-    int keys_fault;  /* of a key of the current get or gat */
-    bool keys_begun; /* that line has had a key */
+    uint64_t fenced_bytes; /* input bytes that had arrived when the last fence began */
+    int fence_result;      /* the result of that fence, or GB_PENDING */
+    int keys_fault;        /* an error that kept a key of the current line from being read */
+    bool keys_begun;       /* in a cluster: the current key line has had a key */
 };
 
 /* ---- mc_session.c -------------------------------------------------------------------------- */
 
 extern const struct gb_conn_ops gb_mc_session_ops;
 
-/* Does session->change, then calls `step`, at once or after a pause. */
+/* Submits session->change to the backend and calls `step` with the result, at once or after a
+ * pause. `step` is not called if the connection closes during the pause. */
 void gb_mc_session_change(struct gb_mc_session *session, gb_mc_step *step);
 
-/* Zeroes session->change for the command's key. */
+/* Resets session->change to a change of the command's key, and returns it. */
 struct gb_change *gb_mc_session_new_change(struct gb_mc_session *session, enum gb_change_kind kind);
 
-/* Nanoseconds since the command began, which ends now: the next one of the turn begins then. */
+/* Records that a command ends now, and returns the nanoseconds since begun_ns. A pipelined command
+ * that follows uses this time as its start. */
 uint64_t gb_mc_session_ended(struct gb_mc_session *session, uint64_t begun_ns);
 
-/* The command is over: it is timed and logged. */
+/* Finishes the current command: records its latency, logs it with `status`, notifies watchers and
+ * frees a collected value. */
 void gb_mc_session_done(struct gb_mc_session *session, enum gb_metrics_op op, const char *status);
 
 static inline void gb_mc_session_count(struct gb_mc_session *session, enum gb_mc_counter counter)
@@ -159,61 +184,66 @@ static inline struct goblin_slice gb_mc_slice(struct gb_mc_text text)
     return (struct goblin_slice){text.data, text.len};
 }
 
-/* Carries out the command with its value, which is all there. */
+/* Executes the current storage command with its complete value. */
 void gb_mc_session_store(struct gb_mc_session *session, struct goblin_slice value);
 
-/* Copies a text of the command into `room`, so that it outlives the input. */
-void gb_mc_session_keep(struct gb_mc_text *text, char *room);
+/* Copies the text into `buffer` and points it there, so that it outlives the input. */
+void gb_mc_session_keep(struct gb_mc_text *text, char *buffer);
 
-/* Whether a value of this size under the command's key exceeds the server's limit. */
+/* Returns whether a value of this size, under the command's key, exceeds the server's limit. */
 bool gb_mc_session_too_large(const struct gb_mc_session *session, uint32_t client_flags,
                              uint64_t size);
 
-/* The expiry that a time of the command means. */
+/* Converts an expiry time of the protocol to milliseconds since 1970; 0: never. */
 int64_t gb_mc_session_expiry(const struct gb_mc_session *session, int64_t exptime_s);
 
-/* The flags T, and N of an object that the command creates, take effect in their order. This is the
- * expiry where `letter` stands among them, or with 0 after all. */
+/* Applies the command's T and N flags to expires_ms in the order in which the client sent them, and
+ * returns the result. N applies only if the command `created` the object. Stops at the flag
+ * `letter`, so that this flag sees only earlier ones; 0 applies all. */
 int64_t gb_mc_session_expiry_at(const struct gb_mc_session *session, int64_t expires_ms,
                                 bool created, char letter);
 
-/* What a meta answer tells of `info`. */
+/* Fills in the attributes for a meta response from `info`. */
 void gb_mc_session_describe(const struct gb_mc_session *session, const struct goblin_info *info,
                             struct gb_mc_object *object);
 
 /* ---- mc_reply.c ---------------------------------------------------------------------------- */
 
-/* A line of answer, unless the command wanted none. */
+/* Appends `text` and \r\n, unless the command has noreply. */
 void gb_mc_reply_line(struct gb_mc_session *session, struct gb_mc_text text);
 
-/* A meta answer; `nominal` ones are not sent to a quiet (q) command. */
+/* Appends the first line of a meta response. A quiet (q) command gets none if the outcome is
+ * `nominal`, the usual one. */
 void gb_mc_reply_meta(struct gb_mc_session *session, const char code[2],
                       const struct gb_mc_object *object, bool nominal);
 
-/* A binary response; a quiet command gets only errors. An empty value is the status's own text. */
+/* Appends a binary response. A quiet command gets only errors. An empty `value` is replaced by the
+ * status's default text. */
 void gb_mc_reply_packet(struct gb_mc_session *session, enum gb_mc_status status, uint64_t cas,
                         struct gb_mc_text value);
 
-/* The status to a packet, the line to a text command. */
+/* Responds with `status` to a binary command, and with `line` to a text command. */
 void gb_mc_reply_status(struct gb_mc_session *session, enum gb_mc_status status, const char *line);
 
-/* What a fault of the store is called; quiet meta and binary commands hear it too. */
-void gb_mc_reply_fault(struct gb_mc_session *session, int fault);
+/* Responds with a backend error, and counts it. Quiet meta and binary commands get the response
+ * too; only a text command with noreply does not. */
+void gb_mc_reply_fault(struct gb_mc_session *session, int error);
 
-/* Writes the whole answer to `request` for such a fault, and returns its end. */
+/* Writes the complete response to `request` for a backend error, and returns its end. */
 #define GB_MC_FAULT_MAX 160u
 char *gb_mc_reply_write_fault(const struct gb_mc_session *session,
-                              const struct gb_mc_request *request, int fault,
+                              const struct gb_mc_request *request, int error,
                               char to[GB_MC_FAULT_MAX]);
-/* The same for the result of a read. */
+/* Like gb_mc_reply_write_error, for a failed read. Reports an unreadable or damaged value as
+ * such. */
 char *gb_mc_reply_write_read_error(const struct gb_mc_session *session,
                                    const struct gb_mc_request *request, int error,
                                    char to[GB_MC_FAULT_MAX]);
 
 /* ---- memcache.c ---------------------------------------------------------------------------- */
 
-/* What the sessions of a loop share, NULL for a loop that does not serve us; `options` are a
- * listener's. */
+/* Returns the memcached state of `loop`, or NULL if the loop does not serve this protocol.
+ * `options` is a listener's options, which point to a struct gb_memcache. */
 struct gb_mc_loop *gb_memcache_home(const void *options, const struct gb_loop *loop);
 
 #endif

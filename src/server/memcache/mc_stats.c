@@ -1,9 +1,10 @@
 /*
- * stats: what memcached's tools and dashboards read, under memcached's names.
+ * The `stats` command: reports Goblin's statistics under memcached's names, for existing tools and
+ * dashboards.
  *
- * Goblin has one class of objects; it is class 1. bytes and limit_maxbytes are those of the disk,
- * on which everything lies; `mem_requested` of the class is what of it is in RAM. The disk is
- * also reported as extstore, with a segment as a page. What has no true value here is left out.
+ * All objects appear in slab class 1. `bytes` and `limit_maxbytes` refer to the disk, which holds
+ * every object; the class's `mem_requested` is the resident bytes. The disk is also reported as
+ * extstore, with segments as its pages. Statistics that have no true value in Goblin are omitted.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -19,9 +20,10 @@
 
 enum { STAT_NAME_MAX = 100, STAT_TEXT_MAX = 200 };
 
-/* ---- lines --------------------------------------------------------------------------------- */
+/* ---- output --------------------------------------------------------------------------------- */
 
-static void put(struct gb_mc_session *session, const char *name, const char *text)
+/* Appends one statistic: a STAT line, or a binary packet with the name as its key. */
+static void add_stat(struct gb_mc_session *session, const char *name, const char *text)
 {
     char line[GB_MC_BINARY_HEADER + STAT_NAME_MAX + STAT_TEXT_MAX];
     const struct gb_mc_text key = {name, strnlen(name, STAT_NAME_MAX)};
@@ -34,29 +36,29 @@ static void put(struct gb_mc_session *session, const char *name, const char *tex
     gb_conn_append(session->conn, line, (size_t)(end - line));
 }
 
-static void put_end(struct gb_mc_session *session)
+static void add_end(struct gb_mc_session *session)
 {
     gb_mc_reply_status(session, GB_MC_STATUS_OK, "END");
 }
 
-static void say_no_memory(struct gb_mc_session *session)
+static void reply_no_memory(struct gb_mc_session *session)
 {
     gb_mc_reply_status(session, GB_MC_STATUS_NO_MEMORY, "SERVER_ERROR out of memory writing stats");
 }
 
-static void put_number(struct gb_mc_session *session, const char *name, uint64_t number)
+static void add_number(struct gb_mc_session *session, const char *name, uint64_t number)
 {
     char text[24];
     (void)snprintf(text, sizeof(text), "%" PRIu64, number);
-    put(session, name, text);
+    add_stat(session, name, text);
 }
 
-static void put_time(struct gb_mc_session *session, const char *name, struct timeval time)
+static void add_time(struct gb_mc_session *session, const char *name, struct timeval time)
 {
     char text[48];
     (void)snprintf(text, sizeof(text), "%lld.%06lld", (long long)time.tv_sec,
                    (long long)time.tv_usec);
-    put(session, name, text);
+    add_stat(session, name, text);
 }
 
 struct row {
@@ -64,45 +66,49 @@ struct row {
     uint64_t number;
 };
 
-static void put_rows(struct gb_mc_session *session, const struct row *rows, size_t count)
+static void add_rows(struct gb_mc_session *session, const struct row *rows, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
-        put_number(session, rows[i].name, rows[i].number);
+        add_number(session, rows[i].name, rows[i].number);
     }
 }
 
-#define PUT_ROWS(session, rows) put_rows(session, rows, sizeof(rows) / sizeof((rows)[0]))
+#define ADD_ROWS(session, rows) add_rows(session, rows, sizeof(rows) / sizeof((rows)[0]))
 
-/* ---- what is told -------------------------------------------------------------------------- */
+/* ---- collecting the numbers ----------------------------------------------------------------- */
 
-struct figures {
+/* A snapshot of the statistics of the store, the server and the sessions. */
+struct snapshot {
     struct goblin_stats store;
     struct gb_server_gauges gauges;
     struct gb_metrics_snapshot metrics;
-    uint64_t counts[GB_MC_TOTAL_COUNT]; /* since the last reset */
+    uint64_t counts[GB_MC_TOTAL_COUNT]; /* counters and totals since the last reset */
 };
 
-static void sum_counts(struct gb_memcache *memcache, uint64_t sums[GB_MC_COUNTER_COUNT])
+/* Adds the counters of all loops to `totals`. The caller holds memcache->lock. */
+static void sum_counts(struct gb_memcache *memcache, uint64_t totals[GB_MC_COUNTER_COUNT])
 {
     for (const struct gb_mc_loop *loop = memcache->loops; loop != NULL; loop = loop->next) {
         for (size_t i = 0; i < GB_MC_COUNTER_COUNT; i++) {
-            sums[i] += atomic_load_explicit(&loop->counts.counters[i], memory_order_relaxed);
+            totals[i] += atomic_load_explicit(&loop->counts.counters[i], memory_order_relaxed);
         }
     }
 }
 
-static void add_totals(struct figures *figures)
+/* Derives GB_MC_TOTALS from the store's and the server's statistics, after the counters have been
+ * added up. */
+static void derive_totals(struct snapshot *snapshot)
 {
-    const struct goblin_stats *store = &figures->store;
-    const uint64_t *server = figures->metrics.counters;
-    uint64_t *counts = figures->counts;
+    const struct goblin_stats *store = &snapshot->store;
+    const uint64_t *server = snapshot->metrics.counters;
+    uint64_t *counts = snapshot->counts;
     counts[GB_MC_TOTAL_total_connections] = server[GB_METRICS_accepted];
     counts[GB_MC_TOTAL_rejected_connections] = server[GB_METRICS_rejected];
     counts[GB_MC_TOTAL_bytes_read] = server[GB_METRICS_bytes_in];
     counts[GB_MC_TOTAL_bytes_written] = server[GB_METRICS_bytes_out];
     counts[GB_MC_TOTAL_listen_disabled_num] = server[GB_METRICS_accept_stops];
     counts[GB_MC_TOTAL_conn_yields] = server[GB_METRICS_turns_ended];
-    counts[GB_MC_TOTAL_idle_kicks] = figures->metrics.ends[GB_CONN_END_idle];
+    counts[GB_MC_TOTAL_idle_kicks] = snapshot->metrics.ends[GB_CONN_END_idle];
     counts[GB_MC_TOTAL_get_expired] = store->misses_expired;
     counts[GB_MC_TOTAL_get_flushed] = store->misses_cleared;
     counts[GB_MC_TOTAL_total_items] =
@@ -113,58 +119,60 @@ static void add_totals(struct figures *figures)
     counts[GB_MC_TOTAL_recache_from_extstore] = store->promotions;
 }
 
-/* With `reset`, the counts start again from zero. */
-static void gather(struct gb_mc_session *session, struct figures *figures, bool reset)
+/* Takes a snapshot, with the counts relative to the last `stats reset`. With `reset`, first makes
+ * the current counts the new baseline. */
+static void take_snapshot(struct gb_mc_session *session, struct snapshot *snapshot, bool reset)
 {
     struct gb_memcache *memcache = session->home->memcache;
     const struct gb_context *context = session->home->loop->context;
-    memset(figures, 0, sizeof(*figures));
-    gb_backend_stats(session->home->loop, &figures->store);
-    context->read_gauges(context->server, &figures->gauges);
-    gb_context_sum_metrics(context, &figures->metrics);
+    memset(snapshot, 0, sizeof(*snapshot));
+    gb_backend_stats(session->home->loop, &snapshot->store);
+    context->read_gauges(context->server, &snapshot->gauges);
+    gb_context_sum_metrics(context, &snapshot->metrics);
     (void)pthread_mutex_lock(&memcache->lock);
-    sum_counts(memcache, figures->counts);
-    add_totals(figures);
+    sum_counts(memcache, snapshot->counts);
+    derive_totals(snapshot);
     if (reset) {
-        memcpy(memcache->baseline, figures->counts, sizeof(memcache->baseline));
+        memcpy(memcache->baseline, snapshot->counts, sizeof(memcache->baseline));
     }
-    for (size_t i = 0; i < GB_MC_TOTAL_COUNT; i++) { /* a reset elsewhere may have been later */
-        figures->counts[i] -= gb_min(figures->counts[i], memcache->baseline[i]);
+    /* Clamp at 0: another loop may have reset the baseline after these numbers were read. */
+    for (size_t i = 0; i < GB_MC_TOTAL_COUNT; i++) {
+        snapshot->counts[i] -= gb_min(snapshot->counts[i], memcache->baseline[i]);
     }
     (void)pthread_mutex_unlock(&memcache->lock);
 }
 
 /* ---- general ------------------------------------------------------------------------------- */
 
-static void put_process(struct gb_mc_session *session)
+static void add_process(struct gb_mc_session *session)
 {
     const struct gb_loop *loop = session->home->loop;
     struct rusage usage = {0};
     (void)getrusage(RUSAGE_SELF, &usage);
-    put_number(session, "pid", (uint64_t)getpid());
-    put_number(session, "uptime", (uint64_t)gb_context_uptime_ms(loop->context) / 1000);
-    put_number(session, "time", (uint64_t)loop->wall_ms / 1000);
-    put(session, "version", GB_MC_VERSION_TEXT);
-    put_number(session, "pointer_size", 8 * sizeof(void *));
-    put_time(session, "rusage_user", usage.ru_utime);
-    put_time(session, "rusage_system", usage.ru_stime);
+    add_number(session, "pid", (uint64_t)getpid());
+    add_number(session, "uptime", (uint64_t)gb_context_uptime_ms(loop->context) / 1000);
+    add_number(session, "time", (uint64_t)loop->wall_ms / 1000);
+    add_stat(session, "version", GB_MC_VERSION_TEXT);
+    add_number(session, "pointer_size", 8 * sizeof(void *));
+    add_time(session, "rusage_user", usage.ru_utime);
+    add_time(session, "rusage_system", usage.ru_stime);
 }
 
-static void put_network(struct gb_mc_session *session, const struct figures *figures)
+static void add_network(struct gb_mc_session *session, const struct snapshot *snapshot)
 {
     const struct row rows[] = {
-        {"max_connections", figures->gauges.connections_limit},
-        {"curr_connections", figures->gauges.connections},
-        {"connection_structures", figures->gauges.connections},
-        {"accepting_conns", figures->gauges.accepting},
-        {"threads", figures->gauges.loops},
+        {"max_connections", snapshot->gauges.connections_limit},
+        {"curr_connections", snapshot->gauges.connections},
+        {"connection_structures", snapshot->gauges.connections},
+        {"accepting_conns", snapshot->gauges.accepting},
+        {"threads", snapshot->gauges.loops},
     };
-    PUT_ROWS(session, rows);
+    ADD_ROWS(session, rows);
 }
 
-static void put_objects(struct gb_mc_session *session, const struct figures *figures)
+static void add_objects(struct gb_mc_session *session, const struct snapshot *snapshot)
 {
-    const struct goblin_stats *store = &figures->store;
+    const struct goblin_stats *store = &snapshot->store;
     const struct row rows[] = {
         {"limit_maxbytes", store->disk_bytes},
         {"hash_bytes", store->memory_index_bytes},
@@ -183,14 +191,14 @@ static void put_objects(struct gb_mc_session *session, const struct figures *fig
         {"disk_read_bytes", store->device_read_bytes},
         {"disk_written_bytes", store->device_write_bytes},
     };
-    PUT_ROWS(session, rows);
+    ADD_ROWS(session, rows);
 }
 
-static void put_extstore(struct gb_mc_session *session, const struct figures *figures)
+static void add_extstore(struct gb_mc_session *session, const struct snapshot *snapshot)
 {
-    const struct goblin_stats *store = &figures->store;
+    const struct goblin_stats *store = &snapshot->store;
     const struct row rows[] = {
-        {"miss_from_extstore", figures->counts[GB_MC_COUNT_get_failed]},
+        {"miss_from_extstore", snapshot->counts[GB_MC_COUNT_get_failed]},
         {"extstore_page_reclaims", store->segments_reclaimed},
         {"extstore_pages_free", store->segments_free},
         {"extstore_pages_used", store->segments - store->segments_free},
@@ -206,10 +214,10 @@ static void put_extstore(struct gb_mc_session *session, const struct figures *fi
          store->disk_used_bytes - gb_min(store->disk_used_bytes, store->live_bytes)},
         {"extstore_limit_maxbytes", store->disk_bytes},
     };
-    PUT_ROWS(session, rows);
+    ADD_ROWS(session, rows);
 }
 
-static void put_general(struct gb_mc_session *session, const struct figures *figures)
+static void add_general(struct gb_mc_session *session, const struct snapshot *snapshot)
 {
     static const char *const names[GB_MC_TOTAL_COUNT] = {
 #define GB_X(name) [GB_MC_COUNT_##name] = #name,
@@ -219,45 +227,45 @@ static void put_general(struct gb_mc_session *session, const struct figures *fig
             GB_MC_TOTALS(GB_X)
 #undef GB_X
     };
-    put_process(session);
-    put_network(session, figures);
+    add_process(session);
+    add_network(session, snapshot);
     for (size_t i = 0; i < GB_MC_TOTAL_COUNT; i++) {
         if (names[i] != NULL) {
-            put_number(session, names[i], figures->counts[i]);
+            add_number(session, names[i], snapshot->counts[i]);
         }
     }
-    put_objects(session, figures);
-    put_extstore(session, figures);
+    add_objects(session, snapshot);
+    add_extstore(session, snapshot);
 }
 
-/* ---- the class of all objects -------------------------------------------------------------- */
+/* ---- items, slabs and settings -------------------------------------------------------------- */
 
-static void put_items(struct gb_mc_session *session, const struct figures *figures)
+static void add_items(struct gb_mc_session *session, const struct snapshot *snapshot)
 {
-    const struct goblin_stats *store = &figures->store;
+    const struct goblin_stats *store = &snapshot->store;
     const struct row rows[] = {
         {"items:1:number", store->objects},
         {"items:1:age", 0},
         {"items:1:mem_requested", store->resident_bytes},
-        {"items:1:evicted", figures->counts[GB_MC_TOTAL_evictions]},
+        {"items:1:evicted", snapshot->counts[GB_MC_TOTAL_evictions]},
         {"items:1:evicted_nonzero", 0},
         {"items:1:evicted_time", 0},
-        {"items:1:outofmemory", figures->counts[GB_MC_COUNT_store_no_memory]},
+        {"items:1:outofmemory", snapshot->counts[GB_MC_COUNT_store_no_memory]},
         {"items:1:tailrepairs", 0},
-        {"items:1:reclaimed", figures->counts[GB_MC_TOTAL_reclaimed]},
+        {"items:1:reclaimed", snapshot->counts[GB_MC_TOTAL_reclaimed]},
         {"items:1:expired_unfetched", 0},
         {"items:1:evicted_unfetched", 0},
     };
     if (store->objects > 0) {
-        PUT_ROWS(session, rows);
+        ADD_ROWS(session, rows);
     }
 }
 
-/* A chunk is a byte, a page a segment of the disk. */
-static void put_slabs(struct gb_mc_session *session, const struct figures *figures)
+/* Appends `stats slabs`. A chunk is one byte, and a page is one segment of the disk. */
+static void add_slabs(struct gb_mc_session *session, const struct snapshot *snapshot)
 {
-    const struct goblin_stats *store = &figures->store;
-    const uint64_t *counts = figures->counts;
+    const struct goblin_stats *store = &snapshot->store;
+    const uint64_t *counts = snapshot->counts;
     uint64_t pages = store->segments - store->segments_free;
     uint64_t page_bytes = store->segments > 0 ? store->disk_bytes / store->segments : 0;
     const struct row rows[] = {
@@ -279,19 +287,19 @@ static void put_slabs(struct gb_mc_session *session, const struct figures *figur
         {"active_slabs", 1},
         {"total_malloced", store->memory_used_bytes},
     };
-    PUT_ROWS(session, rows);
+    ADD_ROWS(session, rows);
 }
 
-static void put_tls(struct gb_mc_session *session, const struct gb_tls_options *tls)
+static void add_tls(struct gb_mc_session *session, const struct gb_tls_options *tls)
 {
-    put(session, "ssl_chain_cert", tls->certificates[0].chain);
-    put(session, "ssl_key", tls->certificates[0].key);
-    put_number(session, "ssl_verify_mode", (uint64_t)tls->clients); /* 0, 1, 2: as memcached's */
-    put(session, "ssl_ca_cert", tls->ca_file != NULL ? tls->ca_file : "NULL");
-    put(session, "ssl_min_version", tls->newest_only ? "tlsv1.3" : "tlsv1.2");
+    add_stat(session, "ssl_chain_cert", tls->certificates[0].chain);
+    add_stat(session, "ssl_key", tls->certificates[0].key);
+    add_number(session, "ssl_verify_mode", (uint64_t)tls->clients); /* 0 to 2, as in memcached */
+    add_stat(session, "ssl_ca_cert", tls->ca_file != NULL ? tls->ca_file : "NULL");
+    add_stat(session, "ssl_min_version", tls->newest_only ? "tlsv1.3" : "tlsv1.2");
 }
 
-static void put_settings(struct gb_mc_session *session, const struct figures *figures)
+static void add_settings(struct gb_mc_session *session, const struct snapshot *snapshot)
 {
     static const char *const bindings[] = {[GB_MEMCACHE_AUTO] = "auto-negotiate",
                                            [GB_MEMCACHE_ASCII] = "ascii",
@@ -301,40 +309,42 @@ static void put_settings(struct gb_mc_session *session, const struct figures *fi
     const struct gb_listener *listener = gb_conn_listener(session->conn);
     const struct gb_limits_options *limits = &session->home->loop->limits->set;
     const char *colon = strrchr(listener->address, ':');
-    put_number(session, "maxbytes", figures->store.disk_bytes);
-    put_number(session, "maxconns", figures->gauges.connections_limit);
-    put(session, "tcpport", listener->is_unix || colon == NULL ? "0" : colon + 1);
-    put_number(session, "udpport", 0);
-    put(session, "inter", listener->is_unix ? "NULL" : listener->address);
-    put_number(session, "verbosity", 0);
-    put(session, "evictions", context->mode == GOBLIN_MODE_CACHE ? "on" : "off");
-    put(session, "domain_socket", listener->is_unix ? listener->address : "NULL");
-    put_number(session, "num_threads", figures->gauges.loops);
-    put_number(session, "tcp_backlog", (uint64_t)context->backlog);
-    put(session, "cas_enabled", "yes");
-    put(session, "auth_enabled_ascii", options->auth_file != NULL ? options->auth_file : "no");
-    put(session, "flush_enabled", options->no_flush ? "no" : "yes");
-    put(session, "dump_enabled", options->no_dump ? "no" : "yes");
-    put(session, "watch_enabled", options->no_watch ? "no" : "yes");
-    put(session, "shutdown_command", options->shutdown ? "yes" : "no");
-    put_number(session, "item_size_max", options->value_max_bytes);
-    put(session, "binding_protocol", bindings[options->binding]);
-    put(session, "auth_enabled_sasl",
-        options->auth_file != NULL && options->binding != GB_MEMCACHE_ASCII ? "yes" : "no");
-    put_number(session, "reqs_per_event", limits->turn_commands);
-    put(session, "ssl_enabled", listener->tls ? "yes" : "no");
+    add_number(session, "maxbytes", snapshot->store.disk_bytes);
+    add_number(session, "maxconns", snapshot->gauges.connections_limit);
+    add_stat(session, "tcpport", listener->is_unix || colon == NULL ? "0" : colon + 1);
+    add_number(session, "udpport", 0);
+    add_stat(session, "inter", listener->is_unix ? "NULL" : listener->address);
+    add_number(session, "verbosity", 0);
+    add_stat(session, "evictions", context->mode == GOBLIN_MODE_CACHE ? "on" : "off");
+    add_stat(session, "domain_socket", listener->is_unix ? listener->address : "NULL");
+    add_number(session, "num_threads", snapshot->gauges.loops);
+    add_number(session, "tcp_backlog", (uint64_t)context->backlog);
+    add_stat(session, "cas_enabled", "yes");
+    add_stat(session, "auth_enabled_ascii", options->auth_file != NULL ? options->auth_file : "no");
+    add_stat(session, "flush_enabled", options->no_flush ? "no" : "yes");
+    add_stat(session, "dump_enabled", options->no_dump ? "no" : "yes");
+    add_stat(session, "watch_enabled", options->no_watch ? "no" : "yes");
+    add_stat(session, "shutdown_command", options->shutdown ? "yes" : "no");
+    add_number(session, "item_size_max", options->value_max_bytes);
+    add_stat(session, "binding_protocol", bindings[options->binding]);
+    add_stat(session, "auth_enabled_sasl",
+             options->auth_file != NULL && options->binding != GB_MEMCACHE_ASCII ? "yes" : "no");
+    add_number(session, "reqs_per_event", limits->turn_commands);
+    add_stat(session, "ssl_enabled", listener->tls ? "yes" : "no");
     if (listener->tls) {
-        put_tls(session, &options->tls);
+        add_tls(session, &options->tls);
     }
 }
 
 /* ---- connections --------------------------------------------------------------------------- */
 
-/* Goes from loop to loop, each adding its own, and back. */
+/* The state of `stats conns`. Only a loop's own thread may inspect its connections, so the walk is
+ * posted to each loop in order, collects their lines, and then returns to the session's loop. The
+ * session is paused meanwhile. */
 struct walk {
     struct gb_post post;
     struct gb_mc_session *session;
-    unsigned next;
+    unsigned next; /* the index of the next loop to visit */
     size_t len;
     size_t capacity;
     char *text;
@@ -354,7 +364,7 @@ static void add_conn(struct walk *walk, const struct gb_conn *conn)
     if (need > walk->capacity) {
         char *text = realloc(walk->text, 2 * need);
         if (text == NULL) {
-            return; /* the list is shorter than it should be; its end is there all the same */
+            return; /* omit this connection; the list still ends with END */
         }
         walk->text = text;
         walk->capacity = 2 * need;
@@ -363,9 +373,10 @@ static void add_conn(struct walk *walk, const struct gb_conn *conn)
     walk->len = need;
 }
 
-static void walk_home(struct gb_post *post)
+/* Sends the collected lines and frees the walk, on the session's loop. */
+static void finish_walk(struct gb_post *post)
 {
-    struct walk *walk = (struct walk *)post; /* its first member */
+    struct walk *walk = (struct walk *)post; /* `post` is the first member */
     struct gb_conn *conn = walk->session->conn;
     if (!gb_conn_is_closed(conn)) {
         gb_conn_append(conn, walk->text, walk->len);
@@ -376,11 +387,12 @@ static void walk_home(struct gb_post *post)
     free(walk);
 }
 
-static void walk_on(struct gb_post *post)
+/* Adds the current loop's connections, except those of HTTP, and posts the walk onward. */
+static void visit_loop(struct gb_post *post)
 {
     struct walk *walk = (struct walk *)post;
-    struct gb_loop *home = walk->session->home->loop;
-    const struct gb_loop *here = home->context->loops[walk->next];
+    struct gb_loop *session_loop = walk->session->home->loop;
+    const struct gb_loop *here = session_loop->context->loops[walk->next];
     for (struct gb_conn *conn = gb_conn_next(here, NULL); conn != NULL;
          conn = gb_conn_next(here, conn)) {
         if (strcmp(gb_conn_listener(conn)->protocol->name, "http") != 0) {
@@ -388,11 +400,11 @@ static void walk_on(struct gb_post *post)
         }
     }
     walk->next++;
-    if (walk->next < home->context->loop_count) {
-        gb_loop_post(home->context->loops[walk->next], &walk->post);
+    if (walk->next < session_loop->context->loop_count) {
+        gb_loop_post(session_loop->context->loops[walk->next], &walk->post);
     } else {
-        walk->post.run = walk_home;
-        gb_loop_post(home, &walk->post);
+        walk->post.run = finish_walk;
+        gb_loop_post(session_loop, &walk->post);
     }
 }
 
@@ -400,43 +412,45 @@ static void list_conns(struct gb_mc_session *session)
 {
     struct walk *walk = calloc(1, sizeof(*walk));
     if (walk == NULL) {
-        say_no_memory(session);
+        reply_no_memory(session);
         return;
     }
     walk->session = session;
-    walk->post.run = walk_on;
+    walk->post.run = visit_loop;
     gb_conn_pause(session->conn);
     gb_loop_post(session->home->loop->context->loops[0], &walk->post);
 }
 
-/* -------------------------------------------------------------------------------------------- */
+/* ---- dispatch ------------------------------------------------------------------------------- */
 
-static void answer_figures(struct gb_mc_session *session, enum gb_mc_stats what)
+/* Responds to the subcommands that need a snapshot: plain stats, items, slabs, settings and
+ * reset. */
+static void respond_with_snapshot(struct gb_mc_session *session, enum gb_mc_stats subcommand)
 {
-    struct figures *figures = malloc(sizeof(*figures));
-    if (figures == NULL) {
-        say_no_memory(session);
+    struct snapshot *snapshot = malloc(sizeof(*snapshot));
+    if (snapshot == NULL) {
+        reply_no_memory(session);
         return;
     }
-    gather(session, figures, what == GB_MC_STATS_RESET);
-    switch (what) {
+    take_snapshot(session, snapshot, subcommand == GB_MC_STATS_RESET);
+    switch (subcommand) {
     case GB_MC_STATS_RESET:
         break;
     case GB_MC_STATS_ITEMS:
-        put_items(session, figures);
+        add_items(session, snapshot);
         break;
     case GB_MC_STATS_SLABS:
-        put_slabs(session, figures);
+        add_slabs(session, snapshot);
         break;
     case GB_MC_STATS_SETTINGS:
-        put_settings(session, figures);
+        add_settings(session, snapshot);
         break;
     default:
-        put_general(session, figures);
+        add_general(session, snapshot);
         break;
     }
-    free(figures);
-    gb_mc_reply_status(session, GB_MC_STATUS_OK, what == GB_MC_STATS_RESET ? "RESET" : "END");
+    free(snapshot);
+    gb_mc_reply_status(session, GB_MC_STATUS_OK, subcommand == GB_MC_STATS_RESET ? "RESET" : "END");
 }
 
 void gb_mc_stats_answer(struct gb_mc_session *session)
@@ -460,14 +474,14 @@ void gb_mc_stats_answer(struct gb_mc_session *session)
             gb_mc_dump_begin(session, GB_MC_DUMP_CACHE, request.limit);
         }
         break;
-    case GB_MC_STATS_SIZES: /* such counts are not kept, nor can they be switched on */
+    case GB_MC_STATS_SIZES: /* size histograms are not kept, and cannot be enabled */
     case GB_MC_STATS_SIZES_ENABLE:
     case GB_MC_STATS_SIZES_DISABLE:
-        put(session, "sizes_status", "disabled");
-        put_end(session);
+        add_stat(session, "sizes_status", "disabled");
+        add_end(session);
         break;
     default:
-        answer_figures(session, request.what);
+        respond_with_snapshot(session, request.what);
         break;
     }
 }

@@ -1,4 +1,4 @@
-/* Watchers of the memcached port, and the lines they are told. */
+/* Keeps the lists of watchers, formats event lines, and carries them to the watchers' loops. */
 #include "server/memcache/mc_watch.h"
 
 #include <stdarg.h>
@@ -11,7 +11,7 @@
 
 enum {
     LINE_BYTES = 3 * GB_MC_KEY_MAX + 256,
-    GATHERED_BYTES = 64 * 1024, /* of lines about evictions, on their way to one loop */
+    EVICTION_BATCH_BYTES = 64 * 1024, /* of eviction lines waiting for one loop */
 };
 
 struct gb_mc_watcher {
@@ -20,7 +20,7 @@ struct gb_mc_watcher {
     unsigned topics;
 };
 
-/* Lines of one topic on their way to the watchers of one loop. */
+/* Lines of one topic that are posted to one loop, for its watchers. */
 struct gb_mc_note {
     struct gb_post post;
     struct gb_memcache *memcache;
@@ -31,9 +31,10 @@ struct gb_mc_note {
     char text[];
 };
 
-/* ---- who watches --------------------------------------------------------------------------- */
+/* ---- subscriptions -------------------------------------------------------------------------- */
 
-static void sum_topics(struct gb_memcache *memcache)
+/* Sets memcache->topics to the union of all loops' topics. The caller holds memcache->lock. */
+static void merge_topics(struct gb_memcache *memcache)
 {
     unsigned topics = 0;
     for (struct gb_mc_loop *loop = memcache->loops; loop != NULL; loop = loop->next) {
@@ -42,24 +43,26 @@ static void sum_topics(struct gb_memcache *memcache)
     atomic_store_explicit(&memcache->topics, topics, memory_order_relaxed);
 }
 
-static void evicted(void *arg, const struct goblin_eviction *eviction);
+static void on_eviction(void *arg, const struct goblin_eviction *eviction);
 
-/* Of evictions the store is asked to tell for as long as somebody watches. Not under the lock that
- * `evicted` takes: the store waits for a call that is under way. */
-static void note_topics(struct gb_mc_loop *home)
+/* Recomputes the watched topics after a watcher was added or removed, and registers the store's
+ * eviction callback only while evictions are watched. The store must be called without
+ * memcache->lock: it waits for a running on_eviction, which takes that lock. */
+static void update_topics(struct gb_mc_loop *mc_loop)
 {
-    struct gb_memcache *memcache = home->memcache;
+    struct gb_memcache *memcache = mc_loop->memcache;
     unsigned topics = 0;
-    for (struct gb_mc_watcher *watcher = home->watchers; watcher != NULL; watcher = watcher->next) {
+    for (struct gb_mc_watcher *watcher = mc_loop->watchers; watcher != NULL;
+         watcher = watcher->next) {
         topics |= watcher->topics;
     }
     (void)pthread_mutex_lock(&memcache->topics_lock);
     (void)pthread_mutex_lock(&memcache->lock);
-    atomic_store_explicit(&home->topics, topics, memory_order_relaxed);
-    sum_topics(memcache);
+    atomic_store_explicit(&mc_loop->topics, topics, memory_order_relaxed);
+    merge_topics(memcache);
     (void)pthread_mutex_unlock(&memcache->lock);
     bool wanted = gb_mc_watch_wants(memcache, GB_MC_WATCH_EVICTIONS);
-    goblin_watch_evictions(home->loop->store, wanted ? evicted : NULL, memcache);
+    goblin_watch_evictions(mc_loop->loop->store, wanted ? on_eviction : NULL, memcache);
     (void)pthread_mutex_unlock(&memcache->topics_lock);
 }
 
@@ -79,12 +82,13 @@ void gb_mc_watch_begin(struct gb_mc_session *session)
         gb_mc_reply_line(session, GB_MC_LITERAL("WATCHER_FAILED failed to add log watcher"));
         return;
     }
-    struct gb_mc_loop *home = session->home;
-    *watcher = (struct gb_mc_watcher){.next = home->watchers, .session = session, .topics = topics};
-    home->watchers = watcher;
+    struct gb_mc_loop *mc_loop = session->home;
+    *watcher =
+        (struct gb_mc_watcher){.next = mc_loop->watchers, .session = session, .topics = topics};
+    mc_loop->watchers = watcher;
     session->watcher = watcher;
     gb_conn_listen(session->conn);
-    note_topics(home);
+    update_topics(mc_loop);
     session->event.request.noreply = false;
     gb_mc_reply_line(session, GB_MC_LITERAL("OK"));
 }
@@ -101,100 +105,111 @@ void gb_mc_watch_end(struct gb_mc_session *session)
     *at = session->watcher->next;
     free(session->watcher);
     session->watcher = NULL;
-    note_topics(session->home);
+    update_topics(session->home);
 }
 
-/* ---- from loop to loop --------------------------------------------------------------------- */
+/* ---- delivery between loops ----------------------------------------------------------------- */
 
-/* Whoever has lines that cannot be taken counts them, and not every one is the loop. */
-static void skip(struct gb_mc_loop *home, unsigned lines)
+/* Counts lines that were dropped. Any thread may call this, so the addition is atomic. */
+static void count_skipped(struct gb_mc_loop *mc_loop, unsigned lines)
 {
-    atomic_fetch_add_explicit(&home->counts.counters[GB_MC_COUNT_log_watcher_skipped], lines,
+    atomic_fetch_add_explicit(&mc_loop->counts.counters[GB_MC_COUNT_log_watcher_skipped], lines,
                               memory_order_relaxed);
 }
 
-static void deliver(struct gb_mc_loop *home, const struct gb_mc_note *note)
+/* Appends the batch to the output of each of the loop's watchers of its topic, unless that output
+ * is full. */
+static void deliver_batch(struct gb_mc_loop *mc_loop, const struct gb_mc_note *batch)
 {
-    for (struct gb_mc_watcher *watcher = home->watchers, *next; watcher != NULL; watcher = next) {
-        next = watcher->next; /* appending may close a connection */
-        if ((watcher->topics & note->topic) == 0) {
+    for (struct gb_mc_watcher *watcher = mc_loop->watchers, *next; watcher != NULL;
+         watcher = next) {
+        next = watcher->next; /* appending may close the connection and free the watcher */
+        if ((watcher->topics & batch->topic) == 0) {
             continue;
         }
         if (gb_conn_full(watcher->session->conn)) {
-            skip(home, note->lines);
+            count_skipped(mc_loop, batch->lines);
         } else {
-            gb_mc_count_many(&home->counts, GB_MC_COUNT_log_watcher_sent, note->lines);
-            gb_conn_append(watcher->session->conn, note->text, note->len);
+            gb_mc_count_many(&mc_loop->counts, GB_MC_COUNT_log_watcher_sent, batch->lines);
+            gb_conn_append(watcher->session->conn, batch->text, batch->len);
         }
     }
 }
 
-/* The loop may have stopped serving us meanwhile. */
-static void arrived(struct gb_post *post)
+/* Delivers and frees a batch, on the loop to which it was posted. That loop may have stopped
+ * serving memcached meanwhile. */
+static void on_batch_posted(struct gb_post *post)
 {
-    struct gb_mc_note *note = (struct gb_mc_note *)post; /* its first member */
-    struct gb_memcache *memcache = note->memcache;
-    struct gb_mc_loop *home = gb_memcache_home(memcache, note->to);
-    if (home != NULL) {
+    struct gb_mc_note *batch = (struct gb_mc_note *)post; /* `post` is the first member */
+    struct gb_memcache *memcache = batch->memcache;
+    struct gb_mc_loop *mc_loop = gb_memcache_home(memcache, batch->to);
+    if (mc_loop != NULL) {
         (void)pthread_mutex_lock(&memcache->lock);
-        if (home->gathering == note) {
-            home->gathering = NULL; /* nothing is added any more */
+        if (mc_loop->gathering == batch) {
+            mc_loop->gathering = NULL; /* from now on no thread adds to it */
         }
         (void)pthread_mutex_unlock(&memcache->lock);
-        deliver(home, note);
+        deliver_batch(mc_loop, batch);
     }
-    free(note);
+    free(batch);
 }
 
-/* Not yet posted, with room for `bytes`; NULL: no memory. */
-static struct gb_mc_note *make_note(const struct gb_mc_loop *to, unsigned topic, size_t bytes)
+/* Allocates a batch with space for `bytes` of text, without posting it. Returns NULL if there is no
+ * memory. */
+static struct gb_mc_note *new_batch(const struct gb_mc_loop *to, unsigned topic, size_t bytes)
 {
-    struct gb_mc_note *note = malloc(sizeof(*note) + bytes);
-    if (note != NULL) {
-        *note = (struct gb_mc_note){
-            .post = {.run = arrived}, .memcache = to->memcache, .to = to->loop, .topic = topic};
+    struct gb_mc_note *batch = malloc(sizeof(*batch) + bytes);
+    if (batch != NULL) {
+        *batch = (struct gb_mc_note){.post = {.run = on_batch_posted},
+                                     .memcache = to->memcache,
+                                     .to = to->loop,
+                                     .topic = topic};
     }
-    return note;
+    return batch;
 }
 
-static void add_line(struct gb_mc_note *note, const char *text, size_t len)
+static void add_line(struct gb_mc_note *batch, const char *text, size_t len)
 {
-    memcpy(note->text + note->len, text, len);
-    note->len += len;
-    note->lines++;
+    memcpy(batch->text + batch->len, text, len);
+    batch->len += len;
+    batch->lines++;
 }
 
-static void tell_one(struct gb_mc_loop *to, unsigned topic, const char *text, size_t len)
+/* Posts one line to a loop as a batch of its own. */
+static void post_line(struct gb_mc_loop *to, unsigned topic, const char *text, size_t len)
 {
-    struct gb_mc_note *note = make_note(to, topic, len);
-    if (note == NULL) {
-        skip(to, 1);
+    struct gb_mc_note *batch = new_batch(to, topic, len);
+    if (batch == NULL) {
+        count_skipped(to, 1);
         return;
     }
-    add_line(note, text, len);
-    gb_loop_post(to->loop, &note->post);
+    add_line(batch, text, len);
+    gb_loop_post(to->loop, &batch->post);
 }
 
-/* Objects leave in crowds, on threads that must not wait and that no loop holds back: their lines
- * join the note that the loop has not taken yet, as long as it has room. */
-static void tell_gathered(struct gb_mc_loop *to, unsigned topic, const char *text, size_t len)
+/* Adds a line to the eviction batch that the loop has not yet delivered, and drops the line if that
+ * batch is full. Evictions come in bursts, on threads that must not wait and get no back-pressure
+ * from the loops. The caller holds memcache->lock. */
+static void post_batched_line(struct gb_mc_loop *to, unsigned topic, const char *text, size_t len)
 {
     if (to->gathering == NULL) {
-        to->gathering = make_note(to, topic, GATHERED_BYTES);
+        to->gathering = new_batch(to, topic, EVICTION_BATCH_BYTES);
         if (to->gathering != NULL) {
-            gb_loop_post(to->loop, &to->gathering->post); /* `arrived` waits for our lock */
+            /* Posting before the line is added is safe: on_batch_posted waits for the lock. */
+            gb_loop_post(to->loop, &to->gathering->post);
         }
     }
-    struct gb_mc_note *note = to->gathering;
-    if (note == NULL || len > GATHERED_BYTES - note->len) {
-        skip(to, 1);
+    struct gb_mc_note *batch = to->gathering;
+    if (batch == NULL || len > EVICTION_BATCH_BYTES - batch->len) {
+        count_skipped(to, 1);
     } else {
-        add_line(note, text, len);
+        add_line(batch, text, len);
     }
 }
 
-/* A line to all loops that have watchers of its topic. Threads: any. */
-static void tell(struct gb_memcache *memcache, unsigned topic, const char *text, size_t len)
+/* Sends a line to all loops that have watchers of its topic.
+ * Threads: any. */
+static void publish_line(struct gb_memcache *memcache, unsigned topic, const char *text, size_t len)
 {
     (void)pthread_mutex_lock(&memcache->lock);
     for (struct gb_mc_loop *to = memcache->loops; to != NULL; to = to->next) {
@@ -202,30 +217,32 @@ static void tell(struct gb_memcache *memcache, unsigned topic, const char *text,
             continue;
         }
         if (topic == GB_MC_WATCH_EVICTIONS) {
-            tell_gathered(to, topic, text, len);
+            post_batched_line(to, topic, text, len);
         } else {
-            tell_one(to, topic, text, len);
+            post_line(to, topic, text, len);
         }
     }
     (void)pthread_mutex_unlock(&memcache->lock);
 }
 
-/* ---- lines --------------------------------------------------------------------------------- */
+/* ---- formatting lines ----------------------------------------------------------------------- */
 
 struct line {
     size_t len;
     char text[LINE_BYTES];
 };
 
-/* What does not fit is cut; keys do. */
-__attribute__((format(printf, 2, 3))) static void add(struct line *line, const char *format, ...)
+/* Appends formatted text to the line, truncated if it does not fit. LINE_BYTES has space for the
+ * longest encoded key. */
+__attribute__((format(printf, 2, 3))) static void add_format(struct line *line, const char *format,
+                                                             ...)
 {
     va_list arguments;
     va_start(arguments, format);
-    size_t room = sizeof(line->text) - line->len;
-    int len = vsnprintf(line->text + line->len, room, format, arguments);
+    size_t space = sizeof(line->text) - line->len;
+    int len = vsnprintf(line->text + line->len, space, format, arguments);
     va_end(arguments);
-    line->len += len < 0 ? 0 : (size_t)len < room ? (size_t)len : room - 1;
+    line->len += len < 0 ? 0 : (size_t)len < space ? (size_t)len : space - 1;
 }
 
 static void begin_line(struct line *line, struct gb_memcache *memcache, const char *type)
@@ -235,21 +252,21 @@ static void begin_line(struct line *line, struct gb_memcache *memcache, const ch
     _Atomic uint64_t *last = &memcache->last_line;
     unsigned long long number = atomic_fetch_add_explicit(last, 1, memory_order_relaxed) + 1;
     line->len = 0;
-    add(line, "ts=%lld.%06ld gid=%llu type=%s", (long long)now.tv_sec, now.tv_nsec / 1000, number,
-        type);
+    add_format(line, "ts=%lld.%06ld gid=%llu type=%s", (long long)now.tv_sec, now.tv_nsec / 1000,
+               number, type);
 }
 
 static void add_key(struct line *line, struct gb_mc_text key)
 {
     char text[3 * GB_MC_KEY_MAX];
     const char *end = gb_mc_write_key_encoded(text, key);
-    add(line, " key=%.*s", (int)(end - text), text);
+    add_format(line, " key=%.*s", (int)(end - text), text);
 }
 
 static void end_line(struct line *line, struct gb_memcache *memcache, unsigned topic)
 {
-    add(line, "\n");
-    tell(memcache, topic, line->text, line->len);
+    add_format(line, "\n");
+    publish_line(memcache, topic, line->text, line->len);
 }
 
 void gb_mc_watch_fetch_line(struct gb_mc_session *session, const struct gb_mc_request *request,
@@ -258,13 +275,13 @@ void gb_mc_watch_fetch_line(struct gb_mc_session *session, const struct gb_mc_re
     struct line line;
     begin_line(&line, session->home->memcache, "item_get");
     add_key(&line, request->key);
-    add(&line, " status=%s clsid=%d cfd=%d size=%llu", info != NULL ? "found" : "not_found",
-        info != NULL ? 1 : 0, gb_conn_fd(session->conn),
-        info != NULL ? (unsigned long long)info->size : 0);
+    add_format(&line, " status=%s clsid=%d cfd=%d size=%llu", info != NULL ? "found" : "not_found",
+               info != NULL ? 1 : 0, gb_conn_fd(session->conn),
+               info != NULL ? (unsigned long long)info->size : 0);
     end_line(&line, session->home->memcache, GB_MC_WATCH_FETCHERS);
 }
 
-/* As memcached calls how a store ended. */
+/* Translates the status of a storage command into the word that memcached logs. */
 static const char *status_of(const char *status)
 {
     static const char *const words[][2] = {
@@ -279,14 +296,16 @@ static const char *status_of(const char *status)
     return "no_memory";
 }
 
-static void tell_store(struct gb_mc_session *session, const char *status)
+/* Publishes the item_store line for the current command. */
+static void publish_store(struct gb_mc_session *session, const char *status)
 {
     const struct gb_mc_request *request = &session->event.request;
     int64_t expires_ms = gb_mc_session_expiry(session, request->exptime_s);
     struct line line;
     begin_line(&line, session->home->memcache, "item_store");
     add_key(&line, request->key);
-    add(&line, " status=%s cmd=%s ttl=%lld clsid=1 cfd=%d size=%llu", status_of(status),
+    add_format(
+        &line, " status=%s cmd=%s ttl=%lld clsid=1 cfd=%d size=%llu", status_of(status),
         gb_mc_verb_name(request->verb),
         (long long)(expires_ms == 0 ? 0 : gb_mc_left_s(expires_ms, session->home->loop->wall_ms)),
         gb_conn_fd(session->conn), (unsigned long long)request->size);
@@ -301,26 +320,30 @@ void gb_mc_watch_mutation_line(struct gb_mc_session *session, const char *status
         struct line line;
         begin_line(&line, session->home->memcache, "deleted");
         add_key(&line, session->event.request.key);
-        add(&line, " cmd=%s cfd=%d", verb == GB_MC_MD ? "md" : "delete", gb_conn_fd(session->conn));
+        add_format(&line, " cmd=%s cfd=%d", verb == GB_MC_MD ? "md" : "delete",
+                   gb_conn_fd(session->conn));
         end_line(&line, session->home->memcache, GB_MC_WATCH_DELETIONS);
     } else if (gb_mc_stores(verb) || verb == GB_MC_INCR || verb == GB_MC_DECR || verb == GB_MC_MA ||
                (verb == GB_MC_MG && strcmp(status, "WON") == 0)) {
-        tell_store(session, status);
+        publish_store(session, status);
     }
 }
 
-/* As memcached tells them: the port apart, and none of a unix socket. */
+/* Appends the peer in memcached's format: address and port as separate fields, with port 0 for a
+ * Unix socket. */
 static void add_peer(struct line *line, const struct gb_mc_session *session)
 {
     const char *peer = gb_conn_peer(session->conn);
     const char *port = strrchr(peer, ':');
     size_t len = port != NULL ? (size_t)(port - peer) : strlen(peer);
+    /* Strip the brackets of an IPv6 address. */
     if (peer[0] == '[' && len > 2) {
         peer++;
         len -= 2;
     }
-    add(line, " rip=%.*s rport=%s transport=%s", (int)len, peer, port != NULL ? port + 1 : "0",
-        gb_conn_listener(session->conn)->is_unix ? "local" : "tcp");
+    add_format(line, " rip=%.*s rport=%s transport=%s", (int)len, peer,
+               port != NULL ? port + 1 : "0",
+               gb_conn_listener(session->conn)->is_unix ? "local" : "tcp");
 }
 
 void gb_mc_watch_opened_line(struct gb_mc_session *session)
@@ -328,16 +351,16 @@ void gb_mc_watch_opened_line(struct gb_mc_session *session)
     struct line line;
     begin_line(&line, session->home->memcache, "conn_new");
     add_peer(&line, session);
-    add(&line, " cfd=%d", gb_conn_fd(session->conn));
+    add_format(&line, " cfd=%d", gb_conn_fd(session->conn));
     end_line(&line, session->home->memcache, GB_MC_WATCH_CONNECTIONS);
 }
 
-static const char *reason_of(const struct gb_conn *conn)
+static const char *close_reason(const struct gb_conn *conn)
 {
     switch (gb_conn_why_closed(conn)) {
     case GB_CONN_END_client:
         return "normal";
-    case GB_CONN_END_session: /* after quit, or because of what was said */
+    case GB_CONN_END_session: /* after quit, or after invalid input */
         return gb_conn_is_finishing(conn) ? "normal" : "error";
     case GB_CONN_END_idle:
         return "idle_timeout";
@@ -353,12 +376,13 @@ void gb_mc_watch_closed_line(struct gb_mc_session *session)
     struct line line;
     begin_line(&line, session->home->memcache, "conn_close");
     add_peer(&line, session);
-    add(&line, " reason=%s cfd=%d", reason_of(session->conn), gb_conn_fd(session->conn));
+    add_format(&line, " reason=%s cfd=%d", close_reason(session->conn), gb_conn_fd(session->conn));
     end_line(&line, session->home->memcache, GB_MC_WATCH_CONNECTIONS);
 }
 
-/* Under locks of the store, on any thread. Keys that memcached cannot have are not its to tell. */
-static void evicted(void *arg, const struct goblin_eviction *eviction)
+/* Publishes an eviction. Runs on any thread, with locks of the store held. Omits keys that are too
+ * long for memcached. */
+static void on_eviction(void *arg, const struct goblin_eviction *eviction)
 {
     struct gb_memcache *memcache = arg;
     const struct goblin_info *info = &eviction->info;
@@ -368,8 +392,9 @@ static void evicted(void *arg, const struct goblin_eviction *eviction)
     struct line line;
     begin_line(&line, memcache, "eviction");
     add_key(&line, (struct gb_mc_text){eviction->key.data, eviction->key.len});
-    add(&line, " fetch=%s ttl=%lld la=0 clsid=1 size=%llu", info->accesses > 0 ? "yes" : "no",
-        (long long)gb_mc_left_s(info->expires_ms, eviction->now_ms),
-        (unsigned long long)info->size);
+    add_format(&line, " fetch=%s ttl=%lld la=0 clsid=1 size=%llu",
+               info->accesses > 0 ? "yes" : "no",
+               (long long)gb_mc_left_s(info->expires_ms, eviction->now_ms),
+               (unsigned long long)info->size);
     end_line(&line, memcache, GB_MC_WATCH_EVICTIONS);
 }

@@ -1,4 +1,4 @@
-/* The memcached protocol as the server sees it, and what the sessions of all loops share. */
+/* Registers memcached as a protocol of the server, and manages its shared and per-loop state. */
 #include "server/memcache/memcache.h"
 
 #include <errno.h>
@@ -11,7 +11,7 @@
 #include "server/memcache/mc_auth.h"
 #include "server/memcache/mc_session.h"
 
-/* Leaves NULL where the options name no file. */
+/* Loads the authentication file. Sets *out to NULL if the options name none. */
 static int load_auth(struct gb_mc_auth **out, const struct gb_memcache_options *options,
                      struct goblin_error *error)
 {
@@ -26,8 +26,9 @@ static int load_tls(struct gb_tls **out, const struct gb_memcache_options *optio
     return options->tls.certificate_count > 0 ? gb_tls_load(out, &options->tls, error) : GOBLIN_OK;
 }
 
-/* Each loop reads the files for itself; that they can be read is found out here. */
-static int try_files(const struct gb_memcache_options *options, struct goblin_error *error)
+/* Checks that the authentication file and the certificates can be loaded. Each loop later loads its
+ * own copy. */
+static int check_files(const struct gb_memcache_options *options, struct goblin_error *error)
 {
     struct gb_mc_auth *auth = NULL;
     struct gb_tls *tls = NULL;
@@ -40,7 +41,7 @@ static int try_files(const struct gb_memcache_options *options, struct goblin_er
     return result;
 }
 
-static int say_no_memory(struct goblin_error *error)
+static int fail_no_memory(struct goblin_error *error)
 {
     gb_explain_set(error, "memcache: %s", goblin_strerror(-ENOMEM));
     return -ENOMEM;
@@ -52,13 +53,13 @@ int gb_memcache_create(struct gb_memcache **out, const struct gb_memcache_option
     if (options->sasl && options->auth_file == NULL) {
         return gb_explain_option(error, "SASL needs an authentication file");
     }
-    int result = try_files(options, error);
+    int result = check_files(options, error);
     if (result < 0) {
         return result;
     }
     struct gb_memcache *memcache = calloc(1, sizeof(*memcache));
     if (memcache == NULL) {
-        return say_no_memory(error);
+        return fail_no_memory(error);
     }
     memcache->options = *options;
     if (options->value_max_bytes == 0) {
@@ -84,7 +85,8 @@ void gb_memcache_destroy(struct gb_memcache *memcache)
     free(memcache);
 }
 
-/* The listener's options are constant to everybody but us. */
+/* Casts away const: the server treats a listener's options as constant, but this protocol may
+ * modify its own. */
 static struct gb_memcache *memcache_of(const void *options)
 {
     return (struct gb_memcache *)(uintptr_t)options;
@@ -94,103 +96,109 @@ struct gb_mc_loop *gb_memcache_home(const void *options, const struct gb_loop *l
 {
     struct gb_memcache *memcache = memcache_of(options);
     (void)pthread_mutex_lock(&memcache->lock);
-    struct gb_mc_loop *home = memcache->loops;
-    while (home != NULL && home->loop != loop) {
-        home = home->next;
+    struct gb_mc_loop *mc_loop = memcache->loops;
+    while (mc_loop != NULL && mc_loop->loop != loop) {
+        mc_loop = mc_loop->next;
     }
     (void)pthread_mutex_unlock(&memcache->lock);
-    return home;
+    return mc_loop;
 }
 
-static int start(struct gb_loop *loop, const void *options, void **state,
-                 struct goblin_error *error)
+/* Creates a loop's state, with its own credentials and certificates, and adds it to the shared
+ * list. */
+static int start_loop(struct gb_loop *loop, const void *options, void **state,
+                      struct goblin_error *error)
 {
     struct gb_memcache *memcache = memcache_of(options);
-    struct gb_mc_loop *home = calloc(1, sizeof(*home));
-    if (home == NULL) {
-        return say_no_memory(error);
+    struct gb_mc_loop *mc_loop = calloc(1, sizeof(*mc_loop));
+    if (mc_loop == NULL) {
+        return fail_no_memory(error);
     }
-    home->memcache = memcache;
-    home->loop = loop;
-    int result = load_auth(&home->auth, &memcache->options, error);
+    mc_loop->memcache = memcache;
+    mc_loop->loop = loop;
+    int result = load_auth(&mc_loop->auth, &memcache->options, error);
     if (result >= 0) {
-        result = load_tls(&home->tls, &memcache->options, error);
+        result = load_tls(&mc_loop->tls, &memcache->options, error);
     }
     if (result < 0) {
-        gb_mc_auth_free(home->auth);
-        free(home);
+        gb_mc_auth_free(mc_loop->auth);
+        free(mc_loop);
         return result;
     }
     (void)pthread_mutex_lock(&memcache->lock);
-    home->next = memcache->loops;
-    memcache->loops = home;
+    mc_loop->next = memcache->loops;
+    memcache->loops = mc_loop;
     (void)pthread_mutex_unlock(&memcache->lock);
-    *state = home;
+    *state = mc_loop;
     return GOBLIN_OK;
 }
 
 static void accept_socket(struct gb_loop *loop, void *state, const struct gb_listener *listener,
                           int fd)
 {
-    const struct gb_mc_loop *home = state;
-    GB_ASSERT(!listener->tls || home->tls != NULL);
+    const struct gb_mc_loop *mc_loop = state;
+    GB_ASSERT(!listener->tls || mc_loop->tls != NULL);
     int result =
-        gb_conn_open(loop, listener, fd, &gb_mc_session_ops, listener->tls ? home->tls : NULL);
+        gb_conn_open(loop, listener, fd, &gb_mc_session_ops, listener->tls ? mc_loop->tls : NULL);
     if (result < 0) {
-        const char *why = goblin_strerror(result);
-        const struct gb_log_field fields[] = {GB_LOG_TEXT("error", why)};
+        const char *reason = goblin_strerror(result);
+        const struct gb_log_field fields[] = {GB_LOG_TEXT("error", reason)};
         gb_log_event(loop->log, GOBLIN_LOG_WARN, "connection_refused", fields, 1);
     }
 }
 
-static void say_kept(struct gb_loop *loop, const char *event, const struct goblin_error *error)
+static void log_reload_error(struct gb_loop *loop, const char *event,
+                             const struct goblin_error *error)
 {
     const struct gb_log_field fields[] = {GB_LOG_TEXT("error", error->text)};
     gb_log_event(loop->log, GOBLIN_LOG_ERROR, event, fields, 1);
 }
 
-static void reload(struct gb_loop *loop, void *state)
+/* Reloads a loop's credentials and certificates. Either stays as it was if its files cannot be
+ * loaded. */
+static void reload_files(struct gb_loop *loop, void *state)
 {
-    struct gb_mc_loop *home = state;
+    struct gb_mc_loop *mc_loop = state;
     struct gb_tls *tls = NULL;
     struct goblin_error error = {{0}};
-    gb_mc_auth_reload(home, GB_MC_AUTH_AT_SIGNAL);
-    if (load_tls(&tls, &home->memcache->options, &error) < 0) {
-        say_kept(loop, "certificates kept as they were", &error);
+    gb_mc_auth_reload(mc_loop, GB_MC_AUTH_AT_SIGNAL);
+    if (load_tls(&tls, &mc_loop->memcache->options, &error) < 0) {
+        log_reload_error(loop, "certificates kept as they were", &error);
     } else {
-        gb_tls_unref(home->tls);
-        home->tls = tls;
+        gb_tls_unref(mc_loop->tls);
+        mc_loop->tls = tls;
     }
 }
 
-static void stop(struct gb_loop *loop, void *state)
+/* Removes a loop's state from the shared list, and frees it. */
+static void stop_loop(struct gb_loop *loop, void *state)
 {
-    struct gb_mc_loop *home = state;
-    struct gb_memcache *memcache = home->memcache;
+    struct gb_mc_loop *mc_loop = state;
+    struct gb_memcache *memcache = mc_loop->memcache;
     (void)pthread_mutex_lock(&memcache->lock);
     struct gb_mc_loop **at = &memcache->loops;
-    while (*at != home) {
+    while (*at != mc_loop) {
         at = &(*at)->next;
     }
-    *at = home->next;
+    *at = mc_loop->next;
     (void)pthread_mutex_unlock(&memcache->lock);
-    while (home->free_answers != NULL) {
-        struct gb_mc_answer *answer = home->free_answers;
-        home->free_answers = answer->next;
-        free(answer);
-        gb_limits_give(loop->limits, sizeof(*answer));
+    while (mc_loop->free_answers != NULL) {
+        struct gb_mc_answer *response = mc_loop->free_answers;
+        mc_loop->free_answers = response->next;
+        free(response);
+        gb_limits_give(loop->limits, sizeof(*response));
     }
-    gb_mc_auth_free(home->auth);
-    gb_tls_unref(home->tls);
-    free(home);
+    gb_mc_auth_free(mc_loop->auth);
+    gb_tls_unref(mc_loop->tls);
+    free(mc_loop);
 }
 
 const struct gb_protocol gb_memcache_protocol = {
     .name = "memcache",
     .example = "printf 'set k 0 0 5\\r\\nhello\\r\\nget k\\r\\nquit\\r\\n' | nc HOST PORT",
     .refusal = "ERROR Too many open connections\r\n",
-    .start = start,
+    .start = start_loop,
     .accept = accept_socket,
-    .reload = reload,
-    .stop = stop,
+    .reload = reload_files,
+    .stop = stop_loop,
 };

@@ -26,37 +26,40 @@
 #include "server/loop/protocol.h"
 #include "server/tls/tls.h"
 
-/* Clients read the number for what they may ask. */
+/* Clients parse the version number to decide which commands they may use. */
 #define GB_MC_VERSION_TEXT "1.6.18-goblin-" GOBLIN_VERSION
 
 struct gb_memcache;
 
-/* Which protocol a connection may speak (memcached -B). */
+/* The protocols that a connection may use (memcached -B). */
 enum gb_memcache_binding {
-    GB_MEMCACHE_AUTO = 0, /* its first byte decides */
+    GB_MEMCACHE_AUTO = 0, /* the connection's first byte selects one */
     GB_MEMCACHE_ASCII,
     GB_MEMCACHE_BINARY,
 };
 
 struct gb_memcache_options {
     uint64_t value_max_bytes;  /* larger values are refused; 0: 1 GiB */
-    const char *auth_file;     /* lines NAME:PASSWORD; NULL: nobody need say who he is */
-    struct gb_tls_options tls; /* of listeners that have it */
-    bool no_flush;             /* flush_all is refused (memcached -F) */
-    bool no_dump;              /* metadump and cachedump are (memcached -X) */
-    bool no_watch;             /* watch is (memcached -W) */
-    bool shutdown;             /* shutdown is obeyed (memcached -A) */
+    const char *auth_file;     /* a file of NAME:PASSWORD lines; NULL: no login */
+    struct gb_tls_options tls; /* for the listeners that use TLS */
+    bool no_flush;             /* refuse flush_all (memcached -F) */
+    bool no_dump;              /* refuse metadump, mgdump and cachedump (memcached -X) */
+    bool no_watch;             /* refuse watch (memcached -W) */
+    bool shutdown;             /* allow the shutdown command (memcached -A) */
     enum gb_memcache_binding binding;
-    bool sasl; /* memcached -S: binary only, whatever `binding` says; needs auth_file */
-    /* As in memcached, value_max_bytes limits the item: key, value and memcached's header. */
+    bool sasl; /* memcached -S: binary only, regardless of `binding`; needs auth_file */
+    /* Apply value_max_bytes to the whole item, as memcached does: key, value and item header. */
     bool limits_item;
-    /* The test's clock: milliseconds that `debugtime N` adds to. NULL: there is no such command. */
+    /* For tests: the clock's offset, to which `debugtime N` adds. NULL disables that command. */
     _Atomic int64_t *clock_offset_ms;
 };
 
-/* What gb_server_listen.options of this protocol points to. Destroy it after the server.
- * Owns:   options are copied, texts and certificates' names borrowed until then.
- * Errors: those of the authentication file and of the certificates, explained; -ENOMEM. */
+/* Creates the object to pass as gb_server_listen.options for this protocol. Destroy it after the
+ * server.
+ * Owns: copies `options`, but borrows their strings and certificate names until
+ * gb_memcache_destroy.
+ * Errors: those of loading the authentication file and the certificates, explained in `error`;
+ * -ENOMEM. */
 int gb_memcache_create(struct gb_memcache **out, const struct gb_memcache_options *options,
                        struct goblin_error *error);
 void gb_memcache_destroy(struct gb_memcache *memcache);
