@@ -134,8 +134,8 @@ static int put_key(struct goblin_client_lock *lock)
     return rc;
 }
 
-/* Reads the key to find out who holds the lock. Returns GOBLIN_OK, and updates `version`, if the
- * key has this lock's value; GOBLIN_MISS if it is absent or has another value; or an error. */
+/* Reads the key to identify the lock's holder. Returns GOBLIN_OK, and updates `version`, if the key
+ * has this lock's value; GOBLIN_MISS if it is absent or has another value; or an error. */
 static int check_owner(struct goblin_client_lock *lock)
 {
     void *value = NULL;
@@ -368,7 +368,7 @@ int goblin_client_lock(struct goblin_client_lock **out, struct goblin_client *cl
     if (lock == NULL) {
         return gb_client_fail(client, -ENOMEM);
     }
-    /* The lock gets a client of its own, because its thread cannot share the caller's. */
+    /* The lock gets a client of its own, because a client cannot be shared between threads. */
     struct goblin_client_options options = client->options;
     options.no_retry_identity = false;
     lock->ttl_s = ttl_s == 0 ? 20 : ttl_s;
