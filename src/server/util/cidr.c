@@ -1,8 +1,9 @@
-/* Ranges of addresses: see cidr.h. */
+/* Parses and matches IP address ranges: see cidr.h. */
 #include "server/util/cidr.h"
 
 #include <arpa/inet.h>
 
+/* Length of the prefix ::ffff:0:0/96 of IPv4-mapped IPv6 addresses. */
 #define MAPPED_BITS 96u
 
 bool gb_cidr_parse(struct gb_cidr *out, struct gb_http_text text)
@@ -19,12 +20,12 @@ bool gb_cidr_parse(struct gb_cidr *out, struct gb_http_text text)
     }
     memcpy(address, text.at, len);
     out->family = strchr(address, ':') != NULL ? AF_INET6 : AF_INET;
-    const uint64_t most = out->family == AF_INET6 ? 128 : 32;
-    uint64_t bits = most;
+    const uint64_t max_bits = out->family == AF_INET6 ? 128 : 32;
+    uint64_t bits = max_bits;
     if (inet_pton(out->family, address, out->address) != 1 ||
         (slash != NULL &&
          gb_http_text_number((struct gb_http_text){slash + 1, text.len - len - 1}, &bits) != 0) ||
-        bits > most) {
+        bits > max_bits) {
         return false;
     }
     out->prefix_bits = (unsigned)bits;
@@ -39,9 +40,10 @@ bool gb_cidr_parse(struct gb_cidr *out, struct gb_http_text text)
 
 bool gb_cidr_contains(const struct gb_cidr *range, const struct gb_cidr *address)
 {
-    const unsigned whole = range->prefix_bits / 8;
-    const unsigned rest = range->prefix_bits % 8;
+    const unsigned whole_bytes = range->prefix_bits / 8;
+    const unsigned rest_bits = range->prefix_bits % 8;
     return range->family == address->family &&
-           memcmp(range->address, address->address, whole) == 0 &&
-           (rest == 0 || (range->address[whole] ^ address->address[whole]) >> (8 - rest) == 0);
+           memcmp(range->address, address->address, whole_bytes) == 0 &&
+           (rest_bits == 0 ||
+            (range->address[whole_bytes] ^ address->address[whole_bytes]) >> (8 - rest_bits) == 0);
 }

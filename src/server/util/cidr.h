@@ -1,4 +1,4 @@
-/* Ranges of addresses, as in "10.0.0.0/8" or "fd00::/8". Threads: any. */
+/* IP address ranges in CIDR notation, such as "10.0.0.0/8" or "fd00::/8". Threads: any. */
 #ifndef GB_SERVER_CIDR_H
 #define GB_SERVER_CIDR_H
 
@@ -10,10 +10,11 @@ struct gb_cidr {
     unsigned char address[16];
 };
 
-/* Takes ADDRESS/BITS, a single address, or "unix" for all peers on unix sockets. An IPv4 address
- * that is mapped to IPv6 counts as IPv4. False: the text is none of these. */
+/* Parses ADDRESS/BITS, a single address, or "unix" for all peers on unix sockets. An IPv4-mapped
+ * IPv6 address counts as IPv4. Returns false if the text is none of these. */
 bool gb_cidr_parse(struct gb_cidr *out, struct gb_http_text text);
 
+/* Returns whether `address` is in `range`. The prefix length of `address` is ignored. */
 bool gb_cidr_contains(const struct gb_cidr *range, const struct gb_cidr *address);
 
 #endif

@@ -12,7 +12,7 @@
 
 #include "base/bits.h"
 
-#define CPU_SETS 8u /* of 1,024 CPUs each; the kernel refuses a mask smaller than its own */
+#define CPU_SETS 8u /* Sets of 1,024 CPUs each. The kernel refuses a mask smaller than its own. */
 
 /* A mounted cgroup hierarchy. The strings point into a line of mountinfo. */
 struct mount {
@@ -24,7 +24,8 @@ struct mount {
 
 /* ---- one group ----------------------------------------------------------------------------- */
 
-/* Number `index` of a file's first line, or 0 if it is missing, "max" or negative. */
+/* Returns word number `index` (from 0) of the first line of the file `dir`/`name`, as a number.
+ * Returns 0 if the word is missing, "max" or negative. */
 static uint64_t read_number(const char *dir, const char *name, unsigned index)
 {
     char path[PATH_MAX];
@@ -59,6 +60,7 @@ static void lower_memory(struct gb_host *host, uint64_t limit_bytes)
     }
 }
 
+/* Lowers `host` to the limits of the cgroup whose directory is `dir`. */
 static void apply_group(struct gb_host *host, const char *dir, bool is_v2)
 {
     if (is_v2) {
@@ -74,7 +76,7 @@ static void apply_group(struct gb_host *host, const char *dir, bool is_v2)
 
 /* ---- hierarchies --------------------------------------------------------------------------- */
 
-/* Whether a comma-separated list contains `item`. */
+/* Returns whether a comma-separated list contains `item`. */
 static bool list_has(const char *list, const char *item)
 {
     size_t len = strlen(item);
@@ -86,7 +88,9 @@ static bool list_has(const char *list, const char *item)
     return false;
 }
 
-static bool mount_serves(const struct mount *mount, const char *controllers)
+/* Returns whether a line of /proc/self/cgroup with these controllers belongs to `mount` and can
+ * limit CPU or memory. The line for version 2 lists no controllers. */
+static bool mount_matches(const struct mount *mount, const char *controllers)
 {
     if (mount->is_v2) {
         return controllers[0] == '\0';
@@ -95,8 +99,9 @@ static bool mount_serves(const struct mount *mount, const char *controllers)
            (list_has(controllers, "memory") && list_has(mount->options, "memory"));
 }
 
-/* Applies `group` and its ancestors as far as the mount shows them. A container may mount only a
- * subtree; a group outside of that subtree gets the limits of the mount point. */
+/* Applies the limits of `group` and of its ancestors, as far as they are visible in the mount. A
+ * container may mount only a subtree; a group outside of that subtree gets the limits of the mount
+ * point. */
 static void apply_ancestors(struct gb_host *host, const char *root, const struct mount *mount,
                             const char *group)
 {
@@ -108,10 +113,11 @@ static void apply_ancestors(struct gb_host *host, const char *root, const struct
                          is_inside ? group + skip : "") >= sizeof(dir)) {
         return;
     }
-    char *below = dir + strlen(root) + strlen(mount->point);
+    /* Walk up to the mount point by cutting off one path component at a time. */
+    char *subpath = dir + strlen(root) + strlen(mount->point);
     for (;;) {
         apply_group(host, dir, mount->is_v2);
-        char *slash = strrchr(below, '/');
+        char *slash = strrchr(subpath, '/');
         if (slash == NULL) {
             return;
         }
@@ -126,7 +132,8 @@ static FILE *open_proc(const char *root, const char *name)
     return fopen(path, "re");
 }
 
-/* The lines of /proc/self/cgroup are ID:CONTROLLERS:GROUP. */
+/* Applies the limits of the process's group in one mounted hierarchy. The lines of
+ * /proc/self/cgroup are ID:CONTROLLERS:GROUP. */
 static void apply_mount(struct gb_host *host, const char *root, const struct mount *mount)
 {
     FILE *file = open_proc(root, "cgroup");
@@ -139,14 +146,14 @@ static void apply_mount(struct gb_host *host, const char *root, const struct mou
         (void)strsep(&rest, ":");
         const char *controllers = strsep(&rest, ":");
         const char *group = strsep(&rest, "\n");
-        if (group != NULL && mount_serves(mount, controllers)) {
+        if (group != NULL && mount_matches(mount, controllers)) {
             apply_ancestors(host, root, mount, group);
         }
     }
     (void)fclose(file);
 }
 
-/* mountinfo writes spaces and backslashes as \ooo. */
+/* Decodes a path in place: mountinfo writes spaces and backslashes as octal escapes, \ooo. */
 static void unescape(char *path)
 {
     char *out = path;
@@ -161,7 +168,8 @@ static void unescape(char *path)
     *out = '\0';
 }
 
-/* A line is ID PARENT DEVICE GROUP POINT FLAGS... - TYPE SOURCE OPTIONS. False: not a cgroup. */
+/* Parses a line of mountinfo in place: ID PARENT DEVICE GROUP POINT FLAGS... - TYPE SOURCE OPTIONS.
+ * Returns false if it is not a cgroup mount. */
 static bool parse_mount(struct mount *mount, char *line)
 {
     char *tail = strstr(line, " - ");

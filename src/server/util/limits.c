@@ -1,29 +1,47 @@
-/* The network budget, and the defaults of all limits. */
+/*
+ * The network memory budget, the connection slots, and the defaults of all limits.
+ *
+ * Problem: Thousands of idle or slow clients must not use up the memory or the connection slots
+ * that new requests need.
+ *
+ * Method: Each use may raise used_bytes only to a threshold of its own, so the less important uses
+ * fail first. *Fixed* bytes are the cost of the connections themselves and of their minimum buffers
+ * (GB_LIMITS_BUFFER_MIN_BYTES), which are all that a transfer needs. No connection is admitted once
+ * they fill five eighths of the budget. The *headroom* is the space between the fixed bytes and
+ * seven eighths of the budget; larger buffers may use one, two or three thirds of it (enum
+ * gb_limits_need). The last eighth is kept for short requests and for the listeners' *reserves*: a
+ * few connections for each listener that other listeners cannot take.
+ *
+ * Invariants: used_bytes includes fixed_bytes. A minimum buffer is never refused, so a transfer can
+ * always proceed. Only the unconditional functions can take bytes beyond the budget.
+ */
 #include "server/util/limits.h"
 
 #include "base/assert.h"
 #include "base/bits.h"
 
-#define SHARE_LEAST (64 * GB_KIB) /* of the budget, for one value on its way */
-#define CROWD_LEAST 1024u
-#define QUIET_MS    10000
+#define SHARE_MIN_BYTES    (64 * GB_KIB) /* lower bound of the default sizes for one transfer */
+/* The smallest peak of connections after which memory is returned to the system. */
+#define TRIM_PEAK_MIN      1024u
+#define REPORT_INTERVAL_MS 10000
 
-#define RESERVE_MOST  32u
-#define RESERVE_BYTES (80 * GB_KIB) /* what the dearest connection costs */
+/* The maximum reserve of a listener, in connections. */
+#define RESERVE_MAX   32u
+#define RESERVE_BYTES (80 * GB_KIB) /* cost of the most expensive connection */
 
-static void default_bytes(uint64_t *value, uint64_t otherwise)
+static void default_bytes(uint64_t *value, uint64_t fallback)
 {
-    *value = *value == 0 ? otherwise : *value;
+    *value = *value == 0 ? fallback : *value;
 }
 
-static void default_count(unsigned *value, unsigned otherwise)
+static void default_count(unsigned *value, unsigned fallback)
 {
-    *value = *value == 0 ? otherwise : *value;
+    *value = *value == 0 ? fallback : *value;
 }
 
-static void default_ms(int64_t *value, int64_t otherwise)
+static void default_ms(int64_t *value, int64_t fallback)
 {
-    *value = *value == 0 ? otherwise : *value;
+    *value = *value == 0 ? fallback : *value;
 }
 
 void gb_limits_init(struct gb_limits *limits, const struct gb_limits_options *options,
@@ -35,8 +53,8 @@ void gb_limits_init(struct gb_limits *limits, const struct gb_limits_options *op
         default_bytes(&set->loan_bytes, memory_bytes / 8 * 3);
     }
     default_bytes(&set->network_bytes, gb_max(memory_bytes / 8, GB_MIB));
-    /* So that a few who gather or upload leave something to the others. */
-    uint64_t share = gb_max(set->network_bytes / 16, SHARE_LEAST);
+    /* Limit one transfer's share, so that a few uploads leave memory for other clients. */
+    uint64_t share = gb_max(set->network_bytes / 16, SHARE_MIN_BYTES);
     default_bytes(&set->whole_bytes, gb_min(256 * GB_KIB, share));
     default_bytes(&set->upload_bytes, gb_min(512 * GB_KIB, share));
     default_bytes(&set->output_bytes, gb_min(256 * GB_KIB, share));
@@ -52,7 +70,8 @@ void gb_limits_init(struct gb_limits *limits, const struct gb_limits_options *op
     atomic_init(&limits->budget_bytes, set->network_bytes);
 }
 
-/* The reserves together are at most a quarter of the places and an eighth of the bytes. */
+/* All reserves together are at most a quarter of the connection slots and an eighth of the
+ * bytes. */
 void gb_limits_add_listener(struct gb_limits *limits, unsigned listener)
 {
     const struct gb_limits_options *set = &limits->set;
@@ -60,8 +79,8 @@ void gb_limits_add_listener(struct gb_limits *limits, unsigned listener)
     limits->listeners = (unsigned)gb_max(limits->listeners, listener + 1);
     if (limits->listeners > 1 && !set->connections_uncharged) {
         uint64_t affordable = gb_max(set->network_bytes / 8 / RESERVE_BYTES / limits->listeners, 1);
-        uint64_t places = set->connections / 4 / limits->listeners;
-        limits->reserve = (unsigned)gb_min(gb_min(affordable, places), RESERVE_MOST);
+        uint64_t slots = set->connections / 4 / limits->listeners;
+        limits->reserve = (unsigned)gb_min(gb_min(affordable, slots), RESERVE_MAX);
     }
 }
 
@@ -77,25 +96,26 @@ static uint64_t used_bytes(const struct gb_limits *limits)
     return atomic_load_explicit(&limits->used_bytes, memory_order_relaxed);
 }
 
-/* Up to where new requests are read in bulk. */
-static uint64_t open_bytes(const struct gb_limits *limits)
+/* Returns the usage up to which new requests are read in bulk: the upper end of the headroom. */
+static uint64_t bulk_limit(const struct gb_limits *limits)
 {
     return gb_limits_budget(limits) / 8 * 7;
 }
 
-/* Up to where bytes are given for a need. */
+/* Returns the usage up to which bytes are granted for `need`. */
 static uint64_t spare_limit(const struct gb_limits *limits, enum gb_limits_need need)
 {
     uint64_t fixed = atomic_load_explicit(&limits->fixed_bytes, memory_order_relaxed);
-    uint64_t open = open_bytes(limits);
-    return fixed + (open - gb_min(fixed, open)) / 3 * need;
+    uint64_t bulk = bulk_limit(limits);
+    return fixed + (bulk - gb_min(fixed, bulk)) / 3 * need;
 }
 
-static bool take_up_to(struct gb_limits *limits, uint64_t bytes, uint64_t most)
+/* Atomically adds `bytes` to the usage, unless that would exceed `limit`. */
+static bool take_up_to(struct gb_limits *limits, uint64_t bytes, uint64_t limit)
 {
     uint64_t used = atomic_load_explicit(&limits->used_bytes, memory_order_relaxed);
     do {
-        if (used > most || most - used < bytes) {
+        if (used > limit || limit - used < bytes) {
             return false;
         }
     } while (!atomic_compare_exchange_weak_explicit(&limits->used_bytes, &used, used + bytes,
@@ -115,8 +135,8 @@ bool gb_limits_take_spare(struct gb_limits *limits, uint64_t bytes, enum gb_limi
 
 uint64_t gb_limits_spare(const struct gb_limits *limits, enum gb_limits_need need)
 {
-    uint64_t most = spare_limit(limits, need);
-    return most - gb_min(most, used_bytes(limits));
+    uint64_t limit = spare_limit(limits, need);
+    return limit - gb_min(limit, used_bytes(limits));
 }
 
 size_t gb_limits_take_buffer(struct gb_limits *limits, size_t wanted, enum gb_limits_need need)
@@ -126,9 +146,9 @@ size_t gb_limits_take_buffer(struct gb_limits *limits, size_t wanted, enum gb_li
             return bytes;
         }
     }
-    size_t least = (size_t)gb_min(wanted, GB_LIMITS_LEAST_BYTES);
-    gb_limits_take_fixed(limits, least);
-    return least;
+    size_t min_bytes = (size_t)gb_min(wanted, GB_LIMITS_LEAST_BYTES);
+    gb_limits_take_fixed(limits, min_bytes);
+    return min_bytes;
 }
 
 void gb_limits_take_anyway(struct gb_limits *limits, uint64_t bytes)
@@ -156,7 +176,7 @@ void gb_limits_unfix(struct gb_limits *limits, uint64_t bytes)
 
 bool gb_limits_may_read(const struct gb_limits *limits, uint64_t bytes)
 {
-    return used_bytes(limits) + bytes <= open_bytes(limits);
+    return used_bytes(limits) + bytes <= bulk_limit(limits);
 }
 
 /* ---- connections --------------------------------------------------------------------------- */
@@ -171,8 +191,9 @@ bool gb_limits_overrun(const struct gb_limits *limits, unsigned listener)
 {
     uint64_t budget = gb_limits_budget(limits);
     unsigned count = atomic_load_explicit(&limits->of_listener[listener], memory_order_relaxed);
-    bool leaves_reserves = limits->reserve > 0 && count > limits->reserve;
-    return used_bytes(limits) > (leaves_reserves ? budget / 16 * 15 : budget);
+    /* A listener beyond its own reserve must leave the last sixteenth to the other listeners. */
+    bool beyond_reserve = limits->reserve > 0 && count > limits->reserve;
+    return used_bytes(limits) > (beyond_reserve ? budget / 16 * 15 : budget);
 }
 
 bool gb_limits_fits(const struct gb_limits *limits, uint64_t bytes, uint64_t budget_bytes)
@@ -182,17 +203,18 @@ bool gb_limits_fits(const struct gb_limits *limits, uint64_t bytes, uint64_t bud
            used_bytes(limits) + bytes <= budget_bytes / 8 * 7;
 }
 
-/* How many connections there may be in all when this listener adds one. */
-static unsigned places_for(const struct gb_limits *limits, unsigned listener)
+/* Returns the limit on the total number of connections that applies when this listener adds one. A
+ * listener that has used up its reserve cannot take the unused reserves of the others. */
+static unsigned connection_limit(const struct gb_limits *limits, unsigned listener)
 {
-    unsigned places =
+    unsigned slots =
         limits->set.connections - atomic_load_explicit(&limits->descriptors, memory_order_relaxed);
     if (unused_reserve(limits, listener) == 0) {
         for (unsigned i = 0; i < limits->listeners; i++) {
-            places -= unused_reserve(limits, i);
+            slots -= unused_reserve(limits, i);
         }
     }
-    return places;
+    return slots;
 }
 
 enum gb_limits_kind gb_limits_lack(const struct gb_limits *limits, unsigned listener,
@@ -200,9 +222,10 @@ enum gb_limits_kind gb_limits_lack(const struct gb_limits *limits, unsigned list
 {
     uint64_t budget = gb_limits_budget(limits);
     if (atomic_load_explicit(&limits->connections, memory_order_relaxed) >=
-        places_for(limits, listener)) {
+        connection_limit(limits, listener)) {
         return GB_LIMITS_CONNECTIONS;
     }
+    /* A connection within its listener's reserve may use the whole budget. */
     bool fits = unused_reserve(limits, listener) > 0 ? used_bytes(limits) + bytes <= budget
                                                      : gb_limits_fits(limits, bytes, budget);
     return fits ? GB_LIMITS_KINDS : GB_LIMITS_MEMORY;
@@ -220,15 +243,16 @@ bool gb_limits_report_due(struct gb_limits *limits, enum gb_limits_kind kind, in
     _Atomic int64_t *quiet = &limits->quiet_until_ms[kind];
     int64_t until_ms = atomic_load_explicit(quiet, memory_order_relaxed);
     return now_ms >= until_ms &&
-           atomic_compare_exchange_strong_explicit(quiet, &until_ms, now_ms + QUIET_MS,
+           atomic_compare_exchange_strong_explicit(quiet, &until_ms, now_ms + REPORT_INTERVAL_MS,
                                                    memory_order_relaxed, memory_order_relaxed);
 }
 
-static bool count_up_to(_Atomic unsigned *counter, unsigned most)
+/* Atomically increments a counter. Returns false instead if it has reached `limit`. */
+static bool count_up_to(_Atomic unsigned *counter, unsigned limit)
 {
     unsigned count = atomic_load_explicit(counter, memory_order_relaxed);
     do {
-        if (count >= most) {
+        if (count >= limit) {
             return false;
         }
     } while (!atomic_compare_exchange_weak_explicit(counter, &count, count + 1,
@@ -244,7 +268,7 @@ static void count_down(_Atomic unsigned *counter)
 
 bool gb_limits_begin(struct gb_limits *limits, unsigned listener)
 {
-    if (!count_up_to(&limits->connections, places_for(limits, listener))) {
+    if (!count_up_to(&limits->connections, connection_limit(limits, listener))) {
         return false;
     }
     atomic_fetch_add_explicit(&limits->of_listener[listener], 1, memory_order_relaxed);
@@ -259,9 +283,9 @@ void gb_limits_end(struct gb_limits *limits, unsigned listener)
 
 bool gb_limits_take_descriptor(struct gb_limits *limits)
 {
-    unsigned places = limits->set.connections;
-    return atomic_load_explicit(&limits->connections, memory_order_relaxed) < places / 2 &&
-           count_up_to(&limits->descriptors, places / 8);
+    unsigned slots = limits->set.connections;
+    return atomic_load_explicit(&limits->connections, memory_order_relaxed) < slots / 2 &&
+           count_up_to(&limits->descriptors, slots / 8);
 }
 
 void gb_limits_give_descriptor(struct gb_limits *limits)
@@ -289,7 +313,7 @@ bool gb_limits_begin_refusal(struct gb_limits *limits, uint64_t bytes)
     if (!count_up_to(&limits->refusals, GB_LIMITS_REFUSALS_MAX)) {
         return false;
     }
-    if (!take_up_to(limits, bytes, open_bytes(limits))) {
+    if (!take_up_to(limits, bytes, bulk_limit(limits))) {
         count_down(&limits->refusals);
         return false;
     }
@@ -305,12 +329,14 @@ void gb_limits_end_refusal(struct gb_limits *limits)
 bool gb_limits_crowd_left(struct gb_limits *limits)
 {
     unsigned count = atomic_load_explicit(&limits->connections, memory_order_relaxed);
-    unsigned crowd = atomic_load_explicit(&limits->crowd, memory_order_relaxed);
-    if (count > crowd) {
+    unsigned peak = atomic_load_explicit(&limits->crowd, memory_order_relaxed);
+    if (count > peak) {
         atomic_store_explicit(&limits->crowd, count, memory_order_relaxed);
         return false;
     }
-    return crowd >= CROWD_LEAST && count <= crowd / 16 &&
-           atomic_compare_exchange_strong_explicit(&limits->crowd, &crowd, count,
+    /* The peak has passed when a sixteenth of its connections remain. Only one thread wins the
+     * exchange. */
+    return peak >= TRIM_PEAK_MIN && count <= peak / 16 &&
+           atomic_compare_exchange_strong_explicit(&limits->crowd, &peak, count,
                                                    memory_order_relaxed, memory_order_relaxed);
 }

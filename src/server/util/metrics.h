@@ -1,12 +1,13 @@
 /*
- * What the server counts: per loop, without locks, summed when somebody asks.
+ * The server's counters and latency histograms. Each loop has its own set, which it updates without
+ * locks; a report adds up the sets of all loops.
  *
- * Every number has one writer, its loop's thread, which adds with a relaxed load and store; readers
- * load relaxed. Each number is exact by itself; a snapshot of several is not one moment. Lists are
- * X-macros, so that whoever prints them need not know them.
+ * Each number has one writer, its loop's thread, which updates it with a relaxed load and store.
+ * Readers use relaxed loads. Each number is exact, but a snapshot of several is not atomic. The
+ * lists are X-macros, so that the code that prints them need not know their members.
  *
- * Latencies go into histograms of log-scaled buckets: eight per factor of two from 1 µs to 69 s, so
- * a bucket's bounds are less than 13 % apart.
+ * Latency buckets are log-scaled: eight per factor of two, from 1 µs to 69 s, so a bucket's bounds
+ * are less than 13 % apart.
  */
 #ifndef GB_SERVER_METRICS_H
 #define GB_SERVER_METRICS_H
@@ -15,7 +16,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* X(name, help): what is timed. Protocols fold their commands into these. */
+/* X(name, help): the operations that are timed. Each protocol maps its commands to these. */
 #define GB_METRICS_OPS(X)                                                                          \
     X(get, "an object read")                                                                       \
     X(put, "a value stored, conditions and appends among them")                                    \
@@ -25,14 +26,14 @@
     X(edit, "a value incremented, decremented, appended or prepended")                             \
     X(other, "everything else")
 
-/* X(name, help): where the answer came from. Changes are all `none`. */
+/* X(name, help): where the response's data came from. All writes count as `none`. */
 #define GB_METRICS_TIERS(X)                                                                        \
     X(ram, "all bytes were in RAM")                                                                \
     X(disk, "some bytes came from the device")                                                     \
     X(miss, "there was no such object")                                                            \
     X(none, "not a read")
 
-/* X(name, help): only grow. */
+/* X(name, help): counters, which only increase. */
 #define GB_METRICS_COUNTERS(X)                                                                     \
     X(accepted, "connections accepted")                                                            \
     X(accept_stops, "times accepting paused for lack of connection slots, memory or descriptors")  \
@@ -86,8 +87,9 @@ enum gb_metrics_counter {
 
 #define GB_METRICS_STEPS   8u  /* buckets per factor of two */
 #define GB_METRICS_OCTAVES 26u /* 2^10 to 2^36 ns: about 1 µs to 69 s */
-#define GB_METRICS_BUCKETS (GB_METRICS_STEPS * GB_METRICS_OCTAVES + 2u) /* below, above */
-#define GB_METRICS_ENDS    16u                                          /* enum gb_conn_end fits */
+/* Includes one bucket for shorter and one for longer durations. */
+#define GB_METRICS_BUCKETS (GB_METRICS_STEPS * GB_METRICS_OCTAVES + 2u)
+#define GB_METRICS_ENDS    16u /* enough for all values of enum gb_conn_end */
 
 struct gb_metrics_histogram {
     _Atomic uint64_t buckets[GB_METRICS_BUCKETS];
@@ -100,7 +102,7 @@ struct gb_metrics {
     struct gb_metrics_histogram latency[GB_METRICS_OP_COUNT][GB_METRICS_TIER_COUNT];
 };
 
-/* Threads: the owner's. */
+/* Adds `n` to a counter. Threads: the loop that owns `metrics`. */
 static inline void gb_metrics_add(struct gb_metrics *metrics, enum gb_metrics_counter counter,
                                   uint64_t n)
 {
@@ -109,15 +111,17 @@ static inline void gb_metrics_add(struct gb_metrics *metrics, enum gb_metrics_co
                           memory_order_relaxed);
 }
 
-/* One operation took so long. Threads: the owner's. */
+/* Records the duration of one operation. Threads: the loop that owns `metrics`. */
 void gb_metrics_time(struct gb_metrics *metrics, enum gb_metrics_op op, enum gb_metrics_tier tier,
                      uint64_t duration_ns);
 
-/* A connection was closed. Threads: the owner's. */
+/* Counts a closed connection; `why` is an enum gb_conn_end. Threads: the loop that owns
+ * `metrics`. */
 void gb_metrics_end(struct gb_metrics *metrics, unsigned why);
 
-/* ---- for whoever prints -------------------------------------------------------------------- */
+/* ---- reporting ------------------------------------------------------------------------------ */
 
+/* A histogram in a snapshot. */
 struct gb_metrics_times {
     uint64_t count;
     uint64_t sum_ns;
@@ -130,13 +134,14 @@ struct gb_metrics_snapshot {
     struct gb_metrics_times latency[GB_METRICS_OP_COUNT][GB_METRICS_TIER_COUNT];
 };
 
-/* Adds what one loop counted; zero the snapshot first. Threads: any. */
+/* Adds one loop's numbers to `snapshot`, which must be zeroed before the first loop. Threads:
+ * any. */
 void gb_metrics_sum(struct gb_metrics_snapshot *snapshot, const struct gb_metrics *metrics);
 
-/* The upper bound of a bucket in nanoseconds; UINT64_MAX for the last. */
+/* Returns the upper bound of a bucket in nanoseconds; UINT64_MAX for the last bucket. */
 uint64_t gb_metrics_bound_ns(unsigned bucket);
 
-/* Static tables: names and helps in order. */
+/* The name and help text of a metric. The tables below are indexed by the enums above. */
 struct gb_metrics_name {
     const char *name;
     const char *help;

@@ -1,4 +1,7 @@
-/* Asks systemd for more time while a large store opens or closes. Does nothing without systemd. */
+/*
+ * Extends systemd's start or stop timeout while a large store opens or closes. Does nothing without
+ * systemd.
+ */
 #ifndef GB_SERVER_PATIENCE_H
 #define GB_SERVER_PATIENCE_H
 
@@ -8,11 +11,16 @@
 
 struct gb_patience {
     pthread_t thread;
+    /* Posted to stop the thread. */
     sem_t ended;
+    /* The thread was started. */
     bool running;
 };
 
-void gb_patience_begin(struct gb_patience *patience);
-void gb_patience_end(struct gb_patience *patience);
+/* Starts a thread that extends the timeout every second. If that fails, the timeout is not
+ * extended. */
+void gb_patience_begin(struct gb_patience *extension);
+/* Stops the thread and waits for it. */
+void gb_patience_end(struct gb_patience *extension);
 
 #endif

@@ -1,7 +1,10 @@
-/* The table of suspect keys: one slot for each hash, and the newest entry wins. */
+/*
+ * The table of suspect keys. It is direct-mapped: a key's hash selects one slot, and a new entry
+ * replaces the old one. See suspects.h.
+ */
 #include "server/util/suspects.h"
 
-/* FNV-1a; never 0. */
+/* Returns the FNV-1a hash of the key, with the top bit set so that it is never 0. */
 static uint64_t hash_of(struct goblin_slice key)
 {
     const unsigned char *bytes = key.data;

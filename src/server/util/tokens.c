@@ -1,4 +1,4 @@
-/* Bearer tokens: see tokens.h. */
+/* Loads and checks bearer tokens: see tokens.h. */
 #include "server/util/tokens.h"
 
 #include <errno.h>
@@ -11,11 +11,11 @@
 #include "base/words.h"
 #include "proto/http/http_auth.h"
 
-#define TOKEN_LEAST 16u
-#define TOKEN_MOST  256u
+#define TOKEN_MIN 16u
+#define TOKEN_MAX 256u
 
 struct token {
-    unsigned char bytes[TOKEN_MOST]; /* zeros behind the token */
+    unsigned char bytes[TOKEN_MAX]; /* padded with zeros */
     size_t len;
     enum gb_role role;
 };
@@ -38,7 +38,8 @@ void gb_tokens_free(struct gb_tokens *tokens)
     free(tokens);
 }
 
-/* Messages never quote the line: any word of it may be a secret. */
+/* Adds a token, or sets the role of "anonymous". Error messages never quote the line, because any
+ * word of it may be a secret. */
 static int add_token(struct gb_tokens *tokens, const char *text, enum gb_role role,
                      struct goblin_error *error)
 {
@@ -47,11 +48,12 @@ static int add_token(struct gb_tokens *tokens, const char *text, enum gb_role ro
         tokens->anonymous = role > tokens->anonymous ? role : tokens->anonymous;
         return 0;
     }
-    if (len < TOKEN_LEAST || len > TOKEN_MOST) {
+    if (len < TOKEN_MIN || len > TOKEN_MAX) {
         return gb_explain_fail(error, -EINVAL,
                                "expected 'anonymous' or a token of %u to %u characters, not %zu",
-                               TOKEN_LEAST, TOKEN_MOST, len);
+                               TOKEN_MIN, TOKEN_MAX, len);
     }
+    /* Grow the list without realloc, so that the old copy of the secrets can be wiped. */
     struct token *list = calloc(tokens->count + 1, sizeof(*list));
     if (list == NULL) {
         return gb_explain_fail(error, -ENOMEM, "%s", goblin_strerror(-ENOMEM));
@@ -80,7 +82,7 @@ static enum gb_role parse_role(const char *name)
     return GB_ROLE_NONE;
 }
 
-static int read_line(struct gb_tokens *tokens, char *line, struct goblin_error *error)
+static int parse_line(struct gb_tokens *tokens, char *line, struct goblin_error *error)
 {
     if (gb_words_at_end(line)) {
         return 0;
@@ -108,7 +110,7 @@ int gb_tokens_load(struct gb_tokens **out, const char *path, struct goblin_error
     int rc = gb_textfile_open(&file, path, error);
     if (rc == 0) {
         for (char *line = NULL; rc == 0 && (line = gb_textfile_next(&file)) != NULL;) {
-            rc = read_line(tokens, line, error);
+            rc = parse_line(tokens, line, error);
         }
         rc = rc < 0 ? gb_textfile_blame(&file, rc, error) : rc;
         gb_textfile_close(&file);
@@ -121,21 +123,23 @@ int gb_tokens_load(struct gb_tokens **out, const char *path, struct goblin_error
     return GOBLIN_OK;
 }
 
-/* Looks at every byte of both, whatever it finds. */
-static bool is_token(const struct token *token, const unsigned char *bytes, size_t len)
+/* Compares a token in constant time: every byte is examined, even after a difference. `bytes` must
+ * be padded with zeros to TOKEN_MAX. */
+static bool token_equals(const struct token *token, const unsigned char *bytes, size_t len)
 {
     size_t differences = token->len ^ len;
-    for (size_t i = 0; i < TOKEN_MOST; i++) {
+    for (size_t i = 0; i < TOKEN_MAX; i++) {
         differences |= (size_t)(token->bytes[i] ^ bytes[i]);
     }
     return differences == 0;
 }
 
+/* Returns the highest role of a token, or GB_ROLE_NONE. Always compares all tokens. */
 static enum gb_role role_of(const struct gb_tokens *tokens, const unsigned char *bytes, size_t len)
 {
     enum gb_role role = GB_ROLE_NONE;
     for (size_t i = 0; i < tokens->count; i++) {
-        bool same = is_token(&tokens->list[i], bytes, len);
+        bool same = token_equals(&tokens->list[i], bytes, len);
         role = same && tokens->list[i].role > role ? tokens->list[i].role : role;
     }
     return role;
@@ -156,12 +160,12 @@ enum gb_tokens_verdict gb_tokens_judge(const struct gb_tokens *tokens,
                                        struct gb_http_text authorization, enum gb_role needed)
 {
     char scratch[GB_HTTP_AUTH_BYTES];
-    unsigned char bytes[TOKEN_MOST] = {0};
+    unsigned char bytes[TOKEN_MAX] = {0};
     if (authorization.at == NULL) {
         return tokens->anonymous >= needed ? GB_TOKENS_ALLOWED : GB_TOKENS_UNKNOWN;
     }
     const struct gb_http_text given = gb_http_auth_secret(authorization, scratch);
-    if (given.at == NULL || given.len > TOKEN_MOST) {
+    if (given.at == NULL || given.len > TOKEN_MAX) {
         return GB_TOKENS_UNKNOWN;
     }
     memcpy(bytes, given.at, given.len);

@@ -1,6 +1,6 @@
 /*
- * Bearer tokens (RFC 6750) from a file, for HTTP and gRPC. A token also counts as the password of
- * Basic authentication, with any user name.
+ * Bearer tokens (RFC 6750) from a file, for HTTP and gRPC. A token is also accepted as the password
+ * of Basic authentication, with any user name. The file looks like this:
  *
  *     # a comment
  *     read   n0b0dy-kn0ws-this
@@ -8,11 +8,11 @@
  *     admin  and-least-0f-all-this
  *     read   anonymous
  *
- * Each role includes those before it. `anonymous` stands for a request without a token. Tokens are
- * 16 to 256 characters without blanks, and may be in quotes. A comment may follow. A token that is
- * listed twice has the higher role.
+ * Each role includes the lower ones. `anonymous` gives a role to requests without a token. Tokens
+ * are 16 to 256 characters without spaces, may be quoted, and may be followed by a comment. A token
+ * that is listed twice has the higher role.
  *
- * Threads: a set of tokens is constant once loaded.
+ * Threads: any; a set of tokens is constant once loaded.
  */
 #ifndef GB_SERVER_TOKENS_H
 #define GB_SERVER_TOKENS_H
@@ -31,16 +31,17 @@ enum gb_tokens_verdict {
 
 struct gb_tokens;
 
-/* *out is NULL if `path` is. Errors: those of the file, explained; -EINVAL; -ENOMEM. */
+/* Loads a token file. If `path` is NULL, succeeds and sets *out to NULL. Errors: the errno of
+ * reading the file, -EINVAL or -ENOMEM, with a message in `error`. */
 int gb_tokens_load(struct gb_tokens **out, const char *path, struct goblin_error *error);
 void gb_tokens_free(struct gb_tokens *tokens); /* accepts NULL */
 
-/* Judges the value of an Authorization field, which may be absent. The time taken does not depend
- * on how much of a token matches. */
+/* Checks whether the value of an Authorization field, which may be absent, grants the role
+ * `needed`. The time taken does not depend on how much of a token matches. */
 enum gb_tokens_verdict gb_tokens_judge(const struct gb_tokens *tokens,
                                        struct gb_http_text authorization, enum gb_role needed);
 
-/* Whether somebody may do less under `after` than under `before`. */
+/* Returns whether any token, or anonymous access, has a lower role in `after` than in `before`. */
 bool gb_tokens_revoke_any(const struct gb_tokens *before, const struct gb_tokens *after);
 
 #endif

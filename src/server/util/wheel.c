@@ -1,4 +1,4 @@
-/* Deadlines in a hashed wheel: see wheel.h. */
+/* A hashed timing wheel: see wheel.h. */
 #include "server/util/wheel.h"
 
 #include "base/assert.h"
@@ -49,7 +49,7 @@ void gb_wheel_arm(struct gb_wheel *wheel, struct gb_deadline *deadline, int64_t 
 {
     GB_ASSERT(deadline->fire != NULL);
     gb_wheel_drop(wheel, deadline);
-    /* Rounded up to a tick, and never into a slot that has had its turn. */
+    /* Round up to a tick, and never use a tick that has already been processed. */
     int64_t tick_ms = at_ms + GB_WHEEL_TICK_MS - 1;
     tick_ms -= tick_ms % GB_WHEEL_TICK_MS;
     if (tick_ms <= wheel->turned_ms) {
@@ -75,8 +75,9 @@ int64_t gb_wheel_soonest_ms(const struct gb_wheel *wheel, int64_t within_ms)
     return at_ms;
 }
 
-/* One slot: what is due is moved to a list of its own first, for the functions change the slot. */
-static size_t turn_slot(struct gb_wheel *wheel, struct gb_deadline *slot, int64_t now_ms)
+/* Fires the due deadlines of one slot and returns their number. They are first moved to a separate
+ * list, because their callbacks may change the slot. */
+static size_t fire_slot(struct gb_wheel *wheel, struct gb_deadline *slot, int64_t now_ms)
 {
     struct gb_deadline due = {.next = &due, .prev = &due};
     struct gb_deadline *next = NULL;
@@ -102,13 +103,13 @@ size_t gb_wheel_turn(struct gb_wheel *wheel, int64_t now_ms)
 {
     size_t fired = 0;
     int64_t until_ms = now_ms - now_ms % GB_WHEEL_TICK_MS;
-    int64_t round_ms = (int64_t)GB_WHEEL_SLOTS * GB_WHEEL_TICK_MS;
-    if (until_ms - wheel->turned_ms > round_ms) {
-        wheel->turned_ms = until_ms - round_ms; /* each slot once is enough */
+    int64_t revolution_ms = (int64_t)GB_WHEEL_SLOTS * GB_WHEEL_TICK_MS;
+    if (until_ms - wheel->turned_ms > revolution_ms) {
+        wheel->turned_ms = until_ms - revolution_ms; /* visiting each slot once is enough */
     }
     while (wheel->turned_ms < until_ms) {
         wheel->turned_ms += GB_WHEEL_TICK_MS;
-        fired += turn_slot(wheel, slot_of(wheel, wheel->turned_ms), until_ms);
+        fired += fire_slot(wheel, slot_of(wheel, wheel->turned_ms), until_ms);
     }
     return fired;
 }
