@@ -1,4 +1,7 @@
-/* What a shared cache may do with a response: see cache_control.h. Sections are RFC 9111's. */
+/*
+ * Parses Cache-Control and applies the caching rules: see cache_control.h. Section numbers refer to
+ * RFC 9111.
+ */
 #include "proto/cache/cache_control.h"
 
 #include <errno.h>
@@ -17,23 +20,24 @@ void gb_cache_control_init(struct gb_cache_control *control)
     };
 }
 
-/* Delta-seconds, in quotes or not (5.2 wants both accepted). What is no number is 0: stale. */
-static int64_t seconds(struct gb_http_text text)
+/* Parses delta-seconds, quoted or not (5.2 asks recipients to accept both). Returns 0, which means
+ * stale, if the text is not a number. */
+static int64_t parse_seconds(struct gb_http_text text)
 {
     text = gb_http_text_trim(text);
     if (text.len >= 2 && text.at[0] == '"' && text.at[text.len - 1] == '"') {
         text = (struct gb_http_text){text.at + 1, text.len - 2};
     }
     uint64_t value = 0;
-    (void)gb_http_text_number(text, &value); /* leaves 0, or saturates */
+    (void)gb_http_text_number(text, &value); /* leaves 0 if invalid; saturates on overflow */
     return (int64_t)gb_min(value, (uint64_t)GB_CACHE_CONTROL_AGE_MAX);
 }
 
-/* The first of several counts (4.2.1). */
+/* Sets a duration unless it is set already: the first occurrence counts (4.2.1). */
 static void set_seconds(int64_t *field, struct gb_http_text value)
 {
     if (*field == GB_CACHE_CONTROL_ABSENT) {
-        *field = seconds(value);
+        *field = parse_seconds(value);
     }
 }
 
@@ -73,13 +77,15 @@ static void add_directive(struct gb_cache_control *control, struct gb_http_text 
     }
     for (size_t i = 0; i < sizeof(ages) / sizeof(ages[0]); i++) {
         if (gb_http_text_same_name(name, ages[i].name)) {
-            bool any = value.at == NULL && ages[i].field == &control->max_stale_s;
-            set_seconds(ages[i].field, any ? GB_HTTP_TEXT("2147483648") : value);
+            /* max-stale without a value accepts any staleness. */
+            bool unlimited = value.at == NULL && ages[i].field == &control->max_stale_s;
+            set_seconds(ages[i].field, unlimited ? GB_HTTP_TEXT("2147483648") : value);
         }
     }
 }
 
-/* Some origins separate directives by semicolons. Only those that restrict storing count then. */
+/* Tolerates origins that separate directives with semicolons. Of such directives, only private,
+ * no-store and no-cache are recognized, which restrict caching. */
 static void add_restrictions(struct gb_cache_control *control, struct gb_http_text element)
 {
     const char *end = element.at + element.len;
@@ -98,12 +104,12 @@ void gb_cache_control_add(struct gb_cache_control *control, struct gb_http_text 
 {
     struct gb_http_text element;
     while (gb_http_text_next(&field, &element)) {
-        const char *sign = memchr(element.at, '=', element.len);
+        const char *equals = memchr(element.at, '=', element.len);
         struct gb_http_text name = element;
         struct gb_http_text value = {NULL, 0};
-        if (sign != NULL) {
-            name.len = (size_t)(sign - element.at);
-            value = (struct gb_http_text){sign + 1, element.len - name.len - 1};
+        if (equals != NULL) {
+            name.len = (size_t)(equals - element.at);
+            value = (struct gb_http_text){equals + 1, element.len - name.len - 1};
         }
         add_directive(control, gb_http_text_trim(name), value);
         add_restrictions(control, element);
@@ -120,8 +126,9 @@ int64_t gb_cache_control_age_field(struct gb_http_text field)
     return (int64_t)gb_min(value, (uint64_t)GB_CACHE_CONTROL_AGE_MAX);
 }
 
-/* Statuses that may be stored without being told so (RFC 9110, 15.1), but for 206. */
-static bool is_heuristic(int status)
+/* Returns whether a status may be cached without explicit permission (RFC 9110, 15.1). 206 is left
+ * out. */
+static bool is_cacheable_by_default(int status)
 {
     static const int statuses[] = {200, 203, 204, 300, 301, 308, 404, 405, 410, 414, 501};
     for (size_t i = 0; i < sizeof(statuses) / sizeof(statuses[0]); i++) {
@@ -144,12 +151,13 @@ bool gb_cache_control_may_store(const struct gb_cache_response *response,
                                 const struct gb_cache_control *request)
 {
     const struct gb_cache_control *control = &response->control;
-    bool understood = is_heuristic(response->status) || response->status == 302 ||
+    bool understood = is_cacheable_by_default(response->status) || response->status == 302 ||
                       response->status == 303 || response->status == 307;
     if (response->status < 200 || response->status == 206 || response->status == 304 ||
         response->vary_all || control->is_private || request->no_store) {
         return false;
     }
+    /* must-understand overrides no-store, but only for a status that this cache knows (5.2.2.3). */
     if (control->must_understand ? !understood : control->no_store) {
         return false;
     }
@@ -158,11 +166,12 @@ bool gb_cache_control_may_store(const struct gb_cache_response *response,
     }
     if (response->authorized && !control->is_public && !control->must_revalidate &&
         control->s_maxage_s == GB_CACHE_CONTROL_ABSENT) {
-        return false; /* 3.5 */
+        return false; /* section 3.5 */
     }
     return control->is_public || control->max_age_s != GB_CACHE_CONTROL_ABSENT ||
            control->s_maxage_s != GB_CACHE_CONTROL_ABSENT ||
-           response->expires_s != GB_CACHE_CONTROL_ABSENT || is_heuristic(response->status);
+           response->expires_s != GB_CACHE_CONTROL_ABSENT ||
+           is_cacheable_by_default(response->status);
 }
 
 static int64_t date_of(const struct gb_cache_response *response)
@@ -188,7 +197,7 @@ int64_t gb_cache_control_lifetime(const struct gb_cache_response *response)
         return not_negative(response->expires_s - date_of(response));
     }
     if (response->modified_s == GB_CACHE_CONTROL_ABSENT ||
-        !(control->is_public || is_heuristic(response->status))) {
+        !(control->is_public || is_cacheable_by_default(response->status))) {
         return 0;
     }
     int64_t tenth = not_negative(date_of(response) - response->modified_s) / 10;
@@ -204,7 +213,8 @@ int64_t gb_cache_control_age(const struct gb_cache_response *response, int64_t n
     return initial + not_negative(now_s - response->received_s);
 }
 
-/* Nothing stale, not even if the origin is gone (5.2.2.2, 5.2.2.8; so does s-maxage, 5.2.2.10). */
+/* Returns whether the response must not be served stale, even if the origin is unreachable
+ * (5.2.2.2, 5.2.2.8; s-maxage implies this too, 5.2.2.10). */
 static bool forbids_stale(const struct gb_cache_control *control)
 {
     return control->must_revalidate || control->proxy_revalidate || control->no_cache ||
@@ -215,50 +225,53 @@ enum gb_cache_use gb_cache_control_use(const struct gb_cache_response *response,
                                        const struct gb_cache_control *request, int64_t now_s)
 {
     const struct gb_cache_control *control = &response->control;
-    const enum gb_cache_use ask = request->only_if_cached ? GB_CACHE_IMPOSSIBLE : GB_CACHE_VALIDATE;
+    const enum gb_cache_use must_validate =
+        request->only_if_cached ? GB_CACHE_IMPOSSIBLE : GB_CACHE_VALIDATE;
     int64_t age = gb_cache_control_age(response, now_s);
-    int64_t stale = age - gb_cache_control_lifetime(response);
+    /* Seconds since the response became stale; negative while it is fresh. */
+    int64_t stale_s = age - gb_cache_control_lifetime(response);
     if (control->no_cache || request->no_cache ||
         (request->max_age_s != GB_CACHE_CONTROL_ABSENT && age > request->max_age_s) ||
-        (request->min_fresh_s != GB_CACHE_CONTROL_ABSENT && -stale < request->min_fresh_s)) {
-        return ask;
+        (request->min_fresh_s != GB_CACHE_CONTROL_ABSENT && -stale_s < request->min_fresh_s)) {
+        return must_validate;
     }
-    if (stale < 0) {
+    if (stale_s < 0) {
         return GB_CACHE_FRESH;
     }
-    /* s-maxage forbids what is stale by itself, but RFC 5861 lets the origin grant a while of it.
-     * */
+    /* s-maxage normally forbids serving stale, but RFC 5861 lets the origin explicitly allow it for
+     * a while. */
     bool strict = control->must_revalidate || control->proxy_revalidate;
-    if (!strict && control->stale_while_revalidate_s > stale) {
+    if (!strict && control->stale_while_revalidate_s > stale_s) {
         return request->only_if_cached ? GB_CACHE_FRESH : GB_CACHE_BEHIND;
     }
-    if (!forbids_stale(control) && request->max_stale_s >= stale) {
+    if (!forbids_stale(control) && request->max_stale_s >= stale_s) {
         return GB_CACHE_FRESH;
     }
-    return ask;
+    return must_validate;
 }
 
 bool gb_cache_control_use_on_error(const struct gb_cache_response *response,
                                    const struct gb_cache_control *request, int64_t now_s)
 {
     const struct gb_cache_control *control = &response->control;
-    int64_t stale = gb_cache_control_age(response, now_s) - gb_cache_control_lifetime(response);
+    int64_t stale_s = gb_cache_control_age(response, now_s) - gb_cache_control_lifetime(response);
     if (control->must_revalidate || control->proxy_revalidate || control->no_cache ||
         request->no_cache) {
         return false;
     }
-    if (stale < 0 || control->stale_if_error_s > stale) {
+    if (stale_s < 0 || control->stale_if_error_s > stale_s) {
         return true;
     }
-    return control->s_maxage_s == GB_CACHE_CONTROL_ABSENT && request->stale_if_error_s > stale;
+    /* Only the origin's stale-if-error overrides s-maxage; the client's does not. */
+    return control->s_maxage_s == GB_CACHE_CONTROL_ABSENT && request->stale_if_error_s > stale_s;
 }
 
 bool gb_cache_control_use_offline(const struct gb_cache_response *response,
                                   const struct gb_cache_control *request, int64_t now_s)
 {
     int64_t lifetime = gb_cache_control_lifetime(response);
-    bool insists = request->no_cache || request->max_age_s != GB_CACHE_CONTROL_ABSENT ||
-                   request->min_fresh_s != GB_CACHE_CONTROL_ABSENT;
-    return !insists && !forbids_stale(&response->control) && lifetime > 0 &&
+    bool wants_fresh = request->no_cache || request->max_age_s != GB_CACHE_CONTROL_ABSENT ||
+                       request->min_fresh_s != GB_CACHE_CONTROL_ABSENT;
+    return !wants_fresh && !forbids_stale(&response->control) && lifetime > 0 &&
            gb_cache_control_age(response, now_s) - lifetime < GB_CACHE_CONTROL_OFFLINE_MAX;
 }

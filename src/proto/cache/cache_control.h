@@ -1,46 +1,48 @@
 /*
- * What a shared cache may do with a response (RFC 9111; stale-while-revalidate and stale-if-error
- * are RFC 5861's; must-understand is RFC 9111's; immutable is RFC 8246's): may it be stored, how
- * long is it fresh, how old is it, may it be used now.
+ * The caching rules for a shared HTTP cache: whether a response may be stored, how long it is
+ * fresh, how old it is, and whether it may be used now. Section numbers refer to RFC 9111, which
+ * also defines must-understand. RFC 5861 defines stale-while-revalidate and stale-if-error, and RFC
+ * 8246 defines immutable.
  *
- * Where a field breaks its grammar the cautious reading counts: an age that is no number is 0, a
- * Vary that cannot be read is `*`, an Expires that is no date lies in the past. Of a directive that
- * comes twice the first one counts, and directives that contradict each other all bind.
+ * Malformed fields get the cautious interpretation: a directive's seconds are 0 if they are not a
+ * number, an invalid Vary counts as `*`, and an invalid Expires is in the past. If a directive
+ * appears twice, the first counts. Directives that contradict each other all apply.
  *
- * Units: seconds; times since 1970-01-01 UTC. Threads: pure functions, any thread.
+ * Units: seconds; times count from 1970-01-01 UTC. Threads: pure functions, any thread.
  */
 #ifndef GB_PROTO_CACHE_CONTROL_H
 #define GB_PROTO_CACHE_CONTROL_H
 
 #include "proto/http/http_text.h"
 
-/* An age or a time that a field does not give. */
+/* The value of a duration or time that the message does not give. */
 #define GB_CACHE_CONTROL_ABSENT INT64_C(-1)
 
-/* The greatest age: 2^31, as section 1.2.2 wants it. */
+/* The maximum age: 2^31, as section 1.2.2 requires. */
 #define GB_CACHE_CONTROL_AGE_MAX INT64_C(2147483648)
 
-/* How long at most a response is fresh that does not say for how long. */
+/* The maximum heuristic freshness lifetime, for a response that states no lifetime. */
 #define GB_CACHE_CONTROL_HEURISTIC_MAX INT64_C(86400)
 
-/* How long a stale response may stand in for an origin that cannot be reached. */
+/* How long a stale response may be served while the origin cannot be reached. */
 #define GB_CACHE_CONTROL_OFFLINE_MAX INT64_C(600)
 
-/* The directives of a request or a response. */
+/* The Cache-Control directives of a request or a response. */
 struct gb_cache_control {
     bool no_store;
-    bool no_cache; /* also with names of fields, as section 5.2.2.4 allows */
+    bool no_cache; /* also set by the form with field names, as section 5.2.2.4 allows */
     bool no_transform;
     bool only_if_cached;
     bool must_revalidate;
     bool must_understand;
     bool proxy_revalidate;
-    bool is_private; /* also with names of fields */
+    bool is_private; /* also set by the form with field names */
     bool is_public;
     bool immutable;
-    int64_t max_age_s; /* GB_CACHE_CONTROL_ABSENT if it is not there; so are those below */
+    /* This field and those below are GB_CACHE_CONTROL_ABSENT without their directive. */
+    int64_t max_age_s;
     int64_t s_maxage_s;
-    int64_t max_stale_s; /* without a number: GB_CACHE_CONTROL_AGE_MAX */
+    int64_t max_stale_s; /* GB_CACHE_CONTROL_AGE_MAX if the directive has no number */
     int64_t min_fresh_s;
     int64_t stale_if_error_s;
     int64_t stale_while_revalidate_s;
@@ -48,64 +50,71 @@ struct gb_cache_control {
 
 void gb_cache_control_init(struct gb_cache_control *control);
 
-/* Adds the directives of one Cache-Control line. Unknown ones are passed over. */
+/* Adds the directives of one Cache-Control line. Unknown directives are ignored. */
 void gb_cache_control_add(struct gb_cache_control *control, struct gb_http_text field);
 
-/* The same for a line of CDN-Cache-Control. False: it is empty or invalid, and so is the field. */
+/* Adds the directives of one CDN-Cache-Control line. Returns false if the line is empty or invalid;
+ * the caller must then ignore the whole field, including directives already added. */
 bool gb_cache_control_add_targeted(struct gb_cache_control *control, struct gb_http_text field);
 
-/* What matters of a response that was received. */
+/* The properties of a received response that the caching rules need. */
 struct gb_cache_response {
     struct gb_cache_control control;
     int status;
     bool vary_all;       /* Vary: * */
     bool authorized;     /* its request had an Authorization field */
-    bool with_cookie;    /* the origin got a Cookie field with it */
-    int64_t date_s;      /* Date, or ABSENT: then when it was received */
-    int64_t expires_s;   /* Expires, or ABSENT; 0 for one that is no date */
+    bool with_cookie;    /* its request reached the origin with a Cookie field */
+    int64_t date_s;      /* Date; if ABSENT, received_s is used instead */
+    int64_t expires_s;   /* Expires, or ABSENT; 0 if it is not a valid date */
     int64_t modified_s;  /* Last-Modified, or ABSENT */
     int64_t age_s;       /* Age, or ABSENT */
     int64_t requested_s; /* when its request was sent, by this cache's clock */
-    int64_t received_s;  /* when its header came */
+    int64_t received_s;  /* when its header arrived */
 };
 
-/* Age's value, the first of a list (5.1); what is no number is ABSENT. */
+/* Parses an Age field. Of a list, the first member counts (5.1). Returns GB_CACHE_CONTROL_ABSENT if
+ * that is not a number. */
 int64_t gb_cache_control_age_field(struct gb_http_text field);
 
-/* Whether its origin says nothing of how long it is fresh. Applications leave that out on pages
- * that they make for one user, so such a response is kept from requests with cookies. */
+/* Returns whether the origin gave no information on the response's freshness. Applications omit it
+ * on pages that they generate for one user, so such a response is neither stored nor reused for
+ * requests with cookies. */
 bool gb_cache_control_is_heuristic(const struct gb_cache_response *response);
 
-/* Whether a shared cache may store it, as the answer to a GET with these directives (section 3).
- * Partial answers, answers to conditions (206, 304) and `Vary: *` are not stored: allowed, but of
- * no use here. */
+/* Returns whether a shared cache may store the response to a GET with the directives `request`
+ * (section 3). Partial responses (206), 304 responses and those with `Vary: *` are not stored: the
+ * RFC allows it, but they are of no use here. */
 bool gb_cache_control_may_store(const struct gb_cache_response *response,
                                 const struct gb_cache_control *request);
 
-/* For how long after it was made it is fresh in a shared cache (4.2.1): s-maxage, max-age, Expires,
- * or a tenth of its age since it was modified where that is allowed (4.2.2). Never negative. */
+/* Returns the freshness lifetime in a shared cache, counted from the response's creation (4.2.1).
+ * It is given by s-maxage, max-age or Expires, in that order. Where a heuristic is allowed, it is
+ * otherwise a tenth of the time since Last-Modified (4.2.2). Never negative. */
 int64_t gb_cache_control_lifetime(const struct gb_cache_response *response);
 
-/* How old it is at `now_s` (4.2.3). Never negative. */
+/* Returns the response's age at `now_s` (4.2.3). Never negative. */
 int64_t gb_cache_control_age(const struct gb_cache_response *response, int64_t now_s);
 
 enum gb_cache_use {
-    GB_CACHE_FRESH,      /* answer with it */
-    GB_CACHE_BEHIND,     /* answer with it, and validate it behind the client's back */
-    GB_CACHE_VALIDATE,   /* ask the origin first */
-    GB_CACHE_IMPOSSIBLE, /* 504: only-if-cached, and it may not be used as it is */
+    GB_CACHE_FRESH,      /* serve it */
+    GB_CACHE_BEHIND,     /* serve it, and revalidate it in the background */
+    GB_CACHE_VALIDATE,   /* revalidate it with the origin first */
+    GB_CACHE_IMPOSSIBLE, /* respond 504: it needs revalidation, but only-if-cached is set */
 };
 
-/* What to do with a stored response at `now_s` for a request with these directives (4, 4.2.4). */
+/* Decides how a stored response may be used at `now_s`, for a request with these directives (4,
+ * 4.2.4). */
 enum gb_cache_use gb_cache_control_use(const struct gb_cache_response *response,
                                        const struct gb_cache_control *request, int64_t now_s);
 
-/* Whether it may stand in when the origin cannot be reached or answers 500, 502, 503 or 504: with
- * stale-if-error of either side, as long as nothing forbids stale answers. */
+/* Returns whether a stored response may be served when the origin cannot be reached or responds
+ * with 500, 502, 503 or 504. A stale response needs stale-if-error, in the response or the request,
+ * and no directive may forbid stale responses. */
 bool gb_cache_control_use_on_error(const struct gb_cache_response *response,
                                    const struct gb_cache_control *request, int64_t now_s);
 
-/* Whether it may stand in, without stale-if-error, when the origin cannot be reached (4.2.4). */
+/* Returns whether a stored response may be served, even without stale-if-error, when the origin
+ * cannot be reached (4.2.4). */
 bool gb_cache_control_use_offline(const struct gb_cache_response *response,
                                   const struct gb_cache_control *request, int64_t now_s);
 
@@ -113,20 +122,24 @@ bool gb_cache_control_use_offline(const struct gb_cache_response *response,
 
 enum { GB_CACHE_VARY_NAMES_MAX = 128 };
 
-/* Line number `number` (from 0) of a request's field of that name, or an absent text behind the
- * last one. */
+/* Returns the value of line `number` (from 0) among the request's fields called `name`, or an
+ * absent text after the last such line. */
 typedef struct gb_http_text (*gb_cache_field_fn)(void *arg, struct gb_http_text name,
                                                  size_t number);
 
-/* Writes what tells the variants of a response apart, for the fields that its Vary names: for each
- * name, in order of the names,
+/*
+ * Writes the key that identifies a variant of a response, from the request fields that `vary`
+ * names. For each name, in sorted order, the key has
  *
- *     name in lower case ':' its lines joined by ',' without blanks around commas '\n'
+ *     name in lower case ':' its lines joined by ',' without spaces around commas '\n'
  *
- * and `name` '\n' alone for a field that the request lacks. So equal texts mean that the same
- * variant is chosen (4.1). Returns the number of bytes; -EINVAL for `*`, for what is no list of
- * names and for more than GB_CACHE_VARY_NAMES_MAX: no other request matches such a response;
- * -ENAMETOOLONG if `size` is too small. */
+ * or only `name` '\n' if the request lacks the field. Requests with equal keys select the same
+ * variant (4.1).
+ *
+ * Returns the key's length, or -ENAMETOOLONG if `size` is too small. Returns -EINVAL if `vary` has
+ * `*`, is not a list of names, or has more than GB_CACHE_VARY_NAMES_MAX; no other request matches
+ * such a response.
+ */
 int64_t gb_cache_control_vary_key(struct gb_http_text vary, gb_cache_field_fn field, void *arg,
                                   char *out, size_t size);
 

@@ -1,119 +1,136 @@
-/* CDN-Cache-Control (RFC 9213), which is a dictionary of structured fields (RFC 8941). Unlike
- * Cache-Control it is taken whole or not at all. */
+/*
+ * Parses CDN-Cache-Control (RFC 9213), which is a Dictionary of structured fields (RFC 8941).
+ * Unlike Cache-Control, the field is accepted as a whole or not at all.
+ *
+ * Each parse_ function consumes its element from the front of `rest` and checks its syntax. The
+ * meaning of a directive is left to gb_cache_control_add.
+ */
 #include "proto/cache/cache_control.h"
 
 #define DIGITS "0123456789"
 #define LOWER  "abcdefghijklmnopqrstuvwxyz"
 #define ALPHA  LOWER "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
 
+/* The type of a parsed value, as far as directives need it. TYPE_BAD is a syntax error, and
+ * TYPE_FALSE the Boolean ?0. */
 enum type { TYPE_BAD, TYPE_FALSE, TYPE_INTEGER, TYPE_OTHER };
 
-static void skip(struct gb_http_text *rest)
+static void skip_char(struct gb_http_text *rest)
 {
     rest->at++;
     rest->len--;
 }
 
-static bool take(struct gb_http_text *rest, const char *any_of)
+/* Consumes the next character if it is in `any_of`. Returns whether it did. */
+static bool accept_char(struct gb_http_text *rest, const char *any_of)
 {
-    bool there = rest->len > 0 && rest->at[0] != '\0' && strchr(any_of, rest->at[0]) != NULL;
-    if (there) {
-        skip(rest);
+    bool matches = rest->len > 0 && rest->at[0] != '\0' && strchr(any_of, rest->at[0]) != NULL;
+    if (matches) {
+        skip_char(rest);
     }
-    return there;
+    return matches;
 }
 
-static size_t take_all(struct gb_http_text *rest, const char *any_of)
+/* Consumes characters while they are in `any_of`. Returns their number. */
+static size_t accept_run(struct gb_http_text *rest, const char *any_of)
 {
     size_t count = 0;
-    while (take(rest, any_of)) {
+    while (accept_char(rest, any_of)) {
         count++;
     }
     return count;
 }
 
-static bool take_key(struct gb_http_text *rest)
+static bool parse_key(struct gb_http_text *rest)
 {
-    if (!take(rest, LOWER "*")) {
+    if (!accept_char(rest, LOWER "*")) {
         return false;
     }
-    (void)take_all(rest, LOWER DIGITS "_-.*");
+    (void)accept_run(rest, LOWER DIGITS "_-.*");
     return true;
 }
 
-/* After the opening quote. */
-static enum type take_string(struct gb_http_text *rest)
+/* Parses a String whose opening quote has been consumed. */
+static enum type parse_string(struct gb_http_text *rest)
 {
-    while (!take(rest, "\"")) {
+    while (!accept_char(rest, "\"")) {
         if (rest->len == 0 || rest->at[0] < ' ' || rest->at[0] > '~') {
             return TYPE_BAD;
         }
-        if (!take(rest, "\\")) {
-            skip(rest);
-        } else if (!take(rest, "\\\"")) {
+        if (!accept_char(rest, "\\")) {
+            skip_char(rest);
+        } else if (!accept_char(rest, "\\\"")) {
             return TYPE_BAD;
         }
     }
     return TYPE_OTHER;
 }
 
-static enum type take_bare_item(struct gb_http_text *rest)
+/* Parses a String, Boolean, Byte Sequence, Token, Integer or Decimal, tested in that order (RFC
+ * 8941, 4.2.3.1). */
+static enum type parse_bare_item(struct gb_http_text *rest)
 {
-    if (take(rest, "\"")) {
-        return take_string(rest);
+    if (accept_char(rest, "\"")) {
+        return parse_string(rest);
     }
-    if (take(rest, "?")) {
-        return take(rest, "1") ? TYPE_OTHER : take(rest, "0") ? TYPE_FALSE : TYPE_BAD;
+    if (accept_char(rest, "?")) {
+        return accept_char(rest, "1") ? TYPE_OTHER : accept_char(rest, "0") ? TYPE_FALSE : TYPE_BAD;
     }
-    if (take(rest, ":")) {
-        (void)take_all(rest, ALPHA DIGITS "+/=");
-        return take(rest, ":") ? TYPE_OTHER : TYPE_BAD;
+    if (accept_char(rest, ":")) {
+        (void)accept_run(rest, ALPHA DIGITS "+/=");
+        return accept_char(rest, ":") ? TYPE_OTHER : TYPE_BAD;
     }
-    if (take(rest, ALPHA "*")) {
-        (void)take_all(rest, ALPHA DIGITS "!#$%&'*+-.^_`|~:/");
+    if (accept_char(rest, ALPHA "*")) {
+        (void)accept_run(rest, ALPHA DIGITS "!#$%&'*+-.^_`|~:/");
         return TYPE_OTHER;
     }
-    (void)take(rest, "-");
-    size_t digits = take_all(rest, DIGITS);
+    (void)accept_char(rest, "-");
+    size_t digits = accept_run(rest, DIGITS);
     if (digits == 0 || digits > 15) {
         return TYPE_BAD;
     }
-    return !take(rest, ".") ? TYPE_INTEGER : take_all(rest, DIGITS) > 0 ? TYPE_OTHER : TYPE_BAD;
+    return !accept_char(rest, ".")        ? TYPE_INTEGER
+           : accept_run(rest, DIGITS) > 0 ? TYPE_OTHER
+                                          : TYPE_BAD;
 }
 
-static bool take_parameters(struct gb_http_text *rest)
+/* Skips any ";key=value" parameters. Returns false after a syntax error. */
+static bool parse_parameters(struct gb_http_text *rest)
 {
-    while (take(rest, ";")) {
-        (void)take_all(rest, " ");
-        if (!take_key(rest) || (take(rest, "=") && take_bare_item(rest) == TYPE_BAD)) {
+    while (accept_char(rest, ";")) {
+        (void)accept_run(rest, " ");
+        if (!parse_key(rest) || (accept_char(rest, "=") && parse_bare_item(rest) == TYPE_BAD)) {
             return false;
         }
     }
     return true;
 }
 
-static enum type take_value(struct gb_http_text *rest)
+/* Parses a member's value: a bare item, or an Inner List in parentheses. */
+static enum type parse_value(struct gb_http_text *rest)
 {
-    if (!take(rest, "(")) {
-        return take_bare_item(rest);
+    if (!accept_char(rest, "(")) {
+        return parse_bare_item(rest);
     }
-    for ((void)take_all(rest, " "); !take(rest, ")"); (void)take_all(rest, " ")) {
-        if (take_bare_item(rest) == TYPE_BAD || !take_parameters(rest)) {
+    for ((void)accept_run(rest, " "); !accept_char(rest, ")"); (void)accept_run(rest, " ")) {
+        if (parse_bare_item(rest) == TYPE_BAD || !parse_parameters(rest)) {
             return TYPE_BAD;
         }
     }
     return TYPE_OTHER;
 }
 
-/* Of a numeric directive that comes twice the last one counts here; a flag that is set stays set.
- * False: its type is wrong. */
-static bool apply(struct gb_cache_control *control, struct gb_http_text member, enum type type)
+/* Applies one directive, given as "key" or "key=value". If a numeric directive appears twice, the
+ * last counts here; a flag that is set stays set. Returns false if a numeric directive's value is
+ * not an Integer. */
+static bool apply_directive(struct gb_cache_control *control, struct gb_http_text member,
+                            enum type type)
 {
-    struct gb_cache_control one;
-    gb_cache_control_init(&one);
-    gb_cache_control_add(&one, member);
-    const int64_t from[] = {one.max_age_s, one.s_maxage_s, one.stale_if_error_s,
-                            one.stale_while_revalidate_s};
+    struct gb_cache_control parsed;
+    gb_cache_control_init(&parsed);
+    gb_cache_control_add(&parsed, member);
+    const int64_t from[] = {parsed.max_age_s, parsed.s_maxage_s, parsed.stale_if_error_s,
+                            parsed.stale_while_revalidate_s};
     int64_t *const to[] = {&control->max_age_s, &control->s_maxage_s, &control->stale_if_error_s,
                            &control->stale_while_revalidate_s};
     for (size_t i = 0; i < sizeof(to) / sizeof(to[0]); i++) {
@@ -132,16 +149,18 @@ bool gb_cache_control_add_targeted(struct gb_cache_control *control, struct gb_h
 {
     struct gb_http_text rest = gb_http_text_trim(field);
     do {
-        (void)take_all(&rest, " \t");
+        (void)accept_run(&rest, " \t");
         struct gb_http_text member = rest;
-        enum type type = !take_key(&rest)   ? TYPE_BAD
-                         : take(&rest, "=") ? take_value(&rest)
-                                            : TYPE_OTHER;
+        enum type type = !parse_key(&rest)         ? TYPE_BAD
+                         : accept_char(&rest, "=") ? parse_value(&rest)
+                                                   : TYPE_OTHER;
+        /* `member` is the key and value just consumed, without parameters. */
         member.len -= rest.len;
-        if (type == TYPE_BAD || !take_parameters(&rest) || !apply(control, member, type)) {
+        if (type == TYPE_BAD || !parse_parameters(&rest) ||
+            !apply_directive(control, member, type)) {
             return false;
         }
-        (void)take_all(&rest, " \t");
-    } while (take(&rest, ","));
+        (void)accept_run(&rest, " \t");
+    } while (accept_char(&rest, ","));
     return rest.len == 0;
 }

@@ -1,10 +1,13 @@
-/* What tells the variants of a response apart: see cache_control.h. */
+/*
+ * Builds the key that identifies a variant of a response, from its Vary field and the request's
+ * fields: see gb_cache_control_vary_key in cache_control.h.
+ */
 #include <errno.h>
 
 #include "base/bits.h"
 #include "proto/cache/cache_control.h"
 
-/* Where the key is written; `full` once something did not fit. */
+/* The output buffer for the key. `full` is set once a byte did not fit. */
 struct writer {
     char *out;
     size_t size;
@@ -12,7 +15,7 @@ struct writer {
     bool full;
 };
 
-static void put(struct writer *writer, char c)
+static void put_char(struct writer *writer, char c)
 {
     if (writer->len == writer->size) {
         writer->full = true;
@@ -33,7 +36,8 @@ static int compare_names(struct gb_http_text a, struct gb_http_text b)
     return a.len < b.len ? -1 : a.len > b.len;
 }
 
-/* Puts the names of the list in order, each once. Returns their number or -EINVAL. */
+/* Fills `names` with the names in a Vary list, sorted without regard to case and without
+ * duplicates. Returns their number or -EINVAL. */
 static int collect_names(struct gb_http_text vary, struct gb_http_text *names)
 {
     int count = 0;
@@ -60,13 +64,13 @@ static int collect_names(struct gb_http_text vary, struct gb_http_text *names)
     return count;
 }
 
-/* One field of the request. Its lines are one list (RFC 9110, 5.3), and blanks around commas mean
- * nothing in any list. */
+/* Writes the key's line for one request field. The field's lines form a single list (RFC 9110,
+ * 5.3), and spaces around commas have no meaning in any list, so they are dropped. */
 static void put_field(struct writer *writer, struct gb_http_text name, gb_cache_field_fn field,
                       void *arg)
 {
     for (size_t i = 0; i < name.len; i++) {
-        put(writer, gb_http_text_lower(name.at[i]));
+        put_char(writer, gb_http_text_lower(name.at[i]));
     }
     size_t elements = 0;
     size_t number = 0;
@@ -74,16 +78,16 @@ static void put_field(struct writer *writer, struct gb_http_text name, gb_cache_
          line = field(arg, name, ++number)) {
         struct gb_http_text element;
         while (gb_http_text_next(&line, &element)) {
-            put(writer, elements++ == 0 ? ':' : ',');
+            put_char(writer, elements++ == 0 ? ':' : ',');
             for (size_t i = 0; i < element.len; i++) {
-                put(writer, element.at[i]);
+                put_char(writer, element.at[i]);
             }
         }
     }
     if (number > 0 && elements == 0) {
-        put(writer, ':'); /* there, and empty, is not the same as not there */
+        put_char(writer, ':'); /* an empty field differs from an absent field */
     }
-    put(writer, '\n');
+    put_char(writer, '\n');
 }
 
 int64_t gb_cache_control_vary_key(struct gb_http_text vary, gb_cache_field_fn field, void *arg,

@@ -1,13 +1,13 @@
-/* What a request says about its client: see origin_client.h. */
+/* Detects signatures and cookies in a request: see origin_client.h. */
 #include "proto/cache/origin_client.h"
 
 #include "proto/http/http_auth.h"
 #include "proto/http/http_path.h"
 
-static bool begins_with(struct gb_http_text text, struct gb_http_text front)
+static bool begins_with(struct gb_http_text text, struct gb_http_text prefix)
 {
-    return text.len >= front.len &&
-           gb_http_text_same_name((struct gb_http_text){text.at, front.len}, front);
+    return text.len >= prefix.len &&
+           gb_http_text_same_name((struct gb_http_text){text.at, prefix.len}, prefix);
 }
 
 static bool ends_with(struct gb_http_text text, struct gb_http_text end)
@@ -27,6 +27,7 @@ enum gb_origin_signed gb_origin_client_signed_field(struct gb_http_text name,
     if (begins_with(value, GB_HTTP_TEXT("Basic ")) || begins_with(value, GB_HTTP_TEXT("Bearer "))) {
         return GB_ORIGIN_SIGNED_NOTHING;
     }
+    /* An AWS signature covers only fields that are present. Any other scheme may cover more. */
     return gb_http_auth_is_aws(value, (struct gb_http_text){NULL, 0}) ? GB_ORIGIN_SIGNED_FIELDS
                                                                       : GB_ORIGIN_SIGNED_ABSENCE;
 }
@@ -37,6 +38,8 @@ enum gb_origin_signed gb_origin_client_signed_query(struct gb_http_text query)
     struct gb_http_text name;
     struct gb_http_text value;
     while (gb_http_path_next_parameter(&query, &name, &value)) {
+        /* A presigned URL lists its signed fields. If that is only Host, the other fields may
+         * change. */
         if (ends_with(name, GB_HTTP_TEXT("SignedHeaders"))) {
             return gb_http_text_same_name(value, GB_HTTP_TEXT("host")) ? GB_ORIGIN_SIGNED_METHOD
                                                                        : GB_ORIGIN_SIGNED_FIELDS;
@@ -49,16 +52,16 @@ enum gb_origin_signed gb_origin_client_signed_query(struct gb_http_text query)
     return found;
 }
 
-/* Some servers also part cookies at commas or blanks, so a name counts after any of them. */
+/* Some servers also split cookies at commas or spaces, so a name is recognized after these too. */
 bool gb_origin_client_has_cookie(struct gb_http_text cookies, struct gb_http_text name)
 {
-    bool any_rest = name.len > 0 && name.at[name.len - 1] == '*';
-    name.len -= any_rest;
+    bool is_prefix = name.len > 0 && name.at[name.len - 1] == '*';
+    name.len -= is_prefix;
     for (size_t at = 0; at + name.len <= cookies.len && at < cookies.len; at++) {
         size_t end = at + name.len;
         if ((at == 0 || strchr(";, \t", cookies.at[at - 1]) != NULL) &&
             gb_http_text_equal((struct gb_http_text){cookies.at + at, name.len}, name) &&
-            (any_rest || end == cookies.len || strchr("=; \t", cookies.at[end]) != NULL)) {
+            (is_prefix || end == cookies.len || strchr("=; \t", cookies.at[end]) != NULL)) {
             return true;
         }
     }

@@ -1,5 +1,6 @@
 /*
- * What a request says about its client: cookies, and what a signature may cover.
+ * Inspects a request for data that is specific to its client: cookies, and signatures that cover
+ * parts of the request.
  *
  * Threads: pure functions, any thread. Nothing is allocated.
  */
@@ -8,20 +9,23 @@
 
 #include "proto/http/http_text.h"
 
-/* What may not change on the way to the origin. Each includes those before it. */
+/* The parts of a request that a signature may cover, and that therefore must reach the origin
+ * unchanged. Each level includes the previous ones. */
 enum gb_origin_signed {
     GB_ORIGIN_SIGNED_NOTHING,
     GB_ORIGIN_SIGNED_METHOD,
-    GB_ORIGIN_SIGNED_FIELDS,  /* those that the request has */
-    GB_ORIGIN_SIGNED_ABSENCE, /* also that it lacks the others, as with Azure's Shared Key */
+    GB_ORIGIN_SIGNED_FIELDS,  /* the fields that the request has */
+    GB_ORIGIN_SIGNED_ABSENCE, /* also the absence of other fields, as with Azure's Shared Key */
 };
 
-/* By a field of the request, and by its query, which may be absent. */
+/* These return the parts that may be signed, as indicated by one field of the request or by its
+ * query. The query may be absent. */
 enum gb_origin_signed gb_origin_client_signed_field(struct gb_http_text name,
                                                     struct gb_http_text value);
 enum gb_origin_signed gb_origin_client_signed_query(struct gb_http_text query);
 
-/* Whether the value of a Cookie field has a cookie of this name. A last `*` stands for any rest. */
+/* Returns whether the value of a Cookie field has a cookie called `name`. A trailing `*` in `name`
+ * matches any suffix. */
 bool gb_origin_client_has_cookie(struct gb_http_text cookies, struct gb_http_text name);
 
 #endif

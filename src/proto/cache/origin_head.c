@@ -1,4 +1,4 @@
-/* The head of an origin's answer: see origin_head.h. */
+/* Parses the header section of an origin's response: see origin_head.h. */
 #include "proto/cache/origin_head.h"
 
 #include <errno.h>
@@ -9,13 +9,16 @@
 #include "proto/http/http_conditional.h"
 #include "proto/http/http_date.h"
 
-static inline bool is(struct gb_http_text name, const char *other)
+/* Compares without regard to case. */
+static inline bool equals_nocase(struct gb_http_text name, const char *other)
 {
     return gb_http_text_same_name(name, gb_http_text_of(other));
 }
 
-/* A framing field stays malformed, and so is skipped: libcurl has ignored it too. */
-static void close_up_name(char *line, size_t len)
+/* Rewrites "Name : value" in place, so that the colon follows the name directly. Content-Length and
+ * Transfer-Encoding stay malformed, and are therefore skipped later, because libcurl has ignored
+ * them too. */
+static void move_colon_to_name(char *line, size_t len)
 {
     char *colon = len == 0 ? NULL : memchr(line, ':', len);
     struct gb_http_text name = {line, colon == NULL ? 0 : (size_t)(colon - line)};
@@ -23,8 +26,8 @@ static void close_up_name(char *line, size_t len)
     for (; name.len > 0 && (line[name.len - 1] == ' ' || line[name.len - 1] == '\t'); blanks++) {
         name.len--;
     }
-    if (blanks > 0 && gb_http_text_is_token(name) && !is(name, "Content-Length") &&
-        !is(name, "Transfer-Encoding")) {
+    if (blanks > 0 && gb_http_text_is_token(name) && !equals_nocase(name, "Content-Length") &&
+        !equals_nocase(name, "Transfer-Encoding")) {
         line[name.len] = ':';
         memset(line + name.len + 1, ' ', blanks);
     }
@@ -34,6 +37,7 @@ void gb_origin_head_add(char *out, const char *line, size_t len)
 {
     for (size_t i = 0; i < len; i++) {
         unsigned char c = (unsigned char)line[i];
+        /* Only the final LF or CRLF is kept as a line ending. */
         bool is_end = c == '\n' ? i + 1 == len : c == '\r' && i + 2 == len && line[i + 1] == '\n';
         bool is_control = (c < ' ' && c != '\t') || c == 0x7f;
         out[i] = line[i];
@@ -41,7 +45,7 @@ void gb_origin_head_add(char *out, const char *line, size_t len)
             out[i] = ' ';
         }
     }
-    close_up_name(out, len);
+    move_colon_to_name(out, len);
 }
 
 bool gb_origin_head_next(struct gb_http_text *lines, struct gb_http_text *name,
@@ -69,7 +73,8 @@ bool gb_origin_head_next(struct gb_http_text *lines, struct gb_http_text *name,
     return false;
 }
 
-/* As gb_origin_head_next, but skips the lines of other names without parsing them. */
+/* Like gb_origin_head_next, but finds the next line called `name`, and skips other lines without
+ * parsing them. */
 static bool next_named(struct gb_http_text *lines, struct gb_http_text name,
                        struct gb_http_text *value)
 {
@@ -87,6 +92,8 @@ static bool next_named(struct gb_http_text *lines, struct gb_http_text name,
     return false;
 }
 
+/* Returns the value of line `number` among those called `name`. A gb_cache_field_fn whose `arg`
+ * points to the block. */
 static struct gb_http_text find_line(void *arg, struct gb_http_text name, size_t number)
 {
     struct gb_http_text lines = *(const struct gb_http_text *)arg;
@@ -104,8 +111,9 @@ struct gb_http_text gb_origin_head_find(struct gb_http_text lines, struct gb_htt
     return find_line(&lines, name, 0);
 }
 
-/* Appends to `out` as far as `size` goes; *len counts on beyond it. */
-static void put(char *out, size_t size, size_t *len, struct gb_http_text text)
+/* Appends `text` to `out` if it fits in `size`. *len grows in any case, so the caller can detect an
+ * overflow at the end. */
+static void append(char *out, size_t size, size_t *len, struct gb_http_text text)
 {
     if (text.len > 0 && *len <= size && text.len <= size - *len) {
         memcpy(out + *len, text.at, text.len);
@@ -121,8 +129,8 @@ int64_t gb_origin_head_join(struct gb_http_text lines, struct gb_http_text name,
     size_t len = 0;
     while (gb_origin_head_next(&lines, &other, &value)) {
         if (value.len > 0 && gb_http_text_same_name(name, other)) {
-            put(out, size, &len, len > 0 ? GB_HTTP_TEXT(", ") : GB_HTTP_TEXT(""));
-            put(out, size, &len, value);
+            append(out, size, &len, len > 0 ? GB_HTTP_TEXT(", ") : GB_HTTP_TEXT(""));
+            append(out, size, &len, value);
         }
     }
     return len <= size ? (int64_t)len : -ENAMETOOLONG;
@@ -133,7 +141,7 @@ static void read_vary(struct gb_origin_head *head, struct gb_http_text list)
     struct gb_http_text element;
     while (gb_http_text_next(&list, &element)) {
         head->varies = true;
-        head->cache.vary_all |= is(element, "*") || !gb_http_text_is_token(element);
+        head->cache.vary_all |= equals_nocase(element, "*") || !gb_http_text_is_token(element);
     }
 }
 
@@ -148,14 +156,16 @@ static void read_length(struct gb_origin_head *head, struct gb_http_text value)
     head->length = length;
 }
 
-/* A cache reads dates in either case (RFC 9111, 4.2), so the letters are put right first. */
-static int64_t read_date(struct gb_http_text value, int64_t now_s, int64_t otherwise)
+/* Parses an HTTP date, or returns `fallback`. A cache should accept dates in any letter case (RFC
+ * 9111, 4.2), so the case is normalized first. */
+static int64_t read_date(struct gb_http_text value, int64_t now_s, int64_t fallback)
 {
     char text[40];
     if (value.len > sizeof(text)) {
-        return otherwise;
+        return fallback;
     }
     for (size_t i = 0; i < value.len; i++) {
+        /* Upper case for the first letter of each word, and for the final "GMT". */
         bool capital =
             i == 0 || value.at[i - 1] == ' ' || value.at[i - 1] == '-' || i + 3 >= value.len;
         text[i] = gb_http_text_lower(value.at[i]);
@@ -165,7 +175,7 @@ static int64_t read_date(struct gb_http_text value, int64_t now_s, int64_t other
     }
     int64_t time_s = 0;
     value.at = text;
-    return gb_http_date_parse(value, now_s, &time_s) == 0 ? time_s : otherwise;
+    return gb_http_date_parse(value, now_s, &time_s) == 0 ? time_s : fallback;
 }
 
 static void read_field(struct gb_origin_head *head, struct gb_http_text name,
@@ -173,23 +183,24 @@ static void read_field(struct gb_origin_head *head, struct gb_http_text name,
 {
     struct gb_cache_response *cache = &head->cache;
     int64_t now_s = cache->received_s;
-    if (is(name, "Cache-Control")) {
+    if (equals_nocase(name, "Cache-Control")) {
         gb_cache_control_add(&cache->control, value);
-    } else if (is(name, "Date")) {
+    } else if (equals_nocase(name, "Date")) {
         cache->date_s = read_date(value, now_s, GB_CACHE_CONTROL_ABSENT);
-    } else if (is(name, "Expires")) {
-        bool again = cache->expires_s != GB_CACHE_CONTROL_ABSENT;
-        cache->expires_s = again ? 0 : read_date(value, now_s, 0);
-    } else if (is(name, "Last-Modified")) {
+    } else if (equals_nocase(name, "Expires")) {
+        /* A repeated or invalid Expires means that the response has already expired. */
+        bool repeated = cache->expires_s != GB_CACHE_CONTROL_ABSENT;
+        cache->expires_s = repeated ? 0 : read_date(value, now_s, 0);
+    } else if (equals_nocase(name, "Last-Modified")) {
         cache->modified_s = read_date(value, now_s, GB_CACHE_CONTROL_ABSENT);
-    } else if (is(name, "Content-Length")) {
+    } else if (equals_nocase(name, "Content-Length")) {
         read_length(head, value);
-    } else if (is(name, "Set-Cookie")) {
+    } else if (equals_nocase(name, "Set-Cookie")) {
         head->sets_cookie = true;
-    } else if (is(name, "ETag")) {
+    } else if (equals_nocase(name, "ETag")) {
         bool usable = value.len <= GB_ORIGIN_HEAD_ETAG_MAX && gb_http_conditional_is_etag(value);
         head->etag = usable ? value : (struct gb_http_text){NULL, 0};
-    } else if (is(name, "Vary")) {
+    } else if (equals_nocase(name, "Vary")) {
         read_vary(head, value);
     }
 }
@@ -210,12 +221,13 @@ void gb_origin_head_read(struct gb_origin_head *head, int status, struct gb_http
         .received_s = received_s,
     };
     gb_cache_control_init(&head->cache.control);
-    bool coded = false;
+    bool has_transfer_encoding = false;
     while (gb_origin_head_next(&lines, &name, &value)) {
         read_field(head, name, value);
-        coded = coded || is(name, "Transfer-Encoding");
+        has_transfer_encoding = has_transfer_encoding || equals_nocase(name, "Transfer-Encoding");
     }
-    if (coded) {
+    /* Transfer-Encoding overrides Content-Length (RFC 9112, 6.3). */
+    if (has_transfer_encoding) {
         head->length = GB_ORIGIN_HEAD_LENGTH_UNKNOWN;
     }
     head->partial = status == 200 && gb_origin_head_has_range(head->lines);
@@ -231,7 +243,7 @@ void gb_origin_head_for_gateway(struct gb_origin_head *head)
     head->gateway = true;
     gb_cache_control_init(&control);
     while (gb_origin_head_next(&lines, &name, &value)) {
-        if (is(name, "CDN-Cache-Control")) {
+        if (equals_nocase(name, "CDN-Cache-Control")) {
             targeted = true;
             if (!gb_cache_control_add_targeted(&control, value)) {
                 return;
@@ -256,10 +268,10 @@ uint64_t gb_origin_head_whole_length(const struct gb_origin_head *head)
     return gb_http_text_number(digits, &length) == 0 ? length : GB_ORIGIN_HEAD_LENGTH_UNKNOWN;
 }
 
-static bool begins_with(struct gb_http_text text, struct gb_http_text front)
+static bool begins_with(struct gb_http_text text, struct gb_http_text prefix)
 {
-    return text.len >= front.len &&
-           gb_http_text_same_name((struct gb_http_text){text.at, front.len}, front);
+    return text.len >= prefix.len &&
+           gb_http_text_same_name((struct gb_http_text){text.at, prefix.len}, prefix);
 }
 
 bool gb_origin_head_has_range(struct gb_http_text lines)
@@ -277,24 +289,26 @@ bool gb_origin_head_spans_whole(const struct gb_origin_head *head)
     }
     (void)snprintf(whole, sizeof(whole), "bytes 0-%" PRIu64 "/%" PRIu64, head->length - 1,
                    head->length);
-    return is(gb_origin_head_find(head->lines, GB_HTTP_TEXT("Content-Range")), whole);
+    return equals_nocase(gb_origin_head_find(head->lines, GB_HTTP_TEXT("Content-Range")), whole);
 }
 
-/* Repr-Digest and Digest are of the whole in a 206 too (RFC 9530, 3). */
+/* Repr-Digest and Digest are not listed: they cover the whole object even in a 206 (RFC 9530,
+ * 3). */
 bool gb_origin_head_is_checksum(struct gb_http_text name)
 {
-    return is(name, "Content-Digest") || is(name, "Content-MD5") || is(name, "x-goog-hash") ||
-           is(name, "x-ms-content-crc64") || begins_with(name, GB_HTTP_TEXT("x-amz-checksum-"));
+    return equals_nocase(name, "Content-Digest") || equals_nocase(name, "Content-MD5") ||
+           equals_nocase(name, "x-goog-hash") || equals_nocase(name, "x-ms-content-crc64") ||
+           begins_with(name, GB_HTTP_TEXT("x-amz-checksum-"));
 }
 
-/* ---- keeping --------------------------------------------------------------------------------- */
+/* ---- storing responses ---------------------------------------------------------------------- */
 
 int64_t gb_origin_head_birth_s(const struct gb_origin_head *head)
 {
     return head->cache.received_s - gb_cache_control_age(&head->cache, head->cache.received_s);
 }
 
-static int64_t longer(int64_t a, int64_t b)
+static int64_t max_seconds(int64_t a, int64_t b)
 {
     return a > b ? a : b;
 }
@@ -303,22 +317,23 @@ int64_t gb_origin_head_kept_s(const struct gb_origin_head *head)
 {
     const struct gb_cache_control *control = &head->cache.control;
     int64_t lifetime_s = gb_cache_control_lifetime(&head->cache);
-    int64_t grace_s = longer(control->stale_if_error_s, control->stale_while_revalidate_s);
-    grace_s = longer(grace_s, head->gateway && lifetime_s > 0 ? GB_CACHE_CONTROL_OFFLINE_MAX : 0);
+    int64_t grace_s = max_seconds(control->stale_if_error_s, control->stale_while_revalidate_s);
+    grace_s =
+        max_seconds(grace_s, head->gateway && lifetime_s > 0 ? GB_CACHE_CONTROL_OFFLINE_MAX : 0);
     if (head->etag.at != NULL || head->cache.modified_s != GB_CACHE_CONTROL_ABSENT) {
-        grace_s = longer(grace_s, GB_ORIGIN_HEAD_KEEP_S);
+        grace_s = max_seconds(grace_s, GB_ORIGIN_HEAD_KEEP_S);
     }
     return lifetime_s + grace_s;
 }
 
-/* These are about the request's own conditions, range or credentials. */
+/* Returns whether a status concerns the request's own credentials, conditions or range. */
 static bool is_about_the_request(int status)
 {
     return status == 401 || status == 407 || status == 412 || status == 416;
 }
 
-/* So old that it has been of no use since before it came: nothing to be kept. */
-static bool is_past(const struct gb_origin_head *head)
+/* Returns whether the response was already too old to keep when it arrived. */
+static bool is_expired_on_arrival(const struct gb_origin_head *head)
 {
     return gb_origin_head_birth_s(head) + gb_origin_head_kept_s(head) <= head->cache.received_s;
 }
@@ -328,7 +343,7 @@ bool gb_origin_head_may_keep(const struct gb_origin_head *head,
 {
     return !is_about_the_request(head->cache.status) && !head->sets_cookie && !head->partial &&
            (head->cache.status != 205 || head->length == 0) &&
-           gb_cache_control_may_store(&head->cache, request) && !is_past(head);
+           gb_cache_control_may_store(&head->cache, request) && !is_expired_on_arrival(head);
 }
 
 bool gb_origin_head_may_share(const struct gb_origin_head *head,
@@ -346,10 +361,12 @@ bool gb_origin_head_may_share(const struct gb_origin_head *head,
 bool gb_origin_head_passes(struct gb_http_text lines, struct gb_http_text name)
 {
     struct gb_http_text value;
-    if (is(name, "Connection") || is(name, "Keep-Alive") || is(name, "Proxy-Connection") ||
-        is(name, "Proxy-Authenticate") || is(name, "Transfer-Encoding") || is(name, "TE") ||
-        is(name, "Trailer") || is(name, "Upgrade") || is(name, "Content-Length") ||
-        is(name, "Proxy-Authentication-Info") || is(name, "Proxy-Authorization")) {
+    if (equals_nocase(name, "Connection") || equals_nocase(name, "Keep-Alive") ||
+        equals_nocase(name, "Proxy-Connection") || equals_nocase(name, "Proxy-Authenticate") ||
+        equals_nocase(name, "Transfer-Encoding") || equals_nocase(name, "TE") ||
+        equals_nocase(name, "Trailer") || equals_nocase(name, "Upgrade") ||
+        equals_nocase(name, "Content-Length") || equals_nocase(name, "Proxy-Authentication-Info") ||
+        equals_nocase(name, "Proxy-Authorization")) {
         return false;
     }
     while (next_named(&lines, GB_HTTP_TEXT("Connection"), &value)) {
@@ -363,25 +380,26 @@ bool gb_origin_head_passes(struct gb_http_text lines, struct gb_http_text name)
     return true;
 }
 
-/* Not what describes the stored bytes themselves. */
-static bool updates(struct gb_http_text update, struct gb_http_text name)
+/* Returns whether a 304 with the lines `update` may replace the stored field `name`. Fields that
+ * describe the stored bytes themselves are never replaced. */
+static bool may_update_field(struct gb_http_text update, struct gb_http_text name)
 {
     static const char *const fixed[] = {"Content-Encoding", "Content-Range", "Content-MD5",
                                         "Content-Digest", "ETag"};
     for (size_t i = 0; i < sizeof(fixed) / sizeof(fixed[0]); i++) {
-        if (is(name, fixed[i])) {
+        if (equals_nocase(name, fixed[i])) {
             return false;
         }
     }
-    return !is(name, "Set-Cookie") && gb_origin_head_passes(update, name);
+    return !equals_nocase(name, "Set-Cookie") && gb_origin_head_passes(update, name);
 }
 
-static void put_line(char *out, size_t size, size_t *len, const struct gb_http_text field[2])
+static void append_line(char *out, size_t size, size_t *len, const struct gb_http_text field[2])
 {
-    put(out, size, len, field[0]);
-    put(out, size, len, GB_HTTP_TEXT(":"));
-    put(out, size, len, field[1]);
-    put(out, size, len, GB_HTTP_TEXT("\n"));
+    append(out, size, len, field[0]);
+    append(out, size, len, GB_HTTP_TEXT(":"));
+    append(out, size, len, field[1]);
+    append(out, size, len, GB_HTTP_TEXT("\n"));
 }
 
 int64_t gb_origin_head_update(struct gb_http_text stored, struct gb_http_text update, char *out,
@@ -389,29 +407,30 @@ int64_t gb_origin_head_update(struct gb_http_text stored, struct gb_http_text up
 {
     struct gb_http_text field[2];
     size_t len = 0;
+    /* Copy the stored fields that the 304 does not replace. The old Date is always dropped. */
     while (gb_origin_head_next(&stored, &field[0], &field[1])) {
         bool replaced =
-            gb_origin_head_find(update, field[0]).at != NULL && updates(update, field[0]);
-        if (!replaced && !is(field[0], "Date")) {
-            put_line(out, size, &len, field);
+            gb_origin_head_find(update, field[0]).at != NULL && may_update_field(update, field[0]);
+        if (!replaced && !equals_nocase(field[0], "Date")) {
+            append_line(out, size, &len, field);
         }
     }
     for (struct gb_http_text rest = update; gb_origin_head_next(&rest, &field[0], &field[1]);) {
-        if (updates(update, field[0])) {
-            put_line(out, size, &len, field);
+        if (may_update_field(update, field[0])) {
+            append_line(out, size, &len, field);
         }
     }
     return len <= size ? (int64_t)len : -ENAMETOOLONG;
 }
 
-/* ---- what is asked --------------------------------------------------------------------------- */
+/* ---- request fields ------------------------------------------------------------------------- */
 
 bool gb_origin_head_asks(struct gb_http_text name)
 {
     static const char *const names[] = {"Accept", "Accept-Charset", "Accept-Encoding",
                                         "Accept-Language", "User-Agent"};
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
-        if (is(name, names[i])) {
+        if (equals_nocase(name, names[i])) {
             return true;
         }
     }
@@ -421,17 +440,19 @@ bool gb_origin_head_asks(struct gb_http_text name)
 bool gb_origin_head_names(struct gb_http_text via, struct gb_http_text name)
 {
     struct gb_http_text element;
+    /* Each element is "PROTOCOL RECEIVED-BY [COMMENT]" (RFC 9110, 7.6.3). */
     while (gb_http_text_next(&via, &element)) {
         const char *blank = memchr(element.at, ' ', element.len);
         if (blank == NULL) {
             continue;
         }
-        size_t front = (size_t)(blank - element.at);
-        struct gb_http_text by =
-            gb_http_text_trim((struct gb_http_text){blank, element.len - front});
-        const char *end = by.len == 0 ? NULL : memchr(by.at, ' ', by.len);
-        by.len = end == NULL ? by.len : (size_t)(end - by.at);
-        if (gb_http_text_same_name(by, name)) {
+        size_t protocol_len = (size_t)(blank - element.at);
+        struct gb_http_text received_by =
+            gb_http_text_trim((struct gb_http_text){blank, element.len - protocol_len});
+        const char *end =
+            received_by.len == 0 ? NULL : memchr(received_by.at, ' ', received_by.len);
+        received_by.len = end == NULL ? received_by.len : (size_t)(end - received_by.at);
+        if (gb_http_text_same_name(received_by, name)) {
             return true;
         }
     }

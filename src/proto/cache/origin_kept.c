@@ -1,51 +1,56 @@
-/* What is stored of an origin's answer: see origin_kept.h. */
+/*
+ * The stored form of an origin's response: see origin_kept.h. Sizes in parentheses are bytes, and
+ * numbers are little-endian.
+ */
 #include "proto/cache/origin_kept.h"
 
 #include "base/bits.h"
 #include "proto/http/http_date.h"
 
-/* The entry GB_HTTP_META_ORIGIN: how long it is kept and fresh from its birth on (8 each,
- * little-endian), and for an old object 1 if the origin gave an Expires field, else 0. */
-#define RECORD_BYTES 17u
+/* The entry GB_HTTP_META_ORIGIN: how long the response is kept (8) and fresh (8), from its
+ * creation, and a byte that release 0.1 set to 1 if the origin sent an Expires field. */
+#define ORIGIN_BYTES 17u
 
-/* The entry GB_HTTP_META_RESPONSE: the status (2), these flags (1), and the seconds of
- * stale-while-revalidate and stale-if-error (4 each; all ones: none). */
+/* The entry GB_HTTP_META_RESPONSE: the status (2), the flags below (1), and the seconds of
+ * stale-while-revalidate and stale-if-error (4 each; all bits set: absent). */
 #define RESPONSE_BYTES  11u
 #define NO_CACHE        1u
 #define MUST_REVALIDATE 2u
 #define HAS_S_MAXAGE    4u
 
-/* The entry GB_HTTP_META_PAGES: the id, the size (8 each) and the size of a page (4). */
+/* The entry GB_HTTP_META_PAGES: the id (8), the object's size (8) and the page size (4). */
 #define PAGES_BYTES 20u
 
-/* The greatest number of seconds that is counted with. */
+/* Stored durations are clamped to this many seconds. */
 #define SECONDS_MAX (INT64_C(1) << 40)
 
-static int64_t clamp(int64_t seconds)
+static int64_t clamp_seconds(int64_t seconds)
 {
     return seconds < 0 ? 0 : seconds > SECONDS_MAX ? SECONDS_MAX : seconds;
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-static void put_records(const struct gb_origin_head *head, struct gb_http_meta_writer *writer)
+/* Writes the entries GB_HTTP_META_ORIGIN and GB_HTTP_META_RESPONSE. */
+static void put_caching_entries(const struct gb_origin_head *head,
+                                struct gb_http_meta_writer *writer)
 {
     const struct gb_cache_control *control = &head->cache.control;
-    unsigned char record[RECORD_BYTES] = {0};
-    gb_store_le64(record, (uint64_t)gb_origin_head_kept_s(head));
-    gb_store_le64(record + 8, (uint64_t)gb_cache_control_lifetime(&head->cache));
+    unsigned char bytes[ORIGIN_BYTES] = {0};
+    gb_store_le64(bytes, (uint64_t)gb_origin_head_kept_s(head));
+    gb_store_le64(bytes + 8, (uint64_t)gb_cache_control_lifetime(&head->cache));
     gb_http_meta_entry(writer, GB_HTTP_META_ORIGIN,
-                       (struct gb_http_text){(const char *)record, RECORD_BYTES});
-    gb_store_le16(record, (uint16_t)head->cache.status);
-    record[2] =
+                       (struct gb_http_text){(const char *)bytes, ORIGIN_BYTES});
+    gb_store_le16(bytes, (uint16_t)head->cache.status);
+    bytes[2] =
         (unsigned char)((control->no_cache ? NO_CACHE : 0) |
                         (control->must_revalidate || control->proxy_revalidate ? MUST_REVALIDATE
                                                                                : 0) |
                         (control->s_maxage_s != GB_CACHE_CONTROL_ABSENT ? HAS_S_MAXAGE : 0));
-    gb_store_le32(record + 3, (uint32_t)control->stale_while_revalidate_s);
-    gb_store_le32(record + 7, (uint32_t)control->stale_if_error_s);
+    gb_store_le32(bytes + 3, (uint32_t)control->stale_while_revalidate_s);
+    gb_store_le32(bytes + 7, (uint32_t)control->stale_if_error_s);
     gb_http_meta_entry(writer, GB_HTTP_META_RESPONSE,
-                       (struct gb_http_text){(const char *)record, RESPONSE_BYTES});
+                       (struct gb_http_text){(const char *)bytes, RESPONSE_BYTES});
 }
 
 static void put_text(struct gb_http_meta_writer *writer, enum gb_http_meta_kind kind,
@@ -56,6 +61,7 @@ static void put_text(struct gb_http_meta_writer *writer, enum gb_http_meta_kind 
     }
 }
 
+/* Appends a field line to the last entry, which begins at offset `entry`. */
 static void put_line(struct gb_http_meta_writer *writer, size_t entry, struct gb_http_text name,
                      struct gb_http_text value)
 {
@@ -70,7 +76,7 @@ static void put_lines(const struct gb_origin_head *head, struct gb_http_meta_wri
     struct gb_http_text lines = head->lines;
     struct gb_http_text name;
     struct gb_http_text value;
-    bool dated = false;
+    bool has_date = false;
     size_t entry = writer->len;
     gb_http_meta_entry(writer, GB_HTTP_META_LINES, GB_HTTP_TEXT(""));
     while (gb_origin_head_next(&lines, &name, &value)) {
@@ -78,10 +84,10 @@ static void put_lines(const struct gb_origin_head *head, struct gb_http_meta_wri
             !gb_http_text_same_name(name, GB_HTTP_TEXT("Set-Cookie")) &&
             gb_origin_head_passes(head->lines, name)) {
             put_line(writer, entry, name, value);
-            dated = dated || gb_http_text_same_name(name, GB_HTTP_TEXT("Date"));
+            has_date = has_date || gb_http_text_same_name(name, GB_HTTP_TEXT("Date"));
         }
     }
-    if (!dated) {
+    if (!has_date) {
         char date[GB_HTTP_DATE_LEN + 1];
         put_line(writer, entry, GB_HTTP_TEXT("Date"),
                  gb_http_text_of(gb_http_date_write(head->cache.received_s, date)));
@@ -91,7 +97,7 @@ static void put_lines(const struct gb_origin_head *head, struct gb_http_meta_wri
 bool gb_origin_kept_write(const struct gb_origin_head *head, struct gb_http_text variant,
                           bool lines, struct gb_http_meta_writer *writer)
 {
-    put_records(head, writer);
+    put_caching_entries(head, writer);
     if (head->cache.modified_s != GB_CACHE_CONTROL_ABSENT) {
         gb_http_meta_modified(writer, head->cache.modified_s * 1000);
     }
@@ -135,16 +141,17 @@ bool gb_origin_kept_write_marker(struct gb_http_text vary, struct gb_http_text v
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-static void read_record(struct gb_origin_kept *kept, struct gb_http_text record, int64_t expires_ms)
+static void read_origin_entry(struct gb_origin_kept *kept, struct gb_http_text entry,
+                              int64_t expires_ms)
 {
-    if (record.len != RECORD_BYTES) {
+    if (entry.len != ORIGIN_BYTES) {
         return;
     }
     kept->is_object = true;
-    kept->kept_s = clamp((int64_t)gb_load_le64(record.at));
-    kept->lifetime_s = clamp((int64_t)gb_load_le64(record.at + 8));
-    kept->has_expires = record.at[16] != 0;
-    /* One without expiry: older than anything. */
+    kept->kept_s = clamp_seconds((int64_t)gb_load_le64(entry.at));
+    kept->lifetime_s = clamp_seconds((int64_t)gb_load_le64(entry.at + 8));
+    kept->has_expires = entry.at[16] != 0;
+    /* A response without an expiry counts as older than any lifetime. */
     kept->birth_s = expires_ms == 0 ? -SECONDS_MAX : expires_ms / 1000 - kept->kept_s;
 }
 
@@ -154,22 +161,23 @@ static int64_t read_seconds(const char *at)
     return seconds == UINT32_MAX ? GB_CACHE_CONTROL_ABSENT : seconds;
 }
 
-static void read_response(struct gb_origin_kept *kept, struct gb_http_text record)
+/* Parses GB_HTTP_META_RESPONSE. It uses lifetime_s, so GB_HTTP_META_ORIGIN must precede it. */
+static void read_response_entry(struct gb_origin_kept *kept, struct gb_http_text entry)
 {
-    int status = record.len == RESPONSE_BYTES ? gb_load_le16(record.at) : 0;
+    int status = entry.len == RESPONSE_BYTES ? gb_load_le16(entry.at) : 0;
     if (status < 200 || status > 999) {
         return;
     }
     struct gb_cache_control *control = &kept->cache.control;
-    unsigned flags = (unsigned char)record.at[2];
+    unsigned flags = (unsigned char)entry.at[2];
     kept->is_old = false;
     kept->cache.status = status;
     control->no_cache = (flags & NO_CACHE) != 0;
     control->must_revalidate = (flags & MUST_REVALIDATE) != 0;
     control->max_age_s = kept->lifetime_s;
     control->s_maxage_s = (flags & HAS_S_MAXAGE) != 0 ? kept->lifetime_s : GB_CACHE_CONTROL_ABSENT;
-    control->stale_while_revalidate_s = read_seconds(record.at + 3);
-    control->stale_if_error_s = read_seconds(record.at + 7);
+    control->stale_while_revalidate_s = read_seconds(entry.at + 3);
+    control->stale_if_error_s = read_seconds(entry.at + 7);
 }
 
 static void read_pages(struct gb_origin_kept *kept, struct gb_http_text entry)
@@ -194,10 +202,10 @@ static void read_entry(struct gb_origin_kept *kept, const struct gb_http_meta_en
         break;
     }
     case GB_HTTP_META_ORIGIN:
-        read_record(kept, entry->value, expires_ms);
+        read_origin_entry(kept, entry->value, expires_ms);
         break;
     case GB_HTTP_META_RESPONSE:
-        read_response(kept, entry->value);
+        read_response_entry(kept, entry->value);
         break;
     case GB_HTTP_META_SOURCE:
         kept->source = entry->value.len == 8 ? gb_load_le64(entry->value.at) : 0;
@@ -229,6 +237,7 @@ static void read_entry(struct gb_origin_kept *kept, const struct gb_http_meta_en
         kept->variants.len = gb_min(gb_align_down(entry->value.len, GB_ORIGIN_KEPT_ID_BYTES),
                                     (size_t)GB_ORIGIN_KEPT_VARIANTS * GB_ORIGIN_KEPT_ID_BYTES);
         break;
+    /* Old responses (is_old) keep their directives in this entry. */
     case GB_HTTP_META_CACHE_CONTROL:
         if (kept->is_object) {
             gb_cache_control_add(&kept->cache.control, entry->value);
@@ -244,12 +253,15 @@ void gb_origin_kept_read(struct gb_origin_kept *kept, const void *meta, size_t l
 {
     struct gb_http_text rest = gb_http_meta_entries(meta, len);
     struct gb_http_meta_entry entry;
+    /* Metadata counts as old until an entry is found that release 0.1 did not write. */
     *kept = (struct gb_origin_kept){.is_old = true, .modified_ms = -1, .cache.status = 200};
     gb_cache_control_init(&kept->cache.control);
     while (gb_http_meta_next(&rest, &entry)) {
         read_entry(kept, &entry, expires_ms);
     }
     kept->is_vary = !kept->is_object && kept->vary.at != NULL;
+    /* Describe the response as if it had arrived at its creation time, so that cache_control.h
+     * computes the stored lifetime and the correct age. */
     kept->cache.date_s = kept->cache.requested_s = kept->cache.received_s = kept->birth_s;
     kept->cache.expires_s = kept->birth_s + kept->lifetime_s;
     kept->cache.modified_s = kept->cache.age_s = GB_CACHE_CONTROL_ABSENT;

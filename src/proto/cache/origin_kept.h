@@ -1,11 +1,15 @@
 /*
- * What is stored of an origin's answer, as metadata (http_meta.h).
- * docs/internals/server-format.md has the bytes.
+ * Writes and reads the stored ("kept") form of an origin's response: entries in the object's
+ * metadata (http_meta.h). docs/internals/server-format.md defines the bytes.
  *
- * An object's age needs no clock of its own: it is kept for so many seconds from its birth, so its
- * birth is its expiry less those seconds.
+ * A key holds either the response itself or, if the response has a Vary field, a *marker*: an empty
+ * object that lists the variants, which are stored under keys of their own.
  *
- * Threads: pure functions, any thread. Nothing is allocated; texts lie in the metadata.
+ * A response's age needs no separate timestamp. The metadata records how long the response is kept
+ * after its creation, so the creation time is the object's expiry minus that duration.
+ *
+ * Threads: pure functions, any thread. Nothing is allocated; returned texts point into the
+ * metadata.
  */
 #ifndef GB_PROTO_ORIGIN_KEPT_H
 #define GB_PROTO_ORIGIN_KEPT_H
@@ -14,64 +18,71 @@
 #include "proto/http/http_meta.h"
 
 enum {
-    /* Of the metadata of a head of GB_ORIGIN_HEAD_MAX bytes. */
+    /* Maximum size of the metadata for a head of GB_ORIGIN_HEAD_MAX bytes. */
     GB_ORIGIN_KEPT_MAX = GB_ORIGIN_HEAD_MAX + GB_ORIGIN_HEAD_ETAG_MAX + 256,
-    /* Variants that a key has at once, and the bytes by which its marker lists each. */
+    /* Maximum number of variants of a key, and the size of each variant's id in the marker. */
     GB_ORIGIN_KEPT_VARIANTS = 64,
     GB_ORIGIN_KEPT_ID_BYTES = 8,
 };
 
-/* Of an object whose body is stored in pages. */
+/* Describes an object whose body is stored in pages. */
 struct gb_origin_record {
-    uint64_t id; /* in the pages' keys; 0: the object is not paged */
+    uint64_t id; /* part of the pages' keys; 0: the object is not paged */
     uint64_t size;
     uint64_t page_bytes;
 };
 
+/* The parsed metadata of a stored response or marker. */
 struct gb_origin_kept {
-    bool is_object;   /* it came from an origin */
-    bool is_vary;     /* a marker: which object is meant depends on `vary` */
-    bool is_old;      /* as release 0.1 wrote it: with a few fields, or without a list */
-    bool has_expires; /* of an old object */
-    uint64_t source;  /* which origin sent it; 0: it does not say */
+    bool is_object; /* a response from an origin */
+    bool is_vary;   /* a marker: the request's `vary` fields select the object */
+    /* Written by release 0.1: a response with only a few fields, or a marker without a list. */
+    bool is_old;
+    bool has_expires; /* with is_old: the origin sent an Expires field */
+    uint64_t source;  /* identifies the origin that sent it; 0: not recorded */
     struct gb_origin_record record;
-    bool record_is_checked; /* each page was compared with it in full; release 0.3 did not */
+    /* Each page was fully compared with the record. Release 0.3 did not do that. */
+    bool record_is_checked;
+    /* The creation time, and from then on how long the response is kept and how long it is
+     * fresh. */
     int64_t birth_s;
     int64_t kept_s;
     int64_t lifetime_s;
+    /* Last-Modified; -1: none. */
     int64_t modified_ms;
     struct gb_http_text etag;
-    struct gb_http_text lines;      /* absent: they were left out */
-    struct gb_http_text variant;    /* absent: it is the only one */
-    struct gb_http_text vary;       /* of a marker */
-    struct gb_http_text variants;   /* of a marker: their ids, oldest first */
-    struct gb_http_text grant;      /* of an S3 grant: its own entry */
+    struct gb_http_text lines;    /* the field lines; absent if they were left out */
+    struct gb_http_text variant;  /* identifies the variant; absent if the response does not vary */
+    struct gb_http_text vary;     /* of a marker: the names in Vary */
+    struct gb_http_text variants; /* of a marker: the variants' ids, oldest first */
+    struct gb_http_text grant;    /* of an S3 grant: the GB_HTTP_META_GRANT entry */
     struct gb_cache_response cache; /* for gb_cache_control_use */
 };
 
-/* Writes the metadata of an answer, and the variant that it is. Set-Cookie and what does not pass
- * are left out, and a Date is added if there is none. `lines` false leaves all fields out. False:
- * it does not fit. */
+/* Writes the metadata of a response, including `variant` unless that is absent. Age, Set-Cookie and
+ * the fields that gb_origin_head_passes rejects are left out, and a Date is added if there is none.
+ * If `lines` is false, no field lines are written. Returns false if the metadata does not fit. */
 bool gb_origin_kept_write(const struct gb_origin_head *head, struct gb_http_text variant,
                           bool lines, struct gb_http_meta_writer *writer);
 
-/* Adds which origin sent it. False: it does not fit. */
+/* Adds the number that identifies the origin. Returns false if it does not fit. */
 bool gb_origin_kept_write_source(uint64_t source, struct gb_http_meta_writer *writer);
 
-/* Adds the record, if it has an id. False: it does not fit. */
+/* Adds the description of a paged object, unless its id is 0. Returns false if it does not fit. */
 bool gb_origin_kept_write_pages(const struct gb_origin_record *record,
                                 struct gb_http_meta_writer *writer);
 
-/* Writes a marker. */
+/* Writes the metadata of a marker. Returns false if it does not fit. */
 bool gb_origin_kept_write_marker(struct gb_http_text vary, struct gb_http_text variants,
                                  struct gb_http_meta_writer *writer);
 
-/* Reads metadata. `expires_ms` is the object's; one that never expires has been meddled with, and
- * counts as stale. Somebody else's metadata is neither object nor marker. */
+/* Parses the metadata of an object that expires at `expires_ms`. A response without an expiry has
+ * been modified by another writer, and counts as stale. For metadata of any other kind, neither
+ * is_object nor is_vary is set. */
 void gb_origin_kept_read(struct gb_origin_kept *kept, const void *meta, size_t len,
                          int64_t expires_ms);
 
-/* Whether a marker lists the variant with this id. */
+/* Returns whether a marker lists the variant whose id is the GB_ORIGIN_KEPT_ID_BYTES at `id`. */
 bool gb_origin_kept_lists(const struct gb_origin_kept *marker, const void *id);
 
 #endif

@@ -1,9 +1,9 @@
-/* The site in front of a key: see origin_site.h. */
+/* The scheme and host at the start of a proxy's keys: see origin_site.h. */
 #include "proto/cache/origin_site.h"
 
 #include <errno.h>
 
-#define SCHEME_BYTES 4u /* of "http" */
+#define SCHEME_BYTES 4u /* length of "http" */
 
 static struct gb_http_text scheme_of(bool secure)
 {
@@ -40,6 +40,7 @@ size_t gb_origin_site_len(struct gb_http_text key)
         return 0;
     }
     size_t len = scheme.len;
+    /* The request's target begins with a slash, or is "*". */
     while (len < key.len && key.at[len] != '/' && key.at[len] != '*') {
         len++;
     }

@@ -1,6 +1,7 @@
 /*
- * The *site* in front of a proxy's key when it preserves hosts: "http://HOST" or "https://HOST",
- * in lower case and without the scheme's default port. The request's target follows it.
+ * The *site* is the prefix of a proxy's cache keys when the proxy preserves hosts: "http://HOST" or
+ * "https://HOST", in lower case and without the scheme's default port. The request's target follows
+ * the site.
  *
  * Threads: pure functions, any thread. Nothing is allocated.
  */
@@ -11,14 +12,15 @@
 
 enum { GB_ORIGIN_SITE_MAX = 272 };
 
-/* `host` is the value of a Host field, or absent. Returns the length, or -EINVAL. */
+/* Writes the site for `host`, the value of a Host field, which may be absent. `secure` selects
+ * https. Returns the length, or -EINVAL if the host is too long or has an invalid character. */
 int64_t gb_origin_site_write(bool secure, struct gb_http_text host, char out[GB_ORIGIN_SITE_MAX]);
 
-/* The length of the site that a key begins with; 0: it has none. */
+/* Returns the length of the site at the start of a key, or 0 if the key has none. */
 size_t gb_origin_site_len(struct gb_http_text key);
 
-/* Gives a key that has a site the other scheme, in place. There must be room for one more byte.
- * Returns its new length. */
+/* Switches a key that has a site between http and https, in place, and returns its new length. The
+ * buffer must have space for one more byte. */
 size_t gb_origin_site_switch(char *key, size_t len);
 
 #endif
