@@ -167,9 +167,11 @@ bool gb_mc_admin_dumps(const struct gb_mc_request *request, bool *mgdump,
     }
     int included = includes_object_class(gb_mc_next_word(&rest));
     struct gb_mc_text end = *mgdump ? GB_MC_LITERAL("EN") : GB_MC_LITERAL("END");
-    *response = included > 0    ? (struct gb_mc_text){NULL, 0}
-                : included == 0 ? end
-                                : GB_MC_LITERAL("BADCLASS invalid class id");
+    if (included < 0) {
+        *response = GB_MC_LITERAL("BADCLASS invalid class id");
+    } else {
+        *response = included > 0 ? (struct gb_mc_text){NULL, 0} : end;
+    }
     return true;
 }
 

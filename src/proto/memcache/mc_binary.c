@@ -122,9 +122,13 @@ static void parse_store_extras(struct gb_mc_request *request, const char *extras
 {
     request->client_flags = load32(extras);
     request->exptime_s = load32(extras + 4);
-    request->mode = (char)(request->verb == GB_MC_SET   ? 'S'
-                           : request->verb == GB_MC_ADD ? 'E'
-                                                        : 'R');
+    if (request->verb == GB_MC_SET) {
+        request->mode = 'S';
+    } else if (request->verb == GB_MC_ADD) {
+        request->mode = 'E';
+    } else {
+        request->mode = 'R';
+    }
     if (request->cas != 0) {
         request->verb = GB_MC_CAS;
     }

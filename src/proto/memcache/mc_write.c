@@ -82,15 +82,27 @@ static char *write_field(char *to, char letter, uint64_t value)
     return gb_mc_write_unsigned(to, value);
 }
 
+/* Returns the letters of the flags for which the verb reports an attribute of the object. */
+static const char *attribute_flags(enum gb_mc_verb verb)
+{
+    switch (verb) {
+    case GB_MC_MG:
+        return "stcflh";
+    case GB_MC_MS:
+        return "cs";
+    case GB_MC_MA:
+        return "ct";
+    default:
+        return "";
+    }
+}
+
 /* Writes the attribute of the object that the flag `letter` requests. Writes nothing if the verb
  * does not report that attribute. */
 static char *write_attribute(char *to, enum gb_mc_verb verb, char letter, int64_t left_s,
                              const struct gb_mc_object *object)
 {
-    const char *supported = verb == GB_MC_MG   ? "stcflh"
-                            : verb == GB_MC_MS ? "cs"
-                            : verb == GB_MC_MA ? "ct"
-                                               : "";
+    const char *supported = attribute_flags(verb);
     if (strchr(supported, letter) == NULL) {
         return to;
     }

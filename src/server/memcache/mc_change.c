@@ -27,19 +27,20 @@ static void on_deleted(struct gb_mc_session *session, int result)
         return;
     }
     count_delete(session, result);
-    bool removed = result == GOBLIN_OK;
-    bool cas_differs = result == GOBLIN_CHANGED;
-    const char *word = NULL;
-    if (session->event.request.verb == GB_MC_MD) {
-        word = removed ? "HD" : cas_differs ? "EX" : "NF";
-        gb_mc_reply_meta(session, word, NULL, removed);
+    bool is_meta = session->event.request.verb == GB_MC_MD;
+    const char *word = is_meta ? "NF" : "NOT_FOUND";
+    enum gb_mc_status status = GB_MC_STATUS_NOT_FOUND;
+    if (result == GOBLIN_OK) {
+        word = is_meta ? "HD" : "DELETED";
+        status = GB_MC_STATUS_OK;
+    } else if (result == GOBLIN_CHANGED) {
+        word = is_meta ? "EX" : "EXISTS";
+        status = GB_MC_STATUS_EXISTS;
+    }
+    if (is_meta) {
+        gb_mc_reply_meta(session, word, NULL, result == GOBLIN_OK);
     } else {
-        word = removed ? "DELETED" : cas_differs ? "EXISTS" : "NOT_FOUND";
-        gb_mc_reply_status(session,
-                           removed       ? GB_MC_STATUS_OK
-                           : cas_differs ? GB_MC_STATUS_EXISTS
-                                         : GB_MC_STATUS_NOT_FOUND,
-                           word);
+        gb_mc_reply_status(session, status, word);
     }
     gb_mc_session_done(session, GB_METRICS_OP_delete, word);
 }
@@ -111,9 +112,11 @@ static void empty_object(struct gb_mc_session *session)
     options->expires_ms = gb_mc_session_expiry(session, request->exptime_s);
     options->flags = request->client_flags;
     options->marks = stale ? GB_MC_STALE : 0;
-    options->version = gb_mc_has(request, 'E') ? request->new_cas
-                       : stale                 ? 0
-                                               : session->info.version;
+    if (gb_mc_has(request, 'E')) {
+        options->version = request->new_cas;
+    } else {
+        options->version = stale ? 0 : session->info.version;
+    }
     gb_mc_session_change(session, on_emptied);
 }
 

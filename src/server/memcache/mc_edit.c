@@ -136,18 +136,24 @@ static void on_join_done(struct gb_mc_session *session, int result)
         return;
     }
     bool stored = session->outcome == OUTCOME_STORED || session->outcome == OUTCOME_CREATED;
-    bool cas_differs = session->outcome == OUTCOME_CAS_DIFFERS;
-    const char *status = stored ? "STORED" : cas_differs ? "EXISTS" : "NOT_STORED";
+    const char *status = "NOT_STORED";
+    const char *meta_code = "NS";
+    enum gb_mc_status packet_status = GB_MC_STATUS_NOT_STORED;
+    if (stored) {
+        status = "STORED";
+        meta_code = "HD";
+        packet_status = GB_MC_STATUS_OK;
+    } else if (session->outcome == OUTCOME_CAS_DIFFERS) {
+        status = "EXISTS";
+        meta_code = "EX";
+        packet_status = GB_MC_STATUS_EXISTS;
+    }
     uint64_t cas = stored ? session->edit.version : 0;
     if (session->event.request.binary) {
-        gb_mc_reply_packet(session,
-                           stored        ? GB_MC_STATUS_OK
-                           : cas_differs ? GB_MC_STATUS_EXISTS
-                                         : GB_MC_STATUS_NOT_STORED,
-                           cas, GB_MC_LITERAL(""));
+        gb_mc_reply_packet(session, packet_status, cas, GB_MC_LITERAL(""));
     } else if (session->event.request.verb == GB_MC_MS) {
         const struct gb_mc_object object = {.size = session->info.size, .cas = cas};
-        gb_mc_reply_meta(session, stored ? "HD" : cas_differs ? "EX" : "NS", &object, stored);
+        gb_mc_reply_meta(session, meta_code, &object, stored);
     } else {
         gb_mc_reply_line(session, (struct gb_mc_text){status, strlen(status)});
     }

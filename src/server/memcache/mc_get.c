@@ -212,6 +212,18 @@ static char *write_packet_head(const struct gb_mc_answer *response, const struct
     return gb_mc_write_text(gb_mc_binary_write(to, &response->request, &packet), text);
 }
 
+static char *write_hit_head(const struct gb_mc_answer *response, const struct goblin_info *info,
+                            char *to)
+{
+    if (response->request.binary) {
+        return write_packet_head(response, info, to);
+    }
+    if (response->request.verb == GB_MC_MG) {
+        return write_meta_head(response, info, to);
+    }
+    return write_text_head(response, info, to);
+}
+
 /* Appends the response for a miss. A key line and a quiet command get none. */
 static void append_miss(struct gb_send *send, const struct gb_mc_answer *response)
 {
@@ -279,15 +291,21 @@ static enum gb_send_answer on_head(struct gb_send *send, int result, const struc
         return GB_SEND_NO_BODY;
     }
     char text[GB_MC_META_HEAD_MAX];
-    const char *end = request->binary ? write_packet_head(response, info, text)
-                      : is_meta       ? write_meta_head(response, info, text)
-                                      : write_text_head(response, info, text);
+    const char *end = write_hit_head(response, info, text);
     response->hit = true;
     response->bytes = info->size;
     bool body = !is_meta || gb_mc_has(request, 'v');
     /* Without memory, appending closes the connection and releases `response`, so it comes last. */
     gb_send_append(send, text, (size_t)(end - text));
     return body ? GB_SEND_BODY : GB_SEND_NO_BODY;
+}
+
+static const char *log_status(const struct gb_mc_answer *response)
+{
+    if (response->hit) {
+        return "HIT";
+    }
+    return response->fault != 0 ? "FAILED" : "MISS";
 }
 
 static void log_response(const struct gb_mc_answer *response, enum gb_metrics_tier tier)
@@ -300,9 +318,7 @@ static void log_response(const struct gb_mc_answer *response, enum gb_metrics_ti
             .protocol = gb_memcache_protocol.name,
             .peer = gb_conn_peer(response->session->conn),
             .command = gb_mc_verb_name(response->request.verb),
-            .status = response->hit          ? "HIT"
-                      : response->fault != 0 ? "FAILED"
-                                             : "MISS",
+            .status = log_status(response),
             .key = gb_mc_slice(response->request.key),
             .bytes_out = response->bytes,
             .tier = tier,
@@ -340,9 +356,8 @@ static void on_body(struct gb_send *send, bool from_ram)
     } else if (body) {
         gb_send_append(send, "\r\n", 2);
     }
-    log_response(response, !response->hit ? GB_METRICS_TIER_miss
-                           : from_ram     ? GB_METRICS_TIER_ram
-                                          : GB_METRICS_TIER_disk);
+    enum gb_metrics_tier hit_tier = from_ram ? GB_METRICS_TIER_ram : GB_METRICS_TIER_disk;
+    log_response(response, response->hit ? hit_tier : GB_METRICS_TIER_miss);
     gb_mc_count_many(&session->home->counts, GB_MC_COUNT_get_extstore, response->hit && !from_ram);
     response->over = true;
     release_response(session->home, response);

@@ -90,9 +90,13 @@ static void count_cas(struct gb_mc_session *session, int result)
     if (!compares_cas(&session->event.request) || result < 0) {
         return;
     }
-    gb_mc_session_count(session, result == GOBLIN_OK        ? GB_MC_COUNT_cas_hits
-                                 : result == GOBLIN_CHANGED ? GB_MC_COUNT_cas_badval
-                                                            : GB_MC_COUNT_cas_misses);
+    if (result == GOBLIN_OK) {
+        gb_mc_session_count(session, GB_MC_COUNT_cas_hits);
+    } else if (result == GOBLIN_CHANGED) {
+        gb_mc_session_count(session, GB_MC_COUNT_cas_badval);
+    } else {
+        gb_mc_session_count(session, GB_MC_COUNT_cas_misses);
+    }
 }
 
 /* Counts a put that ended without an error, responds, and finishes the command. */

@@ -242,7 +242,9 @@ __attribute__((format(printf, 2, 3))) static void add_format(struct line *line, 
     size_t space = sizeof(line->text) - line->len;
     int len = vsnprintf(line->text + line->len, space, format, arguments);
     va_end(arguments);
-    line->len += len < 0 ? 0 : (size_t)len < space ? (size_t)len : space - 1;
+    if (len >= 0) {
+        line->len += (size_t)len < space ? (size_t)len : space - 1;
+    }
 }
 
 static void begin_line(struct line *line, struct gb_memcache *memcache, const char *type)
