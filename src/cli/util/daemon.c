@@ -1,4 +1,4 @@
-/* The way into the background, and down from root. */
+/* Resource limits, dropping root privileges and forking into the background; see daemon.h. */
 #include "cli/util/daemon.h"
 
 #include <errno.h>
@@ -43,8 +43,8 @@ int gb_daemon_raise_files(unsigned wanted, unsigned needed)
 int gb_daemon_allow_core(void)
 {
     struct rlimit limit;
-    const struct rlimit none = {.rlim_cur = RLIM_INFINITY, .rlim_max = RLIM_INFINITY};
-    if (setrlimit(RLIMIT_CORE, &none) == 0) {
+    const struct rlimit unlimited = {.rlim_cur = RLIM_INFINITY, .rlim_max = RLIM_INFINITY};
+    if (setrlimit(RLIMIT_CORE, &unlimited) == 0) {
         return GB_DAEMON_CONTINUE;
     }
     bool allowed = getrlimit(RLIMIT_CORE, &limit) == 0;
@@ -56,7 +56,7 @@ int gb_daemon_allow_core(void)
     return GB_DAEMON_CONTINUE;
 }
 
-/* ---- the user ------------------------------------------------------------------------------ */
+/* ---- switching the user --------------------------------------------------------------------- */
 
 int gb_daemon_find_user(struct gb_daemon_user *user, const char *name)
 {
@@ -82,12 +82,13 @@ int gb_daemon_become(const struct gb_daemon_user *user)
     if (!user->changes) {
         return GB_DAEMON_CONTINUE;
     }
-    /* A container's root may lack the right; memcached goes on too. */
-    int fault = setgroups(0, NULL) == 0 ? 0 : errno;
-    if (fault == EPERM) {
-        (void)fprintf(stderr, "supplementary groups are kept: %s\n", strerror(fault));
+    /* Root in a container may lack the permission to drop groups. Continue then, as memcached
+     * does. */
+    int err = setgroups(0, NULL) == 0 ? 0 : errno;
+    if (err == EPERM) {
+        (void)fprintf(stderr, "supplementary groups are kept: %s\n", strerror(err));
     }
-    if ((fault != 0 && fault != EPERM) || setgid(user->gid) != 0 || setuid(user->uid) != 0) {
+    if ((err != 0 && err != EPERM) || setgid(user->gid) != 0 || setuid(user->uid) != 0) {
         (void)fprintf(stderr, "failed to assume identity of user %u: %s\n", (unsigned)user->uid,
                       strerror(errno));
         return EX_OSERR;
@@ -95,14 +96,14 @@ int gb_daemon_become(const struct gb_daemon_user *user)
     return GB_DAEMON_CONTINUE;
 }
 
-/* ---- memory -------------------------------------------------------------------------------- */
+/* ---- locking memory ------------------------------------------------------------------------- */
 
 void gb_daemon_lock_memory(void)
 {
-    const struct rlimit none = {.rlim_cur = RLIM_INFINITY, .rlim_max = RLIM_INFINITY};
+    const struct rlimit unlimited = {.rlim_cur = RLIM_INFINITY, .rlim_max = RLIM_INFINITY};
     struct rlimit limit = {0};
-    (void)setrlimit(RLIMIT_MEMLOCK, &none); /* root may; whether it worked is seen next */
-    /* Under a limit the lock would come to nothing, but later mappings fail. */
+    (void)setrlimit(RLIMIT_MEMLOCK, &unlimited); /* root may; the result is checked below */
+    /* With a finite limit, locking would be useless and would make later mappings fail. */
     if (getrlimit(RLIMIT_MEMLOCK, &limit) != 0 || limit.rlim_cur != RLIM_INFINITY) {
         errno = EPERM;
     } else if (mlockall(MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT) == 0) {
@@ -111,8 +112,10 @@ void gb_daemon_lock_memory(void)
     (void)fprintf(stderr, "warning: -k invalid, mlockall() failed: %s\n", strerror(errno));
 }
 
-/* ---- the background ------------------------------------------------------------------------ */
+/* ---- forking into the background ------------------------------------------------------------ */
 
+/* Waits for the byte that gb_daemon_ready writes to the pipe `fd`, and returns 0. End of file means
+ * that the child exited before it was ready: returns its exit code if nonzero, else EX_OSERR. */
 static int wait_for_child(pid_t child, int fd)
 {
     char byte;
@@ -152,7 +155,7 @@ int gb_daemon_start(int *ready_fd)
         return wait_for_child(child, fds[0]);
     }
     (void)close(fds[0]);
-    (void)setsid(); /* a fresh child is no group's leader: it cannot fail */
+    (void)setsid(); /* cannot fail: a new child is never a process group leader */
     *ready_fd = fds[1];
     return GB_DAEMON_CONTINUE;
 }

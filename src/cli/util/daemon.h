@@ -1,8 +1,10 @@
 /*
- * What a process does to itself to become a service: limits, another user, the background.
+ * The steps that turn the process into a service: setting resource limits, switching to another
+ * user, and forking into the background.
  *
- * Threads: all of it before the first thread is started. What cannot be done is said on standard
- * error, in memcached's words where it has some.
+ * Threads: call these functions before any other thread starts.
+ *
+ * Errors: printed on standard error, in memcached's wording where memcached has a message.
  */
 #ifndef GB_CLI_DAEMON_H
 #define GB_CLI_DAEMON_H
@@ -11,42 +13,47 @@
 #include <stddef.h>
 #include <sys/types.h>
 
-#define GB_DAEMON_CONTINUE (-1) /* of those that return an exit code else */
+/* Success, from the functions that otherwise return an exit code (sysexits.h). */
+#define GB_DAEMON_CONTINUE (-1)
 
-/* Raises the soft limit on open files to the hard one. */
+/* Raises the soft limit on open files to the hard limit. */
 void gb_daemon_use_all_files(void);
 
-/* Raises the limit on open files to at least `wanted`, the hard one too where that is allowed, and
- * otherwise as far as it goes. Returns GB_DAEMON_CONTINUE, or EX_OSERR if it stays below
- * `needed`. */
+/* Raises the soft limit on open files to the hard limit. If that is below `wanted`, tries to raise
+ * both limits to `wanted`, which needs privileges. Returns GB_DAEMON_CONTINUE, or EX_OSERR if the
+ * limit stays below `needed`. */
 int gb_daemon_raise_files(unsigned wanted, unsigned needed);
 
-/* Core dumps as large as is allowed, or EX_OSERR. */
+/* Raises the size limit of core dumps as far as permitted. Returns GB_DAEMON_CONTINUE, or EX_OSERR
+ * if core dumps remain disabled. */
 int gb_daemon_allow_core(void);
 
 struct gb_daemon_user {
-    bool changes; /* false: the process is not root's, nothing to do */
+    bool changes; /* false: the process is not root and keeps its user */
     uid_t uid;
     gid_t gid;
 };
 
-/* Who the process is to be: `name` if it is root's, which must then not be NULL.
- * Returns GB_DAEMON_CONTINUE, EX_USAGE or EX_NOUSER. */
+/* Looks up the user that the process will run as. A root process needs a `name`; any other process
+ * ignores it. Returns GB_DAEMON_CONTINUE, EX_USAGE (root without a name) or EX_NOUSER. */
 int gb_daemon_find_user(struct gb_daemon_user *user, const char *name);
 
-/* For good. Returns GB_DAEMON_CONTINUE or EX_OSERR. */
+/* Switches to `user` permanently. Returns GB_DAEMON_CONTINUE or EX_OSERR. */
 int gb_daemon_become(const struct gb_daemon_user *user);
 
-/* Keeps what is touched in RAM, later threads and buffers included. To be called before
- * gb_daemon_become, which leaves it in force, and after gb_daemon_start, which would end it. Where
- * the limit on locked memory is too low it is said, and nothing is locked. */
+/* Locks each page in RAM once it is touched, including those of later threads and buffers. Call
+ * this after gb_daemon_start, whose fork would drop the locks, and before gb_daemon_switch_user,
+ * which keeps them. If the limit on locked memory is too low, prints a warning and locks
+ * nothing. */
 void gb_daemon_lock_memory(void);
 
-/* Forks. In the child: GB_DAEMON_CONTINUE, with *ready_fd to hand to gb_daemon_ready. In the
- * parent: 0 once the child is ready, else the code it ended with; or EX_OSERR. */
+/* Forks the daemon. The child returns GB_DAEMON_CONTINUE and later passes *ready_fd to
+ * gb_daemon_ready. The parent waits: it returns 0 once the child is ready, the child's exit code if
+ * the child failed first, or EX_OSERR. */
 int gb_daemon_start(int *ready_fd);
 
-/* Lets the parent go. With `silent` standard input, output and error are /dev/null from now on. */
+/* Signals the waiting parent that the daemon is ready, so that the parent exits. With `silent`,
+ * first redirects standard input, output and error to /dev/null. */
 void gb_daemon_ready(int ready_fd, bool silent);
 
 #endif

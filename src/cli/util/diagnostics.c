@@ -1,4 +1,4 @@
-/* Error lines of the program. */
+/* Prints error messages. The stream is locked so that the lines of several threads do not mix. */
 #include "cli/util/diagnostics.h"
 
 #include <stdarg.h>

@@ -1,8 +1,8 @@
 /*
- * What the program says when something goes wrong, and how it ends.
+ * Error messages and exit codes of the goblin program.
  *
- * Everything goes to standard error as one line that starts with "goblin: ", names the path or the
- * option, and where there is one, the limit and the remedy.
+ * Each message is one line on standard error that starts with "goblin: ". It names the path or
+ * option concerned and, where they exist, the limit and the remedy.
  */
 #ifndef GB_CLI_DIAGNOSTICS_H
 #define GB_CLI_DIAGNOSTICS_H
@@ -11,13 +11,14 @@
 
 enum gb_exit {
     GB_EXIT_OK = 0,
-    GB_EXIT_MISS = 1, /* no such object, a condition that did not hold, damage found */
+    GB_EXIT_MISS = 1, /* no such object, a failed condition, or damage found */
     GB_EXIT_USAGE = 2,
     GB_EXIT_FAULT = 3,
-    GB_EXIT_DAMAGED = 4, /* a value was read, and does not match its checksum */
+    GB_EXIT_DAMAGED = 4, /* a value was read and does not match its checksum */
 };
 
-/* Says the line and returns `code`, so that a caller can end with it. Threads: any. */
+/* Prints the message and returns `code`, so that the caller can return both in one statement.
+ * Warnings pass GB_EXIT_OK. Threads: any. */
 __attribute__((format(printf, 2, 3))) enum gb_exit gb_print_error(enum gb_exit code,
                                                                   const char *format, ...);
 

@@ -1,4 +1,4 @@
-/* The new contents of a file, while they are incomplete. */
+/* Temporary files that replace a file once they are complete; see draft.h. */
 #include "cli/util/draft.h"
 
 #include <errno.h>
@@ -16,7 +16,8 @@
 #include "base/fd.h"
 #include "cli/util/stream.h"
 
-/* Not by pid: every run of a container has the same. */
+/* Generates a random temporary name. The pid would not be unique: it is the same in every run of a
+ * container. */
 static int choose_name(char *name, size_t size)
 {
     uint64_t number = 0;
@@ -34,12 +35,13 @@ int gb_draft_open(struct gb_draft *draft, int at_fd, const char *dir, mode_t mod
     if (draft->dir_fd < 0) {
         return -errno;
     }
-    if (access("/proc/self/fd", X_OK) == 0) { /* gb_draft_link needs it */
+    if (access("/proc/self/fd", X_OK) == 0) { /* gb_draft_link needs /proc */
         draft->fd = openat(draft->dir_fd, ".", O_TMPFILE | O_RDWR | O_CLOEXEC, mode);
     }
     if (draft->fd >= 0) {
         return 0;
     }
+    /* An unnamed file is not possible here, so create a named one. */
     int rc = choose_name(draft->name, sizeof(draft->name));
     if (rc == 0) {
         draft->fd = openat(draft->dir_fd, draft->name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, mode);
@@ -51,22 +53,25 @@ int gb_draft_open(struct gb_draft *draft, int at_fd, const char *dir, mode_t mod
     return rc;
 }
 
-/* ---- attributes ---------------------------------------------------------------------------- */
+/* ---- copying owner, mode and extended attributes -------------------------------------------- */
 
-struct attributes {
+struct attribute_buffers {
     char names[XATTR_LIST_MAX];
     char value[XATTR_SIZE_MAX];
-    char present[XATTR_SIZE_MAX];
+    char current_value[XATTR_SIZE_MAX];
 };
 
-static ssize_t list_attributes(int fd, struct attributes *buffers)
+/* Reads the NUL-separated attribute names of `fd` into buffers->names. Returns their total length,
+ * 0 if the file system has no extended attributes, or -1. */
+static ssize_t list_attributes(int fd, struct attribute_buffers *buffers)
 {
     ssize_t len = flistxattr(fd, buffers->names, sizeof(buffers->names));
     return len < 0 && errno == ENOTSUP ? 0 : len;
 }
 
-/* Those that the directory passed on, such as its default ACL. */
-static bool remove_inherited(int fd, int old_fd, struct attributes *buffers)
+/* Removes the attributes of `fd` that `old_fd` lacks. These were inherited from the directory, such
+ * as its default ACL. Returns false on error. */
+static bool remove_inherited(int fd, int old_fd, struct attribute_buffers *buffers)
 {
     ssize_t len = list_attributes(fd, buffers);
     for (ssize_t at = 0; at < len; at += (ssize_t)strlen(buffers->names + at) + 1) {
@@ -78,24 +83,26 @@ static bool remove_inherited(int fd, int old_fd, struct attributes *buffers)
     return len >= 0;
 }
 
-static bool copy_attribute(int fd, int old_fd, const char *name, struct attributes *buffers)
+static bool copy_attribute(int fd, int old_fd, const char *name, struct attribute_buffers *buffers)
 {
     if (strcmp(name, "security.capability") == 0) {
-        return true; /* like the set-user-ID bit, it does not pass to other contents */
+        return true; /* like the set-user-ID bit, it must not pass to new contents */
     }
     ssize_t len = fgetxattr(old_fd, name, buffers->value, sizeof(buffers->value));
     if (len < 0) {
         return false;
     }
-    /* A security label may be right already, and yet not ours to set. */
-    bool equal = fgetxattr(fd, name, buffers->present, sizeof(buffers->present)) == len &&
-                 memcmp(buffers->present, buffers->value, (size_t)len) == 0;
+    /* Skip an attribute that already matches: we may lack the permission to set a security
+     * label. */
+    bool equal =
+        fgetxattr(fd, name, buffers->current_value, sizeof(buffers->current_value)) == len &&
+        memcmp(buffers->current_value, buffers->value, (size_t)len) == 0;
     return equal || fsetxattr(fd, name, buffers->value, (size_t)len, 0) == 0;
 }
 
 static bool copy_attributes(int fd, int old_fd)
 {
-    struct attributes *buffers = malloc(sizeof(*buffers));
+    struct attribute_buffers *buffers = malloc(sizeof(*buffers));
     bool copied = buffers != NULL && remove_inherited(fd, old_fd, buffers);
     ssize_t len = copied ? list_attributes(old_fd, buffers) : -1;
     for (ssize_t at = 0; copied && at < len; at += (ssize_t)strlen(buffers->names + at) + 1) {
@@ -108,15 +115,15 @@ static bool copy_attributes(int fd, int old_fd)
 bool gb_draft_imitate(const struct gb_draft *draft, int old_fd)
 {
     struct stat old;
-    bool alike = fstat(old_fd, &old) == 0 && fchown(draft->fd, old.st_uid, old.st_gid) == 0 &&
-                 copy_attributes(draft->fd, old_fd) && fchmod(draft->fd, old.st_mode & 0777) == 0;
-    if (!alike) {
+    bool copied = fstat(old_fd, &old) == 0 && fchown(draft->fd, old.st_uid, old.st_gid) == 0 &&
+                  copy_attributes(draft->fd, old_fd) && fchmod(draft->fd, old.st_mode & 0777) == 0;
+    if (!copied) {
         (void)fchmod(draft->fd, 0600);
     }
-    return alike;
+    return copied;
 }
 
-/* ---- completing ---------------------------------------------------------------------------- */
+/* ---- putting the draft in place ------------------------------------------------------------- */
 
 int gb_draft_link(struct gb_draft *draft)
 {
@@ -142,14 +149,15 @@ int gb_draft_rename(struct gb_draft *draft, const char *name)
     return 0;
 }
 
-int gb_draft_copy(const struct gb_draft *draft, int fd, bool *begun)
+int gb_draft_copy(const struct gb_draft *draft, int fd, bool *modified)
 {
     struct stat st;
-    *begun = false;
+    *modified = false;
     if (fstat(draft->fd, &st) != 0 || lseek(draft->fd, 0, SEEK_SET) < 0) {
         return -errno;
     }
-    /* A lack of space shows now, while the older contents are whole. */
+    /* Reserve the space first, so that a full disk is detected while the old contents are
+     * intact. */
     if (st.st_size > 0 && fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, st.st_size) != 0 &&
         (errno == ENOSPC || errno == EDQUOT || errno == EFBIG)) {
         return -errno;
@@ -158,7 +166,7 @@ int gb_draft_copy(const struct gb_draft *draft, int fd, bool *begun)
     if (buffer == NULL) {
         return -ENOMEM;
     }
-    *begun = true;
+    *modified = true;
     int rc = 0;
     for (size_t got = 1; rc == 0 && got > 0;) {
         rc = gb_read_all(draft->fd, buffer, GB_STREAM_BUFFER, &got);

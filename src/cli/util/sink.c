@@ -1,4 +1,4 @@
-/* Standard output, or a file that is treated as cp treats it. */
+/* Writes to standard output, or replaces a file safely through a draft; see sink.h. */
 #include "cli/util/sink.h"
 
 #include <errno.h>
@@ -18,13 +18,14 @@
 
 void gb_sink_init(struct gb_sink *sink, const char *path)
 {
-    bool standard = path == NULL || strcmp(path, "-") == 0;
+    bool is_stdout = path == NULL || strcmp(path, "-") == 0;
     *sink =
-        (struct gb_sink){.path = standard ? NULL : path, .draft.fd = -1, .old_fd = -1, .fd = -1};
+        (struct gb_sink){.path = is_stdout ? NULL : path, .draft.fd = -1, .old_fd = -1, .fd = -1};
 }
 
-/* `name` in the directory of `path`, or NULL. */
-static char *beside(const char *path, const char *name)
+/* Returns the path of `name` in the directory of `path`; an absolute `name` is returned unchanged.
+ * The caller frees the result, which is NULL if memory is exhausted. */
+static char *sibling_path(const char *path, const char *name)
 {
     const char *slash = name[0] == '/' ? NULL : strrchr(path, '/');
     char *joined = NULL;
@@ -32,22 +33,24 @@ static char *beside(const char *path, const char *name)
     return asprintf(&joined, "%.*s%s", len, path, name) < 0 ? NULL : joined;
 }
 
-/* NULL for a link in /proc: it stands for an open descriptor, which a rename would leave behind. */
+/* Follows the symbolic links at the end of `path` and returns the final path, which the caller
+ * frees. Returns NULL on error, and for a link in /proc: such a link refers to an open descriptor,
+ * which would still refer to the old file after a rename. */
 static char *follow_links(const char *path)
 {
     struct stat proc = {.st_dev = 0};
     struct stat st;
     (void)lstat("/proc/self", &proc);
-    char *at = strdup(path);
-    for (unsigned i = 0; at != NULL && lstat(at, &st) == 0 && S_ISLNK(st.st_mode); i++) {
+    char *current = strdup(path);
+    for (unsigned i = 0; current != NULL && lstat(current, &st) == 0 && S_ISLNK(st.st_mode); i++) {
         char text[PATH_MAX] = "";
-        bool leads =
-            i < LINKS_MAX && st.st_dev != proc.st_dev && readlink(at, text, sizeof(text) - 1) > 0;
-        char *next = leads ? beside(at, text) : NULL;
-        free(at);
-        at = next;
+        bool can_follow = i < LINKS_MAX && st.st_dev != proc.st_dev &&
+                          readlink(current, text, sizeof(text) - 1) > 0;
+        char *next = can_follow ? sibling_path(current, text) : NULL;
+        free(current);
+        current = next;
     }
-    return at;
+    return current;
 }
 
 static const char *temporary_dir(void)
@@ -57,29 +60,33 @@ static const char *temporary_dir(void)
 }
 
 /* Starts a draft in the directory of the target, which is relative to `at_fd`. */
-static int draft_beside(struct gb_sink *sink, int at_fd)
+static int open_draft_near_target(struct gb_sink *sink, int at_fd)
 {
-    char *dir = sink->target != NULL ? beside(sink->target, ".") : NULL;
+    char *dir = sink->target != NULL ? sibling_path(sink->target, ".") : NULL;
     mode_t mode = sink->precious || sink->old_fd >= 0 ? 0600 : 0666;
     int rc = dir != NULL ? gb_draft_open(&sink->draft, at_fd, dir, mode) : -ENOENT;
     free(dir);
     return rc;
 }
 
-/* `old` describes sink->old_fd, a regular file, unless there is none. */
+/* Opens the sink for a regular or new file, and chooses how the data will reach the file. `old`
+ * describes the existing file, sink->old_fd, if there is one. */
 static int open_regular(struct gb_sink *sink, int at_fd, const struct stat *old)
 {
-    int rc = draft_beside(sink, at_fd);
+    int rc = open_draft_near_target(sink, at_fd);
+    /* Rename if the file is new, or if it has no other hard links and the draft can take its
+     * metadata. */
     if (sink->old_fd < 0 ||
         (rc == 0 && old->st_nlink == 1 && gb_draft_imitate(&sink->draft, sink->old_fd))) {
         sink->way = GB_SINK_RENAME;
     } else if (rc < 0 && old->st_size == 0) {
-        sink->way = GB_SINK_DIRECT; /* there is nothing to lose */
+        sink->way = GB_SINK_DIRECT; /* the file is empty, so an error loses nothing */
         sink->fd = sink->old_fd;
         sink->old_fd = -1;
         return 0;
     } else {
         sink->way = GB_SINK_OVERWRITE;
+        /* If the file's directory cannot hold the draft, use the temporary directory. */
         rc = rc == 0 ? 0 : gb_draft_open(&sink->draft, AT_FDCWD, temporary_dir(), 0600);
         if (rc < 0) {
             (void)gb_print_error(
@@ -93,7 +100,7 @@ static int open_regular(struct gb_sink *sink, int at_fd, const struct stat *old)
     return rc;
 }
 
-/* Whether `path` has the name of one of a store's files, in a store's directory. */
+/* Returns whether `path` has the name of one of a store's files and is in a store's directory. */
 static bool belongs_to_store(const char *path)
 {
     static const char *const patterns[] = {"GOBLIN",  "CHECKPOINT", "BATCHES",   "STATE",
@@ -103,7 +110,7 @@ static bool belongs_to_store(const char *path)
     for (size_t i = 0; i < sizeof(patterns) / sizeof(patterns[0]); i++) {
         matches |= fnmatch(patterns[i], slash != NULL ? slash + 1 : path, 0) == 0;
     }
-    char *superblock = matches ? beside(path, "GOBLIN") : NULL;
+    char *superblock = matches ? sibling_path(path, "GOBLIN") : NULL;
     bool found = superblock != NULL && access(superblock, F_OK) == 0;
     free(superblock);
     return found;
@@ -120,6 +127,7 @@ int gb_sink_open(struct gb_sink *sink)
     if (old_fd < 0 && errno != ENOENT) {
         return -errno;
     }
+    /* Pipes and devices are written directly. */
     if (old_fd >= 0 && (fstat(old_fd, &old) != 0 || !S_ISREG(old.st_mode))) {
         sink->fd = old_fd;
         return 0;
@@ -153,7 +161,8 @@ int gb_sink_write(struct gb_sink *sink, const void *data, size_t len)
 {
     int result = gb_write_all(sink->fd, data, len);
     if (sink->precious) {
-        /* The device works while more is read, instead of all at the end. */
+        /* Start writeback now, so that the device works while more data is read instead of only at
+         * the final sync. */
         (void)sync_file_range(sink->fd, 0, 0, SYNC_FILE_RANGE_WRITE);
     }
     return result;
@@ -163,13 +172,14 @@ static void sync_directory(int dir_fd)
 {
     int fd = openat(dir_fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd >= 0) {
-        (void)fsync(fd); /* some file systems cannot */
+        (void)fsync(fd); /* some file systems cannot sync a directory */
         (void)close(fd);
     }
 }
 
-/* Reports what the file system has not written, without closing `fd`: some tell only at a close. */
-static int flush(const struct gb_sink *sink, int fd)
+/* Syncs `fd` if the sink is durable, and returns any delayed write error. Some file systems report
+ * such errors only on close, so this closes a duplicate and leaves `fd` open. */
+static int flush_file(const struct gb_sink *sink, int fd)
 {
     if (sink->precious && fsync(fd) != 0 && errno != EINVAL) {
         return -errno;
@@ -178,16 +188,17 @@ static int flush(const struct gb_sink *sink, int fd)
     return copy >= 0 && close(copy) == 0 ? 0 : -errno;
 }
 
-/* The draft keeps its temporary name until the file is whole again. */
-static int overwrite(struct gb_sink *sink)
+/* Copies the complete draft over the existing file. The draft keeps its temporary name until the
+ * copy has succeeded, so that the new contents survive a failure in the middle. */
+static int overwrite_from_draft(struct gb_sink *sink)
 {
-    bool begun = false;
+    bool modified = false;
     if (sink->precious) {
         sync_directory(sink->draft.dir_fd);
     }
-    int rc = gb_draft_copy(&sink->draft, sink->old_fd, &begun);
-    rc = rc < 0 ? rc : flush(sink, sink->old_fd);
-    if (rc < 0 && begun) {
+    int rc = gb_draft_copy(&sink->draft, sink->old_fd, &modified);
+    rc = rc < 0 ? rc : flush_file(sink, sink->old_fd);
+    if (rc < 0 && modified) {
         (void)gb_print_error(GB_EXIT_FAULT,
                              "%s is partly overwritten; its new contents are in %s, beside "
                              "it or in %s",
@@ -197,9 +208,10 @@ static int overwrite(struct gb_sink *sink)
     return rc;
 }
 
-static int complete(struct gb_sink *sink)
+/* Puts the written data in place, by renaming the draft or by copying it over the file. */
+static int commit_file(struct gb_sink *sink)
 {
-    int rc = flush(sink, sink->fd);
+    int rc = flush_file(sink, sink->fd);
     if (rc < 0 || sink->way == GB_SINK_DIRECT) {
         return rc;
     }
@@ -210,18 +222,20 @@ static int complete(struct gb_sink *sink)
         if (rc == 0 && sink->precious) {
             sync_directory(sink->draft.dir_fd);
         }
-        /* A mount point, or another user's file in a sticky directory, refuses only now. */
+        /* A mount point, or another user's file in a sticky directory, is detected only when the
+         * rename fails. Overwrite the file in those cases. */
         if (sink->old_fd < 0 || (rc != -EBUSY && rc != -EXDEV && rc != -EPERM)) {
             return rc;
         }
         rc = 0;
     }
-    return rc < 0 ? rc : overwrite(sink);
+    return rc < 0 ? rc : overwrite_from_draft(sink);
 }
 
 int gb_sink_close_incomplete(struct gb_sink *sink)
 {
     struct stat old;
+    /* Without older contents to protect, the data gets the requested name. */
     if (sink->fd < 0 || sink->old_fd < 0 || (fstat(sink->old_fd, &old) == 0 && old.st_size == 0)) {
         return gb_sink_close(sink, true);
     }
@@ -229,7 +243,7 @@ int gb_sink_close_incomplete(struct gb_sink *sink)
     const char *path = sink->target != NULL ? sink->target : sink->path;
     const char *slash = strrchr(path, '/');
     (void)snprintf(name, sizeof(name), "%.240s.incomplete", slash != NULL ? slash + 1 : path);
-    int rc = flush(sink, sink->fd);
+    int rc = flush_file(sink, sink->fd);
     rc = rc < 0 ? rc : gb_draft_link(&sink->draft);
     rc = rc < 0 ? rc : gb_draft_rename(&sink->draft, name);
     if (rc == 0) {
@@ -243,7 +257,7 @@ int gb_sink_close_incomplete(struct gb_sink *sink)
 
 int gb_sink_close(struct gb_sink *sink, bool keep)
 {
-    int rc = keep && sink->fd >= 0 ? complete(sink) : 0;
+    int rc = keep && sink->fd >= 0 ? commit_file(sink) : 0;
     if (sink->way == GB_SINK_DIRECT && sink->path != NULL && sink->fd >= 0) {
         (void)close(sink->fd);
     }

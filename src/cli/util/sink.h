@@ -1,10 +1,11 @@
 /*
- * Where a value goes: standard output, or a file, treated as cp treats it.
+ * A sink is the destination of a value or a backup: standard output or a file.
  *
- * Links are followed, and an existing file keeps its mode, owner, extended attributes and other
- * names. A regular file is written as a draft and renamed into place at the end. Where a rename
- * cannot keep all that, the file is overwritten from the complete draft. Either way an error or a
- * kill loses no older file. Nothing is opened before gb_sink_open.
+ * A file is treated as cp treats it: symbolic links are followed, and an existing file keeps its
+ * mode, owner, extended attributes and hard links. The data for a regular file goes to a temporary
+ * file (a draft, see draft.h), which is renamed into place at the end. If a rename cannot preserve
+ * those properties, the complete draft is copied over the file instead. Either way, an error or a
+ * kill does not leave the user without a complete copy. Nothing is opened before gb_sink_open.
  */
 #ifndef GB_CLI_SINK_H
 #define GB_CLI_SINK_H
@@ -15,42 +16,47 @@
 #include "cli/util/draft.h"
 
 enum gb_sink_way {
-    GB_SINK_DIRECT,    /* a pipe, a device, or an empty file that cannot be replaced */
-    GB_SINK_RENAME,    /* the draft replaces the file */
+    GB_SINK_DIRECT,    /* no draft: a pipe, a device, or an empty file that cannot be replaced */
+    GB_SINK_RENAME,    /* the draft is renamed over the file */
     GB_SINK_OVERWRITE, /* the draft is copied into the file */
 };
 
 struct gb_sink {
     const char *path; /* NULL: standard output */
-    bool precious;    /* set after init: it is synced, and a new file is for its owner alone */
+    bool precious;    /* set after init: sync the file, and create a new one with mode 0600 */
     enum gb_sink_way way;
-    char *target; /* where the links lead; NULL: to an open descriptor */
+    char *target; /* `path` with symbolic links resolved; NULL if they lead to an open descriptor */
     struct gb_draft draft;
     int old_fd; /* the existing file, while there is a draft; else -1 */
-    int fd;     /* what is written to; -1: not open */
+    int fd;     /* the descriptor that gb_sink_write writes to; -1: not open */
 };
 
-/* `path` NULL or "-" is standard output. Borrowed until gb_sink_close. */
+/* Initializes the sink without opening it. A `path` of NULL or "-" means standard output. The sink
+ * borrows `path` until gb_sink_close. */
 void gb_sink_init(struct gb_sink *sink, const char *path);
 
-/* Both return 0 or a negative errno. */
+/* Opens the sink. Returns 0 or a negative errno, as do the other int functions here; -EPERM if the
+ * path names one of a store's own files. */
 int gb_sink_open(struct gb_sink *sink);
 
-/* The path is a name in `dir_fd`, and must be a regular file if it exists: no link is followed. */
+/* Like gb_sink_open, but the path is a file name in `dir_fd` and symbolic links are not followed.
+ * An existing file must be a regular file. */
 int gb_sink_open_in(struct gb_sink *sink, int dir_fd);
 
 int gb_sink_write(struct gb_sink *sink, const void *data, size_t len);
 
-/* With `keep` completes the file, else leaves it as it was. Harmless when nothing was opened. */
+/* Closes the sink. With `keep`, puts the written data in place; otherwise discards the draft and
+ * leaves the file as it was. Safe on a sink that was never opened. */
 int gb_sink_close(struct gb_sink *sink, bool keep);
 
-/* For contents that lack something. They replace no older ones, but become FILE.incomplete. */
+/* Closes a sink whose data is known to be incomplete. If the file exists and is not empty, it is
+ * left unchanged and the data is saved as FILE.incomplete. */
 int gb_sink_close_incomplete(struct gb_sink *sink);
 
-/* Whether `path` is "-" or another name of standard output. */
+/* Returns whether `path` is "-" or another name of standard output, such as /dev/stdout. */
 bool gb_sink_is_standard(const char *path);
 
-/* For messages. */
+/* Returns the path, or "standard output", for use in messages. */
 const char *gb_sink_name(const struct gb_sink *sink);
 
 #endif

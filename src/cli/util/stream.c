@@ -1,4 +1,4 @@
-/* Storing streams. */
+/* Copies from a file descriptor into the store, with a single put or a streaming writer. */
 #include "cli/util/stream.h"
 
 #include <errno.h>
@@ -10,16 +10,17 @@
 uint64_t gb_stream_size(int fd)
 {
     struct stat st;
-    off_t at = lseek(fd, 0, SEEK_CUR);
-    /* Files that the kernel makes up (procfs) claim to be empty. */
-    if (at < 0 || fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) || st.st_size <= at) {
+    off_t offset = lseek(fd, 0, SEEK_CUR);
+    /* Files that the kernel generates (procfs) report size 0, so 0 counts as unknown. */
+    if (offset < 0 || fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) || st.st_size <= offset) {
         return GOBLIN_SIZE_UNKNOWN;
     }
-    return (uint64_t)(st.st_size - at);
+    return (uint64_t)(st.st_size - offset);
 }
 
-/* Fills the buffer from the source. */
-static int fill(struct gb_stream_source *source, size_t *got)
+/* Fills the buffer from the source; *got is less than its size only at the end of the input.
+ * Returns 0 or a negative errno. */
+static int fill_buffer(struct gb_stream_source *source, size_t *got)
 {
     source->source_fault = gb_read_all(source->fd, source->buffer, GB_STREAM_BUFFER, got);
     source->bytes += *got;
@@ -29,7 +30,7 @@ static int fill(struct gb_stream_source *source, size_t *got)
     return source->source_fault;
 }
 
-/* The buffer is full and more may follow. */
+/* Streams a value whose first GB_STREAM_BUFFER bytes are already in the buffer. */
 static int put_large(struct goblin *store, struct goblin_slice key, struct gb_stream_source *source,
                      const struct goblin_put_options *options, uint64_t *version)
 {
@@ -42,7 +43,7 @@ static int put_large(struct goblin *store, struct goblin_slice key, struct gb_st
     while (got > 0) {
         result = goblin_writer_write(writer, source->buffer, got);
         if (result >= 0) {
-            result = fill(source, &got);
+            result = fill_buffer(source, &got);
         }
         if (result < 0) {
             goblin_writer_abort(writer);
@@ -57,7 +58,7 @@ int gb_stream_put(struct goblin *store, struct goblin_slice key, struct gb_strea
 {
     size_t got;
     source->bytes = 0;
-    int result = fill(source, &got);
+    int result = fill_buffer(source, &got);
     if (result < 0) {
         return result;
     }

@@ -1,13 +1,14 @@
 /*
- * A clock that tests move: the time of day and an offset, so that an expiry needs no waiting.
+ * A clock for tests: the time of day plus an adjustable offset, so that a test can make objects
+ * expire without waiting.
  */
 #ifndef GB_CLI_TESTCLOCK_H
 #define GB_CLI_TESTCLOCK_H
 
 #include <stdint.h>
 
-/* For goblin_options.clock: `arg` is the _Atomic int64_t of milliseconds to be ahead. Threads: any.
- */
+/* Returns the time in milliseconds, for goblin_options.clock. `arg` points to an _Atomic int64_t
+ * with the offset in milliseconds. Threads: any. */
 int64_t gb_testclock_read(void *arg);
 
 #endif

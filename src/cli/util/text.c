@@ -1,4 +1,4 @@
-/* Keys, ranges and times as text. */
+/* Converts keys, byte ranges and times to and from text; see text.h. */
 #include "cli/util/text.h"
 
 #include <string.h>
@@ -53,7 +53,8 @@ int gb_text_parse_key(const char *text, bool hex, unsigned char storage[GOBLIN_K
     return GOBLIN_OK;
 }
 
-/* C1 controls (U+0080 to U+009F) steer terminals as the ASCII ones do. */
+/* Returns whether a UTF-8 character of `len` bytes can be printed unescaped. The C1 controls
+ * (U+0080 to U+009F) cannot, because terminals act on them as on ASCII controls. */
 static bool is_printable(const unsigned char *bytes, size_t len)
 {
     if (len == 1) {

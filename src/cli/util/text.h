@@ -1,9 +1,9 @@
 /*
- * Keys, ranges and times as the command line reads and prints them.
+ * Parses and prints keys, byte ranges and times for the command line.
  *
- * A key is any bytes. As text, what is printable UTF-8 stands for itself, and a backslash and all
- * other bytes are written \xNN, so that a line is always one key; --hex reads and prints pure hex,
- * which is the form to feed back.
+ * A key may contain any bytes. Printable UTF-8 is printed unchanged; backslashes and all other
+ * bytes are printed as \xNN, so that one line is always one key. These escapes are not parsed. To
+ * pass a printed key to another command, use --hex, which reads and prints keys as pure hex.
  */
 #ifndef GB_CLI_TEXT_H
 #define GB_CLI_TEXT_H
@@ -15,38 +15,41 @@
 
 #include "base/json.h"
 
-/* Room for a key in any form. */
+/* Buffer size for a formatted key, in any form. */
 #define GB_TEXT_KEY  (4u * GOBLIN_KEY_MAX + 1u)
 #define GB_TEXT_TIME 32u
 
-/* The key that an argument names. With `hex` the bytes go to `storage`, else they stay in `text`.
- * Returns GOBLIN_OK, or GOBLIN_EOPTION with `error` filled. */
+/* Parses a command-line argument as a key. With `hex`, *key points to the decoded bytes in
+ * `storage`; otherwise it points into `text`. Returns GOBLIN_OK, or GOBLIN_EOPTION with `error`
+ * filled. */
 int gb_text_parse_key(const char *text, bool hex, unsigned char storage[GOBLIN_KEY_MAX],
                       struct goblin_slice *key, struct goblin_error *error);
 
-/* Returns `out`. */
+/* Formats `key` as hex or as escaped text, and returns `out`. */
 const char *gb_text_format_key(char out[GB_TEXT_KEY], struct goblin_slice key, bool hex);
 
-/* Bytes of any length, written as a key is. */
+/* Prints bytes of any length, escaped in the same way as a key. */
 void gb_text_print_bytes(FILE *out, struct goblin_slice text);
 
-/* The member "key", or "key_hex" for a key that is not UTF-8. */
+/* Writes the JSON member "key", or "key_hex" if the key is not valid UTF-8. */
 void gb_text_json_key(struct gb_json *json, struct goblin_slice key);
 
-/* An object: its key and every member of the info. */
+/* Writes a JSON object with the key and every field of `info`. */
 void gb_text_json_info(struct gb_json *json, struct goblin_slice key,
                        const struct goblin_info *info);
 
 struct gb_text_range {
     uint64_t first;
     uint64_t last; /* inclusive; UINT64_MAX: to the end */
-    bool suffix;   /* the last `last` bytes, `first` unused */
+    bool suffix;   /* the range is the final `last` bytes; `first` is unused */
 };
 
-/* "A-B" (both inclusive, as in HTTP), "A-", "-N" (the last N bytes); sizes may have units. */
+/* Parses "A-B" (both inclusive, as in HTTP), "A-" or "-N" (the last N bytes); the numbers may have
+ * size units. Returns GOBLIN_OK, or GOBLIN_EOPTION with `error` filled. */
 int gb_text_parse_range(const char *text, struct gb_text_range *range, struct goblin_error *error);
 
-/* Milliseconds since 1970 as "2026-01-31T12:00:00.000Z", 0 as "never". Returns `out`. */
+/* Formats milliseconds since 1970 as "2026-01-31T12:00:00.000Z", and 0 as "never". Returns
+ * `out`. */
 const char *gb_text_format_time(char out[GB_TEXT_TIME], int64_t time_ms);
 
 #endif
