@@ -1,4 +1,7 @@
-/* The list of verbs, help and version, and the way from argv to a verb's code. */
+/*
+ * Dispatches the command line: finds the verb in the table below, parses its options, checks its
+ * operands and calls it. Also prints the help and the version.
+ */
 #include "cli/command.h"
 
 #include <errno.h>
@@ -20,20 +23,21 @@ enum { VERB_COUNT = sizeof(verbs) / sizeof(verbs[0]) };
 
 const struct gb_option gb_verbs_no_options[] = {{0}};
 
-struct front_settings {
+/* The options that are accepted both before the verb and by every verb. */
+struct common_settings {
     bool help;
     bool version;
 };
 
-static const struct gb_option front_options[] = {
+static const struct gb_option common_options[] = {
     {.name = "help",
      .letter = 'h',
      .kind = GB_OPTION_FLAG,
-     .offset = offsetof(struct front_settings, help),
+     .offset = offsetof(struct common_settings, help),
      .help = "show help for the program or a command"},
     {.name = "version",
      .kind = GB_OPTION_FLAG,
-     .offset = offsetof(struct front_settings, version),
+     .offset = offsetof(struct common_settings, version),
      .help = "print the version"},
     {0},
 };
@@ -88,6 +92,7 @@ static void print_verb(FILE *out, const struct gb_verb *verb)
     }
 }
 
+/* Returns the last part of a subcommand's name, which has the form "GROUP WORD". */
 static const char *subcommand_word(const struct gb_verb *group, const struct gb_verb *subcommand)
 {
     return subcommand->name + strlen(group->name) + 1;
@@ -106,7 +111,7 @@ static void print_subcommands(FILE *out, const struct gb_verb *group)
                   group->name);
 }
 
-/* NULL if there is none, which has been reported. */
+/* Returns the subcommand of `group` named `word`, or prints an error and returns NULL. */
 static const struct gb_verb *find_subcommand(const struct gb_verb *group, const char *word)
 {
     for (const struct gb_verb *const *verb = group->subcommands; *verb != NULL; verb++) {
@@ -133,6 +138,7 @@ static enum gb_exit help_group(const struct gb_verb *group, const char *word)
     return GB_EXIT_OK;
 }
 
+/* Implements `goblin help [VERB [SUBCOMMAND]]`; `words` are the arguments after "help". */
 static enum gb_exit help(int count, char **words)
 {
     const char *name = count > 0 ? words[0] : NULL;
@@ -176,36 +182,37 @@ static enum gb_exit check_operands(const struct gb_verb *verb, int count, char *
     return GB_EXIT_OK;
 }
 
-/* Runs the verb, whose options have been taken. */
-static enum gb_exit run_operands(const struct gb_verb *verb, const struct gb_verb_call *call)
+/* Checks the number of operands and runs the verb. Its options have already been parsed. */
+static enum gb_exit check_and_run(const struct gb_verb *verb, const struct gb_verb_call *call)
 {
     enum gb_exit code = check_operands(verb, call->operand_count, call->operands);
     return code == GB_EXIT_OK ? verb->run(call) : code;
 }
 
-static void warn(const char *text)
+static void print_warning(const char *text)
 {
     (void)gb_print_error(GB_EXIT_OK, "warning: %s", text);
 }
 
 static enum gb_exit delegate(const struct gb_verb *verb, int argc, char **argv, void *context);
 
-/* argv[0] is the verb; `store` holds what stood in front of it. */
+/* Parses the options of `verb` and runs it. argv[0] is the verb's name. `store` holds the store
+ * options that preceded the verb on the command line. */
 static enum gb_exit run_verb(const struct gb_verb *verb, struct gb_session_settings *store,
                              int argc, char **argv, void *context)
 {
-    struct front_settings front = {0};
-    void *settings = calloc(1, verb->settings_bytes + 1); /* never of zero bytes */
+    struct common_settings common = {0};
+    void *settings = calloc(1, verb->settings_bytes + 1); /* + 1: never allocate zero bytes */
     if (settings == NULL) {
         return gb_print_error(GB_EXIT_FAULT, "%s: %s", verb->name, strerror(ENOMEM));
     }
     if (verb->set_defaults != NULL) {
         verb->set_defaults(settings);
     }
-    struct gb_config config = {.warn = warn};
+    struct gb_config config = {.warn = print_warning};
     struct gb_client_server remote = {0};
     const struct gb_option_group groups[] = {
-        {"", front_options, &front},
+        {"", common_options, &common},
         {"", verb->options, settings},
         {"", verb->opens_store ? gb_session_options : gb_verbs_no_options, store},
         {"", verb->configurable ? gb_config_options : gb_verbs_no_options, &config},
@@ -214,8 +221,9 @@ static enum gb_exit run_verb(const struct gb_verb *verb, struct gb_session_setti
     const size_t count = sizeof(groups) / sizeof(groups[0]);
     struct goblin_error error;
     int first = gb_options_parse(groups, count, argc, argv, false, &error);
-    if (first >= 0 && verb->configurable && !front.help && !front.version) {
-        /* The command line has the last word, so it is read once more. */
+    if (first >= 0 && verb->configurable && !common.help && !common.version) {
+        /* Load the verb's and the store's options from the configuration file and the environment.
+         * Then parse the command line again, because it takes precedence. */
         first = gb_config_load(&config, &groups[1], 2, &error);
         if (first >= 0) {
             first = gb_options_parse(groups, count, argc, argv, false, &error);
@@ -224,22 +232,24 @@ static enum gb_exit run_verb(const struct gb_verb *verb, struct gb_session_setti
     enum gb_exit code = GB_EXIT_OK;
     if (first < 0) {
         code = gb_print_error(GB_EXIT_USAGE, "%s: %s", verb->name, error.text);
-    } else if (front.help) {
+    } else if (common.help) {
         print_verb(stdout, verb);
-    } else if (front.version) {
+    } else if (common.version) {
         code = version();
     } else {
         if (remote.address != NULL) {
-            argv[--first] = remote.address; /* the place of an option that has been taken */
+            /* The address becomes the first operand, in the slot of an option that was already
+             * parsed. */
+            argv[--first] = remote.address;
         }
-        code = run_operands(verb, &(struct gb_verb_call){.store = store,
-                                                         .settings = settings,
-                                                         .config = &config,
-                                                         .remote = &remote,
-                                                         .operands = argv + first,
-                                                         .operand_count = argc - first,
-                                                         .delegate = delegate,
-                                                         .context = context});
+        code = check_and_run(verb, &(struct gb_verb_call){.store = store,
+                                                          .settings = settings,
+                                                          .config = &config,
+                                                          .remote = &remote,
+                                                          .operands = argv + first,
+                                                          .operand_count = argc - first,
+                                                          .delegate = delegate,
+                                                          .context = context});
     }
     gb_config_free(&config);
     free(settings);
@@ -252,7 +262,8 @@ static enum gb_exit delegate(const struct gb_verb *verb, int argc, char **argv, 
     return run_verb(verb, &store, argc, argv, context);
 }
 
-/* argv[0] is the group. */
+/* Runs a subcommand of `group`. argv[0] is the name of the group, argv[1] that of the
+ * subcommand. */
 static enum gb_exit run_group(const struct gb_verb *group, struct gb_session_settings *store,
                               int argc, char **argv)
 {
@@ -271,12 +282,14 @@ static enum gb_exit run_group(const struct gb_verb *group, struct gb_session_set
     return verb == NULL ? GB_EXIT_USAGE : run_verb(verb, store, argc - 1, argv + 1, NULL);
 }
 
+/* Parses the options that precede the verb, then runs the verb. The commands help, version and
+ * memcached are not in the table of verbs and are handled here. */
 static enum gb_exit dispatch(int argc, char **argv)
 {
-    struct front_settings front = {0};
+    struct common_settings common = {0};
     struct gb_session_settings store = gb_session_defaults;
     const struct gb_option_group groups[] = {
-        {"", front_options, &front},
+        {"", common_options, &common},
         {"", gb_session_options, &store},
     };
     struct goblin_error error;
@@ -284,10 +297,10 @@ static enum gb_exit dispatch(int argc, char **argv)
     if (first < 0) {
         return gb_print_error(GB_EXIT_USAGE, "%s", error.text);
     }
-    if (front.version) {
+    if (common.version) {
         return version();
     }
-    if (front.help) {
+    if (common.help) {
         return help(argc - first, argv + first);
     }
     if (first == argc) {
@@ -321,7 +334,7 @@ int gb_command_run(int argc, char **argv)
 {
     enum gb_exit code = dispatch(argc, argv);
     errno = 0;
-    /* A reader that has seen enough (`| head`) is no fault. */
+    /* EPIPE is not an error: the reader of the pipe stopped early, as `| head` does. */
     if ((fflush(stdout) != 0 || ferror(stdout) != 0) && errno != EPIPE && code == GB_EXIT_OK) {
         code = gb_print_error(GB_EXIT_FAULT, "standard output: %s",
                               strerror(errno != 0 ? errno : EIO));

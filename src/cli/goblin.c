@@ -1,4 +1,7 @@
-/* goblin: main(). */
+/*
+ * The entry point of the goblin program. Under the name "memcached" it accepts memcached's command
+ * line.
+ */
 #include <signal.h>
 #include <string.h>
 
@@ -14,7 +17,8 @@ int main(int argc, char **argv)
         return (int)gb_print_error(GB_EXIT_FAULT, "standard descriptors: %s",
                                    goblin_strerror(result));
     }
-    /* A closed pipe is an answer of write(), so that the store is closed properly. */
+    /* Let a closed pipe fail write() instead of killing the process, so that the store is closed
+     * properly. */
     (void)signal(SIGPIPE, SIG_IGN);
     if (argc > 0 && strcmp(basename(argv[0]), "memcached") == 0) {
         return gb_memcached_run(argc, argv);
