@@ -1,4 +1,7 @@
-/* The HTTP client: see client.h. */
+/*
+ * The command line's HTTP client: sets up libcurl for a server's address, runs one request, and
+ * turns libcurl's errors into messages. See client.h.
+ */
 #include "cli/access/client.h"
 
 #include <arpa/inet.h>
@@ -16,20 +19,22 @@
 #include "base/textfile.h"
 #include "base/words.h"
 
-#define SILENCE_S    30L
+#define TIMEOUT_S    30L
 #define BUFFER_BYTES 65536L
 
-static int fail(struct goblin_error *error, int fault, const char *what)
+/* Explains `rc` in `error` as "SUBJECT: reason", and returns `rc`. */
+static int explain_error(struct goblin_error *error, int rc, const char *subject)
 {
-    return gb_explain_fail(error, fault, "%s: %s", what,
-                           fault == -EAGAIN ? "the server did not respond in time"
-                                            : goblin_strerror(fault));
+    return gb_explain_fail(error, rc, "%s: %s", subject,
+                           rc == -EAGAIN ? "the server did not respond in time"
+                                         : goblin_strerror(rc));
 }
 
-/* ---- the server ---------------------------------------------------------------------------- */
+/* ---- token, address and TLS settings -------------------------------------------------------- */
 
-/* The first line that is neither blank nor a comment. A token may start with # too, so a first line
- * that is one word counts if nothing follows. */
+/* Returns the line that holds the token, or NULL. This is the first line that is neither blank nor
+ * a comment. A token may itself start with #, so if there is no such line, a first line that
+ * consists of one word is taken as the token. */
 static char *find_token_line(struct gb_textfile *file)
 {
     char *first = gb_textfile_next(file);
@@ -43,7 +48,7 @@ static char *find_token_line(struct gb_textfile *file)
     return first != NULL && first[gb_words_word_len(first)] == '\0' ? first : NULL;
 }
 
-static int take_token(struct gb_client *client, char *line, struct goblin_error *error)
+static int parse_token(struct gb_client *client, char *line, struct goblin_error *error)
 {
     if (line == NULL) {
         return gb_explain_fail(error, -ENODATA, "the file has no token");
@@ -65,7 +70,7 @@ static int read_token(struct gb_client *client, const char *path, struct goblin_
     struct gb_textfile file;
     int result = gb_textfile_open(&file, path, error);
     if (result == 0) {
-        result = take_token(client, find_token_line(&file), error);
+        result = parse_token(client, find_token_line(&file), error);
         result = result < 0 ? gb_textfile_blame(&file, result, error) : result;
         gb_textfile_close(&file);
     }
@@ -75,22 +80,23 @@ static int read_token(struct gb_client *client, const char *path, struct goblin_
     return result;
 }
 
-/* What follows `scheme` if the address begins with it, else NULL. */
-static const char *behind(const char *address, const char *scheme)
+/* Returns the rest of `address` if it begins with `scheme`, else NULL. */
+static const char *strip_scheme(const char *address, const char *scheme)
 {
     size_t len = strlen(scheme);
     return strncmp(address, scheme, len) == 0 ? address + len : NULL;
 }
 
-/* client->host is HOST:PORT. An IPv6 address may lack brackets; PORT may be a service name. */
+/* Sets the host and port of the URL from client->host, which is HOST:PORT. An IPv6 address may lack
+ * its brackets, and PORT may be a service name. */
 static int set_host(struct gb_client *client, struct goblin_error *error)
 {
-    const char *place = client->host;
+    const char *host_port = client->host;
     struct gb_address parts;
-    if (!gb_address_split(&parts, place, strlen(place)) || parts.host_len == 0 ||
+    if (!gb_address_split(&parts, host_port, strlen(host_port)) || parts.host_len == 0 ||
         parts.port[0] == '\0') {
         return gb_explain_option(error, "'%.200s': expected HOST:PORT or the path of a socket",
-                                 place);
+                                 host_port);
     }
     char host[GB_CLIENT_HOST + 2];
     bool is_ipv6 = parts.bracketed || gb_address_is_bare_ipv6(&parts);
@@ -108,10 +114,10 @@ static int set_host(struct gb_client *client, struct goblin_error *error)
     }
     return code == CURLUE_OK
                ? GOBLIN_OK
-               : gb_explain_option(error, "%.200s: %s", place, curl_url_strerror(code));
+               : gb_explain_option(error, "%.200s: %s", host_port, curl_url_strerror(code));
 }
 
-static int set_trust(struct gb_client *client, struct goblin_error *error)
+static int configure_tls(struct gb_client *client, struct goblin_error *error)
 {
     const char *ca_file = client->server->ca_file;
     (void)curl_easy_setopt(client->curl, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2);
@@ -120,39 +126,45 @@ static int set_trust(struct gb_client *client, struct goblin_error *error)
         (void)curl_easy_setopt(client->curl, CURLOPT_SSL_VERIFYHOST, 0L);
     } else if (ca_file != NULL) {
         if (access(ca_file, R_OK) != 0) {
-            return fail(error, -errno, ca_file);
+            return explain_error(error, -errno, ca_file);
         }
-        (void)curl_easy_setopt(client->curl, CURLOPT_CAPATH, NULL); /* the file alone counts */
+        (void)curl_easy_setopt(client->curl, CURLOPT_CAPATH, NULL); /* trust only `ca_file` */
         if (curl_easy_setopt(client->curl, CURLOPT_CAINFO, ca_file) != CURLE_OK) {
-            return fail(error, -ENOMEM, ca_file);
+            return explain_error(error, -ENOMEM, ca_file);
         }
     }
     return GOBLIN_OK;
 }
 
+/* Configures libcurl for the server's address, which is a Unix socket or an HTTP or HTTPS host. */
 static int set_address(struct gb_client *client, struct goblin_error *error)
 {
     const char *address = client->server->address;
-    const char *secure = behind(address, "https://");
-    const char *plain = behind(address, "http://");
-    const char *path = address[0] == '/' ? address : behind(address, "unix:");
+    const char *after_https = strip_scheme(address, "https://");
+    const char *after_http = strip_scheme(address, "http://");
+    const char *path = address[0] == '/' ? address : strip_scheme(address, "unix:");
+    /* Set the scheme with a placeholder host, which set_host replaces for TCP. */
     if (curl_url_set(client->url, CURLUPART_URL,
-                     secure != NULL ? "https://localhost" : "http://localhost", 0) != CURLUE_OK) {
-        return fail(error, -ENOMEM, address);
+                     after_https != NULL ? "https://localhost" : "http://localhost",
+                     0) != CURLUE_OK) {
+        return explain_error(error, -ENOMEM, address);
     }
     if (path != NULL) {
         client->socket_path = path;
         (void)snprintf(client->host, sizeof(client->host), "localhost");
         if (strlen(path) >= sizeof(((struct sockaddr_un){0}).sun_path)) {
-            return fail(error, -ENAMETOOLONG, path);
+            return explain_error(error, -ENAMETOOLONG, path);
         }
         CURLcode code = curl_easy_setopt(client->curl, CURLOPT_UNIX_SOCKET_PATH, path);
-        return code == CURLE_OK ? GOBLIN_OK : fail(error, -ENOMEM, path);
+        return code == CURLE_OK ? GOBLIN_OK : explain_error(error, -ENOMEM, path);
     }
-    const char *place = secure != NULL ? secure : plain != NULL ? plain : address;
-    (void)snprintf(client->host, sizeof(client->host), "%.*s", (int)strcspn(place, "/"), place);
+    const char *host_port = after_https != NULL  ? after_https
+                            : after_http != NULL ? after_http
+                                                 : address;
+    (void)snprintf(client->host, sizeof(client->host), "%.*s", (int)strcspn(host_port, "/"),
+                   host_port);
     int result = set_host(client, error);
-    return result < 0 || secure == NULL ? result : set_trust(client, error);
+    return result < 0 || after_https == NULL ? result : configure_tls(client, error);
 }
 
 int gb_client_init(struct gb_client *client, const struct gb_client_server *server,
@@ -160,14 +172,14 @@ int gb_client_init(struct gb_client *client, const struct gb_client_server *serv
 {
     *client = (struct gb_client){.server = server};
     if (curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK) {
-        return fail(error, -ENOMEM, "libcurl");
+        return explain_error(error, -ENOMEM, "libcurl");
     }
     client->curl = curl_easy_init();
     client->url = curl_url();
     int result = GOBLIN_OK;
     if (client->curl == NULL || client->url == NULL ||
         curl_easy_setopt(client->curl, CURLOPT_PROXY, "") != CURLE_OK) {
-        result = fail(error, -ENOMEM, "libcurl");
+        result = explain_error(error, -ENOMEM, "libcurl");
     }
     if (result >= 0 && server->token_file != NULL) {
         result = read_token(client, server->token_file, error);
@@ -181,7 +193,7 @@ int gb_client_init(struct gb_client *client, const struct gb_client_server *serv
     }
     (void)curl_easy_setopt(client->curl, CURLOPT_CURLU, client->url);
     (void)curl_easy_setopt(client->curl, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
-    (void)curl_easy_setopt(client->curl, CURLOPT_CONNECTTIMEOUT, SILENCE_S);
+    (void)curl_easy_setopt(client->curl, CURLOPT_CONNECTTIMEOUT, TIMEOUT_S);
     (void)curl_easy_setopt(client->curl, CURLOPT_BUFFERSIZE, BUFFER_BYTES);
     (void)curl_easy_setopt(client->curl, CURLOPT_NOSIGNAL, 1L);
     (void)curl_easy_setopt(client->curl, CURLOPT_ERRORBUFFER, client->detail);
@@ -195,18 +207,20 @@ void gb_client_fini(struct gb_client *client)
     curl_global_cleanup();
 }
 
-/* ---- a transfer ---------------------------------------------------------------------------- */
+/* ---- running a request ---------------------------------------------------------------------- */
 
 struct transfer {
     struct gb_client *client;
     const struct gb_client_request *request;
     int status;         /* of the final response, once all its headers have arrived; else 0 */
-    bool canceled;      /* by a callback of the caller's */
+    bool canceled;      /* one of the caller's callbacks failed */
     uint64_t active_ns; /* when bytes last moved or a callback returned */
+    /* Bytes sent and received, as of the last on_progress. */
     curl_off_t moved_bytes;
 };
 
-/* libcurl reports success for a response that ends within its headers, so their end is noted. */
+/* Records the status when the blank line after the final headers arrives. This is needed because
+ * libcurl reports success even for a response that is cut off within its headers. */
 /* NOLINTNEXTLINE(readability-non-const-parameter): the signature is libcurl's */
 static size_t on_header(char *line, size_t size, size_t count, void *arg)
 {
@@ -227,6 +241,8 @@ static bool wants_body(const struct transfer *transfer)
            (transfer->status == wanted || wanted == GB_CLIENT_ANY_STATUS);
 }
 
+/* Passes body bytes to the caller. Returning 0 makes libcurl abort the transfer, so an unwanted
+ * body is not read. */
 static size_t on_write(char *data, size_t size, size_t count, void *arg)
 {
     struct transfer *transfer = arg;
@@ -248,7 +264,8 @@ static size_t on_read(char *buffer, size_t size, size_t count, void *arg)
     return transfer->canceled ? CURL_READFUNC_ABORT : got;
 }
 
-/* CURLOPT_LOW_SPEED_TIME would blame the server for a slow pipe on our side. */
+/* Aborts the transfer after TIMEOUT_S without activity. CURLOPT_LOW_SPEED_TIME is unsuitable: it
+ * would also count the time that our callbacks spend waiting for a slow pipe. */
 static int on_progress(void *arg, curl_off_t down_total, curl_off_t down, curl_off_t up_total,
                        curl_off_t up)
 {
@@ -259,7 +276,7 @@ static int on_progress(void *arg, curl_off_t down_total, curl_off_t down, curl_o
         transfer->moved_bytes = down + up;
         transfer->active_ns = gb_clock_ns();
     }
-    return gb_clock_ns() - transfer->active_ns > (uint64_t)SILENCE_S * 1000000000;
+    return gb_clock_ns() - transfer->active_ns > (uint64_t)TIMEOUT_S * 1000000000;
 }
 
 static bool add_header(struct curl_slist **list, const char *name, const char *text, size_t len)
@@ -271,7 +288,8 @@ static bool add_header(struct curl_slist **list, const char *name, const char *t
     return longer != NULL;
 }
 
-/* False: out of memory. *list is the caller's to free either way. */
+/* Builds the request headers from the token and the CRLF-terminated `lines`. Returns false if
+ * memory is exhausted. The caller frees *list in either case. */
 static bool make_headers(struct curl_slist **list, const char *token, const char *lines)
 {
     bool ok = add_header(list, "Accept:", "", 0) && add_header(list, "Connection: close", "", 0);
@@ -312,6 +330,7 @@ static CURLcode run_transfer(struct transfer *transfer, struct curl_slist *heade
     return curl_easy_perform(curl);
 }
 
+/* Translates the libcurl result of a failed transfer into an explained error. */
 static int explain_failure(const struct gb_client *client, CURLcode code,
                            struct goblin_error *error)
 {
@@ -320,21 +339,21 @@ static int explain_failure(const struct gb_client *client, CURLcode code,
     const char *host = client->host;
     int name_len = (int)strlen(host);
     if (strrchr(host, ':') != NULL) {
-        name_len = (int)(strrchr(host, ':') - host); /* TLS messages leave the port out */
+        name_len = (int)(strrchr(host, ':') - host); /* TLS messages omit the port */
     }
     switch (code) {
     case CURLE_COULDNT_RESOLVE_HOST:
         return gb_explain_option(error, "%s: %s", host, gai_strerror(EAI_NONAME));
     case CURLE_COULDNT_CONNECT:
-        return fail(error, os_errno != 0 ? (int)-os_errno : -ECONNREFUSED,
-                    client->socket_path != NULL ? client->socket_path : host);
+        return explain_error(error, os_errno != 0 ? (int)-os_errno : -ECONNREFUSED,
+                             client->socket_path != NULL ? client->socket_path : host);
     case CURLE_OPERATION_TIMEDOUT:
     case CURLE_ABORTED_BY_CALLBACK:
-        return fail(error, -EAGAIN, host);
+        return explain_error(error, -EAGAIN, host);
     case CURLE_UNSUPPORTED_PROTOCOL:
     case CURLE_WEIRD_SERVER_REPLY:
         return gb_explain_fail(error, -EPROTONOSUPPORT, "%s: not an HTTP server", host);
-    case CURLE_GOT_NOTHING: /* as from a memcached port */
+    case CURLE_GOT_NOTHING: /* a memcached port behaves like this */
         return gb_explain_fail(error, -EPROTO,
                                "%s: %s: no response; stopped, or not an HTTP server", host,
                                goblin_strerror(-EPROTO));
@@ -353,9 +372,9 @@ static int explain_failure(const struct gb_client *client, CURLcode code,
     case CURLE_SSL_CONNECT_ERROR:
         return gb_explain_fail(error, -EPROTO, "%.*s: %s", name_len, host, client->detail);
     case CURLE_OUT_OF_MEMORY:
-        return fail(error, -ENOMEM, host);
+        return explain_error(error, -ENOMEM, host);
     default:
-        return fail(error, os_errno != 0 ? (int)-os_errno : -EPROTO, host);
+        return explain_error(error, os_errno != 0 ? (int)-os_errno : -EPROTO, host);
     }
 }
 
@@ -370,9 +389,11 @@ int gb_client_perform(struct gb_client *client, const struct gb_client_request *
             : CURLE_OUT_OF_MEMORY;
     curl_slist_free_all(headers);
     if (transfer.canceled) {
-        return fail(error, -ECANCELED, client->host);
+        return explain_error(error, -ECANCELED, client->host);
     }
-    /* A server may refuse an upload and close before it has all of it. */
+    /* If the body is not needed, the status is the result even though the transfer failed. For
+     * example, a server may refuse an upload and close the connection before it has read all of
+     * it. */
     if (transfer.status != 0 && (code == CURLE_OK || !wants_body(&transfer))) {
         return transfer.status;
     }
@@ -386,18 +407,18 @@ const char *gb_client_header(const struct gb_client *client, const char *name)
     return code == CURLHE_OK ? header->value : NULL;
 }
 
-/* ---- a whole body -------------------------------------------------------------------------- */
+/* ---- fetching a whole body ------------------------------------------------------------------ */
 
 struct text {
     char *bytes;
     size_t len;
-    size_t most;
+    size_t max_bytes;
 };
 
-static int append(void *arg, const void *data, size_t len)
+static int append_body(void *arg, const void *data, size_t len)
 {
     struct text *text = arg;
-    if (len >= text->most - text->len) {
+    if (len >= text->max_bytes - text->len) {
         return -EMSGSIZE;
     }
     memcpy(text->bytes + text->len, data, len);
@@ -409,7 +430,7 @@ static int fetch_into(struct text *text, struct gb_client *client, const char *t
                       struct goblin_error *error)
 {
     const struct gb_client_request request = {
-        .method = "GET", .target = target, .write = append, .wanted_status = 200, .arg = text};
+        .method = "GET", .target = target, .write = append_body, .wanted_status = 200, .arg = text};
     int result = gb_client_perform(client, &request, error);
     text->bytes[text->len] = '\0';
     switch (result) {
@@ -427,13 +448,13 @@ static int fetch_into(struct text *text, struct gb_client *client, const char *t
 }
 
 int gb_client_fetch(char **text, const struct gb_client_server *server, const char *target,
-                    size_t most, struct goblin_error *error)
+                    size_t max_bytes, struct goblin_error *error)
 {
     struct gb_client client;
-    struct text body = {.bytes = malloc(most + 1), .most = most};
+    struct text body = {.bytes = malloc(max_bytes + 1), .max_bytes = max_bytes};
     *text = NULL;
     if (body.bytes == NULL) {
-        return fail(error, -ENOMEM, server->address);
+        return explain_error(error, -ENOMEM, server->address);
     }
     int result = gb_client_init(&client, server, error);
     if (result >= 0) {

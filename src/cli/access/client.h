@@ -1,12 +1,15 @@
 /*
- * The HTTP/1.1 client of the subcommands that talk to a running server, on libcurl.
+ * The HTTP/1.1 client, built on libcurl, for the commands that talk to a running server.
  *
- * One request per client: gb_client_init, gb_client_perform, gb_client_fini. A truncated response
- * is an error. Proxy variables are ignored and redirects are not followed. An HTTPS server must
- * present a certificate for the name or IP address that it is reached by.
+ * The calls are gb_client_init, gb_client_perform and gb_client_fini; each request uses a new
+ * connection. A truncated response is an error. Proxy environment variables are ignored and
+ * redirects are not followed. An HTTPS server must present a certificate for the name or IP address
+ * in its address.
  *
- * Threads: one. Blocks: a server that is silent for 30 seconds is an error; time spent in the
- * caller's callbacks does not count.
+ * Errors: an "explained" error is a negative code with its message in `error`.
+ *
+ * Threads: one per client. Blocks: 30 seconds of silence from the server are an error; time spent
+ * in the caller's callbacks does not count.
  */
 #ifndef GB_CLI_CLIENT_H
 #define GB_CLI_CLIENT_H
@@ -24,17 +27,18 @@
 #define GB_CLIENT_HOST  256u
 #define GB_CLIENT_TOKEN 1024u
 
-/* Which server, and how to ask it. */
+/* A server's address, with the credentials and TLS settings for it. */
 struct gb_client_server {
-    char *address;          /* "HOST:PORT", "[IPV6]:PORT", "http://HOST:PORT", "https://HOST:PORT",
-                               "/SOCKET" or "unix:SOCKET" */
-    const char *token_file; /* holds the token; NULL: none */
-    const char *ca_file;    /* whom to trust; NULL: whom the system does */
-    bool insecure;          /* trust whoever answers */
+    /* "HOST:PORT", "[IPV6]:PORT", "http://HOST:PORT", "https://HOST:PORT", "/SOCKET" or
+     * "unix:SOCKET" */
+    char *address;
+    const char *token_file; /* file with the bearer token; NULL: send no token */
+    const char *ca_file;    /* trusted CA certificates; NULL: those of the system */
+    bool insecure;          /* do not verify the server's certificate */
 };
 
-/* The rows of an option table about all but the address; `at` is where a struct gb_client_server
- * begins in the settings. */
+/* Option table rows for every field of struct gb_client_server except the address. `at` is the
+ * offset of that struct within the settings. */
 #define GB_CLIENT_OPTIONS(at)                                                                      \
     {.name = "token-file",                                                                         \
      .kind = GB_OPTION_TEXT,                                                                       \
@@ -56,9 +60,9 @@ struct gb_client {
     CURL *curl;
     CURLU *url;
     const struct gb_client_server *server; /* borrowed until gb_client_fini */
-    const char *socket_path;               /* NULL: TCP */
+    const char *socket_path;               /* path of a Unix socket; NULL: TCP */
     char host[GB_CLIENT_HOST];             /* HOST:PORT as given, for messages */
-    char token[GB_CLIENT_TOKEN];           /* empty: none */
+    char token[GB_CLIENT_TOKEN];           /* bearer token; empty: none */
     char detail[CURL_ERROR_SIZE];
 };
 
@@ -67,40 +71,43 @@ struct gb_client {
 
 struct gb_client_request {
     const char *method;
-    const char *target;  /* sent as it is */
-    const char *headers; /* further lines, each with its CRLF; may be NULL */
+    const char *target;  /* path and query, sent without further escaping */
+    const char *headers; /* additional header lines, each ending in CRLF; may be NULL */
 
-    /* The request's body; NULL: none. Fills `buffer`, sets *got to 0 at the end and returns 0 or a
-     * negative code. */
+    /* Supplies the request body; NULL: no body. Fills `buffer` and sets *got, to 0 at the end of
+     * the body. Returns 0, or a negative code to cancel the request. */
     int (*read)(void *arg, void *buffer, size_t len, size_t *got);
-    uint64_t size_bytes; /* or GB_CLIENT_CHUNKED */
+    uint64_t size_bytes; /* length of the request body, or GB_CLIENT_CHUNKED if unknown */
 
     /* Receives the body of a response with `wanted_status`; other bodies are not read. May be NULL.
-     * Returns 0 or a negative code. */
+     * Returns 0, or a negative code to cancel the request. */
     int (*write)(void *arg, const void *data, size_t len);
     int wanted_status; /* or GB_CLIENT_ANY_STATUS */
 
     void *arg;
 };
 
-/* Checks the address and reads the files; it does not connect. Returns GOBLIN_OK or an error,
- * explained; then there is nothing to release. */
+/* Validates the address, reads the token file and checks the CA file, but does not connect. Returns
+ * GOBLIN_OK or an explained error; after an error, do not call gb_client_fini. */
 int gb_client_init(struct gb_client *client, const struct gb_client_server *server,
                    struct goblin_error *error);
 
-/* Returns the response's status, or an error, explained: GOBLIN_EOPTION for a name that does not
- * resolve, -EPROTONOSUPPORT for a peer that does not speak HTTP, -ECANCELED from a callback. */
+/* Sends the request and returns the HTTP status of the response, or an explained error:
+ * GOBLIN_EOPTION if the host name does not resolve, -EPROTONOSUPPORT if the peer does not speak
+ * HTTP, -EAGAIN on a timeout, -ECANCELED if a callback failed. */
 int gb_client_perform(struct gb_client *client, const struct gb_client_request *request,
                       struct goblin_error *error);
 
-/* A header of the response, valid until the next call; NULL: there is none. */
+/* Returns a header of the response, or NULL if it is absent. The value is valid until the next
+ * call. */
 const char *gb_client_header(const struct gb_client *client, const char *name);
 
 void gb_client_fini(struct gb_client *client);
 
-/* GET, whole, with a NUL behind it: a body of up to `most` bytes. Returns GOBLIN_OK, or a fault,
- * explained; any status but 200 is one. Owns: *text is the caller's to free. */
+/* Fetches `target` with GET, and stores the whole body, of up to `max_bytes` bytes, in *text with a
+ * terminating NUL. Returns GOBLIN_OK or an explained error; any status but 200 is an error. Owns:
+ * the caller frees *text. */
 int gb_client_fetch(char **text, const struct gb_client_server *server, const char *target,
-                    size_t most, struct goblin_error *error);
+                    size_t max_bytes, struct goblin_error *error);
 
 #endif

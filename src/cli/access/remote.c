@@ -1,4 +1,4 @@
-/* The verbs' questions to a server. */
+/* The HTTP requests behind get, put, load, rm, stat, stats and ls with --server; see remote.h. */
 #include "cli/access/remote.h"
 
 #include <errno.h>
@@ -12,9 +12,9 @@
 #include "cli/util/sink.h"
 #include "cli/util/stream.h"
 
-#define TARGET_BYTES (3u * GOBLIN_KEY_MAX + 2u)
-#define FIELDS_BYTES 512u
-#define PAGE_MOST    (16u << 20) /* a page of a list is about a megabyte */
+#define TARGET_BYTES  (3u * GOBLIN_KEY_MAX + 2u)
+#define HEADERS_BYTES 512u
+#define RESPONSE_MAX  (16u << 20) /* a page of a listing is about a megabyte */
 
 const struct gb_option gb_remote_options[] = {
     {.name = "server",
@@ -31,24 +31,25 @@ enum gb_exit gb_remote_refuse(const char *verb, const char *option)
     return gb_print_error(GB_EXIT_USAGE, "%s: --%s cannot be used with --server", verb, option);
 }
 
-/* ---- one exchange -------------------------------------------------------------------------- */
+/* ---- a request for one key ------------------------------------------------------------------ */
 
+/* The HTTP client and the request target for one key. */
 struct exchange {
     struct gb_client client;
     struct goblin_slice key;
     char target[TARGET_BYTES];
 };
 
-/* Writes bytes as they stand in a path or a query, the first `escaped` of them as %HH in any case,
- * and a NUL. Returns the end. */
-static char *write_escaped(char *out, struct goblin_slice key, size_t escaped)
+/* Percent-encodes `key` for a path or a query, and appends a NUL. The first `always_escaped` bytes
+ * are encoded even if they would not need it. Returns a pointer to the NUL. */
+static char *write_escaped(char *out, struct goblin_slice key, size_t always_escaped)
 {
     static const char plain[] =
         "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_~/";
     static const char digits[] = "0123456789ABCDEF";
     const unsigned char *bytes = key.data;
     for (size_t i = 0; i < key.len; i++) {
-        if (i >= escaped && bytes[i] != '\0' && strchr(plain, bytes[i]) != NULL) {
+        if (i >= always_escaped && bytes[i] != '\0' && strchr(plain, bytes[i]) != NULL) {
             *out++ = (char)bytes[i];
         } else {
             *out++ = '%';
@@ -60,10 +61,9 @@ static char *write_escaped(char *out, struct goblin_slice key, size_t escaped)
     return out;
 }
 
-static enum gb_exit say_fault(const struct goblin_error *error, int fault)
+static enum gb_exit report_error(const struct goblin_error *error, int rc)
 {
-    return gb_print_error(fault == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "%s",
-                          error->text);
+    return gb_print_error(rc == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "%s", error->text);
 }
 
 static int init_exchange(struct exchange *exchange, const struct gb_client_server *remote,
@@ -75,12 +75,13 @@ static int init_exchange(struct exchange *exchange, const struct gb_client_serve
     }
     exchange->key = key;
     exchange->target[0] = '/';
-    /* So that it is none of the server's own paths. */
+    /* Escape the first byte, so that the target cannot match one of the server's own paths. */
     (void)write_escaped(exchange->target + 1, key, 1);
     return gb_client_init(&exchange->client, remote, error);
 }
 
-/* NULL when a fault has been said, with its code. */
+/* Allocates and initializes an exchange. On failure, prints the error, sets *code and returns
+ * NULL. */
 static struct exchange *open_exchange(const struct gb_client_server *remote,
                                       struct goblin_slice key, enum gb_exit *code)
 {
@@ -93,7 +94,7 @@ static struct exchange *open_exchange(const struct gb_client_server *remote,
     int result = init_exchange(exchange, remote, key, &error);
     if (result < 0) {
         free(exchange);
-        *code = say_fault(&error, result);
+        *code = report_error(&error, result);
         return NULL;
     }
     return exchange;
@@ -105,8 +106,8 @@ static void close_exchange(struct exchange *exchange)
     free(exchange);
 }
 
-/* What a refusal means, with a leading colon; empty if the status says it all. */
-static const char *reason_for(int status)
+/* Returns an explanation of an error status, with a leading colon, or "" if it needs none. */
+static const char *status_hint(int status)
 {
     switch (status) {
     case 401:
@@ -123,7 +124,8 @@ static const char *reason_for(int status)
     }
 }
 
-static enum gb_exit say_status(const struct exchange *exchange, int status)
+/* Prints the message for an unsuccessful HTTP status, and returns the matching exit code. */
+static enum gb_exit report_status(const struct exchange *exchange, int status)
 {
     char text[GB_TEXT_KEY];
     (void)gb_text_format_key(text, exchange->key, false);
@@ -142,18 +144,20 @@ static enum gb_exit say_status(const struct exchange *exchange, int status)
         return gb_print_error(GB_EXIT_MISS, "'%s': the range is outside the object", text);
     default:
         return gb_print_error(GB_EXIT_FAULT, "'%s': the server returned %d%s", text, status,
-                              reason_for(status));
+                              status_hint(status));
     }
 }
 
-/* The status, or -1 with *code set. An error is reported, unless a callback caused it. */
-static int ask(struct exchange *exchange, struct gb_client_request request, enum gb_exit *code)
+/* Sends `request` for the key of the exchange. Returns the HTTP status, or -1 with *code set. An
+ * error is printed unless a callback caused it. */
+static int send_request(struct exchange *exchange, struct gb_client_request request,
+                        enum gb_exit *code)
 {
     struct goblin_error error;
     request.target = exchange->target;
     int result = gb_client_perform(&exchange->client, &request, &error);
     if (result < 0) {
-        *code = result == -ECANCELED ? GB_EXIT_FAULT : say_fault(&error, result);
+        *code = result == -ECANCELED ? GB_EXIT_FAULT : report_error(&error, result);
         return -1;
     }
     return result;
@@ -161,18 +165,18 @@ static int ask(struct exchange *exchange, struct gb_client_request request, enum
 
 /* ---- get ----------------------------------------------------------------------------------- */
 
-static void write_range(char out[FIELDS_BYTES], const struct gb_text_range *range)
+static void format_range_header(char out[HEADERS_BYTES], const struct gb_text_range *range)
 {
     out[0] = '\0';
     if (range == NULL) {
         return;
     }
     if (range->suffix) {
-        (void)snprintf(out, FIELDS_BYTES, "Range: bytes=-%" PRIu64 "\r\n", range->last);
+        (void)snprintf(out, HEADERS_BYTES, "Range: bytes=-%" PRIu64 "\r\n", range->last);
     } else if (range->last == UINT64_MAX) {
-        (void)snprintf(out, FIELDS_BYTES, "Range: bytes=%" PRIu64 "-\r\n", range->first);
+        (void)snprintf(out, HEADERS_BYTES, "Range: bytes=%" PRIu64 "-\r\n", range->first);
     } else {
-        (void)snprintf(out, FIELDS_BYTES, "Range: bytes=%" PRIu64 "-%" PRIu64 "\r\n", range->first,
+        (void)snprintf(out, HEADERS_BYTES, "Range: bytes=%" PRIu64 "-%" PRIu64 "\r\n", range->first,
                        range->last);
     }
 }
@@ -180,14 +184,14 @@ static void write_range(char out[FIELDS_BYTES], const struct gb_text_range *rang
 struct download {
     struct gb_sink sink; /* opened only once the server has accepted the request */
     bool is_open;
-    int fault;
+    int io_error;
 };
 
 static void open_download(struct download *download)
 {
     if (!download->is_open) {
         download->is_open = true;
-        download->fault = gb_sink_open(&download->sink);
+        download->io_error = gb_sink_open(&download->sink);
     }
 }
 
@@ -195,63 +199,65 @@ static int write_download(void *arg, const void *data, size_t len)
 {
     struct download *download = arg;
     open_download(download);
-    if (download->fault == 0) {
-        download->fault = gb_sink_write(&download->sink, data, len);
+    if (download->io_error == 0) {
+        download->io_error = gb_sink_write(&download->sink, data, len);
     }
-    return download->fault;
+    return download->io_error;
 }
 
-/* `code` is the outcome of the transfer. */
+/* Closes the output and returns the final exit code. `code` is the outcome of the transfer; the
+ * output is kept only if the transfer and all writes succeeded. */
 static enum gb_exit finish_download(struct download *download, enum gb_exit code)
 {
     if (code == GB_EXIT_OK) {
-        open_download(download); /* an empty value */
+        open_download(download); /* no write has opened it if the value is empty */
     }
-    int close_fault = gb_sink_close(&download->sink, code == GB_EXIT_OK && download->fault == 0);
-    int fault = download->fault != 0 ? download->fault : close_fault;
-    if (fault == -EPIPE) {
-        return GB_EXIT_OK; /* the reader of the pipe has seen enough */
+    int close_rc = gb_sink_close(&download->sink, code == GB_EXIT_OK && download->io_error == 0);
+    int rc = download->io_error != 0 ? download->io_error : close_rc;
+    if (rc == -EPIPE) {
+        return GB_EXIT_OK; /* the reader of the pipe stopped early */
     }
-    if (fault != 0) {
+    if (rc != 0) {
         return gb_print_error(GB_EXIT_FAULT, "%s: %s", gb_sink_name(&download->sink),
-                              strerror(-fault));
+                              strerror(-rc));
     }
     return code;
 }
 
-/* A server that cannot read the rest of a value closes the connection, and tells the cause to the
- * next request. */
+/* Finds out why a download broke off. A server that cannot read the rest of a value closes the
+ * connection and reports the cause to the next request, so this repeats the request. Returns `code`
+ * if the second response shows no such error. */
 static enum gb_exit explain_broken_download(struct exchange *exchange, enum gb_exit code)
 {
-    const struct gb_client_request again = {.method = "GET", .target = exchange->target};
+    const struct gb_client_request retry = {.method = "GET", .target = exchange->target};
     struct goblin_error ignored;
-    int status = gb_client_perform(&exchange->client, &again, &ignored);
-    return status == 500 ? say_status(exchange, status) : code;
+    int status = gb_client_perform(&exchange->client, &retry, &ignored);
+    return status == 500 ? report_status(exchange, status) : code;
 }
 
 enum gb_exit gb_remote_get(const struct gb_client_server *remote, struct goblin_slice key,
                            const struct gb_text_range *range, const char *output)
 {
-    char fields[FIELDS_BYTES];
+    char headers[HEADERS_BYTES];
     enum gb_exit code = GB_EXIT_OK;
     struct exchange *exchange = open_exchange(remote, key, &code);
     if (exchange == NULL) {
         return code;
     }
-    write_range(fields, range);
+    format_range_header(headers, range);
     struct download download = {0};
     gb_sink_init(&download.sink, output);
     const struct gb_client_request request = {
         .method = "GET",
-        .headers = fields,
+        .headers = headers,
         .write = write_download,
         .wanted_status = range == NULL ? 200 : 206,
         .arg = &download,
     };
-    int status = ask(exchange, request, &code);
+    int status = send_request(exchange, request, &code);
     if (status >= 0 && status != request.wanted_status) {
-        code = say_status(exchange, status);
-    } else if (status < 0 && download.is_open && download.fault == 0) {
+        code = report_status(exchange, status);
+    } else if (status < 0 && download.is_open && download.io_error == 0) {
         code = explain_broken_download(exchange, code);
     }
     code = finish_download(&download, code);
@@ -261,7 +267,7 @@ enum gb_exit gb_remote_get(const struct gb_client_server *remote, struct goblin_
 
 /* ---- put ----------------------------------------------------------------------------------- */
 
-static void write_put_fields(char out[FIELDS_BYTES], const struct gb_remote_put *put)
+static void format_put_headers(char out[HEADERS_BYTES], const struct gb_remote_put *put)
 {
     static const char *const durabilities[] = {"", "Goblin-Durability: written\r\n",
                                                "Goblin-Durability: synced\r\n"};
@@ -269,52 +275,53 @@ static void write_put_fields(char out[FIELDS_BYTES], const struct gb_remote_put 
     if (put->ttl_ms != 0) {
         (void)snprintf(ttl, sizeof(ttl), "Goblin-TTL: %" PRId64 "\r\n", (put->ttl_ms + 999) / 1000);
     }
-    (void)snprintf(out, FIELDS_BYTES, "%s%s%s%s", ttl, durabilities[put->durability],
+    (void)snprintf(out, HEADERS_BYTES, "%s%s%s%s", ttl, durabilities[put->durability],
                    put->if_absent ? "If-None-Match: *\r\n" : "",
                    put->if_present ? "If-Match: *\r\n" : "");
 }
 
 struct upload {
     int fd;
-    uint64_t left_bytes; /* or GB_CLIENT_CHUNKED */
-    int fault;
+    uint64_t left_bytes; /* bytes still to send, or GB_CLIENT_CHUNKED */
+    int io_error;
 };
 
 static int read_upload(void *arg, void *buffer, size_t len, size_t *got)
 {
     struct upload *upload = arg;
     len = upload->left_bytes < len ? (size_t)upload->left_bytes : len;
-    upload->fault = gb_read_all(upload->fd, buffer, len, got);
-    if (upload->fault == 0 && upload->left_bytes != GB_CLIENT_CHUNKED) {
+    upload->io_error = gb_read_all(upload->fd, buffer, len, got);
+    if (upload->io_error == 0 && upload->left_bytes != GB_CLIENT_CHUNKED) {
         upload->left_bytes -= *got;
-        upload->fault = *got < len ? GOBLIN_ESIZE : 0; /* the file has become shorter */
+        upload->io_error = *got < len ? GOBLIN_ESIZE : 0; /* the file has shrunk */
     }
-    return upload->fault;
+    return upload->io_error;
 }
 
-/* The status, or an explained error: -ECANCELED if the file could not be read. */
+/* Uploads put->fd. Returns the HTTP status or an explained error: -ECANCELED if the file could not
+ * be read. */
 static int send_file(struct exchange *exchange, const struct gb_remote_put *put,
                      struct goblin_error *error)
 {
-    char fields[FIELDS_BYTES];
+    char headers[HEADERS_BYTES];
     const uint64_t size = gb_stream_size(put->fd);
     struct upload upload = {
         .fd = put->fd,
         .left_bytes = size == GOBLIN_SIZE_UNKNOWN ? GB_CLIENT_CHUNKED : size,
     };
-    write_put_fields(fields, put);
+    format_put_headers(headers, put);
     const struct gb_client_request request = {
         .method = "PUT",
         .target = exchange->target,
-        .headers = fields,
+        .headers = headers,
         .read = read_upload,
         .size_bytes = upload.left_bytes,
         .arg = &upload,
     };
     int result = gb_client_perform(&exchange->client, &request, error);
-    return upload.fault == 0 ? result
-                             : gb_explain_fail(error, -ECANCELED, "%s: %s", put->path,
-                                               goblin_strerror(upload.fault));
+    return upload.io_error == 0 ? result
+                                : gb_explain_fail(error, -ECANCELED, "%s: %s", put->path,
+                                                  goblin_strerror(upload.io_error));
 }
 
 enum gb_exit gb_remote_put(const struct gb_client_server *remote, struct goblin_slice key,
@@ -328,9 +335,9 @@ enum gb_exit gb_remote_put(const struct gb_client_server *remote, struct goblin_
     }
     int result = send_file(exchange, put, &error);
     if (result < 0) {
-        code = say_fault(&error, result);
+        code = report_error(&error, result);
     } else if (result != 201 && result != 204) {
-        code = say_status(exchange, result);
+        code = report_status(exchange, result);
     }
     close_exchange(exchange);
     return code;
@@ -356,11 +363,11 @@ int gb_remote_store(const struct gb_client_server *remote, struct goblin_slice k
     case 403:
     case 405:
         return gb_explain_fail(error, -EACCES, "the server returned %d%s", result,
-                               reason_for(result));
+                               status_hint(result));
     case 503:
     case 507:
         return gb_explain_fail(error, -ENOSPC, "the server returned %d%s", result,
-                               result == 503 ? ": it is busy" : reason_for(result));
+                               result == 503 ? ": it is busy" : status_hint(result));
     case -ECONNREFUSED:
     case -ENOENT:
     case -EAGAIN:
@@ -370,7 +377,7 @@ int gb_remote_store(const struct gb_client_server *remote, struct goblin_slice k
     default:
         return result < 0 ? result
                           : gb_explain_fail(error, -EIO, "the server returned %d%s", result,
-                                            reason_for(result));
+                                            status_hint(result));
     }
 }
 
@@ -381,6 +388,8 @@ int gb_remote_find(const struct gb_client_server *remote, struct goblin_slice ke
     if (result < 0) {
         return result;
     }
+    /* With only-if-cached, a proxy responds to a miss with 504 instead of contacting its origin
+     * (RFC 9111, section 5.2.1.7). */
     const struct gb_client_request request = {.method = "HEAD",
                                               .target = exchange.target,
                                               .headers = "Cache-Control: only-if-cached\r\n"};
@@ -410,8 +419,8 @@ enum gb_exit gb_remote_stats(const struct gb_client_server *remote, struct gobli
 {
     struct goblin_error error;
     char *text;
-    if (gb_client_fetch(&text, remote, "/metrics", PAGE_MOST, &error) < 0) {
-        return say_fault(&error, GOBLIN_OK);
+    if (gb_client_fetch(&text, remote, "/metrics", RESPONSE_MAX, &error) < 0) {
+        return report_error(&error, GOBLIN_OK);
     }
     bool is_goblin = gb_remote_read_metrics(text, stats);
     free(text);
@@ -428,9 +437,9 @@ enum gb_exit gb_remote_rm(const struct gb_client_server *remote, struct goblin_s
     if (exchange == NULL) {
         return code;
     }
-    int status = ask(exchange, (struct gb_client_request){.method = "DELETE"}, &code);
+    int status = send_request(exchange, (struct gb_client_request){.method = "DELETE"}, &code);
     if (status >= 0 && status != 204) {
-        code = say_status(exchange, status);
+        code = report_status(exchange, status);
     }
     close_exchange(exchange);
     return code;
@@ -441,7 +450,7 @@ enum gb_exit gb_remote_stat(const struct gb_client_server *remote, struct goblin
     static const struct {
         const char *name;
         const char *label;
-        const char *otherwise; /* NULL: the line is left out */
+        const char *fallback; /* shown if the header is absent; NULL: omit the line */
     } fields[] = {
         {"Content-Length", "size", "unknown"}, {"ETag", "tag", NULL},
         {"Last-Modified", "modified", NULL},   {"Expires", "expires", "never"},
@@ -453,14 +462,14 @@ enum gb_exit gb_remote_stat(const struct gb_client_server *remote, struct goblin
     if (exchange == NULL) {
         return code;
     }
-    int status = ask(exchange, (struct gb_client_request){.method = "HEAD"}, &code);
+    int status = send_request(exchange, (struct gb_client_request){.method = "HEAD"}, &code);
     if (status >= 0 && status != 200) {
-        code = say_status(exchange, status);
+        code = report_status(exchange, status);
     } else if (status == 200) {
         (void)printf("key       %s\n", gb_text_format_key(text, key, false));
         for (size_t i = 0; i < sizeof(fields) / sizeof(fields[0]); i++) {
             const char *value = gb_client_header(&exchange->client, fields[i].name);
-            value = value != NULL ? value : fields[i].otherwise;
+            value = value != NULL ? value : fields[i].fallback;
             if (value != NULL) {
                 (void)printf("%-9s %s\n", fields[i].label, value);
             }
@@ -472,7 +481,7 @@ enum gb_exit gb_remote_stat(const struct gb_client_server *remote, struct goblin
 
 /* ---- ls ------------------------------------------------------------------------------------ */
 
-static int nibble(char digit)
+static int hex_digit(char digit)
 {
     return digit >= '0' && digit <= '9'   ? digit - '0'
            : digit >= 'A' && digit <= 'F' ? digit - 'A' + 10
@@ -480,13 +489,14 @@ static int nibble(char digit)
                                           : -1;
 }
 
-/* The escaped key from behind its opening quote to its closing one. Returns its length; -EPROTO. */
-static int read_escaped(const char *text, unsigned char out[GOBLIN_KEY_MAX])
+/* Decodes a percent-encoded key that starts at `text` and ends at the closing quote. Returns its
+ * length, or -EPROTO. */
+static int parse_escaped_key(const char *text, unsigned char out[GOBLIN_KEY_MAX])
 {
     int len = 0;
     while (*text != '"') {
-        int high = *text == '%' ? nibble(text[1]) : 0;
-        int low = *text == '%' && high >= 0 ? nibble(text[2]) : 0;
+        int high = *text == '%' ? hex_digit(text[1]) : 0;
+        int low = *text == '%' && high >= 0 ? hex_digit(text[2]) : 0;
         if (*text == '\0' || high < 0 || low < 0 || len == GOBLIN_KEY_MAX) {
             return -EPROTO;
         }
@@ -496,27 +506,29 @@ static int read_escaped(const char *text, unsigned char out[GOBLIN_KEY_MAX])
     return len;
 }
 
-/* A member of the entry in which `at` lies, behind its key; 0 if it has none. */
-static uint64_t read_member(const char *at, const char *name)
+/* Returns the numeric member `name` of a listing entry, or 0 if it is absent. The search runs from
+ * `at`, the entry's key, to the closing brace. */
+static uint64_t parse_member(const char *at, const char *name)
 {
     const char *found = memmem(at, strcspn(at, "}"), name, strlen(name));
     return found != NULL ? strtoull(found + strlen(name), NULL, 10) : 0;
 }
 
-static struct goblin_info read_info(const char *at)
+static struct goblin_info parse_info(const char *at)
 {
     return (struct goblin_info){
-        .size = read_member(at, "\"size\":"),
-        .version = read_member(at, "\"version\":"),
-        .expires_ms = (int64_t)read_member(at, "\"expires_ms\":"),
-        .resident = read_member(at, "\"resident\":"),
-        .flags = (uint32_t)read_member(at, "\"flags\":"),
-        .meta_len = (uint16_t)read_member(at, "\"metadata\":"),
-        .marks = (uint8_t)read_member(at, "\"marks\":"),
+        .size = parse_member(at, "\"size\":"),
+        .version = parse_member(at, "\"version\":"),
+        .expires_ms = (int64_t)parse_member(at, "\"expires_ms\":"),
+        .resident = parse_member(at, "\"resident\":"),
+        .flags = (uint32_t)parse_member(at, "\"flags\":"),
+        .meta_len = (uint16_t)parse_member(at, "\"metadata\":"),
+        .marks = (uint8_t)parse_member(at, "\"marks\":"),
     };
 }
 
-/* In JSON a quote within a text is escaped, so that "path":" is nothing else. */
+/* Searches the text instead of parsing the JSON. This is safe because quotes inside JSON strings
+ * are escaped, so "path":" can only be the start of that member. */
 int gb_remote_read_page(struct gb_remote_list *list, const char *page)
 {
     static const char path[] = "\"path\":\"";
@@ -525,20 +537,20 @@ int gb_remote_read_page(struct gb_remote_list *list, const char *page)
     int len;
     for (const char *at = page; (at = strstr(at, path)) != NULL;) {
         at += sizeof(path) - 1;
-        len = read_escaped(at, key);
+        len = parse_escaped_key(at, key);
         if (len <= 0) {
             return -EPROTO;
         }
-        const struct goblin_info info = read_info(at);
+        const struct goblin_info info = parse_info(at);
         if (list->visit(list->arg, (struct goblin_slice){key, (size_t)len}, &info) != 0) {
             return 0;
         }
     }
-    const char *follows = strstr(page, next);
-    if (follows == NULL) {
+    const char *next_member = strstr(page, next);
+    if (next_member == NULL) {
         return strncmp(page, "{\"objects\":[", 12) == 0 ? 0 : -EPROTO;
     }
-    len = read_escaped(follows + sizeof(next) - 1, list->after);
+    len = parse_escaped_key(next_member + sizeof(next) - 1, list->after);
     if (len <= 0) {
         return -EPROTO;
     }
@@ -546,7 +558,9 @@ int gb_remote_read_page(struct gb_remote_list *list, const char *page)
     return 1;
 }
 
-static enum gb_exit ask_page(struct gb_remote_list *list, int *more)
+/* Fetches and visits the next page of the listing. Sets *more to the result of
+ * gb_remote_parse_page. */
+static enum gb_exit fetch_page(struct gb_remote_list *list, int *more)
 {
     struct goblin_error error;
     char target[2 * TARGET_BYTES + 32];
@@ -557,9 +571,9 @@ static enum gb_exit ask_page(struct gb_remote_list *list, int *more)
         end = stpcpy(end, "&after=");
         (void)write_escaped(end, (struct goblin_slice){list->after, list->after_len}, 0);
     }
-    int result = gb_client_fetch(&page, list->remote, target, PAGE_MOST, &error);
+    int result = gb_client_fetch(&page, list->remote, target, RESPONSE_MAX, &error);
     if (result < 0) {
-        return say_fault(&error, GOBLIN_OK);
+        return report_error(&error, GOBLIN_OK);
     }
     *more = gb_remote_read_page(list, page);
     free(page);
@@ -576,7 +590,7 @@ enum gb_exit gb_remote_ls(const struct gb_client_server *remote, struct goblin_s
     enum gb_exit code = GB_EXIT_OK;
     int more = 1;
     while (code == GB_EXIT_OK && more > 0) {
-        code = ask_page(&list, &more);
+        code = fetch_page(&list, &more);
     }
     return code;
 }

@@ -1,8 +1,10 @@
 /*
- * Verbs that ask a running server, over HTTP, instead of opening the store, which the server has.
+ * Implements verbs for --server: each one sends HTTP requests to a running server instead of
+ * opening the store, which the server holds open.
  *
- * Everything is said here: misses, refusals and faults. A value that does not come or go whole is a
- * fault, and leaves what was there.
+ * Functions that return an exit code print their own messages for misses, refusals and errors. A
+ * value that is transferred only in part is an error, and leaves the existing file or object
+ * unchanged.
  */
 #ifndef GB_CLI_REMOTE_H
 #define GB_CLI_REMOTE_H
@@ -18,66 +20,76 @@
 #include "cli/util/diagnostics.h"
 #include "cli/util/text.h"
 
-/* Of a struct gb_client_server. Its address is NULL without --server: the store is opened. */
+/* The options that fill a struct gb_client_server. Without --server its address is NULL, and the
+ * verb opens the store itself. */
 extern const struct gb_option gb_remote_options[];
 
-/* Says that an option is of no use with --server. */
+/* Reports that `option` cannot be used with --server, and returns GB_EXIT_USAGE. */
 enum gb_exit gb_remote_refuse(const char *verb, const char *option);
 
-/* `range` NULL: all of it. `output` as of gb_sink_init. */
+/* Downloads an object to `output`, a path as for gb_sink_init. A NULL `range` selects the whole
+ * value. */
 enum gb_exit gb_remote_get(const struct gb_client_server *remote, struct goblin_slice key,
                            const struct gb_text_range *range, const char *output);
 
+/* The source and the options of an upload. */
 struct gb_remote_put {
     int fd;
-    const char *path; /* for messages */
-    int64_t ttl_ms;   /* 0: for ever; the server takes whole seconds, rounded up */
+    const char *path; /* name of `fd`, for messages */
+    int64_t ttl_ms;   /* 0: never expires; rounded up to whole seconds for the server */
     bool if_absent;
     bool if_present;
-    int durability; /* none, written, synced */
+    int durability; /* 0: none, 1: written, 2: synced */
 };
 
 enum gb_exit gb_remote_put(const struct gb_client_server *remote, struct goblin_slice key,
                            const struct gb_remote_put *put);
 
-/* As gb_remote_put, but says nothing. Returns GOBLIN_OK, GOBLIN_EXISTS or an explained error:
- * -EACCES if the server refuses all writes, -ENOTCONN if it cannot be reached.
- * Threads: any, while another client exists. */
+/*
+ * Like gb_remote_put, but prints nothing. Returns GOBLIN_OK, GOBLIN_EXISTS or an explained error:
+ * -EACCES if the server refuses all writes, -ENOTCONN if it cannot be reached, -ENOSPC if it is
+ * full or busy.
+ *
+ * Threads: any, provided that another gb_client exists to keep libcurl initialized.
+ */
 int gb_remote_store(const struct gb_client_server *remote, struct goblin_slice key,
                     const struct gb_remote_put *put, struct goblin_error *error);
 
-/* GOBLIN_OK, GOBLIN_MISS or an error; says nothing. */
+/* Checks whether the server has `key`. Returns GOBLIN_OK, GOBLIN_MISS or an error; prints
+ * nothing. */
 int gb_remote_find(const struct gb_client_server *remote, struct goblin_slice key);
 
-/* What the server's metrics tell of its store. */
+/* Fills `stats` for the server's store from its /metrics. */
 enum gb_exit gb_remote_stats(const struct gb_client_server *remote, struct goblin_stats *stats);
 
 enum gb_exit gb_remote_rm(const struct gb_client_server *remote, struct goblin_slice key);
 
-/* Prints what the server tells of the object. */
+/* Prints the object's size, expiry and other properties from the headers of a HEAD response. */
 enum gb_exit gb_remote_stat(const struct gb_client_server *remote, struct goblin_slice key);
 
-/* Hands over the keys that begin with `prefix` in their order, until `visit` answers nonzero.
- * Without `details` their info has only size and expiry. */
+/* Calls `visit` for each key that begins with `prefix`, in key order, until `visit` returns
+ * nonzero. Without `details`, the info has only size and expiry. */
 enum gb_exit gb_remote_ls(const struct gb_client_server *remote, struct goblin_slice prefix,
                           bool details, goblin_iterate_fn visit, void *arg);
 
-/* Fills `stats` from the text of /metrics. False: it is not a Goblin server's. */
+/* Fills `stats` from the text of /metrics. Returns false if the text is not from a Goblin
+ * server. */
 bool gb_remote_read_metrics(const char *text, struct goblin_stats *stats);
 
-/* A listing under way. */
+/* The state of a listing, which the server returns in pages. */
 struct gb_remote_list {
     const struct gb_client_server *remote;
     struct goblin_slice prefix;
     bool details;
     goblin_iterate_fn visit;
     void *arg;
-    unsigned char after[GOBLIN_KEY_MAX]; /* the key that the next page begins behind */
+    unsigned char after[GOBLIN_KEY_MAX]; /* the next page starts after this key */
     size_t after_len;                    /* 0: the first page */
 };
 
-/* Visits the keys of a page. Returns 1 if another page follows, 0 at the end or when enough was
- * taken, or -EPROTO. */
+/* Calls list->visit for each key of one JSON page, and records where the next page starts. Returns
+ * 1 if another page follows, 0 after the last page or if the visitor stopped the listing, or
+ * -EPROTO. */
 int gb_remote_read_page(struct gb_remote_list *list, const char *page);
 
 #endif

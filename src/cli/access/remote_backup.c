@@ -1,4 +1,7 @@
-/* Backing up and restoring a running server. */
+/*
+ * Moves a backup between a running server and the caller's callbacks, verifying it on the way. A
+ * standalone server sends its backup as one response; a cluster node sends one page per request.
+ */
 #include "cli/access/remote_backup.h"
 
 #include <errno.h>
@@ -13,23 +16,26 @@
 #include "base/explain.h"
 #include "cli/access/remote_cluster.h"
 
-#define ATTEMPTS 30u /* for a page, while the node is unavailable */
-#define PAUSE_US 200000u
+#define ATTEMPTS_MAX   30u /* per page, while the node is unavailable */
+#define RETRY_DELAY_US 200000u
 
-struct passage {
+/* The state of one backup or restore. Either `backup` or `restore` is set. */
+struct transfer {
     const struct goblin_backup_options *backup;
     const struct goblin_restore_options *restore;
-    struct gb_intake intake;
+    struct gb_intake parser;
     struct gb_rate rate;
-    int fault; /* on this side, explained in `error` */
+    int local_error; /* a local error (callback or parser), explained in `error`; 0: none */
     struct goblin_error *error;
-    char answer[256];
+    char response[256];
 };
 
-/* The status, or an explained error. */
-static int ask(const struct gb_client_server *server, const struct gb_client_request *request)
+/* Sends `request`, whose `arg` is the transfer. Returns the HTTP status or an explained error. A
+ * local error takes precedence over the cancellation that it caused. */
+static int send_request(const struct gb_client_server *server,
+                        const struct gb_client_request *request)
 {
-    struct passage *passage = request->arg;
+    struct transfer *transfer = request->arg;
     struct goblin_error error = {{0}};
     struct gb_client client;
     int result = gb_client_init(&client, server, &error);
@@ -40,42 +46,46 @@ static int ask(const struct gb_client_server *server, const struct gb_client_req
         }
         gb_client_fini(&client);
     }
-    if (passage->fault < 0) {
-        return passage->fault;
+    if (transfer->local_error < 0) {
+        return transfer->local_error;
     }
-    return result < 0 ? gb_explain_fail(passage->error, result, "%s", error.text) : result;
+    return result < 0 ? gb_explain_fail(transfer->error, result, "%s", error.text) : result;
 }
 
-static int explain_status(const struct passage *passage, int status)
+/* Turns an unsuccessful HTTP status into an explained error. */
+static int explain_status(const struct transfer *transfer, int status)
 {
-    const char *why = passage->answer;
+    const char *reason = transfer->response;
     if (status == 401 || status == 403) {
-        why = "pass --token-file with a write token, or an admin token if the server maps paths";
-    } else if (status == 405 || (status == 400 && why[0] == '\0')) {
-        why = "it is read-only, or of an earlier release";
+        reason = "pass --token-file with a write token, or an admin token if the server maps paths";
+    } else if (status == 405 || (status == 400 && reason[0] == '\0')) {
+        reason = "it is read-only, or of an earlier release";
     }
-    return gb_explain_fail(passage->error, status == 409 ? -EEXIST : -EIO,
-                           "the server returned %d%s%.*s", status, why[0] != '\0' ? ": " : "",
-                           (int)strcspn(why, "\r\n"), why);
+    return gb_explain_fail(transfer->error, status == 409 ? -EEXIST : -EIO,
+                           "the server returned %d%s%.*s", status, reason[0] != '\0' ? ": " : "",
+                           (int)strcspn(reason, "\r\n"), reason);
 }
 
 /* ---- backup -------------------------------------------------------------------------------- */
 
-static int pass_on(void *arg, const void *data, size_t len)
+/* Verifies received backup bytes and passes them to the caller's write callback, at the allowed
+ * rate. */
+static int on_backup_data(void *arg, const void *data, size_t len)
 {
-    struct passage *passage = arg;
-    const struct goblin_backup_options *options = passage->backup;
-    gb_rate_wait(&passage->rate, len);
-    int rc = gb_intake_feed(&passage->intake, (struct goblin_slice){data, len}, passage->error);
+    struct transfer *transfer = arg;
+    const struct goblin_backup_options *options = transfer->backup;
+    gb_rate_wait(&transfer->rate, len);
+    int rc = gb_intake_feed(&transfer->parser, (struct goblin_slice){data, len}, transfer->error);
     if (rc == 0 && (rc = options->write(options->arg, data, len)) < 0) {
-        gb_explain_set(passage->error, "writing the backup: %s", goblin_strerror(rc));
+        gb_explain_set(transfer->error, "writing the backup: %s", goblin_strerror(rc));
     }
-    options->on_progress(options->arg, passage->intake.bytes,
-                         passage->intake.page.state.totals.bytes);
-    passage->fault = rc;
+    options->on_progress(options->arg, transfer->parser.bytes,
+                         transfer->parser.page.state.totals.bytes);
+    transfer->local_error = rc;
     return rc;
 }
 
+/* Requests one page of a node's backup. `token` comes from the previous page; 0 starts a backup. */
 static int fetch_page(const struct gb_client_server *server, uint64_t token,
                       struct gb_cluster_reply *reply, struct goblin_error *error)
 {
@@ -84,28 +94,32 @@ static int fetch_page(const struct gb_client_server *server, uint64_t token,
         (void)snprintf(target, sizeof(target), "/_cluster/backup?id=%" PRIu64, token);
     }
     int result = gb_cluster_admin_ask(server, "PUT", target, reply, error);
-    /* A backup that has begun outlasts an election or a busy moment. */
-    for (unsigned i = 1; result == -EAGAIN && token != 0 && i < ATTEMPTS; i++) {
-        (void)usleep(PAUSE_US);
+    /* Once the backup has begun, retry, so that it survives an election or a briefly busy node. */
+    for (unsigned i = 1; result == -EAGAIN && token != 0 && i < ATTEMPTS_MAX; i++) {
+        (void)usleep(RETRY_DELAY_US);
         result = gb_cluster_admin_ask(server, "PUT", target, reply, error);
     }
     return result;
 }
 
-/* `status` is what the server said to the request for a single store's backup. */
-static int fetch_from_node(const struct gb_client_server *server, struct passage *passage,
+/* Downloads the backup page by page if the server is a cluster node. `status` is the server's
+ * response to the request for a standalone backup, and is reported if the server is not a node. */
+static int fetch_from_node(const struct gb_client_server *server, struct transfer *transfer,
                            int status)
 {
     struct gb_cluster_reply reply = {.text = NULL};
     uint64_t pages = 0;
-    int result = gb_cluster_admin_ask(server, "GET", "/_cluster", &reply, passage->error);
+    int result = gb_cluster_admin_ask(server, "GET", "/_cluster", &reply, transfer->error);
+    /* A node responds to the standalone request with 400. If it then refuses /_cluster, keep that
+     * error, which names the missing admin token. In all other cases report the first status. */
     if (result < 0 && (result != -EACCES || status != 400)) {
-        result = explain_status(passage, status);
+        result = explain_status(transfer, status);
     }
     for (bool more = result >= 0; more;) {
-        result = fetch_page(server, passage->intake.page.next, &reply, passage->error);
-        result = result < 0 ? result : pass_on(passage, reply.text, reply.len);
-        more = result >= 0 && passage->intake.pages == ++pages && passage->intake.page.next != 0;
+        result = fetch_page(server, transfer->parser.page.next, &reply, transfer->error);
+        result = result < 0 ? result : on_backup_data(transfer, reply.text, reply.len);
+        /* Each response must hold exactly one page. The last page has no next token. */
+        more = result >= 0 && transfer->parser.pages == ++pages && transfer->parser.page.next != 0;
     }
     free(reply.text);
     return result;
@@ -115,45 +129,48 @@ int gb_remote_backup_save(const struct gb_client_server *server,
                           const struct goblin_backup_options *options,
                           struct goblin_backup_result *result, struct goblin_error *error)
 {
-    struct passage passage = {
+    struct transfer transfer = {
         .backup = options, .rate.bytes_s = options->rate_bytes_s, .error = error};
-    int rc = ask(server, &(struct gb_client_request){.method = "GET",
-                                                     .target = "/?backup",
-                                                     .write = pass_on,
-                                                     .wanted_status = 200,
-                                                     .arg = &passage});
+    int rc = send_request(server, &(struct gb_client_request){.method = "GET",
+                                                              .target = "/?backup",
+                                                              .write = on_backup_data,
+                                                              .wanted_status = 200,
+                                                              .arg = &transfer});
     if (rc >= 0 && rc != 200) {
-        rc = fetch_from_node(server, &passage, rc);
+        rc = fetch_from_node(server, &transfer, rc);
     }
-    rc = rc < 0 ? rc : gb_intake_finish(&passage.intake, result, error);
-    gb_intake_fini(&passage.intake);
+    rc = rc < 0 ? rc : gb_intake_finish(&transfer.parser, result, error);
+    gb_intake_fini(&transfer.parser);
     return rc;
 }
 
 /* ---- restore ------------------------------------------------------------------------------- */
 
-static int read_more(void *arg, void *buffer, size_t len, size_t *got)
+/* Reads backup bytes from the caller for the upload and verifies them, at the allowed rate. */
+static int on_restore_read(void *arg, void *buffer, size_t len, size_t *got)
 {
-    struct passage *passage = arg;
-    const struct goblin_restore_options *options = passage->restore;
+    struct transfer *transfer = arg;
+    const struct goblin_restore_options *options = transfer->restore;
     int rc = options->read(options->arg, buffer, len, got);
     if (rc < 0) {
-        gb_explain_set(passage->error, "reading the backup: %s", goblin_strerror(rc));
+        gb_explain_set(transfer->error, "reading the backup: %s", goblin_strerror(rc));
     } else {
-        gb_rate_wait(&passage->rate, *got);
-        rc = gb_intake_feed(&passage->intake, (struct goblin_slice){buffer, *got}, passage->error);
-        options->on_progress(options->arg, passage->intake.bytes,
-                             passage->intake.page.state.totals.bytes);
+        gb_rate_wait(&transfer->rate, *got);
+        rc =
+            gb_intake_feed(&transfer->parser, (struct goblin_slice){buffer, *got}, transfer->error);
+        options->on_progress(options->arg, transfer->parser.bytes,
+                             transfer->parser.page.state.totals.bytes);
     }
-    passage->fault = rc;
+    transfer->local_error = rc;
     return rc;
 }
 
-static int note_answer(void *arg, const void *data, size_t len)
+/* Saves the start of the response body, for the error message. */
+static int on_response_body(void *arg, const void *data, size_t len)
 {
-    struct passage *passage = arg;
-    size_t at = strlen(passage->answer);
-    memcpy(passage->answer + at, data, gb_min(len, sizeof(passage->answer) - 1 - at));
+    struct transfer *transfer = arg;
+    size_t at = strlen(transfer->response);
+    memcpy(transfer->response + at, data, gb_min(len, sizeof(transfer->response) - 1 - at));
     return 0;
 }
 
@@ -161,21 +178,22 @@ int gb_remote_backup_restore(const struct gb_client_server *server,
                              const struct goblin_restore_options *options,
                              struct goblin_backup_result *result, struct goblin_error *error)
 {
-    struct passage passage = {
+    struct transfer transfer = {
         .restore = options, .rate.bytes_s = options->rate_bytes_s, .error = error};
-    int rc = ask(server, &(struct gb_client_request){
-                             .method = "PUT",
-                             .target = options->overwrite ? "/?restore&overwrite" : "/?restore",
-                             .headers = "Expect: 100-continue\r\n",
-                             .read = read_more,
-                             .size_bytes = GB_CLIENT_CHUNKED,
-                             .write = note_answer,
-                             .wanted_status = GB_CLIENT_ANY_STATUS,
-                             .arg = &passage});
+    int rc =
+        send_request(server, &(struct gb_client_request){
+                                 .method = "PUT",
+                                 .target = options->overwrite ? "/?restore&overwrite" : "/?restore",
+                                 .headers = "Expect: 100-continue\r\n",
+                                 .read = on_restore_read,
+                                 .size_bytes = GB_CLIENT_CHUNKED,
+                                 .write = on_response_body,
+                                 .wanted_status = GB_CLIENT_ANY_STATUS,
+                                 .arg = &transfer});
     if (rc >= 0) {
-        rc = rc == 204 ? gb_intake_finish(&passage.intake, result, error)
-                       : explain_status(&passage, rc);
+        rc = rc == 204 ? gb_intake_finish(&transfer.parser, result, error)
+                       : explain_status(&transfer, rc);
     }
-    gb_intake_fini(&passage.intake);
+    gb_intake_fini(&transfer.parser);
     return rc;
 }

@@ -6,12 +6,14 @@
 
 #include "cli/access/client.h"
 
-/* Of a standalone server or a cluster's node. The stream is checked as it passes. */
+/* Downloads the backup of a standalone server or of a cluster node, and passes it to
+ * options->write. The stream is verified as it arrives. Returns 0 or an explained error. */
 int gb_remote_backup_save(const struct gb_client_server *server,
                           const struct goblin_backup_options *options,
                           struct goblin_backup_result *result, struct goblin_error *error);
 
-/* Into a standalone server. -EEXIST: its store is not empty. */
+/* Uploads the backup from options->read to a standalone server. Returns 0 or an explained error:
+ * -EEXIST if the server's store is not empty. */
 int gb_remote_backup_restore(const struct gb_client_server *server,
                              const struct goblin_restore_options *options,
                              struct goblin_backup_result *result, struct goblin_error *error);

@@ -9,7 +9,8 @@
 
 #define REPLY_MAX (32u << 20)
 
-static int append(void *arg, const void *data, size_t len)
+/* Appends response bytes to the reply in `arg`, which grows as needed and stays NUL-terminated. */
+static int append_body(void *arg, const void *data, size_t len)
 {
     struct gb_cluster_reply *body = arg;
     if (len >= REPLY_MAX - body->len) {
@@ -36,7 +37,7 @@ int gb_cluster_admin_ask(const struct gb_client_server *server, const char *meth
 {
     const struct gb_client_request request = {.method = method,
                                               .target = target,
-                                              .write = append,
+                                              .write = append_body,
                                               .wanted_status = GB_CLIENT_ANY_STATUS,
                                               .arg = reply};
     struct gb_client client;
@@ -44,7 +45,8 @@ int gb_cluster_admin_ask(const struct gb_client_server *server, const char *meth
         return gb_explain_option(error, "--server is required: the HTTP address of any node");
     }
     reply->len = 0;
-    if (append(reply, "", 0) < 0) {
+    /* Make `text` a valid empty string, in case the response has no body. */
+    if (append_body(reply, "", 0) < 0) {
         return gb_explain_fail(error, -ENOMEM, "%s", strerror(ENOMEM));
     }
     int result = gb_client_init(&client, server, error);

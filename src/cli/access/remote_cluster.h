@@ -4,14 +4,17 @@
 
 #include "cli/access/client.h"
 
-/* The body of a node's answer, with a terminator. Zero it first, and free `text`. */
+/* The NUL-terminated body of a node's response. Zero the struct before its first use; it can then
+ * be reused. The caller frees `text`. */
 struct gb_cluster_reply {
     char *text;
     size_t len;
     size_t capacity;
 };
 
-/* One request to a node. Errors are explained; -EAGAIN: the node is unavailable for now. */
+/* Sends one request to a node and stores the response body in `reply`. Returns GOBLIN_OK or an
+ * explained error: -EAGAIN if the node is temporarily unavailable, -EACCES without an admin token,
+ * -EPROTO if the server is not a cluster node. */
 int gb_cluster_admin_ask(const struct gb_client_server *server, const char *method,
                          const char *target, struct gb_cluster_reply *reply,
                          struct goblin_error *error);

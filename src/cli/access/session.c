@@ -1,4 +1,7 @@
-/* Opening and closing the store of a verb, and its faults in words. */
+/*
+ * Opens and closes the store for a verb, and prints store errors with their remedies. Also defines
+ * the store options that all verbs share.
+ */
 #include "cli/access/session.h"
 
 #include <errno.h>
@@ -75,7 +78,7 @@ const struct gb_session_settings gb_session_defaults = {
     .log = GOBLIN_LOG_WARN,
 };
 
-static void show_log(void *arg, enum goblin_log_level level, const char *line)
+static void print_log(void *arg, enum goblin_log_level level, const char *line)
 {
     static const char *const names[] = {"error: ", "warning: ", ""};
     const struct gb_session *session = arg;
@@ -84,7 +87,7 @@ static void show_log(void *arg, enum goblin_log_level level, const char *line)
     }
 }
 
-/* Cuts the operand at its commas. */
+/* Splits the operand at its commas into session->dirs. */
 static int split_dirs(struct gb_session *session, struct goblin_error *error)
 {
     session->dirs_text = strdup(session->name);
@@ -133,7 +136,7 @@ int gb_session_prepare(struct gb_session *session, const char *name,
     options->admit = (enum goblin_admit)settings->admit;
     options->write_budget_day_bytes = settings->write_budget_day_bytes;
     options->link_rate_bps = settings->link_rate_bps;
-    options->log = show_log;
+    options->log = print_log;
     options->log_arg = session;
     return GOBLIN_OK;
 }
@@ -146,25 +149,30 @@ int gb_session_settle_resize(const struct goblin_options *options, struct goblin
     return result < 0 ? result : GOBLIN_OK;
 }
 
-/* Otherwise the next server would also remove what is written now. Closes the store on failure. */
-static int settle_flush(struct gb_session *session, bool read_only, struct goblin_error *error)
+/* Handles a delayed flush_all that a server recorded in the store (base/clear_note.h). If the flush
+ * is due, clears the store now; otherwise the next server would do so and also remove the data that
+ * this verb writes. Only warns if the flush is not yet due or the store is read-only. Closes the
+ * store on failure. */
+static int apply_delayed_flush(struct gb_session *session, bool read_only,
+                               struct goblin_error *error)
 {
     struct goblin_info note;
     if (goblin_stat(session->store, GOBLIN_LITERAL(GB_CLEAR_NOTE_KEY), &note) != GOBLIN_OK ||
         (note.marks & GB_CLEAR_NOTE_MARK) == 0) {
         return GOBLIN_OK;
     }
+    /* The flags of the note hold the time of the flush, in seconds since 1970. */
     bool due = note.flags <= gb_wall_ms() / 1000;
     if (read_only) {
-        show_log(session, GOBLIN_LOG_WARN,
-                 due ? "a delayed flush_all is due: these objects are no longer served"
-                     : "a delayed flush_all is pending");
+        print_log(session, GOBLIN_LOG_WARN,
+                  due ? "a delayed flush_all is due: these objects are no longer served"
+                      : "a delayed flush_all is pending");
         return GOBLIN_OK;
     }
-    show_log(session, GOBLIN_LOG_WARN,
-             due ? "a delayed flush_all is due, so the store is emptied first"
-                 : "a delayed flush_all is pending; unless the store is cleared, it will also "
-                   "remove what is written now");
+    print_log(session, GOBLIN_LOG_WARN,
+              due ? "a delayed flush_all is due, so the store is emptied first"
+                  : "a delayed flush_all is pending; unless the store is cleared, it will also "
+                    "remove what is written now");
     int result = due ? goblin_clear(session->store) : GOBLIN_OK;
     if (result < 0) {
         gb_explain_set(error, "a delayed flush_all: %s", goblin_strerror(result));
@@ -177,18 +185,18 @@ int gb_session_try_open(struct gb_session *session, const char *name,
                         const struct gb_session_settings *settings,
                         const struct goblin_options *options, struct goblin_error *error)
 {
-    struct goblin_options all = *options;
-    all.maintenance = true;
-    int result = gb_session_prepare(session, name, settings, &all, error);
+    struct goblin_options merged = *options;
+    merged.maintenance = true;
+    int result = gb_session_prepare(session, name, settings, &merged, error);
     if (result == GOBLIN_OK) {
-        result = goblin_open(&session->store, &all, error);
+        result = goblin_open(&session->store, &merged, error);
     }
     if (result == -EINPROGRESS) {
-        result = gb_session_settle_resize(&all, error);
-        result = result < 0 ? result : goblin_open(&session->store, &all, error);
+        result = gb_session_settle_resize(&merged, error);
+        result = result < 0 ? result : goblin_open(&session->store, &merged, error);
     }
     if (result == GOBLIN_OK) {
-        result = settle_flush(session, all.read_only, error);
+        result = apply_delayed_flush(session, merged.read_only, error);
     }
     if (result != GOBLIN_OK) {
         session->store = NULL;
@@ -197,10 +205,10 @@ int gb_session_try_open(struct gb_session *session, const char *name,
     return result;
 }
 
-/* What the library's own words leave out. */
-static const char *open_remedy(int fault)
+/* Returns advice to append to the library's message about a failed open, or "". */
+static const char *open_remedy(int rc)
 {
-    switch (fault) {
+    switch (rc) {
     case -ENOENT:
         return " with goblin init DIR --size SIZE";
     case GOBLIN_ENOTSTORE:
@@ -210,10 +218,10 @@ static const char *open_remedy(int fault)
     }
 }
 
-struct goblin_error gb_session_name_flag(int fault, const struct goblin_error *error,
+struct goblin_error gb_session_name_flag(int rc, const struct goblin_error *error,
                                          const char *size_flag)
 {
-    static const char opening[] = "open store: ";
+    static const char open_prefix[] = "open store: ";
     const struct {
         const char *field;
         const char *flag;
@@ -230,11 +238,12 @@ struct goblin_error gb_session_name_flag(int fault, const struct goblin_error *e
     };
     struct goblin_error named = *error;
     const char *text = error->text;
-    if (strncmp(text, opening, strlen(opening)) == 0) {
-        text += strlen(opening);
+    if (strncmp(text, open_prefix, strlen(open_prefix)) == 0) {
+        text += strlen(open_prefix);
     }
+    /* The library's message about a rejected option begins with the name of the field. */
     size_t len = strcspn(text, " :");
-    for (size_t i = 0; fault == GOBLIN_EOPTION && i < sizeof(names) / sizeof(names[0]); i++) {
+    for (size_t i = 0; rc == GOBLIN_EOPTION && i < sizeof(names) / sizeof(names[0]); i++) {
         if (strlen(names[i].field) == len && strncmp(text, names[i].field, len) == 0) {
             gb_explain_set(&named, "%s%s", names[i].flag, text + len);
         }
@@ -242,11 +251,11 @@ struct goblin_error gb_session_name_flag(int fault, const struct goblin_error *e
     return named;
 }
 
-enum gb_exit gb_session_say_open(int fault, const struct goblin_error *error)
+enum gb_exit gb_session_say_open(int rc, const struct goblin_error *error)
 {
-    const struct goblin_error named = gb_session_name_flag(fault, error, "--size");
-    return gb_print_error(fault == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "%s%s",
-                          named.text, open_remedy(fault));
+    const struct goblin_error named = gb_session_name_flag(rc, error, "--size");
+    return gb_print_error(rc == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "%s%s", named.text,
+                          open_remedy(rc));
 }
 
 enum gb_exit gb_session_open(struct gb_session *session, const char *name,
@@ -272,9 +281,10 @@ enum gb_exit gb_session_close(struct gb_session *session, enum gb_exit code)
     return code;
 }
 
-static const char *remedy(int fault)
+/* Returns advice to append to the message about a failed operation, or "". */
+static const char *operation_remedy(int rc)
 {
-    switch (fault) {
+    switch (rc) {
     case -ENOSPC:
         return "; the store is full, or its file system, or unfinished uploads take half of it: "
                "free some space, or enlarge the store with goblin resize";
@@ -293,15 +303,15 @@ static const char *remedy(int fault)
     }
 }
 
-enum gb_exit gb_session_say(const struct gb_session *session, const char *doing,
-                            const struct goblin_slice *key, int fault)
+enum gb_exit gb_session_say(const struct gb_session *session, const char *operation,
+                            const struct goblin_slice *key, int rc)
 {
     if (key == NULL) {
-        return gb_print_error(GB_EXIT_FAULT, "%s: %s: %s%s", session->name, doing,
-                              goblin_strerror(fault), remedy(fault));
+        return gb_print_error(GB_EXIT_FAULT, "%s: %s: %s%s", session->name, operation,
+                              goblin_strerror(rc), operation_remedy(rc));
     }
     char text[GB_TEXT_KEY];
-    return gb_print_error(GB_EXIT_FAULT, "%s: %s '%s': %s%s", session->name, doing,
-                          gb_text_format_key(text, *key, false), goblin_strerror(fault),
-                          remedy(fault));
+    return gb_print_error(GB_EXIT_FAULT, "%s: %s '%s': %s%s", session->name, operation,
+                          gb_text_format_key(text, *key, false), goblin_strerror(rc),
+                          operation_remedy(rc));
 }

@@ -1,6 +1,7 @@
 /*
- * A store opened for one verb: its directories from the operand, its options from the command
- * line, its faults put into words.
+ * A session is a store that is open for the duration of one verb. This module takes the store's
+ * directories from the operand and its options from the command line, and turns its errors into
+ * messages.
  */
 #ifndef GB_CLI_SESSION_H
 #define GB_CLI_SESSION_H
@@ -12,7 +13,7 @@
 
 #define GB_SESSION_DIRS_MAX 64u
 
-/* What every verb that opens a store lets the user set. */
+/* The options that are common to all verbs that open a store. */
 struct gb_session_settings {
     uint64_t memory_bytes; /* 0: the default of the library, or of the server */
     const char *heads_dir;
@@ -32,26 +33,30 @@ extern const struct gb_session_settings gb_session_defaults;
 struct gb_session {
     struct goblin *store;
     const char *name; /* the operand: "DIR" or "DIR,DIR2" */
+    /* A copy of `name`, split in place; `dirs` points into it. */
     char *dirs_text;
     const char *dirs[GB_SESSION_DIRS_MAX];
     size_t dir_count;
     enum goblin_log_level log;
 };
 
-/* Splits `name` at commas and opens the store there. `options` carries what the verb itself sets
- * (read_only, create and the settings of creation); the rest is filled in.
- * Returns GB_EXIT_OK, or another code when a fault has been said; the session is then closed. */
+/* Opens the store whose directories are listed in `name`, separated by commas. `options` holds only
+ * the verb's own choices (read_only, create and the settings of a new store); the rest comes from
+ * `settings`. Returns GB_EXIT_OK, or prints the error and returns its exit code; the session is
+ * then closed. */
 enum gb_exit gb_session_open(struct gb_session *session, const char *name,
                              const struct gb_session_settings *settings,
                              const struct goblin_options *options);
 
-/* As gb_session_open, but returns what goblin_open does and leaves it to the caller to say it. */
+/* Like gb_session_open, but returns the result of goblin_open and leaves it to the caller to print
+ * `error`. */
 int gb_session_try_open(struct gb_session *session, const char *name,
                         const struct gb_session_settings *settings,
                         const struct goblin_options *options, struct goblin_error *error);
 
-/* Fills in what is not the verb's own, for a call that opens the store by itself; opens nothing.
- * What `options` points to lives until gb_session_forget. */
+/* Completes `options` with the directories and `settings`, but opens nothing. This is for library
+ * calls that open the store themselves, such as goblin_check. The pointers in `options` are valid
+ * until gb_session_release. */
 int gb_session_prepare(struct gb_session *session, const char *name,
                        const struct gb_session_settings *settings, struct goblin_options *options,
                        struct goblin_error *error);
@@ -60,19 +65,21 @@ void gb_session_forget(struct gb_session *session);
 /* Finishes or undoes an interrupted resize, which a read-only open reports as -EINPROGRESS. */
 int gb_session_settle_resize(const struct goblin_options *options, struct goblin_error *error);
 
-/* Says what gb_session_try_open could not do. */
-enum gb_exit gb_session_say_open(int fault, const struct goblin_error *error);
+/* Prints an error of gb_session_try_open with its remedy, and returns the exit code. */
+enum gb_exit gb_session_say_open(int rc, const struct goblin_error *error);
 
-/* Closes the store; a fault then (what was written last did not reach the disk) is said and beats
- * a better `code`. Harmless for a session that is not open. */
+/* Closes the store and returns `code`. If the close fails, the last writes did not reach the disk:
+ * prints the error and returns GB_EXIT_ERROR instead. Safe on a session that is not open. */
 enum gb_exit gb_session_close(struct gb_session *session, enum gb_exit code);
 
-/* Says "goblin: DIR: doing 'key': sentence; remedy". `key` may be NULL. Threads: any. */
-enum gb_exit gb_session_say(const struct gb_session *session, const char *doing,
-                            const struct goblin_slice *key, int fault);
+/* Prints "goblin: DIR: operation 'key': reason; remedy" for the error `rc`, and returns
+ * GB_EXIT_ERROR. `key` may be NULL. Threads: any. */
+enum gb_exit gb_session_say(const struct gb_session *session, const char *operation,
+                            const struct goblin_slice *key, int rc);
 
-/* `error`, with the option that the library rejected named by its flag instead of its field. */
-struct goblin_error gb_session_name_flag(int fault, const struct goblin_error *error,
+/* Returns a copy of `error` in which a rejected field of goblin_options is replaced by its
+ * command-line flag. `size_flag` is the flag that sets the store's size in the calling command. */
+struct goblin_error gb_session_name_flag(int rc, const struct goblin_error *error,
                                          const char *size_flag);
 
 #endif

@@ -1,7 +1,9 @@
 /*
- * Verbs: what `goblin <verb>` can be, each a table row with its options, its help and its code.
+ * A verb is a command of the goblin program, such as `put` in `goblin put`. A struct gb_verb
+ * describes its options, its help text and the function that runs it.
  *
- * One file per family defines its rows; command.c lists them, parses and calls.
+ * Each source file defines one verb or a group of related ones. command.c lists them, parses the
+ * command line and calls the selected verb.
  */
 #ifndef GB_CLI_VERBS_H
 #define GB_CLI_VERBS_H
@@ -17,41 +19,43 @@
 
 struct gb_verb;
 
+/* The parsed command line, as it is passed to a verb's `run`. */
 struct gb_verb_call {
     const struct gb_session_settings *store;
-    const void *settings; /* the verb's own, as its options filled them */
+    const void *settings; /* the verb's own settings struct, filled from its options */
     const struct gb_config *config;
     const struct gb_client_server *remote;
-    char **operands; /* with --server the first one is its address */
+    char **operands; /* with --server, the first operand is the server's address */
     int operand_count;
 
-    /* Parses argv for another verb and runs it, with `context` in its call. */
+    /* Parses argv for another verb and runs that verb, with `context` in its gb_verb_call. */
     enum gb_exit (*delegate)(const struct gb_verb *verb, int argc, char **argv, void *context);
     void *context;
 };
 
 struct gb_verb {
     const char *name;
-    const char *operands; /* "DIR KEY FILE|-" */
+    const char *operands; /* for the usage line, such as "DIR KEY FILE|-" */
     const char *summary;  /* one line */
-    const char *details;  /* a paragraph or more, in lines, or NULL */
+    const char *details;  /* further help text with line breaks, or NULL */
     const struct gb_option *options;
-    size_t settings_bytes;                /* zeroed before parsing */
-    void (*set_defaults)(void *settings); /* called after that; may be NULL */
+    size_t settings_bytes; /* size of the verb's settings struct, which is zeroed before parsing */
+    void (*set_defaults)(void *settings); /* called after the zeroing; may be NULL */
     int operands_least;
     int operands_most; /* -1: any number */
-    bool opens_store;  /* takes gb_session_options too */
-    bool asks_server;  /* takes gb_remote_options too: --server in place of the first operand */
-    bool configurable; /* takes gb_config_options too: a file, and the environment */
+    bool opens_store;  /* also accepts gb_session_options */
+    bool asks_server;  /* also accepts gb_remote_options; --server replaces the first operand */
+    bool configurable; /* also accepts gb_config_options, and reads a file and the environment */
     enum gb_exit (*run)(const struct gb_verb_call *call);
 
-    /* A verb that only groups others has a name, a summary and these. Each subcommand's name is
-     * "VERB WORD"; the list ends with NULL. `check_support` says why this build cannot run them. */
+    /* A verb that only groups other verbs sets just `name`, `summary` and these two fields. The
+     * list ends with NULL, and each subcommand is named "VERB WORD". `check_support` returns an
+     * explained error if this build cannot run the subcommands. */
     const struct gb_verb *const *subcommands;
     int (*check_support)(struct goblin_error *error);
 };
 
-/* For tables of verbs without options of their own. */
+/* An empty option table, for verbs without options of their own. */
 extern const struct gb_option gb_verbs_no_options[];
 
 extern const struct gb_verb gb_verbs_init;
