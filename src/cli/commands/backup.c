@@ -1,4 +1,4 @@
-/* The verb backup: a closed store or a running server, to a file or a pipe. */
+/* `goblin backup`: saves a closed store, or that of a running server, to a file or a pipe. */
 #include "cli/commands/backup.h"
 
 #include <inttypes.h>
@@ -25,56 +25,56 @@ static const struct gb_option backup_options[] = {
     {0},
 };
 
-struct saving {
-    struct gb_sink sink; /* opened by the first bytes */
+struct output {
+    struct gb_sink sink; /* opened when the first bytes arrive */
     struct gb_progress progress;
-    int fault;
+    int sink_error;
 };
 
 static int write_bytes(void *arg, const void *data, size_t len)
 {
-    struct saving *saving = arg;
-    int result = saving->sink.fd < 0 ? gb_sink_open(&saving->sink) : 0;
-    saving->fault = result < 0 ? result : gb_sink_write(&saving->sink, data, len);
-    return saving->fault;
+    struct output *output = arg;
+    int result = output->sink.fd < 0 ? gb_sink_open(&output->sink) : 0;
+    output->sink_error = result < 0 ? result : gb_sink_write(&output->sink, data, len);
+    return output->sink_error;
 }
 
 static void show_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
 {
-    struct saving *saving = arg;
-    saving->progress.total_bytes = total_bytes;
-    gb_progress_show(&saving->progress, done_bytes);
+    struct output *output = arg;
+    output->progress.total_bytes = total_bytes;
+    gb_progress_show(&output->progress, done_bytes);
 }
 
 int gb_backup_save(struct goblin *store, const struct gb_client_server *server, const char *path,
                    uint64_t rate_bytes_s, struct goblin_backup_result *result,
                    struct goblin_error *error)
 {
-    struct saving saving = {.fault = 0};
+    struct output output = {.sink_error = 0};
     const struct goblin_backup_options options = {.write = write_bytes,
                                                   .on_progress = show_progress,
-                                                  .arg = &saving,
+                                                  .arg = &output,
                                                   .rate_bytes_s = rate_bytes_s};
-    gb_sink_init(&saving.sink, path);
-    saving.sink.precious = true;
-    gb_progress_init(&saving.progress, "backup", 0);
+    gb_sink_init(&output.sink, path);
+    output.sink.precious = true;
+    gb_progress_init(&output.progress, "backup", 0);
     int rc = store != NULL ? goblin_backup(store, &options, result, error)
                            : gb_remote_backup_save(server, &options, result, error);
-    gb_progress_clear(&saving.progress);
-    int closed = rc >= 0 && result->unreadable > 0 ? gb_sink_close_incomplete(&saving.sink)
-                                                   : gb_sink_close(&saving.sink, rc >= 0);
-    int fault = saving.fault < 0 ? saving.fault : closed;
-    return fault < 0 ? gb_explain_fail(error, fault, "%s: %s", gb_sink_name(&saving.sink),
-                                       strerror(-fault))
-                     : rc;
+    gb_progress_clear(&output.progress);
+    int close_rc = rc >= 0 && result->unreadable > 0 ? gb_sink_close_incomplete(&output.sink)
+                                                     : gb_sink_close(&output.sink, rc >= 0);
+    int sink_error = output.sink_error < 0 ? output.sink_error : close_rc;
+    return sink_error < 0 ? gb_explain_fail(error, sink_error, "%s: %s", gb_sink_name(&output.sink),
+                                            strerror(-sink_error))
+                          : rc;
 }
 
-enum gb_exit gb_backup_report(FILE *out, const char *done,
+enum gb_exit gb_backup_report(FILE *out, const char *action,
                               const struct goblin_backup_result *result)
 {
     char bytes[GB_UNITS_TEXT];
     if (out != NULL) {
-        (void)fprintf(out, "%s %" PRIu64 " objects, %s\n", done, result->objects,
+        (void)fprintf(out, "%s %" PRIu64 " objects, %s\n", action, result->objects,
                       gb_units_format_size(bytes, sizeof(bytes), result->bytes));
     }
     return result->unreadable == 0

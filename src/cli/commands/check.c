@@ -1,6 +1,4 @@
-/*
- * The verb check: goblin_check with its findings in words or as JSON.
- */
+/* `goblin check`: runs goblin_check and prints its findings as text or as JSON. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -49,27 +47,30 @@ static const struct gb_option check_options[] = {
 struct check {
     const struct check_settings *settings;
     struct gb_progress progress;
-    uint64_t shown_bytes; /* that the progress line knows of */
+    uint64_t shown_bytes; /* bytes already added to `progress` */
     struct gb_json json;
-    bool begun;     /* the JSON document */
-    bool repairing; /* its second array */
+    bool json_started; /* the JSON document has been opened */
+    bool in_repairs;   /* its "findings" array is closed and its "repairs" array is open */
     char key[GB_TEXT_KEY];
 };
 
+/* Indexed by the state of a finding. */
 static const char *const states[] = {"found", "repaired", "unrepaired"};
 
+/* Opens the JSON document if necessary. With `repairs`, also moves on from the "findings" array to
+ * the "repairs" array. */
 static void begin_json(struct check *check, bool repairs)
 {
-    if (!check->begun) {
+    if (!check->json_started) {
         gb_json_init(&check->json, stdout);
         gb_json_object(&check->json, NULL);
         gb_json_array(&check->json, "findings");
-        check->begun = true;
+        check->json_started = true;
     }
-    if (repairs && !check->repairing) {
+    if (repairs && !check->in_repairs) {
         gb_json_end(&check->json);
         gb_json_array(&check->json, "repairs");
-        check->repairing = true;
+        check->in_repairs = true;
     }
 }
 
@@ -98,8 +99,9 @@ static void print_json(struct check *check, const struct goblin_finding *finding
     gb_json_end(json);
 }
 
-/* "bad: key" or "damaged: segment header: store/00000003.seg". */
-static void print_head(struct check *check, const struct goblin_finding *finding, const char *word)
+/* Prints the start of a finding: "bad: key" or "damaged: segment header: store/00000003.seg". */
+static void print_finding_prefix(struct check *check, const struct goblin_finding *finding,
+                                 const char *word)
 {
     if (finding->part == GOBLIN_PART_OBJECT) {
         (void)printf("%s: %s", word, gb_text_format_key(check->key, finding->key, false));
@@ -112,7 +114,10 @@ static void print_text(struct check *check, const struct goblin_finding *finding
 {
     if (finding->state == GOBLIN_FINDING_FOUND) {
         bool object = finding->part == GOBLIN_PART_OBJECT;
-        print_head(check, finding, object ? "bad" : finding->harmless ? "harmless" : "damaged");
+        print_finding_prefix(check, finding,
+                             object              ? "bad"
+                             : finding->harmless ? "harmless"
+                                                 : "damaged");
         (void)printf(": %s\n"
                      "    at %s, offset %" PRIu64 "\n"
                      "    effect: %s\n",
@@ -120,15 +125,15 @@ static void print_text(struct check *check, const struct goblin_finding *finding
         (void)printf("    a repair %s\n",
                      finding->remedy != NULL ? finding->remedy : "cannot fix this");
     } else if (finding->state == GOBLIN_FINDING_REPAIRED) {
-        print_head(check, finding, "repaired");
+        print_finding_prefix(check, finding, "repaired");
         (void)putchar('\n');
     } else if (!finding->harmless || finding->fault < 0) {
-        print_head(check, finding, "not repaired");
+        print_finding_prefix(check, finding, "not repaired");
         (void)printf(finding->fault < 0 ? ": %s\n" : "\n", goblin_strerror(finding->fault));
     }
 }
 
-static void take_finding(void *arg, const struct goblin_finding *finding)
+static void on_finding(void *arg, const struct goblin_finding *finding)
 {
     struct check *check = arg;
     gb_progress_clear(&check->progress);
@@ -139,7 +144,7 @@ static void take_finding(void *arg, const struct goblin_finding *finding)
     }
 }
 
-static void take_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
+static void on_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
 {
     struct check *check = arg;
     check->progress.total_bytes = total_bytes;
@@ -147,7 +152,7 @@ static void take_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
     check->shown_bytes = done_bytes;
 }
 
-/* ---- in the end ---------------------------------------------------------------------------- */
+/* ---- the summary ---------------------------------------------------------------------------- */
 
 static void finish_json(struct check *check, const struct goblin_check_result *result,
                         double seconds)
@@ -171,7 +176,7 @@ static void finish_json(struct check *check, const struct goblin_check_result *r
     gb_json_rounded(json, "seconds", seconds, 3);
     gb_json_rounded(json, "mib_s", seconds > 0 ? (double)result->bytes / 1048576 / seconds : 0, 1);
     gb_json_end(json);
-    (void)gb_json_finish(json); /* a write error stays with stdout, which is checked at the end */
+    (void)gb_json_finish(json); /* a write error stays set on stdout, which gb_command_run checks */
 }
 
 static void finish_text(const struct check *check, const struct goblin_check_result *result,
@@ -207,18 +212,18 @@ static enum gb_exit check_store(struct check *check, const struct gb_verb_call *
     struct goblin_error error = {{0}};
     struct goblin_options options = {.readd_drives = check->settings->yes};
     int result = gb_session_prepare(&session, call->operands[0], call->store, &options, &error);
-    struct goblin_check_result found;
+    struct goblin_check_result summary;
     if (result == GOBLIN_OK) {
-        const struct goblin_check_options how = {
+        const struct goblin_check_options check_opts = {
             .store = &options,
             .repair = check->settings->repair,
             .reads = (unsigned)check->settings->workers,
-            .on_finding = take_finding,
-            .on_progress = gb_progress_visible() ? take_progress : NULL,
+            .on_finding = on_finding,
+            .on_progress = gb_progress_visible() ? on_progress : NULL,
             .arg = check,
         };
         gb_progress_init(&check->progress, "check", 0);
-        result = goblin_check(&how, &found, &error);
+        result = goblin_check(&check_opts, &summary, &error);
         gb_progress_clear(&check->progress);
         gb_session_forget(&session);
     }
@@ -227,11 +232,11 @@ static enum gb_exit check_store(struct check *check, const struct gb_verb_call *
     }
     uint64_t elapsed_ns = gb_clock_ns() - check->progress.start_ns;
     if (check->settings->json) {
-        finish_json(check, &found, (double)elapsed_ns / 1e9);
+        finish_json(check, &summary, (double)elapsed_ns / 1e9);
     } else {
-        finish_text(check, &found, elapsed_ns);
+        finish_text(check, &summary, elapsed_ns);
     }
-    return found.damaged > 0 ? GB_EXIT_MISS : GB_EXIT_OK;
+    return summary.damaged > 0 ? GB_EXIT_MISS : GB_EXIT_OK;
 }
 
 static enum gb_exit run_check(const struct gb_verb_call *call)

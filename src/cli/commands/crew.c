@@ -1,4 +1,4 @@
-/* A bounded queue of jobs and the threads that work it off. */
+/* A thread pool with a bounded job queue; see crew.h. */
 #include "cli/commands/crew.h"
 
 #include <errno.h>
@@ -14,21 +14,21 @@ int gb_crew_start(struct gb_crew *crew, unsigned workers, void *(*work)(void *),
     (void)pthread_mutex_init(&crew->lock, NULL);
     (void)pthread_cond_init(&crew->given, NULL);
     (void)pthread_cond_init(&crew->taken, NULL);
-    int fault = 0;
-    while (crew->thread_count < workers && fault == 0) {
-        fault = pthread_create(&crew->threads[crew->thread_count], NULL, work, arg);
-        crew->thread_count += fault == 0;
+    int err = 0;
+    while (crew->thread_count < workers && err == 0) {
+        err = pthread_create(&crew->threads[crew->thread_count], NULL, work, arg);
+        crew->thread_count += err == 0;
     }
     if (crew->thread_count > 0) {
         return 0;
     }
     gb_crew_finish(crew);
-    return -fault;
+    return -err;
 }
 
 int gb_crew_give(struct gb_crew *crew, const void *bytes, size_t len)
 {
-    void *copy = malloc(len + 1); /* never of zero bytes */
+    void *copy = malloc(len + 1); /* never allocate zero bytes */
     if (copy == NULL) {
         return -ENOMEM;
     }

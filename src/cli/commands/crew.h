@@ -1,8 +1,8 @@
 /*
- * A crew of threads that take jobs from one bounded queue.
+ * A "crew" is a thread pool with one bounded job queue.
  *
- * The foreman (one thread) gives jobs, waiting while the queue is full; every worker runs one
- * function that takes jobs until there are none left. A worker must not return earlier.
+ * One producer thread adds jobs with gb_crew_give, and waits while the queue is full. Every worker
+ * thread runs the same function, which must call gb_crew_take until that returns false.
  */
 #ifndef GB_CLI_CREW_H
 #define GB_CLI_CREW_H
@@ -14,35 +14,39 @@
 #define GB_CREW_MAX   64u
 #define GB_CREW_QUEUE 256u
 
-/* A job: a copy of the bytes that were given. Owns: whoever took it frees `bytes`. */
+/* A job is a copy of the bytes passed to gb_crew_give. Owns: the worker that takes it frees
+ * `bytes`. */
 struct gb_crew_job {
     void *bytes;
     size_t len;
 };
 
 struct gb_crew {
-    pthread_mutex_t lock; /* over everything below but `threads` */
-    pthread_cond_t given; /* or there is nothing more to wait for */
+    pthread_mutex_t lock; /* guards the fields below, except `threads` */
+    pthread_cond_t given; /* also signalled when the queue is closed */
     pthread_cond_t taken;
+    /* A ring buffer with `count` jobs, starting at index `first`. */
     struct gb_crew_job jobs[GB_CREW_QUEUE];
     size_t first;
     size_t count;
-    bool closed; /* no more will be given */
+    bool closed; /* no more jobs will be added */
     pthread_t threads[GB_CREW_MAX];
     unsigned thread_count;
 };
 
-/* Starts `workers` threads (1 to GB_CREW_MAX) on work(arg); fewer if the system refuses some.
- * Returns 0, or a negative errno when not one could be started. */
+/* Starts `workers` threads (1 to GB_CREW_MAX) that run work(arg), or fewer if the system refuses
+ * some. Returns 0, or a negative errno if no thread could be started. */
 int gb_crew_start(struct gb_crew *crew, unsigned workers, void *(*work)(void *), void *arg);
 
-/* Returns 0 or -ENOMEM. Blocks. */
+/* Queues a copy of `bytes` as a job. Returns 0 or -ENOMEM. Blocks: while the queue is full. */
 int gb_crew_give(struct gb_crew *crew, const void *bytes, size_t len);
 
-/* False when there is nothing more to do. Blocks. Threads: the workers. */
+/* Removes the oldest job from the queue. Returns false once the queue is closed and empty. Blocks:
+ * while the queue is empty. Threads: the workers. */
 bool gb_crew_take(struct gb_crew *crew, struct gb_crew_job *job);
 
-/* Waits until all jobs are done and all threads have ended. */
+/* Closes the queue, waits until all jobs are done and all threads have exited, and destroys the
+ * pool. */
 void gb_crew_finish(struct gb_crew *crew);
 
 #endif

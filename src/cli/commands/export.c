@@ -1,4 +1,7 @@
-/* The verb export: every object as a file below a directory, and never outside it. */
+/*
+ * `goblin export`: writes every object as a file below a directory. Keys are untrusted paths, so
+ * the code ensures that no key or symbolic link leads outside that directory.
+ */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -39,15 +42,17 @@ struct export_run {
     uint64_t objects;
     uint64_t bytes;
     uint64_t failed;
-    uint64_t damaged; /* of `failed` */
+    uint64_t damaged; /* the failures that were caused by a corrupt value */
 
-    /* The object that is being written. */
+    /* The file that is being written: its directory, name, sink and first error. */
     int dir_fd;
     const char *name;
-    struct gb_sink sink; /* opened by the first bytes */
-    int fault;
+    struct gb_sink sink; /* opened when the first bytes arrive */
+    int file_error;
 };
 
+/* Returns whether `path`, of `len` bytes, is a relative path without NUL bytes and without empty,
+ * "." or ".." components. */
 static bool is_plain_path(const char *path, size_t len)
 {
     for (const char *at = path; strlen(path) == len; at++) {
@@ -63,7 +68,8 @@ static bool is_plain_path(const char *path, size_t len)
     return false;
 }
 
-static bool is_of_store(const struct gb_session *session, int dir_fd)
+/* Returns whether `dir_fd` is one of the store's directories. */
+static bool is_store_dir(const struct gb_session *session, int dir_fd)
 {
     struct stat dir;
     struct stat st;
@@ -76,66 +82,74 @@ static bool is_of_store(const struct gb_session *session, int dir_fd)
     return false;
 }
 
-/* Makes and opens the directories of `path`, following no link. Sets dir_fd and name. */
-static int descend(struct export_run *run, char *path)
+/* Creates and opens the parent directories of `path` one at a time, without following symbolic
+ * links. Sets run->dir_fd to the innermost directory and run->name to the file name; `path` is
+ * split in place. Returns 0 or a negative errno: -EBUSY if the path enters one of the store's
+ * directories. */
+static int open_parent_dirs(struct export_run *run, char *path)
 {
     run->dir_fd = fcntl(run->out_fd, F_DUPFD_CLOEXEC, 0);
-    int fault = run->dir_fd < 0 ? -errno : 0;
-    for (run->name = strsep(&path, "/"); fault == 0 && path != NULL;
-         run->name = strsep(&path, "/")) {
+    int rc = run->dir_fd < 0 ? -errno : 0;
+    for (run->name = strsep(&path, "/"); rc == 0 && path != NULL; run->name = strsep(&path, "/")) {
         int fd = mkdirat(run->dir_fd, run->name, 0777) == 0 || errno == EEXIST
                      ? openat(run->dir_fd, run->name, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
                      : -1;
-        fault = fd < 0 ? -errno : is_of_store(&run->session, fd) ? -EBUSY : 0;
+        rc = fd < 0 ? -errno : is_store_dir(&run->session, fd) ? -EBUSY : 0;
         (void)close(run->dir_fd);
         run->dir_fd = fd;
     }
-    return fault;
+    return rc;
 }
 
-static int take_chunk(void *arg, const struct goblin_chunk *chunk)
+static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct export_run *run = arg;
-    run->fault = run->sink.fd < 0 ? gb_sink_open_in(&run->sink, run->dir_fd) : 0;
-    run->fault = run->fault < 0 ? run->fault : gb_sink_write(&run->sink, chunk->data, chunk->len);
+    run->file_error = run->sink.fd < 0 ? gb_sink_open_in(&run->sink, run->dir_fd) : 0;
+    run->file_error =
+        run->file_error < 0 ? run->file_error : gb_sink_write(&run->sink, chunk->data, chunk->len);
     gb_progress_add(&run->progress, chunk->len);
-    return run->fault < 0 ? GOBLIN_CHUNK_STOP : GOBLIN_CHUNK_DONE;
+    return run->file_error < 0 ? GOBLIN_CHUNK_STOP : GOBLIN_CHUNK_DONE;
 }
 
+/* Copies the object `key` to the file `path`. Returns GOBLIN_OK, GOBLIN_MISS or an error. */
 static int write_file(struct export_run *run, struct goblin_slice key, char *path)
 {
     struct goblin_request request = {
-        .key = key, .flags = GOBLIN_GET_QUIET, .on_chunk = take_chunk, .arg = run};
-    run->fault = descend(run, path);
+        .key = key, .flags = GOBLIN_GET_QUIET, .on_chunk = on_chunk, .arg = run};
+    run->file_error = open_parent_dirs(run, path);
     gb_sink_init(&run->sink, NULL);
-    run->sink.path = run->name; /* "-" is a name like any other here */
-    int result = run->fault < 0 ? run->fault : goblin_get(run->reader, &request);
-    result = run->fault < 0 ? run->fault : result;
-    int closed = gb_sink_close(&run->sink, result == GOBLIN_OK);
-    result = closed < 0 ? closed : result;
+    run->sink.path = run->name; /* set directly: here "-" does not mean standard output */
+    int result = run->file_error < 0 ? run->file_error : goblin_get(run->reader, &request);
+    result = run->file_error < 0 ? run->file_error : result;
+    int close_rc = gb_sink_close(&run->sink, result == GOBLIN_OK);
+    result = close_rc < 0 ? close_rc : result;
     if (run->dir_fd >= 0) {
         (void)close(run->dir_fd);
     }
     return result;
 }
 
+/* Exports one object, as the callback of goblin_iterate. A failure is printed and counted, and the
+ * iteration continues. */
 static int export_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     struct export_run *run = arg;
-    size_t skip = strlen(run->prefix);
-    if (key.len < skip || memcmp(key.data, run->prefix, skip) != 0 ||
+    size_t prefix_len = strlen(run->prefix);
+    /* Skip keys without the prefix, and the server's internal record of a delayed clear. */
+    if (key.len < prefix_len || memcmp(key.data, run->prefix, prefix_len) != 0 ||
         gb_clear_note_is(key.data, key.len, info->marks)) {
         return 0;
     }
     char path[GOBLIN_KEY_MAX + 1];
-    memcpy(path, (const char *)key.data + skip, key.len - skip);
-    path[key.len - skip] = '\0';
-    bool is_plain = is_plain_path(path, key.len - skip);
+    memcpy(path, (const char *)key.data + prefix_len, key.len - prefix_len);
+    path[key.len - prefix_len] = '\0';
+    bool is_plain = is_plain_path(path, key.len - prefix_len);
     int result = is_plain ? write_file(run, key, path) : GOBLIN_EKEY;
     if (result == GOBLIN_OK) {
         run->objects++;
         run->bytes += info->size;
     } else if (result != GOBLIN_MISS || info->expires_ms == 0 || info->expires_ms > gb_wall_ms()) {
+        /* Anything else is a failure, except for a miss on an object that has expired meanwhile. */
         char text[GB_TEXT_KEY];
         run->failed++;
         run->damaged += result == GOBLIN_ECORRUPT;
@@ -152,7 +166,7 @@ static int export_object(void *arg, struct goblin_slice key, const struct goblin
 
 static enum gb_exit export_all(struct export_run *run, const char *out)
 {
-    if (is_of_store(&run->session, run->out_fd)) {
+    if (is_store_dir(&run->session, run->out_fd)) {
         return gb_print_error(GB_EXIT_USAGE, "export: %s is the store's own directory", out);
     }
     struct goblin_stats stats;

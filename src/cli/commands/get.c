@@ -1,4 +1,4 @@
-/* The verb get: an object's bytes, or its metadata, to standard output or a file. */
+/* `goblin get`: writes an object's value, or its metadata, to standard output or a file. */
 #include <errno.h>
 #include <inttypes.h>
 #include <string.h>
@@ -42,16 +42,18 @@ static const struct gb_option get_options[] = {
 
 struct transfer {
     const struct get_settings *settings;
-    uint64_t first; /* of the range */
+    uint64_t first; /* offset of the first requested byte */
     struct gb_sink sink;
     struct gb_progress progress;
     bool started;
-    int sink_fault;       /* the negative errno of the receiving side */
-    bool is_past_end;     /* the range starts behind the last byte */
+    int sink_error;       /* negative errno from opening or writing the sink; 0: none */
+    bool is_past_end;     /* the range starts after the last byte */
     uint64_t value_bytes; /* the object's size, once known */
 };
 
-static int start(struct transfer *transfer, const struct goblin_chunk *chunk)
+/* Checks the range against the object's size and opens the sink. This waits for the first chunk so
+ * that a miss leaves the output untouched. */
+static int start_output(struct transfer *transfer, const struct goblin_chunk *chunk)
 {
     transfer->started = true;
     transfer->value_bytes = chunk->info->size;
@@ -62,36 +64,36 @@ static int start(struct transfer *transfer, const struct goblin_chunk *chunk)
     if (transfer->sink.path != NULL) {
         gb_progress_init(&transfer->progress, "get", chunk->info->size - transfer->first);
     }
-    transfer->sink_fault = gb_sink_open(&transfer->sink);
-    return transfer->sink_fault == 0 ? GOBLIN_CHUNK_DONE : GOBLIN_CHUNK_STOP;
+    transfer->sink_error = gb_sink_open(&transfer->sink);
+    return transfer->sink_error == 0 ? GOBLIN_CHUNK_DONE : GOBLIN_CHUNK_STOP;
 }
 
-static int take_chunk(void *arg, const struct goblin_chunk *chunk)
+static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct transfer *transfer = arg;
     bool meta = transfer->settings->meta;
-    if (!transfer->started && start(transfer, chunk) != GOBLIN_CHUNK_DONE) {
+    if (!transfer->started && start_output(transfer, chunk) != GOBLIN_CHUNK_DONE) {
         return GOBLIN_CHUNK_STOP;
     }
     const void *data = meta ? chunk->meta.data : chunk->data;
     size_t len = meta ? chunk->meta.len : chunk->len;
     if (len > 0) {
-        transfer->sink_fault = gb_sink_write(&transfer->sink, data, len);
+        transfer->sink_error = gb_sink_write(&transfer->sink, data, len);
     }
     if (transfer->progress.shown) {
         gb_progress_add(&transfer->progress, len);
     }
-    return transfer->sink_fault == 0 ? GOBLIN_CHUNK_DONE : GOBLIN_CHUNK_STOP;
+    return transfer->sink_error == 0 ? GOBLIN_CHUNK_DONE : GOBLIN_CHUNK_STOP;
 }
 
-/* Turns the asked range into offset and length. Returns as goblin_stat, which only the last N bytes
- * need. */
-static int place_request(struct gb_session *session, const struct get_settings *settings,
-                         const struct gb_text_range *range, struct goblin_request *request)
+/* Sets the offset and length of `request` from `range`. A range of the last N bytes needs the
+ * object's size; in that case returns the result of goblin_stat, otherwise GOBLIN_OK. */
+static int set_request_range(struct gb_session *session, const struct get_settings *settings,
+                             const struct gb_text_range *range, struct goblin_request *request)
 {
     if (settings->meta) {
         request->flags = GOBLIN_GET_META;
-        request->offset = UINT64_MAX; /* past any end: no value bytes */
+        request->offset = UINT64_MAX; /* beyond any value, so no value bytes are read */
         return GOBLIN_OK;
     }
     if (range->suffix) {
@@ -115,29 +117,31 @@ static int transfer_object(struct gb_session *session, struct goblin_request *re
     if (result < 0) {
         return result;
     }
-    request->on_chunk = take_chunk;
+    request->on_chunk = on_chunk;
     request->arg = transfer;
     result = goblin_get(reader, request);
     goblin_reader_destroy(reader);
     return result;
 }
 
-static enum gb_exit conclude(const struct gb_session *session, struct transfer *transfer,
-                             const struct goblin_request *request, int result)
+/* Closes the sink, keeping the output only after a complete read. Prints any error and returns the
+ * exit code. `result` is the result of the read. */
+static enum gb_exit finish_transfer(const struct gb_session *session, struct transfer *transfer,
+                                    const struct goblin_request *request, int result)
 {
     char text[GB_TEXT_KEY];
-    int fault = transfer->sink_fault;
+    int rc = transfer->sink_error;
     if (transfer->progress.shown) {
         gb_progress_clear(&transfer->progress);
     }
-    int close_fault = gb_sink_close(&transfer->sink, result == GOBLIN_OK && fault == 0);
-    fault = fault != 0 ? fault : close_fault;
-    if (fault == -EPIPE) {
-        return GB_EXIT_OK; /* the reader of the pipe has seen enough */
+    int close_rc = gb_sink_close(&transfer->sink, result == GOBLIN_OK && rc == 0);
+    rc = rc != 0 ? rc : close_rc;
+    if (rc == -EPIPE) {
+        return GB_EXIT_OK; /* the reader of the pipe stopped early */
     }
-    if (fault != 0) {
+    if (rc != 0) {
         return gb_print_error(GB_EXIT_FAULT, "%s: %s", gb_sink_name(&transfer->sink),
-                              strerror(-fault));
+                              strerror(-rc));
     }
     if (result == GOBLIN_MISS) {
         return gb_print_error(GB_EXIT_MISS, "'%s': no such object",
@@ -188,12 +192,12 @@ static enum gb_exit run_get(const struct gb_verb_call *call)
     }
     struct transfer transfer = {.settings = settings};
     gb_sink_init(&transfer.sink, settings->output);
-    int result = place_request(&session, settings, &range, &request);
+    int result = set_request_range(&session, settings, &range, &request);
     if (result == GOBLIN_OK) {
         transfer.first = settings->meta ? 0 : request.offset;
         result = transfer_object(&session, &request, &transfer);
     }
-    code = conclude(&session, &transfer, &request, result);
+    code = finish_transfer(&session, &transfer, &request, result);
     return gb_session_close(&session, code);
 }
 

@@ -1,4 +1,11 @@
-/* The verb load: every file below a directory as an object, by several workers. */
+/*
+ * `goblin load`: stores every regular file below a directory as an object.
+ *
+ * The main thread walks the directory and queues the relative paths for a pool of workers (crew.h),
+ * which store the files locally or upload them to a server. A cache may evict objects during the
+ * load, so the workers record each key, and the main thread finally checks that all of them are
+ * still present.
+ */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -68,22 +75,28 @@ struct load {
     struct gb_crew crew;
     struct gb_progress progress;
     pthread_rwlock_t
-        turn;             /* shared while a file is stored; exclusive for one that needs all room */
-    pthread_mutex_t lock; /* over `stored` */
-    struct gb_outbuf stored; /* of each file: whether it was present, its size and its key */
-    uint64_t skipped;        /* not regular files; the foreman's */
+        /* Held shared while a file is stored, and exclusively to retry a file that needs all the
+         * space. */
+        upload_lock;
+    pthread_mutex_t lock; /* guards `stored` */
+    /* For each stored file: whether its key already existed (1 byte), its size (8 bytes) and its
+     * key. */
+    struct gb_outbuf stored;
+    uint64_t skipped; /* entries that are not regular files; main thread only */
     _Atomic uint64_t objects;
     _Atomic uint64_t bytes;
-    _Atomic uint64_t present; /* left as they were */
+    _Atomic uint64_t present; /* keys that already existed and were left unchanged */
     _Atomic uint64_t failed;
-    _Atomic bool stopped; /* the store itself failed, which was said; files are only counted */
+    /* The store or server itself failed, and the error has been printed. The remaining files are
+     * only counted as failed. */
+    _Atomic bool stopped;
 };
 
-static void complain(struct load *load, const char *path, const char *why)
+static void report_file_error(struct load *load, const char *path, const char *reason)
 {
     atomic_fetch_add(&load->failed, 1);
     gb_progress_clear(&load->progress);
-    (void)gb_print_error(GB_EXIT_FAULT, "%s: %s", path, why);
+    (void)gb_print_error(GB_EXIT_FAULT, "%s: %s", path, reason);
 }
 
 static bool is_remote(const struct load *load)
@@ -96,14 +109,14 @@ static const char *prefix_of(const struct load *load)
     return load->settings->prefix != NULL ? load->settings->prefix : "";
 }
 
-/* After any other fault the store takes nothing more. */
-static bool is_about_the_file(const struct load *load, int fault)
+/* Returns whether the error `rc` concerns only one file. After any other error, the store accepts
+ * no more writes. */
+static bool is_file_error(const struct load *load, int rc)
 {
     if (is_remote(load)) {
-        return fault != -EACCES && fault != -ENOTCONN;
+        return rc != -EACCES && rc != -ENOTCONN;
     }
-    return fault == GOBLIN_EKEY || fault == GOBLIN_ETOOBIG || fault == GOBLIN_ESIZE ||
-           fault == -ENOSPC;
+    return rc == GOBLIN_EKEY || rc == GOBLIN_ETOOBIG || rc == GOBLIN_ESIZE || rc == -ENOSPC;
 }
 
 struct file {
@@ -113,6 +126,8 @@ struct file {
     struct goblin_error error;
 };
 
+/* Makes one attempt to store a file, reading it from its start. Returns the result of the put, with
+ * any message in file->error. */
 static int put_file(struct load *load, struct file *file)
 {
     struct gb_stream_source *source = &file->source;
@@ -136,25 +151,28 @@ static int put_file(struct load *load, struct file *file)
     return gb_remote_store(load->call->remote, file->key, &put, &file->error);
 }
 
-/* Unfinished values share limited space and memory, so one that is refused tries again alone. */
-static int put_in_turn(struct load *load, struct file *file)
+/* Stores a file, concurrently with the other workers. Unfinished uploads share limited space and
+ * memory, so a file that is refused for lack of either is retried once while no other file is being
+ * stored. */
+static int put_with_retry(struct load *load, struct file *file)
 {
     struct goblin_info info;
     if (load->settings->if_absent && !is_remote(load) &&
         goblin_stat(load->session.store, file->key, &info) == GOBLIN_OK) {
         return GOBLIN_EXISTS;
     }
-    (void)pthread_rwlock_rdlock(&load->turn);
+    (void)pthread_rwlock_rdlock(&load->upload_lock);
     int result = put_file(load, file);
-    (void)pthread_rwlock_unlock(&load->turn);
+    (void)pthread_rwlock_unlock(&load->upload_lock);
     if (result == -ENOSPC || result == -ENOMEM) {
-        (void)pthread_rwlock_wrlock(&load->turn);
+        (void)pthread_rwlock_wrlock(&load->upload_lock);
         result = put_file(load, file);
-        (void)pthread_rwlock_unlock(&load->turn);
+        (void)pthread_rwlock_unlock(&load->upload_lock);
     }
     return result;
 }
 
+/* Records the result of storing a file. The first error of the store itself stops the load. */
 static void count_file(struct load *load, const struct file *file, int result)
 {
     if (result >= 0) {
@@ -166,8 +184,8 @@ static void count_file(struct load *load, const struct file *file, int result)
         gb_codec_put(&load->stored, present ? 0 : file->source.bytes, 8);
         gb_codec_put_sized(&load->stored, file->key);
         (void)pthread_mutex_unlock(&load->lock);
-    } else if (file->source.source_fault != 0 || is_about_the_file(load, result)) {
-        complain(load, file->path, file->error.text);
+    } else if (file->source.source_fault != 0 || is_file_error(load, result)) {
+        report_file_error(load, file->path, file->error.text);
     } else {
         atomic_fetch_add(&load->failed, 1);
         if (!atomic_exchange(&load->stopped, true)) {
@@ -188,12 +206,12 @@ static void load_file(struct load *load, const char *relative, unsigned char *bu
     int key_len = asprintf(&key_text, "%s%s", prefix_of(load), relative);
     if (path == NULL || key_len < 0 || buffer == NULL) {
         key_text = key_len < 0 ? NULL : key_text;
-        complain(load, relative, strerror(ENOMEM));
+        report_file_error(load, relative, strerror(ENOMEM));
         goto free_texts;
     }
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
     if (fd < 0) {
-        complain(load, path, strerror(errno));
+        report_file_error(load, path, strerror(errno));
         goto free_texts;
     }
     struct file file = {
@@ -202,7 +220,7 @@ static void load_file(struct load *load, const char *relative, unsigned char *bu
         .source = {.fd = fd, .size = gb_stream_size(fd), .progress = &load->progress},
     };
     file.source.buffer = buffer;
-    count_file(load, &file, put_in_turn(load, &file));
+    count_file(load, &file, put_with_retry(load, &file));
     (void)close(fd);
 
 free_texts:
@@ -210,7 +228,8 @@ free_texts:
     free(path);
 }
 
-static void *work(void *arg)
+/* The main function of a worker thread. Each job is the relative path of a file. */
+static void *run_worker(void *arg)
 {
     struct load *load = arg;
     unsigned char *buffer = malloc(GB_STREAM_BUFFER);
@@ -227,11 +246,11 @@ static void *work(void *arg)
     return NULL;
 }
 
-static int give_file(void *arg, const struct gb_walk_file *file)
+static int queue_file(void *arg, const struct gb_walk_file *file)
 {
     struct load *load = arg;
     if (file->fault != 0) {
-        complain(load, file->path, strerror(file->fault));
+        report_file_error(load, file->path, strerror(file->fault));
         return 0;
     }
     return gb_crew_give(&load->crew, file->relative, strlen(file->relative) + 1);
@@ -243,7 +262,8 @@ static int add_size(void *arg, const struct gb_walk_file *file)
     return 0;
 }
 
-/* What the progress bar counts towards; not worth a walk when nobody looks. */
+/* Returns the total size of the files, for the progress bar. Returns 0 without the extra walk if no
+ * progress bar is shown. */
 static uint64_t total_size(struct load *load)
 {
     uint64_t total = 0;
@@ -288,12 +308,13 @@ static void print_summary(const struct load *load, uint64_t elapsed_ns)
                  load->present, load->skipped, load->failed);
 }
 
-/* ---- what is there at the end -------------------------------------------------------------- */
+/* ---- verifying the result ------------------------------------------------------------------- */
 
+/* Looks up every key in load->stored, and reports and counts the missing ones as failed. */
 static void find_missing(struct load *load)
 {
     struct gb_inbuf in = gb_codec_reader(gb_codec_slice(&load->stored));
-    size_t skip = strlen(prefix_of(load));
+    size_t prefix_len = strlen(prefix_of(load));
     while (in.left > 0) {
         struct goblin_info info;
         bool present = gb_codec_get(&in, 1) != 0;
@@ -305,8 +326,8 @@ static void find_missing(struct load *load)
             load->failed++;
             load->bytes -= size;
             atomic_fetch_sub(present ? &load->present : &load->objects, 1);
-            (void)gb_print_error(GB_EXIT_FAULT, "%s/%.*s: %s", load->source, (int)(key.len - skip),
-                                 (const char *)key.data + skip,
+            (void)gb_print_error(GB_EXIT_FAULT, "%s/%.*s: %s", load->source,
+                                 (int)(key.len - prefix_len), (const char *)key.data + prefix_len,
                                  result == GOBLIN_MISS
                                      ? "not in the store any more: evicted or expired"
                                      : "the server does not confirm that it has it");
@@ -314,8 +335,10 @@ static void find_missing(struct load *load)
     }
 }
 
-/* What a cache has in RAM alone goes when it closes, so then it is opened again. */
-static enum gb_exit settle(struct load *load)
+/* Syncs a local store and checks that the loaded objects are present. A cache loses its RAM-only
+ * objects when it closes. So if it has any, or has evicted objects, it is closed and reopened
+ * before the check. */
+static enum gb_exit sync_and_verify(struct load *load)
 {
     enum gb_exit code = GB_EXIT_OK;
     if (!is_remote(load)) {
@@ -339,21 +362,22 @@ static enum gb_exit settle(struct load *load)
     return code;
 }
 
-/* Walks, waits for the workers and makes it last. */
+/* Queues every file, waits for the workers, syncs and verifies the result, and prints the
+ * summary. */
 static enum gb_exit load_all(struct load *load)
 {
     const struct load_settings *settings = load->settings;
     unsigned workers = settings->workers != 0 ? (unsigned)settings->workers : WORKERS_DEFAULT;
     gb_progress_init(&load->progress, "load", total_size(load));
-    int result = gb_crew_start(&load->crew, workers, work, load);
+    int result = gb_crew_start(&load->crew, workers, run_worker, load);
     if (result < 0) {
         return gb_print_error(GB_EXIT_FAULT, "load: start workers: %s", strerror(-result));
     }
-    result = gb_walk_run(load->source, load->session.dirs, load->session.dir_count, give_file, load,
-                         &load->skipped);
+    result = gb_walk_run(load->source, load->session.dirs, load->session.dir_count, queue_file,
+                         load, &load->skipped);
     gb_crew_finish(&load->crew);
     gb_progress_clear(&load->progress);
-    enum gb_exit code = settle(load);
+    enum gb_exit code = sync_and_verify(load);
     if (result < 0) {
         code = gb_print_error(GB_EXIT_FAULT, "%s: %s", load->source, strerror(-result));
     }
@@ -361,7 +385,8 @@ static enum gb_exit load_all(struct load *load)
     return load->failed != 0 ? GB_EXIT_FAULT : code;
 }
 
-/* This client checks the address once, and keeps libcurl set up while the workers make theirs. */
+/* Loads into a server. The client here sends no request: it validates the address once, and keeps
+ * libcurl initialized while the workers create their own clients. */
 static enum gb_exit load_into_server(struct load *load)
 {
     struct gb_client client;
@@ -385,7 +410,7 @@ static enum gb_exit run_load(const struct gb_verb_call *call)
         .source = call->operands[1],
         .options = {.expires_ms = settings->ttl_ms != 0 ? gb_wall_ms() + settings->ttl_ms : 0,
                     .condition = settings->if_absent ? GOBLIN_IF_ABSENT : GOBLIN_ALWAYS},
-        .turn = PTHREAD_RWLOCK_WRITER_NONRECURSIVE_INITIALIZER_NP,
+        .upload_lock = PTHREAD_RWLOCK_WRITER_NONRECURSIVE_INITIALIZER_NP,
         .lock = PTHREAD_MUTEX_INITIALIZER,
     };
     enum gb_exit code = is_remote(&load)

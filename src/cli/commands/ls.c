@@ -1,4 +1,4 @@
-/* The verb ls: the keys of a store, or a range of them. */
+/* `goblin ls`: lists the keys of a store, or a range of them. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -73,11 +73,11 @@ static const struct gb_option ls_options[] = {
 struct listing {
     const struct ls_settings *settings;
     struct goblin_range range;
-    unsigned char bytes[3][GOBLIN_KEY_MAX]; /* of bounds given in hex */
+    unsigned char bytes[3][GOBLIN_KEY_MAX]; /* storage for prefix, from and to when given in hex */
     uint64_t count;
 };
 
-enum { STOP = 100 }; /* an answer no library call has */
+enum { STOP = 100 }; /* ends the listing; differs from every library result */
 
 static void print_json(struct goblin_slice key, const struct goblin_info *info)
 {
@@ -88,11 +88,12 @@ static void print_json(struct goblin_slice key, const struct goblin_info *info)
     (void)gb_json_finish(&json);
 }
 
-static int count_one(struct listing *listing)
+/* Counts a printed object. Returns STOP once the limit is reached or standard output has failed. */
+static int count_object(struct listing *listing)
 {
     listing->count++;
-    bool enough = listing->settings->limit != 0 && listing->count >= listing->settings->limit;
-    return enough || ferror(stdout) != 0 ? STOP : 0;
+    bool at_limit = listing->settings->limit != 0 && listing->count >= listing->settings->limit;
+    return at_limit || ferror(stdout) != 0 ? STOP : 0;
 }
 
 static int print_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
@@ -110,7 +111,7 @@ static int print_object(void *arg, struct goblin_slice key, const struct goblin_
         }
         (void)puts(gb_text_format_key(text, key, listing->settings->hex));
     }
-    return count_one(listing);
+    return count_object(listing);
 }
 
 static enum gb_exit list_server(const struct gb_verb_call *call, struct listing *listing)
@@ -126,21 +127,22 @@ static enum gb_exit list_server(const struct gb_verb_call *call, struct listing 
                                         settings->details || settings->json, print_object, listing);
 }
 
-static int compare(struct goblin_slice a, struct goblin_slice b)
+static int compare_keys(struct goblin_slice a, struct goblin_slice b)
 {
     int order = memcmp(a.data, b.data, a.len < b.len ? a.len : b.len);
     return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
 }
 
-/* What a scan would leave out, of an iteration that visits everything. */
-static int print_if_wanted(void *arg, struct goblin_slice key, const struct goblin_info *info)
+/* Prints the object if it is within the range. --unsorted needs this filter because goblin_iterate,
+ * unlike goblin_scan, visits every key. */
+static int print_if_in_range(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     const struct goblin_range *range = &((const struct listing *)arg)->range;
-    bool begins =
+    bool has_prefix =
         key.len >= range->prefix.len &&
         (range->prefix.len == 0 || memcmp(key.data, range->prefix.data, range->prefix.len) == 0);
-    bool wanted = begins && (range->from.len == 0 || compare(key, range->from) >= 0) &&
-                  (range->to.len == 0 || compare(key, range->to) < 0);
+    bool wanted = has_prefix && (range->from.len == 0 || compare_keys(key, range->from) >= 0) &&
+                  (range->to.len == 0 || compare_keys(key, range->to) < 0);
     return wanted ? print_object(arg, key, info) : 0;
 }
 
@@ -162,12 +164,12 @@ static int parse_range(struct listing *listing, struct goblin_error *error)
     return result;
 }
 
-static enum gb_exit list(struct gb_session *session, struct listing *listing)
+static enum gb_exit list_store(struct gb_session *session, struct listing *listing)
 {
     int result;
     if (listing->settings->unsorted) {
         uint64_t cursor = 0;
-        result = goblin_iterate(session->store, &cursor, 0, print_if_wanted, listing);
+        result = goblin_iterate(session->store, &cursor, 0, print_if_in_range, listing);
     } else {
         result = goblin_scan(session->store, &listing->range, print_object, listing);
     }
@@ -199,7 +201,7 @@ static enum gb_exit run_ls(const struct gb_verb_call *call)
     if (code != GB_EXIT_OK) {
         return code;
     }
-    return gb_session_close(&session, list(&session, &listing));
+    return gb_session_close(&session, list_store(&session, &listing));
 }
 
 const struct gb_verb gb_verbs_ls = {

@@ -1,4 +1,7 @@
-/* Verbs about single objects that move no value: rm, touch, stat. */
+/*
+ * `goblin rm`, `touch` and `stat`: the verbs that act on single objects without transferring their
+ * values.
+ */
 #include <inttypes.h>
 #include <string.h>
 
@@ -7,7 +10,8 @@
 #include "cli/access/verbs.h"
 #include "cli/util/text.h"
 
-/* What a verb does with one of its keys. Returns as libgoblin: an answer or a fault. */
+/* Applies a verb to one key of a local store. Returns GOBLIN_OK, GOBLIN_MISS or a negative
+ * error. */
 typedef int (*key_fn)(struct gb_session *session, struct goblin_slice key, const void *settings);
 
 static enum gb_exit check_keys(const struct gb_verb_call *call, const char *verb, bool hex)
@@ -23,11 +27,13 @@ static enum gb_exit check_keys(const struct gb_verb_call *call, const char *verb
     return GB_EXIT_OK;
 }
 
-/* What a verb has a server do with one of its keys; misses and faults are said. */
-typedef enum gb_exit (*ask_fn)(const struct gb_client_server *remote, struct goblin_slice key);
+/* Applies a verb to one key on a server, and prints any miss or error. */
+typedef enum gb_exit (*remote_key_fn)(const struct gb_client_server *remote,
+                                      struct goblin_slice key);
 
-static enum gb_exit ask_for_each_key(const struct gb_verb_call *call, const char *verb, bool hex,
-                                     ask_fn ask)
+/* Like for_each_key, but for a server. */
+static enum gb_exit for_each_remote_key(const struct gb_verb_call *call, const char *verb, bool hex,
+                                        remote_key_fn act)
 {
     unsigned char storage[GOBLIN_KEY_MAX];
     struct goblin_slice key;
@@ -35,14 +41,15 @@ static enum gb_exit ask_for_each_key(const struct gb_verb_call *call, const char
     enum gb_exit code = check_keys(call, verb, hex);
     for (int i = 1; i < call->operand_count && (code == GB_EXIT_OK || code == GB_EXIT_MISS); i++) {
         (void)gb_text_parse_key(call->operands[i], hex, storage, &key, &error);
-        enum gb_exit answer = ask(call->remote, key);
-        code = answer != GB_EXIT_OK ? answer : code;
+        enum gb_exit key_code = act(call->remote, key);
+        code = key_code != GB_EXIT_OK ? key_code : code;
     }
     return code;
 }
 
-/* Parses all keys before the first is touched, then does them in turn. A miss is said and does not
- * keep the others from being done. */
+/* Opens the store and calls `act` for each key operand. All keys are validated before the first
+ * is acted on. A miss is reported and the remaining keys are still processed; an error ends the
+ * loop. */
 static enum gb_exit for_each_key(const struct gb_verb_call *call, const char *verb, bool hex,
                                  bool read_only, key_fn act)
 {
@@ -106,7 +113,7 @@ static enum gb_exit run_rm(const struct gb_verb_call *call)
     const struct rm_settings *rm = call->settings;
     if (call->remote->address != NULL) {
         return rm->durability != 0 ? gb_remote_refuse("rm", "durability")
-                                   : ask_for_each_key(call, "rm", rm->hex, gb_remote_rm);
+                                   : for_each_remote_key(call, "rm", rm->hex, gb_remote_rm);
     }
     return for_each_key(call, "rm", rm->hex, false, rm_key);
 }
@@ -238,7 +245,7 @@ static enum gb_exit run_stat(const struct gb_verb_call *call)
     const struct stat_settings *stat = call->settings;
     if (call->remote->address != NULL) {
         return stat->json ? gb_remote_refuse("stat", "json")
-                          : ask_for_each_key(call, "stat", stat->hex, gb_remote_stat);
+                          : for_each_remote_key(call, "stat", stat->hex, gb_remote_stat);
     }
     return for_each_key(call, "stat", stat->hex, true, stat_key);
 }

@@ -1,4 +1,4 @@
-/* The verb put: a file, or standard input, as one object. */
+/* `goblin put`: stores a file, or standard input, as one object. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -19,8 +19,8 @@ struct put_settings {
     const char *meta;
     bool if_absent;
     bool if_present;
-    uint64_t if_version; /* 0: not asked; no version is */
-    int durability;      /* words of the option: none, written, synced */
+    uint64_t if_version; /* 0: no condition; no object has version 0 */
+    int durability;      /* 0: none, 1: written, 2: synced */
     bool hex;
     bool json;
 };
@@ -103,8 +103,10 @@ static struct goblin_put_options make_options(const struct put_settings *setting
     };
 }
 
-static enum gb_exit report(const struct put_settings *settings, struct goblin_slice key, int answer,
-                           uint64_t version, uint64_t size)
+/* Prints the outcome of a put that was stored or whose condition failed, and returns the exit code.
+ * `result` is the non-negative result of goblin_put. */
+static enum gb_exit report_result(const struct put_settings *settings, struct goblin_slice key,
+                                  int result, uint64_t version, uint64_t size)
 {
     static const char *const names[] = {"missing", "stored", "exists", "changed"};
     if (settings->json) {
@@ -112,11 +114,11 @@ static enum gb_exit report(const struct put_settings *settings, struct goblin_sl
         gb_json_init(&json, stdout);
         gb_json_object(&json, NULL);
         gb_text_json_key(&json, key);
-        gb_json_string(&json, "answer", names[answer]);
-        if (answer != GOBLIN_MISS) {
+        gb_json_string(&json, "answer", names[result]);
+        if (result != GOBLIN_MISS) {
             gb_json_unsigned(&json, "version", version);
         }
-        if (answer == GOBLIN_OK) {
+        if (result == GOBLIN_OK) {
             gb_json_unsigned(&json, "size", size);
         }
         gb_json_end(&json);
@@ -124,7 +126,7 @@ static enum gb_exit report(const struct put_settings *settings, struct goblin_sl
     }
     char text[GB_TEXT_KEY];
     (void)gb_text_format_key(text, key, false);
-    switch (answer) {
+    switch (result) {
     case GOBLIN_OK:
         return GB_EXIT_OK;
     case GOBLIN_MISS:
@@ -161,7 +163,8 @@ static enum gb_exit put_to_server(const struct gb_verb_call *call, struct goblin
                                          });
 }
 
-/* Such an object is lost when the store is closed. */
+/* Returns whether the admission policy kept the new object off the disk. Such an object is lost
+ * when the store is closed. */
 static bool is_in_ram_only(struct goblin *store)
 {
     struct goblin_stats stats;
@@ -169,7 +172,8 @@ static bool is_in_ram_only(struct goblin *store)
     return stats.ram_only_objects + stats.left_admission > 0;
 }
 
-/* The source is open, the key parsed. */
+/* Stores the contents of `fd` under `key`, locally or on a server. `path` names `fd` in
+ * messages. */
 static enum gb_exit put_source(const struct gb_verb_call *call, struct goblin_slice key, int fd,
                                const char *path)
 {
@@ -206,7 +210,7 @@ static enum gb_exit put_source(const struct gb_verb_call *call, struct goblin_sl
         code = gb_print_error(GB_EXIT_FAULT,
                               "put: not stored: --admit or --write-budget keeps it off the disk");
     } else {
-        code = report(settings, key, result, version, source.bytes);
+        code = report_result(settings, key, result, version, source.bytes);
     }
     free(source.buffer);
     return gb_session_close(&session, code);

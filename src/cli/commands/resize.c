@@ -1,4 +1,7 @@
-/* The verb resize. */
+/*
+ * `goblin resize`: changes the size, drives, geometry or mode of a closed store, with
+ * goblin_resize.
+ */
 #include <errno.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -16,7 +19,7 @@ struct resize_settings {
     struct gb_option_list removed;
     uint64_t segment_bytes;
     uint64_t lanes;
-    int mode; /* negative: as it is */
+    int mode; /* enum goblin_mode; negative: unchanged */
 };
 
 static const struct gb_option resize_options[] = {
@@ -49,7 +52,8 @@ static bool is_same_dir(const char *a, const char *b)
            (stat(a, &x) == 0 && stat(b, &y) == 0 && x.st_dev == y.st_dev && x.st_ino == y.st_ino);
 }
 
-/* Sets the directories of `store`, in `dirs`, from those it has. */
+/* Applies --remove and --add to the directories of `store`. The new list is built in `dirs`, to
+ * which store->dirs then points. */
 static int choose_drives(struct goblin_options *store, const char **dirs,
                          const struct resize_settings *settings, struct goblin_error *error)
 {
@@ -80,7 +84,7 @@ static int choose_drives(struct goblin_options *store, const char **dirs,
                : GOBLIN_OK;
 }
 
-static void take_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
+static void on_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
 {
     struct gb_progress *progress = arg;
     progress->total_bytes = total_bytes;
@@ -95,8 +99,9 @@ static void print_drives(const struct goblin_options *store, int result)
     }
 }
 
-/* A cache that shrinks is asked to drop objects; damage is a failure. */
-static enum gb_exit say_losses(const struct goblin_resize_result *losses)
+/* Reports the objects that the resize dropped. Dropping is expected when a cache shrinks, so only
+ * unreadable objects make the command fail. */
+static enum gb_exit report_losses(const struct goblin_resize_result *losses)
 {
     if (losses->damaged > 0) {
         return gb_print_error(
@@ -126,7 +131,7 @@ static enum gb_exit run_resize(const struct gb_verb_call *call)
         .store = &store,
         .from_dirs = store.dirs,
         .from_dir_count = store.dir_count,
-        .on_progress = gb_progress_visible() ? take_progress : NULL,
+        .on_progress = gb_progress_visible() ? on_progress : NULL,
         .arg = &progress,
         .mode = settings->mode >= 0 ? &mode : NULL,
         .result = &losses,
@@ -139,7 +144,7 @@ static enum gb_exit run_resize(const struct gb_verb_call *call)
         print_drives(&store, result);
     }
     gb_session_forget(&session);
-    return result < 0 ? gb_session_say_open(result, &error) : say_losses(&losses);
+    return result < 0 ? gb_session_say_open(result, &error) : report_losses(&losses);
 }
 
 const struct gb_verb gb_verbs_resize = {

@@ -1,4 +1,11 @@
-/* The verb restore: a backup into a new store, a closed one or a server; or only a check. */
+/*
+ * `goblin restore`: restores a backup into a new store, a closed store or a running server, or only
+ * verifies the backup.
+ *
+ * A failed restore should leave no partial result. A new store is built under a temporary name and
+ * then renamed, and a store that was empty is cleared again. A restore into a server or with
+ * --overwrite cannot be undone, so the backup is verified first if it is a file.
+ */
 #include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>
@@ -21,7 +28,7 @@
 struct restore_settings {
     uint64_t size_bytes;
     uint64_t rate_bytes_s;
-    int mode; /* store, cache; negative: not given */
+    int mode; /* 0: store, 1: cache; negative: not given */
     bool verify;
     bool overwrite;
 };
@@ -60,13 +67,14 @@ static void set_defaults(void *arg)
     settings->mode = -1;
 }
 
+/* The state of one restore. `fd` is the backup, and `name` is its name in messages. */
 struct restoring {
     const struct gb_verb_call *call;
     const struct restore_settings *settings;
     const char *name;
     int fd;
-    struct gb_outbuf start; /* read ahead, */
-    struct gb_inbuf unread; /* and what of it is still to be given */
+    struct gb_outbuf read_ahead; /* the first bytes of the backup, read ahead by read_totals */
+    struct gb_inbuf unread; /* the part of `read_ahead` that read_bytes has not yet delivered */
     struct gb_totals totals;
     struct gb_progress progress;
     struct goblin_restore_options options;
@@ -74,8 +82,9 @@ struct restoring {
     struct goblin_error error;
 };
 
-/* ---- the backup ---------------------------------------------------------------------------- */
+/* ---- reading the backup --------------------------------------------------------------------- */
 
+/* Supplies the bytes of the backup: first those that were read ahead, then the rest of the file. */
 static int read_bytes(void *arg, void *buffer, size_t len, size_t *got)
 {
     struct restoring *restoring = arg;
@@ -94,18 +103,19 @@ static void show_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
     gb_progress_show(&restoring->progress, done_bytes);
 }
 
-static enum gb_exit say_failure(const struct restoring *restoring, int fault, const char *outcome)
+/* Prints the error of a failed restore, followed by `outcome`, and returns the exit code. */
+static enum gb_exit report_failure(const struct restoring *restoring, int rc, const char *outcome)
 {
-    bool is_bad = fault == GOBLIN_ECORRUPT || fault == -ENODATA || fault == GOBLIN_ENOTSTORE;
+    bool is_bad_backup = rc == GOBLIN_ECORRUPT || rc == -ENODATA || rc == GOBLIN_ENOTSTORE;
     gb_progress_clear(&restoring->progress);
-    return gb_print_error(is_bad && restoring->settings->verify ? GB_EXIT_MISS : GB_EXIT_FAULT,
-                          "%s: %s%s", restoring->name, restoring->error.text,
-                          fault == -EEXIST ? "; --overwrite lets the backup's keys replace its own"
-                                           : outcome);
+    return gb_print_error(
+        is_bad_backup && restoring->settings->verify ? GB_EXIT_MISS : GB_EXIT_FAULT, "%s: %s%s",
+        restoring->name, restoring->error.text,
+        rc == -EEXIST ? "; --overwrite lets the backup's keys replace its own" : outcome);
 }
 
-/* With `store` NULL it only checks. */
-static int read_all(struct restoring *restoring, struct goblin *store)
+/* Restores the whole backup into `store`, or only verifies it if `store` is NULL. */
+static int read_backup(struct restoring *restoring, struct goblin *store)
 {
     gb_progress_init(&restoring->progress, store != NULL ? "restore" : "verify", 0);
     int rc = goblin_restore(store, &restoring->options, &restoring->result, &restoring->error);
@@ -113,49 +123,53 @@ static int read_all(struct restoring *restoring, struct goblin *store)
     return rc;
 }
 
-/* Where a restore cannot be undone, a file is checked before it. A pipe can be read only once. */
-static int check_file(struct restoring *restoring)
+/* Verifies a backup file and rewinds it, before a restore that cannot be undone. Skips a pipe,
+ * which can be read only once. */
+static int verify_file(struct restoring *restoring)
 {
     off_t at = lseek(restoring->fd, 0, SEEK_CUR);
     if (gb_stream_size(restoring->fd) == GOBLIN_SIZE_UNKNOWN) {
         return 0;
     }
-    int rc = read_all(restoring, NULL);
+    int rc = read_backup(restoring, NULL);
     return rc >= 0 && lseek(restoring->fd, at, SEEK_SET) < 0
                ? gb_explain_fail(&restoring->error, -errno, "%s", strerror(errno))
                : rc;
 }
 
-/* The first page tells how much is to come. */
+/* Reads ahead until the first page of the backup is complete. That page holds the totals of keys
+ * and bytes, from which a new store is sized. */
 static int read_totals(struct restoring *restoring)
 {
-    struct gb_intake intake = {.pages = 0};
+    struct gb_intake parser = {.pages = 0};
     int rc = 0;
-    while (rc == 0 && intake.pages == 0) {
+    while (rc == 0 && parser.pages == 0) {
         size_t got = 0;
         unsigned char buffer[16384];
         rc = gb_read_all(restoring->fd, buffer, sizeof(buffer), &got);
         const struct goblin_slice bytes = {buffer, got};
-        gb_codec_put_raw(&restoring->start, bytes);
-        rc = restoring->start.failed ? -ENOMEM : rc;
+        gb_codec_put_raw(&restoring->read_ahead, bytes);
+        rc = restoring->read_ahead.failed ? -ENOMEM : rc;
         rc = rc < 0     ? gb_explain_fail(&restoring->error, rc, "%s", strerror(-rc))
-             : got == 0 ? gb_intake_finish(&intake, NULL, &restoring->error)
-                        : gb_intake_feed(&intake, bytes, &restoring->error);
+             : got == 0 ? gb_intake_finish(&parser, NULL, &restoring->error)
+                        : gb_intake_feed(&parser, bytes, &restoring->error);
     }
-    restoring->unread = gb_codec_reader(gb_codec_slice(&restoring->start));
-    restoring->totals = intake.page.state.totals;
-    gb_intake_fini(&intake);
+    restoring->unread = gb_codec_reader(gb_codec_slice(&restoring->read_ahead));
+    restoring->totals = parser.page.state.totals;
+    gb_intake_fini(&parser);
     return rc;
 }
 
-/* ---- the store ----------------------------------------------------------------------------- */
+/* ---- filling the store ---------------------------------------------------------------------- */
 
 static enum goblin_mode mode_of(const struct restore_settings *settings)
 {
     return settings->mode == 1 ? GOBLIN_MODE_CACHE : GOBLIN_MODE_STORE;
 }
 
-/* The options of goblin_open cannot ask for a cache, so the superblocks are compared. */
+/* Checks that an existing store has the mode given by --mode; otherwise prints an error and closes
+ * the session. The options of goblin_open cannot require a cache, so this uses a check-only resize,
+ * which compares the superblocks. GOBLIN_OK from that call means that the mode differs. */
 static enum gb_exit check_mode(struct gb_session *session, const struct restore_settings *settings)
 {
     const enum goblin_mode mode = mode_of(settings);
@@ -173,6 +187,7 @@ static enum gb_exit check_mode(struct gb_session *session, const struct restore_
                                            name, session->name, name));
 }
 
+/* Opens the store `name`. If there is none, creates one that is large enough for the backup. */
 static enum gb_exit open_store(struct restoring *restoring, struct gb_session *session,
                                const char *name)
 {
@@ -180,19 +195,21 @@ static enum gb_exit open_store(struct restoring *restoring, struct gb_session *s
     const struct gb_totals *totals = &restoring->totals;
     struct gb_session_settings store = *restoring->call->store;
     struct goblin_error error = {{0}};
-    /* A cluster's backup may extend an expiry in a later page. */
+    /* Keep expired objects, because a later page of a cluster's backup may extend their expiry. */
     struct goblin_options options = {.keep_expired = true, .size_bytes = settings->size_bytes};
     int rc = gb_session_try_open(session, name, &store, &options, &error);
     if (rc != -ENOENT) {
         return rc < 0 ? gb_session_say_open(rc, &error) : check_mode(session, settings);
     }
+    /* Without --memory, raise the default of 256 MiB if the estimated index needs more. */
     uint64_t index_bytes = 160 * totals->keys + 2 * totals->key_bytes;
     if (store.memory_bytes == 0 && index_bytes > 256 * GB_MIB) {
         store.memory_bytes = gb_align_up(index_bytes, GB_MIB);
     }
     options.create = true;
     options.mode = mode_of(settings);
-    /* So that there is room to replace any object. */
+    /* By default, use over twice the backup's size, so that there is space to replace any
+     * object. */
     options.size_bytes = settings->size_bytes != 0
                              ? settings->size_bytes
                              : gb_align_up(totals->bytes / 4 * 9 + 64 * GB_MIB, 64 * GB_MIB);
@@ -206,13 +223,15 @@ static enum gb_exit fill_store(struct restoring *restoring, const char *name)
     if (code != GB_EXIT_OK) {
         return code;
     }
-    int rc = read_all(restoring, session.store);
+    int rc = read_backup(restoring, session.store);
     if (rc < 0) {
-        /* Without --overwrite the store was empty. */
+        /* Without --overwrite the store was empty, so clearing it undoes the restore. -EEXIST means
+         * that the store had objects, which must stay. */
         bool undone =
             rc != -EEXIST && !restoring->settings->overwrite && goblin_clear(session.store) >= 0;
         bool is_full = rc == -ENOSPC || rc == GOBLIN_ETOOBIG;
-        code = say_failure(restoring, rc,
+        code =
+            report_failure(restoring, rc,
                            !undone   ? "; the store may hold a part of the backup"
                            : is_full ? "; nothing was restored: it needs a larger store (--size), "
                                        "more free space on the file system, or --admit all"
@@ -229,7 +248,8 @@ static int remove_entry(const char *path, const struct stat *st, int kind, struc
     return remove(path);
 }
 
-/* A new directory gets its name only when it is complete, so not even a kill leaves a part. */
+/* Restores into DIR.partial-PID and renames that to `dir` when it is complete, so that not even a
+ * kill leaves a partial store at `dir`. */
 static enum gb_exit fill_new_directory(struct restoring *restoring, const char *dir)
 {
     char partial[PATH_MAX];
@@ -253,34 +273,36 @@ static enum gb_exit fill_new_directory(struct restoring *restoring, const char *
         (void)nftw(partial, remove_entry, 8, FTW_DEPTH | FTW_PHYS);
         return code;
     }
+    /* Sync the parent directory, to make the rename durable. */
     (void)snprintf(partial, sizeof(partial), "%s/..", dir);
     int fd = open(partial, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd >= 0) {
-        (void)fsync(fd); /* some file systems cannot */
+        (void)fsync(fd); /* some file systems cannot sync a directory */
         (void)close(fd);
     }
     return code;
 }
 
-static enum gb_exit restore(struct restoring *restoring)
+/* Verifies the backup, or restores it to the server or directory that the command line names. */
+static enum gb_exit verify_or_restore(struct restoring *restoring)
 {
     const struct gb_verb_call *call = restoring->call;
     bool remote = call->remote->address != NULL;
     if (restoring->settings->verify) {
-        int rc = read_all(restoring, NULL);
-        return rc < 0 ? say_failure(restoring, rc, "") : GB_EXIT_OK;
+        int rc = read_backup(restoring, NULL);
+        return rc < 0 ? report_failure(restoring, rc, "") : GB_EXIT_OK;
     }
-    int rc = remote || restoring->settings->overwrite ? check_file(restoring) : 0;
+    int rc = remote || restoring->settings->overwrite ? verify_file(restoring) : 0;
     rc = rc < 0 ? rc : read_totals(restoring);
     if (rc < 0) {
-        return say_failure(restoring, rc, "; nothing was restored");
+        return report_failure(restoring, rc, "; nothing was restored");
     }
     if (remote) {
         gb_progress_init(&restoring->progress, "restore", 0);
         rc = gb_remote_backup_restore(call->remote, &restoring->options, &restoring->result,
                                       &restoring->error);
         gb_progress_clear(&restoring->progress);
-        return rc < 0 ? say_failure(restoring, rc, "; the restore is not complete") : GB_EXIT_OK;
+        return rc < 0 ? report_failure(restoring, rc, "; the restore is not complete") : GB_EXIT_OK;
     }
     const char *dir = call->operands[1];
     struct stat st;
@@ -304,6 +326,7 @@ static enum gb_exit run_restore(const struct gb_verb_call *call)
         (void)gb_print_error(GB_EXIT_OK,
                              "restore: --verify checks the backup and restores nothing");
     }
+    /* With --server, the first operand is the server's address. */
     const char *path = call->operands[remote ? 1 : 0];
     bool piped = strcmp(path, "-") == 0;
     struct restoring restoring = {
@@ -320,8 +343,8 @@ static enum gb_exit run_restore(const struct gb_verb_call *call)
     if (restoring.fd < 0) {
         return gb_print_error(GB_EXIT_FAULT, "%s: %s", path, strerror(errno));
     }
-    enum gb_exit code = restore(&restoring);
-    gb_codec_free(&restoring.start);
+    enum gb_exit code = verify_or_restore(&restoring);
+    gb_codec_free(&restoring.read_ahead);
     if (!piped) {
         (void)close(restoring.fd);
     }

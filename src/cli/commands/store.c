@@ -1,4 +1,4 @@
-/* Verbs about a whole store: init, stats, clear. */
+/* `goblin init`, `stats` and `clear`: the verbs that act on a whole store. */
 #include <errno.h>
 #include <string.h>
 #include <sys/statvfs.h>
@@ -48,8 +48,9 @@ static const struct gb_option init_options[] = {
     {0},
 };
 
-/* Files are created as they are needed, so a store may be larger than the space for it. */
-static void warn_of_little_space(const struct gb_session *session, uint64_t size_bytes)
+/* Warns about each drive with less free space than its share of the store. Segment files are
+ * created on demand, so creating such a store succeeds. */
+static void warn_if_low_on_space(const struct gb_session *session, uint64_t size_bytes)
 {
     for (size_t i = 0; i < session->dir_count; i++) {
         struct statvfs fs;
@@ -75,6 +76,7 @@ static enum gb_exit run_init(const struct gb_verb_call *call)
     }
     struct gb_session session;
     struct goblin_error error = {{0}};
+    /* Try a read-only open first, because an open with `create` also accepts an existing store. */
     int result = gb_session_try_open(&session, name, call->store,
                                      &(struct goblin_options){.read_only = true}, &error);
     if (result == GOBLIN_OK) {
@@ -96,7 +98,7 @@ static enum gb_exit run_init(const struct gb_verb_call *call)
     if (code != GB_EXIT_OK) {
         return code;
     }
-    warn_of_little_space(&session, init->size_bytes);
+    warn_if_low_on_space(&session, init->size_bytes);
     return gb_session_close(&session, code);
 }
 
@@ -148,25 +150,27 @@ static void print_stats_json(const struct goblin_stats *stats)
         gb_json_unsigned(&json, fields[i].name, stats_value(stats, &fields[i]));
     }
     gb_json_end(&json);
-    (void)gb_json_finish(&json); /* a write error stays with stdout, which is checked at the end */
+    /* A write error stays set on stdout, which gb_command_run checks. */
+    (void)gb_json_finish(&json);
 }
 
-static bool ends_in(const char *name, const char *end)
+static bool has_suffix(const char *name, const char *suffix)
 {
     size_t len = strlen(name);
-    return len > strlen(end) && strcmp(name + len - strlen(end), end) == 0;
+    return len > strlen(suffix) && strcmp(name + len - strlen(suffix), suffix) == 0;
 }
 
 static void format_value(char *text, const char *name, uint64_t value)
 {
-    if (ends_in(name, "_bytes")) {
+    if (has_suffix(name, "_bytes")) {
         (void)gb_units_format_size(text, GB_UNITS_TEXT, value);
     } else {
         (void)gb_units_format_count(text, GB_UNITS_TEXT, value);
     }
 }
 
-/* Counters start at 0 with every open, so that here only those that moved mean anything. */
+/* Prints the statistics as a table. Counters restart at 0 with every open, so those that are 0
+ * carry no information and are omitted. */
 static void print_stats_text(const struct goblin_stats *stats)
 {
     size_t count;

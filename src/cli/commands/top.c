@@ -1,4 +1,7 @@
-/* The verb `top`: a running server, seen from a terminal. */
+/*
+ * `goblin top`: polls the /metrics of a running server and shows them in a terminal. This file
+ * handles the terminal and the polling; topview.c formats the text.
+ */
 #include <errno.h>
 #include <poll.h>
 #include <signal.h>
@@ -14,7 +17,7 @@
 #include "cli/access/verbs.h"
 #include "cli/commands/topview.h"
 
-#define METRICS_MOST       (4 * GB_MIB)
+#define METRICS_MAX        (4 * GB_MIB)
 #define DEFAULT_PERIOD_MS  2000
 #define DEFAULT_ROWS       24
 #define DEFAULT_COLUMNS    80
@@ -49,21 +52,22 @@ static const struct gb_option top_options[] = {
 
 struct screen {
     const char *address;
-    struct termios before;
-    char *samples[2]; /* the older one first */
-    double at_s[2];
+    struct termios saved_termios;
+    char *samples[2]; /* the last two responses of /metrics, older first; NULL: none yet */
+    double sample_time_s[2];
 };
 
-/* SIGTERM and the like end the wait for a key; the terminal is then put right. */
-static volatile sig_atomic_t asked_to_end;
+/* Set by SIGTERM, SIGHUP and SIGINT. They end the wait for a key, so that the terminal is restored
+ * before the program exits. */
+static volatile sig_atomic_t quit_requested;
 
-static void ask_to_end(int signal)
+static void on_quit_signal(int signal)
 {
     (void)signal;
-    asked_to_end = 1;
+    quit_requested = 1;
 }
 
-static void wake_up(int signal)
+static void on_resize_signal(int signal)
 {
     (void)signal;
 }
@@ -75,20 +79,22 @@ static double now_s(void)
 
 /* ---- the terminal -------------------------------------------------------------------------- */
 
+/* Switches the terminal to unbuffered input and the alternate screen, and installs the signal
+ * handlers. close_screen restores the terminal. */
 static int open_screen(struct screen *screen)
 {
-    const struct sigaction end = {.sa_handler = ask_to_end};
-    const struct sigaction wake = {.sa_handler = wake_up}; /* by which poll returns */
-    if (tcgetattr(STDIN_FILENO, &screen->before) != 0) {
+    const struct sigaction quit = {.sa_handler = on_quit_signal};
+    const struct sigaction wake = {.sa_handler = on_resize_signal}; /* only interrupts poll */
+    if (tcgetattr(STDIN_FILENO, &screen->saved_termios) != 0) {
         return -errno;
     }
-    struct termios raw = screen->before;
+    struct termios raw = screen->saved_termios;
     raw.c_lflag &= ~(tcflag_t)(ICANON | ECHO | ISIG);
     raw.c_cc[VMIN] = 1;
     raw.c_cc[VTIME] = 0;
-    (void)sigaction(SIGTERM, &end, NULL);
-    (void)sigaction(SIGHUP, &end, NULL);
-    (void)sigaction(SIGINT, &end, NULL);
+    (void)sigaction(SIGTERM, &quit, NULL);
+    (void)sigaction(SIGHUP, &quit, NULL);
+    (void)sigaction(SIGINT, &quit, NULL);
     (void)sigaction(SIGWINCH, &wake, NULL);
     if (tcsetattr(STDIN_FILENO, TCSANOW, &raw) != 0) {
         return -errno;
@@ -101,11 +107,11 @@ static void close_screen(const struct screen *screen)
 {
     (void)fputs(SCREEN_CLOSE, stdout);
     (void)fflush(stdout);
-    (void)tcsetattr(STDIN_FILENO, TCSANOW, &screen->before);
+    (void)tcsetattr(STDIN_FILENO, TCSANOW, &screen->saved_termios);
 }
 
-/* As many lines of the text, and of each as many columns, as the terminal has now. */
-static void show(const char *text)
+/* Draws `text`, cropped to the current size of the terminal. */
+static void draw_text(const char *text)
 {
     struct winsize size = {0};
     bool known = ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_row > 0 && size.ws_col > 0;
@@ -122,7 +128,8 @@ static void show(const char *text)
     (void)fflush(stdout);
 }
 
-/* Whether to go on, once the time is over or the terminal has another size. */
+/* Waits for a key, a signal such as a resize of the terminal, or the end of the period. Returns
+ * false if the program should exit. */
 static bool wait_for_key(int64_t period_ms)
 {
     struct pollfd input = {.fd = STDIN_FILENO, .events = POLLIN};
@@ -130,28 +137,29 @@ static bool wait_for_key(int64_t period_ms)
     if (poll(&input, 1, (int)period_ms) > 0 && read(STDIN_FILENO, &key, 1) <= 0) {
         return false;
     }
-    return asked_to_end == 0 && key != 'q' && key != 'Q' && key != CONTROL_C;
+    return quit_requested == 0 && key != 'q' && key != 'Q' && key != CONTROL_C;
 }
 
-/* ---- looking ------------------------------------------------------------------------------- */
+/* ---- sampling and refreshing ---------------------------------------------------------------- */
 
+/* Fetches /metrics as the newer sample. On error, both samples stay as they are. */
 static int take_sample(struct screen *screen, const struct top_settings *settings,
                        struct goblin_error *error)
 {
     char *text;
-    int result = gb_client_fetch(&text, &settings->server, "/metrics", METRICS_MOST, error);
+    int result = gb_client_fetch(&text, &settings->server, "/metrics", METRICS_MAX, error);
     if (result < 0) {
         return result;
     }
     free(screen->samples[0]);
     screen->samples[0] = screen->samples[1];
-    screen->at_s[0] = screen->at_s[1];
+    screen->sample_time_s[0] = screen->sample_time_s[1];
     screen->samples[1] = text;
-    screen->at_s[1] = now_s();
+    screen->sample_time_s[1] = now_s();
     return GOBLIN_OK;
 }
 
-static int show_samples(const struct screen *screen, const char *trouble)
+static int show_samples(const struct screen *screen, const char *error_text)
 {
     char *text = NULL;
     size_t len = 0;
@@ -160,19 +168,19 @@ static int show_samples(const struct screen *screen, const char *trouble)
         return -ENOMEM;
     }
     gb_topview_write(out, screen->address, screen->samples[1], screen->samples[0],
-                     screen->at_s[1] - screen->at_s[0]);
-    (void)fprintf(out, "\n%s", trouble[0] != '\0' ? trouble : "q ends");
+                     screen->sample_time_s[1] - screen->sample_time_s[0]);
+    (void)fprintf(out, "\n%s", error_text[0] != '\0' ? error_text : "q ends");
     int result = fclose(out) == 0 ? GOBLIN_OK : -ENOMEM;
     if (result == GOBLIN_OK) {
-        show(text);
+        draw_text(text);
     }
     free(text);
     return result;
 }
 
-/* Begins with the sample that is there. A server that is away for a while is waited for; the last
- * view stays, with the reason. */
-static int watch(struct screen *screen, const struct top_settings *settings)
+/* Refreshes the view until the user quits, starting with the sample that was already taken. While
+ * the server is unreachable, polling continues and the last view stays on screen with the error. */
+static int refresh_until_quit(struct screen *screen, const struct top_settings *settings)
 {
     struct goblin_error error = {{0}};
     int result = show_samples(screen, "");
@@ -203,7 +211,7 @@ static enum gb_exit run_top(const struct gb_verb_call *call)
     } else {
         result = open_screen(&screen);
         if (result == GOBLIN_OK) {
-            result = watch(&screen, &settings);
+            result = refresh_until_quit(&screen, &settings);
             close_screen(&screen);
         }
         code = result < 0 ? gb_print_error(GB_EXIT_FAULT, "top: %s", goblin_strerror(result))

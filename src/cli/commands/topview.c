@@ -1,4 +1,7 @@
-/* The lines of goblin top. */
+/*
+ * Computes rates and latency quantiles from Prometheus metrics text, and formats them for `goblin
+ * top`.
+ */
 #include "cli/commands/topview.h"
 
 #include <math.h>
@@ -14,7 +17,7 @@
 struct view {
     FILE *out;
     const char *now;
-    const char *before; /* NULL: from zero */
+    const char *before; /* the older sample; NULL: counters are measured from zero */
     double seconds;
 };
 
@@ -31,100 +34,100 @@ double gb_topview_value(const char *text, const char *series)
     return 0;
 }
 
-/* What was added since the older text. */
-static double grown(const struct view *view, const char *series)
+/* Returns the increase of a counter since the older sample. */
+static double increase(const struct view *view, const char *series)
 {
     double before = view->before == NULL ? 0 : gb_topview_value(view->before, series);
     double now = gb_topview_value(view->now, series);
-    return now > before ? now - before : 0; /* another server has begun at zero */
+    return now > before ? now - before : 0; /* a restarted server counts from zero */
 }
 
 static double rate(const struct view *view, const char *series)
 {
-    return view->seconds > 0 ? grown(view, series) / view->seconds : 0;
+    return view->seconds > 0 ? increase(view, series) / view->seconds : 0;
 }
 
-/* ---- numbers ------------------------------------------------------------------------------- */
+/* ---- formatting numbers --------------------------------------------------------------------- */
 
-static const char *size_of(char text[GB_UNITS_TEXT], double bytes)
+static const char *format_size(char text[GB_UNITS_TEXT], double bytes)
 {
     return gb_units_format_size(text, GB_UNITS_TEXT, (uint64_t)bytes);
 }
 
-static const char *time_of(char text[GB_UNITS_TEXT], double seconds)
+static const char *format_time(char text[GB_UNITS_TEXT], double seconds)
 {
     return gb_units_format_duration(text, GB_UNITS_TEXT, (uint64_t)(seconds * 1e9));
 }
 
-static const char *count_of(char text[GB_UNITS_TEXT], double count)
+static const char *format_count(char text[GB_UNITS_TEXT], double count)
 {
     return gb_units_format_count(text, GB_UNITS_TEXT, (uint64_t)(count + 0.5));
 }
 
-/* "memory  [######      ] 3 MiB of 12 MiB" */
-static void put_bar(const struct view *view, const char *name, double used, double of)
+/* Prints a usage bar: "memory  [######      ] 3 MiB of 12 MiB". */
+static void print_bar(const struct view *view, const char *name, double used, double capacity)
 {
     char cells[BAR_CELLS + 1];
     char texts[2][GB_UNITS_TEXT];
-    double share = of <= 0 ? 0 : used >= of ? 1 : used / of;
+    double share = capacity <= 0 ? 0 : used >= capacity ? 1 : used / capacity;
     int full = (int)(share * BAR_CELLS + 0.5);
     memset(cells, ' ', BAR_CELLS);
     memset(cells, '#', (size_t)full);
     cells[BAR_CELLS] = '\0';
-    (void)fprintf(view->out, "%-8s [%s] %s of %s\n", name, cells, size_of(texts[0], used),
-                  size_of(texts[1], of));
+    (void)fprintf(view->out, "%-8s [%s] %s of %s\n", name, cells, format_size(texts[0], used),
+                  format_size(texts[1], capacity));
 }
 
-/* ---- parts --------------------------------------------------------------------------------- */
+/* ---- sections of the view ------------------------------------------------------------------- */
 
-static void put_head(const struct view *view, const char *address)
+static void print_title(const struct view *view, const char *address)
 {
     char texts[3][GB_UNITS_TEXT];
     const char *now = view->now;
     (void)fprintf(view->out, "goblin at %s, up %s%s; %s objects, %s connections\n\n", address,
-                  time_of(texts[0], gb_topview_value(now, "goblin_server_uptime_seconds")),
+                  format_time(texts[0], gb_topview_value(now, "goblin_server_uptime_seconds")),
                   gb_topview_value(now, "goblin_server_draining") > 0 ? ", draining" : "",
-                  count_of(texts[1], gb_topview_value(now, "goblin_objects")),
-                  count_of(texts[2], gb_topview_value(now, "goblin_server_connections")));
+                  format_count(texts[1], gb_topview_value(now, "goblin_objects")),
+                  format_count(texts[2], gb_topview_value(now, "goblin_server_connections")));
 }
 
-static void put_room(const struct view *view)
+static void print_usage(const struct view *view)
 {
-    static const char *const owners[] = {"arena", "index", "ordered", "write", "read", "other"};
+    static const char *const components[] = {"arena", "index", "ordered", "write", "read", "other"};
     const char *now = view->now;
-    put_bar(view, "disk", gb_topview_value(now, "goblin_disk_used_bytes"),
-            gb_topview_value(now, "goblin_disk_bytes"));
-    put_bar(view, "memory", gb_topview_value(now, "goblin_memory_used_bytes"),
-            gb_topview_value(now, "goblin_memory_budget_bytes"));
-    put_bar(view, "network", gb_topview_value(now, "goblin_server_network_bytes"),
-            gb_topview_value(now, "goblin_server_network_budget_bytes"));
+    print_bar(view, "disk", gb_topview_value(now, "goblin_disk_used_bytes"),
+              gb_topview_value(now, "goblin_disk_bytes"));
+    print_bar(view, "memory", gb_topview_value(now, "goblin_memory_used_bytes"),
+              gb_topview_value(now, "goblin_memory_budget_bytes"));
+    print_bar(view, "network", gb_topview_value(now, "goblin_server_network_bytes"),
+              gb_topview_value(now, "goblin_server_network_budget_bytes"));
     (void)fputs("memory by component:", view->out);
-    for (size_t i = 0; i < sizeof(owners) / sizeof(owners[0]); i++) {
+    for (size_t i = 0; i < sizeof(components) / sizeof(components[0]); i++) {
         char series[SERIES_BYTES];
         char text[GB_UNITS_TEXT];
-        (void)snprintf(series, sizeof(series), "goblin_memory_%s_bytes", owners[i]);
-        (void)fprintf(view->out, "%s %s %s", i == 0 ? "" : ",", owners[i],
-                      size_of(text, gb_topview_value(now, series)));
+        (void)snprintf(series, sizeof(series), "goblin_memory_%s_bytes", components[i]);
+        (void)fprintf(view->out, "%s %s %s", i == 0 ? "" : ",", components[i],
+                      format_size(text, gb_topview_value(now, series)));
     }
     (void)fputs("\n\n", view->out);
 }
 
-static void put_rates(const struct view *view)
+static void print_rates(const struct view *view)
 {
     char texts[4][GB_UNITS_TEXT];
-    double gets = grown(view, "goblin_gets_total");
-    double hits = grown(view, "goblin_hits_total");
-    double resident = grown(view, "goblin_hits_resident_total");
+    double gets = increase(view, "goblin_gets_total");
+    double hits = increase(view, "goblin_hits_total");
+    double resident = increase(view, "goblin_hits_resident_total");
     (void)fprintf(view->out, "per second: %s gets, %s puts, %s deletes, %s requests\n",
-                  count_of(texts[0], rate(view, "goblin_gets_total")),
-                  count_of(texts[1], rate(view, "goblin_puts_total")),
-                  count_of(texts[2], rate(view, "goblin_deletes_total")),
-                  count_of(texts[3], rate(view, "goblin_server_requests_total")));
+                  format_count(texts[0], rate(view, "goblin_gets_total")),
+                  format_count(texts[1], rate(view, "goblin_puts_total")),
+                  format_count(texts[2], rate(view, "goblin_deletes_total")),
+                  format_count(texts[3], rate(view, "goblin_server_requests_total")));
     (void)fprintf(view->out, "            %s in, %s out, %s read from disk, %s written\n",
-                  size_of(texts[0], rate(view, "goblin_server_bytes_in_total")),
-                  size_of(texts[1], rate(view, "goblin_server_bytes_out_total")),
-                  size_of(texts[2], rate(view, "goblin_device_read_bytes_total")),
-                  size_of(texts[3], rate(view, "goblin_device_write_bytes_total")));
+                  format_size(texts[0], rate(view, "goblin_server_bytes_in_total")),
+                  format_size(texts[1], rate(view, "goblin_server_bytes_out_total")),
+                  format_size(texts[2], rate(view, "goblin_device_read_bytes_total")),
+                  format_size(texts[3], rate(view, "goblin_device_write_bytes_total")));
     if (gets > 0) {
         (void)fprintf(view->out, "hits:       %.1f %% of gets, %.1f %% from RAM alone\n",
                       100 * hits / gets, 100 * resident / gets);
@@ -133,8 +136,10 @@ static void put_rates(const struct view *view)
     }
 }
 
-/* The bound of the bucket in which the share of the series' new answers is reached. */
-static double quantile(const struct view *view, const char *labels, double share, double all)
+/* Estimates a latency quantile of the `total` requests with `labels` since the older sample. The
+ * histogram's buckets are cumulative, so this returns the upper bound of the first bucket that
+ * holds the fraction `share` of those requests. */
+static double quantile(const struct view *view, const char *labels, double share, double total)
 {
     char start[SERIES_BYTES];
     int len = snprintf(start, sizeof(start), "goblin_request_seconds_bucket{%s,le=\"", labels);
@@ -147,16 +152,18 @@ static double quantile(const struct view *view, const char *labels, double share
         }
         memcpy(series, line, (size_t)(end - line));
         series[end - line] = '\0';
-        double this_bound = strtod(line + len, NULL); /* "+Inf" is the last */
+        /* The last bucket is "+Inf"; for it, keep the largest finite bound. */
+        double this_bound = strtod(line + len, NULL);
         bound = isinf(this_bound) ? bound : this_bound;
-        if (grown(view, series) >= share * all) {
+        if (increase(view, series) >= share * total) {
             break;
         }
     }
     return bound;
 }
 
-/* "op="get",tier="ram"" of one line, or nothing for other lines. */
+/* If `line` is the count of a latency histogram, copies its labels, such as op="get",tier="ram",
+ * and returns true. */
 static bool find_labels(const char *line, char labels[SERIES_BYTES])
 {
     static const char start[] = "goblin_request_seconds_count{";
@@ -169,7 +176,9 @@ static bool find_labels(const char *line, char labels[SERIES_BYTES])
     return end - line < (ptrdiff_t)SERIES_BYTES;
 }
 
-static void put_latency(const struct view *view, const char *labels)
+/* Prints the rate, mean, median and 99th percentile of one latency histogram, unless it has no new
+ * requests. */
+static void print_latency(const struct view *view, const char *labels)
 {
     char op[24] = "";
     char tier[24] = "";
@@ -177,15 +186,15 @@ static void put_latency(const struct view *view, const char *labels)
     char texts[4][GB_UNITS_TEXT];
     (void)sscanf(labels, "op=\"%23[a-z]\",tier=\"%23[a-z]\"", op, tier);
     (void)snprintf(series, sizeof(series), "goblin_request_seconds_count{%s}", labels);
-    double all = grown(view, series);
+    double total = increase(view, series);
     (void)snprintf(series, sizeof(series), "goblin_request_seconds_sum{%s}", labels);
-    double sum = grown(view, series);
-    if (all > 0) {
+    double sum = increase(view, series);
+    if (total > 0) {
         (void)fprintf(view->out, "%-8s %-6s %12s %10s %10s %10s\n", op, tier,
-                      count_of(texts[0], view->seconds > 0 ? all / view->seconds : 0),
-                      time_of(texts[1], sum / all),
-                      time_of(texts[2], quantile(view, labels, 0.5, all)),
-                      time_of(texts[3], quantile(view, labels, 0.99, all)));
+                      format_count(texts[0], view->seconds > 0 ? total / view->seconds : 0),
+                      format_time(texts[1], sum / total),
+                      format_time(texts[2], quantile(view, labels, 0.5, total)),
+                      format_time(texts[3], quantile(view, labels, 0.99, total)));
     }
 }
 
@@ -198,15 +207,15 @@ void gb_topview_write(FILE *out, const char *address, const char *now, const cha
         .before = before,
         .seconds = before != NULL ? seconds : gb_topview_value(now, "goblin_server_uptime_seconds"),
     };
-    put_head(&view, address);
-    put_room(&view);
-    put_rates(&view);
+    print_title(&view, address);
+    print_usage(&view);
+    print_rates(&view);
     (void)fprintf(out, "\n%-8s %-6s %12s %10s %10s %10s\n", "what", "from", "per second", "mean",
                   "half", "99 %");
     for (const char *line = now; line != NULL && *line != '\0';) {
         char labels[SERIES_BYTES];
         if (find_labels(line, labels)) {
-            put_latency(&view, labels);
+            print_latency(&view, labels);
         }
         line = strchr(line, '\n');
         line = line == NULL ? NULL : line + 1;

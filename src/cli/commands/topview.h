@@ -1,18 +1,20 @@
 /*
- * What `goblin top` shows: two samples of a server's /metrics, put into lines of plain ASCII.
+ * Formats the view of `goblin top`, as lines of plain ASCII, from two samples of a server's
+ * /metrics.
  *
- * Threads: any; no state.
+ * Threads: any; there is no state.
  */
 #ifndef GB_CLI_TOPVIEW_H
 #define GB_CLI_TOPVIEW_H
 
 #include <stdio.h>
 
-/* The number of a series, named with its labels as it stands in the text; 0 if it is not there. */
+/* Returns the value of `series` in the metrics `text`, or 0 if it is absent. `series` includes its
+ * labels, spelled exactly as in the text. */
 double gb_topview_value(const char *text, const char *series);
 
-/* Writes the view, a line each. `before` is an older text; NULL: since the server started.
- * Units: seconds between the two, ignored without `before`. */
+/* Writes the view of the metrics text `now`. Rates cover the `seconds` since the older text
+ * `before`. If `before` is NULL, they cover the server's uptime and `seconds` is ignored. */
 void gb_topview_write(FILE *out, const char *address, const char *now, const char *before,
                       double seconds);
 

@@ -1,4 +1,7 @@
-/* Walking a directory with fts(3): physical, sorted, faults handed to the visitor. */
+/*
+ * Walks a directory in sorted order with fts(3), without following symbolic links below the root.
+ * Errors on single paths are passed to the visitor.
+ */
 #include "cli/commands/walk.h"
 
 #include <errno.h>
@@ -17,7 +20,7 @@ struct walk {
     uint64_t *skipped;
 };
 
-static int by_name(const FTSENT **a, const FTSENT **b)
+static int compare_names(const FTSENT **a, const FTSENT **b)
 {
     return strcmp((*a)->fts_name, (*b)->fts_name);
 }
@@ -34,7 +37,7 @@ static bool is_avoided(const struct walk *walk, const FTSENT *entry)
     return false;
 }
 
-static int visit_file(const struct walk *walk, const FTSENT *entry, int fault)
+static int visit_file(const struct walk *walk, const FTSENT *entry, int err)
 {
     const char *relative = entry->fts_path + walk->root_len;
     while (*relative == '/') {
@@ -43,13 +46,13 @@ static int visit_file(const struct walk *walk, const FTSENT *entry, int fault)
     const struct gb_walk_file file = {
         .path = entry->fts_path,
         .relative = relative,
-        .size = fault == 0 ? (uint64_t)entry->fts_statp->st_size : 0,
-        .fault = fault,
+        .size = err == 0 ? (uint64_t)entry->fts_statp->st_size : 0,
+        .fault = err,
     };
     return walk->visit(walk->arg, &file);
 }
 
-static int handle(const struct walk *walk, FTS *fts, FTSENT *entry)
+static int handle_entry(const struct walk *walk, FTS *fts, FTSENT *entry)
 {
     switch (entry->fts_info) {
     case FTS_D:
@@ -89,7 +92,7 @@ int gb_walk_run(const char *root, const char *const *avoid, size_t avoid_count, 
     }
     const struct walk walk = {avoid, avoid_count, strlen(root), visit, arg, skipped};
     int result = 0;
-    FTS *fts = fts_open(roots, FTS_PHYSICAL | FTS_COMFOLLOW | FTS_NOCHDIR, by_name);
+    FTS *fts = fts_open(roots, FTS_PHYSICAL | FTS_COMFOLLOW | FTS_NOCHDIR, compare_names);
     if (fts == NULL) {
         result = -errno;
         goto free_root;
@@ -97,7 +100,7 @@ int gb_walk_run(const char *root, const char *const *avoid, size_t avoid_count, 
     *skipped = 0;
     FTSENT *entry;
     while (result == 0 && (errno = 0, entry = fts_read(fts)) != NULL) {
-        result = handle(&walk, fts, entry);
+        result = handle_entry(&walk, fts, entry);
     }
     if (result == 0 && errno != 0) {
         result = -errno;

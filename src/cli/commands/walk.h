@@ -1,4 +1,4 @@
-/* Regular files below a directory, in the order of their names. */
+/* Visits the regular files below a directory, sorted by name. */
 #ifndef GB_CLI_WALK_H
 #define GB_CLI_WALK_H
 
@@ -6,18 +6,23 @@
 #include <stdint.h>
 
 struct gb_walk_file {
-    const char *path;     /* to open it by */
-    const char *relative; /* below the root */
+    const char *path;     /* includes the root, so it can be opened */
+    const char *relative; /* relative to the root */
     uint64_t size;
-    int fault; /* 0, or the errno that kept the walk from looking at this path */
+    int fault; /* error code: 0, or the positive errno that made this path unreadable */
 };
 
-/* Nonzero ends the walk. The strings live until it returns. */
+/* A nonzero result ends the walk. The strings in `file` are valid only during the call. */
 typedef int (*gb_walk_fn)(void *arg, const struct gb_walk_file *file);
 
-/* Directories in `avoid` are not entered (a store that lies in what is loaded into it). Symbolic
- * links, sockets, devices and pipes are passed over and counted in *skipped.
- * Returns 0, the visitor's nonzero answer, or a negative errno: -ENOTDIR when `root` is none. */
+/*
+ * Calls `visit` for each regular file below `root`, and for each path that cannot be read. The
+ * directories in `avoid` are not entered, so that a store inside the tree is not loaded into
+ * itself. Symbolic links, sockets, devices and pipes are skipped and counted in *skipped.
+ *
+ * Returns 0, the visitor's nonzero result, or a negative errno: -ENOTDIR if `root` is not a
+ * directory.
+ */
 int gb_walk_run(const char *root, const char *const *avoid, size_t avoid_count, gb_walk_fn visit,
                 void *arg, uint64_t *skipped);
 
