@@ -104,9 +104,9 @@ const char *gb_client_header(const struct gb_client *client, const char *name);
 
 void gb_client_fini(struct gb_client *client);
 
-/* Fetches `target` with GET, and stores the whole body, of up to `max_bytes` bytes, in *text with a
- * terminating NUL. Returns GOBLIN_OK or an explained error; any status but 200 is an error. Owns:
- * the caller frees *text. */
+/* Fetches `target` with GET, and stores the whole body in *text with a terminating NUL. The body
+ * must be shorter than `max_bytes`. Returns GOBLIN_OK or an explained error; any status but 200 is
+ * an error. Owns: the caller frees *text. */
 int gb_client_fetch(char **text, const struct gb_client_server *server, const char *target,
                     size_t max_bytes, struct goblin_error *error);
 

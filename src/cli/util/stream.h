@@ -6,7 +6,8 @@
 
 #include "base/progress.h"
 
-/* The largest value that is stored in one piece from the buffer; larger ones are streamed. */
+/* Size of the read buffer. A value smaller than this is stored with one put; others are
+ * streamed. */
 #define GB_STREAM_BUFFER ((size_t)1 << 20)
 
 struct gb_stream_source {
