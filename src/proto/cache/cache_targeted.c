@@ -74,7 +74,10 @@ static enum type parse_bare_item(struct gb_http_text *rest)
         return parse_string(rest);
     }
     if (accept_char(rest, "?")) {
-        return accept_char(rest, "1") ? TYPE_OTHER : accept_char(rest, "0") ? TYPE_FALSE : TYPE_BAD;
+        if (accept_char(rest, "1")) {
+            return TYPE_OTHER;
+        }
+        return accept_char(rest, "0") ? TYPE_FALSE : TYPE_BAD;
     }
     if (accept_char(rest, ":")) {
         (void)accept_run(rest, ALPHA DIGITS "+/=");
@@ -89,9 +92,10 @@ static enum type parse_bare_item(struct gb_http_text *rest)
     if (digits == 0 || digits > 15) {
         return TYPE_BAD;
     }
-    return !accept_char(rest, ".")        ? TYPE_INTEGER
-           : accept_run(rest, DIGITS) > 0 ? TYPE_OTHER
-                                          : TYPE_BAD;
+    if (!accept_char(rest, ".")) {
+        return TYPE_INTEGER;
+    }
+    return accept_run(rest, DIGITS) > 0 ? TYPE_OTHER : TYPE_BAD;
 }
 
 /* Skips any ";key=value" parameters. Returns false after a syntax error. */
@@ -151,9 +155,10 @@ bool gb_cache_control_add_targeted(struct gb_cache_control *control, struct gb_h
     do {
         (void)accept_run(&rest, " \t");
         struct gb_http_text member = rest;
-        enum type type = !parse_key(&rest)         ? TYPE_BAD
-                         : accept_char(&rest, "=") ? parse_value(&rest)
-                                                   : TYPE_OTHER;
+        enum type type = TYPE_BAD;
+        if (parse_key(&rest)) {
+            type = accept_char(&rest, "=") ? parse_value(&rest) : TYPE_OTHER;
+        }
         /* `member` is the key and value just consumed, without parameters. */
         member.len -= rest.len;
         if (type == TYPE_BAD || !parse_parameters(&rest) ||

@@ -100,5 +100,8 @@ int64_t gb_cache_control_vary_key(struct gb_http_text vary, gb_cache_field_fn fi
     for (int i = 0; i < count; i++) {
         put_field(&writer, names[i], field, arg);
     }
-    return count < 0 ? count : writer.full ? -ENAMETOOLONG : (int64_t)writer.len;
+    if (count < 0) {
+        return count;
+    }
+    return writer.full ? -ENAMETOOLONG : (int64_t)writer.len;
 }

@@ -26,7 +26,10 @@
 
 static int64_t clamp_seconds(int64_t seconds)
 {
-    return seconds < 0 ? 0 : seconds > SECONDS_MAX ? SECONDS_MAX : seconds;
+    if (seconds < 0) {
+        return 0;
+    }
+    return seconds > SECONDS_MAX ? SECONDS_MAX : seconds;
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */
