@@ -158,9 +158,12 @@ static int set_address(struct gb_client *client, struct goblin_error *error)
         CURLcode code = curl_easy_setopt(client->curl, CURLOPT_UNIX_SOCKET_PATH, path);
         return code == CURLE_OK ? GOBLIN_OK : explain_error(error, -ENOMEM, path);
     }
-    const char *host_port = after_https != NULL  ? after_https
-                            : after_http != NULL ? after_http
-                                                 : address;
+    const char *host_port = address;
+    if (after_https != NULL) {
+        host_port = after_https;
+    } else if (after_http != NULL) {
+        host_port = after_http;
+    }
     (void)snprintf(client->host, sizeof(client->host), "%.*s", (int)strcspn(host_port, "/"),
                    host_port);
     int result = set_host(client, error);

@@ -395,7 +395,10 @@ int gb_remote_find(const struct gb_client_server *remote, struct goblin_slice ke
                                               .headers = "Cache-Control: only-if-cached\r\n"};
     result = gb_client_perform(&exchange.client, &request, NULL);
     gb_client_fini(&exchange.client);
-    return result == 200 ? GOBLIN_OK : result == 404 || result == 504 ? GOBLIN_MISS : -EIO;
+    if (result == 200) {
+        return GOBLIN_OK;
+    }
+    return result == 404 || result == 504 ? GOBLIN_MISS : -EIO;
 }
 
 /* ---- stats --------------------------------------------------------------------------------- */
@@ -483,10 +486,13 @@ enum gb_exit gb_remote_stat(const struct gb_client_server *remote, struct goblin
 
 static int hex_digit(char digit)
 {
-    return digit >= '0' && digit <= '9'   ? digit - '0'
-           : digit >= 'A' && digit <= 'F' ? digit - 'A' + 10
-           : digit >= 'a' && digit <= 'f' ? digit - 'a' + 10
-                                          : -1;
+    if (digit >= '0' && digit <= '9') {
+        return digit - '0';
+    }
+    if (digit >= 'a' && digit <= 'f') {
+        return digit - 'a' + 10;
+    }
+    return digit >= 'A' && digit <= 'F' ? digit - 'A' + 10 : -1;
 }
 
 /* Decodes a percent-encoded key that starts at `text` and ends at the closing quote. Returns its

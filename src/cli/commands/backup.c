@@ -105,9 +105,12 @@ static enum gb_exit run_backup(const struct gb_verb_call *call)
     struct goblin_error error = {{0}};
     int rc =
         gb_backup_save(session.store, call->remote, path, settings->rate_bytes_s, &result, &error);
-    code = rc < 0 ? gb_print_error(rc == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT,
-                                   "backup: %s", error.text)
-                  : gb_backup_report(piped ? NULL : stdout, "saved", &result);
+    if (rc < 0) {
+        code = gb_print_error(rc == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "backup: %s",
+                              error.text);
+    } else {
+        code = gb_backup_report(piped ? NULL : stdout, "saved", &result);
+    }
     return gb_session_close(&session, code);
 }
 

@@ -110,14 +110,18 @@ static void print_finding_prefix(struct check *check, const struct goblin_findin
     }
 }
 
+static const char *finding_label(const struct goblin_finding *finding)
+{
+    if (finding->part == GOBLIN_PART_OBJECT) {
+        return "bad";
+    }
+    return finding->harmless ? "harmless" : "damaged";
+}
+
 static void print_text(struct check *check, const struct goblin_finding *finding)
 {
     if (finding->state == GOBLIN_FINDING_FOUND) {
-        bool object = finding->part == GOBLIN_PART_OBJECT;
-        print_finding_prefix(check, finding,
-                             object              ? "bad"
-                             : finding->harmless ? "harmless"
-                                                 : "damaged");
+        print_finding_prefix(check, finding, finding_label(finding));
         (void)printf(": %s\n"
                      "    at %s, offset %" PRIu64 "\n"
                      "    effect: %s\n",

@@ -94,7 +94,11 @@ static int open_parent_dirs(struct export_run *run, char *path)
         int fd = mkdirat(run->dir_fd, run->name, 0777) == 0 || errno == EEXIST
                      ? openat(run->dir_fd, run->name, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
                      : -1;
-        rc = fd < 0 ? -errno : is_store_dir(&run->session, fd) ? -EBUSY : 0;
+        if (fd < 0) {
+            rc = -errno;
+        } else if (is_store_dir(&run->session, fd)) {
+            rc = -EBUSY;
+        }
         (void)close(run->dir_fd);
         run->dir_fd = fd;
     }
@@ -129,6 +133,17 @@ static int write_file(struct export_run *run, struct goblin_slice key, char *pat
     return result;
 }
 
+static const char *failure_reason(bool is_plain, int result)
+{
+    if (!is_plain) {
+        return "the key is not a plain relative path";
+    }
+    if (result == -ELOOP) {
+        return "a symbolic link is in its place";
+    }
+    return result == GOBLIN_MISS ? "it cannot be read" : goblin_strerror(result);
+}
+
 /* Exports one object, as the callback of goblin_iterate. A failure is printed and counted, and the
  * iteration continues. */
 static int export_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
@@ -156,10 +171,7 @@ static int export_object(void *arg, struct goblin_slice key, const struct goblin
         gb_progress_clear(&run->progress);
         (void)gb_print_error(GB_EXIT_FAULT, "'%s': not exported: %s",
                              gb_text_format_key(text, key, false),
-                             !is_plain               ? "the key is not a plain relative path"
-                             : result == -ELOOP      ? "a symbolic link is in its place"
-                             : result == GOBLIN_MISS ? "it cannot be read"
-                                                     : goblin_strerror(result));
+                             failure_reason(is_plain, result));
     }
     return 0;
 }
@@ -189,9 +201,10 @@ static enum gb_exit export_all(struct export_run *run, const char *out)
             GB_EXIT_FAULT, "the export lacks %" PRIu64 " objects, or more, that its store has lost",
             gb_dump_losses(&stats));
     }
-    return run->failed > run->damaged ? GB_EXIT_FAULT
-           : run->damaged > 0         ? GB_EXIT_DAMAGED
-                                      : GB_EXIT_OK;
+    if (run->failed > run->damaged) {
+        return GB_EXIT_FAULT;
+    }
+    return run->damaged > 0 ? GB_EXIT_DAMAGED : GB_EXIT_OK;
 }
 
 static enum gb_exit run_export(const struct gb_verb_call *call)

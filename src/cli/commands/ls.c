@@ -114,14 +114,25 @@ static int print_object(void *arg, struct goblin_slice key, const struct goblin_
     return count_object(listing);
 }
 
+/* Returns the name of a given option that --server does not support, or NULL. */
+static const char *find_local_only_option(const struct ls_settings *settings)
+{
+    if (settings->reverse) {
+        return "reverse";
+    }
+    if (settings->unsorted) {
+        return "unsorted";
+    }
+    if (settings->from != NULL) {
+        return "from";
+    }
+    return settings->to != NULL ? "to" : NULL;
+}
+
 static enum gb_exit list_server(const struct gb_verb_call *call, struct listing *listing)
 {
     const struct ls_settings *settings = listing->settings;
-    const char *local = settings->reverse        ? "reverse"
-                        : settings->unsorted     ? "unsorted"
-                        : settings->from != NULL ? "from"
-                        : settings->to != NULL   ? "to"
-                                                 : NULL;
+    const char *local = find_local_only_option(settings);
     return local != NULL ? gb_remote_refuse("ls", local)
                          : gb_remote_ls(call->remote, listing->range.prefix,
                                         settings->details || settings->json, print_object, listing);

@@ -88,16 +88,24 @@ static enum gb_exit check_settings(const struct put_settings *settings)
     return GB_EXIT_OK;
 }
 
+static enum goblin_condition condition_of(const struct put_settings *settings)
+{
+    if (settings->if_absent) {
+        return GOBLIN_IF_ABSENT;
+    }
+    if (settings->if_present) {
+        return GOBLIN_IF_PRESENT;
+    }
+    return settings->if_version != 0 ? GOBLIN_IF_VERSION : GOBLIN_ALWAYS;
+}
+
 static struct goblin_put_options make_options(const struct put_settings *settings)
 {
     return (struct goblin_put_options){
         .meta = {settings->meta, settings->meta != NULL ? strlen(settings->meta) : 0},
         .expires_ms = settings->ttl_ms != 0 ? gb_wall_ms() + settings->ttl_ms : 0,
         .flags = (uint32_t)settings->flags,
-        .condition = settings->if_absent         ? GOBLIN_IF_ABSENT
-                     : settings->if_present      ? GOBLIN_IF_PRESENT
-                     : settings->if_version != 0 ? GOBLIN_IF_VERSION
-                                                 : GOBLIN_ALWAYS,
+        .condition = condition_of(settings),
         .if_version = settings->if_version,
         .durability = (enum goblin_durability)(GOBLIN_DURABILITY_NONE + settings->durability),
     };
@@ -142,15 +150,26 @@ static enum gb_exit report_result(const struct put_settings *settings, struct go
     }
 }
 
+/* Returns the name of a given option that --server does not support, or NULL. */
+static const char *find_local_only_option(const struct put_settings *settings)
+{
+    if (settings->flags != 0) {
+        return "flags";
+    }
+    if (settings->meta != NULL) {
+        return "meta";
+    }
+    if (settings->if_version != 0) {
+        return "if-version";
+    }
+    return settings->json ? "json" : NULL;
+}
+
 static enum gb_exit put_to_server(const struct gb_verb_call *call, struct goblin_slice key, int fd,
                                   const char *path)
 {
     const struct put_settings *settings = call->settings;
-    const char *local = settings->flags != 0        ? "flags"
-                        : settings->meta != NULL    ? "meta"
-                        : settings->if_version != 0 ? "if-version"
-                        : settings->json            ? "json"
-                                                    : NULL;
+    const char *local = find_local_only_option(settings);
     return local != NULL ? gb_remote_refuse("put", local)
                          : gb_remote_put(call->remote, key,
                                          &(struct gb_remote_put){

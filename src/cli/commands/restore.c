@@ -150,9 +150,13 @@ static int read_totals(struct restoring *restoring)
         const struct goblin_slice bytes = {buffer, got};
         gb_codec_put_raw(&restoring->read_ahead, bytes);
         rc = restoring->read_ahead.failed ? -ENOMEM : rc;
-        rc = rc < 0     ? gb_explain_fail(&restoring->error, rc, "%s", strerror(-rc))
-             : got == 0 ? gb_intake_finish(&parser, NULL, &restoring->error)
-                        : gb_intake_feed(&parser, bytes, &restoring->error);
+        if (rc < 0) {
+            rc = gb_explain_fail(&restoring->error, rc, "%s", strerror(-rc));
+        } else if (got == 0) {
+            rc = gb_intake_finish(&parser, NULL, &restoring->error);
+        } else {
+            rc = gb_intake_feed(&parser, bytes, &restoring->error);
+        }
     }
     restoring->unread = gb_codec_reader(gb_codec_slice(&restoring->read_ahead));
     restoring->totals = parser.page.state.totals;
@@ -229,13 +233,14 @@ static enum gb_exit fill_store(struct restoring *restoring, const char *name)
          * that the store had objects, which must stay. */
         bool undone =
             rc != -EEXIST && !restoring->settings->overwrite && goblin_clear(session.store) >= 0;
-        bool is_full = rc == -ENOSPC || rc == GOBLIN_ETOOBIG;
-        code =
-            report_failure(restoring, rc,
-                           !undone   ? "; the store may hold a part of the backup"
-                           : is_full ? "; nothing was restored: it needs a larger store (--size), "
-                                       "more free space on the file system, or --admit all"
-                                     : "; nothing was restored");
+        const char *outcome = "; nothing was restored";
+        if (!undone) {
+            outcome = "; the store may hold a part of the backup";
+        } else if (rc == -ENOSPC || rc == GOBLIN_ETOOBIG) {
+            outcome = "; nothing was restored: it needs a larger store (--size), "
+                      "more free space on the file system, or --admit all";
+        }
+        code = report_failure(restoring, rc, outcome);
     }
     return gb_session_close(&session, code);
 }
@@ -348,9 +353,10 @@ static enum gb_exit run_restore(const struct gb_verb_call *call)
     if (!piped) {
         (void)close(restoring.fd);
     }
-    return code != GB_EXIT_OK ? code
-                              : gb_backup_report(stdout, settings->verify ? "verified" : "restored",
-                                                 &restoring.result);
+    if (code != GB_EXIT_OK) {
+        return code;
+    }
+    return gb_backup_report(stdout, settings->verify ? "verified" : "restored", &restoring.result);
 }
 
 const struct gb_verb gb_verbs_restore = {

@@ -64,12 +64,20 @@ static const char *format_count(char text[GB_UNITS_TEXT], double count)
     return gb_units_format_count(text, GB_UNITS_TEXT, (uint64_t)(count + 0.5));
 }
 
+static double fraction_used(double used, double capacity)
+{
+    if (capacity <= 0) {
+        return 0;
+    }
+    return used >= capacity ? 1 : used / capacity;
+}
+
 /* Prints a usage bar: "memory  [######      ] 3 MiB of 12 MiB". */
 static void print_bar(const struct view *view, const char *name, double used, double capacity)
 {
     char cells[BAR_CELLS + 1];
     char texts[2][GB_UNITS_TEXT];
-    double share = capacity <= 0 ? 0 : used >= capacity ? 1 : used / capacity;
+    double share = fraction_used(used, capacity);
     int full = (int)(share * BAR_CELLS + 0.5);
     memset(cells, ' ', BAR_CELLS);
     memset(cells, '#', (size_t)full);
