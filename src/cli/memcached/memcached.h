@@ -54,7 +54,7 @@ struct gb_memcached_settings {
     bool binding_given;
     uint64_t memory_bytes;
     bool memory_given;
-    uint64_t item_bytes; /* the largest value */
+    uint64_t item_bytes; /* -I: limits key, value and memcached's header together */
     bool keep_all;       /* -M: a full store refuses */
     unsigned connections;
     bool connections_given;
