@@ -1,4 +1,7 @@
-/* Options from a file and from the environment: see config.h. */
+/*
+ * Loads options from a file and from the environment, and records the source of each value for
+ * later error messages. See config.h.
+ */
 #include "cli/config/config.h"
 
 #include <ctype.h>
@@ -28,18 +31,20 @@ const struct gb_option gb_config_options[] = {
     {0},
 };
 
+/* One loaded value, or one item of a list. */
 struct gb_config_entry {
     const struct gb_option *row;
-    char *text;    /* the settings point to it */
-    unsigned line; /* 0: from the environment */
+    char *text;    /* owned; the verb's settings point to this string */
+    unsigned line; /* the line in the file; 0: from the environment */
 };
 
-struct reading {
+struct loader {
     struct gb_config *config;
     const struct gb_option_group *groups;
     size_t group_count;
 };
 
+/* Warns if the file has already set the option of `entry`, and its latest value is different. */
 static void warn_of_repetition(const struct gb_config *config, const struct gb_config_entry *entry)
 {
     for (size_t i = config->entry_count; i-- > 0;) {
@@ -58,11 +63,13 @@ static void warn_of_repetition(const struct gb_config *config, const struct gb_c
     }
 }
 
-static int set(void *arg, const struct gb_option *row, const char *text, unsigned line,
-               struct goblin_error *error)
+/* Records a copy of `text` as a new entry and sets the option `row` to it. `arg` is the struct
+ * loader. `line` is 0 for a value from the environment. */
+static int set_option(void *arg, const struct gb_option *row, const char *text, unsigned line,
+                      struct goblin_error *error)
 {
-    struct reading *reading = arg;
-    struct gb_config *config = reading->config;
+    struct loader *loader = arg;
+    struct gb_config *config = loader->config;
     struct gb_config_entry entry = {.row = row, .text = strdup(text), .line = line};
     struct gb_config_entry *entries =
         entry.text == NULL ? NULL
@@ -76,12 +83,13 @@ static int set(void *arg, const struct gb_option *row, const char *text, unsigne
         warn_of_repetition(config, &entry);
     }
     entries[config->entry_count++] = entry;
-    return gb_options_set(reading->groups, reading->group_count, row->name, entry.text,
+    return gb_options_set(loader->groups, loader->group_count, row->name, entry.text,
                           line != 0 ? GB_SOURCE_FILE : GB_SOURCE_ENVIRONMENT, error);
 }
 
 /* ---- the environment ----------------------------------------------------------------------- */
 
+/* Writes the name of an option's environment variable: "store-size" becomes "GOBLIN_STORE_SIZE". */
 static void format_variable(char out[NAME_BYTES], const char *name)
 {
     size_t len = (size_t)snprintf(out, NAME_BYTES, PREFIX "%s", name);
@@ -94,25 +102,29 @@ static void format_variable(char out[NAME_BYTES], const char *name)
     }
 }
 
-static int set_from_variable(struct reading *reading, const struct gb_option *row, const char *text,
+/* Sets the option `row` from the value of its variable. An empty value adds nothing to a list, and
+ * sets any other option to "". */
+static int set_from_variable(struct loader *loader, const struct gb_option *row, const char *text,
                              struct goblin_error *error)
 {
     struct gb_config_items items = {0};
     char *copy = strdup(text);
     int result = copy == NULL ? -ENOMEM : gb_config_value_from_variable(&items, row, copy, error);
     if (result >= 0 && items.count == 0 && row->kind != GB_OPTION_LIST) {
-        result = set(reading, row, "", 0, error);
+        result = set_option(loader, row, "", 0, error);
     }
     for (size_t i = 0; result >= 0 && i < items.count; i++) {
-        result = set(reading, row, items.texts[i], 0, error);
+        result = set_option(loader, row, items.texts[i], 0, error);
     }
     gb_config_value_free(&items);
     free(copy);
     return result == -ENOMEM ? gb_explain_fail(error, result, "%s", strerror(ENOMEM)) : result;
 }
 
-/* Other programs use the prefix too, so only a name that is close to an option's is reported. */
-static void warn_if_misspelt(const struct reading *reading, const char *setting)
+/* Warns if `setting`, a "NAME=VALUE" string from the environment, looks like a misspelt option.
+ * Other programs use the prefix too, so only a name that is close to an option's name is
+ * reported. */
+static void warn_if_misspelt(const struct loader *loader, const char *setting)
 {
     char name[NAME_BYTES];
     char variable[NAME_BYTES];
@@ -124,7 +136,7 @@ static void warn_if_misspelt(const struct reading *reading, const char *setting)
     for (char *at = name; *at != '\0'; at++) {
         *at = (char)(*at == '_' ? '-' : tolower((unsigned char)*at));
     }
-    const char *similar = gb_options_suggest(reading->groups, reading->group_count, name);
+    const char *similar = gb_options_suggest(loader->groups, loader->group_count, name);
     if (similar == NULL) {
         return;
     }
@@ -132,21 +144,21 @@ static void warn_if_misspelt(const struct reading *reading, const char *setting)
     if (strlen(variable) != len || memcmp(variable, setting, len) != 0) {
         struct goblin_error warning;
         gb_explain_set(&warning, "%.*s is ignored; did you mean %s?", (int)len, setting, variable);
-        reading->config->warn(warning.text);
+        loader->config->warn(warning.text);
     }
 }
 
-static int load_environment(struct reading *reading, struct goblin_error *error)
+static int load_environment(struct loader *loader, struct goblin_error *error)
 {
-    for (char **setting = environ; reading->config->warn != NULL && *setting != NULL; setting++) {
-        warn_if_misspelt(reading, *setting);
+    for (char **setting = environ; loader->config->warn != NULL && *setting != NULL; setting++) {
+        warn_if_misspelt(loader, *setting);
     }
-    for (size_t i = 0; i < reading->group_count; i++) {
-        for (const struct gb_option *row = reading->groups[i].options; row->name != NULL; row++) {
+    for (size_t i = 0; i < loader->group_count; i++) {
+        for (const struct gb_option *row = loader->groups[i].options; row->name != NULL; row++) {
             char variable[NAME_BYTES];
             format_variable(variable, row->name);
             const char *text = getenv(variable);
-            if (text != NULL && set_from_variable(reading, row, text, error) < 0) {
+            if (text != NULL && set_from_variable(loader, row, text, error) < 0) {
                 gb_explain_wrap(error, "%s", variable);
                 return GOBLIN_EOPTION;
             }
@@ -155,20 +167,21 @@ static int load_environment(struct reading *reading, struct goblin_error *error)
     return GOBLIN_OK;
 }
 
-/* ---- both ---------------------------------------------------------------------------------- */
+/* ---- loading, and locating errors ----------------------------------------------------------- */
 
 int gb_config_load(struct gb_config *config, const struct gb_option_group *groups,
                    size_t group_count, struct goblin_error *error)
 {
-    struct reading reading = {.config = config, .groups = groups, .group_count = group_count};
-    const struct gb_config_ini ini = {groups, group_count, set, &reading};
+    struct loader loader = {.config = config, .groups = groups, .group_count = group_count};
+    const struct gb_config_ini ini = {groups, group_count, set_option, &loader};
     config->path = config->file != NULL ? config->file : getenv(PREFIX "CONFIG");
     int result = config->path == NULL ? GOBLIN_OK : gb_config_ini_read(&ini, config->path, error);
-    return result < 0 ? result : load_environment(&reading, error);
+    return result < 0 ? result : load_environment(&loader, error);
 }
 
-/* What follows "--NAME TEXT" at the start of the message, or NULL. */
-static const char *behind(const char *message, const char *name, const char *text)
+/* Returns the rest of `message` if it starts with "--NAME TEXT" and a colon, a space or its end
+ * follows. Otherwise returns NULL. */
+static const char *skip_option_prefix(const char *message, const char *name, const char *text)
 {
     struct goblin_error start;
     gb_explain_set(&start, "--%s %s", name, text);
@@ -177,16 +190,19 @@ static const char *behind(const char *message, const char *name, const char *tex
     return matches ? message + len : NULL;
 }
 
-/* The server prints sizes in their shortest form; this puts back the one that was written. */
-static bool claim(const struct gb_config_entry *entry, struct goblin_error *error)
+/* Returns whether the error message starts with the option and value of `entry`. The server prints
+ * sizes in their shortest form, so this also matches that form, and replaces it with the text that
+ * the user wrote. */
+static bool match_entry(const struct gb_config_entry *entry, struct goblin_error *error)
 {
     const char *name = entry->row->name;
-    const char *rest = behind(error->text, name, entry->text);
+    const char *rest = skip_option_prefix(error->text, name, entry->text);
     char size[GB_UNITS_TEXT];
     uint64_t bytes = 0;
     if (rest == NULL && entry->row->kind == GB_OPTION_SIZE &&
         gb_units_parse_size(entry->text, &bytes) == 0) {
-        rest = behind(error->text, name, gb_units_format_size_exact(size, sizeof(size), bytes));
+        rest = skip_option_prefix(error->text, name,
+                                  gb_units_format_size_exact(size, sizeof(size), bytes));
     }
     if (rest != NULL) {
         gb_explain_set(error, "--%s %s%s", name, entry->text, rest);
@@ -198,7 +214,7 @@ void gb_config_locate(const struct gb_config *config, struct goblin_error *error
 {
     for (size_t i = config->entry_count; i-- > 0;) {
         const struct gb_config_entry *entry = &config->entries[i];
-        if (!claim(entry, error)) {
+        if (!match_entry(entry, error)) {
             continue;
         }
         char variable[NAME_BYTES];

@@ -1,4 +1,15 @@
-/* The lines of a configuration file: see config_ini.h. */
+/*
+ * The parser for the lines of a configuration file (see config_ini.h and ADR 34).
+ *
+ * Problem: an indented line may set an option or continue the value above it. Values contain colons
+ * and equals signs too, so punctuation alone cannot distinguish the two cases.
+ *
+ * Method: look up the start of each line in the table of options (see is_continuation). Collect the
+ * items of the current option until the next option or section begins.
+ *
+ * Invariants: values reach the callback in file order. List items are passed as soon as their line
+ * is parsed; other values are passed by finish_option.
+ */
 #include "cli/config/config_ini.h"
 
 #include <ctype.h>
@@ -17,8 +28,9 @@ struct reader {
     const struct gb_config_ini *ini;
     struct gb_textfile file;
     struct goblin_error *error;
-    char section[NAME_BYTES];
-    /* The last option, which the next line may continue; `row` is NULL if there is none. */
+    char section[NAME_BYTES]; /* the current section, normalized; empty before the first */
+    /* The current option, which the next line may continue, with its line number, its indentation
+     * and its items so far. `row` is NULL if there is no current option. */
     const struct gb_option *row;
     unsigned line;
     size_t indent;
@@ -27,7 +39,8 @@ struct reader {
 
 /* ---- names --------------------------------------------------------------------------------- */
 
-/* "Store_Size", "store size" and "--store-size" become "store-size". */
+/* Converts a name to its standard form: "Store_Size", "store size" and "--store-size" all become
+ * "store-size". */
 static void normalize(char out[NAME_BYTES], const char *text, size_t text_len)
 {
     size_t len = 0;
@@ -48,6 +61,7 @@ static void normalize(char out[NAME_BYTES], const char *text, size_t text_len)
     out[len] = '\0';
 }
 
+/* Returns the option "SECTION-NAME" if it exists, otherwise the option `name`, otherwise NULL. */
 static const struct gb_option *find_row(const struct reader *reader, const char *name)
 {
     const struct gb_config_ini *ini = reader->ini;
@@ -57,7 +71,9 @@ static const struct gb_option *find_row(const struct reader *reader, const char 
     return row != NULL ? row : gb_options_find(ini->groups, ini->group_count, name);
 }
 
-static int refuse_name(const struct reader *reader, const char *name, const char *typed)
+/* Returns the error for an unknown option, and suggests a similar name if there is one. `name` is
+ * the normalized form of `typed`. */
+static int reject_unknown_option(const struct reader *reader, const char *name, const char *typed)
 {
     const struct gb_config_ini *ini = reader->ini;
     char full[2 * NAME_BYTES];
@@ -74,12 +90,13 @@ static int refuse_name(const struct reader *reader, const char *name, const char
 
 /* ---- options ------------------------------------------------------------------------------- */
 
-static int take(const struct reader *reader, const char *text, unsigned line)
+static int emit_value(const struct reader *reader, const char *text, unsigned line)
 {
     return reader->ini->take(reader->ini->arg, reader->row, text, line, reader->error);
 }
 
-/* The items of a list are passed on at once, so that an error names their line. */
+/* Parses `text` and adds its items to the current option. The items of a list go to the callback at
+ * once, so that an error names their line. */
 static int add_value(struct reader *reader, char *text)
 {
     size_t first = reader->items.count;
@@ -89,11 +106,13 @@ static int add_value(struct reader *reader, char *text)
     }
     for (size_t i = first;
          result >= 0 && reader->row->kind == GB_OPTION_LIST && i < reader->items.count; i++) {
-        result = take(reader, reader->items.texts[i], reader->file.line);
+        result = emit_value(reader, reader->items.texts[i], reader->file.line);
     }
     return result;
 }
 
+/* Ends the current option, if there is one: checks that it has a value and, unless it is a list,
+ * passes that value to the callback. */
 static int finish_option(struct reader *reader)
 {
     const struct gb_option *row = reader->row;
@@ -106,9 +125,10 @@ static int finish_option(struct reader *reader)
                                    row->name, row->value != NULL ? row->value : "yes or no");
     } else if (row->kind != GB_OPTION_LIST) {
         char *text = gb_config_value_join(&reader->items, row);
-        result = text == NULL ? -ENOMEM : take(reader, text, reader->line);
+        result = text == NULL ? -ENOMEM : emit_value(reader, text, reader->line);
         free(text);
     }
+    /* Report the error at the option's first line, not at the line that ended the option. */
     if (result < 0) {
         reader->file.line = reader->line;
     }
@@ -120,19 +140,21 @@ static int finish_option(struct reader *reader)
 /* ---- lines --------------------------------------------------------------------------------- */
 
 struct line {
-    char *text; /* behind the indentation */
+    char *text; /* the line without its indentation */
     size_t indent;
-    size_t name_len; /* up to the first = or :, or to a comment */
-    char name[NAME_BYTES];
-    const struct gb_option *row; /* of that name, or NULL */
+    size_t name_len;             /* the length up to the first = or :, or up to a comment */
+    char name[NAME_BYTES];       /* normalized */
+    const struct gb_option *row; /* the option of that name, or NULL */
 };
 
+/* Returns the length of the part of `text` that may be an option's name. */
 static size_t name_len_of(const char *text)
 {
     size_t len = strcspn(text, "=:");
     if (strncmp(text + len, "://", 3) == 0) {
         len = strlen(text); /* http://host is a URL, not the option http */
     }
+    /* End the name at a comment, which may contain = or : as well. */
     for (size_t at = 0; at < len;) {
         at += gb_words_word_len(text + at);
         if (at < len && gb_words_at_end(text + at)) {
@@ -149,29 +171,36 @@ static bool is_section(const char *text)
     return text[0] == '[' && end != NULL && gb_words_at_end(end + 1);
 }
 
-/* Addresses have colons, and rules have equals signs, so the name decides. */
+/* Returns whether `line` continues the value of the current option. Addresses contain colons and
+ * --http-map rules contain equals signs, so the decision depends on the text before the
+ * separator. */
 static bool is_continuation(const struct reader *reader, const struct line *line)
 {
-    const char *sign = line->text + line->name_len;
+    const char *separator = line->text + line->name_len;
     if (reader->row == NULL || line->indent == 0 || is_section(line->text)) {
         return false;
     }
     bool is_deeper = line->indent > reader->indent;
-    bool is_open = gb_config_value_continues(&reader->items, reader->row);
-    if (*sign == '=') {
+    bool accepts_more = gb_config_value_continues(&reader->items, reader->row);
+    /* A slash before the = marks a rule, [HOST]/PATH=KEY. Any other line with = sets an option. */
+    if (*separator == '=') {
         return memchr(line->text, '/', line->name_len) != NULL;
     }
+    /* An unknown name is a value, except for "NAME: VALUE" after a complete option. That form is
+     * later reported as an unknown option. */
     if (line->row == NULL) {
-        return is_open || *sign != ':' || gb_words_blanks_len(sign + 1) == 0;
+        return accepts_more || *separator != ':' || gb_words_blanks_len(separator + 1) == 0;
     }
-    if (*sign == ':') { /* a host may be called memcache */
-        return is_open && is_deeper && isdigit((unsigned char)sign[1]) &&
+    /* A host may have the name of an option, as in the address "memcache:11211". */
+    if (*separator == ':') {
+        return accepts_more && is_deeper && isdigit((unsigned char)separator[1]) &&
                line->row->kind == GB_OPTION_LIST;
     }
-    return reader->items.count == 0 && is_deeper; /* and a directory, store */
+    /* So may a directory, such as "store" on a line by itself. */
+    return reader->items.count == 0 && is_deeper;
 }
 
-static int read_section(struct reader *reader, const char *text)
+static int parse_section(struct reader *reader, const char *text)
 {
     if (!is_section(text)) {
         return gb_explain_option(reader->error, "expected [section] on a line of its own");
@@ -180,10 +209,11 @@ static int read_section(struct reader *reader, const char *text)
     return GOBLIN_OK;
 }
 
-static int read_option(struct reader *reader, struct line *line)
+/* Makes the option on `line` the current option, and parses the value on that line. */
+static int parse_option(struct reader *reader, struct line *line)
 {
-    char *sign = line->text + line->name_len;
-    if (*sign != '=' && *sign != ':') {
+    char *separator = line->text + line->name_len;
+    if (*separator != '=' && *separator != ':') {
         bool is_flag = line->row != NULL && line->row->kind == GB_OPTION_FLAG;
         return is_flag ? gb_explain_option(reader->error, "write %s = yes", line->row->name)
                        : gb_explain_option(reader->error,
@@ -191,18 +221,18 @@ static int read_option(struct reader *reader, struct line *line)
                                            line->text);
     }
     if (line->row == NULL) {
-        *sign = '\0';
+        *separator = '\0';
         return line->name[0] == '\0'
                    ? gb_explain_option(reader->error, "the option's name is missing")
-                   : refuse_name(reader, line->name, gb_words_trim(line->text));
+                   : reject_unknown_option(reader, line->name, gb_words_trim(line->text));
     }
     reader->row = line->row;
     reader->line = reader->file.line;
     reader->indent = line->indent;
-    return add_value(reader, sign + 1);
+    return add_value(reader, separator + 1);
 }
 
-static int read_line(struct reader *reader, char *text)
+static int parse_line(struct reader *reader, char *text)
 {
     if (gb_words_at_end(text)) {
         return GOBLIN_OK;
@@ -224,7 +254,7 @@ static int read_line(struct reader *reader, char *text)
     if (result < 0) {
         return result;
     }
-    return line.text[0] == '[' ? read_section(reader, line.text) : read_option(reader, &line);
+    return line.text[0] == '[' ? parse_section(reader, line.text) : parse_option(reader, &line);
 }
 
 int gb_config_ini_read(const struct gb_config_ini *ini, const char *path,
@@ -236,7 +266,7 @@ int gb_config_ini_read(const struct gb_config_ini *ini, const char *path,
     }
     int result = GOBLIN_OK;
     for (char *line = NULL; result >= 0 && (line = gb_textfile_next(&reader.file)) != NULL;) {
-        result = read_line(&reader, line);
+        result = parse_line(&reader, line);
     }
     result = result < 0 ? result : finish_option(&reader);
     if (result == -ENOMEM) {

@@ -1,4 +1,15 @@
-/* Values of options as people write them: see config_value.h. */
+/*
+ * Splits the value of an option into items (see config_value.h and ADR 34).
+ *
+ * Problem: commas, blanks and # separate items and start comments, but paths and keys may contain
+ * the same characters.
+ *
+ * Method: each kind of value has a `struct shape`, which defines where an unquoted item ends.
+ * Quoted items are not split at blanks. A path that could contain a comment is rejected.
+ *
+ * Invariants: a path that exists exactly as written is used literally, before any other rule
+ * applies.
+ */
 #include "cli/config/config_value.h"
 
 #include <errno.h>
@@ -13,23 +24,24 @@
 #include "base/explain.h"
 #include "base/words.h"
 
-/* How far an item is searched for its mark; it bounds the time that a line takes. */
+/* How many bytes of an item are searched for its mark. This bounds the time to parse a line. */
 enum { LOOKAHEAD_BYTES = PATH_MAX };
 
-/* Where an item without quotes ends. Paths and keys may contain commas and blanks. */
+/* Where an unquoted item ends. Paths and keys may contain commas and blanks. */
 enum split {
     SPLIT_NEVER,
     SPLIT_COMMAS,
     SPLIT_WORDS,     /* at commas and blanks */
-    SPLIT_ADDRESSES, /* as words, but a socket's path ends only before another address */
-    SPLIT_PAIRS,     /* as words, but only between two items that both have their mark */
+    SPLIT_ADDRESSES, /* like SPLIT_WORDS, but a socket path ends only before another address */
+    SPLIT_PAIRS,     /* like SPLIT_WORDS, but only between two items that both contain the mark */
 };
 
+/* The syntax of one kind of value. */
 struct shape {
-    const char *value; /* as in struct gb_option */
+    const char *value; /* the placeholder in the help text, as in struct gb_option */
     enum split split;
-    char mark;    /* between the halves of a pair */
-    char joiner;  /* between the items of an option that is not a list */
+    char mark;    /* separates the halves of a pair; 0: items are not pairs */
+    char joiner;  /* joins the items of an option that is not a list; 0: it has one item */
     bool is_path; /* may start with ~ */
 };
 
@@ -54,16 +66,18 @@ static const struct shape *shape_of(const struct gb_option *row)
     return row->kind == GB_OPTION_LIST ? &list : &single;
 }
 
-static bool takes_several(const struct gb_option *row)
+static bool allows_many_items(const struct gb_option *row)
 {
     return row->kind == GB_OPTION_LIST || shape_of(row)->joiner != 0;
 }
 
 /* ---- one item ------------------------------------------------------------------------------ */
 
-/* Replaces a leading ~ or ~USER in a path. Without such a user, ~NAME alone is a file's name. */
-static int put_part(FILE *out, const struct shape *shape, const char *path,
-                    struct goblin_error *error)
+/* Writes `path` to `out`. If the shape is a path, expands a leading ~ or ~USER to the home
+ * directory. If the user is unknown, "~NAME" is kept as a file name, but "~NAME/..." is an
+ * error. */
+static int write_part(FILE *out, const struct shape *shape, const char *path,
+                      struct goblin_error *error)
 {
     size_t len = strcspn(path, "/");
     char user[LOGIN_NAME_MAX];
@@ -84,19 +98,22 @@ static int put_part(FILE *out, const struct shape *shape, const char *path,
     return GOBLIN_OK;
 }
 
-static int put_item(FILE *out, const struct shape *shape, char *text, bool quoted,
-                    struct goblin_error *error)
+/* Writes one item to `out`. Splits it into parts (the halves of a pair, "unix:" and a path, or
+ * several directories) and expands ~ in each part. Trims the parts, except in a quoted item whose
+ * shape has no joiner. Modifies `text`. */
+static int write_item(FILE *out, const struct shape *shape, char *text, bool quoted,
+                      struct goblin_error *error)
 {
     bool is_socket = shape->split == SPLIT_ADDRESSES && strncmp(text, "unix:", 5) == 0;
     int mark = is_socket ? ':' : shape->mark != 0 ? shape->mark : shape->joiner;
     for (;;) {
-        /* Only the first mark of a pair counts, but every comma between directories. */
+        /* A pair is split only at its first mark, but directories are split at every comma. */
         char *end = mark == 0 ? NULL : strchr(text, mark);
         if (end != NULL) {
             *end = '\0';
         }
         const char *part = quoted && shape->joiner == 0 ? text : gb_words_trim(text);
-        int result = put_part(out, shape, part, error);
+        int result = write_part(out, shape, part, error);
         if (result < 0 || end == NULL) {
             return result;
         }
@@ -106,7 +123,8 @@ static int put_item(FILE *out, const struct shape *shape, char *text, bool quote
     }
 }
 
-/* Owns: `text`, which may be NULL for lack of memory. */
+/* Appends `text` and takes ownership of it, even on failure. `text` may be NULL after a failed
+ * allocation; the result is then -ENOMEM. */
 static int append(struct gb_config_items *items, char *text)
 {
     char **texts = text == NULL ? NULL : realloc(items->texts, (items->count + 1) * sizeof(*texts));
@@ -119,6 +137,7 @@ static int append(struct gb_config_items *items, char *text)
     return GOBLIN_OK;
 }
 
+/* Appends an expanded copy of `text` (see write_item). */
 static int add_item(struct gb_config_items *items, const struct shape *shape, char *text,
                     bool quoted, struct goblin_error *error)
 {
@@ -128,7 +147,7 @@ static int add_item(struct gb_config_items *items, const struct shape *shape, ch
     if (out == NULL) {
         return -ENOMEM;
     }
-    int result = put_item(out, shape, text, quoted, error);
+    int result = write_item(out, shape, text, quoted, error);
     bool failed = ferror(out) != 0;
     if (fclose(out) != 0 || failed || result < 0) {
         free(item);
@@ -139,6 +158,7 @@ static int add_item(struct gb_config_items *items, const struct shape *shape, ch
 
 /* ---- several items ------------------------------------------------------------------------- */
 
+/* Returns the length of the blanks, with at most one comma among them, at the start of `text`. */
 static size_t separator_len(const char *text)
 {
     size_t len = gb_words_blanks_len(text);
@@ -150,7 +170,8 @@ static bool is_socket_path(const char *text)
     return text[0] == '/' || text[0] == '~' || strncmp(text, "unix:", 5) == 0;
 }
 
-/* Whether the item at `text` has the mark: after a comma anywhere, else by its first word's end. */
+/* Returns whether the item at `text` contains `mark` before the next comma. Unless the item follows
+ * a comma, the mark must be in its first word or start its second. */
 static bool has_mark(const char *text, char mark, bool after_comma)
 {
     size_t len = strnlen(text, LOOKAHEAD_BYTES);
@@ -162,10 +183,11 @@ static bool has_mark(const char *text, char mark, bool after_comma)
     return found <= end + gb_words_blanks_len(end);
 }
 
-/* Whether the separator from `at` to `next` ends the item that starts at `item`. */
+/* Returns whether the separator from `at` to `next` ends the item that starts at `item`. */
 static bool ends_item(const struct shape *shape, const char *item, const char *at, const char *next)
 {
     bool has_comma = memchr(at, ',', (size_t)(next - at)) != NULL;
+    /* The separator is a trailing comma: only a comment may follow. */
     bool is_last = has_comma && (*next == '\0' || (next[-1] != ',' && gb_words_at_end(next)));
     switch (shape->split) {
     case SPLIT_NEVER:
@@ -184,8 +206,9 @@ static bool ends_item(const struct shape *shape, const char *item, const char *a
     return false;
 }
 
-/* Cuts the item without quotes that *rest starts with. */
-static char *cut_bare(const struct shape *shape, char **rest)
+/* Returns the unquoted item at *rest, NUL-terminated in place, and advances *rest to the next
+ * item. */
+static char *cut_unquoted(const struct shape *shape, char **rest)
 {
     char *item = *rest;
     char *at = item;
@@ -202,7 +225,8 @@ static char *cut_bare(const struct shape *shape, char **rest)
     return item;
 }
 
-/* The blanks before the first word that starts with a marker, or those at the end. */
+/* Returns where the value ends: at the blanks before the first word that starts with one of
+ * `markers`, or else at the trailing blanks. A marker counts only after a blank. */
 static char *find_comment(char *text, const char *markers)
 {
     char *at = text;
@@ -215,7 +239,8 @@ static char *find_comment(char *text, const char *markers)
     }
 }
 
-/* Removes the comment behind the unquoted text. In a path, "disk #2" may well be a name. */
+/* Removes the comment after unquoted text. In a path, "disk #2" could be a name, so a # without a
+ * following blank is an error there. */
 static int drop_comment(const struct shape *shape, char *text, struct goblin_error *error)
 {
     char *end = find_comment(text, "#;");
@@ -231,6 +256,8 @@ static int drop_comment(const struct shape *shape, char *text, struct goblin_err
     return GOBLIN_OK;
 }
 
+/* Appends the quoted item at *rest, and advances *rest past the item, its separator and any
+ * comment. */
 static int add_quoted(struct gb_config_items *items, const struct gb_option *row, char **rest,
                       struct goblin_error *error)
 {
@@ -238,7 +265,7 @@ static int add_quoted(struct gb_config_items *items, const struct gb_option *row
     if (item == NULL) {
         return gb_explain_option(error, "the closing quote is missing; quote the whole value");
     }
-    if (!takes_several(row) && !gb_words_at_end(*rest)) {
+    if (!allows_many_items(row) && !gb_words_at_end(*rest)) {
         return gb_explain_option(error, "text follows the closing quote; give one value");
     }
     *rest += separator_len(*rest);
@@ -246,28 +273,30 @@ static int add_quoted(struct gb_config_items *items, const struct gb_option *row
     return add_item(items, shape_of(row), item, true, error);
 }
 
-/* `text` starts with the blanks before it, which a comment needs. */
+/* Appends all items of one line. `text` must include its leading blanks, because a comment is
+ * recognized only after a blank. */
 static int add_items(struct gb_config_items *items, const struct gb_option *row, char *text,
                      struct goblin_error *error)
 {
     struct shape shape = *shape_of(row);
-    shape.split = takes_several(row) ? shape.split : SPLIT_NEVER;
+    shape.split = allows_many_items(row) ? shape.split : SPLIT_NEVER;
     bool comment_dropped = false;
     int result = GOBLIN_OK;
     while (result >= 0) {
         char *rest = text + gb_words_blanks_len(text);
         if (gb_words_quote_len(rest) != 0) {
             result = add_quoted(items, row, &rest, error);
-        } else if (takes_several(row) && rest[0] == '[' && gb_words_quote_len(rest + 1) != 0) {
+        } else if (allows_many_items(row) && rest[0] == '[' && gb_words_quote_len(rest + 1) != 0) {
             return gb_explain_option(error, "write the list without brackets");
         } else if (!comment_dropped) {
+            /* At the first unquoted text, remove the comment, then examine that text again. */
             comment_dropped = true;
             result = drop_comment(&shape, gb_words_at_end(rest) ? text : rest, error);
             continue;
         } else if (*rest == '\0') {
             break;
         } else {
-            char *item = cut_bare(&shape, &rest);
+            char *item = cut_unquoted(&shape, &rest);
             result = *item == '\0' ? GOBLIN_OK : add_item(items, &shape, item, false, error);
         }
         text = rest;
@@ -275,8 +304,9 @@ static int add_items(struct gb_config_items *items, const struct gb_option *row,
     return result;
 }
 
-/* Any character may be part of a name, so a path that exists is taken as it stands. Reading it in
- * another way would abandon a store. */
+/* Returns whether `text` is the name of an existing file or directory, or a list of existing
+ * directories. A name may contain any character, so such a path is used literally: parsing it
+ * differently would abandon an existing store. */
 static bool exists_as_written(const struct gb_option *row, const char *text)
 {
     const struct shape *shape = shape_of(row);
@@ -312,7 +342,7 @@ int gb_config_value_from_variable(struct gb_config_items *items, const struct gb
     if (exists_as_written(row, text)) {
         return append(items, strdup(text));
     }
-    /* Not every reader of an environment file removes quotes and CR. */
+    /* Some programs that read environment files leave quotes and CR in the values. */
     char *rest = gb_words_trim(text);
     char *after = rest;
     char *quoted = gb_words_cut_quoted(&after);
@@ -336,6 +366,7 @@ bool gb_config_value_continues(const struct gb_config_items *items, const struct
 bool gb_config_value_is_missing(const struct gb_config_items *items, const struct gb_option *row)
 {
     bool is_empty = items->count == 0 || (items->count == 1 && items->texts[0][0] == '\0');
+    /* The server accepts an empty path for these two options. */
     bool server_accepts =
         strcmp(row->name, "origin-ca") == 0 || strcmp(row->name, "heads-dir") == 0;
     return is_empty && (row->kind != GB_OPTION_TEXT || (shape_of(row)->is_path && !server_accepts));
