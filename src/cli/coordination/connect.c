@@ -1,4 +1,7 @@
-/* Reaching a cluster's gRPC service: see connect.h. */
+/*
+ * Connects to a cluster's gRPC service (see connect.h). The addresses come from --grpc, or from the
+ * list of members that the node at --server returns over HTTP.
+ */
 #include "cli/coordination/connect.h"
 
 #include <errno.h>
@@ -12,19 +15,22 @@
 #include "base/explain.h"
 #include "cli/access/remote_cluster.h"
 
-#define SERVERS_MAX      16u /* that the client takes; it learns the others */
+#define SERVERS_MAX      16u /* passed to the client, which discovers any others */
 #define SERVERS_BYTES    8192u
 #define RETRY_MS         200
-#define PROBE_MS         500  /* for each member to answer at its recorded address */
-#define OUTAGE_MS        3000 /* a failover takes less */
+#define PROBE_MS         500  /* time for each member to respond at its recorded address */
+#define OUTAGE_MS        3000 /* longer than a failover takes */
+/* Versions that differ by more than this belong to different clusters, not to a lagging node. */
 #define LAG_VERSIONS_MAX (UINT64_C(1) << 32)
 
-/* What the node at --server says of its cluster. */
+/* The cluster's status according to the node at --server. Stays zero with --grpc. */
 struct listing {
-    char servers[SERVERS_BYTES];
-    uint64_t version;
+    char servers[SERVERS_BYTES]; /* the members' gRPC addresses, separated by commas */
+    uint64_t version;            /* the latest object version that the node knows */
 };
 
+/* Copies the members' gRPC addresses from the JSON `status` to `servers`. `address` names the node
+ * in error messages. */
 static int list_members(char servers[SERVERS_BYTES], const json_t *status, const char *address,
                         struct goblin_error *error)
 {
@@ -52,6 +58,7 @@ static int list_members(char servers[SERVERS_BYTES], const json_t *status, const
     return GOBLIN_OK;
 }
 
+/* Fills `listing` from the HTTP status of the node at `server`. */
 static int find_servers(struct listing *listing, const struct gb_client_server *server,
                         struct goblin_error *error)
 {
@@ -70,13 +77,15 @@ static int find_servers(struct listing *listing, const struct gb_client_server *
     return result;
 }
 
+/* Returns whether the error may be temporary, so that connecting again can succeed. */
 static bool is_outage(int result)
 {
     return result == -ECONNREFUSED || result == -ECONNRESET || result == -EAGAIN ||
            result == -ETIMEDOUT || result == -EHOSTUNREACH || result == -ENETUNREACH;
 }
 
-/* The HTTP client knows the format of a token file. It connects to nothing here. */
+/* Reads a token file by way of the HTTP client, which knows the format. The address is a
+ * placeholder: no connection is made. */
 static int read_token(char token[GB_CLIENT_TOKEN], const char *path, struct goblin_error *error)
 {
     char address[] = "localhost:80";
@@ -90,7 +99,7 @@ static int read_token(char token[GB_CLIENT_TOKEN], const char *path, struct gobl
     return result;
 }
 
-static int check(const struct gb_connect_settings *settings, struct goblin_error *error)
+static int check_settings(const struct gb_connect_settings *settings, struct goblin_error *error)
 {
     if (settings->server.address == NULL && settings->grpc == NULL) {
         return gb_explain_option(error, "--server is required: the HTTP address of any node");
@@ -129,7 +138,8 @@ static void set_tls(struct goblin_client_options *options,
     options->flags |= settings->server.insecure ? GOBLIN_CLIENT_INSECURE : 0;
 }
 
-/* Connects to `settings->grpc`. `options` brings the timeouts. */
+/* Creates a client for the addresses in `settings->grpc`. The caller sets the timeouts in
+ * `options`. */
 static int create_client(struct goblin_client **out, const struct gb_connect_settings *settings,
                          struct goblin_client_options options, struct goblin_error *error)
 {
@@ -147,11 +157,13 @@ static int create_client(struct goblin_client **out, const struct gb_connect_set
     return result < 0 ? result : goblin_client_open(out, &options, error);
 }
 
+/* Validates the settings and creates a client. With --server, first fetches the gRPC addresses into
+ * `listing`. */
 static int open_client(struct goblin_client **out, struct gb_connect_settings settings,
                        struct listing *listing, struct goblin_client_options options,
                        struct goblin_error *error)
 {
-    int result = check(&settings, error);
+    int result = check_settings(&settings, error);
     if (result >= 0 && settings.grpc == NULL) {
         result = find_servers(listing, &settings.server, error);
         settings.grpc = listing->servers;
@@ -173,16 +185,19 @@ enum gb_exit gb_connect_say(const struct goblin_client *client, const char *verb
                           remedy);
 }
 
-static enum gb_exit reach(struct goblin_client **out, const char *verb,
-                          const struct gb_connect_settings *settings, struct listing *listing,
-                          uint32_t attempt_ms, int64_t patience_ms)
+/* Creates a client and makes one call to verify that it works. Retries both steps until
+ * `retry_for_ms` have passed. Prints any error, and returns the exit code. */
+static enum gb_exit connect_with_retries(struct goblin_client **out, const char *verb,
+                                         const struct gb_connect_settings *settings,
+                                         struct listing *listing, uint32_t attempt_ms,
+                                         int64_t retry_for_ms)
 {
     const struct goblin_client_options options = {.attempt_ms = attempt_ms};
     struct goblin_error error;
     int64_t start_ns = gb_now_ns();
     *out = NULL;
     int result = open_client(out, *settings, listing, options, &error);
-    while (is_outage(result) && (gb_now_ns() - start_ns) / 1000000 < patience_ms) {
+    while (is_outage(result) && (gb_now_ns() - start_ns) / 1000000 < retry_for_ms) {
         (void)poll(NULL, 0, RETRY_MS);
         result = open_client(out, *settings, listing, options, &error);
     }
@@ -191,11 +206,12 @@ static enum gb_exit reach(struct goblin_client **out, const char *verb,
                                                                             : GB_EXIT_FAULT,
                               "%s: %s", verb, error.text);
     }
-    /* A watch retries for ever, so a wrong address or certificate would never show. */
+    /* Make a test call. A watch retries forever, so it would never report a wrong address or
+     * certificate. */
     do {
         result = goblin_client_members(*out);
     } while (result == GOBLIN_CLIENT_EUNAVAILABLE &&
-             (gb_now_ns() - start_ns) / 1000000 < patience_ms);
+             (gb_now_ns() - start_ns) / 1000000 < retry_for_ms);
     if (result >= 0) {
         return GB_EXIT_OK;
     }
@@ -205,14 +221,23 @@ static enum gb_exit reach(struct goblin_client **out, const char *verb,
     return code;
 }
 
-/* ---- whose addresses they are -------------------------------------------------------------- */
+/* ---- checking which cluster the recorded addresses reach ------------------------------------ */
 
 /*
- * Seen from here, the addresses that a cluster has recorded may lead to another cluster, even one
- * with the same id. Versions tell them apart: each cluster counts from a random number.
+ * Problem: the client follows the member addresses that the cluster has recorded. From this host,
+ * for example through a forwarded port, those addresses may lead to another cluster, even one with
+ * the same id.
+ *
+ * Method: compare the latest object version at the recorded addresses with the one at the address
+ * that the user gave. Each cluster starts its versions at a random number, so versions distinguish
+ * clusters.
+ *
+ * Invariants: with --grpc, the client uses recorded addresses only if they are known to reach the
+ * same cluster. With --server, connecting fails if they are known to reach another.
  */
 
-/* The latest version at the gRPC addresses `servers`. 0: none has been written, or no answer. */
+/* Returns the latest object version at the gRPC addresses `servers`, using no other addresses.
+ * Returns 0 if nothing has been written yet, or if there is no response. */
 static uint64_t read_version(struct gb_connect_settings settings, const char *servers,
                              uint32_t timeout_ms)
 {
@@ -223,9 +248,9 @@ static uint64_t read_version(struct gb_connect_settings settings, const char *se
     struct goblin_error error;
     settings.grpc = servers;
     settings.balanced = true;
-    bool answered = create_client(&probe, &settings, options, &error) >= 0 &&
-                    goblin_client_read_range(probe, &range, &page) >= 0;
-    uint64_t version = answered ? page->latest_version : 0;
+    bool responded = create_client(&probe, &settings, options, &error) >= 0 &&
+                     goblin_client_read_range(probe, &range, &page) >= 0;
+    uint64_t version = responded ? page->latest_version : 0;
     goblin_client_page_free(page);
     goblin_client_close(probe);
     return version;
@@ -243,7 +268,8 @@ static bool is_listed(const char *list, const char *address)
     return false;
 }
 
-/* Whether the recorded addresses are known to lead to the cluster that --grpc leads to. */
+/* Returns whether the recorded addresses are known to reach the same cluster as --grpc: either
+ * --grpc lists one of them, or the versions agree. */
 static bool reaches_members(const struct goblin_client *client,
                             const struct gb_connect_settings *settings)
 {
@@ -261,15 +287,17 @@ static bool reaches_members(const struct goblin_client *client,
         len += (size_t)snprintf(servers + len, SERVERS_BYTES - len, "%s%s", count > 0 ? "," : "",
                                 member->address);
     }
-    /* These reads are linearizable, so one cluster answers them in order. */
+    /* These three reads are linearizable, so their versions cannot decrease if the same cluster
+     * serves them all. */
     uint64_t before = read_version(*settings, servers, count * PROBE_MS);
     uint64_t given = before != 0 ? read_version(*settings, settings->grpc, OUTAGE_MS) : 0;
     return before != 0 && before <= given && given <= read_version(*settings, servers, OUTAGE_MS);
 }
 
-/* Whether the recorded addresses are known to lead elsewhere than --server, whose node may lag. */
-static bool leads_elsewhere(const struct gb_connect_settings *settings,
-                            const struct listing *listing)
+/* Returns whether the recorded addresses are known to reach a different cluster from --server. The
+ * node at --server may lag, so only a very large difference in versions counts. */
+static bool reaches_other_cluster(const struct gb_connect_settings *settings,
+                                  const struct listing *listing)
 {
     uint64_t own = listing->version;
     uint64_t found = own != 0 ? read_version(*settings, listing->servers, OUTAGE_MS) : 0;
@@ -278,11 +306,12 @@ static bool leads_elsewhere(const struct gb_connect_settings *settings,
 
 enum gb_exit gb_connect_open(struct goblin_client **out, const char *verb,
                              const struct gb_connect_settings *settings, uint32_t attempt_ms,
-                             int64_t patience_ms)
+                             int64_t retry_for_ms)
 {
     struct listing listing = {.version = 0};
-    enum gb_exit code = reach(out, verb, settings, &listing, attempt_ms, patience_ms);
-    if (code == GB_EXIT_OK && leads_elsewhere(settings, &listing)) {
+    enum gb_exit code =
+        connect_with_retries(out, verb, settings, &listing, attempt_ms, retry_for_ms);
+    if (code == GB_EXIT_OK && reaches_other_cluster(settings, &listing)) {
         goblin_client_close(*out);
         *out = NULL;
         return gb_print_error(
@@ -295,10 +324,12 @@ enum gb_exit gb_connect_open(struct goblin_client **out, const char *verb,
         reaches_members(*out, settings)) {
         return code;
     }
+    /* --grpc may be a forwarded port. Connect again as if --balanced were given, so that the client
+     * uses no other address. */
     struct gb_connect_settings forwarded = *settings;
     forwarded.balanced = true;
     goblin_client_close(*out);
-    return reach(out, verb, &forwarded, &listing, attempt_ms, patience_ms);
+    return connect_with_retries(out, verb, &forwarded, &listing, attempt_ms, retry_for_ms);
 }
 
 /* ---- outages ------------------------------------------------------------------------------- */

@@ -1,4 +1,7 @@
-/* From the options of `goblin watch` and `goblin lock` to a client that has reached the cluster. */
+/*
+ * The connection options of `goblin watch` and `goblin lock`, and the functions that open a cluster
+ * client with them and report its failures.
+ */
 #ifndef GB_CLI_CONNECT_H
 #define GB_CLI_CONNECT_H
 
@@ -10,7 +13,7 @@
 enum gb_connect_tls { GB_CONNECT_TLS_AUTO, GB_CONNECT_TLS_YES, GB_CONNECT_TLS_NO };
 
 struct gb_connect_settings {
-    struct gb_client_server server; /* first, for GB_CLIENT_OPTIONS */
+    struct gb_client_server server; /* must be first, for GB_CLIENT_OPTIONS */
     const char *grpc;
     bool balanced;
     int tls; /* enum gb_connect_tls */
@@ -34,24 +37,28 @@ struct gb_connect_settings {
         GB_OPTION_ROW(NAME, "key-file", gb_connect_settings, key_file, "FILE",                     \
                       "the private key of --cert-file")
 
-/* Says what fails. `attempt_ms` as in goblin_client_options. A cluster that does not answer is
- * tried again for `patience_ms`. Blocks. Owns: *out, NULL after a failure, is the caller's to
- * close. */
+/* Opens a client and checks that it can reach the cluster. Retries an unresponsive cluster for
+ * `retry_for_ms`. `attempt_ms` is as in goblin_client_options.
+ * Errors: printed, with `verb` as their prefix; returns the exit code.
+ * Blocks: on the network.
+ * Owns: the caller closes *out, which is NULL after a failure. */
 enum gb_exit gb_connect_open(struct goblin_client **out, const char *verb,
                              const struct gb_connect_settings *settings, uint32_t attempt_ms,
-                             int64_t patience_ms);
+                             int64_t retry_for_ms);
 
-/* What the user knows of a watch's connection. Starts zeroed. */
+/* The state of an interruption of a watch's connection. Zero-initialize it. */
 struct gb_connect_outage {
-    int64_t since_ms; /* 0: there is none */
-    bool said;
+    int64_t since_ms; /* when the outage began; 0: no outage */
+    bool said;        /* the warning has been printed */
 };
 
-/* Called after every poll: warns of an outage that outlasts a failover, and says when it ends. */
+/* Prints a warning if the watch has been disconnected for longer than a failover takes, and another
+ * message when it reconnects. Call it after every poll. */
 void gb_connect_observe(struct gb_connect_outage *outage, const struct goblin_client_watch *watch,
                         const char *verb);
 
-/* Says why a call of the client failed with `status`. */
+/* Prints why a call of the client failed with `status`, with a remedy if one is known. Returns the
+ * exit code. */
 enum gb_exit gb_connect_say(const struct goblin_client *client, const char *verb, int status);
 
 #endif

@@ -1,4 +1,4 @@
-/* The descendants of this process: see descendants.h. */
+/* Finds the descendants of this process by following parent ids in /proc. See descendants.h. */
 #include "cli/coordination/descendants.h"
 
 #include <dirent.h>
@@ -14,7 +14,7 @@
 
 #include "base/explain.h"
 
-#define DEPTH_MAX 1024 /* ends a walk that reused process ids have made a circle */
+#define DEPTH_MAX 1024 /* bounds a walk in case reused process ids form a cycle */
 
 int gb_descendants_adopt(struct goblin_error *error)
 {
@@ -30,7 +30,7 @@ int gb_descendants_adopt(struct goblin_error *error)
     return 0;
 }
 
-/* 0: it has none, or is gone. */
+/* Returns the parent of `pid`, or 0 if the process has no parent or no longer exists. */
 static pid_t parent_of(pid_t pid)
 {
     char path[32];
@@ -42,7 +42,7 @@ static pid_t parent_of(pid_t pid)
     }
     ssize_t len = read(fd, text, sizeof(text) - 1);
     (void)close(fd);
-    /* "PID (NAME) STATE PARENT ...", where NAME may have any characters. */
+    /* The format is "PID (NAME) STATE PARENT ...", where NAME may contain any character. */
     const char *name_end = len > 0 ? strrchr(text, ')') : NULL;
     return name_end != NULL && strlen(name_end) > 4 ? (pid_t)strtol(name_end + 4, NULL, 10) : 0;
 }

@@ -1,14 +1,18 @@
-/* All processes that descend from this one, whatever their process group, as /proc lists them. */
+/*
+ * Signals all descendants of this process, whatever their process group. They are found through
+ * /proc.
+ */
 #ifndef GB_CLI_DESCENDANTS_H
 #define GB_CLI_DESCENDANTS_H
 
 #include <goblin/error.h>
 
-/* Makes this process the parent of its descendants' orphans, so that none can leave. Returns 0 or
- * an error, explained. */
+/* Makes this process a subreaper: orphaned descendants become its children, so none can escape from
+ * its process tree. Returns 0, or a negative errno with a message in `error`. */
 int gb_descendants_adopt(struct goblin_error *error);
 
-/* One that is started meanwhile may be missed: repeat it until there are no children. */
+/* Sends the signal `number` to every descendant. A process that starts during the call may be
+ * missed, so repeat the call until no children remain. */
 void gb_descendants_signal(int number);
 
 #endif

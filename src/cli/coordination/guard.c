@@ -1,7 +1,16 @@
 /*
- * The guard of a command: see guard.h.
+ * The guard process of `goblin lock` (see guard.h).
  *
- * The command stays in the caller's process group, so that it can use the terminal.
+ * Problem: the command must not outlive the lock, but `goblin lock`, which renews the lock, can be
+ * stopped or killed at any time.
+ *
+ * Method: `goblin lock` repeatedly sends the time until which the lock is held. The guard signals
+ * all its descendants as that deadline approaches: SIGTERM when a quarter of the TTL is left, and
+ * SIGKILL when a tenth is left. A closed socket counts as an expired lock.
+ *
+ * Invariants: only an update can extend the deadline. The guard blocks all signals, and exits only
+ * when it has no children left. The command stays in the caller's process group, so that it can use
+ * the terminal.
  */
 #include "cli/coordination/guard.h"
 
@@ -24,27 +33,28 @@
 #include "cli/util/diagnostics.h"
 
 #define TICK_MS      25
-#define KILL_DIVISOR 10   /* SIGKILL when this part of the TTL is left */
-#define LEFTOVER_MS  2000 /* from SIGTERM to SIGKILL, for what the command leaves running */
+#define KILL_DIVISOR 10   /* SIGKILL is sent when 1/10 of the TTL is left */
+#define LEFTOVER_MS  2000 /* from SIGTERM to SIGKILL, for processes that outlive the command */
 
 enum { EXIT_NOT_RUNNABLE = 126, EXIT_NOT_FOUND = 127, EXIT_SIGNALLED = 128 };
 
 enum phase {
     PHASE_RUNNING,
-    PHASE_TIDYING,  /* the command has ended; what it left running has had SIGTERM */
-    PHASE_ABORTING, /* the lock is running out; all have had SIGTERM */
+    PHASE_CLEANUP,  /* the command has ended; its remaining processes were sent SIGTERM */
+    PHASE_ABORTING, /* the lock is about to expire; all processes were signalled */
 };
 
-struct duty {
-    int orders_fd; /* -1: `goblin lock` is gone */
-    int children_fd;
+/* The state of the guard process. */
+struct guard_state {
+    int updates_fd;  /* the socket to `goblin lock`; -1: that process has ended */
+    int children_fd; /* a signalfd for SIGCHLD */
     int64_t ttl_ms;
     int64_t held_until_ms;
-    int64_t kill_at_ms; /* at the latest, however long the lock is held */
-    int64_t ended_ms;   /* when the command did */
-    pid_t command;      /* 0: it has ended */
+    int64_t kill_at_ms; /* send SIGKILL at this time, even if the lock is held for longer */
+    int64_t ended_ms;   /* when the command ended */
+    pid_t command;      /* 0: the command has ended */
     enum phase phase;
-    int code;
+    int code; /* the command's exit code, or 128 plus its signal */
 };
 
 int64_t gb_guard_now_ms(void)
@@ -54,7 +64,9 @@ int64_t gb_guard_now_ms(void)
     return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
-static int execute(char *const *command, uint64_t token, pid_t guard, const sigset_t *mask)
+/* Executes the command in the guard's child, with the signal mask `mask`. The child is killed if
+ * the guard dies. Returns only on failure, with an exit code. */
+static int exec_command(char *const *command, uint64_t token, pid_t guard, const sigset_t *mask)
 {
     char text[24];
     (void)snprintf(text, sizeof(text), "%" PRIu64, token);
@@ -65,36 +77,39 @@ static int execute(char *const *command, uint64_t token, pid_t guard, const sigs
     (void)signal(SIGPIPE, SIG_DFL);
     (void)sigprocmask(SIG_SETMASK, mask, NULL);
     (void)execvp(command[0], command);
-    int fault = errno;
-    (void)gb_print_error(GB_EXIT_FAULT, "lock: %s: %s", command[0], strerror(fault));
-    return fault == ENOENT ? EXIT_NOT_FOUND : EXIT_NOT_RUNNABLE;
+    int saved_errno = errno;
+    (void)gb_print_error(GB_EXIT_FAULT, "lock: %s: %s", command[0], strerror(saved_errno));
+    return saved_errno == ENOENT ? EXIT_NOT_FOUND : EXIT_NOT_RUNNABLE;
 }
 
-static void take_orders(struct duty *duty)
+/* Applies all pending updates, without blocking. If `goblin lock` has ended, treats the lock as
+ * expired. */
+static void receive_updates(struct guard_state *state)
 {
-    struct gb_guard_order order;
-    while (duty->orders_fd >= 0) {
-        ssize_t len = recv(duty->orders_fd, &order, sizeof(order), MSG_DONTWAIT);
+    struct gb_guard_order update;
+    while (state->updates_fd >= 0) {
+        ssize_t len = recv(state->updates_fd, &update, sizeof(update), MSG_DONTWAIT);
         if (len < 0 && errno == EAGAIN) {
             return;
         }
-        if (len != (ssize_t)sizeof(order)) {
-            duty->orders_fd = -1;
-            duty->held_until_ms = 0;
+        if (len != (ssize_t)sizeof(update)) {
+            state->updates_fd = -1;
+            state->held_until_ms = 0;
             return;
         }
-        duty->held_until_ms = order.held_until_ms;
-        if (order.signal != 0 && duty->command != 0) {
-            (void)kill(duty->command, (int)order.signal);
+        state->held_until_ms = update.held_until_ms;
+        if (update.signal != 0 && state->command != 0) {
+            (void)kill(state->command, (int)update.signal);
         }
     }
 }
 
-/* Returns whether any child is left. */
-static bool reap(struct duty *duty)
+/* Reaps the children that have exited, and records the command's result. Returns whether any child
+ * is left. */
+static bool reap_children(struct guard_state *state)
 {
     struct signalfd_siginfo info;
-    while (read(duty->children_fd, &info, sizeof(info)) > 0) {
+    while (read(state->children_fd, &info, sizeof(info)) > 0) {
     }
     for (;;) {
         int status = 0;
@@ -102,58 +117,64 @@ static bool reap(struct duty *duty)
         if (pid <= 0) {
             return pid == 0;
         }
-        if (pid == duty->command) {
-            duty->command = 0;
-            duty->ended_ms = gb_guard_now_ms();
-            duty->code =
+        if (pid == state->command) {
+            state->command = 0;
+            state->ended_ms = gb_guard_now_ms();
+            state->code =
                 WIFEXITED(status) ? WEXITSTATUS(status) : EXIT_SIGNALLED + WTERMSIG(status);
         }
     }
 }
 
-static void enforce(struct duty *duty)
+/* Advances the phase, and signals the descendants if the command has ended or the lock is about to
+ * expire. Once SIGKILL is due it is sent at every call, to catch new processes. */
+static void enforce_deadline(struct guard_state *state)
 {
     int64_t now_ms = gb_guard_now_ms();
-    int64_t left_ms = duty->held_until_ms - now_ms;
-    if (duty->phase == PHASE_RUNNING && duty->command == 0) {
-        duty->phase = PHASE_TIDYING;
-        duty->kill_at_ms = now_ms + LEFTOVER_MS;
+    int64_t left_ms = state->held_until_ms - now_ms;
+    if (state->phase == PHASE_RUNNING && state->command == 0) {
+        state->phase = PHASE_CLEANUP;
+        state->kill_at_ms = now_ms + LEFTOVER_MS;
         gb_descendants_signal(SIGTERM);
-    } else if (duty->phase == PHASE_RUNNING && left_ms <= duty->ttl_ms / GB_GUARD_TERM_DIVISOR) {
-        duty->phase = PHASE_ABORTING;
-        duty->kill_at_ms = duty->held_until_ms - duty->ttl_ms / KILL_DIVISOR;
-        gb_descendants_signal(now_ms < duty->kill_at_ms ? SIGTERM : SIGKILL);
-    } else if (now_ms >= duty->kill_at_ms || left_ms <= duty->ttl_ms / KILL_DIVISOR) {
+    } else if (state->phase == PHASE_RUNNING && left_ms <= state->ttl_ms / GB_GUARD_TERM_DIVISOR) {
+        state->phase = PHASE_ABORTING;
+        state->kill_at_ms = state->held_until_ms - state->ttl_ms / KILL_DIVISOR;
+        gb_descendants_signal(now_ms < state->kill_at_ms ? SIGTERM : SIGKILL);
+    } else if (now_ms >= state->kill_at_ms || left_ms <= state->ttl_ms / KILL_DIVISOR) {
         gb_descendants_signal(SIGKILL);
     }
 }
 
-static int supervise(struct duty *duty)
+/* Enforces the deadline until no child is left, then sends the report. Returns the guard's exit
+ * code. */
+static int supervise(struct guard_state *state)
 {
-    while (reap(duty)) {
-        take_orders(duty);
-        enforce(duty);
-        struct pollfd fds[] = {{.fd = duty->orders_fd, .events = POLLIN},
-                               {.fd = duty->children_fd, .events = POLLIN}};
+    while (reap_children(state)) {
+        receive_updates(state);
+        enforce_deadline(state);
+        struct pollfd fds[] = {{.fd = state->updates_fd, .events = POLLIN},
+                               {.fd = state->children_fd, .events = POLLIN}};
         (void)poll(fds, 2, TICK_MS);
     }
     const struct gb_guard_report report = {
-        .outcome = duty->phase == PHASE_ABORTING ? GB_GUARD_ABORTED : GB_GUARD_ENDED,
-        .ended_ms = duty->ended_ms,
+        .outcome = state->phase == PHASE_ABORTING ? GB_GUARD_ABORTED : GB_GUARD_ENDED,
+        .ended_ms = state->ended_ms,
     };
-    (void)send(duty->orders_fd, &report, sizeof(report), MSG_DONTWAIT | MSG_NOSIGNAL);
+    (void)send(state->updates_fd, &report, sizeof(report), MSG_DONTWAIT | MSG_NOSIGNAL);
     if (report.outcome == GB_GUARD_ENDED) {
-        return duty->code;
+        return state->code;
     }
-    /* Only now, because a write to standard error can block. */
-    if (duty->orders_fd < 0) {
+    /* Print only after the processes have ended, because a write to standard error can block. */
+    if (state->updates_fd < 0) {
         return (int)gb_print_error(GB_EXIT_FAULT,
                                    "lock: the command was ended: goblin lock was killed");
     }
-    return GB_EXIT_FAULT; /* `goblin lock` knows why */
+    return GB_EXIT_FAULT; /* `goblin lock` prints the reason */
 }
 
-static int run(int orders_fd, char *const *command, int64_t ttl_ms)
+/* Runs the guard: waits for the first update, forks the command and supervises it. Returns the exit
+ * code, in the guard and also in a child that failed to execute the command. */
+static int run_guard(int updates_fd, char *const *command, int64_t ttl_ms)
 {
     struct goblin_error error;
     struct gb_guard_order first;
@@ -161,7 +182,8 @@ static int run(int orders_fd, char *const *command, int64_t ttl_ms)
     sigset_t before;
     (void)sigfillset(&signals);
     (void)sigprocmask(SIG_SETMASK, &signals, &before);
-    if (recv(orders_fd, &first, sizeof(first), 0) != (ssize_t)sizeof(first)) {
+    /* The socket closes without an update if `goblin lock` does not acquire the lock. */
+    if (recv(updates_fd, &first, sizeof(first), 0) != (ssize_t)sizeof(first)) {
         return GB_EXIT_OK;
     }
     if (gb_descendants_adopt(&error) < 0) {
@@ -173,17 +195,18 @@ static int run(int orders_fd, char *const *command, int64_t ttl_ms)
     }
     (void)sigemptyset(&signals);
     (void)sigaddset(&signals, SIGCHLD);
-    struct duty duty = {.orders_fd = orders_fd,
-                        .children_fd = signalfd(-1, &signals, SFD_NONBLOCK | SFD_CLOEXEC),
-                        .ttl_ms = ttl_ms,
-                        .held_until_ms = first.held_until_ms,
-                        .kill_at_ms = INT64_MAX};
+    struct guard_state state = {.updates_fd = updates_fd,
+                                .children_fd = signalfd(-1, &signals, SFD_NONBLOCK | SFD_CLOEXEC),
+                                .ttl_ms = ttl_ms,
+                                .held_until_ms = first.held_until_ms,
+                                .kill_at_ms = INT64_MAX};
     pid_t self = getpid();
-    duty.command = duty.children_fd < 0 ? -1 : fork();
-    if (duty.command < 0) {
+    state.command = state.children_fd < 0 ? -1 : fork();
+    if (state.command < 0) {
         return (int)gb_print_error(GB_EXIT_FAULT, "lock: %s: %s", command[0], strerror(errno));
     }
-    return duty.command == 0 ? execute(command, first.token, self, &before) : supervise(&duty);
+    return state.command == 0 ? exec_command(command, first.token, self, &before)
+                              : supervise(&state);
 }
 
 int gb_guard_start(struct gb_guard *guard, char *const *command, int64_t ttl_ms)
@@ -192,28 +215,29 @@ int gb_guard_start(struct gb_guard *guard, char *const *command, int64_t ttl_ms)
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, fds) < 0) {
         return -errno;
     }
-    (void)signal(SIGCHLD, SIG_DFL); /* ignored, it would discard exit codes */
+    (void)signal(SIGCHLD, SIG_DFL); /* an ignored SIGCHLD would discard exit codes */
     *guard = (struct gb_guard){.pid = fork(), .fd = fds[0]};
     int result = guard->pid < 0 ? -errno : 0;
     if (guard->pid <= 0) {
         (void)close(fds[0]);
     }
     if (guard->pid == 0) {
-        _exit(run(fds[1], command, ttl_ms));
+        _exit(run_guard(fds[1], command, ttl_ms));
     }
     (void)close(fds[1]);
     return result;
 }
 
-void gb_guard_send(const struct gb_guard *guard, const struct gb_guard_order *order)
+void gb_guard_send(const struct gb_guard *guard, const struct gb_guard_order *update)
 {
-    (void)send(guard->fd, order, sizeof(*order), MSG_DONTWAIT | MSG_NOSIGNAL);
+    (void)send(guard->fd, update, sizeof(*update), MSG_DONTWAIT | MSG_NOSIGNAL);
 }
 
 struct gb_guard_report gb_guard_collect(const struct gb_guard *guard)
 {
     struct gb_guard_report report = {.outcome = GB_GUARD_NOT_STARTED};
-    /* Orders that the guard has left unread give one ECONNRESET, ahead of the report. */
+    /* If the guard left updates unread, recv fails once with ECONNRESET before it returns the
+     * report. */
     while (recv(guard->fd, &report, sizeof(report), MSG_DONTWAIT) < 0 && errno == ECONNRESET) {
     }
     (void)close(guard->fd);

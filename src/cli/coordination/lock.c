@@ -1,4 +1,10 @@
-/* goblin lock: runs a command while it holds a lock of the cluster. */
+/*
+ * `goblin lock`: runs a command while holding a lock in the cluster.
+ *
+ * This process acquires the lock, which a thread of the client library then renews. The command
+ * runs under a guard process (guard.h). This process sends the guard the lock's current deadline
+ * and any signals to forward, and releases the lock when the guard exits.
+ */
 #include <errno.h>
 #include <signal.h>
 #include <string.h>
@@ -11,13 +17,13 @@
 #include "cli/coordination/guard.h"
 #include "cli/coordination/process_one.h"
 
-#define TTL_MAX_MS (24 * 3600 * 1000)
-#define FOR_EVER   (-1)
-#define TICK_MS    50 /* between two orders to the guard */
-#define NOTICE_MS  50 /* in which a holder that is connected hears that its lock was broken */
+#define TTL_MAX_MS   (24 * 3600 * 1000)
+#define WAIT_FOREVER (-1)
+#define TICK_MS      50 /* the interval between updates to the guard */
+#define NOTICE_MS    50 /* time for a connected holder to learn that its lock was broken */
 
 struct lock_settings {
-    struct gb_connect_settings connect; /* first */
+    struct gb_connect_settings connect; /* must be first, for GB_CONNECT_OPTIONS */
     int64_t ttl_ms;
     int64_t wait_ms;
 };
@@ -35,20 +41,22 @@ static void set_defaults(void *arg)
 {
     struct lock_settings *settings = arg;
     settings->ttl_ms = 20000;
-    settings->wait_ms = FOR_EVER;
+    settings->wait_ms = WAIT_FOREVER;
 }
 
 /* ---- waiting ------------------------------------------------------------------------------- */
 
+/* Stores the key's latest state for await_change. */
 static void on_event(void *arg, const struct goblin_client_event *event)
 {
     int *state = arg;
     *state = event->status == GOBLIN_OK ? GOBLIN_EXISTS : event->status;
 }
 
-/* Waits until the key's state is other than `state`: GOBLIN_EXISTS, GOBLIN_MISS or an error.
- * Returns `state` when the time is up. Each wait has a watch of its own: an older one would not
- * report a holder that came and went during a failover. */
+/* Waits until the key's state differs from `state`, and returns the new state: GOBLIN_EXISTS,
+ * GOBLIN_MISS or an error. Returns `state` itself at `until_ms`. Each call uses a new watch,
+ * because an older watch would not report a holder that acquired and released the lock during a
+ * failover. */
 static int await_change(struct goblin_client *client, struct goblin_slice key, int state,
                         int64_t until_ms)
 {
@@ -66,23 +74,27 @@ static int await_change(struct goblin_client *client, struct goblin_slice key, i
     return result < 0 ? result : latest;
 }
 
-static bool may_pass(int status)
+/* Returns whether an attempt to lock that failed with `status` may succeed later. */
+static bool should_retry(int status)
 {
     return status == GOBLIN_EXISTS || status == GOBLIN_CLIENT_EUNAVAILABLE ||
            status == GOBLIN_CLIENT_EUNKNOWN;
 }
 
-static enum gb_exit acquire(struct goblin_client_lock **lock, struct goblin_client *client,
-                            struct goblin_slice key, const struct lock_settings *settings,
-                            int64_t start_ms)
+/* Acquires the lock, retrying until --wait has passed since `start_ms`. Prints any error, and
+ * returns the exit code. */
+static enum gb_exit acquire_lock(struct goblin_client_lock **lock, struct goblin_client *client,
+                                 struct goblin_slice key, const struct lock_settings *settings,
+                                 int64_t start_ms)
 {
-    int64_t until_ms = settings->wait_ms == FOR_EVER || settings->wait_ms > INT64_MAX - start_ms
+    int64_t until_ms = settings->wait_ms == WAIT_FOREVER || settings->wait_ms > INT64_MAX - start_ms
                            ? INT64_MAX
                            : start_ms + settings->wait_ms;
     uint32_t ttl_s = (uint32_t)(settings->ttl_ms / 1000);
     int result = goblin_client_lock(lock, client, key, ttl_s, 0);
-    while (may_pass(result) && gb_guard_now_ms() < until_ms) {
-        /* After an attempt without an answer, a key that exists may be our own. */
+    while (should_retry(result) && gb_guard_now_ms() < until_ms) {
+        /* Try again at any change of state, even to GOBLIN_EXISTS: after an attempt that got no
+         * response, an existing key may be this client's own lock. */
         int state = await_change(client, key, result, until_ms);
         if (state != result) {
             result = state < 0 ? state : goblin_client_lock(lock, client, key, ttl_s, 0);
@@ -98,16 +110,18 @@ static enum gb_exit acquire(struct goblin_client_lock **lock, struct goblin_clie
 
 /* ---- holding ------------------------------------------------------------------------------- */
 
-struct ending {
-    int status;            /* of the guard, as waitpid gives it */
-    int key_signal;        /* the last that came from the terminal, or 0 */
+/* The observations of hold_lock, up to the guard's exit. */
+struct hold_result {
+    int status;            /* the guard's status from waitpid */
+    int terminal_signal;   /* the last signal from a terminal key (Ctrl-C, Ctrl-\), or 0 */
     int64_t held_at_ms;    /* when the lock was last seen to be held */
-    int64_t held_until_ms; /* how long it would then have lasted */
+    int64_t held_until_ms; /* the lock's deadline as of held_at_ms */
     struct gb_guard_report report;
 };
 
-/* The signal to pass on, or 0. The terminal sends its keys' signals to the command as well. */
-static int await_signal(const sigset_t *signals, struct ending *ending)
+/* Waits up to TICK_MS for a signal. Returns the signal to forward to the command, or 0. Signals
+ * from terminal keys are only recorded, because the terminal sends them to the command too. */
+static int await_signal(const sigset_t *signals, struct hold_result *hold)
 {
     siginfo_t info;
     int number = sigtimedwait(signals, &info, &(struct timespec){.tv_nsec = TICK_MS * 1000000L});
@@ -115,13 +129,14 @@ static int await_signal(const sigset_t *signals, struct ending *ending)
         return 0;
     }
     if ((number == SIGINT || number == SIGQUIT) && info.si_code == SI_KERNEL) {
-        ending->key_signal = number;
+        hold->terminal_signal = number;
         return 0;
     }
     return number;
 }
 
-/* Also reaps the orphans that process 1 inherits. */
+/* Returns whether the guard has exited, and if so sets *status. Also reaps the orphans that this
+ * process inherits when it runs as process 1. */
 static bool guard_has_exited(const struct gb_guard *guard, int *status)
 {
     pid_t pid = 0;
@@ -131,53 +146,64 @@ static bool guard_has_exited(const struct gb_guard *guard, int *status)
     return pid != 0;
 }
 
-static struct ending hold(struct goblin_client_lock *lock, const struct gb_guard *guard)
+/* Sends the guard an update every TICK_MS, and after each signal, until the guard exits. */
+static struct hold_result hold_lock(struct goblin_client_lock *lock, const struct gb_guard *guard)
 {
     static const int awaited[] = {SIGCHLD, SIGHUP,  SIGINT,  SIGQUIT,
                                   SIGTERM, SIGUSR1, SIGUSR2, SIGALRM};
-    struct gb_guard_order order = {.token = goblin_client_lock_token(lock)};
+    struct gb_guard_order update = {.token = goblin_client_lock_token(lock)};
     sigset_t signals;
-    struct ending ending = {.status = 0};
+    struct hold_result hold = {.status = 0};
     (void)sigemptyset(&signals);
     for (size_t i = 0; i < sizeof(awaited) / sizeof(awaited[0]); i++) {
         (void)sigaddset(&signals, awaited[i]);
     }
     (void)pthread_sigmask(SIG_BLOCK, &signals, NULL);
-    while (!guard_has_exited(guard, &ending.status)) {
-        int64_t now_ms = gb_guard_now_ms(); /* first: a pause here must not add time */
-        order.held_until_ms = now_ms + (int64_t)goblin_client_lock_left_ms(lock);
-        if (order.held_until_ms > now_ms) {
-            ending.held_at_ms = now_ms;
-            ending.held_until_ms = order.held_until_ms;
+    while (!guard_has_exited(guard, &hold.status)) {
+        /* Read the clock before the remaining time, so that a pause between the two cannot extend
+         * the deadline. */
+        int64_t now_ms = gb_guard_now_ms();
+        update.held_until_ms = now_ms + (int64_t)goblin_client_lock_left_ms(lock);
+        if (update.held_until_ms > now_ms) {
+            hold.held_at_ms = now_ms;
+            hold.held_until_ms = update.held_until_ms;
         }
-        gb_guard_send(guard, &order);
-        order.signal = await_signal(&signals, &ending);
+        gb_guard_send(guard, &update);
+        update.signal = await_signal(&signals, &hold);
     }
-    ending.report = gb_guard_collect(guard);
-    return ending;
+    hold.report = gb_guard_collect(guard);
+    return hold;
 }
 
 /* ---- releasing ----------------------------------------------------------------------------- */
 
-/* For a lock that could not be released. `missing`: its key is known to be gone or another's. */
-static bool ended_under_lock(const struct ending *ending, bool missing)
+/* Returns whether the command is known to have ended while the lock was held. Used if the lock
+ * could not be released. `missing` means that its key is known to be gone or to belong to another
+ * holder. */
+static bool ended_under_lock(const struct hold_result *hold, bool missing)
 {
-    int64_t ended_ms = ending->report.ended_ms;
-    bool broken = missing && gb_guard_now_ms() < ending->held_until_ms; /* too early to expire */
-    return broken ? ended_ms + NOTICE_MS <= ending->held_at_ms : ended_ms < ending->held_until_ms;
+    int64_t ended_ms = hold->report.ended_ms;
+    /* A key that is missing before it could expire was deleted or replaced. The command must then
+     * have ended at least NOTICE_MS before the lock was last seen to be held. */
+    bool broken = missing && gb_guard_now_ms() < hold->held_until_ms;
+    return broken ? ended_ms + NOTICE_MS <= hold->held_at_ms : ended_ms < hold->held_until_ms;
 }
 
-static enum gb_exit release(struct goblin_client_lock *lock, const struct ending *ending,
-                            enum gb_exit code)
+/* Releases the lock and returns the exit code. That is the command's `code`, except that success
+ * becomes GB_EXIT_ERROR if the lock may have been lost while the command ran. */
+static enum gb_exit release_lock(struct goblin_client_lock *lock, const struct hold_result *hold,
+                                 enum gb_exit code)
 {
+    /* Evaluate this before the unlock as well: the unlock may block until after the deadline, when
+     * a broken lock looks like an expired one. */
     bool missing = goblin_client_lock_status(lock, NULL) == GOBLIN_MISS;
-    bool under_lock = ended_under_lock(ending, missing);
+    bool under_lock = ended_under_lock(hold, missing);
     int result = goblin_client_unlock(lock);
     if (result == GOBLIN_OK) {
         return code;
     }
     missing = missing || result == GOBLIN_MISS;
-    if (!under_lock || !ended_under_lock(ending, missing)) {
+    if (!under_lock || !ended_under_lock(hold, missing)) {
         return gb_print_error(code == GB_EXIT_OK ? GB_EXIT_FAULT : code,
                               "lock: the lock was lost before it was released");
     }
@@ -188,7 +214,7 @@ static enum gb_exit release(struct goblin_client_lock *lock, const struct ending
                           goblin_client_strerror(result));
 }
 
-static void say_why_aborted(struct goblin_client_lock *lock)
+static void print_abort_reason(struct goblin_client_lock *lock)
 {
     struct goblin_error cause;
     int status = goblin_client_lock_status(lock, &cause);
@@ -199,7 +225,8 @@ static void say_why_aborted(struct goblin_client_lock *lock)
                          remedy);
 }
 
-/* A shell ends its script after Ctrl-C only if the program has died of the signal. */
+/* Terminates this process with SIGINT. After Ctrl-C, a shell aborts its script only if the program
+ * was killed by the signal. */
 static void die_of_interrupt(void)
 {
     sigset_t signals;
@@ -210,24 +237,27 @@ static void die_of_interrupt(void)
     (void)raise(SIGINT);
 }
 
+/* Runs the command under the acquired lock, releases the lock, and returns the exit code. Exits
+ * without releasing the lock if the guard was killed or renewals are failing. */
 static enum gb_exit run_locked(struct goblin_client_lock *lock, const struct gb_guard *guard,
                                int64_t ttl_ms)
 {
-    const struct ending ending = hold(lock, guard);
-    if (!WIFEXITED(ending.status)) {
-        /* The command died with it, but its children may live: the lock is left to expire. */
+    const struct hold_result hold = hold_lock(lock, guard);
+    if (!WIFEXITED(hold.status)) {
+        /* The command died with the guard, but its children may still be running. Do not release
+         * the lock; let it expire. */
         _exit((int)gb_print_error(GB_EXIT_FAULT, "lock: the command's guard process was killed"));
     }
-    enum gb_exit code = (enum gb_exit)WEXITSTATUS(ending.status);
-    if (ending.report.outcome == GB_GUARD_ABORTED) {
-        say_why_aborted(lock);
+    enum gb_exit code = (enum gb_exit)WEXITSTATUS(hold.status);
+    if (hold.report.outcome == GB_GUARD_ABORTED) {
+        print_abort_reason(lock);
     }
-    if (ending.report.outcome != GB_GUARD_ENDED &&
+    if (hold.report.outcome != GB_GUARD_ENDED &&
         (int64_t)goblin_client_lock_left_ms(lock) <= ttl_ms / GB_GUARD_TERM_DIVISOR) {
-        _exit((int)code); /* renewals fail, so a release would only wait for its timeout */
+        _exit((int)code); /* renewals are failing, so a release would only time out */
     }
-    code = release(lock, &ending, code);
-    if (ending.key_signal == SIGINT && (int)code == 128 + SIGINT) {
+    code = release_lock(lock, &hold, code);
+    if (hold.terminal_signal == SIGINT && (int)code == 128 + SIGINT) {
         die_of_interrupt();
     }
     return code;
@@ -246,19 +276,22 @@ static enum gb_exit run_lock(const struct gb_verb_call *call)
         return gb_print_error(GB_EXIT_USAGE, "lock: --ttl must be a whole number of seconds");
     }
     gb_process_one_prepare();
+    /* Fork the guard now, before the client starts any thread. */
     struct gb_guard guard;
     int result = gb_guard_start(&guard, call->operands + 1, settings->ttl_ms);
     if (result < 0) {
         return gb_print_error(GB_EXIT_FAULT, "lock: cannot start a process: %s", strerror(-result));
     }
-    /* A renewal must be able to leave a silent node before the guard steps in. */
+    /* Limit each attempt, so that a renewal can move from an unresponsive node to another before
+     * the guard terminates the command. */
     uint32_t attempt_ms = (uint32_t)gb_min(2000, gb_max(500, (uint64_t)settings->ttl_ms / 6));
     struct goblin_client *client = NULL;
     struct goblin_client_lock *lock = NULL;
     int64_t start_ms = gb_guard_now_ms();
     enum gb_exit code =
         gb_connect_open(&client, "lock", &settings->connect, attempt_ms, settings->wait_ms);
-    code = code == GB_EXIT_OK ? acquire(&lock, client, key, settings, start_ms) : code;
+    code = code == GB_EXIT_OK ? acquire_lock(&lock, client, key, settings, start_ms) : code;
+    /* The lock has its own connection, and outlives the client. */
     goblin_client_close(client);
     if (code != GB_EXIT_OK) {
         gb_guard_dismiss(&guard);

@@ -1,4 +1,4 @@
-/* Running as process 1 of a container: see process_one.h. */
+/* Installs the signal handlers that process 1 of a container needs. See process_one.h. */
 #include "cli/coordination/process_one.h"
 
 #include <signal.h>
@@ -17,6 +17,7 @@ void gb_process_one_prepare(void)
         return;
     }
     for (size_t i = 0; i < sizeof(fatal) / sizeof(fatal[0]); i++) {
+        /* A signal that was ignored stays ignored. */
         if (signal(fatal[i], end_by_signal) == SIG_IGN) {
             (void)signal(fatal[i], SIG_IGN);
         }

@@ -1,4 +1,7 @@
-/* goblin watch: the events of a key or a prefix, one on each line. */
+/*
+ * `goblin watch`: prints the current state of a key or a prefix, and then every change, one event
+ * per line.
+ */
 #include <errno.h>
 #include <inttypes.h>
 #include <poll.h>
@@ -11,10 +14,11 @@
 #include "cli/coordination/connect.h"
 #include "cli/coordination/process_one.h"
 
+/* The longest time between checks that standard output still has a reader. */
 #define READER_CHECK_MS 200
 
 struct watch_settings {
-    struct gb_connect_settings connect; /* first */
+    struct gb_connect_settings connect; /* must be first, for GB_CONNECT_OPTIONS */
     bool prefix;
     bool json;
 };
@@ -33,7 +37,7 @@ struct watcher {
     const struct watch_settings *settings;
     struct goblin_client *client;
     struct goblin_slice key;
-    uint64_t version; /* that a single key last had */
+    uint64_t version; /* without --prefix: the key's version in the previous event */
     enum watch_phase phase;
     enum gb_exit code;
 };
@@ -46,6 +50,8 @@ static const char *name_of(const struct goblin_client_event *event)
     return event->status == GOBLIN_OK ? "put" : "delete";
 }
 
+/* Writes the value as "value" if it is valid UTF-8, and otherwise as "value_hex". Returns 0 or
+ * -ENOMEM. */
 static int write_json_value(struct gb_json *json, struct goblin_slice value)
 {
     static const char digits[] = "0123456789abcdef";
@@ -102,7 +108,8 @@ static int write_text(const struct goblin_client_event *event)
     return fflush(stdout) != 0 || ferror(stdout) != 0 ? -EIO : 0;
 }
 
-static void print(struct watcher *watcher, const struct goblin_client_event *event)
+/* Prints one event. If that fails, ends the watch. */
+static void print_event(struct watcher *watcher, const struct goblin_client_event *event)
 {
     if (watcher->phase == WATCH_ENDED) {
         return;
@@ -112,16 +119,17 @@ static void print(struct watcher *watcher, const struct goblin_client_event *eve
     if (result >= 0) {
         return;
     }
-    int fault = errno != 0 ? errno : -result;
+    int cause = errno != 0 ? errno : -result;
     watcher->phase = WATCH_ENDED;
-    if (fault != EPIPE) { /* a reader that has seen enough is no fault */
-        watcher->code = gb_print_error(GB_EXIT_FAULT, "standard output: %s", strerror(fault));
+    if (cause != EPIPE) { /* a reader that closes the pipe is not an error */
+        watcher->code = gb_print_error(GB_EXIT_FAULT, "standard output: %s", strerror(cause));
     }
     clearerr(stdout);
 }
 
-/* A single key is printed as a prefix would be. Its watch has no marker, reports an absent key at
- * first, and does not tell which version a delete removed. */
+/* Prints an event of a single key in the same form as the events of a prefix. The watch of a single
+ * key differs in three ways, which this function hides: it has no "synced" event, it starts with a
+ * miss if the key is absent, and its deletes lack the version that they removed. */
 static void print_single(struct watcher *watcher, struct goblin_client_event event)
 {
     bool first = watcher->phase == WATCH_STARTING;
@@ -132,11 +140,11 @@ static void print_single(struct watcher *watcher, struct goblin_client_event eve
         event.version = removed;
     }
     if (event.status == GOBLIN_OK || !first) {
-        print(watcher, &event);
+        print_event(watcher, &event);
     }
     if (first) {
         event.status = GOBLIN_CLIENT_SYNCED;
-        print(watcher, &event);
+        print_event(watcher, &event);
     }
 }
 
@@ -152,20 +160,23 @@ static void on_event(void *arg, const struct goblin_client_event *reported)
         watcher->code = gb_connect_say(watcher->client, "watch", event.status);
     } else if (watcher->settings->prefix) {
         event.key = event.status == GOBLIN_CLIENT_SYNCED ? watcher->key : event.key;
-        print(watcher, &event);
+        print_event(watcher, &event);
     } else {
         print_single(watcher, event);
     }
 }
 
-/* So that `goblin watch | head -n 1` ends without waiting for another event. */
-static bool reader_has_left(void)
+/* Returns whether the reader of standard output has closed it. This lets `goblin watch | head -n 1`
+ * end without waiting for another event. */
+static bool stdout_is_closed(void)
 {
     struct pollfd out = {.fd = STDOUT_FILENO};
     return poll(&out, 1, 0) > 0 && (out.revents & (POLLERR | POLLHUP)) != 0;
 }
 
-static enum gb_exit follow(struct watcher *watcher)
+/* Starts the watch, and prints events until an error occurs or standard output is closed. Returns
+ * the exit code. */
+static enum gb_exit follow_events(struct watcher *watcher)
 {
     struct goblin_client_watch *watch = NULL;
     const struct goblin_client_prefix prefix = {.prefix = watcher->key};
@@ -177,7 +188,7 @@ static enum gb_exit follow(struct watcher *watcher)
         return gb_connect_say(watcher->client, "watch", result);
     }
     struct gb_connect_outage outage = {.since_ms = 0};
-    while (watcher->phase != WATCH_ENDED && !reader_has_left()) {
+    while (watcher->phase != WATCH_ENDED && !stdout_is_closed()) {
         gb_connect_observe(&outage, watch, "watch");
         (void)goblin_client_poll(watcher->client, READER_CHECK_MS);
     }
@@ -197,7 +208,7 @@ static enum gb_exit run_watch(const struct gb_verb_call *call)
     }
     gb_process_one_prepare();
     enum gb_exit code = gb_connect_open(&watcher.client, "watch", &settings->connect, 0, 0);
-    code = code == GB_EXIT_OK ? follow(&watcher) : code;
+    code = code == GB_EXIT_OK ? follow_events(&watcher) : code;
     goblin_client_close(watcher.client);
     return code;
 }
