@@ -1,4 +1,7 @@
-/* memcached's command line: see memcached.h. */
+/*
+ * Parses memcached's command line with getopt_long and a table of options, and prints the help text
+ * from the same table. See memcached.h.
+ */
 #include <errno.h>
 #include <getopt.h>
 #include <stdlib.h>
@@ -10,10 +13,11 @@
 #include "base/units.h"
 #include "cli/memcached/memcached_parse.h"
 
-#define LEAST_MEGABYTES 16
-#define MOST_MEGABYTES  (1 << 20)
-#define TEST_CLOCK      256 /* has no letter */
+#define MIN_MEGABYTES 16
+#define MAX_MEGABYTES (1 << 20)
+#define TEST_CLOCK    256 /* the getopt_long code of --test-clock, which has no letter */
 
+/* How an option is applied. TEXT, COUNT and FLAG store a value at the row's `offset`. */
 enum effect {
     EFFECT_PORT,
     EFFECT_LISTEN,
@@ -22,13 +26,14 @@ enum effect {
     EFFECT_FLAG,  /* bool */
     EFFECT_MASK,
     EFFECT_BACKLOG,
-    EFFECT_TURN,
+    EFFECT_ITERATION,
     EFFECT_MEMORY, /* in megabytes */
     EFFECT_ITEM,
     EFFECT_VERBOSE,
     EFFECT_PROTOCOL,
     EFFECT_EXTENDED,
-    /* From here on they are ignored with a warning, after memcached's check of the value. */
+    /* The options with the remaining effects are ignored with a warning. Their values are still
+     * validated as memcached validates them. */
     EFFECT_IGNORED,
     EFFECT_UDP,
     EFFECT_FACTOR,
@@ -36,13 +41,14 @@ enum effect {
     EFFECT_NAPI,
 };
 
+/* One of memcached's options. */
 struct row {
     int letter;
     const char *name;
-    const char *value; /* NULL: takes none */
+    const char *value; /* the value's name in the help; NULL: the option has no value */
     enum effect effect;
     size_t offset;
-    const char *help; /* of an ignored one: why */
+    const char *help; /* for an ignored option: the reason, shown in the warning */
 };
 
 #define AT(member) offsetof(struct gb_memcached_settings, member)
@@ -73,7 +79,7 @@ static const struct row rows[] = {
     {'P', "pidfile", "file", EFFECT_TEXT, AT(pid_file), "save PID in <file>"},
     {'t', "threads", "num", EFFECT_COUNT, AT(threads),
      "number of threads to use (default: one per core)"},
-    {'R', "max-reqs-per-event", "num", EFFECT_TURN, 0,
+    {'R', "max-reqs-per-event", "num", EFFECT_ITERATION, 0,
      "requests per connection before yielding to others (default: 20)"},
     {'b', "listen-backlog", "num", EFFECT_BACKLOG, 0,
      "set the backlog queue limit (default: 1024)"},
@@ -120,83 +126,89 @@ enum { ROWS = sizeof(rows) / sizeof(rows[0]) };
 
 /* ---- values -------------------------------------------------------------------------------- */
 
-/* An option as it was given. */
-struct given {
+/* One option from the command line, with the context needed to apply it. */
+struct option_arg {
     struct gb_memcached_settings *settings;
     const struct row *row;
-    char label[3]; /* "-m" */
-    char *text;
+    char label[3]; /* such as "-m", for messages */
+    char *text;    /* the value; empty if there is none */
     struct goblin_error *error;
 };
 
-static int read_number(const struct given *given, int base)
+static int parse_number(const struct option_arg *arg, int base)
 {
-    return gb_memcached_read_number(given->settings, given->label, given->text, base);
+    return gb_memcached_read_number(arg->settings, arg->label, arg->text, base);
 }
 
-static int wrong(const struct given *given, int exit_code)
+/* Reports an invalid value and records the process's exit code. Returns GOBLIN_EOPTION. */
+static int reject_value(const struct option_arg *arg, int exit_code)
 {
-    given->settings->refusal = exit_code;
-    return gb_explain_option(given->error, "%s %s: not a valid value for --%s", given->label,
-                             given->text, given->row->name);
+    arg->settings->refusal = exit_code;
+    return gb_explain_option(arg->error, "%s %s: not a valid value for --%s", arg->label, arg->text,
+                             arg->row->name);
 }
 
-static void put(const struct given *given, const void *value, size_t len)
+/* Copies `value` into the field of the settings at the row's offset. */
+static void store_field(const struct option_arg *arg, const void *value, size_t len)
 {
-    memcpy((char *)given->settings + given->row->offset, value, len);
+    memcpy((char *)arg->settings + arg->row->offset, value, len);
 }
 
-static int take_ignored(const struct given *given)
+/* Validates an ignored option and warns about it. -U 0 gets no warning, because it turns UDP
+ * off. */
+static int apply_ignored(const struct option_arg *arg)
 {
-    enum effect effect = given->row->effect;
-    long number = strtol(given->text, NULL, 10);
+    enum effect effect = arg->row->effect;
+    long number = strtol(arg->text, NULL, 10);
     if (effect == EFFECT_UDP && number > 65535) {
-        return wrong(given, EX_USAGE);
+        return reject_value(arg, EX_USAGE);
     }
-    if (effect == EFFECT_FACTOR && strtod(given->text, NULL) <= 1.0) {
-        return gb_explain_option(given->error, "Factor must be greater than 1");
+    if (effect == EFFECT_FACTOR && strtod(arg->text, NULL) <= 1.0) {
+        return gb_explain_option(arg->error, "Factor must be greater than 1");
     }
     if (effect == EFFECT_CHUNK && number == 0) {
-        return gb_explain_option(given->error, "Chunk size must be greater than 0");
+        return gb_explain_option(arg->error, "Chunk size must be greater than 0");
     }
     if (effect == EFFECT_NAPI && number <= 0) {
-        return wrong(given, EXIT_FAILURE);
+        return reject_value(arg, EXIT_FAILURE);
     }
     if (effect != EFFECT_UDP || number != 0) {
-        gb_memcached_warn(given->settings, "%s is ignored: %s", given->label, given->row->help);
+        gb_memcached_warn(arg->settings, "%s is ignored: %s", arg->label, arg->row->help);
     }
     return GOBLIN_OK;
 }
 
-static int take_item(const struct given *given)
+static int apply_item_size(const struct option_arg *arg)
 {
-    uint64_t bytes = gb_memcached_read_size(given->settings, given->label, given->text);
-    given->settings->item_bytes = bytes;
-    return bytes < GB_KIB || bytes > GB_GIB ? wrong(given, EX_USAGE) : GOBLIN_OK;
+    uint64_t bytes = gb_memcached_read_size(arg->settings, arg->label, arg->text);
+    arg->settings->item_bytes = bytes;
+    return bytes < GB_KIB || bytes > GB_GIB ? reject_value(arg, EX_USAGE) : GOBLIN_OK;
 }
 
-static int take_memory(const struct given *given)
+/* Applies -m, whose value is in megabytes. A value out of range is clamped, and a negative one is
+ * ignored, each with a warning. */
+static int apply_memory(const struct option_arg *arg)
 {
-    struct gb_memcached_settings *settings = given->settings;
+    struct gb_memcached_settings *settings = arg->settings;
     char *unit = NULL;
-    long long megabytes = strtoll(given->text, &unit, 10);
-    if (unit == given->text) {
-        return wrong(given, EX_USAGE);
+    long long megabytes = strtoll(arg->text, &unit, 10);
+    if (unit == arg->text) {
+        return reject_value(arg, EX_USAGE);
     }
     /* memcached ignores the unit, so warn unless it changes nothing. */
     uint64_t bytes = 0;
     if (*unit != '\0' &&
-        (gb_units_parse_size(given->text, &bytes) != 0 || bytes != (uint64_t)megabytes * GB_MIB)) {
-        gb_memcached_warn(settings, "-m: \"%s\" is read as %lld megabytes", given->text, megabytes);
+        (gb_units_parse_size(arg->text, &bytes) != 0 || bytes != (uint64_t)megabytes * GB_MIB)) {
+        gb_memcached_warn(settings, "-m: \"%s\" is read as %lld megabytes", arg->text, megabytes);
     }
     if (megabytes < 0) {
-        gb_memcached_warn(settings, "-m %s is ignored: memory always has a limit", given->text);
+        gb_memcached_warn(settings, "-m %s is ignored: memory always has a limit", arg->text);
         return GOBLIN_OK;
     }
-    if (megabytes < LEAST_MEGABYTES || megabytes > MOST_MEGABYTES) {
-        bool low = megabytes < LEAST_MEGABYTES;
-        megabytes = low ? LEAST_MEGABYTES : MOST_MEGABYTES;
-        gb_memcached_warn(settings, "-m %s: %s; using %lld", given->text,
+    if (megabytes < MIN_MEGABYTES || megabytes > MAX_MEGABYTES) {
+        bool low = megabytes < MIN_MEGABYTES;
+        megabytes = low ? MIN_MEGABYTES : MAX_MEGABYTES;
+        gb_memcached_warn(settings, "-m %s: %s; using %lld", arg->text,
                           low ? "below the minimum" : "above the maximum", megabytes);
     }
     settings->memory_bytes = (uint64_t)megabytes * GB_MIB;
@@ -204,88 +216,88 @@ static int take_memory(const struct given *given)
     return GOBLIN_OK;
 }
 
-static int take_count(const struct given *given)
+static int apply_count(const struct option_arg *arg)
 {
-    int number = read_number(given, 10);
-    put(given, &(unsigned){(unsigned)number}, sizeof(unsigned));
-    given->settings->connections_given |= given->row->offset == AT(connections);
-    return number > 0 ? GOBLIN_OK : wrong(given, EXIT_FAILURE);
+    int number = parse_number(arg, 10);
+    store_field(arg, &(unsigned){(unsigned)number}, sizeof(unsigned));
+    arg->settings->connections_given |= arg->row->offset == AT(connections);
+    return number > 0 ? GOBLIN_OK : reject_value(arg, EXIT_FAILURE);
 }
 
-/* memcached takes numbers below 1 for these, to no good purpose. */
-static int take_tuning(const struct given *given, unsigned *out)
+/* Applies -b or -R. memcached accepts numbers below 1 for these, which are useless, so *out keeps
+ * its value after a warning. -R 0 is an error. */
+static int apply_tuning(const struct option_arg *arg, unsigned *out)
 {
-    int number = read_number(given, 10);
-    if (number == 0 && given->row->effect == EFFECT_TURN) {
-        return wrong(given, EXIT_FAILURE);
+    int number = parse_number(arg, 10);
+    if (number == 0 && arg->row->effect == EFFECT_ITERATION) {
+        return reject_value(arg, EXIT_FAILURE);
     }
     if (number > 0) {
         *out = (unsigned)number;
     } else {
-        gb_memcached_warn(given->settings, "%s %s is ignored: using %u", given->label, given->text,
-                          *out);
+        gb_memcached_warn(arg->settings, "%s %s is ignored: using %u", arg->label, arg->text, *out);
     }
     return GOBLIN_OK;
 }
 
-static int take_port(const struct given *given)
+static int apply_port(const struct option_arg *arg)
 {
-    int port = read_number(given, 10);
-    given->settings->port = port;
-    return port < -1 || port > 65535 ? wrong(given, EX_USAGE) : GOBLIN_OK;
+    int port = parse_number(arg, 10);
+    arg->settings->port = port;
+    return port < -1 || port > 65535 ? reject_value(arg, EX_USAGE) : GOBLIN_OK;
 }
 
-static int take_protocol(const struct given *given)
+static int apply_protocol(const struct option_arg *arg)
 {
     static const char *const names[] = {[GB_MEMCACHE_AUTO] = "auto",
                                         [GB_MEMCACHE_ASCII] = "ascii",
                                         [GB_MEMCACHE_BINARY] = "binary"};
     for (unsigned i = GB_MEMCACHE_AUTO; i <= GB_MEMCACHE_BINARY; i++) {
-        if (strcmp(given->text, names[i]) == 0) {
-            given->settings->binding = (enum gb_memcache_binding)i;
-            given->settings->binding_given = true;
+        if (strcmp(arg->text, names[i]) == 0) {
+            arg->settings->binding = (enum gb_memcache_binding)i;
+            arg->settings->binding_given = true;
             return GOBLIN_OK;
         }
     }
-    return wrong(given, EX_USAGE);
+    return reject_value(arg, EX_USAGE);
 }
 
-static int take(const struct given *given)
+static int apply_option(const struct option_arg *arg)
 {
-    struct gb_memcached_settings *settings = given->settings;
-    switch (given->row->effect) {
+    struct gb_memcached_settings *settings = arg->settings;
+    switch (arg->row->effect) {
     case EFFECT_PORT:
-        return take_port(given);
+        return apply_port(arg);
     case EFFECT_LISTEN:
-        return gb_memcached_listen_parse(settings, given->text, given->error);
+        return gb_memcached_listen_parse(settings, arg->text, arg->error);
     case EFFECT_TEXT:
-        put(given, (const void *)&given->text, sizeof(const char *));
+        store_field(arg, (const void *)&arg->text, sizeof(const char *));
         return GOBLIN_OK;
     case EFFECT_COUNT:
-        return take_count(given);
+        return apply_count(arg);
     case EFFECT_FLAG:
-        put(given, &(bool){true}, sizeof(bool));
+        store_field(arg, &(bool){true}, sizeof(bool));
         return GOBLIN_OK;
     case EFFECT_MASK:
-        settings->unix_mode = (unsigned)read_number(given, 8) & 0777;
+        settings->unix_mode = (unsigned)parse_number(arg, 8) & 0777;
         return GOBLIN_OK;
     case EFFECT_BACKLOG:
-        return take_tuning(given, &settings->backlog);
-    case EFFECT_TURN:
-        return take_tuning(given, &settings->turn_commands);
+        return apply_tuning(arg, &settings->backlog);
+    case EFFECT_ITERATION:
+        return apply_tuning(arg, &settings->turn_commands);
     case EFFECT_MEMORY:
-        return take_memory(given);
+        return apply_memory(arg);
     case EFFECT_ITEM:
-        return take_item(given);
+        return apply_item_size(arg);
     case EFFECT_VERBOSE:
         settings->verbose++;
         return GOBLIN_OK;
     case EFFECT_PROTOCOL:
-        return take_protocol(given);
+        return apply_protocol(arg);
     case EFFECT_EXTENDED:
-        return gb_memcached_extended_parse(settings, given->text, given->error);
+        return gb_memcached_extended_parse(settings, arg->text, arg->error);
     default:
-        return take_ignored(given);
+        return apply_ignored(arg);
     }
 }
 
@@ -301,39 +313,42 @@ static const struct row *find_row(int letter)
     return NULL;
 }
 
-/* What getopt_long needs. */
+/* The option tables for getopt_long. */
 struct grammar {
     struct option longs[ROWS + 2];
     char letters[2 * ROWS + 2];
 };
 
-static void describe(struct grammar *grammar)
+/* Builds the tables for getopt_long from `rows`. */
+static void build_grammar(struct grammar *grammar)
 {
     *grammar = (struct grammar){.letters = ":"};
     size_t len = 1;
     for (size_t i = 0; i < ROWS; i++) {
         const struct row *row = &rows[i];
-        int takes = row->value != NULL              ? required_argument
-                    : row->effect == EFFECT_VERBOSE ? optional_argument
-                                                    : no_argument;
+        int has_arg = row->value != NULL              ? required_argument
+                      : row->effect == EFFECT_VERBOSE ? optional_argument
+                                                      : no_argument;
         grammar->longs[i] =
-            (struct option){.name = row->name, .has_arg = takes, .val = row->letter};
+            (struct option){.name = row->name, .has_arg = has_arg, .val = row->letter};
         if (row->letter != TEST_CLOCK) {
             grammar->letters[len++] = (char)row->letter;
         }
-        if (takes == required_argument) {
+        if (has_arg == required_argument) {
             grammar->letters[len++] = ':';
         }
     }
-    /* memcached has no --test-clock to make this abbreviation ambiguous. */
+    /* In memcached, --t abbreviates --threads. Our --test-clock would make that ambiguous, so add
+     * it explicitly. */
     grammar->longs[ROWS] = (struct option){.name = "t", .has_arg = required_argument, .val = 't'};
 }
 
-static int take_words(struct gb_memcached_settings *settings, int argc, struct goblin_error *error)
+/* Applies each option in settings->words. Stops at the first error, and at -h, -V or -i. */
+static int parse_words(struct gb_memcached_settings *settings, int argc, struct goblin_error *error)
 {
     char **words = settings->words;
     struct grammar grammar;
-    describe(&grammar);
+    build_grammar(&grammar);
     opterr = 0;
     optind = 0;
     int result = GOBLIN_OK;
@@ -341,17 +356,18 @@ static int take_words(struct gb_memcached_settings *settings, int argc, struct g
     while (result >= 0 &&
            (letter = getopt_long(argc, words, grammar.letters, grammar.longs, NULL)) != -1) {
         char none[] = "";
-        const struct given given = {
+        const struct option_arg arg = {
             .settings = settings,
             .row = find_row(letter),
             .label = {'-', (char)letter},
-            /* "-m 64" as one word leaves a blank in front. */
+            /* If "-m 64" is passed as one word, the value starts with a blank. */
             .text = optarg != NULL ? gb_memcached_trim(optarg) : none,
             .error = error,
         };
+        /* The exit code if this option is rejected, unless its handler sets another. */
         settings->refusal = EXIT_FAILURE;
-        if (given.row != NULL) {
-            result = take(&given);
+        if (arg.row != NULL) {
+            result = apply_option(&arg);
         } else if (letter == ':') {
             result = gb_explain_option(error, "%s: needs a value", words[optind - 1]);
         } else if (optopt != 0 && find_row(optopt) == NULL) {
@@ -369,6 +385,7 @@ static int take_words(struct gb_memcached_settings *settings, int argc, struct g
     return result;
 }
 
+/* Completes -S, which needs the binary protocol and a password file. */
 static int finish_sasl(struct gb_memcached_settings *settings, struct goblin_error *error)
 {
     if (settings->binding_given && settings->binding != GB_MEMCACHE_BINARY) {
@@ -386,8 +403,9 @@ static int finish_sasl(struct gb_memcached_settings *settings, struct goblin_err
     return GOBLIN_OK;
 }
 
-/* What can be judged only when all is read. */
-static int finish(struct gb_memcached_settings *settings, struct goblin_error *error)
+/* Checks and completes the settings that depend on several options. Runs after all options are
+ * parsed. */
+static int finish_settings(struct gb_memcached_settings *settings, struct goblin_error *error)
 {
     settings->refusal = EX_USAGE;
     if (settings->sasl && finish_sasl(settings, error) < 0) {
@@ -405,7 +423,8 @@ static int finish(struct gb_memcached_settings *settings, struct goblin_error *e
     return gb_memcached_listen_finish(settings, error);
 }
 
-/* In one allocation. Parsing cuts words apart, and ps must go on showing the original. */
+/* Returns a copy of argv in one allocation, or NULL. Parsing modifies the words, and ps must keep
+ * showing the original command line. */
 static char **copy_words(int argc, char *const *argv)
 {
     size_t table_bytes = ((size_t)argc + 1) * sizeof(char *);
@@ -441,9 +460,9 @@ int gb_memcached_parse(struct gb_memcached_settings *settings, int argc, char *c
     if (settings->words == NULL) {
         return gb_explain_fail(error, -ENOMEM, "%s", goblin_strerror(-ENOMEM));
     }
-    int result = take_words(settings, argc, error);
+    int result = parse_words(settings, argc, error);
     bool only_prints = settings->help || settings->version || settings->license;
-    return result < 0 || only_prints ? result : finish(settings, error);
+    return result < 0 || only_prints ? result : finish_settings(settings, error);
 }
 
 void gb_memcached_free(struct gb_memcached_settings *settings)

@@ -1,4 +1,7 @@
-/* The list of memcached's -o: see memcached_parse.h. */
+/*
+ * Parses the comma-separated suboptions of memcached's -o. Each known suboption has either a
+ * handler or a reason why it is ignored. See memcached_parse.h.
+ */
 #include <stdlib.h>
 #include <string.h>
 
@@ -7,43 +10,45 @@
 #include "base/units.h"
 #include "cli/memcached/memcached_parse.h"
 
-#define STORE_MOST (UINT64_C(1) << 50)
+/* Bounds each ext_path size and the total. */
+#define STORE_MAX_BYTES (UINT64_C(1) << 50)
 
-/* One NAME[=VALUE] of the list. */
+/* One suboption, NAME[=VALUE], with the context needed to apply it. */
 struct item {
     struct gb_memcached_settings *settings;
     const char *name;
-    char *value; /* NULL: there is none */
+    char *value; /* NULL: no value was given */
     struct goblin_error *error;
 };
 
-/* The place of `word` among the blank-separated `words`, or -1. */
+/* Returns the index of `word` among the space-separated `words`, or -1. `word` may be NULL. */
 static int find_word(const char *words, const char *word)
 {
-    for (int place = 0; word != NULL && *words != '\0'; place++) {
+    for (int index = 0; word != NULL && *words != '\0'; index++) {
         size_t len = strcspn(words, " ");
         if (len == strlen(word) && strncmp(words, word, len) == 0) {
-            return place;
+            return index;
         }
         words += len + (words[len] == ' ');
     }
     return -1;
 }
 
-static int expected(const struct item *item, const char *what)
+static int reject_value(const struct item *item, const char *what)
 {
     return gb_explain_option(item->error, "-o %s: expected %s", item->name, what);
 }
 
 /* ---- the store ----------------------------------------------------------------------------- */
 
-/* "PATH:SIZE" or "PATH:SIZE:BUCKET". */
-static int take_path(const struct item *item)
+/* Applies ext_path, whose value is "PATH:SIZE" or "PATH:SIZE:BUCKET". Each use adds one drive. The
+ * bucket is ignored, with a warning unless it is "default". */
+static int apply_ext_path(const struct item *item)
 {
     struct gb_memcached_settings *settings = item->settings;
     char *colon = item->value == NULL ? NULL : strrchr(item->value, ':');
     if (colon == NULL) {
-        return expected(item, "ext_path=DIR:SIZE");
+        return reject_value(item, "ext_path=DIR:SIZE");
     }
     int bucket = find_word("default compact chunked lowttl coldcompact old", colon + 1);
     if (bucket > 0) {
@@ -55,7 +60,7 @@ static int take_path(const struct item *item)
         colon = strrchr(item->value, ':');
     }
     if (colon == NULL || colon == item->value || colon[1] < '0' || colon[1] > '9') {
-        return expected(item, "ext_path=DIR:SIZE");
+        return reject_value(item, "ext_path=DIR:SIZE");
     }
     if (settings->store_count == GB_MEMCACHED_STORES_MAX) {
         return gb_explain_option(item->error, "-o ext_path: may be given at most %u times",
@@ -68,60 +73,64 @@ static int take_path(const struct item *item)
     }
     *colon = '\0';
     settings->stores[settings->store_count++] = item->value;
-    settings->store_bytes = gb_min(settings->store_bytes + gb_min(bytes, STORE_MOST), STORE_MOST);
+    settings->store_bytes =
+        gb_min(settings->store_bytes + gb_min(bytes, STORE_MAX_BYTES), STORE_MAX_BYTES);
     return GOBLIN_OK;
 }
 
-static int take_no_create(const struct item *item)
+static int apply_no_create(const struct item *item)
 {
     item->settings->no_create = true;
     return GOBLIN_OK;
 }
 
-static int take_durability(const struct item *item)
+static int apply_durability(const struct item *item)
 {
     static const enum goblin_durability levels[] = {
         GOBLIN_DURABILITY_NONE, GOBLIN_DURABILITY_WRITTEN, GOBLIN_DURABILITY_SYNCED};
-    int place = find_word("none written synced", item->value);
-    if (place < 0) {
-        return expected(item, "none, written or synced");
+    int index = find_word("none written synced", item->value);
+    if (index < 0) {
+        return reject_value(item, "none, written or synced");
     }
-    item->settings->durability = levels[place];
+    item->settings->durability = levels[index];
     return GOBLIN_OK;
 }
 
-/* Not read loosely like memcached's numbers: "5m" taken as 5 seconds would empty caches. */
-static int take_downtime(const struct item *item)
+/* Applies max_downtime. Unlike memcached's own numbers, it is parsed strictly: reading "5m" as 5
+ * seconds would empty caches. */
+static int apply_max_downtime(const struct item *item)
 {
     const char *text = item->value == NULL ? "" : item->value;
     uint64_t ns = 0;
     if (gb_units_parse_duration(text, &ns) != 0) {
-        return expected(item, "a number of seconds, or a time such as 5m");
+        return reject_value(item, "a number of seconds, or a time such as 5m");
     }
+    /* A limit of 0 means "always start empty", which the library expresses as -1. */
     item->settings->max_downtime_ms = ns < 1000000 ? -1 : (int64_t)(ns / 1000000);
     return GOBLIN_OK;
 }
 
 /* ---- connections --------------------------------------------------------------------------- */
 
-static int take_idle(const struct item *item)
+static int apply_idle_timeout(const struct item *item)
 {
     if (item->value == NULL) {
-        return expected(item, "a number of seconds");
+        return reject_value(item, "a number of seconds");
     }
     int seconds = gb_memcached_read_number(item->settings, "-o idle_timeout", item->value, 10);
     item->settings->idle_ms = seconds <= 0 ? -1 : (int64_t)seconds * 1000;
     return GOBLIN_OK;
 }
 
-static int take_excess(const struct item *item)
+static int apply_maxconns_fast(const struct item *item)
 {
     item->settings->reject_excess = strcmp(item->name, "maxconns_fast") == 0;
     return GOBLIN_OK;
 }
 
-/* The routes may be all that keeps clients from each other's keys. */
-static int refuse_proxy(const struct item *item)
+/* Rejects proxy_config instead of ignoring it, because its routes may be the only thing that keeps
+ * clients from each other's keys. */
+static int reject_proxy(const struct item *item)
 {
     return gb_explain_option(item->error, "-o %s: Goblin is not a proxy and cannot apply its rules",
                              item->name);
@@ -129,49 +138,49 @@ static int refuse_proxy(const struct item *item)
 
 /* ---- TLS ----------------------------------------------------------------------------------- */
 
-static int take_file(const struct item *item, const char **out)
+static int set_file(const struct item *item, const char **out)
 {
     *out = item->value;
     return item->value != NULL ? GOBLIN_OK
                                : gb_explain_option(item->error, "-o %s: needs a file", item->name);
 }
 
-static int take_chain(const struct item *item)
+static int apply_chain_cert(const struct item *item)
 {
-    return take_file(item, &item->settings->tls_files.chain);
+    return set_file(item, &item->settings->tls_files.chain);
 }
 
-static int take_key(const struct item *item)
+static int apply_key(const struct item *item)
 {
-    return take_file(item, &item->settings->tls_files.key);
+    return set_file(item, &item->settings->tls_files.key);
 }
 
-static int take_authorities(const struct item *item)
+static int apply_ca_cert(const struct item *item)
 {
-    return take_file(item, &item->settings->tls_options.ca_file);
+    return set_file(item, &item->settings->tls_options.ca_file);
 }
 
-/* Returns the number, or a fault. */
-static int read_choice(const struct item *item)
+/* Returns the value as a number from 0 to 3, or GOBLIN_EOPTION. */
+static int parse_choice(const struct item *item)
 {
     char *end = NULL;
     long number = item->value == NULL ? -1 : strtol(item->value, &end, 10);
     bool good = number >= 0 && number <= 3 && end != item->value && *end == '\0';
-    return good ? (int)number : expected(item, "a number from 0 to 3");
+    return good ? (int)number : reject_value(item, "a number from 0 to 3");
 }
 
-static int take_verify_mode(const struct item *item)
+static int apply_verify_mode(const struct item *item)
 {
-    int mode = read_choice(item);
+    int mode = parse_choice(item);
     item->settings->tls_options.clients = mode == 0   ? GB_TLS_CLIENTS_ANY
                                           : mode == 1 ? GB_TLS_CLIENTS_ASKED
                                                       : GB_TLS_CLIENTS_REQUIRED;
     return mode < 0 ? mode : GOBLIN_OK;
 }
 
-static int take_min_version(const struct item *item)
+static int apply_min_version(const struct item *item)
 {
-    int version = read_choice(item);
+    int version = parse_choice(item);
     if (version == 0 || version == 1) {
         gb_memcached_warn(item->settings, "-o ssl_min_version=%d: the oldest version is TLS 1.2",
                           version);
@@ -180,36 +189,38 @@ static int take_min_version(const struct item *item)
     return version < 0 ? version : GOBLIN_OK;
 }
 
-/* The key's file shows its own format. */
-static int take_key_format(const struct item *item)
+/* Validates ssl_keyformat. The value is not needed, because the format is detected from the key
+ * file. */
+static int check_key_format(const struct item *item)
 {
-    return find_word("PEM DER ENGINE", item->value) >= 0 || read_choice(item) >= 0
+    return find_word("PEM DER ENGINE", item->value) >= 0 || parse_choice(item) >= 0
                ? GOBLIN_OK
-               : expected(item, "1 (PEM) or 2 (DER)");
+               : reject_value(item, "1 (PEM) or 2 (DER)");
 }
 
 /* ---- the list ------------------------------------------------------------------------------ */
 
 static const struct {
     const char *names;
-    int (*take)(const struct item *item);
-} honoured[] = {
-    {"ext_path", take_path},
-    {"no_create", take_no_create},
-    {"durability", take_durability},
-    {"max_downtime", take_downtime},
-    {"idle_timeout", take_idle},
-    {"maxconns_fast no_maxconns_fast", take_excess},
-    {"proxy_config", refuse_proxy},
-    {"ssl_chain_cert", take_chain},
-    {"ssl_key", take_key},
-    {"ssl_ca_cert", take_authorities},
-    {"ssl_verify_mode", take_verify_mode},
-    {"ssl_min_version", take_min_version},
-    {"ssl_keyformat", take_key_format},
+    int (*apply)(const struct item *item);
+} handlers[] = {
+    {"ext_path", apply_ext_path},
+    {"no_create", apply_no_create},
+    {"durability", apply_durability},
+    {"max_downtime", apply_max_downtime},
+    {"idle_timeout", apply_idle_timeout},
+    {"maxconns_fast no_maxconns_fast", apply_maxconns_fast},
+    {"proxy_config", reject_proxy},
+    {"ssl_chain_cert", apply_chain_cert},
+    {"ssl_key", apply_key},
+    {"ssl_ca_cert", apply_ca_cert},
+    {"ssl_verify_mode", apply_verify_mode},
+    {"ssl_min_version", apply_min_version},
+    {"ssl_keyformat", check_key_format},
 };
 
-/* With any value or none. Some exist only in certain releases or builds of memcached 1.6. */
+/* The suboptions that are ignored with a warning, with any value or none. Some exist only in
+ * certain releases or builds of memcached 1.6. */
 static const struct {
     const char *names;
     const char *why;
@@ -239,11 +250,11 @@ static const struct {
     {"proxy_arg proxy_uring proxy_memprofile", "Goblin is not a proxy"},
 };
 
-static int take_item(const struct item *item)
+static int apply_suboption(const struct item *item)
 {
-    for (size_t i = 0; i < sizeof(honoured) / sizeof(honoured[0]); i++) {
-        if (find_word(honoured[i].names, item->name) >= 0) {
-            return honoured[i].take(item);
+    for (size_t i = 0; i < sizeof(handlers) / sizeof(handlers[0]); i++) {
+        if (find_word(handlers[i].names, item->name) >= 0) {
+            return handlers[i].apply(item);
         }
     }
     for (size_t i = 0; i < sizeof(ignored) / sizeof(ignored[0]); i++) {
@@ -264,7 +275,7 @@ int gb_memcached_extended_parse(struct gb_memcached_settings *settings, char *te
         item.name = gb_memcached_trim(strsep(&value, "="));
         item.value = value == NULL ? NULL : gb_memcached_trim(value);
         if (item.name[0] != '\0') {
-            result = take_item(&item);
+            result = apply_suboption(&item);
         }
     }
     return result;

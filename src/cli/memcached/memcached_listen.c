@@ -1,11 +1,15 @@
-/* The addresses of memcached's -l, with their prefixes: see memcached_parse.h. */
+/*
+ * Parses the addresses of memcached's -l with their prefixes, and builds the final list of
+ * listeners. memcached allows a protocol and a TLS mode per address, but Goblin has one of each for
+ * all addresses, so differences are merged with a warning. See memcached_parse.h.
+ */
 #include <string.h>
 #include <sysexits.h>
 
 #include "base/explain.h"
 #include "cli/memcached/memcached_parse.h"
 
-/* ---- reading ------------------------------------------------------------------------------- */
+/* ---- parsing -------------------------------------------------------------------------------- */
 
 static const struct {
     const char *text;
@@ -25,9 +29,10 @@ static bool begins_with(const char *text, const char *prefix)
     return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
-/* Moves listen->text behind one prefix; false: it has none. */
-static bool take_prefix(const struct gb_memcached_settings *settings,
-                        struct gb_memcached_listen *listen)
+/* Applies one prefix of listen->text and advances the text past it. Returns false if there is no
+ * prefix. */
+static bool consume_prefix(const struct gb_memcached_settings *settings,
+                           struct gb_memcached_listen *listen)
 {
     for (size_t i = 0; i < sizeof(prefixes) / sizeof(prefixes[0]); i++) {
         if (!begins_with(listen->text, prefixes[i].text)) {
@@ -59,7 +64,7 @@ int gb_memcached_listen_parse(struct gb_memcached_settings *settings, char *text
         if (item[0] == '\0') {
             continue;
         }
-        while (take_prefix(settings, &listen)) {
+        while (consume_prefix(settings, &listen)) {
         }
         settings->refusal = EX_OSERR;
         if (listen.text[0] == '\0' || begins_with(listen.text, "proto[")) {
@@ -77,7 +82,9 @@ int gb_memcached_listen_parse(struct gb_memcached_settings *settings, char *text
 
 /* ---- addresses ----------------------------------------------------------------------------- */
 
-/* From "HOST", "HOST:PORT", "::1", "[::1]" or "[::1]:PORT". False: it is too long. */
+/* Writes listen->address from listen->text, which is "HOST", "HOST:PORT", "::1", "[::1]" or
+ * "[::1]:PORT". The hosts "*" and "INADDR_ANY" mean all addresses, and port -1 means any free port.
+ * Returns false if the result is too long. */
 static bool format_address(struct gb_memcached_listen *listen, int default_port)
 {
     const char *text = listen->text;
@@ -96,7 +103,8 @@ static bool format_address(struct gb_memcached_listen *listen, int default_port)
                     strcmp(port, "-1") == 0 ? "0" : port) < (int)sizeof(listen->address);
 }
 
-/* An address with port 0 is another one each time. */
+/* Returns whether `listen` duplicates one of the first `count` entries of `list`. An address with
+ * port 0 is never a duplicate, because each use gets a different port. */
 static bool is_repeated(const struct gb_memcached_listen *list, unsigned count,
                         const struct gb_memcached_listen *listen)
 {
@@ -109,6 +117,7 @@ static bool is_repeated(const struct gb_memcached_listen *list, unsigned count,
     return false;
 }
 
+/* Formats the -l addresses and removes duplicates. Without -l, listens on all addresses. */
 static int finish_tcp(struct gb_memcached_settings *settings, struct goblin_error *error)
 {
     if (settings->listen_count == 0) {
@@ -128,6 +137,7 @@ static int finish_tcp(struct gb_memcached_settings *settings, struct goblin_erro
     return GOBLIN_OK;
 }
 
+/* Replaces all listeners with the unix socket of -s. */
 static int finish_unix(struct gb_memcached_settings *settings, struct goblin_error *error)
 {
     struct gb_memcached_listen *listen = &settings->listen[0];
@@ -139,16 +149,18 @@ static int finish_unix(struct gb_memcached_settings *settings, struct goblin_err
                : gb_explain_option(error, "-s %.100s: too long", listen->text);
 }
 
-/* All addresses share one choice of protocols, and every protocol asks for the same login. */
-static void settle_binding(struct gb_memcached_settings *settings)
+/* Chooses the one protocol setting that all addresses share. If their proto[...] prefixes disagree,
+ * all protocols are allowed; every protocol requires the same login. With -S, the setting stays
+ * binary. */
+static void merge_bindings(struct gb_memcached_settings *settings)
 {
-    const enum gb_memcache_binding usual = settings->binding;
+    const enum gb_memcache_binding default_binding = settings->binding;
     bool differs = false;
     for (unsigned i = 0; i < settings->listen_count; i++) {
         const struct gb_memcached_listen *listen = &settings->listen[i];
-        enum gb_memcache_binding wanted = listen->binding_given ? listen->binding : usual;
+        enum gb_memcache_binding wanted = listen->binding_given ? listen->binding : default_binding;
         differs |= (i > 0 || settings->sasl) && wanted != settings->binding;
-        settings->binding = settings->sasl ? usual : differs ? GB_MEMCACHE_AUTO : wanted;
+        settings->binding = settings->sasl ? default_binding : differs ? GB_MEMCACHE_AUTO : wanted;
     }
     if (differs) {
         gb_memcached_warn(settings, "-l proto[...] is ignored: every address speaks %s",
@@ -158,8 +170,9 @@ static void settle_binding(struct gb_memcached_settings *settings)
 
 /* ---- TLS ----------------------------------------------------------------------------------- */
 
-/* All TLS addresses share one rule for client certificates, so the strictest one holds. */
-static void settle_clients(struct gb_memcached_settings *settings)
+/* Chooses the one rule for client certificates that all TLS addresses share: the strictest that any
+ * of them requests. Warns about each address that requested a weaker rule. */
+static void merge_client_rules(struct gb_memcached_settings *settings)
 {
     const enum gb_tls_clients wanted[] = {
         [GB_MEMCACHED_TLS_UNSET] = settings->tls_options.clients,
@@ -184,6 +197,7 @@ static void settle_clients(struct gb_memcached_settings *settings)
     settings->tls_options.clients = strictest;
 }
 
+/* Validates the options that -Z needs, and completes settings->tls_options. */
 static int finish_tls(struct gb_memcached_settings *settings, struct goblin_error *error)
 {
     if (settings->port == 0 || settings->unix_path != NULL) {
@@ -192,7 +206,7 @@ static int finish_tls(struct gb_memcached_settings *settings, struct goblin_erro
     if (settings->tls_files.chain == NULL) {
         return gb_explain_option(error, "-Z: needs -o ssl_chain_cert=FILE");
     }
-    settle_clients(settings);
+    merge_client_rules(settings);
     if (settings->tls_options.clients != GB_TLS_CLIENTS_ANY &&
         settings->tls_options.ca_file == NULL) {
         return gb_explain_option(error, "checking client certificates needs -o ssl_ca_cert=FILE");
@@ -217,7 +231,7 @@ int gb_memcached_listen_finish(struct gb_memcached_settings *settings, struct go
         gb_memcached_warn(settings, "-p 0 without -s: no client can connect");
         settings->listen_count = 0;
     }
-    settle_binding(settings);
+    merge_bindings(settings);
     for (unsigned i = 0; result >= 0 && !settings->tls && i < settings->listen_count; i++) {
         if (settings->listen[i].tls != GB_MEMCACHED_TLS_UNSET) {
             result = gb_explain_option(error, "-l %s: notls:, btls: and mtls: need -Z",

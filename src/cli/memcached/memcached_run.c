@@ -1,4 +1,7 @@
-/* Does what memcached's command line says: see memcached.h. */
+/*
+ * The main function of `goblin memcached` (see memcached.h). It parses the command line, sets up
+ * the process, converts the settings to server options and runs the server.
+ */
 #include <errno.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -20,30 +23,32 @@
 #include "server/server.h"
 #include "server/sizing.h"
 
-#define FILES_BESIDE 2048u /* for the store, the loops and the logs */
-#define DRAIN_MS     1000  /* memcached exits at once, and its init scripts do not wait long */
+#define EXTRA_FILES 2048u /* descriptors for the store, the loops and the logs */
+#define DRAIN_MS    1000  /* short: memcached exits at once, so init scripts do not wait long */
 
-struct work {
+/* The state of the program. */
+struct program {
     struct gb_memcached_settings settings;
     struct gb_server_options server;
     struct gb_memcache *memcache;
     struct gb_memcached_store store;
     struct gb_daemon_user user;
-    int ready_fd; /* who waits for the daemon; -1: nobody */
+    int ready_fd; /* with -d: notifies the waiting parent; -1: no parent waits */
     bool wrote_pid;
-    _Atomic int64_t clock_offset_ms;
+    _Atomic int64_t clock_offset_ms; /* with --test-clock: how far that clock is ahead */
 };
 
-static int say_errno(const char *what)
+static int print_errno(const char *what)
 {
     (void)gb_print_error(GB_EXIT_FAULT, "memcached: %s: %s", what, strerror(errno));
     return EX_OSERR;
 }
 
-/* ---- files that say where it is ------------------------------------------------------------ */
+/* ---- when the server is ready --------------------------------------------------------------- */
 
-/* memcached's own way to tell a test which ports it was given. */
-static void tell_ports(struct gb_server *server)
+/* Writes the TCP ports to the file $MEMCACHED_PORT_FILENAME, if that is set. This is how memcached
+ * reports its ports to tests. */
+static void write_port_file(struct gb_server *server)
 {
     const char *name = getenv("MEMCACHED_PORT_FILENAME");
     struct gb_publish out;
@@ -64,97 +69,101 @@ static void tell_ports(struct gb_server *server)
     }
 }
 
-/* As with memcached, a pid file that cannot be written is no reason not to serve. */
-static void write_pid(struct work *work)
+/* Writes the pid file of -P, if given. As in memcached, a failure does not stop the server. */
+static void write_pid(struct program *program)
 {
-    const char *name = work->settings.pid_file;
+    const char *name = program->settings.pid_file;
     FILE *file = name == NULL ? NULL : fopen(name, "we");
     bool good = file != NULL && fprintf(file, "%ld\n", (long)getpid()) > 0;
     good = file != NULL && fclose(file) == 0 && good;
     if (name != NULL && !good) {
-        (void)say_errno(name);
+        (void)print_errno(name);
     }
-    work->wrote_pid = good;
+    program->wrote_pid = good;
 }
 
-/* Leaving -M out does not put at risk what was stored with it. */
-static void warn_of_store_mode(const struct work *work, struct gb_server *server)
+/* Warns if the store is in store mode although -M was not given. The store keeps its mode, so that
+ * omitting -M cannot cause the eviction of objects that were stored with it. */
+static void warn_of_store_mode(const struct program *program, struct gb_server *server)
 {
-    if (gb_server_loop(server, 0)->context->mode == GOBLIN_MODE_STORE && !work->settings.keep_all) {
+    if (gb_server_loop(server, 0)->context->mode == GOBLIN_MODE_STORE &&
+        !program->settings.keep_all) {
         (void)gb_print_error(
             GB_EXIT_OK,
             "memcached: %s is in store mode and evicts nothing, as with -M; goblin resize "
             "--mode cache makes it a cache",
-            work->store.dirs[0]);
+            program->store.dirs[0]);
     }
 }
 
-static void become_ready(void *arg, struct gb_server *server)
+static void on_server_ready(void *arg, struct gb_server *server)
 {
-    struct work *work = arg;
-    warn_of_store_mode(work, server);
-    write_pid(work);
-    tell_ports(server);
-    if (work->ready_fd >= 0) {
-        gb_daemon_ready(work->ready_fd, work->settings.verbose == 0);
-        work->ready_fd = -1;
+    struct program *program = arg;
+    warn_of_store_mode(program, server);
+    write_pid(program);
+    write_port_file(server);
+    if (program->ready_fd >= 0) {
+        gb_daemon_ready(program->ready_fd, program->settings.verbose == 0);
+        program->ready_fd = -1;
     }
 }
 
-/* ---- all together -------------------------------------------------------------------------- */
+/* ---- setup and running ---------------------------------------------------------------------- */
 
-/* The log shows only errors without -v, and these are meant for whoever starts the server. */
-static void say_warning(const char *text)
+/* Prints a warning directly. Without -v the log shows only errors, but the person who starts the
+ * server should see these warnings. */
+static void print_warning(const char *text)
 {
     (void)gb_print_error(GB_EXIT_OK, "memcached: %s", text);
 }
 
-static void fill_store(struct work *work)
+static void fill_store(struct program *program)
 {
-    const struct gb_memcached_settings *settings = &work->settings;
-    struct goblin_options *store = &work->server.store;
+    const struct gb_memcached_settings *settings = &program->settings;
+    struct goblin_options *store = &program->server.store;
     store->create = !settings->no_create;
-    work->server.no_create_flag = settings->no_create ? "-o no_create" : NULL;
+    program->server.no_create_flag = settings->no_create ? "-o no_create" : NULL;
     store->mode = settings->keep_all ? GOBLIN_MODE_STORE : GOBLIN_MODE_CACHE;
     store->never_stale = true;
     store->durability = settings->durability;
     store->max_downtime_ms = settings->max_downtime_ms;
     if (settings->test_clock) {
         store->clock = gb_testclock_read;
-        store->clock_arg = &work->clock_offset_ms;
+        store->clock_arg = &program->clock_offset_ms;
     }
 }
 
-static void fill_addresses(struct work *work)
+static void fill_addresses(struct program *program)
 {
-    const struct gb_memcached_settings *settings = &work->settings;
+    const struct gb_memcached_settings *settings = &program->settings;
     for (unsigned i = 0; i < settings->listen_count; i++) {
-        work->server.listen[work->server.listen_count++] = (struct gb_server_listen){
+        program->server.listen[program->server.listen_count++] = (struct gb_server_listen){
             .protocol = &gb_memcache_protocol,
-            .options = work->memcache,
+            .options = program->memcache,
             .address = settings->listen[i].address,
             .tls = settings->tls && settings->listen[i].tls != GB_MEMCACHED_TLS_OFF,
         };
     }
 }
 
-static void fill_server(struct work *work)
+static void fill_server(struct program *program)
 {
-    const struct gb_memcached_settings *settings = &work->settings;
-    struct gb_server_options *server = &work->server;
+    const struct gb_memcached_settings *settings = &program->settings;
+    struct gb_server_options *server = &program->server;
     struct gb_host host;
     gb_host_read(&host);
     server->memory_bytes = settings->memory_given
                                ? settings->memory_bytes
                                : gb_sizing_default_memory(&host, settings->memory_bytes);
     server->fit_connections = true;
-    server->on_warning = say_warning;
-    server->unix_mode = S_IFSOCK | settings->unix_mode; /* so that -a 0 is not the default */
+    server->on_warning = print_warning;
+    /* S_IFSOCK keeps the mode nonzero for -a 0, because 0 selects the default. */
+    server->unix_mode = S_IFSOCK | settings->unix_mode;
     server->backlog = (int)settings->backlog;
     server->threads = settings->threads;
     server->quiet_start = true;
-    server->on_ready = become_ready;
-    server->on_ready_arg = work;
+    server->on_ready = on_server_ready;
+    server->on_ready_arg = program;
     server->limits = (struct gb_limits_options){
         .connections = settings->connections,
         .connections_uncharged = true,
@@ -166,50 +175,52 @@ static void fill_server(struct work *work)
     server->log.level = settings->verbose == 0   ? GOBLIN_LOG_ERROR
                         : settings->verbose == 1 ? GOBLIN_LOG_WARN
                                                  : GOBLIN_LOG_INFO;
-    fill_store(work);
-    fill_addresses(work);
+    fill_store(program);
+    fill_addresses(program);
 }
 
-/* In memcached's order, but that the background begins before memory is locked: a lock does not
- * pass to a child. */
-static int become(struct work *work)
+/* Sets up the process: limits, background, locked memory, user and the store's directories. The
+ * order is the same as in memcached, except that the fork precedes locking memory, because a child
+ * does not inherit memory locks. Returns GB_DAEMON_CONTINUE or an exit code. */
+static int set_up_process(struct program *program)
 {
-    const struct gb_memcached_settings *settings = &work->settings;
+    const struct gb_memcached_settings *settings = &program->settings;
     int code = settings->core_dumps ? gb_daemon_allow_core() : GB_DAEMON_CONTINUE;
     if (code == GB_DAEMON_CONTINUE) {
-        code = gb_daemon_raise_files(settings->connections + FILES_BESIDE,
+        code = gb_daemon_raise_files(settings->connections + EXTRA_FILES,
                                      settings->connections_given ? settings->connections : 0);
     }
     if (code == GB_DAEMON_CONTINUE) {
-        code = gb_daemon_find_user(&work->user, settings->user);
+        code = gb_daemon_find_user(&program->user, settings->user);
     }
     if (code == GB_DAEMON_CONTINUE) {
-        gb_memcached_store_prepare(settings, &work->user);
+        gb_memcached_store_prepare(settings, &program->user);
     }
     if (code == GB_DAEMON_CONTINUE && settings->daemon) {
-        code = gb_daemon_start(&work->ready_fd);
+        code = gb_daemon_start(&program->ready_fd);
     }
     if (code == GB_DAEMON_CONTINUE && settings->lock_memory) {
         gb_daemon_lock_memory();
     }
     if (code == GB_DAEMON_CONTINUE) {
-        code = gb_daemon_become(&work->user);
+        code = gb_daemon_become(&program->user);
     }
     if (code == GB_DAEMON_CONTINUE) {
-        code = gb_memcached_store_open(&work->store, settings, &work->server.store);
+        code = gb_memcached_store_open(&program->store, settings, &program->server.store);
     }
     return code;
 }
 
-static int say_fault(int code, const struct goblin_error *error)
+static int report_error(int code, const struct goblin_error *error)
 {
     (void)gb_print_error(GB_EXIT_FAULT, "memcached: %s", error->text);
     return code;
 }
 
-static int run(struct work *work)
+/* Runs the server until it shuts down, then removes the pid file. Returns the exit code. */
+static int run_server(struct program *program)
 {
-    const struct gb_memcached_settings *settings = &work->settings;
+    const struct gb_memcached_settings *settings = &program->settings;
     const struct gb_memcache_options memcache = {
         .value_max_bytes = settings->item_bytes,
         .limits_item = true,
@@ -221,53 +232,53 @@ static int run(struct work *work)
         .no_dump = settings->no_dump,
         .no_watch = settings->no_watch,
         .shutdown = settings->shutdown,
-        .clock_offset_ms = settings->test_clock ? &work->clock_offset_ms : NULL,
+        .clock_offset_ms = settings->test_clock ? &program->clock_offset_ms : NULL,
     };
     struct goblin_error error = {{0}};
-    if (gb_memcache_create(&work->memcache, &memcache, &error) < 0) {
-        return say_fault(settings->tls ? EX_USAGE : EXIT_FAILURE, &error);
+    if (gb_memcache_create(&program->memcache, &memcache, &error) < 0) {
+        return report_error(settings->tls ? EX_USAGE : EXIT_FAILURE, &error);
     }
-    fill_server(work);
+    fill_server(program);
     int code = 0;
-    if (settings->listen_count > 0 && gb_server_check(&work->server, &error) < 0) {
-        code = say_fault(EX_USAGE, &error);
+    if (settings->listen_count > 0 && gb_server_check(&program->server, &error) < 0) {
+        code = report_error(EX_USAGE, &error);
     } else {
-        int result = gb_server_run(&work->server, &error);
+        int result = gb_server_run(&program->server, &error);
         error = gb_session_name_flag(result, &error, settings->store_count > 0 ? "ext_path" : "-m");
-        code = result < 0 ? say_fault(EX_OSERR, &error) : 0;
+        code = result < 0 ? report_error(EX_OSERR, &error) : 0;
     }
-    gb_memcache_destroy(work->memcache);
-    if (work->wrote_pid && unlink(settings->pid_file) != 0) {
-        (void)say_errno(settings->pid_file);
+    gb_memcache_destroy(program->memcache);
+    if (program->wrote_pid && unlink(settings->pid_file) != 0) {
+        (void)print_errno(settings->pid_file);
     }
     return code;
 }
 
 int gb_memcached_run(int argc, char **argv)
 {
-    struct work *work = calloc(1, sizeof(*work));
+    struct program *program = calloc(1, sizeof(*program));
     struct goblin_error error = {{0}};
-    if (work == NULL) {
-        return say_errno("start");
+    if (program == NULL) {
+        return print_errno("start");
     }
-    work->ready_fd = -1;
+    program->ready_fd = -1;
     int code = 0;
-    if (gb_memcached_parse(&work->settings, argc, argv, say_warning, &error) < 0) {
-        code = work->settings.refusal;
+    if (gb_memcached_parse(&program->settings, argc, argv, print_warning, &error) < 0) {
+        code = program->settings.refusal;
         (void)gb_print_error(GB_EXIT_USAGE, "memcached: %s; -h lists the options", error.text);
-    } else if (work->settings.help) {
+    } else if (program->settings.help) {
         gb_memcached_help(stdout);
-    } else if (work->settings.version || work->settings.license) {
+    } else if (program->settings.version || program->settings.license) {
         (void)puts("memcached " GB_MC_VERSION_TEXT);
-        (void)fputs(work->settings.license ? "Apache License, Version 2.0\n" : "", stdout);
+        (void)fputs(program->settings.license ? "Apache License, Version 2.0\n" : "", stdout);
     } else {
-        code = become(work);
+        code = set_up_process(program);
         if (code == GB_DAEMON_CONTINUE) {
-            code = run(work);
+            code = run_server(program);
         }
-        gb_memcached_store_close(&work->store);
+        gb_memcached_store_close(&program->store);
     }
-    gb_memcached_free(&work->settings);
-    free(work);
+    gb_memcached_free(&program->settings);
+    free(program);
     return code;
 }

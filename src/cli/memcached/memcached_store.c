@@ -1,4 +1,7 @@
-/* The place of the store: see memcached_store.h. */
+/*
+ * Creates the persistent or temporary directories for the store of `goblin memcached`. See
+ * memcached_store.h.
+ */
 #include "cli/memcached/memcached_store.h"
 
 #include <errno.h>
@@ -15,29 +18,32 @@
 #include "cli/util/diagnostics.h"
 
 #define SUFFIX           ".goblin"
-#define SCRATCH_PER_BYTE 16u /* of memory, on a disk */
+#define SCRATCH_PER_BYTE 16u /* a temporary store on disk is this many times -m */
 
-/* ---- a store that stays -------------------------------------------------------------------- */
+/* ---- a persistent store --------------------------------------------------------------------- */
 
 static size_t count_drives(const struct gb_memcached_settings *settings)
 {
     return settings->store_count > 0 ? settings->store_count : settings->memory_file != NULL;
 }
 
-/* The directory of one drive. It lies beside a file of memcached's, and stays there when that file
- * is removed; then the result is true. A name that is too long is left for mkdir to refuse. */
-static bool name_drive(char out[PATH_MAX], const struct gb_memcached_settings *settings,
-                       size_t drive)
+/* Writes the directory of drive number `drive` to `out`. Normally that is the ext_path itself. The
+ * path may instead name one of memcached's files; the directory is then PATH.goblin, and stays so
+ * after the file is removed. -e always names a file. Returns true if the directory is PATH.goblin.
+ * A name that is too long is left for mkdir to reject. */
+static bool format_drive_path(char out[PATH_MAX], const struct gb_memcached_settings *settings,
+                              size_t drive)
 {
     const char *given = settings->store_count > 0 ? settings->stores[drive] : settings->memory_file;
     struct stat status;
     (void)snprintf(out, PATH_MAX, "%s" SUFFIX, given);
-    bool beside = settings->store_count == 0 ||
-                  (stat(given, &status) == 0 ? !S_ISDIR(status.st_mode) : access(out, F_OK) == 0);
-    if (!beside) {
+    bool next_to_file =
+        settings->store_count == 0 ||
+        (stat(given, &status) == 0 ? !S_ISDIR(status.st_mode) : access(out, F_OK) == 0);
+    if (!next_to_file) {
         (void)snprintf(out, PATH_MAX, "%s", given);
     }
-    return beside;
+    return next_to_file;
 }
 
 void gb_memcached_store_prepare(const struct gb_memcached_settings *settings,
@@ -45,30 +51,32 @@ void gb_memcached_store_prepare(const struct gb_memcached_settings *settings,
 {
     for (size_t i = 0; user->changes && !settings->no_create && i < count_drives(settings); i++) {
         char dir[PATH_MAX];
-        (void)name_drive(dir, settings, i);
-        /* A root without CAP_CHOWN or CAP_DAC_OVERRIDE leaves it to the user. */
+        (void)format_drive_path(dir, settings, i);
+        /* Root may lack CAP_CHOWN or CAP_DAC_OVERRIDE. Then leave it to the final user to create
+         * the directory. */
         if (mkdir(dir, 0700) == 0 && lchown(dir, user->uid, user->gid) != 0) {
             (void)rmdir(dir);
         }
     }
 }
 
-/* Returns how many drives there are, or -1. memcached needs no right to the directory that holds
- * its file, so a drive that cannot be made beside that file is only left out. */
+/* Creates the drives' directories and lists them in store->dirs. Returns their number, or -1 on
+ * failure. memcached needs no permission on the directory that holds its file, so a drive that
+ * cannot be created next to such a file is skipped instead of causing a failure. */
 static int make_drives(struct gb_memcached_store *store,
                        const struct gb_memcached_settings *settings)
 {
     int count = 0;
     for (size_t i = 0; i < count_drives(settings); i++) {
         char *dir = store->paths[count];
-        bool beside = name_drive(dir, settings, i);
+        bool next_to_file = format_drive_path(dir, settings, i);
         if (settings->no_create || mkdir(dir, 0700) == 0 || errno == EEXIST) {
             store->dirs[count++] = dir;
             continue;
         }
         (void)gb_print_error(GB_EXIT_FAULT, "memcached: %s: %s%s", dir, strerror(errno),
-                             beside ? "; continuing without it" : "");
-        if (!beside) {
+                             next_to_file ? "; continuing without it" : "");
+        if (!next_to_file) {
             return -1;
         }
     }
@@ -77,7 +85,9 @@ static int make_drives(struct gb_memcached_store *store,
 
 /* ---- a temporary store --------------------------------------------------------------------- */
 
-/* Returns the size of the store that it made in `parent`, or 0. */
+/* Creates a temporary directory in `parent`, and returns the size for a store there, or 0 on
+ * failure. The size is `memory_bytes` on tmpfs and a multiple of that on disk, but at most three
+ * quarters of the free space. */
 static uint64_t try_scratch(struct gb_scratch *scratch, const char *parent, uint64_t memory_bytes)
 {
     struct statfs fs;
@@ -85,7 +95,7 @@ static uint64_t try_scratch(struct gb_scratch *scratch, const char *parent, uint
     int result = statfs(parent, &fs) == 0 ? 0 : -errno;
     bool in_ram = result == 0 && fs.f_type == TMPFS_MAGIC;
     uint64_t bytes = in_ram ? memory_bytes : memory_bytes * SCRATCH_PER_BYTE;
-    if (result == 0 && fs.f_blocks > 0) { /* a file system without a limit has no blocks */
+    if (result == 0 && fs.f_blocks > 0) { /* a file system without a size limit reports 0 blocks */
         uint64_t free_bytes = (uint64_t)fs.f_bavail * (uint64_t)fs.f_bsize;
         bytes = gb_min(bytes, gb_align_down(free_bytes / 4 * 3, GB_MIB));
     }
@@ -104,6 +114,8 @@ static uint64_t try_scratch(struct gb_scratch *scratch, const char *parent, uint
     return bytes;
 }
 
+/* Creates a temporary directory in the first usable location. Returns the size for the store, or 0
+ * on failure. */
 static uint64_t make_scratch(struct gb_scratch *scratch, uint64_t memory_bytes)
 {
     const char *const parents[] = {getenv("TMPDIR"), "/var/tmp", "/tmp", "/dev/shm"};
@@ -121,7 +133,7 @@ static uint64_t make_scratch(struct gb_scratch *scratch, uint64_t memory_bytes)
     return bytes;
 }
 
-/* ---- both ---------------------------------------------------------------------------------- */
+/* ---- opening and closing -------------------------------------------------------------------- */
 
 int gb_memcached_store_open(struct gb_memcached_store *store,
                             const struct gb_memcached_settings *settings,
@@ -137,9 +149,10 @@ int gb_memcached_store_open(struct gb_memcached_store *store,
         store->dirs[0] = store->scratch.path;
         options->size_bytes = make_scratch(&store->scratch, settings->memory_bytes);
     } else if (settings->store_count > 0) {
+        /* Reduce the size in proportion if drives were skipped. */
         options->size_bytes = settings->store_bytes * options->dir_count / settings->store_count;
     } else {
-        options->size_bytes = settings->memory_bytes; /* as memcached's file has */
+        options->size_bytes = settings->memory_bytes; /* the size of memcached's file for -e */
     }
     return options->size_bytes > 0 ? GB_DAEMON_CONTINUE : EX_OSERR;
 }

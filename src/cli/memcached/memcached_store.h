@@ -1,8 +1,10 @@
 /*
- * Where `goblin memcached` keeps its store: at the paths of ext_path, else beside the file of -e,
- * else in a temporary directory. Problems are reported on standard error.
+ * Chooses and creates the directories for the store of `goblin memcached`. It uses the paths of -o
+ * ext_path, or else a directory next to the file of -e, or else a temporary directory.
  *
- * Threads: before the first thread is started.
+ * Errors: printed on standard error.
+ *
+ * Threads: call these functions before any other thread starts.
  */
 #ifndef GB_CLI_MEMCACHED_STORE_H
 #define GB_CLI_MEMCACHED_STORE_H
@@ -11,24 +13,26 @@
 #include "cli/memcached/scratch.h"
 #include "cli/util/daemon.h"
 
-/* All zero at first. */
+/* Zero-initialize it. */
 struct gb_memcached_store {
     char paths[GB_MEMCACHED_STORES_MAX][PATH_MAX];
+    /* point into `paths`, or to the temporary directory */
     const char *dirs[GB_MEMCACHED_STORES_MAX];
     struct gb_scratch scratch;
 };
 
-/* While the process is still root's: makes the directories for `user`, if it may. */
+/* Creates the directories for `user`, where permitted. Call it while the process is still root.
+ * Ignores failures; gb_memcached_store_open tries again. */
 void gb_memcached_store_prepare(const struct gb_memcached_settings *settings,
                                 const struct gb_daemon_user *user);
 
-/* As the final user: makes the directories, and sets them and the size in `options`.
- * Returns GB_DAEMON_CONTINUE or EX_OSERR. */
+/* Creates the directories, and sets them and the store's size in `options`, which then points into
+ * `store`. Call it after switching to the final user. Returns GB_DAEMON_CONTINUE or EX_OSERR. */
 int gb_memcached_store_open(struct gb_memcached_store *store,
                             const struct gb_memcached_settings *settings,
                             struct goblin_options *options);
 
-/* Removes a temporary store. */
+/* Removes the store if it is temporary. */
 void gb_memcached_store_close(struct gb_memcached_store *store);
 
 #endif

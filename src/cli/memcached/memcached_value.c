@@ -1,4 +1,7 @@
-/* Values on memcached's command line: see memcached_parse.h. */
+/*
+ * Helpers for parsing memcached's command line: warnings, and numbers and sizes that are parsed as
+ * leniently as in memcached. See memcached_parse.h.
+ */
 #include <ctype.h>
 #include <limits.h>
 #include <stdarg.h>

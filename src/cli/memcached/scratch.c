@@ -1,4 +1,4 @@
-/* Temporary directories: see scratch.h. */
+/* Creates, locks and removes temporary directories. See scratch.h. */
 #include "cli/memcached/scratch.h"
 
 #include <dirent.h>
@@ -33,8 +33,9 @@ static int remove_tree(const char *path)
     return nftw(path, remove_one, 16, FTW_DEPTH | FTW_PHYS | FTW_MOUNT) == 0 ? 0 : -errno;
 }
 
-/* Returns a descriptor that holds the lock on a directory of this user's, or a negative errno:
- * -EAGAIN if it is in use, -ENOENT if it was removed meanwhile. */
+/* Locks a directory that this user owns. Returns the descriptor that holds the lock, or a negative
+ * errno: -EAGAIN if the directory is in use, -ENOENT if it has just been removed, or -EPERM if it
+ * was replaced or has another owner. */
 static int lock_dir(const char *path)
 {
     int fd = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
@@ -77,7 +78,9 @@ void gb_scratch_sweep(const char *parent)
     (void)closedir(dir);
 }
 
-/* Another process's sweep may take a new directory before it is locked; then another is made. */
+/* Creates and locks a new directory in `parent`, and writes its name to `path`. Returns the lock's
+ * descriptor or a negative errno. A sweep by another process may lock or remove the directory
+ * first; this function then tries again with a new one. */
 static int make_locked(char path[PATH_MAX], const char *parent)
 {
     int fd = -EAGAIN;
@@ -96,8 +99,9 @@ static int make_locked(char path[PATH_MAX], const char *parent)
     return fd;
 }
 
-/* The child. It leaves its parent's process group and name, and blocks signals, so that what is
- * aimed at the parent misses it. It keeps no descriptor that another process could wait on. */
+/* Runs in the child: waits for the parent to end, then removes the directory. The child starts its
+ * own session, changes its name and blocks all signals, so that signals aimed at the parent miss
+ * it. It keeps no descriptor that another process could be waiting on. */
 static _Noreturn void wait_and_remove(const char *path, int lock_fd, int alive_fd)
 {
     sigset_t all;
@@ -105,6 +109,7 @@ static _Noreturn void wait_and_remove(const char *path, int lock_fd, int alive_f
     (void)sigprocmask(SIG_BLOCK, &all, NULL);
     (void)setsid();
     (void)prctl(PR_SET_NAME, "scratch-remover");
+    /* Move the pipe and the lock to descriptors 0 and 1, and close all others. */
     (void)dup2(alive_fd, STDIN_FILENO);
     (void)dup2(lock_fd, STDOUT_FILENO);
     closefrom(STDERR_FILENO);
@@ -123,12 +128,13 @@ int gb_scratch_open(struct gb_scratch *scratch, const char *parent)
     }
     int fds[2];
     if (pipe2(fds, O_CLOEXEC) != 0) {
-        int fault = -errno;
+        int result = -errno;
         (void)rmdir(made.path);
         (void)close(made.lock_fd);
-        return fault;
+        return result;
     }
-    made.child = fork(); /* if it fails, closing or a later sweep removes the directory */
+    /* If the fork fails, gb_scratch_close or a later sweep removes the directory. */
+    made.child = fork();
     if (made.child == 0) {
         wait_and_remove(made.path, made.lock_fd, fds[0]);
     }
