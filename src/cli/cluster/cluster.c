@@ -1,4 +1,7 @@
-/* The verb `cluster`, and its subcommands for a node's directory: init, resize and recover. */
+/*
+ * The verb `goblin cluster`: its table of subcommands, their shared helpers, and the subcommands
+ * that work on a node's directory (init, resize and recover).
+ */
 #include "cli/cluster/cluster.h"
 
 #include <inttypes.h>
@@ -12,7 +15,8 @@
 #include "cli/serve/cluster_support.h"
 #include "cluster/cluster.h"
 
-/* Not an error, because such an address works while everything runs on one host. */
+/* Warns if `address` is a wildcard. This is not an error, because such an address works as long as
+ * all nodes and clients run on one host. */
 static void warn_of_wildcard(const char *address)
 {
     if (strncmp(address, "0.0.0.0:", strlen("0.0.0.0:")) == 0 ||
@@ -39,21 +43,24 @@ int gb_cluster_parse_member(struct gb_kv_member *member, const char *text,
     return GOBLIN_OK;
 }
 
-enum gb_exit gb_cluster_say(const char *subcommand, int fault, const struct goblin_error *error)
+enum gb_exit gb_cluster_say(const char *subcommand, int result, const struct goblin_error *error)
 {
-    return gb_print_error(fault == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "cluster %s: %s",
-                          subcommand, error->text);
+    return gb_print_error(result == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT,
+                          "cluster %s: %s", subcommand, error->text);
 }
 
 /* ---- init ---------------------------------------------------------------------------------- */
 
+/* The signal that was caught, or 0. */
 static volatile sig_atomic_t caught;
 
-static void note_signal(int number)
+static void on_signal(int number)
 {
     caught = number;
 }
 
+/* Installs `to` for each of the three signals whose current handler is `from`. The new handler runs
+ * only once. */
 static void replace_handlers(void (*from)(int), void (*to)(int))
 {
     static const int signals[] = {SIGINT, SIGTERM, SIGHUP};
@@ -68,13 +75,13 @@ static void replace_handlers(void (*from)(int), void (*to)(int))
 
 const volatile sig_atomic_t *gb_cluster_catch_signals(void)
 {
-    replace_handlers(SIG_DFL, note_signal);
+    replace_handlers(SIG_DFL, on_signal);
     return &caught;
 }
 
 void gb_cluster_release_signals(void)
 {
-    replace_handlers(note_signal, SIG_DFL);
+    replace_handlers(on_signal, SIG_DFL);
 }
 
 int gb_cluster_create(struct gb_cluster_init_options *options, uint64_t *cluster_id,
@@ -112,8 +119,9 @@ static const struct gb_option init_options[] = {
     {0},
 };
 
-static int read_join(uint64_t *out, const struct init_settings *settings,
-                     struct goblin_error *error)
+/* Parses the cluster id of --join, and rejects the options that are only for a new cluster. */
+static int parse_join(uint64_t *out, const struct init_settings *settings,
+                      struct goblin_error *error)
 {
     size_t len = strlen(settings->join);
     if (settings->members.count > 0 || settings->name != NULL) {
@@ -128,8 +136,8 @@ static int read_join(uint64_t *out, const struct init_settings *settings,
     return GOBLIN_OK;
 }
 
-static int read_members(struct gb_kv_members *out, const struct init_settings *settings,
-                        struct goblin_error *error)
+static int parse_members(struct gb_kv_members *out, const struct init_settings *settings,
+                         struct goblin_error *error)
 {
     if (settings->members.count == 0) {
         return gb_explain_option(error, "give every --member of a new cluster, or --join");
@@ -161,8 +169,8 @@ static enum gb_exit run_init(const struct gb_verb_call *call)
         return gb_print_error(GB_EXIT_USAGE, "cluster init: --id is required");
     }
     uint64_t cluster_id = 0;
-    int result = settings->join != NULL ? read_join(&options.join, settings, &error)
-                                        : read_members(&options.members, settings, &error);
+    int result = settings->join != NULL ? parse_join(&options.join, settings, &error)
+                                        : parse_members(&options.members, settings, &error);
     if (result >= 0) {
         result = gb_cluster_create(&options, &cluster_id, &error);
     }

@@ -1,4 +1,7 @@
-/* The subcommands of `cluster` that ask a running node over HTTP: status and membership changes. */
+/*
+ * The subcommands of `goblin cluster` that send HTTP requests to a running node: status and the
+ * membership changes.
+ */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -32,18 +35,21 @@ static const struct gb_option status_options[] = {
 
 /* ---- status -------------------------------------------------------------------------------- */
 
+/* Returns a string member of a JSON object, or "-" if it is missing or empty. */
 static const char *text_of(const json_t *object, const char *name)
 {
     const char *text = json_string_value(json_object_get(object, name));
     return text != NULL && text[0] != '\0' ? text : "-";
 }
 
+/* Returns an integer member of a JSON object, or 0 if it is missing. */
 static uint64_t number_of(const json_t *object, const char *name)
 {
     return (uint64_t)json_integer_value(json_object_get(object, name));
 }
 
-/* Of a node of release 0.2, only the leader tells, and only whether a member is ready. */
+/* Returns the text for a member's HEALTH column. Release 0.2 has no "health" field: there, only the
+ * leader reports on members, and only whether they are ready. */
 static const char *health_of(const json_t *member)
 {
     const json_t *ready = json_object_get(member, "ready");
@@ -71,6 +77,7 @@ static void print_member(const json_t *member, uint64_t leader)
                  capacity, text_of(member, "peer"), text_of(member, "grpc"));
 }
 
+/* Prints the node's overall assessment of the cluster's health. */
 static void print_verdict(const json_t *status)
 {
     const char *reason = json_string_value(json_object_get(status, "reason"));
@@ -82,10 +89,11 @@ static void print_verdict(const json_t *status)
     }
 }
 
-/* What an operator compares to pick the survivor for `recover`. */
-static void print_holdings(const json_t *status)
+/* Prints the state of the node's data and log. An operator compares these lines to choose the
+ * survivor for `cluster recover`. */
+static void print_data_state(const json_t *status)
 {
-    bool complete = json_object_get(status, "complete") != NULL /* not in older releases */
+    bool complete = json_object_get(status, "complete") != NULL /* absent in older releases */
                         ? number_of(status, "complete") != 0
                         : number_of(status, "copying") == 0;
     (void)printf("data: %s, last_term %" PRIu64 ", last_index %" PRIu64 "%s\n",
@@ -94,7 +102,7 @@ static void print_holdings(const json_t *status)
                  number_of(status, "stalled") != 0 ? "; the disk does not answer" : "");
 }
 
-static void print_use(const json_t *status, const char *used_name, const char *quota_name)
+static void print_usage(const json_t *status, const char *used_name, const char *quota_name)
 {
     char used[GB_UNITS_TEXT];
     char quota[GB_UNITS_TEXT];
@@ -106,10 +114,10 @@ static void print_quota(const json_t *status)
 {
     (void)printf("\nquota: %" PRIu64 " of %" PRIu64 " keys, ", number_of(status, "keys"),
                  number_of(status, "quota_keys"));
-    print_use(status, "bytes", "quota_bytes");
+    print_usage(status, "bytes", "quota_bytes");
     if (number_of(status, "quota_key_bytes") != 0) { /* release 0.2 does not report it */
         (void)fputs("; the keys take ", stdout);
-        print_use(status, "key_bytes", "quota_key_bytes");
+        print_usage(status, "key_bytes", "quota_key_bytes");
     }
     (void)putchar('\n');
 }
@@ -131,7 +139,7 @@ static void print_status(const json_t *status)
                  number_of(status, "id"), text_of(status, "role"),
                  json_is_true(json_object_get(status, "ready")) ? "ready" : "not ready",
                  number_of(status, "applied_index"), number_of(status, "commit_index"));
-    print_holdings(status);
+    print_data_state(status);
     if (number_of(status, "withdrawn") != 0) {
         (void)puts("\nThis node takes no part: it was removed, created again or rolled back.\n"
                    "Its log has the remedy.");
@@ -179,14 +187,18 @@ const struct gb_verb gb_cluster_admin_status = {
 
 /* ---- changes ------------------------------------------------------------------------------- */
 
-static enum gb_exit change(const struct gb_verb_call *call, const char *action, const char *query)
+/* Sends a membership change as PUT /_cluster/ACTION with `query`. Prints any error, and returns the
+ * exit code. */
+static enum gb_exit send_change(const struct gb_verb_call *call, const char *action,
+                                const char *query)
 {
     const struct admin_settings *settings = call->settings;
     struct goblin_error error = {{0}};
     struct gb_cluster_reply body = {0};
     char target[3 * MEMBER_TEXT_MAX + 64];
     (void)snprintf(target, sizeof(target), "/_cluster/%s%s", action, query);
-    /* A standalone server would take the change for a write of a key. */
+    /* First check that the server is a cluster node. A standalone server would treat the PUT as a
+     * write of a key. */
     int result = gb_cluster_admin_ask(&settings->server, "GET", "/_cluster", &body, &error);
     if (result >= 0) {
         result = gb_cluster_admin_ask(&settings->server, "PUT", target, &body, &error);
@@ -195,6 +207,7 @@ static enum gb_exit change(const struct gb_verb_call *call, const char *action, 
     return result < 0 ? gb_cluster_say(action, result, &error) : GB_EXIT_OK;
 }
 
+/* Runs a change whose operand is a member with its addresses. */
 static enum gb_exit change_addresses(const struct gb_verb_call *call, const char *action)
 {
     struct goblin_error error = {{0}};
@@ -207,7 +220,7 @@ static enum gb_exit change_addresses(const struct gb_verb_call *call, const char
     size_t len = strlen(query);
     (void)gb_http_path_encode(gb_http_text_of(call->operands[0]), query + len,
                               sizeof(query) - len - 1);
-    return change(call, action, query);
+    return send_change(call, action, query);
 }
 
 static enum gb_exit run_add(const struct gb_verb_call *call)
@@ -220,6 +233,7 @@ static enum gb_exit run_readdress(const struct gb_verb_call *call)
     return change_addresses(call, "readdress");
 }
 
+/* Runs a change whose operand is a node id. Only `transfer` may omit the id. */
 static enum gb_exit change_member(const struct gb_verb_call *call, const char *action)
 {
     char query[32] = "";
@@ -232,7 +246,7 @@ static enum gb_exit change_member(const struct gb_verb_call *call, const char *a
         }
         (void)snprintf(query, sizeof(query), "?id=%" PRIu64, id);
     }
-    return change(call, action, query);
+    return send_change(call, action, query);
 }
 
 static enum gb_exit run_promote(const struct gb_verb_call *call)
@@ -255,11 +269,11 @@ static enum gb_exit run_transfer(const struct gb_verb_call *call)
     return change_member(call, "transfer");
 }
 
-#define CHANGE_VERB(action_, operands_, least_, summary_)                                          \
+#define CHANGE_VERB(action_, operands_, operands_min_, summary_)                                   \
     {                                                                                              \
         .name = "cluster " #action_, .operands = (operands_), .summary = (summary_),               \
         .options = change_options, .settings_bytes = sizeof(struct admin_settings),                \
-        .operands_least = (least_), .operands_most = 1, .run = run_##action_                       \
+        .operands_least = (operands_min_), .operands_most = 1, .run = run_##action_                \
     }
 
 const struct gb_verb gb_cluster_admin_add =

@@ -1,4 +1,7 @@
-/* The subcommands `cluster backup` and `cluster restore`. */
+/*
+ * `goblin cluster backup`, which saves a running cluster's data to a file, and `goblin cluster
+ * restore`, which creates the first node of a new cluster from such a file.
+ */
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -23,6 +26,7 @@ static enum gb_exit run_backup(const struct gb_verb_call *call)
     struct goblin_backup_result saved = {0};
     struct gb_cluster_reply reply = {.text = NULL};
     bool piped = gb_sink_is_standard(path);
+    /* First check that the server is a cluster node. */
     int result = gb_cluster_admin_ask(call->settings, "GET", "/_cluster", &reply, &error);
     free(reply.text);
     result = result < 0 ? result : gb_backup_save(NULL, call->settings, path, 0, &saved, &error);

@@ -1,4 +1,8 @@
-/* `goblin cluster dev`: runs the nodes of a cluster as child processes on loopback. */
+/*
+ * `goblin cluster dev`: runs the nodes of a cluster as child processes on loopback. It starts the
+ * nodes, waits until all are ready, prints their addresses, and stops them on a signal.
+ * cluster_layout.h manages their directory.
+ */
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -17,7 +21,7 @@
 
 #define POLL_NS    50000000
 #define READY_S    300u
-#define GRACEFUL_S 40u /* a node drains for up to 30 */
+#define GRACEFUL_S 40u /* time to stop before SIGKILL; a node drains for up to 30 s */
 
 struct dev_settings {
     struct gb_cluster_layout_options layout;
@@ -44,19 +48,20 @@ static const struct gb_option dev_options[] = {
 
 struct dev {
     struct gb_cluster_layout layout;
-    char program[PATH_MAX];
-    pid_t pids[GB_KV_MEMBERS_MAX]; /* by id - 1; 0: not running */
+    char program[PATH_MAX];        /* the path of this executable */
+    pid_t pids[GB_KV_MEMBERS_MAX]; /* indexed by id - 1; 0: not running */
     unsigned running;
-    sigset_t signals; /* blocked, and taken by next_signal */
-    sigset_t mask_before;
+    sigset_t signals;     /* blocked, and received by poll_signals */
+    sigset_t mask_before; /* the original signal mask, restored in each child */
     bool stopping;
     bool failed; /* a node did not stop cleanly */
 };
 
 /* ---- processes ----------------------------------------------------------------------------- */
 
-/* In the child. The node must not outlive a parent that is killed. */
-static void become_node(const struct dev *dev, const char *config, int log_fd, pid_t parent)
+/* Executes `goblin serve` in a forked child, and never returns. The node gets SIGTERM when the
+ * parent dies, so that it does not outlive a parent that is killed. */
+static void exec_node(const struct dev *dev, const char *config, int log_fd, pid_t parent)
 {
     if (prctl(PR_SET_PDEATHSIG, SIGTERM) == 0 && getppid() == parent &&
         dup2(log_fd, STDOUT_FILENO) >= 0 && dup2(log_fd, STDERR_FILENO) >= 0 &&
@@ -79,7 +84,7 @@ static int start_node(struct dev *dev, unsigned id, struct goblin_error *error)
     pid_t parent = getpid();
     pid_t pid = fork();
     if (pid == 0) {
-        become_node(dev, gb_cluster_layout_path(path, &dev->layout, id, ".ini"), log_fd, parent);
+        exec_node(dev, gb_cluster_layout_path(path, &dev->layout, id, ".ini"), log_fd, parent);
     }
     int result = pid > 0 ? GOBLIN_OK : gb_explain_fail(error, -errno, "fork: %s", strerror(errno));
     (void)close(log_fd);
@@ -90,7 +95,9 @@ static int start_node(struct dev *dev, unsigned id, struct goblin_error *error)
     return result;
 }
 
-static void report_end(struct dev *dev, unsigned id, int status)
+/* Reports the exit of a node, unless it stopped cleanly during the shutdown. Only an unclean exit
+ * during the shutdown sets dev->failed. */
+static void report_exit(struct dev *dev, unsigned id, int status)
 {
     char path[GB_CLUSTER_LAYOUT_PATH];
     bool clean = WIFEXITED(status) ? WEXITSTATUS(status) == 0 : WTERMSIG(status) == SIGTERM;
@@ -108,23 +115,24 @@ static void report_end(struct dev *dev, unsigned id, int status)
     }
 }
 
-static void reap(struct dev *dev)
+static void reap_nodes(struct dev *dev)
 {
     for (unsigned i = 0; i < dev->layout.nodes; i++) {
         int status = 0;
         if (dev->pids[i] != 0 && waitpid(dev->pids[i], &status, WNOHANG) == dev->pids[i]) {
             dev->pids[i] = 0;
             dev->running--;
-            report_end(dev, i + 1, status);
+            report_exit(dev, i + 1, status);
         }
     }
 }
 
-/* Waits briefly for a signal and reaps the nodes that have ended. True: asked to stop. */
-static bool next_signal(struct dev *dev)
+/* Waits up to POLL_NS for a signal, and reaps the nodes that have exited. Returns true if the
+ * signal requests a stop. */
+static bool poll_signals(struct dev *dev)
 {
     int signal = sigtimedwait(&dev->signals, NULL, &(struct timespec){.tv_nsec = POLL_NS});
-    reap(dev);
+    reap_nodes(dev);
     return signal > 0 && signal != SIGCHLD;
 }
 
@@ -137,15 +145,18 @@ static void signal_nodes(const struct dev *dev, int signal)
     }
 }
 
+/* Sends SIGTERM to all nodes and waits for them to exit. Kills them after GRACEFUL_S, or at a
+ * further stop signal. */
 static void stop_nodes(struct dev *dev)
 {
     uint64_t deadline_ns = gb_clock_ns() + GRACEFUL_S * UINT64_C(1000000000);
-    reap(dev);
+    reap_nodes(dev);
     dev->stopping = true;
     signal_nodes(dev, SIGTERM);
+    /* A suspended node cannot handle SIGTERM until it continues. */
     signal_nodes(dev, SIGCONT);
     while (dev->running > 0) {
-        if (next_signal(dev) || gb_clock_ns() > deadline_ns) {
+        if (poll_signals(dev) || gb_clock_ns() > deadline_ns) {
             signal_nodes(dev, SIGKILL);
         }
     }
@@ -166,12 +177,13 @@ static bool is_ready(const struct dev *dev, unsigned id)
     return result == GOBLIN_OK;
 }
 
-/* GOBLIN_OK, -EINTR if asked to stop, or an explained error. */
+/* Waits until every node is ready. Returns GOBLIN_OK, -EINTR after a stop signal, or an error with
+ * a message in `error`. */
 static int await_ready(struct dev *dev, struct goblin_error *error)
 {
     uint64_t deadline_ns = gb_clock_ns() + READY_S * UINT64_C(1000000000);
     for (unsigned id = 1; id <= dev->layout.nodes;) {
-        if (next_signal(dev)) {
+        if (poll_signals(dev)) {
             return -EINTR;
         }
         if (dev->running < dev->layout.nodes) {
@@ -213,6 +225,8 @@ static int write_port_file(const struct dev *dev, const char *path, struct gobli
 
 /* ---- the subcommand ------------------------------------------------------------------------ */
 
+/* Starts the nodes, publishes their addresses once all are ready, and waits for a stop signal. The
+ * caller stops the nodes, also after an error. */
 static int supervise(struct dev *dev, const char *port_file, struct goblin_error *error)
 {
     int result = GOBLIN_OK;
@@ -230,18 +244,18 @@ static int supervise(struct dev *dev, const char *port_file, struct goblin_error
     }
     print_ports(stdout, dev);
     (void)fflush(stdout);
-    while (!next_signal(dev)) {
+    while (!poll_signals(dev)) {
     }
     return GOBLIN_OK;
 }
 
 static void block_signals(struct dev *dev)
 {
-    static const int taken[] = {SIGTERM, SIGINT, SIGHUP, SIGCHLD};
-    (void)signal(SIGCHLD, SIG_DFL); /* if ignored, there would be nothing to reap */
+    static const int awaited[] = {SIGTERM, SIGINT, SIGHUP, SIGCHLD};
+    (void)signal(SIGCHLD, SIG_DFL); /* if SIGCHLD were ignored, waitpid would report no exits */
     (void)sigemptyset(&dev->signals);
-    for (size_t i = 0; i < sizeof(taken) / sizeof(taken[0]); i++) {
-        (void)sigaddset(&dev->signals, taken[i]);
+    for (size_t i = 0; i < sizeof(awaited) / sizeof(awaited[0]); i++) {
+        (void)sigaddset(&dev->signals, awaited[i]);
     }
     (void)sigprocmask(SIG_BLOCK, &dev->signals, &dev->mask_before);
 }
@@ -263,7 +277,8 @@ static enum gb_exit run_dev(const struct gb_verb_call *call)
         return gb_cluster_say("dev", result, &error);
     }
     if (settings->port_file != NULL) {
-        (void)unlink(settings->port_file); /* an earlier run's would pass for readiness */
+        /* A file from an earlier run would wrongly signal that the nodes are ready. */
+        (void)unlink(settings->port_file);
     }
     result = supervise(&dev, settings->port_file, &error);
     stop_nodes(&dev);

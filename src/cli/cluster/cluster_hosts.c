@@ -1,4 +1,4 @@
-/* Turns a list of hosts into members. */
+/* Converts a list of hosts to cluster members. See cluster_hosts.h. */
 #include "cli/cluster/cluster_hosts.h"
 
 #include <stdio.h>
@@ -9,6 +9,9 @@
 
 #define SEPARATORS " ,\t\r\n"
 
+/* Parses the `len` bytes at `entry` into the next free element of `members`, without counting it.
+ * Expands [ID=]HOST to ID=HOST:PEER_PORT,HOST:GRPC_PORT for gb_kv_member_parse. Returns false if
+ * the entry is malformed or has its own port. */
 static bool parse_entry(struct gb_kv_members *members, const char *entry, int len,
                         const char *peer_port, const char *grpc_port)
 {

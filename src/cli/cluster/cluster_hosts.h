@@ -1,15 +1,17 @@
-/* The list of hosts that `goblin cluster start` is given. Errors are explained. */
+/* Parses the --hosts list of `goblin cluster start`. */
 #ifndef GB_CLI_CLUSTER_HOSTS_H
 #define GB_CLI_CLUSTER_HOSTS_H
 
 #include "proto/kv/kv.h"
 
-/* Reads entries [ID=]HOST between spaces or commas. An id defaults to the entry's position, from 1.
- * The ports are ":PORT". */
+/* Fills `members` from entries of the form [ID=]HOST, separated by spaces or commas. An id defaults
+ * to the entry's position, counted from 1. Both ports have the form ":PORT". Returns GOBLIN_OK, or
+ * GOBLIN_EOPTION with a message in `error`. */
 int gb_cluster_hosts_parse(struct gb_kv_members *members, const char *text, const char *peer_port,
                            const char *grpc_port, struct goblin_error *error);
 
-/* The position, from 0, that a name such as goblin-2 or goblin-2.example.org ends in; or -1. */
+/* Returns the number that ends the first label of a host name, or -1 if there is none. For goblin-2
+ * and goblin-2.example.org it is 2. The number is a position in the list, counted from 0. */
 int gb_cluster_hosts_position(const char *host_name);
 
 #endif

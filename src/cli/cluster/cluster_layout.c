@@ -23,12 +23,12 @@
 #define DEFAULT_SIZE_BYTES   GB_GIB
 #define DEFAULT_MEMORY_BYTES (128 * GB_MIB)
 
-/* Below the ports that the kernel gives to outgoing connections, which could otherwise take those
- * of a stopped node. */
+/* The range for the nodes' ports. It is below the ports that the kernel assigns to outgoing
+ * connections, which could otherwise occupy the ports of a stopped node. */
 #define PORT_FIRST 20000u
 #define PORT_COUNT 12000u
 
-static int fail(struct goblin_error *error, const char *path)
+static int fail_with_errno(struct goblin_error *error, const char *path)
 {
     return gb_explain_fail(error, -errno, "%s: %s", path, strerror(errno));
 }
@@ -43,7 +43,7 @@ char *gb_cluster_layout_path(char out[GB_CLUSTER_LAYOUT_PATH],
 
 /* ---- a new cluster ------------------------------------------------------------------------- */
 
-static bool is_free(unsigned port)
+static bool is_port_free(unsigned port)
 {
     const struct sockaddr_in address = {.sin_family = AF_INET,
                                         .sin_port = htons((uint16_t)port),
@@ -57,14 +57,15 @@ static bool is_free(unsigned port)
     return bound;
 }
 
-/* The start varies, so that clusters created at the same time are unlikely to meet. */
+/* Assigns free ports to all nodes. The search starts at a position derived from the clock, so that
+ * clusters created at the same time are unlikely to choose the same ports. */
 static int choose_ports(struct gb_cluster_layout *layout, struct goblin_error *error)
 {
     unsigned start = (unsigned)(gb_clock_ns() / 1000 % PORT_COUNT);
     unsigned found = 0;
     for (unsigned i = 0; i < PORT_COUNT; i++) {
         unsigned port = PORT_FIRST + (start + i) % PORT_COUNT;
-        if (!is_free(port)) {
+        if (!is_port_free(port)) {
             continue;
         }
         layout->ports[found / GB_PORT_COUNT][found % GB_PORT_COUNT] = port;
@@ -100,13 +101,13 @@ static int create_nodes(const struct gb_cluster_layout *layout, struct goblin_er
     return result;
 }
 
-/* A line "NODES SIZE MEMORY", then a line of ports for each node. */
-static int save(const struct gb_cluster_layout *layout, const char *path,
-                struct goblin_error *error)
+/* Writes the layout file: a line "NODES SIZE MEMORY", then one line of ports for each node. */
+static int save_layout(const struct gb_cluster_layout *layout, const char *path,
+                       struct goblin_error *error)
 {
     FILE *file = fopen(path, "we");
     if (file == NULL) {
-        return fail(error, path);
+        return fail_with_errno(error, path);
     }
     (void)fprintf(file, "%u %" PRIu64 " %" PRIu64 "\n", layout->nodes, layout->size_bytes,
                   layout->memory_bytes);
@@ -115,11 +116,12 @@ static int save(const struct gb_cluster_layout *layout, const char *path,
             (void)fprintf(file, "%u%c", layout->ports[i][j], j + 1 < GB_PORT_COUNT ? ' ' : '\n');
         }
     }
-    return fclose(file) == 0 ? GOBLIN_OK : fail(error, path);
+    return fclose(file) == 0 ? GOBLIN_OK : fail_with_errno(error, path);
 }
 
-static int create(struct gb_cluster_layout *layout, const struct gb_cluster_layout_options *options,
-                  const char *path, struct goblin_error *error)
+static int create_cluster(struct gb_cluster_layout *layout,
+                          const struct gb_cluster_layout_options *options, const char *path,
+                          struct goblin_error *error)
 {
     layout->nodes = options->nodes != 0 ? (unsigned)options->nodes : DEFAULT_NODES;
     layout->size_bytes = options->size_bytes != 0 ? options->size_bytes : DEFAULT_SIZE_BYTES;
@@ -129,21 +131,22 @@ static int create(struct gb_cluster_layout *layout, const struct gb_cluster_layo
     if (result >= 0) {
         result = create_nodes(layout, error);
     }
-    return result < 0 ? result : save(layout, path, error);
+    return result < 0 ? result : save_layout(layout, path, error);
 }
 
 /* ---- an existing cluster ------------------------------------------------------------------- */
 
-/* The next number of the file, or 0 if it is missing, malformed or above `most`. */
-static uint64_t read_number(FILE *file, uint64_t most)
+/* Returns the next number in the file, or 0 if it is missing, malformed or above `max`. */
+static uint64_t read_number(FILE *file, uint64_t max)
 {
     char word[24];
     uint64_t number = 0;
     bool good = fscanf(file, "%23s", word) == 1 && gb_units_parse_count(word, &number) == 0;
-    return good && number <= most ? number : 0;
+    return good && number <= max ? number : 0;
 }
 
-static bool load(struct gb_cluster_layout *layout, FILE *file)
+/* Reads the file that save_layout wrote. Returns false if it is malformed. */
+static bool load_layout(struct gb_cluster_layout *layout, FILE *file)
 {
     layout->nodes = (unsigned)read_number(file, GB_KV_MEMBERS_MAX);
     layout->size_bytes = read_number(file, UINT64_MAX);
@@ -157,6 +160,8 @@ static bool load(struct gb_cluster_layout *layout, FILE *file)
     return good;
 }
 
+/* Loads the layout file, or creates a new cluster if there is none. For an existing cluster,
+ * --nodes and --size must match the file, but --memory may differ. */
 static int load_or_create(struct gb_cluster_layout *layout,
                           const struct gb_cluster_layout_options *options,
                           struct goblin_error *error)
@@ -166,9 +171,10 @@ static int load_or_create(struct gb_cluster_layout *layout,
     (void)snprintf(path, sizeof(path), "%s/layout", layout->dir);
     FILE *file = fopen(path, "re");
     if (file == NULL) {
-        return errno == ENOENT ? create(layout, options, path, error) : fail(error, path);
+        return errno == ENOENT ? create_cluster(layout, options, path, error)
+                               : fail_with_errno(error, path);
     }
-    bool good = load(layout, file);
+    bool good = load_layout(layout, file);
     (void)fclose(file);
     if (!good) {
         return gb_explain_fail(error, -EINVAL, "%s: the file is damaged", path);
@@ -198,7 +204,7 @@ static int write_config(const struct gb_cluster_layout *layout,
     const unsigned *ports = layout->ports[id - 1];
     FILE *file = fopen(gb_cluster_layout_path(path, layout, id, ".ini"), "we");
     if (file == NULL) {
-        return fail(error, path);
+        return fail_with_errno(error, path);
     }
     (void)fprintf(file,
                   "# Written by goblin cluster dev at every start.\n"
@@ -211,7 +217,7 @@ static int write_config(const struct gb_cluster_layout *layout,
     if (options->election_ms != 0) {
         (void)fprintf(file, "election-timeout = %" PRId64 "ms\n", options->election_ms);
     }
-    return fclose(file) == 0 ? GOBLIN_OK : fail(error, path);
+    return fclose(file) == 0 ? GOBLIN_OK : fail_with_errno(error, path);
 }
 
 int gb_cluster_layout_open(struct gb_cluster_layout *layout,
@@ -220,11 +226,11 @@ int gb_cluster_layout_open(struct gb_cluster_layout *layout,
 {
     if ((mkdir(options->dir, 0700) != 0 && errno != EEXIST) ||
         realpath(options->dir, layout->dir) == NULL) {
-        return fail(error, options->dir);
+        return fail_with_errno(error, options->dir);
     }
     layout->lock_fd = open(layout->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (layout->lock_fd < 0) {
-        return fail(error, options->dir);
+        return fail_with_errno(error, options->dir);
     }
     int result = flock(layout->lock_fd, LOCK_EX | LOCK_NB) == 0
                      ? load_or_create(layout, options, error)

@@ -1,10 +1,10 @@
 /*
- * The directory of `goblin cluster dev`.
+ * The directory of `goblin cluster dev`, which contains:
  *
- *     layout       the sizes and ports, so that a later run uses the same
- *     node-N/      a node
- *     node-N.ini   its options, written anew by every run
- *     node-N.log
+ *     layout       the sizes and ports, so that later runs use the same ones
+ *     node-N/      the directory of node N
+ *     node-N.ini   its options, rewritten by every run
+ *     node-N.log   its standard output and standard error
  */
 #ifndef GB_CLI_CLUSTER_LAYOUT_H
 #define GB_CLI_CLUSTER_LAYOUT_H
@@ -17,7 +17,8 @@
 
 enum gb_cluster_port { GB_PORT_PEER, GB_PORT_GRPC, GB_PORT_HTTP, GB_PORT_MEMCACHE, GB_PORT_COUNT };
 
-/* Zero sizes and counts mean what the directory has, or the default in a new one. */
+/* A size or count of 0 means the value that the directory has recorded, or the default for a new
+ * directory. */
 struct gb_cluster_layout_options {
     const char *dir;
     uint64_t nodes;
@@ -29,20 +30,22 @@ struct gb_cluster_layout_options {
 
 struct gb_cluster_layout {
     char dir[PATH_MAX]; /* absolute */
-    int lock_fd;
-    unsigned nodes; /* their ids start at 1 */
+    int lock_fd;        /* holds an flock on `dir` */
+    unsigned nodes;     /* the number of nodes; ids start at 1 */
     uint64_t size_bytes;
     uint64_t memory_bytes;
-    unsigned ports[GB_KV_MEMBERS_MAX][GB_PORT_COUNT]; /* on 127.0.0.1, by id - 1 */
+    unsigned ports[GB_KV_MEMBERS_MAX][GB_PORT_COUNT]; /* on 127.0.0.1; indexed by id - 1 */
 };
 
-/* Locks the directory, creates the nodes if it has none, and writes their options. */
+/* Locks the directory, creates the nodes if it has none, and writes their configuration files.
+ * Returns GOBLIN_OK, or an error with a message in `error`: -EBUSY if another run holds the
+ * lock. */
 int gb_cluster_layout_open(struct gb_cluster_layout *layout,
                            const struct gb_cluster_layout_options *options,
                            struct goblin_error *error);
 void gb_cluster_layout_close(struct gb_cluster_layout *layout);
 
-/* DIR/node-ID followed by `suffix`. Returns `out`. */
+/* Writes "DIR/node-ID" followed by `suffix` to `out`, and returns `out`. */
 char *gb_cluster_layout_path(char out[GB_CLUSTER_LAYOUT_PATH],
                              const struct gb_cluster_layout *layout, unsigned id,
                              const char *suffix);

@@ -1,4 +1,10 @@
-/* `goblin cluster start`: creates or resizes a node as needed, then becomes `goblin serve`. */
+/*
+ * `goblin cluster start`: creates or resizes a node as needed, then runs it as `goblin serve`.
+ *
+ * run_start finds this host in --hosts and builds a command line for `serve`. Creating the node
+ * needs the peer options of `serve`, so it happens after that command line has been parsed, in
+ * prepare_and_serve.
+ */
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
@@ -57,7 +63,7 @@ static void set_defaults(void *arg)
 
 struct start {
     struct gb_cluster_init_options init;
-    struct gb_kv_member self;
+    struct gb_kv_member self; /* this host's entry in init.members */
 };
 
 static int check_port(const char *option, const char *text, struct goblin_error *error)
@@ -69,6 +75,8 @@ static int check_port(const char *option, const char *text, struct goblin_error 
                : gb_explain_option(error, "--%s %s: expected :PORT", option, text);
 }
 
+/* Selects this node among the members: by `id`, or if that is 0, by the position that ends the host
+ * name. */
 static int find_self(struct start *start, uint64_t id, struct goblin_error *error)
 {
     const struct gb_kv_members *members = &start->init.members;
@@ -93,8 +101,9 @@ static int find_self(struct start *start, uint64_t id, struct goblin_error *erro
                                        name, members->count - 1);
 }
 
-static int describe(struct start *start, const struct gb_verb_call *call,
-                    struct goblin_error *error)
+/* Validates the options and fills *start from them. */
+static int describe_node(struct start *start, const struct gb_verb_call *call,
+                         struct goblin_error *error)
 {
     const struct start_settings *settings = call->settings;
     start->init = (struct gb_cluster_init_options){.dir = call->operands[0],
@@ -115,14 +124,14 @@ static int describe(struct start *start, const struct gb_verb_call *call,
     return result < 0 ? result : find_self(start, settings->id, error);
 }
 
-/* ---- its directory ------------------------------------------------------------------------- */
+/* ---- the node's directory ------------------------------------------------------------------- */
 
-static void say_waiting(const char *text)
+static void print_wait_reason(const char *text)
 {
     (void)gb_print_error(GB_EXIT_OK, "cluster start: %s", text);
 }
 
-static void say_created(const struct start *start, uint64_t cluster_id)
+static void print_created(const struct start *start, uint64_t cluster_id)
 {
     char member[GB_KV_MEMBER_TEXT];
     gb_kv_member_format(member, &start->self);
@@ -137,15 +146,18 @@ static void say_created(const struct start *start, uint64_t cluster_id)
     }
 }
 
-static int prepare(struct start *start, const struct gb_cluster_options *node,
-                   struct goblin_error *error)
+/* Prepares the node's directory. If the directory is vacant, first contacts the other hosts to
+ * decide whether to found a cluster or join one (ADR 48), then creates the node. If the node
+ * already exists, resizes it to the given sizes. */
+static int prepare_directory(struct start *start, const struct gb_cluster_options *node,
+                             struct goblin_error *error)
 {
     struct gb_cluster_init_options *init = &start->init;
     uint64_t cluster_id = 0;
-    int result = gb_cluster_canvass(init, node, say_waiting, error);
+    int result = gb_cluster_canvass(init, node, print_wait_reason, error);
     result = result < 0 ? result : gb_cluster_init(init, &cluster_id, error);
     if (result == GOBLIN_OK) {
-        say_created(start, cluster_id);
+        print_created(start, cluster_id);
     } else if (result == GOBLIN_EXISTS) {
         struct gb_cluster_resizing resizing = {
             .dir = init->dir, .size_bytes = init->size_bytes, .memory_bytes = init->memory_bytes};
@@ -155,7 +167,8 @@ static int prepare(struct start *start, const struct gb_cluster_options *node,
     return result;
 }
 
-/* SIGHUP asks a node to reload. It stays pending until the server takes it. */
+/* Blocks SIGHUP, which requests a reload. The signal then stays pending until the server handles
+ * it. */
 static void defer_reload(void)
 {
     sigset_t signals;
@@ -164,7 +177,8 @@ static void defer_reload(void)
     (void)pthread_sigmask(SIG_BLOCK, &signals, NULL);
 }
 
-/* Runs in place of `serve`, whose options say how to reach the other hosts. */
+/* Replaces the `run` function of `serve`: prepares the directory, then runs the real `serve`.
+ * Preparing needs the options of `serve`, which specify how to reach the other hosts. */
 static enum gb_exit prepare_and_serve(const struct gb_verb_call *call)
 {
     const struct gb_serve_cluster_settings *serving = gb_serve_cluster_settings_of(call->settings);
@@ -178,10 +192,10 @@ static enum gb_exit prepare_and_serve(const struct gb_verb_call *call)
     if (result >= 0 && !call->config->check) {
         defer_reload();
         start->init.interrupted = gb_cluster_catch_signals();
-        result = prepare(start, &node, &error);
+        result = prepare_directory(start, &node, &error);
         gb_cluster_release_signals();
         if (*start->init.interrupted != 0 && (result >= 0 || result == -EINTR)) {
-            return GB_EXIT_OK; /* as for a server that is told to stop */
+            return GB_EXIT_OK; /* a server also exits with 0 on a stop signal */
         }
     }
     return result < 0 ? gb_cluster_say("start", result, &error) : gb_verbs_serve.run(call);
@@ -189,6 +203,7 @@ static enum gb_exit prepare_and_serve(const struct gb_verb_call *call)
 
 /* ---- the verb ------------------------------------------------------------------------------ */
 
+/* Returns whether `option` is among the SERVE_OPTIONS that the operator gave after DIR. */
 static bool is_passed(const struct gb_verb_call *call, const char *option)
 {
     size_t len = strlen(option);
@@ -201,22 +216,23 @@ static bool is_passed(const struct gb_verb_call *call, const char *option)
     return false;
 }
 
-/* Runs serve with those of the `own` options and values that the operator has not passed. */
-static enum gb_exit delegate(const struct gb_verb_call *call, char *const own[], size_t own_count,
-                             struct start *start)
+/* Runs `serve` with the operator's options and with the `defaults` that these do not override.
+ * `defaults` alternates between option names and values. */
+static enum gb_exit run_serve_with_defaults(const struct gb_verb_call *call, char *const defaults[],
+                                            size_t defaults_count, struct start *start)
 {
     size_t passed_count = (size_t)call->operand_count - 1;
-    char **words = calloc(1 + own_count + passed_count + 1, sizeof(*words));
+    char **words = calloc(1 + defaults_count + passed_count + 1, sizeof(*words));
     if (words == NULL) {
         return gb_print_error(GB_EXIT_FAULT, "cluster start: %s", strerror(ENOMEM));
     }
     char name[] = "serve";
     size_t count = 0;
     words[count++] = name;
-    for (size_t i = 0; i < own_count; i += 2) {
-        if (!is_passed(call, own[i])) {
-            words[count++] = own[i];
-            words[count++] = own[i + 1];
+    for (size_t i = 0; i < defaults_count; i += 2) {
+        if (!is_passed(call, defaults[i])) {
+            words[count++] = defaults[i];
+            words[count++] = defaults[i + 1];
         }
     }
     memcpy(words + count, call->operands + 1, passed_count * sizeof(*words));
@@ -232,7 +248,7 @@ static enum gb_exit run_start(const struct gb_verb_call *call)
     const struct start_settings *settings = call->settings;
     struct goblin_error error = {{0}};
     struct start start = {.self = {.id = 0}};
-    int result = describe(&start, call, &error);
+    int result = describe_node(&start, call, &error);
     if (result < 0) {
         return gb_cluster_say("start", result, &error);
     }
@@ -241,22 +257,23 @@ static enum gb_exit run_start(const struct gb_verb_call *call)
     int host_len = (int)(strlen(start.self.peer) - strlen(settings->peer_port));
     (void)snprintf(memory, sizeof(memory), "%" PRIu64, settings->memory_bytes);
     (void)snprintf(http, sizeof(http), "%.*s%s", host_len, start.self.peer, settings->http_port);
+    /* Without --tls, shorten these two names to --grpc and --http. */
     char grpc_option[] = "--grpc-tls";
     char http_option[] = "--https";
     if (!settings->tls) {
         grpc_option[strlen("--grpc")] = http_option[strlen("--http")] = '\0';
     }
-    char *own[] = {(char[]){"--cluster"},
-                   call->operands[0],
-                   (char[]){"--memory"},
-                   memory,
-                   grpc_option,
-                   start.self.grpc,
-                   http_option,
-                   http,
-                   (char[]){"--peer-listen"},
-                   start.self.peer};
-    return delegate(call, own, sizeof(own) / sizeof(own[0]), &start);
+    char *defaults[] = {(char[]){"--cluster"},
+                        call->operands[0],
+                        (char[]){"--memory"},
+                        memory,
+                        grpc_option,
+                        start.self.grpc,
+                        http_option,
+                        http,
+                        (char[]){"--peer-listen"},
+                        start.self.peer};
+    return run_serve_with_defaults(call, defaults, sizeof(defaults) / sizeof(defaults[0]), &start);
 }
 
 const struct gb_verb gb_cluster_start_verb = {
