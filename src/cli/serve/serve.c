@@ -1,4 +1,8 @@
-/* The verb `serve`: its options, and what they become. */
+/*
+ * The verb `goblin serve`. Defines its options, converts them to a struct gb_server_options, and
+ * runs a standalone server or, with --cluster, a cluster node. The serve_*.c files convert the
+ * options for the store, HTTP, the origin and the cluster.
+ */
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,6 +21,7 @@
 #include "server/memcache/memcache.h"
 #include "server/server.h"
 
+/* The parsed options. The table serve_options describes each field. */
 struct serve_settings {
     struct gb_option_list memcache;
     struct gb_option_list memcache_tls;
@@ -385,6 +390,7 @@ const struct gb_serve_cluster_settings *gb_serve_cluster_settings_of(const void 
     return &((const struct serve_settings *)serve_settings)->cluster;
 }
 
+/* Marks the options for which 0 is a valid value as not given. */
 static void set_defaults(void *arg)
 {
     struct serve_settings *settings = arg;
@@ -396,13 +402,16 @@ static void set_defaults(void *arg)
 
 /* ---- protocols ----------------------------------------------------------------------------- */
 
+/* The configuration of each protocol. Listeners point to it, so it must outlive the server. */
 struct protocols {
     struct gb_memcache *memcache;
     struct gb_serve_http http;
     struct gb_grpc_options grpc;
-    _Atomic int64_t offset_ms; /* what the test's clock is ahead */
+    _Atomic int64_t offset_ms; /* with --test-clock: how far that clock is ahead of real time */
 };
 
+/* Creates out->memcache. Call it after out->http is filled, because TLS uses the same
+ * certificates. */
 static int make_memcache(struct protocols *out, const struct serve_settings *settings,
                          struct goblin_error *error)
 {
@@ -429,6 +438,8 @@ static int make_memcache(struct protocols *out, const struct serve_settings *set
     return gb_memcache_create(&out->memcache, &options, error);
 }
 
+/* Configures HTTP, memcached and, for a cluster node, gRPC. Also installs the test clock in
+ * `server`. The caller calls destroy_protocols afterwards, even on failure. */
 static int make_protocols(struct protocols *out, struct gb_server_options *server,
                           const struct serve_settings *settings, struct goblin_error *error)
 {
@@ -446,17 +457,17 @@ static int make_protocols(struct protocols *out, struct gb_server_options *serve
     return result < 0 ? result : make_memcache(out, settings, error);
 }
 
-static void drop_protocols(struct protocols *protocols)
+static void destroy_protocols(struct protocols *protocols)
 {
     gb_serve_http_free(&protocols->http);
     gb_memcache_destroy(protocols->memcache);
 }
 
-/* ---- the rest ------------------------------------------------------------------------------ */
+/* ---- listeners and the server --------------------------------------------------------------- */
 
-/* Where one protocol is served, and how. */
+/* The addresses of one listener option, and how to serve them (see struct gb_server_listen). */
 struct service {
-    const char *option;
+    const char *option; /* the option's name, for messages */
     const char *protocol;
     const struct gb_option_list *addresses;
     const void *options;
@@ -483,14 +494,16 @@ static int add_service(struct gb_server_options *out, const struct service *serv
             .if_exposed = service->if_exposed,
             .tls = service->tls,
             .admin = service->admin,
-            .keeps_idle = found == &gb_memcache_protocol, /* pools and routers expect that */
+            /* Memcached connection pools and routers expect idle connections to stay open. */
+            .keeps_idle = found == &gb_memcache_protocol,
         };
     }
     return GOBLIN_OK;
 }
 
-static const char *warning_of(const struct serve_settings *settings,
-                              const struct gb_serve_http *http)
+/* Returns the warning to log if other hosts can reach an HTTP listener, or NULL. */
+static const char *http_exposure_warning(const struct serve_settings *settings,
+                                         const struct gb_serve_http *http)
 {
     return settings->origin.url != NULL && http->open_to_writes && !http->options.read_only
                ? "anyone can replace the origin's files with PUT; use --proxy, --http-read-only or "
@@ -498,19 +511,23 @@ static const char *warning_of(const struct serve_settings *settings,
                : NULL;
 }
 
+/* Adds a listener for every address in the settings. If no address is given other than --admin,
+ * uses the default addresses; with --s3, only the one for HTTP. */
 static int add_services(struct gb_server_options *out, const struct serve_settings *settings,
                         const struct protocols *protocols, struct goblin_error *error)
 {
-    static const struct gb_option_list usual_memcache = {.items = {"127.0.0.1:11211"}, .count = 1};
-    static const struct gb_option_list usual_http = {.items = {"127.0.0.1:8080"}, .count = 1};
-    bool usual = settings->memcache.count + settings->memcache_tls.count + settings->http.count +
-                     settings->https.count + settings->cluster.grpc.count +
-                     settings->cluster.grpc_tls.count ==
-                 0;
+    static const struct gb_option_list default_memcache = {.items = {"127.0.0.1:11211"},
+                                                           .count = 1};
+    static const struct gb_option_list default_http = {.items = {"127.0.0.1:8080"}, .count = 1};
+    bool use_defaults = settings->memcache.count + settings->memcache_tls.count +
+                            settings->http.count + settings->https.count +
+                            settings->cluster.grpc.count + settings->cluster.grpc_tls.count ==
+                        0;
     const struct service services[] = {
         {.option = "memcache",
          .protocol = "memcache",
-         .addresses = usual && settings->origin.s3 == NULL ? &usual_memcache : &settings->memcache,
+         .addresses =
+             use_defaults && settings->origin.s3 == NULL ? &default_memcache : &settings->memcache,
          .options = protocols->memcache},
         {.option = "memcache-tls",
          .protocol = "memcache",
@@ -519,14 +536,14 @@ static int add_services(struct gb_server_options *out, const struct serve_settin
          .tls = true},
         {.option = "http",
          .protocol = "http",
-         .addresses = usual ? &usual_http : &settings->http,
+         .addresses = use_defaults ? &default_http : &settings->http,
          .options = &protocols->http.options,
-         .if_exposed = warning_of(settings, &protocols->http)},
+         .if_exposed = http_exposure_warning(settings, &protocols->http)},
         {.option = "https",
          .protocol = "http",
          .addresses = &settings->https,
          .options = &protocols->http.options,
-         .if_exposed = warning_of(settings, &protocols->http),
+         .if_exposed = http_exposure_warning(settings, &protocols->http),
          .tls = true},
         {.option = "grpc",
          .protocol = "grpc",
@@ -564,6 +581,7 @@ static int parse_mode(unsigned *out, const char *text, struct goblin_error *erro
     return GOBLIN_OK;
 }
 
+/* Sets the server options, other than store options, for a standalone server or a node. */
 static int fill_server(struct gb_server_options *out, const struct gb_session_settings *store,
                        const struct serve_settings *settings, const struct protocols *protocols,
                        struct goblin_error *error)
@@ -604,16 +622,18 @@ static int fill_server(struct gb_server_options *out, const struct gb_session_se
     return result < 0 ? result : add_services(out, settings, protocols, error);
 }
 
-static enum gb_exit say_fault(const struct gb_verb_call *call, int fault,
-                              const struct goblin_error *error)
+/* Prints `error` with the responsible option and its source. Returns the exit code. */
+static enum gb_exit report_error(const struct gb_verb_call *call, int result,
+                                 const struct goblin_error *error)
 {
-    struct goblin_error named = gb_session_name_flag(fault, error, "--store-size");
+    struct goblin_error named = gb_session_name_flag(result, error, "--store-size");
     gb_blame_option(serve_options, call->settings, &named);
     gb_config_locate(call->config, &named);
-    return gb_print_error(fault == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "serve: %s",
+    return gb_print_error(result == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "serve: %s",
                           named.text);
 }
 
+/* Runs a server on a local store until shutdown; with --check-config, only validates it. */
 static enum gb_exit run_standalone(const struct gb_verb_call *call)
 {
     const struct serve_settings *settings = call->settings;
@@ -627,7 +647,7 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
                                     call->store, &options.store, &error);
     }
     if (result < 0) {
-        return say_fault(call, result, &error);
+        return report_error(call, result, &error);
     }
     gb_daemon_use_all_files();
     gb_serve_store_fill(&options, &session, &settings->storage);
@@ -648,16 +668,17 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
     if (result >= 0 && !call->config->check) {
         result = gb_server_run(&options, &error);
     }
-    drop_protocols(&protocols);
+    destroy_protocols(&protocols);
     gb_session_forget(&session);
-    return result < 0 ? say_fault(call, result, &error) : GB_EXIT_OK;
+    return result < 0 ? report_error(call, result, &error) : GB_EXIT_OK;
 }
 
-/* ---- a cluster node ------------------------------------------------------------------------ */
+/* ---- a cluster node ------------------------------------------------------------------------- */
 
-static int refuse_contradictions(const struct serve_settings *settings,
-                                 const struct gb_session_settings *store,
-                                 struct goblin_error *error)
+/* Returns GOBLIN_EOPTION if an option was given that cannot be used with --cluster. */
+static int reject_standalone_options(const struct serve_settings *settings,
+                                     const struct gb_session_settings *store,
+                                     struct goblin_error *error)
 {
     static const char own_stores[] = "a node uses the stores that goblin cluster init created";
     static const char keeps_all[] = "a node keeps every object";
@@ -696,6 +717,7 @@ static int refuse_contradictions(const struct serve_settings *settings,
     return GOBLIN_OK;
 }
 
+/* Runs a cluster node until shutdown; with --check-config, only validates it. */
 static enum gb_exit run_node(const struct gb_verb_call *call)
 {
     const struct serve_settings *settings = call->settings;
@@ -711,7 +733,7 @@ static enum gb_exit run_node(const struct gb_verb_call *call)
     struct protocols protocols = {0};
     struct gb_cluster *cluster = NULL;
     gb_daemon_use_all_files();
-    int result = refuse_contradictions(settings, call->store, &error);
+    int result = reject_standalone_options(settings, call->store, &error);
     if (result >= 0) {
         result = make_protocols(&protocols, &options, settings, &error);
     }
@@ -730,8 +752,8 @@ static enum gb_exit run_node(const struct gb_verb_call *call)
     if (cluster != NULL) {
         gb_cluster_destroy(cluster);
     }
-    drop_protocols(&protocols);
-    return result < 0 ? say_fault(call, result, &error) : GB_EXIT_OK;
+    destroy_protocols(&protocols);
+    return result < 0 ? report_error(call, result, &error) : GB_EXIT_OK;
 }
 
 static enum gb_exit run_serve(const struct gb_verb_call *call)
@@ -739,6 +761,7 @@ static enum gb_exit run_serve(const struct gb_verb_call *call)
     const struct serve_settings *settings = call->settings;
     struct goblin_error error = {{0}};
     const char *port = settings->port_file;
+    /* A file name that consists of digits was probably meant as a port number. */
     if (port != NULL && port[0] != '\0' && port[strspn(port, "0123456789")] == '\0') {
         (void)gb_print_error(
             GB_EXIT_OK,
@@ -748,7 +771,7 @@ static enum gb_exit run_serve(const struct gb_verb_call *call)
     }
     int result = gb_serve_cluster_check(&settings->cluster, &error);
     if (result < 0) {
-        return say_fault(call, result, &error);
+        return report_error(call, result, &error);
     }
     return settings->cluster.node.dir != NULL ? run_node(call) : run_standalone(call);
 }

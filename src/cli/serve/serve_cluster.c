@@ -1,4 +1,7 @@
-/* What the options of `serve` for a cluster node become: see serve_cluster.h. */
+/*
+ * Validates the cluster options of `serve`, and converts them for the node and for gRPC. See
+ * serve_cluster.h.
+ */
 #include "cli/serve/serve_cluster.h"
 
 #include <string.h>
@@ -8,7 +11,8 @@
 #include "server/loop/listen.h"
 #include "server/server.h"
 
-/* The resolver would take a port above 65535 modulo 65536. */
+/* Returns whether `address` is a valid HOST:PORT. The check is needed because the resolver would
+ * reduce a port above 65535 modulo 65536. */
 static bool is_tcp_address(const char *address)
 {
     return address[0] != '/' && strncmp(address, "unix:", 5) != 0 &&

@@ -1,4 +1,4 @@
-/* The options of `serve` that make it a cluster node, and what they become. */
+/* Defines the options of `serve` that make it a cluster node, and runs a node with them. */
 #ifndef GB_CLI_SERVE_CLUSTER_H
 #define GB_CLI_SERVE_CLUSTER_H
 
@@ -8,7 +8,7 @@
 #include "server/http/http.h"
 
 struct gb_serve_cluster_settings {
-    struct gb_cluster_options node; /* without the two fields below */
+    struct gb_cluster_options node; /* gb_serve_cluster_node_options adds the next two fields */
     int leader_reads;               /* 0: quorum, 1: lease */
     int64_t election_ms;
     struct gb_option_list grpc;
@@ -17,7 +17,8 @@ struct gb_serve_cluster_settings {
     const char *grpc_tokens_file;
 };
 
-/* The rows of an option table; the settings `type_` has them as its member `cluster`. */
+/* The rows of an option table. `struct type_` must have a struct gb_serve_cluster_settings named
+ * `cluster`. */
 #define GB_SERVE_CLUSTER_OPTIONS(type_)                                                            \
     {.name = "cluster",                                                                            \
      .kind = GB_OPTION_NAME,                                                                       \
@@ -50,26 +51,31 @@ struct gb_serve_cluster_settings {
                           "TIME",                                                                  \
                           "start an election after this long without a leader (default: 1s)")
 
-/* Of the settings in a call of `serve`. */
+/* Returns the cluster part of the settings of a `serve` call, whose struct is private to
+ * serve.c. */
 const struct gb_serve_cluster_settings *gb_serve_cluster_settings_of(const void *serve_settings);
+/* Returns the complete options of the node. Their strings are borrowed from `settings`. */
 struct gb_cluster_options gb_serve_cluster_node_options(
     const struct gb_serve_cluster_settings *settings);
 
-/* Refuses options of a node without --cluster, and --cluster in a build without support. */
+/* Rejects malformed addresses, node options without --cluster, and --cluster in a build without
+ * cluster support. */
 int gb_serve_cluster_check(const struct gb_serve_cluster_settings *settings,
                            struct goblin_error *error);
 
-/* Fills *out and reads the files it names. It borrows the certificates of `http`. */
+/* Fills *out with the gRPC options, and validates them by reading the files that they name. *out
+ * borrows the certificates of `http`. */
 int gb_serve_cluster_fill_grpc(struct gb_grpc_options *out,
                                const struct gb_serve_cluster_settings *settings,
                                const struct gb_http_options *http, struct goblin_error *error);
 
-/* As gb_cluster_attach. */
+/* Calls gb_cluster_attach with the node options from `settings`. */
 int gb_serve_cluster_attach(struct gb_cluster **out,
                             const struct gb_serve_cluster_settings *settings,
                             struct gb_server_options *server, struct goblin_error *error);
 
-/* Runs the attached node until its end, or does what --check-config asks for. */
+/* Runs the attached node until it shuts down. With `only_check` (--check-config), only checks that
+ * the node could start. */
 int gb_serve_cluster_run(const struct gb_cluster *cluster, const struct gb_server_options *server,
                          bool only_check, struct goblin_error *error);
 

@@ -1,4 +1,7 @@
-/* The directory of a server's store: see serve_dir.h. */
+/*
+ * Chooses and creates the default directory of a server's store, and computes its default size. See
+ * serve_dir.h.
+ */
 #include "cli/serve/serve_dir.h"
 
 #include <dirent.h>
@@ -13,17 +16,17 @@
 #include "base/bits.h"
 #include "base/explain.h"
 
-#define DEFAULT_SIZE_MOST  (8 * GB_GIB)
-#define DEFAULT_SIZE_LEAST (64 * GB_MIB)
+#define DEFAULT_SIZE_MAX (8 * GB_GIB)
+#define DEFAULT_SIZE_MIN (64 * GB_MIB)
 
 int gb_serve_dir_choose(char out[PATH_MAX], struct goblin_error *error)
 {
-    const char *given = getenv("CACHE_DIRECTORY"); /* systemd's; the first of them */
+    const char *service_dirs = getenv("CACHE_DIRECTORY"); /* systemd's list; the first is used */
     const char *cache = getenv("XDG_CACHE_HOME");
     const char *home = getenv("HOME");
     int n = 0;
-    if (given != NULL && given[0] == '/') {
-        n = snprintf(out, PATH_MAX, "%.*s", (int)strcspn(given, ":"), given);
+    if (service_dirs != NULL && service_dirs[0] == '/') {
+        n = snprintf(out, PATH_MAX, "%.*s", (int)strcspn(service_dirs, ":"), service_dirs);
     } else if (geteuid() == 0) {
         n = snprintf(out, PATH_MAX, "/var/cache/goblin");
     } else if (cache != NULL && cache[0] == '/') {
@@ -45,7 +48,7 @@ int gb_serve_dir_make(const char *dir, struct goblin_error *error)
     char *slash = strrchr(parent, '/');
     if (slash != NULL && slash != parent) {
         *slash = '\0';
-        (void)mkdir(parent, 0700); /* if it cannot be made, the next one says why */
+        (void)mkdir(parent, 0700); /* if this fails, the next mkdir reports the cause */
     }
     if (mkdir(dir, 0700) != 0 && errno != EEXIST) {
         gb_explain_set(error, "%s: %s", dir, strerror(errno));
@@ -74,17 +77,19 @@ uint64_t gb_serve_dir_default_size(const char *dir)
     struct statvfs fs;
     char path[PATH_MAX];
     (void)snprintf(path, sizeof(path), "%s", dir);
+    /* The directory may not exist yet, so use its nearest ancestor that does. */
     while (statvfs(path, &fs) != 0) {
         char *slash = strrchr(path, '/');
         if (strcmp(path, ".") == 0 || strcmp(path, "/") == 0) {
-            return DEFAULT_SIZE_LEAST;
+            return DEFAULT_SIZE_MIN;
         }
         if (slash == NULL) {
             (void)snprintf(path, sizeof(path), ".");
         } else {
+            /* Remove the last component, but keep the slash of the root directory. */
             slash[slash == path] = '\0';
         }
     }
     uint64_t quarter = (uint64_t)fs.f_bavail * fs.f_frsize / 4;
-    return gb_max(DEFAULT_SIZE_LEAST, gb_min(DEFAULT_SIZE_MOST, gb_align_down(quarter, GB_MIB)));
+    return gb_max(DEFAULT_SIZE_MIN, gb_min(DEFAULT_SIZE_MAX, gb_align_down(quarter, GB_MIB)));
 }

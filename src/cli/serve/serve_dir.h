@@ -1,4 +1,4 @@
-/* Where the store of `goblin serve` is, and how large, when the options do not say. */
+/* The default directory and the default size of the store of `goblin serve`. */
 #ifndef GB_CLI_SERVE_DIR_H
 #define GB_CLI_SERVE_DIR_H
 
@@ -8,16 +8,19 @@
 
 #include <goblin/error.h>
 
-/* Where a service manager, a root process or a user keeps caches. Errors: GOBLIN_EOPTION. */
+/* Writes the default directory to `out`: systemd's cache directory for a service, /var/cache/goblin
+ * for root, or otherwise a directory in the user's cache directory. Errors: GOBLIN_EOPTION. */
 int gb_serve_dir_choose(char out[PATH_MAX], struct goblin_error *error);
 
-/* Makes a private directory, and its parent too if that is new. */
+/* Creates `dir` with mode 0700, and its parent too if that is missing. Returns GOBLIN_OK, also if
+ * `dir` exists, or a negative errno. */
 int gb_serve_dir_make(const char *dir, struct goblin_error *error);
 
-/* Whether it is absent, or empty apart from lost+found. */
+/* Returns whether the directory is absent, or empty apart from lost+found. */
 bool gb_serve_dir_is_unused(const char *name);
 
-/* A quarter of what is free where the directory is, or will be. Units: bytes. */
+/* Returns a quarter of the free bytes on the file system that holds `dir` or will hold it, but at
+ * least 64 MiB and at most 8 GiB. */
 uint64_t gb_serve_dir_default_size(const char *dir);
 
 #endif

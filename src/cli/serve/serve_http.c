@@ -1,4 +1,4 @@
-/* What the options of `serve` that are about HTTP become: see serve_http.h. */
+/* Parses the certificates, mapping rules and admin addresses of `serve`. See serve_http.h. */
 #include "cli/serve/serve_http.h"
 
 #include <errno.h>
@@ -10,8 +10,9 @@
 #include "cli/util/diagnostics.h"
 #include "server/util/tokens.h"
 
-/* A piece of an option's text, with an end of its own. NULL without memory. */
-static const char *keep(struct gb_serve_http *http, const char *text, size_t len)
+/* Returns a NUL-terminated copy of `len` bytes of `text`, owned by `http`, or NULL if memory runs
+ * out. */
+static const char *copy_text(struct gb_serve_http *http, const char *text, size_t len)
 {
     char *copy = strndup(text, len);
     if (copy != NULL) {
@@ -27,7 +28,7 @@ static int add_certificate(struct gb_serve_http *http, const char *text, struct 
         return gb_explain_option(error, "--certificate %s: expected two files, as CHAIN:KEY", text);
     }
     struct gb_certs_files *files = &http->certificates[http->options.certificate_count++];
-    files->chain = keep(http, text, (size_t)(colon - text));
+    files->chain = copy_text(http, text, (size_t)(colon - text));
     files->key = colon + 1;
     return files->chain == NULL ? -ENOMEM : GOBLIN_OK;
 }
@@ -35,30 +36,32 @@ static int add_certificate(struct gb_serve_http *http, const char *text, struct 
 static int add_rule(struct gb_serve_http *http, const char *text, struct goblin_error *error)
 {
     const char *slash = strchr(text, '/');
-    const char *sign = slash == NULL ? NULL : strchr(slash, '=');
-    if (sign == NULL) {
+    const char *equals = slash == NULL ? NULL : strchr(slash, '=');
+    if (equals == NULL) {
         return gb_explain_option(error, "--http-map %s: expected [HOST]/PATH=KEY", text);
     }
     struct gb_http_rule *rule = &http->rules[http->options.rule_count++];
-    rule->host = slash == text ? NULL : keep(http, text, (size_t)(slash - text));
-    rule->path = keep(http, slash, (size_t)(sign - slash));
-    rule->key = sign + 1;
+    rule->host = slash == text ? NULL : copy_text(http, text, (size_t)(slash - text));
+    rule->path = copy_text(http, slash, (size_t)(equals - slash));
+    rule->key = equals + 1;
     return rule->path == NULL || (slash != text && rule->host == NULL) ? -ENOMEM : GOBLIN_OK;
 }
 
+/* Adds an --admin address. A bare port means that port on 127.0.0.1. */
 static int add_admin(struct gb_serve_http *http, const char *address)
 {
     char local[32];
     size_t digits = strspn(address, "0123456789");
     if (digits > 0 && digits <= 5 && address[digits] == '\0') {
         address =
-            keep(http, local, (size_t)snprintf(local, sizeof(local), "127.0.0.1:%s", address));
+            copy_text(http, local, (size_t)snprintf(local, sizeof(local), "127.0.0.1:%s", address));
     }
     http->admin.items[http->admin.count++] = address;
     return address == NULL ? -ENOMEM : GOBLIN_OK;
 }
 
-static int judge_openness(struct gb_serve_http *http, struct goblin_error *error)
+/* Loads the token file, if there is one, to set http->open_to_writes. */
+static int detect_open_writes(struct gb_serve_http *http, struct goblin_error *error)
 {
     struct gb_tokens *tokens = NULL;
     int result = gb_tokens_load(&tokens, http->options.tokens_file, error);
@@ -94,7 +97,7 @@ int gb_serve_http_fill(struct gb_serve_http *out, const struct gb_serve_http_set
     if (result == -ENOMEM) {
         gb_explain_set(error, "no memory");
     }
-    result = result < 0 ? result : judge_openness(out, error);
+    result = result < 0 ? result : detect_open_writes(out, error);
     return result < 0 ? result : gb_http_check(&out->options, error);
 }
 

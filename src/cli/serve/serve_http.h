@@ -1,11 +1,11 @@
-/* What the options of `serve` that are about HTTP become. */
+/* Converts the HTTP options of `serve` to a struct gb_http_options. */
 #ifndef GB_CLI_SERVE_HTTP_H
 #define GB_CLI_SERVE_HTTP_H
 
 #include "base/options.h"
 #include "server/http/http.h"
 
-/* As the command line has them. */
+/* The options as given on the command line. */
 struct gb_serve_http_settings {
     struct gb_option_list certificates; /* "CHAIN:KEY" */
     struct gb_option_list rules;        /* "[HOST]/PATH=KEY" */
@@ -15,18 +15,20 @@ struct gb_serve_http_settings {
     bool read_only;
 };
 
+/* The converted options, with the storage that they point to. */
 struct gb_serve_http {
-    struct gb_http_options options; /* points into the rest */
+    struct gb_http_options options; /* points to the arrays below */
     struct gb_certs_files certificates[GB_OPTION_LIST_MAX];
     struct gb_http_rule rules[GB_OPTION_LIST_MAX];
-    struct gb_option_list admin;         /* addresses */
-    bool open_to_writes;                 /* a request without a token has the role `write` */
-    char *texts[4 * GB_OPTION_LIST_MAX]; /* owned */
+    struct gb_option_list admin;         /* full addresses, with a host added to bare ports */
+    bool open_to_writes;                 /* a request without a token may write */
+    char *texts[4 * GB_OPTION_LIST_MAX]; /* owned copies of substrings of the settings */
     size_t text_count;
 };
 
-/* Takes the settings apart and reads every file they name. `secure`: HTTPS is to be served. Zero
- * *out first; gb_serve_http_free, also after a fault. */
+/* Parses `settings` into *out, and validates them by reading every file that they name. `secure`
+ * means that HTTPS will be served, which requires a certificate. Zero *out first, and call
+ * gb_serve_http_free afterwards, even on failure. */
 int gb_serve_http_fill(struct gb_serve_http *out, const struct gb_serve_http_settings *settings,
                        bool secure, struct goblin_error *error);
 void gb_serve_http_free(struct gb_serve_http *http);

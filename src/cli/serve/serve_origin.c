@@ -1,20 +1,22 @@
-/* What the options of `serve` that are about an origin become: see serve_origin.h. */
+/* Validates and converts the origin options of `serve`. See serve_origin.h. */
 #include "cli/serve/serve_origin.h"
 
 #include "base/bits.h"
 #include "base/explain.h"
 
-#define PAGE_LEAST_BYTES (16 * GB_KIB)
+#define PAGE_MIN_BYTES (16 * GB_KIB)
 
+/* Rejects the options that conflict with --proxy or --s3. */
 static int check_proxy(const struct gb_serve_origin_settings *settings,
                        const struct gb_serve_http_settings *http, struct goblin_error *error)
 {
-    bool guards_nothing = http->tokens_file != NULL && http->admin.count == 0;
+    /* In a proxy, tokens protect only the admin listeners. */
+    bool tokens_unused = http->tokens_file != NULL && http->admin.count == 0;
     const char *other = settings->s3 != NULL && settings->proxy != NULL ? "--proxy"
                         : settings->url != NULL                         ? "--origin"
                         : http->rules.count > 0                         ? "--http-map"
-                        : guards_nothing ? "without --admin, --http-tokens"
-                                         : NULL;
+                        : tokens_unused ? "without --admin, --http-tokens"
+                                        : NULL;
     return other == NULL ? GOBLIN_OK
                          : gb_explain_option(error,
                                              "%s cannot be used with --%s, which leaves every "
@@ -22,18 +24,20 @@ static int check_proxy(const struct gb_serve_origin_settings *settings,
                                              other, settings->s3 != NULL ? "s3" : "proxy");
 }
 
+/* Sets and validates the options for caching objects in pages. `out->proxy` must already be set. */
 static int fill_pages(struct gb_origin_options *out,
                       const struct gb_serve_origin_settings *settings, struct goblin_error *error)
 {
     bool given = settings->page_bytes != GB_SERVE_ORIGIN_NOT_GIVEN;
     out->page_bytes = given ? settings->page_bytes : out->proxy ? GB_MIB : 0;
+    /* Without --origin-page, --origin-object also limits the objects that are cached in pages. */
     out->paged_object_bytes = given ? 0 : settings->object_bytes;
     out->pages_ahead = (unsigned)settings->pages_ahead;
     if (!out->proxy && (out->page_bytes > 0 || out->pages_ahead > 0)) {
         return gb_explain_option(error, "--origin-%s needs --proxy",
                                  out->page_bytes > 0 ? "page" : "ahead");
     }
-    if (out->page_bytes > 0 && out->page_bytes < PAGE_LEAST_BYTES) {
+    if (out->page_bytes > 0 && out->page_bytes < PAGE_MIN_BYTES) {
         return gb_explain_option(error, "--origin-page must be 0 or at least 16K");
     }
     return GOBLIN_OK;

@@ -1,4 +1,7 @@
-/* What the options of `serve` that are about an origin become. */
+/*
+ * Converts the origin options of `serve` (--origin, --proxy, --s3 and those related to them) to a
+ * struct gb_origin_options.
+ */
 #ifndef GB_CLI_SERVE_ORIGIN_H
 #define GB_CLI_SERVE_ORIGIN_H
 
@@ -7,7 +10,7 @@
 
 #define GB_SERVE_ORIGIN_NOT_GIVEN UINT64_MAX
 
-/* As the command line has them. */
+/* The options as given on the command line. */
 struct gb_serve_origin_settings {
     const char *url;
     const char *proxy;
@@ -28,7 +31,8 @@ struct gb_serve_origin_settings {
     bool preserve_host;
 };
 
-/* *out points into the settings. Errors: GOBLIN_EOPTION. */
+/* Fills *out, which then points into `settings`. Returns GOBLIN_EOPTION if the options conflict
+ * with each other or with those in `http`. */
 int gb_serve_origin_fill(struct gb_origin_options *out,
                          const struct gb_serve_origin_settings *settings,
                          const struct gb_serve_http_settings *http, struct goblin_error *error);

@@ -1,4 +1,4 @@
-/* From the options of goblin serve to those of its store. */
+/* Converts the storage options of `goblin serve` to the options for opening its store. */
 #include "cli/serve/serve_store.h"
 
 #include "cli/serve/serve_dir.h"
@@ -11,6 +11,7 @@ void gb_serve_store_fill(struct gb_server_options *out, const struct gb_session 
     for (size_t i = 0; i < session->dir_count; i++) {
         is_new &= gb_serve_dir_is_unused(session->dirs[i]);
     }
+    /* In a directory that already has files, a store is created only if --store-size is given. */
     store->create = !settings->no_create && (is_new || settings->store_bytes != 0);
     out->no_create_flag = settings->no_create ? "--no-create" : NULL;
     store->size_bytes = settings->store_bytes;
@@ -25,12 +26,14 @@ void gb_serve_store_fill(struct gb_server_options *out, const struct gb_session 
                             : (enum goblin_durability)(settings->durability + 1);
     store->flush_ms = (uint32_t)settings->flush_ms;
     store->checkpoint_s = (uint32_t)(settings->checkpoint_ms / 1000);
+    /* --max-downtime 0 means "always start empty". The library uses a negative value for that, and
+     * 0 for "no limit". */
     if (settings->max_downtime_ms != GB_SERVE_NOT_GIVEN) {
         store->max_downtime_ms = settings->max_downtime_ms > 0 ? settings->max_downtime_ms : -1;
     }
     if (is_new && store->size_bytes == 0) {
         store->size_bytes = gb_serve_dir_default_size(session->dirs[0]);
     }
-    store->log = NULL; /* the server's */
+    store->log = NULL; /* the server installs its own log */
     store->log_arg = NULL;
 }

@@ -12,13 +12,15 @@ struct gb_serve_store_settings {
     uint64_t segment_bytes;
     uint64_t lanes;
     int store_mode; /* or GB_SERVE_NOT_GIVEN */
-    int durability; /* of enum goblin_durability, one less; or GB_SERVE_NOT_GIVEN */
+    int durability; /* an enum goblin_durability minus 1, or GB_SERVE_NOT_GIVEN */
     int64_t flush_ms;
     int64_t checkpoint_ms;
     int64_t max_downtime_ms; /* or GB_SERVE_NOT_GIVEN */
     bool no_create;
 };
 
+/* Sets the store options in `out` from `settings`. Examines the directories of `session` to decide
+ * whether the store is new, and gives a new store the default size if none was specified. */
 void gb_serve_store_fill(struct gb_server_options *out, const struct gb_session *session,
                          const struct gb_serve_store_settings *settings);
 
