@@ -98,10 +98,10 @@ struct gb_cluster_options {
 /* Decides whether a new node should found a cluster or join one, before gb_cluster_init creates the
  * node. Contacts the hosts in `options->members` until one choice is safe, and then sets
  * `options->join` or `options->await_all`. Meanwhile it responds to those hosts at
- * `node->peer_listen`, and passes each reason for waiting to the callback `say`. Returns
+ * `node->peer_listen`, and passes each reason for waiting to the callback `report`. Returns
  * GOBLIN_EXISTS, without contacting any host, if `options->dir` is not vacant. */
 int gb_cluster_canvass(struct gb_cluster_init_options *options,
-                       const struct gb_cluster_options *node, void (*say)(const char *text),
+                       const struct gb_cluster_options *node, void (*report)(const char *text),
                        struct goblin_error *error);
 
 struct gb_cluster;

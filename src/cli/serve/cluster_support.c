@@ -1,4 +1,7 @@
-/* The only file that depends on whether the build has cluster support. */
+/*
+ * The check for cluster support, and stubs of cluster/cluster.h for builds that lack it. No other
+ * file depends on whether the build has cluster support.
+ */
 #include "cli/serve/cluster_support.h"
 
 #include <errno.h>
@@ -44,11 +47,11 @@ int gb_cluster_recover(struct gb_cluster_recovery *recovery, struct goblin_error
 }
 
 int gb_cluster_canvass(struct gb_cluster_init_options *options,
-                       const struct gb_cluster_options *node, void (*say)(const char *text),
+                       const struct gb_cluster_options *node, void (*report)(const char *text),
                        struct goblin_error *error)
 {
     (void)node;
-    (void)say;
+    (void)report;
     return gb_cluster_init(options, NULL, error);
 }
 

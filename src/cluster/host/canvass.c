@@ -254,7 +254,7 @@ static int poll_until_decided(struct discovery *discovery, struct gb_peers *peer
 }
 
 int gb_cluster_canvass(struct gb_cluster_init_options *options,
-                       const struct gb_cluster_options *node, void (*say)(const char *text),
+                       const struct gb_cluster_options *node, void (*report)(const char *text),
                        struct goblin_error *error)
 {
     struct discovery discovery = {.listed = &options->members};
@@ -287,7 +287,7 @@ int gb_cluster_canvass(struct gb_cluster_init_options *options,
     }
     gb_peers_set_members(peers, &options->members);
     rc = poll_until_decided(&discovery, peers, LISTEN_ELECTIONS * (int64_t)settings.election_ms,
-                            options, say);
+                            options, report);
     gb_peers_destroy(peers);
     return rc < 0 ? gb_explain_fail(error, rc, "interrupted") : GOBLIN_OK;
 }
