@@ -159,7 +159,8 @@ static int control_put(void *engine, unsigned worker, const struct gb_engine_key
     return 0;
 }
 
-/* Waits for one completion; its buffer or chunk is *user. A short transfer is a fault. */
+/* Waits for one completion. Stores its tag (a buffer or chunk number) in *user and the bytes
+ * transferred in *len, which may be fewer than requested. Returns 0 or a negative errno. */
 static int control_reap(struct control *control, uint64_t *user, unsigned *len)
 {
     struct io_uring_cqe *completion = NULL;

@@ -264,8 +264,10 @@ static int rocksdb_barrier(void *engine, struct goblin_error *error)
     return 0;
 }
 
-/* Reads that this thread has made so far: RocksDB reads in the thread that gets, by pread, and its
- * C API counts no blob reads. Asked after the last chunk, so no request's time holds it. */
+/* Returns the bytes that the calling thread has read from the device so far, or 0 if /proc cannot
+ * be read. RocksDB reads with pread in the thread that calls get, and its C API does not count blob
+ * reads, so the kernel's count is used. Called after the last chunk, so that its cost is not part
+ * of any request's time. */
 static uint64_t rocksdb_thread_reads(struct rocksdb *rocksdb)
 {
     if (rocksdb->thread_io < 0) {

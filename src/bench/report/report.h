@@ -118,7 +118,8 @@ int gb_report_write_markdown(const struct gb_report *report, struct goblin_error
  * files, because there is no gnuplot. */
 int gb_report_write_plots(const struct gb_report *report, struct goblin_error *error);
 
-/* All of the above in order. */
+/* Writes the summary, the metadata, the plots and report.md, in that order. Stops at the first
+ * error and returns it. */
 int gb_report_write(const struct gb_report *report, const char *const *versions,
                     struct goblin_error *error);
 

@@ -135,7 +135,8 @@ int gb_worker_replay(struct gb_worker_state *state, const struct gb_worker_order
                      struct gb_worker_reply *reply);
 int gb_worker_verify(struct gb_worker_state *state, struct gb_worker_reply *reply);
 
-/* Of a worker with `churn`, whose counts are fresh after each of these. */
+/* Execute the orders of the churn benchmark, like the functions above. The worker must have
+ * `churn`. All but gb_worker_inspect update churn->counts before they return successfully. */
 int gb_worker_age(struct gb_worker_state *state, const struct gb_worker_order *order,
                   struct gb_worker_reply *reply);
 int gb_worker_phase(struct gb_worker_state *state, const struct gb_worker_order *order,

@@ -14,7 +14,9 @@
 struct populate {
     struct gb_worker_state *state;
     _Atomic uint64_t next; /* object; relaxed: each is taken once, and nothing hangs on it */
-    _Atomic int failed;    /* the first fault; relaxed, read for good after the threads joined */
+    /* 0, or the error of a thread that failed. Relaxed: the final value is read after the threads
+     * have been joined. */
+    _Atomic int failed;
 };
 
 struct populate_thread {
