@@ -62,9 +62,12 @@ static const char *health_of(const json_t *member)
 static void print_member(const json_t *member, uint64_t leader)
 {
     uint64_t id = number_of(member, "id");
-    const char *role = id == leader                                     ? "leader"
-                       : json_is_true(json_object_get(member, "voter")) ? "voter"
-                                                                        : "standby";
+    const char *role = "standby";
+    if (id == leader) {
+        role = "leader";
+    } else if (json_is_true(json_object_get(member, "voter"))) {
+        role = "voter";
+    }
     char lag[24] = "-";
     char capacity[GB_UNITS_TEXT] = "-";
     if (json_object_get(member, "lag") != NULL) {

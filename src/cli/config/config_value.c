@@ -105,7 +105,10 @@ static int write_item(FILE *out, const struct shape *shape, char *text, bool quo
                       struct goblin_error *error)
 {
     bool is_socket = shape->split == SPLIT_ADDRESSES && strncmp(text, "unix:", 5) == 0;
-    int mark = is_socket ? ':' : shape->mark != 0 ? shape->mark : shape->joiner;
+    int mark = shape->mark != 0 ? shape->mark : shape->joiner;
+    if (is_socket) {
+        mark = ':';
+    }
     for (;;) {
         /* A pair is split only at its first mark, but directories are split at every comma. */
         char *end = mark == 0 ? NULL : strchr(text, mark);

@@ -326,9 +326,12 @@ static void build_grammar(struct grammar *grammar)
     size_t len = 1;
     for (size_t i = 0; i < ROWS; i++) {
         const struct row *row = &rows[i];
-        int has_arg = row->value != NULL              ? required_argument
-                      : row->effect == EFFECT_VERBOSE ? optional_argument
-                                                      : no_argument;
+        int has_arg = no_argument;
+        if (row->value != NULL) {
+            has_arg = required_argument;
+        } else if (row->effect == EFFECT_VERBOSE) {
+            has_arg = optional_argument;
+        }
         grammar->longs[i] =
             (struct option){.name = row->name, .has_arg = has_arg, .val = row->letter};
         if (row->letter != TEST_CLOCK) {

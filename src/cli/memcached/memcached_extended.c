@@ -172,9 +172,13 @@ static int parse_choice(const struct item *item)
 static int apply_verify_mode(const struct item *item)
 {
     int mode = parse_choice(item);
-    item->settings->tls_options.clients = mode == 0   ? GB_TLS_CLIENTS_ANY
-                                          : mode == 1 ? GB_TLS_CLIENTS_ASKED
-                                                      : GB_TLS_CLIENTS_REQUIRED;
+    enum gb_tls_clients clients = GB_TLS_CLIENTS_REQUIRED;
+    if (mode == 0) {
+        clients = GB_TLS_CLIENTS_ANY;
+    } else if (mode == 1) {
+        clients = GB_TLS_CLIENTS_ASKED;
+    }
+    item->settings->tls_options.clients = clients;
     return mode < 0 ? mode : GOBLIN_OK;
 }
 

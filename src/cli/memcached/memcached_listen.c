@@ -160,7 +160,9 @@ static void merge_bindings(struct gb_memcached_settings *settings)
         const struct gb_memcached_listen *listen = &settings->listen[i];
         enum gb_memcache_binding wanted = listen->binding_given ? listen->binding : default_binding;
         differs |= (i > 0 || settings->sasl) && wanted != settings->binding;
-        settings->binding = settings->sasl ? default_binding : differs ? GB_MEMCACHE_AUTO : wanted;
+        if (!settings->sasl) {
+            settings->binding = differs ? GB_MEMCACHE_AUTO : wanted;
+        }
     }
     if (differs) {
         gb_memcached_warn(settings, "-l proto[...] is ignored: every address speaks %s",

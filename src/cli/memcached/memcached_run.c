@@ -146,6 +146,14 @@ static void fill_addresses(struct program *program)
     }
 }
 
+static enum goblin_log_level log_level_of(unsigned verbose)
+{
+    if (verbose == 0) {
+        return GOBLIN_LOG_ERROR;
+    }
+    return verbose == 1 ? GOBLIN_LOG_WARN : GOBLIN_LOG_INFO;
+}
+
 static void fill_server(struct program *program)
 {
     const struct gb_memcached_settings *settings = &program->settings;
@@ -172,9 +180,7 @@ static void fill_server(struct program *program)
         .idle_ms = settings->idle_ms,
         .drain_ms = DRAIN_MS,
     };
-    server->log.level = settings->verbose == 0   ? GOBLIN_LOG_ERROR
-                        : settings->verbose == 1 ? GOBLIN_LOG_WARN
-                                                 : GOBLIN_LOG_INFO;
+    server->log.level = log_level_of(settings->verbose);
     fill_store(program);
     fill_addresses(program);
 }

@@ -33,12 +33,19 @@ char *gb_memcached_trim(char *text)
     return text;
 }
 
+static int clamp_to_int(long long number)
+{
+    if (number > INT_MAX) {
+        return INT_MAX;
+    }
+    return number < INT_MIN ? INT_MIN : (int)number;
+}
+
 int gb_memcached_read_number(const struct gb_memcached_settings *settings, const char *label,
                              const char *text, int base)
 {
     char *end = NULL;
-    long long wide = strtoll(text, &end, base);
-    int number = wide > INT_MAX ? INT_MAX : wide < INT_MIN ? INT_MIN : (int)wide;
+    int number = clamp_to_int(strtoll(text, &end, base));
     if (end == text || *end != '\0') {
         gb_memcached_warn(settings, "%s: \"%s\" is read as %.*s", label, text,
                           end == text ? 1 : (int)(end - text), end == text ? "0" : text);

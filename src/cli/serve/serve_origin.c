@@ -6,22 +6,35 @@
 
 #define PAGE_MIN_BYTES (16 * GB_KIB)
 
-/* Rejects the options that conflict with --proxy or --s3. */
+/* Returns the name of an option that conflicts with --proxy or --s3, or NULL. */
+static const char *find_proxy_conflict(const struct gb_serve_origin_settings *settings,
+                                       const struct gb_serve_http_settings *http)
+{
+    if (settings->s3 != NULL && settings->proxy != NULL) {
+        return "--proxy";
+    }
+    if (settings->url != NULL) {
+        return "--origin";
+    }
+    if (http->rules.count > 0) {
+        return "--http-map";
+    }
+    /* In a proxy, tokens protect only the admin listeners. */
+    bool tokens_unused = http->tokens_file != NULL && http->admin.count == 0;
+    return tokens_unused ? "without --admin, --http-tokens" : NULL;
+}
+
 static int check_proxy(const struct gb_serve_origin_settings *settings,
                        const struct gb_serve_http_settings *http, struct goblin_error *error)
 {
-    /* In a proxy, tokens protect only the admin listeners. */
-    bool tokens_unused = http->tokens_file != NULL && http->admin.count == 0;
-    const char *other = settings->s3 != NULL && settings->proxy != NULL ? "--proxy"
-                        : settings->url != NULL                         ? "--origin"
-                        : http->rules.count > 0                         ? "--http-map"
-                        : tokens_unused ? "without --admin, --http-tokens"
-                                        : NULL;
-    return other == NULL ? GOBLIN_OK
-                         : gb_explain_option(error,
-                                             "%s cannot be used with --%s, which leaves every "
-                                             "request to the origin",
-                                             other, settings->s3 != NULL ? "s3" : "proxy");
+    const char *other = find_proxy_conflict(settings, http);
+    if (other == NULL) {
+        return GOBLIN_OK;
+    }
+    return gb_explain_option(error,
+                             "%s cannot be used with --%s, which leaves every "
+                             "request to the origin",
+                             other, settings->s3 != NULL ? "s3" : "proxy");
 }
 
 /* Sets and validates the options for caching objects in pages. `out->proxy` must already be set. */
@@ -29,7 +42,8 @@ static int fill_pages(struct gb_origin_options *out,
                       const struct gb_serve_origin_settings *settings, struct goblin_error *error)
 {
     bool given = settings->page_bytes != GB_SERVE_ORIGIN_NOT_GIVEN;
-    out->page_bytes = given ? settings->page_bytes : out->proxy ? GB_MIB : 0;
+    uint64_t default_bytes = out->proxy ? GB_MIB : 0;
+    out->page_bytes = given ? settings->page_bytes : default_bytes;
     /* Without --origin-page, --origin-object also limits the objects that are cached in pages. */
     out->paged_object_bytes = given ? 0 : settings->object_bytes;
     out->pages_ahead = (unsigned)settings->pages_ahead;
@@ -43,14 +57,20 @@ static int fill_pages(struct gb_origin_options *out,
     return GOBLIN_OK;
 }
 
+static const char *choose_url(const struct gb_serve_origin_settings *settings)
+{
+    if (settings->s3 != NULL) {
+        return settings->s3;
+    }
+    return settings->proxy != NULL ? settings->proxy : settings->url;
+}
+
 int gb_serve_origin_fill(struct gb_origin_options *out,
                          const struct gb_serve_origin_settings *settings,
                          const struct gb_serve_http_settings *http, struct goblin_error *error)
 {
     *out = (struct gb_origin_options){
-        .url = settings->s3 != NULL      ? settings->s3
-               : settings->proxy != NULL ? settings->proxy
-                                         : settings->url,
+        .url = choose_url(settings),
         .proxy = settings->proxy != NULL || settings->s3 != NULL,
         .s3 = settings->s3 != NULL,
         .s3_ttl_ms = settings->s3_ttl_ms,
