@@ -1,7 +1,9 @@
 /*
- * A latency histogram: log-linear buckets, 128 to each power of two, so that a quantile is off by
- * less than 0.8 %, and values below 256 are exact. Count, sum, least and most are exact. 57 KiB;
- * belongs to one thread.
+ * A latency histogram with log-linear buckets. Each power of two is divided into 128 buckets, so
+ * the error of a quantile is below 0.8 %, and values below 256 are exact. The count, sum, minimum
+ * and maximum are exact. The struct takes 58 KiB.
+ *
+ * Threads: a histogram belongs to one thread.
  */
 #ifndef GB_BENCH_HISTOGRAM_H
 #define GB_BENCH_HISTOGRAM_H

@@ -69,9 +69,14 @@ int gb_net_server_cap(struct gb_net_server *server, uint64_t bytes, struct gobli
 /* Where it listens. */
 const char *gb_net_server_host(const struct gb_net_server *server);
 
-/* Starts it, its output going to <dir>/log, on `cores` processors from the first one (0: all), and
- * waits until it accepts connections. `argv` is for programs. Errors: -ENOENT, -ETIMEDOUT, -ECHILD
- * if it ended at once; the last line of its log is in the text. */
+/*
+ * Starts the server and waits until it accepts connections. Its output goes to <dir>/log. It is
+ * pinned to the first `cores` CPUs, or not pinned if `cores` is 0. `argv` is the command line; it
+ * is ignored if server->own is set.
+ *
+ * Errors: the errno of fork. -ECHILD if the process exits before it listens, -ETIMEDOUT, or -EINTR
+ * after SIGINT or SIGTERM; for these, `error` includes the last line of the log.
+ */
 int gb_net_server_start(struct gb_net_server *server, const struct gb_net_argv *argv,
                         unsigned cores, struct goblin_error *error);
 
@@ -81,8 +86,9 @@ bool gb_net_server_has_ended(const struct gb_net_server *server, char how[32]);
 /* Errors: -ECHILD: it has ended by itself. */
 int gb_net_server_usage(const struct gb_net_server *server, struct gb_net_usage *usage);
 
-/* SIGTERM, and SIGKILL to all of them after 20 s; removes the cgroup. Harmless if it does not run.
- * Returns 0, or -ETIMEDOUT if it had to be killed. */
+/* Stops the server with SIGTERM and removes its cgroups. If the server is still running after 20 s,
+ * it and its descendants get SIGKILL. Safe to call if the server is not running. Returns 0,
+ * -ETIMEDOUT if SIGKILL was needed, or the errno of removing a cgroup. */
 int gb_net_server_stop(struct gb_net_server *server);
 
 #endif
