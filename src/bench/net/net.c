@@ -12,7 +12,8 @@
 #include <string.h>
 #include <unistd.h>
 
-/* What the largest case may have on the drive at scale 1; one case is there at a time. */
+/* The disk space that a case may need at scale 1. Only one case has files on the drive at a time.
+ * The case `ranges` needs more and checks for that itself. */
 static const uint64_t disk_bytes = UINT64_C(10) << 30;
 
 static void print_list(void)

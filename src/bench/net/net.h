@@ -268,7 +268,9 @@ void gb_net_report_print(const struct gb_net *net, FILE *out);
 int gb_net_report_json(const struct gb_net *net, const char *path, struct goblin_error *error);
 /* <out>/net.md and, where there is gnuplot, its plots. */
 int gb_net_report_markdown(const struct gb_net *net, struct goblin_error *error);
-/* 1 = drawn, 0 = only data files, because there is no gnuplot. */
+/* Writes each case's data files into --out and plots them. Returns a negative errno, or else the
+ * result of the last case: 1 if its plots were drawn, 0 if gnuplot is not installed or the case had
+ * no latencies to plot. */
 int gb_net_plots(const struct gb_net *net, struct goblin_error *error);
 
 /* Any row with wrong bytes, of goblin with lost ones, or of a proxy with failed requests? */
