@@ -1,4 +1,7 @@
-/* goblin-bench: one program, several measurements; each is a command of its own file. */
+/*
+ * Entry point of goblin-bench. Dispatches to one of the benchmark commands, each of which is
+ * implemented in its own file.
+ */
 #include "base/stdfds.h"
 #include "bench/churn/churn.h"
 #include "bench/cluster/cluster.h"
@@ -51,6 +54,7 @@ int main(int argc, char **argv)
         print_help(stderr);
         return 2;
     }
+    /* Rewrite "help COMMAND" as "COMMAND --help". */
     if (strcmp(argv[1], "help") == 0 && argc == 3 && argv[2][0] != '-') {
         static char help_flag[] = "--help";
         argv[1] = argv[2];

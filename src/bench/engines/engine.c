@@ -1,4 +1,4 @@
-/* The table of engines, and the one that does nothing. */
+/* The table of object engines, and the null engine, which measures the cost of the harness. */
 #include "bench/engines/engine.h"
 #include "base/explain.h"
 
@@ -34,6 +34,8 @@ const struct gb_engine_ops *gb_engine_find(const char *name, size_t len)
     return NULL;
 }
 
+/* Appends the named engine unless it is already listed. Returns 0, or -EINVAL for an unknown
+ * name. */
 static int list_add(const struct gb_engine_ops **engines, size_t *count, const char *name,
                     size_t len, struct goblin_error *error)
 {
@@ -53,7 +55,8 @@ static int list_add(const struct gb_engine_ops **engines, size_t *count, const c
             return 0;
         }
     }
-    engines[(*count)++] = ops; /* the table is shorter than the list */
+    /* Cannot overflow: the table has fewer than GB_ENGINES_MAX engines. */
+    engines[(*count)++] = ops;
     return 0;
 }
 
@@ -72,19 +75,19 @@ int gb_engine_list(const struct gb_engine_ops **engines, size_t *count, const ch
     return rc;
 }
 
-/* ---- null: makes every value as it is put, keeps the sizes alone, answers at once ---------- */
+/* ---- null engine: generates each value, stores nothing, returns only sizes ------------------ */
 
 static int null_open(void **engine, const struct gb_engine_config *config,
                      enum gb_engine_phase phase, struct goblin_error *error)
 {
     (void)phase;
-    struct gb_engine_config *kept = malloc(sizeof(*kept));
-    if (!kept) {
+    struct gb_engine_config *copy = malloc(sizeof(*copy));
+    if (!copy) {
         gb_explain_set(error, "out of memory");
         return -ENOMEM;
     }
-    *kept = *config;
-    *engine = kept;
+    *copy = *config;
+    *engine = copy;
     return 0;
 }
 

@@ -1,4 +1,6 @@
-/* libgoblin through its public API, with fixed heads as in the study and with adaptive residency.
+/*
+ * The Goblin object engines, which use libgoblin's public API. goblin-fixed keeps fixed heads as
+ * the study did, goblin uses adaptive residency, and goblin-link also sizes heads for a link rate.
  */
 #include "base/explain.h"
 #include "bench/engines/engine.h"
@@ -17,19 +19,20 @@
 #include <string.h>
 
 enum {
-    PUT_WHOLE_MAX_BYTES = 4 << 20, /* beyond this a value is streamed */
-    LINK_LEAST_BPS = 1000000,      /* any head covers a slower link */
+    PUT_WHOLE_MAX_BYTES = 4 << 20, /* larger values are streamed */
+    LINK_MIN_BPS = 1000000,        /* slower links are ignored: any head keeps them busy */
     ROUNDING_BYTES = 4096,
     SPARE_BYTES = 512 << 20,
 };
 
 struct goblin_engine {
     struct goblin *store;
-    struct goblin_reader *reader; /* while replaying */
+    struct goblin_reader *reader; /* NULL while populating */
 };
 
 struct goblin_get {
     const struct gb_engine_get *get;
+    /* Set once a chunk has been read from the device. */
     bool disk;
 };
 
@@ -42,8 +45,8 @@ static int goblin_engine_close(void *engine)
     return rc;
 }
 
-/* Room for every value, its headers and rounding, and as much again of the slack that segments
- * being filled by several lanes need. */
+/* Returns the size for a new store: space for every value with its headers and rounding, plus slack
+ * for the segments that several lanes are filling. */
 static uint64_t goblin_disk_bytes(const struct gb_engine_config *config)
 {
     return config->bytes + config->bytes / 16 + config->objects * ROUNDING_BYTES + SPARE_BYTES;
@@ -70,7 +73,7 @@ static int goblin_engine_open(void **engine, const struct gb_engine_config *conf
     options.first_chunk_bytes = (uint32_t)config->first_chunk_bytes;
     if (residency == GOBLIN_RESIDENCY_ADAPTIVE) {
         options.head_bytes = (uint32_t)config->floor_bytes;
-        options.link_rate_bps = config->link_rate_bps < LINK_LEAST_BPS ? 0 : config->link_rate_bps;
+        options.link_rate_bps = config->link_rate_bps < LINK_MIN_BPS ? 0 : config->link_rate_bps;
     }
     int rc = gb_goblin_db_open(&goblin->store, config->dir, &options, error);
     if (rc >= 0 && phase != GB_ENGINE_POPULATE) {
@@ -102,11 +105,12 @@ static int goblin_link_open(void **engine, const struct gb_engine_config *config
 static int goblin_adaptive_open(void **engine, const struct gb_engine_config *config,
                                 enum gb_engine_phase phase, struct goblin_error *error)
 {
-    struct gb_engine_config plain = *config;
-    plain.link_rate_bps = 0;
-    return goblin_link_open(engine, &plain, phase, error);
+    struct gb_engine_config without_link = *config;
+    without_link.link_rate_bps = 0;
+    return goblin_link_open(engine, &without_link, phase, error);
 }
 
+/* Writes a large value through a streaming writer, GB_ENGINE_PIECE_BYTES at a time. */
 static int goblin_stream(struct goblin *store, struct goblin_slice key,
                          const struct gb_engine_value *value)
 {
@@ -142,7 +146,7 @@ static int goblin_engine_put(void *engine, unsigned worker, const struct gb_engi
                                      (size_t)value->size};
         rc = bytes.data ? goblin_put(goblin->store, name, bytes, NULL, NULL) : -ENOMEM;
     }
-    if (rc < 0 && rc != -ENOSPC) { /* what a full store means is the caller's to say */
+    if (rc < 0 && rc != -ENOSPC) { /* the caller decides whether a full store is an error */
         fprintf(stderr, "goblin: put: %s\n", goblin_strerror(rc));
     }
     return rc < 0 ? rc : 0;
@@ -198,22 +202,22 @@ static int goblin_engine_get(void *engine, const struct gb_engine_get *get)
 static void goblin_engine_stats(void *engine, struct gb_engine_stats *stats)
 {
     struct goblin_engine *goblin = engine;
-    struct goblin_stats own;
-    goblin_stats(goblin->store, &own);
+    struct goblin_stats store_stats;
+    goblin_stats(goblin->store, &store_stats);
     *stats = (struct gb_engine_stats){
         .known = true,
-        .device_reads = own.device_reads,
-        .device_read_bytes = own.device_read_bytes,
-        .device_writes = own.device_writes,
-        .device_write_bytes = own.device_write_bytes,
-        .promotions = own.promotions,
-        .arena_moved_bytes = own.arena_moved_bytes,
-        .memory_used_bytes = own.memory_used_bytes,
-        .counted_write_bytes = own.device_write_bytes,
-        .counted_user_bytes = own.put_bytes + own.put_key_bytes,
-        .live_bytes = own.live_user_bytes,
-        .disk_used_bytes = own.disk_used_bytes,
-        .disk_file_bytes = own.disk_file_bytes,
+        .device_reads = store_stats.device_reads,
+        .device_read_bytes = store_stats.device_read_bytes,
+        .device_writes = store_stats.device_writes,
+        .device_write_bytes = store_stats.device_write_bytes,
+        .promotions = store_stats.promotions,
+        .arena_moved_bytes = store_stats.arena_moved_bytes,
+        .memory_used_bytes = store_stats.memory_used_bytes,
+        .counted_write_bytes = store_stats.device_write_bytes,
+        .counted_user_bytes = store_stats.put_bytes + store_stats.put_key_bytes,
+        .live_bytes = store_stats.live_user_bytes,
+        .disk_used_bytes = store_stats.disk_used_bytes,
+        .disk_file_bytes = store_stats.disk_file_bytes,
     };
 }
 

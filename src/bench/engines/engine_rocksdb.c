@@ -1,23 +1,25 @@
 /*
- * RocksDB in seven configurations, all through its C API.
+ * The RocksDB object engines: seven configurations, all driven through the C API.
  *
- * `rocksdb` has the object-cache study's options: no block cache, direct reads, direct I/O for
- * flush and compaction, no compression, no mmap, no write-ahead log, 512 MiB memtables times eight
- * (times the scale), two background jobs, leveled compaction, and the budget through the write
- * buffer manager that db_write_buffer_size makes (the C API of 7.8 has no other handle on it).
- * `rocksdb-bloom` adds Bloom filters to that, and `rocksdb-blob` adds blob files for values of 16
- * KiB and more.
+ * `rocksdb` has the options of the original object-cache study: no block cache, direct reads,
+ * direct I/O for flush and compaction, no compression, no mmap, no write-ahead log, eight memtables
+ * of 512 MiB (times the scale), two background jobs and leveled compaction. The memory budget is
+ * applied through db_write_buffer_size, which creates a write buffer manager; the C API of 7.8 has
+ * no other access to one. `rocksdb-bloom` adds Bloom filters to these options, and `rocksdb-blob`
+ * adds blob files for values of 16 KiB and more.
  *
- * The cached peers populate the same way. After that their memtables are empty, so they are
- * reopened with the whole budget as one LRU cache for blocks and blobs, index and filter blocks
- * charged to it, and bloom filters of ten bits.
+ * The two `-cached` configurations populate in the same way. Their memtables are empty afterwards,
+ * so they are reopened with the whole budget as one LRU cache for blocks and blobs. Index and
+ * filter blocks are charged to that cache, and Bloom filters have ten bits per key.
  *
- * The tuned peers are the cached ones with what else helps for large values; see `tuning` below.
+ * The two `-tuned` configurations are the cached ones with further options that help large values;
+ * see `tuning` below.
  *
- * Where the disk is bounded, all of them have what RocksDB's manual advises against wasting it:
- * dynamic level sizes, bloom filters, and garbage collection of blobs, in files of 64 MiB, of the
- * oldest half and by force beyond a quarter of garbage. Under churn half of the budget is memtables
- * of an eighth each, the other half one LRU cache.
+ * If disk space is limited (config->disk_bytes), every configuration gets the options that
+ * RocksDB's manual recommends for saving space: dynamic level sizes, Bloom filters and blob garbage
+ * collection. Blob files then have 64 MiB, the oldest half of them is collected, and collection is
+ * forced above a quarter of garbage. In the churn benchmark, half of the budget goes to four
+ * memtables and the other half to one LRU cache.
  */
 #include "base/explain.h"
 #include "bench/engines/engine.h"
@@ -41,7 +43,7 @@ enum {
     IDLE_MEMTABLE_BYTES = 64 << 10,
     CHURN_MEMTABLES = 4,
     BLOOM_BITS = 10,
-    TUNED_BLOOM_BITS = 20, /* keys are few, and a false positive reads a whole large value */
+    TUNED_BLOOM_BITS = 20, /* there are few keys, and a false positive reads a whole large value */
     BLOB_FILE_BYTES = 64 << 20,
     BARRIER_POLL_MS = 20,
 };
@@ -49,8 +51,9 @@ enum {
 static const double blob_gc_age_cutoff = 0.5;
 static const double blob_gc_force_threshold = 0.25;
 
-/* Indexes and filters never leave the cache. Flushes run side by side, and flushes and compactions
- * move several MiB per call, because direct I/O has neither read-ahead nor write-behind. */
+/* Options of all tuned configurations. Indexes and filters are pinned in the cache. Flushes run in
+ * parallel. Flushes and compactions transfer several MiB per call, because direct I/O has neither
+ * read-ahead nor write-behind. */
 #define TUNING                                                                                     \
     "block_based_table_factory={metadata_cache_options={unpartitioned_pinning=kAll}};"             \
     "level_compaction_dynamic_level_bytes=true;max_background_flushes=2;"                          \
@@ -58,13 +61,15 @@ static const double blob_gc_force_threshold = 0.25;
 
 static const char tuning[] = TUNING;
 
-/* A load into tables writes every value once: universal compaction leaves up to 256 sorted runs
- * alone, and the filters keep a get from reading more than one. */
+/* Used instead of `tuning` when there are no blob files and no disk limit, so that loading writes
+ * every value only once: universal compaction leaves up to 256 sorted runs unmerged, and the
+ * filters keep a get from reading more than one of them. */
 static const char load_tuning[] =
     TUNING "compaction_style=kCompactionStyleUniversal;"
            "level0_file_num_compaction_trigger=256;level0_slowdown_writes_trigger=512;"
            "level0_stop_writes_trigger=1024";
 
+/* Flags that select a configuration. */
 enum { PLAIN = 0, BLOB = 1, CACHED = 2, FILTERS = 4, TUNED = 8 };
 
 struct rocksdb {
@@ -74,13 +79,14 @@ struct rocksdb {
     bool filters;
     bool tuned;
     bool churn;
-    void *quiet;         /* reads that do not fill the cache */
-    int thread_io;       /* /proc/thread-self/io of the thread that gets; -1 before its first get */
-    uint64_t asked;      /* how often it was read */
-    uint64_t read_bytes; /* what it said last */
+    void *quiet;   /* read options that do not fill the cache */
+    int thread_io; /* /proc/thread-self/io of the reading thread; -1 before its first get */
+    uint64_t thread_io_reads; /* number of reads of thread_io */
+    uint64_t read_bytes;      /* the thread's device bytes at the last read of thread_io */
 };
 
-static int rocksdb_checked(int rc, struct goblin_error *error)
+/* Returns `rc`. If it is an error, prefixes the message in `error` with "rocksdb". */
+static int rocksdb_wrap_error(int rc, struct goblin_error *error)
 {
     if (rc < 0) {
         gb_explain_wrap(error, "rocksdb");
@@ -109,11 +115,14 @@ static void rocksdb_set_churn_memory(struct rocksdb *rocksdb, uint64_t memory_by
     rocksdb_set_cache(rocksdb, half);
 }
 
+/* Divides the memory budget between memtables and cache, according to the configuration and the
+ * phase. */
 static void rocksdb_set_memory(struct rocksdb *rocksdb, const struct gb_engine_config *config,
                                enum gb_engine_phase phase)
 {
     const struct gb_rocksdb_api *api = &rocksdb->base.api;
-    bool idle = rocksdb->cached && phase == GB_ENGINE_REPLAY;
+    /* A replay writes nothing, so a cached configuration gives its whole budget to the cache. */
+    bool cache_only = rocksdb->cached && phase == GB_ENGINE_REPLAY;
     double scaled = (double)MEMTABLE_BYTES * config->scale;
     size_t memtable =
         scaled < (double)MEMTABLE_MIN_BYTES ? (size_t)MEMTABLE_MIN_BYTES : (size_t)scaled;
@@ -122,9 +131,9 @@ static void rocksdb_set_memory(struct rocksdb *rocksdb, const struct gb_engine_c
         return;
     }
     api->options_set_write_buffer_size(rocksdb->base.options,
-                                       idle ? IDLE_MEMTABLE_BYTES : memtable);
+                                       cache_only ? IDLE_MEMTABLE_BYTES : memtable);
     api->options_set_max_write_buffer_number(rocksdb->base.options, MEMTABLES);
-    if (!idle) {
+    if (!cache_only) {
         api->options_set_db_write_buffer_size(rocksdb->base.options, config->memory_bytes);
     }
     if (!rocksdb->cached) {
@@ -132,10 +141,10 @@ static void rocksdb_set_memory(struct rocksdb *rocksdb, const struct gb_engine_c
         rocksdb->base.peer.handicaps |= GB_PEER_NO_CACHE;
         return;
     }
-    rocksdb_set_cache(rocksdb, idle ? config->memory_bytes : POPULATE_CACHE_BYTES);
+    rocksdb_set_cache(rocksdb, cache_only ? config->memory_bytes : POPULATE_CACHE_BYTES);
 }
 
-/* What keeps dead data few where the disk is bounded. */
+/* Sets the options that limit dead data when disk space is bounded. */
 static void rocksdb_set_bounded(struct rocksdb *rocksdb)
 {
     const struct gb_rocksdb_api *api = &rocksdb->base.api;
@@ -180,7 +189,8 @@ static void rocksdb_set_options(struct rocksdb *rocksdb, const struct gb_engine_
         rocksdb_set_bounded(rocksdb);
     }
     if (phase == GB_ENGINE_CHURN) {
-        api->options_enable_statistics(rocksdb->base.options); /* the only count of bytes written */
+        /* RocksDB counts written bytes only in its statistics. */
+        api->options_enable_statistics(rocksdb->base.options);
     }
     rocksdb_set_memory(rocksdb, config, phase);
     api->writeoptions_disable_WAL(rocksdb->base.write, 1);
@@ -220,7 +230,7 @@ static int rocksdb_open(void **engine, const struct gb_engine_config *config,
     int rc = gb_rocksdb_db_init(&rocksdb->base, GB_ROCKSDB_FOR_OBJECTS, config->rocksdb_lib, error);
     if (rc == 0) {
         rocksdb_set_options(rocksdb, config, phase);
-        rc = rocksdb_checked(gb_rocksdb_db_open(&rocksdb->base, config->dir, error), error);
+        rc = rocksdb_wrap_error(gb_rocksdb_db_open(&rocksdb->base, config->dir, error), error);
     }
     if (rc < 0) {
         rocksdb_close(rocksdb);
@@ -251,14 +261,15 @@ static int rocksdb_put(void *engine, unsigned worker, const struct gb_engine_key
 static int rocksdb_barrier(void *engine, struct goblin_error *error)
 {
     struct rocksdb *rocksdb = engine;
-    int rc = rocksdb_checked(gb_rocksdb_db_flush(&rocksdb->base, error), error);
+    int rc = rocksdb_wrap_error(gb_rocksdb_db_flush(&rocksdb->base, error), error);
     if (rc < 0) {
         return rc;
     }
-    /* A compaction that ends may ask for the next one a moment later: idle twice in a row. */
+    /* A finished compaction may schedule the next one a moment later, so wait until RocksDB is idle
+     * in two consecutive polls. */
     const struct timespec pause = {.tv_nsec = BARRIER_POLL_MS * 1000000L};
-    for (int idle = 0; idle < 2;) {
-        idle = gb_rocksdb_db_is_idle(&rocksdb->base) ? idle + 1 : 0;
+    for (int idle_polls = 0; idle_polls < 2;) {
+        idle_polls = gb_rocksdb_db_is_idle(&rocksdb->base) ? idle_polls + 1 : 0;
         nanosleep(&pause, NULL);
     }
     return 0;
@@ -268,13 +279,13 @@ static int rocksdb_barrier(void *engine, struct goblin_error *error)
  * be read. RocksDB reads with pread in the thread that calls get, and its C API does not count blob
  * reads, so the kernel's count is used. Called after the last chunk, so that its cost is not part
  * of any request's time. */
-static uint64_t rocksdb_thread_reads(struct rocksdb *rocksdb)
+static uint64_t rocksdb_thread_read_bytes(struct rocksdb *rocksdb)
 {
     if (rocksdb->thread_io < 0) {
         rocksdb->thread_io = open("/proc/thread-self/io", O_RDONLY | O_CLOEXEC);
     }
     char text[512];
-    rocksdb->asked++;
+    rocksdb->thread_io_reads++;
     ssize_t len = pread(rocksdb->thread_io, text, sizeof(text) - 1, 0);
     if (len <= 0) {
         return 0;
@@ -284,7 +295,8 @@ static uint64_t rocksdb_thread_reads(struct rocksdb *rocksdb)
     return line ? strtoull(line + strlen("read_bytes:"), NULL, 10) : 0;
 }
 
-/* get_pinned is the fair best case: a cached value is handed over where it lies. */
+/* Reads with get_pinned, which is RocksDB's fair best case: a cached value is delivered without a
+ * copy. */
 static int rocksdb_get(void *engine, const struct gb_engine_get *get)
 {
     struct rocksdb *rocksdb = engine;
@@ -302,31 +314,33 @@ static int rocksdb_get(void *engine, const struct gb_engine_get *get)
     const char *data = rocksdb->base.api.pinnableslice_value(slice, &len);
     get->chunk(get->arg, data, len);
     rocksdb->base.api.pinnableslice_destroy(slice);
-    uint64_t read_bytes = rocksdb_thread_reads(rocksdb);
-    int answer = read_bytes > rocksdb->read_bytes ? GB_ENGINE_DISK : GB_ENGINE_RAM;
+    /* The value was read from the device if the thread's count has grown. */
+    uint64_t read_bytes = rocksdb_thread_read_bytes(rocksdb);
+    int result = read_bytes > rocksdb->read_bytes ? GB_ENGINE_DISK : GB_ENGINE_RAM;
     rocksdb->read_bytes = read_bytes;
-    return answer;
+    return result;
 }
 
-/* Lines of "<name> COUNT : <number>"; 0 where there is none. */
-static uint64_t rocksdb_ticker(const char *text, const char *name)
+/* Returns a counter from RocksDB's statistics text, which has lines of the form "<name> COUNT :
+ * <number>", or 0 if the counter is missing. */
+static uint64_t rocksdb_parse_ticker(const char *text, const char *name)
 {
-    static const char between[] = " COUNT : ";
+    static const char separator[] = " COUNT : ";
     const char *at = strstr(text, name);
-    if (!at || strncmp(at + strlen(name), between, sizeof(between) - 1) != 0) {
+    if (!at || strncmp(at + strlen(name), separator, sizeof(separator) - 1) != 0) {
         return 0;
     }
-    return strtoull(at + strlen(name) + sizeof(between) - 1, NULL, 10);
+    return strtoull(at + strlen(name) + sizeof(separator) - 1, NULL, 10);
 }
 
-/* What RocksDB says of its own writes and files: too slow to be asked between requests. */
-static void rocksdb_count(struct rocksdb *rocksdb, struct gb_engine_stats *stats)
+/* Fills in RocksDB's own counts of its writes and file sizes. Too slow to call between requests. */
+static void rocksdb_get_write_stats(struct rocksdb *rocksdb, struct gb_engine_stats *stats)
 {
     char *text = rocksdb->base.api.options_statistics_get_string(rocksdb->base.options);
     if (text) {
-        stats->counted_write_bytes = rocksdb_ticker(text, "rocksdb.flush.write.bytes") +
-                                     rocksdb_ticker(text, "rocksdb.compact.write.bytes");
-        stats->counted_user_bytes = rocksdb_ticker(text, "rocksdb.bytes.written");
+        stats->counted_write_bytes = rocksdb_parse_ticker(text, "rocksdb.flush.write.bytes") +
+                                     rocksdb_parse_ticker(text, "rocksdb.compact.write.bytes");
+        stats->counted_user_bytes = rocksdb_parse_ticker(text, "rocksdb.bytes.written");
         rocksdb->base.api.free(text);
     }
     stats->live_bytes = gb_rocksdb_db_property(&rocksdb->base, "rocksdb.estimate-live-data-size");
@@ -340,12 +354,12 @@ static void rocksdb_stats(void *engine, struct gb_engine_stats *stats)
 {
     struct rocksdb *rocksdb = engine;
     memset(stats, 0, sizeof(*stats));
-    stats->bench_reads = rocksdb->asked;
+    stats->bench_reads = rocksdb->thread_io_reads;
     if (rocksdb->base.cache) {
         stats->memory_used_bytes = rocksdb->base.api.cache_get_usage(rocksdb->base.cache);
     }
     if (rocksdb->churn) {
-        rocksdb_count(rocksdb, stats);
+        rocksdb_get_write_stats(rocksdb, stats);
     }
 }
 
@@ -355,6 +369,7 @@ static const struct gb_peer *rocksdb_peer(void *engine)
     return &rocksdb->base.peer;
 }
 
+/* Defines <symbol>_open, which opens the configuration with the flags `variant`. */
 #define ROCKSDB_VARIANT(symbol, variant)                                                           \
     static int symbol##_open(void **engine, const struct gb_engine_config *config,                 \
                              enum gb_engine_phase phase, struct goblin_error *error)               \

@@ -1,4 +1,4 @@
-/* The table of engines for small values. */
+/* The table of key-value engines, and lookup by name. */
 #include "bench/engines/kv_engine.h"
 
 #include <string.h>

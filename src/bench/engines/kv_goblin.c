@@ -1,9 +1,10 @@
 /*
- * libgoblin for small values, through its public API.
+ * The Goblin key-value engine, which uses libgoblin's public API.
  *
- * A range is a scan of values on the thread's reader. Several gets at once are goblin_get_many,
- * whose requests tell what the slots hold; entries are handed over in order as soon as those before
- * them have been.
+ * A range is a scan of values on the thread's reader. A multi-get is one goblin_get_many with a
+ * slot for each key. Its requests may complete in any order, but entries must be delivered in the
+ * order of the keys, so a value that arrives early is copied into its slot. Each entry is delivered
+ * as soon as all earlier ones have been.
  */
 #include "base/explain.h"
 #include "bench/engines/kv_engine.h"
@@ -24,10 +25,12 @@
 
 enum {
     SMALL_CHUNK_BYTES = 16 << 10,
-    BUFFERS = 32,      /* fewer in little memory */
-    RECORD_BYTES = 64, /* about what a record has beside key and value */
+    BUFFERS = 32,      /* read buffers per session; fewer if memory is short */
+    RECORD_BYTES = 64, /* approximate overhead of a record, in addition to key and value */
     SPARE_BYTES = 64 << 20,
-    LANES_USUAL = 4, /* fewer threads write to fewer, so that neighbours lie closer together */
+    /* With fewer threads than this, use one lane per thread, so that neighbouring keys are stored
+     * closer together. */
+    LANES_DEFAULT = 4,
 };
 
 struct goblin_kv {
@@ -38,29 +41,32 @@ struct goblin_kv {
 
 struct session;
 
+/* One key of a get or multi-get, with space for its value. */
 struct slot {
     struct session *session;
-    unsigned char *key; /* [key_bytes] */
+    unsigned char *key; /* key_bytes long */
     unsigned char *value;
     size_t value_len;
-    int result; /* GOBLIN_OK, GOBLIN_MISS or a fault */
+    int result; /* GOBLIN_OK, GOBLIN_MISS or a negative error */
     bool is_done;
-    bool is_out; /* handed over */
+    bool is_delivered; /* on_chunk has already passed the value to the callback */
 };
 
-/* Belongs to one thread. */
+/* A reader and the state of its current operation. Used by one thread. */
 struct session {
     struct goblin_kv *goblin;
     struct goblin_reader *reader;
-    unsigned char *bytes; /* keys and values of the slots */
+    unsigned char *bytes; /* storage for the keys and values of the slots */
     gb_kv_entry_fn entry;
     void *arg;
+    /* Number of slots in use by the current operation. */
     unsigned submitted;
-    unsigned next; /* to hand over */
+    unsigned next; /* first slot not yet delivered */
     unsigned found;
-    int fault;
+    /* The operation's error; 0: none. */
+    int error;
     struct slot slots[GB_KV_BATCH_MAX];
-    struct goblin_request requests[GB_KV_BATCH_MAX]; /* of the slots */
+    struct goblin_request requests[GB_KV_BATCH_MAX]; /* one for each slot */
 };
 
 static int kv_close(void *engine)
@@ -85,13 +91,14 @@ static int kv_open(void **engine, const struct gb_kv_config *config, struct gobl
         options.size_bytes =
             SPARE_BYTES + (uint64_t)((double)(config->keys_most * record) * config->size_factor);
     }
-    options.lanes = config->create && config->threads < LANES_USUAL ? config->threads : 0;
+    options.lanes = config->create && config->threads < LANES_DEFAULT ? config->threads : 0;
     options.mode = GOBLIN_MODE_STORE;
     options.memory_bytes = config->memory_bytes;
     options.ordered = GOBLIN_ORDERED_ALWAYS;
     options.caching = config->direct ? GOBLIN_CACHING_DIRECT : GOBLIN_CACHING_BUFFERED;
     if (config->value_bytes <= SMALL_CHUNK_BYTES / 2) {
-        options.chunk_bytes = SMALL_CHUNK_BYTES; /* so that many small reads have a buffer each */
+        /* Smaller buffers, so that many small reads can have one each. */
+        options.chunk_bytes = SMALL_CHUNK_BYTES;
         options.first_chunk_bytes = SMALL_CHUNK_BYTES;
     }
     goblin->key_bytes = config->key_bytes;
@@ -126,6 +133,7 @@ static int kv_attach(void *engine, void **out)
     session->goblin = goblin;
     session->bytes = malloc(slot_bytes * GB_KV_BATCH_MAX);
     int rc = -ENOMEM;
+    /* Halve the number of buffers until the reader fits in the memory budget. */
     for (; session->bytes && rc == -ENOMEM && options.buffers > 0; options.buffers /= 2) {
         rc = goblin_reader_create(&session->reader, goblin->store, &options);
     }
@@ -155,23 +163,26 @@ static int kv_put(void *engine, struct gb_kv_bytes key, struct gb_kv_bytes value
 
 /* ---- reading ------------------------------------------------------------------------------- */
 
-/* Slots that are done, from the next one on, in order. */
-static void hand_over(struct session *session)
+/* Delivers finished slots in order, stopping at the first unfinished one. Counts the hits and
+ * records the first error. */
+static void deliver_finished(struct session *session)
 {
     while (session->next < session->submitted && session->slots[session->next].is_done) {
         struct slot *slot = &session->slots[session->next++];
-        if (slot->result == GOBLIN_OK && !slot->is_out) {
+        if (slot->result == GOBLIN_OK && !slot->is_delivered) {
             session->entry(session->arg,
                            (struct gb_kv_bytes){slot->key, session->goblin->key_bytes},
                            (struct gb_kv_bytes){slot->value, slot->value_len});
         }
         session->found += slot->result == GOBLIN_OK;
-        if (slot->result < 0 && session->fault == 0) {
-            session->fault = slot->result;
+        if (slot->result < 0 && session->error == 0) {
+            session->error = slot->result;
         }
     }
 }
 
+/* Receives a chunk of a slot's value. A complete value for the next slot in order goes straight to
+ * the callback, without a copy. Any other chunk is copied into the slot. */
 static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct slot *slot = arg;
@@ -179,11 +190,11 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
     if (slot == &session->slots[session->next] && chunk->offset == 0 && chunk->last) {
         session->entry(session->arg, (struct gb_kv_bytes){slot->key, session->goblin->key_bytes},
                        (struct gb_kv_bytes){chunk->data, chunk->len});
-        slot->is_out = true;
+        slot->is_delivered = true;
         return GOBLIN_CHUNK_DONE;
     }
     if (chunk->offset + chunk->len > session->goblin->value_bytes) {
-        session->fault = -EBADMSG; /* no value that the bench has put */
+        session->error = -EBADMSG; /* longer than any value that the benchmark puts */
         return GOBLIN_CHUNK_STOP;
     }
     memcpy(slot->value + chunk->offset, chunk->data, chunk->len);
@@ -197,21 +208,22 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
     (void)info;
     slot->result = result;
     slot->is_done = true;
-    hand_over(slot->session);
+    deliver_finished(slot->session);
 }
 
-static void begin(struct session *session, gb_kv_entry_fn entry, void *arg)
+static void begin_operation(struct session *session, gb_kv_entry_fn entry, void *arg)
 {
     session->entry = entry;
     session->arg = arg;
     session->submitted = 0;
     session->next = 0;
     session->found = 0;
-    session->fault = 0;
+    session->error = 0;
 }
 
-/* The next slot's request is for this key. */
-static int prepare(struct session *session, unsigned number, struct goblin_slice key)
+/* Sets up slot `number` and its request for `key`. Returns 0, or -EINVAL if there is no such slot
+ * or the key has the wrong length. */
+static int prepare_slot(struct session *session, unsigned number, struct goblin_slice key)
 {
     if (number == GB_KV_BATCH_MAX || key.len != session->goblin->key_bytes) {
         return -EINVAL;
@@ -219,16 +231,16 @@ static int prepare(struct session *session, unsigned number, struct goblin_slice
     struct slot *slot = &session->slots[number];
     memcpy(slot->key, key.data, key.len);
     slot->is_done = false;
-    slot->is_out = false;
+    slot->is_delivered = false;
     slot->value_len = 0;
     session->requests[number] = (struct goblin_request){
         .key = {slot->key, key.len}, .on_chunk = on_chunk, .on_done = on_done, .arg = slot};
     return 0;
 }
 
-static int submit(struct session *session, struct goblin_slice key)
+static int submit_get(struct session *session, struct goblin_slice key)
 {
-    int rc = prepare(session, session->submitted, key);
+    int rc = prepare_slot(session, session->submitted, key);
     if (rc == 0) {
         rc = goblin_submit(session->reader, &session->requests[session->submitted]);
     }
@@ -236,21 +248,23 @@ static int submit(struct session *session, struct goblin_slice key)
         return rc;
     }
     session->submitted++;
-    hand_over(session);
+    /* The request may have finished inside goblin_submit, before its slot was counted. */
+    deliver_finished(session);
     return 0;
 }
 
-/* Waits for what is on its way, in any case; `rc` is what came before. How many were found. */
-static int finish(struct session *session, int rc)
+/* Waits for all submitted requests, even if `rc`, the result of submitting them, is an error.
+ * Returns the number of keys found, or a negative error. */
+static int finish_operation(struct session *session, int rc)
 {
     while (session->next < session->submitted) {
         int polled = goblin_poll(session->reader, -1);
         if (polled < 0) {
             return polled;
         }
-        hand_over(session);
+        deliver_finished(session);
     }
-    rc = rc < 0 ? rc : session->fault;
+    rc = rc < 0 ? rc : session->error;
     if (rc < 0) {
         fprintf(stderr, "goblin: get: %s\n", goblin_strerror(rc));
     }
@@ -263,28 +277,29 @@ static int kv_multiget(void *arg, const struct gb_kv_bytes *keys, unsigned count
     struct session *session = arg;
     int results[GB_KV_BATCH_MAX];
     int rc = 0;
-    begin(session, entry, entry_arg);
+    begin_operation(session, entry, entry_arg);
     for (unsigned i = 0; i < count && rc == 0; i++) {
-        rc = prepare(session, i, (struct goblin_slice){keys[i].data, keys[i].len});
+        rc = prepare_slot(session, i, (struct goblin_slice){keys[i].data, keys[i].len});
     }
     if (rc == 0) {
         session->submitted = count;
         rc = goblin_get_many(session->reader, session->requests, count, results);
     }
     if (rc < 0) {
-        session->submitted = session->next; /* nothing is on its way */
+        session->submitted = session->next; /* no request is pending */
     }
-    return finish(session, rc < 0 ? rc : 0);
+    return finish_operation(session, rc < 0 ? rc : 0);
 }
 
 static int kv_get(void *arg, struct gb_kv_bytes key, gb_kv_entry_fn entry, void *entry_arg)
 {
     struct session *session = arg;
-    begin(session, entry, entry_arg);
-    return finish(session, submit(session, (struct goblin_slice){key.data, key.len}));
+    begin_operation(session, entry, entry_arg);
+    return finish_operation(session, submit_get(session, (struct goblin_slice){key.data, key.len}));
 }
 
-static int visit(void *arg, struct goblin_slice key, const struct goblin_chunk *chunk)
+/* Receives a chunk from a scan. A value that arrives in several chunks is assembled in slot 0. */
+static int on_scan_chunk(void *arg, struct goblin_slice key, const struct goblin_chunk *chunk)
 {
     struct session *session = arg;
     struct slot *slot = &session->slots[0];
@@ -292,7 +307,7 @@ static int visit(void *arg, struct goblin_slice key, const struct goblin_chunk *
     size_t len = chunk->offset + chunk->len;
     if (chunk->len != chunk->info->size) {
         if (len > session->goblin->value_bytes) {
-            return -EBADMSG; /* no value that the bench has put */
+            return -EBADMSG; /* longer than any value that the benchmark puts */
         }
         memcpy(slot->value + chunk->offset, chunk->data, chunk->len);
         value = slot->value;
@@ -309,21 +324,22 @@ static int kv_scan(void *arg, const struct gb_kv_range *range, gb_kv_entry_fn en
                    void *entry_arg)
 {
     struct session *session = arg;
-    unsigned char behind[GOBLIN_KEY_MAX];
+    unsigned char successor[GOBLIN_KEY_MAX];
     struct goblin_range keys = {.limit = range->count, .reverse = range->reverse};
-    if (range->from.len >= sizeof(behind)) {
+    if (range->from.len >= sizeof(successor)) {
         return GOBLIN_EKEY;
     }
     if (range->reverse) {
-        /* The least key that is greater: the same and a zero. */
-        memcpy(behind, range->from.data, range->from.len);
-        behind[range->from.len] = '\0';
-        keys.to = (struct goblin_slice){behind, range->from.len + 1};
+        /* The upper bound is exclusive. To include `from`, use the smallest greater key, which is
+         * `from` followed by a zero byte. */
+        memcpy(successor, range->from.data, range->from.len);
+        successor[range->from.len] = '\0';
+        keys.to = (struct goblin_slice){successor, range->from.len + 1};
     } else {
         keys.from = (struct goblin_slice){range->from.data, range->from.len};
     }
-    begin(session, entry, entry_arg);
-    int rc = goblin_scan_values(session->reader, &keys, 0, visit, session);
+    begin_operation(session, entry, entry_arg);
+    int rc = goblin_scan_values(session->reader, &keys, 0, on_scan_chunk, session);
     if (rc < 0) {
         fprintf(stderr, "goblin: scan: %s\n", goblin_strerror(rc));
     }

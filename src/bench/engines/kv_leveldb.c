@@ -1,7 +1,7 @@
 /*
- * LevelDB for small values, through its C API: sizes as for RocksDB where it has such, the rest as
- * it comes. It knows no direct I/O, compacts in one thread of its own, and compresses by Snappy
- * where the others use LZ4.
+ * The LevelDB key-value engine, which uses the C API through dlopen. It gets the same sizes as
+ * RocksDB where it has a matching option, and otherwise keeps its defaults. LevelDB has no direct
+ * I/O, compacts in one background thread, and compresses with Snappy where RocksDB uses LZ4.
  */
 #include "base/explain.h"
 #include "bench/engines/kv_engine.h"
@@ -13,7 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* X(result, name without leveldb_, parameters...) */
+/* The functions to load, as X(result type, name without leveldb_, parameters...). */
 #define LEVELDB_CALLS(X)                                                                           \
     X(void *, open, const void *options, const char *path, char **error)                           \
     X(void, close, void *db)                                                                       \
@@ -98,6 +98,7 @@ static void set_options(struct leveldb_kv *leveldb, const struct gb_kv_config *c
     uint64_t memtables = MEMTABLES * config->memtable_bytes;
     uint64_t half = config->memory_bytes / 2;
     leveldb->options = calls->options_create();
+    /* The cache gets the budget minus the memtables, but at least half of the budget. */
     leveldb->cache =
         calls->cache_create_lru(memtables < half ? config->memory_bytes - memtables : half);
     leveldb->filter = calls->filterpolicy_create_bloom((int)config->bloom_bits);
@@ -134,7 +135,8 @@ static int kv_close(void *engine)
     return 0;
 }
 
-static int complain(struct leveldb_kv *leveldb, char *text)
+/* Prints LevelDB's error message, frees it and returns -EIO. */
+static int report_error(struct leveldb_kv *leveldb, char *text)
 {
     fprintf(stderr, "leveldb: %s\n", text);
     leveldb->calls.free(text);
@@ -173,7 +175,7 @@ static int kv_put(void *engine, struct gb_kv_bytes key, struct gb_kv_bytes value
     char *text = NULL;
     leveldb->calls.put(leveldb->db, leveldb->write, key.data, key.len, value.data, value.len,
                        &text);
-    return text ? complain(leveldb, text) : 0;
+    return text ? report_error(leveldb, text) : 0;
 }
 
 static int kv_get(void *session, struct gb_kv_bytes key, gb_kv_entry_fn entry, void *arg)
@@ -183,7 +185,7 @@ static int kv_get(void *session, struct gb_kv_bytes key, gb_kv_entry_fn entry, v
     size_t len = 0;
     char *value = leveldb->calls.get(leveldb->db, leveldb->read, key.data, key.len, &len, &text);
     if (text) {
-        return complain(leveldb, text);
+        return report_error(leveldb, text);
     }
     if (!value) {
         return 0;
@@ -193,8 +195,11 @@ static int kv_get(void *session, struct gb_kv_bytes key, gb_kv_entry_fn entry, v
     return 1;
 }
 
-/* It only seeks forwards: at the last key that is not greater, one back from a greater one. */
-static void seek(const struct leveldb_calls *calls, void *iterator, const struct gb_kv_range *range)
+/* Positions the iterator at the first entry of the range. LevelDB can only seek to the first key >=
+ * `from`, so a reverse range steps back by one if that key is greater, or starts at the last key if
+ * there is no such key. */
+static void seek_range_start(const struct leveldb_calls *calls, void *iterator,
+                             const struct gb_kv_range *range)
 {
     calls->iter_seek(iterator, range->from.data, range->from.len);
     if (!range->reverse) {
@@ -217,7 +222,7 @@ static int kv_scan(void *session, const struct gb_kv_range *range, gb_kv_entry_f
     const struct leveldb_calls *calls = &leveldb->calls;
     void *iterator = calls->create_iterator(leveldb->db, leveldb->read);
     int found = 0;
-    seek(calls, iterator, range);
+    seek_range_start(calls, iterator, range);
     while (found < (int)range->count && calls->iter_valid(iterator)) {
         struct gb_kv_bytes key;
         struct gb_kv_bytes value;
@@ -234,7 +239,7 @@ static int kv_scan(void *session, const struct gb_kv_range *range, gb_kv_entry_f
     char *text = NULL;
     calls->iter_get_error(iterator, &text);
     calls->iter_destroy(iterator);
-    return text ? complain(leveldb, text) : found;
+    return text ? report_error(leveldb, text) : found;
 }
 
 static void kv_version(void *engine, char *text, size_t text_len)

@@ -1,8 +1,10 @@
 /*
- * LMDB for small values: a B+tree in a memory map, one transaction for each put, nothing synced
- * (MDB_NOSYNC), which loses with the machine what RocksDB's log without sync loses. Its cache is
- * the page cache and nothing else, so in byrx nothing bounds its memory, and direct I/O it has
- * none.
+ * The LMDB key-value engine, loaded with dlopen. LMDB is a B+tree in a memory map. Each put is one
+ * transaction and nothing is synced (MDB_NOSYNC), so a machine crash loses recent writes, as it
+ * does with RocksDB's unsynced log.
+ *
+ * LMDB has no direct I/O, and its only cache is the page cache. Its memory is therefore unlimited
+ * in the in-memory workload, byrx (docs/benchmarks/kv-benchmarks.md).
  */
 #include "base/explain.h"
 #include "bench/engines/kv_engine.h"
@@ -16,13 +18,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* struct MDB_val of lmdb.h. */
+/* Mirrors struct MDB_val of lmdb.h. */
 struct lmdb_value {
     size_t len;
     void *data;
 };
 
-/* X(result, name without mdb_, parameters...) */
+/* The functions to load, as X(result type, name without mdb_, parameters...). */
 #define LMDB_CALLS(X)                                                                              \
     X(char *, strerror, int code)                                                                  \
     X(char *, version, int *major, int *minor, int *patch)                                         \
@@ -47,7 +49,7 @@ struct lmdb_value {
       unsigned operation)                                                                          \
     X(void, cursor_close, void *cursor)
 
-/* Of lmdb.h. */
+/* Constants copied from lmdb.h. */
 enum {
     ENV_NOSYNC = 0x10000,
     ENV_NOTLS = 0x200000,
@@ -61,7 +63,9 @@ enum {
 };
 
 enum {
-    MAP_FACTOR = 8, /* pages of puts that have no reader are used again; the rest is room */
+    /* Size of the map as a multiple of the data. LMDB reuses the pages that puts have replaced once
+     * no reader needs them; the rest is spare space. */
+    MAP_FACTOR = 8,
     MAP_SPARE_BYTES = 256 << 20,
     READERS_SPARE = 8,
     FILE_MODE = 0644,
@@ -80,7 +84,8 @@ struct lmdb_kv {
     unsigned dbi;
 };
 
-/* A read transaction, renewed for every call. Belongs to one thread. */
+/* A read transaction and its cursor. The transaction is renewed for each call and reset after it.
+ * Used by one thread. */
 struct session {
     struct lmdb_kv *lmdb;
     void *txn;
@@ -120,9 +125,10 @@ static int kv_close(void *engine)
     return 0;
 }
 
-static int complain(const struct lmdb_kv *lmdb, const char *what, int code)
+/* Prints LMDB's error `code` and returns -EIO. */
+static int report_error(const struct lmdb_kv *lmdb, const char *operation, int code)
 {
-    fprintf(stderr, "lmdb: %s: %s\n", what, lmdb->calls.strerror(code));
+    fprintf(stderr, "lmdb: %s: %s\n", operation, lmdb->calls.strerror(code));
     return -EIO;
 }
 
@@ -141,6 +147,7 @@ static int open_table(struct lmdb_kv *lmdb)
     return lmdb->calls.txn_commit(txn);
 }
 
+/* Opens the environment and its main database. Returns 0 or an LMDB error code. */
 static int open_env(struct lmdb_kv *lmdb, const struct gb_kv_config *config)
 {
     const struct lmdb_calls *calls = &lmdb->calls;
@@ -207,14 +214,14 @@ static int kv_attach(void *engine, void **out)
     }
     if (code != 0) {
         kv_detach(session);
-        return complain(lmdb, "session", code);
+        return report_error(lmdb, "session", code);
     }
     lmdb->calls.txn_reset(session->txn);
     *out = session;
     return 0;
 }
 
-static struct lmdb_value value_of(struct gb_kv_bytes bytes)
+static struct lmdb_value to_lmdb_value(struct gb_kv_bytes bytes)
 {
     return (struct lmdb_value){bytes.len, (void *)(uintptr_t)bytes.data};
 }
@@ -222,31 +229,31 @@ static struct lmdb_value value_of(struct gb_kv_bytes bytes)
 static int kv_put(void *engine, struct gb_kv_bytes key, struct gb_kv_bytes value)
 {
     struct lmdb_kv *lmdb = engine;
-    struct lmdb_value name = value_of(key);
-    struct lmdb_value bytes = value_of(value);
+    struct lmdb_value name = to_lmdb_value(key);
+    struct lmdb_value bytes = to_lmdb_value(value);
     void *txn = NULL;
     int code = lmdb->calls.txn_begin(lmdb->env, NULL, 0, &txn);
     if (code != 0) {
-        return complain(lmdb, "put", code);
+        return report_error(lmdb, "put", code);
     }
     code = lmdb->calls.put(txn, lmdb->dbi, &name, &bytes, 0);
     if (code != 0) {
         lmdb->calls.txn_abort(txn);
-        return complain(lmdb, "put", code);
+        return report_error(lmdb, "put", code);
     }
     code = lmdb->calls.txn_commit(txn);
-    return code != 0 ? complain(lmdb, "put", code) : 0;
+    return code != 0 ? report_error(lmdb, "put", code) : 0;
 }
 
 static int kv_get(void *arg, struct gb_kv_bytes key, gb_kv_entry_fn entry, void *entry_arg)
 {
     struct session *session = arg;
     const struct lmdb_calls *calls = &session->lmdb->calls;
-    struct lmdb_value name = value_of(key);
+    struct lmdb_value name = to_lmdb_value(key);
     struct lmdb_value value;
     int code = calls->txn_renew(session->txn);
     if (code != 0) {
-        return complain(session->lmdb, "get", code);
+        return report_error(session->lmdb, "get", code);
     }
     code = calls->get(session->txn, session->lmdb->dbi, &name, &value);
     if (code == 0) {
@@ -254,21 +261,24 @@ static int kv_get(void *arg, struct gb_kv_bytes key, gb_kv_entry_fn entry, void 
     }
     calls->txn_reset(session->txn);
     if (code != 0 && code != NOT_FOUND) {
-        return complain(session->lmdb, "get", code);
+        return report_error(session->lmdb, "get", code);
     }
     return code == 0;
 }
 
-/* To the first entry of the range; NOT_FOUND if there is none. */
-static int seek(const struct session *session, const struct gb_kv_range *range,
-                struct lmdb_value *key, struct lmdb_value *value)
+/* Positions the cursor at the first entry of the range and stores that entry in *key and *value.
+ * Returns 0, NOT_FOUND if the range is empty, or another LMDB error code. */
+static int seek_range_start(const struct session *session, const struct gb_kv_range *range,
+                            struct lmdb_value *key, struct lmdb_value *value)
 {
     const struct lmdb_calls *calls = &session->lmdb->calls;
-    *key = value_of(range->from);
+    *key = to_lmdb_value(range->from);
     int code = calls->cursor_get(session->cursor, key, value, CURSOR_SET_RANGE);
     if (!range->reverse) {
         return code;
     }
+    /* CURSOR_SET_RANGE finds the first key >= `from`, but a reverse range begins with the last key
+     * <= `from`. */
     if (code == NOT_FOUND) {
         return calls->cursor_get(session->cursor, key, value, CURSOR_LAST);
     }
@@ -292,9 +302,9 @@ static int kv_scan(void *arg, const struct gb_kv_range *range, gb_kv_entry_fn en
         code = calls->cursor_renew(session->txn, session->cursor);
     }
     if (code != 0) {
-        return complain(session->lmdb, "range", code);
+        return report_error(session->lmdb, "range", code);
     }
-    code = seek(session, range, &key, &value);
+    code = seek_range_start(session, range, &key, &value);
     while (code == 0) {
         entry(entry_arg, (struct gb_kv_bytes){key.data, key.len},
               (struct gb_kv_bytes){value.data, value.len});
@@ -305,7 +315,7 @@ static int kv_scan(void *arg, const struct gb_kv_range *range, gb_kv_entry_fn en
                                  range->reverse ? CURSOR_PREV : CURSOR_NEXT);
     }
     calls->txn_reset(session->txn);
-    return code == 0 || code == NOT_FOUND ? found : complain(session->lmdb, "range", code);
+    return code == 0 || code == NOT_FOUND ? found : report_error(session->lmdb, "range", code);
 }
 
 static int kv_settle(void *engine, uint64_t until_ns, struct goblin_error *error)

@@ -1,16 +1,21 @@
 /*
- * RocksDB for small values, through its C API, set as Mark Callaghan's benchmark scripts set
- * db_bench for leveled compaction (github.com/mdcallag/mytools, bench/rx2: x3.sh, x.sh,
- * benchmark_compare.sh, benchmark.sh): one LRU block cache that index and filter blocks are charged
- * to, those of level 0 pinned, bloom filters, eight levels of dynamic sizes with a fanout of 8, no
- * compression above level 3, a write-ahead log that is not synced. Loading in key order goes
- * without that log into a vector memtable and compresses on every level.
+ * The RocksDB key-value engines, which use the C API.
  *
- * Left out because the C API of 7.8 has no such call: the share of the cache for index blocks
- * (high_pri_pool_ratio), block_align and prepopulate_block_cache. The cache gets the memory budget
- * less two memtables.
+ * `rocksdb` has the options that Mark Callaghan's benchmark scripts give db_bench for leveled
+ * compaction (github.com/mdcallag/mytools, bench/rx2: x3.sh, x.sh, benchmark_compare.sh,
+ * benchmark.sh):
+ * - one LRU block cache, to which index and filter blocks are charged; those of level 0 are pinned
+ * - Bloom filters
+ * - eight levels of dynamic size with a fanout of 8, and no compression in levels 0 to 2
+ * - a write-ahead log that is not synced
  *
- * `rocksdb-tuned` adds `tuning` below and, where the release has it, the HyperClockCache.
+ * Loading in key order skips that log, uses a vector memtable and compresses every level. The cache
+ * gets the memory budget minus two memtables, but at least half of the budget.
+ *
+ * Three of the scripts' options are omitted because the C API of 7.8 has no call for them: the
+ * cache's share for index blocks (high_pri_pool_ratio), block_align and prepopulate_block_cache.
+ *
+ * `rocksdb-tuned` adds `tuning` below and, if the release has it, the HyperClockCache.
  */
 #include "base/clock.h"
 #include "base/explain.h"
@@ -40,8 +45,9 @@ enum {
     SETTLE_POLL_NS = 20 * 1000 * 1000,
 };
 
-/* Indexes and filters never leave the cache, memtables have filters too, a get finds its key in a
- * block by hash, and flushed blocks go straight into the cache. */
+/* Options of rocksdb-tuned: indexes and filters are pinned in the cache, memtables have filters
+ * too, a get finds its key within a block by hash, and flushed blocks go straight into the
+ * cache. */
 static const char tuning[] =
     "memtable_whole_key_filtering=true;memtable_prefix_bloom_size_ratio=0.02;"
     "compaction_readahead_size=2M;block_based_table_factory={"
@@ -105,7 +111,8 @@ static void set_options(struct rocksdb_kv *rocksdb, const struct gb_kv_config *c
         calls->options_set_allow_concurrent_memtable_write(rocksdb->base.options, 0);
     }
     if (rocksdb->tuned) {
-        rocksdb->base.tuning = config->loading ? NULL : tuning; /* it only helps reads */
+        /* The tuning only helps reads, so a load runs without it. */
+        rocksdb->base.tuning = config->loading ? NULL : tuning;
         rocksdb->base.overrides = config->rocksdb_options;
     }
     set_levels(rocksdb, config);
@@ -121,8 +128,8 @@ static int kv_close(void *engine)
     return 0;
 }
 
-static int open_as(void **engine, const struct gb_kv_config *config, bool tuned,
-                   struct goblin_error *error)
+static int open_variant(void **engine, const struct gb_kv_config *config, bool tuned,
+                        struct goblin_error *error)
 {
     struct rocksdb_kv *rocksdb = calloc(1, sizeof(*rocksdb));
     if (!rocksdb) {
@@ -145,13 +152,13 @@ static int open_as(void **engine, const struct gb_kv_config *config, bool tuned,
 
 static int kv_open(void **engine, const struct gb_kv_config *config, struct goblin_error *error)
 {
-    return open_as(engine, config, false, error);
+    return open_variant(engine, config, false, error);
 }
 
 static int kv_open_tuned(void **engine, const struct gb_kv_config *config,
                          struct goblin_error *error)
 {
-    return open_as(engine, config, true, error);
+    return open_variant(engine, config, true, error);
 }
 
 static int kv_put(void *engine, struct gb_kv_bytes key, struct gb_kv_bytes value)

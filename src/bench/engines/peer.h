@@ -1,6 +1,7 @@
 /*
- * What can be detected about an engine that Goblin is compared with: its version, and what in its
- * build or configuration makes it slower than it could be.
+ * Describes a peer, that is, an engine with which Goblin is compared: its version and its
+ * handicaps. A handicap is a detectable property of the peer's build or configuration that makes it
+ * slower than it could be.
  */
 #ifndef GB_BENCH_PEER_H
 #define GB_BENCH_PEER_H
@@ -20,13 +21,14 @@ enum gb_peer_handicap {
 /* All zero for an engine that is not inspected. */
 struct gb_peer {
     char version[32];
-    unsigned handicaps; /* of enum gb_peer_handicap */
+    unsigned handicaps; /* bit set of enum gb_peer_handicap */
 };
 
-/* Prints "- NAME (version 7.8.3) is handicapped: ..." as a line; nothing without handicaps. */
+/* Prints the line "- NAME (version 7.8.3) is handicapped: ...", or nothing if the peer has no
+ * handicaps. */
 void gb_peer_print(const struct gb_peer *peer, const char *name, FILE *out);
 
-/* The member "handicaps": an array of short names. */
+/* Writes the JSON member "handicaps", an array of short names. */
 void gb_peer_json(const struct gb_peer *peer, struct gb_json *json);
 
 #endif

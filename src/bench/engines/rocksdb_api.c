@@ -33,7 +33,8 @@ int gb_rocksdb_api_open(struct gb_rocksdb_api *api, enum gb_rocksdb_use use, con
     if (rc == 0) {
         void *address = dlsym(api->library, "rocksdb_cache_create_hyper_clock");
         memcpy(&api->cache_create_hyper_clock, &address, sizeof(address));
-        /* rocksdb::SyncPoint::GetInstance is compiled only without NDEBUG. */
+        /* Detect a build with assertions: rocksdb::SyncPoint::GetInstance is compiled only without
+         * NDEBUG. */
         api->has_assertions = dlsym(api->library, "_ZN7rocksdb9SyncPoint11GetInstanceEv") != NULL;
     }
     return rc;

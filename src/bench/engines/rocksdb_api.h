@@ -1,9 +1,9 @@
 /*
- * RocksDB's C API as a table of functions, filled by dlopen.
+ * RocksDB's C API as a table of function pointers, filled with dlopen.
  *
- * Nothing is linked and no RocksDB header is included: its handles are opaque pointers here, so
- * the bench builds without RocksDB and --rocksdb-lib can name any build of it. The list holds the
- * symbols of <rocksdb/c.h> that the bench needs.
+ * The benchmark neither links RocksDB nor includes its headers, and treats its handles as opaque
+ * pointers. It therefore builds without RocksDB, and --rocksdb-lib can name any build of the
+ * library. The lists below hold the symbols of <rocksdb/c.h> that the benchmark needs.
  */
 #ifndef GB_BENCH_ROCKSDB_API_H
 #define GB_BENCH_ROCKSDB_API_H
@@ -14,7 +14,7 @@
 
 #include "goblin/error.h"
 
-/* X(result, name without rocksdb_, parameters...) */
+/* Functions that all engines need, as X(result type, name without rocksdb_, parameters...). */
 #define GB_ROCKSDB_COMMON(X)                                                                       \
     X(void *, open, const void *options, const char *path, char **error)                           \
     X(void, close, void *db)                                                                       \
@@ -109,11 +109,12 @@
     X(void, block_based_options_set_pin_l0_filter_and_index_blocks_in_cache, void *table,          \
       unsigned char value)
 
-/* Only the functions of one use are loaded, so that kv can measure older versions. */
+/* Selects the functions to load in addition to the common ones. Loading only those of one use lets
+ * `goblin-bench kv` measure older releases. */
 enum gb_rocksdb_use { GB_ROCKSDB_FOR_OBJECTS, GB_ROCKSDB_FOR_KV };
 
 struct gb_rocksdb_api {
-    void *library; /* of dlopen */
+    void *library; /* handle from dlopen */
 #define GB_X(result, name, ...) result (*(name))(__VA_ARGS__);
     GB_ROCKSDB_COMMON(GB_X)
     GB_ROCKSDB_OBJECTS(GB_X)
@@ -124,14 +125,15 @@ struct gb_rocksdb_api {
     bool has_assertions;
 };
 
-/* Loads the library at `path`, or with NULL the first of librocksdb.so.7.8 and librocksdb.so that
- * the dynamic linker finds.
- * Returns 0, or -ENOENT (no library) or -ENOSYS (one that lacks a symbol), explained in `error`. */
+/* Loads the library at `path` or, if `path` is NULL, the first of librocksdb.so.7.8 and
+ * librocksdb.so that the dynamic linker finds. Errors: -ENOENT if there is no library, -ENOSYS if
+ * it lacks a symbol; `error` has a message. */
 int gb_rocksdb_api_open(struct gb_rocksdb_api *api, enum gb_rocksdb_use use, const char *path,
                         struct goblin_error *error);
 void gb_rocksdb_api_close(struct gb_rocksdb_api *api);
 
-/* The file that was loaded, links resolved, for the metadata; "" if unknown. */
+/* Writes the path of the loaded library to `path`, with symbolic links resolved, or "" if it is
+ * unknown. Used for the report's metadata. */
 void gb_rocksdb_api_file(const struct gb_rocksdb_api *api, char *path, size_t path_len);
 
 #endif

@@ -30,8 +30,9 @@ int gb_rocksdb_db_init(struct gb_rocksdb_db *rocks, enum gb_rocksdb_use use, con
     return 0;
 }
 
-/* `text` is what a call left in its error argument: NULL, or a message to free. */
-static int check(struct gb_rocksdb_db *rocks, char *text, struct goblin_error *error)
+/* Converts the error argument of a RocksDB call into a result. Returns 0 if `text` is NULL;
+ * otherwise copies the message to `error`, frees it and returns -EIO. */
+static int convert_error(struct gb_rocksdb_db *rocks, char *text, struct goblin_error *error)
 {
     if (text == NULL) {
         return 0;
@@ -59,8 +60,9 @@ void gb_rocksdb_db_read_log(FILE *log, struct gb_peer *peer)
     }
 }
 
-/* The C API tells neither the version nor how CRC32C is computed; the log does. */
-static void inspect(struct gb_rocksdb_db *rocks, const char *dir)
+/* Records the version and the build's handicaps in rocks->peer. The C API reports neither the
+ * version nor how CRC32C is computed, so both are taken from the LOG file. */
+static void inspect_build(struct gb_rocksdb_db *rocks, const char *dir)
 {
     char path[PATH_MAX];
     (void)snprintf(rocks->peer.version, sizeof(rocks->peer.version), "?");
@@ -73,31 +75,32 @@ static void inspect(struct gb_rocksdb_db *rocks, const char *dir)
     }
 }
 
-static int apply(struct gb_rocksdb_db *rocks, const char *settings, struct goblin_error *error)
+static int apply_options(struct gb_rocksdb_db *rocks, const char *settings,
+                         struct goblin_error *error)
 {
     char *text = NULL;
     if (settings) {
         rocks->api.get_options_from_string(rocks->options, settings, rocks->options, &text);
     }
-    return check(rocks, text, error);
+    return convert_error(rocks, text, error);
 }
 
 int gb_rocksdb_db_open(struct gb_rocksdb_db *rocks, const char *dir, struct goblin_error *error)
 {
     rocks->api.options_set_block_based_table_factory(rocks->options, rocks->table);
-    int rc = apply(rocks, rocks->tuning, error);
+    int rc = apply_options(rocks, rocks->tuning, error);
     if (rc < 0) {
         return rc;
     }
-    rc = apply(rocks, rocks->overrides, error);
+    rc = apply_options(rocks, rocks->overrides, error);
     if (rc < 0) {
         gb_explain_wrap(error, "--rocksdb-options");
         return rc;
     }
     char *text = NULL;
     rocks->db = rocks->api.open(rocks->options, dir, &text);
-    inspect(rocks, dir);
-    return check(rocks, text, error);
+    inspect_build(rocks, dir);
+    return convert_error(rocks, text, error);
 }
 
 void gb_rocksdb_db_close(struct gb_rocksdb_db *rocks)
@@ -123,7 +126,7 @@ int gb_rocksdb_db_flush(struct gb_rocksdb_db *rocks, struct goblin_error *error)
 {
     char *text = NULL;
     rocks->api.flush(rocks->db, rocks->flush, &text);
-    return check(rocks, text, error);
+    return convert_error(rocks, text, error);
 }
 
 uint64_t gb_rocksdb_db_property(struct gb_rocksdb_db *rocks, const char *name)
@@ -132,7 +135,7 @@ uint64_t gb_rocksdb_db_property(struct gb_rocksdb_db *rocks, const char *name)
     return rocks->api.property_int(rocks->db, name, &value) == 0 ? value : 0;
 }
 
-/* The C API of 7.8 has no rocksdb_wait_for_compact. */
+/* Checks four properties because the C API of 7.8 has no rocksdb_wait_for_compact. */
 bool gb_rocksdb_db_is_idle(struct gb_rocksdb_db *rocks)
 {
     return gb_rocksdb_db_property(rocks, "rocksdb.num-running-flushes") == 0 &&

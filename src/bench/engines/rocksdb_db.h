@@ -1,8 +1,8 @@
 /*
  * One RocksDB database with its option objects, shared by the object and key-value engines.
  *
- * The order is gb_rocksdb_db_init, the engine's own settings, gb_rocksdb_db_open, and
- * gb_rocksdb_db_close, which is also due after either has failed.
+ * An engine calls gb_rocksdb_db_init, sets its own options, calls gb_rocksdb_db_open, and finally
+ * calls gb_rocksdb_db_close. It must call close even if init or open failed.
  */
 #ifndef GB_BENCH_ROCKSDB_DB_H
 #define GB_BENCH_ROCKSDB_DB_H
@@ -16,12 +16,15 @@ struct gb_rocksdb_db {
     struct gb_rocksdb_api api;
     void *db;
     void *options;
+    /* Options of the block-based table format. */
     void *table;
-    void *cache; /* NULL unless the engine creates one; destroyed with the rest */
+    void *cache; /* NULL unless the engine creates one; close destroys it */
+    /* Options for writes, reads and flushes. */
     void *write;
     void *read;
     void *flush;
-    /* Option strings such as "a=1;b={c=2}", applied in order by open; NULL: none. Borrowed. */
+    /* Option strings such as "a=1;b={c=2}", which open applies in this order; NULL: none.
+     * Borrowed. */
     const char *tuning;
     const char *overrides;
     struct gb_peer peer; /* open adds the version and the handicaps of the build */
@@ -31,23 +34,25 @@ struct gb_rocksdb_db {
 int gb_rocksdb_db_init(struct gb_rocksdb_db *rocks, enum gb_rocksdb_use use, const char *library,
                        struct goblin_error *error);
 
-/* Errors: -EIO, with RocksDB's message. */
+/* Applies `tuning` and `overrides`, and opens the database in `dir`. Errors: -EIO, with RocksDB's
+ * message. */
 int gb_rocksdb_db_open(struct gb_rocksdb_db *rocks, const char *dir, struct goblin_error *error);
 void gb_rocksdb_db_close(struct gb_rocksdb_db *rocks);
 
-/* Adds to `peer` what the first lines of a database's LOG file say about the build. */
+/* Parses the first lines of a database's LOG file, and records the version and the build's
+ * handicaps in `peer`. */
 void gb_rocksdb_db_read_log(FILE *log, struct gb_peer *peer);
 
-/* Flushes the memtables and waits for it. Errors: -EIO, with RocksDB's message. */
+/* Flushes the memtables and waits for the flush to finish. Errors: -EIO, with RocksDB's message. */
 int gb_rocksdb_db_flush(struct gb_rocksdb_db *rocks, struct goblin_error *error);
 
-/* An integer property, or 0 if it is unknown. */
+/* Returns an integer property of the database, or 0 if it is unknown. */
 uint64_t gb_rocksdb_db_property(struct gb_rocksdb_db *rocks, const char *name);
 
-/* Whether no flush or compaction is running or pending. */
+/* Returns true if no flush or compaction is running or pending. */
 bool gb_rocksdb_db_is_idle(struct gb_rocksdb_db *rocks);
 
-/* Prints an error text of RocksDB's to standard error, frees it and returns -EIO. */
+/* Prints RocksDB's error message `text` to standard error, frees it and returns -EIO. */
 int gb_rocksdb_db_report(struct gb_rocksdb_db *rocks, char *text);
 
 #endif
