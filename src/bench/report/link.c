@@ -1,4 +1,4 @@
-/* The idealised link: see link.h. */
+/* The model of an ideal network link: see link.h. */
 #include "bench/report/link.h"
 
 #include "base/assert.h"
@@ -12,7 +12,8 @@ void gb_link_init(struct gb_link *link, uint64_t rate_bps)
     *link = (struct gb_link){.rate_bps = rate_bps};
 }
 
-/* Whole nanoseconds on the wire, rounded up; 64 GiB in bits times 1e9 does not fit 64 bits. */
+/* Returns the time to transmit `bytes`, rounded up to whole nanoseconds. Large sizes need 128-bit
+ * arithmetic: 64 GiB in bits times 1e9 does not fit in 64 bits. */
 static uint64_t wire_ns(uint64_t bytes, uint64_t rate_bps)
 {
     if (bytes <= UINT64_MAX / UINT64_C(8000000000)) {

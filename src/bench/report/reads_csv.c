@@ -28,21 +28,22 @@ enum {
 
 struct gb_reads_writer {
     int fd;
-    int fault; /* the first one, kept */
+    int first_error; /* the first write error; 0: none */
     size_t used;
     char buffer[BUFFER_BYTES];
 };
 
 int gb_reads_writer_flush(struct gb_reads_writer *writer)
 {
-    if (writer->fault == 0) {
-        writer->fault = gb_write_all(writer->fd, writer->buffer, writer->used);
+    if (writer->first_error == 0) {
+        writer->first_error = gb_write_all(writer->fd, writer->buffer, writer->used);
     }
     writer->used = 0;
-    return writer->fault;
+    return writer->first_error;
 }
 
-/* Makes room for `len` more bytes, which is far less than the buffer. */
+/* Flushes the buffer unless it has space for `len` more bytes. `len` is far smaller than the
+ * buffer. */
 static void reserve(struct gb_reads_writer *writer, size_t len)
 {
     if (writer->used + len > sizeof(writer->buffer)) {
@@ -79,7 +80,7 @@ int gb_reads_writer_open(const char *path, int append, struct gb_reads_writer **
     if (writer == NULL) {
         return -ENOMEM;
     }
-    writer->fault = 0;
+    writer->first_error = 0;
     writer->used = 0;
     int mode = append ? O_APPEND : O_TRUNC;
     writer->fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | mode, 0666);
@@ -128,7 +129,7 @@ int gb_reads_writer_add(struct gb_reads_writer *writer, const struct gb_read *re
     if (read->chunk_count == 0) {
         put_text(writer, "", '\n');
     }
-    return writer->fault;
+    return writer->first_error;
 }
 
 int gb_reads_writer_close(struct gb_reads_writer *writer)
@@ -158,9 +159,10 @@ enum column {
     COLUMNS
 };
 
+/* The file formats: that of goblin-bench, and that of the original study. */
 enum layout { OWN, ORIGINAL, LAYOUTS };
 
-/* NULL where a layout has no such column. */
+/* Column names in each layout; NULL if the layout has no such column. */
 static const char *const column_names[LAYOUTS][COLUMNS] = {
     [OWN] = {"engine", "index", "bytes", "first_ns", "last_ns", "source", "slice", "object",
              "chunks"},
@@ -173,26 +175,28 @@ struct gb_reads_reader {
     char *path;
     struct gb_csv csv;
     enum layout layout;
+    /* Number of columns in the header. */
     int width;
-    int places[COLUMNS];
+    int positions[COLUMNS]; /* position of each column in a row, or GB_CSV_ABSENT */
     char engine[GB_READ_ENGINE_MAX + 1];
     struct gb_chunk *chunks;
-    size_t chunk_room;
+    size_t chunk_capacity;
 };
 
-/* Takes the current row as the header, if it is one. */
-static bool take_header(struct gb_reads_reader *reader)
+/* Returns true if the current row is the header of either layout, and then adopts that layout and
+ * its column positions. */
+static bool parse_header(struct gb_reads_reader *reader)
 {
     for (enum layout layout = OWN; layout < LAYOUTS; layout++) {
-        int places[COLUMNS];
-        bool is_whole = true;
-        for (int i = 0; i < COLUMNS && is_whole; i++) {
+        int positions[COLUMNS];
+        bool has_all_columns = true;
+        for (int i = 0; i < COLUMNS && has_all_columns; i++) {
             const char *name = column_names[layout][i];
-            places[i] = name != NULL ? gb_csv_column(&reader->csv, name) : GB_CSV_ABSENT;
-            is_whole = name == NULL || places[i] >= 0;
+            positions[i] = name != NULL ? gb_csv_column(&reader->csv, name) : GB_CSV_ABSENT;
+            has_all_columns = name == NULL || positions[i] >= 0;
         }
-        if (is_whole) {
-            memcpy(reader->places, places, sizeof(places));
+        if (has_all_columns) {
+            memcpy(reader->positions, positions, sizeof(positions));
             reader->layout = layout;
             reader->width = reader->csv.used;
             gb_csv_settle(&reader->csv);
@@ -202,23 +206,27 @@ static bool take_header(struct gb_reads_reader *reader)
     return false;
 }
 
+/* Reads rows until it finds a header, skipping comments and up to GB_CSV_TITLES_MAX title rows.
+ * Returns 0, -EINVAL if there is no header, or a read error. */
 static int find_header(struct gb_reads_reader *reader, struct goblin_error *error)
 {
     struct gb_csv *csv = &reader->csv;
-    uint64_t blamed = 1;
+    uint64_t error_line = 1;
     int widest = 0;
     int result = 0;
     for (int titles = 0; titles < GB_CSV_TITLES_MAX && (result = gb_csv_next(csv, error)) > 0;
          titles += !csv->is_comment) {
-        if (take_header(reader)) {
+        if (parse_header(reader)) {
             return 0;
         }
+        /* For the error message, remember the row that most resembles a header: the widest one that
+         * is not separated by spaces. */
         if (csv->separator != ' ' && csv->filled > widest) {
             widest = csv->filled;
-            blamed = csv->line;
+            error_line = csv->line;
         }
     }
-    csv->line = blamed;
+    csv->line = error_line;
     return result < 0
                ? result
                : gb_csv_fail(csv, error, "expected the header \"%s\" or that of the original study",
@@ -270,7 +278,8 @@ void gb_reads_reader_close(struct gb_reads_reader *reader)
     free(reader);
 }
 
-/* Digits only, up to `end_mark`; moves *cursor behind it. */
+/* Parses an unsigned decimal number that must be followed by `end_mark`, and advances *cursor past
+ * the mark, unless the mark is the terminating NUL. Returns false on bad syntax or overflow. */
 static bool parse_number(const char **cursor, char end_mark, uint64_t *out)
 {
     const char *at = *cursor;
@@ -292,21 +301,25 @@ static bool parse_number(const char **cursor, char end_mark, uint64_t *out)
     return true;
 }
 
+/* Stores `chunk` at index `count` of reader->chunks, growing the array if needed. Returns 0 or
+ * -ENOMEM. */
 static int add_chunk(struct gb_reads_reader *reader, size_t count, struct gb_chunk chunk)
 {
-    if (count == reader->chunk_room) {
-        size_t room = reader->chunk_room == 0 ? 64 : 2 * reader->chunk_room;
-        struct gb_chunk *grown = realloc(reader->chunks, room * sizeof(*grown));
+    if (count == reader->chunk_capacity) {
+        size_t capacity = reader->chunk_capacity == 0 ? 64 : 2 * reader->chunk_capacity;
+        struct gb_chunk *grown = realloc(reader->chunks, capacity * sizeof(*grown));
         if (grown == NULL) {
             return -ENOMEM;
         }
         reader->chunks = grown;
-        reader->chunk_room = room;
+        reader->chunk_capacity = capacity;
     }
     reader->chunks[count] = chunk;
     return 0;
 }
 
+/* Parses the `chunks` column into `out`. The times must not decrease, and the sizes must add up to
+ * out->bytes. Returns 0, -EINVAL or -ENOMEM. */
 static int parse_chunks(struct gb_reads_reader *reader, const char *text, struct gb_read *out,
                         struct goblin_error *error)
 {
@@ -342,7 +355,8 @@ static int parse_chunks(struct gb_reads_reader *reader, const char *text, struct
     return 0;
 }
 
-/* The original study kept no chunks: its head comes with the first byte, the rest with the last. */
+/* Derives chunks for a row of the original study, which recorded none. Assumes that the head
+ * arrives with the first byte and the rest with the last. */
 static int assume_chunks(struct gb_reads_reader *reader, struct gb_read *out,
                          struct goblin_error *error)
 {
@@ -365,7 +379,7 @@ static int assume_chunks(struct gb_reads_reader *reader, struct gb_read *out,
 
 static const char *field(const struct gb_reads_reader *reader, enum column column)
 {
-    return reader->csv.fields[reader->places[column]];
+    return reader->csv.fields[reader->positions[column]];
 }
 
 static int parse_source(struct gb_reads_reader *reader, struct gb_read *out,
@@ -404,6 +418,7 @@ static int parse_engine(struct gb_reads_reader *reader, struct gb_read *out,
                              out->engine);
 }
 
+/* Parses the current row into `out`. Returns 0, -EINVAL or -ENOMEM. */
 static int parse_row(struct gb_reads_reader *reader, struct gb_read *out,
                      struct goblin_error *error)
 {
@@ -415,8 +430,8 @@ static int parse_row(struct gb_reads_reader *reader, struct gb_read *out,
     int result = gb_csv_check_width(csv, reader->width, error);
     result = result < 0 ? result : parse_engine(reader, out, error);
     for (int i = 0; i < COLUMNS && result == 0; i++) {
-        if (numbers[i] != NULL && reader->places[i] >= 0) {
-            result = gb_csv_whole(csv, reader->places[i], column_names[reader->layout][i],
+        if (numbers[i] != NULL && reader->positions[i] >= 0) {
+            result = gb_csv_whole(csv, reader->positions[i], column_names[reader->layout][i],
                                   numbers[i], error);
         }
     }
@@ -425,6 +440,8 @@ static int parse_row(struct gb_reads_reader *reader, struct gb_read *out,
         return result < 0 ? result : assume_chunks(reader, out, error);
     }
     result = parse_chunks(reader, field(reader, CHUNKS), out, error);
+    /* A final row without a newline may be truncated inside its last number. Accept it only if the
+     * last chunk's time equals last_ns. */
     if (result == 0 && !csv->has_end && out->chunk_count > 0 &&
         out->chunks[out->chunk_count - 1].ready_ns != out->last_ns) {
         return gb_csv_fail(csv, error, "the last row is cut short");
@@ -437,8 +454,8 @@ int gb_reads_reader_next(struct gb_reads_reader *reader, struct gb_read *out,
 {
     int result;
     while ((result = gb_csv_next(&reader->csv, error)) > 0) {
-        /* Files that were joined repeat their header. */
-        if (!take_header(reader) && !reader->csv.is_comment) {
+        /* Concatenated files repeat the header. */
+        if (!parse_header(reader) && !reader->csv.is_comment) {
             result = parse_row(reader, out, error);
             return result < 0 ? result : 1;
         }

@@ -1,21 +1,24 @@
 /*
- * reads.csv: one row for every measured request.
+ * Writes and reads the file reads.csv, which has one row for every measured request:
  *
  *     engine,slice,index,object,bytes,first_ns,last_ns,source,chunks
  *     goblin,0,17,40223,70000,1480,61200,disk,16384:1480 53616:61200
  *
- * `index` is the request's place in the schedule, times count from the request's own start, source
- * is ram, disk or miss, and chunks are `bytes:ready_ns` in callback order separated by spaces (none
- * for an empty value or a miss). Engine names are letters, digits, dots, dashes and underscores.
+ * `index` is the request's position in the schedule. Times count from the start of the request.
+ * `source` is ram, disk or miss. `chunks` lists `bytes:ready_ns` in callback order, separated by
+ * spaces, and is empty for an empty value or a miss. Engine names consist of letters, digits, dots,
+ * dashes and underscores.
  *
- * The reader finds these columns by name, through csv.h. It also takes the original study's
+ * The reader finds the columns by name, using csv.h. It also accepts the format of the original
+ * study:
  *
  *     engine,io_mode,sequence,key,expected_bytes,returned_bytes,time_to_first_byte_ns,
  *     time_to_end_ns,status
  *
- * whose engines it names ENGINE-IO_MODE, and whose hits all count as from disk.
+ * In that format it names engines ENGINE-IO_MODE and counts every hit as a read from disk.
  *
- * Memory is one buffer and the longest row. A writer or reader belongs to one thread.
+ * Memory use is one buffer plus the longest row. Threads: each writer or reader is used by one
+ * thread.
  */
 #ifndef GB_BENCH_READS_CSV_H
 #define GB_BENCH_READS_CSV_H
@@ -32,7 +35,7 @@ enum { GB_READ_ENGINE_MAX = 48 };
 enum gb_read_source { GB_READ_RAM, GB_READ_DISK, GB_READ_MISS };
 
 struct gb_read {
-    const char *engine; /* from the reader: borrowed until the next row */
+    const char *engine; /* when reading: valid until the next row is read */
     uint64_t slice;
     uint64_t index;
     uint64_t object;
@@ -40,35 +43,39 @@ struct gb_read {
     uint64_t first_ns;
     uint64_t last_ns;
     enum gb_read_source source;
-    const struct gb_chunk *chunks; /* from the reader: borrowed until the next row */
+    const struct gb_chunk *chunks; /* when reading: valid until the next row is read */
     size_t chunk_count;
 };
 
 struct gb_reads_writer;
 
-/* Writes the header. With `append` an existing file is continued and the header written only if the
- * file is empty. Owns: *out until close. Errors: errno of open, -ENOMEM. */
+/* Creates the file and writes the header. With `append`, continues an existing file and writes the
+ * header only if the file is empty. Owns: the caller owns *out until it closes the writer. Errors:
+ * the errno of open, -ENOMEM. */
 __attribute__((warn_unused_result)) int gb_reads_writer_open(const char *path, int append,
                                                              struct gb_reads_writer **out);
-/* Buffers; a write error is kept and returned by this and every later call. */
+/* Buffers one row. After a write error, this and every later call return that error. */
 int gb_reads_writer_add(struct gb_reads_writer *writer, const struct gb_read *read);
-/* Hands what is buffered to the kernel, so that a crash of the process loses no finished row. */
+/* Writes the buffered rows to the kernel, so that a crash of the process loses no finished row. */
 int gb_reads_writer_flush(struct gb_reads_writer *writer);
-/* Flushes and frees; returns the first error since open. NULL is allowed. */
+/* Flushes, closes and frees the writer, which may be NULL. Returns 0 or the first error since
+ * open. */
 int gb_reads_writer_close(struct gb_reads_writer *writer);
 
 struct gb_reads_reader;
 
-/* Checks the header. Owns: *out until close. Errors: errno of open, -EINVAL, -ENOMEM. */
+/* Opens the file and finds its header. Owns: the caller owns *out until it closes the reader.
+ * Errors: the errno of open, -EINVAL, -ENOMEM. */
 __attribute__((warn_unused_result)) int gb_reads_reader_open(const char *path,
                                                              struct gb_reads_reader **out,
                                                              struct goblin_error *error);
-/* 1 and a row, 0 at the end, or -EINVAL with "file:line: what is wrong". */
+/* Reads the next row into *out. Returns 1, 0 at the end of the file, or -EINVAL with the message
+ * "file:line: reason". */
 __attribute__((warn_unused_result)) int gb_reads_reader_next(struct gb_reads_reader *reader,
                                                              struct gb_read *out,
                                                              struct goblin_error *error);
-/* Whether the file has no chunks, so that 16 KiB are taken to come with the first byte and the rest
- * with the last. */
+/* Returns true if the file has no chunk times. The reader then assumes that 16 KiB arrive with the
+ * first byte and the rest with the last. */
 bool gb_reads_reader_assumes_chunks(const struct gb_reads_reader *reader);
 void gb_reads_reader_close(struct gb_reads_reader *reader); /* NULL is allowed */
 

@@ -1,4 +1,7 @@
-/* summary.json and metadata.json: see report.h. */
+/*
+ * Writes summary.json and metadata.json (see report.h), and implements the shared helpers of
+ * report_parts.h.
+ */
 #include "bench/report/report.h"
 
 #include <errno.h>
@@ -139,7 +142,7 @@ int gb_report_write_summary(const struct gb_report *report, struct goblin_error 
     return gb_report_finish(report, file, "summary.json", error);
 }
 
-/* The first "model name" of /proc/cpuinfo, or "unknown". */
+/* Stores the first "model name" of /proc/cpuinfo in `model`, or "unknown". */
 static void read_cpu_model(char *model, size_t model_bytes)
 {
     (void)snprintf(model, model_bytes, "unknown");
@@ -209,7 +212,8 @@ void gb_report_versions(struct gb_json *json, const char *const *versions)
     gb_json_end(json);
 }
 
-/* What was measured and is not in the summary, whose fields are fixed. */
+/* Writes the measurements that are not among the fixed fields of summary.json, then the baselines
+ * and the notes. */
 static void write_extras(struct gb_json *json, const struct gb_report *report)
 {
     gb_json_array(json, "engines");
@@ -236,19 +240,19 @@ static void write_extras(struct gb_json *json, const struct gb_report *report)
         gb_json_end(json);
     }
     gb_json_end(json);
-    const struct gb_yardsticks *yard = &report->yardsticks;
+    const struct gb_yardsticks *baselines = &report->yardsticks;
     gb_json_object(json, "yardsticks");
-    gb_json_rounded(json, "null_populate_mib_s", yard->null_populate_mib_s, 3);
-    gb_json_rounded(json, "null_request_us", yard->null_request_us, 3);
-    gb_json_rounded(json, "fio_write_mib_s", yard->fio_write_mib_s, 3);
-    gb_json_rounded(json, "fio_read_us", yard->fio_read_us, 3);
-    gb_json_rounded(json, "copy_us", yard->copy_us, 3);
-    gb_json_rounded(json, "fixed_device_seconds", yard->fixed_device_seconds, 6);
-    gb_json_rounded(json, "bound_device_seconds", yard->bound_device_seconds, 6);
-    gb_json_rounded(json, "bound_seconds", yard->bound_seconds, 6);
-    gb_json_rounded(json, "bound_half_seconds", yard->bound_half_seconds, 6);
-    gb_json_unsigned(json, "bound_floor_bytes", yard->bound_floor_bytes);
-    gb_json_unsigned(json, "bound_whole_objects", yard->bound_whole_objects);
+    gb_json_rounded(json, "null_populate_mib_s", baselines->null_populate_mib_s, 3);
+    gb_json_rounded(json, "null_request_us", baselines->null_request_us, 3);
+    gb_json_rounded(json, "fio_write_mib_s", baselines->fio_write_mib_s, 3);
+    gb_json_rounded(json, "fio_read_us", baselines->fio_read_us, 3);
+    gb_json_rounded(json, "copy_us", baselines->copy_us, 3);
+    gb_json_rounded(json, "fixed_device_seconds", baselines->fixed_device_seconds, 6);
+    gb_json_rounded(json, "bound_device_seconds", baselines->bound_device_seconds, 6);
+    gb_json_rounded(json, "bound_seconds", baselines->bound_seconds, 6);
+    gb_json_rounded(json, "bound_half_seconds", baselines->bound_half_seconds, 6);
+    gb_json_unsigned(json, "bound_floor_bytes", baselines->bound_floor_bytes);
+    gb_json_unsigned(json, "bound_whole_objects", baselines->bound_whole_objects);
     gb_json_end(json);
     gb_json_array(json, "notes");
     for (size_t i = 0; i < report->note_count; i++) {

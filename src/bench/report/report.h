@@ -1,8 +1,9 @@
 /*
- * What a study leaves behind: summary.json, metadata.json, report.md and SVG plots.
+ * Writes the results of a study: summary.json, metadata.json, report.md and SVG plots.
  *
- * The harness fills one gb_engine_result per engine; the plots of latencies and throughput come
- * from reads.csv, read once. Plots need gnuplot; without it their data files are still written.
+ * The harness fills one gb_engine_result per engine. The plots of latency and throughput are made
+ * from reads.csv, in one pass. Drawing needs gnuplot; without it, only the plots' data files are
+ * written.
  */
 #ifndef GB_BENCH_REPORT_H
 #define GB_BENCH_REPORT_H
@@ -29,62 +30,68 @@ struct gb_rss_sample {
     uint64_t rss_bytes;
 };
 
+/* The measurements of one engine. summary.json has a fixed set of fields, so those marked "extra"
+ * are written to metadata.json instead. */
 struct gb_engine_result {
     const char *name;
     struct gb_peer peer;      /* extra */
-    uint64_t disk_peak_bytes; /* extra: its files at the most while populating */
+    uint64_t disk_peak_bytes; /* extra: peak size of the engine's files while populating */
     uint64_t objects;
     uint64_t bytes;
-    double populate_seconds; /* barrier included */
-    double barrier_seconds;  /* of these, waiting for background work after the last put */
+    double populate_seconds; /* includes the barrier */
+    double barrier_seconds;  /* the part spent waiting for background work after the last put */
     uint64_t requests;
     uint64_t replay_bytes;
-    double replay_seconds;  /* sum of the requests' own times */
-    struct gb_latency ttfb; /* p999 is not reported */
+    double replay_seconds;  /* total of the individual request times */
+    struct gb_latency ttfb; /* time to first byte; p999 is not reported */
+    /* Time to last byte. */
     struct gb_latency ttlb;
-    struct gb_latency disk_ttlb; /* requests that needed the device; p999 is not reported */
-    struct gb_latency disk_ttfb; /* extra: their first bytes */
+    struct gb_latency disk_ttlb; /* of requests that needed the device; p999 is not reported */
+    struct gb_latency disk_ttfb; /* extra: time to first byte of those requests */
     uint64_t disk_requests;      /* extra */
     uint64_t misses;             /* extra */
-    uint64_t verify_failures;    /* extra; anything but 0 voids the run */
+    uint64_t verify_failures;    /* extra; the run is invalid unless this is 0 */
     uint64_t device_reads;
     uint64_t device_read_bytes;
     uint64_t device_write_bytes;
     uint64_t rss_peak_bytes;
     uint64_t memory_budget_bytes;
-    double reopen_seconds;       /* extra: after population, until the first get's answer */
-    double warm_seconds;         /* extra: from then until all resident bytes were back */
+    double reopen_seconds;       /* extra: from the reopen until the first get returned */
+    double warm_seconds;         /* extra: from then until all resident bytes were back in RAM */
     uint64_t verified_bytes;     /* extra */
-    uint64_t rss_populate_bytes; /* extra: the peak of either phase */
-    uint64_t rss_replay_bytes;   /* extra */
-    uint64_t replay_write_bytes; /* extra: to the device while replaying */
-    uint64_t promotions;         /* extra: adaptive residency's own work while replaying */
-    uint64_t arena_moved_bytes;  /* extra */
+    uint64_t rss_populate_bytes; /* extra: peak RSS while populating */
+    uint64_t rss_replay_bytes;   /* extra: peak RSS while replaying */
+    uint64_t replay_write_bytes; /* extra: written to the device while replaying */
+    uint64_t promotions;         /* extra: objects promoted by adaptive residency while replaying */
+    uint64_t arena_moved_bytes;  /* extra: bytes moved within the arena while replaying */
     double second_half_seconds;  /* extra: replay time of the schedule's second half */
     struct gb_link link;
     const struct gb_rss_sample *rss; /* borrowed; may be NULL */
     size_t rss_count;
 };
 
-/* Yardsticks that are not engines; zeros are left out of the report. */
+/* Reference figures with which the engines are compared. report.md omits those that are 0. The
+ * "bound" is the offline bound of study/bound.h: residency chosen with knowledge of the
+ * schedule. */
 struct gb_yardsticks {
-    double null_populate_mib_s; /* the harness alone */
+    double null_populate_mib_s; /* this and the next: the harness alone (the null engine) */
     double null_request_us;
-    double fio_write_mib_s;      /* direct sequential writes of the same bytes */
-    double fio_read_us;          /* direct reads of the same tails, by the control, mean */
-    double copy_us;              /* a bare copy of the heads, mean */
-    double fixed_device_seconds; /* predicted device time: fixed heads, */
-    double bound_device_seconds; /* the offline bound, */
-    double bound_seconds;        /* the bound with the resident part's own time added, */
-    double bound_half_seconds;   /* and the same over the second half */
+    double fio_write_mib_s;      /* direct sequential writes of as many bytes as the corpus */
+    double fio_read_us;          /* mean time of the control's direct reads of the same tails */
+    double copy_us;              /* mean time of a plain copy of a head */
+    double fixed_device_seconds; /* predicted device time with fixed heads */
+    double bound_device_seconds; /* predicted device time under the bound */
+    double bound_seconds;        /* the same, plus the time to deliver the resident bytes */
+    double bound_half_seconds;   /* bound_seconds for the second half of the schedule */
+    /* The minimum head under the bound, and the number of objects that it keeps fully resident. */
     uint64_t bound_floor_bytes;
     uint64_t bound_whole_objects;
 };
 
 struct gb_report {
-    const char *directory;  /* exists */
-    const char *reads_path; /* NULL: no plots from reads */
-    const char *command;    /* the line that reproduces the run */
+    const char *directory;  /* an existing directory for the output files */
+    const char *reads_path; /* path of reads.csv; NULL: omit the plots made from it */
+    const char *command;    /* the command line that reproduces the run */
     const char *corpus;     /* gb_corpus.description */
     double scale;
     double zipf_exponent;
@@ -92,30 +99,34 @@ struct gb_report {
     uint64_t request_bytes;
     const struct gb_engine_result *engines;
     size_t engine_count;
+    /* The baselines, named after their member in metadata.json. */
     struct gb_yardsticks yardsticks;
     const char *const *notes; /* sentences for the end of report.md (caps, fallbacks, versions) */
     size_t note_count;
 };
 
-/* Fills mean and quantiles from nanoseconds. */
+/* Fills `out` with the mean and quantiles of a histogram of nanoseconds. */
 void gb_report_latency(const struct gb_histogram *histogram_ns, struct gb_latency *out);
 
-/* <directory>/summary.json: {"engines": [...]}. */
+/* Writes <directory>/summary.json: {"engines": [...]}. */
 int gb_report_write_summary(const struct gb_report *report, struct goblin_error *error);
 
-/* <directory>/metadata.json: machine, kernel, file system, compiler, command, corpus. `versions`
- * are pairs name, value (library versions and the like), ended by NULL. */
+/* Writes <directory>/metadata.json: machine, kernel, file system, compiler, command and corpus.
+ * `versions` is a NULL-terminated array of alternating names and values, such as library
+ * versions. */
 int gb_report_write_metadata(const struct gb_report *report, const char *const *versions,
                              struct goblin_error *error);
 
-/* Goblin against the best RocksDB configuration, and the peers' handicaps, as Markdown. */
+/* Prints, as Markdown, the comparison of Goblin with the best RocksDB configuration, and the peers'
+ * handicaps. */
 void gb_report_print_headlines(const struct gb_report *report, FILE *file);
 
-/* <directory>/report.md, naming the plots that exist. */
+/* Writes <directory>/report.md, with links to the plots that exist. */
 int gb_report_write_markdown(const struct gb_report *report, struct goblin_error *error);
 
-/* <directory>/{latency_cdf,first_last,throughput,rss,link}.{dat,svg}. 1 = drawn, 0 = only the data
- * files, because there is no gnuplot. */
+/* Writes <directory>/{latency_cdf,first_last,throughput,rss,link}.{dat,svg}. Returns 1 if the plots
+ * were drawn, 0 if gnuplot is missing (only the data files are written) or there is no data, or a
+ * negative error. */
 int gb_report_write_plots(const struct gb_report *report, struct goblin_error *error);
 
 /* Writes the summary, the metadata, the plots and report.md, in that order. Stops at the first

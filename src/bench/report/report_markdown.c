@@ -1,4 +1,4 @@
-/* report.md: the figures as tables, the plots beneath. */
+/* Writes report.md: tables of the results, followed by the plots. */
 #include <errno.h>
 #include <limits.h>
 #include <stdbool.h>
@@ -37,9 +37,9 @@ void gb_report_print_headlines(const struct gb_report *report, FILE *file)
     }
 }
 
-/* What the others are held against: the RocksDB that replays fastest, else the first that
- * stores. */
-static const struct gb_engine_result *find_base(const struct gb_report *report)
+/* Returns the engine to which replay rates are compared: the RocksDB configuration that replays
+ * fastest, or else the first engine that wrote to the device, or else the first engine. */
+static const struct gb_engine_result *find_reference_engine(const struct gb_report *report)
 {
     struct gb_versus versus;
     gb_report_versus(report, &versus);
@@ -59,13 +59,13 @@ static const struct gb_engine_result *find_base(const struct gb_report *report)
 
 static void write_throughput(FILE *file, const struct gb_report *report)
 {
-    const struct gb_engine_result *first = find_base(report);
+    const struct gb_engine_result *reference = find_reference_engine(report);
     (void)fprintf(file,
                   "\n## Loading and replay\n\n"
                   "| engine | populate MiB/s | seconds | of which flushing | replay MiB/s | "
                   "seconds | second half | against %s |\n|---|---|---|---|---|---|---|---|\n",
-                  first->name);
-    double base = gb_report_mib_s(first->replay_bytes, first->replay_seconds);
+                  reference->name);
+    double base = gb_report_mib_s(reference->replay_bytes, reference->replay_seconds);
     for (size_t i = 0; i < report->engine_count; i++) {
         const struct gb_engine_result *engine = &report->engines[i];
         double replay = gb_report_mib_s(engine->replay_bytes, engine->replay_seconds);
@@ -142,29 +142,30 @@ static void write_link(FILE *file, const struct gb_report *report)
     }
 }
 
-static void write_row(FILE *file, const char *what, double value, const char *unit)
+/* Writes one row of the table of baselines, unless `value` is 0. */
+static void write_row(FILE *file, const char *label, double value, const char *unit)
 {
     if (value > 0) {
-        (void)fprintf(file, "| %s | %.2f %s |\n", what, value, unit);
+        (void)fprintf(file, "| %s | %.2f %s |\n", label, value, unit);
     }
 }
 
-static void write_yardsticks(FILE *file, const struct gb_yardsticks *yard)
+static void write_baselines(FILE *file, const struct gb_yardsticks *baselines)
 {
     (void)fprintf(file, "\n## Baselines\n\n| baseline | figure |\n|---|---|\n");
-    write_row(file, "the harness alone, populating", yard->null_populate_mib_s, "MiB/s");
-    write_row(file, "the harness alone, per request", yard->null_request_us, "µs");
-    write_row(file, "fio, direct sequential writes", yard->fio_write_mib_s, "MiB/s");
-    write_row(file, "control, direct reads of the same tails, mean", yard->fio_read_us, "µs");
-    write_row(file, "bare copy of the heads, mean", yard->copy_us, "µs");
-    write_row(file, "predicted device time, fixed heads", yard->fixed_device_seconds, "s");
-    write_row(file, "predicted device time, offline bound", yard->bound_device_seconds, "s");
-    write_row(file, "offline bound, resident part included", yard->bound_seconds, "s");
-    write_row(file, "the same, second half of the schedule", yard->bound_half_seconds, "s");
-    if (yard->bound_floor_bytes > 0) {
+    write_row(file, "the harness alone, populating", baselines->null_populate_mib_s, "MiB/s");
+    write_row(file, "the harness alone, per request", baselines->null_request_us, "µs");
+    write_row(file, "fio, direct sequential writes", baselines->fio_write_mib_s, "MiB/s");
+    write_row(file, "control, direct reads of the same tails, mean", baselines->fio_read_us, "µs");
+    write_row(file, "bare copy of the heads, mean", baselines->copy_us, "µs");
+    write_row(file, "predicted device time, fixed heads", baselines->fixed_device_seconds, "s");
+    write_row(file, "predicted device time, offline bound", baselines->bound_device_seconds, "s");
+    write_row(file, "offline bound, resident part included", baselines->bound_seconds, "s");
+    write_row(file, "the same, second half of the schedule", baselines->bound_half_seconds, "s");
+    if (baselines->bound_floor_bytes > 0) {
         (void)fprintf(file, "| objects whole in RAM under the bound, floor %.1f KiB | %llu |\n",
-                      (double)yard->bound_floor_bytes / (double)GB_KIB,
-                      (unsigned long long)yard->bound_whole_objects);
+                      (double)baselines->bound_floor_bytes / (double)GB_KIB,
+                      (unsigned long long)baselines->bound_whole_objects);
     }
 }
 
@@ -201,7 +202,7 @@ int gb_report_write_markdown(const struct gb_report *report, struct goblin_error
         write_resources(file, report);
         write_link(file, report);
     }
-    write_yardsticks(file, &report->yardsticks);
+    write_baselines(file, &report->yardsticks);
     if (report->note_count > 0) {
         (void)fprintf(file, "\n## Notes\n\n");
     }

@@ -1,4 +1,7 @@
-/* What the writers of a report share: files in its directory and figures made of its fields. */
+/*
+ * Helpers shared by the report writers: creating files in the report's directory, and deriving
+ * figures from its fields.
+ */
 #ifndef GB_BENCH_REPORT_PARTS_H
 #define GB_BENCH_REPORT_PARTS_H
 
@@ -10,27 +13,30 @@
 
 #define GB_REPORT_REPLAY_MEASURE "replay, MiB/s"
 
-/* Creates <directory>/<name>; NULL with a text if that fails. */
+/* Creates <directory>/<name> for writing. Returns NULL, with a message in `error`, on failure. */
 FILE *gb_report_create(const struct gb_report *report, const char *name,
                        struct goblin_error *error);
 
-/* Closes it. Errors: -EIO with a text. */
+/* Closes a file from gb_report_create. Errors: -EIO, with a message, if any write failed. */
 int gb_report_finish(const struct gb_report *report, FILE *file, const char *name,
                      struct goblin_error *error);
 
-/* The member "machine": kernel, processors, memory, the file system of `directory`. */
+/* Writes the JSON member "machine": kernel, processors, memory and the file system of
+ * `directory`. */
 void gb_report_machine(struct gb_json *json, const char *directory);
 
-/* The member "versions": the compiler, and pairs name, value, ended by NULL. */
+/* Writes the JSON member "versions": the compiler, and the alternating names and values of the
+ * NULL-terminated `versions`. */
 void gb_report_versions(struct gb_json *json, const char *const *versions);
 
 /* Fills `versus` with the headline figures of every engine. */
 void gb_report_versus(const struct gb_report *report, struct gb_versus *versus);
 
-double gb_report_mib_s(uint64_t bytes, double seconds); /* 0 for no time */
+double gb_report_mib_s(uint64_t bytes, double seconds); /* 0 if `seconds` is 0 */
 
-/* Latency distributions, first against last bytes, and throughput from reads.csv into
- * latency_cdf.dat, first_last.dat and throughput.dat. Returns the number of engines found. */
+/* Reads reads.csv and writes the data of three plots: latency distributions (latency_cdf.dat), time
+ * to first against time to last byte (first_last.dat) and throughput (throughput.dat). Returns the
+ * number of engines found, or a negative error. */
 int gb_report_reads_data(const struct gb_report *report, struct goblin_error *error);
 
 #endif

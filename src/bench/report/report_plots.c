@@ -1,4 +1,7 @@
-/* The plots of a report: data files, then gnuplot over each. */
+/*
+ * Draws the plots of a report: writes a data file for each and runs gnuplot on it. The drawing
+ * functions return 1 if they drew the plot, 0 if gnuplot is missing, or a negative error.
+ */
 #include <errno.h>
 #include <stdbool.h>
 #include <stdlib.h>
@@ -12,7 +15,7 @@
 
 enum { COMMANDS_MAX = 1024 };
 
-/* One plot over blocks 0..last of <name>.dat. */
+/* A plot with one curve for each of the data blocks 0 to `last` of <name>.dat. */
 struct plot {
     const char *name;
     const char *settings;
@@ -30,7 +33,8 @@ static int draw(const struct gb_report *report, const struct plot *plot, struct 
     return gb_gnuplot_draw(report->directory, plot->name, commands, error);
 }
 
-/* First bytes lie in the even blocks and are drawn dashed, last bytes in the odd ones. */
+/* Draws the latency distributions. Each engine has two data blocks: the even one holds the times to
+ * first byte, drawn dashed, and the odd one the times to last byte. */
 static int draw_latencies(const struct gb_report *report, size_t engines,
                           struct goblin_error *error)
 {
@@ -66,7 +70,8 @@ static int draw_reads(const struct gb_report *report, size_t engines, struct gob
     return result;
 }
 
-/* The sample's blocks, and the budget as a line: 1 or 0, or a fault. */
+/* Writes rss.dat, with one block of samples per engine, and draws it with the memory budget as a
+ * dashed line. Returns 0 without drawing if there are no samples. */
 static int plot_rss(const struct gb_report *report, struct goblin_error *error)
 {
     FILE *file = gb_report_create(report, "rss.dat", error);
@@ -105,15 +110,16 @@ static int plot_rss(const struct gb_report *report, struct goblin_error *error)
     return draw(report, &plot, error);
 }
 
-/* The idealised link over all rates. */
+/* Simulates the ideal link over reads.csv, and plots throughput against the link's rate. */
 static int plot_link(const struct gb_report *report, struct goblin_error *error)
 {
     struct gb_simulation *simulation = calloc(1, sizeof(*simulation));
     if (simulation == NULL) {
         return -ENOMEM;
     }
-    uint64_t asked = report->engine_count > 0 ? report->engines[0].link.rate_bps : 0;
-    simulation->rates_bps[0] = asked != 0 ? asked : 1;
+    /* The first rate is not plotted (see gb_simulate_plot), but must not be 0. */
+    uint64_t requested_bps = report->engine_count > 0 ? report->engines[0].link.rate_bps : 0;
+    simulation->rates_bps[0] = requested_bps != 0 ? requested_bps : 1;
     simulation->rate_count =
         1 + gb_simulate_plot_rates(simulation->rates_bps + 1, GB_SIMULATE_RATES_MAX - 1);
     int result = gb_simulate_run(simulation, report->reads_path, error);
@@ -138,6 +144,6 @@ int gb_report_write_plots(const struct gb_report *report, struct goblin_error *e
     if (result < 0) {
         return result;
     }
-    int linked = plot_link(report, error);
-    return linked < 0 ? linked : result;
+    int link_result = plot_link(report, error);
+    return link_result < 0 ? link_result : result;
 }

@@ -1,5 +1,7 @@
-/* Plot data out of reads.csv, in one pass and bounded memory: latency distributions, a sample of
- * first against last bytes, and throughput over the time spent. */
+/*
+ * Derives plot data from reads.csv, in one pass and in bounded memory: latency distributions, a
+ * sample of times to first and last byte, and throughput over time.
+ */
 #include <errno.h>
 #include <stdbool.h>
 #include <stdlib.h>
@@ -23,16 +25,18 @@ struct sample {
     uint64_t last_ns;
 };
 
-/* One engine's reads, summed up. */
+/* A summary of one engine's reads. For the throughput plot, the elapsed time is divided into at
+ * most SPANS_MAX spans of equal length. */
 struct digest {
     char name[GB_READ_ENGINE_MAX];
     struct gb_histogram first;
     struct gb_histogram last;
-    struct sample samples[SAMPLES_MAX]; /* a reservoir: every row is as likely to be in it */
+    /* Reservoir sample: every row is equally likely to be in it. */
+    struct sample samples[SAMPLES_MAX];
     uint64_t rows;
-    uint64_t elapsed_ns;       /* requests are serial: their times add up */
-    uint64_t span_ns;          /* doubles when the spans are used up */
-    uint64_t spans[SPANS_MAX]; /* bytes returned in each */
+    uint64_t elapsed_ns;       /* total of the request times; requests run one at a time */
+    uint64_t span_ns;          /* length of a span; doubles when all spans are used */
+    uint64_t spans[SPANS_MAX]; /* bytes returned in each span */
 };
 
 struct digests {
@@ -41,7 +45,9 @@ struct digests {
     struct gb_rng rng;
 };
 
-static struct digest *find(struct digests *digests, const char *name)
+/* Returns the digest of the named engine, creating it if needed. Returns NULL if there are too many
+ * engines or memory runs out. */
+static struct digest *find_or_add_digest(struct digests *digests, const char *name)
 {
     for (size_t i = 0; i < digests->count; i++) {
         if (strcmp(digests->items[i]->name, name) == 0) {
@@ -62,7 +68,9 @@ static struct digest *find(struct digests *digests, const char *name)
     return digest;
 }
 
-static void halve_spans(struct digest *digest)
+/* Merges neighbouring spans in pairs, which doubles their length and frees the upper half of the
+ * array. */
+static void merge_spans(struct digest *digest)
 {
     for (size_t i = 0; i < SPANS_MAX / 2; i++) {
         digest->spans[i] = digest->spans[2 * i] + digest->spans[2 * i + 1];
@@ -71,20 +79,23 @@ static void halve_spans(struct digest *digest)
     digest->span_ns *= 2;
 }
 
-static void take(struct digests *digests, struct digest *digest, const struct gb_read *read)
+/* Adds one read to the throughput spans, the histograms and the sample. */
+static void add_read(struct digests *digests, struct digest *digest, const struct gb_read *read)
 {
-    uint64_t at =
+    /* Reservoir sampling: the first rows fill the sample. A later row replaces a random entry with
+     * probability SAMPLES_MAX / (rows + 1). */
+    uint64_t sample_index =
         digest->rows < SAMPLES_MAX ? digest->rows : gb_rng_below(&digests->rng, digest->rows + 1);
     digest->rows++;
     digest->elapsed_ns += read->last_ns;
     while (digest->elapsed_ns / digest->span_ns >= SPANS_MAX) {
-        halve_spans(digest);
+        merge_spans(digest);
     }
     digest->spans[digest->elapsed_ns / digest->span_ns] += read->bytes;
     gb_histogram_add(&digest->first, read->first_ns);
     gb_histogram_add(&digest->last, read->last_ns);
-    if (at < SAMPLES_MAX) {
-        digest->samples[at] = (struct sample){read->first_ns, read->last_ns};
+    if (sample_index < SAMPLES_MAX) {
+        digest->samples[sample_index] = (struct sample){read->first_ns, read->last_ns};
     }
 }
 
@@ -100,25 +111,25 @@ static int digest_reads(struct digests *digests, const char *path, struct goblin
         if (read.source == GB_READ_MISS) {
             continue;
         }
-        struct digest *digest = find(digests, read.engine);
+        struct digest *digest = find_or_add_digest(digests, read.engine);
         if (digest == NULL) {
             result = -ENOMEM;
             gb_explain_set(error, "%s: too many engines, or not enough memory", path);
             break;
         }
-        take(digests, digest, &read);
+        add_read(digests, digest, &read);
     }
     gb_reads_reader_close(reader);
     return result;
 }
 
-static void write_distribution(FILE *file, const char *name, const char *what,
+static void write_distribution(FILE *file, const char *name, const char *label,
                                const struct gb_histogram *histogram)
 {
     uint32_t cursor = 0;
     double value;
     double share = 0;
-    (void)fprintf(file, "\"%s %s\"\n", name, what);
+    (void)fprintf(file, "\"%s %s\"\n", name, label);
     while (gb_histogram_next(histogram, &cursor, &value, &share)) {
         (void)fprintf(file, "%.3f %.6f\n", value / 1e3, share);
     }
@@ -141,8 +152,8 @@ static void write_samples(FILE *file, const struct digest *digest)
     (void)fprintf(file, "\n\n");
 }
 
-/* The last span is left out: it is not full. If it is the only one, its mean makes a level line,
- * since gnuplot refuses to draw nothing. */
+/* Writes the throughput of each span but the last, which is not full. If that is the only span,
+ * writes its mean as a horizontal line, because gnuplot refuses to draw an empty plot. */
 static void write_spans(FILE *file, const struct digest *digest)
 {
     (void)fprintf(file, "\"%s\"\n", digest->name);
@@ -160,6 +171,8 @@ static void write_spans(FILE *file, const struct digest *digest)
     (void)fprintf(file, "\n\n");
 }
 
+/* Writes the three data files, with blocks for each engine. Returns the number of engines, or a
+ * negative error. */
 static int write_data(const struct gb_report *report, const struct digests *digests,
                       struct goblin_error *error)
 {

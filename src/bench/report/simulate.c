@@ -1,4 +1,4 @@
-/* The idealised link over recorded requests: see simulate.h. */
+/* Replays recorded requests through the ideal link, and plots the result: see simulate.h. */
 #include "bench/report/simulate.h"
 
 #include <errno.h>
@@ -12,16 +12,19 @@
 #include "base/explain.h"
 #include "bench/util/gnuplot.h"
 
-size_t gb_simulate_plot_rates(uint64_t *rates_bps, size_t most)
+size_t gb_simulate_plot_rates(uint64_t *rates_bps, size_t capacity)
 {
     size_t count = 0;
-    for (int step = 0; step <= 30 && count < most; step++) {
+    for (int step = 0; step <= 30 && count < capacity; step++) {
         rates_bps[count++] = (uint64_t)llround(pow(10, 8 + step / 10.0));
     }
     return count;
 }
 
-static struct gb_simulate_engine *find_engine(struct gb_simulation *simulation, const char *name)
+/* Returns the engine with this name, ignoring case, and adds it if it is new. Returns NULL if the
+ * table is full. */
+static struct gb_simulate_engine *find_or_add_engine(struct gb_simulation *simulation,
+                                                     const char *name)
 {
     for (size_t i = 0; i < simulation->engine_count; i++) {
         if (strcasecmp(simulation->engines[i].name, name) == 0) {
@@ -51,7 +54,7 @@ int gb_simulate_run(struct gb_simulation *simulation, const char *reads_path,
     struct gb_simulate_engine *engine = NULL;
     while ((result = gb_reads_reader_next(reader, &read, error)) > 0) {
         if (engine == NULL || strcasecmp(engine->name, read.engine) != 0) {
-            engine = find_engine(simulation, read.engine);
+            engine = find_or_add_engine(simulation, read.engine);
         }
         if (engine == NULL) {
             result = -E2BIG;
@@ -67,6 +70,8 @@ int gb_simulate_run(struct gb_simulation *simulation, const char *reads_path,
     return result;
 }
 
+/* Writes link.dat: a block of throughput against rate for each engine, then a block for the link's
+ * own limit. Returns 0 or a negative errno. */
 static int write_data(const struct gb_simulation *simulation, const char *path)
 {
     FILE *file = fopen(path, "we");

@@ -1,4 +1,7 @@
-/* The command line of goblin-bench simulate. */
+/*
+ * The command goblin-bench simulate: parses its options and prints its results as a table or as
+ * JSON.
+ */
 #include <errno.h>
 #include <limits.h>
 #include <stdbool.h>
@@ -16,7 +19,7 @@
 
 struct simulate_options {
     const char *reads_path;
-    const char *directory; /* of the plot; NULL = that of reads.csv */
+    const char *directory; /* where to write the plot; NULL: the directory of reads.csv */
     uint64_t rate_bps;
     bool is_json;
     bool no_plot;
@@ -30,7 +33,7 @@ static const char usage[] =
     "  --out DIR     directory for link.dat and link.svg (default: next to READS.CSV)\n"
     "  --no-plot     skip the plot from 100 Mbit/s to 100 Gbit/s\n";
 
-static int take_rate(void *settings, const char *text, struct goblin_error *error)
+static int parse_rate(void *settings, const char *text, struct goblin_error *error)
 {
     struct simulate_options *options = settings;
     if (gb_units_parse_rate(text, &options->rate_bps) < 0 || options->rate_bps == 0) {
@@ -39,11 +42,12 @@ static int take_rate(void *settings, const char *text, struct goblin_error *erro
     return 0;
 }
 
-/* 0 = go on, 1 = help was printed, negative = a complaint was. */
+/* Parses the command line. Returns 0 to continue, 1 after printing the help, or -EINVAL after
+ * printing an error. */
 static int parse_options(struct simulate_options *options, int argc, char **argv)
 {
     static const struct gb_option table[] = {
-        {.name = "rate", .kind = GB_OPTION_CUSTOM, .value = "RATE", .take = take_rate},
+        {.name = "rate", .kind = GB_OPTION_CUSTOM, .value = "RATE", .take = parse_rate},
         GB_OPTION_ROW(FLAG, "json", simulate_options, is_json, NULL, NULL),
         GB_OPTION_ROW(TEXT, "out", simulate_options, directory, "DIR", NULL),
         GB_OPTION_ROW(FLAG, "no-plot", simulate_options, no_plot, NULL, NULL),
@@ -126,7 +130,7 @@ static int print_json(const struct gb_simulation *simulation)
     return gb_json_finish(&json);
 }
 
-/* The directory a file lies in, as text that names it. */
+/* Writes the directory part of `path` to `out`, or "." if there is none. */
 static void directory_of(const char *path, char *out, size_t out_bytes)
 {
     const char *slash = strrchr(path, '/');
@@ -167,6 +171,7 @@ int gb_cmd_simulate(int argc, char **argv)
     struct goblin_error error = {{0}};
     simulation->rates_bps[0] = options.rate_bps;
     simulation->rate_count = 1;
+    /* Both the plot and the JSON member "curve" need the whole range of rates. */
     if (!options.no_plot || options.is_json) {
         simulation->rate_count +=
             gb_simulate_plot_rates(simulation->rates_bps + 1, GB_SIMULATE_RATES_MAX - 1);

@@ -9,11 +9,12 @@ struct comparison {
     const char *measure;
     const char *engine;
     double value;
-    const char *rival;
-    double rival_value;
+    const char *rocksdb;
+    double rocksdb_value;
     double ratio;
 };
 
+/* Returns the index of the named measure, or measure_count if it is not in the table. */
 static size_t find_measure(const struct gb_versus *versus, const char *name)
 {
     size_t i = 0;
@@ -40,26 +41,30 @@ void gb_versus_set(struct gb_versus *versus, const char *engine, const char *mea
     versus->measures[row].values[column] = value;
 }
 
-static bool takes_part(const struct gb_versus *versus, const struct gb_versus_measure *measure,
-                       size_t engine, const char *family)
+/* Returns true if the engine has a value for the measure and its name begins with `family`. */
+static bool is_measured_in_family(const struct gb_versus *versus,
+                                  const struct gb_versus_measure *measure, size_t engine,
+                                  const char *family)
 {
     return measure->values[engine] > 0 &&
            strncmp(versus->engines[engine], family, strlen(family)) == 0;
 }
 
-/* How many times better one engine did than another. */
+/* Returns how many times better engine `one` did than engine `other`. */
 static double advantage(const struct gb_versus_measure *measure, size_t one, size_t other)
 {
     double ratio = measure->values[one] / measure->values[other];
     return measure->kind == GB_VERSUS_RATE ? ratio : 1 / ratio;
 }
 
-/* engine_count if there is none. */
-static size_t best_rival(const struct gb_versus *versus, const struct gb_versus_measure *measure)
+/* Returns the index of the best RocksDB configuration on a measure, or engine_count if none was
+ * measured. */
+static size_t find_best_rocksdb(const struct gb_versus *versus,
+                                const struct gb_versus_measure *measure)
 {
     size_t best = versus->engine_count;
     for (size_t i = 0; i < versus->engine_count; i++) {
-        if (takes_part(versus, measure, i, "rocksdb") &&
+        if (is_measured_in_family(versus, measure, i, "rocksdb") &&
             (best == versus->engine_count || advantage(measure, i, best) > 1)) {
             best = i;
         }
@@ -73,25 +78,27 @@ const char *gb_versus_best(const struct gb_versus *versus, const char *measure)
     if (row == versus->measure_count) {
         return NULL;
     }
-    size_t best = best_rival(versus, &versus->measures[row]);
+    size_t best = find_best_rocksdb(versus, &versus->measures[row]);
     return best < versus->engine_count ? versus->engines[best] : NULL;
 }
 
-/* Iterates over all comparisons; *cursor starts at 0. */
+/* Fills `out` with the next comparison of a Goblin engine with the best RocksDB configuration, or
+ * returns false at the end. *cursor starts at 0 and runs over all pairs of measure and engine. */
 static bool next_comparison(const struct gb_versus *versus, size_t *cursor, struct comparison *out)
 {
     while (*cursor < versus->measure_count * versus->engine_count) {
         const struct gb_versus_measure *measure = &versus->measures[*cursor / versus->engine_count];
         size_t engine = (*cursor)++ % versus->engine_count;
-        size_t rival = best_rival(versus, measure);
-        if (rival < versus->engine_count && takes_part(versus, measure, engine, "goblin")) {
+        size_t rocksdb = find_best_rocksdb(versus, measure);
+        if (rocksdb < versus->engine_count &&
+            is_measured_in_family(versus, measure, engine, "goblin")) {
             *out = (struct comparison){
                 .measure = measure->name,
                 .engine = versus->engines[engine],
                 .value = measure->values[engine],
-                .rival = versus->engines[rival],
-                .rival_value = measure->values[rival],
-                .ratio = advantage(measure, engine, rival),
+                .rocksdb = versus->engines[rocksdb],
+                .rocksdb_value = measure->values[rocksdb],
+                .ratio = advantage(measure, engine, rocksdb),
             };
             return true;
         }
@@ -108,7 +115,7 @@ void gb_versus_print(const struct gb_versus *versus, FILE *out)
     struct comparison row;
     for (size_t cursor = 0; next_comparison(versus, &cursor, &row); heading = "") {
         (void)fprintf(out, "%s| %s | %s | %.2f | %s | %.2f | %.2f × |\n", heading, row.measure,
-                      row.engine, row.value, row.rival, row.rival_value, row.ratio);
+                      row.engine, row.value, row.rocksdb, row.rocksdb_value, row.ratio);
     }
 }
 
@@ -121,8 +128,8 @@ void gb_versus_json(const struct gb_versus *versus, struct gb_json *json)
         gb_json_string(json, "measure", row.measure);
         gb_json_string(json, "engine", row.engine);
         gb_json_rounded(json, "result", row.value, 3);
-        gb_json_string(json, "best_rocksdb", row.rival);
-        gb_json_rounded(json, "best_rocksdb_result", row.rival_value, 3);
+        gb_json_string(json, "best_rocksdb", row.rocksdb);
+        gb_json_rounded(json, "best_rocksdb_result", row.rocksdb_value, 3);
         gb_json_rounded(json, "ratio", row.ratio, 3);
         gb_json_end(json);
     }

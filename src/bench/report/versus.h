@@ -1,6 +1,7 @@
 /*
- * Headline ratios: every Goblin engine of a run against the RocksDB configuration that did best on
- * each measure. Engines are told apart by their names, which begin with "goblin" or "rocksdb".
+ * Computes the headline ratios of a run: every Goblin engine against the RocksDB configuration that
+ * did best on each measure. An engine's family is recognized by its name, which begins with
+ * "goblin" or "rocksdb".
  */
 #ifndef GB_BENCH_VERSUS_H
 #define GB_BENCH_VERSUS_H
@@ -23,12 +24,12 @@ enum gb_versus_kind {
 };
 
 struct gb_versus_measure {
-    char name[GB_VERSUS_NAME]; /* with its unit */
+    char name[GB_VERSUS_NAME]; /* includes the unit */
     enum gb_versus_kind kind;
-    double values[GB_VERSUS_ENGINES_MAX]; /* by engine; 0: not measured */
+    double values[GB_VERSUS_ENGINES_MAX]; /* indexed like gb_versus.engines; 0: not measured */
 };
 
-/* Zero it first. */
+/* A table of measures by engines. Zero it before use. */
 struct gb_versus {
     char engines[GB_VERSUS_ENGINES_MAX][GB_VERSUS_NAME];
     size_t engine_count;
@@ -40,14 +41,14 @@ struct gb_versus {
 void gb_versus_set(struct gb_versus *versus, const char *engine, const char *measure,
                    enum gb_versus_kind kind, double value);
 
-/* The best RocksDB configuration on a measure, or NULL if none was measured. */
+/* Returns the name of the best RocksDB configuration on a measure, or NULL if none was measured. */
 const char *gb_versus_best(const struct gb_versus *versus, const char *measure);
 
-/* A Markdown table under a heading, in which a ratio above 1 means that Goblin did better. Prints
- * nothing unless both sides were measured. */
+/* Prints a heading and a Markdown table, in which a ratio above 1 means that Goblin did better.
+ * Prints nothing unless both Goblin and RocksDB were measured. */
 void gb_versus_print(const struct gb_versus *versus, FILE *out);
 
-/* The same as the member "against_best_rocksdb". */
+/* Writes the same comparisons as the JSON member "against_best_rocksdb". */
 void gb_versus_json(const struct gb_versus *versus, struct gb_json *json);
 
 #endif
