@@ -1,4 +1,4 @@
-/* Shared memory of a churn: see churn_store.h. */
+/* Shared memory of the churn benchmark: see churn_store.h. */
 #include "bench/worker/churn_store.h"
 
 #include <stddef.h>

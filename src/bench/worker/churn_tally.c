@@ -1,4 +1,4 @@
-/* Operations into figures: see churn_tally.h. */
+/* Latency counters and per-second timelines of the churn benchmark: see churn_tally.h. */
 #include "bench/worker/churn_tally.h"
 
 #include "base/assert.h"
@@ -7,47 +7,49 @@
 static const uint64_t second_ns = UINT64_C(1000000000);
 static const double tail_quantile = 0.99;
 
-void gb_churn_tally_init(struct gb_churn_tally *tally)
+void gb_churn_tally_init(struct gb_churn_tally *counters)
 {
-    gb_histogram_init(&tally->all);
-    gb_histogram_init(&tally->disk);
+    gb_histogram_init(&counters->all);
+    gb_histogram_init(&counters->disk);
 }
 
-void gb_churn_tally_begin(struct gb_churn_tally *tally, uint64_t at_ns)
+void gb_churn_tally_begin(struct gb_churn_tally *counters, uint64_t at_ns)
 {
-    tally->begun_ns = at_ns;
-    tally->last_ns = at_ns;
+    counters->begun_ns = at_ns;
+    counters->last_ns = at_ns;
 }
 
-static void see_gap(struct gb_churn_tally *tally, uint64_t at_ns)
+/* Updates the longest time without a completion, given an event at `at_ns`. */
+static void update_max_gap(struct gb_churn_tally *counters, uint64_t at_ns)
 {
-    uint64_t gap_ns = at_ns > tally->last_ns ? at_ns - tally->last_ns : 0;
-    tally->gap_ns = gb_max(tally->gap_ns, gap_ns);
-    tally->last_ns = gb_max(tally->last_ns, at_ns);
+    uint64_t gap_ns = at_ns > counters->last_ns ? at_ns - counters->last_ns : 0;
+    counters->gap_ns = gb_max(counters->gap_ns, gap_ns);
+    counters->last_ns = gb_max(counters->last_ns, at_ns);
 }
 
-void gb_churn_tally_add(struct gb_churn_tally *tally, const struct gb_churn_operation *operation)
+void gb_churn_tally_add(struct gb_churn_tally *counters, const struct gb_churn_operation *operation)
 {
-    see_gap(tally, operation->ended_ns);
+    update_max_gap(counters, operation->ended_ns);
     if (operation->is_miss) {
-        tally->misses++;
+        counters->misses++;
         return;
     }
-    tally->bytes += operation->bytes;
-    gb_histogram_add(&tally->all, operation->took_ns);
+    counters->bytes += operation->bytes;
+    gb_histogram_add(&counters->all, operation->took_ns);
     if (operation->is_disk) {
-        gb_histogram_add(&tally->disk, operation->took_ns);
+        gb_histogram_add(&counters->disk, operation->took_ns);
     }
 }
 
-void gb_churn_tally_end(struct gb_churn_tally *tally, uint64_t at_ns)
+void gb_churn_tally_end(struct gb_churn_tally *counters, uint64_t at_ns)
 {
-    see_gap(tally, at_ns);
-    tally->ns += at_ns - tally->begun_ns;
+    update_max_gap(counters, at_ns);
+    counters->ns += at_ns - counters->begun_ns;
 }
 
-/* ---- one row for every second -------------------------------------------------------------- */
+/* ---- timeline: one row for every second ----------------------------------------------------- */
 
+/* Stores the count, p99 and maximum of the current second in its row, and resets the histogram. */
 static void close_second(struct gb_churn_timeline *timeline)
 {
     struct gb_churn_second *second = &timeline->seconds[timeline->at];
@@ -74,10 +76,10 @@ void gb_churn_timeline_add(struct gb_churn_timeline *timeline,
     uint64_t since_ns =
         operation->ended_ns > timeline->begun_ns ? operation->ended_ns - timeline->begun_ns : 0;
     uint64_t last = timeline->end - 1;
-    uint32_t at = (uint32_t)gb_min(timeline->first + since_ns / second_ns, last);
-    if (at > timeline->at) {
+    uint32_t row = (uint32_t)gb_min(timeline->first + since_ns / second_ns, last);
+    if (row > timeline->at) {
         close_second(timeline);
-        timeline->at = at;
+        timeline->at = row;
     }
     if (!operation->is_miss) {
         gb_histogram_add(&timeline->current, operation->took_ns);

@@ -1,9 +1,13 @@
 /*
- * Operations into figures, as they complete: latencies, the longest time without a completion, and
- * one row for every second. A tally and a timeline belong to the thread that adds to them until it
- * has ended; everything lies flat, so that both can live in shared memory.
+ * Statistics of the churn benchmark, updated as operations complete. A gb_churn_tally holds the
+ * counters of one kind of operation: latencies, bytes and the longest time without a completion. A
+ * gb_churn_timeline holds one row for every second. Both are filled over one or more intervals; an
+ * interval is one uninterrupted period of measurement.
  *
- * Times are nanoseconds of CLOCK_MONOTONIC.
+ * Times are nanoseconds of CLOCK_MONOTONIC. Neither struct contains pointers, so both can be placed
+ * in shared memory.
+ *
+ * Threads: only the thread that adds operations may use a struct, until that thread has finished.
  */
 #ifndef GB_BENCH_CHURN_TALLY_H
 #define GB_BENCH_CHURN_TALLY_H
@@ -20,45 +24,52 @@ struct gb_churn_operation {
     uint64_t took_ns;
     uint64_t bytes;
     bool is_disk; /* a read that needed the device */
-    bool is_miss; /* a read that found nothing; it is counted and no more */
+    bool is_miss; /* a read that found nothing; counted, but adds no latency or bytes */
 };
 
 struct gb_churn_tally {
+    /* Latencies of all operations, and of those that needed the device. */
     struct gb_histogram all;
     struct gb_histogram disk;
     uint64_t bytes;
     uint64_t misses;
-    uint64_t gap_ns; /* the longest between two completions, or one and either end of a stretch */
+    /* Longest time without a completion, including the time at the start and end of an interval. */
+    uint64_t gap_ns;
+    /* Time of the last completion, initially the start of the interval. */
     uint64_t last_ns;
     uint64_t begun_ns;
-    uint64_t ns; /* of all stretches */
+    uint64_t ns; /* total length of all finished intervals */
 };
 
-/* A zeroed tally is empty once gb_churn_tally_init has seen it. */
-void gb_churn_tally_init(struct gb_churn_tally *tally);
+/* Initializes the counters. The struct must already be zeroed. */
+void gb_churn_tally_init(struct gb_churn_tally *counters);
 
-/* One stretch of measuring, of perhaps several; operations end inside it, in order. */
-void gb_churn_tally_begin(struct gb_churn_tally *tally, uint64_t at_ns);
-void gb_churn_tally_add(struct gb_churn_tally *tally, const struct gb_churn_operation *operation);
-void gb_churn_tally_end(struct gb_churn_tally *tally, uint64_t at_ns);
+/* Begin an interval, add an operation to it, and end it. Intervals accumulate. Operations must end
+ * within the interval and be added in order. */
+void gb_churn_tally_begin(struct gb_churn_tally *counters, uint64_t at_ns);
+void gb_churn_tally_add(struct gb_churn_tally *counters,
+                        const struct gb_churn_operation *operation);
+void gb_churn_tally_end(struct gb_churn_tally *counters, uint64_t at_ns);
 
+/* One row of a timeline: the operations that ended in one second. */
 struct gb_churn_second {
     uint64_t count;
     uint64_t bytes;
     uint64_t p99_ns;
+    /* Maximum latency. */
     uint64_t most_ns;
 };
 
 struct gb_churn_timeline {
     struct gb_churn_second seconds[GB_CHURN_SECONDS_MAX];
-    struct gb_histogram current; /* of second `at` */
+    struct gb_histogram current; /* latencies for the row `current_row` */
     uint64_t begun_ns;
     uint32_t at;
-    uint32_t first; /* of the stretch */
-    uint32_t end;   /* of the stretch: what ends later counts in its last second */
+    uint32_t first; /* first row of the interval */
+    uint32_t end;   /* row after the interval's last; late operations count in row end - 1 */
 };
 
-/* A stretch that fills rows [first, end); end <= GB_CHURN_SECONDS_MAX. */
+/* Begins an interval that fills rows [first, end). Requires first < end <= GB_CHURN_SECONDS_MAX. */
 void gb_churn_timeline_begin(struct gb_churn_timeline *timeline, uint32_t first, uint32_t end,
                              uint64_t at_ns);
 void gb_churn_timeline_add(struct gb_churn_timeline *timeline,

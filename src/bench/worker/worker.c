@@ -1,4 +1,7 @@
-/* The bench's side of its workers, and the loop that takes orders. */
+/*
+ * Both sides of a worker's socket: the loop in which the worker process executes orders, and the
+ * parent's functions that start, command and stop a worker.
+ */
 #include "bench/worker/worker.h"
 
 #include "base/clock.h"
@@ -19,7 +22,7 @@
 #include <unistd.h>
 
 enum {
-    CHUNKS_PER_REQUEST = 3, /* a head and the ends of a tail */
+    CHUNKS_PER_REQUEST = 3, /* the head, and a partial chunk at each end of the tail */
     PAGE_BYTES = 4096,
 };
 
@@ -48,8 +51,10 @@ void gb_worker_shared_destroy(struct gb_worker_shared *shared)
     }
 }
 
-/* ---- the process --------------------------------------------------------------------------- */
+/* ---- the worker process --------------------------------------------------------------------- */
 
+/* Returns the resident size of this process, and stores its peak in *peak_bytes unless that is
+ * NULL. */
 static uint64_t resident_bytes(uint64_t *peak_bytes)
 {
     uint64_t rss = 0;
@@ -61,7 +66,8 @@ static uint64_t resident_bytes(uint64_t *peak_bytes)
     return rss;
 }
 
-static void touch(void *memory, uint64_t len)
+/* Makes every page resident without changing its contents. */
+static void touch_pages(void *memory, uint64_t len)
 {
     volatile unsigned char *bytes = memory;
     for (uint64_t i = 0; i < len; i += PAGE_BYTES) {
@@ -69,6 +75,8 @@ static void touch(void *memory, uint64_t len)
     }
 }
 
+/* Allocates and touches all the memory that the harness needs, then records the resident size as
+ * the harness's share. Returns 0 or a negative errno. */
 static int state_init(struct gb_worker_state *state, const struct gb_worker *worker)
 {
     memset(state, 0, sizeof(*state));
@@ -84,15 +92,16 @@ static int state_init(struct gb_worker_state *state, const struct gb_worker *wor
         }
         state->window_count++;
     }
-    touch(worker->shared, worker->shared->mapped_bytes);
+    touch_pages(worker->shared, worker->shared->mapped_bytes);
     if (worker->churn) {
-        touch(worker->churn, worker->churn->mapped_bytes);
+        touch_pages(worker->churn, worker->churn->mapped_bytes);
     }
     state->harness_bytes = resident_bytes(NULL);
     return 0;
 }
 
-/* Populating is over: all windows but the first are given back, and no longer counted. */
+/* Frees all windows but the first once populating has finished, and subtracts the freed memory from
+ * the harness's share. */
 static void state_release_windows(struct gb_worker_state *state)
 {
     uint64_t before = resident_bytes(NULL);
@@ -133,6 +142,8 @@ void gb_worker_gained(const struct gb_worker_state *state, struct gb_engine_stat
     from->memory_used_bytes = now.memory_used_bytes;
 }
 
+/* Executes GB_WORKER_REOPEN. Measures the time until the first get has returned, and then the time
+ * until the engine is warm. */
 static int state_reopen(struct gb_worker_state *state, struct gb_worker_reply *reply)
 {
     const struct gb_worker *worker = state->worker;
@@ -175,8 +186,8 @@ static int state_end(struct gb_worker_state *state, struct gb_worker_reply *repl
     return rc;
 }
 
-static int state_obey(struct gb_worker_state *state, const struct gb_worker_order *order,
-                      struct gb_worker_reply *reply)
+static int execute_order(struct gb_worker_state *state, const struct gb_worker_order *order,
+                         struct gb_worker_reply *reply)
 {
     atomic_store_explicit(&state->worker->shared->done_bytes, 0, memory_order_relaxed);
     switch (order->verb) {
@@ -206,7 +217,8 @@ static int state_obey(struct gb_worker_state *state, const struct gb_worker_orde
     return -EINVAL;
 }
 
-static void reply_send(struct gb_worker_state *state, struct gb_worker_reply *reply)
+/* Adds the memory figures to `reply` and sends it. Exits the process if the send fails. */
+static void send_reply(struct gb_worker_state *state, struct gb_worker_reply *reply)
 {
     uint64_t peak = 0;
     resident_bytes(&peak);
@@ -217,6 +229,8 @@ static void reply_send(struct gb_worker_state *state, struct gb_worker_reply *re
     }
 }
 
+/* Runs the worker process: reports that it is ready, then executes orders until it receives
+ * GB_WORKER_END or the socket closes. */
 static _Noreturn void worker_main(const struct gb_worker *worker)
 {
     static const struct gb_worker_reply empty;
@@ -229,17 +243,17 @@ static _Noreturn void worker_main(const struct gb_worker *worker)
     if (reply.result < 0) {
         gb_explain_set(&reply.error, "prepare: %s", strerror(-reply.result));
     }
-    reply_send(&state, &reply);
+    send_reply(&state, &reply);
     while (order.verb != GB_WORKER_END &&
            recv(worker->fd, &order, sizeof(order), 0) == (ssize_t)sizeof(order)) {
         reply = empty;
-        reply.result = state_obey(&state, &order, &reply);
-        reply_send(&state, &reply);
+        reply.result = execute_order(&state, &order, &reply);
+        send_reply(&state, &reply);
     }
     _exit(0);
 }
 
-/* ---- the bench ----------------------------------------------------------------------------- */
+/* ---- the parent process --------------------------------------------------------------------- */
 
 int gb_worker_start(struct gb_worker *worker, struct goblin_error *error)
 {
@@ -277,7 +291,8 @@ int gb_worker_send(struct gb_worker *worker, const struct gb_worker_order *order
     return 0;
 }
 
-static int worker_died(struct gb_worker *worker, struct goblin_error *error)
+/* Reaps a worker that closed its socket, describes its exit in `error` and returns -ECHILD. */
+static int reap_dead_worker(struct gb_worker *worker, struct goblin_error *error)
 {
     int status = 0;
     waitpid(worker->pid, &status, 0);
@@ -303,7 +318,7 @@ int gb_worker_receive(struct gb_worker *worker, int timeout_ms, struct gb_worker
     }
     ssize_t got = recv(worker->fd, reply, sizeof(*reply), 0);
     if (got != (ssize_t)sizeof(*reply)) {
-        return worker_died(worker, error);
+        return reap_dead_worker(worker, error);
     }
     if (reply->result < 0) {
         gb_explain_set(error, "%s: %s", worker->ops->name,

@@ -1,9 +1,11 @@
 /*
- * Reads beside overwrites, in the process of the engine that is measured.
+ * The worker's side of the churn benchmark: reads during overwrites, in the process of the engine
+ * being measured.
  *
- * The process's first thread reads, always the same one, because some engines count by thread; a
- * second one overwrites while a stretch is busy. A read's clock stops at its last chunk's callback;
- * the ends of its chunks are compared afterwards, and so is the version they are of.
+ * The main thread makes all reads, because some engines count I/O per thread. During an interval of
+ * the busy phase, a second thread overwrites random objects. A read's time ends at the callback for
+ * its last chunk. Only afterwards are the samples from both ends of each chunk verified, together
+ * with the value's version (see churn_store.h).
  */
 #include "base/clock.h"
 #include "base/explain.h"
@@ -25,15 +27,16 @@
 enum {
     REFUSED_PAUSE_NS = 1000 * 1000,
     QUIET_POLL_NS = 50 * 1000 * 1000,
+    /* Writes have stopped after this many consecutive polls without one. */
     QUIET_POLLS = 10,
-    QUIET_POLLS_MAX = 1200, /* a minute */
+    QUIET_POLLS_MAX = 1200, /* one minute */
 };
 
 static const uint64_t second_ns = UINT64_C(1000000000);
 
-static int fail(struct gb_worker_reply *reply, const char *what, int rc)
+static int explain_error(struct gb_worker_reply *reply, const char *operation, int rc)
 {
-    gb_explain_set(&reply->error, "%s: %s", what, goblin_strerror(rc));
+    gb_explain_set(&reply->error, "%s: %s", operation, goblin_strerror(rc));
     return rc;
 }
 
@@ -45,9 +48,11 @@ static double cpu_seconds(void)
            (double)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1e6;
 }
 
-/* ---- counts -------------------------------------------------------------------------------- */
+/* ---- write counters ------------------------------------------------------------------------- */
 
-static int count_writes(struct gb_worker_state *state, struct gb_worker_reply *reply)
+/* Updates churn->counts from the engine, the kernel and the block device. Returns 0, or a negative
+ * errno if /proc/self/io cannot be read. */
+static int update_counts(struct gb_worker_state *state, struct gb_worker_reply *reply)
 {
     struct gb_churn_counts *counts = &state->worker->churn->counts;
     struct gb_engine_stats stats;
@@ -55,7 +60,7 @@ static int count_writes(struct gb_worker_state *state, struct gb_worker_reply *r
     state->worker->ops->stats(state->engine, &stats);
     int rc = gb_procfs_io(&io);
     if (rc < 0) {
-        return fail(reply, "/proc/self/io", rc);
+        return explain_error(reply, "/proc/self/io", rc);
     }
     counts->engine_user_bytes = stats.counted_user_bytes;
     counts->engine_bytes = stats.counted_write_bytes;
@@ -72,7 +77,7 @@ static int count_writes(struct gb_worker_state *state, struct gb_worker_reply *r
 struct overwriter {
     struct gb_worker_state *state;
     struct gb_rng rng;
-    uint64_t value; /* being put: version and object */
+    uint64_t value; /* number of the value being put: see gb_churn_value */
     uint64_t size;
     uint64_t end_ns;
     int result;
@@ -93,7 +98,8 @@ static const void *overwriter_window(void *arg, uint64_t offset, size_t len)
                                      overwriter->size, offset, len);
 }
 
-/* Puts the next version of a random object: 1, 0 if the store was full, or a fault. */
+/* Puts the next version of a random object. Returns 1 and fills `operation`, 0 after a short pause
+ * if the store was full, or a negative error. */
 static int overwrite(struct overwriter *overwriter, struct gb_churn_operation *operation)
 {
     const struct gb_worker *worker = overwriter->state->worker;
@@ -106,6 +112,7 @@ static int overwrite(struct overwriter *overwriter, struct gb_churn_operation *o
     overwriter->value = gb_churn_value(object, version);
     overwriter->size = worker->content->corpus->sizes[object];
     struct gb_engine_value value = {overwriter->size, overwriter_window, overwriter};
+    /* Announce the version before the put, because a concurrent get may already return it. */
     atomic_store_explicit(&versions->begun, version, memory_order_release);
     uint64_t started_ns = gb_clock_ns();
     int rc = worker->ops->put(overwriter->state->engine, 0, &key, &value);
@@ -127,6 +134,7 @@ static int overwrite(struct overwriter *overwriter, struct gb_churn_operation *o
     return 1;
 }
 
+/* Runs the overwriting thread: puts at store->write_rate until end_ns or the first error. */
 static void *overwriter_run(void *arg)
 {
     struct overwriter *overwriter = arg;
@@ -161,20 +169,24 @@ int gb_worker_age(struct gb_worker_state *state, const struct gb_worker_order *o
     while (store->counts.user_bytes < until_bytes) {
         int rc = overwrite(&overwriter, &operation);
         if (rc == 0 && store->refused - refused > second_ns / REFUSED_PAUSE_NS * 10) {
-            rc = -ENOSPC; /* ten seconds' worth: it does not make room */
+            /* Give up: the pauses after refused puts add up to ten seconds, so the store is not
+             * freeing space. */
+            rc = -ENOSPC;
         }
         if (rc < 0) {
-            return fail(reply, "overwriting flat out", rc);
+            return explain_error(reply, "overwriting flat out", rc);
         }
     }
     reply->seconds = (double)(gb_clock_ns() - started_ns) / 1e9;
-    return count_writes(state, reply);
+    return update_counts(state, reply);
 }
 
 /* ---- reading ------------------------------------------------------------------------------- */
 
+/* The state of one timed get. */
 struct reading {
     struct gb_samples samples;
+    /* Time of the latest chunk's callback; 0: no chunk yet. */
     uint64_t last_ns;
 };
 
@@ -185,31 +197,38 @@ static void reading_on_chunk(void *arg, const void *data, size_t len)
     gb_samples_add(&reading->samples, data, len);
 }
 
+/* The value that a get's bytes claim to be. Every generated value begins with a stamp that contains
+ * its number; `value` is the number found there. */
 struct claim {
     const struct gb_payload *payload;
     uint64_t value;
     uint64_t size;
 };
 
-static bool claim_holds(void *arg, uint64_t offset, const void *data, size_t len)
+/* Returns true if `data` equals the claimed value's bytes at `offset`. */
+static bool matches_claim(void *arg, uint64_t offset, const void *data, size_t len)
 {
     const struct claim *claim = arg;
     return gb_payload_verify(claim->payload, claim->value, claim->size, offset, data, len);
 }
 
-/* What was read claims to be `value`, and its bytes hold (`same`) or not. */
-static void judge(struct gb_churn_store *store, uint64_t object, uint32_t oldest,
-                  const struct claim *claim, bool same)
+/* Counts a get as wrong if its bytes differ from the claimed value (`bytes_match` is false) or that
+ * value belongs to another object. Otherwise counts it as stale if its version is older than
+ * `oldest` or newer than the last overwrite that has begun. */
+static void check_read(struct gb_churn_store *store, uint64_t object, uint32_t oldest,
+                       const struct claim *claim, bool bytes_match)
 {
     uint32_t version = gb_churn_value_version(claim->value);
     uint32_t newest = atomic_load_explicit(&store->versions[object].begun, memory_order_acquire);
-    if (!same || claim->value != gb_churn_value(object, version)) {
+    if (!bytes_match || claim->value != gb_churn_value(object, version)) {
         store->wrong++;
     } else if (version < oldest || version > newest) {
         store->stale++;
     }
 }
 
+/* Gets one object, verifies the samples and the version, and fills all of `operation` but took_ns.
+ * Returns an enum gb_engine_get_result or a negative error. */
 static int read_one(struct gb_worker_state *state, uint64_t object, struct reading *reading,
                     struct gb_churn_operation *operation)
 {
@@ -218,37 +237,44 @@ static int read_one(struct gb_worker_state *state, uint64_t object, struct readi
     char text[GB_CORPUS_KEY_MAX];
     struct gb_engine_key key = {text, gb_corpus_key(worker->content->corpus, object, text), object};
     const struct gb_engine_get get = {.key = &key, .chunk = reading_on_chunk, .arg = reading};
+    /* The get must not return a version older than the last one completed before it begins. */
     uint32_t oldest = atomic_load_explicit(&store->versions[object].ended, memory_order_acquire);
     gb_samples_clear(&reading->samples);
     reading->last_ns = 0;
-    int answer = worker->ops->get(state->engine, &get);
-    if (answer < 0) {
-        return answer;
+    int result = worker->ops->get(state->engine, &get);
+    if (result < 0) {
+        return result;
     }
     operation->ended_ns = reading->last_ns ? reading->last_ns : gb_clock_ns();
     operation->bytes = reading->samples.bytes;
-    operation->is_disk = answer == GB_ENGINE_DISK;
-    operation->is_miss = answer == GB_ENGINE_MISS;
-    if (answer != GB_ENGINE_MISS) {
+    operation->is_disk = result == GB_ENGINE_DISK;
+    operation->is_miss = result == GB_ENGINE_MISS;
+    if (result != GB_ENGINE_MISS) {
         struct claim claim = {&worker->content->payload, 0, worker->content->corpus->sizes[object]};
+        /* Take the value's number from the stamp in the first chunk, then compare all samples with
+         * that value. */
         uint64_t compared = 0;
-        bool same = reading->samples.bytes == claim.size && reading->samples.count > 0 &&
-                    reading->samples.items[0].len >= GB_PAYLOAD_STAMP_BYTES;
-        claim.value = same ? gb_payload_claimed(reading->samples.items[0].first) : 0;
-        same = same && gb_samples_match(&reading->samples, claim_holds, &claim, &compared);
-        judge(store, object, oldest, &claim, same);
+        bool bytes_match = reading->samples.bytes == claim.size && reading->samples.count > 0 &&
+                           reading->samples.items[0].len >= GB_PAYLOAD_STAMP_BYTES;
+        claim.value = bytes_match ? gb_payload_claimed(reading->samples.items[0].first) : 0;
+        bytes_match =
+            bytes_match && gb_samples_match(&reading->samples, matches_claim, &claim, &compared);
+        check_read(store, object, oldest, &claim, bytes_match);
     }
-    return answer;
+    return result;
 }
 
-static int read_until(struct gb_worker_state *state, struct gb_churn_tally *tally, uint64_t end_ns,
-                      struct gb_rng *rng)
+/* Reads random objects at store->read_rate until `end_ns`, and records each read in `counters` and
+ * in the read timeline. Returns 0 or a negative error. */
+static int read_until(struct gb_worker_state *state, struct gb_churn_tally *counters,
+                      uint64_t end_ns, struct gb_rng *rng)
 {
     struct gb_churn_store *store = state->worker->churn;
     struct gb_pace pace = {.started_ns = gb_clock_ns(), .per_s = store->read_rate};
     struct reading reading;
     int rc = gb_samples_init(&reading.samples);
     while (rc >= 0) {
+        /* A late read is timed from when it was due, so its latency includes the backlog. */
         uint64_t from_ns = gb_pace_wait(&pace, end_ns);
         if (gb_clock_ns() >= end_ns) {
             break;
@@ -258,7 +284,7 @@ static int read_until(struct gb_worker_state *state, struct gb_churn_tally *tall
         if (rc >= 0) {
             pace.taken++;
             operation.took_ns = operation.ended_ns - from_ns;
-            gb_churn_tally_add(tally, &operation);
+            gb_churn_tally_add(counters, &operation);
             gb_churn_timeline_add(&store->read_timeline, &operation);
         }
     }
@@ -266,8 +292,10 @@ static int read_until(struct gb_worker_state *state, struct gb_churn_tally *tall
     return rc < 0 ? rc : 0;
 }
 
-/* ---- stretches ----------------------------------------------------------------------------- */
+/* ---- measured intervals --------------------------------------------------------------------- */
 
+/* Reads until `end_ns` while a second thread overwrites. Returns 0, or the error of the reader or
+ * else of the writer. */
 static int run_busy(struct gb_worker_state *state, uint64_t end_ns, struct gb_rng *rng)
 {
     struct gb_churn_store *store = state->worker->churn;
@@ -287,28 +315,29 @@ int gb_worker_phase(struct gb_worker_state *state, const struct gb_worker_order 
                     struct gb_worker_reply *reply)
 {
     struct gb_churn_store *store = state->worker->churn;
+    /* This interval fills the timelines' rows [first, end), after those of earlier intervals. */
     uint32_t first = (uint32_t)store->seconds;
     uint32_t end = (uint32_t)(store->seconds + order->count);
     if (order->first >= GB_CHURN_PHASES || order->count == 0 || end > GB_CHURN_SECONDS_MAX) {
-        return fail(reply, "a stretch", -EINVAL);
+        return explain_error(reply, "a stretch", -EINVAL);
     }
     bool busy = order->first == GB_CHURN_BUSY;
-    struct gb_churn_tally *tally = &store->reads[order->first];
+    struct gb_churn_tally *counters = &store->reads[order->first];
     struct gb_rng rng;
     gb_rng_init(&rng, store->seed + first);
     memset(store->phases + first, (int)order->first, order->count);
     double cpu = cpu_seconds();
     uint64_t now_ns = gb_clock_ns();
     uint64_t end_ns = now_ns + order->count * second_ns;
-    gb_churn_tally_begin(tally, now_ns);
+    gb_churn_tally_begin(counters, now_ns);
     gb_churn_timeline_begin(&store->read_timeline, first, end, now_ns);
     if (busy) {
         gb_churn_tally_begin(&store->writes, now_ns);
         gb_churn_timeline_begin(&store->write_timeline, first, end, now_ns);
     }
-    int rc = busy ? run_busy(state, end_ns, &rng) : read_until(state, tally, end_ns, &rng);
+    int rc = busy ? run_busy(state, end_ns, &rng) : read_until(state, counters, end_ns, &rng);
     now_ns = gb_clock_ns();
-    gb_churn_tally_end(tally, now_ns);
+    gb_churn_tally_end(counters, now_ns);
     gb_churn_timeline_end(&store->read_timeline);
     if (busy) {
         gb_churn_tally_end(&store->writes, now_ns);
@@ -316,8 +345,8 @@ int gb_worker_phase(struct gb_worker_state *state, const struct gb_worker_order 
     }
     store->cpu_seconds[order->first] += cpu_seconds() - cpu;
     store->seconds = end;
-    return rc < 0 ? fail(reply, busy ? "reads beside overwrites" : "reads", rc)
-                  : count_writes(state, reply);
+    return rc < 0 ? explain_error(reply, busy ? "reads beside overwrites" : "reads", rc)
+                  : update_counts(state, reply);
 }
 
 int gb_worker_settle(struct gb_worker_state *state, struct gb_worker_reply *reply)
@@ -326,36 +355,38 @@ int gb_worker_settle(struct gb_worker_state *state, struct gb_worker_reply *repl
     const struct timespec pause = {.tv_nsec = QUIET_POLL_NS};
     uint64_t started_ns = gb_clock_ns();
     int rc = state->worker->ops->barrier(state->engine, &reply->error);
+    /* Poll until the kernel's count of bytes written by this process stops changing. */
     uint64_t written = 0;
-    int quiet = 0;
-    for (int i = 0; i < QUIET_POLLS_MAX && quiet < QUIET_POLLS && rc >= 0; i++) {
+    int quiet_polls = 0;
+    for (int i = 0; i < QUIET_POLLS_MAX && quiet_polls < QUIET_POLLS && rc >= 0; i++) {
         nanosleep(&pause, NULL);
-        rc = count_writes(state, reply);
-        quiet = store->counts.process_bytes == written ? quiet + 1 : 0;
+        rc = update_counts(state, reply);
+        quiet_polls = store->counts.process_bytes == written ? quiet_polls + 1 : 0;
         written = store->counts.process_bytes;
     }
-    store->quiet = quiet == QUIET_POLLS;
+    store->quiet = quiet_polls == QUIET_POLLS;
     store->settle_seconds = (double)(gb_clock_ns() - started_ns) / 1e9;
     return rc < 0 ? rc : 0;
 }
 
-/* ---- the end ------------------------------------------------------------------------------- */
+/* ---- final inspection ----------------------------------------------------------------------- */
 
+/* The state of a get that verifies every byte. */
 struct inspection {
     struct claim claim;
     uint64_t bytes;
-    bool same;
+    bool bytes_match;
 };
 
 static void inspection_on_chunk(void *arg, const void *data, size_t len)
 {
     struct inspection *inspection = arg;
     if (inspection->bytes == 0) {
-        inspection->same = len >= GB_PAYLOAD_STAMP_BYTES;
-        inspection->claim.value = inspection->same ? gb_payload_claimed(data) : 0;
+        inspection->bytes_match = len >= GB_PAYLOAD_STAMP_BYTES;
+        inspection->claim.value = inspection->bytes_match ? gb_payload_claimed(data) : 0;
     }
-    inspection->same =
-        inspection->same && claim_holds(&inspection->claim, inspection->bytes, data, len);
+    inspection->bytes_match =
+        inspection->bytes_match && matches_claim(&inspection->claim, inspection->bytes, data, len);
     inspection->bytes += len;
 }
 
@@ -371,16 +402,16 @@ int gb_worker_inspect(struct gb_worker_state *state, struct gb_worker_reply *rep
         struct gb_engine_key key = {text, gb_corpus_key(corpus, object, text), object};
         const struct gb_engine_get get = {
             .key = &key, .chunk = inspection_on_chunk, .arg = &inspection, .quiet = true};
-        int answer = worker->ops->get(state->engine, &get);
-        if (answer < 0) {
-            return fail(reply, "get", answer);
+        int result = worker->ops->get(state->engine, &get);
+        if (result < 0) {
+            return explain_error(reply, "get", result);
         }
         store->checked++;
-        store->lost += answer == GB_ENGINE_MISS;
-        if (answer != GB_ENGINE_MISS) {
+        store->lost += result == GB_ENGINE_MISS;
+        if (result != GB_ENGINE_MISS) {
             uint32_t oldest = atomic_load(&store->versions[object].ended);
-            judge(store, object, oldest, &inspection.claim,
-                  inspection.same && inspection.bytes == corpus->sizes[object]);
+            check_read(store, object, oldest, &inspection.claim,
+                       inspection.bytes_match && inspection.bytes == corpus->sizes[object]);
         }
         atomic_fetch_add_explicit(&worker->shared->done_bytes, corpus->sizes[object],
                                   memory_order_relaxed);

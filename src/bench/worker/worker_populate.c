@@ -1,4 +1,4 @@
-/* Populates an engine from several threads, which take objects in the corpus's order. */
+/* Populates an engine from several threads, which take the objects in corpus order. */
 #include "base/clock.h"
 #include "base/explain.h"
 #include "bench/util/procfs.h"
@@ -13,7 +13,8 @@
 
 struct populate {
     struct gb_worker_state *state;
-    _Atomic uint64_t next; /* object; relaxed: each is taken once, and nothing hangs on it */
+    /* Next object to put. Relaxed: each number is taken once, and no other data depends on it. */
+    _Atomic uint64_t next;
     /* 0, or the error of a thread that failed. Relaxed: the final value is read after the threads
      * have been joined. */
     _Atomic int failed;
@@ -23,7 +24,7 @@ struct populate_thread {
     struct populate *populate;
     unsigned number;
     pthread_t thread;
-    uint64_t object; /* being put */
+    uint64_t object; /* the object being put */
 };
 
 static const void *thread_window(void *arg, uint64_t offset, size_t len)
@@ -76,6 +77,8 @@ static void *thread_run(void *arg)
     return NULL;
 }
 
+/* Starts `count` threads and waits until they have put all objects or one has failed. Returns 0 or
+ * a negative error. */
 static int populate_run(struct populate *populate, struct populate_thread *threads, unsigned count,
                         struct goblin_error *error)
 {
@@ -100,24 +103,25 @@ static int populate_run(struct populate *populate, struct populate_thread *threa
     return rc;
 }
 
-/* Flushes and closes, so that what remains is what a restart would find. */
+/* Runs the barrier and closes the engine, leaving the state that a restart would find. `gained`
+ * holds the statistics from before populating, and receives their increase. */
 static int populate_finish(struct gb_worker_state *state, const struct gb_procfs_io *before,
                            struct gb_engine_stats *gained, struct goblin_error *error)
 {
     const struct gb_engine_ops *ops = state->worker->ops;
     int rc = ops->barrier(state->engine, error);
     gb_worker_gained(state, gained);
-    int closed = ops->close(state->engine);
+    int close_rc = ops->close(state->engine);
     state->engine = NULL;
-    /* What the allocator kept of populating is no memory of replaying. */
+    /* Return freed memory to the kernel, so that it does not count towards the replay. */
     malloc_trim(0);
-    /* An engine's own counters end with it; what closing writes, too, is only seen by the kernel.
-     */
+    /* Take the bytes written from the kernel: the engine's counters are gone after the close, and
+     * would miss the writes of the close itself. */
     struct gb_procfs_io io = *before;
     gb_procfs_io(&io);
     gained->device_write_bytes = io.write_bytes - before->write_bytes;
-    if (rc >= 0 && closed < 0) {
-        rc = closed;
+    if (rc >= 0 && close_rc < 0) {
+        rc = close_rc;
         gb_explain_set(error, "close after populating: %s", goblin_strerror(rc));
     }
     return rc < 0 ? rc : 0;

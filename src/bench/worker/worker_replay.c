@@ -1,11 +1,14 @@
 /*
- * Replays requests, and checks bytes.
+ * Replays the study's requests in a worker process, and verifies the bytes returned.
  *
- * A request's clock starts before the engine is called and stops at the last chunk's callback,
- * whose first act is to read the clock. Of every chunk the callback copies the first and last 64
- * bytes aside; they are compared with the generator after the request (with real files only the
- * length is: reading them would show among the device's figures). Of every so many requests the
- * object is read once more, every byte compared, outside all figures.
+ * A request's time starts before the engine is called and ends at the callback for the last chunk,
+ * which reads the clock before anything else. The callback copies the first and last 64 bytes of
+ * every chunk, and these samples are compared with the generated value after the request. For a
+ * corpus of real files only the length is checked, because reading the files would add to the
+ * device statistics.
+ *
+ * After every verify_every-th request, the object is read again and every byte is compared. That
+ * read is excluded from all measurements.
  */
 #include "base/clock.h"
 #include "base/explain.h"
@@ -15,6 +18,7 @@
 #include <errno.h>
 #include <stdbool.h>
 
+/* The state of one timed get. `chunks` points into the memory shared with the parent. */
 struct request {
     uint64_t started_ns;
     struct gb_chunk *chunks;
@@ -31,7 +35,8 @@ static void request_on_chunk(void *arg, const void *data, size_t len)
     if (request->chunk_count < request->chunk_capacity) {
         request->chunks[request->chunk_count++] = (struct gb_chunk){len, ready_ns};
     } else {
-        /* More chunks than any value of this size should have: the later time for both. */
+        /* The value has more chunks than its size should produce. Merge this chunk into the
+         * previous one, with the later time. */
         struct gb_chunk *merged = &request->chunks[request->chunk_count - 1];
         merged->bytes += len;
         merged->ready_ns = ready_ns;
@@ -44,12 +49,14 @@ struct object_window {
     uint64_t object;
 };
 
-static bool object_same(void *arg, uint64_t offset, const void *data, size_t len)
+static bool object_matches(void *arg, uint64_t offset, const void *data, size_t len)
 {
     const struct object_window *at = arg;
     return gb_content_window_verify(at->window, at->object, offset, data, len);
 }
 
+/* Returns true if the request delivered the wrong number of bytes or, for generated values, a wrong
+ * sample. Adds the bytes compared to reply->verified_bytes. */
 static bool request_is_bad(const struct request *request, struct gb_content_window *window,
                            uint64_t object, struct gb_worker_reply *reply)
 {
@@ -58,10 +65,10 @@ static bool request_is_bad(const struct request *request, struct gb_content_wind
         return true;
     }
     return window->content->generated &&
-           !gb_samples_match(&request->samples, object_same, &at, &reply->verified_bytes);
+           !gb_samples_match(&request->samples, object_matches, &at, &reply->verified_bytes);
 }
 
-/* ---- one whole value compared -------------------------------------------------------------- */
+/* ---- verifying a whole value ---------------------------------------------------------------- */
 
 struct check {
     struct gb_content_window *window;
@@ -90,33 +97,37 @@ int gb_worker_check(struct gb_worker_state *state, uint64_t object, struct gb_wo
     struct check check = {.window = &state->windows[0], .object = object};
     const struct gb_engine_get get = {
         .key = &key, .chunk = check_on_chunk, .arg = &check, .quiet = true};
-    int answer = state->worker->ops->get(state->engine, &get);
-    if (answer < 0) {
+    int result = state->worker->ops->get(state->engine, &get);
+    if (result < 0) {
         gb_explain_set(&reply->error, "get of object %llu failed (%d)", (unsigned long long)object,
-                       answer);
-        return answer;
+                       result);
+        return result;
     }
-    /* An evicted object is a miss, which the replay counts; here only bytes can be wrong. */
-    if (answer != GB_ENGINE_MISS && (check.is_bad || check.bytes != corpus->sizes[object])) {
+    /* An evicted object is a miss, which the replay counts. Only wrong bytes or a wrong length are
+     * a failure here. */
+    if (result != GB_ENGINE_MISS && (check.is_bad || check.bytes != corpus->sizes[object])) {
         reply->verify_failures++;
     }
     reply->verified_bytes += check.verified;
-    return answer;
+    return result;
 }
 
-/* Takes the check's own device reads out of the order's figures. */
-static int replay_check(struct gb_worker_state *state, uint64_t object,
-                        struct gb_worker_reply *reply)
+/* Verifies a whole object during a replay. Accumulates the device reads that this causes in
+ * reply->device, from where gb_worker_replay subtracts them from the order's total. */
+static int verify_during_replay(struct gb_worker_state *state, uint64_t object,
+                                struct gb_worker_reply *reply)
 {
     struct gb_engine_stats spent;
     gb_worker_device(state, &spent);
-    int answer = gb_worker_check(state, object, reply);
+    int result = gb_worker_check(state, object, reply);
     gb_worker_gained(state, &spent);
     reply->device.device_reads += spent.device_reads;
     reply->device.device_read_bytes += spent.device_read_bytes;
-    return answer;
+    return result;
 }
 
+/* Times one get and fills `record`, except for is_bad. Returns an enum gb_engine_get_result or a
+ * negative error. */
 static int replay_one(struct gb_worker_state *state, uint64_t object, struct request *request,
                       struct gb_worker_record *record)
 {
@@ -127,22 +138,24 @@ static int replay_one(struct gb_worker_state *state, uint64_t object, struct req
     request->chunk_count = 0;
     gb_samples_clear(&request->samples);
     request->started_ns = gb_clock_ns();
-    int answer = state->worker->ops->get(state->engine, &get);
-    if (answer < 0) {
-        return answer;
+    int result = state->worker->ops->get(state->engine, &get);
+    if (result < 0) {
+        return result;
     }
-    uint64_t missed_ns = gb_clock_ns() - request->started_ns;
+    uint64_t returned_ns = gb_clock_ns() - request->started_ns;
     uint32_t count = request->chunk_count;
     *record = (struct gb_worker_record){
-        .first_ns = count ? request->chunks[0].ready_ns : missed_ns,
-        .last_ns = count ? request->chunks[count - 1].ready_ns : missed_ns,
+        .first_ns = count ? request->chunks[0].ready_ns : returned_ns,
+        .last_ns = count ? request->chunks[count - 1].ready_ns : returned_ns,
         .bytes = request->samples.bytes,
         .chunk_count = count,
-        .answer = (uint8_t)answer,
+        .answer = (uint8_t)result,
     };
-    return answer;
+    return result;
 }
 
+/* Replays the order's slice of the schedule into shared->records and shared->chunks. Returns 0, or
+ * the error of the first get that fails. */
 static int replay_requests(struct gb_worker_state *state, const struct gb_worker_order *order,
                            struct request *request, struct gb_worker_reply *reply)
 {
@@ -153,25 +166,25 @@ static int replay_requests(struct gb_worker_state *state, const struct gb_worker
         uint64_t index = order->first + i;
         uint64_t object = worker->schedule->objects[index];
         struct gb_worker_record *record = &shared->records[i];
-        /* Every later request keeps one place at least. */
+        /* Leave space for at least one chunk of every later request. */
         uint64_t left = shared->chunk_capacity - chunks_used - (order->count - i - 1);
         request->chunks = shared->chunks + chunks_used;
         request->chunk_capacity = left < UINT32_MAX ? (uint32_t)left : UINT32_MAX;
-        int answer = replay_one(state, object, request, record);
-        if (answer < 0) {
+        int result = replay_one(state, object, request, record);
+        if (result < 0) {
             gb_explain_set(&reply->error, "get of object %llu failed: %s",
-                           (unsigned long long)object, goblin_strerror(answer));
-            return answer;
+                           (unsigned long long)object, goblin_strerror(result));
+            return result;
         }
         chunks_used += record->chunk_count;
-        if (answer != GB_ENGINE_MISS) {
+        if (result != GB_ENGINE_MISS) {
             record->is_bad = request_is_bad(request, &state->windows[0], object, reply);
             reply->verify_failures += record->is_bad;
         }
         if (worker->verify_every && worker->ops->keeps_bytes && index % worker->verify_every == 0) {
-            answer = replay_check(state, object, reply);
-            if (answer < 0) {
-                return answer;
+            result = verify_during_replay(state, object, reply);
+            if (result < 0) {
+                return result;
             }
         }
         atomic_fetch_add_explicit(&shared->done_bytes, record->bytes, memory_order_relaxed);
@@ -194,6 +207,7 @@ int gb_worker_replay(struct gb_worker_state *state, const struct gb_worker_order
     gb_worker_device(state, &gained);
     rc = replay_requests(state, order, &request, reply);
     gb_worker_gained(state, &gained);
+    /* So far reply->device holds only the reads made for verification. Exclude them. */
     gained.device_reads -= reply->device.device_reads;
     gained.device_read_bytes -= reply->device.device_read_bytes;
     reply->device = gained;
@@ -205,9 +219,9 @@ int gb_worker_verify(struct gb_worker_state *state, struct gb_worker_reply *repl
 {
     const struct gb_corpus *corpus = state->worker->content->corpus;
     for (uint64_t object = 0; object < corpus->count; object++) {
-        int answer = gb_worker_check(state, object, reply);
-        if (answer < 0) {
-            return answer;
+        int result = gb_worker_check(state, object, reply);
+        if (result < 0) {
+            return result;
         }
         atomic_fetch_add_explicit(&state->worker->shared->done_bytes, corpus->sizes[object],
                                   memory_order_relaxed);
