@@ -345,8 +345,10 @@ int gb_worker_phase(struct gb_worker_state *state, const struct gb_worker_order 
     }
     store->cpu_seconds[order->first] += cpu_seconds() - cpu;
     store->seconds = end;
-    return rc < 0 ? explain_error(reply, busy ? "reads beside overwrites" : "reads", rc)
-                  : update_counts(state, reply);
+    if (rc < 0) {
+        return explain_error(reply, busy ? "reads beside overwrites" : "reads", rc);
+    }
+    return update_counts(state, reply);
 }
 
 int gb_worker_settle(struct gb_worker_state *state, struct gb_worker_reply *reply)
