@@ -319,8 +319,9 @@ static void add_row(struct kv *kv, const struct column *column, enum gb_kv_workl
 
 /* ---- workloads ----------------------------------------------------------------------------- */
 
-/* Page cache and engine together are held to what the published machines have beside their block
- * cache, where this process may make groups. */
+/* For iobuf, creates a cgroup that limits engine `i` and its page cache together to
+ * page_cache_factor times the engine's memory, plus SPARE_CACHE_BYTES and the shared mapping. If
+ * this process may not create cgroups, prints a warning and sets no limit. */
 static void limit_page_cache(struct kv *kv, size_t i, enum gb_kv_workload workload)
 {
     struct column *column = &kv->columns[i];

@@ -13,7 +13,7 @@ enum {
     RANGE_MIXED_MOST = 100, /* of YCSB E */
 };
 
-/* What one read must give: entries `first`, `first` + step, ... in their versions. */
+/* The entries that one read must return, in order. */
 struct claim {
     struct gb_kv_thread *thread;
     uint64_t numbers[GB_KV_BATCH_MAX];
