@@ -170,8 +170,9 @@ static int micro_get(const struct gb_micro_options *options, struct micro_result
     return rc;
 }
 
-/* Loads step by step: the index is now nearly full, now freshly doubled. Early steps, in which
- * fixed costs still show, are left out. */
+/* Measures the RAM per object. Loads the store in RAM_SAMPLES steps and samples after each, because
+ * the figure varies as the index grows. Ignores the first quarter of the samples, in which fixed
+ * costs still show. */
 static int micro_ram(const struct gb_micro_options *options, struct micro_result *result,
                      struct goblin_error *error)
 {
