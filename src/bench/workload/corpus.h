@@ -1,14 +1,18 @@
 /*
- * A corpus (objects with sizes and keys) and a schedule (which object each request asks for), made
- * together from a description, so that every engine sees the same ones.
+ * The input of a benchmark: a corpus (objects with sizes and keys) and a schedule (the object that
+ * each request reads). Both are made together from options, so that every engine gets the same
+ * ones. "The study" is the published comparison described in docs/benchmarks/study-benchmarks.md.
  *
- * Deterministic: the same options and inputs give the same corpus and schedule on every machine.
- * Objects are numbered 0..count-1 in an order that says nothing of their size or popularity; this
- * is also the order of population. Popularity is exact rather than drawn: every object gets its
- * share of the requests rounded to a whole number, and the requests are then shuffled.
+ * The same options and input files give the same corpus and schedule on every machine. Objects are
+ * numbered 0..count-1, and are loaded into an engine in that order. The numbering is random, and so
+ * unrelated to size and popularity, except that a trace's objects are numbered in order of first
+ * appearance. Request counts are exact, not drawn at random: every object gets its share of the
+ * requests, rounded to a whole number, and the requests are then shuffled.
  *
- * Threads: immutable once made, readable from any number of threads. Errors: -ENOMEM, -EINVAL (with
- * a text that names the file and line where there is one), errno values of files that do not open.
+ * Threads: a finished corpus or schedule is immutable, and any number of threads may read it.
+ *
+ * Errors: -ENOMEM; -EINVAL, with a message that names the file and line if there is one; the errno
+ * of a file that cannot be opened.
  */
 #ifndef GB_BENCH_CORPUS_H
 #define GB_BENCH_CORPUS_H

@@ -58,9 +58,10 @@ __attribute__((warn_unused_result)) int gb_payload_window_open(struct gb_payload
                                                                const struct gb_payload *payload);
 void gb_payload_window_close(struct gb_payload_window *window);
 
-/* Bytes [offset, offset + len) of the value of `object`, which has `size` bytes, in one piece.
- * Borrowed until the next call on this window; len <= pool_bytes, so larger values are taken piece
- * by piece. Aligned to 64 KiB if `offset` is. */
+/* Returns bytes [offset, offset + len) of the value of `object`, which has `size` bytes, as one
+ * contiguous range. The range is valid until the next call on this window. `len` is at most
+ * pool_bytes, so the caller requests larger values piece by piece. If `offset` is a multiple of 64
+ * KiB, the result is page-aligned: it is a multiple of 64 KiB into the window's mapping. */
 const void *gb_payload_window_prepare(struct gb_payload_window *window, uint64_t object,
                                       uint64_t size, uint64_t offset, uint64_t len);
 
