@@ -18,7 +18,8 @@ static void time_row(FILE *file, const struct gb_churn_store *store, uint64_t at
             (double)store->write_timeline.seconds[second].bytes / (double)GB_MIB);
 }
 
-/* Block i of churn_time.dat is engine i: second, read p99 and max in ms, MiB written. */
+/* Writes churn_time.dat, with one gnuplot data block per engine. The columns are the second, the
+ * phase, the p99 and maximum read latency in ms, and the MiB written. */
 static int time_data(const struct gb_churn_report *report, struct goblin_error *error)
 {
     struct gb_report files = {.directory = report->options->out};
