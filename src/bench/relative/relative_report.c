@@ -11,7 +11,8 @@
 
 enum { CELL_MAX = 64, COMMANDS_MAX = 4096, STEP_COLUMNS = 14 };
 
-/* "0.93 (0.90–0.95) regression"; of one measurement there is no range. */
+/* Formats a cell as the median ratio, its range and a regression mark, as in "0.93 (0.90..0.95) !".
+ * A single measurement has no range. The mark is "!?" if the regression may be noise. */
 static void format_cell(const struct gb_relative_table *table, size_t line, size_t column,
                         char text[CELL_MAX])
 {
