@@ -1,4 +1,7 @@
-/* Limits RAM and device operations by cgroups, version 1 or 2. */
+/*
+ * Limits RAM and IOPS with cgroups of version 1 or 2: see cgroup.h. Version 2 is recognized by the
+ * file cgroup.controllers at the mount point.
+ */
 #include "bench/util/cgroup.h"
 #include "base/explain.h"
 
@@ -12,6 +15,7 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
+/* A control file of a cgroup, and the value to write to it. */
 struct setting {
     const char *file;
     char value[96];
@@ -33,9 +37,10 @@ static int cgroup_write(const char *dir, const char *file, const char *value)
     return rc;
 }
 
-/* Copies the path of this process's group for a controller ("" for version 2) out of
- * /proc/self/cgroup, whose lines are id:controllers:path. */
-static int cgroup_current(const char *controller, char *path, size_t path_len)
+/* Copies into `path` this process's group for `controller` ("" for version 2), relative to the
+ * mount point. Reads /proc/self/cgroup, whose lines are id:controllers:path. Returns -ENOENT if no
+ * line matches. */
+static int find_current_group(const char *controller, char *path, size_t path_len)
 {
     FILE *file = fopen("/proc/self/cgroup", "re");
     if (!file) {
@@ -61,23 +66,25 @@ static int cgroup_current(const char *controller, char *path, size_t path_len)
     return rc;
 }
 
-/* Makes one group below `home`, sets it up and moves the process into it. */
-static int cgroup_join(struct gb_cgroup *group, const char *home, const struct setting *settings,
-                       size_t count, struct goblin_error *error)
+/* Creates a group below `parent`, applies `settings`, moves this process into it and records it in
+ * `group`. On failure, removes the new group. */
+static int create_and_enter(struct gb_cgroup *group, const char *parent,
+                            const struct setting *settings, size_t count,
+                            struct goblin_error *error)
 {
     char *path = group->groups[group->count].path;
-    char *kept = group->groups[group->count].home;
+    char *saved_parent = group->groups[group->count].home;
     char self[32];
     snprintf(self, sizeof(self), "%d", (int)getpid());
-    if ((size_t)snprintf(kept, PATH_MAX, "%s", home) >= PATH_MAX ||
-        (size_t)snprintf(path, PATH_MAX, "%s/goblin-bench-%s", home, self) >= PATH_MAX) {
+    if ((size_t)snprintf(saved_parent, PATH_MAX, "%s", parent) >= PATH_MAX ||
+        (size_t)snprintf(path, PATH_MAX, "%s/goblin-bench-%s", parent, self) >= PATH_MAX) {
         return -ENAMETOOLONG;
     }
     if (mkdir(path, 0755) < 0) {
         gb_explain_set(error,
                        "--cap: cannot make a cgroup in %s: %s; run as root, or leave "
                        "--cap out",
-                       home, strerror(errno));
+                       parent, strerror(errno));
         return -errno;
     }
     int rc = 0;
@@ -102,16 +109,20 @@ static int cgroup_join(struct gb_cgroup *group, const char *home, const struct s
     return 0;
 }
 
-static int cgroup_home(const char *root, const char *controller, char *home, size_t home_len)
+/* Builds in `parent` the absolute directory of this process's group for `controller` ("" for
+ * version 2). New groups are created in that directory. */
+static int find_parent_dir(const char *root, const char *controller, char *parent,
+                           size_t parent_len)
 {
     char current[PATH_MAX];
-    int rc = cgroup_current(controller, current, sizeof(current));
+    int rc = find_current_group(controller, current, sizeof(current));
     if (rc < 0) {
         return rc;
     }
     const char *slash = controller[0] ? "/" : "";
     const char *tail = strcmp(current, "/") == 0 ? "" : current;
-    if ((size_t)snprintf(home, home_len, "%s%s%s%s", root, slash, controller, tail) >= home_len) {
+    if ((size_t)snprintf(parent, parent_len, "%s%s%s%s", root, slash, controller, tail) >=
+        parent_len) {
         return -ENAMETOOLONG;
     }
     return 0;
@@ -130,16 +141,16 @@ static int cgroup_enter_v1(struct gb_cgroup *group, const char *root,
     snprintf(memory[0].value, sizeof(memory[0].value), "%llu",
              (unsigned long long)limits->memory_bytes);
 
-    char home[PATH_MAX];
-    int rc = cgroup_home(root, "blkio", home, sizeof(home));
+    char parent[PATH_MAX];
+    int rc = find_parent_dir(root, "blkio", parent, sizeof(parent));
     if (rc == 0) {
-        rc = cgroup_join(group, home, blkio, 2, error);
+        rc = create_and_enter(group, parent, blkio, 2, error);
     }
     if (rc == 0) {
-        rc = cgroup_home(root, "memory", home, sizeof(home));
+        rc = find_parent_dir(root, "memory", parent, sizeof(parent));
     }
     if (rc == 0) {
-        rc = cgroup_join(group, home, memory, 1, error);
+        rc = create_and_enter(group, parent, memory, 1, error);
     }
     return rc;
 }
@@ -153,20 +164,21 @@ static int cgroup_enter_v2(struct gb_cgroup *group, const char *root,
              (unsigned long long)limits->write_iops);
     snprintf(settings[1].value, sizeof(settings[1].value), "%llu",
              (unsigned long long)limits->memory_bytes);
-    char home[PATH_MAX];
-    int rc = cgroup_home(root, "", home, sizeof(home));
+    char parent[PATH_MAX];
+    int rc = find_parent_dir(root, "", parent, sizeof(parent));
     if (rc < 0) {
         return rc;
     }
-    rc = cgroup_write(home, "cgroup.subtree_control", "+io +memory");
+    /* A version 2 group has only the controllers that its parent enables for its children. */
+    rc = cgroup_write(parent, "cgroup.subtree_control", "+io +memory");
     if (rc < 0) {
         gb_explain_set(error,
                        "--cap: %s does not hand the io and memory controllers down: %s; "
                        "run from the root cgroup, or leave --cap out",
-                       home, strerror(-rc));
+                       parent, strerror(-rc));
         return rc;
     }
-    return cgroup_join(group, home, settings, 2, error);
+    return create_and_enter(group, parent, settings, 2, error);
 }
 
 int gb_cgroup_enter(struct gb_cgroup *group, const char *root,
@@ -215,7 +227,7 @@ int gb_cgroup_leave(struct gb_cgroup *group)
     return rc;
 }
 
-/* Reads "major:minor". */
+/* Parses "major:minor" from the sysfs file at `path`. */
 static int read_device(const char *path, unsigned *device_major, unsigned *device_minor)
 {
     char text[64] = "";
@@ -253,6 +265,7 @@ int gb_cgroup_device(const char *path, unsigned *device_major, unsigned *device_
                        path, found_major, found_minor);
         return -ENOTBLK;
     }
+    /* In sysfs, the parent directory of a partition is its whole drive. */
     snprintf(node, sizeof(node), "/sys/dev/block/%u:%u/partition", found_major, found_minor);
     if (access(node, F_OK) == 0) {
         snprintf(node, sizeof(node), "/sys/dev/block/%u:%u/../dev", found_major, found_minor);
@@ -266,32 +279,34 @@ int gb_cgroup_device(const char *path, unsigned *device_major, unsigned *device_
     return 0;
 }
 
-/* ---- a group for one other process --------------------------------------------------------- */
+/* ---- a group for a child process ------------------------------------------------------------ */
 
-/* The directory of this process's own group with the memory controller, and the file of the limit
- * in groups below it. */
-static int memory_home(const char *root, char *home, size_t home_len, const char **limit)
+/* Builds in `parent` the directory of this process's memory cgroup, and sets *limit to the name of
+ * the file that limits a child group's memory. Under version 2, also enables the memory controller
+ * for child groups. */
+static int find_memory_parent_dir(const char *root, char *parent, size_t parent_len,
+                                  const char **limit)
 {
     char path[PATH_MAX];
     snprintf(path, sizeof(path), "%s/cgroup.controllers", root);
     if (access(path, F_OK) != 0) {
         *limit = "memory.limit_in_bytes";
-        return cgroup_home(root, "memory", home, home_len);
+        return find_parent_dir(root, "memory", parent, parent_len);
     }
     *limit = "memory.max";
-    int rc = cgroup_home(root, "", home, home_len);
-    return rc < 0 ? rc : cgroup_write(home, "cgroup.subtree_control", "+memory");
+    int rc = find_parent_dir(root, "", parent, parent_len);
+    return rc < 0 ? rc : cgroup_write(parent, "cgroup.subtree_control", "+memory");
 }
 
 int gb_cgroup_make(char path[PATH_MAX], const char *root, const char *name, uint64_t memory_bytes,
                    struct goblin_error *error)
 {
-    char home[PATH_MAX];
+    char parent[PATH_MAX];
     char value[32];
     const char *limit = NULL;
-    int rc = memory_home(root ? root : "/sys/fs/cgroup", home, sizeof(home), &limit);
+    int rc = find_memory_parent_dir(root ? root : "/sys/fs/cgroup", parent, sizeof(parent), &limit);
     snprintf(value, sizeof(value), "%llu", (unsigned long long)memory_bytes);
-    if (rc == 0 && (size_t)snprintf(path, PATH_MAX, "%s/%s", home, name) >= PATH_MAX) {
+    if (rc == 0 && (size_t)snprintf(path, PATH_MAX, "%s/%s", parent, name) >= PATH_MAX) {
         rc = -ENAMETOOLONG;
     }
     if (rc == 0 && mkdir(path, 0755) < 0) {
@@ -309,15 +324,16 @@ int gb_cgroup_make(char path[PATH_MAX], const char *root, const char *name, uint
     return rc;
 }
 
+/* Creates the blkio group `name` with the IOPS limits for `device` ("major:minor"). */
 static int throttle_v1(char path[PATH_MAX], const char *name, const char *device)
 {
-    char home[PATH_MAX];
+    char parent[PATH_MAX];
     char value[96];
-    int rc = cgroup_home("/sys/fs/cgroup", "blkio", home, sizeof(home));
+    int rc = find_parent_dir("/sys/fs/cgroup", "blkio", parent, sizeof(parent));
     if (rc < 0) {
         return rc;
     }
-    if ((size_t)snprintf(path, PATH_MAX, "%s/%s", home, name) >= PATH_MAX) {
+    if ((size_t)snprintf(path, PATH_MAX, "%s/%s", parent, name) >= PATH_MAX) {
         return -ENAMETOOLONG;
     }
     if (mkdir(path, 0755) < 0) {
@@ -333,6 +349,7 @@ static int throttle_v1(char path[PATH_MAX], const char *name, const char *device
     return rc;
 }
 
+/* Adds the IOPS limits for `device` ("major:minor") to the existing `group`. */
 static int throttle_v2(char path[PATH_MAX], const char *group, const char *device)
 {
     char value[96];

@@ -1,4 +1,4 @@
-/* Tables in text: see csv.h. */
+/* Reads text tables: see csv.h. A row is read into `raw`, then split and unquoted into `text`. */
 #include "bench/util/csv.h"
 
 #include "base/explain.h"
@@ -11,7 +11,7 @@
 
 #define BYTE_ORDER_MARK "\xef\xbb\xbf"
 
-enum { FIRST_ROOM_BYTES = 256 };
+enum { INITIAL_CAPACITY_BYTES = 256 };
 
 void gb_csv_init(struct gb_csv *csv, FILE *file, const char *name)
 {
@@ -44,25 +44,27 @@ int gb_csv_fail(const struct gb_csv *csv, struct goblin_error *error, const char
 
 /* ---- lines --------------------------------------------------------------------------------- */
 
-static int grow(struct gb_csv *csv, struct goblin_error *error)
+/* Doubles the capacity of both row buffers, up to GB_CSV_ROW_MAX_BYTES. */
+static int grow_buffers(struct gb_csv *csv, struct goblin_error *error)
 {
-    size_t room = csv->room == 0 ? FIRST_ROOM_BYTES : 2 * csv->room;
-    if (room > GB_CSV_ROW_MAX_BYTES) {
+    size_t capacity = csv->room == 0 ? INITIAL_CAPACITY_BYTES : 2 * csv->room;
+    if (capacity > GB_CSV_ROW_MAX_BYTES) {
         return gb_csv_fail(csv, error, "the row is longer than 64 MiB");
     }
-    char *raw = realloc(csv->raw, room);
+    char *raw = realloc(csv->raw, capacity);
     csv->raw = raw != NULL ? raw : csv->raw;
-    char *text = realloc(csv->text, room);
+    char *text = realloc(csv->text, capacity);
     csv->text = text != NULL ? text : csv->text;
     if (raw == NULL || text == NULL) {
         (void)gb_csv_fail(csv, error, "not enough memory");
         return -ENOMEM;
     }
-    csv->room = room;
+    csv->room = capacity;
     return 0;
 }
 
-static int refuse_binary(struct gb_csv *csv, struct goblin_error *error)
+/* Reports a NUL byte in the input, with a hint if the row begins with a UTF-16 byte-order mark. */
+static int reject_binary(struct gb_csv *csv, struct goblin_error *error)
 {
     bool is_utf16 = csv->raw_len >= 2 &&
                     (memcmp(csv->raw, "\xff\xfe", 2) == 0 || memcmp(csv->raw, "\xfe\xff", 2) == 0);
@@ -71,14 +73,14 @@ static int refuse_binary(struct gb_csv *csv, struct goblin_error *error)
                                 : "not a line of text: it holds a NUL byte");
 }
 
-/* Appends a line to `raw`, without its end, and leaves room for one more byte: 1, or 0 at the end
- * of the file. */
+/* Appends the next line to `raw`, without its line end, and leaves space for one more byte. Returns
+ * 1, 0 at the end of the file, or a negative errno. */
 static int read_line(struct gb_csv *csv, struct goblin_error *error)
 {
     size_t before = csv->raw_len;
     int c;
     for (;;) {
-        int rc = csv->raw_len + 2 > csv->room ? grow(csv, error) : 0;
+        int rc = csv->raw_len + 2 > csv->room ? grow_buffers(csv, error) : 0;
         if (rc < 0) {
             return rc;
         }
@@ -87,13 +89,14 @@ static int read_line(struct gb_csv *csv, struct goblin_error *error)
             break;
         }
         if (c == '\0') {
-            return refuse_binary(csv, error);
+            return reject_binary(csv, error);
         }
         csv->raw[csv->raw_len++] = (char)c;
     }
     csv->raw[csv->raw_len] = '\0';
     csv->has_end = c != EOF;
     csv->lines_read++;
+    /* Treat CRLF as one line end. */
     if (c == '\r' && (c = getc_unlocked(csv->file)) != '\n') {
         (void)ungetc(c, csv->file);
     }
@@ -104,8 +107,9 @@ static int read_line(struct gb_csv *csv, struct goblin_error *error)
     return csv->has_end || csv->raw_len > before;
 }
 
-/* Appends the lines of a quoted field, up to one that holds a quote. */
-static int read_on(struct gb_csv *csv, struct goblin_error *error)
+/* Continues a quoted field that spans lines: appends lines to `raw`, up to and including the first
+ * that contains a quote. */
+static int read_continuation_lines(struct gb_csv *csv, struct goblin_error *error)
 {
     for (;;) {
         size_t from = csv->raw_len;
@@ -122,7 +126,7 @@ static int read_on(struct gb_csv *csv, struct goblin_error *error)
 
 /* ---- fields -------------------------------------------------------------------------------- */
 
-/* The most frequent separator outside quotes; a space only if there is no other. */
+/* Returns the most frequent separator outside quotes, or a space if the line has no other. */
 static char find_separator(const char *line)
 {
     static const char candidates[] = "\t;,|";
@@ -153,13 +157,15 @@ static size_t skip_blanks(const struct gb_csv *csv, size_t at)
     return at;
 }
 
-/* Offsets into `raw` and `text`, which move when a row grows. */
+/* The progress of splitting a row: `from` indexes `raw`, and `to` indexes `text`. These are offsets
+ * because the buffers move when they grow. */
 struct cursor {
     size_t from;
     size_t to;
 };
 
-static void take_plain(struct gb_csv *csv, struct cursor *at)
+/* Copies an unquoted field to `text`, without its trailing blanks. */
+static void copy_plain_field(struct gb_csv *csv, struct cursor *at)
 {
     size_t start = at->to;
     while (csv->raw[at->from] != '\0' && csv->raw[at->from] != csv->separator) {
@@ -170,15 +176,17 @@ static void take_plain(struct gb_csv *csv, struct cursor *at)
     }
 }
 
-/* 1 if a quoted field was taken; 0 if its quotes are misplaced in what may be a title or
- * comment. */
-static int take_quoted(struct gb_csv *csv, struct cursor *cursor, struct goblin_error *error)
+/* Copies the quoted field at `cursor` to `text` and returns 1. If the quotes are misplaced in a
+ * comment or a possible title row, returns 0 and leaves `cursor` unchanged, so that the caller can
+ * copy the field as plain text. In a table row, misplaced quotes are an error. */
+static int copy_quoted_field(struct gb_csv *csv, struct cursor *cursor, struct goblin_error *error)
 {
     bool is_strict = csv->is_settled && !csv->is_comment;
     struct cursor at = {cursor->from + 1, cursor->to};
+    /* Copy up to the closing quote. A doubled quote stands for one quote. */
     while (csv->raw[at.from] != '"' || csv->raw[at.from + 1] == '"') {
         if (csv->raw[at.from] == '\0') {
-            int rc = is_strict ? read_on(csv, error) : 0;
+            int rc = is_strict ? read_continuation_lines(csv, error) : 0;
             if (rc < 0 || !is_strict) {
                 return rc;
             }
@@ -200,7 +208,8 @@ static int take_quoted(struct gb_csv *csv, struct cursor *cursor, struct goblin_
     return 1;
 }
 
-static int split(struct gb_csv *csv, size_t from, struct goblin_error *error)
+/* Splits `raw`, from offset `from` on, into the fields of the current row. */
+static int split_row(struct gb_csv *csv, size_t from, struct goblin_error *error)
 {
     size_t starts[GB_CSV_COLUMNS_MAX];
     struct cursor at = {from, 0};
@@ -208,18 +217,18 @@ static int split(struct gb_csv *csv, size_t from, struct goblin_error *error)
     do {
         if (count == GB_CSV_COLUMNS_MAX) {
             if (csv->is_comment || (csv->separator == ' ' && !csv->is_settled)) {
-                break; /* prose */
+                break; /* probably prose: ignore the rest of the line */
             }
             return gb_csv_fail(csv, error, "more than %d columns", GB_CSV_COLUMNS_MAX);
         }
         starts[count++] = at.to;
         at.from = skip_blanks(csv, at.from);
-        int rc = csv->raw[at.from] == '"' ? take_quoted(csv, &at, error) : 0;
+        int rc = csv->raw[at.from] == '"' ? copy_quoted_field(csv, &at, error) : 0;
         if (rc < 0) {
             return rc;
         }
         if (rc == 0) {
-            take_plain(csv, &at);
+            copy_plain_field(csv, &at);
         }
         csv->text[at.to++] = '\0';
     } while (csv->raw[at.from++] != '\0');
@@ -234,7 +243,8 @@ static int split(struct gb_csv *csv, size_t from, struct goblin_error *error)
     return 0;
 }
 
-/* A spreadsheet's error in the first cell must not hide the row. */
+/* Returns true if the line begins with '#'. A spreadsheet's error value in the first cell does not
+ * count, because the row would then be skipped unnoticed. */
 static bool is_comment(const char *line)
 {
     static const char *const errors[] = {"#DIV/0!", "#N/A", "#NAME?", "#NUM!", "#REF!", "#VALUE!"};
@@ -265,7 +275,7 @@ int gb_csv_next(struct gb_csv *csv, struct goblin_error *error)
         if (!csv->is_settled) {
             csv->separator = find_separator(csv->raw + from);
         }
-        rc = split(csv, from, error);
+        rc = split_row(csv, from, error);
         if (rc < 0) {
             return rc;
         }
@@ -273,7 +283,7 @@ int gb_csv_next(struct gb_csv *csv, struct goblin_error *error)
     return 1;
 }
 
-/* ---- what rows hold ------------------------------------------------------------------------ */
+/* ---- interpreting fields -------------------------------------------------------------------- */
 
 int gb_csv_check_width(const struct gb_csv *csv, int width, struct goblin_error *error)
 {
@@ -284,7 +294,7 @@ int gb_csv_check_width(const struct gb_csv *csv, int width, struct goblin_error 
                        csv->count < width ? csv->count : csv->used, width);
 }
 
-static bool is_named(const char *field, const char *name)
+static bool matches_name(const char *field, const char *name)
 {
     for (; *name != '\0'; field++, name++) {
         int c = *field == ' ' || *field == '-' ? '_' : tolower((unsigned char)*field);
@@ -299,7 +309,7 @@ int gb_csv_column(const struct gb_csv *csv, const char *name)
 {
     int found = GB_CSV_ABSENT;
     for (int i = 0; i < csv->used; i++) {
-        if (is_named(csv->fields[i], name)) {
+        if (matches_name(csv->fields[i], name)) {
             found = found == GB_CSV_ABSENT ? i : GB_CSV_REPEATED;
         }
     }

@@ -1,4 +1,4 @@
-/* C libraries loaded at run time: see dynlib.h. */
+/* Loads C libraries at run time: see dynlib.h. */
 #include "bench/util/dynlib.h"
 #include "base/explain.h"
 
@@ -39,8 +39,8 @@ int gb_dynlib_open(const struct gb_dynlib *dynlib, const char *path, void **libr
             *library = NULL;
             return -ENOSYS;
         }
-        /* ISO C knows no conversion from an object pointer to a function pointer; POSIX promises
-         * that the bytes are the same. */
+        /* ISO C has no conversion from an object pointer to a function pointer, but POSIX
+         * guarantees that both have the same representation. */
         memcpy((char *)table + symbol->offset, &address, sizeof(address));
     }
     return 0;

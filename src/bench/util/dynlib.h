@@ -1,6 +1,6 @@
 /*
- * C libraries loaded at run time into tables of functions, so that the bench links none of what it
- * measures and any build of it can be named.
+ * Loads a C library at run time into a table of function pointers. goblin-bench therefore links
+ * none of the engines that it compares with Goblin, and the user can select any build of them.
  */
 #ifndef GB_BENCH_DYNLIB_H
 #define GB_BENCH_DYNLIB_H
@@ -11,21 +11,27 @@
 
 struct gb_dynlib_symbol {
     const char *name;
-    size_t offset; /* of the function pointer in the table */
+    size_t offset; /* offset of the function pointer in the table */
 };
 
+/* Describes a library. The first four fields are used only in error messages. */
 struct gb_dynlib {
-    const char *what;         /* "RocksDB" */
-    const char *package;      /* that brings it */
-    const char *flag;         /* that names another build */
-    const char *needs;        /* what to say when a symbol is missing: "7.8 or newer" */
-    const char *const *files; /* that the dynamic linker is asked for in turn; ended by NULL */
-    const struct gb_dynlib_symbol *symbols; /* ended by a NULL name */
+    const char *what;         /* such as "RocksDB" */
+    const char *package;      /* the package that installs it */
+    const char *flag;         /* the flag that selects another build */
+    const char *needs;        /* reported when a symbol is missing: "7.8 or newer" */
+    const char *const *files; /* file names to try with dlopen, in order; NULL-terminated */
+    const struct gb_dynlib_symbol *symbols; /* terminated by a NULL name */
 };
 
-/* Loads the library at `path`, or with NULL the first of its files, and fills `table`.
- * Owns: *library is for dlclose. Errors: -ENOENT (no library), -ENOSYS (one that lacks a symbol),
- * explained. */
+/*
+ * Loads the library at `path` and stores the addresses of its symbols in `table`. If `path` is
+ * NULL, uses the first of dynlib->files that loads.
+ *
+ * Owns: the caller passes *library to dlclose.
+ *
+ * Errors: -ENOENT if no library loads, -ENOSYS if it lacks a symbol; both are explained in `error`.
+ */
 int gb_dynlib_open(const struct gb_dynlib *dynlib, const char *path, void **library, void *table,
                    struct goblin_error *error);
 

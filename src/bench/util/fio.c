@@ -1,4 +1,4 @@
-/* Runs fio and reads its terse output. */
+/* Runs fio and parses its terse output: see fio.h. */
 #include "bench/util/fio.h"
 
 #include "base/explain.h"
@@ -16,14 +16,17 @@
 enum {
     OUTPUT_TEXT = 8192,
     ARGUMENTS_MAX = 20,
-    /* Fields of terse version 3, counted from 0, as fio's manual lists them. */
+    /* Field numbers in version 3 of the terse format, in the order of fio's manual but counted from
+     * 0. */
     FIELD_READ_KIB_S = 6,
     FIELD_READ_LATENCY_US = 39,
     FIELD_WRITE_KIB_S = 47,
 };
 
-/* Runs a program and keeps the first OUTPUT_TEXT bytes that it prints. */
-static int run(char *const arguments[], char *output, struct goblin_error *error)
+/* Runs a program and stores the start of its standard output in `output`, a buffer of OUTPUT_TEXT
+ * bytes. The rest is read and discarded. Returns -EIO if the program fails, or the errno of
+ * starting it. */
+static int run_and_capture(char *const arguments[], char *output, struct goblin_error *error)
 {
     int ends[2];
     pid_t pid = 0;
@@ -40,16 +43,16 @@ static int run(char *const arguments[], char *output, struct goblin_error *error
     size_t used = 0;
     while (rc == 0) {
         char discard[512];
-        size_t room = OUTPUT_TEXT - 1 - used;
+        size_t space = OUTPUT_TEXT - 1 - used;
         ssize_t got =
-            room ? read(ends[0], output + used, room) : read(ends[0], discard, sizeof(discard));
+            space ? read(ends[0], output + used, space) : read(ends[0], discard, sizeof(discard));
         if (got < 0 && errno == EINTR) {
             continue;
         }
         if (got <= 0) {
             break;
         }
-        used += room ? (size_t)got : 0;
+        used += space ? (size_t)got : 0;
     }
     output[used] = '\0';
     close(ends[0]);
@@ -61,7 +64,7 @@ static int run(char *const arguments[], char *output, struct goblin_error *error
     return rc;
 }
 
-/* The field of the first line that is a result. */
+/* Returns field `number` of the first result line, or 0 if there is no such field. */
 static double terse_field(const char *output, int number)
 {
     const char *at = strstr(output, "3;");
@@ -72,7 +75,8 @@ static double terse_field(const char *output, int number)
     return at ? strtod(at, NULL) : 0;
 }
 
-static int fio_job(const char *file, const char *const *settings, char *output,
+/* Runs one fio job on `file`. `settings` is a NULL-terminated list of additional arguments. */
+static int run_job(const char *file, const char *const *settings, char *output,
                    struct goblin_error *error)
 {
     char name[PATH_MAX + 16];
@@ -90,11 +94,11 @@ static int fio_job(const char *file, const char *const *settings, char *output,
         arguments[count++] = (char *)settings[i];
     }
     arguments[count] = NULL;
-    return run(arguments, output, error);
+    return run_and_capture(arguments, output, error);
 }
 
-static int fio_jobs(struct gb_fio *fio, const char *file, uint64_t bytes, char *output,
-                    struct goblin_error *error)
+static int run_all_jobs(struct gb_fio *fio, const char *file, uint64_t bytes, char *output,
+                        struct goblin_error *error)
 {
     char size[48];
     snprintf(size, sizeof(size), "--size=%llu", (unsigned long long)bytes);
@@ -104,14 +108,14 @@ static int fio_jobs(struct gb_fio *fio, const char *file, uint64_t bytes, char *
                                  "--runtime=3",   size,      NULL};
     const char *const large[] = {"--rw=randread", "--bs=256k", "--iodepth=4", "--time_based",
                                  "--runtime=3",   size,        NULL};
-    int rc = fio_job(file, write, output, error);
+    int rc = run_job(file, write, output, error);
     fio->write_mib_s = rc == 0 ? terse_field(output, FIELD_WRITE_KIB_S) / 1024 : 0;
     if (rc == 0) {
-        rc = fio_job(file, small, output, error);
+        rc = run_job(file, small, output, error);
         fio->read_4k_us = rc == 0 ? terse_field(output, FIELD_READ_LATENCY_US) : 0;
     }
     if (rc == 0) {
-        rc = fio_job(file, large, output, error);
+        rc = run_job(file, large, output, error);
         fio->read_256k_mib_s = rc == 0 ? terse_field(output, FIELD_READ_KIB_S) / 1024 : 0;
     }
     return rc;
@@ -119,7 +123,7 @@ static int fio_jobs(struct gb_fio *fio, const char *file, uint64_t bytes, char *
 
 int gb_fio_run(struct gb_fio *fio, const char *dir, uint64_t bytes, struct goblin_error *error)
 {
-    enum { LEAST_BYTES = 4 << 20, UNIT_BYTES = 1 << 20 };
+    enum { MIN_BYTES = 4 << 20, UNIT_BYTES = 1 << 20 };
     char file[PATH_MAX];
     memset(fio, 0, sizeof(*fio));
     char *output = malloc(OUTPUT_TEXT);
@@ -127,15 +131,15 @@ int gb_fio_run(struct gb_fio *fio, const char *dir, uint64_t bytes, struct gobli
         return -ENOMEM;
     }
     char *const version[] = {(char *)"fio", (char *)"--version", NULL};
-    if (run(version, output, error) < 0) {
+    if (run_and_capture(version, output, error) < 0) {
         free(output);
         error->text[0] = '\0';
         return 0;
     }
     snprintf(fio->version, sizeof(fio->version), "%.*s", (int)strcspn(output, "\n"), output);
     snprintf(file, sizeof(file), "%s/fio", dir);
-    bytes = bytes < LEAST_BYTES ? LEAST_BYTES : bytes / UNIT_BYTES * UNIT_BYTES;
-    int rc = fio_jobs(fio, file, bytes, output, error);
+    bytes = bytes < MIN_BYTES ? MIN_BYTES : bytes / UNIT_BYTES * UNIT_BYTES;
+    int rc = run_all_jobs(fio, file, bytes, output, error);
     unlink(file);
     free(output);
     return rc;

@@ -1,4 +1,7 @@
-/* The device by a tool that everybody knows: fio, if it is installed. */
+/*
+ * Measures the drive with fio, if it is installed, to give reference figures from a well-known
+ * tool.
+ */
 #ifndef GB_BENCH_FIO_H
 #define GB_BENCH_FIO_H
 
@@ -7,14 +10,14 @@
 #include "goblin/error.h"
 
 struct gb_fio {
-    char version[32];       /* "" when there is no fio: the rest is zero */
-    double write_mib_s;     /* direct, sequential, 1 MiB x 8, as many bytes as asked, synced */
-    double read_4k_us;      /* direct, random, 4 KiB x 1 */
-    double read_256k_mib_s; /* direct, random, 256 KiB x 4 */
+    char version[32];   /* "" if fio is not installed; the other fields are then 0 */
+    double write_mib_s; /* direct sequential writes of 1 MiB at queue depth 8, synced at the end */
+    double read_4k_us;  /* direct random reads of 4 KiB at queue depth 1 */
+    double read_256k_mib_s; /* direct random reads of 256 KiB at queue depth 4 */
 };
 
-/* Writes `bytes` to a file in `dir`, reads it for a few seconds, and removes it.
- * Returns 0, also without fio; a fault of fio itself is -EIO and explained. */
+/* Writes a file of about `bytes` in `dir`, reads it for a few seconds, and removes it. Returns 0,
+ * also if fio is not installed. If fio fails, returns -EIO and explains it in `error`. */
 int gb_fio_run(struct gb_fio *fio, const char *dir, uint64_t bytes, struct goblin_error *error);
 
 #endif

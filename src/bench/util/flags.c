@@ -1,4 +1,4 @@
-/* The command lines of goblin-bench: see flags.h. */
+/* Parses the command lines of goblin-bench: see flags.h. */
 #include "bench/util/flags.h"
 
 #include "base/explain.h"
@@ -9,6 +9,8 @@
 
 enum { HELP_COLUMN = 26 };
 
+/* Explains a value that could not be parsed. Durations, and values that gb_units_diagnose has a
+ * specific message for, get the standard explanation. */
 static void explain_malformed(const struct gb_option_rejection *rejection,
                               struct goblin_error *error)
 {
@@ -29,6 +31,7 @@ static void explain_malformed(const struct gb_option_rejection *rejection,
     }
 }
 
+/* Words the error message for a flag that the option parser rejected. */
 static void explain_rejection(const struct gb_option_rejection *rejection,
                               struct goblin_error *error)
 {

@@ -1,4 +1,4 @@
-/* Running gnuplot: see gnuplot.h. */
+/* Writes gnuplot scripts and runs them: see gnuplot.h. */
 #include "bench/util/gnuplot.h"
 
 #include <errno.h>
@@ -37,32 +37,33 @@ static int write_script(const char *directory, const char *name, const char *com
     return fclose(file) != 0 || is_bad ? -EIO : 0;
 }
 
-/* Runs the script inside the directory; 1, 0 without gnuplot, or a fault. */
-static int run(const char *directory, const char *name)
+/* Runs <name>.gp in `directory`. Returns 1 on success, 0 if gnuplot is not installed, or a negative
+ * errno. */
+static int run_script(const char *directory, const char *name)
 {
     char program[] = "gnuplot";
     char script[NAME_MAX];
     (void)snprintf(script, sizeof(script), "%s.gp", name);
     char *arguments[] = {program, script, NULL};
     posix_spawn_file_actions_t actions;
-    int fault = posix_spawn_file_actions_init(&actions);
-    if (fault != 0) {
-        return -fault;
+    int rc = posix_spawn_file_actions_init(&actions);
+    if (rc != 0) {
+        return -rc;
     }
     pid_t pid = 0;
-    fault = posix_spawn_file_actions_addchdir_np(&actions, directory);
-    if (fault == 0) {
-        fault = posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
+    rc = posix_spawn_file_actions_addchdir_np(&actions, directory);
+    if (rc == 0) {
+        rc = posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
     }
-    if (fault == 0) {
-        fault = posix_spawnp(&pid, program, &actions, NULL, arguments, environ);
+    if (rc == 0) {
+        rc = posix_spawnp(&pid, program, &actions, NULL, arguments, environ);
     }
     (void)posix_spawn_file_actions_destroy(&actions);
-    if (fault == ENOENT) {
+    if (rc == ENOENT) {
         return 0;
     }
-    if (fault != 0) {
-        return -fault;
+    if (rc != 0) {
+        return -rc;
     }
     int status;
     while (waitpid(pid, &status, 0) < 0) {
@@ -78,7 +79,7 @@ int gb_gnuplot_draw(const char *directory, const char *name, const char *command
 {
     int result = write_script(directory, name, commands);
     if (result == 0) {
-        result = run(directory, name);
+        result = run_script(directory, name);
     }
     if (result < 0) {
         gb_explain_set(error, "plot %s/%s: %s", directory, name, strerror(-result));

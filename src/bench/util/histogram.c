@@ -12,7 +12,9 @@ void gb_histogram_init(struct gb_histogram *histogram)
     *histogram = (struct gb_histogram){.least = UINT64_MAX};
 }
 
-/* Values below 2 x STEPS have a bucket each; above, the top 8 bits choose it. */
+/* Returns the index of the bucket for `value`. Each value below 2 * STEPS has its own bucket. For
+ * larger values, the position of the highest set bit selects a group of STEPS buckets, and the next
+ * 7 bits select one of them. */
 static uint32_t bucket_of(uint64_t value)
 {
     if (value < STEPS) {
@@ -23,7 +25,7 @@ static uint32_t bucket_of(uint64_t value)
     return (shift << GB_HISTOGRAM_STEP_BITS) + (uint32_t)(value >> shift);
 }
 
-/* The largest value that falls into the bucket. */
+/* Returns the largest value that falls into the bucket. */
 static uint64_t bucket_end(uint32_t bucket)
 {
     if (bucket < 2 * STEPS) {

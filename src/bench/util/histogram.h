@@ -18,6 +18,7 @@ enum {
 struct gb_histogram {
     uint64_t count;
     double sum;
+    /* The minimum and maximum value: UINT64_MAX and 0 while the histogram is empty. */
     uint64_t least;
     uint64_t most;
     uint64_t buckets[GB_HISTOGRAM_BUCKETS];
@@ -28,12 +29,14 @@ void gb_histogram_add(struct gb_histogram *histogram, uint64_t value);
 void gb_histogram_merge(struct gb_histogram *into, const struct gb_histogram *from);
 
 double gb_histogram_mean(const struct gb_histogram *histogram); /* 0 when empty */
-/* The value below or at which the share `quantile` (0 to 1) of all values lies; 0 when empty. */
+/* Returns the value that the fraction `quantile` (0 to 1) of all values does not exceed, or 0 if
+ * the histogram is empty. */
 double gb_histogram_quantile(const struct gb_histogram *histogram, double quantile);
 
-/* Walks the buckets that hold anything in rising order: start with *cursor = 0, and each call gives
- * a bucket's upper end and the share of values up to it (kept by the caller between calls). 0 at
- * the end. For plotting distributions. */
+/* Iterates over the non-empty buckets in ascending order, for plotting a distribution. Start with
+ * *cursor = 0. Each call sets *value to a bucket's upper bound and *share to the fraction of values
+ * up to that bound. The fraction accumulates in *share, so the caller must not change it between
+ * calls. Returns 1, or 0 after the last bucket. */
 int gb_histogram_next(const struct gb_histogram *histogram, uint32_t *cursor, double *value,
                       double *share);
 

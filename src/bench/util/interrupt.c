@@ -1,9 +1,9 @@
-/* The mark that SIGINT and SIGTERM leave: see interrupt.h. */
+/* Records SIGINT and SIGTERM in a flag: see interrupt.h. */
 #include "bench/util/interrupt.h"
 
 #include <signal.h>
 
-/* Set by the handler alone. */
+/* Written only by the signal handler. */
 static volatile sig_atomic_t interrupted;
 
 static void on_signal(int number)

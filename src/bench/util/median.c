@@ -5,7 +5,7 @@
 
 #include <stdlib.h>
 
-static int compare(const void *a, const void *b)
+static int compare_doubles(const void *a, const void *b)
 {
     double left = *(const double *)a;
     double right = *(const double *)b;
@@ -15,6 +15,6 @@ static int compare(const void *a, const void *b)
 double gb_median_sort(double *values, size_t count)
 {
     GB_ASSERT(count > 0);
-    qsort(values, count, sizeof(*values), compare);
+    qsort(values, count, sizeof(*values), compare_doubles);
     return (values[(count - 1) / 2] + values[count / 2]) / 2;
 }

@@ -4,7 +4,7 @@
 
 #include <stddef.h>
 
-/* Sorts `values` in ascending order and returns their median; `count` is not 0. */
+/* Sorts `values` in ascending order and returns their median. `count` must not be 0. */
 double gb_median_sort(double *values, size_t count);
 
 #endif

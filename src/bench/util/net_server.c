@@ -1,4 +1,4 @@
-/* Server processes: see net_server.h. */
+/* Starts, monitors and stops server processes: see net_server.h. */
 #include "bench/util/net_server.h"
 
 #include "base/assert.h"
@@ -30,23 +30,23 @@ void gb_net_argv_add(struct gb_net_argv *argv, const char *format, ...)
 {
     va_list arguments;
     char *word = argv->text + argv->used;
-    size_t room = sizeof(argv->text) - argv->used;
+    size_t space = sizeof(argv->text) - argv->used;
     va_start(arguments, format);
-    int len = vsnprintf(word, room, format, arguments);
+    int len = vsnprintf(word, space, format, arguments);
     va_end(arguments);
-    GB_ASSERT(len >= 0 && (size_t)len < room && argv->count < GB_NET_ARGUMENTS_MAX);
+    GB_ASSERT(len >= 0 && (size_t)len < space && argv->count < GB_NET_ARGUMENTS_MAX);
     argv->used += (size_t)len + 1;
     argv->words[argv->count++] = word;
     argv->words[argv->count] = NULL;
 }
 
-static void nap(void)
+static void sleep_poll_interval(void)
 {
     const struct timespec time = {.tv_nsec = POLL_MS * 1000000L};
     nanosleep(&time, NULL);
 }
 
-/* ---- places -------------------------------------------------------------------------------- */
+/* ---- addresses, programs and cgroups -------------------------------------------------------- */
 
 const char *gb_net_server_host(const struct gb_net_server *server)
 {
@@ -80,9 +80,10 @@ int gb_net_server_find(const char *program, char path[PATH_MAX])
         snprintf(path, PATH_MAX, "%s", program);
         return access(path, X_OK) == 0 ? 0 : -ENOENT;
     }
-    const char *places = getenv("PATH");
+    const char *search_path = getenv("PATH");
     char all[PATH_MAX];
-    snprintf(all, sizeof(all), "%s:/usr/local/sbin:/usr/sbin:/sbin", places ? places : "/usr/bin");
+    snprintf(all, sizeof(all), "%s:/usr/local/sbin:/usr/sbin:/sbin",
+             search_path ? search_path : "/usr/bin");
     char *rest = NULL;
     for (char *dir = strtok_r(all, ":", &rest); dir; dir = strtok_r(NULL, ":", &rest)) {
         if (snprintf(path, PATH_MAX, "%s/%s", dir, program) < PATH_MAX && access(path, X_OK) == 0) {
@@ -113,8 +114,10 @@ int gb_net_server_cap(struct gb_net_server *server, uint64_t bytes, struct gobli
 
 /* ---- starting ------------------------------------------------------------------------------ */
 
-/* In the child. What goes wrong is told by the exit code 127 and the log. */
-static void become(const struct gb_net_server *server, unsigned cores, pid_t parent)
+/* Prepares the forked child: redirects its output to the log, and applies the network namespace,
+ * the cgroups and the CPU affinity. On failure, writes the cause to the log if possible and exits
+ * with code 127. */
+static void set_up_child(const struct gb_net_server *server, unsigned cores, pid_t parent)
 {
     char log[PATH_MAX + 8];
     snprintf(log, sizeof(log), "%s/log", server->dir);
@@ -125,7 +128,7 @@ static void become(const struct gb_net_server *server, unsigned cores, pid_t par
         _exit(127);
     }
     prctl(PR_SET_PDEATHSIG, SIGTERM);
-    if (getppid() != parent) { /* it ended before it could be asked to tell */
+    if (getppid() != parent) { /* the parent exited before the prctl, so no SIGTERM will arrive */
         _exit(127);
     }
     if (server->netns > 0 && setns(server->netns, CLONE_NEWNET) < 0) {
@@ -153,10 +156,12 @@ static void become(const struct gb_net_server *server, unsigned cores, pid_t par
     }
 }
 
-static _Noreturn void serve(const struct gb_net_server *server, const struct gb_net_argv *argv)
+/* Turns the child into the server: calls the built-in main function, or executes the program. */
+static _Noreturn void exec_server(const struct gb_net_server *server,
+                                  const struct gb_net_argv *argv)
 {
     if (server->own) {
-        signal(SIGTERM, SIG_DFL); /* the bench only makes a note of them */
+        signal(SIGTERM, SIG_DFL); /* the inherited handlers only set a flag */
         signal(SIGINT, SIG_DFL);
         _exit(server->own(server, server->own_arg));
     }
@@ -165,20 +170,21 @@ static _Noreturn void serve(const struct gb_net_server *server, const struct gb_
     _exit(127);
 }
 
-static bool accepts(const struct gb_net_server *server)
+static bool is_listening(const struct gb_net_server *server)
 {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(server->port)};
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    bool good = fd >= 0 && inet_pton(AF_INET, gb_net_server_host(server), &address.sin_addr) == 1 &&
-                connect(fd, (const struct sockaddr *)&address, sizeof(address)) == 0;
+    bool connected = fd >= 0 &&
+                     inet_pton(AF_INET, gb_net_server_host(server), &address.sin_addr) == 1 &&
+                     connect(fd, (const struct sockaddr *)&address, sizeof(address)) == 0;
     if (fd >= 0) {
         close(fd);
     }
-    return good;
+    return connected;
 }
 
-/* The last line that is not empty. */
-static void last_words(const struct gb_net_server *server, char line[LINE_MAX_BYTES])
+/* Copies the last non-empty line of the server's log into `line`. */
+static void read_last_log_line(const struct gb_net_server *server, char line[LINE_MAX_BYTES])
 {
     char path[PATH_MAX + 8];
     char read[LINE_MAX_BYTES];
@@ -196,11 +202,11 @@ static void last_words(const struct gb_net_server *server, char line[LINE_MAX_BY
     }
 }
 
-static int explain_start(const struct gb_net_server *server, int rc, const char *what,
-                         struct goblin_error *error)
+static int explain_start_failure(const struct gb_net_server *server, int rc, const char *what,
+                                 struct goblin_error *error)
 {
     char line[LINE_MAX_BYTES];
-    last_words(server, line);
+    read_last_log_line(server, line);
     gb_explain_set(error, "%s %s: %s", server->name, what, line);
     return rc;
 }
@@ -216,40 +222,40 @@ int gb_net_server_start(struct gb_net_server *server, const struct gb_net_argv *
         return -errno;
     }
     if (pid == 0) {
-        become(server, cores, parent);
-        serve(server, argv);
+        set_up_child(server, cores, parent);
+        exec_server(server, argv);
     }
     server->pid = pid;
     for (int waited = 0; waited < START_MS && !gb_interrupt_seen(); waited += POLL_MS) {
         int status;
         if (waitpid(pid, &status, WNOHANG) == pid) {
             server->pid = 0;
-            return explain_start(server, -ECHILD, "ended before it listened", error);
+            return explain_start_failure(server, -ECHILD, "ended before it listened", error);
         }
-        if (accepts(server)) {
+        if (is_listening(server)) {
             return 0;
         }
-        nap();
+        sleep_poll_interval();
     }
     gb_net_server_stop(server);
-    return explain_start(server, gb_interrupt_seen() ? -EINTR : -ETIMEDOUT, "does not listen",
-                         error);
+    return explain_start_failure(server, gb_interrupt_seen() ? -EINTR : -ETIMEDOUT,
+                                 "does not listen", error);
 }
 
-/* ---- watching and ending ------------------------------------------------------------------- */
+/* ---- monitoring and stopping ---------------------------------------------------------------- */
 
 enum { TREE_MAX = 64 };
 
 bool gb_net_server_has_ended(const struct gb_net_server *server, char how[32])
 {
-    siginfo_t fate = {.si_pid = 0};
+    siginfo_t info = {.si_pid = 0};
     if (server->pid <= 0 ||
-        waitid(P_PID, (id_t)server->pid, &fate, WEXITED | WNOHANG | WNOWAIT) < 0 ||
-        fate.si_pid == 0) {
+        waitid(P_PID, (id_t)server->pid, &info, WEXITED | WNOHANG | WNOWAIT) < 0 ||
+        info.si_pid == 0) {
         return false;
     }
-    bool is_exit = fate.si_code == CLD_EXITED;
-    snprintf(how, 32, is_exit ? "with code %d" : "by signal %d", fate.si_status);
+    bool is_exit = info.si_code == CLD_EXITED;
+    snprintf(how, 32, is_exit ? "with code %d" : "by signal %d", info.si_status);
     return true;
 }
 
@@ -261,29 +267,29 @@ int gb_net_server_usage(const struct gb_net_server *server, struct gb_net_usage 
         return -ECHILD;
     }
     *usage = (struct gb_net_usage){0};
-    uint64_t shared_most = 0;
+    uint64_t shared_max = 0;
     for (int i = 0; i < count; i++) {
         struct gb_procfs_cost cost;
-        if (gb_procfs_cost(pids[i], &cost) == 0) { /* one may have ended meanwhile */
+        if (gb_procfs_cost(pids[i], &cost) == 0) { /* a process may have exited since the listing */
             usage->cpu_s += cost.cpu_s;
             usage->read_bytes += cost.read_bytes;
             usage->write_bytes += cost.write_bytes;
             usage->rss_bytes += cost.private_bytes;
-            shared_most = gb_max(shared_most, cost.shared_bytes);
+            shared_max = gb_max(shared_max, cost.shared_bytes);
         }
     }
-    usage->rss_bytes += shared_most;
+    usage->rss_bytes += shared_max;
     return 0;
 }
 
-/* Waits; true: it has ended. */
-static bool has_ended(pid_t pid, int most_ms)
+/* Waits up to `timeout_ms` for the child to exit, and reaps it. Returns false on timeout. */
+static bool wait_for_exit(pid_t pid, int timeout_ms)
 {
-    for (int waited = 0; waited <= most_ms; waited += POLL_MS) {
+    for (int waited = 0; waited <= timeout_ms; waited += POLL_MS) {
         if (waitpid(pid, NULL, WNOHANG) != 0) {
             return true;
         }
-        nap();
+        sleep_poll_interval();
     }
     return false;
 }
@@ -292,18 +298,20 @@ int gb_net_server_stop(struct gb_net_server *server)
 {
     int rc = 0;
     if (server->pid > 0) {
+        /* List the descendants now, in case they have to be killed later. */
         pid_t pids[TREE_MAX];
         int count = gb_procfs_tree(server->pid, pids, TREE_MAX);
         kill(server->pid, SIGTERM);
-        if (!has_ended(server->pid, STOP_MS)) {
+        if (!wait_for_exit(server->pid, STOP_MS)) {
             for (int i = 0; i < count; i++) {
                 kill(pids[i], SIGKILL);
             }
-            has_ended(server->pid, STOP_MS);
+            wait_for_exit(server->pid, STOP_MS);
             rc = -ETIMEDOUT;
         }
         server->pid = 0;
     }
+    /* Only cgroup version 1 has a separate group for I/O. */
     if (server->io_cgroup[0] && strcmp(server->io_cgroup, server->cgroup) != 0) {
         int removed = gb_cgroup_remove(server->io_cgroup);
         rc = rc < 0 ? rc : removed;

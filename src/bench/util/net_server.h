@@ -1,8 +1,9 @@
 /*
- * A server process of the bench: started with a directory and a port of its own, watched from
- * outside, and ended by its process id.
+ * Runs a server under test as a child process. The server gets its own directory and port, its
+ * resource usage is read from /proc, and it is stopped by its process id.
  *
- * Belongs to the thread that started it: when that thread ends, the server is told to.
+ * Threads: a server belongs to the thread that started it. When that thread exits, the server gets
+ * SIGTERM.
  */
 #ifndef GB_BENCH_NET_SERVER_H
 #define GB_BENCH_NET_SERVER_H
@@ -17,7 +18,8 @@
 
 enum { GB_NET_ARGUMENTS_MAX = 48, GB_NET_ARGUMENT_TEXT = 4096 };
 
-/* A command line that is put together word by word. */
+/* A command line that is built one argument at a time. `words` is NULL-terminated and points into
+ * `text`. */
 struct gb_net_argv {
     char *words[GB_NET_ARGUMENTS_MAX + 1];
     size_t count;
@@ -25,48 +27,53 @@ struct gb_net_argv {
     size_t used;
 };
 
-/* Adds one word, as printf. More than there is room for is a programmer's error. */
+/* Appends one argument, formatted as by printf. Aborts if the struct is full. */
 __attribute__((format(printf, 2, 3))) void gb_net_argv_add(struct gb_net_argv *argv,
                                                            const char *format, ...);
 
 struct gb_net_server {
-    const char *name; /* of the peer; borrowed */
+    const char *name; /* the peer's name, for messages; borrowed */
     pid_t pid;        /* 0: not running */
-    char host[16];    /* where it listens: an IPv4 address; "": 127.0.0.1 */
+    char host[16];    /* the IPv4 address it listens on; "": 127.0.0.1 */
     uint16_t port;
-    uint16_t tls_port; /* if it has a certificate */
-    int netns;         /* descriptor of the network namespace it runs in; 0: the bench's own */
-    /* What the process does if it is no program: returns its exit code. NULL: a program. */
+    uint16_t tls_port; /* used only if the server has a certificate */
+    int netns;         /* descriptor of its network namespace; 0: that of goblin-bench */
+    /* The main function of a server that is built into goblin-bench. The child calls it with
+     * `own_arg` instead of executing a program, and exits with its result. NULL for an external
+     * program. */
     int (*own)(const struct gb_net_server *server, const void *arg);
     const void *own_arg;
-    char dir[PATH_MAX];       /* everything of it lies below */
-    char cgroup[PATH_MAX];    /* "": none */
+    char dir[PATH_MAX];       /* holds all of the server's files */
+    char cgroup[PATH_MAX];    /* its memory cgroup; "": none */
     char io_cgroup[PATH_MAX]; /* from gb_cgroup_throttle; "": none */
 };
 
-/* Of the process and all its descendants. */
+/* The resources used by a server process and all its descendants. */
 struct gb_net_usage {
     double cpu_s;
-    uint64_t read_bytes; /* from devices */
+    uint64_t read_bytes; /* read from block devices */
     uint64_t write_bytes;
-    uint64_t rss_bytes; /* what they share counts once: the resident shared pages of the largest */
+    /* The private memory of all processes, plus the shared memory of the process that has the most.
+     * Pages that they share thus count once. */
+    uint64_t rss_bytes;
 };
 
-/* A port of 127.0.0.1 that nobody listens on just now. */
+/* Finds a port of 127.0.0.1 that is free at the moment. The port is not reserved. */
 int gb_net_server_port(uint16_t *port, struct goblin_error *error);
 
-/* Where the program is: `program` itself if it has a slash, else searched in PATH and the
- * directories of system programs. -ENOENT. */
+/* Stores the location of an executable in `path`. A `program` that contains a slash is used as it
+ * is; any other is searched for in PATH and the sbin directories. Returns 0 or -ENOENT. */
 int gb_net_server_find(const char *program, char path[PATH_MAX]);
 
-/* The goblin that was built or installed with this program, in `path`; else just its name. */
+/* Looks for the goblin program in the directory of goblin-bench. Returns `path`, filled in, if it
+ * is there, and otherwise just the name "goblin". */
 const char *gb_net_server_goblin(char path[PATH_MAX]);
 
-/* A memory cgroup of `bytes` for a server that is started afterwards. Errors: what the machine
- * does not allow. */
+/* Creates a memory cgroup of `bytes`, which the server joins when it is started. Returns a negative
+ * errno if the machine does not allow that. */
 int gb_net_server_cap(struct gb_net_server *server, uint64_t bytes, struct goblin_error *error);
 
-/* Where it listens. */
+/* Returns the IPv4 address on which the server listens. */
 const char *gb_net_server_host(const struct gb_net_server *server);
 
 /*
@@ -80,10 +87,11 @@ const char *gb_net_server_host(const struct gb_net_server *server);
 int gb_net_server_start(struct gb_net_server *server, const struct gb_net_argv *argv,
                         unsigned cores, struct goblin_error *error);
 
-/* Has it ended by itself? Says how: "with code 1", "by signal 9". */
+/* Returns true if the server has exited by itself, and describes that in `how`: "with code 1" or
+ * "by signal 9". Does not reap the process. */
 bool gb_net_server_has_ended(const struct gb_net_server *server, char how[32]);
 
-/* Errors: -ECHILD: it has ended by itself. */
+/* Reads the server's resource usage so far. Errors: -ECHILD if the process no longer exists. */
 int gb_net_server_usage(const struct gb_net_server *server, struct gb_net_usage *usage);
 
 /* Stops the server with SIGTERM and removes its cgroups. If the server is still running after 20 s,

@@ -1,4 +1,4 @@
-/* A steady rate: see pace.h. */
+/* Paces operations at a fixed rate: see pace.h. */
 #include "bench/util/pace.h"
 
 #include "base/bits.h"

@@ -1,4 +1,4 @@
-/* Reads /proc. */
+/* Reads statistics from /proc and /sys: see procfs.h. */
 #include "bench/util/procfs.h"
 
 #include <dirent.h>
@@ -14,6 +14,7 @@
 
 enum { FILE_TEXT = 8192 };
 
+/* Reads the start of a file into `text`, a buffer of FILE_TEXT bytes. `text` is empty on error. */
 static int read_text(const char *path, char *text)
 {
     text[0] = '\0';
@@ -28,8 +29,9 @@ static int read_text(const char *path, char *text)
     return rc;
 }
 
-/* The number behind "name" at the start of a line; 0 where there is none. */
-static uint64_t field(const char *text, const char *name)
+/* Returns the number after `name` on the first line that begins with `name`, or 0 if no line
+ * does. */
+static uint64_t find_field(const char *text, const char *name)
 {
     size_t len = strlen(name);
     for (const char *line = text; line; line = strchr(line, '\n')) {
@@ -47,10 +49,10 @@ int gb_procfs_io(struct gb_procfs_io *io)
     int rc = read_text("/proc/self/io", text);
     if (rc == 0) {
         *io = (struct gb_procfs_io){
-            .reads = field(text, "syscr:"),
-            .writes = field(text, "syscw:"),
-            .read_bytes = field(text, "read_bytes:"),
-            .write_bytes = field(text, "write_bytes:"),
+            .reads = find_field(text, "syscr:"),
+            .writes = find_field(text, "syscw:"),
+            .read_bytes = find_field(text, "read_bytes:"),
+            .write_bytes = find_field(text, "write_bytes:"),
         };
     }
     return rc;
@@ -63,8 +65,8 @@ int gb_procfs_rss(pid_t pid, uint64_t *rss_bytes, uint64_t *peak_bytes)
     snprintf(path, sizeof(path), "/proc/%d/status", (int)pid);
     int rc = read_text(path, text);
     if (rc == 0) {
-        *rss_bytes = field(text, "VmRSS:") * 1024;
-        *peak_bytes = field(text, "VmHWM:") * 1024;
+        *rss_bytes = find_field(text, "VmRSS:") * 1024;
+        *peak_bytes = find_field(text, "VmHWM:") * 1024;
     }
     return rc;
 }
@@ -85,7 +87,7 @@ int gb_procfs_available(uint64_t *bytes)
     char text[FILE_TEXT];
     int rc = read_text("/proc/meminfo", text);
     if (rc == 0) {
-        *bytes = field(text, "MemAvailable:") * 1024;
+        *bytes = find_field(text, "MemAvailable:") * 1024;
     }
     return rc;
 }
@@ -105,7 +107,8 @@ int gb_procfs_device(const char *path, uint64_t *write_bytes)
     if (rc < 0) {
         return rc == -ENOENT ? -ENODEV : rc;
     }
-    /* Reads, merged, sectors, ms; writes, merged, sectors. */
+    /* The sectors written are the seventh field. Skip reads completed, reads merged, sectors read,
+     * milliseconds reading, writes completed and writes merged. */
     char *at = text;
     for (int i = 0; i < FIELDS_BEFORE; i++) {
         (void)strtoull(at, &at, 10);
@@ -116,9 +119,9 @@ int gb_procfs_device(const char *path, uint64_t *write_bytes)
 
 enum { STAT_PARENT = 1, STAT_USER_TICKS = 11, STAT_SYSTEM_TICKS = 12 };
 
-/* A number in /proc/PID/stat, counted from the state, which follows the name; the name itself may
- * hold anything. */
-static int stat_field(pid_t pid, int number, uint64_t *value)
+/* Reads field `number` of /proc/PID/stat, where 1 is the field after the state. The state follows
+ * the process name, which may contain any character, so the name ends at the last ')'. */
+static int read_stat_field(pid_t pid, int number, uint64_t *value)
 {
     char path[64];
     char text[FILE_TEXT];
@@ -131,7 +134,7 @@ static int stat_field(pid_t pid, int number, uint64_t *value)
     if (!name_end || strlen(name_end) < 4) {
         return -ESRCH;
     }
-    char *at = text + (name_end - text) + 3; /* behind ") S" */
+    char *at = text + (name_end - text) + 3; /* skip ") S" */
     for (int i = 0; i < number; i++) {
         *value = strtoull(at, &at, 10);
     }
@@ -144,28 +147,28 @@ int gb_procfs_cost(pid_t pid, struct gb_procfs_cost *cost)
     char text[FILE_TEXT];
     uint64_t user = 0;
     uint64_t system = 0;
-    int rc = stat_field(pid, STAT_USER_TICKS, &user);
-    rc = rc < 0 ? rc : stat_field(pid, STAT_SYSTEM_TICKS, &system);
+    int rc = read_stat_field(pid, STAT_USER_TICKS, &user);
+    rc = rc < 0 ? rc : read_stat_field(pid, STAT_SYSTEM_TICKS, &system);
     if (rc < 0) {
         return rc;
     }
     cost->cpu_s = (double)(user + system) / (double)sysconf(_SC_CLK_TCK);
     snprintf(path, sizeof(path), "/proc/%d/status", (int)pid);
     rc = read_text(path, text);
-    cost->private_bytes = field(text, "RssAnon:") * 1024;
-    cost->shared_bytes = (field(text, "RssFile:") + field(text, "RssShmem:")) * 1024;
+    cost->private_bytes = find_field(text, "RssAnon:") * 1024;
+    cost->shared_bytes = (find_field(text, "RssFile:") + find_field(text, "RssShmem:")) * 1024;
     snprintf(path, sizeof(path), "/proc/%d/io", (int)pid);
     bool has_io = read_text(path, text) == 0;
-    cost->read_bytes = has_io ? field(text, "read_bytes:") : 0;
-    cost->write_bytes = has_io ? field(text, "write_bytes:") : 0;
+    cost->read_bytes = has_io ? find_field(text, "read_bytes:") : 0;
+    cost->write_bytes = has_io ? find_field(text, "write_bytes:") : 0;
     return rc;
 }
 
-/* 0: there is no such process. */
+/* Returns the parent's process id, or 0 if the process does not exist. */
 static pid_t parent_of(pid_t pid)
 {
     uint64_t parent = 0;
-    return stat_field(pid, STAT_PARENT, &parent) < 0 ? 0 : (pid_t)parent;
+    return read_stat_field(pid, STAT_PARENT, &parent) < 0 ? 0 : (pid_t)parent;
 }
 
 static bool is_among(pid_t pid, const pid_t *pids, int count)
@@ -178,14 +181,15 @@ static bool is_among(pid_t pid, const pid_t *pids, int count)
     return false;
 }
 
-/* Processes whose parents are known already, in one walk through /proc. */
-static int add_children(pid_t *pids, int count, int room)
+/* Scans /proc once and appends each process whose parent is already in `pids`. Returns the new
+ * count, or a negative errno. */
+static int add_children(pid_t *pids, int count, int capacity)
 {
     DIR *all = opendir("/proc");
     if (!all) {
         return -errno;
     }
-    for (struct dirent *entry = readdir(all); entry && count < room; entry = readdir(all)) {
+    for (struct dirent *entry = readdir(all); entry && count < capacity; entry = readdir(all)) {
         pid_t pid = (pid_t)strtol(entry->d_name, NULL, 10);
         if (pid > 0 && !is_among(pid, pids, count) && is_among(parent_of(pid), pids, count)) {
             pids[count++] = pid;
@@ -195,7 +199,7 @@ static int add_children(pid_t *pids, int count, int room)
     return count;
 }
 
-int gb_procfs_tree(pid_t root, pid_t *pids, int room)
+int gb_procfs_tree(pid_t root, pid_t *pids, int capacity)
 {
     int count = 1;
     int before = 0;
@@ -203,9 +207,10 @@ int gb_procfs_tree(pid_t root, pid_t *pids, int room)
         return -ESRCH;
     }
     pids[0] = root;
+    /* A scan can meet a child before its parent, so repeat until no process is added. */
     while (count > before) {
         before = count;
-        count = add_children(pids, count, room);
+        count = add_children(pids, count, capacity);
     }
     return count;
 }

@@ -1,4 +1,4 @@
-/* Scratch directories of the bench. */
+/* Manages scratch directories: see scratch.h. */
 #include "bench/util/scratch.h"
 #include "base/explain.h"
 
@@ -36,7 +36,7 @@ int gb_scratch_make(const char *path, struct goblin_error *error)
     return 0;
 }
 
-static int remove_one(const char *path, const struct stat *status, int type, struct FTW *position)
+static int remove_entry(const char *path, const struct stat *status, int type, struct FTW *position)
 {
     (void)status;
     (void)type;
@@ -46,17 +46,19 @@ static int remove_one(const char *path, const struct stat *status, int type, str
 
 int gb_scratch_remove(const char *path)
 {
-    if (nftw(path, remove_one, OPEN_DIRECTORIES, FTW_DEPTH | FTW_PHYS | FTW_MOUNT) != 0 &&
+    if (nftw(path, remove_entry, OPEN_DIRECTORIES, FTW_DEPTH | FTW_PHYS | FTW_MOUNT) != 0 &&
         errno != ENOENT) {
         return -errno;
     }
     return 0;
 }
 
-/* nftw has no argument for its callback. */
+/* The running total of gb_scratch_usage. It is thread-local because nftw passes no user argument to
+ * its callback. */
 static _Thread_local uint64_t usage_bytes;
 
-static int usage_one(const char *path, const struct stat *status, int type, struct FTW *position)
+static int add_entry_usage(const char *path, const struct stat *status, int type,
+                           struct FTW *position)
 {
     enum { BLOCK_BYTES = 512 };
     (void)path;
@@ -70,7 +72,7 @@ static int usage_one(const char *path, const struct stat *status, int type, stru
 int gb_scratch_usage(const char *path, uint64_t *bytes)
 {
     usage_bytes = 0;
-    if (nftw(path, usage_one, OPEN_DIRECTORIES, FTW_PHYS | FTW_MOUNT) != 0) {
+    if (nftw(path, add_entry_usage, OPEN_DIRECTORIES, FTW_PHYS | FTW_MOUNT) != 0) {
         return -errno;
     }
     *bytes = usage_bytes;

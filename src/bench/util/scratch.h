@@ -1,5 +1,6 @@
 /*
- * Scratch directories: made, measured for room, and removed again, whatever is in them.
+ * Creates and removes scratch directories, and measures their used and free space. Each function
+ * returns 0 or a negative errno.
  */
 #ifndef GB_BENCH_SCRATCH_H
 #define GB_BENCH_SCRATCH_H
@@ -9,21 +10,21 @@
 
 #include "goblin/error.h"
 
-/* Makes a directory; its parents, too, where they are missing. One that exists is fine. */
+/* Creates a directory and any missing parents. An existing directory is not an error. */
 int gb_scratch_make(const char *path, struct goblin_error *error);
 
-/* Removes a directory that this program made, and everything in it. Links are not followed and
- * other file systems are not entered. An absent one is fine. */
+/* Removes a directory that this program created, with all its contents. Does not follow links or
+ * enter other file systems. A missing directory is not an error. */
 int gb_scratch_remove(const char *path);
 
-/* Bytes that this user may still write below `path`. */
+/* Sets *bytes to the space available to this user on the file system of `path`. */
 int gb_scratch_free(const char *path, uint64_t *bytes);
 
-/* Fails with -ENOSPC, and says how to need less, when fewer than `needed` bytes are free. */
+/* Returns -ENOSPC if fewer than `needed` bytes are free; `error` then suggests how to need less. */
 int gb_scratch_check(const char *path, uint64_t needed, struct goblin_error *error);
 
-/* Bytes of disk that the files below `path` take, as du counts them. Files that vanish meanwhile
- * are left out. */
+/* Sets *bytes to the disk space that the files below `path` occupy, as du counts it. Files that are
+ * deleted during the scan are skipped. */
 int gb_scratch_usage(const char *path, uint64_t *bytes);
 
 #endif
