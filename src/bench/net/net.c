@@ -1,4 +1,7 @@
-/* goblin-bench net: cases one after the other, then the reports. */
+/*
+ * The entry point of goblin-bench net: runs the selected cases in order, then writes the reports.
+ * See net.h for the terms and the other files.
+ */
 #include "bench/net/net.h"
 
 #include "base/explain.h"
@@ -25,6 +28,7 @@ static void print_list(void)
     }
 }
 
+/* Fills in the default for --goblin. The options may then point into `path`. */
 static void find_goblin(struct gb_net *net, char path[PATH_MAX])
 {
     if (!net->options.programs[GB_NET_PROGRAM_goblin]) {
@@ -32,13 +36,14 @@ static void find_goblin(struct gb_net *net, char path[PATH_MAX])
     }
 }
 
+/* Checks the free space in --dir, and creates the scratch directory and --out. */
 static int make_scratch(struct gb_net *net, struct goblin_error *error)
 {
     char dir[PATH_MAX];
     double needed = net->options.scale * (double)disk_bytes;
     int rc = gb_scratch_make(net->options.dir, error);
     rc = rc < 0 ? rc : gb_scratch_check(net->options.dir, (uint64_t)needed, error);
-    if (rc == 0 && !realpath(net->options.dir, dir)) { /* servers change directory */
+    if (rc == 0 && !realpath(net->options.dir, dir)) { /* servers change their directory */
         rc = -errno;
         gb_explain_set(error, "--dir %s: %s", net->options.dir, strerror(-rc));
     }
@@ -53,18 +58,19 @@ static int make_scratch(struct gb_net *net, struct goblin_error *error)
     return rc;
 }
 
-/* A case that fails does not keep the others from being measured; the first fault is returned. */
+/* Runs all selected cases, continuing after a failure. Returns the first error and prints later
+ * ones. Returns -EINTR if interrupted. */
 static int run_cases(struct gb_net *net, struct goblin_error *error)
 {
     int rc = 0;
     for (size_t i = 0; i < net->options.case_count && !gb_interrupt_seen(); i++) {
-        struct goblin_error own = {{0}};
-        int result = net->options.cases[i]->run(net, &own);
+        struct goblin_error case_error = {{0}};
+        int result = net->options.cases[i]->run(net, &case_error);
         if (result < 0 && rc == 0) {
             rc = result;
-            *error = own;
+            *error = case_error;
         } else if (result < 0) {
-            fprintf(stderr, "goblin-bench net: %s\n", own.text);
+            fprintf(stderr, "goblin-bench net: %s\n", case_error.text);
         }
     }
     if (gb_interrupt_seen()) {
@@ -74,8 +80,9 @@ static int run_cases(struct gb_net *net, struct goblin_error *error)
     return rc;
 }
 
-/* Of whatever was measured, a case that failed included. */
-static int report(const struct gb_net *net, struct goblin_error *error)
+/* Reports all rows, including those of a case that failed. Returns -EBADMSG if the results are
+ * invalid (gb_net_is_void). */
+static int write_reports(const struct gb_net *net, struct goblin_error *error)
 {
     gb_net_report_print(net, stdout);
     int rc = net->options.json ? gb_net_report_json(net, net->options.json, error) : 0;
@@ -92,10 +99,10 @@ static int report(const struct gb_net *net, struct goblin_error *error)
     return rc;
 }
 
-static int run(struct gb_net *net, struct goblin_error *error)
+static int run_benchmark(struct gb_net *net, struct goblin_error *error)
 {
     char goblin[PATH_MAX];
-    struct goblin_error second = {{0}};
+    struct goblin_error report_error = {{0}};
     find_goblin(net, goblin);
     int rc = make_scratch(net, error);
     rc = rc < 0 ? rc : run_cases(net, error);
@@ -103,7 +110,8 @@ static int run(struct gb_net *net, struct goblin_error *error)
         gb_scratch_remove(net->scratch);
     }
     if (net->row_count > 0 && rc != -EINTR) {
-        int reported = report(net, rc < 0 ? &second : error);
+        /* Keep the explanation of an earlier error. */
+        int reported = write_reports(net, rc < 0 ? &report_error : error);
         rc = rc < 0 ? rc : reported;
     }
     return rc;
@@ -123,7 +131,7 @@ int gb_cmd_net(int argc, char **argv)
         print_list();
     } else if (rc == 0) {
         gb_interrupt_catch();
-        rc = run(net, &error);
+        rc = run_benchmark(net, &error);
         status = 1;
     }
     if (rc < 0) {

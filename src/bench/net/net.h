@@ -1,20 +1,24 @@
 /*
- * goblin-bench net: servers side by side under one load generator. Every case starts its peers,
- * gives them the same objects, lets them take turns, and ends them; what is measured becomes rows.
+ * goblin-bench net compares servers under one load generator. Its terms:
  *
- *     net_options.c   the command line
- *     net.c           the command: cases one after the other, reports
- *     net_cases.c     the cases over memcached's protocol; net_cases_http.c, net_case_link.c those
- *                     over HTTP; net_case_flash.c small values on the drive, beside net_fio.c
- *     net_case_proxy.c  caching proxies before net_origin.c
- *     net_bout.c      what cases are made of: start, fill, turns, check
- *     net_set.c       objects and orders of requests
- *     net_peers.c     how each server is started
- *     net_server.c    processes; net_load.c and net_conn.c the generator; net_reply.c replies
- *     net_wire.c      a network of two namespaces
- *     net_null.c      a server that only knows its RAM, or, by net_engine.c, an engine
- *     net_row.c       figures of a row
- *     net_report.c    JSON, Markdown, the table; net_plots.c the plots
+ * - A *case* is one scenario, such as `small` or `proxy`. It starts its servers, stores the same
+ *   objects in each, measures them one at a time, and stops them.
+ * - A *peer* is a kind of server, such as nginx. An *instance* is a peer started for a case.
+ * - A *workload* is a pattern of requests. A *run* applies one workload to one instance, and a
+ *   *round* has a run for each such pair. A *row* sums a pair's runs.
+ * - "The study" is the published comparison in docs/benchmarks/study-benchmarks.md.
+ *
+ * The files:
+ *
+ *     net.c, net_options.c     the command and its flags
+ *     net_case*.c              the cases; net_cases.c has the table of all
+ *     net_fixture.c            the steps of a case: start, fill, run, check
+ *     net_set.c                objects and request schedules
+ *     net_peers.c              each server's command line, for util/net_server.c
+ *     net_load.c, net_conn.c   the load generator, with net_reply.c and net_tls.c
+ *     net_null.c, net_origin.c built-in servers, with net_socket.c and net_engine.c
+ *     net_fio.c, net_wire.c    fio as a peer; an emulated network link
+ *     net_row.c                result rows, for net_report.c and net_plots.c
  */
 #ifndef GB_BENCH_NET_H
 #define GB_BENCH_NET_H
@@ -35,7 +39,7 @@
 
 enum { GB_NET_CASES_MAX = 16, GB_NET_PEERS_MAX = 8, GB_NET_ROWS_MAX = 256 };
 
-/* The programs that peers are. X(name) */
+/* The external programs that peers run, as an X macro. */
 #define GB_NET_PROGRAMS(X) X(goblin) X(baseline) X(memcached) X(nginx) X(varnishd) X(fio)
 
 enum gb_net_program {
@@ -43,7 +47,7 @@ enum gb_net_program {
     GB_NET_PROGRAMS(GB_X)
 #undef GB_X
         GB_NET_PROGRAM_COUNT,
-    GB_NET_PROGRAM_none = GB_NET_PROGRAM_COUNT, /* this one itself */
+    GB_NET_PROGRAM_none = GB_NET_PROGRAM_COUNT, /* the peer is built into goblin-bench */
 };
 
 struct gb_net;
@@ -53,7 +57,7 @@ struct gb_net_case {
     int (*run)(struct gb_net *net, struct goblin_error *error);
 };
 
-/* All of them; *count says how many. Static. */
+/* Returns the static table of all cases, and sets *count to its length. */
 const struct gb_net_case *gb_net_cases(size_t *count);
 int gb_net_case_flash(struct gb_net *net, struct goblin_error *error);
 int gb_net_case_hot(struct gb_net *net, struct goblin_error *error);
@@ -68,19 +72,19 @@ int gb_net_case_ranges(struct gb_net *net, struct goblin_error *error);
 struct gb_net_options {
     const struct gb_net_case *cases[GB_NET_CASES_MAX];
     size_t case_count;
-    const char *peers; /* "a,b": of a case's own only these; NULL: all */
+    const char *peers; /* the peers to include, such as "a,b"; NULL: all */
     const char *dir;
-    const char *out;  /* NULL: no Markdown, no plots */
-    const char *json; /* NULL: none */
+    const char *out;  /* directory for Markdown and plots; NULL: none */
+    const char *json; /* path of the JSON report; NULL: none */
     const char *programs[GB_NET_PROGRAM_COUNT];
     double scale;
     double zipf;
     uint64_t rounds;
-    double duration_s; /* of each work, per turn */
+    double duration_s; /* the length of a timed run */
     uint64_t threads;
     uint64_t server_threads;
     uint64_t connections;
-    uint64_t depth; /* of pipelined works */
+    uint64_t depth; /* requests in flight per connection in pipelined workloads */
     uint64_t seed;
     bool pin;
     bool uncapped;
@@ -89,194 +93,200 @@ struct gb_net_options {
     char command[1024];
 };
 
-/* Returns 0, 1 when help was printed, or -EINVAL with the flag, the limit and the remedy. */
+/* Parses the command line. Returns 0, 1 after printing the help, or -EINVAL; `error` then names the
+ * flag, its limit and the remedy. */
 int gb_net_options_parse(struct gb_net_options *options, int argc, char **argv,
                          struct goblin_error *error);
 
 /* ---- rows ---------------------------------------------------------------------------------- */
 
-/* One work of one peer, all rounds together. */
+/* The results of one workload on one peer, summed over all `turns` runs. */
 struct gb_net_row {
     const char *case_name;
     char work[48];
     const char *peer;
     struct gb_net_tally tally;
     uint64_t turns;
-    double ops_least; /* of a turn */
+    double ops_least; /* operations per second of the slowest and the fastest run */
     double ops_most;
     double server_cpu_s;
     uint64_t device_read_bytes; /* by the server */
     uint64_t device_write_bytes;
-    uint64_t origin_bytes;   /* of bodies */
+    uint64_t origin_bytes;   /* body bytes that the origin sent */
     bool has_origin;         /* the server is a proxy, so every request must get its value */
-    bool is_throttled;       /* to the study's operations per second */
-    uint64_t rss_bytes;      /* of the server, after a turn, at the most */
-    double per_object_bytes; /* its growth by one object; 0: not measured */
-    uint64_t objects;        /* that were to be stored; 0: none were */
-    uint64_t lost;           /* acknowledged, and not there when all was read again */
+    bool is_throttled;       /* the drive was limited to the study's IOPS */
+    uint64_t rss_bytes;      /* the server's largest RSS at the end of a run */
+    double per_object_bytes; /* growth of the RSS per object; 0: not measured */
+    uint64_t objects;        /* the objects in the checked set; 0: not checked */
+    uint64_t lost;           /* objects that were acknowledged, but missing in the check */
     bool is_checked;         /* `lost` was counted */
-    bool is_capped;          /* in a memory cgroup */
-    bool prepares;           /* for what the case is about */
+    bool is_capped;          /* the server ran in a memory cgroup */
+    bool prepares;           /* see struct gb_net_workload */
 };
 
+/* The state of one invocation of the command. */
 struct gb_net {
     struct gb_net_options options;
     char scratch[PATH_MAX];
     struct gb_net_row *rows[GB_NET_ROWS_MAX];
     size_t row_count;
-    char left_out[512]; /* what could not be measured here: "peer (why), case (why)" */
+    char left_out[512]; /* unavailable peers and cases: "peer (why), case (why)" */
 };
 
-/* Notes a peer or case that cannot be measured on this machine, once, and says so. */
+/* Records and prints that a peer or case cannot be measured on this machine. Ignores repeats. */
 void gb_net_leave_out(struct gb_net *net, const char *what, const char *why);
 
-/* Finds the row, or adds one. NULL: no memory, or too many. */
-struct gb_net_row *gb_net_row(struct gb_net *net, const char *case_name, const char *work,
+/* Returns the matching row, adding it if necessary; NULL if memory or the table is full. */
+struct gb_net_row *gb_net_row(struct gb_net *net, const char *case_name, const char *workload,
                               const char *peer);
 
-/* A turn is over. */
-void gb_net_row_add(struct gb_net_row *row, const struct gb_net_tally *tally, double server_cpu_s,
-                    uint64_t rss_bytes);
+/* Adds the results of one run to the row. */
+void gb_net_row_add(struct gb_net_row *row, const struct gb_net_tally *counters,
+                    double server_cpu_s, uint64_t rss_bytes);
 
-/* Keys got and set per second, both by whole runs; 0 for no time. */
+/* Returns the keys requested or set per second over all runs, or 0 if no time was measured. */
 double gb_net_row_ops(const struct gb_net_row *row);
-double gb_net_row_values(const struct gb_net_row *row); /* without misses and refusals */
-double gb_net_row_mib_s(const struct gb_net_row *row);  /* values got and stored */
-double gb_net_row_cpu_us(const struct gb_net_row *row); /* the server's, per operation */
+double gb_net_row_values(const struct gb_net_row *row); /* the same without misses and refusals */
+double gb_net_row_mib_s(const struct gb_net_row *row);  /* value bytes received and stored */
+double gb_net_row_cpu_us(const struct gb_net_row *row); /* server CPU time per operation */
 
-/* goblin's throughput over this row's in the same work; 0: there is none to compare. By values got
- * and stored, so that a miss counts for nothing; by their bytes where they are large. */
+/* Returns goblin's throughput in the same workload divided by this row's, or 0 if there is nothing
+ * to compare. Counts values received and stored, not misses; large values count by their bytes. */
 double gb_net_row_ratio(const struct gb_net *net, const struct gb_net_row *row);
 
 /* ---- peers --------------------------------------------------------------------------------- */
 
-/* What a case asks of a server. */
+/* The configuration that a case requires of a server. */
 struct gb_net_plan {
     enum gb_net_protocol protocol;
     uint64_t memory_bytes;
-    uint64_t store_bytes; /* on the drive */
-    uint64_t value_bytes; /* the largest */
-    uint64_t cap_bytes;   /* of a memory cgroup; 0: none */
+    uint64_t store_bytes; /* storage on the drive */
+    uint64_t value_bytes; /* the size of the largest value */
+    uint64_t cap_bytes;   /* the limit of a memory cgroup; 0: no cgroup */
     unsigned threads;
-    bool throttles;          /* the drive, to the study's operations per second; needs cap_bytes */
-    uint16_t proxied_port;   /* the origin's, for a caching proxy; 0: it is none */
-    const char *certificate; /* with its key, for a second port with TLS; NULL: none */
-    bool slices;             /* nginx: caches ranges of 1 MiB */
-    uint64_t link_rate_bps;  /* goblin: its --link-rate; 0: none */
-    bool many_small;         /* extstore: set up for many small values */
-    bool corks;              /* nginx: with tcp_nopush */
-    const char *files;       /* nginx: what it serves */
-    uint16_t origin_port;    /* varnish: where it fetches */
-    const struct gb_net_null *null; /* null: what it answers */
+    bool throttles;                 /* limit the drive to the study's IOPS; needs cap_bytes */
+    uint16_t proxied_port;          /* the origin's port, for a caching proxy; 0: not a proxy */
+    const char *certificate;        /* PEM file with key, for a second port with TLS; NULL: none */
+    bool slices;                    /* nginx: cache in slices of 1 MiB */
+    uint64_t link_rate_bps;         /* goblin: its --link-rate; 0: none */
+    bool many_small;                /* extstore: tune for many small values */
+    bool corks;                     /* nginx: turn tcp_nopush on */
+    const char *files;              /* nginx: the directory to serve */
+    uint16_t origin_port;           /* varnish: the port of its backend */
+    const struct gb_net_null *null; /* null and rocksdb: the server's configuration */
 };
 
 struct gb_net_peer {
     const char *name;
     enum gb_net_program program;
-    /* Adds arguments and writes what configuration they name below server->dir. */
+    /* Appends the program's arguments, and writes any configuration files into server->dir. */
     int (*command)(const struct gb_net_plan *plan, const struct gb_net_server *server,
                    struct gb_net_argv *argv, struct goblin_error *error);
-    /* Instead of a program: see gb_net_server.own; its argument is plan->null. */
+    /* The main function of a built-in server (gb_net_server.own); its argument is plan->null. */
     int (*own)(const struct gb_net_server *server, const void *arg);
 };
 
-/* Goblin's --memory in a cgroup, which must also hold the rest of the process. */
+/* Returns Goblin's --memory for a cgroup, leaving space for the rest of the process. */
 uint64_t gb_net_memory_within(uint64_t cap_bytes);
 
-/* Is it among --peers? */
+/* Returns true if --peers names the peer or was not given. */
 bool gb_net_wants(const struct gb_net *net, const char *peer);
 
 const struct gb_net_peer *gb_net_peer_find(const char *name);
-/* Of either build. */
+/* Returns true if the peer runs Goblin: the build under test or the --baseline build. */
 bool gb_net_peer_is_goblin(const struct gb_net_peer *peer);
 
-/* ---- bouts --------------------------------------------------------------------------------- */
+/* ---- fixtures ------------------------------------------------------------------------------- */
 
 struct gb_net_contender {
     const struct gb_net_peer *peer;
     struct gb_net_plan plan;
     struct gb_net_server server;
-    uint64_t place; /* in the schedule */
+    uint64_t place; /* where in the schedule its next run begins */
 };
 
-/* The peers of one case over one set. */
+/* The instances of one case, and the set of objects that they all serve. */
 struct gb_net_bout {
     struct gb_net *net;
-    const char *name; /* of the case */
+    const char *name; /* the case's name */
     struct gb_net_set set;
     struct gb_net_contender contenders[GB_NET_PEERS_MAX];
     size_t count;
     char dir[PATH_MAX];
-    unsigned check_keys;            /* of a get that reads everything again; 0: 1 */
-    const struct gb_net_wire *wire; /* between client and servers; NULL: the loopback */
-    struct gb_net_origin origin;    /* if the case starts it */
+    unsigned check_keys;            /* keys per get in gb_net_fixture_check; 0: 1 */
+    const struct gb_net_wire *wire; /* the link to the servers; NULL: loopback */
+    struct gb_net_origin origin;    /* used only by the proxy cases */
 };
 
+/* A pattern of requests. Fields without a comment are as in struct gb_net_load. */
 struct gb_net_work {
     const char *name;
-    unsigned depth;       /* 0: 1 */
-    unsigned keys;        /* of a get; 0: 1 */
-    unsigned connections; /* 0: as --connections */
+    unsigned depth;       /* requests in flight per connection; 0: 1 */
+    unsigned keys;        /* keys per get; 0: 1 */
+    unsigned connections; /* 0: --connections */
     double set_share;
     uint64_t rate_per_s; /* 0: closed loop */
-    uint64_t requests;   /* 0: --duration */
-    bool in_turn;        /* every object once */
-    bool whole;
-    bool binary;    /* memcached's binary protocol, instead of the plan's */
-    unsigned timed; /* see gb_net_load */
-    bool refills;   /* the same */
-    bool prepares;  /* left out of the plot of latencies if the case has other works */
+    uint64_t requests;   /* 0: run for --duration */
+    bool in_turn;        /* request the objects in order: gb_net_load.in_turn */
+    bool whole;          /* compare every byte received: gb_net_load.whole */
+    bool binary;         /* use memcached's binary protocol instead of plan.protocol */
+    unsigned timed;
+    bool refills;
+    /* Only prepares or checks; its latencies are plotted only if the case has no others. */
+    bool prepares;
     struct gb_net_http http;
-    uint64_t link_rate_bps; /* see gb_net_load */
+    uint64_t link_rate_bps;
 };
 
-/* Takes in those of `peers` (ended by NULL) that --peers wants and the machine has, with the plan
- * as it stands; the case may change each one's before it is started. Owns: gb_net_bout_close, after
- * a fault too. Errors: -ENOENT if nobody is left. */
-int gb_net_bout_open(struct gb_net_bout *bout, struct gb_net *net, const char *name,
+/* Creates the case's directory, and an instance for each of `peers` (NULL-terminated) that is
+ * selected and installed. The caller sets each instance's plan before starting it. Owns: call
+ * gb_net_fixture_close, also after an error. Errors: -ENOENT if no peer remains. */
+int gb_net_bout_open(struct gb_net_bout *fixture, struct gb_net *net, const char *name,
                      const char *const *peers, struct goblin_error *error);
-void gb_net_bout_close(struct gb_net_bout *bout); /* ends servers, removes their data */
+void gb_net_bout_close(struct gb_net_bout *fixture); /* stops servers, removes their data */
 
-struct gb_net_contender *gb_net_bout_find(struct gb_net_bout *bout, const char *peer);
+struct gb_net_contender *gb_net_bout_find(struct gb_net_bout *fixture, const char *peer);
 
-int gb_net_bout_start(struct gb_net_bout *bout, struct gb_net_contender *contender,
+int gb_net_bout_start(struct gb_net_bout *fixture, struct gb_net_contender *instance,
                       struct goblin_error *error);
-int gb_net_bout_start_all(struct gb_net_bout *bout, const struct gb_net_plan *plan,
+int gb_net_bout_start_all(struct gb_net_bout *fixture, const struct gb_net_plan *plan,
                           struct goblin_error *error);
 
-/* One turn of one contender, counted in the work's row. */
-int gb_net_bout_turn(struct gb_net_bout *bout, struct gb_net_contender *contender,
-                     const struct gb_net_work *work, struct goblin_error *error);
+/* Runs the workload once on one instance, and adds the results to its row. */
+int gb_net_bout_turn(struct gb_net_bout *fixture, struct gb_net_contender *instance,
+                     const struct gb_net_work *workload, struct goblin_error *error);
 
-/* One turn of each. */
-int gb_net_bout_each(struct gb_net_bout *bout, const struct gb_net_work *work,
+/* Runs the workload once on each instance. */
+int gb_net_bout_each(struct gb_net_bout *fixture, const struct gb_net_work *workload,
                      struct goblin_error *error);
 
-/* --rounds rounds in which all contenders do all works in turns. */
-int gb_net_bout_rounds(struct gb_net_bout *bout, const struct gb_net_work *works, size_t count,
-                       struct goblin_error *error);
+/* Runs --rounds rounds of all workloads. The order of the instances rotates with each round. */
+int gb_net_bout_rounds(struct gb_net_bout *fixture, const struct gb_net_work *workloads,
+                       size_t count, struct goblin_error *error);
 
-/* Stores every object, or reads every one again, whole, and counts what is lost. */
-int gb_net_bout_fill(struct gb_net_bout *bout, struct gb_net_contender *contender, unsigned depth,
+/* Stores every object in the instance. */
+int gb_net_bout_fill(struct gb_net_bout *fixture, struct gb_net_contender *instance, unsigned depth,
                      struct goblin_error *error);
-int gb_net_bout_check(struct gb_net_bout *bout, struct gb_net_contender *contender,
+/* Reads every object back, verifies all its bytes, and counts the objects lost since the fill. */
+int gb_net_bout_check(struct gb_net_bout *fixture, struct gb_net_contender *instance,
                       struct goblin_error *error);
 
 /* ---- reports ------------------------------------------------------------------------------- */
 
 void gb_net_report_print(const struct gb_net *net, FILE *out);
 int gb_net_report_json(const struct gb_net *net, const char *path, struct goblin_error *error);
-/* <out>/net.md and, where there is gnuplot, its plots. */
+/* Writes <out>/net.md, with links to the plots that exist. */
 int gb_net_report_markdown(const struct gb_net *net, struct goblin_error *error);
 /* Writes each case's data files into --out and plots them. Returns a negative errno, or else the
  * result of the last case: 1 if its plots were drawn, 0 if gnuplot is not installed or the case had
  * no latencies to plot. */
 int gb_net_plots(const struct gb_net *net, struct goblin_error *error);
 
-/* Any row with wrong bytes, of goblin with lost ones, or of a proxy with failed requests? */
+/* Returns true if the results are invalid: a row has wrong values or protocol errors, goblin lost
+ * objects, or a proxy failed requests. */
 bool gb_net_is_void(const struct gb_net *net);
 
-/* The command; argv[0] is "net". Returns an exit code. */
+/* Runs the command; argv[0] is "net". Returns an exit code. */
 int gb_cmd_net(int argc, char **argv);
 
 #endif

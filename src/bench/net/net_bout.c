@@ -1,4 +1,7 @@
-/* What cases are made of: peers that are started, filled, take turns, and are ended. */
+/*
+ * The steps from which cases are built: select and start the servers, store the objects, run
+ * workloads, check for losses, and stop the servers. See net.h.
+ */
 #include "bench/net/net.h"
 
 #include "base/bits.h"
@@ -12,9 +15,10 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { CHECK_DEPTH = 4, WARM_SHARE = 5 };
+/* A timed run begins with a warm-up of 1 / WARM_UP_DIVISOR of its duration. */
+enum { CHECK_DEPTH = 4, WARM_UP_DIVISOR = 5 };
 
-/* ---- who takes part ------------------------------------------------------------------------ */
+/* ---- selecting and starting servers --------------------------------------------------------- */
 
 bool gb_net_wants(const struct gb_net *net, const char *peer)
 {
@@ -29,12 +33,12 @@ bool gb_net_wants(const struct gb_net *net, const char *peer)
     return list == NULL;
 }
 
-int gb_net_bout_open(struct gb_net_bout *bout, struct gb_net *net, const char *name,
+int gb_net_bout_open(struct gb_net_bout *fixture, struct gb_net *net, const char *name,
                      const char *const *peers, struct goblin_error *error)
 {
     char path[PATH_MAX];
-    *bout = (struct gb_net_bout){.net = net, .name = name};
-    snprintf(bout->dir, sizeof(bout->dir), "%.*s/%s", PATH_MAX - 64, net->scratch, name);
+    *fixture = (struct gb_net_bout){.net = net, .name = name};
+    snprintf(fixture->dir, sizeof(fixture->dir), "%.*s/%s", PATH_MAX - 64, net->scratch, name);
     for (; *peers; peers++) {
         const struct gb_net_peer *peer = gb_net_peer_find(*peers);
         if (!gb_net_wants(net, *peers)) {
@@ -44,55 +48,57 @@ int gb_net_bout_open(struct gb_net_bout *bout, struct gb_net *net, const char *n
             gb_net_leave_out(net, *peers, "not installed");
             continue;
         }
-        bout->contenders[bout->count++].peer = peer;
+        fixture->contenders[fixture->count++].peer = peer;
         if (strcmp(*peers, "goblin") == 0 && net->options.programs[GB_NET_PROGRAM_baseline]) {
-            bout->contenders[bout->count++].peer = gb_net_peer_find("baseline");
+            fixture->contenders[fixture->count++].peer = gb_net_peer_find("baseline");
         }
     }
-    if (bout->count == 0) {
+    if (fixture->count == 0) {
         gb_explain_set(error, "%s: none of its peers is wanted and installed", name);
         return -ENOENT;
     }
-    return gb_scratch_make(bout->dir, error);
+    return gb_scratch_make(fixture->dir, error);
 }
 
-void gb_net_bout_close(struct gb_net_bout *bout)
+void gb_net_bout_close(struct gb_net_bout *fixture)
 {
-    for (size_t i = 0; i < bout->count; i++) {
-        if (gb_net_server_stop(&bout->contenders[i].server) < 0) {
-            fprintf(stderr, "%s: %s did not end when it was asked to\n", bout->name,
-                    bout->contenders[i].peer->name);
+    for (size_t i = 0; i < fixture->count; i++) {
+        if (gb_net_server_stop(&fixture->contenders[i].server) < 0) {
+            fprintf(stderr, "%s: %s did not end when it was asked to\n", fixture->name,
+                    fixture->contenders[i].peer->name);
         }
     }
-    gb_net_origin_stop(&bout->origin);
-    gb_net_set_fini(&bout->set);
-    if (bout->dir[0] && !bout->net->options.keep) {
-        gb_scratch_remove(bout->dir);
+    gb_net_origin_stop(&fixture->origin);
+    gb_net_set_fini(&fixture->set);
+    if (fixture->dir[0] && !fixture->net->options.keep) {
+        gb_scratch_remove(fixture->dir);
     }
 }
 
-struct gb_net_contender *gb_net_bout_find(struct gb_net_bout *bout, const char *peer)
+struct gb_net_contender *gb_net_bout_find(struct gb_net_bout *fixture, const char *peer)
 {
-    for (size_t i = 0; i < bout->count; i++) {
-        if (strcmp(bout->contenders[i].peer->name, peer) == 0) {
-            return &bout->contenders[i];
+    for (size_t i = 0; i < fixture->count; i++) {
+        if (strcmp(fixture->contenders[i].peer->name, peer) == 0) {
+            return &fixture->contenders[i];
         }
     }
     return NULL;
 }
 
-int gb_net_bout_start(struct gb_net_bout *bout, struct gb_net_contender *contender,
+int gb_net_bout_start(struct gb_net_bout *fixture, struct gb_net_contender *instance,
                       struct goblin_error *error)
 {
-    const struct gb_net_options *options = &bout->net->options;
-    struct gb_net_server *server = &contender->server;
-    const struct gb_net_plan *plan = &contender->plan;
+    const struct gb_net_options *options = &fixture->net->options;
+    struct gb_net_server *server = &instance->server;
+    const struct gb_net_plan *plan = &instance->plan;
     struct gb_net_argv argv = {.count = 0};
     char program[PATH_MAX];
-    server->name = contender->peer->name;
-    snprintf(server->dir, sizeof(server->dir), "%.*s/%s", PATH_MAX - 64, bout->dir, server->name);
+    server->name = instance->peer->name;
+    snprintf(server->dir, sizeof(server->dir), "%.*s/%s", PATH_MAX - 64, fixture->dir,
+             server->name);
     int rc = gb_scratch_make(server->dir, error);
     rc = rc < 0 ? rc : gb_net_server_port(&server->port, error);
+    /* Free ports are not reserved, so repeat until the TLS port differs from the plain one. */
     server->tls_port = server->port;
     while (rc == 0 && plan->certificate && server->tls_port == server->port) {
         rc = gb_net_server_port(&server->tls_port, error);
@@ -100,55 +106,59 @@ int gb_net_bout_start(struct gb_net_bout *bout, struct gb_net_contender *contend
     if (rc < 0) {
         return rc;
     }
-    if (bout->wire) {
+    if (fixture->wire) {
         snprintf(server->host, sizeof(server->host), "%s", GB_NET_WIRE_SERVER);
-        server->netns = bout->wire->server;
+        server->netns = fixture->wire->server;
     }
+    /* If the machine does not allow the cgroups, warn and run the server without them. */
     if (plan->cap_bytes > 0 && !options->uncapped &&
         (gb_net_server_cap(server, plan->cap_bytes, error) < 0 ||
          (plan->throttles &&
           gb_cgroup_throttle(server->io_cgroup, server->cgroup, server->dir, error) < 0))) {
-        fprintf(stderr, "%s: %s: %s; it runs without\n", bout->name, server->name, error->text);
+        fprintf(stderr, "%s: %s: %s; it runs without\n", fixture->name, server->name, error->text);
     }
-    server->own = contender->peer->own;
+    server->own = instance->peer->own;
     server->own_arg = plan->null;
     if (!server->own) {
-        rc = gb_net_server_find(options->programs[contender->peer->program], program);
+        rc = gb_net_server_find(options->programs[instance->peer->program], program);
         if (rc < 0) {
             gb_explain_set(error, "%s: the program was not found", server->name);
             return rc;
         }
         gb_net_argv_add(&argv, "%s", program);
-        rc = contender->peer->command(plan, server, &argv, error);
+        rc = instance->peer->command(plan, server, &argv, error);
     }
     unsigned cores = options->pin ? plan->threads : 0;
     return rc < 0 ? rc : gb_net_server_start(server, &argv, cores, error);
 }
 
-int gb_net_bout_start_all(struct gb_net_bout *bout, const struct gb_net_plan *plan,
+int gb_net_bout_start_all(struct gb_net_bout *fixture, const struct gb_net_plan *plan,
                           struct goblin_error *error)
 {
     int rc = 0;
-    for (size_t i = 0; i < bout->count && rc == 0; i++) {
-        bout->contenders[i].plan = *plan;
-        rc = gb_net_bout_start(bout, &bout->contenders[i], error);
+    for (size_t i = 0; i < fixture->count && rc == 0; i++) {
+        fixture->contenders[i].plan = *plan;
+        rc = gb_net_bout_start(fixture, &fixture->contenders[i], error);
     }
     return rc;
 }
 
-/* ---- turns --------------------------------------------------------------------------------- */
+/* ---- runs ----------------------------------------------------------------------------------- */
 
-/* Looks at a server when counting begins and ends. */
+/* Samples the resource usage of a server at the start and end of a run's measured period. */
 struct meter {
     const struct gb_net_server *server;
     struct gb_net_usage begun;
     struct gb_net_usage ended;
     const struct gb_net_origin *origin;
-    uint64_t origin_bytes; /* its count at the beginning, and then what was added */
+    /* The origin's count at the start; after the end, the bytes sent in between. */
+    uint64_t origin_bytes;
+    /* the first error from sampling, or 0 */
     int result;
 };
 
-static void on_mark(void *arg, bool begins)
+/* Takes a sample; called by the load generator at both ends of the measured period. */
+static void sample_usage(void *arg, bool begins)
 {
     struct meter *meter = arg;
     if (!begins) {
@@ -159,12 +169,12 @@ static void on_mark(void *arg, bool begins)
     meter->origin_bytes = gb_net_origin_bytes(meter->origin) - meter->origin_bytes;
 }
 
-static void add_turn(struct gb_net_row *row, const struct gb_net_tally *tally,
-                     const struct meter *meter)
+static void add_run_to_row(struct gb_net_row *row, const struct gb_net_tally *counters,
+                           const struct meter *meter)
 {
     const struct gb_net_usage *begun = &meter->begun;
     const struct gb_net_usage *ended = &meter->ended;
-    gb_net_row_add(row, tally, ended->cpu_s - begun->cpu_s, ended->rss_bytes);
+    gb_net_row_add(row, counters, ended->cpu_s - begun->cpu_s, ended->rss_bytes);
     row->device_read_bytes += ended->read_bytes - gb_min(begun->read_bytes, ended->read_bytes);
     row->device_write_bytes += ended->write_bytes - gb_min(begun->write_bytes, ended->write_bytes);
     row->origin_bytes += meter->origin_bytes;
@@ -173,118 +183,126 @@ static void add_turn(struct gb_net_row *row, const struct gb_net_tally *tally,
     row->is_throttled = meter->server->io_cgroup[0] != '\0';
 }
 
-static void plan_load(const struct gb_net_bout *bout, const struct gb_net_contender *contender,
-                      const struct gb_net_work *work, struct gb_net_load *load)
+/* Fills `load` from the workload, with defaults from the command line. A workload that has neither
+ * a request count nor each_object_once runs for --duration, after a warm-up. */
+static void configure_load(const struct gb_net_bout *fixture,
+                           const struct gb_net_contender *instance,
+                           const struct gb_net_work *workload, struct gb_net_load *load)
 {
-    const struct gb_net_options *options = &bout->net->options;
+    const struct gb_net_options *options = &fixture->net->options;
     unsigned connections = (unsigned)options->connections;
     unsigned threads = (unsigned)options->threads;
-    connections = work->connections ? work->connections : connections;
-    bool is_timed = work->requests == 0 && !work->in_turn;
+    connections = workload->connections ? workload->connections : connections;
+    bool is_timed = workload->requests == 0 && !workload->in_turn;
     uint64_t duration_ms = (uint64_t)(options->duration_s * 1000);
     *load = (struct gb_net_load){
-        .set = &bout->set,
-        .protocol = work->binary ? GB_NET_BINARY : contender->plan.protocol,
-        .host = gb_net_server_host(&contender->server),
-        .port = work->http.tls ? contender->server.tls_port : contender->server.port,
-        .http = work->http,
-        .link_rate_bps = work->link_rate_bps,
+        .set = &fixture->set,
+        .protocol = workload->binary ? GB_NET_BINARY : instance->plan.protocol,
+        .host = gb_net_server_host(&instance->server),
+        .port = workload->http.tls ? instance->server.tls_port : instance->server.port,
+        .http = workload->http,
+        .link_rate_bps = workload->link_rate_bps,
         .threads = threads < connections ? threads : connections,
         .connections = connections,
-        .depth = work->depth ? work->depth : 1,
-        .keys = work->keys,
-        .set_share = work->set_share,
-        .rate_per_s = work->rate_per_s,
-        .in_turn = work->in_turn,
-        .whole = work->whole,
-        .timed = work->timed,
-        .refills = work->refills,
-        .first = contender->place,
-        .requests = work->requests,
-        .warm_ms = is_timed ? duration_ms / WARM_SHARE : 0,
+        .depth = workload->depth ? workload->depth : 1,
+        .keys = workload->keys,
+        .set_share = workload->set_share,
+        .rate_per_s = workload->rate_per_s,
+        .in_turn = workload->in_turn,
+        .whole = workload->whole,
+        .timed = workload->timed,
+        .refills = workload->refills,
+        .first = instance->place,
+        .requests = workload->requests,
+        .warm_ms = is_timed ? duration_ms / WARM_UP_DIVISOR : 0,
         .duration_ms = is_timed ? duration_ms : 0,
-        .seed = options->seed + contender->place,
+        .seed = options->seed + instance->place,
         .first_core = options->pin ? (int)options->server_threads : -1,
-        .mark = on_mark,
+        .mark = sample_usage,
     };
 }
 
-static void tell(const struct gb_net_bout *bout, const struct gb_net_contender *contender,
-                 const struct gb_net_work *work, const struct gb_net_tally *tally)
+/* Prints one line of progress for a finished run. */
+static void print_progress(const struct gb_net_bout *fixture,
+                           const struct gb_net_contender *instance,
+                           const struct gb_net_work *workload, const struct gb_net_tally *counters)
 {
-    double seconds = tally->seconds > 0 ? tally->seconds : 1;
-    fprintf(stderr, "%-10s %-28s %-10s %10.0f/s %8.0f MiB/s %s\n", bout->name, work->name,
-            contender->peer->name, (double)(tally->asked + tally->sets) / seconds,
-            (double)(tally->got_bytes + tally->set_bytes) / (double)GB_MIB / seconds,
-            tally->wrong > 0 ? "WRONG BYTES" : "");
+    double seconds = counters->seconds > 0 ? counters->seconds : 1;
+    fprintf(stderr, "%-10s %-28s %-10s %10.0f/s %8.0f MiB/s %s\n", fixture->name, workload->name,
+            instance->peer->name, (double)(counters->asked + counters->sets) / seconds,
+            (double)(counters->got_bytes + counters->set_bytes) / (double)GB_MIB / seconds,
+            counters->wrong > 0 ? "WRONG BYTES" : "");
 }
 
-int gb_net_bout_turn(struct gb_net_bout *bout, struct gb_net_contender *contender,
-                     const struct gb_net_work *work, struct goblin_error *error)
+int gb_net_bout_turn(struct gb_net_bout *fixture, struct gb_net_contender *instance,
+                     const struct gb_net_work *workload, struct goblin_error *error)
 {
-    struct gb_net_row *row = gb_net_row(bout->net, bout->name, work->name, contender->peer->name);
-    struct gb_net_tally *tally = malloc(sizeof(*tally));
-    struct meter meter = {.server = &contender->server, .origin = &bout->origin};
+    struct gb_net_row *row =
+        gb_net_row(fixture->net, fixture->name, workload->name, instance->peer->name);
+    struct gb_net_tally *counters = malloc(sizeof(*counters));
+    struct meter meter = {.server = &instance->server, .origin = &fixture->origin};
     struct gb_net_load load;
-    if (!row || !tally) {
-        free(tally);
+    if (!row || !counters) {
+        free(counters);
         gb_explain_set(error, "no memory for figures");
         return -ENOMEM;
     }
-    plan_load(bout, contender, work, &load);
+    configure_load(fixture, instance, workload, &load);
     load.mark_arg = &meter;
-    int rc = gb_net_load_run(&load, tally, error);
+    int rc = gb_net_load_run(&load, counters, error);
     char how[32];
-    if (rc != -EINTR && gb_net_server_has_ended(&contender->server, how)) {
+    /* A server's exit is reported in preference to the connection error that it caused. */
+    if (rc != -EINTR && gb_net_server_has_ended(&instance->server, how)) {
         rc = -ECHILD;
-        gb_explain_set(error, "%s: %s ended %s under load, %s", bout->name, contender->peer->name,
-                       how, work->name);
+        gb_explain_set(error, "%s: %s ended %s under load, %s", fixture->name, instance->peer->name,
+                       how, workload->name);
     } else if (rc < 0) {
         char where[128];
-        snprintf(where, sizeof(where), "%s: %s, %s", bout->name, contender->peer->name, work->name);
+        snprintf(where, sizeof(where), "%s: %s, %s", fixture->name, instance->peer->name,
+                 workload->name);
         gb_explain_wrap(error, "%s", where);
     } else if (meter.result < 0) {
         rc = meter.result;
-        gb_explain_set(error, "%s: %s cannot be watched: %s", bout->name, contender->peer->name,
+        gb_explain_set(error, "%s: %s cannot be watched: %s", fixture->name, instance->peer->name,
                        strerror(-rc));
     } else {
-        add_turn(row, tally, &meter);
-        row->prepares = work->prepares;
-        contender->place = work->in_turn ? contender->place : tally->next;
-        tell(bout, contender, work, tally);
+        add_run_to_row(row, counters, &meter);
+        row->prepares = workload->prepares;
+        instance->place = workload->in_turn ? instance->place : counters->next;
+        print_progress(fixture, instance, workload, counters);
     }
-    free(tally);
+    free(counters);
     return rc;
 }
 
-int gb_net_bout_each(struct gb_net_bout *bout, const struct gb_net_work *work,
+int gb_net_bout_each(struct gb_net_bout *fixture, const struct gb_net_work *workload,
                      struct goblin_error *error)
 {
     int rc = 0;
-    for (size_t i = 0; i < bout->count && rc == 0; i++) {
-        rc = gb_net_bout_turn(bout, &bout->contenders[i], work, error);
+    for (size_t i = 0; i < fixture->count && rc == 0; i++) {
+        rc = gb_net_bout_turn(fixture, &fixture->contenders[i], workload, error);
     }
     return rc;
 }
 
-int gb_net_bout_rounds(struct gb_net_bout *bout, const struct gb_net_work *works, size_t count,
-                       struct goblin_error *error)
+int gb_net_bout_rounds(struct gb_net_bout *fixture, const struct gb_net_work *workloads,
+                       size_t count, struct goblin_error *error)
 {
     int rc = 0;
-    for (uint64_t round = 0; round < bout->net->options.rounds; round++) {
+    for (uint64_t round = 0; round < fixture->net->options.rounds; round++) {
         for (size_t i = 0; i < count && rc == 0; i++) {
-            for (size_t turn = 0; turn < bout->count && rc == 0; turn++) {
-                size_t who = (size_t)(turn + round) % bout->count;
-                rc = gb_net_bout_turn(bout, &bout->contenders[who], &works[i], error);
+            for (size_t slot = 0; slot < fixture->count && rc == 0; slot++) {
+                size_t chosen = (size_t)(slot + round) % fixture->count;
+                rc = gb_net_bout_turn(fixture, &fixture->contenders[chosen], &workloads[i], error);
             }
         }
     }
     return rc;
 }
 
-/* ---- all objects --------------------------------------------------------------------------- */
+/* ---- storing and checking all objects ------------------------------------------------------- */
 
-int gb_net_bout_fill(struct gb_net_bout *bout, struct gb_net_contender *contender, unsigned depth,
+int gb_net_bout_fill(struct gb_net_bout *fixture, struct gb_net_contender *instance, unsigned depth,
                      struct goblin_error *error)
 {
     const struct gb_net_work fill = {
@@ -294,30 +312,30 @@ int gb_net_bout_fill(struct gb_net_bout *bout, struct gb_net_contender *contende
         .in_turn = true,
         .prepares = true,
     };
-    return gb_net_bout_turn(bout, contender, &fill, error);
+    return gb_net_bout_turn(fixture, instance, &fill, error);
 }
 
-int gb_net_bout_check(struct gb_net_bout *bout, struct gb_net_contender *contender,
+int gb_net_bout_check(struct gb_net_bout *fixture, struct gb_net_contender *instance,
                       struct goblin_error *error)
 {
     const struct gb_net_work check = {
         .name = "check",
         .depth = CHECK_DEPTH,
-        .keys = bout->check_keys,
+        .keys = fixture->check_keys,
         .in_turn = true,
         .whole = true,
         .prepares = true,
     };
-    int rc = gb_net_bout_turn(bout, contender, &check, error);
+    int rc = gb_net_bout_turn(fixture, instance, &check, error);
     if (rc == 0) {
-        const char *peer = contender->peer->name;
-        struct gb_net_row *row = gb_net_row(bout->net, bout->name, "check", peer);
-        const struct gb_net_row *fill = gb_net_row(bout->net, bout->name, "fill", peer);
+        const char *peer = instance->peer->name;
+        struct gb_net_row *row = gb_net_row(fixture->net, fixture->name, "check", peer);
+        const struct gb_net_row *fill = gb_net_row(fixture->net, fixture->name, "fill", peer);
         if (!row || !fill) {
             return -ENOMEM;
         }
         uint64_t stored = fill->tally.stored;
-        row->objects = bout->set.corpus.count;
+        row->objects = fixture->set.corpus.count;
         row->is_checked = true;
         row->lost = stored > row->tally.hits ? stored - row->tally.hits : 0;
     }

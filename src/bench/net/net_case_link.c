@@ -1,4 +1,9 @@
-/* The cases of one client behind a link of 937 Mbit/s, which is emulated or modelled. */
+/*
+ * The cases `link` and `link-model`: one client requests the study's corpus over a link of 937
+ * Mbit/s. `link` emulates the link packet by packet (net_wire.h). `link-model` uses loopback and
+ * passes the arrival times through an ideal link (report/link.h). Goblin is compared with the null
+ * server (net_null.h), which serves from RAM or from RocksDB.
+ */
 #include "bench/net/net.h"
 
 #include "base/bits.h"
@@ -12,90 +17,103 @@ static const double memory_share = 0.08;
 static const uint64_t rate_bps = 937000000;
 
 enum {
-    MEMORY_LEAST = 16 << 20,
-    STORAGE_TIMES = 2,
+    MEMORY_MIN_BYTES = 16 << 20,
+    STORAGE_FACTOR = 2,
 };
 
-static uint64_t memory_of(const struct gb_net_bout *bout)
+/* Returns the memory budget of an engine: a fixed share of the corpus. */
+static uint64_t engine_memory_bytes(const struct gb_net_bout *fixture)
 {
-    return gb_max((uint64_t)(memory_share * (double)bout->set.corpus.total_bytes), MEMORY_LEAST);
+    return gb_max((uint64_t)(memory_share * (double)fixture->set.corpus.total_bytes),
+                  MEMORY_MIN_BYTES);
 }
 
-/* Both engines bypass the page cache and get memory_of() for their own. The cgroup adds what
- * RocksDB needs besides, which holds several copies of a value while it loads. */
-static uint64_t cap_of(const struct gb_net_bout *bout)
+/* Returns the limit of a server's memory cgroup. Goblin and RocksDB both bypass the page cache and
+ * get engine_memory_bytes() for their own use. The limit adds the overhead of RocksDB, which holds
+ * several copies of a value while it loads. */
+static uint64_t cgroup_limit_bytes(const struct gb_net_bout *fixture)
 {
-    return 2 * memory_of(bout) + 8 * bout->set.corpus.max_bytes + 128 * GB_MIB;
+    return 2 * engine_memory_bytes(fixture) + 8 * fixture->set.corpus.max_bytes + 128 * GB_MIB;
 }
 
-static int start(struct gb_net_bout *bout, struct gb_net_contender *contender,
-                 const struct gb_net_null *null, struct goblin_error *error)
+/* Starts one instance. Only the modelled link limits memory and IOPS with cgroups. */
+static int start_instance(struct gb_net_bout *fixture, struct gb_net_contender *instance,
+                          const struct gb_net_null *null, struct goblin_error *error)
 {
-    uint64_t bytes = bout->set.corpus.total_bytes;
-    contender->plan = (struct gb_net_plan){
+    uint64_t bytes = fixture->set.corpus.total_bytes;
+    instance->plan = (struct gb_net_plan){
         .protocol = GB_NET_HTTP,
-        .memory_bytes = memory_of(bout),
-        .store_bytes = gb_max(STORAGE_TIMES * bytes, 256 * GB_MIB),
-        .value_bytes = bout->set.corpus.max_bytes,
-        .threads = (unsigned)bout->net->options.server_threads,
-        .cap_bytes = bout->wire ? 0 : cap_of(bout),
-        .throttles = !bout->wire,
+        .memory_bytes = engine_memory_bytes(fixture),
+        .store_bytes = gb_max(STORAGE_FACTOR * bytes, 256 * GB_MIB),
+        .value_bytes = fixture->set.corpus.max_bytes,
+        .threads = (unsigned)fixture->net->options.server_threads,
+        .cap_bytes = fixture->wire ? 0 : cgroup_limit_bytes(fixture),
+        .throttles = !fixture->wire,
         .link_rate_bps = rate_bps,
         .null = null,
     };
-    return gb_net_bout_start(bout, contender, error);
+    return gb_net_bout_start(fixture, instance, error);
 }
 
-/* Those that take over the headers of the one that is measured. */
-struct followers {
-    struct gb_net_null rocksdb; /* with RocksDB behind it, cached as its users have it */
+/* The configurations of the two null servers, which copy Goblin's response header. */
+struct null_servers {
+    /* Backed by RocksDB, with a cache as its users would configure it. */
+    struct gb_net_null rocksdb;
     struct gb_net_null null;
 };
 
-static int follow(struct gb_net_bout *bout, const char *peer, const struct gb_engine_ops *engine,
-                  struct gb_net_null *null, struct goblin_error *error)
+/* Starts the null server `peer`, if it is an instance. It serves from `engine`, or from RAM if
+ * `engine` is NULL. */
+static int start_null_server(struct gb_net_bout *fixture, const char *peer,
+                             const struct gb_engine_ops *engine, struct gb_net_null *null,
+                             struct goblin_error *error)
 {
-    struct gb_net_contender *ours = gb_net_bout_find(bout, "goblin");
-    struct gb_net_contender *contender = gb_net_bout_find(bout, peer);
-    if (!contender) {
+    struct gb_net_contender *ours = gb_net_bout_find(fixture, "goblin");
+    struct gb_net_contender *instance = gb_net_bout_find(fixture, peer);
+    if (!instance) {
         return 0;
     }
-    int rc = gb_net_null_init(null, &bout->set, ours ? &ours->server : NULL, error);
+    int rc = gb_net_null_init(null, &fixture->set, ours ? &ours->server : NULL, error);
     null->engine = engine;
-    null->memory_bytes = memory_of(bout);
-    return rc < 0 ? rc : start(bout, contender, null, error);
+    null->memory_bytes = engine_memory_bytes(fixture);
+    return rc < 0 ? rc : start_instance(fixture, instance, null, error);
 }
 
-static int start_all(struct gb_net_bout *bout, struct followers *followers,
+/* Starts and fills Goblin first, because the null servers fetch their response header from it. */
+static int start_all(struct gb_net_bout *fixture, struct null_servers *null_servers,
                      struct goblin_error *error)
 {
     int rc = 0;
-    for (size_t i = 0; i < bout->count && rc >= 0; i++) {
-        struct gb_net_contender *ours = &bout->contenders[i];
+    for (size_t i = 0; i < fixture->count && rc >= 0; i++) {
+        struct gb_net_contender *ours = &fixture->contenders[i];
         if (gb_net_peer_is_goblin(ours->peer)) {
-            rc = start(bout, ours, NULL, error);
-            rc = rc < 0 ? rc : gb_net_bout_fill(bout, ours, 1, error);
-            rc = rc < 0 ? rc : gb_net_bout_check(bout, ours, error);
+            rc = start_instance(fixture, ours, NULL, error);
+            rc = rc < 0 ? rc : gb_net_bout_fill(fixture, ours, 1, error);
+            rc = rc < 0 ? rc : gb_net_bout_check(fixture, ours, error);
         }
     }
     rc = rc < 0 ? rc
-                : follow(bout, "rocksdb", &gb_engine_rocksdb_cached, &followers->rocksdb, error);
-    return rc < 0 ? rc : follow(bout, "null", NULL, &followers->null, error);
+                : start_null_server(fixture, "rocksdb", &gb_engine_rocksdb_cached,
+                                    &null_servers->rocksdb, error);
+    return rc < 0 ? rc : start_null_server(fixture, "null", NULL, &null_servers->null, error);
 }
 
-static int measure(struct gb_net_bout *bout, struct goblin_error *error)
+static int warm_and_measure(struct gb_net_bout *fixture, struct goblin_error *error)
 {
     struct gb_net_work warm = {.name = "warm", .connections = 1, .prepares = true};
     struct gb_net_work get = {.name = "get", .connections = 1};
-    if (!bout->wire) { /* every peer gets the same requests: the schedule, once */
-        warm.requests = gb_max(bout->set.schedule.count / 2, 1);
-        get.requests = gb_max(warm.requests / bout->net->options.rounds, 1);
+    /* Use request counts instead of a duration, so that every peer gets the same requests: half of
+     * the schedule to warm up, and the other half over all rounds. */
+    if (!fixture->wire) {
+        warm.requests = gb_max(fixture->set.schedule.count / 2, 1);
+        get.requests = gb_max(warm.requests / fixture->net->options.rounds, 1);
         get.link_rate_bps = rate_bps;
     }
-    int rc = gb_net_bout_each(bout, &warm, error);
-    return rc < 0 ? rc : gb_net_bout_rounds(bout, &get, 1, error);
+    int rc = gb_net_bout_each(fixture, &warm, error);
+    return rc < 0 ? rc : gb_net_bout_rounds(fixture, &get, 1, error);
 }
 
+/* Returns true if rocksdb is selected and its library loads. */
 static bool has_rocksdb(struct gb_net *net)
 {
     struct gb_rocksdb_api api;
@@ -111,20 +129,21 @@ static bool has_rocksdb(struct gb_net *net)
     return true;
 }
 
-static int run(struct gb_net *net, const char *name, const struct gb_net_wire *wire,
-               struct goblin_error *error)
+/* Runs either case: over `wire`, or over the modelled link if `wire` is NULL. */
+static int run_link_case(struct gb_net *net, const char *name, const struct gb_net_wire *wire,
+                         struct goblin_error *error)
 {
     const char *const peers[] = {"goblin", "null", has_rocksdb(net) ? "rocksdb" : NULL, NULL};
-    struct followers followers;
-    struct gb_net_bout bout;
-    int rc = gb_net_bout_open(&bout, net, name, peers, error);
-    bout.wire = wire;
+    struct null_servers null_servers;
+    struct gb_net_bout fixture;
+    int rc = gb_net_bout_open(&fixture, net, name, peers, error);
+    fixture.wire = wire;
     rc = rc < 0 ? rc
-                : gb_net_set_study(&bout.set, net->options.scale * study_scale, net->options.zipf,
-                                   net->options.seed, error);
-    rc = rc < 0 ? rc : start_all(&bout, &followers, error);
-    rc = rc < 0 ? rc : measure(&bout, error);
-    gb_net_bout_close(&bout);
+                : gb_net_set_study(&fixture.set, net->options.scale * study_scale,
+                                   net->options.zipf, net->options.seed, error);
+    rc = rc < 0 ? rc : start_all(&fixture, &null_servers, error);
+    rc = rc < 0 ? rc : warm_and_measure(&fixture, error);
+    gb_net_bout_close(&fixture);
     return rc;
 }
 
@@ -135,12 +154,12 @@ int gb_net_case_link(struct gb_net *net, struct goblin_error *error)
         gb_net_leave_out(net, "link", error->text);
         return 0;
     }
-    int rc = run(net, "link", &wire, error);
+    int rc = run_link_case(net, "link", &wire, error);
     gb_net_wire_close(&wire);
     return rc;
 }
 
 int gb_net_case_link_model(struct gb_net *net, struct goblin_error *error)
 {
-    return run(net, "link-model", NULL, error);
+    return run_link_case(net, "link-model", NULL, error);
 }

@@ -1,4 +1,7 @@
-/* The cases of a caching proxy before an origin: whole responses, and ranges of a large object. */
+/*
+ * The cases for a caching proxy in front of an origin (net_origin.h). `proxy` measures hits, misses
+ * and uncacheable responses; `ranges` measures ranges of one large object.
+ */
 #include "bench/net/net.h"
 
 #include "base/bits.h"
@@ -14,27 +17,28 @@
 enum {
     PROXY_CONNECTIONS = 32,
     FETCH_CONNECTIONS = 4,
-    AGAIN_MOST = 1000,
+    REPEAT_MAX = 1000,
     RANDOM_BYTES = 64 << 10,
-    SEQUENTIAL_MOST = 16, /* ranges in a turn */
+    SEQUENTIAL_MAX = 16, /* ranges per sequential run */
 };
 
 static const char *const peers[] = {"goblin", "nginx", NULL};
 static const uint64_t memory_bytes = 256 * GB_MIB;
 
-/* Objects of these sizes, in rising order, and a schedule of one request. */
-static int make_set(struct gb_net_bout *bout, const uint64_t *sizes, size_t count,
+/* Creates one object for each of `sizes`, which must be ascending, and a schedule of one
+ * request. */
+static int make_set(struct gb_net_bout *fixture, const uint64_t *sizes, size_t count,
                     struct goblin_error *error)
 {
-    struct gb_corpus *corpus = &bout->set.corpus;
+    struct gb_corpus *corpus = &fixture->set.corpus;
     const struct gb_net_set_options set = {
         .count = count,
         .least_bytes = 1,
         .most_bytes = 1,
         .requests = 1,
-        .seed = bout->net->options.seed,
+        .seed = fixture->net->options.seed,
     };
-    int rc = gb_net_set_init(&bout->set, &set, error);
+    int rc = gb_net_set_init(&fixture->set, &set, error);
     corpus->total_bytes = 0;
     for (size_t i = 0; i < count && rc == 0; i++) {
         corpus->sizes[i] = corpus->max_bytes = sizes[i];
@@ -43,17 +47,19 @@ static int make_set(struct gb_net_bout *bout, const uint64_t *sizes, size_t coun
     return rc;
 }
 
-/* The origin shares the load generator's processor. */
-static int start(struct gb_net_bout *bout, struct gb_net_plan plan, struct goblin_error *error)
+/* Starts the origin, then every instance as a proxy for it. With --pin, the origin shares the load
+ * generator's CPU. */
+static int start_origin_and_proxies(struct gb_net_bout *fixture, struct gb_net_plan plan,
+                                    struct goblin_error *error)
 {
-    const struct gb_net_options *options = &bout->net->options;
-    bout->origin.set = &bout->set;
-    bout->origin.core = options->pin ? (int)options->server_threads : -1;
-    int rc = gb_net_origin_start(&bout->origin, bout->dir, error);
+    const struct gb_net_options *options = &fixture->net->options;
+    fixture->origin.set = &fixture->set;
+    fixture->origin.core = options->pin ? (int)options->server_threads : -1;
+    int rc = gb_net_origin_start(&fixture->origin, fixture->dir, error);
     plan.protocol = GB_NET_HTTP;
     plan.threads = (unsigned)options->server_threads;
-    plan.proxied_port = bout->origin.server.port;
-    return rc < 0 ? rc : gb_net_bout_start_all(bout, &plan, error);
+    plan.proxied_port = fixture->origin.server.port;
+    return rc < 0 ? rc : gb_net_bout_start_all(fixture, &plan, error);
 }
 
 /* ---- proxy --------------------------------------------------------------------------------- */
@@ -61,12 +67,13 @@ static int start(struct gb_net_bout *bout, struct gb_net_plan plan, struct gobli
 enum { KIB_1, KIB_16, KIB_128, MIB_1 };
 static const uint64_t proxy_sizes[] = {GB_KIB, 16 * GB_KIB, 128 * GB_KIB, GB_MIB};
 
-/* The stored misses come last, because they may evict the hits. */
+/* The workloads, each of which requests one object. Stored misses are last, because they may evict
+ * the objects that the others hit. */
 static const struct {
     const char *name;
     uint32_t object;
     struct gb_net_http http;
-} proxy_works[] = {
+} proxy_workloads[] = {
     {"hit, 1 KiB", KIB_1, {0}},
     {"hit, 16 KiB", KIB_16, {0}},
     {"hit, 128 KiB", KIB_128, {0}},
@@ -77,48 +84,51 @@ static const struct {
     {"stored miss, 16 KiB", KIB_16, {.unique = true}},
 };
 
-/* Repeats the last misses. Whatever was not stored shows as bytes from the origin. */
-static int repeat_misses(struct gb_net_bout *bout, struct gb_net_contender *contender,
+/* Requests the most recent misses again. A unique URL contains its schedule position, so moving the
+ * position back repeats the URLs. Responses that the proxy did not store show up as bytes from the
+ * origin. */
+static int repeat_misses(struct gb_net_bout *fixture, struct gb_net_contender *instance,
                          struct goblin_error *error)
 {
-    const struct gb_net_work again = {
+    const struct gb_net_work repeat = {
         .name = "last misses again",
-        .requests = gb_min(contender->place, AGAIN_MOST),
+        .requests = gb_min(instance->place, REPEAT_MAX),
         .http.unique = true,
         .whole = true,
         .prepares = true,
     };
-    contender->place -= again.requests;
-    return gb_net_bout_turn(bout, contender, &again, error);
+    instance->place -= repeat.requests;
+    return gb_net_bout_turn(fixture, instance, &repeat, error);
 }
 
-static int proxy_rounds(struct gb_net_bout *bout, struct goblin_error *error)
+/* Loads every object into the caches, then measures each workload. */
+static int run_proxy_rounds(struct gb_net_bout *fixture, struct goblin_error *error)
 {
     struct gb_net_work fetch = {.name = "fetch", .in_turn = true, .whole = true, .prepares = true};
-    int rc = gb_net_bout_each(bout, &fetch, error);
+    int rc = gb_net_bout_each(fixture, &fetch, error);
     fetch.http.tls = true; /* the scheme may be part of a cache's key */
-    rc = rc < 0 ? rc : gb_net_bout_each(bout, &fetch, error);
-    for (size_t i = 0; i < COUNT_OF(proxy_works) && rc == 0; i++) {
-        const struct gb_net_work work = {
-            .name = proxy_works[i].name,
+    rc = rc < 0 ? rc : gb_net_bout_each(fixture, &fetch, error);
+    for (size_t i = 0; i < COUNT_OF(proxy_workloads) && rc == 0; i++) {
+        const struct gb_net_work workload = {
+            .name = proxy_workloads[i].name,
             .connections = PROXY_CONNECTIONS,
-            .http = proxy_works[i].http,
+            .http = proxy_workloads[i].http,
         };
-        bout->set.schedule.objects[0] = proxy_works[i].object;
-        for (size_t who = 0; who < bout->count; who++) {
-            bout->contenders[who].place = 0;
+        fixture->set.schedule.objects[0] = proxy_workloads[i].object;
+        for (size_t j = 0; j < fixture->count; j++) {
+            fixture->contenders[j].place = 0;
         }
-        rc = gb_net_bout_rounds(bout, &work, 1, error);
+        rc = gb_net_bout_rounds(fixture, &workload, 1, error);
     }
-    for (size_t i = 0; i < bout->count && rc == 0; i++) {
-        rc = repeat_misses(bout, &bout->contenders[i], error);
+    for (size_t i = 0; i < fixture->count && rc == 0; i++) {
+        rc = repeat_misses(fixture, &fixture->contenders[i], error);
     }
     return rc;
 }
 
 int gb_net_case_proxy(struct gb_net *net, struct goblin_error *error)
 {
-    struct gb_net_bout bout;
+    struct gb_net_bout fixture;
     char certificate[PATH_MAX];
     const struct gb_net_plan plan = {
         .memory_bytes = memory_bytes,
@@ -126,31 +136,34 @@ int gb_net_case_proxy(struct gb_net *net, struct goblin_error *error)
         .corks = true,
         .certificate = certificate,
     };
-    int rc = gb_net_bout_open(&bout, net, "proxy", peers, error);
-    snprintf(certificate, sizeof(certificate), "%.*s/tls.pem", PATH_MAX - 64, bout.dir);
+    int rc = gb_net_bout_open(&fixture, net, "proxy", peers, error);
+    snprintf(certificate, sizeof(certificate), "%.*s/tls.pem", PATH_MAX - 64, fixture.dir);
     rc = rc < 0 ? rc : gb_net_tls_certificate(certificate, error);
-    rc = rc < 0 ? rc : make_set(&bout, proxy_sizes, COUNT_OF(proxy_sizes), error);
-    rc = rc < 0 ? rc : start(&bout, plan, error);
-    rc = rc < 0 ? rc : proxy_rounds(&bout, error);
-    gb_net_bout_close(&bout);
+    rc = rc < 0 ? rc : make_set(&fixture, proxy_sizes, COUNT_OF(proxy_sizes), error);
+    rc = rc < 0 ? rc : start_origin_and_proxies(&fixture, plan, error);
+    rc = rc < 0 ? rc : run_proxy_rounds(&fixture, error);
+    gb_net_bout_close(&fixture);
     return rc;
 }
 
 /* ---- ranges -------------------------------------------------------------------------------- */
 
-/* Keeps the writing of nginx's files out of the turns that follow. */
-static void finish_writes(const struct gb_net_bout *bout)
+/* Flushes nginx's cache files, so that their writeback does not disturb the following runs. */
+static void finish_writes(const struct gb_net_bout *fixture)
 {
-    int fd = open(bout->dir, O_RDONLY | O_CLOEXEC);
+    int fd = open(fixture->dir, O_RDONLY | O_CLOEXEC);
     if (fd >= 0) {
         (void)syncfs(fd);
         close(fd);
     }
 }
 
-static int ranges_rounds(struct gb_net_bout *bout, uint64_t range_bytes, struct goblin_error *error)
+/* Measures cold ranges from the slow origin, each under a new URL. Then loads the whole object into
+ * the caches and measures warm ranges, sequential and random. */
+static int run_ranges_rounds(struct gb_net_bout *fixture, uint64_t range_bytes,
+                             struct goblin_error *error)
 {
-    const uint64_t ranges = bout->set.corpus.max_bytes / range_bytes;
+    const uint64_t ranges = fixture->set.corpus.max_bytes / range_bytes;
     const struct gb_net_work cold = {
         .name = "cold, sequential",
         .connections = 1,
@@ -169,22 +182,24 @@ static int ranges_rounds(struct gb_net_bout *bout, uint64_t range_bytes, struct 
     const struct gb_net_work sequential = {
         .name = "warm, sequential",
         .connections = 1,
-        .requests = gb_min(ranges, SEQUENTIAL_MOST),
+        .requests = gb_min(ranges, SEQUENTIAL_MAX),
         .http.range_bytes = range_bytes,
     };
     const struct gb_net_work scattered = {
         .name = "warm, random 64 KiB",
         .http = {.range_bytes = RANDOM_BYTES, .random = true},
     };
-    int rc = gb_net_bout_rounds(bout, &cold, 1, error);
-    rc = rc < 0 ? rc : gb_net_bout_each(bout, &fetch, error);
-    finish_writes(bout);
-    rc = rc < 0 ? rc : gb_net_bout_rounds(bout, &sequential, 1, error);
-    return rc < 0 ? rc : gb_net_bout_rounds(bout, &scattered, 1, error);
+    int rc = gb_net_bout_rounds(fixture, &cold, 1, error);
+    rc = rc < 0 ? rc : gb_net_bout_each(fixture, &fetch, error);
+    finish_writes(fixture);
+    rc = rc < 0 ? rc : gb_net_bout_rounds(fixture, &sequential, 1, error);
+    return rc < 0 ? rc : gb_net_bout_rounds(fixture, &scattered, 1, error);
 }
 
 int gb_net_case_ranges(struct gb_net *net, struct goblin_error *error)
 {
+    /* The object is a whole number of ranges. A cache must hold it, and one cold range per
+     * round. */
     const uint64_t scaled_mib = gb_max((uint64_t)(net->options.scale * 8192), 8);
     const uint64_t range_bytes = gb_min(scaled_mib / FETCH_CONNECTIONS, 64) * GB_MIB;
     const uint64_t size = scaled_mib * GB_MIB / range_bytes * range_bytes;
@@ -195,12 +210,12 @@ int gb_net_case_ranges(struct gb_net *net, struct goblin_error *error)
         .store_bytes = stored_bytes + stored_bytes / 2 + 256 * GB_MIB,
         .slices = true,
     };
-    struct gb_net_bout bout;
-    int rc = gb_net_bout_open(&bout, net, "ranges", peers, error);
-    rc = rc < 0 ? rc : gb_scratch_check(bout.dir, plan.store_bytes + stored_bytes, error);
-    rc = rc < 0 ? rc : make_set(&bout, &size, 1, error);
-    rc = rc < 0 ? rc : start(&bout, plan, error);
-    rc = rc < 0 ? rc : ranges_rounds(&bout, range_bytes, error);
-    gb_net_bout_close(&bout);
+    struct gb_net_bout fixture;
+    int rc = gb_net_bout_open(&fixture, net, "ranges", peers, error);
+    rc = rc < 0 ? rc : gb_scratch_check(fixture.dir, plan.store_bytes + stored_bytes, error);
+    rc = rc < 0 ? rc : make_set(&fixture, &size, 1, error);
+    rc = rc < 0 ? rc : start_origin_and_proxies(&fixture, plan, error);
+    rc = rc < 0 ? rc : run_ranges_rounds(&fixture, range_bytes, error);
+    gb_net_bout_close(&fixture);
     return rc;
 }

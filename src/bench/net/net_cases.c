@@ -1,4 +1,6 @@
-/* The cases over memcached's protocol, and the table of all. */
+/*
+ * The cases that use memcached's protocol (except `flash` and `large`), and the table of all cases.
+ */
 #include "bench/net/net.h"
 
 #include "base/bits.h"
@@ -16,82 +18,84 @@ enum {
     FILL_DEPTH = 4,
     BURST_OBJECTS = 40 * 1000,
     BURST_BYTES = 16 << 10,
-    LEAST_MIXED_BYTES = 256 << 10,
-    MOST_MIXED_BYTES = 8 << 20,
+    MIXED_MIN_BYTES = 256 << 10,
+    MIXED_MAX_BYTES = 8 << 20,
 };
 
 #define COUNT_OF(array) (sizeof(array) / sizeof((array)[0]))
 
-static uint64_t scaled(const struct gb_net *net, uint64_t value, uint64_t least)
+/* Returns `value` multiplied by --scale, but at least `min`. */
+static uint64_t scaled(const struct gb_net *net, uint64_t value, uint64_t min)
 {
-    return gb_max((uint64_t)((double)value * net->options.scale), least);
+    return gb_max((uint64_t)((double)value * net->options.scale), min);
 }
 
-static unsigned depth_of(const struct gb_net *net)
+static unsigned pipeline_depth(const struct gb_net *net)
 {
     return (unsigned)net->options.depth;
 }
 
-static int fill_all(struct gb_net_bout *bout, struct goblin_error *error)
+static int fill_all(struct gb_net_bout *fixture, struct goblin_error *error)
 {
     int rc = 0;
-    for (size_t i = 0; i < bout->count && rc == 0; i++) {
-        rc = gb_net_bout_fill(bout, &bout->contenders[i], FILL_DEPTH, error);
+    for (size_t i = 0; i < fixture->count && rc == 0; i++) {
+        rc = gb_net_bout_fill(fixture, &fixture->contenders[i], FILL_DEPTH, error);
     }
     return rc;
 }
 
-static int check_all(struct gb_net_bout *bout, struct goblin_error *error)
+static int check_all(struct gb_net_bout *fixture, struct goblin_error *error)
 {
     int rc = 0;
-    for (size_t i = 0; i < bout->count && rc == 0; i++) {
-        rc = gb_net_bout_check(bout, &bout->contenders[i], error);
+    for (size_t i = 0; i < fixture->count && rc == 0; i++) {
+        rc = gb_net_bout_check(fixture, &fixture->contenders[i], error);
     }
     return rc;
 }
 
-static int small_set(struct gb_net_bout *bout, uint64_t objects, struct goblin_error *error)
+static int make_small_set(struct gb_net_bout *fixture, uint64_t objects, struct goblin_error *error)
 {
     const struct gb_net_set_options set = {
-        .count = scaled(bout->net, objects, 1000),
+        .count = scaled(fixture->net, objects, 1000),
         .least_bytes = SMALL_BYTES,
         .most_bytes = SMALL_BYTES,
-        .zipf = bout->net->options.zipf,
-        .seed = bout->net->options.seed,
+        .zipf = fixture->net->options.zipf,
+        .seed = fixture->net->options.seed,
     };
-    return gb_net_set_init(&bout->set, &set, error);
+    return gb_net_set_init(&fixture->set, &set, error);
 }
 
-/* Several times what the objects take, so that nothing has to leave. */
-static struct gb_net_plan small_plan(const struct gb_net_bout *bout)
+/* Returns a plan with several times the space that the objects need, so that none is evicted. */
+static struct gb_net_plan small_plan(const struct gb_net_bout *fixture)
 {
-    uint64_t bytes = bout->set.corpus.total_bytes;
+    uint64_t bytes = fixture->set.corpus.total_bytes;
     return (struct gb_net_plan){
         .memory_bytes = gb_max(4 * bytes, 64 * GB_MIB),
         .store_bytes = gb_max(8 * bytes, 512 * GB_MIB),
         .value_bytes = SMALL_BYTES,
-        .threads = (unsigned)bout->net->options.server_threads,
+        .threads = (unsigned)fixture->net->options.server_threads,
     };
 }
 
 /* ---- small --------------------------------------------------------------------------------- */
 
-/* Half of what the slowest does unpipelined: a rate that everybody can keep. */
-static uint64_t common_rate(struct gb_net_bout *bout)
+/* Returns a rate that every server can sustain: half of the slowest one's rate of unpipelined
+ * gets. */
+static uint64_t common_rate(struct gb_net_bout *fixture)
 {
-    double least = 0;
-    for (size_t i = 0; i < bout->count; i++) {
+    double min = 0;
+    for (size_t i = 0; i < fixture->count; i++) {
         const struct gb_net_row *row =
-            gb_net_row(bout->net, bout->name, "get", bout->contenders[i].peer->name);
+            gb_net_row(fixture->net, fixture->name, "get", fixture->contenders[i].peer->name);
         double ops = row ? gb_net_row_ops(row) : 0;
-        least = i == 0 || ops < least ? ops : least;
+        min = i == 0 || ops < min ? ops : min;
     }
-    return gb_max((uint64_t)(least / 2), 1);
+    return gb_max((uint64_t)(min / 2), 1);
 }
 
-static int small_works(struct gb_net_bout *bout, struct goblin_error *error)
+static int run_small_workloads(struct gb_net_bout *fixture, struct goblin_error *error)
 {
-    const unsigned depth = depth_of(bout->net);
+    const unsigned depth = pipeline_depth(fixture->net);
     const struct gb_net_work closed[] = {
         {.name = "get"},
         {.name = "set", .set_share = 1},
@@ -99,15 +103,15 @@ static int small_works(struct gb_net_bout *bout, struct goblin_error *error)
         {.name = "set, pipelined", .depth = depth, .set_share = 1},
         {.name = "get of 16 keys", .keys = MANY_KEYS},
     };
-    int rc = gb_net_bout_rounds(bout, closed, COUNT_OF(closed), error);
-    const struct gb_net_work open = {.name = "get, open loop", .rate_per_s = common_rate(bout)};
-    return rc < 0 ? rc : gb_net_bout_rounds(bout, &open, 1, error);
+    int rc = gb_net_bout_rounds(fixture, closed, COUNT_OF(closed), error);
+    const struct gb_net_work open = {.name = "get, open loop", .rate_per_s = common_rate(fixture)};
+    return rc < 0 ? rc : gb_net_bout_rounds(fixture, &open, 1, error);
 }
 
-static int binary_works(struct gb_net_bout *bout, struct goblin_error *error)
+static int run_binary_workloads(struct gb_net_bout *fixture, struct goblin_error *error)
 {
-    const unsigned depth = depth_of(bout->net);
-    const struct gb_net_work works[] = {
+    const unsigned depth = pipeline_depth(fixture->net);
+    const struct gb_net_work workloads[] = {
         {.name = "get"},
         {.name = "get, binary", .binary = true},
         {.name = "set", .set_share = 1},
@@ -117,50 +121,53 @@ static int binary_works(struct gb_net_bout *bout, struct goblin_error *error)
         {.name = "set, pipelined", .depth = depth, .set_share = 1},
         {.name = "set, pipelined, binary", .depth = depth, .set_share = 1, .binary = true},
     };
-    return gb_net_bout_rounds(bout, works, COUNT_OF(works), error);
+    return gb_net_bout_rounds(fixture, workloads, COUNT_OF(workloads), error);
 }
 
-static int small_bout(struct gb_net *net, const char *name,
-                      int (*works)(struct gb_net_bout *bout, struct goblin_error *error),
-                      struct goblin_error *error)
+/* Runs a case with small values: starts and fills the servers, calls `workloads`, then checks for
+ * losses. */
+static int run_small_case(struct gb_net *net, const char *name,
+                          int (*workloads)(struct gb_net_bout *fixture, struct goblin_error *error),
+                          struct goblin_error *error)
 {
     static const char *const peers[] = {"goblin", "goblin-ram", "memcached", NULL};
-    struct gb_net_bout bout;
-    int rc = gb_net_bout_open(&bout, net, name, peers, error);
-    rc = rc < 0 ? rc : small_set(&bout, SMALL_OBJECTS, error);
+    struct gb_net_bout fixture;
+    int rc = gb_net_bout_open(&fixture, net, name, peers, error);
+    rc = rc < 0 ? rc : make_small_set(&fixture, SMALL_OBJECTS, error);
     if (rc == 0) {
-        const struct gb_net_plan plan = small_plan(&bout);
-        rc = gb_net_bout_start_all(&bout, &plan, error);
+        const struct gb_net_plan plan = small_plan(&fixture);
+        rc = gb_net_bout_start_all(&fixture, &plan, error);
     }
-    rc = rc < 0 ? rc : fill_all(&bout, error);
-    rc = rc < 0 ? rc : works(&bout, error);
-    rc = rc < 0 ? rc : check_all(&bout, error);
-    gb_net_bout_close(&bout);
+    rc = rc < 0 ? rc : fill_all(&fixture, error);
+    rc = rc < 0 ? rc : workloads(&fixture, error);
+    rc = rc < 0 ? rc : check_all(&fixture, error);
+    gb_net_bout_close(&fixture);
     return rc;
 }
 
 static int case_small(struct gb_net *net, struct goblin_error *error)
 {
-    return small_bout(net, "small", small_works, error);
+    return run_small_case(net, "small", run_small_workloads, error);
 }
 
 static int case_binary(struct gb_net *net, struct goblin_error *error)
 {
-    return small_bout(net, "binary", binary_works, error);
+    return run_small_case(net, "binary", run_binary_workloads, error);
 }
 
 /* ---- ram ----------------------------------------------------------------------------------- */
 
-static int ram_of(struct gb_net_bout *bout, struct gb_net_contender *contender,
-                  struct goblin_error *error)
+/* Fills one server, and records the growth of its RSS per object found by the check. */
+static int measure_ram_per_object(struct gb_net_bout *fixture, struct gb_net_contender *instance,
+                                  struct goblin_error *error)
 {
     struct gb_net_usage before;
     struct gb_net_usage after;
-    int rc = gb_net_server_usage(&contender->server, &before);
-    rc = rc < 0 ? rc : gb_net_bout_fill(bout, contender, FILL_DEPTH, error);
-    rc = rc < 0 ? rc : gb_net_bout_check(bout, contender, error);
-    rc = rc < 0 ? rc : gb_net_server_usage(&contender->server, &after);
-    struct gb_net_row *row = gb_net_row(bout->net, bout->name, "check", contender->peer->name);
+    int rc = gb_net_server_usage(&instance->server, &before);
+    rc = rc < 0 ? rc : gb_net_bout_fill(fixture, instance, FILL_DEPTH, error);
+    rc = rc < 0 ? rc : gb_net_bout_check(fixture, instance, error);
+    rc = rc < 0 ? rc : gb_net_server_usage(&instance->server, &after);
+    struct gb_net_row *row = gb_net_row(fixture->net, fixture->name, "check", instance->peer->name);
     if (rc == 0 && row && row->tally.hits > 0) {
         double grown = (double)after.rss_bytes - (double)before.rss_bytes;
         row->per_object_bytes = grown / (double)row->tally.hits;
@@ -171,96 +178,100 @@ static int ram_of(struct gb_net_bout *bout, struct gb_net_contender *contender,
 static int case_ram(struct gb_net *net, struct goblin_error *error)
 {
     static const char *const peers[] = {"goblin", "goblin-ram", "memcached", NULL};
-    struct gb_net_bout bout;
-    int rc = gb_net_bout_open(&bout, net, "ram", peers, error);
-    rc = rc < 0 ? rc : small_set(&bout, RAM_OBJECTS, error);
+    struct gb_net_bout fixture;
+    int rc = gb_net_bout_open(&fixture, net, "ram", peers, error);
+    rc = rc < 0 ? rc : make_small_set(&fixture, RAM_OBJECTS, error);
     if (rc == 0) {
-        const struct gb_net_plan plan = small_plan(&bout);
-        rc = gb_net_bout_start_all(&bout, &plan, error);
+        const struct gb_net_plan plan = small_plan(&fixture);
+        rc = gb_net_bout_start_all(&fixture, &plan, error);
     }
-    for (size_t i = 0; i < bout.count && rc == 0; i++) {
-        rc = ram_of(&bout, &bout.contenders[i], error);
+    for (size_t i = 0; i < fixture.count && rc == 0; i++) {
+        rc = measure_ram_per_object(&fixture, &fixture.contenders[i], error);
     }
-    gb_net_bout_close(&bout);
+    gb_net_bout_close(&fixture);
     return rc;
 }
 
 /* ---- mixed and extstore -------------------------------------------------------------------- */
 
-static int mixed_set(struct gb_net_bout *bout, uint64_t total_bytes, struct goblin_error *error)
+static int make_mixed_set(struct gb_net_bout *fixture, uint64_t total_bytes,
+                          struct goblin_error *error)
 {
     const struct gb_net_set_options set = {
         .total_bytes = total_bytes,
-        .least_bytes = LEAST_MIXED_BYTES,
-        .most_bytes = MOST_MIXED_BYTES,
-        .zipf = bout->net->options.zipf,
-        .seed = bout->net->options.seed,
+        .least_bytes = MIXED_MIN_BYTES,
+        .most_bytes = MIXED_MAX_BYTES,
+        .zipf = fixture->net->options.zipf,
+        .seed = fixture->net->options.seed,
     };
-    return gb_net_set_init(&bout->set, &set, error);
+    return gb_net_set_init(&fixture->set, &set, error);
 }
 
-static int mixed_rounds(struct gb_net_bout *bout, struct goblin_error *error)
+static int run_mixed_rounds(struct gb_net_bout *fixture, struct goblin_error *error)
 {
-    static const struct gb_net_work works[] = {
+    static const struct gb_net_work workloads[] = {
         {.name = "get"},
         {.name = "get 9, set 1", .set_share = 0.1},
-        /* A peer that has shed values answers a miss for nothing, and has only what it likes best;
-         * its users bring them back. */
+        /* A peer that has dropped values responds to a miss at almost no cost, and keeps only the
+         * values that it prefers. Real clients would store the missing values again. */
         {.name = "get, misses set", .refills = true},
     };
-    return gb_net_bout_rounds(bout, works, COUNT_OF(works), error);
+    return gb_net_bout_rounds(fixture, workloads, COUNT_OF(workloads), error);
 }
 
-/* memcached has everything in RAM; goblin has an eighth of that RAM, and the drive. */
+/* Measures large values that all fit in memcached's RAM. Goblin gets an eighth of that RAM, and the
+ * drive. */
 static int case_mixed(struct gb_net *net, struct goblin_error *error)
 {
     static const char *const peers[] = {"goblin", "memcached", NULL};
     const uint64_t memory = scaled(net, 2 * GB_GIB, 256 * GB_MIB);
-    struct gb_net_bout bout;
-    int rc = gb_net_bout_open(&bout, net, "mixed", peers, error);
-    rc = rc < 0 ? rc : mixed_set(&bout, memory / 2, error);
-    for (size_t i = 0; i < bout.count && rc == 0; i++) {
-        struct gb_net_contender *contender = &bout.contenders[i];
-        bool is_ours = gb_net_peer_is_goblin(contender->peer);
-        contender->plan = (struct gb_net_plan){
+    struct gb_net_bout fixture;
+    int rc = gb_net_bout_open(&fixture, net, "mixed", peers, error);
+    rc = rc < 0 ? rc : make_mixed_set(&fixture, memory / 2, error);
+    for (size_t i = 0; i < fixture.count && rc == 0; i++) {
+        struct gb_net_contender *instance = &fixture.contenders[i];
+        bool is_ours = gb_net_peer_is_goblin(instance->peer);
+        instance->plan = (struct gb_net_plan){
             .memory_bytes = is_ours ? memory / 8 : memory,
             .store_bytes = gb_max(2 * memory, GB_GIB),
-            .value_bytes = MOST_MIXED_BYTES,
+            .value_bytes = MIXED_MAX_BYTES,
             .threads = (unsigned)net->options.server_threads,
         };
-        rc = gb_net_bout_start(&bout, contender, error);
+        rc = gb_net_bout_start(&fixture, instance, error);
     }
-    rc = rc < 0 ? rc : fill_all(&bout, error);
-    rc = rc < 0 ? rc : check_all(&bout, error);
-    rc = rc < 0 ? rc : mixed_rounds(&bout, error);
-    gb_net_bout_close(&bout);
+    rc = rc < 0 ? rc : fill_all(&fixture, error);
+    rc = rc < 0 ? rc : check_all(&fixture, error);
+    rc = rc < 0 ? rc : run_mixed_rounds(&fixture, error);
+    gb_net_bout_close(&fixture);
     return rc;
 }
 
+/* Measures large values that total six times the RAM of each server. */
 static int case_extstore(struct gb_net *net, struct goblin_error *error)
 {
     static const char *const peers[] = {"goblin", "extstore", NULL};
-    const uint64_t times = 6;
+    const uint64_t data_per_memory = 6;
     const uint64_t memory = scaled(net, 256 * GB_MIB, 64 * GB_MIB);
     const struct gb_net_plan plan = {
         .memory_bytes = memory,
-        .store_bytes = 3 * times * memory,
-        .value_bytes = MOST_MIXED_BYTES,
+        .store_bytes = 3 * data_per_memory * memory,
+        .value_bytes = MIXED_MAX_BYTES,
         .threads = (unsigned)net->options.server_threads,
     };
-    struct gb_net_bout bout;
-    int rc = gb_net_bout_open(&bout, net, "extstore", peers, error);
-    rc = rc < 0 ? rc : mixed_set(&bout, times * memory, error);
-    rc = rc < 0 ? rc : gb_net_bout_start_all(&bout, &plan, error);
-    rc = rc < 0 ? rc : fill_all(&bout, error);
-    rc = rc < 0 ? rc : check_all(&bout, error);
-    rc = rc < 0 ? rc : mixed_rounds(&bout, error);
-    gb_net_bout_close(&bout);
+    struct gb_net_bout fixture;
+    int rc = gb_net_bout_open(&fixture, net, "extstore", peers, error);
+    rc = rc < 0 ? rc : make_mixed_set(&fixture, data_per_memory * memory, error);
+    rc = rc < 0 ? rc : gb_net_bout_start_all(&fixture, &plan, error);
+    rc = rc < 0 ? rc : fill_all(&fixture, error);
+    rc = rc < 0 ? rc : check_all(&fixture, error);
+    rc = rc < 0 ? rc : run_mixed_rounds(&fixture, error);
+    gb_net_bout_close(&fixture);
     return rc;
 }
 
 /* ---- burst --------------------------------------------------------------------------------- */
 
+/* Stores values at full speed in one server at a time, and counts how many it loses. */
 static int case_burst(struct gb_net *net, struct goblin_error *error)
 {
     static const char *const peers[] = {"goblin", "extstore", NULL};
@@ -276,21 +287,21 @@ static int case_burst(struct gb_net *net, struct goblin_error *error)
         .most_bytes = BURST_BYTES,
         .seed = net->options.seed,
     };
-    struct gb_net_bout bout;
-    int rc = gb_net_bout_open(&bout, net, "burst", peers, error);
-    rc = rc < 0 ? rc : gb_net_set_init(&bout.set, &set, error);
-    for (size_t i = 0; i < bout.count && rc == 0; i++) {
-        struct gb_net_contender *contender = &bout.contenders[i];
-        contender->plan = plan;
-        rc = gb_net_bout_start(&bout, contender, error);
-        rc = rc < 0 ? rc : gb_net_bout_fill(&bout, contender, depth_of(net), error);
-        rc = rc < 0 ? rc : gb_net_bout_check(&bout, contender, error);
+    struct gb_net_bout fixture;
+    int rc = gb_net_bout_open(&fixture, net, "burst", peers, error);
+    rc = rc < 0 ? rc : gb_net_set_init(&fixture.set, &set, error);
+    for (size_t i = 0; i < fixture.count && rc == 0; i++) {
+        struct gb_net_contender *instance = &fixture.contenders[i];
+        instance->plan = plan;
+        rc = gb_net_bout_start(&fixture, instance, error);
+        rc = rc < 0 ? rc : gb_net_bout_fill(&fixture, instance, pipeline_depth(net), error);
+        rc = rc < 0 ? rc : gb_net_bout_check(&fixture, instance, error);
     }
-    gb_net_bout_close(&bout);
+    gb_net_bout_close(&fixture);
     return rc;
 }
 
-/* ---- the table ----------------------------------------------------------------------------- */
+/* ---- the table of cases --------------------------------------------------------------------- */
 
 static const struct gb_net_case cases[] = {
     {"small", "values of 1 KiB in RAM: get, set, pipelined or not, open loop", case_small},

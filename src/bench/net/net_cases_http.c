@@ -1,4 +1,6 @@
-/* The cases over HTTP; `large` over memcached's protocol, too. */
+/*
+ * The HTTP cases `static`, `hot`, `disk` and `large`. `large` also runs over memcached's protocol.
+ */
 #include "bench/net/net.h"
 
 #include "base/bits.h"
@@ -11,32 +13,34 @@
 
 enum {
     FILL_DEPTH = 1,
-    STORAGE_TIMES = 2, /* of the corpus, on the drive */
+    STORAGE_FACTOR = 2, /* drive space, as a multiple of the corpus */
     HOT_CONNECTIONS = 32,
     SMALL_BYTES = 64 << 10,
     SMALL_REQUESTS = 1000,
     DISK_OBJECTS = 8192,
     LARGE_REQUESTS = 20,
-    MIXED_REQUESTS = 40, /* of both by turns */
+    MIXED_REQUESTS = 40, /* alternating between the large and the small object */
 };
 
-static const double study_scale = 1.0 / 48; /* of objects and requests: 1.3 GiB */
-static const double memory_share = 0.08;    /* of the corpus */
-static const uint64_t cap_least = 48 << 20; /* or some peer would not even start */
+/* Scales the study's objects and requests, to 1.3 GiB. */
+static const double study_scale = 1.0 / 48;
+static const double memory_share = 0.08;        /* RAM, as a fraction of the corpus */
+static const uint64_t cap_min_bytes = 48 << 20; /* with less, some peers do not start */
 static const uint64_t large_bytes = 512 << 20;
 
 /* ---- static -------------------------------------------------------------------------------- */
 
-/* The server that varnish fetches from, once; not measured and not in a group. */
-static int start_origin(struct gb_net_bout *bout, struct gb_net_server *origin, const char *files,
-                        struct goblin_error *error)
+/* Starts an nginx from which varnish fetches each object once. It is not measured and has no
+ * cgroup. */
+static int start_origin(struct gb_net_bout *fixture, struct gb_net_server *origin,
+                        const char *files, struct goblin_error *error)
 {
     const struct gb_net_plan plan = {.files = files, .threads = 1};
     struct gb_net_argv argv = {.count = 0};
     char program[PATH_MAX];
-    const char *nginx = bout->net->options.programs[GB_NET_PROGRAM_nginx];
+    const char *nginx = fixture->net->options.programs[GB_NET_PROGRAM_nginx];
     origin->name = "origin";
-    snprintf(origin->dir, sizeof(origin->dir), "%.*s/origin", PATH_MAX - 64, bout->dir);
+    snprintf(origin->dir, sizeof(origin->dir), "%.*s/origin", PATH_MAX - 64, fixture->dir);
     if (gb_net_server_find(nginx, program) < 0) {
         gb_explain_set(error, "varnish has nothing to fetch from: %s is not installed", nginx);
         return -ENOENT;
@@ -48,72 +52,75 @@ static int start_origin(struct gb_net_bout *bout, struct gb_net_server *origin, 
     return rc < 0 ? rc : gb_net_server_start(origin, &argv, 0, error);
 }
 
-/* Puts the corpus where the contender serves it from. */
-static int supply(struct gb_net_bout *bout, struct gb_net_contender *contender,
-                  struct goblin_error *error)
+/* Loads the corpus into the instance. Goblin gets it by PUT. The others get one GET for each
+ * object, which fills varnish's storage or, for nginx, the page cache. */
+static int load_corpus(struct gb_net_bout *fixture, struct gb_net_contender *instance,
+                       struct goblin_error *error)
 {
     static const struct gb_net_work fetch = {
         .name = "fetch", .in_turn = true, .whole = true, .prepares = true};
-    if (gb_net_peer_is_goblin(contender->peer)) {
-        int rc = gb_net_bout_fill(bout, contender, FILL_DEPTH, error);
-        return rc < 0 ? rc : gb_net_bout_check(bout, contender, error);
+    if (gb_net_peer_is_goblin(instance->peer)) {
+        int rc = gb_net_bout_fill(fixture, instance, FILL_DEPTH, error);
+        return rc < 0 ? rc : gb_net_bout_check(fixture, instance, error);
     }
-    return gb_net_bout_turn(bout, contender, &fetch, error);
+    return gb_net_bout_turn(fixture, instance, &fetch, error);
 }
 
-static int supply_all(struct gb_net_bout *bout, struct goblin_error *error)
+static int load_corpus_into_all(struct gb_net_bout *fixture, struct goblin_error *error)
 {
     int rc = 0;
-    for (size_t i = 0; i < bout->count && rc == 0; i++) {
-        rc = supply(bout, &bout->contenders[i], error);
+    for (size_t i = 0; i < fixture->count && rc == 0; i++) {
+        rc = load_corpus(fixture, &fixture->contenders[i], error);
     }
     return rc;
 }
 
-/* The set as files for nginx, in a new directory whose path is put in `files`. */
-static int write_files(const struct gb_net_bout *bout, char files[PATH_MAX],
+/* Writes the objects as files for nginx into a new directory, and stores its path in `files`. */
+static int write_files(const struct gb_net_bout *fixture, char files[PATH_MAX],
                        struct goblin_error *error)
 {
-    snprintf(files, PATH_MAX, "%.*s/files", PATH_MAX - 64, bout->dir);
+    snprintf(files, PATH_MAX, "%.*s/files", PATH_MAX - 64, fixture->dir);
     int rc = gb_scratch_make(files, error);
-    return rc < 0 ? rc : gb_net_set_write(&bout->set, files, error);
+    return rc < 0 ? rc : gb_net_set_write(&fixture->set, files, error);
 }
 
-static int static_start(struct gb_net_bout *bout, struct gb_net_contender *contender,
+/* Starts one instance of `static` in a memory cgroup, and loads the corpus into it. */
+static int static_start(struct gb_net_bout *fixture, struct gb_net_contender *instance,
                         const char *files, uint16_t origin_port, struct goblin_error *error)
 {
-    uint64_t corpus_bytes = bout->set.corpus.total_bytes;
-    uint64_t cap = gb_max((uint64_t)(memory_share * (double)corpus_bytes), cap_least);
-    contender->plan = (struct gb_net_plan){
+    uint64_t corpus_bytes = fixture->set.corpus.total_bytes;
+    uint64_t cap = gb_max((uint64_t)(memory_share * (double)corpus_bytes), cap_min_bytes);
+    instance->plan = (struct gb_net_plan){
         .protocol = GB_NET_HTTP,
         .memory_bytes = gb_net_memory_within(cap),
-        .store_bytes = gb_max(STORAGE_TIMES * corpus_bytes, 256 * GB_MIB),
-        .value_bytes = bout->set.corpus.max_bytes,
+        .store_bytes = gb_max(STORAGE_FACTOR * corpus_bytes, 256 * GB_MIB),
+        .value_bytes = fixture->set.corpus.max_bytes,
         .cap_bytes = cap,
-        .threads = (unsigned)bout->net->options.server_threads,
+        .threads = (unsigned)fixture->net->options.server_threads,
         .corks = true,
         .files = files,
         .origin_port = origin_port,
     };
-    int rc = gb_net_bout_start(bout, contender, error);
-    return rc < 0 ? rc : supply(bout, contender, error);
+    int rc = gb_net_bout_start(fixture, instance, error);
+    return rc < 0 ? rc : load_corpus(fixture, instance, error);
 }
 
-/* The origin's reading brings files into the page cache on nobody's account; they leave it before
- * nginx starts. */
-static int static_start_all(struct gb_net_bout *bout, struct gb_net_server *origin,
+/* Starts and loads all instances, varnish first. Its origin reads the files into the page cache,
+ * where they count against no instance's cgroup. They are therefore dropped from the page cache
+ * before nginx starts. */
+static int static_start_all(struct gb_net_bout *fixture, struct gb_net_server *origin,
                             const char *files, struct goblin_error *error)
 {
-    struct gb_net_contender *varnish = gb_net_bout_find(bout, "varnish");
+    struct gb_net_contender *varnish = gb_net_bout_find(fixture, "varnish");
     int rc = 0;
     if (varnish) {
-        rc = start_origin(bout, origin, files, error);
-        rc = rc < 0 ? rc : static_start(bout, varnish, files, origin->port, error);
-        rc = rc < 0 ? rc : gb_net_set_forget(&bout->set, files, error);
+        rc = start_origin(fixture, origin, files, error);
+        rc = rc < 0 ? rc : static_start(fixture, varnish, files, origin->port, error);
+        rc = rc < 0 ? rc : gb_net_set_forget(&fixture->set, files, error);
     }
-    for (size_t i = 0; i < bout->count && rc == 0; i++) {
-        if (&bout->contenders[i] != varnish) {
-            rc = static_start(bout, &bout->contenders[i], files, 0, error);
+    for (size_t i = 0; i < fixture->count && rc == 0; i++) {
+        if (&fixture->contenders[i] != varnish) {
+            rc = static_start(fixture, &fixture->contenders[i], files, 0, error);
         }
     }
     return rc;
@@ -122,50 +129,54 @@ static int static_start_all(struct gb_net_bout *bout, struct gb_net_server *orig
 int gb_net_case_static(struct gb_net *net, struct goblin_error *error)
 {
     static const char *const peers[] = {"goblin", "nginx", "varnish", NULL};
-    static const struct gb_net_work works[] = {
+    static const struct gb_net_work workloads[] = {
         {.name = "get"},
         {.name = "get, one connection", .connections = 1},
     };
     struct gb_net_server origin = {.name = "origin"};
-    struct gb_net_bout bout;
+    struct gb_net_bout fixture;
     char files[PATH_MAX];
-    int rc = gb_net_bout_open(&bout, net, "static", peers, error);
+    int rc = gb_net_bout_open(&fixture, net, "static", peers, error);
     rc = rc < 0 ? rc
-                : gb_net_set_study(&bout.set, net->options.scale * study_scale, net->options.zipf,
-                                   net->options.seed, error);
-    rc = rc < 0 ? rc : write_files(&bout, files, error);
-    rc = rc < 0 ? rc : static_start_all(&bout, &origin, files, error);
-    for (size_t i = 0; i < bout.count && rc == 0; i++) {
+                : gb_net_set_study(&fixture.set, net->options.scale * study_scale,
+                                   net->options.zipf, net->options.seed, error);
+    rc = rc < 0 ? rc : write_files(&fixture, files, error);
+    rc = rc < 0 ? rc : static_start_all(&fixture, &origin, files, error);
+    for (size_t i = 0; i < fixture.count && rc == 0; i++) {
         static const struct gb_net_work warm = {.name = "warm", .prepares = true};
-        rc = gb_net_bout_turn(&bout, &bout.contenders[i], &warm, error);
+        rc = gb_net_bout_turn(&fixture, &fixture.contenders[i], &warm, error);
     }
-    rc = rc < 0 ? rc : gb_net_bout_rounds(&bout, works, sizeof(works) / sizeof(works[0]), error);
+    rc = rc < 0 ? rc
+                : gb_net_bout_rounds(&fixture, workloads, sizeof(workloads) / sizeof(workloads[0]),
+                                     error);
     gb_net_server_stop(&origin);
-    gb_net_bout_close(&bout);
+    gb_net_bout_close(&fixture);
     return rc;
 }
 
 /* ---- hot and disk -------------------------------------------------------------------------- */
 
-/* Objects of one size, which nginx has in the page cache. `plan` gives Goblin's sizes. */
-static int run_beside_nginx(struct gb_net *net, const char *name, const struct gb_net_work *work,
-                            const struct gb_net_set_options *set, struct gb_net_plan plan,
-                            struct goblin_error *error)
+/* Compares Goblin with nginx on objects of one size, which nginx has in the page cache. `plan`
+ * gives Goblin's memory and storage sizes. */
+static int compare_with_nginx(struct gb_net *net, const char *name,
+                              const struct gb_net_work *workload,
+                              const struct gb_net_set_options *set, struct gb_net_plan plan,
+                              struct goblin_error *error)
 {
     static const char *const peers[] = {"goblin", "nginx", NULL};
-    struct gb_net_bout bout;
+    struct gb_net_bout fixture;
     char files[PATH_MAX];
     plan.protocol = GB_NET_HTTP;
     plan.value_bytes = set->most_bytes;
     plan.threads = (unsigned)net->options.server_threads;
     plan.files = files;
-    int rc = gb_net_bout_open(&bout, net, name, peers, error);
-    rc = rc < 0 ? rc : gb_net_set_init(&bout.set, set, error);
-    rc = rc < 0 ? rc : write_files(&bout, files, error);
-    rc = rc < 0 ? rc : gb_net_bout_start_all(&bout, &plan, error);
-    rc = rc < 0 ? rc : supply_all(&bout, error);
-    rc = rc < 0 ? rc : gb_net_bout_rounds(&bout, work, 1, error);
-    gb_net_bout_close(&bout);
+    int rc = gb_net_bout_open(&fixture, net, name, peers, error);
+    rc = rc < 0 ? rc : gb_net_set_init(&fixture.set, set, error);
+    rc = rc < 0 ? rc : write_files(&fixture, files, error);
+    rc = rc < 0 ? rc : gb_net_bout_start_all(&fixture, &plan, error);
+    rc = rc < 0 ? rc : load_corpus_into_all(&fixture, error);
+    rc = rc < 0 ? rc : gb_net_bout_rounds(&fixture, workload, 1, error);
+    gb_net_bout_close(&fixture);
     return rc;
 }
 
@@ -180,10 +191,10 @@ int gb_net_case_hot(struct gb_net *net, struct goblin_error *error)
         .seed = net->options.seed,
     };
     const struct gb_net_plan plan = {.memory_bytes = 256 * GB_MIB, .store_bytes = 256 * GB_MIB};
-    return run_beside_nginx(net, "hot", &get, &set, plan, error);
+    return compare_with_nginx(net, "hot", &get, &set, plan, error);
 }
 
-/* Goblin's memory holds little more than the heads. */
+/* Measures reads from the drive: Goblin's memory holds little more than the objects' heads. */
 int gb_net_case_disk(struct gb_net *net, struct goblin_error *error)
 {
     static const struct gb_net_work get = {.name = "get, one connection", .connections = 1};
@@ -195,38 +206,43 @@ int gb_net_case_disk(struct gb_net *net, struct goblin_error *error)
     };
     const struct gb_net_plan plan = {
         .memory_bytes = gb_max(set.count * SMALL_BYTES / 5, 16 * GB_MIB),
-        .store_bytes = gb_max(STORAGE_TIMES * set.count * SMALL_BYTES, 256 * GB_MIB),
+        .store_bytes = gb_max(STORAGE_FACTOR * set.count * SMALL_BYTES, 256 * GB_MIB),
     };
-    return run_beside_nginx(net, "disk", &get, &set, plan, error);
+    return compare_with_nginx(net, "disk", &get, &set, plan, error);
 }
 
 /* ---- large --------------------------------------------------------------------------------- */
 
-/* What a work asks for by turns: the small object, the large one, and the small one behind the
- * large one, as the large one is itself: whoever has sent 512 MiB begins with cold caches. */
-enum { LARGE_WORKS = 3 };
-static const uint32_t large_turns[LARGE_WORKS][2] = {{0, 0}, {1, 1}, {1, 0}};
+/* The two objects that each workload requests alternately; 0 is small and 1 is large. The third
+ * workload times the small object right after the large one. That is the fair comparison with the
+ * large object, which also follows a large one: after sending 512 MiB, a server has cold caches. */
+enum { LARGE_WORKLOADS = 3 };
+static const uint32_t large_schedules[LARGE_WORKLOADS][2] = {{0, 0}, {1, 1}, {1, 0}};
 
-static int large_rounds(struct gb_net_bout *bout, const struct gb_net_work works[LARGE_WORKS],
-                        struct goblin_error *error)
+static int run_large_rounds(struct gb_net_bout *fixture,
+                            const struct gb_net_work workloads[LARGE_WORKLOADS],
+                            struct goblin_error *error)
 {
     int rc = 0;
-    for (uint64_t round = 0; round < bout->net->options.rounds; round++) {
-        for (size_t work = 0; work < LARGE_WORKS && rc == 0; work++) {
-            memcpy(bout->set.schedule.objects, large_turns[work], sizeof(large_turns[work]));
-            for (size_t i = 0; i < bout->count && rc == 0; i++) {
-                bout->contenders[i].place = 0; /* `timed` counts from the schedule's beginning */
-                rc = gb_net_bout_turn(bout, &bout->contenders[i], &works[work], error);
+    for (uint64_t round = 0; round < fixture->net->options.rounds; round++) {
+        for (size_t workload = 0; workload < LARGE_WORKLOADS && rc == 0; workload++) {
+            memcpy(fixture->set.schedule.objects, large_schedules[workload],
+                   sizeof(large_schedules[workload]));
+            for (size_t i = 0; i < fixture->count && rc == 0; i++) {
+                /* `time_every` counts from the start of the schedule */
+                fixture->contenders[i].place = 0;
+                rc =
+                    gb_net_bout_turn(fixture, &fixture->contenders[i], &workloads[workload], error);
             }
         }
     }
     return rc;
 }
 
-/* Two objects, and a schedule of two requests. */
-static int large_set(struct gb_net_bout *bout, struct goblin_error *error)
+/* Creates a small object, a large object and a schedule of two requests. */
+static int make_large_set(struct gb_net_bout *fixture, struct goblin_error *error)
 {
-    const struct gb_net_options *options = &bout->net->options;
+    const struct gb_net_options *options = &fixture->net->options;
     const struct gb_net_set_options set = {
         .count = 2,
         .least_bytes = SMALL_BYTES,
@@ -234,43 +250,45 @@ static int large_set(struct gb_net_bout *bout, struct goblin_error *error)
         .requests = 2,
         .seed = options->seed,
     };
-    int rc = gb_net_set_init(&bout->set, &set, error);
+    int rc = gb_net_set_init(&fixture->set, &set, error);
     if (rc == 0) {
         uint64_t bytes = (uint64_t)((double)large_bytes * options->scale);
-        bout->set.corpus.sizes[1] = gb_max(gb_min(bytes, large_bytes), GB_MIB);
-        bout->set.corpus.max_bytes = bout->set.corpus.sizes[1];
-        bout->set.corpus.total_bytes = SMALL_BYTES + bout->set.corpus.sizes[1];
+        fixture->set.corpus.sizes[1] = gb_max(gb_min(bytes, large_bytes), GB_MIB);
+        fixture->set.corpus.max_bytes = fixture->set.corpus.sizes[1];
+        fixture->set.corpus.total_bytes = SMALL_BYTES + fixture->set.corpus.sizes[1];
     }
     return rc;
 }
 
-static int large_bout(struct gb_net *net, const char *const *peers, enum gb_net_protocol protocol,
-                      const struct gb_net_work works[LARGE_WORKS], struct goblin_error *error)
+static int run_large_case(struct gb_net *net, const char *const *peers,
+                          enum gb_net_protocol protocol,
+                          const struct gb_net_work workloads[LARGE_WORKLOADS],
+                          struct goblin_error *error)
 {
-    struct gb_net_bout bout;
+    struct gb_net_bout fixture;
     char files[PATH_MAX];
-    int rc = gb_net_bout_open(&bout, net, "large", peers, error);
-    rc = rc < 0 ? rc : large_set(&bout, error);
-    rc = rc < 0 ? rc : write_files(&bout, files, error);
+    int rc = gb_net_bout_open(&fixture, net, "large", peers, error);
+    rc = rc < 0 ? rc : make_large_set(&fixture, error);
+    rc = rc < 0 ? rc : write_files(&fixture, files, error);
     if (rc == 0) {
         const struct gb_net_plan plan = {
             .protocol = protocol,
             .memory_bytes = 128 * GB_MIB,
-            .store_bytes = gb_max(4 * bout.set.corpus.total_bytes, 256 * GB_MIB),
-            .value_bytes = bout.set.corpus.max_bytes,
+            .store_bytes = gb_max(4 * fixture.set.corpus.total_bytes, 256 * GB_MIB),
+            .value_bytes = fixture.set.corpus.max_bytes,
             .threads = (unsigned)net->options.server_threads,
             .files = files,
         };
-        rc = gb_net_bout_start_all(&bout, &plan, error);
+        rc = gb_net_bout_start_all(&fixture, &plan, error);
     }
-    rc = rc < 0 ? rc : supply_all(&bout, error);
-    rc = rc < 0 ? rc : large_rounds(&bout, works, error);
-    gb_net_bout_close(&bout);
+    rc = rc < 0 ? rc : load_corpus_into_all(&fixture, error);
+    rc = rc < 0 ? rc : run_large_rounds(&fixture, workloads, error);
+    gb_net_bout_close(&fixture);
     return rc;
 }
 
-/* Over memcached's protocol goblin is only compared with itself: memcached takes such values only
- * with a memory that holds several. */
+/* Compares the time to the first byte of a large and a small object. Over memcached's protocol
+ * goblin has no peer, because memcached accepts such values only if its memory holds several. */
 int gb_net_case_large(struct gb_net *net, struct goblin_error *error)
 {
     static const char *const servers[] = {"goblin", "nginx", NULL};
@@ -290,7 +308,7 @@ int gb_net_case_large(struct gb_net *net, struct goblin_error *error)
     };
     int rc = 0;
     if (gb_net_wants(net, "goblin")) {
-        rc = large_bout(net, ours, GB_NET_MEMCACHE, memcache, error);
+        rc = run_large_case(net, ours, GB_NET_MEMCACHE, memcache, error);
     }
-    return rc < 0 ? rc : large_bout(net, servers, GB_NET_HTTP, http, error);
+    return rc < 0 ? rc : run_large_case(net, servers, GB_NET_HTTP, http, error);
 }

@@ -1,4 +1,7 @@
-/* One connection of the load generator: see net_conn.h. */
+/*
+ * Encodes and sends the requests of one connection, and verifies and counts the replies: see
+ * net_conn.h.
+ */
 #include "bench/net/net_conn.h"
 
 #include "base/assert.h"
@@ -21,9 +24,9 @@
 enum {
     SMALL_BYTES = 16 << 10, /* values up to this are copied, so that they can be pipelined */
     BODY_CHUNK_BYTES = 256 << 10,
-    TURN_BYTES = 1 << 20, /* of a large value, before other connections have their turn */
-    KEY_ROOM = 256,
-    HEAD_ROOM = 128, /* of a request beside its keys */
+    FLUSH_MAX_BYTES = 1 << 20, /* bytes sent per flush, so that other connections are not starved */
+    KEY_SPACE = 256,
+    HEAD_SPACE = 128, /* space for the parts of a request other than its keys */
 };
 
 /* ---- opening and closing ------------------------------------------------------------------- */
@@ -48,17 +51,19 @@ static int connect_to(const char *host, uint16_t port)
     return fd;
 }
 
-static int watch(struct gb_net_conn *conn, int how, bool wants_out)
+/* Adds the socket to the thread's epoll set, or modifies its events. */
+static int update_epoll(struct gb_net_conn *conn, int operation, bool wants_out)
 {
     struct epoll_event event = {
         .events = EPOLLIN | (wants_out ? (uint32_t)EPOLLOUT : 0),
         .data.ptr = conn,
     };
     conn->wants_out = wants_out;
-    return epoll_ctl(conn->thread->epoll, how, conn->fd, &event) < 0 ? -errno : 0;
+    return epoll_ctl(conn->thread->epoll, operation, conn->fd, &event) < 0 ? -errno : 0;
 }
 
-static int attach(struct gb_net_conn *conn)
+/* Connects, performs the TLS handshake if required, and registers the socket. */
+static int open_socket(struct gb_net_conn *conn)
 {
     int fd = connect_to(conn->thread->load->host, conn->thread->load->port);
     if (fd < 0) {
@@ -67,7 +72,7 @@ static int attach(struct gb_net_conn *conn)
     conn->fd = fd;
     gb_net_reply_init(&conn->reply, conn->thread->load->protocol);
     int rc = conn->thread->load->http.tls ? gb_net_tls_open(&conn->tls, fd) : 0;
-    return rc < 0 ? rc : watch(conn, EPOLL_CTL_ADD, false);
+    return rc < 0 ? rc : update_epoll(conn, EPOLL_CTL_ADD, false);
 }
 
 int gb_net_conn_open(struct gb_net_conn *conn, struct gb_net_thread *thread)
@@ -77,21 +82,21 @@ int gb_net_conn_open(struct gb_net_conn *conn, struct gb_net_thread *thread)
     if (!conn->flights || gb_samples_init(&conn->samples) < 0) {
         return -ENOMEM;
     }
-    return attach(conn);
+    return open_socket(conn);
 }
 
-static void detach(struct gb_net_conn *conn)
+static void close_socket(struct gb_net_conn *conn)
 {
     gb_net_tls_close(&conn->tls);
     if (conn->fd >= 0) {
-        close(conn->fd); /* leaves the epoll set by itself */
+        close(conn->fd); /* also removes it from the epoll set */
         conn->fd = -1;
     }
 }
 
 void gb_net_conn_close(struct gb_net_conn *conn)
 {
-    detach(conn);
+    close_socket(conn);
     gb_samples_fini(&conn->samples);
     free(conn->flights);
     free(conn->out);
@@ -111,8 +116,8 @@ int gb_net_conn_renew(struct gb_net_conn *conn)
     conn->body_bytes = 0;
     conn->tail_left = 0;
     conn->in_value = false;
-    detach(conn);
-    return attach(conn);
+    close_socket(conn);
+    return open_socket(conn);
 }
 
 /* ---- requests ------------------------------------------------------------------------------ */
@@ -123,16 +128,17 @@ bool gb_net_conn_is_free(const struct gb_net_conn *conn)
            conn->tail_left == 0;
 }
 
-uint64_t gb_net_thread_object(const struct gb_net_thread *thread, uint64_t at)
+uint64_t gb_net_thread_object(const struct gb_net_thread *thread, uint64_t position)
 {
     const struct gb_net_set *set = thread->load->set;
     if (thread->load->in_turn) {
-        return at % set->corpus.count;
+        return position % set->corpus.count;
     }
-    return set->schedule.objects[(thread->load->first + at) % set->schedule.count];
+    return set->schedule.objects[(thread->load->first + position) % set->schedule.count];
 }
 
-static int reserve(struct gb_net_conn *conn, size_t bytes)
+/* Ensures that `bytes` more fit in the output buffer. Returns 0 or -ENOMEM. */
+static int reserve_output(struct gb_net_conn *conn, size_t bytes)
 {
     if (conn->out_sent == conn->out_len) {
         conn->out_sent = 0;
@@ -141,36 +147,38 @@ static int reserve(struct gb_net_conn *conn, size_t bytes)
     if (conn->out_room - conn->out_len >= bytes) {
         return 0;
     }
-    size_t room = (conn->out_len + bytes) * 2;
-    unsigned char *out = realloc(conn->out, room);
+    size_t capacity = (conn->out_len + bytes) * 2;
+    unsigned char *out = realloc(conn->out, capacity);
     if (!out) {
         return -ENOMEM;
     }
     conn->out = out;
-    conn->out_room = room;
+    conn->out_room = capacity;
     return 0;
 }
 
-static void lay(struct gb_net_conn *conn, const void *data, size_t len)
+static void append_bytes(struct gb_net_conn *conn, const void *data, size_t len)
 {
     GB_ASSERT(conn->out_room - conn->out_len >= len);
     memcpy(conn->out + conn->out_len, data, len);
     conn->out_len += len;
 }
 
-static void lay_text(struct gb_net_conn *conn, const char *text)
+static void append_text(struct gb_net_conn *conn, const char *text)
 {
-    lay(conn, text, strlen(text));
+    append_bytes(conn, text, strlen(text));
 }
 
-static void lay_key(struct gb_net_conn *conn, uint64_t object)
+static void append_key(struct gb_net_conn *conn, uint64_t object)
 {
     char key[GB_CORPUS_KEY_MAX];
-    lay(conn, key, gb_corpus_key(&conn->thread->load->set->corpus, object, key));
+    append_bytes(conn, key, gb_corpus_key(&conn->thread->load->set->corpus, object, key));
 }
 
-/* A binary get, or a set up to its value. Flags, expiry, opaque and cas are 0. */
-static void lay_packet(struct gb_net_conn *conn, uint64_t object, bool is_set, uint64_t size)
+/* Appends a request of memcached's binary protocol: a get, or a set without its value. Flags,
+ * expiry, opaque and cas are 0. */
+static void append_binary_request(struct gb_net_conn *conn, uint64_t object, bool is_set,
+                                  uint64_t size)
 {
     enum { HEADER = 24, SET_EXTRAS = 8 };
     char key[GB_CORPUS_KEY_MAX];
@@ -179,89 +187,94 @@ static void lay_packet(struct gb_net_conn *conn, uint64_t object, bool is_set, u
     unsigned char head[HEADER + SET_EXTRAS] = {0x80, is_set, 0, (unsigned char)key_len, extras};
     uint32_t body = htonl((uint32_t)(extras + key_len + size));
     memcpy(head + 8, &body, sizeof(body));
-    lay(conn, head, HEADER + (size_t)extras);
-    lay(conn, key, key_len);
+    append_bytes(conn, head, HEADER + (size_t)extras);
+    append_bytes(conn, key, key_len);
 }
 
-/* The bytes of an object that a get asks for. */
-struct value_of {
+/* The part of an object that a get requests. */
+struct expected_value {
     const struct gb_net_set *set;
     uint64_t object;
     uint64_t offset;
     uint64_t bytes;
 };
 
-static struct value_of wanted(const struct gb_net_load *load, const struct gb_net_flight *flight,
-                              uint64_t object)
+/* Returns the part of `object` that the request covers. A range's offset depends only on the
+ * request's position, so it can be computed again to verify the reply. */
+static struct expected_value requested_part(const struct gb_net_load *load,
+                                            const struct gb_net_flight *request, uint64_t object)
 {
     uint64_t size = load->set->corpus.sizes[object];
-    uint64_t place = load->first + flight->at;
-    struct value_of value = {.set = load->set, .object = object, .bytes = size};
+    uint64_t schedule_position = load->first + request->at;
+    struct expected_value value = {.set = load->set, .object = object, .bytes = size};
     if (load->http.range_bytes > 0) {
         value.bytes = load->http.range_bytes;
         GB_ASSERT(value.bytes <= size);
-        value.offset = load->http.random ? gb_rng_mix(place) % (size - value.bytes + 1)
-                                         : place % (size / value.bytes) * value.bytes;
+        value.offset = load->http.random ? gb_rng_mix(schedule_position) % (size - value.bytes + 1)
+                                         : schedule_position % (size / value.bytes) * value.bytes;
     }
     return value;
 }
 
-static void lay_http_get(struct gb_net_conn *conn, const struct gb_net_flight *flight)
+static void append_http_get(struct gb_net_conn *conn, const struct gb_net_flight *request)
 {
     const struct gb_net_load *load = conn->thread->load;
-    uint64_t object = gb_net_thread_object(conn->thread, flight->at);
-    char text[HEAD_ROOM];
-    lay_text(conn, "GET /");
-    lay_text(conn, load->http.prefix ? load->http.prefix : "");
-    lay_key(conn, object);
+    uint64_t object = gb_net_thread_object(conn->thread, request->at);
+    char text[HEAD_SPACE];
+    append_text(conn, "GET /");
+    append_text(conn, load->http.prefix ? load->http.prefix : "");
+    append_key(conn, object);
     if (load->http.unique) {
-        snprintf(text, sizeof(text), "?%" PRIu64, load->first + flight->at);
-        lay_text(conn, text);
+        snprintf(text, sizeof(text), "?%" PRIu64, load->first + request->at);
+        append_text(conn, text);
     }
-    lay_text(conn, " HTTP/1.1\r\nHost: 127.0.0.1\r\n");
+    append_text(conn, " HTTP/1.1\r\nHost: 127.0.0.1\r\n");
     if (load->http.range_bytes > 0) {
-        struct value_of value = wanted(load, flight, object);
+        struct expected_value value = requested_part(load, request, object);
         snprintf(text, sizeof(text), "Range: bytes=%" PRIu64 "-%" PRIu64 "\r\n", value.offset,
                  value.offset + value.bytes - 1);
-        lay_text(conn, text);
+        append_text(conn, text);
     }
-    lay_text(conn, "\r\n");
+    append_text(conn, "\r\n");
 }
 
-static int lay_get(struct gb_net_conn *conn, const struct gb_net_flight *flight)
+static int append_get(struct gb_net_conn *conn, const struct gb_net_flight *request)
 {
     const struct gb_net_thread *thread = conn->thread;
-    int rc = reserve(conn, 2 * (size_t)HEAD_ROOM + (size_t)flight->keys * KEY_ROOM);
+    int rc = reserve_output(conn, 2 * (size_t)HEAD_SPACE + (size_t)request->keys * KEY_SPACE);
     if (rc < 0) {
         return rc;
     }
     if (thread->load->protocol == GB_NET_HTTP) {
-        lay_http_get(conn, flight);
+        append_http_get(conn, request);
         return 0;
     }
     if (thread->load->protocol == GB_NET_BINARY) {
-        GB_ASSERT(flight->keys == 1);
-        lay_packet(conn, gb_net_thread_object(thread, flight->at), false, 0);
+        GB_ASSERT(request->keys == 1);
+        append_binary_request(conn, gb_net_thread_object(thread, request->at), false, 0);
         return 0;
     }
-    lay_text(conn, "get");
-    for (uint32_t i = 0; i < flight->keys; i++) {
-        lay_text(conn, " ");
-        lay_key(conn, gb_net_thread_object(thread, flight->at + i));
+    append_text(conn, "get");
+    for (uint32_t i = 0; i < request->keys; i++) {
+        append_text(conn, " ");
+        append_key(conn, gb_net_thread_object(thread, request->at + i));
     }
-    lay_text(conn, "\r\n");
+    append_text(conn, "\r\n");
     return 0;
 }
 
-static int lay_set(struct gb_net_conn *conn, const struct gb_net_flight *flight)
+/* Appends a set or PUT. A small value is copied into the output; a large one is left for
+ * send_body. */
+static int append_set(struct gb_net_conn *conn, const struct gb_net_flight *request)
 {
     struct gb_net_thread *thread = conn->thread;
-    uint64_t object = gb_net_thread_object(thread, flight->at);
+    uint64_t object = gb_net_thread_object(thread, request->at);
     uint64_t size = thread->load->set->corpus.sizes[object];
     bool is_http = thread->load->protocol == GB_NET_HTTP;
     bool is_text = thread->load->protocol == GB_NET_MEMCACHE;
-    char numbers[HEAD_ROOM];
-    int rc = reserve(conn, 2 * HEAD_ROOM + KEY_ROOM + (size <= SMALL_BYTES ? (size_t)size : 0));
+    char numbers[HEAD_SPACE];
+    int rc =
+        reserve_output(conn, 2 * HEAD_SPACE + KEY_SPACE + (size <= SMALL_BYTES ? (size_t)size : 0));
     if (rc < 0) {
         return rc;
     }
@@ -270,11 +283,11 @@ static int lay_set(struct gb_net_conn *conn, const struct gb_net_flight *flight)
                  is_http ? " HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: %llu\r\n\r\n"
                          : " 0 0 %llu\r\n",
                  (unsigned long long)size);
-        lay_text(conn, is_http ? "PUT /" : "set ");
-        lay_key(conn, object);
-        lay_text(conn, numbers);
+        append_text(conn, is_http ? "PUT /" : "set ");
+        append_key(conn, object);
+        append_text(conn, numbers);
     } else {
-        lay_packet(conn, object, true, size);
+        append_binary_request(conn, object, true, size);
     }
     if (size > SMALL_BYTES) {
         conn->body_object = object;
@@ -284,64 +297,68 @@ static int lay_set(struct gb_net_conn *conn, const struct gb_net_flight *flight)
         return 0;
     }
     if (size > 0) {
-        lay(conn, gb_payload_window_prepare(&thread->window, object, size, 0, size), (size_t)size);
+        append_bytes(conn, gb_payload_window_prepare(&thread->window, object, size, 0, size),
+                     (size_t)size);
     }
     if (is_text) {
-        lay_text(conn, "\r\n");
+        append_text(conn, "\r\n");
     }
     return 0;
 }
 
-/* Draws the next places of the order of requests; 0: the last one is gone. */
-static uint32_t draw(struct gb_net_thread *thread, uint32_t keys, uint64_t *at)
+/* Claims up to `keys` consecutive positions and stores the first in *position. Returns the number
+ * claimed, which is 0 once the limit is reached. */
+static uint32_t claim_positions(struct gb_net_thread *thread, uint32_t keys, uint64_t *position)
 {
     uint64_t first = atomic_fetch_add_explicit(thread->next, keys, memory_order_relaxed);
     if (first >= thread->limit) {
         thread->is_exhausted = true;
         return 0;
     }
-    *at = first;
+    *position = first;
     return (uint32_t)gb_min(keys, thread->limit - first);
 }
 
-/* What the next request is; its `keys` are 0 if none is left. */
-static struct gb_net_flight choose(struct gb_net_thread *thread)
+/* Chooses the next request: a refill if one is waiting, otherwise a set or a get according to
+ * set_share. The result's `keys` is 0 if no request is left. */
+static struct gb_net_flight choose_request(struct gb_net_thread *thread)
 {
     const struct gb_net_load *load = thread->load;
-    struct gb_net_flight flight = {.is_set = true};
+    struct gb_net_flight request = {.is_set = true};
     if (thread->missed_count > 0) {
-        flight.is_refill = true;
-        flight.at = thread->missed[--thread->missed_count];
-        flight.keys = 1;
-        return flight;
+        request.is_refill = true;
+        request.at = thread->missed[--thread->missed_count];
+        request.keys = 1;
+        return request;
     }
-    flight.is_set = load->set_share > 0 && gb_rng_unit(&thread->rng) < load->set_share;
-    flight.keys = draw(thread, flight.is_set || load->keys == 0 ? 1 : load->keys, &flight.at);
-    return flight;
+    request.is_set = load->set_share > 0 && gb_rng_unit(&thread->rng) < load->set_share;
+    request.keys =
+        claim_positions(thread, request.is_set || load->keys == 0 ? 1 : load->keys, &request.at);
+    return request;
 }
 
 int gb_net_conn_ask(struct gb_net_conn *conn, uint64_t due_ns, uint64_t now_ns)
 {
     struct gb_net_thread *thread = conn->thread;
     const struct gb_net_load *load = thread->load;
-    struct gb_net_flight flight = choose(thread);
-    if (flight.keys == 0) {
+    struct gb_net_flight request = choose_request(thread);
+    if (request.keys == 0) {
         return 0;
     }
-    flight.due_ns = due_ns ? due_ns : now_ns;
-    flight.sent_ns = now_ns;
-    bool is_set = flight.is_set;
-    int rc = is_set ? lay_set(conn, &flight) : lay_get(conn, &flight);
+    request.due_ns = due_ns ? due_ns : now_ns;
+    request.sent_ns = now_ns;
+    bool is_set = request.is_set;
+    int rc = is_set ? append_set(conn, &request) : append_get(conn, &request);
     if (rc < 0) {
         return rc;
     }
-    conn->flights[(conn->head + conn->flying) % load->depth] = flight;
+    conn->flights[(conn->head + conn->flying) % load->depth] = request;
     conn->flying++;
     thread->flying++;
     return 1;
 }
 
-/* ---- out ----------------------------------------------------------------------------------- */
+/* ---- sending -------------------------------------------------------------------------------- */
 
 static ssize_t transmit(struct gb_net_conn *conn, const void *data, size_t len, int flags)
 {
@@ -349,7 +366,7 @@ static ssize_t transmit(struct gb_net_conn *conn, const void *data, size_t len, 
                              : send(conn->fd, data, len, MSG_NOSIGNAL | MSG_DONTWAIT | flags);
 }
 
-/* One send of a part of the large value, or of the line end behind it. */
+/* Sends one piece of the large value, or of the CRLF after it. Returns as send(2) does. */
 static ssize_t send_body(struct gb_net_conn *conn)
 {
     struct gb_net_thread *thread = conn->thread;
@@ -373,9 +390,9 @@ static ssize_t send_body(struct gb_net_conn *conn)
 
 int gb_net_conn_flush(struct gb_net_conn *conn)
 {
-    size_t turn = 0;
+    size_t flushed = 0;
     bool full = false;
-    while (!full && turn < TURN_BYTES) {
+    while (!full && flushed < FLUSH_MAX_BYTES) {
         ssize_t sent;
         if (conn->out_sent < conn->out_len) {
             int more = conn->body_bytes > 0 ? MSG_MORE : 0;
@@ -390,30 +407,33 @@ int gb_net_conn_flush(struct gb_net_conn *conn)
             return -errno;
         }
         full = sent < 0 && errno == EAGAIN;
-        turn += sent > 0 ? (size_t)sent : 0;
+        flushed += sent > 0 ? (size_t)sent : 0;
     }
     bool left = conn->out_sent < conn->out_len || conn->body_bytes > 0 || conn->tail_left > 0;
-    return left == conn->wants_out ? 0 : watch(conn, EPOLL_CTL_MOD, left);
+    return left == conn->wants_out ? 0 : update_epoll(conn, EPOLL_CTL_MOD, left);
 }
 
-/* ---- in ------------------------------------------------------------------------------------ */
+/* ---- receiving ------------------------------------------------------------------------------ */
 
-static bool is_same(void *arg, uint64_t offset, const void *data, size_t len)
+/* Returns true if `data` matches the expected value, `arg`, at `offset` within the requested
+ * part. */
+static bool matches_expected(void *arg, uint64_t offset, const void *data, size_t len)
 {
-    const struct value_of *value = arg;
+    const struct expected_value *value = arg;
     return gb_payload_verify(&value->set->payload, value->object,
                              value->set->corpus.sizes[value->object], value->offset + offset, data,
                              len);
 }
 
-/* Which of the request's keys is this the value of? Values come in the order of the keys, those of
- * missing ones left out. False: of none. */
-static bool find_value(struct gb_net_conn *conn, const struct gb_net_flight *flight,
+/* Finds the requested key to which a new value belongs, and records it in `conn`. Values arrive in
+ * the order of the keys, with misses omitted, so the search starts after the previous hit. HTTP and
+ * binary replies name no key and match the first candidate. Returns false if no key matches. */
+static bool find_value(struct gb_net_conn *conn, const struct gb_net_flight *request,
                        const struct gb_net_event *event)
 {
     const struct gb_net_thread *thread = conn->thread;
-    for (uint32_t i = flight->hits > 0 ? conn->value_at + 1 : 0; i < flight->keys; i++) {
-        uint64_t object = gb_net_thread_object(thread, flight->at + i);
+    for (uint32_t i = request->hits > 0 ? conn->value_at + 1 : 0; i < request->keys; i++) {
+        uint64_t object = gb_net_thread_object(thread, request->at + i);
         char key[GB_CORPUS_KEY_MAX];
         size_t len = gb_corpus_key(&thread->load->set->corpus, object, key);
         if (!event->key || (len == event->key_len && memcmp(key, event->key, len) == 0)) {
@@ -425,116 +445,126 @@ static bool find_value(struct gb_net_conn *conn, const struct gb_net_flight *fli
     return false;
 }
 
-/* The value that was coming in is complete, or should be. */
-static void end_value(struct gb_net_conn *conn, struct gb_net_flight *flight)
+/* Finishes the value being received, if any. Marks the request as wrong if the length or the
+ * samples differ, or if the status is 206 without a range request or vice versa. */
+static void end_value(struct gb_net_conn *conn, struct gb_net_flight *request)
 {
     if (!conn->in_value) {
         return;
     }
     const struct gb_net_load *load = conn->thread->load;
-    struct value_of value = wanted(load, flight, conn->value_object);
+    struct expected_value value = requested_part(load, request, conn->value_object);
     uint64_t compared = 0;
     conn->in_value = false;
     bool is_part = conn->reply.code == 206;
     if (conn->samples.bytes != value.bytes || is_part != (load->http.range_bytes > 0) ||
-        !gb_samples_match(&conn->samples, is_same, &value, &compared)) {
-        flight->is_wrong = true;
+        !gb_samples_match(&conn->samples, matches_expected, &value, &compared)) {
+        request->is_wrong = true;
     }
 }
 
-static void on_body(struct gb_net_conn *conn, struct gb_net_flight *flight,
+/* Samples the next piece of a value. If load->whole is set, also verifies all of its bytes. */
+static void on_body(struct gb_net_conn *conn, struct gb_net_flight *request,
                     const struct gb_net_event *event, uint64_t now_ns)
 {
     const struct gb_net_load *load = conn->thread->load;
-    struct value_of value = wanted(load, flight, conn->value_object);
-    if (flight->first_ns == 0) {
-        flight->first_ns = now_ns;
+    struct expected_value value = requested_part(load, request, conn->value_object);
+    if (request->first_ns == 0) {
+        request->first_ns = now_ns;
     }
-    if (load->whole && !flight->is_wrong) {
-        flight->is_wrong = !is_same(&value, conn->samples.bytes, event->data, event->len);
+    if (load->whole && !request->is_wrong) {
+        request->is_wrong = !matches_expected(&value, conn->samples.bytes, event->data, event->len);
     }
     gb_samples_add(&conn->samples, event->data, event->len);
 }
 
-static void count_times(const struct gb_net_thread *thread, const struct gb_net_flight *flight,
-                        uint64_t now_ns)
+/* Adds a successful request to the latency histograms, unless time_every excludes it. */
+static void record_latencies(const struct gb_net_thread *thread,
+                             const struct gb_net_flight *request, uint64_t now_ns)
 {
-    struct gb_net_tally *tally = thread->tally;
+    struct gb_net_tally *counters = thread->tally;
     unsigned timed = thread->load->timed;
-    if (timed > 0 && flight->at % timed != timed - 1) {
+    if (timed > 0 && request->at % timed != timed - 1) {
         return;
     }
-    if (flight->is_set) {
-        gb_histogram_add(&tally->set_ns, now_ns - flight->due_ns);
-    } else if (flight->hits > 0) {
-        uint64_t first_ns = flight->first_ns ? flight->first_ns : now_ns;
-        gb_histogram_add(&tally->first_ns, first_ns - flight->due_ns);
-        gb_histogram_add(&tally->get_ns, now_ns - flight->due_ns);
+    if (request->is_set) {
+        gb_histogram_add(&counters->set_ns, now_ns - request->due_ns);
+    } else if (request->hits > 0) {
+        uint64_t first_ns = request->first_ns ? request->first_ns : now_ns;
+        gb_histogram_add(&counters->first_ns, first_ns - request->due_ns);
+        gb_histogram_add(&counters->get_ns, now_ns - request->due_ns);
     }
-    gb_histogram_add(&tally->sent_ns, now_ns - flight->sent_ns);
+    gb_histogram_add(&counters->sent_ns, now_ns - request->sent_ns);
 }
 
-/* Values count by their own sizes: what a server sent beyond them is wrong anyway. */
-static uint64_t flight_bytes(const struct gb_net_thread *thread, const struct gb_net_flight *flight)
+/* Returns the total size of the request's objects, according to the corpus. Any bytes that a server
+ * sent beyond those sizes are wrong anyway. */
+static uint64_t request_bytes(const struct gb_net_thread *thread,
+                              const struct gb_net_flight *request)
 {
     uint64_t bytes = 0;
-    for (uint32_t i = 0; i < flight->keys; i++) {
-        bytes += thread->load->set->corpus.sizes[gb_net_thread_object(thread, flight->at + i)];
+    for (uint32_t i = 0; i < request->keys; i++) {
+        bytes += thread->load->set->corpus.sizes[gb_net_thread_object(thread, request->at + i)];
     }
     return bytes;
 }
 
-static void count_flight(struct gb_net_thread *thread, const struct gb_net_flight *flight,
-                         enum gb_net_status status)
+static void count_request(struct gb_net_thread *thread, const struct gb_net_flight *request,
+                          enum gb_net_status status)
 {
-    struct gb_net_tally *tally = thread->tally;
-    uint64_t bytes = flight_bytes(thread, flight);
-    tally->requests++;
-    tally->wrong += flight->is_wrong;
-    tally->refused += status == GB_NET_REFUSED;
-    tally->errors += status == GB_NET_ERROR;
-    if (flight->is_refill) {
-        tally->refilled += status == GB_NET_DONE;
+    struct gb_net_tally *counters = thread->tally;
+    uint64_t bytes = request_bytes(thread, request);
+    counters->requests++;
+    counters->wrong += request->is_wrong;
+    counters->refused += status == GB_NET_REFUSED;
+    counters->errors += status == GB_NET_ERROR;
+    if (request->is_refill) {
+        counters->refilled += status == GB_NET_DONE;
         return;
     }
-    if (flight->is_set) {
-        tally->sets++;
-        tally->stored += status == GB_NET_DONE;
-        tally->set_bytes += status == GB_NET_DONE ? bytes : 0;
+    if (request->is_set) {
+        counters->sets++;
+        counters->stored += status == GB_NET_DONE;
+        counters->set_bytes += status == GB_NET_DONE ? bytes : 0;
         return;
     }
-    tally->asked += flight->keys;
-    tally->hits += flight->hits;
+    counters->asked += request->keys;
+    counters->hits += request->hits;
     if (status == GB_NET_DONE || status == GB_NET_MISSING) {
-        tally->misses += flight->keys - flight->hits;
+        counters->misses += request->keys - request->hits;
     }
 }
 
-static void on_reply(struct gb_net_conn *conn, struct gb_net_flight *flight,
+/* Completes the oldest request. Counts it if the warm-up has ended, and queues a refill if it
+ * missed. */
+static void on_reply(struct gb_net_conn *conn, struct gb_net_flight *request,
                      enum gb_net_status status, uint64_t now_ns)
 {
     struct gb_net_thread *thread = conn->thread;
-    end_value(conn, flight);
+    end_value(conn, request);
     if (now_ns >= thread->counted_ns) {
-        count_flight(thread, flight, status);
+        count_request(thread, request, status);
         if (status == GB_NET_DONE) {
-            count_times(thread, flight, gb_max(now_ns, flight->sent_ns + flight->link_ns));
+            /* With a modelled link, a request ends when the link has delivered its last byte. */
+            record_latencies(thread, request, gb_max(now_ns, request->sent_ns + request->link_ns));
         }
-        thread->link_total_ns += flight->link_ns;
+        thread->link_total_ns += request->link_ns;
         thread->last_ns = now_ns;
     }
-    if (thread->load->refills && !flight->is_set && flight->keys == 1 && flight->hits == 0 &&
+    if (thread->load->refills && !request->is_set && request->keys == 1 && request->hits == 0 &&
         thread->missed_count < GB_NET_MISSED_MAX) {
-        thread->missed[thread->missed_count++] = flight->at;
+        thread->missed[thread->missed_count++] = request->at;
     }
     conn->head = (conn->head + 1) % thread->load->depth;
     conn->flying--;
     thread->flying--;
 }
 
+/* Applies one parser event to the oldest request. Returns 0, -EPROTO for a malformed or unsolicited
+ * reply, or -ECONNRESET if the server will close the connection. */
 static int on_event(struct gb_net_conn *conn, const struct gb_net_event *event, uint64_t now_ns)
 {
-    struct gb_net_flight *flight = &conn->flights[conn->head];
+    struct gb_net_flight *request = &conn->flights[conn->head];
     if (event->kind == GB_NET_MORE) {
         return 0;
     }
@@ -543,29 +573,30 @@ static int on_event(struct gb_net_conn *conn, const struct gb_net_event *event, 
         return -EPROTO;
     }
     if (event->kind == GB_NET_REPLY) {
-        on_reply(conn, flight, event->status, now_ns);
+        on_reply(conn, request, event->status, now_ns);
         return event->closes ? -ECONNRESET : 0;
     }
     if (event->kind == GB_NET_BODY) {
         if (conn->in_value) {
-            on_body(conn, flight, event, now_ns);
+            on_body(conn, request, event, now_ns);
         }
         return 0;
     }
-    end_value(conn, flight);
+    /* The event is GB_NET_VALUE: finish the previous value and begin the next. */
+    end_value(conn, request);
     gb_samples_clear(&conn->samples);
-    if (flight->is_set) { /* the page of a PUT: nobody asked for it */
+    if (request->is_set) { /* ignore the body of a response to PUT */
         return 0;
     }
-    if (!find_value(conn, flight, event)) {
-        flight->is_wrong = true;
+    if (!find_value(conn, request, event)) {
+        request->is_wrong = true;
         return 0;
     }
     conn->in_value = true;
-    flight->hits++;
+    request->hits++;
     if (now_ns >= conn->thread->counted_ns) {
         conn->thread->tally->got_bytes +=
-            wanted(conn->thread->load, flight, conn->value_object).bytes;
+            requested_part(conn->thread->load, request, conn->value_object).bytes;
     }
     return 0;
 }
@@ -587,10 +618,13 @@ int gb_net_conn_receive(struct gb_net_conn *conn)
     struct gb_net_event event;
     int rc;
     thread->moved_ns = now_ns;
+    /* Pass the bytes through the modelled link. The depth is 1, so they all belong to the oldest
+     * request. */
     if (thread->load->link_rate_bps > 0) {
-        struct gb_net_flight *flight = &conn->flights[conn->head];
-        const struct gb_chunk chunk = {.bytes = len, .ready_ns = now_ns - flight->sent_ns};
-        flight->link_ns = gb_link_chunk_end_ns(thread->load->link_rate_bps, chunk, flight->link_ns);
+        struct gb_net_flight *request = &conn->flights[conn->head];
+        const struct gb_chunk chunk = {.bytes = len, .ready_ns = now_ns - request->sent_ns};
+        request->link_ns =
+            gb_link_chunk_end_ns(thread->load->link_rate_bps, chunk, request->link_ns);
     }
     do {
         size_t used = gb_net_reply_next(&conn->reply, data, len, &event);

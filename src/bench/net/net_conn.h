@@ -1,6 +1,12 @@
 /*
- * One connection of the load generator: requests are laid into its output, replies are taken in
- * order, and the tally of its thread is kept. For net_load.c. Belongs to one thread.
+ * One client connection of the load generator, and the state that the connections of a thread
+ * share. A connection encodes requests into its output buffer, matches replies to them in order,
+ * and updates the thread's counters. Used only by net_load.c.
+ *
+ * A *position* is an index into the load's sequence of keys; gb_net_thread_object maps it to an
+ * object.
+ *
+ * Threads: a connection belongs to one thread.
  */
 #ifndef GB_BENCH_NET_CONN_H
 #define GB_BENCH_NET_CONN_H
@@ -16,18 +22,19 @@
 #include "bench/util/pace.h"
 #include "bench/workload/samples.h"
 
-/* A request between being sent and being answered. */
+/* A request that has been queued or sent, and whose reply is not yet complete. */
 struct gb_net_flight {
-    uint64_t at; /* its first object, as a place in the order of requests */
-    uint64_t due_ns;
+    uint64_t at;     /* the position of its first key; further keys follow consecutively */
+    uint64_t due_ns; /* when it was scheduled; in a closed loop, the same as sent_ns */
     uint64_t sent_ns;
-    uint64_t first_ns; /* 0: no value has begun */
-    uint64_t link_ns;  /* since sending, until the ideal link has passed what has come */
+    uint64_t first_ns; /* when the first value byte arrived; 0: not yet */
+    /* Time from sending until the modelled link has delivered the bytes received so far. */
+    uint64_t link_ns;
     uint32_t keys;
     uint32_t hits;
     bool is_set;
-    bool is_refill; /* a set of what was missed */
-    bool is_wrong;
+    bool is_refill; /* a set that restores a value after a miss */
+    bool is_wrong;  /* a value had the wrong key, length or bytes */
 };
 
 struct gb_net_thread;
@@ -36,83 +43,97 @@ struct gb_net_conn {
     struct gb_net_thread *thread;
     int fd;
     struct gb_net_tls tls;
-    bool wants_out;                /* epoll waits for room, too */
-    struct gb_net_flight *flights; /* a ring of [depth] */
-    unsigned head;
+    bool wants_out;                /* registered for EPOLLOUT */
+    struct gb_net_flight *flights; /* a ring of load->depth entries */
+    unsigned head;                 /* the index of the oldest request in the ring */
     unsigned flying;
 
-    unsigned char *out; /* requests and small values */
+    unsigned char *out; /* encoded requests, including small values */
     size_t out_len;
     size_t out_sent;
     size_t out_room;
-    uint64_t body_object; /* a large value that goes out behind `out`, straight from the pool */
-    uint64_t body_bytes;  /* 0: none */
+    /* A large value is not copied into `out`. It is sent after `out`, directly from the payload
+     * pool. */
+    uint64_t body_object;
+    uint64_t body_bytes; /* the large value's size; 0: none is being sent */
     uint64_t body_sent;
-    size_t tail_left; /* of the line end behind it */
+    size_t tail_left; /* unsent bytes of the CRLF after the large value */
 
     struct gb_net_reply reply;
-    struct gb_samples samples; /* of the value that is coming in */
+    struct gb_samples samples; /* samples of the value being received */
     uint64_t value_object;
-    uint32_t value_at; /* its place among the request's keys */
+    uint32_t value_at; /* that value's index among the request's keys */
     bool in_value;
 };
 
-/* What connections of a thread share. */
+/* The state of one generator thread, which its connections share. */
 struct gb_net_thread {
     const struct gb_net_load *load;
-    _Atomic uint64_t *next; /* place in the order of requests; relaxed: only a number is drawn */
-    uint64_t limit;         /* of `next`; UINT64_MAX: none */
+    /* The next unused position, shared by all threads. Relaxed ordering suffices: it only hands out
+     * numbers. */
+    _Atomic uint64_t *next;
+    uint64_t limit; /* the first position not to use; UINT64_MAX: no limit */
     unsigned number;
-    struct gb_pace pace; /* open loop */
+    struct gb_pace pace; /* schedules the requests of an open loop */
     struct gb_rng rng;
     struct gb_payload_window window;
-    unsigned char *in; /* [GB_NET_IN_BYTES] */
+    unsigned char *in; /* receive buffer of GB_NET_IN_BYTES */
     int epoll;
     unsigned count;
     struct gb_net_conn *conns;
-    uint64_t *missed; /* [GB_NET_MISSED_MAX] places whose objects are to be set again; a stack */
+    uint64_t *missed; /* a stack of positions that missed and are to be set again */
     unsigned missed_count;
-    unsigned cursor; /* the next connection to be given a due request */
+    unsigned cursor; /* the connection to try first for the next due request */
     uint64_t started_ns;
-    uint64_t counted_ns;    /* counting begins */
-    uint64_t end_ns;        /* nothing is sent from here on */
-    uint64_t moved_ns;      /* something was received */
-    uint64_t last_ns;       /* the last counted answer */
-    uint64_t full_ns;       /* when no connection was free for what was due */
-    uint64_t link_total_ns; /* of the counted requests */
+    uint64_t counted_ns;    /* the end of the warm-up; earlier replies are not counted */
+    uint64_t end_ns;        /* no request is issued after this time */
+    uint64_t moved_ns;      /* when bytes were last received */
+    uint64_t last_ns;       /* when the last counted reply arrived */
+    uint64_t full_ns;       /* when a request was last due with no connection free */
+    uint64_t link_total_ns; /* the sum of link_ns over the counted requests */
     uint64_t flying;
     bool is_counting;
-    double cpu_s;      /* of the thread, when counting began */
-    bool is_exhausted; /* nothing is left to be sent */
+    double cpu_s;      /* the thread's CPU time when counting began */
+    bool is_exhausted; /* all positions below `limit` have been used */
     struct gb_net_tally *tally;
     int result;
 };
 
 enum {
     GB_NET_IN_BYTES = 256 << 10,
-    GB_NET_MISSED_MAX = 1024, /* what is missed beyond is not set again */
+    GB_NET_MISSED_MAX = 1024, /* the capacity of `missed`; further misses are not set again */
 };
 
-/* Owns: gb_net_conn_close, after a fault too. Errors: errno of sockets, -ENOMEM. */
+/*
+ * Connects to the server and registers with the thread's epoll instance.
+ *
+ * Owns: call gb_net_conn_close, also after an error.
+ *
+ * Errors: the errno of a socket call, -ENOMEM.
+ */
 int gb_net_conn_open(struct gb_net_conn *conn, struct gb_net_thread *thread);
 void gb_net_conn_close(struct gb_net_conn *conn);
 
-/* Room for one more request? */
+/* Returns true if another request can be queued: the ring is not full, and no large value is being
+ * sent. */
 bool gb_net_conn_is_free(const struct gb_net_conn *conn);
 
-/* Draws a request and lays it into the output; `due_ns` 0: now. 1; 0: none is left; -ENOMEM. */
+/* Chooses the next request and appends it to the output, without sending it. `due_ns` is its
+ * scheduled time, or 0 for now. Returns 1, 0 if no request is left, or -ENOMEM. */
 int gb_net_conn_ask(struct gb_net_conn *conn, uint64_t due_ns, uint64_t now_ns);
 
-/* Sends what the socket takes. Errors: of the connection. */
+/* Sends pending output without blocking, and registers for EPOLLOUT if some remains. Returns 0 or
+ * the connection's error. */
 int gb_net_conn_flush(struct gb_net_conn *conn);
 
-/* Takes what has come. 1: something did; 0: nothing; a fault: the connection is of no use. */
+/* Reads once from the socket and processes the replies. Returns 1 if bytes arrived, 0 if none did,
+ * or a negative errno if the connection is no longer usable. */
 int gb_net_conn_receive(struct gb_net_conn *conn);
 
-/* Counts what is in flight as unanswered, closes, and connects anew. */
+/* Counts the requests in flight as unanswered, closes the socket and connects again. */
 int gb_net_conn_renew(struct gb_net_conn *conn);
 
-/* The object at a place in the order of requests. */
-uint64_t gb_net_thread_object(const struct gb_net_thread *thread, uint64_t at);
+/* Returns the object requested at `position`. */
+uint64_t gb_net_thread_object(const struct gb_net_thread *thread, uint64_t position);
 
 #endif

@@ -1,4 +1,4 @@
-/* An engine behind a server: see net_engine.h. */
+/* Fills and reads a storage engine for the null server: see net_engine.h. */
 #include "bench/net/net_engine.h"
 
 #include "base/bits.h"
@@ -7,20 +7,22 @@
 
 #include <errno.h>
 
-/* What the study gives an engine at scale 1; memtables are of that scale. */
+/* The memory that the study gives an engine at scale 1. The engine's scale, which sizes its
+ * memtables, is its memory relative to this. */
 static const double study_memory_bytes = 5220.0 * GB_MIB;
 
-/* An object while it is put. */
-struct filling {
+/* The object being stored; the argument of prepare_value. */
+struct put_context {
     struct gb_payload_window *window;
     uint64_t object;
     uint64_t size;
 };
 
-static const void *prepare(void *arg, uint64_t offset, size_t len)
+static const void *prepare_value(void *arg, uint64_t offset, size_t len)
 {
-    struct filling *filling = arg;
-    return gb_payload_window_prepare(filling->window, filling->object, filling->size, offset, len);
+    struct put_context *put_context = arg;
+    return gb_payload_window_prepare(put_context->window, put_context->object, put_context->size,
+                                     offset, len);
 }
 
 static struct gb_engine_key key_of(const struct gb_net_set *set, uint64_t object,
@@ -33,19 +35,21 @@ static struct gb_engine_key key_of(const struct gb_net_set *set, uint64_t object
 static int put_all(struct gb_net_engine *engine, const struct gb_net_set *set,
                    struct gb_payload_window *window)
 {
-    int rc = set->corpus.max_bytes > set->payload.pool_bytes ? -EFBIG : 0; /* they are put whole */
+    /* Each value is put in one piece, so it must fit in the pool. */
+    int rc = set->corpus.max_bytes > set->payload.pool_bytes ? -EFBIG : 0;
     for (uint64_t object = 0; object < set->corpus.count && rc >= 0; object++) {
         char text[GB_CORPUS_KEY_MAX];
         struct gb_engine_key key = key_of(set, object, text);
-        struct filling filling = {window, object, set->corpus.sizes[object]};
-        struct gb_engine_value value = {.size = filling.size, .window = prepare, .arg = &filling};
+        struct put_context put_context = {window, object, set->corpus.sizes[object]};
+        struct gb_engine_value value = {
+            .size = put_context.size, .window = prepare_value, .arg = &put_context};
         rc = engine->ops->put(engine->engine, 0, &key, &value);
     }
     return rc;
 }
 
-static int fill(struct gb_net_engine *engine, const struct gb_net_set *set,
-                struct goblin_error *error)
+static int fill_engine(struct gb_net_engine *engine, const struct gb_net_set *set,
+                       struct goblin_error *error)
 {
     struct gb_payload_window window;
     int rc = gb_payload_window_open(&window, &set->payload);
@@ -78,7 +82,7 @@ int gb_net_engine_open(struct gb_net_engine *engine, const struct gb_engine_ops 
         engine->engine = NULL;
         return rc;
     }
-    rc = fill(engine, set, error);
+    rc = fill_engine(engine, set, error);
     gb_net_engine_close(engine);
     if (rc >= 0) {
         rc = ops->open(&engine->engine, &config, GB_ENGINE_REPLAY, error);

@@ -1,6 +1,7 @@
 /*
- * A storage engine behind the null server: filled when the server starts, asked for every reply.
- * What a client gets from it is what the engine leaves of the wire, with the least server there is.
+ * A storage engine as the backend of the null server (net_null.h). The engine is filled when the
+ * server starts, and read for every response. The null server adds minimal overhead, so a client
+ * measures how much of the link's rate the engine can deliver.
  */
 #ifndef GB_BENCH_NET_ENGINE_H
 #define GB_BENCH_NET_ENGINE_H
@@ -18,15 +19,22 @@ struct gb_net_engine {
     void *engine;
 };
 
-/* Puts the set's objects into a new engine below `dir`, which exists, and opens it again to be
- * read. Owns: gb_net_engine_close. Errors: the engine's, explained. Blocks: for as long as that
- * takes. */
+/*
+ * Creates an engine in the existing directory `dir`, stores the set's objects in it, and reopens it
+ * for reading.
+ *
+ * Owns: release it with gb_net_engine_close.
+ *
+ * Errors: those of the engine, explained in `error`.
+ *
+ * Blocks: until all objects are stored and the engine is open.
+ */
 int gb_net_engine_open(struct gb_net_engine *engine, const struct gb_engine_ops *ops,
                        const char *dir, uint64_t memory_bytes, const struct gb_net_set *set,
                        struct goblin_error *error);
 void gb_net_engine_close(struct gb_net_engine *engine);
 
-/* Has the object's bytes handed to `chunk`, in order. Returns 0; -ENOENT; the engine's errors. */
+/* Passes the object's bytes to `chunk`, in order. Returns 0, -ENOENT, or an error of the engine. */
 int gb_net_engine_get(struct gb_net_engine *engine, const struct gb_net_set *set, uint64_t object,
                       gb_engine_chunk_fn chunk, void *arg);
 

@@ -1,4 +1,4 @@
-/* Running fio and reading its figures: see net_fio.h. */
+/* Runs fio and parses its results: see net_fio.h. */
 #include "bench/net/net_fio.h"
 
 #include "base/explain.h"
@@ -15,10 +15,11 @@
 
 enum { READ_BYTES = 4096, BATCH = 32, LINE_BYTES = 8192 };
 
-/* Fields of version 3 of its terse output, counted from 1 as in fio(1). */
+/* Field numbers in version 3 of fio's terse output, counted from 1 as in fio(1). */
 enum { FIELD_READ_KIB = 6, FIELD_READ_MS = 9, FIELD_USER_PERCENT = 88, FIELD_SYSTEM_PERCENT = 89 };
 
-/* Reads are submitted and collected in batches, which costs the least CPU. */
+/* Builds fio's command line. Reads are submitted and collected in batches, which costs the least
+ * CPU time. */
 static void make_command(const struct gb_net_fio *fio, struct gb_net_argv *argv)
 {
     static const char *const fixed[] = {
@@ -43,8 +44,9 @@ static void make_command(const struct gb_net_fio *fio, struct gb_net_argv *argv)
     }
 }
 
-/* Runs it in its directory, with its output in `log`. 1: it failed. */
-static int run(const struct gb_net_fio *fio, const char *log)
+/* Runs fio in fio->dir, with its output in the file `log`. Returns 0, 1 if fio failed, or a
+ * negative errno if it could not be run. */
+static int spawn_and_wait(const struct gb_net_fio *fio, const char *log)
 {
     struct gb_net_argv argv = {.count = 0};
     posix_spawn_file_actions_t actions;
@@ -71,7 +73,7 @@ static int run(const struct gb_net_fio *fio, const char *log)
     return rc != 0 ? -rc : status != 0;
 }
 
-/* The first line of the log that begins with `start`; empty if there is none. */
+/* Copies into `line` the first line of the log that begins with `start`, or "" if there is none. */
 static void find_line(const char *log, const char *start, char line[LINE_BYTES])
 {
     FILE *file = fopen(log, "re");
@@ -85,8 +87,8 @@ static void find_line(const char *log, const char *start, char line[LINE_BYTES])
     }
 }
 
-/* 0 if the line has no such field. */
-static double field(const char *line, unsigned number)
+/* Returns field `number` of a terse line, or 0 if the line has no such field. */
+static double terse_field(const char *line, unsigned number)
 {
     for (unsigned i = 1; i < number && line; i++) {
         line = strchr(line, ';');
@@ -95,27 +97,29 @@ static double field(const char *line, unsigned number)
     return line ? strtod(line, NULL) : 0;
 }
 
-int gb_net_fio_run(const struct gb_net_fio *fio, struct gb_net_tally *tally, double *cpu_s,
+int gb_net_fio_run(const struct gb_net_fio *fio, struct gb_net_tally *counters, double *cpu_s,
                    struct goblin_error *error)
 {
     char log[PATH_MAX + 16];
     char line[LINE_BYTES];
     snprintf(log, sizeof(log), "%s/fio.log", fio->dir);
-    int rc = run(fio, log);
+    int rc = spawn_and_wait(fio, log);
     if (rc < 0) {
         gb_explain_set(error, "%s", strerror(-rc));
         return rc;
     }
+    /* A result line begins with the terse version, and an error message with "fio:". */
     find_line(log, rc == 0 ? "3;" : "fio:", line);
-    if (rc != 0 || field(line, FIELD_READ_MS) <= 0) {
+    if (rc != 0 || terse_field(line, FIELD_READ_MS) <= 0) {
         gb_explain_set(error, "%.160s", rc != 0 && line[0] ? line : "it gave no figures");
         return -ECHILD;
     }
-    gb_net_tally_init(tally);
-    tally->got_bytes = (uint64_t)field(line, FIELD_READ_KIB) * 1024;
-    tally->requests = tally->asked = tally->hits = tally->got_bytes / READ_BYTES;
-    tally->seconds = field(line, FIELD_READ_MS) / 1000;
-    double percent = field(line, FIELD_USER_PERCENT) + field(line, FIELD_SYSTEM_PERCENT);
-    *cpu_s = tally->seconds * percent / 100;
+    gb_net_tally_init(counters);
+    counters->got_bytes = (uint64_t)terse_field(line, FIELD_READ_KIB) * 1024;
+    counters->requests = counters->asked = counters->hits = counters->got_bytes / READ_BYTES;
+    counters->seconds = terse_field(line, FIELD_READ_MS) / 1000;
+    double percent =
+        terse_field(line, FIELD_USER_PERCENT) + terse_field(line, FIELD_SYSTEM_PERCENT);
+    *cpu_s = counters->seconds * percent / 100;
     return 0;
 }

@@ -1,4 +1,4 @@
-/* The load generator's threads: see net_load.h. */
+/* The threads of the load generator and their event loops: see net_load.h. */
 #include "bench/net/net_load.h"
 
 #include "base/bits.h"
@@ -21,26 +21,26 @@
 
 enum {
     EVENTS_MAX = 64,
-    TIMER_SLACK_NS = 1000, /* or requests of an open loop would be sent late by the timer's grace */
+    TIMER_SLACK_NS = 1000, /* the default slack would delay the requests of an open loop */
 };
 
 static const uint64_t second_ns = UINT64_C(1000000000);
 static const uint64_t millisecond_ns = UINT64_C(1000000);
-static const uint64_t wait_most_ns = UINT64_C(100000000);
-static const uint64_t stall_ns = UINT64_C(30000000000);
+static const uint64_t wait_max_ns = UINT64_C(100000000);
+static const uint64_t stall_timeout_ns = UINT64_C(30000000000);
 
-/* ---- tallies ------------------------------------------------------------------------------- */
+/* ---- counters ------------------------------------------------------------------------------- */
 
-void gb_net_tally_init(struct gb_net_tally *tally)
+void gb_net_tally_init(struct gb_net_tally *counters)
 {
-    memset(tally, 0, sizeof(*tally));
-    gb_histogram_init(&tally->first_ns);
-    gb_histogram_init(&tally->get_ns);
-    gb_histogram_init(&tally->set_ns);
-    gb_histogram_init(&tally->sent_ns);
+    memset(counters, 0, sizeof(*counters));
+    gb_histogram_init(&counters->first_ns);
+    gb_histogram_init(&counters->get_ns);
+    gb_histogram_init(&counters->set_ns);
+    gb_histogram_init(&counters->sent_ns);
 }
 
-/* All but the time, which runs for threads together. */
+/* Adds all counters except `seconds`, which must not be summed over concurrent threads. */
 static void sum_counts(struct gb_net_tally *into, const struct gb_net_tally *from)
 {
     into->requests += from->requests;
@@ -84,51 +84,56 @@ static double thread_cpu_s(void)
            (double)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1e6;
 }
 
-/* Time does not end a thread that was held up for all of it: it would have nothing to report. */
-static bool is_over(const struct gb_net_thread *thread, uint64_t now_ns)
+/* Returns true if the thread must issue no more requests. The deadline applies only after the
+ * thread has issued one: a thread that was delayed for the whole run would otherwise have nothing
+ * to report. */
+static bool should_stop_sending(const struct gb_net_thread *thread, uint64_t now_ns)
 {
-    bool has_asked = thread->flying + thread->tally->requests + thread->tally->broken > 0;
-    return thread->is_exhausted || (has_asked && now_ns >= thread->end_ns) || gb_interrupt_seen();
+    bool has_sent = thread->flying + thread->tally->requests + thread->tally->broken > 0;
+    return thread->is_exhausted || (has_sent && now_ns >= thread->end_ns) || gb_interrupt_seen();
 }
 
-/* A connection that failed is made anew; that it fails again is the end. */
-static int mend(struct gb_net_conn *conn)
+/* Replaces a failed connection. If reconnecting fails too, the error ends the run. */
+static int replace_connection(struct gb_net_conn *conn)
 {
     conn->thread->tally->broken += conn->flying > 0;
     return gb_net_conn_renew(conn);
 }
 
-/* Closed loop: as many requests as may be in flight. */
-static int top_up(struct gb_net_conn *conn, uint64_t now_ns)
+/* Closed loop: queues requests until the connection is full, and sends them. */
+static int fill_pipeline(struct gb_net_conn *conn, uint64_t now_ns)
 {
     int rc = 1;
-    while (rc > 0 && gb_net_conn_is_free(conn) && !is_over(conn->thread, now_ns)) {
+    while (rc > 0 && gb_net_conn_is_free(conn) && !should_stop_sending(conn->thread, now_ns)) {
         rc = gb_net_conn_ask(conn, 0, now_ns);
     }
     if (rc < 0) {
         return rc;
     }
-    return gb_net_conn_flush(conn) < 0 ? mend(conn) : 0;
+    return gb_net_conn_flush(conn) < 0 ? replace_connection(conn) : 0;
 }
 
+/* Handles the epoll events of one connection. In a closed loop, also replaces the requests that
+ * completed. */
 static int on_ready(struct gb_net_conn *conn, uint32_t events)
 {
     struct gb_net_thread *thread = conn->thread;
     int rc = 0;
     if (events & ~(uint32_t)EPOLLOUT) {
         rc = gb_net_conn_receive(conn);
-        rc = rc < 0 ? mend(conn) : 0;
+        rc = rc < 0 ? replace_connection(conn) : 0;
     }
     if (rc == 0 && thread->load->rate_per_s == 0) {
-        return top_up(conn, gb_clock_ns());
+        return fill_pipeline(conn, gb_clock_ns());
     }
     if (rc == 0 && (events & (uint32_t)EPOLLOUT) && gb_net_conn_flush(conn) < 0) {
-        rc = mend(conn);
+        rc = replace_connection(conn);
     }
     return rc;
 }
 
-static struct gb_net_conn *find_free(struct gb_net_thread *thread)
+/* Returns a connection that can take a request, chosen round-robin, or NULL. */
+static struct gb_net_conn *find_free_conn(struct gb_net_thread *thread)
 {
     for (unsigned i = 0; i < thread->count; i++) {
         struct gb_net_conn *conn = &thread->conns[thread->cursor];
@@ -140,12 +145,13 @@ static struct gb_net_conn *find_free(struct gb_net_thread *thread)
     return NULL;
 }
 
-/* Open loop: what is due is sent, as far as connections are free. */
-static int ask_due(struct gb_net_thread *thread, uint64_t now_ns)
+/* Open loop: sends the requests that are due, until no connection is free. The rest keep their due
+ * times and are sent later. */
+static int send_due_requests(struct gb_net_thread *thread, uint64_t now_ns)
 {
-    while (!is_over(thread, now_ns) && gb_pace_due_ns(&thread->pace) <= now_ns) {
+    while (!should_stop_sending(thread, now_ns) && gb_pace_due_ns(&thread->pace) <= now_ns) {
         uint64_t due_ns = gb_pace_due_ns(&thread->pace);
-        struct gb_net_conn *conn = find_free(thread);
+        struct gb_net_conn *conn = find_free_conn(thread);
         if (!conn) {
             thread->full_ns = now_ns;
             return 0;
@@ -157,7 +163,7 @@ static int ask_due(struct gb_net_thread *thread, uint64_t now_ns)
         thread->pace.taken += thread->load->threads;
         thread->tally->late += due_ns <= thread->full_ns;
         if (gb_net_conn_flush(conn) < 0) {
-            rc = mend(conn);
+            rc = replace_connection(conn);
             if (rc < 0) {
                 return rc;
             }
@@ -166,7 +172,7 @@ static int ask_due(struct gb_net_thread *thread, uint64_t now_ns)
     return 0;
 }
 
-static bool has_free(const struct gb_net_thread *thread)
+static bool has_free_conn(const struct gb_net_thread *thread)
 {
     for (unsigned i = 0; i < thread->count; i++) {
         if (gb_net_conn_is_free(&thread->conns[i])) {
@@ -176,14 +182,16 @@ static bool has_free(const struct gb_net_thread *thread)
     return false;
 }
 
-/* Until the next request is due, if one could be sent then. */
-static uint64_t wait_ns(const struct gb_net_thread *thread, uint64_t now_ns)
+/* Returns the epoll timeout: the time until the run ends or, if a connection is free, until the
+ * next request is due; at most wait_max_ns. */
+static uint64_t poll_timeout_ns(const struct gb_net_thread *thread, uint64_t now_ns)
 {
-    uint64_t until_ns = now_ns + wait_most_ns;
+    uint64_t until_ns = now_ns + wait_max_ns;
     if (thread->end_ns > now_ns) {
         until_ns = gb_min(until_ns, thread->end_ns);
     }
-    if (thread->load->rate_per_s > 0 && !is_over(thread, now_ns) && has_free(thread)) {
+    if (thread->load->rate_per_s > 0 && !should_stop_sending(thread, now_ns) &&
+        has_free_conn(thread)) {
         until_ns = gb_min(until_ns, gb_max(now_ns, gb_pace_due_ns(&thread->pace)));
     }
     return until_ns - now_ns;
@@ -192,7 +200,7 @@ static uint64_t wait_ns(const struct gb_net_thread *thread, uint64_t now_ns)
 static int handle_events(struct gb_net_thread *thread, uint64_t now_ns)
 {
     struct epoll_event events[EVENTS_MAX];
-    uint64_t left_ns = wait_ns(thread, now_ns);
+    uint64_t left_ns = poll_timeout_ns(thread, now_ns);
     const struct timespec timeout = {.tv_sec = (time_t)(left_ns / second_ns),
                                      .tv_nsec = (long)(left_ns % second_ns)};
     int count = epoll_pwait2(thread->epoll, events, EVENTS_MAX, &timeout, NULL);
@@ -206,27 +214,30 @@ static int handle_events(struct gb_net_thread *thread, uint64_t now_ns)
     return rc;
 }
 
+/* Runs a thread's event loop until it has stopped issuing requests and all replies have arrived.
+ * Returns 0, -EINTR, -ETIMEDOUT if the server stalls, or another negative errno. */
 static int run_loop(struct gb_net_thread *thread)
 {
     int rc = 0;
     thread->moved_ns = thread->started_ns;
     for (unsigned i = 0; i < thread->count && rc == 0 && thread->load->rate_per_s == 0; i++) {
-        rc = top_up(&thread->conns[i], gb_clock_ns());
+        rc = fill_pipeline(&thread->conns[i], gb_clock_ns());
     }
     while (rc == 0) {
         uint64_t now_ns = gb_clock_ns();
+        /* The warm-up has ended: measure the thread's CPU time from here. */
         if (!thread->is_counting && now_ns >= thread->counted_ns) {
             thread->is_counting = true;
             thread->cpu_s = thread_cpu_s();
         }
-        if (is_over(thread, now_ns) && (thread->flying == 0 || gb_interrupt_seen())) {
+        if (should_stop_sending(thread, now_ns) && (thread->flying == 0 || gb_interrupt_seen())) {
             break;
         }
-        if (thread->flying > 0 && now_ns > thread->moved_ns + stall_ns) {
+        if (thread->flying > 0 && now_ns > thread->moved_ns + stall_timeout_ns) {
             return -ETIMEDOUT;
         }
         if (thread->load->rate_per_s > 0) {
-            rc = ask_due(thread, now_ns);
+            rc = send_due_requests(thread, now_ns);
         }
         rc = rc < 0 ? rc : handle_events(thread, gb_clock_ns());
     }
@@ -256,11 +267,13 @@ static void *thread_main(void *arg)
 struct generator {
     const struct gb_net_load *load;
     _Atomic uint64_t next;
-    unsigned count; /* threads that were prepared */
+    unsigned count; /* the number of threads that thread_close must release */
     struct gb_net_thread threads[GB_NET_THREADS_MAX];
     pthread_t ids[GB_NET_THREADS_MAX];
 };
 
+/* Allocates the state of thread `number` and opens its share of the connections. Call thread_close
+ * after an error too. */
 static int thread_open(struct generator *generator, unsigned number)
 {
     const struct gb_net_load *load = generator->load;
@@ -313,6 +326,7 @@ static void thread_close(struct gb_net_thread *thread)
     free(thread->tally);
 }
 
+/* Gives all threads the same start, end of warm-up and deadline. */
 static void set_times(struct generator *generator)
 {
     const struct gb_net_load *load = generator->load;
@@ -324,7 +338,8 @@ static void set_times(struct generator *generator)
         thread->end_ns = load->duration_ms ? thread->counted_ns + load->duration_ms * millisecond_ns
                                            : UINT64_MAX;
         thread->last_ns = thread->counted_ns;
-        /* Threads take the places of one sequence in turn. */
+        /* The threads share one sequence of due times: with n threads, thread i issues requests i,
+         * i + n, i + 2n and so on. */
         thread->pace = (struct gb_pace){
             .started_ns = now_ns,
             .per_s = load->rate_per_s,
@@ -342,6 +357,8 @@ static void sleep_until(uint64_t until_ns)
     }
 }
 
+/* Starts the threads, signals both ends of the measured period, and joins them. Returns the first
+ * error. */
 static int run_threads(struct generator *generator)
 {
     const struct gb_net_load *load = generator->load;
@@ -370,24 +387,27 @@ static int run_threads(struct generator *generator)
     return rc;
 }
 
-static void gather(const struct generator *generator, struct gb_net_tally *tally)
+/* Sums the threads' counters. The elapsed time runs from the end of the warm-up to the last
+ * reply, and is at least duration_ms. With a modelled link, it is the sum of the requests' times
+ * instead. */
+static void collect_results(const struct generator *generator, struct gb_net_tally *counters)
 {
     const struct gb_net_load *load = generator->load;
     uint64_t last_ns = 0;
-    gb_net_tally_init(tally);
+    gb_net_tally_init(counters);
     for (unsigned i = 0; i < generator->count; i++) {
-        sum_counts(tally, generator->threads[i].tally);
+        sum_counts(counters, generator->threads[i].tally);
         last_ns = gb_max(last_ns, generator->threads[i].last_ns);
     }
     uint64_t spent_ns = last_ns - generator->threads[0].counted_ns;
     spent_ns = gb_max(spent_ns, load->duration_ms * millisecond_ns);
     spent_ns = load->link_rate_bps > 0 ? generator->threads[0].link_total_ns : spent_ns;
-    tally->seconds = (double)spent_ns / 1e9;
-    uint64_t drawn = atomic_load_explicit(&generator->next, memory_order_relaxed);
-    tally->next = load->first + gb_min(drawn, generator->threads[0].limit);
+    counters->seconds = (double)spent_ns / 1e9;
+    uint64_t claimed = atomic_load_explicit(&generator->next, memory_order_relaxed);
+    counters->next = load->first + gb_min(claimed, generator->threads[0].limit);
 }
 
-static void explain(const struct gb_net_load *load, int rc, struct goblin_error *error)
+static void explain_error(const struct gb_net_load *load, int rc, struct goblin_error *error)
 {
     if (rc == -ETIMEDOUT) {
         gb_explain_set(error, "nothing came from port %u for 30 s", load->port);
@@ -398,7 +418,7 @@ static void explain(const struct gb_net_load *load, int rc, struct goblin_error 
     }
 }
 
-int gb_net_load_run(const struct gb_net_load *load, struct gb_net_tally *tally,
+int gb_net_load_run(const struct gb_net_load *load, struct gb_net_tally *counters,
                     struct goblin_error *error)
 {
     struct generator *generator = calloc(1, sizeof(*generator));
@@ -413,9 +433,9 @@ int gb_net_load_run(const struct gb_net_load *load, struct gb_net_tally *tally,
     }
     rc = rc < 0 ? rc : run_threads(generator);
     if (rc == 0) {
-        gather(generator, tally);
+        collect_results(generator, counters);
     } else {
-        explain(load, rc, error);
+        explain_error(load, rc, error);
     }
     for (unsigned i = 0; i < generator->count; i++) {
         thread_close(&generator->threads[i]);

@@ -1,19 +1,24 @@
 /*
- * The load generator: connections over threads, each thread an epoll loop of its own, against a
- * memcached or HTTP server.
+ * The load generator for memcached and HTTP servers. It spreads its connections over threads, each
+ * with its own epoll loop.
  *
- * Closed loop (no rate): every connection keeps `depth` requests in flight. Open loop: requests are
- * due at a fixed rate whether the server keeps up or not. One that finds every connection full
- * waits, and its time begins when it was due, not when it was sent: a server that stalls is charged
- * for every request that it held up (coordinated omission). The time from sending is kept beside
- * it.
+ * Problem: if a client waits for replies before it sends more, a stalled server receives fewer
+ * requests and the stall hardly shows in the latencies (coordinated omission). The generator must
+ * also detect wrong values without adding the cost of comparing them to the latencies.
  *
- * Values are windows of a pool of random bytes with stamps of their object, so that an answer can
- * be told from any other. While the clock runs only the ends of every piece received are kept, and
- * they are compared when the reply's time has been taken; `whole` compares every byte.
+ * Method: in a closed loop (no rate), every connection keeps `depth` requests in flight. In an open
+ * loop, requests are due at a fixed rate whether or not the server keeps up, and a request waits if
+ * every connection is full. Values are windows of a pool of random bytes, stamped with their
+ * object's number, so that each differs from all others (workload/payload.h). While a reply
+ * arrives, only both ends of each received piece are kept. They are compared after the reply's time
+ * has been taken. With `whole`, every byte is compared.
+ *
+ * Invariants: a latency begins when the request was due, not when it was sent, so a server that
+ * stalls is charged for every request that it delayed. The time since sending is recorded
+ * separately.
  *
  *     net_load.c  threads and their loops
- *     net_conn.c  one connection: requests out, replies in
+ *     net_conn.c  one connection: sends requests and receives replies
  */
 #ifndef GB_BENCH_NET_LOAD_H
 #define GB_BENCH_NET_LOAD_H
@@ -27,7 +32,8 @@
 #include "bench/workload/payload.h"
 #include "goblin/error.h"
 
-/* What is stored and asked for: sizes and keys, the order of requests, and values. */
+/* The data of a benchmark: the objects' keys and sizes, the order in which they are requested, and
+ * their values. */
 struct gb_net_set {
     struct gb_corpus corpus;
     struct gb_schedule schedule;
@@ -40,79 +46,89 @@ enum {
     GB_NET_KEYS_MAX = 64,
 };
 
-/* How gets are made over HTTP. */
+/* Options for gets over HTTP. */
 struct gb_net_http {
-    const char *prefix;   /* of the path, before the key; NULL: none */
-    uint64_t range_bytes; /* ranges of this length, one after the other; 0: whole objects */
-    bool random;          /* the ranges begin anywhere instead */
-    bool unique;          /* each URL has a query of its own: its place in the order of requests */
+    const char *prefix;   /* put before the key in the path; NULL: none */
+    uint64_t range_bytes; /* request consecutive ranges of this length; 0: whole objects */
+    bool random;          /* the ranges begin at random offsets instead */
+    bool unique;          /* make each URL unique, with its position in the schedule as the query */
     bool tls;
 };
 
+/* The parameters of one run of the generator. */
 struct gb_net_load {
     const struct gb_net_set *set;
     enum gb_net_protocol protocol;
     const char *host; /* an IPv4 address; NULL: 127.0.0.1 */
     uint16_t port;
     struct gb_net_http http;
-    /* Received bytes pass through the ideal link of report/link.h at this rate, and the tally's
-     * seconds are the sum of the requests' times. For one connection of depth 1. 0: no link. */
+    /* If not 0, received bytes pass through the ideal link of report/link.h at this rate, and the
+     * result's `seconds` is the sum of the requests' times. Requires one connection of depth 1. */
     uint64_t link_rate_bps;
     unsigned threads;
-    unsigned connections; /* of all threads; at least one each */
+    unsigned connections; /* in total; at least one per thread */
     unsigned depth;       /* requests in flight per connection */
-    unsigned keys;        /* of one get; 0: 1. Above 1 for memcached only */
-    double set_share;     /* of requests; 1: nothing but sets */
-    uint64_t rate_per_s;  /* 0: closed loop */
-    bool in_turn;         /* every object once, in order, instead of the schedule's next */
+    unsigned keys;        /* keys per get; 0: 1. Above 1 only for memcached's text protocol */
+    double set_share;     /* the fraction of requests that are sets */
+    uint64_t rate_per_s;  /* requests per second; 0: closed loop */
+    bool in_turn;         /* request each object once, in order, and ignore the schedule */
     bool whole;           /* compare every byte received */
-    unsigned timed;       /* 2: the times of every second request count, and so on; 0: of all */
-    bool refills;      /* what a get of one key misses is set again, as who has it elsewhere does */
-    uint64_t first;    /* where in the schedule to begin (it is a ring) */
-    uint64_t requests; /* at most; 0: no bound but time. in_turn: all objects */
-    uint64_t warm_ms;  /* not counted */
-    uint64_t duration_ms; /* counted; 0: no bound but `requests` */
+    unsigned timed;       /* record the latency of only every nth request; 0: of all */
+    bool refills; /* after a single-key get misses, set the value again, as a cache's client does */
+    uint64_t first;    /* where in the schedule to begin; the schedule wraps around */
+    uint64_t requests; /* stop after this many keys; 0: no limit, or all objects with `in_turn` */
+    uint64_t warm_ms;  /* a warm-up that is not counted */
+    uint64_t duration_ms; /* the measured period; 0: limited only by `requests` */
     uint64_t seed;
-    int first_core; /* thread i stays on core first_core + i; -1: anywhere */
-    /* Called by the caller's thread when counting begins (true) and when it has ended. */
+    int first_core; /* thread i is pinned to CPU first_core + i; -1: not pinned */
+    /* Called on the caller's thread when the measured period begins (true) and after it has ended
+     * (false). May be NULL. */
     void (*mark)(void *arg, bool begins);
     void *mark_arg;
 };
 
-/* 230 KiB. Times in nanoseconds, from when a request was due. */
+/* The counters and latency histograms ("tally") of one or more runs; about 230 KiB. Latencies are
+ * in nanoseconds since the request was due. */
 struct gb_net_tally {
-    uint64_t requests; /* answered */
-    uint64_t asked;    /* keys */
+    uint64_t requests; /* requests with a complete reply */
+    uint64_t asked;    /* keys requested by gets */
     uint64_t hits;
     uint64_t misses;
     uint64_t sets;
     uint64_t stored;
-    uint64_t refilled;   /* values that were missed and stored again; in no other count */
-    uint64_t refused;    /* gets and sets that the server could or would not do */
-    uint64_t errors;     /* replies of a client's fault, or of none */
-    uint64_t wrong;      /* values with other bytes or another length */
-    uint64_t unanswered; /* sent, and neither answered nor refused */
-    uint64_t broken;     /* connections that the server closed under way */
+    uint64_t refilled;   /* values stored again after a miss; not part of `sets` or `stored` */
+    uint64_t refused;    /* gets and sets that ended with GB_NET_REFUSED */
+    uint64_t errors;     /* replies that report a client error, are malformed or are unsolicited */
+    uint64_t wrong;      /* requests with a value of the wrong bytes or length */
+    uint64_t unanswered; /* requests that got no reply */
+    uint64_t broken;     /* connections that failed with requests in flight */
     uint64_t late;       /* open loop: requests that waited for a free connection */
     uint64_t got_bytes;
     uint64_t set_bytes;
-    uint64_t next; /* where in the schedule this load ended */
+    uint64_t next; /* the position in the schedule at which the run ended */
     double seconds;
     double client_cpu_s;
-    struct gb_histogram first_ns; /* a value's first byte, of gets that hit */
-    struct gb_histogram get_ns;   /* a get's last byte */
+    struct gb_histogram first_ns; /* until the first value byte, for gets that hit */
+    struct gb_histogram get_ns;   /* until the last byte, for gets that hit */
     struct gb_histogram set_ns;
-    struct gb_histogram sent_ns; /* all, from when they were sent */
+    struct gb_histogram sent_ns; /* all successful requests, measured from when they were sent */
 };
 
-void gb_net_tally_init(struct gb_net_tally *tally);
-/* Sums counts; `seconds` are summed, too: tallies are of one turn after another. */
+void gb_net_tally_init(struct gb_net_tally *counters);
+/* Adds `from` to `into`. `seconds` is summed too, so the two must be from consecutive runs, not
+ * from concurrent threads. */
 void gb_net_tally_merge(struct gb_net_tally *into, const struct gb_net_tally *from);
 
-/* Runs the load to its end and fills *tally anew. Blocks. Errors: errno of sockets and threads,
- * -ENOMEM, -EINTR; -ETIMEDOUT if nothing moves for 30 s. */
+/*
+ * Runs the load and overwrites *counters with the results.
+ *
+ * Blocks: until the run has ended.
+ *
+ * Errors: the errno of a socket or thread call; -ENOMEM; -EINTR; -ETIMEDOUT if a thread has
+ * requests in flight and receives nothing for 30 s.
+ */
 __attribute__((warn_unused_result)) int gb_net_load_run(const struct gb_net_load *load,
-                                                        struct gb_net_tally *tally,
+                                                        struct gb_net_tally *counters,
                                                         struct goblin_error *error);
 
 #endif

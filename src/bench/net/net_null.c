@@ -1,4 +1,4 @@
-/* A server that only knows its RAM: see net_null.h. */
+/* A minimal HTTP server that serves from RAM or from a storage engine: see net_null.h. */
 #include "bench/net/net_null.h"
 
 #include "base/bits.h"
@@ -18,9 +18,10 @@
 
 enum { PIECE_BYTES = 256 << 10 };
 
-/* ---- the header ---------------------------------------------------------------------------- */
+/* ---- the header template -------------------------------------------------------------------- */
 
-/* Reads up to the empty line; `text` is terminated behind it. False: it did not come. */
+/* Sends `request` and reads the response header into `text`, which is NUL-terminated after the
+ * empty line. Returns false if no complete header arrives. */
 static bool read_header(int fd, const char *request, char text[GB_NET_NULL_HEADER_MAX])
 {
     size_t len = 0;
@@ -43,8 +44,9 @@ static bool read_header(int fd, const char *request, char text[GB_NET_NULL_HEADE
     return false;
 }
 
-/* Cuts the header around the number of its Content-Length. */
-static bool take_header(struct gb_net_null *null, char *text)
+/* Splits the header around the value of Content-Length, into null->before and null->after. Returns
+ * false unless it is a 200 response with that field. */
+static bool split_header(struct gb_net_null *null, char *text)
 {
     static const char name[] = "\r\nContent-Length:";
     char *found = strcasestr(text, name);
@@ -67,7 +69,7 @@ int gb_net_null_init(struct gb_net_null *null, const struct gb_net_set *set,
     char key[GB_CORPUS_KEY_MAX];
     null->set = set;
     if (!server) {
-        (void)take_header(null, plain);
+        (void)split_header(null, plain);
         return 0;
     }
     int len = (int)gb_corpus_key(&set->corpus, 0, key);
@@ -78,17 +80,17 @@ int gb_net_null_init(struct gb_net_null *null, const struct gb_net_set *set,
         gb_explain_set(error, "%s: %s", server->name, strerror(-fd));
         return fd;
     }
-    bool good = read_header(fd, request, text) && take_header(null, text);
+    bool ok = read_header(fd, request, text) && split_header(null, text);
     close(fd);
-    if (!good) {
+    if (!ok) {
         gb_explain_set(error, "%s: no header to take over", server->name);
     }
-    return good ? 0 : -EPROTO;
+    return ok ? 0 : -EPROTO;
 }
 
 /* ---- serving ------------------------------------------------------------------------------- */
 
-/* The objects in the order of their keys. */
+/* The server's state. `entries` lists the objects sorted by key, for binary search. */
 struct table {
     const struct gb_net_null *null;
     struct gb_payload_window window;
@@ -124,36 +126,36 @@ static int make_table(struct table *table, const struct gb_net_null *null)
 
 static bool send_from_ram(struct table *table, int fd, uint64_t object, uint64_t size)
 {
-    bool good = true;
-    for (uint64_t done = 0; done < size && good; done += gb_min(size - done, PIECE_BYTES)) {
+    bool ok = true;
+    for (uint64_t done = 0; done < size && ok; done += gb_min(size - done, PIECE_BYTES)) {
         uint64_t piece = gb_min(size - done, PIECE_BYTES);
-        good = gb_net_socket_send(
+        ok = gb_net_socket_send(
             fd, gb_payload_window_prepare(&table->window, object, size, done, piece), (size_t)piece,
             done + piece < size ? MSG_MORE : 0);
     }
-    return good;
+    return ok;
 }
 
-/* An engine's object on its way. */
-struct sending {
+/* The progress of sending a value from the engine; the argument of send_chunk. */
+struct transfer {
     int fd;
     uint64_t left;
-    bool good;
+    bool ok;
 };
 
 static void send_chunk(void *arg, const void *data, size_t len)
 {
-    struct sending *sending = arg;
-    sending->good = sending->good && len <= sending->left &&
-                    gb_net_socket_send(sending->fd, data, len, len < sending->left ? MSG_MORE : 0);
-    sending->left -= gb_min(len, sending->left);
+    struct transfer *transfer = arg;
+    transfer->ok = transfer->ok && len <= transfer->left &&
+                   gb_net_socket_send(transfer->fd, data, len, len < transfer->left ? MSG_MORE : 0);
+    transfer->left -= gb_min(len, transfer->left);
 }
 
 static bool send_from_engine(struct table *table, int fd, uint64_t object, uint64_t size)
 {
-    struct sending sending = {.fd = fd, .left = size, .good = true};
-    int rc = gb_net_engine_get(&table->engine, table->null->set, object, send_chunk, &sending);
-    return rc == 0 && sending.good && sending.left == 0;
+    struct transfer transfer = {.fd = fd, .left = size, .ok = true};
+    int rc = gb_net_engine_get(&table->engine, table->null->set, object, send_chunk, &transfer);
+    return rc == 0 && transfer.ok && transfer.left == 0;
 }
 
 static bool send_object(struct table *table, int fd, uint64_t object)
@@ -168,7 +170,9 @@ static bool send_object(struct table *table, int fd, uint64_t object)
                          : send_from_ram(table, fd, object, size));
 }
 
-static bool answer(void *arg, int fd, const char *request)
+/* Responds to one request with the object or a 404. Returns false if the connection must be
+ * closed. */
+static bool handle_request(void *arg, int fd, const char *request)
 {
     struct table *table = arg;
     static const char missing[] = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n";
@@ -183,7 +187,7 @@ static bool answer(void *arg, int fd, const char *request)
                  : gb_net_socket_send(fd, missing, sizeof(missing) - 1, 0);
 }
 
-/* Before it listens: what an engine is to have is put into it. */
+/* Opens the engine and stores all objects in it. This happens before the server listens. */
 static int fill_engine(struct table *table, const struct gb_net_server *server)
 {
     const struct gb_net_null *null = table->null;
@@ -212,7 +216,7 @@ int gb_net_null_serve(const struct gb_net_server *server, const void *arg)
             fprintf(stderr, "accept: %s\n", strerror(-fd));
             return 1;
         }
-        gb_net_socket_serve(fd, answer, &table);
+        gb_net_socket_serve(fd, handle_request, &table);
         close(fd);
     }
 }

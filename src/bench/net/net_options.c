@@ -1,4 +1,4 @@
-/* The command line of `goblin-bench net`. */
+/* Parses and checks the command line of `goblin-bench net`. */
 #include "bench/net/net.h"
 
 #include "base/explain.h"
@@ -20,7 +20,8 @@ static const struct gb_net_case *find_case(const char *name, size_t len)
     return NULL;
 }
 
-static int take_cases(void *target, const char *text, struct goblin_error *error)
+/* Parses the comma-separated list of --cases. Rejects unknown and repeated names. */
+static int parse_cases(void *target, const char *text, struct goblin_error *error)
 {
     struct gb_net_options *options = target;
     options->case_count = 0;
@@ -44,7 +45,8 @@ static int take_cases(void *target, const char *text, struct goblin_error *error
     return 0;
 }
 
-static int take_peers(void *target, const char *text, struct goblin_error *error)
+/* Checks the comma-separated names of --peers, and keeps the list as text. */
+static int parse_peers(void *target, const char *text, struct goblin_error *error)
 {
     struct gb_net_options *options = target;
     options->peers = text;
@@ -85,13 +87,13 @@ static const struct gb_option net_flags[] = {
     {.name = "cases",
      .kind = GB_OPTION_CUSTOM,
      .value = "A,B,...",
-     .take = take_cases,
+     .take = parse_cases,
      .help = "cases to run (default: all)"},
     {.name = "list", .kind = GB_OPTION_FLAG, .offset = AT(list), .help = "list the cases and exit"},
     {.name = "peers",
      .kind = GB_OPTION_CUSTOM,
      .value = "A,B,...",
-     .take = take_peers,
+     .take = parse_peers,
      .help = "run only these servers: goblin, goblin-ram, memcached, extstore, nginx, varnish, "
              "fio, rocksdb, null"},
     {.name = "scale",
@@ -201,7 +203,7 @@ static const struct gb_option net_flags[] = {
     {.name = NULL},
 };
 
-static void net_help(void)
+static void print_help(void)
 {
     printf("Usage: goblin-bench net --dir SCRATCH [flags]\n\n"
            "Starts servers on free ports of 127.0.0.1, loads the same objects into each, and runs\n"
@@ -215,7 +217,9 @@ static void net_help(void)
            "Exit codes: 0 success, 1 error, wrong data or values lost by goblin, 2 usage error.\n");
 }
 
-static int net_check(const struct gb_net_options *options, struct goblin_error *error)
+/* Checks for a missing --dir and for flags that conflict with each other or with the number of
+ * CPUs. */
+static int check_options(const struct gb_net_options *options, struct goblin_error *error)
 {
     cpu_set_t cores;
     if (options->list) {
@@ -264,8 +268,8 @@ int gb_net_options_parse(struct gb_net_options *options, int argc, char **argv,
     gb_flags_command(options->command, sizeof(options->command), argc, argv);
     int rc = gb_flags_parse(net_flags, options, argc, argv, error);
     if (rc == 1) {
-        net_help();
+        print_help();
         return 1;
     }
-    return rc < 0 ? rc : net_check(options, error);
+    return rc < 0 ? rc : check_options(options, error);
 }

@@ -1,4 +1,4 @@
-/* The origin behind the proxies: see net_origin.h. */
+/* The origin server for the proxy cases: see net_origin.h. */
 #include "bench/net/net_origin.h"
 
 #include "base/bits.h"
@@ -24,7 +24,7 @@
 
 enum { PIECE_BYTES = 256 << 10, HEAD_BYTES = 512, SLOW_NS = 30 * 1000 * 1000 };
 
-/* Belongs to its thread. */
+/* One client connection, owned by the thread that serves it. */
 struct connection {
     const struct gb_net_origin *origin;
     struct gb_payload_window window;
@@ -39,15 +39,17 @@ struct response {
     bool is_cacheable;
 };
 
-/* `start` is a line end, the field's name, a colon and a space. */
-static struct gb_http_text field(const char *request, const char *start)
+/* Returns the value of a header field; its `at` is NULL if the field is absent. `start` has the
+ * form "\r\nName: ". */
+static struct gb_http_text find_header(const char *request, const char *start)
 {
     const char *at = strcasestr(request, start);
     at = at ? at + strlen(start) : NULL;
     return (struct gb_http_text){at, at ? strcspn(at, "\r") : 0};
 }
 
-static bool skip(const char **at, const char *word)
+/* Advances *at past `word` and returns true, if the text begins with `word`. */
+static bool skip_prefix(const char **at, const char *word)
 {
     bool found = strncmp(*at, word, strlen(word)) == 0;
     *at += found ? strlen(word) : 0;
@@ -68,7 +70,7 @@ static bool find_object(const struct gb_corpus *corpus, const char *path, struct
     return false;
 }
 
-static bool refuse(int fd, const char *status)
+static bool send_error(int fd, const char *status)
 {
     char head[HEAD_BYTES];
     int len = snprintf(head, sizeof(head), "HTTP/1.1 %s\r\nContent-Length: 0\r\n\r\n", status);
@@ -97,44 +99,47 @@ static bool send_head(int fd, const struct response *response, int flags)
 static bool send_body(struct connection *connection, const struct response *response)
 {
     uint64_t end = response->range.first + response->range.len;
-    bool good = true;
-    for (uint64_t at = response->range.first; at < end && good; at += PIECE_BYTES) {
+    bool ok = true;
+    for (uint64_t at = response->range.first; at < end && ok; at += PIECE_BYTES) {
         uint64_t len = gb_min(end - at, PIECE_BYTES);
         const void *data = gb_payload_window_prepare(&connection->window, response->object,
                                                      response->size, at, len);
-        /* Counted first, so that a client never has bytes that the count lacks. */
+        /* Count before sending, so that the counter includes every byte that a client has
+         * received. */
         atomic_fetch_add_explicit(connection->origin->body_bytes, len, memory_order_relaxed);
-        good = gb_net_socket_send(connection->fd, data, (size_t)len, at + len < end ? MSG_MORE : 0);
+        ok = gb_net_socket_send(connection->fd, data, (size_t)len, at + len < end ? MSG_MORE : 0);
     }
-    return good;
+    return ok;
 }
 
-static bool answer(void *arg, int fd, const char *request)
+/* Responds to one request. A request for several ranges gets the whole object. Returns false if
+ * sending fails. */
+static bool handle_request(void *arg, int fd, const char *request)
 {
     struct connection *connection = arg;
     const char *path = request;
-    bool is_head = skip(&path, "HEAD /");
-    if (!is_head && !skip(&path, "GET /")) {
-        return refuse(fd, "501 Not Implemented");
+    bool is_head = skip_prefix(&path, "HEAD /");
+    if (!is_head && !skip_prefix(&path, "GET /")) {
+        return send_error(fd, "501 Not Implemented");
     }
-    if (skip(&path, GB_NET_ORIGIN_SLOW)) {
+    if (skip_prefix(&path, GB_NET_ORIGIN_SLOW)) {
         nanosleep(&(struct timespec){.tv_nsec = SLOW_NS}, NULL);
     }
-    struct response response = {.is_cacheable = !skip(&path, GB_NET_ORIGIN_PASS)};
+    struct response response = {.is_cacheable = !skip_prefix(&path, GB_NET_ORIGIN_PASS)};
     if (!find_object(&connection->origin->set->corpus, path, &response)) {
-        return refuse(fd, "404 Not Found");
+        return send_error(fd, "404 Not Found");
     }
-    struct gb_http_text match = field(request, "\r\nIf-Match: ");
-    if (match.at && !skip(&match.at, ETAG)) {
-        return refuse(fd, "412 Precondition Failed");
+    struct gb_http_text match = find_header(request, "\r\nIf-Match: ");
+    if (match.at && !skip_prefix(&match.at, ETAG)) {
+        return send_error(fd, "412 Precondition Failed");
     }
     struct gb_http_ranges ranges;
-    enum gb_http_range_answer wanted =
-        gb_http_range_resolve(field(request, "\r\nRange: "), response.size, &ranges);
-    if (wanted == GB_HTTP_RANGE_NONE) {
-        return refuse(fd, "416 Range Not Satisfiable");
+    enum gb_http_range_answer resolution =
+        gb_http_range_resolve(find_header(request, "\r\nRange: "), response.size, &ranges);
+    if (resolution == GB_HTTP_RANGE_NONE) {
+        return send_error(fd, "416 Range Not Satisfiable");
     }
-    response.is_part = wanted == GB_HTTP_RANGE_PART && ranges.count == 1;
+    response.is_part = resolution == GB_HTTP_RANGE_PART && ranges.count == 1;
     response.range = response.is_part ? ranges.at[0] : (struct gb_http_range){.len = response.size};
     return is_head ? send_head(fd, &response, 0)
                    : send_head(fd, &response, MSG_MORE) && send_body(connection, &response);
@@ -144,7 +149,7 @@ static void *serve_connection(void *arg)
 {
     struct connection *connection = arg;
     if (gb_payload_window_open(&connection->window, &connection->origin->set->payload) == 0) {
-        gb_net_socket_serve(connection->fd, answer, connection);
+        gb_net_socket_serve(connection->fd, handle_request, connection);
         gb_payload_window_close(&connection->window);
     }
     close(connection->fd);
@@ -169,7 +174,8 @@ static int accept_connection(const struct gb_net_origin *origin, int listener)
     return -pthread_detach(thread);
 }
 
-static int serve(const struct gb_net_server *server, const void *arg)
+/* Runs the origin; this is the main function of its process. Returns only on failure. */
+static int origin_main(const struct gb_net_server *server, const void *arg)
 {
     const struct gb_net_origin *origin = arg;
     int listener = gb_net_socket_open(server, true);
@@ -196,7 +202,7 @@ int gb_net_origin_start(struct gb_net_origin *origin, const char *dir, struct go
         return gb_explain_fail(error, -ENOMEM, "no memory for the origin");
     }
     origin->body_bytes = shared;
-    *server = (struct gb_net_server){.name = "origin", .own = serve, .own_arg = origin};
+    *server = (struct gb_net_server){.name = "origin", .own = origin_main, .own_arg = origin};
     snprintf(server->dir, sizeof(server->dir), "%.*s/origin", PATH_MAX - 64, dir);
     int rc = gb_scratch_make(server->dir, error);
     rc = rc < 0 ? rc : gb_net_server_port(&server->port, error);
@@ -219,6 +225,7 @@ uint64_t gb_net_origin_bytes(const struct gb_net_origin *origin)
 
 void gb_net_origin_settle(const struct gb_net_origin *origin)
 {
+    /* The origin is idle once its counter has not changed for twice the delay of /slow/. */
     uint64_t seen = 0;
     while (gb_net_origin_bytes(origin) != seen && !gb_interrupt_seen()) {
         seen = gb_net_origin_bytes(origin);

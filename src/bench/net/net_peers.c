@@ -1,4 +1,4 @@
-/* How each server is started. */
+/* The table of peers, with the command line and configuration files of each server. */
 #include "bench/net/net.h"
 
 #include "base/bits.h"
@@ -50,8 +50,8 @@ static int goblin_command(const struct gb_net_plan *plan, const struct gb_net_se
     return 0;
 }
 
-/* As memcached without a drive: once the least budget for writes is spent, which takes a moment,
- * values stay in RAM alone. */
+/* Configures goblin to behave like memcached without a drive. The minimal write budget is spent
+ * within a moment, and later values are kept only in RAM. */
 static int goblin_ram_command(const struct gb_net_plan *plan, const struct gb_net_server *server,
                               struct gb_net_argv *argv, struct goblin_error *error)
 {
@@ -66,8 +66,9 @@ static int goblin_ram_command(const struct gb_net_plan *plan, const struct gb_ne
 static int memcached_command(const struct gb_net_plan *plan, const struct gb_net_server *server,
                              struct gb_net_argv *argv, struct goblin_error *error)
 {
-    enum { HEADER_ROOM = 1024, ITEM_STEP = 1 << 20 }; /* a multiple of its chunks */
-    uint64_t item = gb_align_up(plan->value_bytes + HEADER_ROOM, ITEM_STEP);
+    /* The item size limit must be a multiple of memcached's chunk size. */
+    enum { ITEM_OVERHEAD_BYTES = 1024, ITEM_STEP = 1 << 20 };
+    uint64_t item = gb_align_up(plan->value_bytes + ITEM_OVERHEAD_BYTES, ITEM_STEP);
     (void)error;
     gb_net_argv_add(argv, "-l");
     gb_net_argv_add(argv, "%s", gb_net_server_host(server));
@@ -88,12 +89,14 @@ static int memcached_command(const struct gb_net_plan *plan, const struct gb_net
     return 0;
 }
 
-/* As its documentation advises for values of this size: write buffers that hold the largest one. */
+/* Configures memcached with extstore. As its documentation advises for large values, the write
+ * buffers are made big enough for the largest one. */
 static int extstore_command(const struct gb_net_plan *plan, const struct gb_net_server *server,
                             struct gb_net_argv *argv, struct goblin_error *error)
 {
     uint64_t buffer_mib = 4;
-    while (buffer_mib * GB_MIB <= plan->value_bytes + GB_MIB) { /* a page is a multiple of it */
+    /* Double it, because an extstore page must be a multiple of the buffer. */
+    while (buffer_mib * GB_MIB <= plan->value_bytes + GB_MIB) {
         buffer_mib *= 2;
     }
     int rc = memcached_command(plan, server, argv, error);
@@ -101,8 +104,8 @@ static int extstore_command(const struct gb_net_plan *plan, const struct gb_net_
     gb_net_argv_add(argv, "ext_path=%s/extstore:%lluM,ext_wbuf_size=%llu", server->dir,
                     (unsigned long long)(plan->store_bytes / GB_MIB),
                     (unsigned long long)buffer_mib);
-    /* By default it has one read in flight, and evicts most small values because it finds no slab
-     * pages for their headers in time. */
+    /* By default extstore has one read in flight, and evicts most small values because it does not
+     * get slab pages for their headers in time. */
     if (plan->many_small) {
         gb_net_argv_add(argv, "-o");
         gb_net_argv_add(argv, "ext_threads=8,ext_max_sleep=1000,slab_automove=2");
@@ -112,8 +115,10 @@ static int extstore_command(const struct gb_net_plan *plan, const struct gb_net_
 
 /* ---- nginx --------------------------------------------------------------------------------- */
 
-static void nginx_proxy(FILE *file, const struct gb_net_plan *plan,
-                        const struct gb_net_server *server)
+/* Writes the end of nginx.conf for a caching proxy: the cache, the upstream and the server
+ * block. */
+static void write_nginx_proxy(FILE *file, const struct gb_net_plan *plan,
+                              const struct gb_net_server *server)
 {
     const char *host = gb_net_server_host(server);
     fprintf(file,
@@ -141,10 +146,11 @@ static void nginx_proxy(FILE *file, const struct gb_net_plan *plan,
     fputs("    }\n  }\n}\n", file);
 }
 
-/* tcp_nopush saves small files a packet. But it leaves Nagle's algorithm on, so that the end of a
- * longer file now and then waits 40 ms for a delayed acknowledgement. */
-static void nginx_config(FILE *file, const struct gb_net_plan *plan,
-                         const struct gb_net_server *server)
+/* Writes nginx.conf. tcp_nopush is optional: it saves a packet for small files, but leaves Nagle's
+ * algorithm on, so that the end of a longer file sometimes waits 40 ms for a delayed
+ * acknowledgement. */
+static void write_nginx_config(FILE *file, const struct gb_net_plan *plan,
+                               const struct gb_net_server *server)
 {
     static const char *const temporary[] = {"client_body", "proxy", "fastcgi", "uwsgi", "scgi"};
     fprintf(file,
@@ -161,7 +167,7 @@ static void nginx_config(FILE *file, const struct gb_net_plan *plan,
         fprintf(file, "  %s_temp_path %s/%s;\n", temporary[i], server->dir, temporary[i]);
     }
     if (plan->proxied_port) {
-        nginx_proxy(file, plan, server);
+        write_nginx_proxy(file, plan, server);
         return;
     }
     fprintf(file, "  server {\n    listen %s:%u;\n    root %s;\n  }\n}\n",
@@ -178,7 +184,7 @@ static int nginx_command(const struct gb_net_plan *plan, const struct gb_net_ser
         gb_explain_set(error, "%s: %s", path, strerror(errno));
         return -errno;
     }
-    nginx_config(file, plan, server);
+    write_nginx_config(file, plan, server);
     bool is_bad = ferror(file) != 0;
     if (fclose(file) != 0 || is_bad) {
         gb_explain_set(error, "%s: not written in full", path);
@@ -220,7 +226,7 @@ static int varnish_command(const struct gb_net_plan *plan, const struct gb_net_s
     return 0;
 }
 
-/* ---- all ----------------------------------------------------------------------------------- */
+/* ---- the table of peers --------------------------------------------------------------------- */
 
 static const struct gb_net_peer peers[] = {
     {"goblin", GB_NET_PROGRAM_goblin, goblin_command, NULL},
@@ -230,7 +236,7 @@ static const struct gb_net_peer peers[] = {
     {"extstore", GB_NET_PROGRAM_memcached, extstore_command, NULL},
     {"nginx", GB_NET_PROGRAM_nginx, nginx_command, NULL},
     {"varnish", GB_NET_PROGRAM_varnishd, varnish_command, NULL},
-    {"fio", GB_NET_PROGRAM_fio, NULL, NULL}, /* no server: see net_fio.h */
+    {"fio", GB_NET_PROGRAM_fio, NULL, NULL}, /* not a server: see net_fio.h */
     {"rocksdb", GB_NET_PROGRAM_none, NULL, gb_net_null_serve},
     {"null", GB_NET_PROGRAM_none, NULL, gb_net_null_serve},
 };

@@ -1,4 +1,8 @@
-/* Two plots of each case: throughput by work and peer, and how many requests took longer. */
+/*
+ * Draws two plots for each case: a bar chart of throughput by workload and peer, and the
+ * complementary cumulative distribution (CCDF) of latency, which is the fraction of requests slower
+ * than a given time.
+ */
 #include "bench/net/net.h"
 
 #include "base/assert.h"
@@ -11,7 +15,7 @@
 
 enum { NAMES_MAX = 16, COMMANDS_MAX = 16384 };
 
-/* Whatever appears in a column of the case's rows, each once, in order. */
+/* A list of distinct workload or peer names, in order of first appearance. */
 struct names {
     const char *items[NAMES_MAX];
     size_t count;
@@ -30,11 +34,11 @@ static void names_add(struct names *names, const char *name)
 }
 
 static const struct gb_net_row *find_row(const struct gb_net *net, const char *case_name,
-                                         const char *work, const char *peer)
+                                         const char *workload, const char *peer)
 {
     for (size_t i = 0; i < net->row_count; i++) {
         const struct gb_net_row *row = net->rows[i];
-        if (strcmp(row->case_name, case_name) == 0 && strcmp(row->work, work) == 0 &&
+        if (strcmp(row->case_name, case_name) == 0 && strcmp(row->work, workload) == 0 &&
             strcmp(row->peer, peer) == 0) {
             return row;
         }
@@ -42,22 +46,23 @@ static const struct gb_net_row *find_row(const struct gb_net *net, const char *c
     return NULL;
 }
 
-static void collect(const struct gb_net *net, const char *case_name, struct names *works,
-                    struct names *peers)
+static void collect_names(const struct gb_net *net, const char *case_name, struct names *workloads,
+                          struct names *peers)
 {
-    *works = (struct names){.count = 0};
+    *workloads = (struct names){.count = 0};
     *peers = (struct names){.count = 0};
     for (size_t i = 0; i < net->row_count; i++) {
         if (strcmp(net->rows[i]->case_name, case_name) == 0) {
-            names_add(works, net->rows[i]->work);
+            names_add(workloads, net->rows[i]->work);
             names_add(peers, net->rows[i]->peer);
         }
     }
 }
 
-/* One line per work, one column of MiB/s per peer. */
-static int bars_data(const struct gb_net *net, const char *case_name, const struct names *works,
-                     const struct names *peers, struct goblin_error *error)
+/* Writes the data of the bar chart: one line per workload, and one column of MiB/s per peer. */
+static int write_bars_data(const struct gb_net *net, const char *case_name,
+                           const struct names *workloads, const struct names *peers,
+                           struct goblin_error *error)
 {
     const struct gb_report files = {.directory = net->options.out};
     char name[64];
@@ -71,11 +76,11 @@ static int bars_data(const struct gb_net *net, const char *case_name, const stru
         fprintf(file, " %s", peers->items[p]);
     }
     fputc('\n', file);
-    for (size_t w = 0; w < works->count; w++) {
-        fprintf(file, "\"%s\"", works->items[w]);
+    for (size_t w = 0; w < workloads->count; w++) {
+        fprintf(file, "\"%s\"", workloads->items[w]);
         for (size_t p = 0; p < peers->count; p++) {
             const struct gb_net_row *row =
-                find_row(net, case_name, works->items[w], peers->items[p]);
+                find_row(net, case_name, workloads->items[w], peers->items[p]);
             if (row) {
                 fprintf(file, " %.2f", gb_net_row_mib_s(row));
             } else {
@@ -87,7 +92,9 @@ static int bars_data(const struct gb_net *net, const char *case_name, const stru
     return gb_report_finish(&files, file, name, error);
 }
 
-static void ccdf_block(FILE *file, const struct gb_net_row *row)
+/* Writes one row's latency distribution as a gnuplot data block: that of its gets or, if it has
+ * none, of its sets. */
+static void write_ccdf_block(FILE *file, const struct gb_net_row *row)
 {
     const struct gb_histogram *times =
         row->tally.get_ns.count > 0 ? &row->tally.get_ns : &row->tally.set_ns;
@@ -101,16 +108,18 @@ static void ccdf_block(FILE *file, const struct gb_net_row *row)
     fprintf(file, "\n\n");
 }
 
-/* The rows whose times are drawn: those that the case is about, or all if it has no others. */
+/* Selects the rows for the latency plot and returns their number. Rows of setup workloads are
+ * included only if the case has no others with latencies. */
 static size_t choose_rows(const struct gb_net *net, const char *case_name,
                           const struct gb_net_row *rows[GB_NET_ROWS_MAX])
 {
     size_t count = 0;
-    for (int all = 0; all < 2 && count == 0; all++) {
+    for (int include_setup = 0; include_setup < 2 && count == 0; include_setup++) {
         for (size_t i = 0; i < net->row_count; i++) {
             const struct gb_net_row *row = net->rows[i];
             bool is_measured = row->tally.get_ns.count + row->tally.set_ns.count > 0;
-            if (strcmp(row->case_name, case_name) == 0 && is_measured && (all || !row->prepares)) {
+            if (strcmp(row->case_name, case_name) == 0 && is_measured &&
+                (include_setup || !row->prepares)) {
                 rows[count++] = row;
             }
         }
@@ -118,8 +127,9 @@ static size_t choose_rows(const struct gb_net *net, const char *case_name,
     return count;
 }
 
-static int ccdf_data(const struct gb_net *net, const char *case_name,
-                     const struct gb_net_row *const *rows, size_t count, struct goblin_error *error)
+static int write_ccdf_data(const struct gb_net *net, const char *case_name,
+                           const struct gb_net_row *const *rows, size_t count,
+                           struct goblin_error *error)
 {
     const struct gb_report files = {.directory = net->options.out};
     char name[64];
@@ -130,7 +140,7 @@ static int ccdf_data(const struct gb_net *net, const char *case_name,
     }
     fprintf(file, "# a block per row: microseconds, and the share of requests that took longer\n");
     for (size_t i = 0; i < count; i++) {
-        ccdf_block(file, rows[i]);
+        write_ccdf_block(file, rows[i]);
     }
     return gb_report_finish(&files, file, name, error);
 }
@@ -150,7 +160,7 @@ static int draw_bars(const struct gb_net *net, const char *case_name, size_t pee
     return gb_gnuplot_draw(net->options.out, name, commands, error);
 }
 
-static size_t place_of(const struct names *names, const char *name)
+static size_t index_of(const struct names *names, const char *name)
 {
     size_t at = 0;
     while (at < names->count && strcmp(names->items[at], name) != 0) {
@@ -159,16 +169,16 @@ static size_t place_of(const struct names *names, const char *name)
     return at;
 }
 
-/* A peer has one colour, a work one kind of line. */
+/* Draws the latency plot, with one colour per peer and one dash type per workload. */
 static int draw_ccdf(const struct gb_net *net, const char *case_name, const struct names *peers,
                      struct goblin_error *error)
 {
     const struct gb_net_row *rows[GB_NET_ROWS_MAX];
-    struct names works = {.count = 0};
+    struct names workloads = {.count = 0};
     char commands[COMMANDS_MAX];
     char name[64];
     size_t count = choose_rows(net, case_name, rows);
-    int rc = count > 0 ? ccdf_data(net, case_name, rows, count, error) : 0;
+    int rc = count > 0 ? write_ccdf_data(net, case_name, rows, count, error) : 0;
     if (rc < 0 || count == 0) {
         return rc;
     }
@@ -180,26 +190,26 @@ static int draw_ccdf(const struct gb_net *net, const char *case_name, const stru
                        "plot ",
                        case_name);
     for (size_t i = 0; i < count && len < COMMANDS_MAX; i++) {
-        names_add(&works, rows[i]->work);
+        names_add(&workloads, rows[i]->work);
         len += snprintf(commands + len, sizeof(commands) - (size_t)len,
                         "'%s.dat' index %zu with lines linewidth 2 linecolor %zu dashtype %zu "
                         "title columnheader(1)%s",
-                        name, i, place_of(peers, rows[i]->peer) + 1,
-                        place_of(&works, rows[i]->work) + 1, i + 1 < count ? ", " : "\n");
+                        name, i, index_of(peers, rows[i]->peer) + 1,
+                        index_of(&workloads, rows[i]->work) + 1, i + 1 < count ? ", " : "\n");
     }
     GB_ASSERT(len < COMMANDS_MAX);
     return gb_gnuplot_draw(net->options.out, name, commands, error);
 }
 
-static int plots_of(const struct gb_net *net, const char *case_name, struct goblin_error *error)
+static int plot_case(const struct gb_net *net, const char *case_name, struct goblin_error *error)
 {
-    struct names works;
+    struct names workloads;
     struct names peers;
-    collect(net, case_name, &works, &peers);
-    if (works.count == 0) {
+    collect_names(net, case_name, &workloads, &peers);
+    if (workloads.count == 0) {
         return 0;
     }
-    int rc = bars_data(net, case_name, &works, &peers, error);
+    int rc = write_bars_data(net, case_name, &workloads, &peers, error);
     rc = rc < 0 ? rc : draw_bars(net, case_name, peers.count, error);
     return rc < 0 ? rc : draw_ccdf(net, case_name, &peers, error);
 }
@@ -208,7 +218,7 @@ int gb_net_plots(const struct gb_net *net, struct goblin_error *error)
 {
     int rc = 1;
     for (size_t i = 0; i < net->options.case_count && rc >= 0; i++) {
-        rc = plots_of(net, net->options.cases[i]->name, error);
+        rc = plot_case(net, net->options.cases[i]->name, error);
     }
     return rc;
 }

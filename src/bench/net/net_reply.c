@@ -1,4 +1,4 @@
-/* Replies in pieces: see net_reply.h. */
+/* Parses server replies with one state machine for all three protocols: see net_reply.h. */
 #include "bench/net/net_reply.h"
 
 #include "base/bits.h"
@@ -10,17 +10,17 @@
 #include <strings.h>
 
 enum {
-    AT_LINE,       /* memcached: a line of a reply */
-    AT_VALUE_END,  /* memcached: what ends a value's bytes */
+    AT_LINE,       /* memcached: a reply line */
+    AT_VALUE_END,  /* memcached: the CRLF after a value */
     AT_PACKET,     /* binary: a header and extras */
     AT_STATUS,     /* HTTP: the status line */
     AT_HEADER,     /* HTTP: a header line */
-    AT_BODY,       /* all: `left` bytes */
-    AT_CHUNK,      /* HTTP: a chunk's size */
-    AT_CHUNK_BODY, /* HTTP: `left` bytes of it */
-    AT_CHUNK_END,  /* HTTP: the line end behind it */
-    AT_TRAILER,    /* HTTP: lines behind the last chunk */
-    AT_END,        /* HTTP, binary: nothing of the reply is left */
+    AT_BODY,       /* all protocols: `left` bytes of a body */
+    AT_CHUNK,      /* HTTP: the line with a chunk's size */
+    AT_CHUNK_BODY, /* HTTP: `left` bytes of a chunk */
+    AT_CHUNK_END,  /* HTTP: the CRLF after a chunk */
+    AT_TRAILER,    /* HTTP: the lines after the last chunk */
+    AT_END,        /* HTTP, binary: the reply is complete, and its event is due */
 };
 
 void gb_net_reply_init(struct gb_net_reply *reply, enum gb_net_protocol protocol)
@@ -40,14 +40,15 @@ void gb_net_reply_init(struct gb_net_reply *reply, enum gb_net_protocol protocol
 /* ---- lines --------------------------------------------------------------------------------- */
 
 struct line {
-    const char *text; /* not terminated; without its end */
+    const char *text; /* without the line end; not NUL-terminated */
     size_t len;
 };
 
-/* Takes a whole line, gathering one that comes in pieces. False: it is not whole yet, or (`*bad`)
- * longer than any server's. */
-static bool take_line(struct gb_net_reply *reply, const unsigned char *data, size_t len,
-                      size_t *used, struct line *line, bool *bad)
+/* Consumes input up to the next line end and sets *used. Returns true if `line` is now complete. It
+ * points into `data`, or into reply->line if it arrived in pieces. Returns false if more input is
+ * needed, or with *bad set if the line exceeds GB_NET_LINE_MAX. */
+static bool collect_line(struct gb_net_reply *reply, const unsigned char *data, size_t len,
+                         size_t *used, struct line *line, bool *bad)
 {
     const unsigned char *end = len > 0 ? memchr(data, '\n', len) : NULL;
     size_t piece = end ? (size_t)(end - data) + 1 : len;
@@ -84,8 +85,9 @@ static bool begins_with(const struct line *line, const char *word)
     return line->len >= len && memcmp(line->text, word, len) == 0;
 }
 
-/* A number that fills the text up to a blank or its end; false if there is none. */
-static bool read_number(const char *text, size_t len, unsigned base, uint64_t *out)
+/* Parses a number in `base` that ends at a space, a semicolon or the end of the text. Returns false
+ * if there is none or it overflows. */
+static bool parse_number(const char *text, size_t len, unsigned base, uint64_t *out)
 {
     uint64_t number = 0;
     size_t digits = 0;
@@ -103,9 +105,9 @@ static bool read_number(const char *text, size_t len, unsigned base, uint64_t *o
 
 /* ---- memcached ----------------------------------------------------------------------------- */
 
-/* VALUE <key> <flags> <bytes>[ <cas>] */
-static void read_value_line(struct gb_net_reply *reply, const struct line *line,
-                            struct gb_net_event *event)
+/* Parses "VALUE <key> <flags> <bytes>[ <cas>]". */
+static void parse_value_line(struct gb_net_reply *reply, const struct line *line,
+                             struct gb_net_event *event)
 {
     enum { WORD = 6 };
     const char *end = line->text + line->len;
@@ -115,7 +117,7 @@ static void read_value_line(struct gb_net_reply *reply, const struct line *line,
     const char *flags_end = memchr(flags, ' ', (size_t)(end - flags));
     uint64_t bytes = 0;
     if (!flags_end || key_end == key ||
-        !read_number(flags_end + 1, (size_t)(end - flags_end - 1), 10, &bytes)) {
+        !parse_number(flags_end + 1, (size_t)(end - flags_end - 1), 10, &bytes)) {
         event->kind = GB_NET_BAD;
         return;
     }
@@ -127,11 +129,11 @@ static void read_value_line(struct gb_net_reply *reply, const struct line *line,
     reply->state = bytes > 0 ? AT_BODY : AT_VALUE_END;
 }
 
-static void read_memcache_line(struct gb_net_reply *reply, const struct line *line,
-                               struct gb_net_event *event)
+static void parse_memcache_line(struct gb_net_reply *reply, const struct line *line,
+                                struct gb_net_event *event)
 {
     if (begins_with(line, "VALUE ")) {
-        read_value_line(reply, line, event);
+        parse_value_line(reply, line, event);
         return;
     }
     event->kind = GB_NET_REPLY;
@@ -159,19 +161,26 @@ static uint32_t big_endian(const char *bytes, size_t len)
     return number;
 }
 
-/* The HTTP status that means the same. */
-static int code_of(uint32_t status)
+/* Returns the HTTP status that corresponds to a status of the binary protocol. */
+static int to_http_code(uint32_t status)
 {
     enum { NOT_FOUND = 1, TOO_LARGE = 3, NOT_STORED = 5, NO_MEMORY = 0x82 };
     bool refused = status == TOO_LARGE || status == NOT_STORED || status >= NO_MEMORY;
     return status == 0 ? 200 : status == NOT_FOUND ? 404 : refused ? 500 : 400;
 }
 
-/* Gathers what comes before the value. */
-static size_t take_packet(struct gb_net_reply *reply, const unsigned char *data, size_t len,
-                          struct gb_net_event *event)
+/*
+ * Collects the header and extras of a binary reply in reply->line, and parses them once they are
+ * complete. Returns the bytes consumed. The header's fields are big-endian:
+ *
+ *     offset  0      1       2           4              6       8
+ *     field   magic  opcode  key length  extras length  status  body length
+ */
+static size_t parse_binary_header(struct gb_net_reply *reply, const unsigned char *data, size_t len,
+                                  struct gb_net_event *event)
 {
     const char *head = reply->line;
+    /* The length of the extras is known only once the header is complete. */
     size_t whole = PACKET_HEADER;
     whole += reply->line_len >= PACKET_HEADER ? big_endian(head + 4, 1) : 0;
     size_t piece = (size_t)gb_min(len, whole - reply->line_len);
@@ -183,12 +192,13 @@ static size_t take_packet(struct gb_net_reply *reply, const unsigned char *data,
     }
     size_t extras = reply->line_len - PACKET_HEADER;
     reply->line_len = 0;
+    /* Replies to get and set have no key, and the body length includes the extras. */
     if (big_endian(head, 1) != PACKET_MAGIC || big_endian(head + 2, 2) != 0 ||
         big_endian(head + 8, 4) < extras) {
         event->kind = GB_NET_BAD;
         return piece;
     }
-    reply->code = code_of(big_endian(head + 6, 2));
+    reply->code = to_http_code(big_endian(head + 6, 2));
     reply->left = big_endian(head + 8, 4) - extras;
     reply->is_value = reply->code == 200 && head[1] == OPCODE_GET;
     reply->state = reply->left > 0 ? AT_BODY : AT_END;
@@ -205,23 +215,25 @@ static bool has_body(const struct gb_net_reply *reply)
     return reply->code >= 200 && reply->code != 204 && reply->code != 304;
 }
 
-static void read_status(struct gb_net_reply *reply, const struct line *line,
-                        struct gb_net_event *event)
+static void parse_status_line(struct gb_net_reply *reply, const struct line *line,
+                              struct gb_net_event *event)
 {
     enum { CODE_AT = 9, CODE_LEN = 3 };
     uint64_t code = 0;
-    bool good = begins_with(line, "HTTP/1.") && line->len >= CODE_AT + CODE_LEN &&
-                read_number(line->text + CODE_AT, line->len - CODE_AT, 10, &code) && code >= 100 &&
-                code <= 599;
-    event->kind = good ? GB_NET_MORE : GB_NET_BAD;
+    bool is_valid = begins_with(line, "HTTP/1.") && line->len >= CODE_AT + CODE_LEN &&
+                    parse_number(line->text + CODE_AT, line->len - CODE_AT, 10, &code) &&
+                    code >= 100 && code <= 599;
+    event->kind = is_valid ? GB_NET_MORE : GB_NET_BAD;
     reply->code = (int)code;
     reply->is_chunked = false;
-    reply->closes = good && line->text[7] == '0';
+    /* HTTP/1.0 closes the connection by default. */
+    reply->closes = is_valid && line->text[7] == '0';
     reply->left = GB_NET_BYTES_UNKNOWN;
     reply->state = AT_HEADER;
 }
 
-static bool has_name(const struct line *line, const char *name, struct line *value)
+/* Returns true if the line is the header field `name`, and sets `value` to its value. */
+static bool match_header(const struct line *line, const char *name, struct line *value)
 {
     size_t len = strlen(name);
     if (line->len <= len || line->text[len] != ':' || strncasecmp(line->text, name, len) != 0) {
@@ -236,10 +248,11 @@ static bool has_name(const struct line *line, const char *name, struct line *val
     return true;
 }
 
-/* The empty line: what follows? */
+/* Handles the empty line after the headers: determines how the body is framed, and emits
+ * GB_NET_VALUE for a 200 or 206. */
 static void end_headers(struct gb_net_reply *reply, struct gb_net_event *event)
 {
-    if (reply->code < 200) { /* 100 Continue: the reply itself is still to come */
+    if (reply->code < 200) { /* an interim response, such as 100 Continue; the final one follows */
         reply->state = AT_STATUS;
         return;
     }
@@ -247,7 +260,7 @@ static void end_headers(struct gb_net_reply *reply, struct gb_net_event *event)
     if (!body) {
         reply->left = 0;
     } else if (!reply->is_chunked && reply->left == GB_NET_BYTES_UNKNOWN) {
-        event->kind = GB_NET_BAD; /* a body up to the end of the connection: not for keep-alive */
+        event->kind = GB_NET_BAD; /* a body that ends with the connection rules out keep-alive */
         return;
     }
     reply->is_value = reply->code == 200 || reply->code == 206;
@@ -264,28 +277,28 @@ static void end_headers(struct gb_net_reply *reply, struct gb_net_event *event)
     }
 }
 
-static void read_header(struct gb_net_reply *reply, const struct line *line,
-                        struct gb_net_event *event)
+static void parse_header_line(struct gb_net_reply *reply, const struct line *line,
+                              struct gb_net_event *event)
 {
     struct line value;
     event->kind = GB_NET_MORE;
     if (line->len == 0) {
         end_headers(reply, event);
-    } else if (has_name(line, "Content-Length", &value)) {
-        if (!read_number(value.text, value.len, 10, &reply->left)) {
+    } else if (match_header(line, "Content-Length", &value)) {
+        if (!parse_number(value.text, value.len, 10, &reply->left)) {
             event->kind = GB_NET_BAD;
         }
-    } else if (has_name(line, "Transfer-Encoding", &value)) {
+    } else if (match_header(line, "Transfer-Encoding", &value)) {
         reply->is_chunked = value.len >= 7 && strncasecmp(value.text, "chunked", 7) == 0;
-    } else if (has_name(line, "Connection", &value)) {
+    } else if (match_header(line, "Connection", &value)) {
         reply->closes = value.len >= 5 && strncasecmp(value.text, "close", 5) == 0;
     }
 }
 
-static void read_chunk(struct gb_net_reply *reply, const struct line *line,
-                       struct gb_net_event *event)
+static void parse_chunk_size(struct gb_net_reply *reply, const struct line *line,
+                             struct gb_net_event *event)
 {
-    event->kind = read_number(line->text, line->len, 16, &reply->left) ? GB_NET_MORE : GB_NET_BAD;
+    event->kind = parse_number(line->text, line->len, 16, &reply->left) ? GB_NET_MORE : GB_NET_BAD;
     reply->state = reply->left > 0 ? AT_CHUNK_BODY : AT_TRAILER;
 }
 
@@ -300,7 +313,7 @@ static enum gb_net_status status_of(int code)
     return code >= 500 || code == 413 ? GB_NET_REFUSED : GB_NET_ERROR;
 }
 
-static void end_http(struct gb_net_reply *reply, struct gb_net_event *event)
+static void end_reply(struct gb_net_reply *reply, struct gb_net_event *event)
 {
     event->kind = GB_NET_REPLY;
     event->status = status_of(reply->code);
@@ -308,11 +321,12 @@ static void end_http(struct gb_net_reply *reply, struct gb_net_event *event)
     reply->state = AT_STATUS;
 }
 
-/* ---- both ---------------------------------------------------------------------------------- */
+/* ---- all protocols -------------------------------------------------------------------------- */
 
-/* Hands on what is there of the body; of one that is no value nothing is said. */
-static size_t take_body(struct gb_net_reply *reply, const unsigned char *data, size_t len,
-                        struct gb_net_event *event)
+/* Consumes the available bytes of a body or chunk, and returns their number. Emits GB_NET_BODY for
+ * a value; other bodies are skipped. */
+static size_t consume_body(struct gb_net_reply *reply, const unsigned char *data, size_t len,
+                           struct gb_net_event *event)
 {
     size_t piece = (size_t)gb_min(len, reply->left);
     reply->left -= piece;
@@ -330,26 +344,27 @@ static size_t take_body(struct gb_net_reply *reply, const unsigned char *data, s
     return piece;
 }
 
-static void read_line(struct gb_net_reply *reply, const struct line *line,
-                      struct gb_net_event *event)
+/* Parses a complete line according to the current state. */
+static void parse_line(struct gb_net_reply *reply, const struct line *line,
+                       struct gb_net_event *event)
 {
     switch (reply->state) {
     case AT_LINE:
-        read_memcache_line(reply, line, event);
+        parse_memcache_line(reply, line, event);
         return;
     case AT_STATUS:
-        read_status(reply, line, event);
+        parse_status_line(reply, line, event);
         return;
     case AT_HEADER:
-        read_header(reply, line, event);
+        parse_header_line(reply, line, event);
         return;
     case AT_CHUNK:
-        read_chunk(reply, line, event);
+        parse_chunk_size(reply, line, event);
         return;
     case AT_TRAILER:
         reply->state = line->len == 0 ? AT_END : AT_TRAILER;
         return;
-    default: /* the end of a line alone */
+    default: /* AT_VALUE_END, AT_CHUNK_END: only an empty line is valid */
         event->kind = line->len == 0 ? GB_NET_MORE : GB_NET_BAD;
         reply->state = reply->state == AT_VALUE_END ? AT_LINE : AT_CHUNK;
     }
@@ -362,8 +377,9 @@ size_t gb_net_reply_next(struct gb_net_reply *reply, const unsigned char *data, 
     event->kind = GB_NET_MORE;
     event->closes = false;
     while (event->kind == GB_NET_MORE) {
+        /* This state consumes no input, so handle it before checking for the end of the input. */
         if (reply->state == AT_END) {
-            end_http(reply, event);
+            end_reply(reply, event);
             reply->state = reply->protocol == GB_NET_BINARY ? AT_PACKET : reply->state;
             break;
         }
@@ -371,22 +387,22 @@ size_t gb_net_reply_next(struct gb_net_reply *reply, const unsigned char *data, 
             break;
         }
         if (reply->state == AT_BODY || reply->state == AT_CHUNK_BODY) {
-            total += take_body(reply, data + total, len - total, event);
+            total += consume_body(reply, data + total, len - total, event);
             continue;
         }
         if (reply->state == AT_PACKET) {
-            total += take_packet(reply, data + total, len - total, event);
+            total += parse_binary_header(reply, data + total, len - total, event);
             continue;
         }
         struct line line;
         bool bad = false;
         size_t used = 0;
-        bool whole = take_line(reply, data + total, len - total, &used, &line, &bad);
+        bool whole = collect_line(reply, data + total, len - total, &used, &line, &bad);
         total += used;
         if (bad) {
             event->kind = GB_NET_BAD;
         } else if (whole) {
-            read_line(reply, &line, event);
+            parse_line(reply, &line, event);
         }
     }
     return total;

@@ -1,4 +1,4 @@
-/* The rows as JSON, as Markdown and as a table for a terminal. */
+/* Writes the result rows as JSON, as Markdown and as a table for the terminal. */
 #include "bench/net/net.h"
 
 #include "base/bits.h"
@@ -27,17 +27,17 @@ static double mib(uint64_t bytes)
     return (double)bytes / (double)GB_MIB;
 }
 
-/* Of one core, by all threads of the generator together. */
+/* Returns the CPU usage of all generator threads together, as a percentage of one core. */
 static double client_percent(const struct gb_net_row *row)
 {
-    const struct gb_net_tally *tally = &row->tally;
-    return tally->seconds > 0 ? 100 * tally->client_cpu_s / tally->seconds : 0;
+    const struct gb_net_tally *counters = &row->tally;
+    return counters->seconds > 0 ? 100 * counters->client_cpu_s / counters->seconds : 0;
 }
 
 static double server_percent(const struct gb_net_row *row)
 {
-    const struct gb_net_tally *tally = &row->tally;
-    return tally->seconds > 0 ? 100 * row->server_cpu_s / tally->seconds : 0;
+    const struct gb_net_tally *counters = &row->tally;
+    return counters->seconds > 0 ? 100 * row->server_cpu_s / counters->seconds : 0;
 }
 
 /* ---- JSON ---------------------------------------------------------------------------------- */
@@ -58,23 +58,23 @@ static void json_times(struct gb_json *json, const char *name, const struct gb_h
     gb_json_end(json);
 }
 
-static void json_counts(struct gb_json *json, const struct gb_net_tally *tally)
+static void json_counts(struct gb_json *json, const struct gb_net_tally *counters)
 {
-    gb_json_unsigned(json, "requests", tally->requests);
-    gb_json_unsigned(json, "asked", tally->asked);
-    gb_json_unsigned(json, "hits", tally->hits);
-    gb_json_unsigned(json, "misses", tally->misses);
-    gb_json_unsigned(json, "sets", tally->sets);
-    gb_json_unsigned(json, "stored", tally->stored);
-    gb_json_unsigned(json, "refilled", tally->refilled);
-    gb_json_unsigned(json, "refused", tally->refused);
-    gb_json_unsigned(json, "errors", tally->errors);
-    gb_json_unsigned(json, "wrong", tally->wrong);
-    gb_json_unsigned(json, "unanswered", tally->unanswered);
-    gb_json_unsigned(json, "broken", tally->broken);
-    gb_json_unsigned(json, "late", tally->late);
-    gb_json_unsigned(json, "got_bytes", tally->got_bytes);
-    gb_json_unsigned(json, "set_bytes", tally->set_bytes);
+    gb_json_unsigned(json, "requests", counters->requests);
+    gb_json_unsigned(json, "asked", counters->asked);
+    gb_json_unsigned(json, "hits", counters->hits);
+    gb_json_unsigned(json, "misses", counters->misses);
+    gb_json_unsigned(json, "sets", counters->sets);
+    gb_json_unsigned(json, "stored", counters->stored);
+    gb_json_unsigned(json, "refilled", counters->refilled);
+    gb_json_unsigned(json, "refused", counters->refused);
+    gb_json_unsigned(json, "errors", counters->errors);
+    gb_json_unsigned(json, "wrong", counters->wrong);
+    gb_json_unsigned(json, "unanswered", counters->unanswered);
+    gb_json_unsigned(json, "broken", counters->broken);
+    gb_json_unsigned(json, "late", counters->late);
+    gb_json_unsigned(json, "got_bytes", counters->got_bytes);
+    gb_json_unsigned(json, "set_bytes", counters->set_bytes);
 }
 
 static void json_row(struct gb_json *json, const struct gb_net *net, const struct gb_net_row *row)
@@ -197,18 +197,18 @@ static void markdown_latency(FILE *file, const struct gb_net *net, const char *n
                   "|---|---|---|---|---|---|---|---|---|---|---|---|---|---|\n");
     for (size_t i = 0; i < net->row_count; i++) {
         const struct gb_net_row *row = net->rows[i];
-        const struct gb_net_tally *tally = &row->tally;
+        const struct gb_net_tally *counters = &row->tally;
         if (strcmp(row->case_name, name) != 0) {
             continue;
         }
         fprintf(file, "| %s | %s | %.0f | %.0f | %.0f | %.0f | %.0f | %.0f | %.0f ", row->work,
-                row->peer, us(gb_histogram_mean(&tally->first_ns)),
-                quantile_us(&tally->first_ns, 0.5), quantile_us(&tally->first_ns, 0.99),
-                quantile_us(&tally->get_ns, 0.5), quantile_us(&tally->get_ns, 0.99),
-                quantile_us(&tally->get_ns, 0.999), quantile_us(&tally->get_ns, 1));
-        fprintf(file, "| %.0f | %.0f | %.0f | %.0f | %.0f |\n", quantile_us(&tally->set_ns, 0.5),
-                quantile_us(&tally->set_ns, 0.99), quantile_us(&tally->set_ns, 0.999),
-                quantile_us(&tally->set_ns, 1), quantile_us(&tally->sent_ns, 0.99));
+                row->peer, us(gb_histogram_mean(&counters->first_ns)),
+                quantile_us(&counters->first_ns, 0.5), quantile_us(&counters->first_ns, 0.99),
+                quantile_us(&counters->get_ns, 0.5), quantile_us(&counters->get_ns, 0.99),
+                quantile_us(&counters->get_ns, 0.999), quantile_us(&counters->get_ns, 1));
+        fprintf(file, "| %.0f | %.0f | %.0f | %.0f | %.0f |\n", quantile_us(&counters->set_ns, 0.5),
+                quantile_us(&counters->set_ns, 0.99), quantile_us(&counters->set_ns, 0.999),
+                quantile_us(&counters->set_ns, 1), quantile_us(&counters->sent_ns, 0.99));
     }
 }
 
@@ -220,7 +220,7 @@ static void markdown_counts(FILE *file, const struct gb_net *net, const char *na
                   "|---|---|---|---|---|---|---|---|---|---|---|---|---|---|---|---|\n");
     for (size_t i = 0; i < net->row_count; i++) {
         const struct gb_net_row *row = net->rows[i];
-        const struct gb_net_tally *tally = &row->tally;
+        const struct gb_net_tally *counters = &row->tally;
         char lost[32] = "";
         char ram[32] = "";
         if (strcmp(row->case_name, name) != 0) {
@@ -233,9 +233,9 @@ static void markdown_counts(FILE *file, const struct gb_net *net, const char *na
             snprintf(ram, sizeof(ram), "%.0f B", row->per_object_bytes);
         }
         const uint64_t counts[] = {
-            tally->asked,  tally->hits,       tally->misses,  tally->sets,
-            tally->stored, tally->refilled,   tally->refused, tally->errors,
-            tally->wrong,  tally->unanswered, tally->broken,  tally->late,
+            counters->asked,  counters->hits,       counters->misses,  counters->sets,
+            counters->stored, counters->refilled,   counters->refused, counters->errors,
+            counters->wrong,  counters->unanswered, counters->broken,  counters->late,
         };
         fprintf(file, "| %s | %s ", row->work, row->peer);
         for (size_t c = 0; c < sizeof(counts) / sizeof(counts[0]); c++) {
@@ -264,6 +264,7 @@ static void markdown_bytes(FILE *file, const struct gb_net *net, const char *nam
     }
 }
 
+/* Writes a link to the plot `name`, if it was drawn. */
 static void markdown_plot(FILE *file, const char *out, const char *title, const char *name)
 {
     char path[PATH_MAX];
@@ -273,17 +274,17 @@ static void markdown_plot(FILE *file, const char *out, const char *title, const 
     }
 }
 
-static void markdown_case(FILE *file, const struct gb_net *net, const struct gb_net_case *of)
+static void markdown_case(FILE *file, const struct gb_net *net, const struct gb_net_case *net_case)
 {
     char name[64];
-    fprintf(file, "\n## %s: %s\n\n", of->name, of->help);
-    markdown_throughput(file, net, of->name);
-    markdown_latency(file, net, of->name);
-    markdown_counts(file, net, of->name);
-    markdown_bytes(file, net, of->name);
-    snprintf(name, sizeof(name), "net_%s", of->name);
+    fprintf(file, "\n## %s: %s\n\n", net_case->name, net_case->help);
+    markdown_throughput(file, net, net_case->name);
+    markdown_latency(file, net, net_case->name);
+    markdown_counts(file, net, net_case->name);
+    markdown_bytes(file, net, net_case->name);
+    snprintf(name, sizeof(name), "net_%s", net_case->name);
     markdown_plot(file, net->options.out, "Throughput", name);
-    snprintf(name, sizeof(name), "net_%s_latency", of->name);
+    snprintf(name, sizeof(name), "net_%s_latency", net_case->name);
     markdown_plot(file, net->options.out, "Latency", name);
 }
 
@@ -316,12 +317,13 @@ int gb_net_report_markdown(const struct gb_net *net, struct goblin_error *error)
     return gb_report_finish(&files, file, "net.md", error);
 }
 
-/* ---- for a terminal ------------------------------------------------------------------------ */
+/* ---- terminal ------------------------------------------------------------------------------- */
 
 static void print_row(const struct gb_net *net, const struct gb_net_row *row, FILE *out)
 {
-    const struct gb_net_tally *tally = &row->tally;
-    const struct gb_histogram *last = tally->get_ns.count > 0 ? &tally->get_ns : &tally->set_ns;
+    const struct gb_net_tally *counters = &row->tally;
+    const struct gb_histogram *last =
+        counters->get_ns.count > 0 ? &counters->get_ns : &counters->set_ns;
     double ratio = gb_net_row_ratio(net, row);
     char text[32] = "";
     if (ratio > 0) {
@@ -329,11 +331,11 @@ static void print_row(const struct gb_net *net, const struct gb_net_row *row, FI
     }
     fprintf(out, "%-10s %-20s %-10s %9.0f %8.1f %6s %8.0f %8.0f %8.0f %8.0f", row->case_name,
             row->work, row->peer, gb_net_row_ops(row), gb_net_row_mib_s(row), text,
-            us(gb_histogram_mean(&tally->first_ns)), quantile_us(&tally->first_ns, 0.99),
+            us(gb_histogram_mean(&counters->first_ns)), quantile_us(&counters->first_ns, 0.99),
             quantile_us(last, 0.5), quantile_us(last, 0.99));
     fprintf(out, " %8.1f %7.0f %7llu %7llu %5llu", gb_net_row_cpu_us(row), mib(row->rss_bytes),
-            (unsigned long long)tally->misses, (unsigned long long)tally->refused,
-            (unsigned long long)tally->wrong);
+            (unsigned long long)counters->misses, (unsigned long long)counters->refused,
+            (unsigned long long)counters->wrong);
     if (row->is_checked) {
         fprintf(out, "  lost %llu of %llu", (unsigned long long)row->lost,
                 (unsigned long long)row->objects);
@@ -342,7 +344,7 @@ static void print_row(const struct gb_net *net, const struct gb_net_row *row, FI
         fprintf(out, ", %.0f B of RAM each", row->per_object_bytes);
     }
     if (row->has_origin) {
-        fprintf(out, "  origin %.1f of %.1f MiB", mib(row->origin_bytes), mib(tally->got_bytes));
+        fprintf(out, "  origin %.1f of %.1f MiB", mib(row->origin_bytes), mib(counters->got_bytes));
     }
     fputc('\n', out);
 }

@@ -1,4 +1,7 @@
-/* Figures of rows: one work of one peer each. */
+/*
+ * Maintains the result rows, one for each case, workload and peer, and derives rates and ratios
+ * from them.
+ */
 #include "bench/net/net.h"
 
 #include "base/bits.h"
@@ -7,15 +10,15 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Values of which bytes, not requests, are what a server is asked for. */
+/* From this mean value size on, throughput is compared in bytes instead of values per second. */
 enum { LARGE_BYTES = 64 << 10 };
 
-static struct gb_net_row *find(const struct gb_net *net, const char *case_name, const char *work,
-                               const char *peer)
+static struct gb_net_row *find_row(const struct gb_net *net, const char *case_name,
+                                   const char *workload, const char *peer)
 {
     for (size_t i = 0; i < net->row_count; i++) {
         struct gb_net_row *row = net->rows[i];
-        if (strcmp(row->case_name, case_name) == 0 && strcmp(row->work, work) == 0 &&
+        if (strcmp(row->case_name, case_name) == 0 && strcmp(row->work, workload) == 0 &&
             strcmp(row->peer, peer) == 0) {
             return row;
         }
@@ -23,10 +26,10 @@ static struct gb_net_row *find(const struct gb_net *net, const char *case_name, 
     return NULL;
 }
 
-struct gb_net_row *gb_net_row(struct gb_net *net, const char *case_name, const char *work,
+struct gb_net_row *gb_net_row(struct gb_net *net, const char *case_name, const char *workload,
                               const char *peer)
 {
-    struct gb_net_row *row = find(net, case_name, work, peer);
+    struct gb_net_row *row = find_row(net, case_name, workload, peer);
     if (row || net->row_count == GB_NET_ROWS_MAX) {
         return row;
     }
@@ -36,38 +39,40 @@ struct gb_net_row *gb_net_row(struct gb_net *net, const char *case_name, const c
     }
     row->case_name = case_name;
     row->peer = peer;
-    snprintf(row->work, sizeof(row->work), "%s", work);
+    snprintf(row->work, sizeof(row->work), "%s", workload);
     gb_net_tally_init(&row->tally);
     net->rows[net->row_count++] = row;
     return row;
 }
 
-static double ops_of(const struct gb_net_tally *tally)
+static double ops_per_second(const struct gb_net_tally *counters)
 {
-    return tally->seconds > 0 ? (double)(tally->asked + tally->sets) / tally->seconds : 0;
+    return counters->seconds > 0 ? (double)(counters->asked + counters->sets) / counters->seconds
+                                 : 0;
 }
 
-void gb_net_row_add(struct gb_net_row *row, const struct gb_net_tally *tally, double server_cpu_s,
-                    uint64_t rss_bytes)
+void gb_net_row_add(struct gb_net_row *row, const struct gb_net_tally *counters,
+                    double server_cpu_s, uint64_t rss_bytes)
 {
-    double ops = ops_of(tally);
+    double ops = ops_per_second(counters);
     row->ops_least = row->turns == 0 || ops < row->ops_least ? ops : row->ops_least;
     row->ops_most = ops > row->ops_most ? ops : row->ops_most;
     row->turns++;
     row->server_cpu_s += server_cpu_s;
     row->rss_bytes = gb_max(row->rss_bytes, rss_bytes);
-    gb_net_tally_merge(&row->tally, tally);
+    gb_net_tally_merge(&row->tally, counters);
 }
 
 double gb_net_row_ops(const struct gb_net_row *row)
 {
-    return ops_of(&row->tally);
+    return ops_per_second(&row->tally);
 }
 
 double gb_net_row_values(const struct gb_net_row *row)
 {
-    const struct gb_net_tally *tally = &row->tally;
-    return tally->seconds > 0 ? (double)(tally->hits + tally->stored) / tally->seconds : 0;
+    const struct gb_net_tally *counters = &row->tally;
+    return counters->seconds > 0 ? (double)(counters->hits + counters->stored) / counters->seconds
+                                 : 0;
 }
 
 double gb_net_row_mib_s(const struct gb_net_row *row)
@@ -102,7 +107,7 @@ static bool is_large(const struct gb_net_row *row)
 
 double gb_net_row_ratio(const struct gb_net *net, const struct gb_net_row *row)
 {
-    const struct gb_net_row *ours = find(net, row->case_name, row->work, "goblin");
+    const struct gb_net_row *ours = find_row(net, row->case_name, row->work, "goblin");
     if (!ours || ours == row) {
         return 0;
     }

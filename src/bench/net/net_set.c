@@ -1,4 +1,4 @@
-/* What is stored and asked for. */
+/* Generates objects and request schedules: see net_set.h. */
 #include "bench/net/net_set.h"
 
 #include "base/bits.h"
@@ -18,6 +18,7 @@
 
 enum { REQUESTS_PER_OBJECT = 16, REQUESTS_MIN = 100 * 1000, PIECE_BYTES = 1 << 20 };
 
+/* Returns a random size from the log-uniform distribution. */
 static uint64_t draw_size(struct gb_rng *rng, const struct gb_net_set_options *options)
 {
     double span = log((double)options->most_bytes / (double)options->least_bytes);
@@ -25,7 +26,8 @@ static uint64_t draw_size(struct gb_rng *rng, const struct gb_net_set_options *o
     return gb_max(options->least_bytes, gb_min((uint64_t)drawn, options->most_bytes));
 }
 
-/* How many sizes of the sequence make up total_bytes, or `count`. */
+/* Returns options->count or, if that is 0, the number of objects needed to reach total_bytes.
+ * make_corpus uses the same seed, so it draws the same sizes. */
 static uint64_t count_objects(const struct gb_net_set_options *options)
 {
     if (options->count > 0) {
@@ -83,7 +85,8 @@ static int make_schedule(struct gb_net_set *set, const struct gb_net_set_options
     return rc;
 }
 
-static int set_explain(struct gb_net_set *set, int rc, struct goblin_error *error)
+/* Returns `rc`. If it is an error, also explains it and releases the set. */
+static int release_on_error(struct gb_net_set *set, int rc, struct goblin_error *error)
 {
     if (rc < 0) {
         gb_explain_set(error, "objects to store: %s", strerror(-rc));
@@ -99,14 +102,14 @@ int gb_net_set_init(struct gb_net_set *set, const struct gb_net_set_options *opt
     int rc = make_corpus(&set->corpus, options);
     rc = rc < 0 ? rc : make_schedule(set, options);
     rc = rc < 0 ? rc : gb_payload_init(&set->payload, options->seed, GB_PAYLOAD_POOL_BYTES);
-    return set_explain(set, rc, error);
+    return release_on_error(set, rc, error);
 }
 
 int gb_net_set_reorder(struct gb_net_set *set, const struct gb_net_set_options *options,
                        struct goblin_error *error)
 {
     gb_schedule_fini(&set->schedule);
-    return set_explain(set, make_schedule(set, options), error);
+    return release_on_error(set, make_schedule(set, options), error);
 }
 
 int gb_net_set_study(struct gb_net_set *set, double scale, double zipf, uint64_t seed,
@@ -123,7 +126,7 @@ int gb_net_set_study(struct gb_net_set *set, double scale, double zipf, uint64_t
         return rc;
     }
     rc = gb_payload_init(&set->payload, seed, gb_payload_pool_bytes(set->corpus.max_bytes));
-    return set_explain(set, rc, error);
+    return release_on_error(set, rc, error);
 }
 
 void gb_net_set_fini(struct gb_net_set *set)
@@ -156,7 +159,7 @@ static int write_object(struct gb_payload_window *window, int fd, uint64_t objec
     return -posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
 }
 
-static int open_file(const struct gb_net_set *set, const char *dir, uint64_t object, int how)
+static int open_file(const struct gb_net_set *set, const char *dir, uint64_t object, int flags)
 {
     char path[PATH_MAX];
     char key[GB_CORPUS_KEY_MAX];
@@ -164,7 +167,7 @@ static int open_file(const struct gb_net_set *set, const char *dir, uint64_t obj
     if (snprintf(path, sizeof(path), "%s/%.*s", dir, (int)key_len, key) >= PATH_MAX) {
         return -ENAMETOOLONG;
     }
-    int fd = open(path, how | O_CLOEXEC, 0644);
+    int fd = open(path, flags | O_CLOEXEC, 0644);
     return fd < 0 ? -errno : fd;
 }
 

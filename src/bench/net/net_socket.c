@@ -1,4 +1,4 @@
-/* Blocking sockets for the bench's own HTTP servers. */
+/* Blocking socket helpers for the built-in HTTP servers: see net_socket.h. */
 #include "bench/net/net_socket.h"
 
 #include <arpa/inet.h>
@@ -19,15 +19,15 @@ int gb_net_socket_open(const struct gb_net_server *server, bool listens)
     if (fd < 0) {
         return -errno;
     }
-    bool good = inet_pton(AF_INET, gb_net_server_host(server), &address.sin_addr) == 1;
+    bool ok = inet_pton(AF_INET, gb_net_server_host(server), &address.sin_addr) == 1;
     if (listens) {
-        good = good && setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) == 0 &&
-               bind(fd, (const struct sockaddr *)&address, sizeof(address)) == 0 &&
-               listen(fd, BACKLOG) == 0;
+        ok = ok && setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) == 0 &&
+             bind(fd, (const struct sockaddr *)&address, sizeof(address)) == 0 &&
+             listen(fd, BACKLOG) == 0;
     } else {
-        good = good && connect(fd, (const struct sockaddr *)&address, sizeof(address)) == 0;
+        ok = ok && connect(fd, (const struct sockaddr *)&address, sizeof(address)) == 0;
     }
-    if (!good) {
+    if (!ok) {
         int rc = -errno;
         close(fd);
         return rc;
@@ -63,19 +63,21 @@ int gb_net_socket_accept(int listener)
     return fd;
 }
 
-void gb_net_socket_serve(int fd, bool (*answer)(void *arg, int fd, const char *request), void *arg)
+void gb_net_socket_serve(int fd, bool (*respond)(void *arg, int fd, const char *request), void *arg)
 {
     char text[REQUEST_MAX];
     size_t len = 0;
-    bool good = true;
-    while (good && len < sizeof(text) - 1) {
+    bool ok = true;
+    while (ok && len < sizeof(text) - 1) {
         ssize_t got = recv(fd, text + len, sizeof(text) - 1 - len, 0);
-        good = got > 0;
+        ok = got > 0;
         len += got > 0 ? (size_t)got : 0;
         text[len] = '\0';
-        for (char *end = strstr(text, "\r\n\r\n"); end && good; end = strstr(text, "\r\n\r\n")) {
+        /* Handle each complete request, then move the remaining bytes to the front of the
+         * buffer. */
+        for (char *end = strstr(text, "\r\n\r\n"); end && ok; end = strstr(text, "\r\n\r\n")) {
             end[2] = '\0';
-            good = answer(arg, fd, text);
+            ok = respond(arg, fd, text);
             len -= (size_t)(end + 4 - text);
             memmove(text, end + 4, len + 1);
         }

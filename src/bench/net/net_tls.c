@@ -12,7 +12,9 @@
 
 enum { VALID_S = 365 * 24 * 3600, PEM_BYTES = 4096, HANDSHAKE_MS = 30000 };
 
-static int sign(gnutls_x509_crt_t certificate, gnutls_x509_privkey_t key)
+/* Generates an ECDSA key, and fills in and self-signs the certificate. Returns a GnuTLS error
+ * code. */
+static int make_self_signed(gnutls_x509_crt_t certificate, gnutls_x509_privkey_t key)
 {
     time_t now = time(NULL);
     int rc = gnutls_x509_privkey_generate(key, GNUTLS_PK_ECDSA, 256, 0);
@@ -33,7 +35,7 @@ int gb_net_tls_certificate(const char *path, struct goblin_error *error)
     size_t len[2] = {PEM_BYTES - 1, PEM_BYTES - 1};
     int rc = gnutls_x509_crt_init(&certificate);
     rc = rc < 0 ? rc : gnutls_x509_privkey_init(&key);
-    rc = rc < 0 ? rc : sign(certificate, key);
+    rc = rc < 0 ? rc : make_self_signed(certificate, key);
     rc = rc < 0 ? rc : gnutls_x509_crt_export(certificate, GNUTLS_X509_FMT_PEM, pem[0], &len[0]);
     rc = rc < 0 ? rc : gnutls_x509_privkey_export(key, GNUTLS_X509_FMT_PEM, pem[1], &len[1]);
     gnutls_x509_privkey_deinit(key);
@@ -79,6 +81,7 @@ void gb_net_tls_close(struct gb_net_tls *tls)
     *tls = (struct gb_net_tls){.session = NULL};
 }
 
+/* Converts a GnuTLS result to the convention of send(2): -1 with errno set on failure. */
 static ssize_t with_errno(ssize_t result)
 {
     if (result >= 0) {
@@ -93,7 +96,7 @@ ssize_t gb_net_tls_send(struct gb_net_tls *tls, const void *data, size_t len)
     return with_errno(gnutls_record_send(tls->session, data, len));
 }
 
-ssize_t gb_net_tls_receive(struct gb_net_tls *tls, void *data, size_t room)
+ssize_t gb_net_tls_receive(struct gb_net_tls *tls, void *data, size_t capacity)
 {
-    return with_errno(gnutls_record_recv(tls->session, data, room));
+    return with_errno(gnutls_record_recv(tls->session, data, capacity));
 }

@@ -1,4 +1,4 @@
-/* TLS for the load generator, and a certificate for the servers that it starts. */
+/* The TLS client of the load generator, and a certificate for the servers under test. */
 #ifndef GB_BENCH_NET_TLS_H
 #define GB_BENCH_NET_TLS_H
 
@@ -7,23 +7,29 @@
 
 #include "goblin/error.h"
 
-/* Belongs to one connection. */
+/* The TLS state of one connection. */
 struct gb_net_tls {
-    gnutls_session_t session; /* NULL: the connection is plain */
+    gnutls_session_t session; /* NULL: the connection does not use TLS */
     gnutls_certificate_credentials_t credentials;
 };
 
 /* Writes a new key and its self-signed certificate into one PEM file. */
 int gb_net_tls_certificate(const char *path, struct goblin_error *error);
 
-/* Shakes hands on a blocking socket, and makes it non-blocking. It offers one cipher, so that all
- * servers do the same work, and accepts any certificate. Owns: gb_net_tls_close, after a failure
- * too. Errors: -EPROTO. */
+/*
+ * Performs the handshake on a blocking socket, then makes the socket non-blocking. Offers only one
+ * cipher, so that all servers do the same work, and accepts any certificate.
+ *
+ * Owns: call gb_net_tls_close, also after an error.
+ *
+ * Errors: -EPROTO.
+ */
 int gb_net_tls_open(struct gb_net_tls *tls, int fd);
 void gb_net_tls_close(struct gb_net_tls *tls);
 
-/* As send(2) and recv(2). `room` is at least 16 KiB, so that no decrypted bytes stay behind. */
+/* Send and receive like send(2) and recv(2). `capacity` must be at least 16 KiB, the size of a TLS
+ * record, so that no decrypted bytes remain buffered. */
 ssize_t gb_net_tls_send(struct gb_net_tls *tls, const void *data, size_t len);
-ssize_t gb_net_tls_receive(struct gb_net_tls *tls, void *data, size_t room);
+ssize_t gb_net_tls_receive(struct gb_net_tls *tls, void *data, size_t capacity);
 
 #endif

@@ -1,4 +1,4 @@
-/* A network of two namespaces: see net_wire.h. */
+/* Emulates a network link between two namespaces: see net_wire.h. */
 #include "bench/net/net_wire.h"
 
 #include "base/explain.h"
@@ -13,7 +13,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-/* Two frames of Ethernet: 1,500 bytes and a header each. */
+/* BURST_BYTES is two Ethernet frames, each of 1,500 bytes and a header. */
 enum { BURST_BYTES = 2 * 1514, LATENCY_MS = 100, WORDS_MAX = 24, TEXT_BYTES = 512 };
 
 static const char client_end[] = "gbwire0";
@@ -21,25 +21,26 @@ static const char server_end[] = "gbwire1";
 
 /* ---- namespaces ---------------------------------------------------------------------------- */
 
-static int open_current(void)
+static int open_current_namespace(void)
 {
     int fd = open("/proc/thread-self/ns/net", O_RDONLY | O_CLOEXEC);
     return fd < 0 ? -errno : fd;
 }
 
-/* Makes one and stays in it. */
+/* Creates a network namespace, moves this thread into it, and stores its descriptor in *fd. */
 static int make_namespace(int *fd)
 {
     if (unshare(CLONE_NEWNET) < 0) {
         return -errno;
     }
-    *fd = open_current();
+    *fd = open_current_namespace();
     return *fd < 0 ? *fd : 0;
 }
 
 /* ---- tools --------------------------------------------------------------------------------- */
 
-/* Runs a tool in the namespace; words are separated by single blanks. */
+/* Runs the command `text` in the namespace `netns` and waits for it. Arguments are separated by
+ * spaces, without quoting. */
 static int run_tool(int netns, const char *text, struct goblin_error *error)
 {
     char copy[TEXT_BYTES];
@@ -82,13 +83,15 @@ static int set_up_end(int netns, const char *name, const char *address, struct g
     char text[TEXT_BYTES];
     snprintf(text, sizeof(text), "ip address add %s/30 dev %s", address, name);
     int rc = run_tool(netns, text, error);
-    /* Packets leave one by one, as they are on a wire. */
+    /* Disable segmentation offload, so that packets are sent one by one as on a real link. */
     snprintf(text, sizeof(text), "ip link set dev %s gso_max_segs 1 up", name);
     rc = rc < 0 ? rc : run_tool(netns, text, error);
     return rc < 0 ? rc : run_tool(netns, "ip link set dev lo up", error);
 }
 
-static int set_up(const struct gb_net_wire *wire, uint64_t rate_bps, struct goblin_error *error)
+/* Creates the veth pair, configures both ends, and limits the rate of the servers' end. */
+static int set_up_link(const struct gb_net_wire *wire, uint64_t rate_bps,
+                       struct goblin_error *error)
 {
     char text[TEXT_BYTES];
     snprintf(text, sizeof(text), "ip link add %s type veth peer name %s netns /proc/%d/fd/%d",
@@ -104,13 +107,13 @@ static int set_up(const struct gb_net_wire *wire, uint64_t rate_bps, struct gobl
 int gb_net_wire_open(struct gb_net_wire *wire, uint64_t rate_bps, struct goblin_error *error)
 {
     *wire = (struct gb_net_wire){.client = -1, .server = -1};
-    wire->own = open_current();
+    wire->own = open_current_namespace();
     int rc = wire->own < 0 ? wire->own : make_namespace(&wire->server);
-    rc = rc < 0 ? rc : make_namespace(&wire->client); /* and this is where the thread stays */
+    rc = rc < 0 ? rc : make_namespace(&wire->client); /* created last, so the thread stays in it */
     if (rc < 0) {
         gb_explain_set(error, "no network namespaces: %s", strerror(-rc));
     } else {
-        rc = set_up(wire, rate_bps, error);
+        rc = set_up_link(wire, rate_bps, error);
     }
     if (rc < 0) {
         gb_net_wire_close(wire);

@@ -1,11 +1,11 @@
 /*
- * A network of two nameless network namespaces and a pair of interfaces between them: the client in
- * one, servers in the other. What servers send is held to a rate by a token bucket of two frames,
- * without segmentation offload, so that idle time cannot be banked and what the client sees is the
- * wire.
+ * Emulates a network link (the "wire") with two anonymous network namespaces joined by a veth pair.
+ * The client runs in one and the servers in the other. A token bucket limits the rate at which the
+ * servers send. The bucket holds only two frames and segmentation offload is off, so idle time
+ * cannot be saved up for a burst, and the client sees the timing of a real link.
  *
- * Made with ip(8) and tc(8), which must be allowed to: root, or CAP_NET_ADMIN and CAP_SYS_ADMIN.
- * The namespaces end with the last process and descriptor in them.
+ * The link is set up with ip(8) and tc(8), which need root, or CAP_NET_ADMIN and CAP_SYS_ADMIN. A
+ * namespace disappears with its last process and descriptor.
  */
 #ifndef GB_BENCH_NET_WIRE_H
 #define GB_BENCH_NET_WIRE_H
@@ -17,19 +17,23 @@
 #define GB_NET_WIRE_CLIENT "10.234.5.1"
 #define GB_NET_WIRE_SERVER "10.234.5.2"
 
-/* Descriptors of namespaces; -1: none. */
+/* Descriptors of network namespaces; -1: not open. */
 struct gb_net_wire {
-    int own; /* where the thread came from */
+    int own; /* the namespace that the thread was in before */
     int client;
     int server;
 };
 
-/* Makes it and moves this thread, and those it will start, to the client's end. After a fault the
- * thread is where it was, and there is nothing to close. Errors: -EPERM, -ENOENT without the tools,
- * -EIO if they refuse; explained. */
+/*
+ * Creates the link and moves this thread into the client's namespace, which threads started later
+ * inherit. After an error, the thread is in its original namespace and nothing needs to be closed.
+ *
+ * Errors: -EPERM; -ENOENT if ip or tc is not installed; -EIO if one of them fails. All are
+ * explained in `error`.
+ */
 int gb_net_wire_open(struct gb_net_wire *wire, uint64_t rate_bps, struct goblin_error *error);
 
-/* Moves this thread back. */
+/* Moves this thread back to its original namespace and closes the descriptors. */
 void gb_net_wire_close(struct gb_net_wire *wire);
 
 #endif
