@@ -111,5 +111,8 @@ int gb_net_engine_get(struct gb_net_engine *engine, const struct gb_net_set *set
     struct gb_engine_key key = key_of(set, object, text);
     const struct gb_engine_get get = {.key = &key, .chunk = chunk, .arg = arg};
     int rc = engine->ops->get(engine->engine, &get);
-    return rc < 0 ? rc : rc == GB_ENGINE_MISS ? -ENOENT : 0;
+    if (rc < 0) {
+        return rc;
+    }
+    return rc == GB_ENGINE_MISS ? -ENOENT : 0;
 }

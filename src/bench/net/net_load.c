@@ -241,7 +241,10 @@ static int run_loop(struct gb_net_thread *thread)
         }
         rc = rc < 0 ? rc : handle_events(thread, gb_clock_ns());
     }
-    return rc < 0 ? rc : gb_interrupt_seen() ? -EINTR : 0;
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_interrupt_seen() ? -EINTR : 0;
 }
 
 static void *thread_main(void *arg)

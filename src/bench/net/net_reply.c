@@ -26,9 +26,13 @@ enum {
 void gb_net_reply_init(struct gb_net_reply *reply, enum gb_net_protocol protocol)
 {
     reply->protocol = protocol;
-    reply->state = protocol == GB_NET_HTTP     ? AT_STATUS
-                   : protocol == GB_NET_BINARY ? AT_PACKET
-                                               : AT_LINE;
+    if (protocol == GB_NET_HTTP) {
+        reply->state = AT_STATUS;
+    } else if (protocol == GB_NET_BINARY) {
+        reply->state = AT_PACKET;
+    } else {
+        reply->state = AT_LINE;
+    }
     reply->left = 0;
     reply->code = 0;
     reply->is_chunked = false;
@@ -165,8 +169,14 @@ static uint32_t big_endian(const char *bytes, size_t len)
 static int to_http_code(uint32_t status)
 {
     enum { NOT_FOUND = 1, TOO_LARGE = 3, NOT_STORED = 5, NO_MEMORY = 0x82 };
+    if (status == 0) {
+        return 200;
+    }
+    if (status == NOT_FOUND) {
+        return 404;
+    }
     bool refused = status == TOO_LARGE || status == NOT_STORED || status >= NO_MEMORY;
-    return status == 0 ? 200 : status == NOT_FOUND ? 404 : refused ? 500 : 400;
+    return refused ? 500 : 400;
 }
 
 /*

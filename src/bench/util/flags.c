@@ -9,6 +9,17 @@
 
 enum { HELP_COLUMN = 26 };
 
+static const char *example_for(const struct gb_option *flag)
+{
+    if (flag->kind == GB_OPTION_SIZE) {
+        return "a size such as 652M or 4GiB";
+    }
+    if (flag->kind == GB_OPTION_RATE) {
+        return "a rate such as 937mbit or 10gbit";
+    }
+    return "a count such as 250 or 10k";
+}
+
 /* Explains a value that could not be parsed. Durations, and values that gb_units_diagnose has a
  * specific message for, get the standard explanation. */
 static void explain_malformed(const struct gb_option_rejection *rejection,
@@ -25,9 +36,7 @@ static void explain_malformed(const struct gb_option_rejection *rejection,
                        flag->real_least, flag->real_most);
     } else {
         gb_explain_set(error, "--%s \"%s\" is not a %s: give %s", flag->name, text, flag->value,
-                       flag->kind == GB_OPTION_SIZE   ? "a size such as 652M or 4GiB"
-                       : flag->kind == GB_OPTION_RATE ? "a rate such as 937mbit or 10gbit"
-                                                      : "a count such as 250 or 10k");
+                       example_for(flag));
     }
 }
 
