@@ -1,4 +1,19 @@
-/* goblin-bench cluster: one cluster after the other, then the reports. */
+/*
+ * The command `goblin-bench cluster`: starts and measures one cluster at a time, then writes the
+ * reports. docs/benchmarks/cluster-benchmarks.md describes the method.
+ *
+ *     options.c                        the command line
+ *     wan.c, router.c, ping.c          the simulated network
+ *     system_goblin.c, system_etcd.c   drivers that configure a system and send it requests
+ *     nodes.c                          the node processes
+ *     load.c                           the load generator
+ *     measure.c                        the steady-load cases
+ *     failover.c, stall.c, memory.c    the cases that measure an event, such as a leader's death
+ *     http.c                           single HTTP requests to a Goblin node
+ *     watchers.c                       the cost of prefix watches
+ *     overload.c                       writes concurrent with many range reads and watches
+ *     rows.c, tables.c, plots.c        the results and reports
+ */
 #include "bench/cluster/cluster.h"
 
 #include <errno.h>
@@ -19,12 +34,13 @@ struct bench {
     struct gb_cbench_rows rows;
 };
 
+/* Finds the executable of each selected system. Returns -ENOENT if one is not installed. */
 static int find_programs(struct bench *bench, struct goblin_error *error)
 {
-    char beside[PATH_MAX];
+    char default_path[PATH_MAX];
     for (unsigned i = 0; i < GB_CBENCH_SYSTEMS; i++) {
         const char *name = bench->options.programs[i];
-        name = name != NULL ? name : gb_net_server_goblin(beside);
+        name = name != NULL ? name : gb_net_server_goblin(default_path);
         if (gb_cbench_has(bench->options.systems, i) &&
             gb_net_server_find(name, bench->programs[i]) < 0) {
             return gb_explain_fail(error, -ENOENT,
@@ -35,8 +51,8 @@ static int find_programs(struct bench *bench, struct goblin_error *error)
     return 0;
 }
 
-static int measure(struct gb_cbench_nodes *nodes, unsigned cases, struct gb_cbench_rows *rows,
-                   struct goblin_error *error)
+static int run_cases(struct gb_cbench_nodes *nodes, unsigned cases, struct gb_cbench_rows *rows,
+                     struct goblin_error *error)
 {
     switch (nodes->event_case) {
     case GB_CBENCH_FAILOVER:
@@ -54,6 +70,8 @@ static int measure(struct gb_cbench_nodes *nodes, unsigned cases, struct gb_cben
     }
 }
 
+/* Starts a fresh cluster as the template `nodes` describes, runs the cases in the mask `cases` on
+ * it, and stops it. Does nothing if the mask is empty or the system is not selected. */
 static int run_cluster(struct bench *bench, struct gb_cbench_nodes nodes, unsigned cases,
                        struct goblin_error *error)
 {
@@ -68,7 +86,7 @@ static int run_cluster(struct bench *bench, struct gb_cbench_nodes nodes, unsign
     nodes.size_bytes = nodes.event_case == GB_CBENCH_MEMORY ? gb_cbench_memory_size(&bench->options)
                                                             : bench->options.size_bytes;
     int rc = gb_cbench_nodes_start(&nodes, error);
-    rc = rc < 0 ? rc : measure(&nodes, cases, &bench->rows, error);
+    rc = rc < 0 ? rc : run_cases(&nodes, cases, &bench->rows, error);
     gb_cbench_nodes_stop(&nodes);
     if (rc < 0) {
         gb_explain_wrap(error, "%s, %s", gb_cbench_system_names[nodes.system_id],
@@ -77,8 +95,10 @@ static int run_cluster(struct bench *bench, struct gb_cbench_nodes nodes, unsign
     return rc;
 }
 
-static int run_event(struct bench *bench, enum gb_cbench_topology topology,
-                     enum gb_cbench_case which, struct goblin_error *error)
+/* Runs the case `which`, if selected, on clusters of its own: first on Goblin, then on etcd if the
+ * case supports etcd. The case `watchers` needs one Goblin cluster per row. */
+static int run_event_case(struct bench *bench, enum gb_cbench_topology topology,
+                          enum gb_cbench_case which, struct goblin_error *error)
 {
     unsigned cases = bench->options.cases & 1u << which;
     struct gb_cbench_nodes nodes = {.system_id = GB_CBENCH_GOBLIN,
@@ -101,7 +121,8 @@ static int run_event(struct bench *bench, enum gb_cbench_topology topology,
     return rc;
 }
 
-/* How a leader reads is a setting of Goblin's nodes, so the second way takes a second cluster. */
+/* Runs all selected cases in one topology. The mode of leader reads (lease or quorum) is a setting
+ * of Goblin's nodes, so quorum reads need a second Goblin cluster. */
 static int run_topology(struct bench *bench, enum gb_cbench_topology topology,
                         struct goblin_error *error)
 {
@@ -114,11 +135,12 @@ static int run_topology(struct bench *bench, enum gb_cbench_topology topology,
     nodes.system_id = GB_CBENCH_ETCD;
     rc = rc < 0 ? rc : run_cluster(bench, nodes, cases, error);
     for (unsigned which = GB_CBENCH_FAILOVER; rc >= 0 && which < GB_CBENCH_CASES; which++) {
-        rc = run_event(bench, topology, which, error);
+        rc = run_event_case(bench, topology, which, error);
     }
     return rc;
 }
 
+/* Creates the scratch directory and the network, runs every selected topology, and cleans up. */
 static int run_all(struct bench *bench, struct goblin_error *error)
 {
     const struct gb_cbench_options *options = &bench->options;
@@ -211,7 +233,8 @@ static int write_json(const struct bench *bench, struct goblin_error *error)
                : gb_explain_fail(error, -EIO, "%s: cannot write", bench->options.json);
 }
 
-static int report(const struct bench *bench, struct goblin_error *error)
+/* Prints the tables, and writes cluster.md, the plots and the optional JSON file. */
+static int write_reports(const struct bench *bench, struct goblin_error *error)
 {
     const struct gb_report files = {.directory = bench->options.out};
     gb_cbench_print_tables(stdout, &bench->options, &bench->rows);
@@ -225,7 +248,8 @@ static int report(const struct bench *bench, struct goblin_error *error)
     return rc < 0 ? rc : gb_cbench_draw_plots(files.directory, &bench->rows, error);
 }
 
-static bool succeeded(int rc, const struct goblin_error *error)
+/* Returns whether `rc` is a success. Prints the error otherwise. */
+static bool check_result(int rc, const struct goblin_error *error)
 {
     if (rc < 0) {
         fprintf(stderr, "goblin-bench cluster: %s\n", error->text);
@@ -239,14 +263,14 @@ int gb_cmd_cluster(int argc, char **argv)
     struct goblin_error error = {{0}};
     int rc = gb_cbench_options_parse(&bench.options, argc, argv, &error);
     if (rc != 0) {
-        return succeeded(rc, &error) ? 0 : 2;
+        return check_result(rc, &error) ? 0 : 2;
     }
     gb_interrupt_catch();
-    bool done = succeeded(find_programs(&bench, &error), &error) &&
-                succeeded(run_all(&bench, &error), &error);
-    if (bench.rows.count > 0) { /* also what was measured before a failure */
-        done = succeeded(report(&bench, &error), &error) && done;
+    bool ok = check_result(find_programs(&bench, &error), &error) &&
+              check_result(run_all(&bench, &error), &error);
+    if (bench.rows.count > 0) { /* report partial results even after a failure */
+        ok = check_result(write_reports(&bench, &error), &error) && ok;
     }
     free(bench.rows.list);
-    return done ? 0 : 1;
+    return ok ? 0 : 1;
 }

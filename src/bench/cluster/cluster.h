@@ -1,20 +1,10 @@
 /*
- * goblin-bench cluster: replicated stores under one load generator, across simulated data centres.
- * docs/benchmarks/cluster-benchmarks.md describes the method.
+ * Shared declarations of `goblin-bench cluster`, which measures Goblin and etcd clusters under one
+ * load generator, across simulated data centres. cluster.c has a guide to the files.
  *
- *     cluster.c, options.c             the command
- *     wan.c, router.c, ping.c          the network
- *     system_goblin.c, system_etcd.c   how a system is started and spoken to
- *     nodes.c                          its processes
- *     load.c                           the load generator
- *     measure.c                        the cases of steady load
- *     failover.c, stall.c, memory.c    the cases with an event
- *     http.c                           single HTTP requests, for the last two
- *     watchers.c                       the case of prefix watches
- *     overload.c                       the case of writes beside ranges and watches
- *     rows.c, tables.c, plots.c        the results and reports
+ * Errors: a function with an `error` parameter describes every failure there.
  *
- * Threads: one, beside those of wan.h, stall.c and overload.c.
+ * Threads: the main thread, in addition to those of wan.h, stall.c and overload.c.
  */
 #ifndef GB_BENCH_CLUSTER_H
 #define GB_BENCH_CLUSTER_H
@@ -29,11 +19,11 @@
 #include "bench/util/net_server.h"
 
 #define GB_CBENCH_VALUE_BYTES 1024u
-#define GB_CBENCH_PAGE_BYTES  4096u /* the values of the case `memory` */
+#define GB_CBENCH_PAGE_BYTES  4096u /* value size in the case `memory` */
 #define GB_CBENCH_LOW_WRITERS 4u
 #define GB_CBENCH_CLIENTS_MAX 1024u
 #define GB_CBENCH_STEPS_MAX   16u
-#define GB_CBENCH_PORT        7001u /* for clients */
+#define GB_CBENCH_PORT        7001u /* gRPC, for clients */
 #define GB_CBENCH_PEER_PORT   7002u
 #define GB_CBENCH_HTTP_PORT   7003u
 
@@ -48,12 +38,12 @@ enum gb_cbench_case {
     GB_CBENCH_WRITE,
     GB_CBENCH_LEADER_READ,
     GB_CBENCH_FOLLOWER_READ,
-    GB_CBENCH_READ_EXISTING, /* this and the next: beside writes */
+    GB_CBENCH_READ_EXISTING, /* this case and the next mix reads with writes */
     GB_CBENCH_READ_ABSENT,
     GB_CBENCH_DELETE,
-    GB_CBENCH_FAILOVER, /* from here on: with an event, on a cluster of its own, and if asked for */
+    GB_CBENCH_FAILOVER, /* from here on, a case runs only on request, on a fresh cluster */
     GB_CBENCH_OVERLOAD,
-    GB_CBENCH_STALL, /* from here on: only Goblin */
+    GB_CBENCH_STALL, /* from here on, a case runs only on Goblin */
     GB_CBENCH_MEMORY,
     GB_CBENCH_WATCHERS,
     GB_CBENCH_CASES,
@@ -62,7 +52,7 @@ enum gb_cbench_case {
 
 enum gb_cbench_mode { GB_CBENCH_NO_READ, GB_CBENCH_LEASE, GB_CBENCH_QUORUM, GB_CBENCH_STALE };
 
-/* By the enums above; NULL ends each. */
+/* Names, indexed by the enums above. Each list ends with NULL. */
 extern const char *const gb_cbench_system_names[];
 extern const char *const gb_cbench_topology_names[];
 extern const char *const gb_cbench_pressure_names[];
@@ -74,11 +64,11 @@ struct gb_cbench_options {
     const char *out;
     const char *json;
     const char *programs[GB_CBENCH_SYSTEMS];
-    unsigned systems; /* this and the next three: a bit for each that is chosen */
+    unsigned systems; /* this and the next three: masks with one bit per selected enum value */
     unsigned topologies;
     unsigned pressures;
     unsigned cases;
-    unsigned clients[GB_CBENCH_STEPS_MAX]; /* at extreme pressure, rising */
+    unsigned clients[GB_CBENCH_STEPS_MAX]; /* client counts at extreme pressure, ascending */
     size_t step_count;
     uint64_t nodes;
     uint64_t keys;
@@ -92,12 +82,13 @@ struct gb_cbench_options {
     bool retry_identity;
 };
 
+/* Returns whether bit `which` is set in the mask `chosen`. */
 static inline bool gb_cbench_has(unsigned chosen, unsigned which)
 {
     return (chosen >> which & 1) != 0;
 }
 
-/* 0, 1 after printing the help, or -EINVAL, explained. */
+/* Parses the command line. Returns 0, 1 after printing the help, or -EINVAL. */
 int gb_cbench_options_parse(struct gb_cbench_options *options, int argc, char **argv,
                             struct goblin_error *error);
 
@@ -107,29 +98,30 @@ enum gb_cbench_verb { GB_CBENCH_PUT, GB_CBENCH_GET, GB_CBENCH_GET_STALE, GB_CBEN
 
 struct gb_cbench_request {
     enum gb_cbench_verb verb;
-    struct goblin_slice key; /* this and the value: borrowed for the call of submit */
+    struct goblin_slice key; /* key and value need to be valid only during submit() */
     struct goblin_slice value;
-    /* GOBLIN_OK, GOBLIN_MISS, or negative with a reason. */
+    /* Completion callback. `status` is GOBLIN_OK, GOBLIN_MISS, or an error that `why` describes. */
     void (*done)(struct gb_cbench_request *request, int status, size_t value_bytes,
                  const char *why);
 };
 
 struct gb_cbench_nodes;
 
+/* The driver of a system under test: Goblin or etcd. */
 struct gb_cbench_system {
-    /* Prepares node `id`'s directory, and adds its arguments. */
+    /* Prepares the directory of node `id` and appends the node's arguments to `argv`. */
     int (*prepare)(const struct gb_cbench_nodes *nodes, unsigned id, struct gb_net_argv *argv,
                    struct goblin_error *error);
-    /* The leader's id, or 0 if there is none yet. */
+    /* Returns the leader's id, or 0 if there is no leader yet. */
     unsigned (*find_leader)(const struct gb_cbench_nodes *nodes);
-    /* The Raft term of a node, or 0 if it does not answer. */
+    /* Returns the Raft term of node `id`, or 0 if the node does not respond. */
     uint64_t (*term)(unsigned id);
     struct gb_cbench_prefix_rpc range;
     struct gb_cbench_prefix_rpc watch;
 
-    /* One connection to one node; NULL without memory. Closing ends the requests in flight. */
+    /* Connects to one node, or returns NULL if out of memory. close() ends pending requests. */
     void *(*connect)(const struct gb_cbench_options *options, const char *address);
-    /* Negative: `done` is not called. */
+    /* Starts a request. If the result is negative, request->done is never called. */
     int (*submit)(void *connection, struct gb_cbench_request *request);
     void (*poll)(void *connection, int timeout_ms);
     void (*close)(void *connection);
@@ -142,14 +134,14 @@ extern const struct gb_cbench_system gb_cbench_etcd;
 
 #define GB_CBENCH_ADDRESS_TEXT 24u
 
-/* A running cluster. Ids are endpoints of the network, from 1. */
+/* A running cluster. Node ids start at 1, and are also the nodes' endpoint numbers in `wan`. */
 struct gb_cbench_nodes {
     const struct gb_cbench_options *options;
     const struct gb_cbench_system *system;
     enum gb_cbench_system_id system_id;
     enum gb_cbench_topology topology;
     enum gb_cbench_mode leader_reads;
-    enum gb_cbench_case event_case; /* 0: the cluster is for the cases of steady load */
+    enum gb_cbench_case event_case; /* the one case to run; 0: the steady-load cases */
     struct gb_cbench_watches watches;
     uint64_t size_bytes;
     const char *program;
@@ -160,36 +152,37 @@ struct gb_cbench_nodes {
     struct gb_net_argv commands[GB_WAN_NODES_MAX + 1];
     unsigned leader;
     unsigned near; /* the follower in the leader's data centre */
-    unsigned far;  /* the last one, which is in another if there are several */
+    unsigned far;  /* the last follower; in another data centre if there are several */
 };
 
 const char *gb_cbench_address(char text[GB_CBENCH_ADDRESS_TEXT], unsigned id, unsigned port);
 
-/* Starts fresh nodes and places them. gb_cbench_nodes_stop is due also after an error. */
+/* Starts fresh nodes and places them. Call gb_cbench_nodes_stop even after an error. */
 int gb_cbench_nodes_start(struct gb_cbench_nodes *nodes, struct goblin_error *error);
-/* Starts the process of a node that is prepared, or has ended. */
+/* Starts the process of a node that has been prepared, or restarts a node that has exited. */
 int gb_cbench_nodes_run(struct gb_cbench_nodes *nodes, unsigned id, struct goblin_error *error);
-/* Fails if a node has ended by itself, or the user has interrupted. */
+/* Returns -ECHILD if a node has exited unexpectedly, -EINTR after a user interrupt, or else 0. */
 int gb_cbench_nodes_check(const struct gb_cbench_nodes *nodes, struct goblin_error *error);
-/* A connection of nodes->system, or NULL, explained. */
+/* Opens a connection to node `id` with the driver nodes->system. Returns NULL on error. */
 void *gb_cbench_nodes_connect(const struct gb_cbench_nodes *nodes, unsigned id,
                               struct goblin_error *error);
-/* Waits for a leader, and arranges the data centres around it. */
+/* Waits for a leader, then assigns the nodes to data centres, starting with the leader. */
 int gb_cbench_nodes_place(struct gb_cbench_nodes *nodes, struct goblin_error *error);
-/* The CPU time of all nodes, and the highest peak RSS of one. */
+/* Reports the total CPU time of all nodes, and the highest peak RSS of any node. */
 void gb_cbench_nodes_usage(const struct gb_cbench_nodes *nodes, double *cpu_s,
                            uint64_t *peak_bytes);
-/* Kills them and removes their data. */
+/* Kills all nodes and removes their data. */
 void gb_cbench_nodes_stop(struct gb_cbench_nodes *nodes);
 
 /* ---- http.c -------------------------------------------------------------------------------- */
 
 #define GB_CBENCH_ANSWER_TEXT 8192u
 
-/* `request` is "METHOD PATH". Returns the status, with the start of the response in `answer`. */
+/* Sends `request` ("METHOD PATH") and `body` to node `id`. Returns the HTTP status, with the start
+ * of the raw response in `response`, or -EIO. */
 int gb_cbench_http(unsigned id, const char *request, struct goblin_slice body,
-                   char answer[GB_CBENCH_ANSWER_TEXT], struct goblin_error *error);
-/* Waits until the node has applied every write that was acknowledged before. */
+                   char response[GB_CBENCH_ANSWER_TEXT], struct goblin_error *error);
+/* Waits until node `id` has applied every write that was acknowledged before this call. */
 int gb_cbench_http_await(const struct gb_cbench_nodes *nodes, unsigned id,
                          struct goblin_error *error);
 
@@ -200,27 +193,28 @@ int gb_cbench_http_await(const struct gb_cbench_nodes *nodes, unsigned id,
 
 struct goblin_slice gb_cbench_key(char text[GB_CBENCH_KEY_TEXT], uint64_t number);
 
-/* Clients that each send their next request when the last one is answered. */
+/* A group of closed-loop clients: each sends its next request when its previous one completes. */
 struct gb_cbench_group {
     enum gb_cbench_verb verb;
     unsigned clients;
-    bool absent;      /* asks for keys that were never written */
-    bool in_order;    /* each key once, from the first; else at random */
-    bool page_values; /* of GB_CBENCH_PAGE_BYTES */
+    bool absent;      /* request keys that were never written */
+    bool in_order;    /* use each key once, starting at 0; false: random keys */
+    bool page_values; /* use values of GB_CBENCH_MEMORY_VALUE_BYTES */
     uint64_t keys;
-    const _Atomic bool *stop; /* NULL, or ends the run when set; relaxed, it guards nothing */
+    const _Atomic bool *stop; /* optional flag that ends the run; relaxed, it guards no data */
 
-    /* Runs add to these. */
+    /* Results, which accumulate over calls of gb_cbench_load. */
     uint64_t started;
     uint64_t failed;
-    uint64_t wrong; /* a miss that should be a hit or the reverse, or a value of another length */
-    struct gb_histogram latency_ns; /* of the rest */
-    int64_t longest_gap_ns;         /* that one client went without a success */
-    char why[160];                  /* of the last failure */
+    uint64_t wrong; /* unexpected hits, unexpected misses, and values of the wrong length */
+    struct gb_histogram latency_ns; /* of the requests that were neither failed nor wrong */
+    int64_t longest_gap_ns;         /* the longest time that a client went without a success */
+    char why[160];                  /* describes the last failure */
 };
 
-/* Runs one or two groups until `seconds` have passed or the keys are used up, and waits for the
- * answers. Returns the seconds this took, or -1, explained; the connection is closed then. */
+/* Runs two groups (either may have no clients) until `seconds` have passed or the keys are used up,
+ * then waits for pending responses. Returns the elapsed seconds. On error, closes and clears
+ * *connection and returns -1. */
 double gb_cbench_load(const struct gb_cbench_system *system, void **connection,
                       struct gb_cbench_group groups[2], double seconds, struct goblin_error *error);
 
@@ -236,7 +230,7 @@ enum gb_cbench_event {
 
 extern const char *const gb_cbench_event_names[];
 
-/* What was not measured is NaN. */
+/* One row of results. Figures that were not measured are NaN. */
 struct gb_cbench_row {
     enum gb_cbench_system_id system;
     enum gb_cbench_topology topology;
@@ -250,7 +244,7 @@ struct gb_cbench_row {
     double p50_ms;
     double p99_ms;
     double max_ms;
-    /* These are of the whole run, so the halves of a mixed case share them. */
+    /* These cover the whole run, so both rows of a mixed case have the same values. */
     double total_qps;
     double cpu_us_per_op;
     double client_cpu_us_per_op;
@@ -266,7 +260,8 @@ struct gb_cbench_rows {
     size_t count;
 };
 
-/* Adds `shared` with the group's figures, or returns NULL, explained. 0 seconds: it has no rate. */
+/* Appends a copy of `shared`, completed with the results of `group`; qps is NaN if `seconds` is 0.
+ * Returns the new row, or NULL if a response was wrong, none succeeded or memory ran out. */
 struct gb_cbench_row *gb_cbench_rows_add(struct gb_cbench_rows *rows,
                                          const struct gb_cbench_row *shared,
                                          const struct gb_cbench_group *group, double seconds,
@@ -275,10 +270,10 @@ int gb_cbench_rows_add_event(struct gb_cbench_rows *rows, const struct gb_cbench
                              enum gb_cbench_event event, const struct gb_cbench_group *group,
                              double seconds, struct goblin_error *error);
 
-/* Sends `verb` for each of the first `keys` keys, and again until none fails or misses. */
+/* Sends `verb` for keys [0, keys), and repeats, a limited number of times, until all succeed. */
 int gb_cbench_sweep(const struct gb_cbench_nodes *nodes, enum gb_cbench_verb verb, uint64_t keys,
                     struct goblin_error *error);
-/* Fills the cluster, and runs the cases whose bits are set at every chosen pressure. */
+/* Stores all keys, then runs the steady-load cases in the mask `cases` at each chosen pressure. */
 int gb_cbench_measure(struct gb_cbench_nodes *nodes, unsigned cases, struct gb_cbench_rows *rows,
                       struct goblin_error *error);
 int gb_cbench_failover(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *rows,
@@ -287,7 +282,7 @@ int gb_cbench_stall(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *rows,
                     struct goblin_error *error);
 int gb_cbench_memory(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *rows,
                      struct goblin_error *error);
-/* The size of a node that holds the values of the case `memory`. */
+/* Returns the disk size that a node needs for the values of the case `memory`. */
 uint64_t gb_cbench_memory_size(const struct gb_cbench_options *options);
 
 const char *gb_cbench_operation(const struct gb_cbench_row *row);

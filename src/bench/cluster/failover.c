@@ -1,4 +1,4 @@
-/* The case `failover`: the time from killing the leader until a write succeeds. */
+/* The case `failover`: measures the time from killing the leader until a write succeeds. */
 #include <errno.h>
 #include <signal.h>
 
@@ -8,17 +8,19 @@
 #include "bench/util/interrupt.h"
 
 #define INTERVAL_NS 10000000
-#define PATIENCE_NS (60 * INT64_C(1000000000))
+#define TIMEOUT_NS  (60 * INT64_C(1000000000))
 
-/* A request that is sent again and again without waiting: one that a dead leader swallowed would
- * otherwise make this a measurement of the client's timeout. */
+/* A request that is resent every INTERVAL_NS without waiting for a response. A request that went to
+ * the dead leader is lost, and waiting for it would measure the client's timeout instead of the
+ * failover. */
 struct probe {
-    struct gb_cbench_request request; /* first */
-    int64_t succeeded_ns;             /* 0: not yet */
+    struct gb_cbench_request request; /* must be first: on_probe_done casts it to the probe */
+    int64_t succeeded_ns;             /* time of the first success; 0: none yet */
     uint64_t failed;
 };
 
-static void done(struct gb_cbench_request *request, int status, size_t value_bytes, const char *why)
+static void on_probe_done(struct gb_cbench_request *request, int status, size_t value_bytes,
+                          const char *why)
 {
     (void)value_bytes;
     (void)why;
@@ -29,9 +31,11 @@ static void done(struct gb_cbench_request *request, int status, size_t value_byt
     }
 }
 
-/* Sends `verb` for the key `number` to node `id` until it succeeds. */
-static int insist(const struct gb_cbench_nodes *nodes, unsigned id, enum gb_cbench_verb verb,
-                  uint64_t number, struct probe *probe, struct goblin_error *error)
+/* Sends `verb` for key `number` to node `id` repeatedly until it succeeds, and records the time of
+ * the success in `probe`. Returns 0, -ENOMEM, -EINTR, or -ETIMEDOUT after a minute. */
+static int send_until_success(const struct gb_cbench_nodes *nodes, unsigned id,
+                              enum gb_cbench_verb verb, uint64_t number, struct probe *probe,
+                              struct goblin_error *error)
 {
     static const char value[GB_CBENCH_VALUE_BYTES];
     char key[GB_CBENCH_KEY_TEXT];
@@ -42,9 +46,9 @@ static int insist(const struct gb_cbench_nodes *nodes, unsigned id, enum gb_cben
     *probe = (struct probe){.request = {verb,
                                         gb_cbench_key(key, number),
                                         {value, verb == GB_CBENCH_PUT ? sizeof(value) : 0},
-                                        done}};
+                                        on_probe_done}};
     int64_t due_ns = gb_now_ns();
-    int64_t until_ns = due_ns + PATIENCE_NS;
+    int64_t until_ns = due_ns + TIMEOUT_NS;
     while (probe->succeeded_ns == 0 && due_ns < until_ns && !gb_interrupt_seen()) {
         if (gb_now_ns() >= due_ns) {
             probe->failed += nodes->system->submit(connection, &probe->request) < 0;
@@ -62,28 +66,34 @@ static int insist(const struct gb_cbench_nodes *nodes, unsigned id, enum gb_cben
                : gb_explain_fail(error, -ETIMEDOUT, "node %u has served nothing for a minute", id);
 }
 
-/* The kill follows a write at once, so the followers have their whole election timeout before them.
- * The cluster is whole again afterwards: the old leader has the key `number`, which is new. */
-static int kill_once(struct gb_cbench_nodes *nodes, uint64_t number, struct gb_cbench_group *kills,
-                     struct goblin_error *error)
+/*
+ * Kills the leader once and adds the failover time to `kills`. The kill directly follows a write,
+ * so the followers have their full election timeout ahead of them.
+ *
+ * Afterwards restarts the old leader and waits until it has caught up, which a stale read of the
+ * new key `number` proves.
+ */
+static int measure_one_kill(struct gb_cbench_nodes *nodes, uint64_t number,
+                            struct gb_cbench_group *kills, struct goblin_error *error)
 {
     struct probe probe;
     unsigned victim = nodes->leader;
-    int rc = insist(nodes, victim, GB_CBENCH_PUT, 0, &probe, error);
+    int rc = send_until_success(nodes, victim, GB_CBENCH_PUT, 0, &probe, error);
     if (rc < 0) {
         return rc;
     }
     int64_t killed_ns = gb_now_ns();
     (void)kill(nodes->servers[victim].pid, SIGKILL);
     (void)gb_net_server_stop(&nodes->servers[victim]);
-    rc = insist(nodes, nodes->near, GB_CBENCH_PUT, number, &probe, error);
+    rc = send_until_success(nodes, nodes->near, GB_CBENCH_PUT, number, &probe, error);
     if (rc < 0) {
         return rc;
     }
     gb_histogram_add(&kills->latency_ns, (uint64_t)(probe.succeeded_ns - killed_ns));
     kills->failed += probe.failed;
     rc = gb_cbench_nodes_run(nodes, victim, error);
-    rc = rc < 0 ? rc : insist(nodes, victim, GB_CBENCH_GET_STALE, number, &probe, error);
+    rc =
+        rc < 0 ? rc : send_until_success(nodes, victim, GB_CBENCH_GET_STALE, number, &probe, error);
     return rc < 0 ? rc : gb_cbench_nodes_place(nodes, error);
 }
 
@@ -96,7 +106,7 @@ int gb_cbench_failover(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *row
     int rc = gb_cbench_sweep(nodes, GB_CBENCH_PUT, options->keys, error);
     rc = rc < 0 ? rc : gb_cbench_nodes_place(nodes, error);
     for (uint64_t i = 0; rc >= 0 && i < options->kills; i++) {
-        rc = kill_once(nodes, options->keys + i, &kills, error);
+        rc = measure_one_kill(nodes, options->keys + i, &kills, error);
     }
     kills.longest_gap_ns = (int64_t)kills.latency_ns.most;
     return rc < 0 ? rc : gb_cbench_rows_add_event(rows, nodes, GB_CBENCH_KILL, &kills, 0, error);

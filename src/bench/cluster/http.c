@@ -10,8 +10,9 @@
 #include "base/explain.h"
 #include "bench/cluster/cluster.h"
 
-#define SILENCE_S   60
-#define PATIENCE_NS (600 * INT64_C(1000000000)) /* for a node to catch up */
+/* The timeout of each send and receive. */
+#define SOCKET_TIMEOUT_S    60
+#define CATCH_UP_TIMEOUT_NS (600 * INT64_C(1000000000)) /* how long a node may take to catch up */
 
 static bool send_all(int fd, const void *bytes, size_t len)
 {
@@ -26,10 +27,10 @@ static bool send_all(int fd, const void *bytes, size_t len)
 }
 
 int gb_cbench_http(unsigned id, const char *request, struct goblin_slice body,
-                   char answer[GB_CBENCH_ANSWER_TEXT], struct goblin_error *error)
+                   char response[GB_CBENCH_ANSWER_TEXT], struct goblin_error *error)
 {
     static const char version[] = "HTTP/1.1 ";
-    const struct timeval silence = {.tv_sec = SILENCE_S};
+    const struct timeval timeout = {.tv_sec = SOCKET_TIMEOUT_S};
     const struct sockaddr_in address = {.sin_family = AF_INET,
                                         .sin_port = htons(GB_CBENCH_HTTP_PORT),
                                         .sin_addr.s_addr = htonl(GB_WAN_NETWORK + id + 1)};
@@ -39,32 +40,34 @@ int gb_cbench_http(unsigned id, const char *request, struct goblin_slice body,
                    request, body.len);
     ssize_t len = -1;
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &silence, sizeof(silence)) == 0 &&
-        setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &silence, sizeof(silence)) == 0 &&
+    if (fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof(timeout)) == 0 &&
+        setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof(timeout)) == 0 &&
         connect(fd, (const struct sockaddr *)&address, sizeof(address)) == 0 &&
         send_all(fd, head, strlen(head))) {
-        (void)send_all(fd, body.data, body.len); /* a refusal may come early, and says more */
-        len = recv(fd, answer, GB_CBENCH_ANSWER_TEXT - 1, MSG_WAITALL);
+        /* Ignore a send error: the node may reject the request early, and its response is more
+         * informative. */
+        (void)send_all(fd, body.data, body.len);
+        len = recv(fd, response, GB_CBENCH_ANSWER_TEXT - 1, MSG_WAITALL);
     }
     const char *why = len < 0 ? strerror(errno) : "the answer is not HTTP";
     if (fd >= 0) {
         (void)close(fd);
     }
-    answer[len > 0 ? len : 0] = '\0';
-    if (strncmp(answer, version, strlen(version)) != 0) {
+    response[len > 0 ? len : 0] = '\0';
+    if (strncmp(response, version, strlen(version)) != 0) {
         return gb_explain_fail(error, -EIO, "%s at node %u: %s", request, id, why);
     }
-    return (uint16_t)strtoul(answer + strlen(version), NULL, 10);
+    return (uint16_t)strtoul(response + strlen(version), NULL, 10);
 }
 
 int gb_cbench_http_await(const struct gb_cbench_nodes *nodes, unsigned id,
                          struct goblin_error *error)
 {
-    char answer[GB_CBENCH_ANSWER_TEXT];
-    int64_t until_ns = gb_now_ns() + PATIENCE_NS;
+    char response[GB_CBENCH_ANSWER_TEXT];
+    int64_t until_ns = gb_now_ns() + CATCH_UP_TIMEOUT_NS;
     int rc = 0;
     /* Reads are linearizable, so even a miss shows that the node has applied all earlier writes. */
-    while (gb_cbench_http(id, "GET /absent", (struct goblin_slice){NULL, 0}, answer, error) !=
+    while (gb_cbench_http(id, "GET /absent", (struct goblin_slice){NULL, 0}, response, error) !=
                404 &&
            (rc = gb_cbench_nodes_check(nodes, error)) == 0) {
         if (gb_now_ns() > until_ns) {

@@ -1,4 +1,7 @@
-/* The load generator: closed loops of requests, all on one thread and one connection. */
+/*
+ * The load generator. It simulates closed-loop clients, each with one request in flight, all on one
+ * thread and one connection. A request's completion callback sends the client's next request.
+ */
 #include <errno.h>
 #include <string.h>
 
@@ -9,15 +12,15 @@
 #include "bench/cluster/cluster.h"
 #include "bench/util/interrupt.h"
 
-#define POOL_BYTES  (64 * GB_KIB)              /* of random bytes, from which values are cut */
-#define PATIENCE_NS (60 * INT64_C(1000000000)) /* without any success */
+#define POOL_BYTES (64 * GB_KIB)              /* random bytes; each value is a slice of them */
+#define TIMEOUT_NS (60 * INT64_C(1000000000)) /* a run fails after this long without any success */
 
 struct client {
-    struct gb_cbench_request request; /* first */
+    struct gb_cbench_request request; /* must be first: on_request_done casts it to the client */
     struct load *load;
     struct gb_cbench_group *group;
     int64_t sent_ns;
-    int64_t succeeded_ns; /* or when the run began */
+    int64_t succeeded_ns; /* time of the last success, or of the start of the run */
 };
 
 struct load {
@@ -26,13 +29,15 @@ struct load {
     int64_t until_ns;
     int64_t succeeded_ns;
     unsigned in_flight;
-    int refusal;
+    /* The last error from submit(), which aborts the run; 0: none. */
+    int submit_error;
     struct gb_rng rng;
     struct client clients[GB_CBENCH_CLIENTS_MAX];
     unsigned char pool[POOL_BYTES + GB_CBENCH_PAGE_BYTES];
 };
 
-/* 16 hexadecimal digits, in no order that a store could profit from. */
+/* Formats key `number` as 16 hexadecimal digits. The number is hashed, so that no store can profit
+ * from the order of the keys. */
 struct goblin_slice gb_cbench_key(char text[GB_CBENCH_KEY_TEXT], uint64_t number)
 {
     uint64_t mixed = gb_rng_mix(number);
@@ -47,6 +52,7 @@ static size_t value_size(const struct gb_cbench_group *group)
     return group->page_values ? GB_CBENCH_PAGE_BYTES : GB_CBENCH_VALUE_BYTES;
 }
 
+/* Ends the client's current interval without a success, and updates the group's longest gap. */
 static void end_gap(struct client *client, int64_t now_ns)
 {
     if (now_ns - client->succeeded_ns > client->group->longest_gap_ns) {
@@ -55,6 +61,8 @@ static void end_gap(struct client *client, int64_t now_ns)
     client->succeeded_ns = now_ns;
 }
 
+/* Sends the client's next request, unless the time is up, the keys are used up or the stop flag is
+ * set. */
 static void send_next(struct client *client, int64_t now_ns)
 {
     struct load *load = client->load;
@@ -62,7 +70,7 @@ static void send_next(struct client *client, int64_t now_ns)
     char key[GB_CBENCH_KEY_TEXT];
     if (now_ns >= load->until_ns || (group->in_order && group->started == group->keys) ||
         (group->stop != NULL && atomic_load_explicit(group->stop, memory_order_relaxed))) {
-        end_gap(client, now_ns); /* also one that no success ends */
+        end_gap(client, now_ns); /* also count a gap that lasts until the end of the run */
         return;
     }
     uint64_t number = group->in_order ? group->started : gb_rng_below(&load->rng, group->keys);
@@ -76,10 +84,12 @@ static void send_next(struct client *client, int64_t now_ns)
     int rc = load->system->submit(load->connection, &client->request);
     client->request.key = (struct goblin_slice){NULL, 0};
     load->in_flight += rc >= 0;
-    load->refusal = rc < 0 ? rc : load->refusal;
+    load->submit_error = rc < 0 ? rc : load->submit_error;
 }
 
-static void done(struct gb_cbench_request *request, int status, size_t value_bytes, const char *why)
+/* Counts a response as failed, wrong or successful, and sends the client's next request. */
+static void on_request_done(struct gb_cbench_request *request, int status, size_t value_bytes,
+                            const char *why)
 {
     struct client *client = (struct client *)request;
     struct gb_cbench_group *group = client->group;
@@ -113,24 +123,25 @@ double gb_cbench_load(const struct gb_cbench_system *system, void **connection,
     load.until_ns = begun_ns + (int64_t)(seconds * 1e9);
     for (unsigned i = 0; i < groups[0].clients + groups[1].clients; i++) {
         struct gb_cbench_group *group = &groups[i >= groups[0].clients];
-        load.clients[i] =
-            (struct client){{.verb = group->verb, .done = done}, &load, group, 0, begun_ns};
+        load.clients[i] = (struct client){
+            {.verb = group->verb, .done = on_request_done}, &load, group, 0, begun_ns};
         send_next(&load.clients[i], gb_now_ns());
     }
     const char *why = NULL;
-    while (why == NULL && (load.in_flight > 0 || load.refusal < 0)) {
+    while (why == NULL && (load.in_flight > 0 || load.submit_error < 0)) {
         system->poll(*connection, 100);
         if (gb_interrupt_seen()) {
             why = "interrupted";
-        } else if (load.refusal < 0) {
-            why = strerror(-load.refusal);
-        } else if (gb_now_ns() - load.succeeded_ns > PATIENCE_NS) {
+        } else if (load.submit_error < 0) {
+            why = strerror(-load.submit_error);
+        } else if (gb_now_ns() - load.succeeded_ns > TIMEOUT_NS) {
             why = "no request has succeeded for a minute";
         }
     }
     if (why == NULL) {
         return (double)(gb_now_ns() - begun_ns) / 1e9;
     }
+    /* Closing completes the pending requests. Keep their callbacks from sending new ones. */
     load.until_ns = 0;
     system->close(*connection);
     *connection = NULL;

@@ -1,4 +1,7 @@
-/* The six cases of steady load: who sends what to which node, and what it costs. */
+/*
+ * The six steady-load cases. For each case and client count, this file chooses the requests and the
+ * target node, runs the load, and records throughput, latency and CPU time.
+ */
 #include <errno.h>
 #include <inttypes.h>
 #include <string.h>
@@ -6,23 +9,26 @@
 #include "base/explain.h"
 #include "bench/cluster/cluster.h"
 
-#define LOW_READERS  1u
-#define FILL_CLIENTS 256u
-#define TRIES        3 /* of a run during which the leader changes */
-#define FILL_TRIES   100
+#define LOW_READERS    1u
+#define SWEEP_CLIENTS  256u
+/* Attempts at a run if the leader changes; also retries of a sweep of puts. */
+#define TRIES          3
+/* Retries of a sweep of stale reads, while a follower catches up. */
+#define CATCH_UP_TRIES 100
 
 enum { WRITERS, READERS };
 
+/* CPU seconds used during a run. */
 struct cost {
     double nodes_s;
     double client_s;
     double router_s;
 };
 
-/* One case at one number of clients. */
+/* The measurement of one case at one client count. */
 struct run {
     struct gb_cbench_nodes *nodes;
-    struct gb_cbench_row row; /* what its rows share */
+    struct gb_cbench_row row; /* the fields that the run's read and write rows share */
     struct gb_cbench_group groups[2];
     void *connection;
     double seconds;
@@ -38,14 +44,14 @@ int gb_cbench_sweep(const struct gb_cbench_nodes *nodes, enum gb_cbench_verb ver
         gb_cbench_nodes_connect(nodes, verb == GB_CBENCH_PUT ? nodes->leader : nodes->near, error);
     for (int i = 0; connection != NULL; i++) {
         groups[0] = (struct gb_cbench_group){
-            .verb = verb, .clients = FILL_CLIENTS, .in_order = true, .keys = keys};
+            .verb = verb, .clients = SWEEP_CLIENTS, .in_order = true, .keys = keys};
         groups[1].clients = 0;
         gb_histogram_init(&groups[0].latency_ns);
         if (gb_cbench_load(nodes->system, &connection, groups, GB_CBENCH_FOR_EVER_S, error) < 0) {
             break;
         }
         bool clean = groups[0].failed + groups[0].wrong == 0;
-        if (clean || i == (verb == GB_CBENCH_PUT ? TRIES : FILL_TRIES)) {
+        if (clean || i == (verb == GB_CBENCH_PUT ? TRIES : CATCH_UP_TRIES)) {
             nodes->system->close(connection);
             return clean ? 0
                          : gb_explain_fail(error, -EIO, "cannot store the keys: %s",
@@ -59,7 +65,10 @@ int gb_cbench_sweep(const struct gb_cbench_nodes *nodes, enum gb_cbench_verb ver
 
 /* ---- one run ------------------------------------------------------------------------------- */
 
-static void plan(struct run *run, unsigned clients)
+/* Sets up the writer and reader groups for the run's case, and resets the results. At extreme
+ * pressure, a mixed case splits `clients` evenly. Low pressure ignores `clients` and uses fixed
+ * counts. */
+static void init_groups(struct run *run, unsigned clients)
 {
     enum gb_cbench_case which = run->row.which;
     bool low = run->row.pressure == GB_CBENCH_LOW;
@@ -84,30 +93,32 @@ static void plan(struct run *run, unsigned clients)
     run->cost = (struct cost){0};
 }
 
-/* Adds the CPU time used so far, times `sign`. */
-static void account(struct run *run, double sign)
+/* Adds the CPU time used so far, multiplied by `sign`, to run->cost. A call with -1 before an
+ * interval and one with +1 after it add the interval's CPU time. Also updates the peak RSS. */
+static void add_cpu_time(struct run *run, double sign)
 {
-    struct timespec own;
+    struct timespec thread_cpu;
     double nodes_s = 0;
     gb_cbench_nodes_usage(run->nodes, &nodes_s, &run->row.rss_peak_bytes);
-    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &own);
+    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &thread_cpu);
     run->cost.nodes_s += sign * nodes_s;
-    run->cost.client_s += sign * ((double)own.tv_sec + (double)own.tv_nsec / 1e9);
+    run->cost.client_s += sign * ((double)thread_cpu.tv_sec + (double)thread_cpu.tv_nsec / 1e9);
     run->cost.router_s += sign * gb_wan_cpu_s(run->nodes->wan);
 }
 
-/* Deletes use keys up; they are stored again, with the clock stopped. */
+/* Runs the load until run->seconds reaches `seconds`. Deletes use up the keys, so after each pass
+ * the deleted keys are stored again, outside the measured time. */
 static int apply_load(struct run *run, double seconds, struct goblin_error *error)
 {
     struct gb_cbench_group *writers = &run->groups[WRITERS];
     int rc = 0;
     while (rc >= 0 && run->seconds < seconds) {
-        account(run, -1);
-        double took = gb_cbench_load(run->nodes->system, &run->connection, run->groups,
-                                     seconds - run->seconds, error);
-        account(run, 1);
-        run->seconds += took;
-        rc = took < 0 ? -EIO : 0;
+        add_cpu_time(run, -1);
+        double elapsed_s = gb_cbench_load(run->nodes->system, &run->connection, run->groups,
+                                          seconds - run->seconds, error);
+        add_cpu_time(run, 1);
+        run->seconds += elapsed_s;
+        rc = elapsed_s < 0 ? -EIO : 0;
         if (rc >= 0 && writers->in_order) {
             rc = gb_cbench_sweep(run->nodes, GB_CBENCH_PUT, writers->started, error);
             writers->started = 0;
@@ -116,19 +127,21 @@ static int apply_load(struct run *run, double seconds, struct goblin_error *erro
     return rc;
 }
 
-static int try_run(struct run *run, unsigned clients, struct goblin_error *error)
+/* Connects, warms up for a fifth of the duration, and then measures while pinging the farthest
+ * node. */
+static int warm_up_and_measure(struct run *run, unsigned clients, struct goblin_error *error)
 {
     const struct gb_cbench_nodes *nodes = run->nodes;
     double duration_s = nodes->options->duration_s;
     run->connection = gb_cbench_nodes_connect(
         nodes, run->row.which == GB_CBENCH_FOLLOWER_READ ? nodes->near : nodes->leader, error);
-    plan(run, clients);
+    init_groups(run, clients);
     int rc = run->connection != NULL ? apply_load(run, duration_s / 5, error) : -ENOMEM;
     if (rc >= 0 && (rc = gb_ping_start(&run->ping, nodes->far)) < 0) {
         gb_explain_set(error, "cannot ping: %s", strerror(-rc));
     }
     if (rc >= 0) {
-        plan(run, clients);
+        init_groups(run, clients);
         rc = apply_load(run, duration_s, error);
         run->row.round_trip_ms = gb_ping_stop(&run->ping);
     }
@@ -156,6 +169,8 @@ static void print_progress(const struct gb_cbench_row *row, const char *why)
     }
 }
 
+/* Appends and prints the row of one group. CPU times are divided by the operations of both
+ * groups. */
 static int add_row(const struct run *run, const struct gb_cbench_group *group,
                    struct gb_cbench_rows *rows, struct goblin_error *error)
 {
@@ -176,13 +191,15 @@ static int add_row(const struct run *run, const struct gb_cbench_group *group,
     return 0;
 }
 
+/* Measures one client count and adds a row for each active group. Repeats the run if the leader
+ * changed during it, and returns -EAGAIN after TRIES attempts. */
 static int measure_once(struct run *run, unsigned clients, struct gb_cbench_rows *rows,
                         struct goblin_error *error)
 {
     int rc = 0;
     for (int tries = 1;; tries++) {
         unsigned leader = run->nodes->leader;
-        rc = try_run(run, clients, error);
+        rc = warm_up_and_measure(run, clients, error);
         rc = rc < 0 ? rc : gb_cbench_nodes_place(run->nodes, error);
         if (rc < 0 || run->nodes->leader == leader) {
             break;
@@ -198,11 +215,14 @@ static int measure_once(struct run *run, unsigned clients, struct gb_cbench_rows
     return rc;
 }
 
+/* Measures the case run->row.case_id at low pressure, then at each client count of extreme
+ * pressure, as far as those pressures are selected. */
 static int measure_case(struct run *run, struct gb_cbench_rows *rows, struct goblin_error *error)
 {
     const struct gb_cbench_options *options = run->nodes->options;
     int rc = 0;
     if (run->row.which == GB_CBENCH_FOLLOWER_READ) {
+        /* Wait until the follower has all keys; a stale read could otherwise miss. */
         rc = gb_cbench_sweep(run->nodes, GB_CBENCH_GET_STALE, options->keys, error);
     }
     run->row.pressure = GB_CBENCH_LOW;

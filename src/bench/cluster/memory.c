@@ -1,4 +1,7 @@
-/* The case `memory`: peak RSS while more than fits in memory is stored past a stopped follower. */
+/*
+ * The case `memory`: measures the nodes' peak RSS while more data than fits in memory is stored and
+ * read back. One follower is stopped with SIGSTOP meanwhile, and catches up afterwards.
+ */
 #include <errno.h>
 #include <signal.h>
 
@@ -10,14 +13,15 @@
 
 uint64_t gb_cbench_memory_size(const struct gb_cbench_options *options)
 {
-    /* A node's quota is a little over half its size, and less on a small one. */
+    /* A node's quota is a little over half its size, and a smaller share on a small node. */
     double needed = 2.1 * options->overfill * (double)options->memory_bytes;
     return gb_max(options->size_bytes, gb_align_up((uint64_t)needed + 512 * GB_MIB, 64 * GB_MIB));
 }
 
-/* Sends `verb` for every key. Returns the seconds this took, or -1, explained. */
-static double pass(const struct gb_cbench_nodes *nodes, enum gb_cbench_verb verb,
-                   struct gb_cbench_group groups[2], struct goblin_error *error)
+/* Sends `verb` to the leader once for every key. Returns the elapsed seconds, or -1 on an error or
+ * a wrong response. */
+static double send_for_all_keys(const struct gb_cbench_nodes *nodes, enum gb_cbench_verb verb,
+                                struct gb_cbench_group groups[2], struct goblin_error *error)
 {
     double bytes = nodes->options->overfill * (double)nodes->options->memory_bytes;
     groups[0] = (struct gb_cbench_group){.verb = verb,
@@ -55,11 +59,11 @@ int gb_cbench_memory(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *rows,
         return rc;
     }
     (void)kill(nodes->servers[nodes->far].pid, SIGSTOP);
-    double seconds = pass(nodes, GB_CBENCH_PUT, writers, error);
-    rc = seconds < 0 || pass(nodes, GB_CBENCH_GET, readers, error) < 0 ? -EIO : 0;
+    double seconds = send_for_all_keys(nodes, GB_CBENCH_PUT, writers, error);
+    rc = seconds < 0 || send_for_all_keys(nodes, GB_CBENCH_GET, readers, error) < 0 ? -EIO : 0;
     (void)kill(nodes->servers[nodes->far].pid, SIGCONT);
     rc = rc < 0 ? rc : gb_cbench_http_await(nodes, nodes->far, error);
-    rc = rc < 0 ? rc : gb_cbench_nodes_place(nodes, error); /* fails if a node has ended */
+    rc = rc < 0 ? rc : gb_cbench_nodes_place(nodes, error); /* fails if a node has exited */
     return rc < 0 ? rc
                   : gb_cbench_rows_add_event(rows, nodes, GB_CBENCH_STOPPED_FOLLOWER, &writers[0],
                                              seconds, error);

@@ -1,4 +1,4 @@
-/* The processes of a cluster, and where they stand in the network. */
+/* Starts, monitors and stops the node processes of a cluster, and assigns them to data centres. */
 #include <errno.h>
 #include <signal.h>
 
@@ -10,7 +10,7 @@
 #include "bench/util/procfs.h"
 #include "bench/util/scratch.h"
 
-#define ELECTION_PATIENCE_NS (60 * INT64_C(1000000000))
+#define ELECTION_TIMEOUT_NS (60 * INT64_C(1000000000))
 
 const char *gb_cbench_address(char text[GB_CBENCH_ADDRESS_TEXT], unsigned id, unsigned port)
 {
@@ -24,6 +24,7 @@ void *gb_cbench_nodes_connect(const struct gb_cbench_nodes *nodes, unsigned id,
                               struct goblin_error *error)
 {
     char address[GB_CBENCH_ADDRESS_TEXT];
+    /* Set the message in advance: connect() fails only for lack of memory. */
     gb_explain_set(error, "out of memory");
     return nodes->system->connect(nodes->options, gb_cbench_address(address, id, GB_CBENCH_PORT));
 }
@@ -33,6 +34,7 @@ int gb_cbench_nodes_run(struct gb_cbench_nodes *nodes, unsigned id, struct gobli
     return gb_net_server_start(&nodes->servers[id], &nodes->commands[id], 0, error);
 }
 
+/* Creates the directory and command line of node `id`, and starts it in its network namespace. */
 static int start_node(struct gb_cbench_nodes *nodes, unsigned id, struct goblin_error *error)
 {
     struct gb_net_server *server = &nodes->servers[id];
@@ -71,7 +73,7 @@ int gb_cbench_nodes_check(const struct gb_cbench_nodes *nodes, struct goblin_err
 int gb_cbench_nodes_place(struct gb_cbench_nodes *nodes, struct goblin_error *error)
 {
     unsigned count = (unsigned)nodes->options->nodes;
-    int64_t until_ns = gb_now_ns() + ELECTION_PATIENCE_NS;
+    int64_t until_ns = gb_now_ns() + ELECTION_TIMEOUT_NS;
     int rc = 0;
     while ((rc = gb_cbench_nodes_check(nodes, error)) == 0 &&
            (nodes->leader = nodes->system->find_leader(nodes)) == 0) {
@@ -80,7 +82,8 @@ int gb_cbench_nodes_place(struct gb_cbench_nodes *nodes, struct goblin_error *er
         }
         (void)nanosleep(&(struct timespec){.tv_nsec = 20000000}, NULL);
     }
-    /* Two to a data centre, from the leader on; the client is in the first. */
+    /* Assign two nodes to each data centre, starting with the leader. The client is in the first
+     * data centre. */
     for (unsigned i = 0; rc == 0 && i < count; i++) {
         unsigned id = (nodes->leader - 1 + i) % count + 1;
         atomic_store_explicit(&nodes->wan->sites[id],

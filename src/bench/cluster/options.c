@@ -16,8 +16,10 @@ const char *const gb_cbench_case_names[] = {
     "failover", "overload",    "stall",         "memory",        "watchers",    NULL};
 const char *const gb_cbench_mode_names[] = {"", "lease", "quorum", "stale", NULL};
 
-static int take_names(unsigned *chosen, const char *const *names, const char *text,
-                      struct goblin_error *error)
+/* Parses a comma-separated list of entries of `names` into the mask *chosen, with bit i for
+ * names[i]. Returns -EINVAL for an unknown name. */
+static int parse_names(unsigned *chosen, const char *const *names, const char *text,
+                       struct goblin_error *error)
 {
     *chosen = 0;
     do {
@@ -37,31 +39,32 @@ static int take_names(unsigned *chosen, const char *const *names, const char *te
     return 0;
 }
 
-static int take_systems(void *options, const char *text, struct goblin_error *error)
+static int parse_systems(void *options, const char *text, struct goblin_error *error)
 {
-    return take_names(&((struct gb_cbench_options *)options)->systems, gb_cbench_system_names, text,
-                      error);
+    return parse_names(&((struct gb_cbench_options *)options)->systems, gb_cbench_system_names,
+                       text, error);
 }
 
-static int take_topologies(void *options, const char *text, struct goblin_error *error)
+static int parse_topologies(void *options, const char *text, struct goblin_error *error)
 {
-    return take_names(&((struct gb_cbench_options *)options)->topologies, gb_cbench_topology_names,
-                      text, error);
+    return parse_names(&((struct gb_cbench_options *)options)->topologies, gb_cbench_topology_names,
+                       text, error);
 }
 
-static int take_pressures(void *options, const char *text, struct goblin_error *error)
+static int parse_pressures(void *options, const char *text, struct goblin_error *error)
 {
-    return take_names(&((struct gb_cbench_options *)options)->pressures, gb_cbench_pressure_names,
-                      text, error);
+    return parse_names(&((struct gb_cbench_options *)options)->pressures, gb_cbench_pressure_names,
+                       text, error);
 }
 
-static int take_cases(void *options, const char *text, struct goblin_error *error)
+static int parse_cases(void *options, const char *text, struct goblin_error *error)
 {
-    return take_names(&((struct gb_cbench_options *)options)->cases, gb_cbench_case_names, text,
-                      error);
+    return parse_names(&((struct gb_cbench_options *)options)->cases, gb_cbench_case_names, text,
+                       error);
 }
 
-static int take_clients(void *target, const char *text, struct goblin_error *error)
+/* Parses --clients: a comma-separated list of strictly ascending client counts. */
+static int parse_clients(void *target, const char *text, struct goblin_error *error)
 {
     struct gb_cbench_options *options = target;
     unsigned long last = 1;
@@ -81,9 +84,9 @@ static int take_clients(void *target, const char *text, struct goblin_error *err
     return 0;
 }
 
-#define LIST(name_, take_, help_)                                                                  \
+#define LIST(name_, parse_, help_)                                                                 \
     {                                                                                              \
-        .name = (name_), .kind = GB_OPTION_CUSTOM, .value = "A,B,...", .take = (take_),            \
+        .name = (name_), .kind = GB_OPTION_CUSTOM, .value = "A,B,...", .take = (parse_),           \
         .help = (help_)                                                                            \
     }
 
@@ -93,13 +96,13 @@ static const struct gb_option flags[] = {
     GB_OPTION_ROW(NAME, "out", gb_cbench_options, out, "RESULTS",
                   "directory for cluster.md and the plots (default: SCRATCH)"),
     GB_OPTION_ROW(NAME, "json", gb_cbench_options, json, "FILE", "also write the results as JSON"),
-    LIST("systems", take_systems, "goblin, etcd (default: both)"),
-    LIST("topology", take_topologies, "cross-dc, same-dc (default: both)"),
-    LIST("pressure", take_pressures, "extreme, low (default: both)"),
-    LIST("cases", take_cases,
+    LIST("systems", parse_systems, "goblin, etcd (default: both)"),
+    LIST("topology", parse_topologies, "cross-dc, same-dc (default: both)"),
+    LIST("pressure", parse_pressures, "extreme, low (default: both)"),
+    LIST("cases", parse_cases,
          "write, leader-read, follower-read, read-existing, read-absent, delete, failover, "
          "overload, stall, memory, watchers (default: the first six)"),
-    LIST("clients", take_clients,
+    LIST("clients", parse_clients,
          "requests in flight at extreme pressure (default: 16,64,256,512,1024)"),
     GB_OPTION_LIMITED(COUNT, "nodes", gb_cbench_options, nodes, 3, GB_WAN_NODES_MAX, "N",
                       "nodes per cluster (default: 5)"),

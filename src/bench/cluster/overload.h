@@ -1,4 +1,8 @@
-/* The case `overload` of goblin-bench cluster. Threads: the caller's, and one for the readers. */
+/*
+ * The case `overload` of goblin-bench cluster; see overload.c.
+ *
+ * Threads: the calling thread writes, and a second thread runs the range readers and watchers.
+ */
 #ifndef GB_BENCH_CLUSTER_OVERLOAD_H
 #define GB_BENCH_CLUSTER_OVERLOAD_H
 
@@ -7,23 +11,25 @@
 #define GB_CBENCH_RANGE_READERS  64u
 #define GB_CBENCH_PREFIX_WATCHES 1000u
 #define GB_CBENCH_PAGE_KEYS      1000u
-#define GB_CBENCH_PREFIX_REQUEST 64u /* bytes of an encoded request, at most */
+#define GB_CBENCH_PREFIX_REQUEST 64u /* maximum bytes of an encoded request */
 
 struct gb_cbench_nodes;
 struct gb_cbench_rows;
 
-/* A system's RPC for ranges or for watches of a prefix. */
+/* Describes a system's RPC for reading a range of keys, or for watching a prefix. */
 struct gb_cbench_prefix_rpc {
     const char *path;
-    /* The prefix has one or two hexadecimal digits. Returns the length of the request. */
+    /* Encodes the request for `prefix`, which has one or two hexadecimal digits. Returns its
+     * length. */
     size_t (*encode)(unsigned char out[GB_CBENCH_PREFIX_REQUEST], struct goblin_slice prefix);
-    /* The number of values in a response, or -1 for an error. Sets *synced at the response after
-     * which a watch delivers changes. */
+    /* Returns the number of values in a response, or -1 for an error. Sets *synced if the response
+     * shows that a watch is established, so that further responses carry changes. */
     int (*count)(struct goblin_slice response, bool *synced);
 };
 
-/* What the readers and watchers got while the writers ran. */
+/* Results of the range readers and watchers during the measured writes. */
 struct gb_cbench_overload {
+    /* The increase of a follower's Raft term. */
     uint64_t elections;
     double entries_per_s;
     double events_per_s;

@@ -1,4 +1,4 @@
-/* The round trip through the router, by ICMP echo (RFC 792). */
+/* Measures the round-trip time through the router with ICMP echo messages (RFC 792). */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <string.h>
@@ -15,9 +15,11 @@ struct echo {
     uint8_t code;
     uint16_t checksum;
     uint32_t unused;
+    /* The payload, which the reply returns unchanged. */
     int64_t sent_ns;
 };
 
+/* Returns the Internet checksum: the complement of the ones' complement sum of all 16-bit words. */
 static uint16_t checksum(const struct echo *echo)
 {
     uint16_t words[sizeof(*echo) / 2];
@@ -30,7 +32,9 @@ static uint16_t checksum(const struct echo *echo)
     return (uint16_t)~sum;
 }
 
-static void *run(void *arg)
+/* Runs the ping thread: sends a request, records the reply's delay and sleeps 20 ms, until
+ * stopped. */
+static void *run_pings(void *arg)
 {
     struct gb_ping *ping = arg;
     do {
@@ -52,17 +56,17 @@ int gb_ping_start(struct gb_ping *ping, unsigned endpoint)
 {
     const struct sockaddr_in to = {.sin_family = AF_INET,
                                    .sin_addr.s_addr = htonl(GB_WAN_NETWORK + endpoint + 1)};
-    const struct timeval patience = {.tv_sec = 2};
+    const struct timeval timeout = {.tv_sec = 2};
     gb_histogram_init(&ping->times_ns);
     atomic_init(&ping->stopping, false);
     ping->fd = socket(AF_INET, SOCK_RAW | SOCK_CLOEXEC, IPPROTO_ICMP);
     if (ping->fd < 0) {
         return -errno;
     }
-    int rc = setsockopt(ping->fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof(patience)) < 0 ||
+    int rc = setsockopt(ping->fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof(timeout)) < 0 ||
                      connect(ping->fd, (const struct sockaddr *)&to, sizeof(to)) < 0
                  ? -errno
-                 : -pthread_create(&ping->thread, NULL, run, ping);
+                 : -pthread_create(&ping->thread, NULL, run_pings, ping);
     if (rc < 0) {
         (void)close(ping->fd);
     }

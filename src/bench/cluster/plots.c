@@ -1,4 +1,7 @@
-/* Throughput and latency against clients, for all writes and for all reads, in each topology. */
+/*
+ * Plots throughput and latency against the number of clients with gnuplot. Each topology gets one
+ * plot for the write-only case and one for the read-only cases.
+ */
 #include <errno.h>
 #include <stdlib.h>
 
@@ -13,7 +16,8 @@ struct plot {
     const struct gb_cbench_rows *rows;
     enum gb_cbench_topology topology;
     bool reads;
-    unsigned series; /* a bit for each system and read mode that has points */
+    /* Mask of the series with points; a series is numbered system * MODES + read mode. */
+    unsigned series;
 };
 
 static bool is_point(const struct plot *plot, const struct gb_cbench_row *row, unsigned series)
@@ -23,6 +27,8 @@ static bool is_point(const struct plot *plot, const struct gb_cbench_row *row, u
            (plot->reads ? only_reads : row->which == GB_CBENCH_WRITE);
 }
 
+/* Writes one gnuplot data block per series, with the columns clients, qps, p50 and p99. Sets
+ * plot->series. */
 static void write_data(FILE *out, struct plot *plot)
 {
     for (unsigned series = 0; series < SERIES; series++) {
@@ -39,23 +45,29 @@ static void write_data(FILE *out, struct plot *plot)
     }
 }
 
-static void write_curves(FILE *out, const struct plot *plot, unsigned column, const char *what)
+/* Writes a curve of data column `column` for each series that has points. The p99 curves are
+ * dashed. */
+static void write_curves(FILE *out, const struct plot *plot, unsigned column, const char *label)
 {
-    static const unsigned colours[SERIES] = {1, 2, 3, 4, 6, 6, 7, 8}; /* 5 is a faint yellow */
+    /* Skip colour 5, a faint yellow. */
+    static const unsigned colours[SERIES] = {1, 2, 3, 4, 6, 6, 7, 8};
     for (unsigned series = 0; series < SERIES; series++) {
         if (gb_cbench_has(plot->series, series)) {
-            fprintf(
-                out, " $s%u using 1:%u with linespoints lc %u pt 7 ps 0.5 dt %u title '%s %s %s',",
-                series, column, colours[series], column == 4 ? 2 : 1,
-                gb_cbench_system_names[series / MODES], gb_cbench_mode_names[series % MODES], what);
+            fprintf(out,
+                    " $s%u using 1:%u with linespoints lc %u pt 7 ps 0.5 dt %u title '%s %s %s',",
+                    series, column, colours[series], column == 4 ? 2 : 1,
+                    gb_cbench_system_names[series / MODES], gb_cbench_mode_names[series % MODES],
+                    label);
         }
     }
 }
 
-static int draw(const char *directory, struct plot *plot, struct goblin_error *error)
+/* Draws one plot, with throughput on the left and latency on the right. Skips a plot without
+ * points. */
+static int draw_plot(const char *directory, struct plot *plot, struct goblin_error *error)
 {
     const char *topology = gb_cbench_topology_names[plot->topology];
-    const char *what = plot->reads ? "reads" : "writes";
+    const char *label = plot->reads ? "reads" : "writes";
     char name[48];
     char *commands = NULL;
     size_t len = 0;
@@ -68,14 +80,14 @@ static int draw(const char *directory, struct plot *plot, struct goblin_error *e
             "set multiplot layout 1,2 title 'All %s, %s'\nset grid\nset key below font ',8'\n"
             "set logscale x 2\nset xrange [0.8:1280]\nset xlabel 'clients'\n"
             "set ylabel 'requests per second'\nset yrange [0:*]\nplot",
-            what, topology);
+            label, topology);
     write_curves(out, plot, 2, "");
     fprintf(out, "\nset ylabel 'latency, ms'\nset yrange [*:*]\nset logscale y\nplot");
     write_curves(out, plot, 3, "p50");
     write_curves(out, plot, 4, "p99");
     fprintf(out, "\nunset multiplot\n");
     int rc = fclose(out) == 0 ? 0 : gb_explain_fail(error, -ENOMEM, "out of memory");
-    (void)snprintf(name, sizeof(name), "cluster_%s_%s", topology, what);
+    (void)snprintf(name, sizeof(name), "cluster_%s_%s", topology, label);
     if (rc >= 0 && plot->series != 0 &&
         (rc = gb_gnuplot_draw(directory, name, commands, error)) == 0) {
         fprintf(stderr, "gnuplot is not installed: %s.svg is not drawn\n", name);
@@ -89,8 +101,8 @@ int gb_cbench_draw_plots(const char *directory, const struct gb_cbench_rows *row
 {
     int rc = 0;
     for (unsigned i = 0; rc >= 0 && i < 2 * GB_CBENCH_TOPOLOGIES; i++) {
-        rc = draw(directory, &(struct plot){.rows = rows, .topology = i / 2, .reads = i % 2 == 1},
-                  error);
+        rc = draw_plot(directory,
+                       &(struct plot){.rows = rows, .topology = i / 2, .reads = i % 2 == 1}, error);
     }
     return rc;
 }

@@ -1,4 +1,8 @@
-/* The router between the namespaces. All delays are equal, so one queue keeps packets in order. */
+/*
+ * The router thread, which forwards IP packets between the TUN devices of the network namespaces. A
+ * packet within a data centre is forwarded at once, and one between data centres is delayed. All
+ * delays are equal, so a single FIFO queue is sorted by due time and keeps packets in order.
+ */
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
@@ -9,9 +13,9 @@
 #include "base/clock.h"
 #include "bench/cluster/wan.h"
 
-#define QUEUE_BYTES      (256 * GB_MIB) /* packets beyond are dropped, as on a real link */
-#define PACKETS_PER_TURN 32
-#define IDLE_NS          100000000
+#define QUEUE_BYTES           (256 * GB_MIB) /* further packets are dropped, as on a real link */
+#define PACKETS_PER_ITERATION 32
+#define IDLE_NS               100000000
 
 struct packet {
     struct packet *next;
@@ -30,10 +34,12 @@ struct queue {
 static void deliver(int device, const void *bytes, size_t len)
 {
     ssize_t written = write(device, bytes, len);
-    (void)written; /* a refused packet is lost, and TCP sends it again */
+    (void)written; /* a packet that the device rejects is lost; TCP retransmits it */
 }
 
-static void delay(struct queue *queue, const struct packet *head, const void *bytes)
+/* Queues a packet with the fields of `head` and a copy of `bytes`. Drops the packet if the queue is
+ * full or memory runs out. */
+static void enqueue_packet(struct queue *queue, const struct packet *head, const void *bytes)
 {
     struct packet *packet = queue->bytes < QUEUE_BYTES ? malloc(sizeof(*packet) + head->len) : NULL;
     if (packet == NULL) {
@@ -50,15 +56,18 @@ static void delay(struct queue *queue, const struct packet *head, const void *by
     queue->bytes += head->len;
 }
 
-static void receive(struct gb_wan *wan, struct queue *queue, unsigned from)
+/* Reads up to PACKETS_PER_ITERATION packets from endpoint `from`, and delivers or queues each. */
+static void route_packets(struct gb_wan *wan, struct queue *queue, unsigned from)
 {
     unsigned char bytes[GB_WAN_MTU];
     ssize_t len = 0;
     for (int i = 0;
-         i < PACKETS_PER_TURN && (len = read(wan->devices[from], bytes, sizeof(bytes))) > 0; i++) {
+         i < PACKETS_PER_ITERATION && (len = read(wan->devices[from], bytes, sizeof(bytes))) > 0;
+         i++) {
         if (len < 20 || bytes[0] >> 4 != 4) {
             continue; /* not IPv4 */
         }
+        /* Convert the destination address, big-endian at offset 16, to an endpoint number. */
         uint32_t to = __builtin_bswap32(gb_load_le32(bytes + 16)) - GB_WAN_NETWORK - 1;
         if (to >= wan->endpoints) {
             continue;
@@ -67,11 +76,11 @@ static void receive(struct gb_wan *wan, struct queue *queue, unsigned from)
             atomic_load_explicit(&wan->sites[to], memory_order_relaxed)) {
             deliver(wan->devices[to], bytes, (size_t)len);
         } else {
-            delay(queue,
-                  &(struct packet){.due_ns = gb_now_ns() + wan->delay_ns,
-                                   .device = wan->devices[to],
-                                   .len = (size_t)len},
-                  bytes);
+            enqueue_packet(queue,
+                           &(struct packet){.due_ns = gb_now_ns() + wan->delay_ns,
+                                            .device = wan->devices[to],
+                                            .len = (size_t)len},
+                           bytes);
         }
     }
 }
@@ -92,6 +101,7 @@ void *gb_wan_route(void *wan)
     struct gb_wan *network = wan;
     struct queue queue = {0};
     struct pollfd devices[GB_WAN_NODES_MAX + 1] = {0};
+    /* Reduce the timer slack to 1 microsecond, so that delays are accurate. */
     (void)prctl(PR_SET_TIMERSLACK, 1000UL);
     for (unsigned i = 0; i < network->endpoints; i++) {
         devices[i] = (struct pollfd){.fd = network->devices[i], .events = POLLIN};
@@ -102,7 +112,7 @@ void *gb_wan_route(void *wan)
         int ready = ppoll(devices, network->endpoints, &wait, NULL);
         for (unsigned i = 0; ready > 0 && i < network->endpoints; i++) {
             if (devices[i].revents != 0) {
-                receive(network, &queue, i);
+                route_packets(network, &queue, i);
             }
         }
         deliver_due(&queue, gb_now_ns());

@@ -1,4 +1,4 @@
-/* The list of results. */
+/* The list of result rows, which the cases append to and the reports read. */
 #include <errno.h>
 #include <inttypes.h>
 #include <math.h>
@@ -45,6 +45,8 @@ struct gb_cbench_row *gb_cbench_rows_add(struct gb_cbench_rows *rows,
     return row;
 }
 
+/* Appends and prints the row of an event. The row has the peak RSS, but no CPU times or round
+ * trip. */
 int gb_cbench_rows_add_event(struct gb_cbench_rows *rows, const struct gb_cbench_nodes *nodes,
                              enum gb_cbench_event event, const struct gb_cbench_group *group,
                              double seconds, struct goblin_error *error)

@@ -1,4 +1,7 @@
-/* The case `stall`: how long small writes wait beside a node's copy, and beside a large value. */
+/*
+ * The case `stall`: measures how long small writes wait while a follower receives a full copy, and
+ * while a large value is replicated.
+ */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,8 +14,8 @@
 
 #define LARGE_BYTES (64 * GB_MIB)
 
-/* The writers have a thread, because a node must be started by the main one. It owns all but `stop`
- * until it is joined. */
+/* The writers run on their own thread, because only the main thread may start a node. Until it is
+ * joined, the writers' thread owns every field except `stop`. */
 struct writers {
     const struct gb_cbench_system *system;
     void *connection;
@@ -22,7 +25,7 @@ struct writers {
     struct goblin_error error;
 };
 
-static void *write_on(void *arg)
+static void *run_writers(void *arg)
 {
     struct writers *writers = arg;
     writers->seconds = gb_cbench_load(writers->system, &writers->connection, writers->groups,
@@ -30,10 +33,12 @@ static void *write_on(void *arg)
     return NULL;
 }
 
-static int copy_node(struct gb_cbench_nodes *nodes, struct goblin_error *error)
+/* Forces a full copy: stops the farthest follower, deletes its data store, restarts it and waits
+ * until it has caught up. Fails if the node reports no copy. */
+static int force_copy(struct gb_cbench_nodes *nodes, struct goblin_error *error)
 {
     char store[PATH_MAX + 16];
-    char answer[GB_CBENCH_ANSWER_TEXT];
+    char response[GB_CBENCH_ANSWER_TEXT];
     unsigned id = nodes->far;
     (void)gb_net_server_stop(&nodes->servers[id]);
     (void)snprintf(store, sizeof(store), "%s/data/data", nodes->servers[id].dir);
@@ -42,9 +47,9 @@ static int copy_node(struct gb_cbench_nodes *nodes, struct goblin_error *error)
     rc = rc < 0 ? rc : gb_cbench_http_await(nodes, id, error);
     rc = rc < 0
              ? rc
-             : gb_cbench_http(id, "GET /_cluster", (struct goblin_slice){NULL, 0}, answer, error);
+             : gb_cbench_http(id, "GET /_cluster", (struct goblin_slice){NULL, 0}, response, error);
     if (rc >= 0 &&
-        (strstr(answer, "\"copies\": ") == NULL || strstr(answer, "\"copies\": 0") != NULL)) {
+        (strstr(response, "\"copies\": ") == NULL || strstr(response, "\"copies\": 0") != NULL)) {
         return gb_explain_fail(
             error, -EIO,
             "node %u needed no copy, because its journal held all the data: raise --keys", id);
@@ -52,9 +57,10 @@ static int copy_node(struct gb_cbench_nodes *nodes, struct goblin_error *error)
     return rc;
 }
 
+/* Puts a value of 64 MiB at the leader over HTTP, and waits until all nodes have applied it. */
 static int put_large(struct gb_cbench_nodes *nodes, struct goblin_error *error)
 {
-    char answer[GB_CBENCH_ANSWER_TEXT];
+    char response[GB_CBENCH_ANSWER_TEXT];
     struct gb_rng rng;
     unsigned char *value = malloc(LARGE_BYTES);
     if (value == NULL) {
@@ -65,13 +71,13 @@ static int put_large(struct gb_cbench_nodes *nodes, struct goblin_error *error)
         gb_store_le64(value + at, gb_rng_next(&rng));
     }
     int rc = gb_cbench_http(nodes->leader, "PUT /large", (struct goblin_slice){value, LARGE_BYTES},
-                            answer, error);
+                            response, error);
     free(value);
     if (rc >= 0 && rc != 201) {
         return gb_explain_fail(error, -EIO, "a value of 64 MiB was answered with status %d%s", rc,
                                rc == 413 ? ": it needs a --size of 1G" : "");
     }
-    /* The work is not over until the last follower has applied it. */
+    /* The event lasts until the last follower has applied the value. */
     for (unsigned id = 1; rc >= 0 && id <= nodes->options->nodes; id++) {
         rc = gb_cbench_http_await(nodes, id, error);
     }
@@ -85,8 +91,10 @@ static void pause_for(double seconds)
                     NULL);
 }
 
-static int write_beside(struct gb_cbench_nodes *nodes, enum gb_cbench_event event,
-                        struct gb_cbench_rows *rows, struct goblin_error *error)
+/* Triggers `event` while the writers run, and adds its row. The writers also run for a fifth of
+ * --duration before and after the event. */
+static int write_during_event(struct gb_cbench_nodes *nodes, enum gb_cbench_event event,
+                              struct gb_cbench_rows *rows, struct goblin_error *error)
 {
     struct writers writers = {.system = nodes->system};
     pthread_t thread;
@@ -100,12 +108,12 @@ static int write_beside(struct gb_cbench_nodes *nodes, enum gb_cbench_event even
         (writers.connection = gb_cbench_nodes_connect(nodes, nodes->leader, error)) == NULL) {
         return -EIO;
     }
-    if (pthread_create(&thread, NULL, write_on, &writers) != 0) {
+    if (pthread_create(&thread, NULL, run_writers, &writers) != 0) {
         nodes->system->close(writers.connection);
         return gb_explain_fail(error, -EAGAIN, "cannot start a thread");
     }
     pause_for(nodes->options->duration_s / 5);
-    rc = event == GB_CBENCH_COPY ? copy_node(nodes, error) : put_large(nodes, error);
+    rc = event == GB_CBENCH_COPY ? force_copy(nodes, error) : put_large(nodes, error);
     pause_for(nodes->options->duration_s / 5);
     atomic_store_explicit(&writers.stop, true, memory_order_relaxed);
     (void)pthread_join(thread, NULL);
@@ -123,6 +131,6 @@ int gb_cbench_stall(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *rows,
 {
     int rc = gb_cbench_sweep(nodes, GB_CBENCH_PUT, nodes->options->keys, error);
     rc = rc < 0 ? rc : gb_cbench_http_await(nodes, nodes->far, error);
-    rc = rc < 0 ? rc : write_beside(nodes, GB_CBENCH_COPY, rows, error);
-    return rc < 0 ? rc : write_beside(nodes, GB_CBENCH_LARGE_VALUE, rows, error);
+    rc = rc < 0 ? rc : write_during_event(nodes, GB_CBENCH_COPY, rows, error);
+    return rc < 0 ? rc : write_during_event(nodes, GB_CBENCH_LARGE_VALUE, rows, error);
 }

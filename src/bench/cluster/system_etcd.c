@@ -1,4 +1,7 @@
-/* etcd in the cluster benchmark: its v3 API, over the gRPC channel of libgoblin-client. */
+/*
+ * The benchmark's driver for etcd. It calls etcd's v3 API over the gRPC channel of
+ * libgoblin-client.
+ */
 #include <errno.h>
 #include <stdlib.h>
 
@@ -7,7 +10,7 @@
 #include "client/channel.h"
 #include "generated/etcd.pb-c.h"
 
-#define STATUS_PATIENCE_NS 2000000000
+#define STATUS_TIMEOUT_NS 2000000000
 
 static const char *const metadata[] = {"grpc-timeout", "10000m", NULL};
 
@@ -64,37 +67,39 @@ static void close_channel(void *channel)
 
 struct status_call {
     struct gb_channel_call call;
-    bool leads;
+    bool is_leader;
     uint64_t term;
 };
 
-static void status_arrived(struct gb_channel_call *call, struct goblin_slice bytes)
+static void on_status_message(struct gb_channel_call *call, struct goblin_slice bytes)
 {
     struct gb_rpc_arena arena;
     gb_rpc_arena_init(&arena, bytes.len);
     const Etcd__StatusResponse *status =
         gb_rpc_decode(&arena, &etcd__status_response__descriptor, bytes);
-    ((struct status_call *)call)->leads =
+    ((struct status_call *)call)->is_leader =
         status != NULL && status->header != NULL && status->header->member_id == status->leader;
     ((struct status_call *)call)->term = status != NULL ? status->raft_term : 0;
     gb_rpc_arena_fini(&arena);
 }
 
-static void status_ended(struct gb_channel_call *call)
+static void on_status_end(struct gb_channel_call *call)
 {
     (void)call;
 }
 
-static void ask_status(struct status_call *status, unsigned id)
+/* Calls the Status RPC of node `id` and waits for the response. If none arrives within the timeout,
+ * is_leader stays false and term 0. */
+static void request_status(struct status_call *status, unsigned id)
 {
     static const unsigned char empty[GB_RPC_PREFIX_BYTES];
     char address[GB_CBENCH_ADDRESS_TEXT];
     struct gb_channel channel;
     *status = (struct status_call){.call = {.path = "/etcdserverpb.Maintenance/Status",
                                             .request = {empty, sizeof(empty)},
-                                            .on_message = status_arrived,
-                                            .on_end = status_ended}};
-    int64_t until_ns = gb_now_ns() + STATUS_PATIENCE_NS;
+                                            .on_message = on_status_message,
+                                            .on_end = on_status_end}};
+    int64_t until_ns = gb_now_ns() + STATUS_TIMEOUT_NS;
     gb_channel_init(&channel, gb_cbench_address(address, id, GB_CBENCH_PORT), NULL);
     (void)gb_channel_start(&channel, &status->call, metadata);
     while (status->call.connection != NULL && gb_now_ns() < until_ns) {
@@ -107,23 +112,26 @@ static unsigned find_leader(const struct gb_cbench_nodes *nodes)
 {
     for (unsigned id = 1; id <= nodes->options->nodes; id++) {
         struct status_call status;
-        ask_status(&status, id);
-        if (status.leads) {
+        request_status(&status, id);
+        if (status.is_leader) {
             return id;
         }
     }
     return 0;
 }
 
-static uint64_t term_of(unsigned id)
+static uint64_t get_term(unsigned id)
 {
     struct status_call status;
-    ask_status(&status, id);
+    request_status(&status, id);
     return status.term;
 }
 
 /* ---- prefixes ------------------------------------------------------------------------------ */
 
+/* Encodes a range request or a watch request for all keys with `prefix`, and returns its length.
+ * etcd expresses a prefix as a range that ends at the prefix with its last byte incremented. The
+ * field `value` holds that end (see etcd.proto). */
 static size_t encode_prefix(unsigned char *out, struct goblin_slice prefix, bool watch)
 {
     unsigned char end[2];
@@ -176,6 +184,7 @@ static int count_events(struct goblin_slice bytes, bool *synced)
 
 /* ---- requests ------------------------------------------------------------------------------ */
 
+/* One request in flight, followed by its encoded message. on_end frees it. */
 struct call {
     struct gb_channel_call call;
     struct gb_cbench_request *request;
@@ -252,7 +261,7 @@ static int submit(void *channel, struct gb_cbench_request *request)
 const struct gb_cbench_system gb_cbench_etcd = {
     .prepare = prepare,
     .find_leader = find_leader,
-    .term = term_of,
+    .term = get_term,
     .range = {"/etcdserverpb.KV/Range", encode_range, count_entries},
     .watch = {"/etcdserverpb.Watch/Watch", encode_watch, count_events},
     .connect = connect_to,

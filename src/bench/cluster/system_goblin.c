@@ -1,4 +1,7 @@
-/* Goblin in the cluster benchmark: `goblin serve --cluster`, through libgoblin-client. */
+/*
+ * The benchmark's driver for Goblin. It runs `goblin serve --cluster` and sends requests through
+ * libgoblin-client.
+ */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -15,7 +18,8 @@
 #include "generated/goblin_coordination.pb-c.h"
 #include "rpc/message.h"
 
-/* It reports its own errors on standard error. */
+/* Runs a command with its standard output discarded, and returns whether it succeeded. The command
+ * reports its own errors on standard error. */
 static bool run_quietly(const struct gb_net_argv *argv)
 {
     posix_spawn_file_actions_t actions;
@@ -33,6 +37,8 @@ static bool run_quietly(const struct gb_net_argv *argv)
     return status == 0;
 }
 
+/* Runs `goblin cluster init` for node `id`, and appends the arguments of `goblin serve` to
+ * `argv`. */
 static int prepare(const struct gb_cbench_nodes *nodes, unsigned id, struct gb_net_argv *argv,
                    struct goblin_error *error)
 {
@@ -40,7 +46,8 @@ static int prepare(const struct gb_cbench_nodes *nodes, unsigned id, struct gb_n
     char peer[GB_CBENCH_ADDRESS_TEXT];
     char grpc[GB_CBENCH_ADDRESS_TEXT];
     struct gb_net_argv init = {0};
-    /* Watches may take half of the network memory, at about 2 KiB each; their events need more. */
+    /* Watches may take up to half of the network memory, at about 2 KiB each, and their events need
+     * additional memory. */
     uint64_t network_bytes =
         nodes->event_case == GB_CBENCH_WATCHERS ? 32 * GB_MIB + options->watchers * 8192 : 0;
     uint64_t memory_bytes = options->memory_bytes + network_bytes;
@@ -64,7 +71,7 @@ static int prepare(const struct gb_cbench_nodes *nodes, unsigned id, struct gb_n
     gb_net_argv_add(argv, "--grpc=%s", gb_cbench_address(grpc, id, GB_CBENCH_PORT));
     gb_net_argv_add(argv, "--memory=%" PRIu64, memory_bytes);
     gb_net_argv_add(argv, "--leader-reads=%s", gb_cbench_mode_names[nodes->leader_reads]);
-    gb_net_argv_add(argv, "--threads=1"); /* the load comes over one connection */
+    gb_net_argv_add(argv, "--threads=1"); /* all load arrives over one connection */
     gb_net_argv_add(argv, "--peer-plain");
     if (network_bytes > 0) {
         gb_net_argv_add(argv, "--network-memory=%" PRIu64, network_bytes);
@@ -101,14 +108,15 @@ static unsigned find_leader(const struct gb_cbench_nodes *nodes)
     return leader;
 }
 
-static uint64_t term_of(unsigned id)
+/* Returns the term from the node's HTTP status page, or 0 if the request fails. */
+static uint64_t get_term(unsigned id)
 {
     static const char field[] = "\"term\":";
-    char answer[GB_CBENCH_ANSWER_TEXT];
+    char response[GB_CBENCH_ANSWER_TEXT];
     struct goblin_error error;
     int status =
-        gb_cbench_http(id, "GET /_cluster", (struct goblin_slice){NULL, 0}, answer, &error);
-    const char *at = status == 200 ? strstr(answer, field) : NULL;
+        gb_cbench_http(id, "GET /_cluster", (struct goblin_slice){NULL, 0}, response, &error);
+    const char *at = status == 200 ? strstr(response, field) : NULL;
     return at != NULL ? strtoull(at + strlen(field), NULL, 10) : 0;
 }
 
@@ -160,13 +168,13 @@ static int count_events(struct goblin_slice bytes, bool *synced)
     return count;
 }
 
-static void answered(void *arg, const struct goblin_client_answer *answer)
+static void on_response(void *arg, const struct goblin_client_answer *response)
 {
     struct gb_cbench_request *request = arg;
-    if (answer->status == GOBLIN_OK) {
-        request->done(request, answer->results[0]->status, answer->results[0]->value.len, NULL);
+    if (response->status == GOBLIN_OK) {
+        request->done(request, response->results[0]->status, response->results[0]->value.len, NULL);
     } else {
-        request->done(request, -EIO, 0, goblin_client_strerror(answer->status));
+        request->done(request, -EIO, 0, goblin_client_strerror(response->status));
     }
 }
 
@@ -180,9 +188,9 @@ static int submit(void *client, struct gb_cbench_request *request)
     };
     const struct goblin_client_op op = {
         .kind = kinds[request->verb], .key = request->key, .value = request->value};
-    const struct goblin_client_request one = {
+    const struct goblin_client_request client_request = {
         .ops = &op, .op_count = 1, .allow_stale = request->verb == GB_CBENCH_GET_STALE};
-    return goblin_client_submit(client, &one, answered, request);
+    return goblin_client_submit(client, &client_request, on_response, request);
 }
 
 static void poll_client(void *client, int timeout_ms)
@@ -198,7 +206,7 @@ static void close_client(void *client)
 const struct gb_cbench_system gb_cbench_goblin = {
     .prepare = prepare,
     .find_leader = find_leader,
-    .term = term_of,
+    .term = get_term,
     .range = {"/goblin.v1.Coordination/Range", encode_range, count_entries},
     .watch = {"/goblin.v1.Coordination/WatchPrefix", encode_watch, count_events},
     .connect = connect_to,

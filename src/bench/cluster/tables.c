@@ -1,9 +1,13 @@
-/* The tables, in Markdown: Goblin's, etcd's, what eBay published for its Goblin, and events. */
+/*
+ * Prints the results as Markdown tables: the steady-load cases of Goblin and etcd, the figures that
+ * eBay published for its Goblin, and the cases that run on clusters of their own.
+ */
 #include "bench/cluster/cluster.h"
 
-#define SATURATED 0.95 /* of the highest throughput */
+#define SATURATED 0.95 /* the fraction of the best throughput that counts as saturation */
 
-/* `published` is by column: cross-DC extreme, cross-DC low, same-DC low. */
+/* The lines of a steady-load table. `published` holds eBay's figures (QPS / p99 ms / p50 ms) for
+ * cross-DC extreme, cross-DC low and same-DC low pressure, or NULL if the line has none. */
 static const struct line {
     const char *label;
     enum gb_cbench_case which;
@@ -49,6 +53,7 @@ static const struct line {
 
 #define LINE_COUNT (sizeof(lines) / sizeof(lines[0]))
 
+/* The steady-load table of one system, with a column for each selected topology and pressure. */
 struct table {
     const struct gb_cbench_rows *rows;
     enum gb_cbench_system_id system;
@@ -59,26 +64,29 @@ struct table {
     size_t column_count;
 };
 
-static bool belongs(const struct gb_cbench_row *row, const struct table *table,
-                    const struct line *line, size_t column)
+static bool is_in_cell(const struct gb_cbench_row *row, const struct table *table,
+                       const struct line *line, size_t column)
 {
     return row->system == table->system && row->which == line->which && row->mode == line->mode &&
            row->topology == table->columns[column].topology &&
            row->pressure == table->columns[column].pressure;
 }
 
-/* The run with the fewest clients that saturates the system, or NULL. */
+/* Returns the row to show in a cell: the run with the fewest clients that reaches SATURATED times
+ * the cell's best throughput. Rows are in ascending order of clients. Returns NULL if the cell was
+ * not measured. */
 static const struct gb_cbench_row *find_cell(const struct table *table, const struct line *line,
                                              size_t column)
 {
     double best = 0;
     for (size_t i = 0; i < table->rows->count; i++) {
         const struct gb_cbench_row *row = &table->rows->list[i];
-        best = belongs(row, table, line, column) && row->total_qps > best ? row->total_qps : best;
+        best =
+            is_in_cell(row, table, line, column) && row->total_qps > best ? row->total_qps : best;
     }
     for (size_t i = 0; i < table->rows->count; i++) {
         const struct gb_cbench_row *row = &table->rows->list[i];
-        if (belongs(row, table, line, column) && row->total_qps >= best * SATURATED) {
+        if (is_in_cell(row, table, line, column) && row->total_qps >= best * SATURATED) {
             return row;
         }
     }

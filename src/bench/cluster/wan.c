@@ -1,4 +1,4 @@
-/* Namespaces and their TUN devices: see wan.h. */
+/* Creates the network namespaces and TUN devices of the simulated network; see wan.h. */
 #include "bench/cluster/wan.h"
 
 #include <arpa/inet.h>
@@ -32,6 +32,7 @@ static bool write_text(const char *path, const char *text)
     return written;
 }
 
+/* Enters a new user namespace in which the current user and group are mapped to root. */
 static bool enter_user_namespace(void)
 {
     char users[32];
@@ -42,15 +43,17 @@ static bool enter_user_namespace(void)
            write_text("/proc/self/uid_map", users) && write_text("/proc/self/gid_map", groups);
 }
 
-static bool set_address(int control, unsigned long what, uint32_t address)
+static bool set_address(int control, unsigned long command, uint32_t address)
 {
     struct ifreq request = {.ifr_name = DEVICE};
     const struct sockaddr_in in = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(address)};
     memcpy(&request.ifr_addr, &in, sizeof(in));
-    return ioctl(control, what, &request) == 0;
+    return ioctl(control, command, &request) == 0;
 }
 
-static bool configure(int device, unsigned endpoint)
+/* Creates the TUN interface for the descriptor `device` in the current namespace, sets its address
+ * and MTU, and brings it and loopback up. Returns false, with errno set, on failure. */
+static bool configure_device(int device, unsigned endpoint)
 {
     struct ifreq create = {.ifr_name = DEVICE, .ifr_flags = IFF_TUN | IFF_NO_PI};
     int control = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
@@ -63,17 +66,19 @@ static bool configure(int device, unsigned endpoint)
         ioctl(control, SIOCSIFFLAGS, &(struct ifreq){.ifr_name = DEVICE, .ifr_flags = IFF_UP}) ==
             0 &&
         ioctl(control, SIOCSIFFLAGS, &(struct ifreq){.ifr_name = "lo", .ifr_flags = IFF_UP}) == 0;
-    int why = errno;
+    int saved_errno = errno;
     if (control >= 0) {
-        /* A longer queue drops less while the router waits for a core; it needs real root. */
+        /* A longer queue drops fewer packets while the router waits for a core. Setting it needs
+         * real root privileges, so a failure is ignored. */
         (void)ioctl(control, SIOCSIFTXQLEN, &(struct ifreq){.ifr_name = DEVICE, .ifr_qlen = 10000});
         (void)close(control);
     }
-    errno = why;
+    errno = saved_errno;
     return done;
 }
 
-/* Makes the endpoint's namespace and stays in it. Returns NULL, or what failed. */
+/* Creates the endpoint's namespace and TUN device, and leaves the calling thread in that namespace.
+ * Returns NULL, or the name of the resource that could not be created, with errno set. */
 static const char *add_endpoint(struct gb_wan *wan, unsigned endpoint)
 {
     if (unshare(CLONE_NEWNET) < 0 ||
@@ -81,7 +86,7 @@ static const char *add_endpoint(struct gb_wan *wan, unsigned endpoint)
         return "a network namespace";
     }
     wan->devices[endpoint] = open("/dev/net/tun", O_RDWR | O_NONBLOCK | O_CLOEXEC);
-    return wan->devices[endpoint] >= 0 && configure(wan->devices[endpoint], endpoint)
+    return wan->devices[endpoint] >= 0 && configure_device(wan->devices[endpoint], endpoint)
                ? NULL
                : "a TUN device";
 }
@@ -94,7 +99,8 @@ int gb_wan_open(struct gb_wan *wan, unsigned nodes, double round_trip_ms,
         wan->namespaces[i] = wan->devices[i] = -1;
     }
     const char *failed = geteuid() == 0 || enter_user_namespace() ? NULL : "a user namespace";
-    for (unsigned i = wan->endpoints; failed == NULL && i-- > 0;) { /* the client's comes last */
+    /* Count down, so that this thread ends up in the namespace of the client, endpoint 0. */
+    for (unsigned i = wan->endpoints; failed == NULL && i-- > 0;) {
         failed = add_endpoint(wan, i);
     }
     int rc = failed != NULL ? errno : pthread_create(&wan->router, NULL, gb_wan_route, wan);

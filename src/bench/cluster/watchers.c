@@ -1,4 +1,8 @@
-/* The case `watchers`: what a write costs beside many prefix watches, and under them. */
+/*
+ * The case `watchers`: measures the cost of a write when many watches cover other prefixes, and
+ * when many watches cover the written prefix. It also checks that every watcher receives every
+ * event exactly once, in order.
+ */
 #include <errno.h>
 #include <inttypes.h>
 #include <math.h>
@@ -12,56 +16,61 @@
 #include "base/explain.h"
 #include "bench/cluster/cluster.h"
 
-#define VALUE_BYTES  64u /* the writer's index, the number of its write, and zeros */
+#define VALUE_BYTES  64u /* a value holds the writer's index, the number of the write, and zeros */
 #define NAME_TEXT    32u
 #define FEW_WATCHES  100u
-#define PATIENCE_NS  INT64_C(30000000000)
+#define TIMEOUT_NS   INT64_C(30000000000)
 #define IDLE_POLL_NS INT64_C(100000000)
 
 struct run;
 
-/* It puts again when its last put is answered and has reached every watcher. */
+/* A writer of one key. It sends its next put once the last put has its response and has reached
+ * every watcher of the written prefix. */
 struct writer {
     struct run *run;
     uint32_t writes;
-    uint64_t awaited; /* events, and the answer */
+    uint64_t outstanding; /* events and the response still outstanding for the last put */
     int64_t sent_ns;
 };
 
 struct watcher {
     struct run *run;
-    uint32_t *seen; /* the last write of each writer; NULL: its prefix is not written */
+    uint32_t *seen; /* per writer, the number of the last write received; NULL for an idle watch */
     bool synced;
 };
 
 struct run {
     const struct gb_cbench_nodes *nodes;
-    struct goblin_client *client; /* writes, and watches what it writes */
-    struct goblin_client *idle;   /* holds the other watches */
+    struct goblin_client *client; /* sends the writes and holds the watches of the written prefix */
+    struct goblin_client *idle;   /* holds the idle watches, whose prefixes are never written */
     struct gb_cbench_watches figures;
     struct gb_cbench_group group;
     struct writer writers[GB_CBENCH_CLIENTS_MAX];
+    /* All watchers, and the storage for their `seen` arrays. */
     struct watcher *watchers;
     uint32_t *seen;
-    uint64_t awaited; /* markers, events and answers */
+    uint64_t outstanding; /* outstanding GOBLIN_CLIENT_SYNCED markers, events and responses */
+    /* The number of puts sent since the warm-up or the measurement began. */
     uint64_t writes;
-    int64_t moved_ns;
+    /* The time of the last arrival, for the timeout. */
+    int64_t progress_ns;
     int64_t idle_polled_ns;
-    const char *fault; /* the first; static */
+    const char *first_error; /* the first error, a static string; NULL: none */
 };
 
 static void fail(struct run *run, const char *why)
 {
-    run->fault = run->fault != NULL ? run->fault : why;
+    run->first_error = run->first_error != NULL ? run->first_error : why;
 }
 
-static void arrive(struct run *run)
+static void count_arrival(struct run *run)
 {
-    run->awaited--;
-    run->moved_ns = gb_now_ns();
+    run->outstanding--;
+    run->progress_ns = gb_now_ns();
 }
 
-static void take_change(struct watcher *watcher, const struct goblin_client_event *event)
+/* Checks that an event is the next write expected from its writer, and records its latency. */
+static void on_change(struct watcher *watcher, const struct goblin_client_event *event)
 {
     struct run *run = watcher->run;
     if (watcher->seen == NULL || event->status != GOBLIN_OK || event->value.len != VALUE_BYTES) {
@@ -76,10 +85,10 @@ static void take_change(struct watcher *watcher, const struct goblin_client_even
         return;
     }
     watcher->seen[index]++;
-    run->writers[index].awaited--;
-    arrive(run);
+    run->writers[index].outstanding--;
+    count_arrival(run);
     gb_histogram_add(&run->group.latency_ns,
-                     (uint64_t)(run->moved_ns - run->writers[index].sent_ns));
+                     (uint64_t)(run->progress_ns - run->writers[index].sent_ns));
 }
 
 static void on_event(void *arg, const struct goblin_client_event *event)
@@ -88,32 +97,35 @@ static void on_event(void *arg, const struct goblin_client_event *event)
     if (event->status < 0) {
         fail(watcher->run, goblin_client_strerror(event->status));
     } else if (event->status != GOBLIN_CLIENT_SYNCED) {
-        take_change(watcher, event);
+        on_change(watcher, event);
     } else if (watcher->synced) {
         fail(watcher->run, "a watch was interrupted");
     } else {
         watcher->synced = true;
-        arrive(watcher->run);
+        count_arrival(watcher->run);
     }
 }
 
-static void on_answer(void *arg, const struct goblin_client_answer *answer)
+static void on_response(void *arg, const struct goblin_client_answer *response)
 {
     struct writer *writer = arg;
-    if (answer->status != GOBLIN_OK) {
-        fail(writer->run, goblin_client_strerror(answer->status));
+    if (response->status != GOBLIN_OK) {
+        fail(writer->run, goblin_client_strerror(response->status));
     }
-    writer->awaited--;
-    arrive(writer->run);
+    writer->outstanding--;
+    count_arrival(writer->run);
 }
 
-/* The others have even numbers, so this one sorts into their middle. */
+/* Returns the number of the prefix that is written. Idle watches have the even numbers below 2 *
+ * others, so this odd number sorts into their middle. */
 static uint64_t written_prefix(const struct run *run)
 {
     return run->figures.others | 1;
 }
 
-static void put(struct run *run, unsigned index)
+/* Sends the next put of writer `index`, which then awaits one response and one event per
+ * receiver. */
+static void send_put(struct run *run, unsigned index)
 {
     struct writer *writer = &run->writers[index];
     char key[NAME_TEXT];
@@ -124,18 +136,20 @@ static void put(struct run *run, unsigned index)
     const struct goblin_client_request request = {.ops = &op, .op_count = 1};
     *writer = (struct writer){.run = run,
                               .writes = writer->writes + 1,
-                              .awaited = run->figures.receivers + 1,
+                              .outstanding = run->figures.receivers + 1,
                               .sent_ns = gb_now_ns()};
     gb_store_le64(value, index);
     gb_store_le64(value + 8, writer->writes);
-    run->awaited += writer->awaited;
+    run->outstanding += writer->outstanding;
     run->writes++;
-    int rc = goblin_client_submit(run->client, &request, on_answer, writer);
+    int rc = goblin_client_submit(run->client, &request, on_response, writer);
     if (rc < 0) {
         fail(run, goblin_client_strerror(rc));
     }
 }
 
+/* Polls `client` for up to 10 ms. Every IDLE_POLL_NS it also polls the idle watches and checks the
+ * nodes. Fails the run if nothing has arrived for TIMEOUT_NS. */
 static void poll_once(struct run *run, struct goblin_client *client)
 {
     (void)goblin_client_poll(client, 10);
@@ -147,29 +161,31 @@ static void poll_once(struct run *run, struct goblin_client *client)
             fail(run, "a node has ended, or the run was interrupted");
         }
     }
-    if (now_ns - run->moved_ns > PATIENCE_NS) {
+    if (now_ns - run->progress_ns > TIMEOUT_NS) {
         fail(run, "an event or an answer is still missing after 30 s");
     }
 }
 
+/* Polls `client` until nothing is outstanding or the run has failed. */
 static void drain(struct run *run, struct goblin_client *client)
 {
-    run->moved_ns = gb_now_ns();
-    while (run->awaited > 0 && run->fault == NULL) {
+    run->progress_ns = gb_now_ns();
+    while (run->outstanding > 0 && run->first_error == NULL) {
         poll_once(run, client);
     }
 }
 
-/* Closing the client frees the watch. */
-static void watch(struct run *run, struct goblin_client *client, struct watcher *watcher,
-                  uint64_t number)
+/* Starts a watch of prefix `number`. The handle is not kept, because closing the client frees the
+ * watch. */
+static void start_watch(struct run *run, struct goblin_client *client, struct watcher *watcher,
+                        uint64_t number)
 {
     char text[NAME_TEXT];
     int len = snprintf(text, sizeof(text), "w/%08" PRIu64 "/", number);
     const struct goblin_client_prefix prefix = {.prefix = {text, (size_t)len}};
     struct goblin_client_watch *handle = NULL;
     watcher->run = run;
-    run->awaited++;
+    run->outstanding++;
     int rc = goblin_client_watch_prefix(&handle, client, &prefix, on_event, watcher);
     if (rc < 0) {
         fail(run, goblin_client_strerror(rc));
@@ -185,43 +201,46 @@ static struct gb_net_usage leader_usage(struct run *run)
     return usage;
 }
 
-static void establish(struct run *run)
+/* Starts all watches and waits until they are established. Records the time taken and the growth of
+ * the leader's RSS. */
+static void establish_watches(struct run *run)
 {
     struct gb_cbench_watches *figures = &run->figures;
     uint64_t rss_bytes = leader_usage(run).rss_bytes;
     int64_t start_ns = gb_now_ns();
     for (uint64_t i = 0; i < figures->others; i++) {
-        watch(run, run->idle, &run->watchers[figures->receivers + i], 2 * i);
+        start_watch(run, run->idle, &run->watchers[figures->receivers + i], 2 * i);
     }
     drain(run, run->idle);
     for (uint64_t i = 0; i < figures->receivers; i++) {
         run->watchers[i].seen = &run->seen[i * run->group.clients];
-        watch(run, run->client, &run->watchers[i], written_prefix(run));
+        start_watch(run, run->client, &run->watchers[i], written_prefix(run));
     }
     drain(run, run->client);
     figures->establish_ms = (double)(gb_now_ns() - start_ns) / 1e6;
     figures->rss_growth_bytes = (double)leader_usage(run).rss_bytes - (double)rss_bytes;
 }
 
-/* Returns the seconds until the last event had arrived. */
+/* Runs the writers for `seconds`, then waits for outstanding events. Returns the total seconds. */
 static double write_for(struct run *run, double seconds)
 {
     int64_t start_ns = gb_now_ns();
-    run->moved_ns = start_ns;
+    run->progress_ns = start_ns;
     run->writes = 0;
     gb_histogram_init(&run->group.latency_ns);
     do {
         for (unsigned i = 0; i < run->group.clients; i++) {
-            if (run->writers[i].awaited == 0) {
-                put(run, i);
+            if (run->writers[i].outstanding == 0) {
+                send_put(run, i);
             }
         }
         poll_once(run, run->client);
-    } while (run->fault == NULL && (double)(gb_now_ns() - start_ns) < seconds * 1e9);
+    } while (run->first_error == NULL && (double)(gb_now_ns() - start_ns) < seconds * 1e9);
     drain(run, run->client);
     return (double)(gb_now_ns() - start_ns) / 1e9;
 }
 
+/* Establishes the watches, warms up for a fifth of the duration, measures, and adds the row. */
 static int measure(struct run *run, struct gb_cbench_rows *rows, struct goblin_error *error)
 {
     const struct gb_cbench_nodes *nodes = run->nodes;
@@ -231,19 +250,19 @@ static int measure(struct run *run, struct gb_cbench_rows *rows, struct goblin_e
                                    .client_cpu_us_per_op = NAN,
                                    .router_cpu_us_per_op = NAN,
                                    .round_trip_ms = NAN};
-    establish(run);
+    establish_watches(run);
     (void)write_for(run, nodes->options->duration_s / 5);
     double cpu_s = leader_usage(run).cpu_s;
-    int64_t own_ms = gb_clock_read_ms(CLOCK_THREAD_CPUTIME_ID);
+    int64_t client_cpu_ms = gb_clock_read_ms(CLOCK_THREAD_CPUTIME_ID);
     double seconds = write_for(run, nodes->options->duration_s);
     double writes = (double)run->writes;
     shared.client_cpu_us_per_op =
-        (double)(gb_clock_read_ms(CLOCK_THREAD_CPUTIME_ID) - own_ms) * 1e3 / writes;
+        (double)(gb_clock_read_ms(CLOCK_THREAD_CPUTIME_ID) - client_cpu_ms) * 1e3 / writes;
     run->figures.leader_cpu_us = (leader_usage(run).cpu_s - cpu_s) * 1e6 / writes;
     (void)goblin_client_poll(run->idle, 0);
-    if (run->fault != NULL) {
+    if (run->first_error != NULL) {
         return gb_explain_fail(error, -EIO, "with %" PRIu64 " watches: %s",
-                               run->figures.others + run->figures.receivers, run->fault);
+                               run->figures.others + run->figures.receivers, run->first_error);
     }
     gb_cbench_nodes_usage(nodes, &cpu_s, &shared.rss_peak_bytes);
     struct gb_cbench_row *row = gb_cbench_rows_add(rows, &shared, &run->group, seconds, error);
@@ -251,6 +270,7 @@ static int measure(struct run *run, struct gb_cbench_rows *rows, struct goblin_e
         return -EIO;
     }
     row->watches = run->figures;
+    /* The histogram has one sample per event, so the row's rate so far is that of the events. */
     row->watches.events_per_s = row->qps;
     row->qps = writes / seconds;
     row->max_ms = NAN;

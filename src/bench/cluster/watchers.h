@@ -1,4 +1,6 @@
-/* The case `watchers` of goblin-bench cluster. Threads: one. */
+/*
+ * The case `watchers` of goblin-bench cluster; see watchers.c. Threads: runs on the calling thread.
+ */
 #ifndef GB_BENCH_CLUSTER_WATCHERS_H
 #define GB_BENCH_CLUSTER_WATCHERS_H
 
@@ -8,19 +10,20 @@ struct gb_cbench_nodes;
 struct gb_cbench_options;
 struct gb_cbench_rows;
 
-/* A row of the case `watchers`: two counts that describe it, and what was measured. */
+/* One row of the case `watchers`: two watch counts that define the row, followed by its results. */
 struct gb_cbench_watches {
     uint64_t receivers; /* watches of the prefix that is written */
-    uint64_t others;    /* each of a prefix of its own */
+    uint64_t others;    /* idle watches, each of its own prefix */
     double events_per_s;
     double leader_cpu_us; /* per write */
     double establish_ms;
-    double rss_growth_bytes; /* of the leader, while the watches were established */
+    double rss_growth_bytes; /* growth of the leader's RSS while the watches were established */
 };
 
 #define GB_CBENCH_WATCH_ROWS 4u
 
-/* Returns the number of rows. Each needs a fresh cluster, with its counts in nodes->watches. */
+/* Fills `plan` with the watch counts of each row, and returns the number of rows. Each row needs a
+ * fresh cluster, with its counts in nodes->watches. */
 size_t gb_cbench_watchers_plan(const struct gb_cbench_options *options,
                                struct gb_cbench_watches plan[GB_CBENCH_WATCH_ROWS]);
 int gb_cbench_watchers(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *rows,
