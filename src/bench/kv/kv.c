@@ -1,4 +1,7 @@
-/* The order of events of `goblin-bench kv`. */
+/*
+ * The main loop of `goblin-bench kv`. For each workload, it runs every step on every engine, each
+ * time in a child process, and collects the results as rows.
+ */
 #include "bench/kv/kv.h"
 
 #include "base/bits.h"
@@ -18,22 +21,22 @@
 
 enum {
     WAIT_NS = 20 * 1000 * 1000,
-    CAPACITY_FACTOR = 2, /* numbers that inserts may add up to */
+    CAPACITY_FACTOR = 2, /* inserts may grow the number of keys to this multiple of --keys */
     SPARE_CACHE_BYTES = 64 << 20,
-    DISK_FACTOR = 3, /* of an engine's files, at the most, to what it keeps */
+    DISK_FACTOR = 3, /* maximum size of an engine's files, as a multiple of its data */
 };
 
-/* RAM / block cache of the machines in the published scripts: 32 GB / 20 GiB. What is not the
- * engine's there is page cache here. */
+/* The ratio of RAM to block cache on the machines of the published scripts: 32 GB / 20 GiB. The
+ * memory that the engine does not get there becomes page cache here. */
 static const double page_cache_factor = 1.6;
 
-/* An engine, or one build of it. */
+/* One engine under test, or one build of it: a column of the comparison. */
 struct column {
     const struct gb_kv_ops *ops;
-    const struct gb_kv_library *library; /* NULL: the one found by default */
+    const struct gb_kv_library *library; /* NULL: the default library */
     struct gb_kv_shared *shared;
     char dir[PATH_MAX];
-    char cgroup[PATH_MAX]; /* "" if there is none */
+    char cgroup[PATH_MAX]; /* path of the engine's cgroup; "" if it has none */
 };
 
 struct kv {
@@ -52,7 +55,7 @@ bool gb_kv_row_is_void(const struct gb_kv_row *row)
     return row->result.wrong + row->result.stale + row->result.missed > 0;
 }
 
-/* ---- preparations -------------------------------------------------------------------------- */
+/* ---- setup ---------------------------------------------------------------------------------- */
 
 static int add_column(struct kv *kv, const struct gb_kv_ops *ops,
                       const struct gb_kv_library *library, struct goblin_error *error)
@@ -77,6 +80,8 @@ static int add_column(struct kv *kv, const struct gb_kv_ops *ops,
     return 0;
 }
 
+/* Adds a column for each selected engine, and for RocksDB one per build given with
+ * --rocksdb-lib. */
 static int add_columns(struct kv *kv, struct goblin_error *error)
 {
     const struct gb_kv_options *options = &kv->options;
@@ -101,6 +106,8 @@ static int add_columns(struct kv *kv, struct goblin_error *error)
     return rc;
 }
 
+/* Checks the free disk space, and creates the value generator, the rows, the scratch directory and
+ * the columns. */
 static int prepare(struct kv *kv, struct goblin_error *error)
 {
     const struct gb_kv_options *options = &kv->options;
@@ -127,8 +134,9 @@ static int prepare(struct kv *kv, struct goblin_error *error)
 
 /* ---- one step of one engine ---------------------------------------------------------------- */
 
-static struct gb_kv_config configure(const struct kv *kv, const struct column *column,
-                                     enum gb_kv_workload workload, const struct gb_kv_step *step)
+/* Returns the engine's configuration for one step. In byrx Goblin uses direct I/O, as in iodir. */
+static struct gb_kv_config make_config(const struct kv *kv, const struct column *column,
+                                       enum gb_kv_workload workload, const struct gb_kv_step *step)
 {
     const struct gb_kv_options *options = &kv->options;
     return (struct gb_kv_config){
@@ -155,17 +163,22 @@ static struct gb_kv_config configure(const struct kv *kv, const struct column *c
     };
 }
 
+/* Runs the task in the child process and exits. The child ignores SIGINT, which the parent handles,
+ * and is killed when the parent dies. */
 static _Noreturn void run_child(const struct gb_kv_task *task, pid_t parent)
 {
     signal(SIGINT, SIG_IGN);
     signal(SIGTERM, SIG_DFL);
     prctl(PR_SET_PDEATHSIG, SIGKILL);
+    /* The parent may have died before the prctl call. */
     if (getppid() == parent) {
         gb_kv_task_run(task);
     }
     _exit(0);
 }
 
+/* Waits for the child to exit. Returns 0, -ECHILD if a signal killed the child, or -EINTR after
+ * killing it on a user interrupt. */
 static int wait_child(pid_t pid, struct goblin_error *error)
 {
     const struct timespec pause = {.tv_nsec = WAIT_NS};
@@ -188,12 +201,14 @@ static int wait_child(pid_t pid, struct goblin_error *error)
     return 0;
 }
 
-/* Forks, so that the engine's memory, caches and library are its own and new. */
+/* Runs the task in a child process and returns its result code. Forking gives the engine fresh
+ * memory, fresh caches and its own instance of the library. */
 static int run_task(const struct column *column, const struct gb_kv_task *task,
                     struct goblin_error *error)
 {
     struct gb_kv_result *result = &column->shared->result;
     pid_t parent = getpid();
+    /* This code remains if the child exits before it starts the task. */
     result->code = -ECHILD;
     fflush(NULL);
     pid_t pid = fork();
@@ -214,8 +229,10 @@ static int run_task(const struct column *column, const struct gb_kv_task *task,
     return rc;
 }
 
-static int do_step(struct kv *kv, struct column *column, enum gb_kv_workload workload,
-                   const struct gb_kv_step *step, struct goblin_error *error)
+/* Runs one step on one engine, and leaves the result in column->shared. A fill starts with an empty
+ * directory. */
+static int run_step(struct kv *kv, struct column *column, enum gb_kv_workload workload,
+                    const struct gb_kv_step *step, struct goblin_error *error)
 {
     const struct gb_kv_options *options = &kv->options;
     const struct gb_kv_task task = {
@@ -223,7 +240,7 @@ static int do_step(struct kv *kv, struct column *column, enum gb_kv_workload wor
         .ops = column->ops,
         .values = &kv->values,
         .shared = column->shared,
-        .config = configure(kv, column, workload, step),
+        .config = make_config(kv, column, workload, step),
         .cgroup = column->cgroup[0] ? column->cgroup : NULL,
         .keys = options->keys,
         .seconds = options->duration_s,
@@ -253,6 +270,8 @@ static int do_step(struct kv *kv, struct column *column, enum gb_kv_workload wor
 
 /* ---- rows ---------------------------------------------------------------------------------- */
 
+/* Sets row->step to the name of step `index`, with "#N" appended for its Nth occurrence if N >
+ * 1. */
 static void name_step(struct gb_kv_row *row, const struct gb_kv_options *options, size_t index)
 {
     int nth = 1;
@@ -271,8 +290,9 @@ static const char *label_of(const struct column *column)
     return column->library ? column->library->label : "";
 }
 
-/* Version and label, and a number if an earlier build has the same, so that the two are never taken
- * for repetitions. */
+/* Sets row->version to the engine's version and label. Appends a number if an earlier column has
+ * the same engine, version and label, so that reports do not mistake the two builds for
+ * repetitions. */
 static void name_build(struct gb_kv_row *row, const struct kv *kv, const struct column *column)
 {
     const char *version = column->shared->result.peer.version;
@@ -289,6 +309,7 @@ static void name_build(struct gb_kv_row *row, const struct kv *kv, const struct 
     }
 }
 
+/* Appends the column's latest result as a row, and prints a progress line. */
 static void add_row(struct kv *kv, const struct column *column, enum gb_kv_workload workload,
                     size_t step)
 {
@@ -342,34 +363,38 @@ static void limit_page_cache(struct kv *kv, size_t i, enum gb_kv_workload worklo
     }
 }
 
-static bool takes_part(const struct column *column, enum gb_kv_workload workload)
+/* Returns whether the engine can run the workload: iodir needs direct I/O. */
+static bool supports_workload(const struct column *column, enum gb_kv_workload workload)
 {
     return workload != GB_KV_IODIR || column->ops->direct;
 }
 
-/* Every engine does a step before any does the next; another one begins every time. */
+/* Runs all steps of a workload. Every engine completes a step before any engine starts the next,
+ * and the engine that goes first rotates with each step. Returns -EBADMSG if the final verification
+ * fails. */
 static int run_steps(struct kv *kv, enum gb_kv_workload workload, struct goblin_error *error)
 {
     const struct gb_kv_options *options = &kv->options;
     int rc = 0;
     for (size_t step = 0; step < options->step_count; step++) {
-        for (size_t turn = 0; turn < kv->column_count && rc == 0; turn++) {
-            struct column *column = &kv->columns[(turn + step) % kv->column_count];
-            if (takes_part(column, workload)) {
-                rc = do_step(kv, column, workload, options->steps[step], error);
+        for (size_t offset = 0; offset < kv->column_count && rc == 0; offset++) {
+            struct column *column = &kv->columns[(offset + step) % kv->column_count];
+            if (supports_workload(column, workload)) {
+                rc = run_step(kv, column, workload, options->steps[step], error);
             }
-            if (rc == 0 && takes_part(column, workload)) {
+            if (rc == 0 && supports_workload(column, workload)) {
                 add_row(kv, column, workload, step);
             }
         }
     }
+    /* Verify every entry of every engine. This check adds no row. */
     for (size_t i = 0; i < kv->column_count && rc == 0; i++) {
         struct column *column = &kv->columns[i];
-        if (takes_part(column, workload)) {
-            rc = do_step(kv, column, workload, &gb_kv_step_check, error);
+        if (supports_workload(column, workload)) {
+            rc = run_step(kv, column, workload, &gb_kv_step_check, error);
         }
         struct gb_kv_row check = {.result = column->shared->result};
-        if (rc == 0 && takes_part(column, workload) && gb_kv_row_is_void(&check)) {
+        if (rc == 0 && supports_workload(column, workload) && gb_kv_row_is_void(&check)) {
             gb_explain_set(error, "%s, %s: in the end %llu entries are wrong, %llu old, %llu gone",
                            gb_kv_workload_names[workload], column->ops->name,
                            (unsigned long long)check.result.wrong,
@@ -384,7 +409,7 @@ static int run_steps(struct kv *kv, enum gb_kv_workload workload, struct goblin_
 static int run_workload(struct kv *kv, enum gb_kv_workload workload, struct goblin_error *error)
 {
     for (size_t i = 0; i < kv->column_count; i++) {
-        if (!takes_part(&kv->columns[i], workload)) {
+        if (!supports_workload(&kv->columns[i], workload)) {
             fprintf(stderr, "%s: %s does no direct I/O and is left out\n",
                     gb_kv_workload_names[workload], kv->columns[i].ops->name);
         }
@@ -402,9 +427,10 @@ static int run_workload(struct kv *kv, enum gb_kv_workload workload, struct gobl
     return rc;
 }
 
-/* ---- all of it ----------------------------------------------------------------------------- */
+/* ---- the command ---------------------------------------------------------------------------- */
 
-static int report(const struct kv *kv, struct goblin_error *error)
+/* Prints the report and writes the optional JSON. Returns -EBADMSG if any row is invalid. */
+static int write_reports(const struct kv *kv, struct goblin_error *error)
 {
     bool is_void = false;
     gb_kv_report_print(kv->rows, kv->row_count, stdout);
@@ -421,9 +447,9 @@ static int report(const struct kv *kv, struct goblin_error *error)
     return rc;
 }
 
-static int run(struct kv *kv, struct goblin_error *error)
+static int run_benchmark(struct kv *kv, struct goblin_error *error)
 {
-    struct goblin_error second = {{0}};
+    struct goblin_error ignored_error = {{0}};
     int rc = prepare(kv, error);
     for (uint64_t round = 0; round < kv->options.repeat && rc == 0; round++) {
         for (size_t i = 0; i < kv->options.workload_count && rc == 0; i++) {
@@ -433,8 +459,9 @@ static int run(struct kv *kv, struct goblin_error *error)
     if (kv->scratch[0] && !kv->options.keep) {
         gb_scratch_remove(kv->scratch);
     }
+    /* Report partial results after a failure too, but keep the first error message. */
     if (kv->row_count > 0 && rc != -EINTR) {
-        int reported = report(kv, rc < 0 ? &second : error);
+        int reported = write_reports(kv, rc < 0 ? &ignored_error : error);
         rc = rc < 0 ? rc : reported;
     }
     return rc;
@@ -452,7 +479,7 @@ int gb_cmd_kv(int argc, char **argv)
     int rc = gb_kv_options_parse(&kv->options, argc, argv, &error);
     if (rc == 0) {
         gb_interrupt_catch();
-        rc = run(kv, &error);
+        rc = run_benchmark(kv, &error);
         status = 1;
     }
     if (rc < 0) {

@@ -9,19 +9,20 @@
 
 const char *const gb_kv_workload_names[GB_KV_WORKLOADS] = {"byrx", "iobuf", "iodir"};
 
-enum { LEAST_MEMORY_BYTES = 8 << 20 };
+enum { MEMORY_MIN_BYTES = 8 << 20 };
 
 /* ---- lists --------------------------------------------------------------------------------- */
 
-/* Calls `take` with every name of a list "a,b,...", until one is refused. */
-static int take_names(struct gb_kv_options *options, const char *text,
-                      int (*take)(struct gb_kv_options *, const char *, size_t,
-                                  struct goblin_error *),
-                      struct goblin_error *error)
+/* Calls `parse` for each name in the comma-separated list `text`. Stops at the first error and
+ * returns it. */
+static int parse_names(struct gb_kv_options *options, const char *text,
+                       int (*parse)(struct gb_kv_options *, const char *, size_t,
+                                    struct goblin_error *),
+                       struct goblin_error *error)
 {
     for (;;) {
         size_t len = strcspn(text, ",");
-        int rc = take(options, text, len, error);
+        int rc = parse(options, text, len, error);
         if (rc < 0 || text[len] == '\0') {
             return rc;
         }
@@ -29,22 +30,23 @@ static int take_names(struct gb_kv_options *options, const char *text,
     }
 }
 
-static int refuse(const char *what, const char *name, size_t len, const char *known,
-                  struct goblin_error *error)
+static int reject_name(const char *kind_name, const char *name, size_t len, const char *known,
+                       struct goblin_error *error)
 {
-    gb_explain_set(error, "\"%.*s\" is not a valid %s: choose from %s", (int)len, name, what,
+    gb_explain_set(error, "\"%.*s\" is not a valid %s: choose from %s", (int)len, name, kind_name,
                    known);
     return -EINVAL;
 }
 
+/* Appends `name` to the comma-separated string `list`, whose buffer has `list_len` bytes. */
 static void add_name(char *list, size_t list_len, const char *name)
 {
     strncat(list, list[0] ? ", " : "", list_len - strlen(list) - 1);
     strncat(list, name, list_len - strlen(list) - 1);
 }
 
-static int take_engine(struct gb_kv_options *options, const char *name, size_t len,
-                       struct goblin_error *error)
+static int parse_engine(struct gb_kv_options *options, const char *name, size_t len,
+                        struct goblin_error *error)
 {
     const struct gb_kv_ops *ops = gb_kv_find(name, len);
     char known[256] = "";
@@ -52,19 +54,20 @@ static int take_engine(struct gb_kv_options *options, const char *name, size_t l
         add_name(known, sizeof(known), gb_kv_table[i]->name);
     }
     if (!ops) {
-        return refuse("engine", name, len, known, error);
+        return reject_name("engine", name, len, known, error);
     }
     for (size_t i = 0; i < options->engine_count; i++) {
         if (options->engines[i] == ops) {
             return 0;
         }
     }
-    options->engines[options->engine_count++] = ops; /* the table is shorter than the list */
+    /* Cannot overflow: duplicates are skipped, and gb_kv_table is shorter than `engines`. */
+    options->engines[options->engine_count++] = ops;
     return 0;
 }
 
-static int take_workload(struct gb_kv_options *options, const char *name, size_t len,
-                         struct goblin_error *error)
+static int parse_workload(struct gb_kv_options *options, const char *name, size_t len,
+                          struct goblin_error *error)
 {
     for (size_t i = 0; i < GB_KV_WORKLOADS; i++) {
         const char *known = gb_kv_workload_names[i];
@@ -78,11 +81,11 @@ static int take_workload(struct gb_kv_options *options, const char *name, size_t
             return 0;
         }
     }
-    return refuse("workload", name, len, "byrx, iobuf, iodir", error);
+    return reject_name("workload", name, len, "byrx, iobuf, iodir", error);
 }
 
-static int take_step(struct gb_kv_options *options, const char *name, size_t len,
-                     struct goblin_error *error)
+static int parse_step(struct gb_kv_options *options, const char *name, size_t len,
+                      struct goblin_error *error)
 {
     const struct gb_kv_step *step = gb_kv_step_find(name, len);
     if (!step) {
@@ -90,7 +93,7 @@ static int take_step(struct gb_kv_options *options, const char *name, size_t len
         for (step = gb_kv_steps; step->name; step++) {
             add_name(known, sizeof(known), step->name);
         }
-        return refuse("step", name, len, known, error);
+        return reject_name("step", name, len, known, error);
     }
     if (options->step_count == GB_KV_STEPS_MAX) {
         gb_explain_set(error, "more than %d steps", GB_KV_STEPS_MAX);
@@ -100,29 +103,29 @@ static int take_step(struct gb_kv_options *options, const char *name, size_t len
     return 0;
 }
 
-static int take_engines(void *target, const char *text, struct goblin_error *error)
+static int parse_engines(void *target, const char *text, struct goblin_error *error)
 {
     struct gb_kv_options *options = target;
     options->engine_count = 0;
-    return take_names(options, text, take_engine, error);
+    return parse_names(options, text, parse_engine, error);
 }
 
-static int take_workloads(void *target, const char *text, struct goblin_error *error)
+static int parse_workloads(void *target, const char *text, struct goblin_error *error)
 {
     struct gb_kv_options *options = target;
     options->workload_count = 0;
-    return take_names(options, text, take_workload, error);
+    return parse_names(options, text, parse_workload, error);
 }
 
-static int take_steps(void *target, const char *text, struct goblin_error *error)
+static int parse_steps(void *target, const char *text, struct goblin_error *error)
 {
     struct gb_kv_options *options = target;
     options->step_count = 0;
-    return take_names(options, text, take_step, error);
+    return parse_names(options, text, parse_step, error);
 }
 
-/* PATH or LABEL=PATH. */
-static int take_rocksdb_lib(void *target, const char *text, struct goblin_error *error)
+/* Parses one --rocksdb-lib: PATH or LABEL=PATH. An '=' after the first '/' is part of the path. */
+static int parse_rocksdb_lib(void *target, const char *text, struct goblin_error *error)
 {
     struct gb_kv_options *options = target;
     const char *equals = strchr(text, '=');
@@ -153,12 +156,12 @@ static int take_rocksdb_lib(void *target, const char *text, struct goblin_error 
     return 0;
 }
 
-/* ---- the table ----------------------------------------------------------------------------- */
+/* ---- the flags ------------------------------------------------------------------------------ */
 
 #define ROW(kind, name, field, value, help)                                                        \
     GB_OPTION_ROW(kind, name, gb_kv_options, field, value, help)
-#define LIMITED(kind, name, field, least, most, value, help)                                       \
-    GB_OPTION_LIMITED(kind, name, gb_kv_options, field, least, most, value, help)
+#define LIMITED(kind, name, field, min, max, value, help)                                          \
+    GB_OPTION_LIMITED(kind, name, gb_kv_options, field, min, max, value, help)
 
 static const struct gb_option kv_flags[] = {
     ROW(NAME, "dir", dir, "SCRATCH", "scratch location; a temporary directory is created in it"),
@@ -166,23 +169,23 @@ static const struct gb_option kv_flags[] = {
     {.name = "engines",
      .kind = GB_OPTION_CUSTOM,
      .value = "A,B,...",
-     .take = take_engines,
+     .take = parse_engines,
      .help = "engines to measure (default: goblin,rocksdb)"},
     {.name = "workload",
      .kind = GB_OPTION_CUSTOM,
      .value = "A,B,...",
-     .take = take_workloads,
+     .take = parse_workloads,
      .help = "any of byrx, iobuf and iodir (default: all)"},
     {.name = "steps",
      .kind = GB_OPTION_CUSTOM,
      .value = "A,B,...",
-     .take = take_steps,
+     .take = parse_steps,
      .help =
          "steps, in order (default: fillseq,overwritesome,revrangeww,fwdrangeww,readww,overwrite)"},
     {.name = "rocksdb-lib",
      .kind = GB_OPTION_CUSTOM,
      .value = "[LABEL=]PATH",
-     .take = take_rocksdb_lib,
+     .take = parse_rocksdb_lib,
      .help = "RocksDB library; repeat to compare builds (default: librocksdb.so.7.8, then "
              "librocksdb.so)"},
     ROW(NAME, "rocksdb-options", rocksdb_options, "TEXT",
@@ -210,11 +213,11 @@ static const struct gb_option kv_flags[] = {
     LIMITED(COUNT, "batch", batch, 1, GB_KV_BATCH_MAX, "N", "keys per multiread (default: 10)"),
     LIMITED(SIZE, "write-rate", write_rate, 1, 1e12, "SIZE",
             "bytes per second written during read steps (default: 2M)"),
-    LIMITED(SIZE, "memory", memory_bytes, LEAST_MEMORY_BYTES, 1e15, "SIZE",
+    LIMITED(SIZE, "memory", memory_bytes, MEMORY_MIN_BYTES, 1e15, "SIZE",
             "memory per engine in byrx (default: set by --memory-ratio)"),
     LIMITED(REAL, "memory-ratio", memory_ratio, 0.01, 100, "X",
             "the same as a multiple of the data size (default: 1.5)"),
-    LIMITED(SIZE, "io-memory", io_memory_bytes, LEAST_MEMORY_BYTES, 1e15, "SIZE",
+    LIMITED(SIZE, "io-memory", io_memory_bytes, MEMORY_MIN_BYTES, 1e15, "SIZE",
             "memory per engine in iobuf and iodir (default: set by --io-memory-ratio)"),
     LIMITED(REAL, "io-memory-ratio", io_memory_ratio, 0.01, 100, "X",
             "the same as a multiple of the data size (default: 0.4)"),
@@ -237,7 +240,7 @@ static const struct gb_option kv_flags[] = {
     {.name = NULL},
 };
 
-static void kv_help(void)
+static void print_help(void)
 {
     printf("Usage: goblin-bench kv --dir SCRATCH [flags]\n\n"
            "Fills engines with small values in key order, then measures range scans, gets and\n"
@@ -258,7 +261,7 @@ static void kv_help(void)
            "Exit codes: 0 success, 1 error or wrong data, 2 usage error.\n");
 }
 
-static int kv_check(const struct gb_kv_options *options, struct goblin_error *error)
+static int check_options(const struct gb_kv_options *options, struct goblin_error *error)
 {
     const char *text = NULL;
     if (!options->dir) {
@@ -302,17 +305,18 @@ int gb_kv_options_parse(struct gb_kv_options *options, int argc, char **argv,
         .bloom_bits = 10,
         .seed = 1,
     };
-    int rc = take_engines(options, "goblin,rocksdb", error);
-    rc = rc < 0 ? rc : take_workloads(options, "byrx,iobuf,iodir", error);
-    rc = rc < 0 ? rc
-                : take_steps(options,
-                             "fillseq,overwritesome,revrangeww,fwdrangeww,readww,overwrite", error);
+    int rc = parse_engines(options, "goblin,rocksdb", error);
+    rc = rc < 0 ? rc : parse_workloads(options, "byrx,iobuf,iodir", error);
+    rc = rc < 0
+             ? rc
+             : parse_steps(options, "fillseq,overwritesome,revrangeww,fwdrangeww,readww,overwrite",
+                           error);
     rc = rc < 0 ? rc : gb_flags_parse(kv_flags, options, argc, argv, error);
     if (rc == 1) {
-        kv_help();
+        print_help();
         return 1;
     }
-    return rc < 0 ? rc : kv_check(options, error);
+    return rc < 0 ? rc : check_options(options, error);
 }
 
 uint64_t gb_kv_options_memory(const struct gb_kv_options *options, enum gb_kv_workload workload)
@@ -320,7 +324,7 @@ uint64_t gb_kv_options_memory(const struct gb_kv_options *options, enum gb_kv_wo
     double bytes = (double)options->keys * (double)(options->key_bytes + options->value_bytes);
     double factor = workload == GB_KV_BYRX ? options->memory_ratio : options->io_memory_ratio;
     uint64_t given = workload == GB_KV_BYRX ? options->memory_bytes : options->io_memory_bytes;
-    uint64_t own = (uint64_t)(bytes * factor);
-    own = own < LEAST_MEMORY_BYTES ? (uint64_t)LEAST_MEMORY_BYTES : own;
-    return given ? given : own;
+    uint64_t derived = (uint64_t)(bytes * factor);
+    derived = derived < MEMORY_MIN_BYTES ? (uint64_t)MEMORY_MIN_BYTES : derived;
+    return given ? given : derived;
 }

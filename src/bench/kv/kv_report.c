@@ -1,4 +1,4 @@
-/* The JSON and the table of `goblin-bench kv`. */
+/* Writes the results of `goblin-bench kv` as JSON and as a table. */
 #include "bench/kv/kv.h"
 
 #include "base/explain.h"
@@ -19,6 +19,7 @@ static double per_second(const struct gb_kv_result *result)
     return result->seconds > 0 ? (double)result->ops / result->seconds : 0;
 }
 
+/* Returns the microseconds of CPU time per operation. */
 static double cpu_us(const struct gb_kv_result *result)
 {
     static const double us_per_s = 1e6;
@@ -88,7 +89,8 @@ static bool same_build(const struct gb_kv_row *one, const struct gb_kv_row *othe
     return strcmp(one->engine, other->engine) == 0 && strcmp(one->version, other->version) == 0;
 }
 
-/* Operations a second, over the repetitions of a row. */
+/* Returns the median operations per second over all rows with the build, workload and step of
+ * `row`. */
 static double median_rate(const struct gb_kv_row *rows, size_t count, const struct gb_kv_row *row)
 {
     double rates[GB_KV_REPEAT_MAX];
@@ -102,6 +104,7 @@ static double median_rate(const struct gb_kv_row *rows, size_t count, const stru
     return gb_median_sort(rates, found);
 }
 
+/* Prints the comparison of median rates, then the handicaps of each build. */
 static void print_headlines(const struct gb_kv_row *rows, size_t count, FILE *out)
 {
     struct gb_versus versus = {0};
@@ -116,6 +119,7 @@ static void print_headlines(const struct gb_kv_row *rows, size_t count, FILE *ou
     gb_versus_print(&versus, out);
     fprintf(out, "\n");
     for (size_t i = 0; i < count; i++) {
+        /* Print each build once, at its first row. */
         size_t first = 0;
         while (!same_build(&rows[first], &rows[i])) {
             first++;

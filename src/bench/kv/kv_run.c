@@ -1,4 +1,7 @@
-/* A task in its engine's process: open, warm up, measure, settle, close. */
+/*
+ * Runs one task in the engine's process: opens the engine, warms up, measures, waits for background
+ * writes to finish ("settles"), and closes the engine.
+ */
 #include "bench/kv/kv_thread.h"
 
 #include "base/clock.h"
@@ -17,25 +20,31 @@
 
 enum {
     QUIET_POLL_NS = 50 * 1000 * 1000,
+    /* The engine has settled after this many consecutive polls without a write. */
     QUIET_POLLS = 10,
+    /* A GB_KV_SOME step does one put per this many keys. */
     SOME_SHARE = 10,
 };
 
 static const double ns_per_s = 1e9;
 
+/* The state of the running task. */
 struct task {
-    const struct gb_kv_task *given;
+    const struct gb_kv_task *spec;
     struct gb_kv_result *result;
     struct gb_kv_run run;
+    /* The value of written_bytes() when the measurement began. */
     uint64_t written_before;
 };
 
-static int fail(struct task *task, const char *what, int rc)
+/* Prefixes the result's error message with `context`, using the text of `rc` if there is no message
+ * yet. Returns `rc`. */
+static int fail(struct task *task, const char *context, int rc)
 {
     if (!task->result->error.text[0]) {
-        gb_explain_set(&task->result->error, "%s: %s", what, goblin_strerror(rc));
+        gb_explain_set(&task->result->error, "%s: %s", context, goblin_strerror(rc));
     } else {
-        gb_explain_wrap(&task->result->error, "%s", what);
+        gb_explain_wrap(&task->result->error, "%s", context);
     }
     return rc;
 }
@@ -48,6 +57,8 @@ static double cpu_seconds(void)
            (double)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1e6;
 }
 
+/* Returns the bytes that this process has written to storage, or 0 if the kernel does not report
+ * them. */
 static uint64_t written_bytes(void)
 {
     struct gb_procfs_io io = {0};
@@ -56,83 +67,89 @@ static uint64_t written_bytes(void)
 
 /* ---- threads ------------------------------------------------------------------------------- */
 
-struct crew {
-    struct gb_kv_thread **threads; /* [count], the writer last */
+/* The threads of one warm-up or measurement. */
+struct pool {
+    struct gb_kv_thread **threads; /* `count` entries; the background writer, if any, is last */
     unsigned count;
 };
 
-static void crew_fini(struct crew *crew)
+static void pool_fini(struct pool *pool)
 {
-    for (unsigned i = 0; i < crew->count; i++) {
-        gb_kv_thread_destroy(crew->threads[i]);
+    for (unsigned i = 0; i < pool->count; i++) {
+        gb_kv_thread_destroy(pool->threads[i]);
     }
-    free(crew->threads);
+    free(pool->threads);
 }
 
-/* Threads that do the step, and one that writes if it has such. Fills are done by one. */
-static int crew_init(struct crew *crew, struct task *task)
+/* Creates the state of the client threads, and of the background writer if the step has one. A fill
+ * uses a single client thread. Does not start the threads. */
+static int pool_init(struct pool *pool, struct task *task)
 {
-    const struct gb_kv_step *step = task->given->step;
-    unsigned doing = step->kind == GB_KV_FILL ? 1 : task->given->config.threads;
+    const struct gb_kv_step *step = task->spec->step;
+    unsigned clients = step->kind == GB_KV_FILL ? 1 : task->spec->config.threads;
     int rc = 0;
-    crew->count = 0;
-    crew->threads = calloc(doing + 1, sizeof(struct gb_kv_thread *));
-    if (!crew->threads) {
+    pool->count = 0;
+    pool->threads = calloc(clients + 1, sizeof(struct gb_kv_thread *));
+    if (!pool->threads) {
         return -ENOMEM;
     }
-    task->run.writers = step->writer ? 1 : doing;
-    for (unsigned i = 0; i < doing + step->writer && rc == 0; i++) {
-        crew->threads[i] = gb_kv_thread_create(&task->run, i, i == doing, &rc);
-        if (crew->threads[i]) {
-            crew->threads[i]->write_rate = i == doing ? task->given->write_rate : 0;
-            crew->count++;
+    task->run.writers = step->writer ? 1 : clients;
+    for (unsigned i = 0; i < clients + step->writer && rc == 0; i++) {
+        pool->threads[i] = gb_kv_thread_create(&task->run, i, i == clients, &rc);
+        if (pool->threads[i]) {
+            pool->threads[i]->write_rate = i == clients ? task->spec->write_rate : 0;
+            pool->count++;
         }
     }
     if (rc < 0) {
-        crew_fini(crew);
+        pool_fini(pool);
     }
     return rc;
 }
 
-static void crew_aim(struct crew *crew, const struct gb_kv_task *task, double seconds)
+/* Sets when the threads stop: after a number of operations for a fill or a GB_KV_SOME step, and
+ * otherwise after `seconds`. */
+static void pool_set_limits(struct pool *pool, const struct gb_kv_task *task, double seconds)
 {
     uint64_t until_ns = gb_clock_ns() + (uint64_t)(seconds * ns_per_s);
     enum gb_kv_kind kind = task->step->kind;
     bool counted = kind == GB_KV_FILL || kind == GB_KV_SOME;
-    for (unsigned i = 0; i < crew->count; i++) {
-        crew->threads[i]->until_ns = counted ? 0 : until_ns;
-        crew->threads[i]->count =
-            kind == GB_KV_FILL ? task->keys : task->keys / SOME_SHARE / crew->count;
+    for (unsigned i = 0; i < pool->count; i++) {
+        pool->threads[i]->until_ns = counted ? 0 : until_ns;
+        pool->threads[i]->count =
+            kind == GB_KV_FILL ? task->keys : task->keys / SOME_SHARE / pool->count;
     }
 }
 
-/* Each in a thread of its own; the first fault of any. */
-static int crew_run(struct crew *crew)
+/* Starts all threads and waits for them. Returns 0, or the first error of any thread. */
+static int pool_run(struct pool *pool)
 {
-    pthread_t *handles = calloc((size_t)crew->count + 1, sizeof(*handles));
+    pthread_t *handles = calloc((size_t)pool->count + 1, sizeof(*handles));
     unsigned started = 0;
     int rc = handles ? 0 : -ENOMEM;
-    for (; started < crew->count && rc == 0; started += rc == 0) {
-        rc = -pthread_create(&handles[started], NULL, gb_kv_thread_run, crew->threads[started]);
+    for (; started < pool->count && rc == 0; started += rc == 0) {
+        rc = -pthread_create(&handles[started], NULL, gb_kv_thread_run, pool->threads[started]);
     }
     for (unsigned i = 0; i < started; i++) {
         pthread_join(handles[i], NULL);
-        rc = rc < 0 ? rc : crew->threads[i]->rc;
+        rc = rc < 0 ? rc : pool->threads[i]->rc;
     }
     free(handles);
     return rc;
 }
 
-/* ---- the measured part --------------------------------------------------------------------- */
+/* ---- measuring ------------------------------------------------------------------------------ */
 
-static void take_faults(struct gb_kv_result *result, const struct gb_kv_thread *thread)
+static void add_verify_errors(struct gb_kv_result *result, const struct gb_kv_thread *thread)
 {
     result->wrong += thread->wrong;
     result->stale += thread->stale;
     result->missed += thread->missed;
 }
 
-static void take_figures(struct gb_kv_result *result, const struct crew *crew)
+/* Merges the threads' counters and latencies into `result`. The background writer contributes only
+ * its puts and verification errors. */
+static void collect_results(struct gb_kv_result *result, const struct pool *pool)
 {
     static const double ns_per_us = 1e3;
     static const double ns_per_ms = 1e6;
@@ -144,9 +161,9 @@ static void take_figures(struct gb_kv_result *result, const struct crew *crew)
     uint64_t longest_ns = 0;
     uint64_t gap_ns = 0;
     gb_histogram_init(all);
-    for (unsigned i = 0; i < crew->count; i++) {
-        const struct gb_kv_thread *thread = crew->threads[i];
-        take_faults(result, thread);
+    for (unsigned i = 0; i < pool->count; i++) {
+        const struct gb_kv_thread *thread = pool->threads[i];
+        add_verify_errors(result, thread);
         result->puts += thread->puts;
         if (thread->write_rate > 0) {
             continue;
@@ -167,12 +184,13 @@ static void take_figures(struct gb_kv_result *result, const struct crew *crew)
     free(all);
 }
 
-/* The step for a while with threads of its own; its figures count only if it is measured. */
-static int stretch(struct task *task, double seconds, bool is_measured)
+/* Runs the step once with a new set of threads, for `seconds` if the step is timed. Records
+ * performance figures only if `is_measured`, but verification errors always. */
+static int run_threads(struct task *task, double seconds, bool is_measured)
 {
     struct gb_kv_result *result = task->result;
-    struct crew crew;
-    int rc = crew_init(&crew, task);
+    struct pool pool;
+    int rc = pool_init(&pool, task);
     if (rc < 0) {
         return fail(task, "threads", rc);
     }
@@ -180,57 +198,61 @@ static int stretch(struct task *task, double seconds, bool is_measured)
         task->written_before = written_bytes();
         result->cpu_s = cpu_seconds();
     }
-    crew_aim(&crew, task->given, seconds);
-    rc = crew_run(&crew);
+    pool_set_limits(&pool, task->spec, seconds);
+    rc = pool_run(&pool);
     if (is_measured) {
         result->cpu_s = cpu_seconds() - result->cpu_s;
-        take_figures(result, &crew);
+        collect_results(result, &pool);
     } else {
-        for (unsigned i = 0; i < crew.count; i++) {
-            take_faults(result, crew.threads[i]);
+        for (unsigned i = 0; i < pool.count; i++) {
+            add_verify_errors(result, pool.threads[i]);
         }
     }
-    crew_fini(&crew);
-    return rc < 0 ? fail(task, task->given->step->name, rc) : 0;
+    pool_fini(&pool);
+    return rc < 0 ? fail(task, task->spec->step->name, rc) : 0;
 }
 
-/* Reads every entry: a check, and where the cache holds them all a warm one. */
+/* Reads and verifies every entry. This also warms the engine's cache if all entries fit in it. */
 static int read_all(struct task *task)
 {
     int rc = 0;
     struct gb_kv_thread *thread = gb_kv_thread_create(&task->run, 0, false, &rc);
     if (thread) {
         rc = gb_kv_thread_check(thread);
-        task->result->entries += task->given->step->kind == GB_KV_CHECK ? thread->entries : 0;
-        take_faults(task->result, thread);
+        task->result->entries += task->spec->step->kind == GB_KV_CHECK ? thread->entries : 0;
+        add_verify_errors(task->result, thread);
         gb_kv_thread_destroy(thread);
     }
     return rc < 0 ? fail(task, "reading every entry", rc) : 0;
 }
 
+/* Fills the cache if requested, then runs the step unmeasured for warm_s. Steps with a fixed number
+ * of operations have no warm-up. */
 static int warm_up(struct task *task)
 {
-    const struct gb_kv_task *given = task->given;
-    enum gb_kv_kind kind = given->step->kind;
+    const struct gb_kv_task *spec = task->spec;
+    enum gb_kv_kind kind = spec->step->kind;
     if (kind == GB_KV_FILL || kind == GB_KV_SOME) {
         return 0;
     }
-    int rc = given->fill_cache ? read_all(task) : 0;
-    return rc < 0 || given->warm_s <= 0 ? rc : stretch(task, given->warm_s, false);
+    int rc = spec->fill_cache ? read_all(task) : 0;
+    return rc < 0 || spec->warm_s <= 0 ? rc : run_threads(task, spec->warm_s, false);
 }
 
-/* ---- afterwards ---------------------------------------------------------------------------- */
+/* ---- after measuring ------------------------------------------------------------------------ */
 
-/* The engine's own word first, then until the kernel sees no more writes for half a second. */
-static int settle(struct task *task)
+/* Waits for the engine's background writes to finish, for at most settle_s. First calls the
+ * engine's settle function, if it has one, then polls until the kernel has seen no writes for half
+ * a second. Records the time taken and the bytes written since the measurement began. */
+static int wait_until_settled(struct task *task)
 {
     const struct timespec pause = {.tv_nsec = QUIET_POLL_NS};
     struct gb_kv_result *result = task->result;
     uint64_t started_ns = gb_clock_ns();
-    uint64_t until_ns = started_ns + (uint64_t)(task->given->settle_s * ns_per_s);
+    uint64_t until_ns = started_ns + (uint64_t)(task->spec->settle_s * ns_per_s);
     int rc = 0;
-    if (task->given->ops->settle) {
-        rc = task->given->ops->settle(task->run.engine, until_ns, &result->error);
+    if (task->spec->ops->settle) {
+        rc = task->spec->ops->settle(task->run.engine, until_ns, &result->error);
     }
     uint64_t written = written_bytes();
     int quiet = 0;
@@ -246,57 +268,60 @@ static int settle(struct task *task)
     return rc < 0 ? fail(task, "settle", rc) : 0;
 }
 
-static void weigh(struct task *task)
+/* Records the size of the live data and of the engine's files, for the space amplification. */
+static void measure_space(struct task *task)
 {
-    const struct gb_kv_values *values = task->given->values;
-    uint64_t keys = atomic_load(&task->given->shared->keys);
+    const struct gb_kv_values *values = task->spec->values;
+    uint64_t keys = atomic_load(&task->spec->shared->keys);
     task->result->live_bytes = keys * (values->key_len + values->value_len);
-    (void)gb_scratch_usage(task->given->config.dir, &task->result->disk_bytes);
+    (void)gb_scratch_usage(task->spec->config.dir, &task->result->disk_bytes);
 }
 
-static int carry_out(struct task *task)
+/* Runs all phases of the task on the open engine. */
+static int execute_task(struct task *task)
 {
-    const struct gb_kv_task *given = task->given;
-    struct gb_kv_shared *shared = given->shared;
-    if (given->step->kind == GB_KV_CHECK) {
+    const struct gb_kv_task *spec = task->spec;
+    struct gb_kv_shared *shared = spec->shared;
+    if (spec->step->kind == GB_KV_CHECK) {
         return read_all(task);
     }
-    if (given->step->kind == GB_KV_FILL) {
+    if (spec->step->kind == GB_KV_FILL) {
+        /* A fill starts with an empty engine, so forget the keys and versions of earlier steps. */
         memset(shared->versions, 0, shared->capacity * sizeof(shared->versions[0]));
         atomic_store(&shared->keys, 0);
-    } else if (given->step->kind == GB_KV_MIX) {
-        gb_kv_zipf_init(&task->run.zipf, atomic_load(&shared->keys), given->zipf);
+    } else if (spec->step->kind == GB_KV_MIX) {
+        gb_kv_zipf_init(&task->run.zipf, atomic_load(&shared->keys), spec->zipf);
     }
     int rc = warm_up(task);
-    rc = rc < 0 ? rc : stretch(task, given->seconds, true);
-    if (rc == 0 && given->step->kind == GB_KV_FILL) {
-        atomic_store(&shared->keys, given->keys);
+    rc = rc < 0 ? rc : run_threads(task, spec->seconds, true);
+    if (rc == 0 && spec->step->kind == GB_KV_FILL) {
+        atomic_store(&shared->keys, spec->keys);
     }
-    rc = rc < 0 ? rc : settle(task);
+    rc = rc < 0 ? rc : wait_until_settled(task);
     if (rc == 0) {
-        weigh(task);
+        measure_space(task);
     }
     return rc;
 }
 
-void gb_kv_task_run(const struct gb_kv_task *given)
+void gb_kv_task_run(const struct gb_kv_task *spec)
 {
-    struct gb_kv_result *result = &given->shared->result;
-    struct task task = {.given = given, .result = result, .run = {.task = given}};
+    struct gb_kv_result *result = &spec->shared->result;
+    struct task task = {.spec = spec, .result = result, .run = {.task = spec}};
     memset(result, 0, sizeof(*result));
     pthread_mutex_init(&task.run.inserting, NULL);
-    int rc = given->cgroup ? gb_cgroup_join(given->cgroup) : 0;
+    int rc = spec->cgroup ? gb_cgroup_join(spec->cgroup) : 0;
     if (rc < 0) {
         (void)fail(&task, "cgroup", rc);
     }
     if (rc == 0) {
-        rc = given->ops->open(&task.run.engine, &given->config, &result->error);
+        rc = spec->ops->open(&task.run.engine, &spec->config, &result->error);
     }
     if (rc == 0) {
-        given->ops->version(task.run.engine, result->peer.version, sizeof(result->peer.version));
-        result->peer.handicaps = given->ops->handicaps ? given->ops->handicaps(task.run.engine) : 0;
-        rc = carry_out(&task);
-        int closed = given->ops->close(task.run.engine);
+        spec->ops->version(task.run.engine, result->peer.version, sizeof(result->peer.version));
+        result->peer.handicaps = spec->ops->handicaps ? spec->ops->handicaps(task.run.engine) : 0;
+        rc = execute_task(&task);
+        int closed = spec->ops->close(task.run.engine);
         rc = rc < 0 || closed == 0 ? rc : fail(&task, "close", closed);
     }
     pthread_mutex_destroy(&task.run.inserting);

@@ -1,4 +1,4 @@
-/* The table of steps. */
+/* The table of steps, and the memory that the parent shares with an engine's processes. */
 #include "bench/kv/kv_step.h"
 
 #include <stddef.h>

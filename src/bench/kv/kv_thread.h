@@ -1,5 +1,6 @@
 /*
- * One thread of a step: makes an operation after the other, checks every answer and counts.
+ * One thread of a step. It issues one operation at a time, verifies every result and keeps
+ * counters.
  */
 #ifndef GB_BENCH_KV_THREAD_H
 #define GB_BENCH_KV_THREAD_H
@@ -11,27 +12,28 @@
 #include "bench/kv/kv_step.h"
 #include "bench/worker/churn_tally.h"
 
-/* Shared by the threads of a task. */
+/* The state that all threads of a task share. */
 struct gb_kv_run {
     const struct gb_kv_task *task;
     void *engine;
-    unsigned writers;          /* threads that overwrite, each its own numbers */
-    struct gb_kv_zipf zipf;    /* of a mix */
-    pthread_mutex_t inserting; /* one at a time, so that numbers appear in order */
+    unsigned writers; /* number of threads that overwrite; each has its own subset of the keys */
+    struct gb_kv_zipf zipf;    /* key popularity; only for mixes */
+    pthread_mutex_t inserting; /* serializes inserts, so that key numbers appear in order */
 };
 
-/* Belongs to its thread until that has ended. */
+/* The state of one thread. Only that thread may access it while it runs. */
 struct gb_kv_thread {
     struct gb_kv_run *run;
     unsigned number;
     void *session;
     struct gb_rng rng;
-    unsigned char *value; /* [value_bytes] */
-    unsigned char *keys;  /* [GB_KV_BATCH_MAX] of a multi-get */
+    unsigned char *value; /* buffer for the value of a put */
+    unsigned char *keys;  /* buffer for the GB_KV_BATCH_MAX keys of a multi-get */
     uint64_t until_ns;    /* when to stop; 0: after `count` operations */
     uint64_t count;
-    uint64_t write_rate; /* this thread only writes, so many bytes a second; 0: it does the step */
+    uint64_t write_rate; /* bytes per second if this is the background writer; 0: a client thread */
     struct gb_churn_tally tally;
+    /* These five counters are added to the fields of the same names in gb_kv_result. */
     uint64_t entries;
     uint64_t puts;
     uint64_t wrong;
@@ -40,15 +42,22 @@ struct gb_kv_thread {
     int rc;
 };
 
-/* Owns: gb_kv_thread_destroy. A writer needs no session. NULL is a fault, in *rc. */
-struct gb_kv_thread *gb_kv_thread_create(struct gb_kv_run *run, unsigned number, bool is_writer,
+/*
+ * Creates the state of thread `index`, without starting the thread. Opens an engine session unless
+ * `is_writer`, because puts need none. Returns NULL, with the error in *rc, on failure.
+ *
+ * Owns: free the result with gb_kv_thread_destroy.
+ */
+struct gb_kv_thread *gb_kv_thread_create(struct gb_kv_run *run, unsigned index, bool is_writer,
                                          int *rc);
 void gb_kv_thread_destroy(struct gb_kv_thread *thread);
 
-/* For pthread_create: operations until `until_ns` or so many, faults in `rc`. */
+/* Runs operations until `until_ns`, or `count` of them, and stores any error in `rc`. This is the
+ * start function for pthread_create; `arg` is a struct gb_kv_thread. */
 void *gb_kv_thread_run(void *arg);
 
-/* Every entry, in order; what is not right is counted. */
+/* Scans all entries in order, and counts the wrong, stale and missing ones. Returns 0 or an engine
+ * error. */
 int gb_kv_thread_check(struct gb_kv_thread *thread);
 
 #endif

@@ -1,4 +1,4 @@
-/* Keys and values that can be checked: see kv_values.h. */
+/* Generates keys and values whose bytes can be verified; see kv_values.h. */
 #include "bench/kv/kv_values.h"
 
 #include "base/bits.h"
@@ -10,8 +10,9 @@
 #include <string.h>
 
 enum {
-    STRETCH_BYTES = 100,
+    BLOCK_BYTES = 100,
     POOL_BYTES = 1 << 20,
+    /* The number and version at the start of a value. */
     STAMP_BYTES = 12,
     KEY_NUMBER_BYTES = 8,
     SCATTER_ROUNDS = 4,
@@ -20,7 +21,7 @@ enum {
 int gb_kv_values_init(struct gb_kv_values *values, size_t key_len, size_t value_len, double ratio,
                       uint64_t seed)
 {
-    size_t random_len = (size_t)ceil(ratio * STRETCH_BYTES);
+    size_t random_len = (size_t)ceil(ratio * BLOCK_BYTES);
     struct gb_rng rng;
     *values = (struct gb_kv_values){
         .key_len = key_len, .value_len = value_len, .pool_len = POOL_BYTES + value_len};
@@ -30,7 +31,7 @@ int gb_kv_values_init(struct gb_kv_values *values, size_t key_len, size_t value_
     }
     gb_rng_init(&rng, seed);
     for (size_t i = 0; i < values->pool_len; i++) {
-        size_t at = i % STRETCH_BYTES;
+        size_t at = i % BLOCK_BYTES;
         values->pool[i] =
             at < random_len ? (unsigned char)gb_rng_next(&rng) : values->pool[i - random_len];
     }
@@ -51,8 +52,9 @@ void gb_kv_values_key(const struct gb_kv_values *values, uint64_t number, unsign
     memset(key + KEY_NUMBER_BYTES, '0', values->key_len - KEY_NUMBER_BYTES);
 }
 
-static const unsigned char *piece(const struct gb_kv_values *values, uint64_t number,
-                                  uint32_t version)
+/* Returns the value_len bytes of the pool on which this version of the key's value is based. */
+static const unsigned char *pool_slice(const struct gb_kv_values *values, uint64_t number,
+                                       uint32_t version)
 {
     uint64_t mixed = gb_rng_mix(number * UINT64_C(0x9e3779b97f4a7c15) + version);
     return values->pool + mixed % (values->pool_len - values->value_len + 1);
@@ -61,7 +63,7 @@ static const unsigned char *piece(const struct gb_kv_values *values, uint64_t nu
 void gb_kv_values_make(const struct gb_kv_values *values, uint64_t number, uint32_t version,
                        unsigned char *value)
 {
-    memcpy(value, piece(values, number, version), values->value_len);
+    memcpy(value, pool_slice(values, number, version), values->value_len);
     gb_store_le64(value, number);
     gb_store_le32(value + sizeof(number), version);
 }
@@ -93,11 +95,13 @@ bool gb_kv_values_version(const struct gb_kv_values *values, uint64_t number,
         return false;
     }
     *version = gb_load_le32(bytes + sizeof(number));
-    return memcmp(bytes + STAMP_BYTES, piece(values, number, *version) + STAMP_BYTES,
+    return memcmp(bytes + STAMP_BYTES, pool_slice(values, number, *version) + STAMP_BYTES,
                   value.len - STAMP_BYTES) == 0;
 }
 
-/* A Feistel network over the next even power of two; what falls outside goes round again. */
+/* Applies a Feistel network, which permutes the numbers below the smallest power of four that is at
+ * least `count`. A result outside [0, count) is permuted again until it falls inside (cycle
+ * walking). */
 uint64_t gb_kv_values_scatter(uint64_t i, uint64_t count, uint64_t seed)
 {
     unsigned bits = count > 1 ? 64 - (unsigned)__builtin_clzll(count - 1) : 1;
