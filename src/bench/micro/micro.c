@@ -1,4 +1,4 @@
-/* The cases of `goblin-bench micro`, their table and their JSON. */
+/* The command `goblin-bench micro`: runs its cases, prints their table and writes their JSON. */
 #include "bench/micro/micro.h"
 
 #include "base/explain.h"
@@ -15,7 +15,8 @@ enum {
     MIB = 1 << 20,
     ARENA_TRIES = 4,
     RAM_SAMPLES = 64,
-    /* First guesses; each case then measures what it got and opens again. */
+    /* Initial estimates of the RAM per object, with and without its value. Cases that need an exact
+     * memory size correct them by measurement. */
     ITEM_GUESS_BYTES = GB_MICRO_VALUE_BYTES + 110,
     HEADER_GUESS_BYTES = 100,
 };
@@ -25,45 +26,54 @@ static const double put_count = 4e6;
 static const double get_objects = 2e6;
 static const double get_count = 8e6;
 static const double ram_objects = 1.5e6;
-static const double open_objects = 373165; /* of the study */
+/* The number of objects in the study (docs/benchmarks/study-benchmarks.md). */
+static const double open_objects = 373165;
 
 struct micro_result {
     double put_per_s;
-    double put_arena_ratio; /* capacity of the RAM log over its live bytes */
-    double put_write_ratio; /* device bytes over user bytes */
+    double put_arena_ratio; /* the arena's capacity divided by its live bytes */
+    double put_write_ratio; /* bytes written to the device per byte of values */
+    /* Overwrites per second in "crowded" memory, which is mostly taken by headers, keys and
+     * index. */
     double crowded_per_s;
-    double crowded_share; /* headers, keys and index over the memory */
+    double crowded_share; /* the fraction of memory that headers, keys and index take */
     double get_one_per_s;
     double get_two_per_s;
     double get_hinted_per_s;
     double load_per_s;
     double get_resident_share;
-    double ram_best; /* bytes an object, while the index grows under load */
+    /* This and the next two: RAM bytes per object, sampled while the store is loaded. */
+    double ram_best;
     double ram_worst;
     double ram_last;
     double open_checkpoint_s;
+    /* Like open_checkpoint_s, but without a checkpoint. */
     double open_summaries_s;
 };
 
+/* Returns `count` times --scale, but at least 1000. */
 static uint64_t scaled(const struct gb_micro_options *options, double count)
 {
     double number = count * options->scale;
     return number < 1000 ? 1000 : (uint64_t)number;
 }
 
-static uint64_t at_least_smallest(double memory_bytes)
+static uint64_t clamp_memory(double memory_bytes)
 {
-    enum { SMALLEST_BYTES = 8 << 20 };
-    return memory_bytes < SMALLEST_BYTES ? SMALLEST_BYTES : (uint64_t)memory_bytes;
+    enum { MEMORY_MIN_BYTES = 8 << 20 };
+    return memory_bytes < MEMORY_MIN_BYTES ? MEMORY_MIN_BYTES : (uint64_t)memory_bytes;
 }
 
-/* Opens and loads, again and again, until the RAM log has 1.5 times its live bytes. */
-static int micro_open_ratio(struct gb_micro_store *store, const struct gb_micro_options *options,
-                            double ratio, double *got, struct goblin_error *error)
+/* Opens and loads a store whose arena capacity is `ratio` times its live bytes. Starts from an
+ * estimate of the memory, and recreates the store with a corrected size until the ratio is within
+ * 0.02, for at most ARENA_TRIES attempts. Stores the achieved ratio in *actual_ratio. */
+static int open_with_arena_ratio(struct gb_micro_store *store,
+                                 const struct gb_micro_options *options, double ratio,
+                                 double *actual_ratio, struct goblin_error *error)
 {
     store->objects = scaled(options, put_objects);
     store->memory_bytes =
-        at_least_smallest((double)store->objects * ITEM_GUESS_BYTES * ratio + 16.0 * MIB);
+        clamp_memory((double)store->objects * ITEM_GUESS_BYTES * ratio + 16.0 * MIB);
     for (int i = 0;; i++) {
         struct goblin_stats stats;
         int rc = gb_micro_store_open(store, options, scaled(options, put_count), error);
@@ -74,27 +84,31 @@ static int micro_open_ratio(struct gb_micro_store *store, const struct gb_micro_
         goblin_stats(store->goblin, &stats);
         double live = (double)stats.arena_live_bytes;
         double capacity = (double)stats.arena_capacity_bytes;
-        *got = live > 0 ? capacity / live : 0;
-        /* While not all is resident, live bytes say nothing of what they would be. */
-        double all = live + (double)(store->objects * GB_MICRO_VALUE_BYTES - stats.resident_bytes);
-        double wanted = (double)store->memory_bytes + ratio * all - capacity;
-        if (i + 1 == ARENA_TRIES || (*got > ratio - 0.02 && *got < ratio + 0.02)) {
+        *actual_ratio = live > 0 ? capacity / live : 0;
+        /* Live bytes omit the value bytes that are not resident. Add those to get the live bytes of
+         * a fully resident store. */
+        double full_live =
+            live + (double)(store->objects * GB_MICRO_VALUE_BYTES - stats.resident_bytes);
+        double wanted = (double)store->memory_bytes + ratio * full_live - capacity;
+        if (i + 1 == ARENA_TRIES ||
+            (*actual_ratio > ratio - 0.02 && *actual_ratio < ratio + 0.02)) {
             return 0;
         }
         gb_micro_store_close(store);
-        store->memory_bytes = at_least_smallest(wanted);
+        store->memory_bytes = clamp_memory(wanted);
     }
 }
 
-static int micro_put(const struct gb_micro_options *options, struct micro_result *result,
-                     struct goblin_error *error)
+/* Measures overwrites with an arena of 1.5 times the live bytes. */
+static int measure_puts(const struct gb_micro_options *options, struct micro_result *result,
+                        struct goblin_error *error)
 {
     struct gb_micro_store store = {0};
     struct goblin_stats before;
     struct goblin_stats after;
     double seconds = 0;
     uint64_t count = scaled(options, put_count);
-    int rc = micro_open_ratio(&store, options, 1.5, &result->put_arena_ratio, error);
+    int rc = open_with_arena_ratio(&store, options, 1.5, &result->put_arena_ratio, error);
     if (rc == 0) {
         goblin_stats(store.goblin, &before);
         rc = gb_micro_store_overwrite(&store, count, &seconds, error);
@@ -109,24 +123,27 @@ static int micro_put(const struct gb_micro_options *options, struct micro_result
     return rc;
 }
 
-/* Headers, keys and index take four fifths of the memory. */
-static int micro_crowded(const struct gb_micro_options *options, struct micro_result *result,
-                         struct goblin_error *error)
+/* Measures overwrites when headers, keys and index take four fifths of the memory. Uses the RAM per
+ * object that measure_ram found. */
+static int measure_crowded_puts(const struct gb_micro_options *options, struct micro_result *result,
+                                struct goblin_error *error)
 {
     struct gb_micro_store store = {.objects = scaled(options, put_objects)};
     struct goblin_stats stats;
     uint64_t count = scaled(options, put_count);
     double seconds = 0;
-    double each = result->ram_last > 0 ? result->ram_last : HEADER_GUESS_BYTES;
-    store.memory_bytes = at_least_smallest((double)store.objects * each / 0.8);
-    /* The least memory of a store may be more than so few objects fill. */
-    double fill = 0.8 * (double)store.memory_bytes / each;
+    double object_bytes = result->ram_last > 0 ? result->ram_last : HEADER_GUESS_BYTES;
+    store.memory_bytes = clamp_memory((double)store.objects * object_bytes / 0.8);
+    /* With a small --scale, the objects may not fill a store's minimum memory. Add objects in that
+     * case. */
+    double fill = 0.8 * (double)store.memory_bytes / object_bytes;
     store.objects = (double)store.objects < fill ? (uint64_t)fill : store.objects;
     int rc = gb_micro_store_open(&store, options, count, error);
     rc = rc < 0 ? rc : gb_micro_store_load(&store, 0, store.objects, error);
     if (rc == 0) {
-        each = gb_micro_store_object_bytes(&store, &stats);
-        result->crowded_share = each * (double)stats.objects / (double)stats.memory_budget_bytes;
+        object_bytes = gb_micro_store_object_bytes(&store, &stats);
+        result->crowded_share =
+            object_bytes * (double)stats.objects / (double)stats.memory_budget_bytes;
         rc = gb_micro_store_overwrite(&store, count, &seconds, error);
         result->crowded_per_s = rc == 0 ? (double)count / seconds : 0;
     }
@@ -134,8 +151,10 @@ static int micro_crowded(const struct gb_micro_options *options, struct micro_re
     return rc;
 }
 
-static int micro_get(const struct gb_micro_options *options, struct micro_result *result,
-                     struct goblin_error *error)
+/* Measures gets of resident values: with one thread, with two, with prefetch hints, and with
+ * goblin_load. */
+static int measure_gets(const struct gb_micro_options *options, struct micro_result *result,
+                        struct goblin_error *error)
 {
     struct gb_micro_store store = {.objects = scaled(options, get_objects)};
     struct goblin_stats stats;
@@ -144,8 +163,7 @@ static int micro_get(const struct gb_micro_options *options, struct micro_result
     double two = 0;
     double hinted = 0;
     double loaded = 0;
-    store.memory_bytes =
-        at_least_smallest((double)store.objects * ITEM_GUESS_BYTES * 1.5 + 32.0 * MIB);
+    store.memory_bytes = clamp_memory((double)store.objects * ITEM_GUESS_BYTES * 1.5 + 32.0 * MIB);
     int rc = gb_micro_store_open(&store, options, 0, error);
     rc = rc < 0 ? rc : gb_micro_store_load(&store, 0, store.objects, error);
     rc = rc < 0 ? rc : gb_micro_store_get(&store, &gets, &one, error);
@@ -173,31 +191,33 @@ static int micro_get(const struct gb_micro_options *options, struct micro_result
 /* Measures the RAM per object. Loads the store in RAM_SAMPLES steps and samples after each, because
  * the figure varies as the index grows. Ignores the first quarter of the samples, in which fixed
  * costs still show. */
-static int micro_ram(const struct gb_micro_options *options, struct micro_result *result,
-                     struct goblin_error *error)
+static int measure_ram(const struct gb_micro_options *options, struct micro_result *result,
+                       struct goblin_error *error)
 {
     struct gb_micro_store store = {.objects = scaled(options, ram_objects)};
     struct goblin_stats stats;
-    store.memory_bytes = at_least_smallest((double)store.objects * HEADER_GUESS_BYTES * 2);
+    store.memory_bytes = clamp_memory((double)store.objects * HEADER_GUESS_BYTES * 2);
     int rc = gb_micro_store_open(&store, options, 0, error);
     for (uint64_t i = 0; i < RAM_SAMPLES && rc == 0; i++) {
         rc = gb_micro_store_load(&store, store.objects * i / RAM_SAMPLES,
                                  store.objects * (i + 1) / RAM_SAMPLES, error);
-        double each = rc == 0 ? gb_micro_store_object_bytes(&store, &stats) : 0;
+        double object_bytes = rc == 0 ? gb_micro_store_object_bytes(&store, &stats) : 0;
         if (i < RAM_SAMPLES / 4 || rc < 0) {
             continue;
         }
-        result->ram_worst = each > result->ram_worst ? each : result->ram_worst;
-        result->ram_best =
-            result->ram_best > 0 && result->ram_best < each ? result->ram_best : each;
-        result->ram_last = each;
+        result->ram_worst = object_bytes > result->ram_worst ? object_bytes : result->ram_worst;
+        result->ram_best = result->ram_best > 0 && result->ram_best < object_bytes
+                               ? result->ram_best
+                               : object_bytes;
+        result->ram_last = object_bytes;
     }
     gb_micro_store_close(&store);
     return rc;
 }
 
-static int micro_open(const struct gb_micro_options *options, struct micro_result *result,
-                      struct goblin_error *error)
+/* Measures the time from opening a store to its first result, with and without a checkpoint. */
+static int measure_open(const struct gb_micro_options *options, struct micro_result *result,
+                        struct goblin_error *error)
 {
     struct gb_micro_store store = {.objects = scaled(options, open_objects),
                                    .value_bytes = GB_MICRO_LARGE_BYTES,
@@ -212,7 +232,7 @@ static int micro_open(const struct gb_micro_options *options, struct micro_resul
 
 /* ---- the command --------------------------------------------------------------------------- */
 
-static void micro_print(const struct micro_result *result)
+static void print_table(const struct micro_result *result)
 {
     printf("%-52s %12s  %s\n", "case", "figure", "");
     printf("%-52s %12.0f  arena / live %.2f, device / user bytes %.2f\n",
@@ -238,8 +258,8 @@ static void micro_print(const struct micro_result *result)
            result->open_summaries_s);
 }
 
-static int micro_write(const struct gb_micro_options *options, const struct micro_result *result,
-                       struct goblin_error *error)
+static int write_json(const struct gb_micro_options *options, const struct micro_result *result,
+                      struct goblin_error *error)
 {
     if (!options->out) {
         return 0;
@@ -300,19 +320,19 @@ static const struct gb_option micro_flags[] = {
     {.name = NULL},
 };
 
-static int micro_run(const struct gb_micro_options *options, struct goblin_error *error)
+static int run_cases(const struct gb_micro_options *options, struct goblin_error *error)
 {
     struct micro_result result = {0};
-    int rc = micro_ram(options, &result, error);
-    rc = rc < 0 ? rc : micro_put(options, &result, error);
-    rc = rc < 0 ? rc : micro_crowded(options, &result, error);
-    rc = rc < 0 ? rc : micro_get(options, &result, error);
-    rc = rc < 0 ? rc : micro_open(options, &result, error);
+    int rc = measure_ram(options, &result, error);
+    rc = rc < 0 ? rc : measure_puts(options, &result, error);
+    rc = rc < 0 ? rc : measure_crowded_puts(options, &result, error);
+    rc = rc < 0 ? rc : measure_gets(options, &result, error);
+    rc = rc < 0 ? rc : measure_open(options, &result, error);
     if (rc < 0) {
         return rc;
     }
-    micro_print(&result);
-    return micro_write(options, &result, error);
+    print_table(&result);
+    return write_json(options, &result, error);
 }
 
 int gb_cmd_micro(int argc, char **argv)
@@ -337,7 +357,7 @@ int gb_cmd_micro(int argc, char **argv)
     }
     int status = rc < 0 ? 2 : 0;
     if (rc == 0) {
-        rc = micro_run(&options, &error);
+        rc = run_cases(&options, &error);
         status = rc < 0;
     }
     if (rc < 0) {

@@ -1,4 +1,7 @@
-/* goblin-bench checkpoint: how long a checkpoint holds up puts, and the time to close and open. */
+/*
+ * goblin-bench checkpoint: measures how long a checkpoint delays puts, and the time to close and
+ * reopen the store.
+ */
 #include "bench/micro/micro.h"
 
 #include "base/bits.h"
@@ -16,9 +19,9 @@
 
 enum {
     VALUE_BYTES = 100,
-    DISK_EACH_BYTES = 420, /* about twice a record */
-    MEMORY_EACH_BYTES = 160,
-    FIXED_BYTES = 32 << 20, /* of both, beside the objects' */
+    DISK_PER_OBJECT_BYTES = 420, /* disk space per object: about twice the size of a record */
+    MEMORY_PER_OBJECT_BYTES = 160,
+    FIXED_BYTES = 32 << 20, /* added to both the disk size and the memory size */
 };
 
 struct settings {
@@ -27,7 +30,8 @@ struct settings {
     uint64_t rounds;
 };
 
-/* The main thread's, but for `result`, which the checkpoint's thread sets before `written`. */
+/* The state of the benchmark, owned by the main thread. The checkpoint thread only sets `result`
+ * and then `written`. */
 struct run {
     struct gb_micro_store store;
     struct gb_rng rng;
@@ -44,8 +48,8 @@ static void *write_checkpoint(void *arg)
 }
 
 /* Overwrites random keys for at least *len_ns, and until no checkpoint is being written. Prints a
- * row and leaves the time taken in *len_ns. */
-static int stretch(struct run *run, const char *name, uint64_t *len_ns)
+ * row with the longest put, and stores the elapsed time in *len_ns. */
+static int measure_puts(struct run *run, const char *name, uint64_t *len_ns)
 {
     unsigned char value[VALUE_BYTES] = {0};
     struct goblin_stats before;
@@ -72,6 +76,7 @@ static int stretch(struct run *run, const char *name, uint64_t *len_ns)
     return 0;
 }
 
+/* Measures puts during one checkpoint, and then for the same time without a checkpoint. */
 static int run_round(struct run *run)
 {
     pthread_t thread;
@@ -81,19 +86,20 @@ static int run_round(struct run *run)
     if (rc < 0) {
         return rc;
     }
-    rc = stretch(run, "checkpoint", &len_ns);
+    rc = measure_puts(run, "checkpoint", &len_ns);
     pthread_join(thread, NULL);
     rc = rc < 0 ? rc : run->result;
-    return rc < 0 ? rc : stretch(run, "none", &len_ns);
+    return rc < 0 ? rc : measure_puts(run, "none", &len_ns);
 }
 
-/* Writes as much as the cache's size, so that every further put needs reclaimed space. */
+/* Loads all objects, then overwrites them until the cache has written its own size and reclaimed a
+ * segment, so that every further put needs reclaimed space. */
 static int fill(struct gb_micro_store *store, struct goblin_error *error)
 {
     struct goblin_stats stats = {0};
     double seconds;
     int rc = gb_micro_store_load(store, 0, store->objects, error);
-    /* The count seeds the keys, so it differs each time. */
+    /* `count` also seeds the random keys, so change it in each iteration. */
     for (uint64_t count = store->objects / 8;
          rc == 0 && (stats.device_write_bytes < store->size_bytes || stats.segments_reclaimed == 0);
          count++) {
@@ -129,8 +135,8 @@ static int measure(const struct settings *settings, struct goblin_error *error)
     struct run run = {
         .store = {.objects = settings->objects,
                   .value_bytes = VALUE_BYTES,
-                  .size_bytes = settings->objects * DISK_EACH_BYTES + FIXED_BYTES,
-                  .memory_bytes = settings->objects * MEMORY_EACH_BYTES + FIXED_BYTES,
+                  .size_bytes = settings->objects * DISK_PER_OBJECT_BYTES + FIXED_BYTES,
+                  .memory_bytes = settings->objects * MEMORY_PER_OBJECT_BYTES + FIXED_BYTES,
                   .checkpoint_s = UINT32_MAX},
     };
     gb_rng_init(&run.rng, 1);

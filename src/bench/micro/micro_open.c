@@ -1,4 +1,4 @@
-/* How soon a store answers after it is opened. */
+/* Measures the time from opening a store to the result of its first get. */
 #include "bench/micro/micro.h"
 
 #include "base/clock.h"
@@ -15,7 +15,7 @@ static int remove_checkpoint(const char *dir, struct goblin_error *error)
     char path[PATH_MAX + 16];
     (void)snprintf(path, sizeof(path), "%s/CHECKPOINT", dir);
     if (unlink(path) < 0) {
-        /* Opening would be timed with what it is to do without. */
+        /* Fail: if a checkpoint remained, the open would use it and the timing would be wrong. */
         gb_explain_set(error, "%s: %s", path, strerror(errno));
         return -errno;
     }
@@ -29,8 +29,9 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
     return GOBLIN_CHUNK_DONE;
 }
 
-/* The middle one: neither first nor last in any file. */
-static int get_one(const struct gb_micro_store *store)
+/* Gets the middle object, which is neither first nor last in any file. Returns 0, -ENOENT for a
+ * miss or a wrong size, or an error from the library. */
+static int get_middle_object(const struct gb_micro_store *store)
 {
     char key[GB_MICRO_KEY_BYTES + 1];
     size_t bytes = 0;
@@ -61,7 +62,7 @@ int gb_micro_store_reopen(struct gb_micro_store *store, bool checkpoint, double 
     }
     uint64_t started_ns = gb_clock_ns();
     rc = rc < 0 ? rc : goblin_open(&store->goblin, &options, error);
-    rc = rc < 0 ? rc : get_one(store);
+    rc = rc < 0 ? rc : get_middle_object(store);
     *seconds = (double)(gb_clock_ns() - started_ns) / 1e9;
     return rc;
 }

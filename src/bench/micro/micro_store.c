@@ -1,4 +1,7 @@
-/* Stores of small values: filled, overwritten and read as fast as the library can. */
+/*
+ * Creates temporary stores of small values, and loads, overwrites and reads them as fast as the
+ * library allows.
+ */
 #include "bench/micro/micro.h"
 
 #include "base/clock.h"
@@ -14,8 +17,9 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { OVERHEAD_BYTES = 112 /* of a value in the log */ };
+enum { OVERHEAD_BYTES = 112 /* log bytes per value */ };
 
+/* One thread of a measurement of gets. */
 struct getter {
     struct gb_micro_store *store;
     struct goblin_reader *reader;
@@ -35,7 +39,7 @@ struct getter {
 
 void gb_micro_store_key(uint64_t number, char key[GB_MICRO_KEY_BYTES + 1])
 {
-    /* By hand: at millions a second, printf would be what is measured. */
+    /* Format by hand: at millions of keys per second, printf would dominate the measurement. */
     memset(key, '0', GB_MICRO_KEY_BYTES);
     key[GB_MICRO_KEY_BYTES] = '\0';
     for (char *at = key + GB_MICRO_KEY_BYTES; number > 0; number /= 10) {
@@ -43,30 +47,30 @@ void gb_micro_store_key(uint64_t number, char key[GB_MICRO_KEY_BYTES + 1])
     }
 }
 
-static void micro_value(uint64_t number, unsigned char *value)
+static void stamp_value(uint64_t number, unsigned char *value)
 {
     memcpy(value, &number, sizeof(number));
 }
 
 void gb_micro_store_options(const struct gb_micro_store *store, const char **dirs,
-                            struct goblin_options *made)
+                            struct goblin_options *out)
 {
-    *made = (struct goblin_options)GOBLIN_OPTIONS_INIT;
+    *out = (struct goblin_options)GOBLIN_OPTIONS_INIT;
     dirs[0] = store->dir;
-    made->dirs = dirs;
-    made->dir_count = 1;
-    made->create = true;
-    made->size_bytes = store->size_bytes;
-    made->memory_bytes = store->memory_bytes;
-    made->checkpoint_s = store->checkpoint_s;
-    made->durability = GOBLIN_DURABILITY_NONE;
+    out->dirs = dirs;
+    out->dir_count = 1;
+    out->create = true;
+    out->size_bytes = store->size_bytes;
+    out->memory_bytes = store->memory_bytes;
+    out->checkpoint_s = store->checkpoint_s;
+    out->durability = GOBLIN_DURABILITY_NONE;
 }
 
 int gb_micro_store_open(struct gb_micro_store *store, const struct gb_micro_options *options,
                         uint64_t puts, struct goblin_error *error)
 {
     const char *dirs[1];
-    struct goblin_options made;
+    struct goblin_options store_options;
     if ((size_t)snprintf(store->dir, sizeof(store->dir), "%s/goblin-micro-%d", options->dir,
                          (int)getpid()) >= sizeof(store->dir)) {
         return -ENAMETOOLONG;
@@ -76,10 +80,10 @@ int gb_micro_store_open(struct gb_micro_store *store, const struct gb_micro_opti
         store->size_bytes =
             (store->objects + puts) * (store->value_bytes + OVERHEAD_BYTES) + (UINT64_C(512) << 20);
     }
-    gb_micro_store_options(store, dirs, &made);
-    int rc = gb_scratch_check(options->dir, made.size_bytes, error);
+    gb_micro_store_options(store, dirs, &store_options);
+    int rc = gb_scratch_check(options->dir, store_options.size_bytes, error);
     rc = rc < 0 ? rc : gb_scratch_make(store->dir, error);
-    rc = rc < 0 ? rc : goblin_open(&store->goblin, &made, error);
+    rc = rc < 0 ? rc : goblin_open(&store->goblin, &store_options, error);
     return rc < 0 ? rc : 0;
 }
 
@@ -98,7 +102,7 @@ int gb_micro_store_put(struct gb_micro_store *store, uint64_t number, unsigned c
 {
     char key[GB_MICRO_KEY_BYTES + 1];
     gb_micro_store_key(number, key);
-    micro_value(number, value);
+    stamp_value(number, value);
     struct goblin_slice name = {key, GB_MICRO_KEY_BYTES};
     struct goblin_slice bytes = {value, store->value_bytes};
     return goblin_put(store->goblin, name, bytes, NULL, NULL);
@@ -149,7 +153,8 @@ static int getter_on_chunk(void *arg, const struct goblin_chunk *chunk)
     return GOBLIN_CHUNK_DONE;
 }
 
-static bool getter_right(uint64_t number, const void *value, size_t len)
+/* Returns whether a value has the expected size and starts with its object's number. */
+static bool is_expected_value(uint64_t number, const void *value, size_t len)
 {
     return len == GB_MICRO_VALUE_BYTES && memcmp(value, &number, sizeof(number)) == 0;
 }
@@ -160,7 +165,7 @@ static int getter_load(struct getter *getter, struct goblin_slice key, uint64_t 
     if (rc <= 0) {
         return rc < 0 ? rc : -ENOENT;
     }
-    return getter_right(number, getter->buffer.data, getter->buffer.len) ? 0 : GOBLIN_ECORRUPT;
+    return is_expected_value(number, getter->buffer.data, getter->buffer.len) ? 0 : GOBLIN_ECORRUPT;
 }
 
 static int getter_get(struct getter *getter, struct goblin_slice key, uint64_t number)
@@ -175,11 +180,12 @@ static int getter_get(struct getter *getter, struct goblin_slice key, uint64_t n
     if (rc <= 0) {
         return rc < 0 ? rc : -ENOENT;
     }
-    return getter_right(number, getter->value, getter->copied) ? 0 : GOBLIN_ECORRUPT;
+    return is_expected_value(number, getter->value, getter->copied) ? 0 : GOBLIN_ECORRUPT;
 }
 
-/* Draws some keys and gets them. */
-static int getter_some(struct getter *getter, struct gb_rng *rng, uint64_t count)
+/* Draws `count` random keys and gets them. If there are several, prefetches them with goblin_hint
+ * first. */
+static int getter_get_batch(struct getter *getter, struct gb_rng *rng, uint64_t count)
 {
     uint64_t numbers[GB_MICRO_AHEAD_MAX];
     char names[GB_MICRO_AHEAD_MAX][GB_MICRO_KEY_BYTES + 1];
@@ -209,13 +215,15 @@ static void *getter_run(void *arg)
     getter->begun_ns = gb_clock_ns();
     for (uint64_t i = 0; i < getter->count && getter->result == 0; i += getter->ahead) {
         uint64_t left = getter->count - i;
-        getter->result = getter_some(getter, &rng, left < getter->ahead ? left : getter->ahead);
+        getter->result =
+            getter_get_batch(getter, &rng, left < getter->ahead ? left : getter->ahead);
     }
     getter->ended_ns = gb_clock_ns();
     return NULL;
 }
 
-/* From the first thread's begin to the last one's end. */
+/* Joins the threads and returns the first error, or 0. Stores the time from the earliest start to
+ * the latest end in *seconds. */
 static int getters_join(struct getter *getters, unsigned count, double *seconds)
 {
     uint64_t begun_ns = UINT64_MAX;
@@ -253,8 +261,7 @@ int gb_micro_store_get(struct gb_micro_store *store, const struct gb_micro_gets 
     if (rc >= 0) {
         pthread_barrier_init(&start, NULL, threads);
         for (unsigned i = 0; i < threads; i++) {
-            /* A thread that is missing would leave the others at the barrier: nothing to salvage.
-             */
+            /* Without this thread the others would wait at the barrier forever, so exit. */
             if (pthread_create(&getters[i].thread, NULL, getter_run, &getters[i]) != 0) {
                 fprintf(stderr, "goblin-bench micro: cannot start a thread\n");
                 exit(1);
@@ -277,6 +284,7 @@ int gb_micro_store_get(struct gb_micro_store *store, const struct gb_micro_gets 
 double gb_micro_store_object_bytes(struct gb_micro_store *store, struct goblin_stats *stats)
 {
     goblin_stats(store->goblin, stats);
-    uint64_t taken = stats->memory_index_bytes + stats->arena_live_bytes - stats->resident_bytes;
-    return stats->objects ? (double)taken / (double)stats->objects : 0;
+    uint64_t overhead_bytes =
+        stats->memory_index_bytes + stats->arena_live_bytes - stats->resident_bytes;
+    return stats->objects ? (double)overhead_bytes / (double)stats->objects : 0;
 }
