@@ -1,4 +1,4 @@
-/* The bytes of a corpus, generated or from files. */
+/* Supplies and verifies object values, either generated or read from files. See content.h. */
 #include "bench/workload/content.h"
 
 #include "base/explain.h"
@@ -38,9 +38,10 @@ void gb_content_fini(struct gb_content *content)
     }
 }
 
-/* Reads all of the pool and of the window's mapping, and writes where stamps will be written: those
- * pages become private. */
-static void window_touch(struct gb_content_window *window)
+/* Reads every page of the pool and of the window's mapping, to make them resident. It also
+ * writes to each page that can hold a stamp, so that the kernel makes its private copy of that
+ * page now. */
+static void prefault_window(struct gb_content_window *window)
 {
     uint64_t bytes = 2 * window->content->payload.pool_bytes;
     volatile uint8_t *mapping = window->payload.mapping;
@@ -63,7 +64,7 @@ int gb_content_window_open(struct gb_content_window *window, const struct gb_con
         int rc = gb_payload_window_open(&window->payload, &content->payload);
         if (rc == 0) {
             window->content = content;
-            window_touch(window);
+            prefault_window(window);
         }
         return rc;
     }
@@ -74,7 +75,8 @@ int gb_content_window_open(struct gb_content_window *window, const struct gb_con
     if (!window->buffer) {
         return -ENOMEM;
     }
-    /* Of malloc and memset compilers make calloc, which touches nothing. */
+    /* Touch the pages. Compilers would turn malloc and memset into calloc, which touches
+     * nothing. */
     explicit_bzero(window->buffer, window->capacity);
     window->content = content;
     return 0;
@@ -101,8 +103,10 @@ static int read_fully(int fd, unsigned char *buffer, uint64_t offset, size_t len
     return 0;
 }
 
-static const void *window_read(struct gb_content_window *window, uint64_t object, uint64_t offset,
-                               size_t len)
+/* Reads a range of the object's file into the window's buffer, and drops it from the page cache.
+ * Returns the buffer, or NULL with errno set. */
+static const void *read_file_range(struct gb_content_window *window, uint64_t object,
+                                   uint64_t offset, size_t len)
 {
     const struct gb_corpus *corpus = window->content->corpus;
     char key[GB_CORPUS_KEY_MAX];
@@ -132,7 +136,7 @@ const void *gb_content_window_prepare(struct gb_content_window *window, uint64_t
 {
     const struct gb_content *content = window->content;
     if (!content->generated) {
-        return window_read(window, object, offset, len);
+        return read_file_range(window, object, offset, len);
     }
     if (len > content->payload.pool_bytes) {
         errno = EFBIG;
@@ -153,6 +157,6 @@ bool gb_content_window_verify(struct gb_content_window *window, uint64_t object,
     if (content->generated) {
         return gb_payload_verify(&content->payload, object, size, offset, data, len);
     }
-    const void *expected = window_read(window, object, offset, len);
+    const void *expected = read_file_range(window, object, offset, len);
     return expected && memcmp(expected, data, len) == 0;
 }

@@ -1,4 +1,7 @@
-/* Corpora and schedules from their descriptions: see corpus.h. */
+/*
+ * Builds a corpus and its schedule: checks the options, lists the objects of the chosen kind, and
+ * orders the requests. See corpus.h.
+ */
 #include "bench/workload/corpus.h"
 
 #include <errno.h>
@@ -40,8 +43,9 @@ void gb_schedule_fini(struct gb_schedule *schedule)
 size_t gb_corpus_key(const struct gb_corpus *corpus, uint64_t object, char key[GB_CORPUS_KEY_MAX])
 {
     if (corpus->key_text == NULL) {
-        /* A bijection of the number: opaque, unique, and in no useful order. Written by hand, since
-         * load generators make millions a second. */
+        /* The key is a bijective hash of the object number in hexadecimal, so keys are opaque,
+         * unique and unordered. The digits are formatted by hand because load generators make
+         * millions of keys a second. */
         enum { DIGITS = 16 };
         uint64_t opaque = gb_rng_mix(object ^ gb_rng_mix(corpus->seed));
         for (int i = DIGITS - 1; i >= 0; i--) {
@@ -57,10 +61,10 @@ size_t gb_corpus_key(const struct gb_corpus *corpus, uint64_t object, char key[G
 
 static int check_options(const struct gb_corpus_options *options, struct goblin_error *error)
 {
-    double most = options->kind == GB_CORPUS_STUDY ? 64 : 1;
-    if (!(options->scale > 0 && options->scale <= most)) {
+    double max_scale = options->kind == GB_CORPUS_STUDY ? 64 : 1;
+    if (!(options->scale > 0 && options->scale <= max_scale)) {
         return gb_explain_fail(error, -EINVAL, "scale %g is not within (0, %g]", options->scale,
-                               most);
+                               max_scale);
     }
     if (!(options->zipf_exponent >= 0 && options->zipf_exponent <= 3)) {
         return gb_explain_fail(error, -EINVAL, "Zipf exponent %g is not within [0, 3]",
@@ -80,15 +84,19 @@ static int check_options(const struct gb_corpus_options *options, struct goblin_
     return 0;
 }
 
-/* The study's ratio of requests to objects, for corpora that bring none of their own. */
+/* Returns the number of requests for a corpus that does not define one, using the study's ratio of
+ * requests to objects. */
 static uint64_t default_requests(double objects)
 {
     return (uint64_t)llround(objects * ((double)GB_STUDY_REQUESTS / (double)GB_STUDY_OBJECTS));
 }
 
-/* Zipf over all objects, whose order is random already. */
-static int list_named(struct gb_corpus_build *build, const struct gb_corpus_options *options,
-                      uint32_t **counts, struct goblin_error *error)
+/* Lists a DATA or DEBIAN corpus, keeps a random fraction options->scale of its objects, and
+ * allocates *counts with the number of requests for each. Sampling has shuffled the objects, so an
+ * object's number serves as its Zipf rank. */
+static int list_files_or_packages(struct gb_corpus_build *build,
+                                  const struct gb_corpus_options *options, uint32_t **counts,
+                                  struct goblin_error *error)
 {
     const char *path = options->path != NULL ? options->path : apt_lists;
     int result = options->kind == GB_CORPUS_DATA ? gb_corpus_data_list(build, path, error)
@@ -128,8 +136,8 @@ static int list_study(struct gb_corpus_build *build, const struct gb_corpus_opti
     return result;
 }
 
-static void describe(struct gb_corpus *corpus, const struct gb_corpus_options *options,
-                     const struct gb_schedule *schedule)
+static void write_description(struct gb_corpus *corpus, const struct gb_corpus_options *options,
+                              const struct gb_schedule *schedule)
 {
     static const char *const kinds[] = {"study", "debian", "data", "trace"};
     char objects[GB_UNITS_TEXT];
@@ -153,6 +161,8 @@ static void describe(struct gb_corpus *corpus, const struct gb_corpus_options *o
                    gb_units_format_size(returned, sizeof(returned), schedule->total_bytes), order);
 }
 
+/* Builds the schedule from the request counts. For a trace, `schedule` already holds the requests
+ * and `counts` is NULL. */
 static int make_schedule(const struct gb_corpus *corpus, const struct gb_corpus_options *options,
                          const uint32_t *counts, struct gb_schedule *schedule)
 {
@@ -177,33 +187,33 @@ int gb_corpus_make(const struct gb_corpus_options *options, struct gb_corpus *co
         return result;
     }
     struct gb_corpus_build build;
-    struct gb_schedule made = {0};
+    struct gb_schedule new_schedule = {0};
     uint32_t *counts = NULL;
     gb_corpus_build_init(&build);
     if (options->kind == GB_CORPUS_STUDY) {
         result = list_study(&build, options, &counts, error);
     } else if (options->kind == GB_CORPUS_TRACE) {
-        result = gb_trace_read(&build, options, &made, error);
+        result = gb_trace_read(&build, options, &new_schedule, error);
     } else {
-        result = list_named(&build, options, &counts, error);
+        result = list_files_or_packages(&build, options, &counts, error);
     }
     if (result < 0) {
         goto fini_build;
     }
     gb_corpus_build_take(&build, corpus);
     corpus->seed = options->seed;
-    result = make_schedule(corpus, options, counts, &made);
+    result = make_schedule(corpus, options, counts, &new_schedule);
     if (result < 0) {
         gb_corpus_fini(corpus);
         goto fini_build;
     }
-    describe(corpus, options, &made);
-    *schedule = made;
+    write_description(corpus, options, &new_schedule);
+    *schedule = new_schedule;
     free(counts);
     return 0;
 
 fini_build:
-    gb_schedule_fini(&made);
+    gb_schedule_fini(&new_schedule);
     gb_corpus_build_fini(&build);
     free(counts);
     if (result == -ENOMEM) {

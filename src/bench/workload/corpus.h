@@ -25,7 +25,8 @@
 
 enum { GB_CORPUS_KEY_MAX = 4096 };
 
-/* What the study's own corpus and schedule had (scale 1), and its memory for each engine. */
+/* The totals of the study's original corpus and schedule (scale 1), and the memory that it gave
+ * each engine. */
 #define GB_STUDY_OBJECTS       UINT64_C(373165)
 #define GB_STUDY_REQUESTS      UINT64_C(6141630)
 #define GB_STUDY_OBJECT_BYTES  UINT64_C(66693472653)
@@ -35,12 +36,12 @@ enum { GB_CORPUS_KEY_MAX = 4096 };
 struct gb_corpus {
     uint64_t count;
     uint64_t *sizes;      /* [count], bytes */
-    uint64_t total_bytes; /* sum of sizes */
+    uint64_t total_bytes; /* total of all sizes */
     uint64_t max_bytes;   /* the largest size */
 
-    char *directory;       /* real files: where they lie; NULL when the payload is generated */
-    char *key_text;        /* keys back to back, or NULL: keys follow from seed and number */
-    uint64_t *key_offsets; /* [count + 1] into key_text */
+    char *directory;       /* holds the objects as files; NULL if values are generated */
+    char *key_text;        /* all keys, concatenated; NULL: derived from seed and object number */
+    uint64_t *key_offsets; /* [count + 1], where each key starts in key_text */
     uint64_t seed;
 
     char description[256]; /* one line for reports */
@@ -48,35 +49,42 @@ struct gb_corpus {
 
 struct gb_schedule {
     uint64_t count;
-    uint32_t *objects;    /* [count] */
-    uint64_t total_bytes; /* returned by all requests together */
+    uint32_t *objects;    /* [count], the object that each request reads */
+    uint64_t total_bytes; /* total size of the values that the requests return */
 };
 
 enum gb_corpus_kind {
-    GB_CORPUS_STUDY,  /* the study's marginals */
+    GB_CORPUS_STUDY,  /* generated from the study's published distributions */
     GB_CORPUS_DEBIAN, /* names and sizes of the Debian package index on this machine */
     GB_CORPUS_DATA,   /* the regular files under `path` */
     GB_CORPUS_TRACE,  /* the request log `path`; see trace.h */
 };
 
-/* Zeroed fields mean their defaults, except `scale` and `zipf_exponent`: start from
- * gb_corpus_defaults. */
+/* Describes a corpus and its schedule. A zero field selects its default, except for `scale` and
+ * `zipf_exponent`, so start from gb_corpus_defaults. */
 struct gb_corpus_options {
     enum gb_corpus_kind kind;
     const char *path; /* DATA: directory; TRACE: file; DEBIAN: index directory, NULL = apt's */
     const char *trace_format; /* a name from trace.h, NULL = guess from the file */
-    double scale;             /* of objects and requests; (0, 1], above 1 for STUDY only */
-    double zipf_exponent;     /* 0 = every object alike; [0, 3]; not for TRACE */
+    /* Factor for the number of objects and requests; in (0, 1], or above 1 for STUDY only. */
+    double scale;
+    double zipf_exponent; /* in [0, 3]; 0 makes all objects equally popular; ignored for TRACE */
     uint64_t seed;
-    uint64_t requests; /* 0 = the kind's own number (the study's requests per object) x scale */
-    bool is_each_once; /* every object exactly once in random order; `requests` is ignored */
-    unsigned shifts;   /* popularity is dealt anew so many times, evenly spaced over the schedule */
-    double scan_share; /* [0, 1): share of requests that walk through all objects in turn */
+    /* 0: as many per object as in the study or, for TRACE, all requests for the objects that
+     * `scale` keeps */
+    uint64_t requests;
+    bool is_each_once; /* read every object exactly once, in random order; `requests` is ignored */
+    unsigned shifts;   /* how often popularity is reshuffled, at even intervals over the schedule */
+    double scan_share; /* in [0, 1): the fraction of requests that scan all objects in order */
 };
 
 void gb_corpus_defaults(struct gb_corpus_options *options);
 
-/* Owns: *corpus and *schedule are the caller's to fini, on success only. `error` may be NULL. */
+/*
+ * Builds the corpus and schedule that `options` describe. `error` may be NULL.
+ *
+ * Owns: on success only, the caller frees them with gb_corpus_fini and gb_schedule_fini.
+ */
 __attribute__((warn_unused_result)) int gb_corpus_make(const struct gb_corpus_options *options,
                                                        struct gb_corpus *corpus,
                                                        struct gb_schedule *schedule,
@@ -85,8 +93,8 @@ __attribute__((warn_unused_result)) int gb_corpus_make(const struct gb_corpus_op
 void gb_corpus_fini(struct gb_corpus *corpus);
 void gb_schedule_fini(struct gb_schedule *schedule);
 
-/* Writes the key of `object` (not terminated) and returns its length. For a DATA corpus the key is
- * the path below corpus->directory. */
+/* Writes the key of `object`, without a terminating NUL, and returns its length. In a DATA corpus
+ * the key is the file's path relative to corpus->directory. */
 size_t gb_corpus_key(const struct gb_corpus *corpus, uint64_t object, char key[GB_CORPUS_KEY_MAX]);
 
 #endif

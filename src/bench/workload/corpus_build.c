@@ -1,4 +1,4 @@
-/* A growing set of objects with keys: see corpus_build.h. */
+/* Collects the objects of a corpus, finds them by key, and samples them. See corpus_build.h. */
 #include "bench/workload/corpus_build.h"
 
 #include <errno.h>
@@ -9,7 +9,7 @@
 #include "base/assert.h"
 #include "base/rng.h"
 
-enum { TABLE_LEAST = 1024 };
+enum { INITIAL_CAPACITY = 1024 };
 
 void gb_corpus_build_init(struct gb_corpus_build *build)
 {
@@ -23,7 +23,7 @@ void gb_corpus_build_fini(struct gb_corpus_build *build)
     build->table = NULL;
 }
 
-/* Eight bytes at a time through the mixer; the length and the seed go in first. */
+/* Mixes the seed and the length first, and then the key, eight bytes at a time. */
 uint64_t gb_corpus_build_hash(const char *key, size_t key_len, uint64_t seed)
 {
     uint64_t hash = gb_rng_mix(seed ^ (key_len * UINT64_C(0x9e3779b97f4a7c15)));
@@ -38,14 +38,14 @@ uint64_t gb_corpus_build_hash(const char *key, size_t key_len, uint64_t seed)
     return gb_rng_mix(hash);
 }
 
-static const char *key_of(const struct gb_corpus *corpus, uint64_t object, size_t *len)
+static const char *object_key(const struct gb_corpus *corpus, uint64_t object, size_t *len)
 {
     GB_ASSERT(object < corpus->count && corpus->key_offsets != NULL);
     *len = corpus->key_offsets[object + 1] - corpus->key_offsets[object];
     return corpus->key_text + corpus->key_offsets[object];
 }
 
-/* The key's slot in the table, or the free one where it belongs. */
+/* Returns the table slot that holds the key, or the free slot where it would be inserted. */
 static uint32_t *find_slot(struct gb_corpus_build *build, const char *key, size_t key_len)
 {
     uint64_t mask = build->table_size - 1;
@@ -56,19 +56,20 @@ static uint32_t *find_slot(struct gb_corpus_build *build, const char *key, size_
             return slot;
         }
         size_t len;
-        const char *other = key_of(&build->corpus, *slot - 1, &len);
+        const char *other = object_key(&build->corpus, *slot - 1, &len);
         if (len == key_len && memcmp(other, key, len) == 0) {
             return slot;
         }
     }
 }
 
+/* Quadruples the hash table and rehashes all keys if the table is at least half full. */
 static int grow_table(struct gb_corpus_build *build)
 {
     if (2 * build->corpus.count < build->table_size) {
         return 0;
     }
-    uint64_t size = build->table_size == 0 ? TABLE_LEAST : 4 * build->table_size;
+    uint64_t size = build->table_size == 0 ? INITIAL_CAPACITY : 4 * build->table_size;
     uint32_t *table = calloc(size, sizeof(*table));
     if (table == NULL) {
         return -ENOMEM;
@@ -78,46 +79,48 @@ static int grow_table(struct gb_corpus_build *build)
     build->table_size = size;
     for (uint64_t i = 0; i < build->corpus.count; i++) {
         size_t len;
-        const char *key = key_of(&build->corpus, i, &len);
+        const char *key = object_key(&build->corpus, i, &len);
         *find_slot(build, key, len) = (uint32_t)i + 1;
     }
     return 0;
 }
 
+/* Makes space for one more object in `sizes` and `key_offsets`. */
 static int grow_objects(struct gb_corpus_build *build)
 {
     struct gb_corpus *corpus = &build->corpus;
     if (corpus->count < build->room) {
         return 0;
     }
-    uint64_t room = build->room == 0 ? TABLE_LEAST : 2 * build->room;
-    uint64_t *sizes = realloc(corpus->sizes, room * sizeof(*sizes));
+    uint64_t capacity = build->room == 0 ? INITIAL_CAPACITY : 2 * build->room;
+    uint64_t *sizes = realloc(corpus->sizes, capacity * sizeof(*sizes));
     if (sizes == NULL) {
         return -ENOMEM;
     }
     corpus->sizes = sizes;
-    uint64_t *offsets = realloc(corpus->key_offsets, (room + 1) * sizeof(*offsets));
+    uint64_t *offsets = realloc(corpus->key_offsets, (capacity + 1) * sizeof(*offsets));
     if (offsets == NULL) {
         return -ENOMEM;
     }
     corpus->key_offsets = offsets;
     corpus->key_offsets[0] = 0;
-    build->room = room;
+    build->room = capacity;
     return 0;
 }
 
+/* Appends the key of the next object to key_text. The caller then increments the count. */
 static int add_key(struct gb_corpus_build *build, const char *key, size_t key_len)
 {
     struct gb_corpus *corpus = &build->corpus;
     uint64_t used = corpus->key_offsets[corpus->count];
     if (used + key_len > build->key_room) {
-        uint64_t room = 2 * build->key_room + 64 * (uint64_t)TABLE_LEAST;
-        char *text = realloc(corpus->key_text, room);
+        uint64_t capacity = 2 * build->key_room + 64 * (uint64_t)INITIAL_CAPACITY;
+        char *text = realloc(corpus->key_text, capacity);
         if (text == NULL) {
             return -ENOMEM;
         }
         corpus->key_text = text;
-        build->key_room = room;
+        build->key_room = capacity;
     }
     memcpy(corpus->key_text + used, key, key_len);
     corpus->key_offsets[corpus->count + 1] = used + key_len;
@@ -169,12 +172,14 @@ int gb_corpus_build_sample(struct gb_corpus_build *build, uint64_t keep, uint64_
     }
     struct gb_rng rng;
     gb_rng_init(&rng, seed);
+    /* A partial Fisher-Yates shuffle: each step draws one of the remaining objects and copies it to
+     * `chosen`, which then replaces the builder. */
     for (uint64_t i = 0; i < corpus->count && i < keep && result == 0; i++) {
         uint64_t other = i + gb_rng_below(&rng, corpus->count - i);
         uint32_t from = order[other];
         order[other] = order[i];
         size_t len;
-        const char *key = key_of(corpus, from, &len);
+        const char *key = object_key(corpus, from, &len);
         uint32_t object;
         result = gb_corpus_build_intern(&chosen, key, len, &object);
         if (result == 0) {

@@ -1,4 +1,7 @@
-/* Real files as a corpus: every readable regular file below a directory, keyed by its path. */
+/*
+ * Lists real files as a corpus: every readable regular file below a directory, keyed by its
+ * relative path.
+ */
 #include <errno.h>
 #include <fts.h>
 #include <stdlib.h>
@@ -15,6 +18,8 @@ static int compare_names(const FTSENT **a, const FTSENT **b)
     return strcmp((*a)->fts_name, (*b)->fts_name);
 }
 
+/* Adds a file under its path without the first `root_len` bytes. Skips a file that is unreadable or
+ * whose key would be too long. */
 static int add_file(struct gb_corpus_build *build, const FTSENT *entry, size_t root_len)
 {
     const char *key = entry->fts_path + root_len;
@@ -44,21 +49,22 @@ int gb_corpus_data_list(struct gb_corpus_build *build, const char *directory,
     }
     char *roots[] = {root, NULL};
     int result = 0;
+    /* Sorting by name makes the corpus independent of the order of directory entries. */
     FTS *walk = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR, compare_names);
     FTSENT *entry;
     while (walk != NULL && result == 0 && (entry = fts_read(walk)) != NULL) {
-        bool is_root_missing = entry->fts_level == FTS_ROOTLEVEL && entry->fts_info != FTS_D &&
+        bool is_root_invalid = entry->fts_level == FTS_ROOTLEVEL && entry->fts_info != FTS_D &&
                                entry->fts_info != FTS_DP;
-        if (is_root_missing) {
-            int fault = entry->fts_errno != 0 ? entry->fts_errno : ENOTDIR;
-            result = gb_explain_fail(error, -fault, "%s: %s", directory, strerror(fault));
+        if (is_root_invalid) {
+            int err = entry->fts_errno != 0 ? entry->fts_errno : ENOTDIR;
+            result = gb_explain_fail(error, -err, "%s: %s", directory, strerror(err));
         } else if (entry->fts_info == FTS_F) {
             result = add_file(build, entry, strlen(root));
         }
     }
     if (walk == NULL) {
-        int fault = errno;
-        result = gb_explain_fail(error, -fault, "%s: %s", directory, strerror(fault));
+        int err = errno;
+        result = gb_explain_fail(error, -err, "%s: %s", directory, strerror(err));
     } else {
         (void)fts_close(walk);
     }

@@ -1,4 +1,7 @@
-/* The Debian package index on this machine as a corpus: every Filename and Size it lists. */
+/*
+ * Lists this machine's Debian package indexes as a corpus. Each package is an object, with its
+ * Filename field as the key and its Size field as the size.
+ */
 #include <ctype.h>
 #include <dirent.h>
 #include <errno.h>
@@ -10,13 +13,14 @@
 #include "bench/workload/corpus_build.h"
 #include "bench/workload/source.h"
 
+/* Selects the files named "*_Packages", with or without an extension such as ".lz4". */
 static int is_index(const struct dirent *entry)
 {
     const char *found = strstr(entry->d_name, "_Packages");
     return found != NULL && (found[9] == '\0' || found[9] == '.');
 }
 
-/* "Size: 123" into a number; false unless it is digits alone. */
+/* Parses the value of a Size field. Returns false unless it consists of digits only and fits. */
 static bool parse_size(const char *text, uint64_t *size)
 {
     char *end;
@@ -28,20 +32,22 @@ static bool parse_size(const char *text, uint64_t *size)
     return errno == 0 && *end == '\0';
 }
 
-/* The value of a field line, or NULL if the line is another field's. */
-static const char *field(const char *line, const char *name)
+/* Returns the text after `name` if the line begins with it, and NULL otherwise. */
+static const char *field_value(const char *line, const char *name)
 {
     size_t len = strlen(name);
     return strncmp(line, name, len) == 0 ? line + len : NULL;
 }
 
-/* One paragraph's worth of state. */
+/* The fields seen so far in the current paragraph. An index has one paragraph per package, and
+ * blank lines separate them. */
 struct paragraph {
     char filename[GB_CORPUS_KEY_MAX + 1];
     uint64_t size;
     bool has_size;
 };
 
+/* Adds the paragraph's package if it had both fields, and resets the paragraph. */
 static int end_paragraph(struct gb_corpus_build *build, struct paragraph *paragraph)
 {
     int result = 0;
@@ -58,19 +64,19 @@ static int end_paragraph(struct gb_corpus_build *build, struct paragraph *paragr
     return result;
 }
 
-static int take_line(struct gb_corpus_build *build, struct paragraph *paragraph, const char *line)
+static int parse_line(struct gb_corpus_build *build, struct paragraph *paragraph, const char *line)
 {
     if (*line == '\0') {
         return end_paragraph(build, paragraph);
     }
-    const char *value = field(line, "Filename: ");
+    const char *value = field_value(line, "Filename: ");
     if (value != NULL) {
         if (strlen(value) > GB_CORPUS_KEY_MAX) {
             return -EINVAL;
         }
         (void)snprintf(paragraph->filename, sizeof(paragraph->filename), "%s", value);
     }
-    value = field(line, "Size: ");
+    value = field_value(line, "Size: ");
     if (value != NULL) {
         paragraph->has_size = parse_size(value, &paragraph->size);
         return paragraph->has_size ? 0 : -EINVAL;
@@ -88,21 +94,21 @@ static int read_index(struct gb_corpus_build *build, const char *path, struct go
     struct paragraph paragraph = {.has_size = false};
     char *line = NULL;
     size_t line_bytes = 0;
-    uint64_t number = 0;
+    uint64_t line_number = 0;
     ssize_t len;
     while (result == 0 && (len = getline(&line, &line_bytes, source.file)) >= 0) {
-        number++;
+        line_number++;
         if (len > 0 && line[len - 1] == '\n') {
             line[len - 1] = '\0';
         }
-        result = take_line(build, &paragraph, line);
+        result = parse_line(build, &paragraph, line);
     }
     if (result == 0) {
         result = end_paragraph(build, &paragraph);
     }
     free(line);
     if (result < 0) {
-        (void)gb_explain_fail(error, result, "%s:%llu: %s", path, (unsigned long long)number,
+        (void)gb_explain_fail(error, result, "%s:%llu: %s", path, (unsigned long long)line_number,
                               result == -EINVAL ? "not a Filename or Size that can be used"
                                                 : strerror(-result));
     }
@@ -116,8 +122,8 @@ int gb_corpus_debian_list(struct gb_corpus_build *build, const char *directory,
     struct dirent **entries;
     int count = scandir(directory, &entries, is_index, alphasort);
     if (count < 0) {
-        int fault = errno;
-        return gb_explain_fail(error, -fault, "%s: %s", directory, strerror(fault));
+        int err = errno;
+        return gb_explain_fail(error, -err, "%s: %s", directory, strerror(err));
     }
     int result = 0;
     if (count == 0) {

@@ -1,12 +1,20 @@
 /*
- * The study's corpus, rebuilt from what was published of it: six size classes with their counts,
- * bytes and shares of requests, the median and the 99th percentile, and both byte totals.
+ * Generates a corpus that resembles the one of the study (docs/benchmarks/study-benchmarks.md).
  *
- * Within a class, sizes follow a truncated Pareto law whose exponent is solved so that the class
- * has its bytes; classes that hold a published percentile are cut there in two, so that it comes
- * out right. Popularity is Zipf within a class. Paired at random, sizes and ranks would return more
- * bytes than the study did, so in the last class, which decides the sum, larger objects are made
- * less popular by as much as it takes.
+ * Problem: only statistics of the original were published: six size classes with their object
+ * counts, bytes and shares of the requests, the median and 99th percentile of the sizes, the total
+ * bytes stored, and the total bytes that the requests returned. The generated corpus must match
+ * them at any scale.
+ *
+ * Method: within a class, sizes follow a truncated Pareto distribution, whose exponent is found by
+ * bisection so that the class has its published bytes. A class that contains a published percentile
+ * is split in two at that size, so that the percentile matches too. Request counts within a class
+ * follow Zipf's law. If sizes and popularity ranks were paired at random, the requests would return
+ * more bytes than the study's did. So larger objects are made less popular, as far as necessary,
+ * starting in the last class, which dominates the total.
+ *
+ * Invariants: pairing only permutes the sizes within a class. It changes the returned bytes, but
+ * not a class's objects, bytes or requests.
  */
 #include <errno.h>
 #include <math.h>
@@ -18,14 +26,16 @@
 #include "bench/workload/corpus_build.h"
 #include "bench/workload/popularity.h"
 
-/* Cumulative, as published; the last class's bytes follow from the exact total. */
+/* A published size class. `objects`, `gib` and `request_share` are cumulative: they include all
+ * smaller classes. The bytes of the last class are computed from the exact total instead of
+ * `gib`. */
 struct size_class {
     double upper_bytes;
     uint64_t objects;
-    double gib; /* of sizes rounded up to 16 */
+    double gib; /* total of the sizes, each rounded up to 16 bytes */
     double request_share;
-    double cut_bytes;   /* a published percentile inside this class, or 0 */
-    double cut_objects; /* objects up to it, in the whole corpus */
+    double cut_bytes;   /* the size of a published percentile in this class, or 0 */
+    double cut_objects; /* objects in the whole corpus of at most cut_bytes */
 };
 
 #define KIB 1024.0
@@ -43,31 +53,33 @@ static const struct size_class classes[] = {
 enum {
     CLASSES = sizeof(classes) / sizeof(classes[0]),
     FIT_STEPS = 50,
-    LEAN_STEPS = 12,
+    BIAS_STEPS = 12,
     SWAP_TRIES = 200000,
-    LAST_CLASS_SHARE = 8, /* no object is more than this part of its class's bytes */
+    LAST_CLASS_DIVISOR = 8, /* an object has at most 1/8 of the last class's bytes */
 };
 
-#define SETTLED 1e-5 /* how near the returned bytes have to come */
+#define TOLERANCE 1e-5 /* relative error allowed in the returned bytes */
 
 static const double smallest_bytes = 64;
 static const double exponent_limit = 60;
 
-/* One class at one scale, ready to be filled. */
+/* One size class at the requested scale: its targets, and the objects generated to meet them. */
 struct plan {
+    /* The range of sizes, in bytes. */
     double low;
     double high;
-    double cut;       /* 0 = none */
-    double cut_share; /* of the class's objects below the cut */
+    double cut;       /* the size at which the class is split; 0: it is not split */
+    double cut_share; /* fraction of the class's objects below `cut` */
     uint64_t objects;
-    double bytes; /* rounded up to 16 */
+    double bytes; /* target total of the sizes, each rounded up to 16 bytes */
     uint64_t requests;
-    uint64_t *sizes;  /* [objects], rising until paired with counts */
-    uint32_t *counts; /* [objects] */
+    uint64_t *sizes;  /* [objects]; ascending until they are paired with `counts` */
+    uint32_t *counts; /* [objects], requests for each object, by popularity rank */
 };
 
-/* Truncated Pareto: the share `u` of all sizes in [low, high] lies below the result. */
-static double pareto(double low, double high, double exponent, double u)
+/* Returns the `u`-quantile of a Pareto distribution truncated to [low, high]: the size below which
+ * a fraction `u` of the sizes fall. An exponent near 0 gives the log-uniform distribution. */
+static double pareto_quantile(double low, double high, double exponent, double u)
 {
     double span = log(high / low);
     double scaled = exponent * span;
@@ -75,34 +87,39 @@ static double pareto(double low, double high, double exponent, double u)
     return low * exp(span * v);
 }
 
-static double quantile(const struct plan *plan, double exponent, double u)
+/* Returns the `u`-quantile of the class's sizes. A split class has a separate truncated
+ * distribution on each side of the cut. */
+static double class_quantile(const struct plan *plan, double exponent, double u)
 {
     if (plan->cut <= 0) {
-        return pareto(plan->low, plan->high, exponent, u);
+        return pareto_quantile(plan->low, plan->high, exponent, u);
     }
     if (u < plan->cut_share) {
-        return pareto(plan->low, plan->cut, exponent, u / plan->cut_share);
+        return pareto_quantile(plan->low, plan->cut, exponent, u / plan->cut_share);
     }
-    return pareto(plan->cut, plan->high, exponent, (u - plan->cut_share) / (1 - plan->cut_share));
+    return pareto_quantile(plan->cut, plan->high, exponent,
+                           (u - plan->cut_share) / (1 - plan->cut_share));
 }
 
-/* Fills sizes for an exponent and returns their sum, each rounded up to 16. Even steps, the last
- * one at the very end, so that the largest object has the published size. */
+/* Fills plan->sizes for an exponent, and returns their total with each size rounded up to 16 bytes.
+ * The sizes are evenly spaced quantiles. The last is the quantile 1, so that the largest object has
+ * the published size. */
 static double fill_sizes(struct plan *plan, double exponent)
 {
     uint64_t sum = 0;
-    uint64_t least = (uint64_t)plan->low + 1;
-    uint64_t most = (uint64_t)plan->high;
+    uint64_t min_size = (uint64_t)plan->low + 1;
+    uint64_t max_size = (uint64_t)plan->high;
     for (uint64_t i = 0; i < plan->objects; i++) {
         double u = ((double)i + 0.5) / ((double)plan->objects - 0.5);
-        uint64_t size = (uint64_t)llround(quantile(plan, exponent, fmin(u, 1)));
-        plan->sizes[i] = gb_min(gb_max(size, least), most);
+        uint64_t size = (uint64_t)llround(class_quantile(plan, exponent, fmin(u, 1)));
+        plan->sizes[i] = gb_min(gb_max(size, min_size), max_size);
         sum += gb_align_up(plan->sizes[i], 16);
     }
     return (double)sum;
 }
 
-/* A larger exponent makes smaller objects. */
+/* Finds, by bisection, the exponent for which the sizes add up to plan->bytes, and fills the sizes.
+ * A larger exponent makes smaller objects. */
 static void fit_sizes(struct plan *plan)
 {
     double low = -exponent_limit;
@@ -118,24 +135,27 @@ static void fit_sizes(struct plan *plan)
     (void)fill_sizes(plan, (low + high) / 2);
 }
 
+/* Computes the targets of class `index` for the given scale and total number of requests. */
 static void plan_class(struct plan *plan, size_t index, double scale, uint64_t requests)
 {
     const struct size_class *class = &classes[index];
-    const struct size_class *below = index == 0 ? NULL : &classes[index - 1];
-    uint64_t below_objects = below == NULL ? 0 : below->objects;
-    double below_gib = below == NULL ? 0 : below->gib;
-    double below_share = below == NULL ? 0 : below->request_share;
+    const struct size_class *previous = index == 0 ? NULL : &classes[index - 1];
+    uint64_t below_objects = previous == NULL ? 0 : previous->objects;
+    double below_gib = previous == NULL ? 0 : previous->gib;
+    double below_share = previous == NULL ? 0 : previous->request_share;
     double all = (double)requests;
-    /* Cumulative values are rounded, not differences, so that the sums come out whole. */
+    /* Round the cumulative values, not their differences, so that the classes add up to the exact
+     * totals. */
     plan->objects = (uint64_t)(llround((double)class->objects * scale) -
                                llround((double)below_objects * scale));
     plan->requests = (uint64_t)(llround(all * class->request_share) - llround(all * below_share));
     double gib = index + 1 == CLASSES ? (double)GB_STUDY_OBJECT_BYTES / (double)GB_GIB : class->gib;
     plan->bytes = (gib - below_gib) * (double)GB_GIB * scale;
-    plan->low = below == NULL ? smallest_bytes : below->upper_bytes;
+    plan->low = previous == NULL ? smallest_bytes : previous->upper_bytes;
     plan->high = class->upper_bytes;
+    /* At a small scale, shrink the largest object so that it does not dominate its class. */
     if (index + 1 == CLASSES) {
-        plan->high = fmin(plan->high, plan->bytes / LAST_CLASS_SHARE);
+        plan->high = fmin(plan->high, plan->bytes / LAST_CLASS_DIVISOR);
         plan->high = fmax(plan->high, 2 * plan->low);
     }
     plan->cut = class->cut_bytes < plan->high ? class->cut_bytes : 0;
@@ -143,6 +163,7 @@ static void plan_class(struct plan *plan, size_t index, double scale, uint64_t r
         (class->cut_objects - (double)below_objects) / (double)(class->objects - below_objects);
 }
 
+/* Returns the total bytes that the requests of this class return. */
 static double returned_bytes(const struct plan *plan)
 {
     double sum = 0;
@@ -171,18 +192,20 @@ static int compare_size(const void *a, const void *b)
     return left < right ? -1 : left > right;
 }
 
-/* Gives rank r the size with the r-th lowest score; the score mixes the size's own place with fixed
- * noise. `lean` 0 pairs at random, 1 makes the smallest the most popular, -1 the largest. */
-static void pair(struct plan *plan, const uint64_t *rising, struct scored *scored, double lean,
-                 uint64_t seed)
+/* Assigns the sizes in `ascending` to popularity ranks. Each size gets a score, which blends its
+ * position in `ascending` with noise that depends only on `seed`, and rank r gets the size with the
+ * r-th lowest score. A `bias` of 0 pairs at random, 1 makes the smallest object the most popular,
+ * and -1 the largest. `scored` is scratch space. */
+static void pair_sizes(struct plan *plan, const uint64_t *ascending, struct scored *scored,
+                       double bias, uint64_t seed)
 {
     struct gb_rng rng;
     gb_rng_init(&rng, seed);
     for (uint64_t i = 0; i < plan->objects; i++) {
-        double place = (double)i / (double)plan->objects;
+        double position = (double)i / (double)plan->objects;
         double noise = gb_rng_unit(&rng);
-        scored[i] =
-            (struct scored){.score = lean * place + (1 - fabs(lean)) * noise, .size = rising[i]};
+        scored[i] = (struct scored){.score = bias * position + (1 - fabs(bias)) * noise,
+                                    .size = ascending[i]};
     }
     qsort(scored, plan->objects, sizeof(*scored), compare_score);
     for (uint64_t i = 0; i < plan->objects; i++) {
@@ -190,14 +213,15 @@ static void pair(struct plan *plan, const uint64_t *rising, struct scored *score
     }
 }
 
-/* Pairing moves in jumps (one popular object more or less); swapping two sizes at a time takes up
- * what is left of the difference. */
-static void swap_towards(struct plan *plan, double wanted, uint64_t seed)
+/* Swaps the sizes of two random objects whenever that brings the returned bytes closer to `target`.
+ * This removes the error that pair_sizes leaves: its result changes in jumps, as a popular rank
+ * moves from one object to another. */
+static void refine_by_swaps(struct plan *plan, double target, uint64_t seed)
 {
     struct gb_rng rng;
     gb_rng_init(&rng, seed);
-    double missing = wanted - returned_bytes(plan);
-    for (int i = 0; i < SWAP_TRIES && fabs(missing) > wanted * SETTLED; i++) {
+    double missing = target - returned_bytes(plan);
+    for (int i = 0; i < SWAP_TRIES && fabs(missing) > target * TOLERANCE; i++) {
         uint64_t a = gb_rng_below(&rng, plan->objects);
         uint64_t b = gb_rng_below(&rng, plan->objects);
         double gain = ((double)plan->counts[a] - (double)plan->counts[b]) *
@@ -211,38 +235,40 @@ static void swap_towards(struct plan *plan, double wanted, uint64_t seed)
     }
 }
 
-/* Pairs sizes with ranks so that the class returns `wanted` bytes, as far as it can. */
-static int lean_towards(struct plan *plan, double wanted, uint64_t seed)
+/* Pairs sizes with ranks so that the class's requests return as close to `target` bytes as
+ * possible: bisects the bias, then refines by swaps. Errors: -ENOMEM. */
+static int fit_pairing(struct plan *plan, double target, uint64_t seed)
 {
-    uint64_t *rising = malloc((plan->objects + 1) * sizeof(*rising));
+    uint64_t *ascending = malloc((plan->objects + 1) * sizeof(*ascending));
     struct scored *scored = malloc((plan->objects + 1) * sizeof(*scored));
-    if (rising == NULL || scored == NULL) {
-        free(rising);
+    if (ascending == NULL || scored == NULL) {
+        free(ascending);
         free(scored);
         return -ENOMEM;
     }
-    memcpy(rising, plan->sizes, plan->objects * sizeof(*rising));
-    qsort(rising, plan->objects, sizeof(*rising), compare_size);
+    memcpy(ascending, plan->sizes, plan->objects * sizeof(*ascending));
+    qsort(ascending, plan->objects, sizeof(*ascending), compare_size);
     double low = -1;
     double high = 1;
-    for (int step = 0; step < LEAN_STEPS; step++) {
-        double lean = (low + high) / 2;
-        pair(plan, rising, scored, lean, seed);
-        if (returned_bytes(plan) > wanted) {
-            low = lean;
+    for (int step = 0; step < BIAS_STEPS; step++) {
+        double bias = (low + high) / 2;
+        pair_sizes(plan, ascending, scored, bias, seed);
+        if (returned_bytes(plan) > target) {
+            low = bias;
         } else {
-            high = lean;
+            high = bias;
         }
     }
-    free(rising);
+    free(ascending);
     free(scored);
     if (plan->objects > 1) {
-        swap_towards(plan, wanted, seed + 1);
+        refine_by_swaps(plan, target, seed + 1);
     }
     return 0;
 }
 
-/* Sizes and counts of a class, paired at random. */
+/* Generates the sizes and request counts of a class, and pairs them at random. The caller frees
+ * both arrays, also after -ENOMEM. */
 static int fill_class(struct plan *plan, double zipf_exponent, struct gb_rng *rng)
 {
     plan->sizes = malloc((plan->objects + 1) * sizeof(*plan->sizes));
@@ -264,17 +290,18 @@ static int fill_class(struct plan *plan, double zipf_exponent, struct gb_rng *rn
     return 0;
 }
 
-/* From the last class down, until all classes together return `wanted` bytes. */
-static int settle(struct plan *plans, double wanted, uint64_t seed)
+/* Adjusts the pairing of one class after another, from the largest objects down, until all requests
+ * together return `target` bytes. */
+static int fit_returned_bytes(struct plan *plans, double target, uint64_t seed)
 {
     double returned = 0;
     for (size_t i = 0; i < CLASSES; i++) {
         returned += returned_bytes(&plans[i]);
     }
-    for (size_t i = CLASSES; i > 0 && fabs(returned - wanted) > wanted * SETTLED; i--) {
+    for (size_t i = CLASSES; i > 0 && fabs(returned - target) > target * TOLERANCE; i--) {
         struct plan *plan = &plans[i - 1];
         double others = returned - returned_bytes(plan);
-        int result = lean_towards(plan, wanted - others, seed + i);
+        int result = fit_pairing(plan, target - others, seed + i);
         if (result < 0) {
             return result;
         }
@@ -283,9 +310,9 @@ static int settle(struct plan *plans, double wanted, uint64_t seed)
     return 0;
 }
 
-/* All classes in one, in an order that says nothing. */
-static int merge(const struct plan *plans, uint64_t seed, struct gb_corpus *corpus,
-                 uint32_t **counts)
+/* Merges the objects of all classes into `corpus` and *counts, in random order. */
+static int merge_classes(const struct plan *plans, uint64_t seed, struct gb_corpus *corpus,
+                         uint32_t **counts)
 {
     uint64_t total = 0;
     for (size_t i = 0; i < CLASSES; i++) {
@@ -333,10 +360,10 @@ int gb_corpus_study_list(struct gb_corpus_build *build, const struct gb_corpus_o
     }
     if (result == 0) {
         double mean = (double)GB_STUDY_REQUEST_BYTES / (double)GB_STUDY_REQUESTS;
-        result = settle(plans, mean * (double)requests, options->seed);
+        result = fit_returned_bytes(plans, mean * (double)requests, options->seed);
     }
     if (result == 0) {
-        result = merge(plans, options->seed, &build->corpus, counts);
+        result = merge_classes(plans, options->seed, &build->corpus, counts);
     }
     for (size_t i = 0; i < CLASSES; i++) {
         free(plans[i].sizes);

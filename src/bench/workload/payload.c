@@ -1,4 +1,7 @@
-/* Stamped windows of a random pool: see payload.h. */
+/*
+ * Generates and verifies values by stamping ranges of a pool of random bytes. payload.h describes
+ * the method.
+ */
 #include "bench/workload/payload.h"
 
 #include <errno.h>
@@ -10,7 +13,7 @@
 #include "base/bits.h"
 #include "base/rng.h"
 
-static void fill(uint64_t *words, uint64_t count, uint64_t seed)
+static void fill_random(uint64_t *words, uint64_t count, uint64_t seed)
 {
     struct gb_rng rng;
     gb_rng_init(&rng, seed);
@@ -46,7 +49,7 @@ int gb_payload_init(struct gb_payload *payload, uint64_t seed, uint64_t pool_byt
         result = -errno;
         goto close_fd;
     }
-    fill(pool, pool_bytes / sizeof(uint64_t), seed);
+    fill_random(pool, pool_bytes / sizeof(uint64_t), seed);
     if (mprotect(pool, pool_bytes, PROT_READ) != 0) {
         result = -errno;
         goto unmap;
@@ -71,6 +74,7 @@ void gb_payload_fini(struct gb_payload *payload)
 int gb_payload_window_open(struct gb_payload_window *window, const struct gb_payload *payload)
 {
     uint64_t bytes = payload->pool_bytes;
+    /* Reserve one address range, then map the pool into each half of it. */
     uint8_t *mapping = mmap(NULL, 2 * bytes, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (mapping == MAP_FAILED) {
         return -errno;
@@ -94,8 +98,8 @@ void gb_payload_window_close(struct gb_payload_window *window)
     window->mapping = NULL;
 }
 
-/* Where the pool holds byte `offset` of the object. */
-static uint64_t pool_place(const struct gb_payload *payload, uint64_t object, uint64_t offset)
+/* Returns the offset in the pool of byte `offset` of the object's value. */
+static uint64_t pool_offset(const struct gb_payload *payload, uint64_t object, uint64_t offset)
 {
     uint64_t slots = payload->pool_bytes / GB_PAYLOAD_STRIDE_BYTES;
     uint64_t slot = gb_rng_mix(object ^ payload->seed) % slots;
@@ -114,23 +118,24 @@ static void make_stamp(const struct gb_payload *payload, uint64_t object, uint64
     gb_store_le64(stamp + 24, check);
 }
 
-/* The part of the stamp at `stamp_at` that lies within [offset, end): bytes [*from, *to) of it. */
+/* Computes which bytes [*from, *to) of the stamp that starts at `stamp_at` fall within the range
+ * [offset, end). Returns false if none do. */
 static bool clip_stamp(uint64_t stamp_at, uint64_t offset, uint64_t end, uint64_t *from,
                        uint64_t *to)
 {
-    uint64_t start = gb_max(stamp_at, offset);
-    uint64_t stop = gb_min(stamp_at + GB_PAYLOAD_STAMP_BYTES, end);
-    if (start >= stop) {
+    uint64_t clip_start = gb_max(stamp_at, offset);
+    uint64_t clip_end = gb_min(stamp_at + GB_PAYLOAD_STAMP_BYTES, end);
+    if (clip_start >= clip_end) {
         return false;
     }
-    *from = start - stamp_at;
-    *to = stop - stamp_at;
+    *from = clip_start - stamp_at;
+    *to = clip_end - stamp_at;
     return true;
 }
 
-/* Gives the stamped places of the last prepare their pool bytes back. A place in the mapping is a
- * stamp's exactly when it is less than a stamp past a multiple of the stride. */
-static void restore(struct gb_payload_window *window)
+/* Removes the stamps of the last prepared range by copying the pool's bytes back. Stamps always
+ * start at multiples of the stride in the mapping, so the range alone determines where they are. */
+static void remove_stamps(struct gb_payload_window *window)
 {
     uint64_t end = window->stamped_at + window->stamped_bytes;
     uint64_t at = gb_align_down(window->stamped_at, GB_PAYLOAD_STRIDE_BYTES);
@@ -150,24 +155,27 @@ const void *gb_payload_window_prepare(struct gb_payload_window *window, uint64_t
 {
     const struct gb_payload *payload = window->payload;
     GB_ASSERT(len <= payload->pool_bytes && len <= size && offset <= size - len);
-    restore(window);
-    uint64_t place = pool_place(payload, object, offset);
+    remove_stamps(window);
+    uint64_t start = pool_offset(payload, object, offset);
     uint64_t at = gb_align_down(offset, GB_PAYLOAD_STRIDE_BYTES);
+    /* Write each stamp that overlaps the range. `at` is an offset in the value, and `start` is the
+     * offset of the range in the mapping. */
     for (; at < offset + len; at += GB_PAYLOAD_STRIDE_BYTES) {
         uint8_t stamp[GB_PAYLOAD_STAMP_BYTES];
         uint64_t from;
         uint64_t to;
         if (clip_stamp(at, offset, offset + len, &from, &to)) {
             make_stamp(payload, object, size, at, stamp);
-            memcpy(window->mapping + place + (at + from - offset), stamp + from, to - from);
+            memcpy(window->mapping + start + (at + from - offset), stamp + from, to - from);
         }
     }
-    window->stamped_at = place;
+    window->stamped_at = start;
     window->stamped_bytes = len;
-    return window->mapping + place;
+    return window->mapping + start;
 }
 
-/* Bytes that lie within one stride of the object, and so in one piece of the pool. */
+/* Verifies a range that is within one stride of the value, and therefore contiguous in the pool.
+ * Any part of the stride's stamp comes first, and the rest must equal the pool. */
 static bool verify_stride(const struct gb_payload *payload, uint64_t object, uint64_t size,
                           uint64_t offset, const uint8_t *data, uint64_t len)
 {
@@ -184,7 +192,7 @@ static bool verify_stride(const struct gb_payload *payload, uint64_t object, uin
         offset += to - from;
         len -= to - from;
     }
-    return memcmp(data, payload->pool + pool_place(payload, object, offset), len) == 0;
+    return memcmp(data, payload->pool + pool_offset(payload, object, offset), len) == 0;
 }
 
 bool gb_payload_verify(const struct gb_payload *payload, uint64_t object, uint64_t size,

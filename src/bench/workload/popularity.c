@@ -1,4 +1,4 @@
-/* Request counts and their order: see popularity.h. */
+/* Computes request counts and orders the requests into a schedule. See popularity.h. */
 #include "bench/workload/popularity.h"
 
 #include <errno.h>
@@ -7,25 +7,26 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* Objects of similar size among which a shift deals counts. */
+/* A shift redistributes request counts within groups of this many objects of similar size. */
 enum { SHIFT_GROUP = 64 };
 
 void gb_popularity_zipf(uint64_t ranks, double exponent, uint64_t total, uint32_t *counts)
 {
-    double sum = 0;
+    double total_weight = 0;
     for (uint64_t i = 0; i < ranks; i++) {
-        sum += pow((double)(i + 1), -exponent);
+        total_weight += pow((double)(i + 1), -exponent);
     }
-    double reached = 0;
-    uint64_t given = 0;
+    /* Round the cumulative share, not each count, so that rounding errors do not add up. */
+    double cumulative_weight = 0;
+    uint64_t assigned = 0;
     for (uint64_t i = 0; i < ranks; i++) {
-        reached += pow((double)(i + 1), -exponent);
-        uint64_t until = (uint64_t)floor((double)total * (reached / sum) + 0.5);
+        cumulative_weight += pow((double)(i + 1), -exponent);
+        uint64_t until = (uint64_t)floor((double)total * (cumulative_weight / total_weight) + 0.5);
         if (i + 1 == ranks || until > total) {
             until = total;
         }
-        counts[i] = (uint32_t)(until - given);
-        given = until;
+        counts[i] = (uint32_t)(until - assigned);
+        assigned = until;
     }
 }
 
@@ -54,7 +55,7 @@ static int compare_size(const void *a, const void *b)
     return left->object < right->object ? -1 : left->object > right->object;
 }
 
-/* Objects in order of size, or NULL. */
+/* Returns a new array of the object numbers in order of size, or NULL if memory runs out. */
 static uint32_t *order_by_size(const struct gb_corpus *corpus)
 {
     struct sized *sized = malloc((corpus->count + 1) * sizeof(*sized));
@@ -75,8 +76,10 @@ static uint32_t *order_by_size(const struct gb_corpus *corpus)
     return order;
 }
 
-/* Which object takes over whose counts: a shuffle within groups of neighbours in size. */
-static void deal(struct gb_rng *rng, const uint32_t *order, uint64_t count, uint32_t *heir)
+/* Chooses for each object i the object replacement[i] that receives its requests after a shift.
+ * `order` lists the objects by size, and each group of SHIFT_GROUP neighbours in it is shuffled. */
+static void choose_replacements(struct gb_rng *rng, const uint32_t *order, uint64_t count,
+                                uint32_t *replacement)
 {
     for (uint64_t at = 0; at < count; at += SHIFT_GROUP) {
         uint32_t group[SHIFT_GROUP];
@@ -84,23 +87,25 @@ static void deal(struct gb_rng *rng, const uint32_t *order, uint64_t count, uint
         memcpy(group, order + at, len * sizeof(*group));
         gb_popularity_shuffle(rng, group, len);
         for (uint64_t i = 0; i < len; i++) {
-            heir[order[at + i]] = group[i];
+            replacement[order[at + i]] = group[i];
         }
     }
 }
 
-/* Requests by popularity alone: one phase per shift and one before the first. */
+/* Fills `objects` with all requests, before scans are inserted. The shifts divide the schedule into
+ * shifts + 1 phases. Each phase gets an equal part of every object's requests, redirects them to
+ * the replacement objects (except in the first phase), and is shuffled separately. */
 static int fill_phases(const struct gb_corpus *corpus, const uint32_t *counts, unsigned shifts,
                        struct gb_rng *rng, uint32_t *objects)
 {
     uint32_t *order = NULL;
-    uint32_t *heir = NULL;
+    uint32_t *replacement = NULL;
     if (shifts > 0) {
         order = order_by_size(corpus);
-        heir = malloc((corpus->count + 1) * sizeof(*heir));
-        if (order == NULL || heir == NULL) {
+        replacement = malloc((corpus->count + 1) * sizeof(*replacement));
+        if (order == NULL || replacement == NULL) {
             free(order);
-            free(heir);
+            free(replacement);
             return -ENOMEM;
         }
     }
@@ -109,27 +114,28 @@ static int fill_phases(const struct gb_corpus *corpus, const uint32_t *counts, u
     for (uint64_t phase = 0; phase < phases; phase++) {
         uint64_t start = used;
         if (phase > 0) {
-            deal(rng, order, corpus->count, heir);
+            choose_replacements(rng, order, corpus->count, replacement);
         }
         for (uint64_t i = 0; i < corpus->count; i++) {
-            /* Rounding that depends on the object, or all the single requests would fall into the
-             * last phase. */
-            uint64_t turn = i % phases;
-            uint64_t until = (counts[i] * (phase + 1) + turn) / phases;
-            uint64_t done = (counts[i] * phase + turn) / phases;
+            /* Vary the rounding by object. Otherwise all objects with a single request would have
+             * it in the last phase. */
+            uint64_t rounding = i % phases;
+            uint64_t until = (counts[i] * (phase + 1) + rounding) / phases;
+            uint64_t done = (counts[i] * phase + rounding) / phases;
             for (uint64_t n = done; n < until; n++) {
-                objects[used++] = phase > 0 ? heir[i] : (uint32_t)i;
+                objects[used++] = phase > 0 ? replacement[i] : (uint32_t)i;
             }
         }
         gb_popularity_shuffle(rng, objects + start, used - start);
     }
     free(order);
-    free(heir);
+    free(replacement);
     return 0;
 }
 
-/* Every so many requests one goes to a walk through all objects; what was there is dropped. */
-static void weave_scan(uint32_t *objects, uint64_t count, double share, uint64_t corpus_count)
+/* Replaces an evenly spaced fraction `share` of the requests with a scan, which reads all objects
+ * in order and then starts again. */
+static void insert_scan(uint32_t *objects, uint64_t count, double share, uint64_t corpus_count)
 {
     double due = 0;
     uint32_t next = 0;
@@ -170,7 +176,7 @@ int gb_popularity_schedule(const struct gb_corpus *corpus, const uint32_t *count
         return result;
     }
     if (options->scan_share > 0) {
-        weave_scan(objects, total, options->scan_share, corpus->count);
+        insert_scan(objects, total, options->scan_share, corpus->count);
     }
     *out = (struct gb_schedule){.count = total, .objects = objects};
     count_bytes(corpus, out);

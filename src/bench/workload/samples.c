@@ -1,4 +1,4 @@
-/* The ends of chunks, kept for comparing: see samples.h. */
+/* Saves both ends of each chunk of a value and compares them later. See samples.h. */
 #include "bench/workload/samples.h"
 
 #include <errno.h>
@@ -41,14 +41,14 @@ void gb_samples_add(struct gb_samples *samples, const void *data, size_t len)
     samples->bytes += len;
 }
 
-bool gb_samples_match(const struct gb_samples *samples, gb_samples_same_fn same, void *arg,
+bool gb_samples_match(const struct gb_samples *samples, gb_samples_same_fn compare, void *arg,
                       uint64_t *compared_bytes)
 {
     for (uint32_t i = 0; i < samples->count; i++) {
         const struct gb_sample *sample = &samples->items[i];
         size_t len = sample_len(sample->len);
-        if (!same(arg, sample->offset, sample->first, len) ||
-            !same(arg, sample->offset + sample->len - len, sample->last, len)) {
+        if (!compare(arg, sample->offset, sample->first, len) ||
+            !compare(arg, sample->offset + sample->len - len, sample->last, len)) {
             return false;
         }
         *compared_bytes += 2 * len;

@@ -1,6 +1,8 @@
 /*
- * What a callback keeps of a value that is being handed over, to be compared after the clock has
- * stopped: the first and last 64 bytes of every chunk. Belongs to one thread.
+ * Saves the first and last 64 bytes of every chunk of a value while an engine delivers it, so that
+ * the benchmark can verify them after the timed section.
+ *
+ * Threads: one.
  */
 #ifndef GB_BENCH_SAMPLES_H
 #define GB_BENCH_SAMPLES_H
@@ -11,7 +13,7 @@
 
 enum {
     GB_SAMPLE_BYTES = 64,
-    GB_SAMPLES_MAX = 1024, /* chunks of one value that are looked at */
+    GB_SAMPLES_MAX = 1024, /* chunks of a value beyond this number are not sampled */
 };
 
 struct gb_sample {
@@ -22,24 +24,26 @@ struct gb_sample {
 };
 
 struct gb_samples {
-    uint64_t bytes; /* of all chunks so far */
+    uint64_t bytes; /* total length of the chunks added so far */
     uint32_t count;
     struct gb_sample *items; /* [GB_SAMPLES_MAX] */
 };
 
-/* Owns: gb_samples_fini. Errors: -ENOMEM. */
+/* Allocates the samples. Owns: free them with gb_samples_fini. Errors: -ENOMEM. */
 int gb_samples_init(struct gb_samples *samples);
 void gb_samples_fini(struct gb_samples *samples);
 
 void gb_samples_clear(struct gb_samples *samples);
 
-/* The next chunk of the value; `data` NULL: only its length is known. */
+/* Records the next chunk of the value. If `data` is NULL, only the length is counted. */
 void gb_samples_add(struct gb_samples *samples, const void *data, size_t len);
 
+/* Returns true if `data` equals the expected value's `len` bytes at `offset`. */
 typedef bool (*gb_samples_same_fn)(void *arg, uint64_t offset, const void *data, size_t len);
 
-/* Does `same` hold for all that was kept? Adds to *compared_bytes what was looked at. */
-bool gb_samples_match(const struct gb_samples *samples, gb_samples_same_fn same, void *arg,
+/* Returns true if `compare` accepts every saved range. Adds the bytes of the chunks' samples that
+ * matched to *compared_bytes. */
+bool gb_samples_match(const struct gb_samples *samples, gb_samples_same_fn compare, void *arg,
                       uint64_t *compared_bytes);
 
 #endif

@@ -1,4 +1,4 @@
-/* Plain and packed input files: see source.h. */
+/* Reads plain and compressed input files. See source.h. */
 #include "bench/workload/source.h"
 
 #include <errno.h>
@@ -15,59 +15,61 @@
 static const struct {
     const char *ending;
     const char *tool;
-} packings[] = {
+} decompressors[] = {
     {".zst", "zstd"}, {".gz", "gzip"}, {".xz", "xz"}, {".lz4", "lz4"}, {".bz2", "bzip2"},
 };
 
-static const char *tool_for(const char *path)
+/* Returns the decompressor for the path's extension, or NULL for a plain file. */
+static const char *find_decompressor(const char *path)
 {
     size_t len = strlen(path);
-    for (size_t i = 0; i < sizeof(packings) / sizeof(packings[0]); i++) {
-        size_t ending = strlen(packings[i].ending);
-        if (len > ending && strcmp(path + len - ending, packings[i].ending) == 0) {
-            return packings[i].tool;
+    for (size_t i = 0; i < sizeof(decompressors) / sizeof(decompressors[0]); i++) {
+        size_t ending = strlen(decompressors[i].ending);
+        if (len > ending && strcmp(path + len - ending, decompressors[i].ending) == 0) {
+            return decompressors[i].tool;
         }
     }
     return NULL;
 }
 
-/* Starts `tool -dc` with the file as its input; its output is *out_fd. */
+/* Starts `tool -dc` with `input` as its standard input. Sets *out_fd to a pipe from its output. */
 static int start_tool(const char *tool, int input, pid_t *pid, int *out_fd)
 {
-    int ends[2];
-    if (pipe2(ends, O_CLOEXEC) != 0) {
+    int pipe_fds[2];
+    if (pipe2(pipe_fds, O_CLOEXEC) != 0) {
         return -errno;
     }
     posix_spawn_file_actions_t actions;
-    int fault = posix_spawn_file_actions_init(&actions);
-    if (fault != 0) {
+    int err = posix_spawn_file_actions_init(&actions);
+    if (err != 0) {
         goto close_pipe;
     }
-    fault = posix_spawn_file_actions_adddup2(&actions, input, STDIN_FILENO);
-    if (fault == 0) {
-        fault = posix_spawn_file_actions_adddup2(&actions, ends[1], STDOUT_FILENO);
+    err = posix_spawn_file_actions_adddup2(&actions, input, STDIN_FILENO);
+    if (err == 0) {
+        err = posix_spawn_file_actions_adddup2(&actions, pipe_fds[1], STDOUT_FILENO);
     }
-    if (fault == 0) {
+    if (err == 0) {
         char name[16];
         char option[] = "-dc";
         (void)snprintf(name, sizeof(name), "%s", tool);
         char *arguments[] = {name, option, NULL};
-        fault = posix_spawnp(pid, tool, &actions, NULL, arguments, environ);
+        err = posix_spawnp(pid, tool, &actions, NULL, arguments, environ);
     }
     (void)posix_spawn_file_actions_destroy(&actions);
 
 close_pipe:
-    (void)close(ends[1]);
-    if (fault != 0) {
-        (void)close(ends[0]);
-        return -fault;
+    (void)close(pipe_fds[1]);
+    if (err != 0) {
+        (void)close(pipe_fds[0]);
+        return -err;
     }
-    *out_fd = ends[0];
+    *out_fd = pipe_fds[0];
     return 0;
 }
 
-/* Waits for the tool, whose output is closed; false if it failed. */
-static bool reap(struct gb_source *source)
+/* Waits for the decompressor, if there is one, and returns false if it failed. The caller has
+ * already closed the pipe from it. */
+static bool wait_for_tool(struct gb_source *source)
 {
     int status = 0;
     pid_t ended = 0;
@@ -82,28 +84,28 @@ static bool reap(struct gb_source *source)
 
 int gb_source_open(struct gb_source *source, const char *path, struct goblin_error *error)
 {
-    *source = (struct gb_source){.tool_name = tool_for(path)};
+    *source = (struct gb_source){.tool_name = find_decompressor(path)};
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
-        int fault = errno;
-        return gb_explain_fail(error, -fault, "%s: %s", path, strerror(fault));
+        int err = errno;
+        return gb_explain_fail(error, -err, "%s: %s", path, strerror(err));
     }
     if (source->tool_name != NULL) {
-        int unpacked = -1;
-        int result = start_tool(source->tool_name, fd, &source->tool, &unpacked);
+        int output_fd = -1;
+        int result = start_tool(source->tool_name, fd, &source->tool, &output_fd);
         (void)close(fd);
         if (result < 0) {
             return gb_explain_fail(error, result, "%s: cannot run %s: %s", path, source->tool_name,
                                    strerror(-result));
         }
-        fd = unpacked;
+        fd = output_fd;
     }
     source->file = fdopen(fd, "r");
     if (source->file == NULL) {
-        int fault = errno;
+        int err = errno;
         (void)close(fd);
-        (void)reap(source);
-        return gb_explain_fail(error, -fault, "%s: %s", path, strerror(fault));
+        (void)wait_for_tool(source);
+        return gb_explain_fail(error, -err, "%s: %s", path, strerror(err));
     }
     (void)setvbuf(source->file, NULL, _IOFBF, 1 << 18);
     return 0;
@@ -114,8 +116,8 @@ int gb_source_close(struct gb_source *source, const char *path, int is_at_end,
 {
     (void)fclose(source->file);
     source->file = NULL;
-    bool is_whole = reap(source);
-    if (is_at_end && !is_whole) {
+    bool succeeded = wait_for_tool(source);
+    if (is_at_end && !succeeded) {
         return gb_explain_fail(error, -EIO, "%s: %s could not unpack it", path, source->tool_name);
     }
     return 0;

@@ -1,6 +1,8 @@
 /*
- * A file to read from, unpacked on the way if its name says so (.zst, .gz, .xz, .lz4, .bz2, by the
- * usual tools). Belongs to one thread.
+ * Opens an input file as a stream. A file whose name ends in .zst, .gz, .xz, .lz4 or .bz2 is piped
+ * through the usual decompression tool.
+ *
+ * Threads: one.
  */
 #ifndef GB_BENCH_SOURCE_H
 #define GB_BENCH_SOURCE_H
@@ -12,15 +14,17 @@
 
 struct gb_source {
     FILE *file;
-    pid_t tool; /* 0 when the file is read as it is */
+    pid_t tool; /* the decompressor; 0 if the file is read directly */
     const char *tool_name;
 };
 
-/* Errors: errno of open; -ENOENT with a text when the tool is not installed. */
+/* Opens `path` for reading through source->file. Errors, with a message: the errno of open; -ENOENT
+ * if the decompressor is not installed. */
 __attribute__((warn_unused_result)) int gb_source_open(struct gb_source *source, const char *path,
                                                        struct goblin_error *error);
-/* After reading to the end: -EIO with a text if the tool failed (a damaged file). When the caller
- * stopped early, `is_at_end` is 0 and the tool's complaint about that is ignored. */
+/* Closes the stream and waits for the decompressor. Returns -EIO with a message if the decompressor
+ * failed, which indicates a damaged file. A caller that stopped reading early passes 0 for
+ * `is_at_end`, and the failure that this causes is ignored. */
 int gb_source_close(struct gb_source *source, const char *path, int is_at_end,
                     struct goblin_error *error);
 

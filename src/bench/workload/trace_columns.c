@@ -1,4 +1,16 @@
-/* Columns of request logs: see trace_columns.h. */
+/*
+ * Parses traces in text form; see trace_columns.h.
+ *
+ * Problem: traces come from many tools and from spreadsheets. Their columns differ, the header may
+ * be missing or commented out, and title lines may precede it. A wrong guess would silently change
+ * the workload.
+ *
+ * Method: find_layout reads rows until one is a header or looks like data, and derives the layout
+ * (the index of each column) from that row. read_row then converts the rows to entries.
+ *
+ * Invariants: the layout and the separator do not change once they are found. From then on only
+ * comments and repeated headers are skipped; any other row that cannot be parsed is an error.
+ */
 #include "bench/workload/trace_columns.h"
 
 #include "base/explain.h"
@@ -10,9 +22,9 @@
 
 enum { PLAIN_COLUMNS = 3, TWITTER_COLUMNS = 7, REPEATS_MAX = 1000000 };
 
-#define SIZE_MAX_BYTES (UINT64_C(1) << 40) /* more is a mistake in the log */
+#define SIZE_MAX_BYTES (UINT64_C(1) << 40) /* a larger size is an error in the trace */
 
-/* Header names by meaning, the better ones first. */
+/* The header names accepted for each column, in order of preference. */
 static const char *const object_names[] = {"obj_id",
                                            "object_id",
                                            "objectid",
@@ -40,13 +52,14 @@ static const char *const operation_names[] = {"op",      "operation", "optype", 
                                               "op_name", "method",    NULL};
 static const char *const repeats_names[] = {"op_count", "opcount", NULL};
 
-/* The names of each enum gb_trace_operation, between spaces. */
+/* The words for each operation, indexed by enum gb_trace_codes and enum gb_trace_operation. Each
+ * word has a space before and after it. */
 static const char *const operations[][3] = {
     [GB_TRACE_CODES_NONE] =
         {" get gets read head get_lease ",
          " set add replace cas append prepend incr decr put post write set_lease ",
          " delete purge "},
-    /* READ and WRITE with commands of 6, 10, 12 and 16 bytes, in hexadecimal. */
+    /* The opcodes of the 6-, 10-, 12- and 16-byte READ and WRITE commands, in hexadecimal. */
     [GB_TRACE_CODES_SCSI] = {" 8 08 28 a8 88 ", " a 0a 2a aa 8a ", ""},
     [GB_TRACE_CODES_CDN] = {" 1 ", "", ""},
 };
@@ -68,6 +81,8 @@ static bool is_number(const char *text)
     return text[0] != '\0' && text[strspn(text, "0123456789.,")] == '\0';
 }
 
+/* Returns true if `word` is in `list`, ignoring case. Each word of the list has a space before and
+ * after it. */
 static bool is_listed(const char *list, const char *word)
 {
     size_t len = strlen(word);
@@ -80,7 +95,7 @@ static bool is_listed(const char *list, const char *word)
     return false;
 }
 
-/* An enum gb_trace_operation, or -1. */
+/* Returns the enum gb_trace_operation for a name or numeric code, or -1 if it is unknown. */
 static int find_operation(const char *name, enum gb_trace_codes codes)
 {
     for (int i = GB_TRACE_READ; i <= GB_TRACE_DELETE; i++) {
@@ -89,7 +104,7 @@ static int find_operation(const char *name, enum gb_trace_codes codes)
             return i;
         }
     }
-    /* CacheLib's block traces have several of each. */
+    /* CacheLib's block traces have several operations with each of these prefixes. */
     if (strncasecmp(name, "getChunkData", strlen("getChunkData")) == 0) {
         return GB_TRACE_READ;
     }
@@ -98,6 +113,8 @@ static int find_operation(const char *name, enum gb_trace_codes codes)
 
 /* ---- finding the layout -------------------------------------------------------------------- */
 
+/* Returns gb_csv_column's result for the first of `names` that the current row contains, or
+ * GB_CSV_ABSENT. */
 static int find_column(const struct gb_csv *csv, const char *const *names)
 {
     int found = GB_CSV_ABSENT;
@@ -107,7 +124,8 @@ static int find_column(const struct gb_csv *csv, const char *const *names)
     return found;
 }
 
-/* The layout that the current row gives as a header. Errors: -EINVAL if it is none. */
+/* Parses the current row as a header and sets *out to its layout. Returns -EINVAL, and leaves *out
+ * unchanged, if the row is not a usable header. */
 static int read_header(const struct gb_csv *csv, struct gb_trace_layout *out,
                        struct goblin_error *error)
 {
@@ -133,6 +151,7 @@ static int read_header(const struct gb_csv *csv, struct gb_trace_layout *out,
         layout.repeats == GB_CSV_REPEATED) {
         return gb_csv_fail(csv, error, "two columns of the header have the same name");
     }
+    /* The name of the object column identifies the traces that have numeric operation codes. */
     if (gb_csv_column(csv, "lbn") == layout.object) {
         layout.codes = GB_TRACE_CODES_SCSI;
     } else if (gb_csv_column(csv, "cachekey") == layout.object) {
@@ -142,6 +161,8 @@ static int read_header(const struct gb_csv *csv, struct gb_trace_layout *out,
     return 0;
 }
 
+/* Returns true if the current row ends like a Twitter row: key size, value size, client, operation
+ * and TTL. */
 static bool looks_like_twitter(const struct gb_csv *csv)
 {
     const char *const *end = csv->fields + csv->used;
@@ -149,8 +170,9 @@ static bool looks_like_twitter(const struct gb_csv *csv)
            find_operation(end[-2], GB_TRACE_CODES_NONE) >= 0 && is_number(end[-1]);
 }
 
-/* The layout of a log without a header, from its first row. */
-static int read_shape(struct gb_trace_columns *columns, struct goblin_error *error)
+/* Infers the layout of a trace without a header from its first row: Twitter's, Wikimedia's, or the
+ * plain columns time, object, size. */
+static int infer_layout(struct gb_trace_columns *columns, struct goblin_error *error)
 {
     const struct gb_csv *csv = &columns->csv;
     struct gb_trace_layout *layout = &columns->layout;
@@ -183,46 +205,52 @@ static int read_shape(struct gb_trace_columns *columns, struct goblin_error *err
     return 0;
 }
 
-/* A row above the table, and why it is not its header. */
+/* A skipped row above the table, with the error that parsing it as a header gave. */
 struct title {
     int width;
     char separator;
-    struct goblin_error why;
+    struct goblin_error header_error;
 };
 
+/* The rows that find_layout has passed so far. */
 struct preamble {
     struct title titles[GB_CSV_TITLES_MAX];
     size_t count;
-    struct gb_trace_layout commented; /* a header behind '#', as libCacheSim writes it */
+    /* From a header after '#', as libCacheSim writes it; width 0 if there was none. */
+    struct gb_trace_layout commented;
 };
 
-static bool fits(const struct gb_csv *csv, int width, char separator)
+/* Returns true if the current row has the given number of fields and separator. */
+static bool has_shape(const struct gb_csv *csv, int width, char separator)
 {
     return width > 0 && csv->separator == separator && gb_csv_check_width(csv, width, NULL) == 0;
 }
 
-/* Without a header a row begins with its time. Words between spaces may be a title instead. */
+/* Returns true if the current row looks like data: without a header, a row begins with a timestamp.
+ * A space-separated row must also end with a number, because a title may begin with one. */
 static bool looks_like_data(const struct gb_csv *csv)
 {
     return csv->filled > 1 && is_number(csv->fields[0]) &&
            (csv->separator != ' ' || is_number(csv->fields[csv->used - 1]));
 }
 
-/* A title that has the shape of the rows below it is a header or a row that was not understood. */
-static int refuse_lookalike(const struct gb_csv *csv, const struct preamble *preamble,
-                            struct goblin_error *error)
+/* Fails if a skipped title has the same shape as the current data row. Such a title was really a
+ * header or data row that could not be parsed, so its saved error is reported. */
+static int reject_misread_title(const struct gb_csv *csv, const struct preamble *preamble,
+                                struct goblin_error *error)
 {
     for (size_t i = preamble->count; i-- > 0;) {
         const struct title *title = &preamble->titles[i];
-        if (fits(csv, title->width, title->separator)) {
-            return gb_explain_fail(error, -EINVAL, "%s", title->why.text);
+        if (has_shape(csv, title->width, title->separator)) {
+            return gb_explain_fail(error, -EINVAL, "%s", title->header_error.text);
         }
     }
     return 0;
 }
 
-/* No table was found: blames the row most like a header. */
-static int refuse_titles(const struct preamble *preamble, struct goblin_error *error)
+/* Reports that no table was found. Returns -EINVAL with the saved error of the row that most
+ * resembles a header: the widest whose separator is not a space, or else the first. */
+static int report_no_table(const struct preamble *preamble, struct goblin_error *error)
 {
     const struct title *best = &preamble->titles[0];
     for (size_t i = 1; i < preamble->count; i++) {
@@ -231,10 +259,12 @@ static int refuse_titles(const struct preamble *preamble, struct goblin_error *e
             best = title;
         }
     }
-    return gb_explain_fail(error, -EINVAL, "%s", best->why.text);
+    return gb_explain_fail(error, -EINVAL, "%s", best->header_error.text);
 }
 
-/* Reads up to the header or first row. 1: the layout is known; 0: the file is empty. */
+/* Reads up to the header or the first data row, which stays the current row, and sets
+ * columns->layout. Returns 1 on success, 0 if the file has no rows other than comments, or an
+ * error. */
 static int find_layout(struct gb_trace_columns *columns, struct goblin_error *error)
 {
     struct gb_csv *csv = &columns->csv;
@@ -242,39 +272,48 @@ static int find_layout(struct gb_trace_columns *columns, struct goblin_error *er
     int rc = 0;
     while (preamble.count < GB_CSV_TITLES_MAX && (rc = gb_csv_next(csv, error)) > 0) {
         struct title *title = &preamble.titles[preamble.count];
+        /* A comment may be the header. Keep its layout until a row confirms it. */
         if (csv->is_comment) {
             (void)read_header(csv, &preamble.commented, NULL);
             continue;
         }
-        if (!looks_like_data(csv) && read_header(csv, &columns->layout, &title->why) == 0) {
+        if (!looks_like_data(csv) &&
+            read_header(csv, &columns->layout, &title->header_error) == 0) {
             return 1;
         }
-        if (fits(csv, preamble.commented.width, preamble.commented.separator) && csv->filled > 1) {
+        /* This row has the shape of the commented header, so it is the first data row. */
+        if (has_shape(csv, preamble.commented.width, preamble.commented.separator) &&
+            csv->filled > 1) {
             columns->layout = preamble.commented;
             return 1;
         }
+        /* The data begins without a header. */
         if (looks_like_data(csv)) {
-            rc = refuse_lookalike(csv, &preamble, error);
-            rc = rc < 0 ? rc : read_shape(columns, error);
+            rc = reject_misread_title(csv, &preamble, error);
+            rc = rc < 0 ? rc : infer_layout(columns, error);
             return rc < 0 ? rc : 1;
         }
+        /* The row is neither a header nor data: skip it as a title. */
         title->width = csv->used;
         title->separator = csv->separator;
         preamble.count++;
     }
-    return rc < 0 || preamble.count == 0 ? rc : refuse_titles(&preamble, error);
+    return rc < 0 || preamble.count == 0 ? rc : report_no_table(&preamble, error);
 }
 
 /* ---- rows ---------------------------------------------------------------------------------- */
 
-/* A spreadsheet turns 19-digit identifiers into "1.23457E+18", which merges objects. */
+/* Returns true for a key such as "1.23457E+18". A spreadsheet rounds 19-digit identifiers to that
+ * form, which would merge distinct objects. */
 static bool is_rounded_number(const char *key)
 {
     const char *exponent = key + strspn(key, "0123456789.,");
     return exponent > key && strncasecmp(exponent, "e+", 2) == 0 && is_number(exponent + 2);
 }
 
-/* The key, joined again if it was cut into `extra` more fields. One that is too long stays so. */
+/* Sets the entry's key. If separators in the key split it into `extra` additional fields, they are
+ * joined again. The buffer holds one byte more than the longest valid key, so a truncated key is
+ * still rejected as too long. */
 static void read_key(struct gb_trace_columns *columns, int extra, struct gb_trace_entry *entry)
 {
     const char *const *parts = columns->csv.fields + columns->layout.object;
@@ -291,6 +330,8 @@ static void read_key(struct gb_trace_columns *columns, int extra, struct gb_trac
     entry->key_len = strlen(entry->key);
 }
 
+/* Parses the size and the repeat count. `extra` is the number of additional fields that the key
+ * occupies. */
 static int read_numbers(const struct gb_trace_columns *columns, int extra,
                         struct gb_trace_entry *entry, struct goblin_error *error)
 {
@@ -313,6 +354,7 @@ static int read_numbers(const struct gb_trace_columns *columns, int extra,
     return rc;
 }
 
+/* Parses the current row as a data row. Returns 0 or -EINVAL; `error` may be NULL. */
 static int read_entry(struct gb_trace_columns *columns, struct gb_trace_entry *entry,
                       struct goblin_error *error)
 {
@@ -343,11 +385,12 @@ static int read_entry(struct gb_trace_columns *columns, struct gb_trace_entry *e
     return 0;
 }
 
-/* 1 and an entry, or 0 for a comment or the header. */
+/* Converts the current row. Returns 1 with *entry set, 0 for a comment or header, or -EINVAL. */
 static int read_row(struct gb_trace_columns *columns, struct gb_trace_entry *entry,
                     struct goblin_error *error)
 {
     const struct gb_csv *csv = &columns->csv;
+    /* Parse without reporting errors at first, because the row may be a comment or a header. */
     int rc = read_entry(columns, entry, NULL);
     if (csv->is_comment && rc == 0 && columns->layout.object == 0) {
         return gb_csv_fail(
@@ -357,12 +400,13 @@ static int read_row(struct gb_trace_columns *columns, struct gb_trace_entry *ent
         return 0;
     }
     if (rc < 0) {
-        /* Files that were joined repeat their header. */
-        struct gb_trace_layout again = {0};
+        /* The row may be the header, which concatenated files also repeat. If it is not, parse it
+         * again to report the error. */
+        struct gb_trace_layout header = {0};
         const struct gb_trace_layout *layout = &columns->layout;
-        bool is_header = read_header(csv, &again, NULL) == 0 && again.width == layout->width &&
-                         again.object == layout->object && again.size == layout->size &&
-                         again.operation == layout->operation && again.repeats == layout->repeats;
+        bool is_header = read_header(csv, &header, NULL) == 0 && header.width == layout->width &&
+                         header.object == layout->object && header.size == layout->size &&
+                         header.operation == layout->operation && header.repeats == layout->repeats;
         return is_header ? 0 : read_entry(columns, entry, error);
     }
     columns->total_line = is_listed(" total totals sum ", csv->fields[0]) ? csv->line : 0;
@@ -374,6 +418,7 @@ int gb_trace_columns_next(struct gb_trace_columns *columns, struct gb_trace_entr
 {
     struct gb_csv *csv = &columns->csv;
     int rc;
+    /* The first call finds the layout, and fixes the separator for the rest of the file. */
     while ((rc = csv->is_settled ? gb_csv_next(csv, error) : find_layout(columns, error)) > 0) {
         gb_csv_settle(csv);
         rc = read_row(columns, entry, error);
