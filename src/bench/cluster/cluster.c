@@ -114,7 +114,8 @@ static int run_event_case(struct bench *bench, enum gb_cbench_topology topology,
         rc = run_cluster(bench, nodes, cases, error);
     }
     nodes.system_id = GB_CBENCH_ETCD;
-    rc = rc < 0 ? rc : run_cluster(bench, nodes, which < GB_CBENCH_STALL ? cases : 0, error);
+    unsigned etcd_cases = which < GB_CBENCH_STALL ? cases : 0;
+    rc = rc < 0 ? rc : run_cluster(bench, nodes, etcd_cases, error);
     if (rc < 0) {
         gb_explain_wrap(error, "%s", gb_cbench_case_names[which]);
     }

@@ -53,10 +53,11 @@ int gb_cbench_sweep(const struct gb_cbench_nodes *nodes, enum gb_cbench_verb ver
         bool clean = groups[0].failed + groups[0].wrong == 0;
         if (clean || i == (verb == GB_CBENCH_PUT ? TRIES : CATCH_UP_TRIES)) {
             nodes->system->close(connection);
-            return clean ? 0
-                         : gb_explain_fail(error, -EIO, "cannot store the keys: %s",
-                                           groups[0].failed > 0 ? groups[0].why
-                                                                : "a follower lacks some");
+            if (clean) {
+                return 0;
+            }
+            return gb_explain_fail(error, -EIO, "cannot store the keys: %s",
+                                   groups[0].failed > 0 ? groups[0].why : "a follower lacks some");
         }
         (void)nanosleep(&(struct timespec){.tv_nsec = 100000000}, NULL);
     }
