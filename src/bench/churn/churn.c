@@ -1,4 +1,14 @@
-/* The order of events of a churn: fill, age, rounds of idle, busy and after, inspection, report. */
+/*
+ * Runs the churn benchmark. Each engine has a worker process (worker/worker.h), to which this file
+ * sends one order at a time:
+ *
+ * 1. Fill the store, reopen it, and age it by overwriting part of the data at full speed.
+ * 2. In each round, measure reads in three phases: idle, busy (during overwrites) and after. Then
+ *    wait until the engine has stopped writing. Only one engine runs a round at a time.
+ * 3. Verify every object and close the store.
+ *
+ * The reports are written last.
+ */
 #include "bench/churn/churn.h"
 
 #include "base/bits.h"
@@ -24,9 +34,10 @@ enum {
 
 static const uint64_t worker_overhead_bytes = UINT64_C(256) << 20;
 
-/* ---- preparations -------------------------------------------------------------------------- */
+/* ---- preparation ---------------------------------------------------------------------------- */
 
-static int churn_check_room(const struct gb_churn *churn, struct goblin_error *error)
+/* Fails if the disk or the available RAM is too small to run all engines at once. */
+static int churn_check_resources(const struct gb_churn *churn, struct goblin_error *error)
 {
     const struct gb_churn_options *options = &churn->options;
     double disk = 0;
@@ -58,7 +69,7 @@ static int churn_prepare(struct gb_churn *churn, struct goblin_error *error)
     const struct gb_churn_options *options = &churn->options;
     int rc = gb_scratch_make(options->out, error);
     rc = rc < 0 ? rc : gb_scratch_make(options->dir, error);
-    rc = rc < 0 ? rc : churn_check_room(churn, error);
+    rc = rc < 0 ? rc : churn_check_resources(churn, error);
     rc = rc < 0 ? rc : gb_churn_corpus(options, &churn->corpus, error);
     rc = rc < 0 ? rc : gb_content_init(&churn->content, &churn->corpus, error);
     if (rc < 0) {
@@ -74,6 +85,7 @@ static int churn_prepare(struct gb_churn *churn, struct goblin_error *error)
     return gb_scratch_make(churn->scratch, error);
 }
 
+/* Configures engine i, creates its directory and shared counters, and forks its worker. */
 static int churn_start_worker(struct gb_churn *churn, size_t i, struct goblin_error *error)
 {
     const struct gb_churn_options *options = &churn->options;
@@ -111,9 +123,10 @@ static int churn_start_worker(struct gb_churn *churn, size_t i, struct goblin_er
     return rc < 0 ? rc : gb_worker_start(worker, error);
 }
 
-/* ---- orders -------------------------------------------------------------------------------- */
+/* ---- orders to the workers ------------------------------------------------------------------ */
 
-static uint64_t churn_look_at_disk(struct gb_churn *churn, size_t i)
+/* Returns the current size of engine i's files, and updates their peak size. */
+static uint64_t churn_sample_disk_usage(struct gb_churn *churn, size_t i)
 {
     struct gb_churn_outcome *outcome = &churn->outcomes[i];
     uint64_t bytes = 0;
@@ -123,7 +136,8 @@ static uint64_t churn_look_at_disk(struct gb_churn *churn, size_t i)
     return bytes;
 }
 
-/* Waits for the reply to the last order, drawing progress and measuring the engine's files. */
+/* Waits for worker i to reply to the last order. Meanwhile it updates the progress line and samples
+ * the size of the engine's files. */
 static int churn_wait(struct gb_churn *churn, size_t i, struct gb_progress *progress,
                       struct gb_worker_reply *reply, struct goblin_error *error)
 {
@@ -134,7 +148,7 @@ static int churn_wait(struct gb_churn *churn, size_t i, struct gb_progress *prog
             return -EINTR;
         }
         rc = gb_worker_receive(&churn->workers[i], WAIT_MS, reply, error);
-        (void)churn_look_at_disk(churn, i);
+        (void)churn_sample_disk_usage(churn, i);
         gb_progress_show(progress,
                          atomic_load_explicit(&churn->shared->done_bytes, memory_order_relaxed));
     }
@@ -145,18 +159,22 @@ static int churn_wait(struct gb_churn *churn, size_t i, struct gb_progress *prog
     return rc < 0 ? rc : 0;
 }
 
-static int churn_order(struct gb_churn *churn, size_t i, const struct gb_worker_order *order,
-                       const char *what, struct gb_worker_reply *reply, struct goblin_error *error)
+/* Sends an order to worker i and waits for the reply. `activity` labels the progress line. */
+static int churn_run_order(struct gb_churn *churn, size_t i, const struct gb_worker_order *order,
+                           const char *activity, struct gb_worker_reply *reply,
+                           struct goblin_error *error)
 {
     char label[64];
     struct gb_progress progress;
+    /* The progress line needs the bytes that the order will process. order->count is in bytes for
+     * AGE and in seconds for PHASE. */
     uint64_t bytes = churn->corpus.total_bytes;
     if (order->verb == GB_WORKER_AGE) {
         bytes = order->count;
     } else if (order->verb == GB_WORKER_PHASE) {
         bytes = order->count * churn->options.write_rate;
     }
-    snprintf(label, sizeof(label), "%s %s", what, churn->workers[i].ops->name);
+    snprintf(label, sizeof(label), "%s %s", activity, churn->workers[i].ops->name);
     gb_progress_init(&progress, label, bytes);
     int rc = gb_worker_send(&churn->workers[i], order, error);
     rc = rc < 0 ? rc : churn_wait(churn, i, &progress, reply, error);
@@ -164,58 +182,67 @@ static int churn_order(struct gb_churn *churn, size_t i, const struct gb_worker_
     return rc;
 }
 
-static int churn_settle(struct gb_churn *churn, size_t i, struct goblin_error *error)
+/* Waits until engine i has finished its background writes, and records the time that took and the
+ * size of its files. */
+static int churn_wait_for_writes(struct gb_churn *churn, size_t i, struct goblin_error *error)
 {
     struct gb_worker_reply reply;
     const struct gb_worker_order order = {.verb = GB_WORKER_SETTLE};
-    int rc = churn_order(churn, i, &order, "settle", &reply, error);
+    int rc = churn_run_order(churn, i, &order, "settle", &reply, error);
     if (rc == 0) {
         churn->outcomes[i].settle_seconds += churn->workers[i].churn->settle_seconds;
         churn->outcomes[i].unsettled |= !churn->workers[i].churn->quiet;
-        churn->outcomes[i].disk_bytes = churn_look_at_disk(churn, i);
+        churn->outcomes[i].disk_bytes = churn_sample_disk_usage(churn, i);
     }
     return rc;
 }
 
-static int churn_fill(struct gb_churn *churn, size_t i, struct goblin_error *error)
+/* Brings engine i to its starting state: fills the store, reopens it, ages it with overwrites and
+ * waits for the writes to stop. The puts refused and the time spent waiting up to then are not
+ * counted in the results. */
+static int churn_fill_and_age(struct gb_churn *churn, size_t i, struct goblin_error *error)
 {
     struct gb_worker_reply reply;
     struct gb_churn_outcome *outcome = &churn->outcomes[i];
     struct gb_worker_order order = {.verb = GB_WORKER_POPULATE};
-    int rc = churn_order(churn, i, &order, "fill", &reply, error);
+    int rc = churn_run_order(churn, i, &order, "fill", &reply, error);
     if (rc < 0) {
         return rc;
     }
     outcome->fill_seconds = reply.seconds;
-    outcome->disk_peak_bytes = 0; /* what filling needed is of no interest */
+    outcome->disk_peak_bytes = 0; /* the peaks during the fill are not reported */
     outcome->rss_peak_bytes = 0;
     order.verb = GB_WORKER_REOPEN;
-    rc = churn_order(churn, i, &order, "reopen", &reply, error);
+    rc = churn_run_order(churn, i, &order, "reopen", &reply, error);
     outcome->peer = reply.peer;
     order.verb = GB_WORKER_AGE;
     order.count = (uint64_t)(churn->options.age * (double)churn->corpus.total_bytes);
-    rc = rc < 0 ? rc : churn_order(churn, i, &order, "age", &reply, error);
+    rc = rc < 0 ? rc : churn_run_order(churn, i, &order, "age", &reply, error);
     if (rc < 0) {
         return rc;
     }
     outcome->age_seconds = reply.seconds;
     outcome->age_bytes = churn->workers[i].churn->counts.user_bytes;
     churn->workers[i].churn->refused = 0;
-    rc = churn_settle(churn, i, error);
+    rc = churn_wait_for_writes(churn, i, error);
     outcome->settle_seconds = 0;
     fprintf(stderr, "%-20s filled in %.1f s, aged in %.1f s\n", churn->workers[i].ops->name,
             outcome->fill_seconds, outcome->age_seconds);
     return rc;
 }
 
-/* Whole seconds of a round's share of `seconds`; what is left over goes to the first rounds. */
+/* Returns the whole seconds that `round` gets when `seconds` is divided among all rounds. The first
+ * rounds get the remainder. */
 static uint64_t round_seconds(const struct gb_churn_options *options, uint64_t seconds,
                               uint64_t round)
 {
     return seconds / options->rounds + (round < seconds % options->rounds);
 }
 
-static int churn_round(struct gb_churn *churn, size_t i, uint64_t round, struct goblin_error *error)
+/* Runs one round of engine i. The bytes written are counted from the start of the busy phase until
+ * the engine has stopped writing, so that they include deferred background work. */
+static int churn_run_round(struct gb_churn *churn, size_t i, uint64_t round,
+                           struct goblin_error *error)
 {
     const struct gb_churn_options *options = &churn->options;
     const struct gb_churn_store *store = churn->workers[i].churn;
@@ -223,46 +250,49 @@ static int churn_round(struct gb_churn *churn, size_t i, uint64_t round, struct 
     uint64_t busy_s = round_seconds(options, options->duration_s, round);
     struct gb_worker_order order = {GB_WORKER_PHASE, GB_CHURN_IDLE, idle_s};
     struct gb_worker_reply reply;
-    int rc = churn_order(churn, i, &order, "idle", &reply, error);
+    int rc = churn_run_order(churn, i, &order, "idle", &reply, error);
     const struct gb_churn_counts before = store->counts;
     order = (struct gb_worker_order){GB_WORKER_PHASE, GB_CHURN_BUSY, busy_s};
-    rc = rc < 0 ? rc : churn_order(churn, i, &order, "overwrite", &reply, error);
+    rc = rc < 0 ? rc : churn_run_order(churn, i, &order, "overwrite", &reply, error);
     order = (struct gb_worker_order){GB_WORKER_PHASE, GB_CHURN_AFTER, idle_s};
-    rc = rc < 0 ? rc : churn_order(churn, i, &order, "after", &reply, error);
-    rc = rc < 0 ? rc : churn_settle(churn, i, error);
+    rc = rc < 0 ? rc : churn_run_order(churn, i, &order, "after", &reply, error);
+    rc = rc < 0 ? rc : churn_wait_for_writes(churn, i, error);
     if (rc == 0) {
         gb_churn_counts_gain(&churn->outcomes[i].written, &before, &store->counts);
     }
     return rc;
 }
 
-/* Every engine has its first round, then every engine its second, another one beginning. */
-static int churn_rounds(struct gb_churn *churn, struct goblin_error *error)
+/* Runs the first round of every engine, then the second, and so on. Each round starts with a
+ * different engine. */
+static int churn_run_rounds(struct gb_churn *churn, struct goblin_error *error)
 {
     size_t count = churn->options.engine_count;
     int rc = 0;
     for (uint64_t round = 0; round < churn->options.rounds; round++) {
-        for (size_t turn = 0; turn < count && rc == 0; turn++) {
-            rc = churn_round(churn, (size_t)(turn + round) % count, round, error);
+        for (size_t position = 0; position < count && rc == 0; position++) {
+            rc = churn_run_round(churn, (size_t)(position + round) % count, round, error);
         }
     }
     return rc;
 }
 
+/* Verifies every object of engine i, then closes the engine. */
 static int churn_finish(struct gb_churn *churn, size_t i, struct goblin_error *error)
 {
     struct gb_worker_reply reply;
     struct gb_worker_order order = {.verb = GB_WORKER_INSPECT};
-    int rc = churn_order(churn, i, &order, "inspect", &reply, error);
+    int rc = churn_run_order(churn, i, &order, "inspect", &reply, error);
     order.verb = GB_WORKER_END;
-    return rc < 0 ? rc : churn_order(churn, i, &order, "close", &reply, error);
+    return rc < 0 ? rc : churn_run_order(churn, i, &order, "close", &reply, error);
 }
 
-/* ---- all of it ----------------------------------------------------------------------------- */
+/* ---- the command ---------------------------------------------------------------------------- */
 
-static int churn_each(struct gb_churn *churn,
-                      int (*step)(struct gb_churn *, size_t, struct goblin_error *),
-                      struct goblin_error *error)
+/* Calls `step` for each engine, and stops at the first error. */
+static int churn_for_each_engine(struct gb_churn *churn,
+                                 int (*step)(struct gb_churn *, size_t, struct goblin_error *),
+                                 struct goblin_error *error)
 {
     int rc = 0;
     for (size_t i = 0; i < churn->options.engine_count && rc == 0; i++) {
@@ -271,7 +301,8 @@ static int churn_each(struct gb_churn *churn,
     return rc;
 }
 
-static int churn_ready(struct gb_churn *churn, size_t i, struct goblin_error *error)
+/* Waits for the reply that a new worker sends when it is ready. */
+static int churn_wait_ready(struct gb_churn *churn, size_t i, struct goblin_error *error)
 {
     struct gb_worker_reply reply;
     struct gb_progress progress;
@@ -279,14 +310,16 @@ static int churn_ready(struct gb_churn *churn, size_t i, struct goblin_error *er
     return churn_wait(churn, i, &progress, &reply, error);
 }
 
-/* Does the directory lie where the system's own files do? Then others write to the device, too. */
-static bool is_shared(const char *dir)
+/* Returns true if `dir` is on the root file system's device, or if that cannot be determined. Other
+ * processes then write to the device too. */
+static bool is_on_root_device(const char *dir)
 {
-    struct stat own;
+    struct stat scratch;
     struct stat root;
-    return stat(dir, &own) < 0 || stat("/", &root) < 0 || own.st_dev == root.st_dev;
+    return stat(dir, &scratch) < 0 || stat("/", &root) < 0 || scratch.st_dev == root.st_dev;
 }
 
+/* Prints and writes the reports. Returns -EBADMSG afterwards if an engine's results are invalid. */
 static int churn_report(struct gb_churn *churn, struct goblin_error *error)
 {
     const struct gb_churn_options *options = &churn->options;
@@ -294,13 +327,14 @@ static int churn_report(struct gb_churn *churn, struct goblin_error *error)
     char library[PATH_MAX] = "none";
     struct gb_rocksdb_api api;
     struct goblin_error ignored;
-    bool is_void = false;
+    bool is_invalid = false;
     for (size_t i = 0; i < options->engine_count; i++) {
         const struct gb_worker *worker = &churn->workers[i];
         gb_churn_result_make(worker->ops->name, gb_churn_live_bytes(&churn->corpus), worker->churn,
                              &churn->outcomes[i], &results[i]);
-        is_void = is_void || gb_churn_result_is_void(&results[i], !options->evicts);
+        is_invalid = is_invalid || gb_churn_result_is_void(&results[i], !options->evicts);
     }
+    /* Load RocksDB only to record which library file was used. */
     if (gb_rocksdb_api_open(&api, GB_ROCKSDB_FOR_OBJECTS, options->rocksdb_lib, &ignored) == 0) {
         gb_rocksdb_api_file(&api, library, sizeof(library));
         gb_rocksdb_api_close(&api);
@@ -311,12 +345,12 @@ static int churn_report(struct gb_churn *churn, struct goblin_error *error)
         .corpus = &churn->corpus,
         .results = results,
         .count = options->engine_count,
-        .device_shared = is_shared(options->dir),
+        .device_shared = is_on_root_device(options->dir),
         .versions = versions,
     };
     gb_churn_report_print(&report, stdout);
     int rc = gb_churn_report_write(&report, error);
-    if (rc >= 0 && is_void) {
+    if (rc >= 0 && is_invalid) {
         gb_explain_set(error, "an engine lost objects, or returned bytes or versions that it must "
                               "not: this run is void");
         rc = -EBADMSG;
@@ -327,11 +361,11 @@ static int churn_report(struct gb_churn *churn, struct goblin_error *error)
 static int churn_run(struct gb_churn *churn, struct goblin_error *error)
 {
     int rc = churn_prepare(churn, error);
-    rc = rc < 0 ? rc : churn_each(churn, churn_start_worker, error);
-    rc = rc < 0 ? rc : churn_each(churn, churn_ready, error);
-    rc = rc < 0 ? rc : churn_each(churn, churn_fill, error);
-    rc = rc < 0 ? rc : churn_rounds(churn, error);
-    rc = rc < 0 ? rc : churn_each(churn, churn_finish, error);
+    rc = rc < 0 ? rc : churn_for_each_engine(churn, churn_start_worker, error);
+    rc = rc < 0 ? rc : churn_for_each_engine(churn, churn_wait_ready, error);
+    rc = rc < 0 ? rc : churn_for_each_engine(churn, churn_fill_and_age, error);
+    rc = rc < 0 ? rc : churn_run_rounds(churn, error);
+    rc = rc < 0 ? rc : churn_for_each_engine(churn, churn_finish, error);
     for (size_t i = 0; i < churn->options.engine_count; i++) {
         gb_worker_stop(&churn->workers[i]);
     }

@@ -1,14 +1,15 @@
 /*
- * goblin-bench churn: what a reader feels while a store that is nearly full is overwritten, and
- * what that costs in bytes written and disk used.
+ * goblin-bench churn: measures read latency while a nearly full store is overwritten, and the bytes
+ * written and disk space that the overwrites cost. See docs/benchmarks/churn-benchmarks.md.
  *
- *     churn_options.c  the command line
- *     churn_corpus.c   objects that fill a store
- *     churn.c          the order of events
- *     worker_churn.c   the engine's process
- *     churn_tally.c    operations into figures
- *     churn_result.c   figures of one engine
- *     churn_report.c   churn.json, churn.md and the table; churn_plots.c the plots
+ *     churn_options.c        parses the command line
+ *     churn_corpus.c         generates the objects that fill the store
+ *     churn.c                runs the steps of the benchmark
+ *     churn_result.c         computes one engine's results
+ *     churn_report.c         writes churn.json and churn.md, and prints the table
+ *     churn_plots.c          draws the plots
+ *     worker/worker_churn.c  reads and overwrites, in the engine's process
+ *     worker/churn_tally.c   counts the operations and their latencies
  */
 #ifndef GB_BENCH_CHURN_H
 #define GB_BENCH_CHURN_H
@@ -33,61 +34,71 @@ struct gb_churn_options {
     const char *out;
     const char *rocksdb_lib;
     const char *rocksdb_options;
-    uint64_t size_bytes; /* of the store */
-    double fill;         /* of it, with live objects */
+    uint64_t size_bytes; /* size of the store */
+    double fill;         /* fraction of size_bytes that live objects fill */
+    /* The minimum and maximum size of a value. */
     uint64_t least_bytes;
     uint64_t most_bytes;
     uint64_t memory_bytes;
-    uint64_t write_rate; /* bytes a second; 0: flat out */
-    uint64_t read_rate;  /* reads a second; 0: one after the other */
-    uint64_t duration_s; /* of overwriting, all rounds together */
-    uint64_t idle_s;     /* of reading alone before, and again after */
+    uint64_t write_rate; /* bytes a second; 0: unlimited */
+    uint64_t read_rate;  /* reads a second; 0: back to back */
+    uint64_t duration_s; /* time of overwriting, over all rounds */
+    /* Time of reading alone before the overwrites, and again after them, over all rounds. */
+    uint64_t idle_s;
     uint64_t rounds;
-    double age; /* live bytes to overwrite beforehand, as a share */
+    double age; /* fraction of the live bytes to overwrite before the first round */
     uint64_t seed;
-    bool evicts; /* goblin as a cache */
+    bool evicts; /* run Goblin in cache mode */
+    /* Keep the scratch directory afterwards. */
     bool keep;
-    char command[1024]; /* the line that was typed */
+    char command[1024]; /* the command line, for the reports */
 };
 
-/* Returns 0, 1 when help was printed, or -EINVAL with the flag, the limit and the remedy. */
+/* Parses the command line. Returns 0, 1 if it printed the help, or -EINVAL with a message that
+ * names the flag, its limit and the remedy. */
 int gb_churn_options_parse(struct gb_churn_options *options, int argc, char **argv,
                            struct goblin_error *error);
 
-/* Objects of sizes drawn evenly over the logarithm of [least, most], as many as fill the store: one
- * counts as its key, its value, a header of 64 bytes and, beyond 16 KiB, half a page, which is what
- * aligning values for direct reads costs on average.
- * Owns: gb_corpus_fini. Errors: -ENOMEM, -EINVAL with a text. */
+/*
+ * Generates objects with log-uniform sizes in [least_bytes, most_bytes] until they fill the
+ * fraction `fill` of the store. Each object counts with its key, its value and a 64-byte header. A
+ * value above 16 KiB adds half a page, the average cost of aligning it for direct reads.
+ *
+ * Owns: the caller frees *out with gb_corpus_fini. Errors, with a message: -ENOMEM, -EINVAL.
+ */
 int gb_churn_corpus(const struct gb_churn_options *options, struct gb_corpus *out,
                     struct goblin_error *error);
 
-/* Keys and values of all objects. */
+/* Returns the total size of the keys and values of all objects. */
 uint64_t gb_churn_live_bytes(const struct gb_corpus *corpus);
 
-/* ---- one engine's figures ------------------------------------------------------------------ */
+/* ---- results of one engine ------------------------------------------------------------------ */
 
-/* What the bench saw from outside the engine's process. */
+/* The measurements of one engine that the parent process collects, over the whole run. */
 struct gb_churn_outcome {
     struct gb_peer peer;
     double fill_seconds;
     double age_seconds;
     uint64_t age_bytes;
-    struct gb_churn_counts written; /* gained from the start of overwriting until all was quiet,
-                                       summed over the rounds; its gauges are of the end */
-    double settle_seconds;          /* summed, too */
-    bool unsettled;                 /* it never was quiet for half a second within a minute */
-    uint64_t disk_peak_bytes;       /* files, at the most since it was filled */
-    uint64_t disk_bytes;            /* files, when all was quiet */
+    /* The increase of the counters from the start of overwriting until writing stopped, added up
+     * over the rounds. The gauges hold their final values. */
+    struct gb_churn_counts written;
+    double settle_seconds; /* time spent waiting for writes to stop, over all rounds */
+    bool unsettled; /* in some wait, writes did not pause for half a second within a minute */
+    uint64_t disk_peak_bytes; /* peak size of the engine's files since the fill */
+    uint64_t disk_bytes;      /* size of the engine's files after writing stopped */
     uint64_t rss_peak_bytes;
 };
 
-/* Adds what `now` has more than `before`, and takes over its gauges. */
-void gb_churn_counts_gain(struct gb_churn_counts *sum, const struct gb_churn_counts *before,
+/* Adds the increase of each counter from `before` to `now` to *total, and copies the gauges of
+ * `now`. */
+void gb_churn_counts_gain(struct gb_churn_counts *total, const struct gb_churn_counts *before,
                           const struct gb_churn_counts *now);
 
-/* Of reads that needed the device, except where it says "all". */
+/* The reads of one phase. The latencies cover only reads that needed the device, except for the
+ * fields that begin with "all". */
 struct gb_churn_reads {
-    uint64_t count; /* all */
+    uint64_t count; /* all reads, including misses */
     uint64_t disk_count;
     uint64_t misses;
     double seconds;
@@ -97,43 +108,49 @@ struct gb_churn_reads {
     double max_us;
     double all_p99_us;
     double all_max_us;
-    double gap_ms; /* the longest time without a completed read, all */
+    double gap_ms; /* the longest time in which no read of any kind completed */
     double cpu_seconds;
 };
 
+/* The results of one engine, as the reports show them. A ratio is 0 if one of its inputs is
+ * missing. The fields that end in "_off" are relative deviations between two ways of measuring the
+ * same quantity. */
 struct gb_churn_result {
     const char *name;
     struct gb_churn_reads reads[GB_CHURN_PHASES];
-    double busy_ratio; /* p99 beside overwrites / p99 idle; 0: no reads to compare */
+    double busy_ratio; /* p99 during overwrites / p99 when idle; 0: no reads to compare */
     uint64_t puts;
+    /* Puts that found the store full. */
     uint64_t refused;
-    double asked_mib_s; /* 0: flat out */
+    double asked_mib_s; /* the target write rate; 0: unlimited */
     double written_mib_s;
     double put_p50_us;
     double put_p99_us;
     double put_max_ms;
     double put_gap_ms;
-    /* Device bytes / bytes overwritten: as the engine counts both, as the kernel counts for the
-     * process, as the block device counts for everybody (0: the directory lies on none). */
+    /* Write amplification (bytes written to the device / bytes overwritten), from three sources:
+     * the engine's own counts of both, the kernel's count for the process, and the block device's
+     * count for all processes (0 if the directory is not on a block device). */
     double engine_amplification;
     double process_amplification;
     double device_amplification;
     double engine_off;         /* engine / process - 1 */
     double device_off;         /* device / process - 1 */
-    double peak_amplification; /* files at the most / live bytes */
-    double disk_amplification; /* files at the end / live bytes */
-    double engine_space;       /* disk used / live bytes, both as the engine says */
-    double file_off;           /* bytes in files as the engine says / as the kernel says - 1 */
-    const struct gb_churn_outcome *outcome; /* borrowed, both */
+    double peak_amplification; /* peak size of the files / live bytes */
+    double disk_amplification; /* final size of the files / live bytes */
+    double engine_space;       /* disk space used / live bytes, both as the engine reports them */
+    double file_off; /* size of the files according to the engine / according to the kernel - 1 */
+    const struct gb_churn_outcome *outcome; /* borrowed, as is `store` */
     const struct gb_churn_store *store;
 };
 
-/* `live_bytes` are of keys and values. */
+/* Computes an engine's results from the worker's measurements (`store`) and the parent's
+ * (`outcome`). `live_bytes` is the total size of the keys and values. */
 void gb_churn_result_make(const char *name, uint64_t live_bytes, const struct gb_churn_store *store,
                           const struct gb_churn_outcome *outcome, struct gb_churn_result *result);
 
-/* Bytes, versions or objects that were not what they must be, misses of a store that keeps all
- * included? */
+/* Returns true if the run is invalid because the engine returned wrong bytes or a stale version.
+ * With `keeps_all` (the store must not evict), a miss or a lost object also makes it invalid. */
 bool gb_churn_result_is_void(const struct gb_churn_result *result, bool keeps_all);
 
 /* ---- reports ------------------------------------------------------------------------------- */
@@ -143,26 +160,29 @@ struct gb_churn_report {
     const struct gb_corpus *corpus;
     const struct gb_churn_result *results; /* [count] */
     size_t count;
-    bool device_shared;          /* the block device carries the system's own files, too */
-    const char *const *versions; /* pairs name, value, ended by NULL */
+    bool device_shared;          /* the block device also holds the root file system */
+    const char *const *versions; /* alternating names and values, ended by NULL */
 };
 
-/* <out>/churn.json, churn.md and, where there is gnuplot, churn_time.svg and churn_cdf.svg with
- * their data. */
+/* Writes churn.json, churn.md and the plots' data files to options->out. If gnuplot is installed,
+ * it also draws churn_time.svg and churn_cdf.svg. */
 int gb_churn_report_write(const struct gb_churn_report *report, struct goblin_error *error);
 
-/* The plots alone: 1 = drawn, 0 = only the data files, because there is no gnuplot. */
+/* Writes only the plots and their data files. Returns 1 if the plots were drawn, 0 if gnuplot is
+ * missing, or an error. */
 int gb_churn_plots(const struct gb_churn_report *report, struct goblin_error *error);
 
-/* A table for people at a terminal. */
+/* Prints a summary table for the terminal. */
 void gb_churn_report_print(const struct gb_churn_report *report, FILE *out);
 
-/* ---- the whole of it ----------------------------------------------------------------------- */
+/* ---- the command ---------------------------------------------------------------------------- */
 
+/* The state of one run of the command. `workers` and `outcomes` are indexed like
+ * options.engines. */
 struct gb_churn {
     struct gb_churn_options options;
     struct gb_corpus corpus;
-    struct gb_schedule schedule; /* empty */
+    struct gb_schedule schedule; /* empty, because the reader picks random objects */
     struct gb_content content;
     struct gb_worker_shared *shared;
     struct gb_worker workers[GB_ENGINES_MAX];
@@ -170,7 +190,7 @@ struct gb_churn {
     char scratch[PATH_MAX];
 };
 
-/* The command; argv[0] is "churn". Returns an exit code. */
+/* Runs the command; argv[0] is "churn". Returns the exit code. */
 int gb_cmd_churn(int argc, char **argv);
 
 #endif

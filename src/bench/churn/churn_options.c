@@ -1,4 +1,4 @@
-/* The command line of `goblin-bench churn`. */
+/* Parses and checks the command line of `goblin-bench churn`. */
 #include "bench/churn/churn.h"
 
 #include "base/explain.h"
@@ -7,7 +7,7 @@
 #include <errno.h>
 #include <string.h>
 
-static int take_engines(void *target, const char *text, struct goblin_error *error)
+static int parse_engines(void *target, const char *text, struct goblin_error *error)
 {
     struct gb_churn_options *options = target;
     options->engine_count = 0;
@@ -38,7 +38,7 @@ static const struct gb_option churn_flags[] = {
     {.name = "engines",
      .kind = GB_OPTION_CUSTOM,
      .value = "A,B,...",
-     .take = take_engines,
+     .take = parse_engines,
      .help = "engines, named as in study (default: goblin,rocksdb,rocksdb-blob)"},
     {.name = "size",
      .kind = GB_OPTION_SIZE,
@@ -196,7 +196,7 @@ int gb_churn_options_parse(struct gb_churn_options *options, int argc, char **ar
         .seed = 1,
     };
     gb_flags_command(options->command, sizeof(options->command), argc, argv);
-    int rc = take_engines(options, "goblin,rocksdb,rocksdb-blob", error);
+    int rc = parse_engines(options, "goblin,rocksdb,rocksdb-blob", error);
     rc = rc < 0 ? rc : gb_flags_parse(churn_flags, options, argc, argv, error);
     if (rc == 1) {
         churn_help();

@@ -1,4 +1,7 @@
-/* The plots of a churn: latency and writing over time, latencies idle and overwritten. */
+/*
+ * Draws the plots of the churn benchmark: read latency and write rate over time, and the
+ * distribution of read latency when idle and during overwrites.
+ */
 #include "bench/churn/churn.h"
 
 #include "base/bits.h"
@@ -10,17 +13,19 @@
 
 enum { COMMANDS_MAX = 2048 };
 
-static void time_row(FILE *file, const struct gb_churn_store *store, uint64_t at, uint64_t second)
+/* Writes the measurements of `second` as a row for the time `x`. */
+static void write_time_row(FILE *file, const struct gb_churn_store *store, uint64_t x,
+                           uint64_t second)
 {
     const struct gb_churn_second *reads = &store->read_timeline.seconds[second];
-    fprintf(file, "%llu %u %.4f %.4f %.3f\n", (unsigned long long)at, store->phases[second],
+    fprintf(file, "%llu %u %.4f %.4f %.3f\n", (unsigned long long)x, store->phases[second],
             (double)reads->p99_ns / 1e6, (double)reads->most_ns / 1e6,
             (double)store->write_timeline.seconds[second].bytes / (double)GB_MIB);
 }
 
 /* Writes churn_time.dat, with one gnuplot data block per engine. The columns are the second, the
  * phase, the p99 and maximum read latency in ms, and the MiB written. */
-static int time_data(const struct gb_churn_report *report, struct goblin_error *error)
+static int write_time_data(const struct gb_churn_report *report, struct goblin_error *error)
 {
     struct gb_report files = {.directory = report->options->out};
     FILE *file = gb_report_create(&files, "churn_time.dat", error);
@@ -32,18 +37,18 @@ static int time_data(const struct gb_churn_report *report, struct goblin_error *
         const struct gb_churn_store *store = report->results[i].store;
         fprintf(file, "\"%s\"\n", report->results[i].name);
         for (uint64_t second = 0; second < store->seconds; second++) {
-            time_row(file, store, second, second);
+            write_time_row(file, store, second, second);
         }
-        if (store->seconds > 0) { /* the right edge of the last step */
-            time_row(file, store, store->seconds, store->seconds - 1);
+        if (store->seconds > 0) { /* repeat the last second, to draw the right edge of its step */
+            write_time_row(file, store, store->seconds, store->seconds - 1);
         }
         fprintf(file, "\n\n");
     }
     return gb_report_finish(&files, file, "churn_time.dat", error);
 }
 
-static void cdf_block(FILE *file, const struct gb_churn_result *result, int phase,
-                      const char *suffix)
+static void write_cdf_block(FILE *file, const struct gb_churn_result *result, int phase,
+                            const char *suffix)
 {
     uint32_t cursor = 0;
     double value = 0;
@@ -55,9 +60,10 @@ static void cdf_block(FILE *file, const struct gb_churn_result *result, int phas
     fprintf(file, "\n\n");
 }
 
-/* Blocks 2i and 2i + 1 of churn_cdf.dat are engine i, idle and overwritten: microseconds, and the
- * share of reads that took longer. */
-static int cdf_data(const struct gb_churn_report *report, struct goblin_error *error)
+/* Writes churn_cdf.dat. Data blocks 2i and 2i + 1 belong to engine i, when idle and during
+ * overwrites. The columns are a latency in microseconds and the fraction of reads from disk that
+ * took longer. */
+static int write_cdf_data(const struct gb_churn_report *report, struct goblin_error *error)
 {
     struct gb_report files = {.directory = report->options->out};
     FILE *file = gb_report_create(&files, "churn_cdf.dat", error);
@@ -65,13 +71,14 @@ static int cdf_data(const struct gb_churn_report *report, struct goblin_error *e
         return -EIO;
     }
     for (size_t i = 0; i < report->count; i++) {
-        cdf_block(file, &report->results[i], GB_CHURN_IDLE, ", idle");
-        cdf_block(file, &report->results[i], GB_CHURN_BUSY, "");
+        write_cdf_block(file, &report->results[i], GB_CHURN_IDLE, ", idle");
+        write_cdf_block(file, &report->results[i], GB_CHURN_BUSY, "");
     }
     return gb_report_finish(&files, file, "churn_cdf.dat", error);
 }
 
-/* Two panels over one axis of time; where writing is on, the phase shows by itself. */
+/* Draws read latency above write rate, on the same time axis. The phases need no marks, because the
+ * write rate shows them. */
 static int draw_time(const struct gb_churn_report *report, struct goblin_error *error)
 {
     char commands[COMMANDS_MAX];
@@ -109,8 +116,8 @@ static int draw_cdf(const struct gb_churn_report *report, struct goblin_error *e
 
 int gb_churn_plots(const struct gb_churn_report *report, struct goblin_error *error)
 {
-    int rc = time_data(report, error);
-    rc = rc < 0 ? rc : cdf_data(report, error);
+    int rc = write_time_data(report, error);
+    rc = rc < 0 ? rc : write_cdf_data(report, error);
     rc = rc < 0 ? rc : draw_time(report, error);
     return rc <= 0 ? rc : draw_cdf(report, error);
 }

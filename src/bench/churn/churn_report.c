@@ -1,4 +1,7 @@
-/* churn.json, churn.md and the table of a churn. */
+/*
+ * Writes the results of the churn benchmark to churn.json and churn.md, and prints the summary
+ * table.
+ */
 #include "bench/churn/churn.h"
 
 #include "base/bits.h"
@@ -15,12 +18,13 @@
 
 static const char *const phase_names[GB_CHURN_PHASES] = {"idle", "busy", "after"};
 
-/* The files of any report are opened and closed by its directory alone. */
-static struct gb_report files_of(const struct gb_churn_report *report)
+/* Returns a gb_report for gb_report_create and gb_report_finish, which need only its directory. */
+static struct gb_report output_directory(const struct gb_churn_report *report)
 {
     return (struct gb_report){.directory = report->options->out};
 }
 
+/* Collects the metrics by which the reports compare Goblin with the other engines (versus.h). */
 static void fill_versus(const struct gb_churn_report *report, struct gb_versus *versus)
 {
     memset(versus, 0, sizeof(*versus));
@@ -111,7 +115,7 @@ static void json_writes(struct gb_json *json, const struct gb_churn_result *resu
     gb_json_end(json);
 }
 
-static void json_bytes(struct gb_json *json, const struct gb_churn_result *result)
+static void json_amplification(struct gb_json *json, const struct gb_churn_result *result)
 {
     const struct gb_churn_outcome *outcome = result->outcome;
     const struct gb_churn_counts *written = &outcome->written;
@@ -177,7 +181,7 @@ static void json_engine(struct gb_json *json, const struct gb_churn_result *resu
     gb_json_rounded(json, "age_seconds", outcome->age_seconds, 3);
     json_reads(json, result);
     json_writes(json, result);
-    json_bytes(json, result);
+    json_amplification(json, result);
     gb_json_unsigned(json, "rss_peak_bytes", outcome->rss_peak_bytes);
     gb_json_object(json, "checked");
     gb_json_unsigned(json, "objects", store->checked);
@@ -191,7 +195,7 @@ static void json_engine(struct gb_json *json, const struct gb_churn_result *resu
 
 static int write_json(const struct gb_churn_report *report, struct goblin_error *error)
 {
-    struct gb_report files = files_of(report);
+    struct gb_report files = output_directory(report);
     FILE *file = gb_report_create(&files, "churn.json", error);
     if (!file) {
         return -EIO;
@@ -217,7 +221,7 @@ static int write_json(const struct gb_churn_report *report, struct goblin_error 
 
 /* ---- churn.md ------------------------------------------------------------------------------ */
 
-static void markdown_head(FILE *file, const struct gb_churn_report *report)
+static void markdown_introduction(FILE *file, const struct gb_churn_report *report)
 {
     const struct gb_churn_options *options = report->options;
     char size[GB_UNITS_TEXT];
@@ -280,14 +284,14 @@ static void markdown_writes(FILE *file, const struct gb_churn_report *report)
     for (size_t i = 0; i < report->count; i++) {
         const struct gb_churn_result *result = &report->results[i];
         const struct gb_churn_outcome *outcome = result->outcome;
-        char asked[GB_UNITS_TEXT] = "all";
+        char target[GB_UNITS_TEXT] = "all";
         char refused[GB_UNITS_TEXT];
         if (result->asked_mib_s > 0) {
-            snprintf(asked, sizeof(asked), "%.1f", result->asked_mib_s);
+            snprintf(target, sizeof(target), "%.1f", result->asked_mib_s);
         }
         fprintf(file,
                 "| %s | %s | %.1f | %s | %.0f | %.0f | %.1f | %.1f | %.1f | %.0f | %.1f%s |\n",
-                result->name, asked, result->written_mib_s,
+                result->name, target, result->written_mib_s,
                 gb_units_format_count(refused, sizeof(refused), result->refused),
                 result->put_p50_us, result->put_p99_us, result->put_max_ms, result->put_gap_ms,
                 outcome->fill_seconds, gb_report_mib_s(outcome->age_bytes, outcome->age_seconds),
@@ -295,12 +299,13 @@ static void markdown_writes(FILE *file, const struct gb_churn_report *report)
     }
 }
 
-static void percent(char *text, size_t len, double off)
+/* Formats a relative deviation as a signed percentage. */
+static void format_percent(char *text, size_t len, double deviation)
 {
-    snprintf(text, len, "%+.1f %%", 100 * off);
+    snprintf(text, len, "%+.1f %%", 100 * deviation);
 }
 
-static void markdown_bytes(FILE *file, const struct gb_churn_report *report)
+static void markdown_amplification(FILE *file, const struct gb_churn_report *report)
 {
     fprintf(file,
             "\n### Write and space amplification\n\n"
@@ -313,22 +318,22 @@ static void markdown_bytes(FILE *file, const struct gb_churn_report *report)
         const struct gb_churn_result *result = &report->results[i];
         const struct gb_churn_outcome *outcome = result->outcome;
         char device[GB_UNITS_TEXT] = "–";
-        char offs[3][GB_UNITS_TEXT];
-        percent(offs[0], sizeof(offs[0]), result->engine_off);
-        percent(offs[1], sizeof(offs[1]), result->device_off);
-        percent(offs[2], sizeof(offs[2]), result->file_off);
+        char deviations[3][GB_UNITS_TEXT];
+        format_percent(deviations[0], sizeof(deviations[0]), result->engine_off);
+        format_percent(deviations[1], sizeof(deviations[1]), result->device_off);
+        format_percent(deviations[2], sizeof(deviations[2]), result->file_off);
         if (outcome->written.has_device) {
             snprintf(device, sizeof(device), "%.2f", result->device_amplification);
         }
         fprintf(file,
                 "| %s | %.2f | %.2f | %s | %s | %s | %.0f | %.0f %% | %.2f | %.2f | %.2f | %s | "
                 "%.0f |\n",
-                result->name, result->process_amplification, result->engine_amplification, offs[0],
-                device, outcome->written.has_device ? offs[1] : "–",
+                result->name, result->process_amplification, result->engine_amplification,
+                deviations[0], device, outcome->written.has_device ? deviations[1] : "–",
                 (double)outcome->disk_peak_bytes / (double)GB_MIB,
                 100 * (double)outcome->disk_peak_bytes / (double)report->options->size_bytes,
                 result->peak_amplification, result->disk_amplification, result->engine_space,
-                offs[2], (double)outcome->rss_peak_bytes / (double)GB_MIB);
+                deviations[2], (double)outcome->rss_peak_bytes / (double)GB_MIB);
     }
 }
 
@@ -353,13 +358,13 @@ static void markdown_notes(FILE *file, const struct gb_churn_report *report)
     for (size_t i = 0; i < report->count; i++) {
         const struct gb_churn_result *result = &report->results[i];
         const struct gb_churn_store *store = result->store;
-        bool is_void = gb_churn_result_is_void(result, !report->options->evicts);
+        bool is_invalid = gb_churn_result_is_void(result, !report->options->evicts);
         fprintf(file,
                 "- %s: %llu objects checked at the end, %llu missing; %llu wrong and %llu stale "
                 "answers in all.%s\n",
                 result->name, (unsigned long long)store->checked, (unsigned long long)store->lost,
                 (unsigned long long)store->wrong, (unsigned long long)store->stale,
-                is_void ? " **This run is invalid.**" : "");
+                is_invalid ? " **This run is invalid.**" : "");
     }
 }
 
@@ -368,15 +373,15 @@ static int write_markdown(const struct gb_churn_report *report, struct goblin_er
     static const char *const plots[][2] = {
         {"churn_time", "Reads during overwrites, over time"},
         {"churn_cdf", "Read latencies, idle and during overwrites"}};
-    struct gb_report files = files_of(report);
+    struct gb_report files = output_directory(report);
     FILE *file = gb_report_create(&files, "churn.md", error);
     if (!file) {
         return -EIO;
     }
-    markdown_head(file, report);
+    markdown_introduction(file, report);
     markdown_reads(file, report);
     markdown_writes(file, report);
-    markdown_bytes(file, report);
+    markdown_amplification(file, report);
     markdown_notes(file, report);
     print_headlines(report, file);
     for (size_t i = 0; i < sizeof(plots) / sizeof(plots[0]); i++) {
@@ -389,10 +394,11 @@ static int write_markdown(const struct gb_churn_report *report, struct goblin_er
     return gb_report_finish(&files, file, "churn.md", error);
 }
 
-/* ---- both, and the terminal ---------------------------------------------------------------- */
+/* ---- entry points --------------------------------------------------------------------------- */
 
 int gb_churn_report_write(const struct gb_churn_report *report, struct goblin_error *error)
 {
+    /* The plots are drawn before churn.md, which links only to those that exist. */
     int rc = write_json(report, error);
     rc = rc < 0 ? rc : gb_churn_plots(report, error);
     return rc < 0 ? rc : write_markdown(report, error);

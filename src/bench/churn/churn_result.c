@@ -1,65 +1,68 @@
-/* Figures of one engine, made of what its process and the bench have seen. */
+/*
+ * Computes the results of one engine from the measurements of its worker and of the parent process.
+ */
 #include "bench/churn/churn.h"
 
 #include "base/bits.h"
 
-static const double us_ns = 1e3;
-static const double ms_ns = 1e6;
-static const double s_ns = 1e9;
+static const double ns_per_us = 1e3;
+static const double ns_per_ms = 1e6;
+static const double ns_per_s = 1e9;
 
-static double ratio(double over, double under)
+static double ratio(double numerator, double denominator)
 {
-    return under > 0 ? over / under : 0;
+    return denominator > 0 ? numerator / denominator : 0;
 }
 
-/* By how much `figure` is off `truth`; 0 where either is missing. */
-static double off(double figure, double truth)
+/* Returns the relative deviation of `value` from `reference`, or 0 if either is missing. */
+static double deviation(double value, double reference)
 {
-    return figure > 0 && truth > 0 ? figure / truth - 1 : 0;
+    return value > 0 && reference > 0 ? value / reference - 1 : 0;
 }
 
-void gb_churn_counts_gain(struct gb_churn_counts *sum, const struct gb_churn_counts *before,
+void gb_churn_counts_gain(struct gb_churn_counts *total, const struct gb_churn_counts *before,
                           const struct gb_churn_counts *now)
 {
-    sum->user_bytes += now->user_bytes - before->user_bytes;
-    sum->engine_user_bytes += now->engine_user_bytes - before->engine_user_bytes;
-    sum->engine_bytes += now->engine_bytes - before->engine_bytes;
-    sum->process_bytes += now->process_bytes - before->process_bytes;
-    sum->device_bytes += now->device_bytes - before->device_bytes;
-    sum->has_device = now->has_device;
-    sum->live_bytes = now->live_bytes;
-    sum->disk_used_bytes = now->disk_used_bytes;
-    sum->disk_file_bytes = now->disk_file_bytes;
+    total->user_bytes += now->user_bytes - before->user_bytes;
+    total->engine_user_bytes += now->engine_user_bytes - before->engine_user_bytes;
+    total->engine_bytes += now->engine_bytes - before->engine_bytes;
+    total->process_bytes += now->process_bytes - before->process_bytes;
+    total->device_bytes += now->device_bytes - before->device_bytes;
+    total->has_device = now->has_device;
+    total->live_bytes = now->live_bytes;
+    total->disk_used_bytes = now->disk_used_bytes;
+    total->disk_file_bytes = now->disk_file_bytes;
 }
 
-static void make_reads(const struct gb_churn_tally *tally, struct gb_churn_reads *reads)
+static void make_reads(const struct gb_churn_tally *counters, struct gb_churn_reads *reads)
 {
     *reads = (struct gb_churn_reads){
-        .count = tally->all.count + tally->misses,
-        .disk_count = tally->disk.count,
-        .misses = tally->misses,
-        .seconds = (double)tally->ns / s_ns,
-        .p50_us = gb_histogram_quantile(&tally->disk, 0.5) / us_ns,
-        .p99_us = gb_histogram_quantile(&tally->disk, 0.99) / us_ns,
-        .p999_us = gb_histogram_quantile(&tally->disk, 0.999) / us_ns,
-        .max_us = (double)tally->disk.most / us_ns,
-        .all_p99_us = gb_histogram_quantile(&tally->all, 0.99) / us_ns,
-        .all_max_us = (double)tally->all.most / us_ns,
-        .gap_ms = (double)tally->gap_ns / ms_ns,
+        .count = counters->all.count + counters->misses,
+        .disk_count = counters->disk.count,
+        .misses = counters->misses,
+        .seconds = (double)counters->ns / ns_per_s,
+        .p50_us = gb_histogram_quantile(&counters->disk, 0.5) / ns_per_us,
+        .p99_us = gb_histogram_quantile(&counters->disk, 0.99) / ns_per_us,
+        .p999_us = gb_histogram_quantile(&counters->disk, 0.999) / ns_per_us,
+        .max_us = (double)counters->disk.most / ns_per_us,
+        .all_p99_us = gb_histogram_quantile(&counters->all, 0.99) / ns_per_us,
+        .all_max_us = (double)counters->all.most / ns_per_us,
+        .gap_ms = (double)counters->gap_ns / ns_per_ms,
     };
 }
 
 static void make_writes(const struct gb_churn_store *store, struct gb_churn_result *result)
 {
-    const struct gb_churn_tally *tally = &store->writes;
-    result->puts = tally->all.count;
+    const struct gb_churn_tally *counters = &store->writes;
+    result->puts = counters->all.count;
     result->refused = store->refused;
     result->asked_mib_s = (double)store->write_rate / (double)GB_MIB;
-    result->written_mib_s = ratio((double)tally->bytes / (double)GB_MIB, (double)tally->ns / s_ns);
-    result->put_p50_us = gb_histogram_quantile(&tally->all, 0.5) / us_ns;
-    result->put_p99_us = gb_histogram_quantile(&tally->all, 0.99) / us_ns;
-    result->put_max_ms = (double)tally->all.most / ms_ns;
-    result->put_gap_ms = (double)tally->gap_ns / ms_ns;
+    result->written_mib_s =
+        ratio((double)counters->bytes / (double)GB_MIB, (double)counters->ns / ns_per_s);
+    result->put_p50_us = gb_histogram_quantile(&counters->all, 0.5) / ns_per_us;
+    result->put_p99_us = gb_histogram_quantile(&counters->all, 0.99) / ns_per_us;
+    result->put_max_ms = (double)counters->all.most / ns_per_ms;
+    result->put_gap_ms = (double)counters->gap_ns / ns_per_ms;
 }
 
 static void make_amplification(uint64_t live_bytes, const struct gb_churn_outcome *outcome,
@@ -74,12 +77,12 @@ static void make_amplification(uint64_t live_bytes, const struct gb_churn_outcom
     if (written->has_device) {
         result->device_amplification = ratio((double)written->device_bytes, user);
     }
-    result->engine_off = off(result->engine_amplification, result->process_amplification);
-    result->device_off = off(result->device_amplification, result->process_amplification);
+    result->engine_off = deviation(result->engine_amplification, result->process_amplification);
+    result->device_off = deviation(result->device_amplification, result->process_amplification);
     result->peak_amplification = ratio((double)outcome->disk_peak_bytes, live);
     result->disk_amplification = ratio((double)outcome->disk_bytes, live);
     result->engine_space = ratio((double)written->disk_used_bytes, (double)written->live_bytes);
-    result->file_off = off((double)written->disk_file_bytes, (double)outcome->disk_bytes);
+    result->file_off = deviation((double)written->disk_file_bytes, (double)outcome->disk_bytes);
 }
 
 void gb_churn_result_make(const char *name, uint64_t live_bytes, const struct gb_churn_store *store,
