@@ -1,4 +1,7 @@
-/* Offline bound for static residency: see bound.h. */
+/*
+ * Computes the offline bound: the best static choice of resident objects, and its cost. See bound.h
+ * for the method.
+ */
 #include "bench/study/bound.h"
 
 #include <errno.h>
@@ -30,7 +33,7 @@ double gb_bound_cost_us(const struct gb_cost_curve *curve, uint64_t bytes)
 
 struct candidate {
     uint32_t object;
-    double worth; /* microseconds saved per byte */
+    double worth; /* device microseconds saved per byte of RAM */
 };
 
 static int compare_worth(const void *a, const void *b)
@@ -43,28 +46,31 @@ static int compare_worth(const void *a, const void *b)
     return left->object < right->object ? -1 : left->object > right->object;
 }
 
-/* Bytes all objects take with heads of `floor_bytes`. */
-static uint64_t floor_total(const struct gb_corpus *corpus, uint64_t floor_bytes, uint64_t overhead)
+/* Returns the RAM that all objects need with heads of `head_bytes`, including `overhead` for
+ * each. */
+static uint64_t total_head_bytes(const struct gb_corpus *corpus, uint64_t head_bytes,
+                                 uint64_t overhead)
 {
     uint64_t total = corpus->count * overhead;
     for (uint64_t i = 0; i < corpus->count; i++) {
-        total += gb_min(corpus->sizes[i], floor_bytes);
+        total += gb_min(corpus->sizes[i], head_bytes);
     }
     return total;
 }
 
-/* The widest floor, in whole 512 bytes, that leaves the budget intact. */
-static uint64_t fit_floor(const struct gb_bound_options *options)
+/* Returns the requested minimum head if the heads fit in the budget. Otherwise bisects for a
+ * smaller head that fits, and rounds it down to a multiple of 512 bytes, possibly 0. */
+static uint64_t fit_min_head(const struct gb_bound_options *options)
 {
     uint64_t low = 0;
     uint64_t high = options->floor_bytes;
-    if (floor_total(options->corpus, high, options->object_overhead_bytes) <=
+    if (total_head_bytes(options->corpus, high, options->object_overhead_bytes) <=
         options->budget_bytes) {
         return high;
     }
     while (high - low > 512) {
         uint64_t middle = low + (high - low) / 2;
-        if (floor_total(options->corpus, middle, options->object_overhead_bytes) <=
+        if (total_head_bytes(options->corpus, middle, options->object_overhead_bytes) <=
             options->budget_bytes) {
             low = middle;
         } else {
@@ -74,6 +80,8 @@ static uint64_t fit_floor(const struct gb_bound_options *options)
     return gb_align_down(low, 512);
 }
 
+/* Returns the end of the range of `count` requests from `first`, limited to the schedule. A `count`
+ * of 0 means all remaining requests. */
 static uint64_t range_end(const struct gb_schedule *schedule, uint64_t first, uint64_t count)
 {
     GB_ASSERT(first <= schedule->count);
@@ -81,8 +89,9 @@ static uint64_t range_end(const struct gb_schedule *schedule, uint64_t first, ui
     return first + (count == 0 ? left : gb_min(count, left));
 }
 
-/* Fills the rest of the budget with whole objects in order of worth. */
-static int choose_whole(struct gb_bound *bound, const struct gb_bound_options *options)
+/* Spends the rest of the budget on making objects fully resident, highest worth first. An object
+ * that does not fit is skipped, and later ones are still tried. */
+static int choose_resident_objects(struct gb_bound *bound, const struct gb_bound_options *options)
 {
     const struct gb_corpus *corpus = options->corpus;
     uint32_t *requests = calloc(corpus->count + 1, sizeof(*requests));
@@ -119,7 +128,8 @@ static int choose_whole(struct gb_bound *bound, const struct gb_bound_options *o
     return 0;
 }
 
-/* Objects that the floor covers are whole already. */
+/* Starts a plan in which every object has only its minimum head. Objects no larger than that are
+ * already fully resident. */
 static int begin_plan(struct gb_bound *bound, uint64_t overhead)
 {
     const struct gb_corpus *corpus = bound->corpus;
@@ -133,19 +143,19 @@ static int begin_plan(struct gb_bound *bound, uint64_t overhead)
             bound->whole_objects++;
         }
     }
-    bound->resident_bytes = floor_total(corpus, bound->floor_bytes, overhead);
+    bound->resident_bytes = total_head_bytes(corpus, bound->floor_bytes, overhead);
     return 0;
 }
 
 int gb_bound_init(struct gb_bound *bound, const struct gb_bound_options *options)
 {
     *bound = (struct gb_bound){
-        .corpus = options->corpus, .curve = options->curve, .floor_bytes = fit_floor(options)};
+        .corpus = options->corpus, .curve = options->curve, .floor_bytes = fit_min_head(options)};
     int result = begin_plan(bound, options->object_overhead_bytes);
     if (result < 0) {
         return result;
     }
-    result = choose_whole(bound, options);
+    result = choose_resident_objects(bound, options);
     if (result < 0) {
         gb_bound_fini(bound);
     }

@@ -1,4 +1,10 @@
-/* The order of events of a study: prepare, populate, reopen, replay in turns, verify, report. */
+/*
+ * Runs the study benchmark. After preparing the corpus and measuring the drive with fio, it starts
+ * a worker process (worker/worker.h) for each engine and sends one order at a time: populate,
+ * reopen, replay the slices in rotation, verify, and close. The reports are written last.
+ *
+ * The engines are measured in groups: all in one group, or one per group with --sequential.
+ */
 #include "bench/study/study.h"
 
 #include "base/bits.h"
@@ -21,8 +27,8 @@
 
 enum {
     WAIT_MS = 100,
-    PROBE_READS = 200,      /* of each size, over all slices */
-    PROBE_READS_LEAST = 20, /* after one slice */
+    PROBE_READS = 200,    /* reads of each size for the cost curve, over all slices */
+    PROBE_READS_MIN = 20, /* minimum reads of each size after one slice */
     PROBE_FIRST_BYTES = 4 << 10,
 };
 
@@ -35,11 +41,13 @@ static uint64_t size_of_object(void *arg, uint64_t number)
     return corpus->sizes[number];
 }
 
-/* ---- preparations -------------------------------------------------------------------------- */
+/* ---- preparation ---------------------------------------------------------------------------- */
 
-static uint64_t study_memory(const struct gb_study *study)
+/* Returns the memory budget of each engine: --memory, or else the original study's budget scaled to
+ * this corpus, and at least 8 MiB. */
+static uint64_t study_memory_budget(const struct gb_study *study)
 {
-    enum { LEAST_BYTES = 8 << 20, UNIT_BYTES = 64 << 10 };
+    enum { MIN_BYTES = 8 << 20, UNIT_BYTES = 64 << 10 };
     if (study->options.memory_bytes) {
         return study->options.memory_bytes;
     }
@@ -48,27 +56,31 @@ static uint64_t study_memory(const struct gb_study *study)
         share = study->options.corpus.scale;
     }
     uint64_t bytes = (uint64_t)(share * (double)GB_STUDY_MEMORY_BYTES) / UNIT_BYTES * UNIT_BYTES;
-    return bytes < LEAST_BYTES ? LEAST_BYTES : bytes;
+    return bytes < MIN_BYTES ? MIN_BYTES : bytes;
 }
 
-/* The disk needed at the most, as a multiple of the corpus. */
+/* Returns the peak disk space that the run needs, as a multiple of the corpus's size. fio, and each
+ * engine with --sequential, has the disk to itself. Interleaved engines keep their files at the
+ * same time, each at most max_final_factor times the corpus once it is loaded. */
 static double study_disk_factor(const struct gb_study_options *options)
 {
-    static const double settled_most = 1.1;
-    double alone = options->no_fio ? 0 : 1;
+    static const double max_final_factor = 1.1;
+    double single_peak = options->no_fio ? 0 : 1;
     double kept = 0;
     double extra = 0;
     for (size_t i = 0; i < options->engine_count; i++) {
         double factor = options->engines[i]->load_factor;
-        alone = fmax(alone, factor);
-        kept += fmin(factor, settled_most);
-        extra = fmax(extra, factor - settled_most);
+        single_peak = fmax(single_peak, factor);
+        kept += fmin(factor, max_final_factor);
+        extra = fmax(extra, factor - max_final_factor);
     }
-    /* Engines populate one after the other, so the extra room of one at a time is enough. */
-    return options->sequential ? alone : fmax(alone, kept + extra);
+    /* Engines populate one after another, so only one needs its extra space for loading at a
+     * time. */
+    return options->sequential ? single_peak : fmax(single_peak, kept + extra);
 }
 
-static int study_check_room(const struct gb_study *study, struct goblin_error *error)
+/* Fails if the disk or the available RAM is too small for the engines that run at once. */
+static int study_check_resources(const struct gb_study *study, struct goblin_error *error)
 {
     size_t at_once = study->options.sequential ? 1 : study->options.engine_count;
     uint64_t available = UINT64_MAX;
@@ -96,25 +108,27 @@ static int study_check_room(const struct gb_study *study, struct goblin_error *e
     return 0;
 }
 
+/* Returns the index of the first request of a slice. */
 static uint64_t study_slice_first(const struct gb_study *study, uint64_t slice)
 {
     return study->schedule.count * slice / study->options.slices;
 }
 
-/* Memory for the records of the largest slice. */
-static int study_share(struct gb_study *study, struct goblin_error *error)
+/* Allocates the shared memory in which workers record their requests, sized for the largest
+ * slice. */
+static int study_create_shared(struct gb_study *study, struct goblin_error *error)
 {
     uint64_t requests = 1;
     uint64_t bytes = 0;
     for (uint64_t slice = 0; slice < study->options.slices; slice++) {
         uint64_t first = study_slice_first(study, slice);
         uint64_t end = study_slice_first(study, slice + 1);
-        uint64_t sum = 0;
+        uint64_t slice_bytes = 0;
         for (uint64_t i = first; i < end; i++) {
-            sum += study->corpus.sizes[study->schedule.objects[i]];
+            slice_bytes += study->corpus.sizes[study->schedule.objects[i]];
         }
         requests = end - first > requests ? end - first : requests;
-        bytes = sum > bytes ? sum : bytes;
+        bytes = slice_bytes > bytes ? slice_bytes : bytes;
     }
     study->shared = gb_worker_shared_create(requests, bytes);
     if (!study->shared) {
@@ -124,6 +138,8 @@ static int study_share(struct gb_study *study, struct goblin_error *error)
     return 0;
 }
 
+/* Builds the corpus and schedule, checks the resources, creates the directories, and opens a new
+ * reads.csv. */
 static int study_prepare(struct gb_study *study, struct goblin_error *error)
 {
     char reads[PATH_MAX];
@@ -132,15 +148,15 @@ static int study_prepare(struct gb_study *study, struct goblin_error *error)
     if (rc < 0) {
         return rc;
     }
-    study->memory_bytes = study_memory(study);
+    study->memory_bytes = study_memory_budget(study);
     if (study->schedule.count < options->slices) {
         study->options.slices = study->schedule.count ? study->schedule.count : 1;
     }
     rc = gb_content_init(&study->content, &study->corpus, error);
-    rc = rc < 0 ? rc : study_share(study, error);
+    rc = rc < 0 ? rc : study_create_shared(study, error);
     rc = rc < 0 ? rc : gb_scratch_make(options->out, error);
     rc = rc < 0 ? rc : gb_scratch_make(options->dir, error);
-    rc = rc < 0 ? rc : study_check_room(study, error);
+    rc = rc < 0 ? rc : study_check_resources(study, error);
     if (rc < 0) {
         return rc;
     }
@@ -156,6 +172,7 @@ static int study_prepare(struct gb_study *study, struct goblin_error *error)
     return rc;
 }
 
+/* Configures engine i, creates its directory and forks its worker. */
 static int study_start_worker(struct gb_study *study, size_t i, struct goblin_error *error)
 {
     const struct gb_study_options *options = &study->options;
@@ -189,13 +206,14 @@ static int study_start_worker(struct gb_study *study, size_t i, struct goblin_er
     return rc < 0 ? rc : gb_worker_start(worker, error);
 }
 
-/* ---- orders -------------------------------------------------------------------------------- */
+/* ---- orders to the workers ------------------------------------------------------------------ */
 
-/* Waits for the reply to the last order, drawing progress and sampling the resident size. */
+/* Waits for worker i to reply to the last order. Unless `progress` is NULL, it meanwhile updates
+ * the progress line and samples the worker's RSS. */
 static int study_wait(struct gb_study *study, size_t i, struct gb_progress *progress,
                       struct gb_worker_reply *reply, struct goblin_error *error)
 {
-    struct gb_study_tally *tally = &study->tallies[i];
+    struct gb_study_tally *counters = &study->tallies[i];
     int rc = 0;
     while (rc == 0) {
         if (gb_interrupt_seen()) {
@@ -206,25 +224,29 @@ static int study_wait(struct gb_study *study, size_t i, struct gb_progress *prog
         if (progress) {
             gb_progress_show(
                 progress, atomic_load_explicit(&study->shared->done_bytes, memory_order_relaxed));
-            gb_study_tally_rss(tally, &study->workers[i], study->started_ns);
+            gb_study_tally_rss(counters, &study->workers[i], study->started_ns);
         }
+        /* Sample the size of the files only while populating, that is, until its time is
+         * recorded. */
         uint64_t disk_bytes = 0;
-        if (progress && tally->populate_seconds == 0 &&
+        if (progress && counters->populate_seconds == 0 &&
             gb_scratch_usage(study->workers[i].dir, &disk_bytes) == 0) {
-            tally->disk_peak_bytes = gb_max(tally->disk_peak_bytes, disk_bytes);
+            counters->disk_peak_bytes = gb_max(counters->disk_peak_bytes, disk_bytes);
         }
     }
     if (rc > 0) {
-        tally->harness_bytes = reply->harness_bytes;
-        tally->verified_bytes += reply->verified_bytes;
-        tally->verify_failures += reply->verify_failures;
+        counters->harness_bytes = reply->harness_bytes;
+        counters->verified_bytes += reply->verified_bytes;
+        counters->verify_failures += reply->verify_failures;
     }
     return rc < 0 ? rc : 0;
 }
 
-/* One order and its reply, under a progress line of `bytes` bytes. */
-static int study_order(struct gb_study *study, size_t i, const struct gb_worker_order *order,
-                       uint64_t bytes, struct gb_worker_reply *reply, struct goblin_error *error)
+/* Sends an order to worker i and waits for the reply. `bytes` is the total for the progress
+ * line. */
+static int study_run_order(struct gb_study *study, size_t i, const struct gb_worker_order *order,
+                           uint64_t bytes, struct gb_worker_reply *reply,
+                           struct goblin_error *error)
 {
     static const char *const labels[] = {
         [GB_WORKER_POPULATE] = "populate", [GB_WORKER_REOPEN] = "reopen",
@@ -251,15 +273,15 @@ static int study_populate(struct gb_study *study, size_t i, struct goblin_error 
 {
     struct gb_worker_reply reply;
     const struct gb_worker_order order = {.verb = GB_WORKER_POPULATE};
-    struct gb_study_tally *tally = &study->tallies[i];
-    int rc = study_order(study, i, &order, study->corpus.total_bytes, &reply, error);
+    struct gb_study_tally *counters = &study->tallies[i];
+    int rc = study_run_order(study, i, &order, study->corpus.total_bytes, &reply, error);
     if (rc < 0) {
         return rc;
     }
-    tally->populate_seconds = reply.seconds;
-    tally->barrier_seconds = reply.barrier_seconds;
-    tally->populate_peak_bytes = reply.peak_bytes;
-    tally->populated = reply.device;
+    counters->populate_seconds = reply.seconds;
+    counters->barrier_seconds = reply.barrier_seconds;
+    counters->populate_peak_bytes = reply.peak_bytes;
+    counters->populated = reply.device;
     char barrier[GB_UNITS_TEXT];
     fprintf(stderr, "%-20s populated: %9.1f MiB/s (%s of barrier)\n", study->workers[i].ops->name,
             (double)study->corpus.total_bytes / (1 << 20) / reply.seconds,
@@ -272,7 +294,7 @@ static int study_reopen(struct gb_study *study, size_t i, struct goblin_error *e
 {
     struct gb_worker_reply reply;
     const struct gb_worker_order order = {.verb = GB_WORKER_REOPEN};
-    int rc = study_order(study, i, &order, 0, &reply, error);
+    int rc = study_run_order(study, i, &order, 0, &reply, error);
     if (rc == 0) {
         study->tallies[i].reopen_seconds = reply.seconds;
         study->tallies[i].warm_seconds = reply.warm_seconds;
@@ -281,8 +303,9 @@ static int study_reopen(struct gb_study *study, size_t i, struct goblin_error *e
     return rc;
 }
 
-/* Measures the device's cost curve after one slice, through the engine that has nothing but the
- * device. After the last slice every point becomes its median, which ignores slow moments. */
+/* Measures the device's cost curve (read time by size) after a slice. Engine i is `control`, which
+ * reads the device directly. After the last slice, each point of the curve is set to the median of
+ * its measurements, which ignores moments when the device was slow. */
 static int study_probe(struct gb_study *study, size_t i, uint64_t slice, struct goblin_error *error)
 {
     uint64_t slices = study->options.slices;
@@ -293,9 +316,9 @@ static int study_probe(struct gb_study *study, size_t i, uint64_t slice, struct 
         const struct gb_worker_order order = {
             .verb = GB_WORKER_PROBE,
             .first = bytes,
-            .count = gb_max(PROBE_READS / slices, PROBE_READS_LEAST),
+            .count = gb_max(PROBE_READS / slices, PROBE_READS_MIN),
         };
-        int rc = study_order(study, i, &order, 0, &reply, error);
+        int rc = study_run_order(study, i, &order, 0, &reply, error);
         if (rc < 0) {
             return rc;
         }
@@ -309,35 +332,38 @@ static int study_probe(struct gb_study *study, size_t i, uint64_t slice, struct 
     return 0;
 }
 
+/* Has engine i replay one slice, and adds the measurements to its counters and to reads.csv. */
 static int study_replay_slice(struct gb_study *study, size_t i, const struct gb_study_slice *slice,
                               struct goblin_error *error)
 {
     struct gb_worker_reply reply;
-    struct gb_study_tally *tally = &study->tallies[i];
+    struct gb_study_tally *counters = &study->tallies[i];
     const struct gb_worker_order order = {
         .verb = GB_WORKER_REPLAY, .first = slice->first, .count = slice->count};
-    int rc = study_order(study, i, &order, study->schedule.total_bytes / study->options.slices,
-                         &reply, error);
+    int rc = study_run_order(study, i, &order, study->schedule.total_bytes / study->options.slices,
+                             &reply, error);
     if (rc < 0) {
         return rc;
     }
-    tally->replay_peak_bytes =
-        reply.peak_bytes > tally->replay_peak_bytes ? reply.peak_bytes : tally->replay_peak_bytes;
-    tally->replayed.device_reads += reply.device.device_reads;
-    tally->replayed.device_read_bytes += reply.device.device_read_bytes;
-    tally->replayed.device_writes += reply.device.device_writes;
-    tally->replayed.device_write_bytes += reply.device.device_write_bytes;
-    tally->replayed.promotions += reply.device.promotions;
-    tally->replayed.arena_moved_bytes += reply.device.arena_moved_bytes;
-    tally->replayed.memory_used_bytes = reply.device.memory_used_bytes;
-    rc = gb_study_tally_slice(tally, &study->workers[i], slice, study->csv);
+    counters->replay_peak_bytes = reply.peak_bytes > counters->replay_peak_bytes
+                                      ? reply.peak_bytes
+                                      : counters->replay_peak_bytes;
+    counters->replayed.device_reads += reply.device.device_reads;
+    counters->replayed.device_read_bytes += reply.device.device_read_bytes;
+    counters->replayed.device_writes += reply.device.device_writes;
+    counters->replayed.device_write_bytes += reply.device.device_write_bytes;
+    counters->replayed.promotions += reply.device.promotions;
+    counters->replayed.arena_moved_bytes += reply.device.arena_moved_bytes;
+    counters->replayed.memory_used_bytes = reply.device.memory_used_bytes;
+    rc = gb_study_tally_slice(counters, &study->workers[i], slice, study->csv);
     if (rc < 0) {
         gb_explain_set(error, "--out: writing reads.csv: %s", strerror(-rc));
     }
     return rc;
 }
 
-/* Every engine replays slice 0, then every engine slice 1, beginning with another one each time. */
+/* Replays the schedule on the current group of `count` engines. Every engine replays slice 0, then
+ * every engine slice 1, and so on. Each slice starts with a different engine. */
 static int study_replay(struct gb_study *study, size_t count, struct goblin_error *error)
 {
     for (uint64_t number = 0; number < study->options.slices; number++) {
@@ -347,8 +373,8 @@ static int study_replay(struct gb_study *study, size_t count, struct goblin_erro
             .half = study->schedule.count / 2,
         };
         slice.count = study_slice_first(study, number + 1) - slice.first;
-        for (size_t turn = 0; turn < count; turn++) {
-            size_t i = study->finished + (size_t)(turn + number) % count;
+        for (size_t position = 0; position < count; position++) {
+            size_t i = study->finished + (size_t)(position + number) % count;
             int rc = study_replay_slice(study, i, &slice, error);
             if (rc == 0 && study->workers[i].ops->probe) {
                 rc = study_probe(study, i, number, error);
@@ -365,6 +391,7 @@ static int study_replay(struct gb_study *study, size_t count, struct goblin_erro
     return 0;
 }
 
+/* Verifies every object of engine i, unless verification is off or the engine stores no values. */
 static int study_verify(struct gb_study *study, size_t i, struct goblin_error *error)
 {
     struct gb_worker_reply reply;
@@ -372,22 +399,22 @@ static int study_verify(struct gb_study *study, size_t i, struct goblin_error *e
     if (!study->options.verify_every || !study->workers[i].ops->keeps_bytes) {
         return 0;
     }
-    return study_order(study, i, &order, study->corpus.total_bytes, &reply, error);
+    return study_run_order(study, i, &order, study->corpus.total_bytes, &reply, error);
 }
 
 static int study_end(struct gb_study *study, size_t i, struct goblin_error *error)
 {
     struct gb_worker_reply reply;
     const struct gb_worker_order order = {.verb = GB_WORKER_END};
-    return study_order(study, i, &order, 0, &reply, error);
+    return study_run_order(study, i, &order, 0, &reply, error);
 }
 
-/* ---- all of it ----------------------------------------------------------------------------- */
+/* ---- the command ---------------------------------------------------------------------------- */
 
-/* Does a step for the next `count` engines that have not finished. */
-static int study_each(struct gb_study *study, size_t count,
-                      int (*step)(struct gb_study *, size_t, struct goblin_error *),
-                      struct goblin_error *error)
+/* Calls `step` for the next `count` unfinished engines, and stops at the first error. */
+static int study_for_each_engine(struct gb_study *study, size_t count,
+                                 int (*step)(struct gb_study *, size_t, struct goblin_error *),
+                                 struct goblin_error *error)
 {
     int rc = 0;
     for (size_t i = 0; i < count && rc == 0; i++) {
@@ -396,13 +423,15 @@ static int study_each(struct gb_study *study, size_t count,
     return rc;
 }
 
-static int study_ready(struct gb_study *study, size_t i, struct goblin_error *error)
+/* Waits for the reply that a new worker sends when it is ready. */
+static int study_wait_ready(struct gb_study *study, size_t i, struct goblin_error *error)
 {
     struct gb_worker_reply reply;
     return study_wait(study, i, NULL, &reply, error);
 }
 
-/* Frees an engine's memory and disk for the next one. */
+/* Stops worker i and, without --keep, deletes its files, to free memory and disk for the next
+ * group. */
 static int study_release(struct gb_study *study, size_t i, struct goblin_error *error)
 {
     (void)error;
@@ -413,17 +442,17 @@ static int study_release(struct gb_study *study, size_t i, struct goblin_error *
     return 0;
 }
 
-/* Measures the next `count` engines side by side. */
+/* Runs all steps for the next `count` engines, whose workers exist at the same time. */
 static int study_measure_group(struct gb_study *study, size_t count, struct goblin_error *error)
 {
-    int rc = study_each(study, count, study_start_worker, error);
-    rc = rc < 0 ? rc : study_each(study, count, study_ready, error);
-    rc = rc < 0 ? rc : study_each(study, count, study_populate, error);
-    rc = rc < 0 ? rc : study_each(study, count, study_reopen, error);
+    int rc = study_for_each_engine(study, count, study_start_worker, error);
+    rc = rc < 0 ? rc : study_for_each_engine(study, count, study_wait_ready, error);
+    rc = rc < 0 ? rc : study_for_each_engine(study, count, study_populate, error);
+    rc = rc < 0 ? rc : study_for_each_engine(study, count, study_reopen, error);
     rc = rc < 0 ? rc : study_replay(study, count, error);
-    rc = rc < 0 ? rc : study_each(study, count, study_verify, error);
-    rc = rc < 0 ? rc : study_each(study, count, study_end, error);
-    rc = rc < 0 ? rc : study_each(study, count, study_release, error);
+    rc = rc < 0 ? rc : study_for_each_engine(study, count, study_verify, error);
+    rc = rc < 0 ? rc : study_for_each_engine(study, count, study_end, error);
+    rc = rc < 0 ? rc : study_for_each_engine(study, count, study_release, error);
     study->finished += rc < 0 ? 0 : count;
     return rc;
 }
@@ -461,6 +490,8 @@ static int study_run(struct gb_study *study, struct goblin_error *error)
     if (study->scratch[0] && !study->options.keep) {
         gb_scratch_remove(study->scratch);
     }
+    /* After an error, still report the engines that finished, provided that reads.csv was closed
+     * cleanly. */
     if (rc < 0 && closed == 0 && study->finished > 0) {
         struct goblin_error ignored;
         fprintf(stderr, "reporting the %zu engines that finished\n", study->finished);
@@ -469,8 +500,10 @@ static int study_run(struct gb_study *study, struct goblin_error *error)
     return rc < 0 ? rc : gb_study_report(study, error);
 }
 
-static int study_enter_cap(const struct gb_study *study, struct gb_cgroup *group,
-                           struct goblin_error *error)
+/* With --cap, moves this process into cgroups that have the original study's limits. The workers
+ * inherit them. */
+static int study_apply_limits(const struct gb_study *study, struct gb_cgroup *group,
+                              struct goblin_error *error)
 {
     struct gb_cgroup_limits limits = {
         .read_iops = GB_CGROUP_READ_IOPS,
@@ -527,17 +560,17 @@ int gb_cmd_study(int argc, char **argv)
     int rc = gb_study_options_parse(&study->options, argc, argv, &error);
     if (rc != 0) {
         status = rc < 0 ? 2 : 0;
-        goto report_fault;
+        goto report_error;
     }
     gb_interrupt_catch();
     rc = study_init(study);
-    rc = rc < 0 ? rc : study_enter_cap(study, group, &error);
+    rc = rc < 0 ? rc : study_apply_limits(study, group, &error);
     rc = rc < 0 ? rc : study_run(study, &error);
     status = rc < 0;
     if (gb_cgroup_leave(group) < 0) {
         fprintf(stderr, "goblin-bench study: a cgroup of --cap could not be removed\n");
     }
-report_fault:
+report_error:
     if (rc < 0) {
         fprintf(stderr, "goblin-bench study: %s\n",
                 error.text[0] ? error.text : goblin_strerror(rc));

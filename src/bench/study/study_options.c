@@ -1,4 +1,4 @@
-/* The command line of `goblin-bench study`. */
+/* Parses and checks the command line of `goblin-bench study`. */
 #include "base/explain.h"
 #include "base/units.h"
 #include "bench/study/study.h"
@@ -12,7 +12,7 @@ static const char engines_default[] =
     "goblin-fixed,goblin,goblin-link,rocksdb,rocksdb-bloom,rocksdb-blob,rocksdb-cached,"
     "rocksdb-blob-cached,rocksdb-tuned,rocksdb-blob-tuned";
 
-static int take_corpus(void *target, const char *text, struct goblin_error *error)
+static int parse_corpus(void *target, const char *text, struct goblin_error *error)
 {
     struct gb_study_options *options = target;
     if (strcmp(text, "study") == 0) {
@@ -29,7 +29,7 @@ static int take_corpus(void *target, const char *text, struct goblin_error *erro
     return 0;
 }
 
-static int take_data(void *target, const char *text, struct goblin_error *error)
+static int parse_data(void *target, const char *text, struct goblin_error *error)
 {
     (void)error;
     struct gb_study_options *options = target;
@@ -38,7 +38,7 @@ static int take_data(void *target, const char *text, struct goblin_error *error)
     return 0;
 }
 
-static int take_trace(void *target, const char *text, struct goblin_error *error)
+static int parse_trace(void *target, const char *text, struct goblin_error *error)
 {
     (void)error;
     struct gb_study_options *options = target;
@@ -47,7 +47,7 @@ static int take_trace(void *target, const char *text, struct goblin_error *error
     return 0;
 }
 
-static int take_shifts(void *target, const char *text, struct goblin_error *error)
+static int parse_shifts(void *target, const char *text, struct goblin_error *error)
 {
     enum { SHIFTS_MAX = 10000 };
     struct gb_study_options *options = target;
@@ -60,14 +60,14 @@ static int take_shifts(void *target, const char *text, struct goblin_error *erro
     return 0;
 }
 
-static int take_engines(void *target, const char *text, struct goblin_error *error)
+static int parse_engines(void *target, const char *text, struct goblin_error *error)
 {
     struct gb_study_options *options = target;
     options->engine_count = 0;
     return gb_engine_list(options->engines, &options->engine_count, text, error);
 }
 
-static int take_cap(void *target, const char *text, struct goblin_error *error)
+static int parse_cap(void *target, const char *text, struct goblin_error *error)
 {
     struct gb_study_options *options = target;
     if (strcmp(text, "study") != 0) {
@@ -84,17 +84,17 @@ static const struct gb_option study_flags[] = {
     {.name = "corpus",
      .kind = GB_OPTION_CUSTOM,
      .value = "NAME",
-     .take = take_corpus,
+     .take = parse_corpus,
      .help = "study (the published distributions) or debian (its package index) (default: study)"},
     {.name = "data",
      .kind = GB_OPTION_CUSTOM,
      .value = "DIR",
-     .take = take_data,
+     .take = parse_data,
      .help = "use the files of a directory as the corpus"},
     {.name = "trace",
      .kind = GB_OPTION_CUSTOM,
      .value = "FILE",
-     .take = take_trace,
+     .take = parse_trace,
      .help = "use a request log as the corpus"},
     {.name = "trace-format",
      .kind = GB_OPTION_NAME,
@@ -122,7 +122,7 @@ static const struct gb_option study_flags[] = {
     {.name = "shifts",
      .kind = GB_OPTION_CUSTOM,
      .value = "N",
-     .take = take_shifts,
+     .take = parse_shifts,
      .help = "times that popularity is reshuffled during the run (default: 0)"},
     {.name = "scan",
      .kind = GB_OPTION_REAL,
@@ -138,7 +138,7 @@ static const struct gb_option study_flags[] = {
     {.name = "engines",
      .kind = GB_OPTION_CUSTOM,
      .value = "A,B,...",
-     .take = take_engines,
+     .take = parse_engines,
      .help = "engines to measure (default: all)"},
     {.name = "sequential",
      .kind = GB_OPTION_FLAG,
@@ -222,7 +222,7 @@ static const struct gb_option study_flags[] = {
     {.name = "cap",
      .kind = GB_OPTION_CUSTOM,
      .value = "study",
-     .take = take_cap,
+     .take = parse_cap,
      .help = "run in cgroups limited to 8 GiB, 33,542 read IOPS and 16,771 write IOPS"},
     {.name = "keep",
      .kind = GB_OPTION_FLAG,
@@ -268,14 +268,15 @@ static int study_check(const struct gb_study_options *options, struct goblin_err
     return 0;
 }
 
-/* The controls come first, so that they are measured in every run unless it is told otherwise. */
+/* Puts the controls `null` and `control` at the front of the engine list, so that every run
+ * measures them unless --no-controls is given. */
 static int study_add_controls(struct gb_study_options *options, struct goblin_error *error)
 {
     struct gb_study_options given = *options;
     if (options->no_controls) {
         return 0;
     }
-    int rc = take_engines(options, "null,control", error);
+    int rc = parse_engines(options, "null,control", error);
     for (size_t i = 0; i < given.engine_count && rc == 0; i++) {
         rc =
             gb_engine_list(options->engines, &options->engine_count, given.engines[i]->name, error);
@@ -294,7 +295,7 @@ int gb_study_options_parse(struct gb_study_options *options, int argc, char **ar
     options->verify_every = 16;
     options->link_rate_bps = 937000000;
     gb_flags_command(options->command, sizeof(options->command), argc, argv);
-    int rc = take_engines(options, engines_default, error);
+    int rc = parse_engines(options, engines_default, error);
     if (rc == 0) {
         rc = gb_flags_parse(study_flags, options, argc, argv, error);
     }

@@ -1,4 +1,7 @@
-/* Figures into reports: the yardsticks, the offline bound, the files, the table on the terminal. */
+/*
+ * Produces the study's output: computes the baselines and the offline bound, composes the notes,
+ * prints the summary table, and writes the report files through report/report.h.
+ */
 #include "bench/study/study.h"
 
 #include "base/explain.h"
@@ -15,18 +18,21 @@
 enum {
     NOTES_MAX = 48,
     NOTE_TEXT = 512,
-    BOUND_FLOOR_BYTES = 8 << 10,
+    BOUND_MIN_HEAD_BYTES = 8 << 10,
     BOUND_OVERHEAD_BYTES = 96, /* header, key and index of an object */
     MIB = 1 << 20,
 };
 
+/* The sentences for the end of report.md. `lines` points into `texts`. */
 struct notes {
     char texts[NOTES_MAX][NOTE_TEXT];
     const char *lines[NOTES_MAX];
     size_t count;
 };
 
-__attribute__((format(printf, 2, 3))) static void note(struct notes *notes, const char *format, ...)
+/* Appends a note, or drops it if the list is full. */
+__attribute__((format(printf, 2, 3))) static void add_note(struct notes *notes, const char *format,
+                                                           ...)
 {
     if (notes->count < NOTES_MAX) {
         va_list arguments;
@@ -56,16 +62,19 @@ static double populate_mib_s(const struct gb_engine_result *result)
                                         : 0;
 }
 
-/* ---- yardsticks ---------------------------------------------------------------------------- */
+/* ---- baselines ------------------------------------------------------------------------------ */
 
-static int report_bound(const struct gb_study *study, double ram_us, struct gb_yardsticks *out)
+/* Predicts from the cost curve the device time of the fixed-head policy and of the offline bound
+ * (bound.h). The bound's total times add `ram_us`, the time to serve a request's resident bytes,
+ * for each request. */
+static int compute_bound(const struct gb_study *study, double ram_us, struct gb_yardsticks *out)
 {
     const struct gb_cost_curve curve = {study->curve, study->curve_count};
     const struct gb_bound_options options = {
         .corpus = &study->corpus,
         .schedule = &study->schedule,
         .budget_bytes = study->memory_bytes,
-        .floor_bytes = BOUND_FLOOR_BYTES,
+        .floor_bytes = BOUND_MIN_HEAD_BYTES,
         .object_overhead_bytes = BOUND_OVERHEAD_BYTES,
         .curve = &curve,
     };
@@ -94,7 +103,10 @@ static int report_bound(const struct gb_study *study, double ram_us, struct gb_y
     return 0;
 }
 
-static int report_yardsticks(const struct gb_study *study, const struct gb_engine_result *results,
+/* Fills the baselines from fio and from the controls `null` and `control`. A baseline that was not
+ * measured stays 0. Without fio, the rate at which `control` populated serves as the device's write
+ * rate. */
+static int compute_baselines(const struct gb_study *study, const struct gb_engine_result *results,
                              struct gb_yardsticks *out)
 {
     const struct gb_engine_result *null = find_result(study, results, &gb_engine_null);
@@ -113,59 +125,68 @@ static int report_yardsticks(const struct gb_study *study, const struct gb_engin
     }
     out->fio_read_us = control->disk_ttlb.mean_us;
     out->copy_us = control->ttfb.mean_us;
-    return study->curve_count ? report_bound(study, control->ttfb.mean_us, out) : 0;
+    return study->curve_count ? compute_bound(study, control->ttfb.mean_us, out) : 0;
 }
 
 /* ---- notes --------------------------------------------------------------------------------- */
 
-static void note_engine(struct notes *notes, const struct gb_study *study, size_t i)
+static void add_engine_notes(struct notes *notes, const struct gb_study *study, size_t i)
 {
-    const struct gb_study_tally *tally = &study->tallies[i];
+    const struct gb_study_tally *counters = &study->tallies[i];
     char sizes[4][GB_UNITS_TEXT];
-    note(notes,
-         "%s: reopened and answered a first get in %.3f s, warm %.3f s later; resident at the most "
-         "%s while populating and %s while replaying; %s of bytes compared, %llu wrong.",
-         study->options.engines[i]->name, tally->reopen_seconds, tally->warm_seconds,
-         gb_units_format_size(sizes[0], GB_UNITS_TEXT, tally->populate_peak_bytes),
-         gb_units_format_size(sizes[1], GB_UNITS_TEXT, tally->replay_peak_bytes),
-         gb_units_format_size(sizes[2], GB_UNITS_TEXT, tally->verified_bytes),
-         (unsigned long long)tally->verify_failures);
-    if (tally->replayed.promotions) {
-        note(notes, "%s: %llu promotions, %s moved in RAM while replaying.",
-             study->options.engines[i]->name, (unsigned long long)tally->replayed.promotions,
-             gb_units_format_size(sizes[3], GB_UNITS_TEXT, tally->replayed.arena_moved_bytes));
+    add_note(
+        notes,
+        "%s: reopened and answered a first get in %.3f s, warm %.3f s later; resident at the most "
+        "%s while populating and %s while replaying; %s of bytes compared, %llu wrong.",
+        study->options.engines[i]->name, counters->reopen_seconds, counters->warm_seconds,
+        gb_units_format_size(sizes[0], GB_UNITS_TEXT, counters->populate_peak_bytes),
+        gb_units_format_size(sizes[1], GB_UNITS_TEXT, counters->replay_peak_bytes),
+        gb_units_format_size(sizes[2], GB_UNITS_TEXT, counters->verified_bytes),
+        (unsigned long long)counters->verify_failures);
+    if (counters->replayed.promotions) {
+        add_note(
+            notes, "%s: %llu promotions, %s moved in RAM while replaying.",
+            study->options.engines[i]->name, (unsigned long long)counters->replayed.promotions,
+            gb_units_format_size(sizes[3], GB_UNITS_TEXT, counters->replayed.arena_moved_bytes));
     }
 }
 
-static void note_method(struct notes *notes, const struct gb_study *study)
+static void add_method_notes(struct notes *notes, const struct gb_study *study)
 {
-    note(notes, "Populating ends when the engine is closed, restartable: its time holds the final "
-                "flush, the barrier for background work and the close.");
-    note(notes, "A request's time ends at its last chunk's callback. Resident sizes are those of "
-                "the engine's process less what the harness itself held in it.");
-    note(notes, "`control` writes 1 MiB x 8 directly and answers a get by a bare copy of the head "
-                "and direct reads of the tail, 64 KiB first, then 256 KiB x 4: the baseline for "
-                "reads of the same sizes and for the bare copy.");
-    note(notes, "RocksDB reads through get_pinned, so a value is not copied out. Its 5,220 MiB "
-                "(scaled) go through db_write_buffer_size, which makes the write buffer manager; "
-                "the cached peers are reopened with the whole budget as cache, their memtables "
-                "being empty then.");
+    add_note(notes,
+             "Populating ends when the engine is closed, restartable: its time holds the final "
+             "flush, the barrier for background work and the close.");
+    add_note(notes,
+             "A request's time ends at its last chunk's callback. Resident sizes are those of "
+             "the engine's process less what the harness itself held in it.");
+    add_note(notes,
+             "`control` writes 1 MiB x 8 directly and answers a get by a bare copy of the head "
+             "and direct reads of the tail, 64 KiB first, then 256 KiB x 4: the baseline for "
+             "reads of the same sizes and for the bare copy.");
+    add_note(notes,
+             "RocksDB reads through get_pinned, so a value is not copied out. Its 5,220 MiB "
+             "(scaled) go through db_write_buffer_size, which makes the write buffer manager; "
+             "the cached peers are reopened with the whole budget as cache, their memtables "
+             "being empty then.");
     if (study->fio.version[0]) {
-        note(notes,
-             "%s, direct: write 1 MiB x 8 %.0f MiB/s, read 4 KiB x 1 %.1f us, read 256 KiB "
-             "x 4 %.0f MiB/s.",
-             study->fio.version, study->fio.write_mib_s, study->fio.read_4k_us,
-             study->fio.read_256k_mib_s);
+        add_note(notes,
+                 "%s, direct: write 1 MiB x 8 %.0f MiB/s, read 4 KiB x 1 %.1f us, read 256 KiB "
+                 "x 4 %.0f MiB/s.",
+                 study->fio.version, study->fio.write_mib_s, study->fio.read_4k_us,
+                 study->fio.read_256k_mib_s);
     }
-    note(notes,
-         "`rocksdb` reproduces the original study's configuration and is not RocksDB at its best.");
+    add_note(
+        notes,
+        "`rocksdb` reproduces the original study's configuration and is not RocksDB at its best.");
     if (study->options.sequential) {
-        note(notes, "The engines ran one after the other, so a change in the drive's speed affects "
-                    "them unequally. The cost curve was taken while `control` ran.");
+        add_note(notes,
+                 "The engines ran one after the other, so a change in the drive's speed affects "
+                 "them unequally. The cost curve was taken while `control` ran.");
     }
     if (study->options.cap) {
-        note(notes, "Capped by cgroups: 8 GiB of RAM, 33,542 read and 16,771 write operations a "
-                    "second.");
+        add_note(notes,
+                 "Capped by cgroups: 8 GiB of RAM, 33,542 read and 16,771 write operations a "
+                 "second.");
     }
     if (study->curve_count) {
         uint64_t slices = study->options.slices;
@@ -178,7 +199,7 @@ static void note_method(struct notes *notes, const struct gb_study *study)
                      (unsigned long long)study->curve[i].bytes >> 10, study->curve[i].us,
                      sorted_us[0], sorted_us[slices - 1], i + 1 < study->curve_count ? "," : ".");
         }
-        note(notes, "%s", curve);
+        add_note(notes, "%s", curve);
     }
 }
 
@@ -202,15 +223,16 @@ static void print_table(const struct gb_study *study, const struct gb_engine_res
     }
 }
 
-static int report_files(const struct gb_study *study, const struct gb_engine_result *results,
-                        const struct notes *notes, struct gb_yardsticks yardsticks,
-                        struct goblin_error *error)
+static int write_reports(const struct gb_study *study, const struct gb_engine_result *results,
+                         const struct notes *notes, struct gb_yardsticks baselines,
+                         struct goblin_error *error)
 {
     char reads[PATH_MAX];
     char library[PATH_MAX] = "none";
     struct gb_rocksdb_api api;
     struct goblin_error ignored;
     snprintf(reads, sizeof(reads), "%s/reads.csv", study->options.out);
+    /* Load RocksDB only to record which library file was used. */
     if (gb_rocksdb_api_open(&api, GB_ROCKSDB_FOR_OBJECTS, study->options.rocksdb_lib, &ignored) ==
         0) {
         gb_rocksdb_api_file(&api, library, sizeof(library));
@@ -229,7 +251,7 @@ static int report_files(const struct gb_study *study, const struct gb_engine_res
         .request_bytes = study->schedule.total_bytes,
         .engines = results,
         .engine_count = study->finished,
-        .yardsticks = yardsticks,
+        .yardsticks = baselines,
         .notes = notes->lines,
         .note_count = notes->count,
     };
@@ -239,7 +261,7 @@ static int report_files(const struct gb_study *study, const struct gb_engine_res
 
 int gb_study_report(struct gb_study *study, struct goblin_error *error)
 {
-    struct gb_yardsticks yardsticks;
+    struct gb_yardsticks baselines;
     size_t count = study->finished;
     uint64_t failures = 0;
     struct gb_engine_result *results = calloc(count, sizeof(*results));
@@ -250,14 +272,14 @@ int gb_study_report(struct gb_study *study, struct goblin_error *error)
                               &results[i]);
         failures += results[i].verify_failures;
     }
-    rc = rc < 0 ? rc : report_yardsticks(study, results, &yardsticks);
+    rc = rc < 0 ? rc : compute_baselines(study, results, &baselines);
     if (rc == 0) {
-        note_method(notes, study);
+        add_method_notes(notes, study);
         for (size_t i = 0; i < count; i++) {
-            note_engine(notes, study, i);
+            add_engine_notes(notes, study, i);
         }
         print_table(study, results);
-        rc = report_files(study, results, notes, yardsticks, error);
+        rc = write_reports(study, results, notes, baselines, error);
     }
     if (rc >= 0 && failures) {
         gb_explain_set(error, "%llu answers did not have the object's bytes: this run is void",
