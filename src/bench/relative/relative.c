@@ -1,4 +1,7 @@
-/* The command `goblin-bench relative`. */
+/*
+ * The command `goblin-bench relative`: parses the flags, reads the input files and prints the
+ * comparison. See relative.h.
+ */
 #include "bench/relative/relative.h"
 
 #include "base/explain.h"
@@ -9,7 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { REGRESSED = 3, DEFAULT_THRESHOLD = 5, PERCENT = 100 };
+enum { EXIT_REGRESSION = 3, DEFAULT_THRESHOLD = 5, PERCENT = 100 };
 
 struct relative_options {
     const char *base;
@@ -31,7 +34,7 @@ static const struct gb_option relative_flags[] = {
     {.name = NULL},
 };
 
-static void help(void)
+static void print_help(void)
 {
     printf("Usage: goblin-bench relative BASE[,MORE...] [NEW[,MORE...]...] [flags]\n\n"
            "Prints the throughput of each step relative to a baseline. Inputs are JSON files\n"
@@ -45,7 +48,7 @@ static void help(void)
            "Exit codes: 0 success, 1 error, 2 usage error, 3 regression.\n");
 }
 
-/* The files of one argument. */
+/* Reads the comma-separated files of one argument, which it modifies. */
 static int read_source(char *argument, unsigned source, struct gb_relative_rows *rows,
                        struct goblin_error *error)
 {
@@ -75,9 +78,11 @@ static int read_sources(int argc, char **argv, const char **names, struct gb_rel
     return rc;
 }
 
-/* 0, the exit code of a regression, or a fault. */
-static int compare(const struct relative_options *options, const struct gb_relative_rows *rows,
-                   const char *const *names, struct goblin_error *error)
+/* Builds and prints the table. Returns 0, EXIT_REGRESSION if any step regressed, or a negative
+ * errno. */
+static int compare_versions(const struct relative_options *options,
+                            const struct gb_relative_rows *rows, const char *const *names,
+                            struct goblin_error *error)
 {
     struct gb_relative_table *table = calloc(1, sizeof(*table));
     if (!table) {
@@ -96,19 +101,19 @@ static int compare(const struct relative_options *options, const struct gb_relat
         rc = rc < 0 ? rc : 0;
     }
     if (rc == 0 && gb_relative_regressions(table) > 0) {
-        rc = REGRESSED;
+        rc = EXIT_REGRESSION;
     }
     free(table);
     return rc;
 }
 
-static int run(const struct relative_options *options, int argc, char **argv,
-               struct goblin_error *error)
+static int read_and_compare(const struct relative_options *options, int argc, char **argv,
+                            struct goblin_error *error)
 {
     const char *names[GB_RELATIVE_SOURCES_MAX] = {NULL};
     struct gb_relative_rows rows = {0};
     int rc = read_sources(argc, argv, names, &rows, error);
-    rc = rc < 0 ? rc : compare(options, &rows, names, error);
+    rc = rc < 0 ? rc : compare_versions(options, &rows, names, error);
     gb_relative_rows_fini(&rows);
     return rc;
 }
@@ -121,7 +126,7 @@ int gb_cmd_relative(int argc, char **argv)
     int status = 2;
     int rc = gb_flags_parse_bare(relative_flags, &options, argc, argv, &first, &error);
     if (rc == 1) {
-        help();
+        print_help();
         return 0;
     }
     if (rc == 0 && (first == argc || argc - first > GB_RELATIVE_SOURCES_MAX)) {
@@ -130,7 +135,7 @@ int gb_cmd_relative(int argc, char **argv)
     }
     if (rc == 0) {
         status = 1;
-        rc = run(&options, argc - first, argv + first, &error);
+        rc = read_and_compare(&options, argc - first, argv + first, &error);
     }
     if (rc < 0) {
         fprintf(stderr, "goblin-bench relative: %s\n",

@@ -1,10 +1,10 @@
 /*
- * What db_bench prints, of RocksDB's or LevelDB's:
+ * Parses the output of RocksDB's or LevelDB's db_bench, which has lines such as:
  *
  *     RocksDB:    version 7.8.3
  *     fillseq      :   2.5 micros/op 399999 ops/sec 0.05 seconds 20000 operations;  160.2 MB/s
  *
- * Steps get the names that goblin-bench kv has for them.
+ * Each result line becomes a row. Its step gets the name that goblin-bench kv uses for that test.
  */
 #include "bench/relative/relative.h"
 
@@ -19,10 +19,12 @@ enum { LINE_MAX_BYTES = 4096 };
 
 static const double us_per_s = 1e6;
 
-struct log {
+/* The parser's state. The settings come from the file's name and from earlier lines, and apply to
+ * the results that follow. */
+struct parser {
     struct gb_relative_rows *rows;
     unsigned source;
-    bool reverse; /* ranges run backwards */
+    bool reverse; /* range scans ran backwards */
     char engine[GB_RELATIVE_NAME];
     char version[GB_RELATIVE_NAME];
     unsigned long threads;
@@ -35,7 +37,9 @@ static void copy_word(char *to, const char *from, size_t len)
     to[len] = '\0';
 }
 
-static void name_step(char *step, const char *name, size_t len, bool reverse)
+/* Writes to `step` the name that goblin-bench kv uses for a db_bench test. A test that is not
+ * listed keeps its name. */
+static void translate_test_name(char *step, const char *name, size_t len, bool reverse)
 {
     static const struct {
         const char *name;
@@ -52,14 +56,15 @@ static void name_step(char *step, const char *name, size_t len, bool reverse)
     };
     for (size_t i = 0; i < sizeof(known) / sizeof(known[0]); i++) {
         if (strlen(known[i].name) == len && memcmp(known[i].name, name, len) == 0) {
-            const char *own = reverse && known[i].reverse ? known[i].reverse : known[i].step;
-            copy_word(step, own, strlen(own));
+            const char *kv_name = reverse && known[i].reverse ? known[i].reverse : known[i].step;
+            copy_word(step, kv_name, strlen(kv_name));
             return;
         }
     }
     copy_word(step, name, len);
 }
 
+/* Returns true if a parameter of a test name, such as ".t1", equals kv's default. */
 static bool is_default(const char *parameter, size_t len)
 {
     static const char *const defaults[] = {".t1", ".s0", ".v400", ".wal_disabled"};
@@ -74,7 +79,7 @@ static bool is_default(const char *parameter, size_t len)
 void gb_relative_step(char step[GB_RELATIVE_NAME], const char *test, bool reverse)
 {
     size_t len = strcspn(test, ".");
-    name_step(step, test, len, reverse);
+    translate_test_name(step, test, len, reverse);
     for (test += len; *test != '\0'; test += len) {
         size_t used = strlen(step);
         len = 1 + strcspn(test + 1, ".");
@@ -84,8 +89,9 @@ void gb_relative_step(char step[GB_RELATIVE_NAME], const char *test, bool revers
     }
 }
 
-/* The number in front of `unit`; false if there is none. */
-static bool number_before(const char *line, const char *unit, double *number)
+/* Parses the number that precedes `unit` in the line. Returns false unless there is one and it is
+ * positive. */
+static bool parse_number_before(const char *line, const char *unit, double *number)
 {
     const char *at = strstr(line, unit);
     while (at && at > line && at[-1] == ' ') {
@@ -100,22 +106,23 @@ static bool number_before(const char *line, const char *unit, double *number)
     return begin && end == at && end > begin && isfinite(*number) && *number > 0;
 }
 
-static int add(struct log *log, const char *name, size_t len, double qps,
-               struct goblin_error *error)
+/* Appends a row for the test `name`, with the current engine, version and thread count. */
+static int add_row(struct parser *parser, const char *name, size_t len, double qps,
+                   struct goblin_error *error)
 {
     struct gb_relative_row row = {
-        .workload = GB_RELATIVE_DBBENCH, .qps = qps, .source = log->source};
-    memcpy(row.engine, log->engine, sizeof(row.engine));
-    memcpy(row.version, log->version, sizeof(row.version));
+        .workload = GB_RELATIVE_DBBENCH, .qps = qps, .source = parser->source};
+    memcpy(row.engine, parser->engine, sizeof(row.engine));
+    memcpy(row.version, parser->version, sizeof(row.version));
     char test[2 * GB_RELATIVE_NAME];
-    snprintf(test, sizeof(test), "%.*s.t%lu", (int)len, name, log->threads);
-    gb_relative_step(row.step, test, log->reverse);
-    return gb_relative_rows_add(log->rows, &row, error);
+    snprintf(test, sizeof(test), "%.*s.t%lu", (int)len, name, parser->threads);
+    gb_relative_step(row.step, test, parser->reverse);
+    return gb_relative_rows_add(parser->rows, &row, error);
 }
 
-/* ---- what db_bench prints ------------------------------------------------------------------- */
+/* ---- version and result lines --------------------------------------------------------------- */
 
-static void see_version(struct log *log, const char *line)
+static void parse_version(struct parser *parser, const char *line)
 {
     static const struct {
         const char *label;
@@ -127,13 +134,15 @@ static void see_version(struct log *log, const char *line)
         if (strncmp(line, labels[i].label, strlen(labels[i].label)) == 0 && at) {
             at += strlen(word);
             at += strspn(at, " ");
-            copy_word(log->engine, labels[i].engine, strlen(labels[i].engine));
-            copy_word(log->version, at, strcspn(at, " \r"));
+            copy_word(parser->engine, labels[i].engine, strlen(labels[i].engine));
+            copy_word(parser->version, at, strcspn(at, " \r"));
         }
     }
 }
 
-static int see_result(struct log *log, const char *line, struct goblin_error *error)
+/* Adds a row if the line is a result ("name : ..."), and ignores other lines. Without a rate in
+ * ops/sec, the rate is computed from micros/op. */
+static int parse_result(struct parser *parser, const char *line, struct goblin_error *error)
 {
     size_t len = strcspn(line, " :");
     const char *colon = line + len + strspn(line + len, " ");
@@ -141,53 +150,56 @@ static int see_result(struct log *log, const char *line, struct goblin_error *er
     if (len == 0 || line[0] == '.' || *colon != ':') {
         return 0;
     }
-    if (number_before(line, "ops/sec", &number)) {
-        return add(log, line, len, number, error);
+    if (parse_number_before(line, "ops/sec", &number)) {
+        return add_row(parser, line, len, number, error);
     }
-    return number_before(line, "micros/op", &number) ? add(log, line, len, us_per_s / number, error)
-                                                     : 0;
+    return parse_number_before(line, "micros/op", &number)
+               ? add_row(parser, line, len, us_per_s / number, error)
+               : 0;
 }
 
-/* ---- lines ---------------------------------------------------------------------------------- */
+/* ---- splitting the text into lines ---------------------------------------------------------- */
 
-/* The last number that follows `label`, if any does. */
-static void see_threads(struct log *log, const char *text, const char *label)
+/* Sets the thread count to the last positive number that directly follows `label` in `text`, if
+ * there is one. */
+static void parse_threads(struct parser *parser, const char *text, const char *label)
 {
     while ((text = strstr(text, label)) != NULL) {
         text += strlen(label);
-        log->threads = *text >= '1' && *text <= '9' ? strtoul(text, NULL, 10) : log->threads;
+        parser->threads = *text >= '1' && *text <= '9' ? strtoul(text, NULL, 10) : parser->threads;
     }
 }
 
-static int see_line(struct log *log, const char *line, struct goblin_error *error)
+static int parse_line(struct parser *parser, const char *line, struct goblin_error *error)
 {
-    const char *last = strrchr(line, '\r'); /* progress is drawn over itself */
+    /* Skip progress output, which is overwritten after each CR. */
+    const char *last = strrchr(line, '\r');
     const char *rest = last && last[1] ? last + 1 : line;
-    log->reverse = log->reverse || strstr(line, "--reverse_iterator=true") ||
-                   strstr(line, "--reverse_iterator=1");
-    see_threads(log, line, "--threads=");
-    see_version(log, rest);
-    return see_result(log, rest, error);
+    parser->reverse = parser->reverse || strstr(line, "--reverse_iterator=true") ||
+                      strstr(line, "--reverse_iterator=1");
+    parse_threads(parser, line, "--threads=");
+    parse_version(parser, rest);
+    return parse_result(parser, rest, error);
 }
 
 int gb_relative_dbbench(const char *text, size_t len, const char *name, unsigned source,
                         struct gb_relative_rows *rows, struct goblin_error *error)
 {
-    struct log log = {.rows = rows, .source = source, .engine = "rocksdb", .threads = 1};
+    struct parser parser = {.rows = rows, .source = source, .engine = "rocksdb", .threads = 1};
     const char *end = text + len;
     size_t before = rows->count;
     int rc = 0;
-    log.reverse = strstr(name, "revrange") != NULL;
-    see_threads(&log, name, ".t");
+    parser.reverse = strstr(name, "revrange") != NULL;
+    parse_threads(&parser, name, ".t");
     while (text < end && rc == 0) {
         char line[LINE_MAX_BYTES];
         const char *newline = memchr(text, '\n', (size_t)(end - text));
-        size_t whole = (size_t)((newline ? newline : end) - text);
-        size_t kept = whole < sizeof(line) ? whole : sizeof(line) - 1;
-        memcpy(line, text + whole - kept, kept); /* of a long one the end counts */
+        size_t line_len = (size_t)((newline ? newline : end) - text);
+        size_t kept = line_len < sizeof(line) ? line_len : sizeof(line) - 1;
+        memcpy(line, text + line_len - kept, kept); /* keep only the end of an overlong line */
         line[kept] = '\0';
-        rc = see_line(&log, line, error);
-        text += whole + (newline != NULL);
+        rc = parse_line(&parser, line, error);
+        text += line_len + (newline != NULL);
     }
     if (rc == 0 && rows->count == before) {
         gb_explain_set(error, "it is neither from goblin-bench kv nor from db_bench");

@@ -9,10 +9,11 @@
 
 #include <jansson.h>
 
-/* Counters may exceed json_int_t. */
+/* Integers are decoded as reals, because counters may exceed the range of json_int_t. */
 #define DECODE_FLAGS (JSON_DECODE_INT_AS_REAL | JSON_ALLOW_NUL)
 
-/* A missing member leaves `out` empty, and a long one is truncated. False: it is not a string. */
+/* Copies the string member `key` to `out`, truncated if necessary. A missing member leaves `out`
+ * empty. Returns false if the member exists but is not a string. */
 static bool copy_name(char out[GB_RELATIVE_NAME], const json_t *object, const char *key)
 {
     const json_t *value = json_object_get(object, key);
@@ -22,7 +23,8 @@ static bool copy_name(char out[GB_RELATIVE_NAME], const json_t *object, const ch
     return value == NULL || json_is_string(value);
 }
 
-/* Runs with different numbers of threads are different steps. */
+/* Appends ".tN" to the step's name for N > 1 threads, so that runs with different thread counts are
+ * different steps. */
 static void add_threads(struct gb_relative_row *row, const json_t *object)
 {
     double threads = json_number_value(json_object_get(object, "threads"));
@@ -32,6 +34,8 @@ static void add_threads(struct gb_relative_row *row, const json_t *object)
     }
 }
 
+/* Fills `row` from one element of the array. Returns false if a member is invalid or a required one
+ * is missing. */
 static bool read_row(struct gb_relative_row *row, const json_t *object)
 {
     const json_t *qps = json_object_get(object, "qps");
@@ -45,8 +49,8 @@ static bool read_row(struct gb_relative_row *row, const json_t *object)
     return is_valid;
 }
 
-/* The line on which element `index` of a well-formed array ends. Jansson keeps no positions in its
- * values, so the elements are decoded again, one by one. */
+/* Returns the line on which element `index` of a well-formed array ends. Jansson keeps no positions
+ * in its values, so the elements are decoded again, one by one. */
 static int line_of_element(const char *text, size_t len, size_t index)
 {
     size_t at = 0;
@@ -68,7 +72,7 @@ static int line_of_element(const char *text, size_t len, size_t index)
     return line;
 }
 
-static int reject(struct goblin_error *error, int line)
+static int report_bad_format(struct goblin_error *error, int line)
 {
     return gb_explain_fail(error, -EBADMSG, "line %d: this is not what goblin-bench kv writes",
                            line > 1 ? line : 1);
@@ -77,17 +81,17 @@ static int reject(struct goblin_error *error, int line)
 int gb_relative_json(const char *text, size_t len, unsigned source, struct gb_relative_rows *rows,
                      struct goblin_error *error)
 {
-    json_error_t why;
-    json_t *array = json_loadb(text, len, DECODE_FLAGS, &why);
+    json_error_t json_error;
+    json_t *array = json_loadb(text, len, DECODE_FLAGS, &json_error);
     if (array == NULL) {
-        return reject(error, why.line);
+        return report_bad_format(error, json_error.line);
     }
-    int rc = json_is_array(array) ? 0 : reject(error, 1);
+    int rc = json_is_array(array) ? 0 : report_bad_format(error, 1);
     for (size_t i = 0; rc == 0 && i < json_array_size(array); i++) {
         struct gb_relative_row row = {.source = source};
         rc = read_row(&row, json_array_get(array, i))
                  ? gb_relative_rows_add(rows, &row, error)
-                 : reject(error, line_of_element(text, len, i));
+                 : report_bad_format(error, line_of_element(text, len, i));
     }
     json_decref(array);
     return rc;

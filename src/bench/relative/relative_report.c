@@ -1,4 +1,4 @@
-/* Relative throughput as text, as Markdown, and as plots. */
+/* Writes the table of relative throughput as text, as Markdown and as plots. */
 #include "bench/relative/relative.h"
 
 #include "base/explain.h"
@@ -36,22 +36,22 @@ static bool begins_workload(const struct gb_relative_table *table, size_t line)
     return line == 0 || strcmp(table->lines[line - 1].workload, table->lines[line].workload) != 0;
 }
 
-/* How often it was measured: "3", "1 to 3". */
+/* Formats the number of measurements per cell, as "3" or, if it varies, as "1 to 3". */
 static void format_counts(const struct gb_relative_table *table, char *text, size_t text_len)
 {
-    unsigned least = UINT_MAX;
-    unsigned most = 0;
+    unsigned min_count = UINT_MAX;
+    unsigned max_count = 0;
     for (size_t line = 0; line < table->line_count; line++) {
         for (size_t column = 0; column < table->column_count; column++) {
             unsigned count = table->cells[line][column].count;
-            least = count > 0 && count < least ? count : least;
-            most = count > most ? count : most;
+            min_count = count > 0 && count < min_count ? count : min_count;
+            max_count = count > max_count ? count : max_count;
         }
     }
-    if (least < most) {
-        snprintf(text, text_len, "%u to %u", least, most);
+    if (min_count < max_count) {
+        snprintf(text, text_len, "%u to %u", min_count, max_count);
     } else {
-        snprintf(text, text_len, "%u", most);
+        snprintf(text, text_len, "%u", max_count);
     }
 }
 
@@ -135,7 +135,7 @@ void gb_relative_markdown(const struct gb_relative_table *table, FILE *out)
 
 /* ---- plots ---------------------------------------------------------------------------------- */
 
-static FILE *create(const char *directory, const char *name, struct goblin_error *error)
+static FILE *create_file(const char *directory, const char *name, struct goblin_error *error)
 {
     char path[PATH_MAX];
     FILE *file = NULL;
@@ -148,7 +148,7 @@ static FILE *create(const char *directory, const char *name, struct goblin_error
     return file;
 }
 
-static int finish(FILE *file, const char *name, struct goblin_error *error)
+static int close_file(FILE *file, const char *name, struct goblin_error *error)
 {
     bool is_bad = ferror(file) != 0;
     if (fclose(file) != 0 || is_bad) {
@@ -158,8 +158,8 @@ static int finish(FILE *file, const char *name, struct goblin_error *error)
     return 0;
 }
 
-/* A name as a file may have it. */
-static void plot_name(const char *workload, char *name, size_t name_len)
+/* Builds the base name of a workload's plot files, replacing unsafe characters with '_'. */
+static void format_plot_name(const char *workload, char *name, size_t name_len)
 {
     snprintf(name, name_len, "relative_%s", workload);
     for (char *at = name; *at; at++) {
@@ -171,13 +171,14 @@ static void plot_name(const char *workload, char *name, size_t name_len)
     }
 }
 
-/* Step, then ratio, least and most of every column. */
-static int plot_data(const struct gb_relative_table *table, size_t first, const char *directory,
-                     const char *name, struct goblin_error *error)
+/* Writes the data file for the workload that begins at line `first`. Each row has the step's name,
+ * followed by the median, minimum and maximum ratio of every column. */
+static int write_plot_data(const struct gb_relative_table *table, size_t first,
+                           const char *directory, const char *name, struct goblin_error *error)
 {
     char file_name[GB_RELATIVE_NAME * 3];
     snprintf(file_name, sizeof(file_name), "%s.dat", name);
-    FILE *file = create(directory, file_name, error);
+    FILE *file = create_file(directory, file_name, error);
     if (!file) {
         return -EIO;
     }
@@ -194,16 +195,18 @@ static int plot_data(const struct gb_relative_table *table, size_t first, const 
         }
         fprintf(file, "\n");
     }
-    return finish(file, file_name, error);
+    return close_file(file, file_name, error);
 }
 
-static int plot(const struct gb_relative_table *table, size_t first, const char *directory,
-                struct goblin_error *error)
+/* Draws a bar chart of the workload that begins at line `first`. Returns 1 if it was drawn, 0 if
+ * gnuplot is missing, or an error. */
+static int draw_plot(const struct gb_relative_table *table, size_t first, const char *directory,
+                     struct goblin_error *error)
 {
     char name[GB_RELATIVE_NAME * 2];
     char commands[COMMANDS_MAX];
-    plot_name(table->lines[first].workload, name, sizeof(name));
-    int rc = plot_data(table, first, directory, name, error);
+    format_plot_name(table->lines[first].workload, name, sizeof(name));
+    int rc = write_plot_data(table, first, directory, name, error);
     if (rc < 0) {
         return rc;
     }
@@ -236,21 +239,21 @@ int gb_relative_write(const struct gb_relative_table *table, const char *directo
                       struct goblin_error *error)
 {
     int rc = gb_scratch_make(directory, error);
-    FILE *file = rc < 0 ? NULL : create(directory, "relative.md", error);
+    FILE *file = rc < 0 ? NULL : create_file(directory, "relative.md", error);
     if (!file) {
         return rc < 0 ? rc : -EIO;
     }
     gb_relative_markdown(table, file);
     for (size_t line = 0; line < table->line_count && rc >= 0; line++) {
         if (begins_workload(table, line)) {
-            rc = plot(table, line, directory, error);
+            rc = draw_plot(table, line, directory, error);
         }
         if (begins_workload(table, line) && rc > 0) {
             char name[GB_RELATIVE_NAME * 2];
-            plot_name(table->lines[line].workload, name, sizeof(name));
+            format_plot_name(table->lines[line].workload, name, sizeof(name));
             fprintf(file, "\n![%s](%s.svg)\n", table->lines[line].workload, name);
         }
     }
-    int finished = finish(file, "relative.md", error);
+    int finished = close_file(file, "relative.md", error);
     return rc < 0 ? rc : finished;
 }

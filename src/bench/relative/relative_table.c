@@ -1,4 +1,7 @@
-/* Rows into columns, lines and medians; files into rows. */
+/*
+ * Reads input files into rows, choosing the parser by content. Then groups the rows into a table,
+ * and computes each cell's median and its ratio to the base column.
+ */
 #include "bench/relative/relative.h"
 
 #include "base/explain.h"
@@ -9,7 +12,7 @@
 #include <string.h>
 #include <strings.h>
 
-enum { ROWS_FIRST = 64, FILE_MAX_BYTES = 64 << 20 };
+enum { ROWS_INITIAL_CAPACITY = 64, FILE_MAX_BYTES = 64 << 20 };
 
 /* ---- rows ----------------------------------------------------------------------------------- */
 
@@ -27,7 +30,7 @@ int gb_relative_rows_add(struct gb_relative_rows *rows, const struct gb_relative
         return -E2BIG;
     }
     if (rows->count == rows->capacity) {
-        size_t capacity = rows->capacity ? 2 * rows->capacity : ROWS_FIRST;
+        size_t capacity = rows->capacity ? 2 * rows->capacity : ROWS_INITIAL_CAPACITY;
         struct gb_relative_row *items = realloc(rows->items, capacity * sizeof(*items));
         if (!items) {
             gb_explain_set(error, "out of memory");
@@ -40,7 +43,9 @@ int gb_relative_rows_add(struct gb_relative_rows *rows, const struct gb_relative
     return 0;
 }
 
-static int slurp(FILE *file, char **text, size_t *len)
+/* Reads a whole file into a new buffer, which the caller frees, also after an error. Returns -EFBIG
+ * if the file reaches FILE_MAX_BYTES. */
+static int read_whole_file(FILE *file, char **text, size_t *len)
 {
     size_t capacity = 0;
     *text = NULL;
@@ -59,7 +64,8 @@ static int slurp(FILE *file, char **text, size_t *len)
     return ferror(file) ? -EIO : 0;
 }
 
-/* Whether "ops_sec" appears, as the CSV reader would match it. */
+/* Returns true if the text contains the column name "ops_sec", which marks a TSV report. Like the
+ * CSV reader, it ignores case and accepts a space for the underscore. */
 static bool mentions_ops_sec(const char *text, size_t len)
 {
     const size_t name_len = strlen("ops_sec");
@@ -72,8 +78,10 @@ static bool mentions_ops_sec(const char *text, size_t len)
     return false;
 }
 
-static int read_text(const char *text, size_t len, const char *path, unsigned source,
-                     struct gb_relative_rows *rows, struct goblin_error *error)
+/* Skips a UTF-8 byte-order mark and picks the parser: JSON if the text begins with '[', TSV if it
+ * contains "ops_sec", and db_bench otherwise. */
+static int parse_any_format(const char *text, size_t len, const char *path, unsigned source,
+                            struct gb_relative_rows *rows, struct goblin_error *error)
 {
     if (len >= 2 && (memcmp(text, "\xff\xfe", 2) == 0 || memcmp(text, "\xfe\xff", 2) == 0)) {
         return gb_explain_fail(error, -EBADMSG, "%s:1: the file is in UTF-16; save it as UTF-8",
@@ -106,7 +114,7 @@ int gb_relative_file(const char *path, unsigned source, struct gb_relative_rows 
     char *text = NULL;
     size_t len = 0;
     FILE *file = fopen(path, "re");
-    int rc = file ? slurp(file, &text, &len) : -errno;
+    int rc = file ? read_whole_file(file, &text, &len) : -errno;
     if (file) {
         fclose(file);
     }
@@ -115,14 +123,16 @@ int gb_relative_file(const char *path, unsigned source, struct gb_relative_rows 
         free(text);
         return rc;
     }
-    rc = read_text(text, len, path, source, rows, error);
+    rc = parse_any_format(text, len, path, source, rows, error);
     free(text);
     return rc;
 }
 
 /* ---- columns and lines ---------------------------------------------------------------------- */
 
-static size_t column_of(struct gb_relative_table *table, const struct gb_relative_row *row)
+/* Returns the index of the row's column, adding the column if it is new. Returns
+ * GB_RELATIVE_COLUMNS_MAX if the table is full. */
+static size_t find_or_add_column(struct gb_relative_table *table, const struct gb_relative_row *row)
 {
     size_t i = 0;
     while (i < table->column_count && (table->columns[i].source != row->source ||
@@ -140,7 +150,9 @@ static size_t column_of(struct gb_relative_table *table, const struct gb_relativ
     return i;
 }
 
-static size_t line_of(struct gb_relative_table *table, const struct gb_relative_row *row)
+/* Returns the index of the row's line, adding the line if it is new. Returns GB_RELATIVE_LINES_MAX
+ * if the table is full. */
+static size_t find_or_add_line(struct gb_relative_table *table, const struct gb_relative_row *row)
 {
     size_t i = 0;
     while (i < table->line_count && (strcmp(table->lines[i].workload, row->workload) != 0 ||
@@ -154,8 +166,9 @@ static size_t line_of(struct gb_relative_table *table, const struct gb_relative_
     return i;
 }
 
-/* Lines of a workload together, workloads and steps in the order in which they first came. */
-static void sort_lines(struct gb_relative_table *table)
+/* Groups the lines by workload, by moving each line up to just after the last earlier line of its
+ * workload. Workloads and steps stay in order of first appearance. */
+static void group_lines(struct gb_relative_table *table)
 {
     for (size_t i = 1; i < table->line_count; i++) {
         struct gb_relative_line line = table->lines[i];
@@ -168,6 +181,8 @@ static void sort_lines(struct gb_relative_table *table)
     }
 }
 
+/* Labels each column with its engine and version. If another column has the same ones, the label
+ * also gets the build (if they share a source) or the source's name (if they do not). */
 static void label_columns(struct gb_relative_table *table, const char *const *sources)
 {
     for (size_t i = 0; i < table->column_count; i++) {
@@ -206,6 +221,8 @@ static int choose_base(struct gb_relative_table *table, const char *base,
 
 /* ---- medians -------------------------------------------------------------------------------- */
 
+/* Computes a cell's median, minimum and maximum from the rows that belong to it. `numbers` is
+ * scratch space for rows->count values. */
 static void fill_cell(struct gb_relative_table *table, const struct gb_relative_rows *rows,
                       const char *engine, size_t line, size_t column, double *numbers)
 {
@@ -213,8 +230,8 @@ static void fill_cell(struct gb_relative_table *table, const struct gb_relative_
     size_t count = 0;
     for (size_t i = 0; i < rows->count; i++) {
         const struct gb_relative_row *row = &rows->items[i];
-        if ((!engine || strcmp(row->engine, engine) == 0) && line_of(table, row) == line &&
-            column_of(table, row) == column) {
+        if ((!engine || strcmp(row->engine, engine) == 0) && find_or_add_line(table, row) == line &&
+            find_or_add_column(table, row) == column) {
             numbers[count++] = row->qps;
         }
     }
@@ -226,6 +243,7 @@ static void fill_cell(struct gb_relative_table *table, const struct gb_relative_
     }
 }
 
+/* Returns true if some step has a result both in the base column and in another column. */
 static bool is_comparable(const struct gb_relative_table *table)
 {
     for (size_t line = 0; line < table->line_count; line++) {
@@ -244,19 +262,20 @@ int gb_relative_table(struct gb_relative_table *table, const struct gb_relative_
 {
     table->column_count = 0;
     table->line_count = 0;
+    /* Create all columns and lines first. The cells are filled after the lines are sorted. */
     for (size_t i = 0; i < rows->count; i++) {
         const struct gb_relative_row *row = &rows->items[i];
         if (engine && strcmp(row->engine, engine) != 0) {
             continue;
         }
-        if (column_of(table, row) == GB_RELATIVE_COLUMNS_MAX ||
-            line_of(table, row) == GB_RELATIVE_LINES_MAX) {
+        if (find_or_add_column(table, row) == GB_RELATIVE_COLUMNS_MAX ||
+            find_or_add_line(table, row) == GB_RELATIVE_LINES_MAX) {
             gb_explain_set(error, "more than %d versions or %d steps", GB_RELATIVE_COLUMNS_MAX,
                            GB_RELATIVE_LINES_MAX);
             return -E2BIG;
         }
     }
-    sort_lines(table);
+    group_lines(table);
     label_columns(table, sources);
     int rc = choose_base(table, base, error);
     double *numbers = rc < 0 ? NULL : calloc(rows->count, sizeof(*numbers));

@@ -1,7 +1,8 @@
 /*
- * The tables of RocksDB's tools. benchmark.sh writes report.tsv: comments, a header and a row for
- * every test. benchmark_compare.sh joins those of several builds in summary.tsv: the path of each
- * build's report.tsv, then for every test the header and one row for each build, in that order.
+ * Parses the tables that RocksDB's scripts write. benchmark.sh writes report.tsv, with comments, a
+ * header and a row for each test. benchmark_compare.sh merges the reports of several builds into
+ * summary.tsv. That file first lists the path of each build's report.tsv. Then, for each test, it
+ * has a group: the header, and one row for each build in the order of the list.
  */
 #include "bench/relative/relative.h"
 
@@ -18,19 +19,21 @@ struct report {
     struct gb_csv csv;
     struct gb_relative_rows *rows;
     unsigned source;
-    int width; /* 0 above the first header */
-    int ops;   /* places of the columns */
+    int width; /* columns of the header; 0 before the first header */
+    int ops;   /* column indexes of ops_sec and of the next three fields */
     int test;
     int version;
     int githash;
     bool is_summary;
-    char builds[GB_RELATIVE_COLUMNS_MAX][GB_RELATIVE_NAME]; /* that a summary lists */
+    /* Names of the builds that a summary lists. */
+    char builds[GB_RELATIVE_COLUMNS_MAX][GB_RELATIVE_NAME];
     size_t build_count;
     size_t position; /* rows since the last header */
 };
 
-/* Notes a line "DIR/BUILD/report.tsv" above the first header. */
-static int see_build(struct report *report, struct goblin_error *error)
+/* Handles a line before the first header. If it is a path "DIR/BUILD/report.tsv", records BUILD as
+ * the name of the next build. A repeated name is replaced by the build's number. */
+static int parse_build_path(struct report *report, struct goblin_error *error)
 {
     static const char ending[] = "/report.tsv";
     const char *path = report->csv.fields[report->csv.used - 1];
@@ -56,7 +59,8 @@ static int see_build(struct report *report, struct goblin_error *error)
     return 0;
 }
 
-/* In a summary only a row's position tells its build, so none may be missing. */
+/* Ends the group of rows under a header. In a summary only a row's position identifies its build,
+ * so this fails unless the group has one row for each build. */
 static int end_group(struct report *report, struct goblin_error *error)
 {
     size_t rows = report->position;
@@ -70,7 +74,7 @@ static int end_group(struct report *report, struct goblin_error *error)
     return 0;
 }
 
-static int see_header(struct report *report, struct goblin_error *error)
+static int parse_header(struct report *report, struct goblin_error *error)
 {
     struct gb_csv *csv = &report->csv;
     int rc = end_group(report, error);
@@ -87,7 +91,8 @@ static int see_header(struct report *report, struct goblin_error *error)
     return rc;
 }
 
-/* "12.345" may be twelve thousand, so three decimals are refused. */
+/* Parses the ops_sec field. Exactly three decimals are rejected, because "12.345" may mean twelve
+ * thousand. */
 static int read_rate(const struct report *report, double *rate, struct goblin_error *error)
 {
     const char *text = report->csv.fields[report->ops];
@@ -102,7 +107,9 @@ static int read_rate(const struct report *report, double *rate, struct goblin_er
     return 0;
 }
 
-static int see_row(struct report *report, struct goblin_error *error)
+/* Adds the current row as a measurement. A failed test is skipped with a warning, but still
+ * occupies its position in the group. */
+static int parse_result_row(struct report *report, struct goblin_error *error)
 {
     const struct gb_csv *csv = &report->csv;
     struct gb_relative_row row = {
@@ -124,6 +131,8 @@ static int see_row(struct report *report, struct goblin_error *error)
     }
     gb_relative_step(row.step, test, false);
     (void)snprintf(row.version, sizeof(row.version), "%s", csv->fields[report->version]);
+    /* Name the build from the summary's list, or else by its position in a summary, or else by its
+     * Git hash. */
     if (position < report->build_count) {
         memcpy(row.build, report->builds[position], sizeof(row.build));
     } else if (report->is_summary) {
@@ -134,16 +143,17 @@ static int see_row(struct report *report, struct goblin_error *error)
     return gb_relative_rows_add(report->rows, &row, error);
 }
 
-static int see(struct report *report, struct goblin_error *error)
+/* Handles the current line as a comment, a header, the path of a build or a result. */
+static int parse_line(struct report *report, struct goblin_error *error)
 {
     const struct gb_csv *csv = &report->csv;
     if (csv->is_comment) {
         return 0;
     }
     if (csv->filled > 1 && gb_csv_column(csv, "ops_sec") != GB_CSV_ABSENT) {
-        return see_header(report, error);
+        return parse_header(report, error);
     }
-    return report->width == 0 ? see_build(report, error) : see_row(report, error);
+    return report->width == 0 ? parse_build_path(report, error) : parse_result_row(report, error);
 }
 
 int gb_relative_tsv(const char *text, size_t len, const char *path, unsigned source,
@@ -161,7 +171,7 @@ int gb_relative_tsv(const char *text, size_t len, const char *path, unsigned sou
     gb_csv_init(&report.csv, file, path);
     int rc = 0;
     while (rc == 0 && (rc = gb_csv_next(&report.csv, error)) > 0) {
-        rc = see(&report, error);
+        rc = parse_line(&report, error);
     }
     rc = rc < 0 ? rc : end_group(&report, error);
     if (rc == 0 && rows->count == before) {
