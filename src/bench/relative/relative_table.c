@@ -99,9 +99,10 @@ static int parse_any_format(const char *text, size_t len, const char *path, unsi
     if (!is_json && mentions_ops_sec(text, len)) {
         return gb_relative_tsv(text, len, path, source, rows, error);
     }
-    const char *name = strrchr(path, '/');
+    const char *slash = strrchr(path, '/');
+    const char *name = slash ? slash + 1 : path;
     int rc = is_json ? gb_relative_json(text, len, source, rows, error)
-                     : gb_relative_dbbench(text, len, name ? name + 1 : path, source, rows, error);
+                     : gb_relative_dbbench(text, len, name, source, rows, error);
     if (rc < 0) {
         gb_explain_wrap(error, "%s", path);
     }

@@ -54,6 +54,15 @@ static int add_request(struct trace_reader *trace_reader, uint32_t object)
     return 0;
 }
 
+/* Returns the message for an error of gb_corpus_build_intern. */
+static const char *intern_error_message(int code)
+{
+    if (code == -EINVAL) {
+        return "the object's name is empty or too long";
+    }
+    return code == -E2BIG ? "more than 4294967295 objects" : "not enough memory";
+}
+
 /* Adds an entry's object to the corpus and, for a read, its requests to the schedule. Returns 0 to
  * continue, 1 once options->requests is reached, or an error. */
 static int add_entry(struct trace_reader *trace_reader, const struct gb_trace_entry *entry)
@@ -68,10 +77,7 @@ static int add_entry(struct trace_reader *trace_reader, const struct gb_trace_en
     uint32_t object;
     int result = gb_corpus_build_intern(trace_reader->build, entry->key, entry->key_len, &object);
     if (result < 0) {
-        return fail(trace_reader, result,
-                    result == -EINVAL  ? "the object's name is empty or too long"
-                    : result == -E2BIG ? "more than 4294967295 objects"
-                                       : "not enough memory");
+        return fail(trace_reader, result, intern_error_message(result));
     }
     uint64_t *size = &trace_reader->build->corpus.sizes[object];
     *size = gb_max(*size, entry->size);
