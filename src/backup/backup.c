@@ -59,14 +59,14 @@ void gb_backup_encode(struct gb_outbuf *out, const struct gb_backup_page *page)
 {
     size_t start = out->len;
     gb_codec_put_raw(out, (struct goblin_slice){MAGIC, VERSION_AT});
-    gb_codec_put(out, page->of_store ? STORE_FORMAT : GB_CLUSTER_FORMAT, 1);
+    gb_codec_put(out, page->from_store ? STORE_FORMAT : GB_CLUSTER_FORMAT, 1);
     /* Leave space for the length and the checksum, which are filled in last. */
     (void)gb_codec_extend(out, GB_BACKUP_PREFIX - LENGTH_AT);
     gb_codec_put(out, page->id, 8);
     gb_codec_put(out, page->number, 8);
     gb_codec_put(out, page->next, 4);
     gb_effect_encode_state(out, &page->state);
-    if (page->of_store) {
+    if (page->from_store) {
         gb_codec_put(out, page->unreadable, 8);
     }
     gb_codec_put_raw(out, page->effects);
@@ -78,7 +78,7 @@ void gb_backup_encode(struct gb_outbuf *out, const struct gb_backup_page *page)
     }
 }
 
-int gb_backup_measure(const unsigned char prefix[GB_BACKUP_PREFIX], size_t *len)
+int gb_backup_page_length(const unsigned char prefix[GB_BACKUP_PREFIX], size_t *len)
 {
     if (memcmp(prefix, MAGIC, VERSION_AT) != 0) {
         return GOBLIN_ENOTSTORE;
@@ -102,7 +102,7 @@ int gb_backup_decode_next(struct gb_backup_page *page, struct goblin_slice bytes
 {
     const unsigned char *prefix = bytes.data;
     size_t len = 0;
-    int rc = bytes.len < GB_BACKUP_PREFIX ? GOBLIN_ECORRUPT : gb_backup_measure(prefix, &len);
+    int rc = bytes.len < GB_BACKUP_PREFIX ? GOBLIN_ECORRUPT : gb_backup_page_length(prefix, &len);
     if (rc < 0 || len != bytes.len) {
         return rc < 0 ? rc : GOBLIN_ECORRUPT;
     }
@@ -110,15 +110,15 @@ int gb_backup_decode_next(struct gb_backup_page *page, struct goblin_slice bytes
     in.failed = checksum(prefix, in.left) != gb_load_le64(prefix + CHECKSUM_AT);
     struct gb_backup_page decoded = {.id = gb_codec_get(&in, 8)};
     decoded.number = gb_codec_get(&in, 8);
-    decoded.next = gb_codec_get_to(&in, 4, INT32_MAX);
+    decoded.next = gb_codec_get_bounded(&in, 4, INT32_MAX);
     gb_effect_decode_state(&in, &decoded.state);
-    decoded.of_store = prefix[VERSION_AT] == STORE_FORMAT;
-    decoded.unreadable = decoded.of_store ? gb_codec_get(&in, 8) : 0;
+    decoded.from_store = prefix[VERSION_AT] == STORE_FORMAT;
+    decoded.unreadable = decoded.from_store ? gb_codec_get(&in, 8) : 0;
     decoded.effects = (struct goblin_slice){in.at, in.left};
     /* The first page has number 0. Every other page continues the same unfinished backup. */
     bool follows = page->id == 0 ? decoded.id != 0 && decoded.number == 0
                                  : page->next != 0 && decoded.id == page->id &&
-                                       decoded.of_store == page->of_store &&
+                                       decoded.from_store == page->from_store &&
                                        decoded.number == page->number + 1;
     if (!follows || !has_valid_effects(in)) {
         return GOBLIN_ECORRUPT;

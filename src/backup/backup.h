@@ -18,7 +18,7 @@ struct gb_backup_page {
     uint64_t next;
     struct gb_state state;
     struct goblin_slice effects; /* encoded */
-    bool of_store;       /* format 2, from a single store; otherwise format 1, from a cluster */
+    bool from_store;     /* format 2, from a single store; otherwise format 1, from a cluster */
     uint64_t unreadable; /* objects left out so far; for format 1 see gb_backup_loss_effect */
     /* Not encoded. gb_backup_file_read sets it in the last page: see gb_backup_offset_effect. */
     int64_t clock_offset_ms;
@@ -43,7 +43,7 @@ void gb_backup_encode(struct gb_outbuf *out, const struct gb_backup_page *page);
 /* Sets *len to the whole length of the page that starts with `prefix`.
  * Errors: GOBLIN_ENOTSTORE if it is not a backup; GOBLIN_EFORMAT if its version is unknown;
  * GOBLIN_ECORRUPT. */
-int gb_backup_measure(const unsigned char prefix[GB_BACKUP_PREFIX], size_t *len);
+int gb_backup_page_length(const unsigned char prefix[GB_BACKUP_PREFIX], size_t *len);
 
 /* Decodes and verifies a page, checks that it directly follows *page, and stores it in *page. Zero
  * *page before the first call. The effects point into `bytes`.

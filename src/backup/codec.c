@@ -90,7 +90,7 @@ uint64_t gb_codec_get(struct gb_inbuf *in, unsigned bytes)
     return value;
 }
 
-uint64_t gb_codec_get_to(struct gb_inbuf *in, unsigned bytes, uint64_t max)
+uint64_t gb_codec_get_bounded(struct gb_inbuf *in, unsigned bytes, uint64_t max)
 {
     uint64_t value = gb_codec_get(in, bytes);
     in->failed |= value > max;

@@ -47,7 +47,7 @@ static inline struct gb_inbuf gb_codec_reader(struct goblin_slice bytes)
 /* Reads an unsigned integer of `bytes` bytes, at most 8. */
 uint64_t gb_codec_get(struct gb_inbuf *in, unsigned bytes);
 /* Like gb_codec_get, but fails if the value is above `max`. */
-uint64_t gb_codec_get_to(struct gb_inbuf *in, unsigned bytes, uint64_t max);
+uint64_t gb_codec_get_bounded(struct gb_inbuf *in, unsigned bytes, uint64_t max);
 /* Read `len` bytes, or bytes written by gb_codec_put_sized. The slices point into the input, and
  * are empty after a failure. */
 struct goblin_slice gb_codec_get_raw(struct gb_inbuf *in, size_t len);

@@ -9,18 +9,18 @@
 /* Keys that a walk fetches at once. */
 #define WALK_OBJECTS 256u
 
-void gb_data_count(struct gb_data *data, struct goblin_slice key, const struct goblin_info *before,
-                   const struct goblin_info *after)
+void gb_data_update_totals(struct gb_data *data, struct goblin_slice key,
+                           const struct goblin_info *before, const struct goblin_info *after)
 {
-    gb_effect_count(&data->totals, key, before, after);
-    if (gb_restore_is_internal(key)) {
-        gb_effect_count(&data->internal, key, before, after);
+    gb_effect_update_totals(&data->totals, key, before, after);
+    if (gb_restore_is_internal_key(key)) {
+        gb_effect_update_totals(&data->internal, key, before, after);
     }
 }
 
 static int count_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
-    gb_data_count(arg, key, NULL, info);
+    gb_data_update_totals(arg, key, NULL, info);
     return 0;
 }
 
@@ -39,7 +39,7 @@ int gb_data_init(struct gb_data *data, struct goblin *store)
     return rc < 0 ? rc : compute_totals(data);
 }
 
-void gb_data_abort(struct gb_data_run *partial)
+void gb_data_abort(struct gb_data_partial *partial)
 {
     goblin_writer_abort(partial->writer);
     partial->writer = NULL;
@@ -83,14 +83,14 @@ static int apply_amend(struct gb_data *data, const struct gb_effect *effect)
     return goblin_amend(data->store, effect->key, &amendment, NULL);
 }
 
-static struct gb_data_run *partial_for(struct gb_data *data, const struct gb_effect *effect)
+static struct gb_data_partial *partial_for(struct gb_data *data, const struct gb_effect *effect)
 {
     GB_DEV_ASSERT(gb_effect_is_partial(effect));
     return effect->kind == GB_EFFECT_PART ? &data->parts : &data->pieces;
 }
 
 /* Commits a long value, with the attributes of its last effect. */
-static int commit_partial(struct gb_data_run *partial, const struct goblin_info *info)
+static int commit_partial(struct gb_data_partial *partial, const struct goblin_info *info)
 {
     GB_ASSERT(partial->len == partial->size);
     struct goblin_writer *writer = partial->writer;
@@ -131,8 +131,8 @@ static int apply_change(struct gb_data *data, const struct gb_effect *effect)
     if (rc < 0) {
         return rc;
     }
-    gb_data_count(data, effect->key, found ? &before : NULL,
-                  effect->kind != GB_EFFECT_DELETE ? &after : NULL);
+    gb_data_update_totals(data, effect->key, found ? &before : NULL,
+                          effect->kind != GB_EFFECT_DELETE ? &after : NULL);
     return 0;
 }
 
@@ -143,11 +143,11 @@ static int apply_partial(struct gb_data *data, const struct gb_effect *effect)
 {
     const struct goblin_put_options options = {.meta = effect->meta,
                                                .durability = GOBLIN_DURABILITY_NONE};
-    struct gb_data_run *partial = partial_for(data, effect);
+    struct gb_data_partial *partial = partial_for(data, effect);
     int rc = 0;
     if (effect->offset == 0) {
         gb_data_abort(partial);
-        *partial = (struct gb_data_run){.size = effect->info.size};
+        *partial = (struct gb_data_partial){.size = effect->info.size};
         rc = goblin_writer_begin(&partial->writer, data->store, effect->key, partial->size,
                                  &options);
     }
@@ -345,7 +345,7 @@ int gb_data_walk(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *o
     const size_t first_len = out->len;
     int rc = 0;
     while (rc >= 0 && !walk->ended && out->len < first_len + bytes &&
-           (out->len == first_len || data->is_late == NULL || !data->is_late(data->arg))) {
+           (out->len == first_len || data->should_stop == NULL || !data->should_stop(data->arg))) {
         rc = walk->keys_at == walk->keys.len ? fetch_keys(data, walk)
                                              : add_object(data, walk, out, bytes);
         walk->ended = walk->has_last_keys && walk->keys_at == walk->keys.len;

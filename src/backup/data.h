@@ -15,7 +15,7 @@
 
 /* A long value of which some PARTs or PIECEs have been applied. It is streamed into the store, and
  * becomes visible with its last bytes. */
-struct gb_data_run {
+struct gb_data_partial {
     struct goblin_writer *writer; /* NULL: no value is in progress */
     uint64_t len;                 /* bytes written so far */
     uint64_t size;                /* of the whole value */
@@ -27,12 +27,12 @@ struct gb_data {
     struct gb_totals totals;
     struct gb_totals internal; /* the part of `totals` for the keys that a cluster reserves */
     struct gb_outbuf buffer;   /* holds the object that was read last */
-    struct gb_data_run parts;
-    struct gb_data_run pieces;
+    struct gb_data_partial parts;
+    struct gb_data_partial pieces;
     /* Called before each change of an object. May be NULL. */
     void (*on_change)(void *arg, const struct gb_effect *effect);
     /* Returns true to end a gb_data_walk early. May be NULL. */
-    bool (*is_late)(void *arg);
+    bool (*should_stop)(void *arg);
     void *arg;
 };
 
@@ -51,11 +51,11 @@ int gb_data_apply(struct gb_data *data, struct gb_inbuf *effects);
 /* Removes all objects and unfinished values, and zeroes the totals. */
 int gb_data_clear(struct gb_data *data);
 /* Discards the unfinished value, if there is one. */
-void gb_data_abort(struct gb_data_run *partial);
+void gb_data_abort(struct gb_data_partial *partial);
 /* Updates the totals as gb_effect_update_totals does, for a change that the caller makes to the
  * store directly. */
-void gb_data_count(struct gb_data *data, struct goblin_slice key, const struct goblin_info *before,
-                   const struct goblin_info *after);
+void gb_data_update_totals(struct gb_data *data, struct goblin_slice key,
+                           const struct goblin_info *before, const struct goblin_info *after);
 
 /* Reads an object as a PUT, whose bytes stay valid until the next read. Returns GOBLIN_OK,
  * GOBLIN_MISS or an error. */

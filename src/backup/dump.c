@@ -91,14 +91,14 @@ static uint64_t count_bad(struct goblin *store)
     return stats.left_bad;
 }
 
-uint64_t gb_dump_losses(const struct goblin_stats *stats)
+uint64_t gb_dump_count_losses(const struct goblin_stats *stats)
 {
     return stats->left_drive + stats->left_bad + stats->damage_at_open + stats->restore_unfinished;
 }
 
 static int add_to_estimate(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
-    gb_effect_count(arg, key, NULL, info);
+    gb_effect_update_totals(arg, key, NULL, info);
     return 0;
 }
 
@@ -114,8 +114,8 @@ int gb_dump_create(struct gb_dump **out, struct goblin *store, size_t page_bytes
     goblin_stats(store, &stats);
     dump->left_bad = stats.left_bad;
     dump->page = (struct gb_backup_page){.id = gb_rng_mix(gb_clock_ns()) | 1,
-                                         .of_store = true,
-                                         .unreadable = gb_dump_losses(&stats)};
+                                         .from_store = true,
+                                         .unreadable = gb_dump_count_losses(&stats)};
     /* If the store's memory is short, try again with fewer read buffers. */
     int rc = -ENOMEM;
     for (unsigned buffers = page_bytes < GB_MIB ? AHEAD : SMALL_AT_ONCE;
@@ -246,7 +246,7 @@ static void append_effect(struct gb_dump *dump, const struct gb_effect *effect)
 {
     gb_effect_encode(&dump->effects, effect);
     if (gb_effect_ends_value(effect)) {
-        gb_effect_count(&dump->written, effect->key, NULL, &effect->info);
+        gb_effect_update_totals(&dump->written, effect->key, NULL, &effect->info);
         dump->page.state.version = gb_max(dump->page.state.version, effect->info.version);
     }
 }
@@ -355,7 +355,7 @@ static int read_small_objects(struct gb_dump *dump)
 static int queue_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     struct gb_dump *dump = arg;
-    if (!gb_clear_note_is(key.data, key.len, info->marks)) {
+    if (!gb_clear_note_matches(key.data, key.len, info->marks)) {
         gb_codec_put_sized(info->size <= SMALL_BYTES ? &dump->small_keys : &dump->keys, key);
     }
     return 0;

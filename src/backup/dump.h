@@ -28,6 +28,6 @@ int gb_dump_next(struct gb_dump *dump, struct goblin_slice *bytes, struct gb_bac
 
 /* Returns how many objects a store has lost, at its open or since. Each loss of unknown size counts
  * as one. */
-uint64_t gb_dump_losses(const struct goblin_stats *stats);
+uint64_t gb_dump_count_losses(const struct goblin_stats *stats);
 
 #endif

@@ -39,24 +39,24 @@ static bool decode_effect(struct gb_inbuf *in, struct gb_effect *effect, uint64_
     if (in->failed || in->left == 0) {
         return false;
     }
-    *effect =
-        (struct gb_effect){.kind = (enum gb_effect_kind)gb_codec_get_to(in, 1, GB_EFFECT_ABORT)};
+    *effect = (struct gb_effect){
+        .kind = (enum gb_effect_kind)gb_codec_get_bounded(in, 1, GB_EFFECT_ABORT)};
     if (effect->kind == GB_EFFECT_ABORT) {
         return true;
     }
     struct goblin_info *info = &effect->info;
-    info->marks = (uint8_t)gb_codec_get_to(in, 1, GOBLIN_MARKS);
-    size_t key_len = gb_codec_get_to(in, 2, GOBLIN_KEY_MAX);
-    info->meta_len = (uint16_t)gb_codec_get_to(in, 2, GOBLIN_META_MAX);
-    size_t value_len = gb_codec_get_to(in, 4, 2 * (uint64_t)GB_KV_BYTES_MAX);
+    info->marks = (uint8_t)gb_codec_get_bounded(in, 1, GOBLIN_MARKS);
+    size_t key_len = gb_codec_get_bounded(in, 2, GOBLIN_KEY_MAX);
+    info->meta_len = (uint16_t)gb_codec_get_bounded(in, 2, GOBLIN_META_MAX);
+    size_t value_len = gb_codec_get_bounded(in, 4, 2 * (uint64_t)GB_KV_BYTES_MAX);
     info->flags = (uint32_t)gb_codec_get(in, 4);
     info->version = gb_codec_get(in, 8);
-    info->expires_ms = (int64_t)gb_codec_get_to(in, 8, GB_TIME_MS_MAX);
+    info->expires_ms = (int64_t)gb_codec_get_bounded(in, 8, GB_TIME_MS_MAX);
     info->size = value_len;
     if (gb_effect_is_partial(effect)) {
         uint64_t size_max = effect->kind == GB_EFFECT_PIECE ? piece_size_max : GB_KV_LONG_MAX;
-        effect->offset = gb_codec_get_to(in, 8, size_max);
-        info->size = gb_codec_get_to(in, 8, size_max);
+        effect->offset = gb_codec_get_bounded(in, 8, size_max);
+        info->size = gb_codec_get_bounded(in, 8, size_max);
         in->failed |= value_len == 0 || effect->offset + value_len > info->size;
     }
     effect->key = gb_codec_get_raw(in, key_len);
@@ -96,12 +96,12 @@ static void add_to_totals(struct gb_totals *totals, struct goblin_slice key,
     totals->bytes += sign * (OBJECT_BYTES + 2 * key.len + payload +
                              (payload > ALIGNED_FROM ? ALIGNED_BYTES : 0));
     totals->expiring += sign * (info->expires_ms != 0);
-    totals->sum +=
+    totals->checksum +=
         sign * XXH3_64bits_withSeed(fields, sizeof(fields), XXH3_64bits(key.data, key.len));
 }
 
-void gb_effect_count(struct gb_totals *totals, struct goblin_slice key,
-                     const struct goblin_info *before, const struct goblin_info *after)
+void gb_effect_update_totals(struct gb_totals *totals, struct goblin_slice key,
+                             const struct goblin_info *before, const struct goblin_info *after)
 {
     if (before != NULL) {
         add_to_totals(totals, key, before, UINT64_MAX);
@@ -121,7 +121,7 @@ void gb_effect_encode_state(struct gb_outbuf *out, const struct gb_state *state)
     gb_codec_put(out, state->totals.key_bytes, 8);
     gb_codec_put(out, state->totals.bytes, 8);
     gb_codec_put(out, state->totals.expiring, 8);
-    gb_codec_put(out, state->totals.sum, 8);
+    gb_codec_put(out, state->totals.checksum, 8);
     GB_DEV_ASSERT(out->failed || out->len - start == GB_STATE_BYTES);
 }
 
@@ -129,11 +129,11 @@ void gb_effect_decode_state(struct gb_inbuf *in, struct gb_state *state)
 {
     bool known = gb_codec_get(in, 1) == GB_CLUSTER_FORMAT;
     in->failed |= !known;
-    state->time_ms = (int64_t)gb_codec_get_to(in, 8, GB_TIME_MS_MAX);
+    state->time_ms = (int64_t)gb_codec_get_bounded(in, 8, GB_TIME_MS_MAX);
     state->version = gb_codec_get(in, 8);
     state->totals.keys = gb_codec_get(in, 8);
     state->totals.key_bytes = gb_codec_get(in, 8);
     state->totals.bytes = gb_codec_get(in, 8);
     state->totals.expiring = gb_codec_get(in, 8);
-    state->totals.sum = gb_codec_get(in, 8);
+    state->totals.checksum = gb_codec_get(in, 8);
 }

@@ -61,13 +61,13 @@ struct gb_totals {
     uint64_t key_bytes;
     uint64_t bytes;    /* an upper estimate of their disk space */
     uint64_t expiring; /* objects with an expiry */
-    uint64_t sum;      /* adds up a hash of each key and its attributes, modulo 2^64 */
+    uint64_t checksum; /* adds up a hash of each key and its attributes, modulo 2^64 */
 };
 
 /* Updates the totals for a change of one key. `before` is NULL if the key was absent, and `after`
  * is NULL if it is absent now. */
-void gb_effect_count(struct gb_totals *totals, struct goblin_slice key,
-                     const struct goblin_info *before, const struct goblin_info *after);
+void gb_effect_update_totals(struct gb_totals *totals, struct goblin_slice key,
+                             const struct goblin_info *before, const struct goblin_info *after);
 
 /* The state of the data at the end of a log entry or a backup page. It precedes the effects in each
  * page and in each GB_ENTRY_EFFECTS. */

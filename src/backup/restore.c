@@ -15,7 +15,7 @@
  * clients may remember those later versions too. */
 #define VERSION_MARGIN (UINT64_C(1) << 40)
 
-bool gb_restore_is_internal(struct goblin_slice key)
+bool gb_restore_is_internal_key(struct goblin_slice key)
 {
     const size_t len = sizeof(GB_KV_INTERNAL_PREFIX) - 1;
     return key.len >= len && memcmp(key.data, GB_KV_INTERNAL_PREFIX, len) == 0;
@@ -33,11 +33,11 @@ static uint64_t count_dropped(struct goblin *store)
  * for the store's own numbers to reach. */
 static int skip_versions(struct gb_restore *restore, uint64_t version)
 {
-    if (version <= restore->skipped || version > UINT64_MAX - 2 * VERSION_MARGIN) {
+    if (version <= restore->skipped_version || version > UINT64_MAX - 2 * VERSION_MARGIN) {
         return 0;
     }
     int rc = goblin_skip_versions(restore->data.store, version + VERSION_MARGIN);
-    restore->skipped = rc < 0 ? restore->skipped : version;
+    restore->skipped_version = rc < 0 ? restore->skipped_version : version;
     return rc == -ERANGE ? 0 : rc;
 }
 
@@ -46,8 +46,8 @@ static int skip_versions(struct gb_restore *restore, uint64_t version)
 static int on_effect(void *arg, const struct gb_effect *effect, struct goblin_error *error)
 {
     struct gb_restore *restore = arg;
-    const struct gb_backup_page *page = &restore->intake.page;
-    if (!page->of_store && gb_restore_is_internal(effect->key)) {
+    const struct gb_backup_page *page = &restore->parser.page;
+    if (!page->from_store && gb_restore_is_internal_key(effect->key)) {
         return 0;
     }
     /* Durably mark the restore as unfinished before the first write. Later calls do no I/O. */
@@ -58,7 +58,7 @@ static int on_effect(void *arg, const struct gb_effect *effect, struct goblin_er
     rc = skip_versions(restore, page->state.version);
     rc = rc < 0 ? rc : skip_versions(restore, effect->info.version);
     struct gb_effect shifted = *effect;
-    gb_effect_shift_expiry(&shifted.info, restore->intake.clock_offset_ms);
+    gb_effect_shift_expiry(&shifted.info, restore->parser.clock_offset_ms);
     rc = rc < 0 ? rc : gb_data_apply_one(&restore->data, &shifted);
     return rc >= 0 ? 0
                    : gb_explain_fail(error, rc, "storing an object of %" PRIu64 " bytes: %s",
@@ -79,8 +79,8 @@ int gb_restore_init(struct gb_restore *restore, struct goblin *store, bool overw
     if (store == NULL) {
         return 0;
     }
-    restore->intake = (struct gb_intake){.on_effect = on_effect, .arg = restore};
-    restore->dropped = count_dropped(store);
+    restore->parser = (struct gb_backup_parser){.on_effect = on_effect, .arg = restore};
+    restore->dropped_before = count_dropped(store);
     uint64_t cursor = 0;
     int64_t now_ms = (int64_t)time(NULL) * 1000;
     int rc = goblin_iterate(store, &cursor, 0, stop_at_live_object, &now_ms);
@@ -96,7 +96,7 @@ int gb_restore_finish(struct gb_restore *restore, struct goblin_backup_result *r
                       struct goblin_error *error)
 {
     struct goblin *store = restore->data.store;
-    int rc = gb_intake_finish(&restore->intake, result, error);
+    int rc = gb_backup_parser_finish(&restore->parser, result, error);
     if (rc < 0 || store == NULL) {
         return rc;
     }
@@ -104,7 +104,7 @@ int gb_restore_finish(struct gb_restore *restore, struct goblin_backup_result *r
     if (rc < 0) {
         return gb_explain_fail(error, rc, "sync: %s", goblin_strerror(rc));
     }
-    uint64_t dropped = count_dropped(store) - restore->dropped;
+    uint64_t dropped = count_dropped(store) - restore->dropped_before;
     if (dropped > 0) {
         return gb_explain_fail(
             error, -ENOSPC,
@@ -117,5 +117,5 @@ int gb_restore_finish(struct gb_restore *restore, struct goblin_backup_result *r
 void gb_restore_fini(struct gb_restore *restore)
 {
     gb_data_fini(&restore->data);
-    gb_intake_fini(&restore->intake);
+    gb_backup_parser_fini(&restore->parser);
 }

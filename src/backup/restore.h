@@ -9,14 +9,14 @@
 #ifndef GB_BACKUP_RESTORE_H
 #define GB_BACKUP_RESTORE_H
 
+#include "backup/backup_parser.h"
 #include "backup/data.h"
-#include "backup/intake.h"
 
 struct gb_restore {
-    struct gb_intake intake;
+    struct gb_backup_parser parser;
     struct gb_data data;
-    uint64_t dropped; /* objects that the store had dropped before the restore */
-    uint64_t skipped; /* the store's own versions are known to be above this one */
+    uint64_t dropped_before;  /* objects that the store had dropped before the restore */
+    uint64_t skipped_version; /* the store's own versions are known to be above this one */
     /* The store gets a mark, because a part of the backup could pass for all of it. */
     bool was_empty;
 };
@@ -32,6 +32,6 @@ int gb_restore_finish(struct gb_restore *restore, struct goblin_backup_result *r
 void gb_restore_fini(struct gb_restore *restore);
 
 /* Returns whether the key is one that a cluster reserves for its own use. */
-bool gb_restore_is_internal(struct goblin_slice key);
+bool gb_restore_is_internal_key(struct goblin_slice key);
 
 #endif

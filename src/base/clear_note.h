@@ -16,7 +16,7 @@
 #define GB_CLEAR_NOTE_MARK 0x40u
 
 /* Returns whether the object with this key and these marks is the clear note. */
-static inline bool gb_clear_note_is(const void *key, size_t len, unsigned marks)
+static inline bool gb_clear_note_matches(const void *key, size_t len, unsigned marks)
 {
     return (marks & GB_CLEAR_NOTE_MARK) != 0 && len == sizeof(GB_CLEAR_NOTE_KEY) - 1 &&
            memcmp(key, GB_CLEAR_NOTE_KEY, len) == 0;

@@ -111,7 +111,7 @@ static int refuse_nul(struct gb_textfile *file, struct goblin_error *error)
                    nul < 2 && file->len > 3 && file->text[nul + 2] == '\0'
                        ? "this looks like UTF-16 without a byte-order mark, or UTF-32"
                        : "the line has a NUL byte or an invalid character");
-    return gb_textfile_blame(file, -EINVAL, error);
+    return gb_textfile_fail_at_line(file, -EINVAL, error);
 }
 
 int gb_textfile_open(struct gb_textfile *file, const char *path, struct goblin_error *error)
@@ -160,7 +160,7 @@ char *gb_textfile_next(struct gb_textfile *file)
     return line;
 }
 
-int gb_textfile_blame(const struct gb_textfile *file, int code, struct goblin_error *error)
+int gb_textfile_fail_at_line(const struct gb_textfile *file, int code, struct goblin_error *error)
 {
     gb_explain_wrap(error, "%.200s:%u", file->path, file->line);
     gb_explain_scrub(error);

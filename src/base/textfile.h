@@ -39,6 +39,6 @@ char *gb_textfile_next(struct gb_textfile *file);
 
 /* Prefixes the message with "PATH:LINE: " for the line last returned, and returns `code`. It also
  * replaces control characters, which the message may quote from the file. */
-int gb_textfile_blame(const struct gb_textfile *file, int code, struct goblin_error *error);
+int gb_textfile_fail_at_line(const struct gb_textfile *file, int code, struct goblin_error *error);
 
 #endif

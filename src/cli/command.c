@@ -76,7 +76,7 @@ static void print_verb(FILE *out, const struct gb_verb *verb)
         (void)fprintf(out, "\n%s\n", verb->details);
     }
     gb_options_print(out, &(struct gb_option_group){"Options", verb->options, NULL}, 1);
-    if (verb->asks_server) {
+    if (verb->supports_remote) {
         gb_options_print(
             out,
             &(struct gb_option_group){"Remote access (instead of DIR)", gb_remote_options, NULL},
@@ -169,14 +169,14 @@ static enum gb_exit version(void)
 
 static enum gb_exit check_operands(const struct gb_verb *verb, int count, char *const *operands)
 {
-    if (count < verb->operands_least) {
+    if (count < verb->operands_min) {
         return gb_print_error(GB_EXIT_USAGE, "%s: too few operands; usage: goblin %s %s",
                               verb->name, verb->name, verb->operands);
     }
-    if (verb->operands_most >= 0 && count > verb->operands_most) {
+    if (verb->operands_max >= 0 && count > verb->operands_max) {
         return gb_print_error(GB_EXIT_USAGE,
                               "%s: too many operands, from '%s' on; usage: goblin %s %s%s[OPTIONS]",
-                              verb->name, operands[verb->operands_most], verb->name, verb->operands,
+                              verb->name, operands[verb->operands_max], verb->name, verb->operands,
                               verb->operands[0] == '\0' ? "" : " ");
     }
     return GB_EXIT_OK;
@@ -204,7 +204,7 @@ static enum gb_exit run_verb(const struct gb_verb *verb, struct gb_session_setti
     struct common_settings common = {0};
     void *settings = calloc(1, verb->settings_bytes + 1); /* + 1: never allocate zero bytes */
     if (settings == NULL) {
-        return gb_print_error(GB_EXIT_FAULT, "%s: %s", verb->name, strerror(ENOMEM));
+        return gb_print_error(GB_EXIT_ERROR, "%s: %s", verb->name, strerror(ENOMEM));
     }
     if (verb->set_defaults != NULL) {
         verb->set_defaults(settings);
@@ -216,7 +216,7 @@ static enum gb_exit run_verb(const struct gb_verb *verb, struct gb_session_setti
         {"", verb->options, settings},
         {"", verb->opens_store ? gb_session_options : gb_verbs_no_options, store},
         {"", verb->configurable ? gb_config_options : gb_verbs_no_options, &config},
-        {"", verb->asks_server ? gb_remote_options : gb_verbs_no_options, &remote},
+        {"", verb->supports_remote ? gb_remote_options : gb_verbs_no_options, &remote},
     };
     const size_t count = sizeof(groups) / sizeof(groups[0]);
     struct goblin_error error;
@@ -272,7 +272,7 @@ static enum gb_exit run_group(const struct gb_verb *group, struct gb_session_set
         return help_group(group, NULL);
     }
     if (group->check_support(&error) < 0) {
-        return gb_print_error(GB_EXIT_FAULT, "%s: %s", group->name, error.text);
+        return gb_print_error(GB_EXIT_ERROR, "%s: %s", group->name, error.text);
     }
     if (argc == 1) {
         print_subcommands(stderr, group);
@@ -336,7 +336,7 @@ int gb_command_run(int argc, char **argv)
     errno = 0;
     /* EPIPE is not an error: the reader of the pipe stopped early, as `| head` does. */
     if ((fflush(stdout) != 0 || ferror(stdout) != 0) && errno != EPIPE && code == GB_EXIT_OK) {
-        code = gb_print_error(GB_EXIT_FAULT, "standard output: %s",
+        code = gb_print_error(GB_EXIT_ERROR, "standard output: %s",
                               strerror(errno != 0 ? errno : EIO));
     }
     return (int)code;

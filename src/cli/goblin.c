@@ -14,7 +14,7 @@ int main(int argc, char **argv)
 {
     int result = gb_stdfds_reserve();
     if (result < 0) {
-        return (int)gb_print_error(GB_EXIT_FAULT, "standard descriptors: %s",
+        return (int)gb_print_error(GB_EXIT_ERROR, "standard descriptors: %s",
                                    goblin_strerror(result));
     }
     /* Let a closed pipe fail write() instead of killing the process, so that the store is closed

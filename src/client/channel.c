@@ -47,7 +47,7 @@ void gb_channel_drop(struct gb_channel *channel, const char *why)
 void gb_channel_retire(struct gb_channel *channel)
 {
     for (struct gb_connection *at = channel->connections; at != NULL; at = at->next) {
-        at->retired |= at->greeted;
+        at->retired |= at->has_received;
     }
 }
 
@@ -59,7 +59,7 @@ void gb_channel_retire(struct gb_channel *channel)
 static struct gb_connection **find_connection(struct gb_channel *channel, bool long_lived)
 {
     struct gb_connection **at = &channel->connections;
-    while (*at != NULL && !gb_connection_has_room(*at, long_lived)) {
+    while (*at != NULL && !gb_connection_has_capacity(*at, long_lived)) {
         at = &(*at)->next;
     }
     return at;
@@ -72,7 +72,7 @@ static const char *start_call(struct gb_channel *channel, struct gb_channel_call
     if (channel->dropping) {
         return "the connection is closing";
     }
-    struct gb_connection **at = find_connection(channel, call->lasting);
+    struct gb_connection **at = find_connection(channel, call->long_lived);
     if (*at == NULL) {
         const char *why = channel->connection_count < GB_CHANNEL_CONNECTIONS_MAX
                               ? gb_connection_create(at, channel)

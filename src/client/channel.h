@@ -25,7 +25,7 @@ struct gb_channel_call {
     const char *path;
     /* The encoded message with its gRPC prefix; borrowed while the call is active. */
     struct goblin_slice request;
-    bool lasting; /* may stay open indefinitely, as a watch does */
+    bool long_lived; /* may stay open indefinitely, as a watch does */
     /* Receives one response message. The bytes are valid only during the callback. */
     void (*on_message)(struct gb_channel_call *call, struct goblin_slice message);
     /* Runs when the call has ended and is no longer active. The outcome is in `status`, `text` and
@@ -55,13 +55,13 @@ struct gb_channel {
     gnutls_certificate_credentials_t credentials;
     /* A connection with calls is pinged after a second of silence, and closed if the server stays
      * silent for this long, plus 1 ms per KiB sent. 0, the default, disables pings. */
-    uint32_t patience_ms;
+    uint32_t ping_timeout_ms;
     bool insecure; /* TLS accepts any certificate */
 
     struct gb_connection *connections; /* oldest first */
     unsigned connection_count;
     /* Counts failed connects, which selects the next of the host's addresses to try. */
-    unsigned failures;
+    unsigned connect_failures;
     /* Totals over all connections. Callers compare two readings to detect activity. */
     uint64_t received_bytes;
     uint64_t ended_calls;

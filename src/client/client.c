@@ -172,7 +172,7 @@ void goblin_client_close(struct goblin_client *client)
     for (unsigned i = 0; i < STRING_OPTION_COUNT; i++) {
         free((void *)(uintptr_t)*string_option(&client->options, i));
     }
-    gb_claims_fini(&client->claims);
+    gb_unresolved_locks_fini(&client->unresolved_locks);
     free(client->authorization);
     free(client->free_slots);
     free(client);

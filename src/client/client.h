@@ -29,7 +29,7 @@
 
 #include "base/clock.h"
 #include "client/channel.h"
-#include "client/claims.h"
+#include "client/unresolved_locks.h"
 
 #define GB_CLIENT_SERVERS_MAX 16u
 #define GB_CLIENT_NODES_MAX   GB_CHANNEL_POLL_MAX
@@ -50,8 +50,8 @@ struct gb_client_call {
     struct gb_channel_call attempt; /* First member. The caller sets its path and request. */
     const ProtobufCMessageDescriptor *response_type;
     bool writes;
-    bool any_node; /* send it to the nearest node instead of the leader */
-    bool optional; /* nodes of an older release lack the method */
+    bool any_node;           /* send it to the nearest node instead of the leader */
+    bool may_be_unsupported; /* nodes of an older release lack the method */
     /* Set for a streaming call, which is reopened whenever its stream breaks; otherwise NULL.
      * Receives each response, and must not finish the call. */
     void (*on_response)(struct gb_client_call *call, const void *message);
@@ -66,11 +66,11 @@ struct gb_client_call {
     struct gb_client_response *response;
     /* When the call fails, with all its retries; INT64_MAX for a stream. */
     int64_t deadline_ms;
-    int64_t wake_ms;   /* when the current attempt times out, or the next one starts */
-    unsigned attempts; /* attempts since the last response */
-    uint64_t stream;   /* differs for each attempt, and so identifies a stream */
+    int64_t wake_ms;     /* when the current attempt times out, or the next one starts */
+    unsigned attempts;   /* attempts since the last response */
+    uint64_t attempt_id; /* differs for each attempt, and so identifies a stream */
     /* One bit for each node that was found to lack the method since the last response. */
-    uint32_t lacking_nodes;
+    uint32_t unsupported_nodes;
     /* Index of the node of the latest attempt. */
     size_t node;
     /* The channel's received_bytes when the node was last known to be alive. */
@@ -115,7 +115,7 @@ struct goblin_client {
     /* The Router call, which fetches the members. Its result, the number of members or an error, is
      * kept in route_status. */
     struct gb_client_call route_call;
-    bool asks_route;
+    bool route_pending;
     int route_status;
     /* Earliest time for a Router call after a redirect. 0: none was made yet; INT64_MAX: make none
      * automatically. */
@@ -126,7 +126,7 @@ struct goblin_client {
     struct goblin_client_watch *watches;
     struct goblin_client_watch *unwatched; /* unwatched, and to be freed by the next poll */
     unsigned watch_count;
-    struct gb_claims claims;
+    struct gb_unresolved_locks unresolved_locks;
     int64_t wake_ms; /* no pending call has an earlier wake_ms */
     /* Callbacks may be running, so blocking calls fail with -EDEADLK. */
     bool polling;

@@ -42,7 +42,7 @@ static void attach_call(struct gb_connection *connection, struct gb_channel_call
         call->next->prev = call;
     }
     connection->calls = call;
-    connection->lasting_calls += call->lasting;
+    connection->long_lived_calls += call->long_lived;
 }
 
 /* Makes a call inactive, without running its callback. */
@@ -56,7 +56,7 @@ static void detach_call(struct gb_connection *connection, struct gb_channel_call
     if (call->next != NULL) {
         call->next->prev = call->prev;
     }
-    connection->lasting_calls -= call->lasting;
+    connection->long_lived_calls -= call->long_lived;
     connection->channel->ended_calls++;
     free(call->message);
     call->message = NULL;
@@ -220,7 +220,7 @@ static bool create_h2(struct gb_connection *connection)
         nghttp2_session_callbacks_del(callbacks);
         return false;
     }
-    gb_glitches_allow(options);
+    gb_glitches_raise_limit(options);
     nghttp2_session_callbacks_set_on_header_callback2(callbacks, on_header);
     nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data);
     nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_stream_closed);
@@ -246,7 +246,7 @@ const char *gb_connection_create(struct gb_connection **out, struct gb_channel *
                       .credentials = channel->credentials,
                       .insecure = channel->insecure,
                       .fd = -1,
-                      .failures = &channel->failures},
+                      .connect_failures = &channel->connect_failures},
     };
     const char *why = NULL;
     if (gb_transport_open(&connection->transport) < 0) {
@@ -254,7 +254,7 @@ const char *gb_connection_create(struct gb_connection **out, struct gb_channel *
     } else if (!create_h2(connection)) {
         why = "out of memory";
     } else {
-        connection->liveness.heard_ms = gb_now_ns() / 1000000;
+        connection->liveness.received_ms = gb_now_ns() / 1000000;
         *out = connection;
         return NULL;
     }
@@ -292,7 +292,7 @@ bool gb_connection_is_open(const struct gb_connection *connection)
            nghttp2_session_check_request_allowed(connection->h2) != 0;
 }
 
-bool gb_connection_has_room(const struct gb_connection *connection, bool long_lived)
+bool gb_connection_has_capacity(const struct gb_connection *connection, bool long_lived)
 {
     if (!gb_connection_is_open(connection)) {
         return false;
@@ -300,8 +300,9 @@ bool gb_connection_has_room(const struct gb_connection *connection, bool long_li
     uint64_t streams =
         gb_min(STREAMS_MAX, nghttp2_session_get_remote_settings(
                                 connection->h2, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS));
-    streams = connection->greeted ? streams : STREAMS_MAX;
-    return connection->lasting_calls == 0 || connection->lasting_calls + long_lived <= streams / 2;
+    streams = connection->has_received ? streams : STREAMS_MAX;
+    return connection->long_lived_calls == 0 ||
+           connection->long_lived_calls + long_lived <= streams / 2;
 }
 
 static nghttp2_nv make_header(const char *name, const char *value)
@@ -340,11 +341,12 @@ const char *gb_connection_start(struct gb_connection *connection, struct gb_chan
 int64_t gb_connection_wake_ms(const struct gb_connection *connection)
 {
     const struct gb_liveness *liveness = &connection->liveness;
-    uint32_t timeout_ms = connection->channel->patience_ms;
+    uint32_t timeout_ms = connection->channel->ping_timeout_ms;
     if (liveness->pinged_ms != 0) {
         return liveness->pinged_ms + timeout_ms + (int64_t)(liveness->sent_bytes / GB_KIB);
     }
-    return timeout_ms != 0 && connection->calls != NULL ? liveness->heard_ms + QUIET_MS : INT64_MAX;
+    return timeout_ms != 0 && connection->calls != NULL ? liveness->received_ms + QUIET_MS
+                                                        : INT64_MAX;
 }
 
 static void ping_if_quiet(struct gb_connection *connection, int64_t now_ms)
@@ -418,7 +420,7 @@ struct pollfd gb_connection_events(const struct gb_connection *connection)
 bool gb_connection_feed(struct gb_connection *connection, const unsigned char *data, size_t len)
 {
     connection->channel->received_bytes += len;
-    connection->greeted = true;
+    connection->has_received = true;
     return nghttp2_session_mem_recv(connection->h2, data, len) >= 0;
 }
 
@@ -454,7 +456,7 @@ const char *gb_connection_receive(struct gb_connection *connection, short events
             connection->liveness.pinged_ms != 0 && now_ms >= gb_connection_wake_ms(connection);
         return silent ? "the node does not answer" : NULL;
     }
-    connection->liveness = (struct gb_liveness){.heard_ms = now_ms};
+    connection->liveness = (struct gb_liveness){.received_ms = now_ms};
     if (!transport->ready) {
         return gb_transport_advance(transport) < 0 ? transport->why : NULL;
     }

@@ -17,7 +17,7 @@
 /* State for detecting a dead server. Any byte from the server counts as the response to a ping. */
 struct gb_liveness {
     /* When the socket last showed activity from the server. */
-    int64_t heard_ms;
+    int64_t received_ms;
     int64_t pinged_ms;   /* when the outstanding ping was sent; 0: there is none */
     uint64_t sent_bytes; /* since received_ms; the ping may be queued after these bytes */
 };
@@ -28,9 +28,9 @@ struct gb_connection {
     struct gb_transport transport;
     nghttp2_session *h2; /* NULL once the connection is closed */
     struct gb_channel_call *calls;
-    unsigned lasting_calls;
-    bool greeted; /* the server has sent bytes, which begin with its settings */
-    bool retired; /* accepts no new calls */
+    unsigned long_lived_calls;
+    bool has_received; /* the server has sent bytes, which begin with its settings */
+    bool retired;      /* accepts no new calls */
     struct gb_liveness liveness;
     /* Serialized frames. The socket has not yet accepted the bytes from output_at to output_len. */
     unsigned char *output;
@@ -51,7 +51,7 @@ void gb_connection_destroy(struct gb_connection *connection); /* only after gb_c
 bool gb_connection_is_open(const struct gb_connection *connection);
 /* Returns whether the connection can take another call. Long-lived calls get only half of the
  * streams, so that they never keep other calls waiting. */
-bool gb_connection_has_room(const struct gb_connection *connection, bool long_lived);
+bool gb_connection_has_capacity(const struct gb_connection *connection, bool long_lived);
 const char *gb_connection_start(struct gb_connection *connection, struct gb_channel_call *call,
                                 const char *const *metadata);
 void gb_connection_cancel(struct gb_channel_call *call); /* the call must be active */

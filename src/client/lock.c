@@ -338,9 +338,9 @@ static int acquire(struct goblin_client_lock *lock, enum prior_attempt prior_att
 static int acquire_for(struct goblin_client *client, struct goblin_client_lock *lock,
                        uint32_t wait_ms)
 {
-    struct gb_claim_identity identity;
+    struct gb_lock_identity identity;
     enum prior_attempt prior_attempt = PRIOR_NONE;
-    if (gb_claims_take(&client->claims, key_of(lock), &identity)) {
+    if (gb_unresolved_locks_take(&client->unresolved_locks, key_of(lock), &identity)) {
         prior_attempt = PRIOR_UNRESOLVED;
         memcpy(lock->client->id, identity.id, sizeof(identity.id));
         lock->client->serial = identity.serial;
@@ -349,7 +349,7 @@ static int acquire_for(struct goblin_client *client, struct goblin_client_lock *
     if (rc == GOBLIN_CLIENT_EUNKNOWN || (rc != GOBLIN_OK && prior_attempt == PRIOR_UNRESOLVED)) {
         memcpy(identity.id, lock->client->id, sizeof(identity.id));
         identity.serial = lock->client->serial;
-        gb_claims_add(&client->claims, key_of(lock), &identity);
+        gb_unresolved_locks_add(&client->unresolved_locks, key_of(lock), &identity);
     }
     if (rc < 0) {
         client->last_error = lock->client->last_error;

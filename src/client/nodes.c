@@ -22,7 +22,7 @@
 static void init_channel(struct goblin_client *client, size_t node, const char *address)
 {
     gb_channel_init(&client->channels[node], address, client->credentials);
-    client->channels[node].patience_ms = client->options.attempt_ms;
+    client->channels[node].ping_timeout_ms = client->options.attempt_ms;
     client->channels[node].insecure = (client->options.flags & GOBLIN_CLIENT_INSECURE) != 0;
 }
 
@@ -149,7 +149,7 @@ static void on_route_done(struct gb_client_call *call, int status,
                           struct gb_client_response *response)
 {
     struct goblin_client *client = call->client;
-    client->asks_route = false;
+    client->route_pending = false;
     client->route_status = response != NULL ? update_members(client, response->message) : status;
     goblin_client_answer_free(response != NULL ? &response->answer : NULL);
 }
@@ -158,7 +158,7 @@ static void on_route_done(struct gb_client_call *call, int status,
 static void request_route(struct goblin_client *client, bool any_node)
 {
     static const unsigned char empty[GB_RPC_PREFIX_BYTES];
-    if (client->asks_route) {
+    if (client->route_pending) {
         return;
     }
     client->route_call = (struct gb_client_call){
@@ -169,7 +169,7 @@ static void request_route(struct goblin_client *client, bool any_node)
     };
     client->next_route_ms = gb_client_now_ms() + ROUTE_PAUSE_MS;
     client->route_status = gb_retry_start(client, &client->route_call);
-    client->asks_route = client->route_status >= 0;
+    client->route_pending = client->route_status >= 0;
 }
 
 int goblin_client_members(struct goblin_client *client)
@@ -178,7 +178,7 @@ int goblin_client_members(struct goblin_client *client)
         return gb_client_fail(client, -EDEADLK);
     }
     request_route(client, true);
-    while (client->asks_route) {
+    while (client->route_pending) {
         (void)goblin_client_poll(client, -1);
     }
     return client->route_status;
@@ -186,7 +186,7 @@ int goblin_client_members(struct goblin_client *client)
 
 int64_t gb_nodes_refresh(struct goblin_client *client)
 {
-    if (client->calls == NULL || client->asks_route || client->next_route_ms == 0 ||
+    if (client->calls == NULL || client->route_pending || client->next_route_ms == 0 ||
         client->next_route_ms == INT64_MAX || gb_client_is_balanced(client)) {
         return INT64_MAX;
     }

@@ -147,8 +147,8 @@ static int handle_change(struct gb_prefix *prefix, uint64_t stream, const Goblin
     return GOBLIN_OK;
 }
 
-int gb_prefix_take(struct gb_prefix *prefix, uint64_t stream,
-                   const Goblin__V1__WatchPrefixResponse *message)
+int gb_prefix_handle_response(struct gb_prefix *prefix, uint64_t stream,
+                              const Goblin__V1__WatchPrefixResponse *message)
 {
     int rc = GOBLIN_OK;
     for (size_t i = 0; i < message->n_events && rc >= 0; i++) {

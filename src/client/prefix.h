@@ -20,8 +20,8 @@ struct gb_prefix {
 
 /* Reports those events of a response that are new to the application. `stream` must differ for each
  * stream. Errors: -ENOMEM, -EPROTO. */
-int gb_prefix_take(struct gb_prefix *prefix, uint64_t stream,
-                   const struct Goblin__V1__WatchPrefixResponse *message);
+int gb_prefix_handle_response(struct gb_prefix *prefix, uint64_t stream,
+                              const struct Goblin__V1__WatchPrefixResponse *message);
 void gb_prefix_fini(struct gb_prefix *prefix);
 
 #endif

@@ -111,9 +111,9 @@ static void handle_unsupported_method(struct gb_client_call *call)
 {
     struct goblin_client *client = call->client;
     _Static_assert(GB_CLIENT_NODES_MAX <= 32, "lacking_nodes has a bit for each");
-    call->lacking_nodes |= UINT32_C(1) << call->node;
-    if (call->lacking_nodes == (UINT64_C(1) << client->node_count) - 1 && !client->asks_route &&
-        !gb_client_is_balanced(client)) {
+    call->unsupported_nodes |= UINT32_C(1) << call->node;
+    if (call->unsupported_nodes == (UINT64_C(1) << client->node_count) - 1 &&
+        !client->route_pending && !gb_client_is_balanced(client)) {
         finish_unsupported(call);
         return;
     }
@@ -179,7 +179,7 @@ static void on_end(struct gb_channel_call *attempt)
         gb_retry_finish(call, GOBLIN_ECORRUPT);
         break;
     case GB_RPC_UNIMPLEMENTED:
-        if (call->optional) {
+        if (call->may_be_unsupported) {
             handle_unsupported_method(call);
         } else {
             gb_retry_finish(call, -EPROTO);
@@ -220,7 +220,7 @@ static void on_message(struct gb_channel_call *attempt, struct goblin_slice byte
     /* The stream works: reset the retry state and restart the silence timer. */
     if (call->on_response != NULL && header->code == GOBLIN__PROTO__RESPONSE_CODE__OK) {
         call->attempts = 0;
-        call->lacking_nodes = 0;
+        call->unsupported_nodes = 0;
         call->deadline_ms = INT64_MAX;
         call->node_received_bytes = client->channels[call->node].received_bytes;
         set_timer(call, gb_client_now_ms() + SILENCE_MS);
@@ -243,7 +243,7 @@ static void begin_attempt(struct gb_client_call *call, int64_t now_ms)
     call->node = gb_nodes_choose(client, call->any_node);
     call->node_received_bytes = client->channels[call->node].received_bytes;
     call->attempts++;
-    call->stream++;
+    call->attempt_id++;
     set_timer(call,
               now_ms + client->options.attempt_ms + (int64_t)(call->attempt.request.len / GB_KIB));
     if (call->on_response == NULL) {
@@ -301,7 +301,7 @@ int gb_retry_start(struct goblin_client *client, struct gb_client_call *call)
     call->client = client;
     call->attempt.on_message = on_message;
     call->attempt.on_end = on_end;
-    call->attempt.lasting = call->on_response != NULL;
+    call->attempt.long_lived = call->on_response != NULL;
     call->deadline_ms = call->on_response != NULL ? INT64_MAX : now_ms + client->options.timeout_ms;
     call->next = client->calls;
     if (call->next != NULL) {
@@ -345,7 +345,7 @@ void gb_retry_run_timers(struct goblin_client *client)
             set_timer(call, call->wake_ms);
         } else if (call->attempt.connection != NULL) {
             silent[call->node] |= time_out_attempt(call);
-        } else if (now_ms >= call->deadline_ms && call->lacking_nodes != 0) {
+        } else if (now_ms >= call->deadline_ms && call->unsupported_nodes != 0) {
             finish_unsupported(call);
         } else if (now_ms >= call->deadline_ms) {
             gb_retry_finish(call, GOBLIN_CLIENT_EUNAVAILABLE);

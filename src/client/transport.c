@@ -50,7 +50,7 @@ int gb_transport_credentials(gnutls_certificate_credentials_t *out, const char *
 static int fail(struct gb_transport *transport, const char *why)
 {
     transport->why = why;
-    *transport->failures += !transport->connected;
+    *transport->connect_failures += !transport->connected;
     return -ECONNRESET;
 }
 
@@ -61,7 +61,7 @@ static int connect_to(struct gb_transport *transport, const struct addrinfo *lis
     for (const struct addrinfo *at = list->ai_next; at != NULL; at = at->ai_next) {
         count++;
     }
-    for (unsigned i = *transport->failures % count; i > 0 && list->ai_next != NULL; i--) {
+    for (unsigned i = *transport->connect_failures % count; i > 0 && list->ai_next != NULL; i--) {
         list = list->ai_next;
     }
     const int on = 1;

@@ -20,7 +20,7 @@ struct gb_transport {
     gnutls_certificate_credentials_t credentials; /* borrowed; NULL: no TLS */
     bool insecure;                                /* any certificate is accepted */
     /* Borrowed. Counts failed connects, which selects the next of the host's addresses to try. */
-    unsigned *failures;
+    unsigned *connect_failures;
 
     int fd; /* -1: closed */
     bool connected;

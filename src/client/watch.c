@@ -345,8 +345,9 @@ static void report_prefix_event(void *arg, const struct goblin_client_event *eve
 static void on_prefix_response(struct gb_client_call *call, const void *message)
 {
     struct goblin_client_watch *watch = (struct goblin_client_watch *)call;
-    int rc =
-        is_reporting(watch) ? gb_prefix_take(&watch->prefix, call->stream, message) : GOBLIN_OK;
+    int rc = is_reporting(watch)
+                 ? gb_prefix_handle_response(&watch->prefix, call->attempt_id, message)
+                 : GOBLIN_OK;
     if (rc < 0) {
         fail_watch(watch, gb_client_fail(call->client, rc));
     }
@@ -369,7 +370,7 @@ static int encode_prefix(struct goblin_client_watch *watch,
     watch->call = (struct gb_client_call){
         .attempt = {.path = "/goblin.v1.Coordination/WatchPrefix", .request = {body, size}},
         .response_type = &goblin__v1__watch_prefix_response__descriptor,
-        .optional = true,
+        .may_be_unsupported = true,
         .on_response = on_prefix_response,
         .done = on_stream_done,
     };

@@ -30,7 +30,8 @@ struct gb_cluster_init_options {
     uint64_t join;
     /* For a new cluster with one member: the path of a backup to start from, or NULL. */
     const char *backup;
-    uint64_t *lacking; /* receives the number of objects missing from the backup; may be NULL */
+    uint64_t
+        *missing_objects; /* receives the number of objects missing from the backup; may be NULL */
 
     bool if_absent; /* if `dir` already holds this node, leave it and return GOBLIN_EXISTS */
     bool await_all; /* the node founds its cluster only after every member has responded */
@@ -100,9 +101,9 @@ struct gb_cluster_options {
  * `options->join` or `options->await_all`. Meanwhile it responds to those hosts at
  * `node->peer_listen`, and passes each reason for waiting to the callback `report`. Returns
  * GOBLIN_EXISTS, without contacting any host, if `options->dir` is not vacant. */
-int gb_cluster_canvass(struct gb_cluster_init_options *options,
-                       const struct gb_cluster_options *node, void (*report)(const char *text),
-                       struct goblin_error *error);
+int gb_cluster_discover(struct gb_cluster_init_options *options,
+                        const struct gb_cluster_options *node, void (*report)(const char *text),
+                        struct goblin_error *error);
 
 struct gb_cluster;
 

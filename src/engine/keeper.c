@@ -12,11 +12,11 @@
 #include "engine/disk/segment_hold.h"
 #include "engine/gc/catch_up.h"
 #include "engine/gc/expire.h"
+#include "engine/gc/health_probe.h"
 #include "engine/gc/reclaim.h"
 #include "engine/gc/release.h"
 #include "engine/gc/relocate.h"
 #include "engine/gc/rewrite.h"
-#include "engine/gc/trial.h"
 #include "engine/log/batches.h"
 #include "engine/log/drive_cache.h"
 #include "engine/log/footers.h"
@@ -50,12 +50,12 @@ static void maintain_lanes(struct goblin *store)
 /* Brings the arena within its limit, and frees blocks for future puts and for the claim. */
 static void maintain_memory(struct goblin *store)
 {
-    gb_ordered_keep(store);
+    gb_ordered_maintain(store);
     gb_store_rebudget(store);
     if (atomic_load(&store->budget.lent) > 0) {
-        gb_residency_give_way(store); /* goblin_borrow_memory does not free the memory itself */
+        gb_residency_shrink(store); /* goblin_borrow_memory does not free the memory itself */
     }
-    (void)gb_residency_reclaim(store, gb_residency_look_ahead(store));
+    (void)gb_residency_reclaim(store, gb_residency_update_spare_target(store));
     gb_residency_release(store);
     gb_residency_serve_claim(store);
     gb_arena_trim(&store->arena, GB_RESIDENCY_HAND);
@@ -98,10 +98,10 @@ static int free_pinned_segment(struct goblin *store, bool last_resort)
 {
     struct gb_segments *segments = &store->segments;
     uint32_t held = atomic_load(&segments->held_count);
-    bool due = last_resort ? held > 0 && gb_segments_coming_count(segments) <=
-                                             gb_lane_reserve_segments(store, GB_CLAIM_PLAIN)
+    bool due = last_resort ? held > 0 && gb_segments_free_soon_count(segments) <=
+                                             gb_lane_reserved_segments(store, GB_CLAIM_PLAIN)
                            : held > segments->count / HELD_SHARE;
-    return due && gb_segments_release(segments, true) > 0;
+    return due && gb_segments_free_held(segments, true) > 0;
 }
 
 /* Returns whether fewer segments than the target are free. Emptied segments count as free, but
@@ -111,8 +111,8 @@ static bool needs_segments(struct goblin *store)
     struct gb_segments *segments = &store->segments;
     bool stalled =
         atomic_load(&store->cleaning.waiting) > 0 &&
-        gb_segments_free_count(segments) <= gb_lane_reserve_segments(store, GB_CLAIM_PLAIN);
-    return gb_segments_coming_count(segments) < gb_reclaim_target(store) * (stalled ? 2 : 1);
+        gb_segments_free_count(segments) <= gb_lane_reserved_segments(store, GB_CLAIM_PLAIN);
+    return gb_segments_free_soon_count(segments) < gb_reclaim_target(store) * (stalled ? 2 : 1);
 }
 
 /* Records a round that could free nothing. Waiting writers give up after a few such rounds. */
@@ -120,7 +120,7 @@ static void report_no_space(struct goblin *store)
 {
     atomic_fetch_add(&store->cleaning.failures, 1);
     if (store->options.mode == GOBLIN_MODE_STORE) {
-        gb_segments_none(&store->segments);
+        gb_segments_wake_waiters(&store->segments);
     }
 }
 
@@ -134,7 +134,7 @@ static void collect_garbage(struct goblin *store)
      * segment. */
     uint32_t steps = 0;
     while (found && steps++ < store->segments.count && needs_segments(store) &&
-           !atomic_load(&store->keeper_stop)) {
+           !atomic_load(&store->stopping)) {
         gb_throttle_begin(store, gb_segments_free_count(&store->segments),
                           gb_reclaim_target(store));
         /* Try the least harmful way first. Each returns 0 if it finds nothing to do. */
@@ -144,7 +144,7 @@ static void collect_garbage(struct goblin *store)
         rc = rc != 0 ? rc : free_pinned_segment(store, true);
         /* There is no segment to move records into: reopen one that an error closed early. */
         if (rc <= 0 && atomic_load(&store->segments.failing_count) > 0 &&
-            gb_segments_coming_count(&store->segments) == 0) {
+            gb_segments_free_soon_count(&store->segments) == 0) {
             rc = gb_resume_after_errors(store);
         }
         found = rc > 0;
@@ -194,7 +194,7 @@ static void write_housekeeping(struct goblin *store)
     }
     gb_catch_up_round(store);
     int expired = gb_expire_some(store);
-    int settled = gb_batches_round(store);
+    int settled = gb_batches_settle_if_due(store);
     int listed = gb_file_list_update(&store->segments);
     if (expired < 0 || settled < 0 || listed < 0) {
         gb_backoff_extend(backoff, gb_device_now_ms(store));
@@ -221,7 +221,7 @@ static void seal_damaged(struct goblin *store)
 /* Runs one round of the cleaner. */
 static void maintain_disk(struct goblin *store)
 {
-    gb_trial_round(store);
+    gb_health_probe_round(store);
     if (!gb_device_can_write(store)) {
         report_no_space(store);
         return;
@@ -230,18 +230,18 @@ static void maintain_disk(struct goblin *store)
         gb_rewrite_round(store);
     }
     if (store->options.mode == GOBLIN_MODE_STORE &&
-        atomic_exchange(&store->device_log.found_damage, false)) {
+        atomic_exchange(&store->device_log.damage_found, false)) {
         seal_damaged(store);
     }
     prepare_segments(store);
     write_housekeeping(store);
     /* Move all live records out of failing segments. */
-    while (atomic_load(&store->segments.failing_count) > 0 && !atomic_load(&store->keeper_stop) &&
-           gb_reclaim_some(store, GB_EFFORT_SAVE) > 0) {
+    while (atomic_load(&store->segments.failing_count) > 0 && !atomic_load(&store->stopping) &&
+           gb_reclaim_some(store, GB_EFFORT_RESCUE) > 0) {
         /* continue with the next segment */
     }
     collect_garbage(store);
-    gb_checkpoint_keep_room(store);
+    gb_checkpoint_reserve_space(store);
     gb_mover_trim(store, IDLE_NS);
     gb_admission_round(store);
 }
@@ -265,14 +265,14 @@ static uint32_t wait_round(struct goblin *store, struct gb_worker *worker, uint3
     int64_t until_ns = gb_now_ns() + ns;
     const struct timespec until = {.tv_sec = until_ns / 1000000000,
                                    .tv_nsec = until_ns % 1000000000};
-    (void)pthread_mutex_lock(&store->keeper_lock);
+    (void)pthread_mutex_lock(&store->wake_lock);
     int rc = 0;
-    while (rc == 0 && (atomic_load(&store->poked) & wanted) == 0 &&
-           !atomic_load(&store->keeper_stop)) {
-        rc = pthread_cond_clockwait(&worker->wake, &store->keeper_lock, CLOCK_MONOTONIC, &until);
+    while (rc == 0 && (atomic_load(&store->wake_bits) & wanted) == 0 &&
+           !atomic_load(&store->stopping)) {
+        rc = pthread_cond_clockwait(&worker->wake, &store->wake_lock, CLOCK_MONOTONIC, &until);
     }
-    uint32_t woken_by = atomic_fetch_and(&store->poked, ~wanted) & wanted;
-    (void)pthread_mutex_unlock(&store->keeper_lock);
+    uint32_t woken_by = atomic_fetch_and(&store->wake_bits, ~wanted) & wanted;
+    (void)pthread_mutex_unlock(&store->wake_lock);
     return woken_by;
 }
 
@@ -286,8 +286,8 @@ static void *run_maintenance(void *arg)
     /* A block is due at half of flush_ms, and a round finds it well before the other half ends. */
     int64_t flush_ns = (int64_t)store->options.flush_ms * 1000000;
     int64_t round_ns = (int64_t)gb_max(ROUND_MIN_NS, gb_min(ROUND_NS, (uint64_t)flush_ns / 4));
-    while (!atomic_load(&store->keeper_stop)) {
-        (void)wait_round(store, &store->keeper, GB_MAINTENANCE, round_ns);
+    while (!atomic_load(&store->stopping)) {
+        (void)wait_round(store, &store->maintenance, GB_MAINTENANCE, round_ns);
         int64_t now = gb_now_ns();
         if (now - flushed >= round_ns / 2) {
             maintain_lanes(store);
@@ -310,12 +310,12 @@ static void *run_sealer(void *arg)
     struct goblin *store = arg;
     int64_t pause_ns = SEAL_NS;
     int64_t until_ns = gb_now_ns() + pause_ns;
-    while (!atomic_load(&store->keeper_stop)) {
+    while (!atomic_load(&store->stopping)) {
         int64_t left_ns = until_ns - gb_now_ns();
         uint32_t woken_by =
             wait_round(store, &store->sealer, GB_SEALER | GB_FLUSHER, left_ns > 0 ? left_ns : 0);
         gb_drive_caches_round(store);
-        gb_run_state_round(store);
+        gb_run_state_record_time(store);
         /* Footers are not due if the thread was woken only to sync the drives. */
         if (woken_by == GB_FLUSHER && gb_now_ns() < until_ns) {
             continue;
@@ -335,7 +335,7 @@ static void *run_sealer(void *arg)
 static void *run_cleaner(void *arg)
 {
     struct goblin *store = arg;
-    while (!atomic_load(&store->keeper_stop)) {
+    while (!atomic_load(&store->stopping)) {
         (void)wait_round(store, &store->cleaner, GB_CLEANER, ROUND_NS);
         maintain_disk(store);
     }
@@ -355,10 +355,10 @@ static void *run_checkpointer(void *arg)
     struct goblin *store = arg;
     int64_t period_ns = (int64_t)store->options.checkpoint_s * 1000000000;
     uint64_t written = 0;
-    uint64_t sequence = store->opening_sequence;
+    uint64_t sequence = store->epoch_start_sequence;
     for (;;) {
         (void)wait_round(store, &store->checkpointer, 0, period_ns);
-        if (atomic_load(&store->keeper_stop)) {
+        if (atomic_load(&store->stopping)) {
             return NULL;
         }
         uint64_t now = atomic_load(&store->sequence);
@@ -395,7 +395,7 @@ static void join_worker(struct gb_worker *worker)
 
 int gb_keeper_start(struct goblin *store)
 {
-    int rc = start_worker(&store->keeper, store, run_maintenance, "goblin-keeper");
+    int rc = start_worker(&store->maintenance, store, run_maintenance, "goblin-keeper");
     rc = rc == 0 ? start_worker(&store->sealer, store, run_sealer, "goblin-sealer") : rc;
     rc = rc == 0 ? start_worker(&store->cleaner, store, run_cleaner, "goblin-cleaner") : rc;
     if (rc == 0 && store->options.checkpoint_s != UINT32_MAX) {
@@ -413,18 +413,18 @@ int gb_keeper_start(struct goblin *store)
 
 void gb_keeper_stop(struct goblin *store)
 {
-    (void)pthread_mutex_lock(&store->keeper_lock);
-    atomic_store(&store->keeper_stop, true);
-    (void)pthread_cond_signal(&store->keeper.wake);
+    (void)pthread_mutex_lock(&store->wake_lock);
+    atomic_store(&store->stopping, true);
+    (void)pthread_cond_signal(&store->maintenance.wake);
     (void)pthread_cond_signal(&store->sealer.wake);
     (void)pthread_cond_signal(&store->cleaner.wake);
     (void)pthread_cond_signal(&store->checkpointer.wake);
-    (void)pthread_mutex_unlock(&store->keeper_lock);
+    (void)pthread_mutex_unlock(&store->wake_lock);
     join_worker(&store->warmer);
     join_worker(&store->checkpointer);
     join_worker(&store->cleaner);
     join_worker(&store->sealer);
-    join_worker(&store->keeper);
+    join_worker(&store->maintenance);
 }
 
 static bool has_write_errors(struct goblin *store)
@@ -438,20 +438,20 @@ static bool has_write_errors(struct goblin *store)
 
 void gb_keeper_recover(struct goblin *store)
 {
-    GB_DEV_ASSERT(!store->keeper.running && !store->cleaner.running);
+    GB_DEV_ASSERT(!store->maintenance.running && !store->cleaner.running);
     /* The rounds run on this thread, and would end early with the stop flag set. */
-    atomic_store(&store->keeper_stop, false);
+    atomic_store(&store->stopping, false);
     for (unsigned i = 0; i < RECOVERY_ROUNDS && has_write_errors(store); i++) {
         store->cleaning.skipped_ms += GB_BACKOFF_MAX_MS;
         gb_keeper_round(store);
     }
-    atomic_store(&store->keeper_stop, true);
+    atomic_store(&store->stopping, true);
 }
 
 void gb_keeper_finish(struct goblin *store)
 {
     gb_keeper_stop(store);
-    atomic_store(&store->keeper_stop, false);
+    atomic_store(&store->stopping, false);
     collect_garbage(store);
-    atomic_store(&store->keeper_stop, true);
+    atomic_store(&store->stopping, true);
 }

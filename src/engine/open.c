@@ -60,7 +60,7 @@ static int build_memory(struct goblin *store, struct goblin_error *error)
     const struct goblin_options *options = &store->options;
     store->budget.total = options->memory_bytes;
     uint32_t block_bytes = arena_block_bytes(options);
-    uint64_t spare = (uint64_t)GB_RESIDENCY_SPARE * block_bytes;
+    uint64_t spare = (uint64_t)GB_RESIDENCY_EXTRA * block_bytes;
     int rc = gb_arena_init(&store->arena, options->memory_bytes + spare, block_bytes);
     if (rc == 0) {
         rc = gb_index_create(&store->index, store->arena.base, options->memory_bytes);
@@ -71,7 +71,7 @@ static int build_memory(struct goblin *store, struct goblin_error *error)
         return rc;
     }
     gb_index_seed(store->index, store->io->seed);
-    store->arena.floor_bytes = options->head_bytes;
+    store->arena.min_head_bytes = options->head_bytes;
     gb_residency_init(&store->residency);
     gb_cover_init(&store->residency.cover,
                   options->residency == GOBLIN_RESIDENCY_ADAPTIVE ? options->link_rate_bps : 0);
@@ -88,12 +88,12 @@ static int build_segments(struct goblin *store, struct goblin_error *error)
         return rc;
     }
     atomic_fetch_add(&store->budget.other, store->segments.count * sizeof(struct gb_segment));
-    store->segments.tally = &store->tally;
-    if (store->segments.count > gb_descriptors_most()) {
+    store->segments.counters = &store->tally;
+    if (store->segments.count > gb_descriptors_share()) {
         gb_store_log(store, GOBLIN_LOG_INFO,
                      "the store has %u segments, but RLIMIT_NOFILE allows %u open at once: segment "
                      "files are opened on demand",
-                     store->segments.count, gb_descriptors_most());
+                     store->segments.count, gb_descriptors_share());
     }
     return 0;
 }
@@ -143,7 +143,7 @@ static int build_queues(struct goblin *store, struct goblin_error *error)
 /* Frees the store, which may be only partly built. Writes nothing. */
 static void destroy_store(struct goblin *store)
 {
-    GB_DEV_ASSERT(!store->keeper.running && !store->sealer.running && !store->cleaner.running);
+    GB_DEV_ASSERT(!store->maintenance.running && !store->sealer.running && !store->cleaner.running);
     GB_DEV_ASSERT(!store->checkpointer.running && !store->warmer.running);
     for (unsigned i = 0; i < GB_LANES_MAX; i++) {
         gb_lane_fini(&store->lanes[i]);
@@ -170,9 +170,9 @@ static void destroy_store(struct goblin *store)
     (void)pthread_mutex_destroy(&store->rescue_lock);
     (void)pthread_mutex_destroy(&store->uptime.state_lock);
     (void)pthread_mutex_destroy(&store->readers_lock);
-    (void)pthread_mutex_destroy(&store->keeper_lock);
+    (void)pthread_mutex_destroy(&store->wake_lock);
     (void)pthread_mutex_destroy(&store->checkpoint_lock);
-    (void)pthread_cond_destroy(&store->keeper.wake);
+    (void)pthread_cond_destroy(&store->maintenance.wake);
     (void)pthread_cond_destroy(&store->sealer.wake);
     (void)pthread_cond_destroy(&store->cleaner.wake);
     (void)pthread_cond_destroy(&store->checkpointer.wake);
@@ -202,7 +202,7 @@ static void count_open_io(struct goblin *store)
     for (unsigned i = 0; i < store->drive_count; i++) {
         gb_store_count_read(store, store->drives[i].read_bytes);
     }
-    gb_store_count_identities(store);
+    gb_store_count_superblock_writes(store);
     if (store->heads_dir != NULL) {
         gb_heads_measure(store);
     }
@@ -214,14 +214,14 @@ static uint32_t find_displaced_lanes(struct goblin *store)
 {
     uint32_t displaced = 0;
     for (unsigned lane = 0; lane < store->lane_count; lane++) {
-        unsigned home = gb_segments_home(&store->segments, lane);
+        unsigned home = gb_segments_home_drive(&store->segments, lane);
         bool away = home < store->drive_count && store->drives[home].missing;
         displaced |= (uint32_t)away << lane;
     }
     for (uint32_t i = 0; i < store->segments.count; i++) {
         const struct gb_segment *segment = &store->segments.table[i];
         if (segment->status == GB_SEGMENT_SEALED &&
-            gb_segments_home(&store->segments, segment->lane) != segment->drive) {
+            gb_segments_home_drive(&store->segments, segment->lane) != segment->drive) {
             displaced |= 1u << segment->lane;
         }
     }
@@ -234,14 +234,14 @@ static uint32_t find_displaced_lanes(struct goblin *store)
 static int begin_epoch(struct goblin *store, const struct gb_refusals *refusals,
                        struct goblin_error *error)
 {
-    struct gb_passage start = {
-        .floor = store->drives[0].identity.floor,
-        .beyond = gb_max(refusals->epoch, gb_epochs_beyond(store)),
+    struct gb_epoch_params start = {
+        .replay_start = store->drives[0].identity.floor,
+        .greater_than = gb_max(refusals->epoch, gb_epochs_last_used(store)),
         .strayed = find_displaced_lanes(store),
     };
-    if (gb_drives_bereft(store->drives, store->drive_count) && store->epoch > 0) {
-        start.floor = gb_store_next_sequence(store);
-        int rc = gb_checkpoint_write(store, GB_CHECKPOINT_OPENING);
+    if (gb_drives_have_new_loss(store->drives, store->drive_count) && store->epoch > 0) {
+        start.replay_start = gb_store_next_sequence(store);
+        int rc = gb_checkpoint_write(store, GB_CHECKPOINT_AT_OPEN);
         if (rc < 0) {
             gb_explain_set(error, "writing a checkpoint after data loss: %s", goblin_strerror(rc));
             return rc;
@@ -269,12 +269,12 @@ static void warn_of_buffering(const struct goblin *store)
  * if none is free, and records the keys that were dropped. */
 static int apply_repairs(struct goblin *store, struct goblin_error *error)
 {
-    int rc = gb_headers_mend(store);
+    int rc = gb_headers_repair(store);
     if (rc < 0) {
         return gb_explain_fail(error, rc, "wiping a segment header: %s", goblin_strerror(rc));
     }
     gb_resume_if_stalled(store);
-    gb_unwritten_settle(store);
+    gb_unwritten_persist_drops(store);
     return 0;
 }
 
@@ -308,8 +308,8 @@ static int build_store(struct goblin *store, const struct goblin_options *option
         return rc;
     }
     struct goblin_options adopted = *options;
-    rc = gb_config_adopt(&adopted, &store->drives[0].identity, error);
-    rc = rc < 0 ? rc : gb_run_state_adopt(store, &adopted, error);
+    rc = gb_config_adopt_superblock(&adopted, &store->drives[0].identity, error);
+    rc = rc < 0 ? rc : gb_run_state_load(store, &adopted, error);
     if (rc < 0) {
         return rc;
     }
@@ -326,7 +326,7 @@ static int build_store(struct goblin *store, const struct goblin_options *option
         rc = build_lanes(store, error);
     }
     if (rc == GOBLIN_EOPTION) {
-        gb_drives_unmake(store->drives, store->drive_count);
+        gb_drives_undo_create(store->drives, store->drive_count);
     }
     if (rc == 0 && !options->read_only) {
         rc = build_queues(store, error);
@@ -343,7 +343,7 @@ static int build_store(struct goblin *store, const struct goblin_options *option
     }
     if (rc == 0 && !options->read_only) {
         rc = begin_epoch(store, refusals, error);
-        gb_epochs_leap(store);
+        gb_epochs_advance_sequence(store);
         rc = rc == 0 ? apply_repairs(store, error) : rc;
     }
     if (rc == 0 && options->preallocate && !options->read_only) {
@@ -362,8 +362,8 @@ static struct goblin *create_store(struct gb_io *io)
     }
     store->io = io;
     store->forks = gb_forks_depth;
-    store->round = gb_keeper_round;
-    store->purge = gb_expire_all;
+    store->run_round = gb_keeper_round;
+    store->purge_expired = gb_expire_all;
     gb_pool_init(&store->pool);
     gb_slabs_init(&store->slabs);
     gb_ordered_init(&store->ordered);
@@ -374,9 +374,9 @@ static struct goblin *create_store(struct gb_io *io)
     (void)pthread_mutex_init(&store->rescue_lock, NULL);
     (void)pthread_mutex_init(&store->uptime.state_lock, NULL);
     (void)pthread_mutex_init(&store->readers_lock, NULL);
-    (void)pthread_mutex_init(&store->keeper_lock, NULL);
+    (void)pthread_mutex_init(&store->wake_lock, NULL);
     (void)pthread_mutex_init(&store->checkpoint_lock, NULL);
-    (void)pthread_cond_init(&store->keeper.wake, NULL);
+    (void)pthread_cond_init(&store->maintenance.wake, NULL);
     (void)pthread_cond_init(&store->sealer.wake, NULL);
     (void)pthread_cond_init(&store->cleaner.wake, NULL);
     (void)pthread_cond_init(&store->checkpointer.wake, NULL);
@@ -412,7 +412,7 @@ static int open_with_retries(struct goblin **out, const struct goblin_options *o
             rejects = store->batches.rejects;
             store->batches.rejects.list = NULL;
         } else {
-            again = gb_drives_refused(store->drives, store->drive_count, rc, &refusals);
+            again = gb_drives_collect_refusals(store->drives, store->drive_count, rc, &refusals);
         }
         /* The next attempt reuses the I/O backend, so destroy_store must not free it. */
         store->io = again ? NULL : io;
@@ -459,7 +459,7 @@ int gb_native_open(struct goblin **out, const struct goblin_options *options,
         gb_pending_open(*out);
         gb_expire_count_at_open(*out);
         gb_catch_up_prepare(*out);
-        gb_run_state_serve(*out);
+        gb_run_state_start_serving(*out);
         int started = gb_keeper_start(*out);
         if (started < 0) {
             gb_explain_set(error, "open store: background threads: %s", goblin_strerror(started));
@@ -486,7 +486,8 @@ int goblin_close(struct goblin *store)
         gb_keeper_recover(store);
         gb_catch_up_finish(store);
         gb_admission_round(store);
-        (void)gb_batches_ripe(store); /* so that the checkpoint has no records to append */
+        (void)gb_batches_prepare_settle(
+            store); /* so that the checkpoint has no records to append */
         /* Seal every open segment, then write a clean checkpoint. Report the first error. */
         for (unsigned i = 0; i < store->lane_count; i++) {
             int rolled = gb_lane_roll(&store->lanes[i]);
@@ -494,7 +495,7 @@ int goblin_close(struct goblin *store)
         }
         int settled = gb_footers_settle(store, true);
         rc = rc < 0 ? rc : settled;
-        gb_checkpoint_keep_room(store);
+        gb_checkpoint_reserve_space(store);
         int written = gb_checkpoint_write(store, GB_CHECKPOINT_CLEAN);
         rc = rc < 0 ? rc : written;
         gb_run_state_end(store);

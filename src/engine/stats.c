@@ -129,7 +129,7 @@ static uint64_t disk_fill_permille(struct goblin *store)
     struct supply supply = {.store = store};
     (void)gb_segments_visit(&store->segments, 0, count_supply, &supply);
     uint64_t segment_bytes = store->segments.segment_bytes;
-    uint64_t set_aside = gb_lane_reserve_segments(store, GB_CLAIM_PLAIN) +
+    uint64_t set_aside = gb_lane_reserved_segments(store, GB_CLAIM_PLAIN) +
                          gb_max(supply.parked, gb_checkpoint_last_slots(store));
     if (supply.usable <= set_aside) {
         return 1000;
@@ -197,7 +197,7 @@ void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
     add_counters(stats, &store->tally);
     for (const struct goblin_reader *reader = store->readers; reader != NULL;
          reader = reader->next) {
-        add_counters(stats, &reader->tally);
+        add_counters(stats, &reader->counters);
         add_small_hits(stats, reader);
     }
     (void)pthread_mutex_unlock(&store->readers_lock);
@@ -208,7 +208,7 @@ void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
     stats->disk_fill_permille = disk_fill_permille(store);
     stats->reads_failing = gb_device_read_error(store) < 0;
     stats->writes_failing =
-        gb_device_write_error(store, gb_lane_reserve_segments(store, GB_CLAIM_PLAIN)) < 0;
+        gb_device_write_error(store, gb_lane_reserved_segments(store, GB_CLAIM_PLAIN)) < 0;
     stats->store_mode = store->options.mode == GOBLIN_MODE_STORE;
     stats->write_amplification_permille =
         permille(stats->device_write_bytes, stats->put_bytes + stats->put_key_bytes);
@@ -217,7 +217,7 @@ void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
     stats->objects = gb_index_count(store->index);
     stats->ordered_keys = gb_ordered_count(&store->ordered);
     stats->ram_only_objects = atomic_load(&store->admission.objects);
-    stats->write_budget_left_bytes = gb_admission_left(&store->admission);
+    stats->write_budget_left_bytes = gb_admission_budget_left(&store->admission);
     count_memory(store, stats);
     gb_arena_count(arena, &stats->arena_live_bytes, &stats->resident_bytes);
     stats->arena_capacity_bytes = (uint64_t)atomic_load(&arena->allowed) * arena->block_bytes;

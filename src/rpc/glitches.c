@@ -11,7 +11,7 @@
 
 /* The setter is looked up at run time, because the loaded library may be newer than the headers
  * used for the build. */
-void gb_glitches_allow(struct nghttp2_option *options)
+void gb_glitches_raise_limit(struct nghttp2_option *options)
 {
     void (*set_limit)(struct nghttp2_option *, uint64_t, uint64_t) = NULL;
     void *symbol = dlsym(RTLD_DEFAULT, "nghttp2_option_set_glitch_rate_limit");

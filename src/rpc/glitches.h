@@ -12,6 +12,6 @@
 struct nghttp2_option;
 
 /* Raises the limit in `options`, if the nghttp2 that this process has loaded has such a limit. */
-void gb_glitches_allow(struct nghttp2_option *options);
+void gb_glitches_raise_limit(struct nghttp2_option *options);
 
 #endif

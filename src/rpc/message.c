@@ -18,7 +18,7 @@ void gb_rpc_arena_init(struct gb_rpc_arena *arena, size_t message_bytes)
 {
     arena->blocks = NULL;
     arena->next = arena->first;
-    arena->room_bytes = sizeof(arena->first);
+    arena->free_bytes = sizeof(arena->first);
     arena->limit_bytes = message_bytes + STRUCTURE_BYTES;
     arena->exhausted = false;
 }
@@ -54,7 +54,7 @@ void *gb_rpc_alloc(struct gb_rpc_arena *arena, size_t count, size_t item_bytes)
         return NULL;
     }
     bytes = gb_align_up(bytes, 8);
-    if (bytes > arena->room_bytes) {
+    if (bytes > arena->free_bytes) {
         /* A large allocation gets a block of its own, and the current block stays in use. */
         if (bytes > BLOCK_BYTES / 8) {
             return add_block(arena, bytes);
@@ -64,11 +64,11 @@ void *gb_rpc_alloc(struct gb_rpc_arena *arena, size_t count, size_t item_bytes)
             return NULL;
         }
         arena->next = block;
-        arena->room_bytes = BLOCK_BYTES;
+        arena->free_bytes = BLOCK_BYTES;
     }
     void *memory = arena->next;
     arena->next += bytes;
-    arena->room_bytes -= bytes;
+    arena->free_bytes -= bytes;
     return memory;
 }
 

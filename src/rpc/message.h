@@ -47,7 +47,7 @@ enum gb_rpc_status {
 struct gb_rpc_arena {
     struct gb_rpc_block *blocks;
     unsigned char *next;
-    size_t room_bytes;  /* available at `next` */
+    size_t free_bytes;  /* available at `next` */
     size_t limit_bytes; /* bytes that further blocks may still take */
     bool exhausted;     /* an allocation has failed */
     alignas(8) unsigned char first[4096];

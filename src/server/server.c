@@ -151,9 +151,9 @@ static int add_listener(struct gb_server *server, const struct gb_server_listen 
         };
         memcpy(listener->address, places[i].address, sizeof(listener->address));
         server->places[number] = places[i];
-        if (listen->if_exposed != NULL && gb_server_is_exposed(listener)) {
+        if (listen->exposure_warning != NULL && gb_server_is_exposed(listener)) {
             const struct gb_log_field fields[] = {GB_LOG_TEXT("address", listener->address),
-                                                  GB_LOG_TEXT("text", listen->if_exposed)};
+                                                  GB_LOG_TEXT("text", listen->exposure_warning)};
             gb_log_event(server->log, GOBLIN_LOG_WARN, "exposed", fields, 2);
         }
     }
@@ -331,8 +331,8 @@ static int64_t monotonic_ms(void)
 
 static void request_stop(struct gb_server *server)
 {
-    atomic_store(&server->end_asked, true);
-    if (server->runs) {
+    atomic_store(&server->stop_requested, true);
+    if (server->handles_signals) {
         (void)kill(getpid(), SIGTERM); /* blocked in all threads; the main thread waits for it */
     }
 }
@@ -408,8 +408,8 @@ static int build_server(struct gb_server *server, struct goblin_error *error)
                               server->options.threads, error);
     }
     if (rc >= 0 && server->context.origin != NULL) {
-        rc = gb_origin_source_settle(server->context.origin, server->options.store.dirs,
-                                     server->options.store.dir_count, server->log);
+        rc = gb_origin_source_init(server->context.origin, server->options.store.dirs,
+                                   server->options.store.dir_count, server->log);
     }
     if (rc >= 0) {
         rc = create_loops(server, error);
@@ -455,7 +455,7 @@ static int destroy_server(struct gb_server *server)
         const struct gb_log_field field[] = {GB_LOG_TEXT("error", goblin_strerror(rc))};
         gb_log_event(server->log, GOBLIN_LOG_ERROR, "store not closed cleanly", field, 1);
     }
-    if (server->options.pid_file != NULL && server->ready_once) {
+    if (server->options.pid_file != NULL && server->was_ready) {
         (void)unlink(server->options.pid_file);
     }
     gb_log_close(server->log);
@@ -484,7 +484,7 @@ int gb_server_start(struct gb_server **out, const struct gb_server_options *opti
         return rc;
     }
     atomic_store(&server->context.ready, true);
-    server->ready_once = true;
+    server->was_ready = true;
     log_listeners(server);
     *out = server;
     if (server->options.on_ready != NULL) {
@@ -518,7 +518,7 @@ bool gb_server_drained(const struct gb_server *server)
 int gb_server_stop(struct gb_server *server)
 {
     gb_server_drain(server);
-    while (!server->hurry && !gb_server_drained(server)) {
+    while (!server->skip_drain_wait && !gb_server_drained(server)) {
         (void)nanosleep(&(struct timespec){.tv_nsec = DRAIN_STEP_NS}, NULL);
     }
     gb_log_event(server->log, GOBLIN_LOG_INFO, "stopping", NULL, 0);
@@ -595,7 +595,7 @@ void gb_server_read_gauges(struct gb_server *server, struct gb_server_gauges *ga
     };
 }
 
-bool gb_server_end_asked(const struct gb_server *server)
+bool gb_server_stop_requested(const struct gb_server *server)
 {
-    return atomic_load(&server->end_asked);
+    return atomic_load(&server->stop_requested);
 }

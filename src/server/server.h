@@ -38,7 +38,7 @@ struct gb_server_listen {
     /* "127.0.0.1:11211", "[::1]:0", ":11211" (all addresses), "/run/x.sock" or
      * "unix:relative.sock". A host name is resolved. */
     const char *address;
-    const char *if_exposed; /* logged if other hosts can reach the address; may be NULL */
+    const char *exposure_warning; /* logged if other hosts can reach the address; may be NULL */
     bool tls;
     bool admin;
     bool keeps_idle; /* no idle timeout unless limits.idle_ms is set explicitly */
@@ -47,7 +47,7 @@ struct gb_server_listen {
 struct gb_server_options {
     struct goblin_options store; /* the server sets memory_bytes; it keeps a given log and clock */
     uint64_t memory_bytes;       /* engine and network together; 0: 256 MiB, less on a small host */
-    const enum goblin_mode *asked_mode; /* as goblin_resize_options.mode; may be NULL */
+    const enum goblin_mode *requested_mode; /* as goblin_resize_options.mode; may be NULL */
     const char *no_create_flag; /* the option that cleared store.create, for messages; or NULL */
     const char *config_file;    /* the options' source, to warn if it changes; may be NULL */
 

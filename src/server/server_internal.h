@@ -31,11 +31,11 @@ struct gb_server {
 
     int64_t drain_until_ms;
     _Atomic bool draining;
-    _Atomic bool end_asked;
-    bool ready_once;
-    bool hurry; /* gb_server_stop does not wait for connections */
+    _Atomic bool stop_requested;
+    bool was_ready;
+    bool skip_drain_wait; /* gb_server_stop does not wait for connections */
 
-    _Atomic bool runs; /* gb_server_run is waiting for signals */
+    _Atomic bool handles_signals; /* gb_server_run is waiting for signals */
 };
 
 /* Opens or creates the store. First resizes a cache whose options request another size or more
@@ -47,6 +47,6 @@ const char *gb_server_listener_name(const struct gb_listener *listener);
 
 /* Returns whether all connections have closed or the drain's deadline has passed. */
 bool gb_server_drained(const struct gb_server *server);
-bool gb_server_end_asked(const struct gb_server *server);
+bool gb_server_stop_requested(const struct gb_server *server);
 
 #endif

@@ -24,7 +24,7 @@
 #include "base/explain.h"
 #include "server/backend/replicated.h"
 #include "server/server_internal.h"
-#include "server/util/patience.h"
+#include "server/util/extend_timeout.h"
 
 #define WAIT_MAX_MS      1000
 #define MANY_CONNECTIONS 1024u /* from this peak on, freed memory is worth returning */
@@ -221,7 +221,7 @@ static void serve_until_stop(struct process *process)
 {
     for (;;) {
         int signal = next_signal(process, process->wait_ms);
-        if (is_stop_signal(signal) || gb_server_end_asked(process->server)) {
+        if (is_stop_signal(signal) || gb_server_stop_requested(process->server)) {
             return;
         }
         if (signal == SIGHUP) {
@@ -274,7 +274,7 @@ static void drain_server(struct process *process)
             break; /* another signal ends the wait */
         }
     }
-    process->server->hurry = true;
+    process->server->skip_drain_wait = true;
 }
 
 int gb_server_run(const struct gb_server_options *options, struct goblin_error *error)
@@ -289,14 +289,14 @@ int gb_server_run(const struct gb_server_options *options, struct goblin_error *
     (void)pthread_sigmask(SIG_BLOCK, &process.signals, &before);
     /* Opening or closing a large store takes long, so keep extending systemd's timeout
      * meanwhile. */
-    struct gb_patience extension;
-    gb_patience_begin(&extension);
+    struct gb_extend_timeout extension;
+    gb_extend_timeout_begin(&extension);
     int rc = gb_server_start(&process.server, options, error);
-    gb_patience_end(&extension);
+    gb_extend_timeout_end(&extension);
     if (rc < 0) {
         goto unblock;
     }
-    process.server->runs = true;
+    process.server->handles_signals = true;
     rc = prepare_watchdog(&process);
     if (rc < 0) {
         gb_explain_set(error, "start: %s", goblin_strerror(rc));
@@ -308,9 +308,9 @@ int gb_server_run(const struct gb_server_options *options, struct goblin_error *
         serve_until_stop(&process);
         drain_server(&process);
     }
-    gb_patience_begin(&extension);
+    gb_extend_timeout_begin(&extension);
     int closed = gb_server_stop(process.server);
-    gb_patience_end(&extension);
+    gb_extend_timeout_end(&extension);
     if (rc >= 0 && closed < 0) {
         rc = closed;
         gb_explain_set(error, "close: %s", goblin_strerror(rc));

@@ -90,7 +90,7 @@ static int adapt_store(struct gb_server *server, const struct goblin_options *op
                                            .arg = &resizing,
                                            .check_only = true,
                                            .caches_only = true,
-                                           .mode = server->options.asked_mode,
+                                           .mode = server->options.requested_mode,
                                            .result = &result};
     /* The first call only checks whether there is anything to change. */
     int rc = goblin_resize(&resize, error);
@@ -180,7 +180,7 @@ static int check_store(const struct gb_server_options *options, struct goblin_er
 {
     const struct goblin_options *store = &options->store;
     const struct goblin_resize_options check = {
-        .store = store, .check_only = true, .caches_only = true, .mode = options->asked_mode};
+        .store = store, .check_only = true, .caches_only = true, .mode = options->requested_mode};
     int rc = goblin_resize(&check, error);
     if (rc == -ENOENT) {
         explain_missing_store(options, error);

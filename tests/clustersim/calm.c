@@ -24,13 +24,13 @@ static void roll_back(struct world *world, const struct machine *leader, struct 
 {
     struct gb_journal *journal = &machine->node->journal;
     uint64_t match = gb_consensus_match(leader->node, machine->id);
-    if (match <= journal->head.floor.index || leader->format == 1 || machine->format == 1) {
+    if (match <= journal->head.snapshot.index || leader->format == 1 || machine->format == 1) {
         return;
     }
     world_trace(world, "node %llu is rolled back", (unsigned long long)machine->id);
     world->result->rollbacks++;
-    uint64_t back = world_below(world, match - journal->head.floor.index);
-    GB_ASSERT(gb_journal_cut(journal, match - back) == 0);
+    uint64_t back = world_below(world, match - journal->head.snapshot.index);
+    GB_ASSERT(gb_journal_truncate(journal, match - back) == 0);
     machine_crash(machine, false);
     network_drop(world, machine->id);
     machine->barred = true;
@@ -48,7 +48,7 @@ static void disturb(struct world *world, const struct machine *leader)
         world->links[leader - world->machines][machine - world->machines].bytes_per_ms =
             BYTES_PER_MS >> world_below(world, 8);
         machine->hurt = true;
-        gb_apply_damaged(machine->node, "the simulator says so");
+        gb_apply_mark_damaged(machine->node, "the simulator says so");
     }
 }
 
@@ -65,7 +65,7 @@ static void check_outsiders(struct world *world, const struct machine *leader)
             continue;
         }
         gb_node_status(machine->node, &status);
-        bool knows = gb_health_is_out(machine->node) || world->upgrades ||
+        bool knows = gb_health_is_withdrawn(machine->node) || world->upgrades ||
                      gb_effect_find_member(&machine->node->members, machine->id) == NULL;
         if (status.ready || !knows ||
             (member != NULL && led.match_index[member - led.members.list] != 0)) {

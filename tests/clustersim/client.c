@@ -185,7 +185,7 @@ static struct gb_kv_admin draw_admin(struct world *world)
     }
     (void)snprintf(admin.member.peer, sizeof(admin.member.peer), "node:%u", (unsigned)machine->id);
     if (!world->changes_members || world_one_in(world, 4)) {
-        admin.kind = world_one_in(world, 2) ? GB_KV_ADMIN_TRANSFER : GB_KV_ADMIN_FLOOR;
+        admin.kind = world_one_in(world, 2) ? GB_KV_ADMIN_TRANSFER : GB_KV_ADMIN_SNAPSHOT;
     } else if (member == NULL && !machine->member) {
         admin.kind = GB_KV_ADMIN_ADD;
     } else if (member != NULL && !member->voter && !world_one_in(world, 5)) {
@@ -254,7 +254,7 @@ static bool read_store(struct client *client)
     const struct gb_view_mark mark = gb_view_mark(&machine->view);
     int rc = goblin_stat(machine->stores[GB_NODE_DATA], key_of(text, client->key), &info);
     client->op.seen = rc == GOBLIN_OK ? info.flags : 0;
-    return gb_view_holds(&machine->view, mark);
+    return gb_view_mark_is_valid(&machine->view, mark);
 }
 
 static void audit(struct world *world, const struct client *client,
@@ -343,8 +343,8 @@ static void take_results(struct world *world, struct client *client,
 static void take_answer(struct world *world, struct client *client)
 {
     struct gb_kv_response answer;
-    GB_ASSERT(gb_call_decode_answer(&answer, gb_codec_slice(&client->call.response),
-                                    &world->scratch) == 0);
+    GB_ASSERT(gb_call_decode_response(&answer, gb_codec_slice(&client->call.response),
+                                      &world->scratch) == 0);
     check_deadline(world, client, answer.status);
     if (answer.status == GOBLIN_ECORRUPT &&
         (client->job != JOB_KEY || !damage_has_hit(world, client->key))) {
@@ -395,8 +395,9 @@ void client_step(struct world *world, struct client *client)
     machine_set_time(machine);
     client->at = machine;
     client->sent_ms = world_real_ms(world);
-    client->answered = client->job == JOB_FENCE &&
-                       gb_view_passes(&machine->view, &client->call, machine->node->now_ms);
+    client->answered =
+        client->job == JOB_FENCE &&
+        gb_view_satisfies_fence(&machine->view, &client->call, machine->node->now_ms);
     if (client->answered) {
         world->result->lease_reads++;
         gb_call_set_status(&client->call, GOBLIN_OK);

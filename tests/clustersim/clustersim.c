@@ -33,7 +33,7 @@ static void trace_machines(const struct world *world)
                         (unsigned long long)node->id, (unsigned long long)node->journal.head.term,
                         (unsigned long long)node->leader, (unsigned long long)node->journal.first,
                         (unsigned long long)node->journal.last,
-                        (unsigned long long)node->journal.head.floor.index,
+                        (unsigned long long)node->journal.head.snapshot.index,
                         (unsigned long long)node->commit, (unsigned long long)node->applied.index,
                         node->ready, node->damaged);
         }
@@ -64,10 +64,10 @@ static void draw_dead(struct world *world)
 static bool is_settled(struct world *world)
 {
     const struct machine *leader = world_leader(world);
-    return leader != NULL && leader->node->leading.deciding && leader->node->urgent.first == NULL &&
-           leader->node->leading.handing_to == 0 && !gb_consensus_is_transferring(leader->node) &&
-           !gb_consensus_is_changing(leader->node) && leader->node->copy_out.to == 0 &&
-           leader->node->leading.parts.upload == 0;
+    return leader != NULL && leader->node->leading.evaluating &&
+           leader->node->urgent.first == NULL && leader->node->leading.successor == 0 &&
+           !gb_consensus_is_transferring(leader->node) && !gb_consensus_is_changing(leader->node) &&
+           leader->node->copy_out.to == 0 && leader->node->leading.parts.upload == 0;
 }
 
 static void heal(struct world *world)

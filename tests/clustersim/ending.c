@@ -6,7 +6,7 @@
 
 #include "base/assert.h"
 #include "cluster/store/backup_file.h"
-#include "cluster/store/found.h"
+#include "cluster/store/bootstrap.h"
 #include "clustersim/world.h"
 
 static struct gb_kv_member member_of(const struct machine *machine)
@@ -16,7 +16,7 @@ static struct gb_kv_member member_of(const struct machine *machine)
 
 static int recover(struct machine *machine)
 {
-    struct gb_found_recovery recovery = {
+    struct gb_bootstrap_recovery recovery = {
         .member = member_of(machine),
         .cluster_id = 2,
         .incarnation = 2,
@@ -24,8 +24,8 @@ static int recover(struct machine *machine)
     };
     GB_ASSERT(machine_open(machine, GB_NODE_JOURNAL) == GOBLIN_OK &&
               machine_open(machine, GB_NODE_DATA) == GOBLIN_OK);
-    int rc = gb_found_recover(machine->stores[GB_NODE_JOURNAL], machine->stores[GB_NODE_DATA],
-                              &recovery);
+    int rc = gb_bootstrap_recover(machine->stores[GB_NODE_JOURNAL], machine->stores[GB_NODE_DATA],
+                                  &recovery);
     machine_crash(machine, false);
     return rc;
 }
@@ -33,8 +33,8 @@ static int recover(struct machine *machine)
 void ending_expect_refusal(struct machine *machine)
 {
     int rc = recover(machine);
-    machine->world->result->refusals += rc == GB_FOUND_EINCOMPLETE;
-    if (rc != GB_FOUND_EINCOMPLETE && rc != -ENODATA) {
+    machine->world->result->refusals += rc == GB_BOOTSTRAP_EINCOMPLETE;
+    if (rc != GB_BOOTSTRAP_EINCOMPLETE && rc != -ENODATA) {
         world_fail(machine->world, "recover answers %d in the middle of a copy", rc);
     }
 }
@@ -44,8 +44,8 @@ void ending_expect_refusal(struct machine *machine)
 static struct gb_kv_response answer_of(struct world *world, const struct client *client)
 {
     struct gb_kv_response answer;
-    GB_ASSERT(gb_call_decode_answer(&answer, gb_codec_slice(&client->call.response),
-                                    &world->scratch) == 0);
+    GB_ASSERT(gb_call_decode_response(&answer, gb_codec_slice(&client->call.response),
+                                      &world->scratch) == 0);
     return answer;
 }
 
@@ -91,14 +91,15 @@ static int restore(struct world *world, struct machine *machine)
     int rc = gb_backup_file_read(file, "backup", &data, &last, NULL);
     (void)fclose(file);
     gb_data_fini(&data);
-    head.floor = world->birth;
-    head.floor.members = (struct gb_kv_members){.count = 1, .list = {member_of(machine)}};
-    head.floor.state = last.state;
-    head.floor.state.version = gb_found_version(&last.state, WORLD_EPOCH_MS + world_real_ms(world));
+    head.snapshot = world->birth;
+    head.snapshot.members = (struct gb_kv_members){.count = 1, .list = {member_of(machine)}};
+    head.snapshot.state = last.state;
+    head.snapshot.state.version =
+        gb_bootstrap_version(&last.state, WORLD_EPOCH_MS + world_real_ms(world));
     rc = rc < 0 ? rc : goblin_sync(machine->stores[GB_NODE_DATA]);
-    rc = rc < 0
-             ? rc
-             : gb_found_journal(machine->stores[GB_NODE_JOURNAL], &head, 2, last.clock_offset_ms);
+    rc = rc < 0 ? rc
+                : gb_bootstrap_journal(machine->stores[GB_NODE_JOURNAL], &head, 2,
+                                       last.clock_offset_ms);
     machine_crash(machine, false);
     return rc;
 }

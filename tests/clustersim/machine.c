@@ -2,9 +2,9 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "cluster/store/found.h"
+#include "cluster/store/bootstrap.h"
 #include "clustersim/world.h"
-#include "engine/gc/trial.h"
+#include "engine/gc/health_probe.h"
 #include "engine/log/lane.h"
 #include "sim/store/simshell.h"
 
@@ -34,7 +34,7 @@ int machine_open(struct machine *machine, enum gb_node_store store)
         .write_block_bytes = 64 * GB_KIB,
         .flush_ms = UINT32_MAX,
         .checkpoint_s = UINT32_MAX,
-        .on_loss = store == GB_NODE_DATA ? gb_repair_queue_note_damage : NULL,
+        .on_loss = store == GB_NODE_DATA ? gb_repair_queue_add_damaged : NULL,
         .on_loss_arg = &machine->view.repairs,
         .keep_expired = true,
         .clock = store_clock_ms,
@@ -82,7 +82,7 @@ void machine_create(struct machine *machine, const struct gb_snapshot *floor)
     struct goblin *store = machine->stores[GB_NODE_JOURNAL];
     GB_ASSERT((machine->format == 1
                    ? gb_journal_create(store, &head)
-                   : gb_found_journal(store, &head, machine->incarnation, 0)) == 0);
+                   : gb_bootstrap_journal(store, &head, machine->incarnation, 0)) == 0);
     GB_ASSERT(goblin_close(machine->stores[GB_NODE_JOURNAL]) == GOBLIN_OK);
     machine->stores[GB_NODE_JOURNAL] = NULL;
 }
@@ -140,14 +140,14 @@ static int64_t now_us(void *arg)
 
 static void changed(void *arg, const struct gb_effect *effect)
 {
-    gb_watchers_change(&((struct machine *)arg)->watchers, effect);
-    gb_prefixes_change(&((struct machine *)arg)->prefixes, effect);
+    gb_watchers_on_change(&((struct machine *)arg)->watchers, effect);
+    gb_prefixes_on_change(&((struct machine *)arg)->prefixes, effect);
 }
 
 static void passed(void *arg, int64_t time_ms)
 {
-    gb_watchers_pass(&((struct machine *)arg)->watchers, time_ms);
-    gb_prefixes_pass(&((struct machine *)arg)->prefixes, time_ms);
+    gb_watchers_advance_time(&((struct machine *)arg)->watchers, time_ms);
+    gb_prefixes_advance_time(&((struct machine *)arg)->prefixes, time_ms);
 }
 
 static void set_members(void *arg, const struct gb_kv_members *members)
@@ -295,13 +295,13 @@ void machine_turn(struct machine *machine)
     go_on_syncing(machine, GB_NODE_JOURNAL);
     go_on_syncing(machine, GB_NODE_DATA);
     if (world->now_ms % 16 == 0) { /* the cleaners' probes */
-        gb_trial_round(machine->stores[GB_NODE_JOURNAL]);
-        gb_trial_round(machine->stores[GB_NODE_DATA]);
+        gb_health_probe_round(machine->stores[GB_NODE_JOURNAL]);
+        gb_health_probe_round(machine->stores[GB_NODE_DATA]);
     }
     machine->has_events |= world->now_ms - machine->turned_ms >= GB_NODE_TICK_MS / 2;
     for (unsigned i = 0; i < TURNS_MAX && machine->has_events; i++) {
         int64_t began_us = now_us(machine);
-        machine->has_events = gb_node_turn(machine->node);
+        machine->has_events = gb_node_tick(machine->node);
         machine->longest_turn_us =
             gb_max(machine->longest_turn_us, (uint64_t)(now_us(machine) - began_us));
         machine->turned_ms = world->now_ms;
@@ -311,7 +311,7 @@ void machine_turn(struct machine *machine)
     }
     if (machine->node->counts.copies > copies) {
         /* A leader that cannot get ready gives its store unverified, with any damage. */
-        const struct machine *source = world_machine(world, machine->node->copying.source);
+        const struct machine *source = world_machine(world, machine->node->copy_in.source);
         world->result->copies++;
         machine->hurt = source != NULL && source->hurt;
     }

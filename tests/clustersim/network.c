@@ -64,8 +64,8 @@ void network_greet(struct machine *machine)
         if (other != machine && other->node != NULL && other->up_at_ms <= other->world->now_ms) {
             const struct gb_sender theirs = sender_of(other);
             const struct gb_sender ours = sender_of(machine);
-            (void)gb_node_greet(machine->node, &theirs);
-            (void)gb_node_greet(other->node, &ours);
+            (void)gb_node_on_greeting(machine->node, &theirs);
+            (void)gb_node_on_greeting(other->node, &ours);
         }
     }
 }

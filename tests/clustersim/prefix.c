@@ -62,9 +62,9 @@ void prefix_reset(struct machine *machine)
         watch->watch = (struct gb_prefix_watch){.prefix = prefixes[i], .owner = watch};
         watch->phase = PREFIX_LOST;
     }
-    machine->prefixes.tell = tell;
+    machine->prefixes.notify = tell;
     machine->prefixes.arg = machine;
-    machine->prefixes.expiries.most_bytes = GB_MIB;
+    machine->prefixes.expiries.max_bytes = GB_MIB;
 }
 
 static void read_page(struct machine *machine, struct prefix_watch *watch)
@@ -73,15 +73,15 @@ static void read_page(struct machine *machine, struct prefix_watch *watch)
         .keys = {.prefix = watch->watch.prefix,
                  .after = {watch->listed, watch->listed_len},
                  .limit = PAGE_KEYS},
-        .most_bytes = GB_KV_RANGE_BYTES_MAX,
+        .max_bytes = GB_KV_RANGE_BYTES_MAX,
         .keys_only = true,
     };
     struct client client = {.answered = false};
     struct gb_kv_response page;
     GB_ASSERT(gb_call_init(&client.call, &(struct gb_kv_request){.range = &range}) == 0);
     gb_range_read(machine->node, &client.call);
-    GB_ASSERT(gb_call_decode_answer(&page, gb_codec_slice(&client.call.response),
-                                    &machine->world->scratch) == 0);
+    GB_ASSERT(gb_call_decode_response(&page, gb_codec_slice(&client.call.response),
+                                      &machine->world->scratch) == 0);
     GB_ASSERT(page.status == GOBLIN_OK);
     GB_ASSERT(gb_prefixes_add(&machine->prefixes, &watch->watch, &page, machine->view.time_ms) ==
               0);

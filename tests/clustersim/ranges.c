@@ -13,7 +13,7 @@ void ranges_draft(const struct client *client, struct gb_kv_request *request,
     const struct goblin_slice key = request->ops[0].key;
     draft->range = (struct gb_kv_range){
         .keys = {.limit = GB_KV_ITEMS_MAX, .reverse = client->serial % 4 == 1},
-        .most_bytes = GB_KV_RANGE_BYTES_MAX,
+        .max_bytes = GB_KV_RANGE_BYTES_MAX,
     };
     if (client->job == JOB_AUDIT) { /* the accounts */
         draft->range.keys.prefix = (struct goblin_slice){key.data, 1};

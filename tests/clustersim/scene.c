@@ -121,8 +121,8 @@ struct gb_kv_response await(struct scene *scene, const struct client *client)
         assert_true(ms < 2 * TIMEOUT_MS);
         step(scene);
     }
-    assert_int_equal(gb_call_decode_answer(&answer, gb_codec_slice(&client->call.response),
-                                           &scene->world->scratch),
+    assert_int_equal(gb_call_decode_response(&answer, gb_codec_slice(&client->call.response),
+                                             &scene->world->scratch),
                      0);
     return answer;
 }

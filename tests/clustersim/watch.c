@@ -19,7 +19,7 @@ static void tell(void *arg, struct gb_watched *watched, const struct gb_effect *
 
 void watch_reset(struct machine *machine)
 {
-    machine->watchers = (struct gb_watchers){.tell = tell, .arg = machine};
+    machine->watchers = (struct gb_watchers){.notify = tell, .arg = machine};
     for (unsigned i = 0; i < WORLD_LOCKS; i++) {
         machine->watches[i] = (struct watch){
             .watched = {.key = timed_lock_key(i), .owner = &machine->watches[i]}, .lost = true};

@@ -186,7 +186,7 @@ static void check_machine(struct world *world, struct machine *machine)
             agree(world, &world->terms[machine->checked], term, "a committed entry");
         }
     }
-    uint64_t hash = gb_rng_mix(applied->state.totals.sum + applied->state.version) ^
+    uint64_t hash = gb_rng_mix(applied->state.totals.checksum + applied->state.version) ^
                     gb_rng_mix((uint64_t)applied->state.time_ms + applied->members_index);
     agree(world, &world->states[applied->index], hash | 1, "the state at an index");
     if (applied->index > world->latest.index) {

@@ -22,11 +22,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         GB_ASSERT(0 < csv.filled && csv.filled <= csv.used && csv.used <= csv.count);
         for (int i = 0; i < csv.count; i++) {
             uint64_t value;
-            (void)gb_csv_whole(&csv, i, "field", &value, NULL);
+            (void)gb_csv_parse_uint(&csv, i, "field", &value, NULL);
             bytes += strlen(csv.fields[i]);
         }
         if (row == data[0] % 4) {
-            gb_csv_settle(&csv);
+            gb_csv_begin_table(&csv);
         }
     }
     GB_ASSERT(bytes < size && (result == 0 || strncmp(error.text, "input:", 6) == 0));

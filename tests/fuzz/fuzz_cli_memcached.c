@@ -19,8 +19,9 @@ static void check_accepted(const struct gb_memcached_settings *settings)
 {
     GB_ASSERT(settings->memory_bytes >= 16 * GB_MIB && settings->memory_bytes <= 1024 * GB_GIB);
     GB_ASSERT(settings->item_bytes >= GB_KIB && settings->item_bytes <= GB_GIB);
-    GB_ASSERT(settings->connections > 0 && settings->turn_commands > 0 && settings->backlog > 0);
-    GB_ASSERT(settings->store_bytes >= settings->store_count * GB_MEMCACHED_STORE_LEAST);
+    GB_ASSERT(settings->connections > 0 && settings->iteration_commands > 0 &&
+              settings->backlog > 0);
+    GB_ASSERT(settings->store_bytes >= settings->store_count * GB_MEMCACHED_STORE_MIN_BYTES);
     GB_ASSERT(!settings->sasl ||
               (settings->auth_file != NULL && settings->binding == GB_MEMCACHE_BINARY));
     GB_ASSERT(settings->tls == (settings->tls_options.certificate_count == 1));
@@ -47,7 +48,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct gb_memcached_settings settings;
     struct goblin_error error = {{0}};
     if (gb_memcached_parse(&settings, count, words, check_warning, &error) < 0) {
-        GB_ASSERT(error.text[0] != '\0' && settings.refusal > 0);
+        GB_ASSERT(error.text[0] != '\0' && settings.exit_code > 0);
     } else if (!settings.help && !settings.version && !settings.license) {
         check_accepted(&settings);
     }

@@ -23,11 +23,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         memcpy(text, data, size);
     }
     struct goblin_stats stats = {0};
-    GB_ASSERT(gb_remote_read_metrics(text, &stats) || stats.objects == 0);
+    GB_ASSERT(gb_remote_parse_metrics(text, &stats) || stats.objects == 0);
 
     size_t key_bytes = 0;
     struct gb_remote_list list = {.visit = visit, .arg = &key_bytes};
-    int more = gb_remote_read_page(&list, text);
+    int more = gb_remote_parse_page(&list, text);
     GB_ASSERT(more == 0 || more == 1 || more == -EPROTO);
     GB_ASSERT((more == 1) == (list.after_len > 0) && list.after_len <= GOBLIN_KEY_MAX);
     GB_ASSERT(key_bytes <= size);

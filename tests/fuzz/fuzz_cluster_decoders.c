@@ -26,11 +26,11 @@ static void check_floor(struct goblin_slice bytes)
     struct gb_snapshot floor;
     struct gb_inbuf in = gb_codec_reader(bytes);
     struct gb_outbuf out = {.data = NULL};
-    gb_effect_decode_floor(&in, &floor);
+    gb_effect_decode_snapshot(&in, &floor);
     if (gb_codec_is_done(&in)) {
-        gb_effect_encode_floor(&out, &floor);
+        gb_effect_encode_snapshot(&out, &floor);
         in = gb_codec_reader(gb_codec_slice(&out));
-        gb_effect_decode_floor(&in, &floor);
+        gb_effect_decode_snapshot(&in, &floor);
         GB_ASSERT(gb_codec_is_done(&in));
     }
     gb_codec_free(&out);
@@ -63,7 +63,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         check_request(bytes, &scratch);
         break;
     case 2:
-        (void)gb_call_decode_answer(&answer, bytes, &scratch);
+        (void)gb_call_decode_response(&answer, bytes, &scratch);
         break;
     case 3:
         (void)gb_call_decode_admin(&admin, bytes);

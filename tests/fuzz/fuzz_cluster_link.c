@@ -18,7 +18,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     for (size_t at = 0, len = size / 2; len > 0; at += len, len = size - at) {
         GB_ASSERT(write(fds[1], data + at, len) == (ssize_t)len);
         gb_link_read(&link);
-        while (gb_link_next(&link, FRAME_MAX, &frame)) {
+        while (gb_link_next_frame(&link, FRAME_MAX, &frame)) {
             GB_ASSERT(frame.len <= FRAME_MAX && link.in_at <= link.in.len);
         }
     }

@@ -32,7 +32,7 @@ static void check_chunks(struct gb_http_text text)
         GB_ASSERT(at == 0 || text.at[at] == '\r');
         at += (size_t)skipped;
         size_t len = gb_min(gb_http_parse_chunks_left(chunks), text.len - at);
-        gb_http_parse_chunks_take(chunks, (struct gb_http_text){text.at + at, len});
+        gb_http_parse_chunks_consume(chunks, (struct gb_http_text){text.at + at, len});
         at += len;
     }
     GB_ASSERT(!gb_http_parse_chunks_ended(chunks) ||

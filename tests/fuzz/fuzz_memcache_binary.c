@@ -34,7 +34,7 @@ static void answer_all(const char *data, size_t size)
     struct gb_mc_parser parser;
     struct gb_mc_event event;
     gb_mc_parser_init(&parser, 0);
-    gb_mc_parser_binary(&parser);
+    gb_mc_parser_set_binary(&parser);
     size_t used = 0;
     do {
         gb_mcevents_check_peek(&parser, data + used, size - used);
@@ -53,12 +53,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     const char *packets = (const char *)data + 1;
     size--;
     gb_mcevents_init(&whole);
-    gb_mc_parser_binary(&whole.parser);
+    gb_mc_parser_set_binary(&whole.parser);
     gb_mcevents_feed(&whole, packets, size);
     struct gb_rng rng;
     gb_rng_init(&rng, data[0]);
     gb_mcevents_init(&pieces);
-    gb_mc_parser_binary(&pieces.parser);
+    gb_mc_parser_set_binary(&pieces.parser);
     for (size_t at = 0; at < size;) {
         size_t piece = 1 + (size_t)gb_rng_below(&rng, 40);
         piece = piece < size - at ? piece : size - at;

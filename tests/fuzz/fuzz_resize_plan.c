@@ -12,7 +12,7 @@ static void check(struct goblin_slice bytes)
     unsigned self = 0;
     if (gb_plan_decode(&plan, bytes, &self) >= 0) {
         const char *dirs[GB_DRIVES_MAX] = {NULL};
-        size_t count = gb_plan_list(&plan, false, dirs);
+        size_t count = gb_plan_list_dirs(&plan, false, dirs);
         GB_ASSERT(self < plan.count && plan.phase <= GB_RESIZE_DONE && dirs[count - 1] != NULL);
     }
     gb_plan_fini(&plan);

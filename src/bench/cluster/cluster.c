@@ -40,9 +40,9 @@ static int find_programs(struct bench *bench, struct goblin_error *error)
     char default_path[PATH_MAX];
     for (unsigned i = 0; i < GB_CBENCH_SYSTEMS; i++) {
         const char *name = bench->options.programs[i];
-        name = name != NULL ? name : gb_net_server_goblin(default_path);
+        name = name != NULL ? name : gb_net_server_find_goblin(default_path);
         if (gb_cbench_has(bench->options.systems, i) &&
-            gb_net_server_find(name, bench->programs[i]) < 0) {
+            gb_net_server_find_program(name, bench->programs[i]) < 0) {
             return gb_explain_fail(error, -ENOENT,
                                    "%s is not installed; install it%s or leave it out of --systems",
                                    name, i == GB_CBENCH_ETCD ? " (Debian: etcd-server)" : "");
@@ -174,7 +174,7 @@ static void write_row(struct gb_json *json, const struct gb_cbench_row *row)
     gb_json_string(json, "system", gb_cbench_system_names[row->system]);
     gb_json_string(json, "topology", gb_cbench_topology_names[row->topology]);
     gb_json_string(json, "pressure", gb_cbench_pressure_names[row->pressure]);
-    gb_json_string(json, "case", gb_cbench_case_names[row->which]);
+    gb_json_string(json, "case", gb_cbench_case_names[row->case_id]);
     gb_json_string(json, "operation", gb_cbench_operation(row));
     if (row->mode == GB_CBENCH_NO_READ) {
         gb_json_null(json, "read_mode");
@@ -197,7 +197,7 @@ static void write_row(struct gb_json *json, const struct gb_cbench_row *row)
     } else {
         gb_json_string(json, "event", gb_cbench_event_names[row->event]);
     }
-    if (row->which == GB_CBENCH_WATCHERS) {
+    if (row->case_id == GB_CBENCH_WATCHERS) {
         gb_json_unsigned(json, "watchers", row->watches.receivers);
         gb_json_unsigned(json, "other_watches", row->watches.others);
         gb_json_rounded(json, "events_per_s", row->watches.events_per_s, 1);
@@ -205,7 +205,7 @@ static void write_row(struct gb_json *json, const struct gb_cbench_row *row)
         gb_json_rounded(json, "establish_ms", row->watches.establish_ms, 3);
         gb_json_rounded(json, "rss_growth_bytes", row->watches.rss_growth_bytes, 0);
     }
-    if (row->which == GB_CBENCH_OVERLOAD) {
+    if (row->case_id == GB_CBENCH_OVERLOAD) {
         gb_json_unsigned(json, "elections", row->overload.elections);
         gb_json_rounded(json, "entries_per_s", row->overload.entries_per_s, 1);
         gb_json_rounded(json, "events_per_s", row->overload.events_per_s, 1);

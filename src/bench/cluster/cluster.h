@@ -18,14 +18,14 @@
 #include "bench/cluster/watchers.h"
 #include "bench/util/net_server.h"
 
-#define GB_CBENCH_VALUE_BYTES 1024u
-#define GB_CBENCH_PAGE_BYTES  4096u /* value size in the case `memory` */
-#define GB_CBENCH_LOW_WRITERS 4u
-#define GB_CBENCH_CLIENTS_MAX 1024u
-#define GB_CBENCH_STEPS_MAX   16u
-#define GB_CBENCH_PORT        7001u /* gRPC, for clients */
-#define GB_CBENCH_PEER_PORT   7002u
-#define GB_CBENCH_HTTP_PORT   7003u
+#define GB_CBENCH_VALUE_BYTES        1024u
+#define GB_CBENCH_MEMORY_VALUE_BYTES 4096u /* value size in the case `memory` */
+#define GB_CBENCH_LOW_WRITERS        4u
+#define GB_CBENCH_CLIENTS_MAX        1024u
+#define GB_CBENCH_STEPS_MAX          16u
+#define GB_CBENCH_PORT               7001u /* gRPC, for clients */
+#define GB_CBENCH_PEER_PORT          7002u
+#define GB_CBENCH_HTTP_PORT          7003u
 
 int gb_cmd_cluster(int argc, char **argv);
 
@@ -151,8 +151,8 @@ struct gb_cbench_nodes {
     struct gb_net_server servers[GB_WAN_NODES_MAX + 1];
     struct gb_net_argv commands[GB_WAN_NODES_MAX + 1];
     unsigned leader;
-    unsigned near; /* the follower in the leader's data centre */
-    unsigned far;  /* the last follower; in another data centre if there are several */
+    unsigned near_id; /* the follower in the leader's data centre */
+    unsigned far_id;  /* the last follower; in another data centre if there are several */
 };
 
 const char *gb_cbench_address(char text[GB_CBENCH_ADDRESS_TEXT], unsigned id, unsigned port);
@@ -160,7 +160,7 @@ const char *gb_cbench_address(char text[GB_CBENCH_ADDRESS_TEXT], unsigned id, un
 /* Starts fresh nodes and places them. Call gb_cbench_nodes_stop even after an error. */
 int gb_cbench_nodes_start(struct gb_cbench_nodes *nodes, struct goblin_error *error);
 /* Starts the process of a node that has been prepared, or restarts a node that has exited. */
-int gb_cbench_nodes_run(struct gb_cbench_nodes *nodes, unsigned id, struct goblin_error *error);
+int gb_cbench_nodes_spawn(struct gb_cbench_nodes *nodes, unsigned id, struct goblin_error *error);
 /* Returns -ECHILD if a node has exited unexpectedly, -EINTR after a user interrupt, or else 0. */
 int gb_cbench_nodes_check(const struct gb_cbench_nodes *nodes, struct goblin_error *error);
 /* Opens a connection to node `id` with the driver nodes->system. Returns NULL on error. */
@@ -176,20 +176,20 @@ void gb_cbench_nodes_stop(struct gb_cbench_nodes *nodes);
 
 /* ---- http.c -------------------------------------------------------------------------------- */
 
-#define GB_CBENCH_ANSWER_TEXT 8192u
+#define GB_CBENCH_RESPONSE_TEXT 8192u
 
 /* Sends `request` ("METHOD PATH") and `body` to node `id`. Returns the HTTP status, with the start
  * of the raw response in `response`, or -EIO. */
 int gb_cbench_http(unsigned id, const char *request, struct goblin_slice body,
-                   char response[GB_CBENCH_ANSWER_TEXT], struct goblin_error *error);
+                   char response[GB_CBENCH_RESPONSE_TEXT], struct goblin_error *error);
 /* Waits until node `id` has applied every write that was acknowledged before this call. */
-int gb_cbench_http_await(const struct gb_cbench_nodes *nodes, unsigned id,
-                         struct goblin_error *error);
+int gb_cbench_http_wait_applied(const struct gb_cbench_nodes *nodes, unsigned id,
+                                struct goblin_error *error);
 
 /* ---- load.c -------------------------------------------------------------------------------- */
 
-#define GB_CBENCH_KEY_TEXT   16u
-#define GB_CBENCH_FOR_EVER_S 1e6
+#define GB_CBENCH_KEY_TEXT    16u
+#define GB_CBENCH_UNLIMITED_S 1e6
 
 struct goblin_slice gb_cbench_key(char text[GB_CBENCH_KEY_TEXT], uint64_t number);
 
@@ -197,9 +197,9 @@ struct goblin_slice gb_cbench_key(char text[GB_CBENCH_KEY_TEXT], uint64_t number
 struct gb_cbench_group {
     enum gb_cbench_verb verb;
     unsigned clients;
-    bool absent;      /* request keys that were never written */
-    bool in_order;    /* use each key once, starting at 0; false: random keys */
-    bool page_values; /* use values of GB_CBENCH_MEMORY_VALUE_BYTES */
+    bool absent;       /* request keys that were never written */
+    bool in_order;     /* use each key once, starting at 0; false: random keys */
+    bool large_values; /* use values of GB_CBENCH_MEMORY_VALUE_BYTES */
     uint64_t keys;
     const _Atomic bool *stop; /* optional flag that ends the run; relaxed, it guards no data */
 
@@ -209,7 +209,7 @@ struct gb_cbench_group {
     uint64_t wrong; /* unexpected hits, unexpected misses, and values of the wrong length */
     struct gb_histogram latency_ns; /* of the requests that were neither failed nor wrong */
     int64_t longest_gap_ns;         /* the longest time that a client went without a success */
-    char why[160];                  /* describes the last failure */
+    char last_error[160];           /* describes the last failure */
 };
 
 /* Runs two groups (either may have no clients) until `seconds` have passed or the keys are used up,
@@ -235,7 +235,7 @@ struct gb_cbench_row {
     enum gb_cbench_system_id system;
     enum gb_cbench_topology topology;
     enum gb_cbench_pressure pressure;
-    enum gb_cbench_case which;
+    enum gb_cbench_case case_id;
     enum gb_cbench_mode mode;
     enum gb_cbench_event event;
     unsigned clients;

@@ -85,13 +85,13 @@ static int measure_one_kill(struct gb_cbench_nodes *nodes, uint64_t number,
     int64_t killed_ns = gb_now_ns();
     (void)kill(nodes->servers[victim].pid, SIGKILL);
     (void)gb_net_server_stop(&nodes->servers[victim]);
-    rc = send_until_success(nodes, nodes->near, GB_CBENCH_PUT, number, &probe, error);
+    rc = send_until_success(nodes, nodes->near_id, GB_CBENCH_PUT, number, &probe, error);
     if (rc < 0) {
         return rc;
     }
     gb_histogram_add(&kills->latency_ns, (uint64_t)(probe.succeeded_ns - killed_ns));
     kills->failed += probe.failed;
-    rc = gb_cbench_nodes_run(nodes, victim, error);
+    rc = gb_cbench_nodes_spawn(nodes, victim, error);
     rc =
         rc < 0 ? rc : send_until_success(nodes, victim, GB_CBENCH_GET_STALE, number, &probe, error);
     return rc < 0 ? rc : gb_cbench_nodes_place(nodes, error);

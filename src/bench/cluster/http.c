@@ -27,7 +27,7 @@ static bool send_all(int fd, const void *bytes, size_t len)
 }
 
 int gb_cbench_http(unsigned id, const char *request, struct goblin_slice body,
-                   char response[GB_CBENCH_ANSWER_TEXT], struct goblin_error *error)
+                   char response[GB_CBENCH_RESPONSE_TEXT], struct goblin_error *error)
 {
     static const char version[] = "HTTP/1.1 ";
     const struct timeval timeout = {.tv_sec = SOCKET_TIMEOUT_S};
@@ -47,7 +47,7 @@ int gb_cbench_http(unsigned id, const char *request, struct goblin_slice body,
         /* Ignore a send error: the node may reject the request early, and its response is more
          * informative. */
         (void)send_all(fd, body.data, body.len);
-        len = recv(fd, response, GB_CBENCH_ANSWER_TEXT - 1, MSG_WAITALL);
+        len = recv(fd, response, GB_CBENCH_RESPONSE_TEXT - 1, MSG_WAITALL);
     }
     const char *why = len < 0 ? strerror(errno) : "the answer is not HTTP";
     if (fd >= 0) {
@@ -60,10 +60,10 @@ int gb_cbench_http(unsigned id, const char *request, struct goblin_slice body,
     return (uint16_t)strtoul(response + strlen(version), NULL, 10);
 }
 
-int gb_cbench_http_await(const struct gb_cbench_nodes *nodes, unsigned id,
-                         struct goblin_error *error)
+int gb_cbench_http_wait_applied(const struct gb_cbench_nodes *nodes, unsigned id,
+                                struct goblin_error *error)
 {
-    char response[GB_CBENCH_ANSWER_TEXT];
+    char response[GB_CBENCH_RESPONSE_TEXT];
     int64_t until_ns = gb_now_ns() + CATCH_UP_TIMEOUT_NS;
     int rc = 0;
     /* Reads are linearizable, so even a miss shows that the node has applied all earlier writes. */

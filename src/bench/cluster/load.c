@@ -33,7 +33,7 @@ struct load {
     int submit_error;
     struct gb_rng rng;
     struct client clients[GB_CBENCH_CLIENTS_MAX];
-    unsigned char pool[POOL_BYTES + GB_CBENCH_PAGE_BYTES];
+    unsigned char pool[POOL_BYTES + GB_CBENCH_MEMORY_VALUE_BYTES];
 };
 
 /* Formats key `number` as 16 hexadecimal digits. The number is hashed, so that no store can profit
@@ -49,7 +49,7 @@ struct goblin_slice gb_cbench_key(char text[GB_CBENCH_KEY_TEXT], uint64_t number
 
 static size_t value_size(const struct gb_cbench_group *group)
 {
-    return group->page_values ? GB_CBENCH_PAGE_BYTES : GB_CBENCH_VALUE_BYTES;
+    return group->large_values ? GB_CBENCH_MEMORY_VALUE_BYTES : GB_CBENCH_VALUE_BYTES;
 }
 
 /* Ends the client's current interval without a success, and updates the group's longest gap. */
@@ -99,7 +99,7 @@ static void on_request_done(struct gb_cbench_request *request, int status, size_
     client->load->in_flight--;
     if (status < 0) {
         group->failed++;
-        (void)snprintf(group->why, sizeof(group->why), "%s", why);
+        (void)snprintf(group->last_error, sizeof(group->last_error), "%s", why);
     } else if (status != (group->absent ? GOBLIN_MISS : GOBLIN_OK) ||
                (has_value && value_bytes != value_size(group))) {
         group->wrong++;

@@ -40,14 +40,14 @@ int gb_cbench_sweep(const struct gb_cbench_nodes *nodes, enum gb_cbench_verb ver
                     struct goblin_error *error)
 {
     struct gb_cbench_group groups[2];
-    void *connection =
-        gb_cbench_nodes_connect(nodes, verb == GB_CBENCH_PUT ? nodes->leader : nodes->near, error);
+    void *connection = gb_cbench_nodes_connect(
+        nodes, verb == GB_CBENCH_PUT ? nodes->leader : nodes->near_id, error);
     for (int i = 0; connection != NULL; i++) {
         groups[0] = (struct gb_cbench_group){
             .verb = verb, .clients = SWEEP_CLIENTS, .in_order = true, .keys = keys};
         groups[1].clients = 0;
         gb_histogram_init(&groups[0].latency_ns);
-        if (gb_cbench_load(nodes->system, &connection, groups, GB_CBENCH_FOR_EVER_S, error) < 0) {
+        if (gb_cbench_load(nodes->system, &connection, groups, GB_CBENCH_UNLIMITED_S, error) < 0) {
             break;
         }
         bool clean = groups[0].failed + groups[0].wrong == 0;
@@ -57,7 +57,8 @@ int gb_cbench_sweep(const struct gb_cbench_nodes *nodes, enum gb_cbench_verb ver
                 return 0;
             }
             return gb_explain_fail(error, -EIO, "cannot store the keys: %s",
-                                   groups[0].failed > 0 ? groups[0].why : "a follower lacks some");
+                                   groups[0].failed > 0 ? groups[0].last_error
+                                                        : "a follower lacks some");
         }
         (void)nanosleep(&(struct timespec){.tv_nsec = 100000000}, NULL);
     }
@@ -71,7 +72,7 @@ int gb_cbench_sweep(const struct gb_cbench_nodes *nodes, enum gb_cbench_verb ver
  * counts. */
 static void init_groups(struct run *run, unsigned clients)
 {
-    enum gb_cbench_case which = run->row.which;
+    enum gb_cbench_case which = run->row.case_id;
     bool low = run->row.pressure == GB_CBENCH_LOW;
     bool reads = which != GB_CBENCH_WRITE && which != GB_CBENCH_DELETE;
     bool writes = which != GB_CBENCH_LEADER_READ && which != GB_CBENCH_FOLLOWER_READ;
@@ -135,10 +136,10 @@ static int warm_up_and_measure(struct run *run, unsigned clients, struct goblin_
     const struct gb_cbench_nodes *nodes = run->nodes;
     double duration_s = nodes->options->duration_s;
     run->connection = gb_cbench_nodes_connect(
-        nodes, run->row.which == GB_CBENCH_FOLLOWER_READ ? nodes->near : nodes->leader, error);
+        nodes, run->row.case_id == GB_CBENCH_FOLLOWER_READ ? nodes->near_id : nodes->leader, error);
     init_groups(run, clients);
     int rc = run->connection != NULL ? apply_load(run, duration_s / 5, error) : -ENOMEM;
-    if (rc >= 0 && (rc = gb_ping_start(&run->ping, nodes->far)) < 0) {
+    if (rc >= 0 && (rc = gb_ping_start(&run->ping, nodes->far_id)) < 0) {
         gb_explain_set(error, "cannot ping: %s", strerror(-rc));
     }
     if (rc >= 0) {
@@ -160,7 +161,7 @@ static void print_progress(const struct gb_cbench_row *row, const char *why)
             "%-6s %-8s %-13s %-6s %-6s %4u clients: %7.0f/s, p50 %.2f ms, p99 %.2f ms; CPU %.1f + "
             "%.1f client + %.1f router us/op; RSS %" PRIu64 " MiB; round trip %.2f ms\n",
             gb_cbench_system_names[row->system], gb_cbench_topology_names[row->topology],
-            gb_cbench_case_names[row->which], gb_cbench_operation(row),
+            gb_cbench_case_names[row->case_id], gb_cbench_operation(row),
             gb_cbench_mode_names[row->mode], row->clients, row->qps, row->p50_ms, row->p99_ms,
             row->cpu_us_per_op, row->client_cpu_us_per_op, row->router_cpu_us_per_op,
             row->rss_peak_bytes >> 20, row->round_trip_ms);
@@ -188,7 +189,7 @@ static int add_row(const struct run *run, const struct gb_cbench_group *group,
     row->cpu_us_per_op = run->cost.nodes_s * 1e6 / total;
     row->client_cpu_us_per_op = run->cost.client_s * 1e6 / total;
     row->router_cpu_us_per_op = run->cost.router_s * 1e6 / total;
-    print_progress(row, group->why);
+    print_progress(row, group->last_error);
     return 0;
 }
 
@@ -222,7 +223,7 @@ static int measure_case(struct run *run, struct gb_cbench_rows *rows, struct gob
 {
     const struct gb_cbench_options *options = run->nodes->options;
     int rc = 0;
-    if (run->row.which == GB_CBENCH_FOLLOWER_READ) {
+    if (run->row.case_id == GB_CBENCH_FOLLOWER_READ) {
         /* Wait until the follower has all keys; a stale read could otherwise miss. */
         rc = gb_cbench_sweep(run->nodes, GB_CBENCH_GET_STALE, options->keys, error);
     }
@@ -237,7 +238,7 @@ static int measure_case(struct run *run, struct gb_cbench_rows *rows, struct gob
         rc = measure_once(run, options->clients[i], rows, error);
     }
     if (rc < 0) {
-        gb_explain_wrap(error, "%s", gb_cbench_case_names[run->row.which]);
+        gb_explain_wrap(error, "%s", gb_cbench_case_names[run->row.case_id]);
     }
     return rc;
 }
@@ -248,8 +249,8 @@ int gb_cbench_measure(struct gb_cbench_nodes *nodes, unsigned cases, struct gb_c
     struct run run = {.nodes = nodes,
                       .row = {.system = nodes->system_id, .topology = nodes->topology}};
     int rc = gb_cbench_sweep(nodes, GB_CBENCH_PUT, nodes->options->keys, error);
-    for (; rc >= 0 && run.row.which < GB_CBENCH_FAILOVER; run.row.which++) {
-        rc = gb_cbench_has(cases, run.row.which) ? measure_case(&run, rows, error) : 0;
+    for (; rc >= 0 && run.row.case_id < GB_CBENCH_FAILOVER; run.row.case_id++) {
+        rc = gb_cbench_has(cases, run.row.case_id) ? measure_case(&run, rows, error) : 0;
     }
     return rc;
 }

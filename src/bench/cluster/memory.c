@@ -27,8 +27,8 @@ static double send_for_all_keys(const struct gb_cbench_nodes *nodes, enum gb_cbe
     groups[0] = (struct gb_cbench_group){.verb = verb,
                                          .clients = CLIENTS,
                                          .in_order = true,
-                                         .page_values = true,
-                                         .keys = (uint64_t)bytes / GB_CBENCH_PAGE_BYTES};
+                                         .large_values = true,
+                                         .keys = (uint64_t)bytes / GB_CBENCH_MEMORY_VALUE_BYTES};
     groups[1].clients = 0;
     gb_histogram_init(&groups[0].latency_ns);
     void *connection = gb_cbench_nodes_connect(nodes, nodes->leader, error);
@@ -36,7 +36,7 @@ static double send_for_all_keys(const struct gb_cbench_nodes *nodes, enum gb_cbe
         return -1;
     }
     double seconds =
-        gb_cbench_load(nodes->system, &connection, groups, GB_CBENCH_FOR_EVER_S, error);
+        gb_cbench_load(nodes->system, &connection, groups, GB_CBENCH_UNLIMITED_S, error);
     if (seconds < 0) {
         return -1;
     }
@@ -44,7 +44,7 @@ static double send_for_all_keys(const struct gb_cbench_nodes *nodes, enum gb_cbe
     if (groups[0].failed + groups[0].wrong > 0) {
         return gb_explain_fail(error, -1, "cannot %s the keys: %s",
                                verb == GB_CBENCH_PUT ? "store" : "read",
-                               groups[0].failed > 0 ? groups[0].why : "some are wrong");
+                               groups[0].failed > 0 ? groups[0].last_error : "some are wrong");
     }
     return seconds;
 }
@@ -54,15 +54,15 @@ int gb_cbench_memory(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *rows,
 {
     struct gb_cbench_group writers[2];
     struct gb_cbench_group readers[2];
-    int rc = gb_cbench_http_await(nodes, nodes->far, error);
+    int rc = gb_cbench_http_wait_applied(nodes, nodes->far_id, error);
     if (rc < 0) {
         return rc;
     }
-    (void)kill(nodes->servers[nodes->far].pid, SIGSTOP);
+    (void)kill(nodes->servers[nodes->far_id].pid, SIGSTOP);
     double seconds = send_for_all_keys(nodes, GB_CBENCH_PUT, writers, error);
     rc = seconds < 0 || send_for_all_keys(nodes, GB_CBENCH_GET, readers, error) < 0 ? -EIO : 0;
-    (void)kill(nodes->servers[nodes->far].pid, SIGCONT);
-    rc = rc < 0 ? rc : gb_cbench_http_await(nodes, nodes->far, error);
+    (void)kill(nodes->servers[nodes->far_id].pid, SIGCONT);
+    rc = rc < 0 ? rc : gb_cbench_http_wait_applied(nodes, nodes->far_id, error);
     rc = rc < 0 ? rc : gb_cbench_nodes_place(nodes, error); /* fails if a node has exited */
     return rc < 0 ? rc
                   : gb_cbench_rows_add_event(rows, nodes, GB_CBENCH_STOPPED_FOLLOWER, &writers[0],

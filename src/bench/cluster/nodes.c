@@ -29,7 +29,7 @@ void *gb_cbench_nodes_connect(const struct gb_cbench_nodes *nodes, unsigned id,
     return nodes->system->connect(nodes->options, gb_cbench_address(address, id, GB_CBENCH_PORT));
 }
 
-int gb_cbench_nodes_run(struct gb_cbench_nodes *nodes, unsigned id, struct goblin_error *error)
+int gb_cbench_nodes_spawn(struct gb_cbench_nodes *nodes, unsigned id, struct goblin_error *error)
 {
     return gb_net_server_start(&nodes->servers[id], &nodes->commands[id], 0, error);
 }
@@ -47,7 +47,7 @@ static int start_node(struct gb_cbench_nodes *nodes, unsigned id, struct goblin_
     gb_net_argv_add(argv, "%s", nodes->program);
     int rc = gb_scratch_make(server->dir, error);
     rc = rc < 0 ? rc : nodes->system->prepare(nodes, id, argv, error);
-    return rc < 0 ? rc : gb_cbench_nodes_run(nodes, id, error);
+    return rc < 0 ? rc : gb_cbench_nodes_spawn(nodes, id, error);
 }
 
 int gb_cbench_nodes_start(struct gb_cbench_nodes *nodes, struct goblin_error *error)
@@ -89,8 +89,8 @@ int gb_cbench_nodes_place(struct gb_cbench_nodes *nodes, struct goblin_error *er
         atomic_store_explicit(&nodes->wan->sites[id],
                               nodes->topology == GB_CBENCH_CROSS_DC ? i / 2 : 0,
                               memory_order_relaxed);
-        nodes->near = i == 1 ? id : nodes->near;
-        nodes->far = id;
+        nodes->near_id = i == 1 ? id : nodes->near_id;
+        nodes->far_id = id;
     }
     return rc;
 }

@@ -134,7 +134,7 @@ static void init_background(struct background *background, const struct gb_cbenc
         client->call = (struct gb_channel_call){
             .path = background->rpcs[role]->path,
             .request = {client->request, background->rpcs[role]->encode(client->request, prefix)},
-            .lasting = role == WATCHER,
+            .long_lived = role == WATCHER,
             .on_message = on_message,
             .on_end = on_end,
         };
@@ -205,7 +205,7 @@ int gb_cbench_overload(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *row
 {
     struct gb_cbench_row row = {.system = nodes->system_id,
                                 .topology = nodes->topology,
-                                .which = GB_CBENCH_OVERLOAD,
+                                .case_id = GB_CBENCH_OVERLOAD,
                                 .cpu_us_per_op = NAN,
                                 .client_cpu_us_per_op = NAN,
                                 .router_cpu_us_per_op = NAN,
@@ -222,7 +222,7 @@ int gb_cbench_overload(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *row
     struct gb_cbench_group groups[2];
     pthread_t thread;
     double seconds = -1;
-    const uint64_t first_term = nodes->system->term(nodes->near);
+    const uint64_t first_term = nodes->system->term(nodes->near_id);
     init_background(background, nodes);
     if (gb_thread_start(&thread, "crowd", run_background, background) < 0) {
         gb_explain_set(error, "cannot start a thread");
@@ -235,9 +235,9 @@ int gb_cbench_overload(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *row
     if (seconds < 0) {
         return -EIO;
     }
-    const uint64_t last_term = nodes->system->term(nodes->near);
+    const uint64_t last_term = nodes->system->term(nodes->near_id);
     if (first_term == 0 || last_term == 0) {
-        return gb_explain_fail(error, -EIO, "node %u does not report its term", nodes->near);
+        return gb_explain_fail(error, -EIO, "node %u does not report its term", nodes->near_id);
     }
     double cpu_s = 0;
     row.overload.elections = last_term - first_term;

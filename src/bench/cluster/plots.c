@@ -22,9 +22,10 @@ struct plot {
 
 static bool is_point(const struct plot *plot, const struct gb_cbench_row *row, unsigned series)
 {
-    bool only_reads = row->which == GB_CBENCH_LEADER_READ || row->which == GB_CBENCH_FOLLOWER_READ;
+    bool only_reads =
+        row->case_id == GB_CBENCH_LEADER_READ || row->case_id == GB_CBENCH_FOLLOWER_READ;
     return row->topology == plot->topology && row->system * MODES + row->mode == series &&
-           (plot->reads ? only_reads : row->which == GB_CBENCH_WRITE);
+           (plot->reads ? only_reads : row->case_id == GB_CBENCH_WRITE);
 }
 
 /* Writes one gnuplot data block per series, with the columns clients, qps, p50 and p99. Sets

@@ -15,7 +15,7 @@ const char *gb_cbench_operation(const struct gb_cbench_row *row)
     if (row->mode != GB_CBENCH_NO_READ) {
         return "read";
     }
-    return row->which == GB_CBENCH_DELETE ? "delete" : "write";
+    return row->case_id == GB_CBENCH_DELETE ? "delete" : "write";
 }
 
 struct gb_cbench_row *gb_cbench_rows_add(struct gb_cbench_rows *rows,
@@ -25,7 +25,7 @@ struct gb_cbench_row *gb_cbench_rows_add(struct gb_cbench_rows *rows,
 {
     if (group->wrong > 0 || group->latency_ns.count == 0) {
         gb_explain_set(error, "%" PRIu64 " answers were wrong and %" PRIu64 " requests failed. %s",
-                       group->wrong, group->failed, group->why);
+                       group->wrong, group->failed, group->last_error);
         return NULL;
     }
     struct gb_cbench_row *list = reallocarray(rows->list, rows->count + 1, sizeof(*list));
@@ -55,7 +55,7 @@ int gb_cbench_rows_add_event(struct gb_cbench_rows *rows, const struct gb_cbench
         .system = nodes->system_id,
         .topology = nodes->topology,
         .pressure = nodes->event_case == GB_CBENCH_MEMORY ? GB_CBENCH_EXTREME : GB_CBENCH_LOW,
-        .which = nodes->event_case,
+        .case_id = nodes->event_case,
         .event = event,
         .cpu_us_per_op = NAN,
         .client_cpu_us_per_op = NAN,

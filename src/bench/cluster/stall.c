@@ -29,7 +29,7 @@ static void *run_writers(void *arg)
 {
     struct writers *writers = arg;
     writers->seconds = gb_cbench_load(writers->system, &writers->connection, writers->groups,
-                                      GB_CBENCH_FOR_EVER_S, &writers->error);
+                                      GB_CBENCH_UNLIMITED_S, &writers->error);
     return NULL;
 }
 
@@ -38,13 +38,13 @@ static void *run_writers(void *arg)
 static int force_copy(struct gb_cbench_nodes *nodes, struct goblin_error *error)
 {
     char store[PATH_MAX + 16];
-    char response[GB_CBENCH_ANSWER_TEXT];
-    unsigned id = nodes->far;
+    char response[GB_CBENCH_RESPONSE_TEXT];
+    unsigned id = nodes->far_id;
     (void)gb_net_server_stop(&nodes->servers[id]);
     (void)snprintf(store, sizeof(store), "%s/data/data", nodes->servers[id].dir);
     (void)gb_scratch_remove(store);
-    int rc = gb_cbench_nodes_run(nodes, id, error);
-    rc = rc < 0 ? rc : gb_cbench_http_await(nodes, id, error);
+    int rc = gb_cbench_nodes_spawn(nodes, id, error);
+    rc = rc < 0 ? rc : gb_cbench_http_wait_applied(nodes, id, error);
     rc = rc < 0
              ? rc
              : gb_cbench_http(id, "GET /_cluster", (struct goblin_slice){NULL, 0}, response, error);
@@ -60,7 +60,7 @@ static int force_copy(struct gb_cbench_nodes *nodes, struct goblin_error *error)
 /* Puts a value of 64 MiB at the leader over HTTP, and waits until all nodes have applied it. */
 static int put_large(struct gb_cbench_nodes *nodes, struct goblin_error *error)
 {
-    char response[GB_CBENCH_ANSWER_TEXT];
+    char response[GB_CBENCH_RESPONSE_TEXT];
     struct gb_rng rng;
     unsigned char *value = malloc(LARGE_BYTES);
     if (value == NULL) {
@@ -79,7 +79,7 @@ static int put_large(struct gb_cbench_nodes *nodes, struct goblin_error *error)
     }
     /* The event lasts until the last follower has applied the value. */
     for (unsigned id = 1; rc >= 0 && id <= nodes->options->nodes; id++) {
-        rc = gb_cbench_http_await(nodes, id, error);
+        rc = gb_cbench_http_wait_applied(nodes, id, error);
     }
     return rc;
 }
@@ -130,7 +130,7 @@ int gb_cbench_stall(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *rows,
                     struct goblin_error *error)
 {
     int rc = gb_cbench_sweep(nodes, GB_CBENCH_PUT, nodes->options->keys, error);
-    rc = rc < 0 ? rc : gb_cbench_http_await(nodes, nodes->far, error);
+    rc = rc < 0 ? rc : gb_cbench_http_wait_applied(nodes, nodes->far_id, error);
     rc = rc < 0 ? rc : write_during_event(nodes, GB_CBENCH_COPY, rows, error);
     return rc < 0 ? rc : write_during_event(nodes, GB_CBENCH_LARGE_VALUE, rows, error);
 }

@@ -112,7 +112,7 @@ static unsigned find_leader(const struct gb_cbench_nodes *nodes)
 static uint64_t get_term(unsigned id)
 {
     static const char field[] = "\"term\":";
-    char response[GB_CBENCH_ANSWER_TEXT];
+    char response[GB_CBENCH_RESPONSE_TEXT];
     struct goblin_error error;
     int status =
         gb_cbench_http(id, "GET /_cluster", (struct goblin_slice){NULL, 0}, response, &error);

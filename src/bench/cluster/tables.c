@@ -67,7 +67,7 @@ struct table {
 static bool is_in_cell(const struct gb_cbench_row *row, const struct table *table,
                        const struct line *line, size_t column)
 {
-    return row->system == table->system && row->which == line->which && row->mode == line->mode &&
+    return row->system == table->system && row->case_id == line->which && row->mode == line->mode &&
            row->topology == table->columns[column].topology &&
            row->pressure == table->columns[column].pressure;
 }
@@ -208,7 +208,7 @@ static void print_watchers(FILE *out, const struct gb_cbench_options *options,
     for (size_t i = 0; i < rows->count; i++) {
         const struct gb_cbench_row *row = &rows->list[i];
         const struct gb_cbench_watches *watches = &row->watches;
-        if (row->which == GB_CBENCH_WATCHERS) {
+        if (row->case_id == GB_CBENCH_WATCHERS) {
             fprintf(out,
                     "| %s | %u | %u | %.1f | %.0f | %.2f | %.2f | %.1f | %.1f | %.1f | %.1f |\n",
                     gb_cbench_topology_names[row->topology], (unsigned)watches->receivers,
@@ -232,7 +232,7 @@ static void print_overload(FILE *out, const struct gb_cbench_options *options,
     for (size_t i = 0; i < rows->count; i++) {
         const struct gb_cbench_row *row = &rows->list[i];
         const struct gb_cbench_overload *figures = &row->overload;
-        if (row->which == GB_CBENCH_OVERLOAD) {
+        if (row->case_id == GB_CBENCH_OVERLOAD) {
             fprintf(out,
                     "| %s | %s | %u | %.0f | %.1f | %.1f | %u | %.0f | %u | %.0f | %u | %.0f |\n",
                     gb_cbench_system_names[row->system], gb_cbench_topology_names[row->topology],

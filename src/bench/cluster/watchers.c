@@ -245,7 +245,7 @@ static int measure(struct run *run, struct gb_cbench_rows *rows, struct goblin_e
 {
     const struct gb_cbench_nodes *nodes = run->nodes;
     struct gb_cbench_row shared = {.topology = nodes->topology,
-                                   .which = GB_CBENCH_WATCHERS,
+                                   .case_id = GB_CBENCH_WATCHERS,
                                    .cpu_us_per_op = NAN,
                                    .client_cpu_us_per_op = NAN,
                                    .router_cpu_us_per_op = NAN,

@@ -33,7 +33,7 @@ struct gb_engine_config {
     uint64_t disk_bytes;        /* limit on the store's disk space; 0: as much as its values need */
     bool keeps_all;             /* never evict live objects when the disk is full */
     unsigned workers;           /* number of threads that will put */
-    uint64_t floor_bytes;       /* minimum head under adaptive residency; 0: libgoblin's default */
+    uint64_t min_head_bytes;    /* minimum head under adaptive residency; 0: libgoblin's default */
     uint64_t first_chunk_bytes; /* size of the first read of a tail; 0: libgoblin's default */
     uint64_t link_rate_bps;     /* link rate, used only by goblin-link */
     /* Returns the size of object `number`. The controls need it because they keep no values. */
@@ -77,7 +77,7 @@ struct gb_engine_get {
     bool quiet;
 };
 
-enum gb_engine_answer {
+enum gb_engine_get_result {
     GB_ENGINE_MISS = 0,
     GB_ENGINE_RAM = 1, /* no byte came from the device */
     GB_ENGINE_DISK = 2,

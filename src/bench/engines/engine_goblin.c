@@ -72,7 +72,7 @@ static int goblin_engine_open(void **engine, const struct gb_engine_config *conf
     options.residency = residency;
     options.first_chunk_bytes = (uint32_t)config->first_chunk_bytes;
     if (residency == GOBLIN_RESIDENCY_ADAPTIVE) {
-        options.head_bytes = (uint32_t)config->floor_bytes;
+        options.head_bytes = (uint32_t)config->min_head_bytes;
         options.link_rate_bps = config->link_rate_bps < LINK_MIN_BPS ? 0 : config->link_rate_bps;
     }
     int rc = gb_goblin_db_open(&goblin->store, config->dir, &options, error);

@@ -82,10 +82,10 @@ static int leveldb_load(struct leveldb_kv *leveldb, const char *path, struct gob
             {NULL, 0},
     };
     static const struct gb_dynlib dynlib = {
-        .what = "LevelDB",
+        .name = "LevelDB",
         .package = "libleveldb1d",
         .flag = "--leveldb-lib",
-        .needs = "version 1.21 or newer",
+        .min_version = "version 1.21 or newer",
         .files = files,
         .symbols = symbols,
     };

@@ -102,10 +102,10 @@ static int lmdb_load(struct lmdb_kv *lmdb, const char *path, struct goblin_error
             {NULL, 0},
     };
     static const struct gb_dynlib dynlib = {
-        .what = "LMDB",
+        .name = "LMDB",
         .package = "liblmdb0",
         .flag = "--lmdb-lib",
-        .needs = "version 0.9",
+        .min_version = "version 0.9",
         .files = files,
         .symbols = symbols,
     };

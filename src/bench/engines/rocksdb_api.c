@@ -21,10 +21,10 @@ int gb_rocksdb_api_open(struct gb_rocksdb_api *api, enum gb_rocksdb_use use, con
 {
     static const char *const files[] = {"librocksdb.so.7.8", "librocksdb.so", NULL};
     const struct gb_dynlib dynlib = {
-        .what = "RocksDB",
+        .name = "RocksDB",
         .package = "librocksdb-dev",
         .flag = "--rocksdb-lib",
-        .needs = use == GB_ROCKSDB_FOR_KV ? "version 6 or newer" : "7.8 or newer",
+        .min_version = use == GB_ROCKSDB_FOR_KV ? "version 6 or newer" : "7.8 or newer",
         .files = files,
         .symbols = use == GB_ROCKSDB_FOR_KV ? kv_symbols : object_symbols,
     };

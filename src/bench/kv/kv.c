@@ -144,7 +144,7 @@ static struct gb_kv_config make_config(const struct kv *kv, const struct column 
         .library = column->library ? column->library->path : NULL,
         .rocksdb_options = options->rocksdb_options,
         .create = step->kind == GB_KV_FILL,
-        .loading = step->kind == GB_KV_FILL && !step->scattered,
+        .loading = step->kind == GB_KV_FILL && !step->random_order,
         .direct =
             workload == GB_KV_IODIR || (workload == GB_KV_BYRX && column->ops == &gb_kv_goblin),
         .compress = workload != GB_KV_BYRX,

@@ -168,7 +168,7 @@ static void collect_results(struct gb_kv_result *result, const struct pool *pool
         if (thread->write_rate > 0) {
             continue;
         }
-        const struct gb_churn_tally *tally = &thread->tally;
+        const struct gb_churn_tally *tally = &thread->counters;
         gb_histogram_merge(all, &tally->all);
         result->entries += thread->entries;
         longest_ns = gb_max(longest_ns, tally->ns);
@@ -218,7 +218,7 @@ static int read_all(struct task *task)
     int rc = 0;
     struct gb_kv_thread *thread = gb_kv_thread_create(&task->run, 0, false, &rc);
     if (thread) {
-        rc = gb_kv_thread_check(thread);
+        rc = gb_kv_thread_verify_all(thread);
         task->result->entries += task->spec->step->kind == GB_KV_CHECK ? thread->entries : 0;
         add_verify_errors(task->result, thread);
         gb_kv_thread_destroy(thread);
@@ -309,7 +309,7 @@ void gb_kv_task_run(const struct gb_kv_task *spec)
     struct gb_kv_result *result = &spec->shared->result;
     struct task task = {.spec = spec, .result = result, .run = {.task = spec}};
     memset(result, 0, sizeof(*result));
-    pthread_mutex_init(&task.run.inserting, NULL);
+    pthread_mutex_init(&task.run.insert_lock, NULL);
     int rc = spec->cgroup ? gb_cgroup_join(spec->cgroup) : 0;
     if (rc < 0) {
         (void)fail(&task, "cgroup", rc);
@@ -324,6 +324,6 @@ void gb_kv_task_run(const struct gb_kv_task *spec)
         int closed = spec->ops->close(task.run.engine);
         rc = rc < 0 || closed == 0 ? rc : fail(&task, "close", closed);
     }
-    pthread_mutex_destroy(&task.run.inserting);
+    pthread_mutex_destroy(&task.run.insert_lock);
     result->code = result->code < 0 ? result->code : rc;
 }

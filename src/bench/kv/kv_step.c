@@ -10,7 +10,7 @@ const struct gb_kv_step gb_kv_steps[] = {
     {.name = "fillrandom",
      .help = "the same in random order",
      .kind = GB_KV_FILL,
-     .scattered = true},
+     .random_order = true},
     {.name = "overwritesome", .help = "a tenth as many puts of random keys", .kind = GB_KV_SOME},
     {.name = "revrangeww",
      .help = "ranges backwards beside a writer",

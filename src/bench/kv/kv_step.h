@@ -46,9 +46,9 @@ struct gb_kv_step {
     const char *name;
     const char *help;
     enum gb_kv_kind kind;
-    bool scattered; /* for a fill: put the keys in random order */
-    bool reverse;   /* for range scans: scan backwards */
-    bool writer;    /* run a rate-limited background writer during the step */
+    bool random_order; /* for a fill: put the keys in random order */
+    bool reverse;      /* for range scans: scan backwards */
+    bool writer;       /* run a rate-limited background writer during the step */
     struct gb_kv_mix mix;
 };
 

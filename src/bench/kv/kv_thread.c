@@ -47,11 +47,11 @@ struct gb_kv_thread *gb_kv_thread_create(struct gb_kv_run *run, unsigned index, 
         return NULL;
     }
     thread->run = run;
-    thread->number = index;
+    thread->index = index;
     thread->value = malloc(task->values->value_len);
     thread->keys = malloc(GB_KV_BATCH_MAX * task->values->key_len);
     gb_rng_init(&thread->rng, task->seed + gb_rng_mix(index + 1));
-    gb_churn_tally_init(&thread->tally);
+    gb_churn_tally_init(&thread->counters);
     bool has_memory = thread->value && thread->keys;
     if (has_memory && !is_writer && task->ops->attach) {
         *rc = task->ops->attach(run->engine, &thread->session);
@@ -97,7 +97,7 @@ static int put(struct gb_kv_thread *thread, uint64_t number, uint32_t version)
 {
     const struct gb_kv_task *task = thread->run->task;
     struct gb_churn_versions *versions = versions_of(thread, number);
-    unsigned char key[GB_KV_KEY_MOST];
+    unsigned char key[GB_KV_KEY_MAX];
     gb_kv_values_key(task->values, number, key);
     gb_kv_values_make(task->values, number, version, thread->value);
     atomic_store_explicit(&versions->begun, version, memory_order_release);
@@ -116,7 +116,7 @@ static int put(struct gb_kv_thread *thread, uint64_t number, uint32_t version)
 static uint64_t nearest_owned_key(const struct gb_kv_thread *thread, uint64_t number)
 {
     unsigned writers = thread->run->writers;
-    uint64_t owned = number - number % writers + thread->number % writers;
+    uint64_t owned = number - number % writers + thread->index % writers;
     uint64_t keys = key_count(thread);
     /* The fallback key exists, because there are at least as many keys as threads. */
     return owned < keys ? owned : owned % writers;
@@ -142,20 +142,21 @@ static int insert(struct gb_kv_thread *thread)
 {
     struct gb_kv_run *run = thread->run;
     struct gb_kv_shared *shared = run->task->shared;
-    pthread_mutex_lock(&run->inserting);
+    pthread_mutex_lock(&run->insert_lock);
     uint64_t number = atomic_load_explicit(&shared->keys, memory_order_relaxed);
     int rc = number < shared->capacity ? put(thread, number, 0) : 1;
     if (rc == 0) {
         atomic_store_explicit(&shared->keys, number + 1, memory_order_release);
     }
-    pthread_mutex_unlock(&run->inserting);
+    pthread_mutex_unlock(&run->insert_lock);
     return rc == 1 ? update_random(thread) : rc;
 }
 
 static int fill(struct gb_kv_thread *thread, uint64_t i)
 {
     const struct gb_kv_task *task = thread->run->task;
-    uint64_t number = task->step->scattered ? gb_kv_values_scatter(i, task->keys, task->seed) : i;
+    uint64_t number =
+        task->step->random_order ? gb_kv_values_scatter(i, task->keys, task->seed) : i;
     return put(thread, number, 0);
 }
 
@@ -211,7 +212,7 @@ static int read_one(struct gb_kv_thread *thread, uint64_t number)
 {
     const struct gb_kv_task *task = thread->run->task;
     struct expected expected = {.thread = thread, .count = 0};
-    unsigned char key[GB_KV_KEY_MOST];
+    unsigned char key[GB_KV_KEY_MAX];
     gb_kv_values_key(task->values, number, key);
     expect_key(&expected, number);
     return finish_read(&expected, task->ops->get(thread->session,
@@ -224,7 +225,7 @@ static int read_range(struct gb_kv_thread *thread, uint64_t number, unsigned cou
 {
     const struct gb_kv_task *task = thread->run->task;
     struct expected expected = {.thread = thread, .count = 0};
-    unsigned char key[GB_KV_KEY_MOST];
+    unsigned char key[GB_KV_KEY_MAX];
     uint64_t keys = key_count(thread);
     uint64_t available = reverse ? number + 1 : keys - number;
     gb_kv_values_key(task->values, number, key);
@@ -365,7 +366,7 @@ void *gb_kv_thread_run(void *arg)
         return NULL;
     }
     uint64_t now_ns = gb_clock_ns();
-    gb_churn_tally_begin(&thread->tally, now_ns);
+    gb_churn_tally_begin(&thread->counters, now_ns);
     for (uint64_t i = 0; should_continue(thread, i, now_ns); i++) {
         thread->rc = run_operation(thread, i);
         if (thread->rc < 0) {
@@ -373,14 +374,14 @@ void *gb_kv_thread_run(void *arg)
         }
         uint64_t ended_ns = gb_clock_ns();
         const struct gb_churn_operation done = {.ended_ns = ended_ns, .took_ns = ended_ns - now_ns};
-        gb_churn_tally_add(&thread->tally, &done);
+        gb_churn_tally_add(&thread->counters, &done);
         now_ns = ended_ns;
     }
-    gb_churn_tally_end(&thread->tally, now_ns);
+    gb_churn_tally_end(&thread->counters, now_ns);
     return NULL;
 }
 
-int gb_kv_thread_check(struct gb_kv_thread *thread)
+int gb_kv_thread_verify_all(struct gb_kv_thread *thread)
 {
     uint64_t keys = key_count(thread);
     int rc = 0;

@@ -17,14 +17,14 @@ struct gb_kv_run {
     const struct gb_kv_task *task;
     void *engine;
     unsigned writers; /* number of threads that overwrite; each has its own subset of the keys */
-    struct gb_kv_zipf zipf;    /* key popularity; only for mixes */
-    pthread_mutex_t inserting; /* serializes inserts, so that key numbers appear in order */
+    struct gb_kv_zipf zipf;      /* key popularity; only for mixes */
+    pthread_mutex_t insert_lock; /* serializes inserts, so that key numbers appear in order */
 };
 
 /* The state of one thread. Only that thread may access it while it runs. */
 struct gb_kv_thread {
     struct gb_kv_run *run;
-    unsigned number;
+    unsigned index;
     void *session;
     struct gb_rng rng;
     unsigned char *value; /* buffer for the value of a put */
@@ -32,7 +32,7 @@ struct gb_kv_thread {
     uint64_t until_ns;    /* when to stop; 0: after `count` operations */
     uint64_t count;
     uint64_t write_rate; /* bytes per second if this is the background writer; 0: a client thread */
-    struct gb_churn_tally tally;
+    struct gb_churn_tally counters;
     /* These five counters are added to the fields of the same names in gb_kv_result. */
     uint64_t entries;
     uint64_t puts;
@@ -58,6 +58,6 @@ void *gb_kv_thread_run(void *arg);
 
 /* Scans all entries in order, and counts the wrong, stale and missing ones. Returns 0 or an engine
  * error. */
-int gb_kv_thread_check(struct gb_kv_thread *thread);
+int gb_kv_thread_verify_all(struct gb_kv_thread *thread);
 
 #endif

@@ -24,10 +24,10 @@
 #include "bench/engines/kv_engine.h"
 
 enum {
-    GB_KV_KEY_LEAST = 8,
-    GB_KV_KEY_MOST = 512,
-    GB_KV_VALUE_LEAST = 12,
-    GB_KV_VALUE_MOST = 1 << 20,
+    GB_KV_KEY_MIN = 8,
+    GB_KV_KEY_MAX = 512,
+    GB_KV_VALUE_MIN = 12,
+    GB_KV_VALUE_MAX = 1 << 20,
 };
 
 struct gb_kv_values {

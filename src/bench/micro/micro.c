@@ -158,7 +158,7 @@ static int measure_gets(const struct gb_micro_options *options, struct micro_res
 {
     struct gb_micro_store store = {.objects = scaled(options, get_objects)};
     struct goblin_stats stats;
-    struct gb_micro_gets gets = {.count = scaled(options, get_count), .threads = 1, .ahead = 1};
+    struct gb_micro_gets gets = {.count = scaled(options, get_count), .threads = 1, .batch = 1};
     double one = 0;
     double two = 0;
     double hinted = 0;
@@ -170,9 +170,9 @@ static int measure_gets(const struct gb_micro_options *options, struct micro_res
     gets.threads = 2;
     rc = rc < 0 ? rc : gb_micro_store_get(&store, &gets, &two, error);
     gets.threads = 1;
-    gets.ahead = GB_MICRO_AHEAD_MAX;
+    gets.batch = GB_MICRO_BATCH_MAX;
     rc = rc < 0 ? rc : gb_micro_store_get(&store, &gets, &hinted, error);
-    gets.ahead = 1;
+    gets.batch = 1;
     gets.load = true;
     rc = rc < 0 ? rc : gb_micro_store_get(&store, &gets, &loaded, error);
     if (rc == 0) {

@@ -30,7 +30,7 @@ enum {
     GB_MICRO_LARGE_BYTES = 8000, /* value size in the case that measures opening */
     GB_MICRO_KEY_BYTES = 20,
     GB_MICRO_THREADS_MAX = 8,
-    GB_MICRO_AHEAD_MAX = 8,
+    GB_MICRO_BATCH_MAX = 8,
 };
 
 /* A temporary store for `objects` values. The key of object i is i in 20 decimal digits. */
@@ -80,7 +80,7 @@ struct gb_micro_gets {
     uint64_t count;   /* total over all threads */
     unsigned threads; /* each has its own reader */
     /* Keys drawn at a time, 1 to GB_MICRO_BATCH_MAX; more than 1 uses goblin_hint. */
-    unsigned ahead;
+    unsigned batch;
     bool load; /* use goblin_load instead of goblin_get with a callback */
 };
 

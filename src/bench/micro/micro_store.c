@@ -187,9 +187,9 @@ static int getter_get(struct getter *getter, struct goblin_slice key, uint64_t n
  * first. */
 static int getter_get_batch(struct getter *getter, struct gb_rng *rng, uint64_t count)
 {
-    uint64_t numbers[GB_MICRO_AHEAD_MAX];
-    char names[GB_MICRO_AHEAD_MAX][GB_MICRO_KEY_BYTES + 1];
-    struct goblin_slice keys[GB_MICRO_AHEAD_MAX];
+    uint64_t numbers[GB_MICRO_BATCH_MAX];
+    char names[GB_MICRO_BATCH_MAX][GB_MICRO_KEY_BYTES + 1];
+    struct goblin_slice keys[GB_MICRO_BATCH_MAX];
     for (uint64_t i = 0; i < count; i++) {
         numbers[i] = gb_rng_below(rng, getter->store->objects);
         gb_micro_store_key(numbers[i], names[i]);
@@ -253,7 +253,7 @@ int gb_micro_store_get(struct gb_micro_store *store, const struct gb_micro_gets 
         getters[i] = (struct getter){.store = store,
                                      .start = &start,
                                      .count = gets->count / threads,
-                                     .ahead = gets->ahead,
+                                     .ahead = gets->batch,
                                      .load = gets->load,
                                      .seed = i + 1};
         rc = goblin_reader_create(&getters[i].reader, store->goblin, NULL);

@@ -32,7 +32,7 @@ static void print_list(void)
 static void find_goblin(struct gb_net *net, char path[PATH_MAX])
 {
     if (!net->options.programs[GB_NET_PROGRAM_goblin]) {
-        net->options.programs[GB_NET_PROGRAM_goblin] = gb_net_server_goblin(path);
+        net->options.programs[GB_NET_PROGRAM_goblin] = gb_net_server_find_goblin(path);
     }
 }
 

@@ -103,7 +103,7 @@ int gb_net_options_parse(struct gb_net_options *options, int argc, char **argv,
 /* The results of one workload on one peer, summed over all `turns` runs. */
 struct gb_net_row {
     const char *case_name;
-    char work[48];
+    char workload[48];
     const char *peer;
     struct gb_net_tally tally;
     uint64_t turns;
@@ -121,7 +121,7 @@ struct gb_net_row {
     uint64_t lost;           /* objects that were acknowledged, but missing in the check */
     bool is_checked;         /* `lost` was counted */
     bool is_capped;          /* the server ran in a memory cgroup */
-    bool prepares;           /* see struct gb_net_workload */
+    bool is_setup;           /* see struct gb_net_workload */
 };
 
 /* The state of one invocation of the command. */
@@ -130,11 +130,11 @@ struct gb_net {
     char scratch[PATH_MAX];
     struct gb_net_row *rows[GB_NET_ROWS_MAX];
     size_t row_count;
-    char left_out[512]; /* unavailable peers and cases: "peer (why), case (why)" */
+    char skipped[512]; /* unavailable peers and cases: "peer (why), case (why)" */
 };
 
 /* Records and prints that a peer or case cannot be measured on this machine. Ignores repeats. */
-void gb_net_leave_out(struct gb_net *net, const char *what, const char *why);
+void gb_net_record_skipped(struct gb_net *net, const char *what, const char *why);
 
 /* Returns the matching row, adding it if necessary; NULL if memory or the table is full. */
 struct gb_net_row *gb_net_row(struct gb_net *net, const char *case_name, const char *workload,
@@ -170,7 +170,7 @@ struct gb_net_plan {
     bool slices;                    /* nginx: cache in slices of 1 MiB */
     uint64_t link_rate_bps;         /* goblin: its --link-rate; 0: none */
     bool many_small;                /* extstore: tune for many small values */
-    bool corks;                     /* nginx: turn tcp_nopush on */
+    bool tcp_nopush;                /* nginx: turn tcp_nopush on */
     const char *files;              /* nginx: the directory to serve */
     uint16_t origin_port;           /* varnish: the port of its backend */
     const struct gb_net_null *null; /* null and rocksdb: the server's configuration */
@@ -183,14 +183,14 @@ struct gb_net_peer {
     int (*command)(const struct gb_net_plan *plan, const struct gb_net_server *server,
                    struct gb_net_argv *argv, struct goblin_error *error);
     /* The main function of a built-in server (gb_net_server.own); its argument is plan->null. */
-    int (*own)(const struct gb_net_server *server, const void *arg);
+    int (*builtin_main)(const struct gb_net_server *server, const void *arg);
 };
 
 /* Returns Goblin's --memory for a cgroup, leaving space for the rest of the process. */
 uint64_t gb_net_memory_within(uint64_t cap_bytes);
 
 /* Returns true if --peers names the peer or was not given. */
-bool gb_net_wants(const struct gb_net *net, const char *peer);
+bool gb_net_is_peer_selected(const struct gb_net *net, const char *peer);
 
 const struct gb_net_peer *gb_net_peer_find(const char *name);
 /* Returns true if the peer runs Goblin: the build under test or the --baseline build. */
@@ -198,19 +198,19 @@ bool gb_net_peer_is_goblin(const struct gb_net_peer *peer);
 
 /* ---- fixtures ------------------------------------------------------------------------------- */
 
-struct gb_net_contender {
+struct gb_net_instance {
     const struct gb_net_peer *peer;
     struct gb_net_plan plan;
     struct gb_net_server server;
-    uint64_t place; /* where in the schedule its next run begins */
+    uint64_t position; /* where in the schedule its next run begins */
 };
 
 /* The instances of one case, and the set of objects that they all serve. */
-struct gb_net_bout {
+struct gb_net_fixture {
     struct gb_net *net;
     const char *name; /* the case's name */
     struct gb_net_set set;
-    struct gb_net_contender contenders[GB_NET_PEERS_MAX];
+    struct gb_net_instance instances[GB_NET_PEERS_MAX];
     size_t count;
     char dir[PATH_MAX];
     unsigned check_keys;            /* keys per get in gb_net_fixture_check; 0: 1 */
@@ -219,21 +219,21 @@ struct gb_net_bout {
 };
 
 /* A pattern of requests. Fields without a comment are as in struct gb_net_load. */
-struct gb_net_work {
+struct gb_net_workload {
     const char *name;
     unsigned depth;       /* requests in flight per connection; 0: 1 */
     unsigned keys;        /* keys per get; 0: 1 */
     unsigned connections; /* 0: --connections */
     double set_share;
-    uint64_t rate_per_s; /* 0: closed loop */
-    uint64_t requests;   /* 0: run for --duration */
-    bool in_turn;        /* request the objects in order: gb_net_load.in_turn */
-    bool whole;          /* compare every byte received: gb_net_load.whole */
-    bool binary;         /* use memcached's binary protocol instead of plan.protocol */
-    unsigned timed;
+    uint64_t rate_per_s;   /* 0: closed loop */
+    uint64_t requests;     /* 0: run for --duration */
+    bool each_object_once; /* request the objects in order: gb_net_load.in_turn */
+    bool verify_all;       /* compare every byte received: gb_net_load.whole */
+    bool binary;           /* use memcached's binary protocol instead of plan.protocol */
+    unsigned time_every;
     bool refills;
     /* Only prepares or checks; its latencies are plotted only if the case has no others. */
-    bool prepares;
+    bool is_setup;
     struct gb_net_http http;
     uint64_t link_rate_bps;
 };
@@ -241,35 +241,36 @@ struct gb_net_work {
 /* Creates the case's directory, and an instance for each of `peers` (NULL-terminated) that is
  * selected and installed. The caller sets each instance's plan before starting it. Owns: call
  * gb_net_fixture_close, also after an error. Errors: -ENOENT if no peer remains. */
-int gb_net_bout_open(struct gb_net_bout *fixture, struct gb_net *net, const char *name,
-                     const char *const *peers, struct goblin_error *error);
-void gb_net_bout_close(struct gb_net_bout *fixture); /* stops servers, removes their data */
+int gb_net_fixture_open(struct gb_net_fixture *fixture, struct gb_net *net, const char *name,
+                        const char *const *peers, struct goblin_error *error);
+void gb_net_fixture_close(struct gb_net_fixture *fixture); /* stops servers, removes their data */
 
-struct gb_net_contender *gb_net_bout_find(struct gb_net_bout *fixture, const char *peer);
+struct gb_net_instance *gb_net_fixture_find(struct gb_net_fixture *fixture, const char *peer);
 
-int gb_net_bout_start(struct gb_net_bout *fixture, struct gb_net_contender *instance,
-                      struct goblin_error *error);
-int gb_net_bout_start_all(struct gb_net_bout *fixture, const struct gb_net_plan *plan,
-                          struct goblin_error *error);
+int gb_net_fixture_start(struct gb_net_fixture *fixture, struct gb_net_instance *instance,
+                         struct goblin_error *error);
+int gb_net_fixture_start_all(struct gb_net_fixture *fixture, const struct gb_net_plan *plan,
+                             struct goblin_error *error);
 
 /* Runs the workload once on one instance, and adds the results to its row. */
-int gb_net_bout_turn(struct gb_net_bout *fixture, struct gb_net_contender *instance,
-                     const struct gb_net_work *workload, struct goblin_error *error);
+int gb_net_fixture_run(struct gb_net_fixture *fixture, struct gb_net_instance *instance,
+                       const struct gb_net_workload *workload, struct goblin_error *error);
 
 /* Runs the workload once on each instance. */
-int gb_net_bout_each(struct gb_net_bout *fixture, const struct gb_net_work *workload,
-                     struct goblin_error *error);
+int gb_net_fixture_run_each(struct gb_net_fixture *fixture, const struct gb_net_workload *workload,
+                            struct goblin_error *error);
 
 /* Runs --rounds rounds of all workloads. The order of the instances rotates with each round. */
-int gb_net_bout_rounds(struct gb_net_bout *fixture, const struct gb_net_work *workloads,
-                       size_t count, struct goblin_error *error);
+int gb_net_fixture_run_rounds(struct gb_net_fixture *fixture,
+                              const struct gb_net_workload *workloads, size_t count,
+                              struct goblin_error *error);
 
 /* Stores every object in the instance. */
-int gb_net_bout_fill(struct gb_net_bout *fixture, struct gb_net_contender *instance, unsigned depth,
-                     struct goblin_error *error);
+int gb_net_fixture_fill(struct gb_net_fixture *fixture, struct gb_net_instance *instance,
+                        unsigned depth, struct goblin_error *error);
 /* Reads every object back, verifies all its bytes, and counts the objects lost since the fill. */
-int gb_net_bout_check(struct gb_net_bout *fixture, struct gb_net_contender *instance,
-                      struct goblin_error *error);
+int gb_net_fixture_check(struct gb_net_fixture *fixture, struct gb_net_instance *instance,
+                         struct goblin_error *error);
 
 /* ---- reports ------------------------------------------------------------------------------- */
 

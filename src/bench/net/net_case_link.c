@@ -22,7 +22,7 @@ enum {
 };
 
 /* Returns the memory budget of an engine: a fixed share of the corpus. */
-static uint64_t engine_memory_bytes(const struct gb_net_bout *fixture)
+static uint64_t engine_memory_bytes(const struct gb_net_fixture *fixture)
 {
     return gb_max((uint64_t)(memory_share * (double)fixture->set.corpus.total_bytes),
                   MEMORY_MIN_BYTES);
@@ -31,13 +31,13 @@ static uint64_t engine_memory_bytes(const struct gb_net_bout *fixture)
 /* Returns the limit of a server's memory cgroup. Goblin and RocksDB both bypass the page cache and
  * get engine_memory_bytes() for their own use. The limit adds the overhead of RocksDB, which holds
  * several copies of a value while it loads. */
-static uint64_t cgroup_limit_bytes(const struct gb_net_bout *fixture)
+static uint64_t cgroup_limit_bytes(const struct gb_net_fixture *fixture)
 {
     return 2 * engine_memory_bytes(fixture) + 8 * fixture->set.corpus.max_bytes + 128 * GB_MIB;
 }
 
 /* Starts one instance. Only the modelled link limits memory and IOPS with cgroups. */
-static int start_instance(struct gb_net_bout *fixture, struct gb_net_contender *instance,
+static int start_instance(struct gb_net_fixture *fixture, struct gb_net_instance *instance,
                           const struct gb_net_null *null, struct goblin_error *error)
 {
     uint64_t bytes = fixture->set.corpus.total_bytes;
@@ -52,7 +52,7 @@ static int start_instance(struct gb_net_bout *fixture, struct gb_net_contender *
         .link_rate_bps = rate_bps,
         .null = null,
     };
-    return gb_net_bout_start(fixture, instance, error);
+    return gb_net_fixture_start(fixture, instance, error);
 }
 
 /* The configurations of the two null servers, which copy Goblin's response header. */
@@ -64,12 +64,12 @@ struct null_servers {
 
 /* Starts the null server `peer`, if it is an instance. It serves from `engine`, or from RAM if
  * `engine` is NULL. */
-static int start_null_server(struct gb_net_bout *fixture, const char *peer,
+static int start_null_server(struct gb_net_fixture *fixture, const char *peer,
                              const struct gb_engine_ops *engine, struct gb_net_null *null,
                              struct goblin_error *error)
 {
-    struct gb_net_contender *ours = gb_net_bout_find(fixture, "goblin");
-    struct gb_net_contender *instance = gb_net_bout_find(fixture, peer);
+    struct gb_net_instance *ours = gb_net_fixture_find(fixture, "goblin");
+    struct gb_net_instance *instance = gb_net_fixture_find(fixture, peer);
     if (!instance) {
         return 0;
     }
@@ -80,16 +80,16 @@ static int start_null_server(struct gb_net_bout *fixture, const char *peer,
 }
 
 /* Starts and fills Goblin first, because the null servers fetch their response header from it. */
-static int start_all(struct gb_net_bout *fixture, struct null_servers *null_servers,
+static int start_all(struct gb_net_fixture *fixture, struct null_servers *null_servers,
                      struct goblin_error *error)
 {
     int rc = 0;
     for (size_t i = 0; i < fixture->count && rc >= 0; i++) {
-        struct gb_net_contender *ours = &fixture->contenders[i];
+        struct gb_net_instance *ours = &fixture->instances[i];
         if (gb_net_peer_is_goblin(ours->peer)) {
             rc = start_instance(fixture, ours, NULL, error);
-            rc = rc < 0 ? rc : gb_net_bout_fill(fixture, ours, 1, error);
-            rc = rc < 0 ? rc : gb_net_bout_check(fixture, ours, error);
+            rc = rc < 0 ? rc : gb_net_fixture_fill(fixture, ours, 1, error);
+            rc = rc < 0 ? rc : gb_net_fixture_check(fixture, ours, error);
         }
     }
     rc = rc < 0 ? rc
@@ -98,10 +98,10 @@ static int start_all(struct gb_net_bout *fixture, struct null_servers *null_serv
     return rc < 0 ? rc : start_null_server(fixture, "null", NULL, &null_servers->null, error);
 }
 
-static int warm_and_measure(struct gb_net_bout *fixture, struct goblin_error *error)
+static int warm_and_measure(struct gb_net_fixture *fixture, struct goblin_error *error)
 {
-    struct gb_net_work warm = {.name = "warm", .connections = 1, .prepares = true};
-    struct gb_net_work get = {.name = "get", .connections = 1};
+    struct gb_net_workload warm = {.name = "warm", .connections = 1, .is_setup = true};
+    struct gb_net_workload get = {.name = "get", .connections = 1};
     /* Use request counts instead of a duration, so that every peer gets the same requests: half of
      * the schedule to warm up, and the other half over all rounds. */
     if (!fixture->wire) {
@@ -109,8 +109,8 @@ static int warm_and_measure(struct gb_net_bout *fixture, struct goblin_error *er
         get.requests = gb_max(warm.requests / fixture->net->options.rounds, 1);
         get.link_rate_bps = rate_bps;
     }
-    int rc = gb_net_bout_each(fixture, &warm, error);
-    return rc < 0 ? rc : gb_net_bout_rounds(fixture, &get, 1, error);
+    int rc = gb_net_fixture_run_each(fixture, &warm, error);
+    return rc < 0 ? rc : gb_net_fixture_run_rounds(fixture, &get, 1, error);
 }
 
 /* Returns true if rocksdb is selected and its library loads. */
@@ -118,11 +118,11 @@ static bool has_rocksdb(struct gb_net *net)
 {
     struct gb_rocksdb_api api;
     struct goblin_error error;
-    if (!gb_net_wants(net, "rocksdb")) {
+    if (!gb_net_is_peer_selected(net, "rocksdb")) {
         return false;
     }
     if (gb_rocksdb_api_open(&api, GB_ROCKSDB_FOR_OBJECTS, NULL, &error) < 0) {
-        gb_net_leave_out(net, "rocksdb", error.text);
+        gb_net_record_skipped(net, "rocksdb", error.text);
         return false;
     }
     gb_rocksdb_api_close(&api);
@@ -135,15 +135,15 @@ static int run_link_case(struct gb_net *net, const char *name, const struct gb_n
 {
     const char *const peers[] = {"goblin", "null", has_rocksdb(net) ? "rocksdb" : NULL, NULL};
     struct null_servers null_servers;
-    struct gb_net_bout fixture;
-    int rc = gb_net_bout_open(&fixture, net, name, peers, error);
+    struct gb_net_fixture fixture;
+    int rc = gb_net_fixture_open(&fixture, net, name, peers, error);
     fixture.wire = wire;
     rc = rc < 0 ? rc
                 : gb_net_set_study(&fixture.set, net->options.scale * study_scale,
                                    net->options.zipf, net->options.seed, error);
     rc = rc < 0 ? rc : start_all(&fixture, &null_servers, error);
     rc = rc < 0 ? rc : warm_and_measure(&fixture, error);
-    gb_net_bout_close(&fixture);
+    gb_net_fixture_close(&fixture);
     return rc;
 }
 
@@ -151,7 +151,7 @@ int gb_net_case_link(struct gb_net *net, struct goblin_error *error)
 {
     struct gb_net_wire wire;
     if (gb_net_wire_open(&wire, rate_bps, error) < 0) {
-        gb_net_leave_out(net, "link", error->text);
+        gb_net_record_skipped(net, "link", error->text);
         return 0;
     }
     int rc = run_link_case(net, "link", &wire, error);

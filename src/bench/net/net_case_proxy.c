@@ -27,7 +27,7 @@ static const uint64_t memory_bytes = 256 * GB_MIB;
 
 /* Creates one object for each of `sizes`, which must be ascending, and a schedule of one
  * request. */
-static int make_set(struct gb_net_bout *fixture, const uint64_t *sizes, size_t count,
+static int make_set(struct gb_net_fixture *fixture, const uint64_t *sizes, size_t count,
                     struct goblin_error *error)
 {
     struct gb_corpus *corpus = &fixture->set.corpus;
@@ -49,7 +49,7 @@ static int make_set(struct gb_net_bout *fixture, const uint64_t *sizes, size_t c
 
 /* Starts the origin, then every instance as a proxy for it. With --pin, the origin shares the load
  * generator's CPU. */
-static int start_origin_and_proxies(struct gb_net_bout *fixture, struct gb_net_plan plan,
+static int start_origin_and_proxies(struct gb_net_fixture *fixture, struct gb_net_plan plan,
                                     struct goblin_error *error)
 {
     const struct gb_net_options *options = &fixture->net->options;
@@ -59,7 +59,7 @@ static int start_origin_and_proxies(struct gb_net_bout *fixture, struct gb_net_p
     plan.protocol = GB_NET_HTTP;
     plan.threads = (unsigned)options->server_threads;
     plan.proxied_port = fixture->origin.server.port;
-    return rc < 0 ? rc : gb_net_bout_start_all(fixture, &plan, error);
+    return rc < 0 ? rc : gb_net_fixture_start_all(fixture, &plan, error);
 }
 
 /* ---- proxy --------------------------------------------------------------------------------- */
@@ -87,69 +87,70 @@ static const struct {
 /* Requests the most recent misses again. A unique URL contains its schedule position, so moving the
  * position back repeats the URLs. Responses that the proxy did not store show up as bytes from the
  * origin. */
-static int repeat_misses(struct gb_net_bout *fixture, struct gb_net_contender *instance,
+static int repeat_misses(struct gb_net_fixture *fixture, struct gb_net_instance *instance,
                          struct goblin_error *error)
 {
-    const struct gb_net_work repeat = {
+    const struct gb_net_workload repeat = {
         .name = "last misses again",
-        .requests = gb_min(instance->place, REPEAT_MAX),
+        .requests = gb_min(instance->position, REPEAT_MAX),
         .http.unique = true,
-        .whole = true,
-        .prepares = true,
+        .verify_all = true,
+        .is_setup = true,
     };
-    instance->place -= repeat.requests;
-    return gb_net_bout_turn(fixture, instance, &repeat, error);
+    instance->position -= repeat.requests;
+    return gb_net_fixture_run(fixture, instance, &repeat, error);
 }
 
 /* Loads every object into the caches, then measures each workload. */
-static int run_proxy_rounds(struct gb_net_bout *fixture, struct goblin_error *error)
+static int run_proxy_rounds(struct gb_net_fixture *fixture, struct goblin_error *error)
 {
-    struct gb_net_work fetch = {.name = "fetch", .in_turn = true, .whole = true, .prepares = true};
-    int rc = gb_net_bout_each(fixture, &fetch, error);
+    struct gb_net_workload fetch = {
+        .name = "fetch", .each_object_once = true, .verify_all = true, .is_setup = true};
+    int rc = gb_net_fixture_run_each(fixture, &fetch, error);
     fetch.http.tls = true; /* the scheme may be part of a cache's key */
-    rc = rc < 0 ? rc : gb_net_bout_each(fixture, &fetch, error);
+    rc = rc < 0 ? rc : gb_net_fixture_run_each(fixture, &fetch, error);
     for (size_t i = 0; i < COUNT_OF(proxy_workloads) && rc == 0; i++) {
-        const struct gb_net_work workload = {
+        const struct gb_net_workload workload = {
             .name = proxy_workloads[i].name,
             .connections = PROXY_CONNECTIONS,
             .http = proxy_workloads[i].http,
         };
         fixture->set.schedule.objects[0] = proxy_workloads[i].object;
         for (size_t j = 0; j < fixture->count; j++) {
-            fixture->contenders[j].place = 0;
+            fixture->instances[j].position = 0;
         }
-        rc = gb_net_bout_rounds(fixture, &workload, 1, error);
+        rc = gb_net_fixture_run_rounds(fixture, &workload, 1, error);
     }
     for (size_t i = 0; i < fixture->count && rc == 0; i++) {
-        rc = repeat_misses(fixture, &fixture->contenders[i], error);
+        rc = repeat_misses(fixture, &fixture->instances[i], error);
     }
     return rc;
 }
 
 int gb_net_case_proxy(struct gb_net *net, struct goblin_error *error)
 {
-    struct gb_net_bout fixture;
+    struct gb_net_fixture fixture;
     char certificate[PATH_MAX];
     const struct gb_net_plan plan = {
         .memory_bytes = memory_bytes,
         .store_bytes = gb_max((uint64_t)(net->options.scale * 4096), 256) * GB_MIB,
-        .corks = true,
+        .tcp_nopush = true,
         .certificate = certificate,
     };
-    int rc = gb_net_bout_open(&fixture, net, "proxy", peers, error);
+    int rc = gb_net_fixture_open(&fixture, net, "proxy", peers, error);
     snprintf(certificate, sizeof(certificate), "%.*s/tls.pem", PATH_MAX - 64, fixture.dir);
     rc = rc < 0 ? rc : gb_net_tls_certificate(certificate, error);
     rc = rc < 0 ? rc : make_set(&fixture, proxy_sizes, COUNT_OF(proxy_sizes), error);
     rc = rc < 0 ? rc : start_origin_and_proxies(&fixture, plan, error);
     rc = rc < 0 ? rc : run_proxy_rounds(&fixture, error);
-    gb_net_bout_close(&fixture);
+    gb_net_fixture_close(&fixture);
     return rc;
 }
 
 /* ---- ranges -------------------------------------------------------------------------------- */
 
 /* Flushes nginx's cache files, so that their writeback does not disturb the following runs. */
-static void finish_writes(const struct gb_net_bout *fixture)
+static void finish_writes(const struct gb_net_fixture *fixture)
 {
     int fd = open(fixture->dir, O_RDONLY | O_CLOEXEC);
     if (fd >= 0) {
@@ -160,40 +161,40 @@ static void finish_writes(const struct gb_net_bout *fixture)
 
 /* Measures cold ranges from the slow origin, each under a new URL. Then loads the whole object into
  * the caches and measures warm ranges, sequential and random. */
-static int run_ranges_rounds(struct gb_net_bout *fixture, uint64_t range_bytes,
+static int run_ranges_rounds(struct gb_net_fixture *fixture, uint64_t range_bytes,
                              struct goblin_error *error)
 {
     const uint64_t ranges = fixture->set.corpus.max_bytes / range_bytes;
-    const struct gb_net_work cold = {
+    const struct gb_net_workload cold = {
         .name = "cold, sequential",
         .connections = 1,
         .requests = 1,
         .http = {.prefix = GB_NET_ORIGIN_SLOW, .unique = true, .range_bytes = range_bytes},
-        .whole = true,
+        .verify_all = true,
     };
-    const struct gb_net_work fetch = {
+    const struct gb_net_workload fetch = {
         .name = "fetch",
         .connections = FETCH_CONNECTIONS,
         .requests = ranges,
         .http.range_bytes = range_bytes,
-        .whole = true,
-        .prepares = true,
+        .verify_all = true,
+        .is_setup = true,
     };
-    const struct gb_net_work sequential = {
+    const struct gb_net_workload sequential = {
         .name = "warm, sequential",
         .connections = 1,
         .requests = gb_min(ranges, SEQUENTIAL_MAX),
         .http.range_bytes = range_bytes,
     };
-    const struct gb_net_work scattered = {
+    const struct gb_net_workload scattered = {
         .name = "warm, random 64 KiB",
         .http = {.range_bytes = RANDOM_BYTES, .random = true},
     };
-    int rc = gb_net_bout_rounds(fixture, &cold, 1, error);
-    rc = rc < 0 ? rc : gb_net_bout_each(fixture, &fetch, error);
+    int rc = gb_net_fixture_run_rounds(fixture, &cold, 1, error);
+    rc = rc < 0 ? rc : gb_net_fixture_run_each(fixture, &fetch, error);
     finish_writes(fixture);
-    rc = rc < 0 ? rc : gb_net_bout_rounds(fixture, &sequential, 1, error);
-    return rc < 0 ? rc : gb_net_bout_rounds(fixture, &scattered, 1, error);
+    rc = rc < 0 ? rc : gb_net_fixture_run_rounds(fixture, &sequential, 1, error);
+    return rc < 0 ? rc : gb_net_fixture_run_rounds(fixture, &scattered, 1, error);
 }
 
 int gb_net_case_ranges(struct gb_net *net, struct goblin_error *error)
@@ -210,12 +211,12 @@ int gb_net_case_ranges(struct gb_net *net, struct goblin_error *error)
         .store_bytes = stored_bytes + stored_bytes / 2 + 256 * GB_MIB,
         .slices = true,
     };
-    struct gb_net_bout fixture;
-    int rc = gb_net_bout_open(&fixture, net, "ranges", peers, error);
+    struct gb_net_fixture fixture;
+    int rc = gb_net_fixture_open(&fixture, net, "ranges", peers, error);
     rc = rc < 0 ? rc : gb_scratch_check(fixture.dir, plan.store_bytes + stored_bytes, error);
     rc = rc < 0 ? rc : make_set(&fixture, &size, 1, error);
     rc = rc < 0 ? rc : start_origin_and_proxies(&fixture, plan, error);
     rc = rc < 0 ? rc : run_ranges_rounds(&fixture, range_bytes, error);
-    gb_net_bout_close(&fixture);
+    gb_net_fixture_close(&fixture);
     return rc;
 }

@@ -35,25 +35,26 @@ static unsigned pipeline_depth(const struct gb_net *net)
     return (unsigned)net->options.depth;
 }
 
-static int fill_all(struct gb_net_bout *fixture, struct goblin_error *error)
+static int fill_all(struct gb_net_fixture *fixture, struct goblin_error *error)
 {
     int rc = 0;
     for (size_t i = 0; i < fixture->count && rc == 0; i++) {
-        rc = gb_net_bout_fill(fixture, &fixture->contenders[i], FILL_DEPTH, error);
+        rc = gb_net_fixture_fill(fixture, &fixture->instances[i], FILL_DEPTH, error);
     }
     return rc;
 }
 
-static int check_all(struct gb_net_bout *fixture, struct goblin_error *error)
+static int check_all(struct gb_net_fixture *fixture, struct goblin_error *error)
 {
     int rc = 0;
     for (size_t i = 0; i < fixture->count && rc == 0; i++) {
-        rc = gb_net_bout_check(fixture, &fixture->contenders[i], error);
+        rc = gb_net_fixture_check(fixture, &fixture->instances[i], error);
     }
     return rc;
 }
 
-static int make_small_set(struct gb_net_bout *fixture, uint64_t objects, struct goblin_error *error)
+static int make_small_set(struct gb_net_fixture *fixture, uint64_t objects,
+                          struct goblin_error *error)
 {
     const struct gb_net_set_options set = {
         .count = scaled(fixture->net, objects, 1000),
@@ -66,7 +67,7 @@ static int make_small_set(struct gb_net_bout *fixture, uint64_t objects, struct 
 }
 
 /* Returns a plan with several times the space that the objects need, so that none is evicted. */
-static struct gb_net_plan small_plan(const struct gb_net_bout *fixture)
+static struct gb_net_plan small_plan(const struct gb_net_fixture *fixture)
 {
     uint64_t bytes = fixture->set.corpus.total_bytes;
     return (struct gb_net_plan){
@@ -81,37 +82,38 @@ static struct gb_net_plan small_plan(const struct gb_net_bout *fixture)
 
 /* Returns a rate that every server can sustain: half of the slowest one's rate of unpipelined
  * gets. */
-static uint64_t common_rate(struct gb_net_bout *fixture)
+static uint64_t common_rate(struct gb_net_fixture *fixture)
 {
     double min = 0;
     for (size_t i = 0; i < fixture->count; i++) {
         const struct gb_net_row *row =
-            gb_net_row(fixture->net, fixture->name, "get", fixture->contenders[i].peer->name);
+            gb_net_row(fixture->net, fixture->name, "get", fixture->instances[i].peer->name);
         double ops = row ? gb_net_row_ops(row) : 0;
         min = i == 0 || ops < min ? ops : min;
     }
     return gb_max((uint64_t)(min / 2), 1);
 }
 
-static int run_small_workloads(struct gb_net_bout *fixture, struct goblin_error *error)
+static int run_small_workloads(struct gb_net_fixture *fixture, struct goblin_error *error)
 {
     const unsigned depth = pipeline_depth(fixture->net);
-    const struct gb_net_work closed[] = {
+    const struct gb_net_workload closed[] = {
         {.name = "get"},
         {.name = "set", .set_share = 1},
         {.name = "get, pipelined", .depth = depth},
         {.name = "set, pipelined", .depth = depth, .set_share = 1},
         {.name = "get of 16 keys", .keys = MANY_KEYS},
     };
-    int rc = gb_net_bout_rounds(fixture, closed, COUNT_OF(closed), error);
-    const struct gb_net_work open = {.name = "get, open loop", .rate_per_s = common_rate(fixture)};
-    return rc < 0 ? rc : gb_net_bout_rounds(fixture, &open, 1, error);
+    int rc = gb_net_fixture_run_rounds(fixture, closed, COUNT_OF(closed), error);
+    const struct gb_net_workload open = {.name = "get, open loop",
+                                         .rate_per_s = common_rate(fixture)};
+    return rc < 0 ? rc : gb_net_fixture_run_rounds(fixture, &open, 1, error);
 }
 
-static int run_binary_workloads(struct gb_net_bout *fixture, struct goblin_error *error)
+static int run_binary_workloads(struct gb_net_fixture *fixture, struct goblin_error *error)
 {
     const unsigned depth = pipeline_depth(fixture->net);
-    const struct gb_net_work workloads[] = {
+    const struct gb_net_workload workloads[] = {
         {.name = "get"},
         {.name = "get, binary", .binary = true},
         {.name = "set", .set_share = 1},
@@ -121,27 +123,28 @@ static int run_binary_workloads(struct gb_net_bout *fixture, struct goblin_error
         {.name = "set, pipelined", .depth = depth, .set_share = 1},
         {.name = "set, pipelined, binary", .depth = depth, .set_share = 1, .binary = true},
     };
-    return gb_net_bout_rounds(fixture, workloads, COUNT_OF(workloads), error);
+    return gb_net_fixture_run_rounds(fixture, workloads, COUNT_OF(workloads), error);
 }
 
 /* Runs a case with small values: starts and fills the servers, calls `workloads`, then checks for
  * losses. */
 static int run_small_case(struct gb_net *net, const char *name,
-                          int (*workloads)(struct gb_net_bout *fixture, struct goblin_error *error),
+                          int (*workloads)(struct gb_net_fixture *fixture,
+                                           struct goblin_error *error),
                           struct goblin_error *error)
 {
     static const char *const peers[] = {"goblin", "goblin-ram", "memcached", NULL};
-    struct gb_net_bout fixture;
-    int rc = gb_net_bout_open(&fixture, net, name, peers, error);
+    struct gb_net_fixture fixture;
+    int rc = gb_net_fixture_open(&fixture, net, name, peers, error);
     rc = rc < 0 ? rc : make_small_set(&fixture, SMALL_OBJECTS, error);
     if (rc == 0) {
         const struct gb_net_plan plan = small_plan(&fixture);
-        rc = gb_net_bout_start_all(&fixture, &plan, error);
+        rc = gb_net_fixture_start_all(&fixture, &plan, error);
     }
     rc = rc < 0 ? rc : fill_all(&fixture, error);
     rc = rc < 0 ? rc : workloads(&fixture, error);
     rc = rc < 0 ? rc : check_all(&fixture, error);
-    gb_net_bout_close(&fixture);
+    gb_net_fixture_close(&fixture);
     return rc;
 }
 
@@ -158,14 +161,14 @@ static int case_binary(struct gb_net *net, struct goblin_error *error)
 /* ---- ram ----------------------------------------------------------------------------------- */
 
 /* Fills one server, and records the growth of its RSS per object found by the check. */
-static int measure_ram_per_object(struct gb_net_bout *fixture, struct gb_net_contender *instance,
+static int measure_ram_per_object(struct gb_net_fixture *fixture, struct gb_net_instance *instance,
                                   struct goblin_error *error)
 {
     struct gb_net_usage before;
     struct gb_net_usage after;
     int rc = gb_net_server_usage(&instance->server, &before);
-    rc = rc < 0 ? rc : gb_net_bout_fill(fixture, instance, FILL_DEPTH, error);
-    rc = rc < 0 ? rc : gb_net_bout_check(fixture, instance, error);
+    rc = rc < 0 ? rc : gb_net_fixture_fill(fixture, instance, FILL_DEPTH, error);
+    rc = rc < 0 ? rc : gb_net_fixture_check(fixture, instance, error);
     rc = rc < 0 ? rc : gb_net_server_usage(&instance->server, &after);
     struct gb_net_row *row = gb_net_row(fixture->net, fixture->name, "check", instance->peer->name);
     if (rc == 0 && row && row->tally.hits > 0) {
@@ -178,23 +181,23 @@ static int measure_ram_per_object(struct gb_net_bout *fixture, struct gb_net_con
 static int case_ram(struct gb_net *net, struct goblin_error *error)
 {
     static const char *const peers[] = {"goblin", "goblin-ram", "memcached", NULL};
-    struct gb_net_bout fixture;
-    int rc = gb_net_bout_open(&fixture, net, "ram", peers, error);
+    struct gb_net_fixture fixture;
+    int rc = gb_net_fixture_open(&fixture, net, "ram", peers, error);
     rc = rc < 0 ? rc : make_small_set(&fixture, RAM_OBJECTS, error);
     if (rc == 0) {
         const struct gb_net_plan plan = small_plan(&fixture);
-        rc = gb_net_bout_start_all(&fixture, &plan, error);
+        rc = gb_net_fixture_start_all(&fixture, &plan, error);
     }
     for (size_t i = 0; i < fixture.count && rc == 0; i++) {
-        rc = measure_ram_per_object(&fixture, &fixture.contenders[i], error);
+        rc = measure_ram_per_object(&fixture, &fixture.instances[i], error);
     }
-    gb_net_bout_close(&fixture);
+    gb_net_fixture_close(&fixture);
     return rc;
 }
 
 /* ---- mixed and extstore -------------------------------------------------------------------- */
 
-static int make_mixed_set(struct gb_net_bout *fixture, uint64_t total_bytes,
+static int make_mixed_set(struct gb_net_fixture *fixture, uint64_t total_bytes,
                           struct goblin_error *error)
 {
     const struct gb_net_set_options set = {
@@ -207,16 +210,16 @@ static int make_mixed_set(struct gb_net_bout *fixture, uint64_t total_bytes,
     return gb_net_set_init(&fixture->set, &set, error);
 }
 
-static int run_mixed_rounds(struct gb_net_bout *fixture, struct goblin_error *error)
+static int run_mixed_rounds(struct gb_net_fixture *fixture, struct goblin_error *error)
 {
-    static const struct gb_net_work workloads[] = {
+    static const struct gb_net_workload workloads[] = {
         {.name = "get"},
         {.name = "get 9, set 1", .set_share = 0.1},
         /* A peer that has dropped values responds to a miss at almost no cost, and keeps only the
          * values that it prefers. Real clients would store the missing values again. */
         {.name = "get, misses set", .refills = true},
     };
-    return gb_net_bout_rounds(fixture, workloads, COUNT_OF(workloads), error);
+    return gb_net_fixture_run_rounds(fixture, workloads, COUNT_OF(workloads), error);
 }
 
 /* Measures large values that all fit in memcached's RAM. Goblin gets an eighth of that RAM, and the
@@ -225,11 +228,11 @@ static int case_mixed(struct gb_net *net, struct goblin_error *error)
 {
     static const char *const peers[] = {"goblin", "memcached", NULL};
     const uint64_t memory = scaled(net, 2 * GB_GIB, 256 * GB_MIB);
-    struct gb_net_bout fixture;
-    int rc = gb_net_bout_open(&fixture, net, "mixed", peers, error);
+    struct gb_net_fixture fixture;
+    int rc = gb_net_fixture_open(&fixture, net, "mixed", peers, error);
     rc = rc < 0 ? rc : make_mixed_set(&fixture, memory / 2, error);
     for (size_t i = 0; i < fixture.count && rc == 0; i++) {
-        struct gb_net_contender *instance = &fixture.contenders[i];
+        struct gb_net_instance *instance = &fixture.instances[i];
         bool is_ours = gb_net_peer_is_goblin(instance->peer);
         instance->plan = (struct gb_net_plan){
             .memory_bytes = is_ours ? memory / 8 : memory,
@@ -237,12 +240,12 @@ static int case_mixed(struct gb_net *net, struct goblin_error *error)
             .value_bytes = MIXED_MAX_BYTES,
             .threads = (unsigned)net->options.server_threads,
         };
-        rc = gb_net_bout_start(&fixture, instance, error);
+        rc = gb_net_fixture_start(&fixture, instance, error);
     }
     rc = rc < 0 ? rc : fill_all(&fixture, error);
     rc = rc < 0 ? rc : check_all(&fixture, error);
     rc = rc < 0 ? rc : run_mixed_rounds(&fixture, error);
-    gb_net_bout_close(&fixture);
+    gb_net_fixture_close(&fixture);
     return rc;
 }
 
@@ -258,14 +261,14 @@ static int case_extstore(struct gb_net *net, struct goblin_error *error)
         .value_bytes = MIXED_MAX_BYTES,
         .threads = (unsigned)net->options.server_threads,
     };
-    struct gb_net_bout fixture;
-    int rc = gb_net_bout_open(&fixture, net, "extstore", peers, error);
+    struct gb_net_fixture fixture;
+    int rc = gb_net_fixture_open(&fixture, net, "extstore", peers, error);
     rc = rc < 0 ? rc : make_mixed_set(&fixture, data_per_memory * memory, error);
-    rc = rc < 0 ? rc : gb_net_bout_start_all(&fixture, &plan, error);
+    rc = rc < 0 ? rc : gb_net_fixture_start_all(&fixture, &plan, error);
     rc = rc < 0 ? rc : fill_all(&fixture, error);
     rc = rc < 0 ? rc : check_all(&fixture, error);
     rc = rc < 0 ? rc : run_mixed_rounds(&fixture, error);
-    gb_net_bout_close(&fixture);
+    gb_net_fixture_close(&fixture);
     return rc;
 }
 
@@ -287,17 +290,17 @@ static int case_burst(struct gb_net *net, struct goblin_error *error)
         .most_bytes = BURST_BYTES,
         .seed = net->options.seed,
     };
-    struct gb_net_bout fixture;
-    int rc = gb_net_bout_open(&fixture, net, "burst", peers, error);
+    struct gb_net_fixture fixture;
+    int rc = gb_net_fixture_open(&fixture, net, "burst", peers, error);
     rc = rc < 0 ? rc : gb_net_set_init(&fixture.set, &set, error);
     for (size_t i = 0; i < fixture.count && rc == 0; i++) {
-        struct gb_net_contender *instance = &fixture.contenders[i];
+        struct gb_net_instance *instance = &fixture.instances[i];
         instance->plan = plan;
-        rc = gb_net_bout_start(&fixture, instance, error);
-        rc = rc < 0 ? rc : gb_net_bout_fill(&fixture, instance, pipeline_depth(net), error);
-        rc = rc < 0 ? rc : gb_net_bout_check(&fixture, instance, error);
+        rc = gb_net_fixture_start(&fixture, instance, error);
+        rc = rc < 0 ? rc : gb_net_fixture_fill(&fixture, instance, pipeline_depth(net), error);
+        rc = rc < 0 ? rc : gb_net_fixture_check(&fixture, instance, error);
     }
-    gb_net_bout_close(&fixture);
+    gb_net_fixture_close(&fixture);
     return rc;
 }
 

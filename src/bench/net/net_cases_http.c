@@ -32,7 +32,7 @@ static const uint64_t large_bytes = 512 << 20;
 
 /* Starts an nginx from which varnish fetches each object once. It is not measured and has no
  * cgroup. */
-static int start_origin(struct gb_net_bout *fixture, struct gb_net_server *origin,
+static int start_origin(struct gb_net_fixture *fixture, struct gb_net_server *origin,
                         const char *files, struct goblin_error *error)
 {
     const struct gb_net_plan plan = {.files = files, .threads = 1};
@@ -41,7 +41,7 @@ static int start_origin(struct gb_net_bout *fixture, struct gb_net_server *origi
     const char *nginx = fixture->net->options.programs[GB_NET_PROGRAM_nginx];
     origin->name = "origin";
     snprintf(origin->dir, sizeof(origin->dir), "%.*s/origin", PATH_MAX - 64, fixture->dir);
-    if (gb_net_server_find(nginx, program) < 0) {
+    if (gb_net_server_find_program(nginx, program) < 0) {
         gb_explain_set(error, "varnish has nothing to fetch from: %s is not installed", nginx);
         return -ENOENT;
     }
@@ -54,29 +54,29 @@ static int start_origin(struct gb_net_bout *fixture, struct gb_net_server *origi
 
 /* Loads the corpus into the instance. Goblin gets it by PUT. The others get one GET for each
  * object, which fills varnish's storage or, for nginx, the page cache. */
-static int load_corpus(struct gb_net_bout *fixture, struct gb_net_contender *instance,
+static int load_corpus(struct gb_net_fixture *fixture, struct gb_net_instance *instance,
                        struct goblin_error *error)
 {
-    static const struct gb_net_work fetch = {
-        .name = "fetch", .in_turn = true, .whole = true, .prepares = true};
+    static const struct gb_net_workload fetch = {
+        .name = "fetch", .each_object_once = true, .verify_all = true, .is_setup = true};
     if (gb_net_peer_is_goblin(instance->peer)) {
-        int rc = gb_net_bout_fill(fixture, instance, FILL_DEPTH, error);
-        return rc < 0 ? rc : gb_net_bout_check(fixture, instance, error);
+        int rc = gb_net_fixture_fill(fixture, instance, FILL_DEPTH, error);
+        return rc < 0 ? rc : gb_net_fixture_check(fixture, instance, error);
     }
-    return gb_net_bout_turn(fixture, instance, &fetch, error);
+    return gb_net_fixture_run(fixture, instance, &fetch, error);
 }
 
-static int load_corpus_into_all(struct gb_net_bout *fixture, struct goblin_error *error)
+static int load_corpus_into_all(struct gb_net_fixture *fixture, struct goblin_error *error)
 {
     int rc = 0;
     for (size_t i = 0; i < fixture->count && rc == 0; i++) {
-        rc = load_corpus(fixture, &fixture->contenders[i], error);
+        rc = load_corpus(fixture, &fixture->instances[i], error);
     }
     return rc;
 }
 
 /* Writes the objects as files for nginx into a new directory, and stores its path in `files`. */
-static int write_files(const struct gb_net_bout *fixture, char files[PATH_MAX],
+static int write_files(const struct gb_net_fixture *fixture, char files[PATH_MAX],
                        struct goblin_error *error)
 {
     snprintf(files, PATH_MAX, "%.*s/files", PATH_MAX - 64, fixture->dir);
@@ -85,7 +85,7 @@ static int write_files(const struct gb_net_bout *fixture, char files[PATH_MAX],
 }
 
 /* Starts one instance of `static` in a memory cgroup, and loads the corpus into it. */
-static int static_start(struct gb_net_bout *fixture, struct gb_net_contender *instance,
+static int static_start(struct gb_net_fixture *fixture, struct gb_net_instance *instance,
                         const char *files, uint16_t origin_port, struct goblin_error *error)
 {
     uint64_t corpus_bytes = fixture->set.corpus.total_bytes;
@@ -97,21 +97,21 @@ static int static_start(struct gb_net_bout *fixture, struct gb_net_contender *in
         .value_bytes = fixture->set.corpus.max_bytes,
         .cap_bytes = cap,
         .threads = (unsigned)fixture->net->options.server_threads,
-        .corks = true,
+        .tcp_nopush = true,
         .files = files,
         .origin_port = origin_port,
     };
-    int rc = gb_net_bout_start(fixture, instance, error);
+    int rc = gb_net_fixture_start(fixture, instance, error);
     return rc < 0 ? rc : load_corpus(fixture, instance, error);
 }
 
 /* Starts and loads all instances, varnish first. Its origin reads the files into the page cache,
  * where they count against no instance's cgroup. They are therefore dropped from the page cache
  * before nginx starts. */
-static int static_start_all(struct gb_net_bout *fixture, struct gb_net_server *origin,
+static int static_start_all(struct gb_net_fixture *fixture, struct gb_net_server *origin,
                             const char *files, struct goblin_error *error)
 {
-    struct gb_net_contender *varnish = gb_net_bout_find(fixture, "varnish");
+    struct gb_net_instance *varnish = gb_net_fixture_find(fixture, "varnish");
     int rc = 0;
     if (varnish) {
         rc = start_origin(fixture, origin, files, error);
@@ -119,8 +119,8 @@ static int static_start_all(struct gb_net_bout *fixture, struct gb_net_server *o
         rc = rc < 0 ? rc : gb_net_set_forget(&fixture->set, files, error);
     }
     for (size_t i = 0; i < fixture->count && rc == 0; i++) {
-        if (&fixture->contenders[i] != varnish) {
-            rc = static_start(fixture, &fixture->contenders[i], files, 0, error);
+        if (&fixture->instances[i] != varnish) {
+            rc = static_start(fixture, &fixture->instances[i], files, 0, error);
         }
     }
     return rc;
@@ -129,28 +129,28 @@ static int static_start_all(struct gb_net_bout *fixture, struct gb_net_server *o
 int gb_net_case_static(struct gb_net *net, struct goblin_error *error)
 {
     static const char *const peers[] = {"goblin", "nginx", "varnish", NULL};
-    static const struct gb_net_work workloads[] = {
+    static const struct gb_net_workload workloads[] = {
         {.name = "get"},
         {.name = "get, one connection", .connections = 1},
     };
     struct gb_net_server origin = {.name = "origin"};
-    struct gb_net_bout fixture;
+    struct gb_net_fixture fixture;
     char files[PATH_MAX];
-    int rc = gb_net_bout_open(&fixture, net, "static", peers, error);
+    int rc = gb_net_fixture_open(&fixture, net, "static", peers, error);
     rc = rc < 0 ? rc
                 : gb_net_set_study(&fixture.set, net->options.scale * study_scale,
                                    net->options.zipf, net->options.seed, error);
     rc = rc < 0 ? rc : write_files(&fixture, files, error);
     rc = rc < 0 ? rc : static_start_all(&fixture, &origin, files, error);
     for (size_t i = 0; i < fixture.count && rc == 0; i++) {
-        static const struct gb_net_work warm = {.name = "warm", .prepares = true};
-        rc = gb_net_bout_turn(&fixture, &fixture.contenders[i], &warm, error);
+        static const struct gb_net_workload warm = {.name = "warm", .is_setup = true};
+        rc = gb_net_fixture_run(&fixture, &fixture.instances[i], &warm, error);
     }
     rc = rc < 0 ? rc
-                : gb_net_bout_rounds(&fixture, workloads, sizeof(workloads) / sizeof(workloads[0]),
-                                     error);
+                : gb_net_fixture_run_rounds(&fixture, workloads,
+                                            sizeof(workloads) / sizeof(workloads[0]), error);
     gb_net_server_stop(&origin);
-    gb_net_bout_close(&fixture);
+    gb_net_fixture_close(&fixture);
     return rc;
 }
 
@@ -159,30 +159,30 @@ int gb_net_case_static(struct gb_net *net, struct goblin_error *error)
 /* Compares Goblin with nginx on objects of one size, which nginx has in the page cache. `plan`
  * gives Goblin's memory and storage sizes. */
 static int compare_with_nginx(struct gb_net *net, const char *name,
-                              const struct gb_net_work *workload,
+                              const struct gb_net_workload *workload,
                               const struct gb_net_set_options *set, struct gb_net_plan plan,
                               struct goblin_error *error)
 {
     static const char *const peers[] = {"goblin", "nginx", NULL};
-    struct gb_net_bout fixture;
+    struct gb_net_fixture fixture;
     char files[PATH_MAX];
     plan.protocol = GB_NET_HTTP;
     plan.value_bytes = set->most_bytes;
     plan.threads = (unsigned)net->options.server_threads;
     plan.files = files;
-    int rc = gb_net_bout_open(&fixture, net, name, peers, error);
+    int rc = gb_net_fixture_open(&fixture, net, name, peers, error);
     rc = rc < 0 ? rc : gb_net_set_init(&fixture.set, set, error);
     rc = rc < 0 ? rc : write_files(&fixture, files, error);
-    rc = rc < 0 ? rc : gb_net_bout_start_all(&fixture, &plan, error);
+    rc = rc < 0 ? rc : gb_net_fixture_start_all(&fixture, &plan, error);
     rc = rc < 0 ? rc : load_corpus_into_all(&fixture, error);
-    rc = rc < 0 ? rc : gb_net_bout_rounds(&fixture, workload, 1, error);
-    gb_net_bout_close(&fixture);
+    rc = rc < 0 ? rc : gb_net_fixture_run_rounds(&fixture, workload, 1, error);
+    gb_net_fixture_close(&fixture);
     return rc;
 }
 
 int gb_net_case_hot(struct gb_net *net, struct goblin_error *error)
 {
-    static const struct gb_net_work get = {.name = "get", .connections = HOT_CONNECTIONS};
+    static const struct gb_net_workload get = {.name = "get", .connections = HOT_CONNECTIONS};
     const struct gb_net_set_options set = {
         .count = 1,
         .least_bytes = GB_MIB,
@@ -197,7 +197,7 @@ int gb_net_case_hot(struct gb_net *net, struct goblin_error *error)
 /* Measures reads from the drive: Goblin's memory holds little more than the objects' heads. */
 int gb_net_case_disk(struct gb_net *net, struct goblin_error *error)
 {
-    static const struct gb_net_work get = {.name = "get, one connection", .connections = 1};
+    static const struct gb_net_workload get = {.name = "get, one connection", .connections = 1};
     const struct gb_net_set_options set = {
         .count = gb_max((uint64_t)(DISK_OBJECTS * net->options.scale), 1),
         .least_bytes = SMALL_BYTES,
@@ -219,8 +219,8 @@ int gb_net_case_disk(struct gb_net *net, struct goblin_error *error)
 enum { LARGE_WORKLOADS = 3 };
 static const uint32_t large_schedules[LARGE_WORKLOADS][2] = {{0, 0}, {1, 1}, {1, 0}};
 
-static int run_large_rounds(struct gb_net_bout *fixture,
-                            const struct gb_net_work workloads[LARGE_WORKLOADS],
+static int run_large_rounds(struct gb_net_fixture *fixture,
+                            const struct gb_net_workload workloads[LARGE_WORKLOADS],
                             struct goblin_error *error)
 {
     int rc = 0;
@@ -230,9 +230,9 @@ static int run_large_rounds(struct gb_net_bout *fixture,
                    sizeof(large_schedules[workload]));
             for (size_t i = 0; i < fixture->count && rc == 0; i++) {
                 /* `time_every` counts from the start of the schedule */
-                fixture->contenders[i].place = 0;
-                rc =
-                    gb_net_bout_turn(fixture, &fixture->contenders[i], &workloads[workload], error);
+                fixture->instances[i].position = 0;
+                rc = gb_net_fixture_run(fixture, &fixture->instances[i], &workloads[workload],
+                                        error);
             }
         }
     }
@@ -240,7 +240,7 @@ static int run_large_rounds(struct gb_net_bout *fixture,
 }
 
 /* Creates a small object, a large object and a schedule of two requests. */
-static int make_large_set(struct gb_net_bout *fixture, struct goblin_error *error)
+static int make_large_set(struct gb_net_fixture *fixture, struct goblin_error *error)
 {
     const struct gb_net_options *options = &fixture->net->options;
     const struct gb_net_set_options set = {
@@ -262,12 +262,12 @@ static int make_large_set(struct gb_net_bout *fixture, struct goblin_error *erro
 
 static int run_large_case(struct gb_net *net, const char *const *peers,
                           enum gb_net_protocol protocol,
-                          const struct gb_net_work workloads[LARGE_WORKLOADS],
+                          const struct gb_net_workload workloads[LARGE_WORKLOADS],
                           struct goblin_error *error)
 {
-    struct gb_net_bout fixture;
+    struct gb_net_fixture fixture;
     char files[PATH_MAX];
-    int rc = gb_net_bout_open(&fixture, net, "large", peers, error);
+    int rc = gb_net_fixture_open(&fixture, net, "large", peers, error);
     rc = rc < 0 ? rc : make_large_set(&fixture, error);
     rc = rc < 0 ? rc : write_files(&fixture, files, error);
     if (rc == 0) {
@@ -279,11 +279,11 @@ static int run_large_case(struct gb_net *net, const char *const *peers,
             .threads = (unsigned)net->options.server_threads,
             .files = files,
         };
-        rc = gb_net_bout_start_all(&fixture, &plan, error);
+        rc = gb_net_fixture_start_all(&fixture, &plan, error);
     }
     rc = rc < 0 ? rc : load_corpus_into_all(&fixture, error);
     rc = rc < 0 ? rc : run_large_rounds(&fixture, workloads, error);
-    gb_net_bout_close(&fixture);
+    gb_net_fixture_close(&fixture);
     return rc;
 }
 
@@ -293,21 +293,24 @@ int gb_net_case_large(struct gb_net *net, struct goblin_error *error)
 {
     static const char *const servers[] = {"goblin", "nginx", NULL};
     static const char *const ours[] = {"goblin", NULL};
-    static const struct gb_net_work http[] = {
+    static const struct gb_net_workload http[] = {
         {.name = "64 KiB", .connections = 1, .requests = SMALL_REQUESTS},
         {.name = "large", .connections = 1, .requests = LARGE_REQUESTS},
-        {.name = "64 KiB after large", .connections = 1, .requests = MIXED_REQUESTS, .timed = 2},
+        {.name = "64 KiB after large",
+         .connections = 1,
+         .requests = MIXED_REQUESTS,
+         .time_every = 2},
     };
-    static const struct gb_net_work memcache[] = {
+    static const struct gb_net_workload memcache[] = {
         {.name = "64 KiB, memcached's", .connections = 1, .requests = SMALL_REQUESTS},
         {.name = "large, memcached's", .connections = 1, .requests = LARGE_REQUESTS},
         {.name = "64 KiB after large, memcached's",
          .connections = 1,
          .requests = MIXED_REQUESTS,
-         .timed = 2},
+         .time_every = 2},
     };
     int rc = 0;
-    if (gb_net_wants(net, "goblin")) {
+    if (gb_net_is_peer_selected(net, "goblin")) {
         rc = run_large_case(net, ours, GB_NET_MEMCACHE, memcache, error);
     }
     return rc < 0 ? rc : run_large_case(net, servers, GB_NET_HTTP, http, error);

@@ -78,8 +78,8 @@ static int open_socket(struct gb_net_conn *conn)
 int gb_net_conn_open(struct gb_net_conn *conn, struct gb_net_thread *thread)
 {
     *conn = (struct gb_net_conn){.thread = thread, .fd = -1};
-    conn->flights = calloc(thread->load->depth, sizeof(*conn->flights));
-    if (!conn->flights || gb_samples_init(&conn->samples) < 0) {
+    conn->requests = calloc(thread->load->depth, sizeof(*conn->requests));
+    if (!conn->requests || gb_samples_init(&conn->samples) < 0) {
         return -ENOMEM;
     }
     return open_socket(conn);
@@ -98,23 +98,23 @@ void gb_net_conn_close(struct gb_net_conn *conn)
 {
     close_socket(conn);
     gb_samples_fini(&conn->samples);
-    free(conn->flights);
+    free(conn->requests);
     free(conn->out);
-    conn->flights = NULL;
+    conn->requests = NULL;
     conn->out = NULL;
 }
 
-int gb_net_conn_renew(struct gb_net_conn *conn)
+int gb_net_conn_reconnect(struct gb_net_conn *conn)
 {
     struct gb_net_thread *thread = conn->thread;
-    thread->tally->unanswered += conn->flying;
-    thread->flying -= conn->flying;
+    thread->counters->unanswered += conn->in_flight;
+    thread->in_flight -= conn->in_flight;
     conn->head = 0;
-    conn->flying = 0;
+    conn->in_flight = 0;
     conn->out_len = 0;
     conn->out_sent = 0;
     conn->body_bytes = 0;
-    conn->tail_left = 0;
+    conn->crlf_left = 0;
     conn->in_value = false;
     close_socket(conn);
     return open_socket(conn);
@@ -124,8 +124,8 @@ int gb_net_conn_renew(struct gb_net_conn *conn)
 
 bool gb_net_conn_is_free(const struct gb_net_conn *conn)
 {
-    return conn->flying < conn->thread->load->depth && conn->body_bytes == 0 &&
-           conn->tail_left == 0;
+    return conn->in_flight < conn->thread->load->depth && conn->body_bytes == 0 &&
+           conn->crlf_left == 0;
 }
 
 uint64_t gb_net_thread_object(const struct gb_net_thread *thread, uint64_t position)
@@ -144,7 +144,7 @@ static int reserve_output(struct gb_net_conn *conn, size_t bytes)
         conn->out_sent = 0;
         conn->out_len = 0;
     }
-    if (conn->out_room - conn->out_len >= bytes) {
+    if (conn->out_capacity - conn->out_len >= bytes) {
         return 0;
     }
     size_t capacity = (conn->out_len + bytes) * 2;
@@ -153,13 +153,13 @@ static int reserve_output(struct gb_net_conn *conn, size_t bytes)
         return -ENOMEM;
     }
     conn->out = out;
-    conn->out_room = capacity;
+    conn->out_capacity = capacity;
     return 0;
 }
 
 static void append_bytes(struct gb_net_conn *conn, const void *data, size_t len)
 {
-    GB_ASSERT(conn->out_room - conn->out_len >= len);
+    GB_ASSERT(conn->out_capacity - conn->out_len >= len);
     memcpy(conn->out + conn->out_len, data, len);
     conn->out_len += len;
 }
@@ -202,10 +202,10 @@ struct expected_value {
 /* Returns the part of `object` that the request covers. A range's offset depends only on the
  * request's position, so it can be computed again to verify the reply. */
 static struct expected_value requested_part(const struct gb_net_load *load,
-                                            const struct gb_net_flight *request, uint64_t object)
+                                            const struct gb_net_request *request, uint64_t object)
 {
     uint64_t size = load->set->corpus.sizes[object];
-    uint64_t schedule_position = load->first + request->at;
+    uint64_t schedule_position = load->first + request->position;
     struct expected_value value = {.set = load->set, .object = object, .bytes = size};
     if (load->http.range_bytes > 0) {
         value.bytes = load->http.range_bytes;
@@ -216,16 +216,16 @@ static struct expected_value requested_part(const struct gb_net_load *load,
     return value;
 }
 
-static void append_http_get(struct gb_net_conn *conn, const struct gb_net_flight *request)
+static void append_http_get(struct gb_net_conn *conn, const struct gb_net_request *request)
 {
     const struct gb_net_load *load = conn->thread->load;
-    uint64_t object = gb_net_thread_object(conn->thread, request->at);
+    uint64_t object = gb_net_thread_object(conn->thread, request->position);
     char text[HEAD_SPACE];
     append_text(conn, "GET /");
     append_text(conn, load->http.prefix ? load->http.prefix : "");
     append_key(conn, object);
     if (load->http.unique) {
-        snprintf(text, sizeof(text), "?%" PRIu64, load->first + request->at);
+        snprintf(text, sizeof(text), "?%" PRIu64, load->first + request->position);
         append_text(conn, text);
     }
     append_text(conn, " HTTP/1.1\r\nHost: 127.0.0.1\r\n");
@@ -238,7 +238,7 @@ static void append_http_get(struct gb_net_conn *conn, const struct gb_net_flight
     append_text(conn, "\r\n");
 }
 
-static int append_get(struct gb_net_conn *conn, const struct gb_net_flight *request)
+static int append_get(struct gb_net_conn *conn, const struct gb_net_request *request)
 {
     const struct gb_net_thread *thread = conn->thread;
     int rc = reserve_output(conn, 2 * (size_t)HEAD_SPACE + (size_t)request->keys * KEY_SPACE);
@@ -251,13 +251,13 @@ static int append_get(struct gb_net_conn *conn, const struct gb_net_flight *requ
     }
     if (thread->load->protocol == GB_NET_BINARY) {
         GB_ASSERT(request->keys == 1);
-        append_binary_request(conn, gb_net_thread_object(thread, request->at), false, 0);
+        append_binary_request(conn, gb_net_thread_object(thread, request->position), false, 0);
         return 0;
     }
     append_text(conn, "get");
     for (uint32_t i = 0; i < request->keys; i++) {
         append_text(conn, " ");
-        append_key(conn, gb_net_thread_object(thread, request->at + i));
+        append_key(conn, gb_net_thread_object(thread, request->position + i));
     }
     append_text(conn, "\r\n");
     return 0;
@@ -265,10 +265,10 @@ static int append_get(struct gb_net_conn *conn, const struct gb_net_flight *requ
 
 /* Appends a set or PUT. A small value is copied into the output; a large one is left for
  * send_body. */
-static int append_set(struct gb_net_conn *conn, const struct gb_net_flight *request)
+static int append_set(struct gb_net_conn *conn, const struct gb_net_request *request)
 {
     struct gb_net_thread *thread = conn->thread;
-    uint64_t object = gb_net_thread_object(thread, request->at);
+    uint64_t object = gb_net_thread_object(thread, request->position);
     uint64_t size = thread->load->set->corpus.sizes[object];
     bool is_http = thread->load->protocol == GB_NET_HTTP;
     bool is_text = thread->load->protocol == GB_NET_MEMCACHE;
@@ -293,7 +293,7 @@ static int append_set(struct gb_net_conn *conn, const struct gb_net_flight *requ
         conn->body_object = object;
         conn->body_bytes = size;
         conn->body_sent = 0;
-        conn->tail_left = is_text ? 2 : 0;
+        conn->crlf_left = is_text ? 2 : 0;
         return 0;
     }
     if (size > 0) {
@@ -321,27 +321,27 @@ static uint32_t claim_positions(struct gb_net_thread *thread, uint32_t keys, uin
 
 /* Chooses the next request: a refill if one is waiting, otherwise a set or a get according to
  * set_share. The result's `keys` is 0 if no request is left. */
-static struct gb_net_flight choose_request(struct gb_net_thread *thread)
+static struct gb_net_request choose_request(struct gb_net_thread *thread)
 {
     const struct gb_net_load *load = thread->load;
-    struct gb_net_flight request = {.is_set = true};
+    struct gb_net_request request = {.is_set = true};
     if (thread->missed_count > 0) {
         request.is_refill = true;
-        request.at = thread->missed[--thread->missed_count];
+        request.position = thread->missed[--thread->missed_count];
         request.keys = 1;
         return request;
     }
     request.is_set = load->set_share > 0 && gb_rng_unit(&thread->rng) < load->set_share;
-    request.keys =
-        claim_positions(thread, request.is_set || load->keys == 0 ? 1 : load->keys, &request.at);
+    request.keys = claim_positions(thread, request.is_set || load->keys == 0 ? 1 : load->keys,
+                                   &request.position);
     return request;
 }
 
-int gb_net_conn_ask(struct gb_net_conn *conn, uint64_t due_ns, uint64_t now_ns)
+int gb_net_conn_queue_request(struct gb_net_conn *conn, uint64_t due_ns, uint64_t now_ns)
 {
     struct gb_net_thread *thread = conn->thread;
     const struct gb_net_load *load = thread->load;
-    struct gb_net_flight request = choose_request(thread);
+    struct gb_net_request request = choose_request(thread);
     if (request.keys == 0) {
         return 0;
     }
@@ -352,9 +352,9 @@ int gb_net_conn_ask(struct gb_net_conn *conn, uint64_t due_ns, uint64_t now_ns)
     if (rc < 0) {
         return rc;
     }
-    conn->flights[(conn->head + conn->flying) % load->depth] = request;
-    conn->flying++;
-    thread->flying++;
+    conn->requests[(conn->head + conn->in_flight) % load->depth] = request;
+    conn->in_flight++;
+    thread->in_flight++;
     return 1;
 }
 
@@ -373,8 +373,8 @@ static ssize_t send_body(struct gb_net_conn *conn)
     if (conn->body_bytes == 0) {
         static const char line_end[] = {'\r', '\n'};
         ssize_t sent =
-            transmit(conn, line_end + sizeof(line_end) - conn->tail_left, conn->tail_left, 0);
-        conn->tail_left -= sent > 0 ? (size_t)sent : 0;
+            transmit(conn, line_end + sizeof(line_end) - conn->crlf_left, conn->crlf_left, 0);
+        conn->crlf_left -= sent > 0 ? (size_t)sent : 0;
         return sent;
     }
     uint64_t len = gb_min(conn->body_bytes - conn->body_sent, BODY_CHUNK_BYTES);
@@ -398,7 +398,7 @@ int gb_net_conn_flush(struct gb_net_conn *conn)
             int more = conn->body_bytes > 0 ? MSG_MORE : 0;
             sent = transmit(conn, conn->out + conn->out_sent, conn->out_len - conn->out_sent, more);
             conn->out_sent += sent > 0 ? (size_t)sent : 0;
-        } else if (conn->body_bytes > 0 || conn->tail_left > 0) {
+        } else if (conn->body_bytes > 0 || conn->crlf_left > 0) {
             sent = send_body(conn);
         } else {
             break;
@@ -409,7 +409,7 @@ int gb_net_conn_flush(struct gb_net_conn *conn)
         full = sent < 0 && errno == EAGAIN;
         flushed += sent > 0 ? (size_t)sent : 0;
     }
-    bool left = conn->out_sent < conn->out_len || conn->body_bytes > 0 || conn->tail_left > 0;
+    bool left = conn->out_sent < conn->out_len || conn->body_bytes > 0 || conn->crlf_left > 0;
     return left == conn->wants_out ? 0 : update_epoll(conn, EPOLL_CTL_MOD, left);
 }
 
@@ -428,17 +428,17 @@ static bool matches_expected(void *arg, uint64_t offset, const void *data, size_
 /* Finds the requested key to which a new value belongs, and records it in `conn`. Values arrive in
  * the order of the keys, with misses omitted, so the search starts after the previous hit. HTTP and
  * binary replies name no key and match the first candidate. Returns false if no key matches. */
-static bool find_value(struct gb_net_conn *conn, const struct gb_net_flight *request,
+static bool find_value(struct gb_net_conn *conn, const struct gb_net_request *request,
                        const struct gb_net_event *event)
 {
     const struct gb_net_thread *thread = conn->thread;
-    for (uint32_t i = request->hits > 0 ? conn->value_at + 1 : 0; i < request->keys; i++) {
-        uint64_t object = gb_net_thread_object(thread, request->at + i);
+    for (uint32_t i = request->hits > 0 ? conn->value_index + 1 : 0; i < request->keys; i++) {
+        uint64_t object = gb_net_thread_object(thread, request->position + i);
         char key[GB_CORPUS_KEY_MAX];
         size_t len = gb_corpus_key(&thread->load->set->corpus, object, key);
         if (!event->key || (len == event->key_len && memcmp(key, event->key, len) == 0)) {
             conn->value_object = object;
-            conn->value_at = i;
+            conn->value_index = i;
             return true;
         }
     }
@@ -447,7 +447,7 @@ static bool find_value(struct gb_net_conn *conn, const struct gb_net_flight *req
 
 /* Finishes the value being received, if any. Marks the request as wrong if the length or the
  * samples differ, or if the status is 206 without a range request or vice versa. */
-static void end_value(struct gb_net_conn *conn, struct gb_net_flight *request)
+static void end_value(struct gb_net_conn *conn, struct gb_net_request *request)
 {
     if (!conn->in_value) {
         return;
@@ -464,13 +464,13 @@ static void end_value(struct gb_net_conn *conn, struct gb_net_flight *request)
 }
 
 /* Samples the next piece of a value. If load->whole is set, also verifies all of its bytes. */
-static void on_body(struct gb_net_conn *conn, struct gb_net_flight *request,
+static void on_body(struct gb_net_conn *conn, struct gb_net_request *request,
                     const struct gb_net_event *event, uint64_t now_ns)
 {
     const struct gb_net_load *load = conn->thread->load;
     struct expected_value value = requested_part(load, request, conn->value_object);
-    if (request->first_ns == 0) {
-        request->first_ns = now_ns;
+    if (request->first_byte_ns == 0) {
+        request->first_byte_ns = now_ns;
     }
     if (load->whole && !request->is_wrong) {
         request->is_wrong = !matches_expected(&value, conn->samples.bytes, event->data, event->len);
@@ -480,17 +480,17 @@ static void on_body(struct gb_net_conn *conn, struct gb_net_flight *request,
 
 /* Adds a successful request to the latency histograms, unless time_every excludes it. */
 static void record_latencies(const struct gb_net_thread *thread,
-                             const struct gb_net_flight *request, uint64_t now_ns)
+                             const struct gb_net_request *request, uint64_t now_ns)
 {
-    struct gb_net_tally *counters = thread->tally;
-    unsigned timed = thread->load->timed;
-    if (timed > 0 && request->at % timed != timed - 1) {
+    struct gb_net_tally *counters = thread->counters;
+    unsigned timed = thread->load->time_every;
+    if (timed > 0 && request->position % timed != timed - 1) {
         return;
     }
     if (request->is_set) {
         gb_histogram_add(&counters->set_ns, now_ns - request->due_ns);
     } else if (request->hits > 0) {
-        uint64_t first_ns = request->first_ns ? request->first_ns : now_ns;
+        uint64_t first_ns = request->first_byte_ns ? request->first_byte_ns : now_ns;
         gb_histogram_add(&counters->first_ns, first_ns - request->due_ns);
         gb_histogram_add(&counters->get_ns, now_ns - request->due_ns);
     }
@@ -500,19 +500,20 @@ static void record_latencies(const struct gb_net_thread *thread,
 /* Returns the total size of the request's objects, according to the corpus. Any bytes that a server
  * sent beyond those sizes are wrong anyway. */
 static uint64_t request_bytes(const struct gb_net_thread *thread,
-                              const struct gb_net_flight *request)
+                              const struct gb_net_request *request)
 {
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < request->keys; i++) {
-        bytes += thread->load->set->corpus.sizes[gb_net_thread_object(thread, request->at + i)];
+        bytes +=
+            thread->load->set->corpus.sizes[gb_net_thread_object(thread, request->position + i)];
     }
     return bytes;
 }
 
-static void count_request(struct gb_net_thread *thread, const struct gb_net_flight *request,
+static void count_request(struct gb_net_thread *thread, const struct gb_net_request *request,
                           enum gb_net_status status)
 {
-    struct gb_net_tally *counters = thread->tally;
+    struct gb_net_tally *counters = thread->counters;
     uint64_t bytes = request_bytes(thread, request);
     counters->requests++;
     counters->wrong += request->is_wrong;
@@ -537,39 +538,39 @@ static void count_request(struct gb_net_thread *thread, const struct gb_net_flig
 
 /* Completes the oldest request. Counts it if the warm-up has ended, and queues a refill if it
  * missed. */
-static void on_reply(struct gb_net_conn *conn, struct gb_net_flight *request,
+static void on_reply(struct gb_net_conn *conn, struct gb_net_request *request,
                      enum gb_net_status status, uint64_t now_ns)
 {
     struct gb_net_thread *thread = conn->thread;
     end_value(conn, request);
-    if (now_ns >= thread->counted_ns) {
+    if (now_ns >= thread->count_from_ns) {
         count_request(thread, request, status);
         if (status == GB_NET_DONE) {
             /* With a modelled link, a request ends when the link has delivered its last byte. */
             record_latencies(thread, request, gb_max(now_ns, request->sent_ns + request->link_ns));
         }
         thread->link_total_ns += request->link_ns;
-        thread->last_ns = now_ns;
+        thread->last_reply_ns = now_ns;
     }
     if (thread->load->refills && !request->is_set && request->keys == 1 && request->hits == 0 &&
         thread->missed_count < GB_NET_MISSED_MAX) {
-        thread->missed[thread->missed_count++] = request->at;
+        thread->missed[thread->missed_count++] = request->position;
     }
     conn->head = (conn->head + 1) % thread->load->depth;
-    conn->flying--;
-    thread->flying--;
+    conn->in_flight--;
+    thread->in_flight--;
 }
 
 /* Applies one parser event to the oldest request. Returns 0, -EPROTO for a malformed or unsolicited
  * reply, or -ECONNRESET if the server will close the connection. */
 static int on_event(struct gb_net_conn *conn, const struct gb_net_event *event, uint64_t now_ns)
 {
-    struct gb_net_flight *request = &conn->flights[conn->head];
+    struct gb_net_request *request = &conn->requests[conn->head];
     if (event->kind == GB_NET_MORE) {
         return 0;
     }
-    if (event->kind == GB_NET_BAD || conn->flying == 0) {
-        conn->thread->tally->errors++;
+    if (event->kind == GB_NET_BAD || conn->in_flight == 0) {
+        conn->thread->counters->errors++;
         return -EPROTO;
     }
     if (event->kind == GB_NET_REPLY) {
@@ -594,8 +595,8 @@ static int on_event(struct gb_net_conn *conn, const struct gb_net_event *event, 
     }
     conn->in_value = true;
     request->hits++;
-    if (now_ns >= conn->thread->counted_ns) {
-        conn->thread->tally->got_bytes +=
+    if (now_ns >= conn->thread->count_from_ns) {
+        conn->thread->counters->got_bytes +=
             requested_part(conn->thread->load, request, conn->value_object).bytes;
     }
     return 0;
@@ -617,11 +618,11 @@ int gb_net_conn_receive(struct gb_net_conn *conn)
     size_t len = (size_t)got;
     struct gb_net_event event;
     int rc;
-    thread->moved_ns = now_ns;
+    thread->received_ns = now_ns;
     /* Pass the bytes through the modelled link. The depth is 1, so they all belong to the oldest
      * request. */
     if (thread->load->link_rate_bps > 0) {
-        struct gb_net_flight *request = &conn->flights[conn->head];
+        struct gb_net_request *request = &conn->requests[conn->head];
         const struct gb_chunk chunk = {.bytes = len, .ready_ns = now_ns - request->sent_ns};
         request->link_ns =
             gb_link_chunk_end_ns(thread->load->link_rate_bps, chunk, request->link_ns);

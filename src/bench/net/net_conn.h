@@ -23,11 +23,11 @@
 #include "bench/workload/samples.h"
 
 /* A request that has been queued or sent, and whose reply is not yet complete. */
-struct gb_net_flight {
-    uint64_t at;     /* the position of its first key; further keys follow consecutively */
-    uint64_t due_ns; /* when it was scheduled; in a closed loop, the same as sent_ns */
+struct gb_net_request {
+    uint64_t position; /* the position of its first key; further keys follow consecutively */
+    uint64_t due_ns;   /* when it was scheduled; in a closed loop, the same as sent_ns */
     uint64_t sent_ns;
-    uint64_t first_ns; /* when the first value byte arrived; 0: not yet */
+    uint64_t first_byte_ns; /* when the first value byte arrived; 0: not yet */
     /* Time from sending until the modelled link has delivered the bytes received so far. */
     uint64_t link_ns;
     uint32_t keys;
@@ -43,26 +43,26 @@ struct gb_net_conn {
     struct gb_net_thread *thread;
     int fd;
     struct gb_net_tls tls;
-    bool wants_out;                /* registered for EPOLLOUT */
-    struct gb_net_flight *flights; /* a ring of load->depth entries */
-    unsigned head;                 /* the index of the oldest request in the ring */
-    unsigned flying;
+    bool wants_out;                  /* registered for EPOLLOUT */
+    struct gb_net_request *requests; /* a ring of load->depth entries */
+    unsigned head;                   /* the index of the oldest request in the ring */
+    unsigned in_flight;
 
     unsigned char *out; /* encoded requests, including small values */
     size_t out_len;
     size_t out_sent;
-    size_t out_room;
+    size_t out_capacity;
     /* A large value is not copied into `out`. It is sent after `out`, directly from the payload
      * pool. */
     uint64_t body_object;
     uint64_t body_bytes; /* the large value's size; 0: none is being sent */
     uint64_t body_sent;
-    size_t tail_left; /* unsent bytes of the CRLF after the large value */
+    size_t crlf_left; /* unsent bytes of the CRLF after the large value */
 
     struct gb_net_reply reply;
     struct gb_samples samples; /* samples of the value being received */
     uint64_t value_object;
-    uint32_t value_at; /* that value's index among the request's keys */
+    uint32_t value_index; /* that value's index among the request's keys */
     bool in_value;
 };
 
@@ -79,23 +79,23 @@ struct gb_net_thread {
     struct gb_payload_window window;
     unsigned char *in; /* receive buffer of GB_NET_IN_BYTES */
     int epoll;
-    unsigned count;
+    unsigned conn_count;
     struct gb_net_conn *conns;
     uint64_t *missed; /* a stack of positions that missed and are to be set again */
     unsigned missed_count;
     unsigned cursor; /* the connection to try first for the next due request */
     uint64_t started_ns;
-    uint64_t counted_ns;    /* the end of the warm-up; earlier replies are not counted */
+    uint64_t count_from_ns; /* the end of the warm-up; earlier replies are not counted */
     uint64_t end_ns;        /* no request is issued after this time */
-    uint64_t moved_ns;      /* when bytes were last received */
-    uint64_t last_ns;       /* when the last counted reply arrived */
+    uint64_t received_ns;   /* when bytes were last received */
+    uint64_t last_reply_ns; /* when the last counted reply arrived */
     uint64_t full_ns;       /* when a request was last due with no connection free */
     uint64_t link_total_ns; /* the sum of link_ns over the counted requests */
-    uint64_t flying;
+    uint64_t in_flight;
     bool is_counting;
     double cpu_s;      /* the thread's CPU time when counting began */
     bool is_exhausted; /* all positions below `limit` have been used */
-    struct gb_net_tally *tally;
+    struct gb_net_tally *counters;
     int result;
 };
 
@@ -120,7 +120,7 @@ bool gb_net_conn_is_free(const struct gb_net_conn *conn);
 
 /* Chooses the next request and appends it to the output, without sending it. `due_ns` is its
  * scheduled time, or 0 for now. Returns 1, 0 if no request is left, or -ENOMEM. */
-int gb_net_conn_ask(struct gb_net_conn *conn, uint64_t due_ns, uint64_t now_ns);
+int gb_net_conn_queue_request(struct gb_net_conn *conn, uint64_t due_ns, uint64_t now_ns);
 
 /* Sends pending output without blocking, and registers for EPOLLOUT if some remains. Returns 0 or
  * the connection's error. */
@@ -131,7 +131,7 @@ int gb_net_conn_flush(struct gb_net_conn *conn);
 int gb_net_conn_receive(struct gb_net_conn *conn);
 
 /* Counts the requests in flight as unanswered, closes the socket and connects again. */
-int gb_net_conn_renew(struct gb_net_conn *conn);
+int gb_net_conn_reconnect(struct gb_net_conn *conn);
 
 /* Returns the object requested at `position`. */
 uint64_t gb_net_thread_object(const struct gb_net_thread *thread, uint64_t position);

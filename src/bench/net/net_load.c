@@ -89,15 +89,15 @@ static double thread_cpu_s(void)
  * to report. */
 static bool should_stop_sending(const struct gb_net_thread *thread, uint64_t now_ns)
 {
-    bool has_sent = thread->flying + thread->tally->requests + thread->tally->broken > 0;
+    bool has_sent = thread->in_flight + thread->counters->requests + thread->counters->broken > 0;
     return thread->is_exhausted || (has_sent && now_ns >= thread->end_ns) || gb_interrupt_seen();
 }
 
 /* Replaces a failed connection. If reconnecting fails too, the error ends the run. */
 static int replace_connection(struct gb_net_conn *conn)
 {
-    conn->thread->tally->broken += conn->flying > 0;
-    return gb_net_conn_renew(conn);
+    conn->thread->counters->broken += conn->in_flight > 0;
+    return gb_net_conn_reconnect(conn);
 }
 
 /* Closed loop: queues requests until the connection is full, and sends them. */
@@ -105,7 +105,7 @@ static int fill_pipeline(struct gb_net_conn *conn, uint64_t now_ns)
 {
     int rc = 1;
     while (rc > 0 && gb_net_conn_is_free(conn) && !should_stop_sending(conn->thread, now_ns)) {
-        rc = gb_net_conn_ask(conn, 0, now_ns);
+        rc = gb_net_conn_queue_request(conn, 0, now_ns);
     }
     if (rc < 0) {
         return rc;
@@ -135,9 +135,9 @@ static int on_ready(struct gb_net_conn *conn, uint32_t events)
 /* Returns a connection that can take a request, chosen round-robin, or NULL. */
 static struct gb_net_conn *find_free_conn(struct gb_net_thread *thread)
 {
-    for (unsigned i = 0; i < thread->count; i++) {
+    for (unsigned i = 0; i < thread->conn_count; i++) {
         struct gb_net_conn *conn = &thread->conns[thread->cursor];
-        thread->cursor = (thread->cursor + 1) % thread->count;
+        thread->cursor = (thread->cursor + 1) % thread->conn_count;
         if (gb_net_conn_is_free(conn)) {
             return conn;
         }
@@ -156,12 +156,12 @@ static int send_due_requests(struct gb_net_thread *thread, uint64_t now_ns)
             thread->full_ns = now_ns;
             return 0;
         }
-        int rc = gb_net_conn_ask(conn, due_ns, now_ns);
+        int rc = gb_net_conn_queue_request(conn, due_ns, now_ns);
         if (rc <= 0) {
             return rc;
         }
         thread->pace.taken += thread->load->threads;
-        thread->tally->late += due_ns <= thread->full_ns;
+        thread->counters->late += due_ns <= thread->full_ns;
         if (gb_net_conn_flush(conn) < 0) {
             rc = replace_connection(conn);
             if (rc < 0) {
@@ -174,7 +174,7 @@ static int send_due_requests(struct gb_net_thread *thread, uint64_t now_ns)
 
 static bool has_free_conn(const struct gb_net_thread *thread)
 {
-    for (unsigned i = 0; i < thread->count; i++) {
+    for (unsigned i = 0; i < thread->conn_count; i++) {
         if (gb_net_conn_is_free(&thread->conns[i])) {
             return true;
         }
@@ -219,21 +219,22 @@ static int handle_events(struct gb_net_thread *thread, uint64_t now_ns)
 static int run_loop(struct gb_net_thread *thread)
 {
     int rc = 0;
-    thread->moved_ns = thread->started_ns;
-    for (unsigned i = 0; i < thread->count && rc == 0 && thread->load->rate_per_s == 0; i++) {
+    thread->received_ns = thread->started_ns;
+    for (unsigned i = 0; i < thread->conn_count && rc == 0 && thread->load->rate_per_s == 0; i++) {
         rc = fill_pipeline(&thread->conns[i], gb_clock_ns());
     }
     while (rc == 0) {
         uint64_t now_ns = gb_clock_ns();
         /* The warm-up has ended: measure the thread's CPU time from here. */
-        if (!thread->is_counting && now_ns >= thread->counted_ns) {
+        if (!thread->is_counting && now_ns >= thread->count_from_ns) {
             thread->is_counting = true;
             thread->cpu_s = thread_cpu_s();
         }
-        if (should_stop_sending(thread, now_ns) && (thread->flying == 0 || gb_interrupt_seen())) {
+        if (should_stop_sending(thread, now_ns) &&
+            (thread->in_flight == 0 || gb_interrupt_seen())) {
             break;
         }
-        if (thread->flying > 0 && now_ns > thread->moved_ns + stall_timeout_ns) {
+        if (thread->in_flight > 0 && now_ns > thread->received_ns + stall_timeout_ns) {
             return -ETIMEDOUT;
         }
         if (thread->load->rate_per_s > 0) {
@@ -260,8 +261,8 @@ static void *thread_main(void *arg)
     if (thread->result == 0) {
         thread->result = run_loop(thread);
     }
-    thread->tally->client_cpu_s = thread_cpu_s() - thread->cpu_s;
-    thread->tally->unanswered += thread->flying;
+    thread->counters->client_cpu_s = thread_cpu_s() - thread->cpu_s;
+    thread->counters->unanswered += thread->in_flight;
     return NULL;
 }
 
@@ -290,31 +291,31 @@ static int thread_open(struct generator *generator, unsigned number)
     }
     gb_rng_init(&thread->rng, load->seed ^ gb_rng_mix(number + 1));
     generator->count = number + 1;
-    thread->tally = malloc(sizeof(*thread->tally));
+    thread->counters = malloc(sizeof(*thread->counters));
     thread->in = malloc(GB_NET_IN_BYTES);
     thread->conns = calloc(connections, sizeof(*thread->conns));
     thread->epoll = epoll_create1(EPOLL_CLOEXEC);
     if (thread->epoll < 0) {
         return -errno;
     }
-    if (!thread->tally || !thread->in || !thread->conns) {
+    if (!thread->counters || !thread->in || !thread->conns) {
         return -ENOMEM;
     }
-    gb_net_tally_init(thread->tally);
+    gb_net_tally_init(thread->counters);
     thread->missed = calloc(load->refills ? GB_NET_MISSED_MAX : 1, sizeof(*thread->missed));
     if (!thread->missed) {
         return -ENOMEM;
     }
     int rc = gb_payload_window_open(&thread->window, &load->set->payload);
-    while (rc == 0 && thread->count < connections) {
-        rc = gb_net_conn_open(&thread->conns[thread->count++], thread);
+    while (rc == 0 && thread->conn_count < connections) {
+        rc = gb_net_conn_open(&thread->conns[thread->conn_count++], thread);
     }
     return rc;
 }
 
 static void thread_close(struct gb_net_thread *thread)
 {
-    for (unsigned i = 0; i < thread->count; i++) {
+    for (unsigned i = 0; i < thread->conn_count; i++) {
         gb_net_conn_close(&thread->conns[i]);
     }
     if (thread->window.mapping) {
@@ -326,7 +327,7 @@ static void thread_close(struct gb_net_thread *thread)
     free(thread->missed);
     free(thread->conns);
     free(thread->in);
-    free(thread->tally);
+    free(thread->counters);
 }
 
 /* Gives all threads the same start, end of warm-up and deadline. */
@@ -337,10 +338,11 @@ static void set_times(struct generator *generator)
     for (unsigned i = 0; i < generator->count; i++) {
         struct gb_net_thread *thread = &generator->threads[i];
         thread->started_ns = now_ns;
-        thread->counted_ns = now_ns + load->warm_ms * millisecond_ns;
-        thread->end_ns = load->duration_ms ? thread->counted_ns + load->duration_ms * millisecond_ns
-                                           : UINT64_MAX;
-        thread->last_ns = thread->counted_ns;
+        thread->count_from_ns = now_ns + load->warm_ms * millisecond_ns;
+        thread->end_ns = load->duration_ms
+                             ? thread->count_from_ns + load->duration_ms * millisecond_ns
+                             : UINT64_MAX;
+        thread->last_reply_ns = thread->count_from_ns;
         /* The threads share one sequence of due times: with n threads, thread i issues requests i,
          * i + n, i + 2n and so on. */
         thread->pace = (struct gb_pace){
@@ -368,24 +370,24 @@ static int run_threads(struct generator *generator)
     unsigned started = 0;
     int rc = 0;
     set_times(generator);
-    if (load->mark && load->warm_ms == 0) {
-        load->mark(load->mark_arg, true);
+    if (load->on_boundary && load->warm_ms == 0) {
+        load->on_boundary(load->boundary_arg, true);
     }
     while (started < generator->count && rc == 0) {
         rc = -pthread_create(&generator->ids[started], NULL, thread_main,
                              &generator->threads[started]);
         started += rc == 0;
     }
-    if (load->mark && load->warm_ms > 0) {
-        sleep_until(generator->threads[0].counted_ns);
-        load->mark(load->mark_arg, true);
+    if (load->on_boundary && load->warm_ms > 0) {
+        sleep_until(generator->threads[0].count_from_ns);
+        load->on_boundary(load->boundary_arg, true);
     }
     for (unsigned i = 0; i < started; i++) {
         (void)pthread_join(generator->ids[i], NULL);
         rc = rc < 0 ? rc : generator->threads[i].result;
     }
-    if (load->mark) {
-        load->mark(load->mark_arg, false);
+    if (load->on_boundary) {
+        load->on_boundary(load->boundary_arg, false);
     }
     return rc;
 }
@@ -399,10 +401,10 @@ static void collect_results(const struct generator *generator, struct gb_net_tal
     uint64_t last_ns = 0;
     gb_net_tally_init(counters);
     for (unsigned i = 0; i < generator->count; i++) {
-        sum_counts(counters, generator->threads[i].tally);
-        last_ns = gb_max(last_ns, generator->threads[i].last_ns);
+        sum_counts(counters, generator->threads[i].counters);
+        last_ns = gb_max(last_ns, generator->threads[i].last_reply_ns);
     }
-    uint64_t spent_ns = last_ns - generator->threads[0].counted_ns;
+    uint64_t spent_ns = last_ns - generator->threads[0].count_from_ns;
     spent_ns = gb_max(spent_ns, load->duration_ms * millisecond_ns);
     spent_ns = load->link_rate_bps > 0 ? generator->threads[0].link_total_ns : spent_ns;
     counters->seconds = (double)spent_ns / 1e9;

@@ -73,7 +73,7 @@ struct gb_net_load {
     uint64_t rate_per_s;  /* requests per second; 0: closed loop */
     bool in_turn;         /* request each object once, in order, and ignore the schedule */
     bool whole;           /* compare every byte received */
-    unsigned timed;       /* record the latency of only every nth request; 0: of all */
+    unsigned time_every;  /* record the latency of only every nth request; 0: of all */
     bool refills; /* after a single-key get misses, set the value again, as a cache's client does */
     uint64_t first;    /* where in the schedule to begin; the schedule wraps around */
     uint64_t requests; /* stop after this many keys; 0: no limit, or all objects with `in_turn` */
@@ -83,8 +83,8 @@ struct gb_net_load {
     int first_core; /* thread i is pinned to CPU first_core + i; -1: not pinned */
     /* Called on the caller's thread when the measured period begins (true) and after it has ended
      * (false). May be NULL. */
-    void (*mark)(void *arg, bool begins);
-    void *mark_arg;
+    void (*on_boundary)(void *arg, bool begins);
+    void *boundary_arg;
 };
 
 /* The counters and latency histograms ("tally") of one or more runs; about 230 KiB. Latencies are

@@ -223,7 +223,7 @@ uint64_t gb_net_origin_bytes(const struct gb_net_origin *origin)
     return origin->body_bytes ? atomic_load_explicit(origin->body_bytes, memory_order_relaxed) : 0;
 }
 
-void gb_net_origin_settle(const struct gb_net_origin *origin)
+void gb_net_origin_wait_idle(const struct gb_net_origin *origin)
 {
     /* The origin is idle once its counter has not changed for twice the delay of /slow/. */
     uint64_t seen = 0;

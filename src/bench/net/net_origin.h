@@ -37,7 +37,7 @@ void gb_net_origin_stop(struct gb_net_origin *origin); /* safe on a zeroed struc
 
 /* Waits until the origin has stopped sending. A proxy may continue to fetch after its clients have
  * disconnected. */
-void gb_net_origin_settle(const struct gb_net_origin *origin);
+void gb_net_origin_wait_idle(const struct gb_net_origin *origin);
 
 /* Returns the body bytes sent so far, or 0 if the origin is not running. */
 uint64_t gb_net_origin_bytes(const struct gb_net_origin *origin);

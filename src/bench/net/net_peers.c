@@ -162,7 +162,7 @@ static void write_nginx_config(FILE *file, const struct gb_net_plan *plan,
             "  keepalive_requests 1000000000;\n  keepalive_timeout 1h;\n"
             "  open_file_cache max=10000 inactive=1h;\n  open_file_cache_valid 1h;\n",
             geteuid() == 0 ? "user root;\n" : "", plan->threads, server->dir, server->dir,
-            plan->corks ? "on" : "off");
+            plan->tcp_nopush ? "on" : "off");
     for (size_t i = 0; i < sizeof(temporary) / sizeof(temporary[0]); i++) {
         fprintf(file, "  %s_temp_path %s/%s;\n", temporary[i], server->dir, temporary[i]);
     }

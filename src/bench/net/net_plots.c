@@ -38,7 +38,7 @@ static const struct gb_net_row *find_row(const struct gb_net *net, const char *c
 {
     for (size_t i = 0; i < net->row_count; i++) {
         const struct gb_net_row *row = net->rows[i];
-        if (strcmp(row->case_name, case_name) == 0 && strcmp(row->work, workload) == 0 &&
+        if (strcmp(row->case_name, case_name) == 0 && strcmp(row->workload, workload) == 0 &&
             strcmp(row->peer, peer) == 0) {
             return row;
         }
@@ -53,7 +53,7 @@ static void collect_names(const struct gb_net *net, const char *case_name, struc
     *peers = (struct names){.count = 0};
     for (size_t i = 0; i < net->row_count; i++) {
         if (strcmp(net->rows[i]->case_name, case_name) == 0) {
-            names_add(workloads, net->rows[i]->work);
+            names_add(workloads, net->rows[i]->workload);
             names_add(peers, net->rows[i]->peer);
         }
     }
@@ -101,7 +101,7 @@ static void write_ccdf_block(FILE *file, const struct gb_net_row *row)
     uint32_t cursor = 0;
     double value = 0;
     double share = 0;
-    fprintf(file, "\"%s, %s\"\n", row->work, row->peer);
+    fprintf(file, "\"%s, %s\"\n", row->workload, row->peer);
     while (gb_histogram_next(times, &cursor, &value, &share)) {
         fprintf(file, "%.3f %.8f\n", value / 1e3, 1 - share);
     }
@@ -119,7 +119,7 @@ static size_t choose_rows(const struct gb_net *net, const char *case_name,
             const struct gb_net_row *row = net->rows[i];
             bool is_measured = row->tally.get_ns.count + row->tally.set_ns.count > 0;
             if (strcmp(row->case_name, case_name) == 0 && is_measured &&
-                (include_setup || !row->prepares)) {
+                (include_setup || !row->is_setup)) {
                 rows[count++] = row;
             }
         }
@@ -190,12 +190,12 @@ static int draw_ccdf(const struct gb_net *net, const char *case_name, const stru
                        "plot ",
                        case_name);
     for (size_t i = 0; i < count && len < COMMANDS_MAX; i++) {
-        names_add(&workloads, rows[i]->work);
+        names_add(&workloads, rows[i]->workload);
         len += snprintf(commands + len, sizeof(commands) - (size_t)len,
                         "'%s.dat' index %zu with lines linewidth 2 linecolor %zu dashtype %zu "
                         "title columnheader(1)%s",
                         name, i, index_of(peers, rows[i]->peer) + 1,
-                        index_of(&workloads, rows[i]->work) + 1, i + 1 < count ? ", " : "\n");
+                        index_of(&workloads, rows[i]->workload) + 1, i + 1 < count ? ", " : "\n");
     }
     GB_ASSERT(len < COMMANDS_MAX);
     return gb_gnuplot_draw(net->options.out, name, commands, error);

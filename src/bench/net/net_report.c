@@ -82,7 +82,7 @@ static void json_row(struct gb_json *json, const struct gb_net *net, const struc
     double ratio = gb_net_row_ratio(net, row);
     gb_json_object(json, NULL);
     gb_json_string(json, "case", row->case_name);
-    gb_json_string(json, "work", row->work);
+    gb_json_string(json, "work", row->workload);
     gb_json_string(json, "peer", row->peer);
     gb_json_unsigned(json, "turns", row->turns);
     gb_json_rounded(json, "seconds", row->tally.seconds, 3);
@@ -149,7 +149,7 @@ int gb_net_report_json(const struct gb_net *net, const char *path, struct goblin
     gb_json_object(&json, NULL);
     gb_report_machine(&json, ".");
     json_run(&json, &net->options);
-    gb_json_string(&json, "left_out", net->left_out);
+    gb_json_string(&json, "left_out", net->skipped);
     gb_json_array(&json, "rows");
     for (size_t i = 0; i < net->row_count; i++) {
         json_row(&json, net, net->rows[i]);
@@ -183,7 +183,7 @@ static void markdown_throughput(FILE *file, const struct gb_net *net, const char
         }
         fprintf(file,
                 "| %s | %s%s | %.0f | %.0f – %.0f | %.1f | %s | %.1f | %.0f | %.0f | %.0f |\n",
-                row->work, row->peer, row->is_capped ? ", capped" : "", gb_net_row_ops(row),
+                row->workload, row->peer, row->is_capped ? ", capped" : "", gb_net_row_ops(row),
                 row->ops_least, row->ops_most, gb_net_row_mib_s(row), ratio, gb_net_row_cpu_us(row),
                 server_percent(row), client_percent(row), mib(row->rss_bytes));
     }
@@ -201,7 +201,7 @@ static void markdown_latency(FILE *file, const struct gb_net *net, const char *n
         if (strcmp(row->case_name, name) != 0) {
             continue;
         }
-        fprintf(file, "| %s | %s | %.0f | %.0f | %.0f | %.0f | %.0f | %.0f | %.0f ", row->work,
+        fprintf(file, "| %s | %s | %.0f | %.0f | %.0f | %.0f | %.0f | %.0f | %.0f ", row->workload,
                 row->peer, us(gb_histogram_mean(&counters->first_ns)),
                 quantile_us(&counters->first_ns, 0.5), quantile_us(&counters->first_ns, 0.99),
                 quantile_us(&counters->get_ns, 0.5), quantile_us(&counters->get_ns, 0.99),
@@ -237,7 +237,7 @@ static void markdown_counts(FILE *file, const struct gb_net *net, const char *na
             counters->stored, counters->refilled,   counters->refused, counters->errors,
             counters->wrong,  counters->unanswered, counters->broken,  counters->late,
         };
-        fprintf(file, "| %s | %s ", row->work, row->peer);
+        fprintf(file, "| %s | %s ", row->workload, row->peer);
         for (size_t c = 0; c < sizeof(counts) / sizeof(counts[0]); c++) {
             fprintf(file, "| %llu ", (unsigned long long)counts[c]);
         }
@@ -257,7 +257,7 @@ static void markdown_bytes(FILE *file, const struct gb_net *net, const char *nam
             snprintf(origin, sizeof(origin), "%.1f", mib(row->origin_bytes));
         }
         if (strcmp(row->case_name, name) == 0) {
-            fprintf(file, "| %s | %s | %.1f | %s | %.1f | %.1f |\n", row->work, row->peer,
+            fprintf(file, "| %s | %s | %.1f | %s | %.1f | %.1f |\n", row->workload, row->peer,
                     mib(row->tally.got_bytes), origin, mib(row->device_read_bytes),
                     mib(row->device_write_bytes));
         }
@@ -308,8 +308,8 @@ int gb_net_report_markdown(const struct gb_net *net, struct goblin_error *error)
         (unsigned long long)options->rounds, options->duration_s,
         (unsigned long long)options->server_threads, (unsigned long long)options->threads,
         (unsigned long long)options->connections);
-    if (net->left_out[0]) {
-        fprintf(file, "\nSkipped: %s.\n", net->left_out);
+    if (net->skipped[0]) {
+        fprintf(file, "\nSkipped: %s.\n", net->skipped);
     }
     for (size_t i = 0; i < options->case_count; i++) {
         markdown_case(file, net, options->cases[i]);
@@ -330,7 +330,7 @@ static void print_row(const struct gb_net *net, const struct gb_net_row *row, FI
         snprintf(text, sizeof(text), "%.2f", ratio);
     }
     fprintf(out, "%-10s %-20s %-10s %9.0f %8.1f %6s %8.0f %8.0f %8.0f %8.0f", row->case_name,
-            row->work, row->peer, gb_net_row_ops(row), gb_net_row_mib_s(row), text,
+            row->workload, row->peer, gb_net_row_ops(row), gb_net_row_mib_s(row), text,
             us(gb_histogram_mean(&counters->first_ns)), quantile_us(&counters->first_ns, 0.99),
             quantile_us(last, 0.5), quantile_us(last, 0.99));
     fprintf(out, " %8.1f %7.0f %7llu %7llu %5llu", gb_net_row_cpu_us(row), mib(row->rss_bytes),

@@ -18,7 +18,7 @@ static struct gb_net_row *find_row(const struct gb_net *net, const char *case_na
 {
     for (size_t i = 0; i < net->row_count; i++) {
         struct gb_net_row *row = net->rows[i];
-        if (strcmp(row->case_name, case_name) == 0 && strcmp(row->work, workload) == 0 &&
+        if (strcmp(row->case_name, case_name) == 0 && strcmp(row->workload, workload) == 0 &&
             strcmp(row->peer, peer) == 0) {
             return row;
         }
@@ -39,7 +39,7 @@ struct gb_net_row *gb_net_row(struct gb_net *net, const char *case_name, const c
     }
     row->case_name = case_name;
     row->peer = peer;
-    snprintf(row->work, sizeof(row->work), "%s", workload);
+    snprintf(row->workload, sizeof(row->workload), "%s", workload);
     gb_net_tally_init(&row->tally);
     net->rows[net->row_count++] = row;
     return row;
@@ -87,15 +87,14 @@ double gb_net_row_cpu_us(const struct gb_net_row *row)
     return ops > 0 ? row->server_cpu_s * 1e6 / (double)ops : 0;
 }
 
-void gb_net_leave_out(struct gb_net *net, const char *what, const char *why)
+void gb_net_record_skipped(struct gb_net *net, const char *what, const char *why)
 {
     char note[256];
-    size_t used = strlen(net->left_out);
+    size_t used = strlen(net->skipped);
     snprintf(note, sizeof(note), "%s (%s)", what, why);
-    if (!strstr(net->left_out, note)) {
+    if (!strstr(net->skipped, note)) {
         fprintf(stderr, "left out: %s\n", note);
-        snprintf(net->left_out + used, sizeof(net->left_out) - used, "%s%s", used ? ", " : "",
-                 note);
+        snprintf(net->skipped + used, sizeof(net->skipped) - used, "%s%s", used ? ", " : "", note);
     }
 }
 
@@ -107,7 +106,7 @@ static bool is_large(const struct gb_net_row *row)
 
 double gb_net_row_ratio(const struct gb_net *net, const struct gb_net_row *row)
 {
-    const struct gb_net_row *ours = find_row(net, row->case_name, row->work, "goblin");
+    const struct gb_net_row *ours = find_row(net, row->case_name, row->workload, "goblin");
     if (!ours || ours == row) {
         return 0;
     }

@@ -53,7 +53,7 @@ static int run_tool(int netns, const char *text, struct goblin_error *error)
          word = strtok_r(NULL, " ", &rest)) {
         words[count++] = word;
     }
-    if (gb_net_server_find(words[0], path) < 0) {
+    if (gb_net_server_find_program(words[0], path) < 0) {
         gb_explain_set(error, "%s is not installed", words[0]);
         return -ENOENT;
     }
@@ -107,8 +107,8 @@ static int set_up_link(const struct gb_net_wire *wire, uint64_t rate_bps,
 int gb_net_wire_open(struct gb_net_wire *wire, uint64_t rate_bps, struct goblin_error *error)
 {
     *wire = (struct gb_net_wire){.client = -1, .server = -1};
-    wire->own = open_current_namespace();
-    int rc = wire->own < 0 ? wire->own : make_namespace(&wire->server);
+    wire->original = open_current_namespace();
+    int rc = wire->original < 0 ? wire->original : make_namespace(&wire->server);
     rc = rc < 0 ? rc : make_namespace(&wire->client); /* created last, so the thread stays in it */
     if (rc < 0) {
         gb_explain_set(error, "no network namespaces: %s", strerror(-rc));
@@ -123,10 +123,10 @@ int gb_net_wire_open(struct gb_net_wire *wire, uint64_t rate_bps, struct goblin_
 
 void gb_net_wire_close(struct gb_net_wire *wire)
 {
-    if (wire->own >= 0 && setns(wire->own, CLONE_NEWNET) < 0) {
+    if (wire->original >= 0 && setns(wire->original, CLONE_NEWNET) < 0) {
         perror("goblin-bench net: back from the wire");
     }
-    int *const ends[] = {&wire->own, &wire->client, &wire->server};
+    int *const ends[] = {&wire->original, &wire->client, &wire->server};
     for (size_t i = 0; i < sizeof(ends) / sizeof(ends[0]); i++) {
         if (*ends[i] >= 0) {
             close(*ends[i]);

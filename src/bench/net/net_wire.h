@@ -19,7 +19,7 @@
 
 /* Descriptors of network namespaces; -1: not open. */
 struct gb_net_wire {
-    int own; /* the namespace that the thread was in before */
+    int original; /* the namespace that the thread was in before */
     int client;
     int server;
 };

@@ -56,7 +56,7 @@ static int read_source(char *argument, unsigned source, struct gb_relative_rows 
     int rc = 0;
     for (char *path = strtok_r(argument, ",", &rest); path && rc == 0;
          path = strtok_r(NULL, ",", &rest)) {
-        rc = gb_relative_file(path, source, rows, error);
+        rc = gb_relative_read_file(path, source, rows, error);
     }
     return rc;
 }
@@ -93,9 +93,9 @@ static int compare_versions(const struct relative_options *options,
     int rc = gb_relative_table(table, rows, options->base, options->engine, names, error);
     if (rc == 0) {
         if (options->markdown) {
-            gb_relative_markdown(table, stdout);
+            gb_relative_print_markdown(table, stdout);
         } else {
-            gb_relative_text(table, stdout);
+            gb_relative_print_text(table, stdout);
         }
         rc = options->out ? gb_relative_write(table, options->out, error) : 0;
         rc = rc < 0 ? rc : 0;

@@ -78,11 +78,11 @@ int gb_relative_tsv(const char *text, size_t len, const char *path, unsigned sou
 /* Converts the name of a db_bench test to a step name: the name that goblin-bench kv uses, followed
  * by the parameters that differ from kv's defaults. For example, "readwhilewriting.t32.s0" becomes
  * "readww.t32". `reverse` means that range scans ran backwards. */
-void gb_relative_step(char step[GB_RELATIVE_NAME], const char *test, bool reverse);
+void gb_relative_step_name(char step[GB_RELATIVE_NAME], const char *test, bool reverse);
 
 /* Reads a file in any of the formats above, which it detects from the content. */
-int gb_relative_file(const char *path, unsigned source, struct gb_relative_rows *rows,
-                     struct goblin_error *error);
+int gb_relative_read_file(const char *path, unsigned source, struct gb_relative_rows *rows,
+                          struct goblin_error *error);
 
 /* ---- the table ------------------------------------------------------------------------------ */
 
@@ -104,8 +104,8 @@ struct gb_relative_line {
 struct gb_relative_cell {
     unsigned count; /* number of measurements; 0: the cell is empty */
     double median;  /* in operations a second, as are `min` and `max` */
-    double least;
-    double most;
+    double min;
+    double max;
 };
 
 /* The table of results. Its strings point into the rows, which must outlive it. */
@@ -151,8 +151,8 @@ size_t gb_relative_regressions(const struct gb_relative_table *table);
 
 /* ---- reports -------------------------------------------------------------------------------- */
 
-void gb_relative_text(const struct gb_relative_table *table, FILE *out);
-void gb_relative_markdown(const struct gb_relative_table *table, FILE *out);
+void gb_relative_print_text(const struct gb_relative_table *table, FILE *out);
+void gb_relative_print_markdown(const struct gb_relative_table *table, FILE *out);
 
 /* Writes relative.md to `directory`, and relative_<workload>.dat for each workload. If gnuplot is
  * installed, it also draws relative_<workload>.svg. */

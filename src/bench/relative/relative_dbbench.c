@@ -76,7 +76,7 @@ static bool is_default(const char *parameter, size_t len)
     return false;
 }
 
-void gb_relative_step(char step[GB_RELATIVE_NAME], const char *test, bool reverse)
+void gb_relative_step_name(char step[GB_RELATIVE_NAME], const char *test, bool reverse)
 {
     size_t len = strcspn(test, ".");
     translate_test_name(step, test, len, reverse);
@@ -116,7 +116,7 @@ static int add_row(struct parser *parser, const char *name, size_t len, double q
     memcpy(row.version, parser->version, sizeof(row.version));
     char test[2 * GB_RELATIVE_NAME];
     snprintf(test, sizeof(test), "%.*s.t%lu", (int)len, name, parser->threads);
-    gb_relative_step(row.step, test, parser->reverse);
+    gb_relative_step_name(row.step, test, parser->reverse);
     return gb_relative_rows_add(parser->rows, &row, error);
 }
 

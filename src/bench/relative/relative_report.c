@@ -79,7 +79,7 @@ static int column_width(const struct gb_relative_table *table, size_t column)
     return (int)width;
 }
 
-void gb_relative_text(const struct gb_relative_table *table, FILE *out)
+void gb_relative_print_text(const struct gb_relative_table *table, FILE *out)
 {
     for (size_t line = 0; line < table->line_count; line++) {
         if (begins_workload(table, line)) {
@@ -105,7 +105,7 @@ void gb_relative_text(const struct gb_relative_table *table, FILE *out)
 
 /* ---- Markdown ------------------------------------------------------------------------------- */
 
-void gb_relative_markdown(const struct gb_relative_table *table, FILE *out)
+void gb_relative_print_markdown(const struct gb_relative_table *table, FILE *out)
 {
     for (size_t line = 0; line < table->line_count; line++) {
         if (begins_workload(table, line)) {
@@ -243,7 +243,7 @@ int gb_relative_write(const struct gb_relative_table *table, const char *directo
     if (!file) {
         return rc < 0 ? rc : -EIO;
     }
-    gb_relative_markdown(table, file);
+    gb_relative_print_markdown(table, file);
     for (size_t line = 0; line < table->line_count && rc >= 0; line++) {
         if (begins_workload(table, line)) {
             rc = draw_plot(table, line, directory, error);

@@ -109,8 +109,8 @@ static int parse_any_format(const char *text, size_t len, const char *path, unsi
     return rc;
 }
 
-int gb_relative_file(const char *path, unsigned source, struct gb_relative_rows *rows,
-                     struct goblin_error *error)
+int gb_relative_read_file(const char *path, unsigned source, struct gb_relative_rows *rows,
+                          struct goblin_error *error)
 {
     char *text = NULL;
     size_t len = 0;
@@ -239,8 +239,8 @@ static void fill_cell(struct gb_relative_table *table, const struct gb_relative_
     *cell = (struct gb_relative_cell){.count = (unsigned)count};
     if (count > 0) {
         cell->median = gb_median_sort(numbers, count);
-        cell->least = numbers[0];
-        cell->most = numbers[count - 1];
+        cell->min = numbers[0];
+        cell->max = numbers[count - 1];
     }
 }
 
@@ -309,11 +309,11 @@ struct gb_relative_ratio gb_relative_ratio(const struct gb_relative_table *table
     }
     ratio.known = true;
     ratio.median = cell->median / base->median;
-    ratio.least = cell->least / base->median;
-    ratio.most = cell->most / base->median;
+    ratio.least = cell->min / base->median;
+    ratio.most = cell->max / base->median;
     ratio.regressed = column != table->base && ratio.median < 1 - table->threshold;
-    ratio.unclear = cell->count < 2 || base->count < 2 ||
-                    (cell->most >= base->least && cell->least <= base->most);
+    ratio.unclear =
+        cell->count < 2 || base->count < 2 || (cell->max >= base->min && cell->min <= base->max);
     return ratio;
 }
 

@@ -83,7 +83,7 @@ static int parse_header(struct report *report, struct goblin_error *error)
     report->test = gb_csv_column(csv, "test");
     report->version = gb_csv_column(csv, "version");
     report->githash = gb_csv_column(csv, "githash");
-    gb_csv_settle(csv);
+    gb_csv_begin_table(csv);
     if (rc == 0 && (report->ops < 0 || report->test < 0 || report->version < 0)) {
         return gb_csv_fail(csv, error,
                            "the header needs one column each of ops_sec, test and version");
@@ -129,7 +129,7 @@ static int parse_result_row(struct report *report, struct goblin_error *error)
     if (strcspn(test, ".") == 0) {
         return gb_csv_fail(csv, error, "the test has no name");
     }
-    gb_relative_step(row.step, test, false);
+    gb_relative_step_name(row.step, test, false);
     (void)snprintf(row.version, sizeof(row.version), "%s", csv->fields[report->version]);
     /* Name the build from the summary's list, or else by its position in a summary, or else by its
      * Git hash. */

@@ -199,7 +199,7 @@ static bool parse_header(struct gb_reads_reader *reader)
             memcpy(reader->positions, positions, sizeof(positions));
             reader->layout = layout;
             reader->width = reader->csv.used;
-            gb_csv_settle(&reader->csv);
+            gb_csv_begin_table(&reader->csv);
             return true;
         }
     }
@@ -431,8 +431,8 @@ static int parse_row(struct gb_reads_reader *reader, struct gb_read *out,
     result = result < 0 ? result : parse_engine(reader, out, error);
     for (int i = 0; i < COLUMNS && result == 0; i++) {
         if (numbers[i] != NULL && reader->positions[i] >= 0) {
-            result = gb_csv_whole(csv, reader->positions[i], column_names[reader->layout][i],
-                                  numbers[i], error);
+            result = gb_csv_parse_uint(csv, reader->positions[i], column_names[reader->layout][i],
+                                       numbers[i], error);
         }
     }
     result = result < 0 ? result : parse_source(reader, out, error);
@@ -442,7 +442,7 @@ static int parse_row(struct gb_reads_reader *reader, struct gb_read *out,
     result = parse_chunks(reader, field(reader, CHUNKS), out, error);
     /* A final row without a newline may be truncated inside its last number. Accept it only if the
      * last chunk's time equals last_ns. */
-    if (result == 0 && !csv->has_end && out->chunk_count > 0 &&
+    if (result == 0 && !csv->has_newline && out->chunk_count > 0 &&
         out->chunks[out->chunk_count - 1].ready_ns != out->last_ns) {
         return gb_csv_fail(csv, error, "the last row is cut short");
     }

@@ -240,7 +240,7 @@ static void write_extras(struct gb_json *json, const struct gb_report *report)
         gb_json_end(json);
     }
     gb_json_end(json);
-    const struct gb_yardsticks *baselines = &report->yardsticks;
+    const struct gb_baselines *baselines = &report->baselines;
     gb_json_object(json, "yardsticks");
     gb_json_rounded(json, "null_populate_mib_s", baselines->null_populate_mib_s, 3);
     gb_json_rounded(json, "null_request_us", baselines->null_request_us, 3);
@@ -251,7 +251,7 @@ static void write_extras(struct gb_json *json, const struct gb_report *report)
     gb_json_rounded(json, "bound_device_seconds", baselines->bound_device_seconds, 6);
     gb_json_rounded(json, "bound_seconds", baselines->bound_seconds, 6);
     gb_json_rounded(json, "bound_half_seconds", baselines->bound_half_seconds, 6);
-    gb_json_unsigned(json, "bound_floor_bytes", baselines->bound_floor_bytes);
+    gb_json_unsigned(json, "bound_floor_bytes", baselines->bound_min_head_bytes);
     gb_json_unsigned(json, "bound_whole_objects", baselines->bound_whole_objects);
     gb_json_end(json);
     gb_json_array(json, "notes");

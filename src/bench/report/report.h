@@ -73,7 +73,7 @@ struct gb_engine_result {
 /* Reference figures with which the engines are compared. report.md omits those that are 0. The
  * "bound" is the offline bound of study/bound.h: residency chosen with knowledge of the
  * schedule. */
-struct gb_yardsticks {
+struct gb_baselines {
     double null_populate_mib_s; /* this and the next: the harness alone (the null engine) */
     double null_request_us;
     double fio_write_mib_s;      /* direct sequential writes of as many bytes as the corpus */
@@ -84,7 +84,7 @@ struct gb_yardsticks {
     double bound_seconds;        /* the same, plus the time to deliver the resident bytes */
     double bound_half_seconds;   /* bound_seconds for the second half of the schedule */
     /* The minimum head under the bound, and the number of objects that it keeps fully resident. */
-    uint64_t bound_floor_bytes;
+    uint64_t bound_min_head_bytes;
     uint64_t bound_whole_objects;
 };
 
@@ -100,7 +100,7 @@ struct gb_report {
     const struct gb_engine_result *engines;
     size_t engine_count;
     /* The baselines, named after their member in metadata.json. */
-    struct gb_yardsticks yardsticks;
+    struct gb_baselines baselines;
     const char *const *notes; /* sentences for the end of report.md (caps, fallbacks, versions) */
     size_t note_count;
 };

@@ -150,7 +150,7 @@ static void write_row(FILE *file, const char *label, double value, const char *u
     }
 }
 
-static void write_baselines(FILE *file, const struct gb_yardsticks *baselines)
+static void write_baselines(FILE *file, const struct gb_baselines *baselines)
 {
     (void)fprintf(file, "\n## Baselines\n\n| baseline | figure |\n|---|---|\n");
     write_row(file, "the harness alone, populating", baselines->null_populate_mib_s, "MiB/s");
@@ -162,9 +162,9 @@ static void write_baselines(FILE *file, const struct gb_yardsticks *baselines)
     write_row(file, "predicted device time, offline bound", baselines->bound_device_seconds, "s");
     write_row(file, "offline bound, resident part included", baselines->bound_seconds, "s");
     write_row(file, "the same, second half of the schedule", baselines->bound_half_seconds, "s");
-    if (baselines->bound_floor_bytes > 0) {
+    if (baselines->bound_min_head_bytes > 0) {
         (void)fprintf(file, "| objects whole in RAM under the bound, floor %.1f KiB | %llu |\n",
-                      (double)baselines->bound_floor_bytes / (double)GB_KIB,
+                      (double)baselines->bound_min_head_bytes / (double)GB_KIB,
                       (unsigned long long)baselines->bound_whole_objects);
     }
 }
@@ -202,7 +202,7 @@ int gb_report_write_markdown(const struct gb_report *report, struct goblin_error
         write_resources(file, report);
         write_link(file, report);
     }
-    write_baselines(file, &report->yardsticks);
+    write_baselines(file, &report->baselines);
     if (report->note_count > 0) {
         (void)fprintf(file, "\n## Notes\n\n");
     }

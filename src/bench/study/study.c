@@ -192,7 +192,7 @@ static int study_start_worker(struct gb_study *study, size_t i, struct goblin_er
         .rocksdb_lib = options->rocksdb_lib,
         .rocksdb_options = options->rocksdb_options,
         .memory_bytes = study->memory_bytes,
-        .floor_bytes = study->options.floor_bytes,
+        .min_head_bytes = study->options.min_head_bytes,
         .link_rate_bps = options->link_rate_bps,
         .first_chunk_bytes = study->options.first_chunk_bytes,
         .objects = study->corpus.count,
@@ -213,7 +213,7 @@ static int study_start_worker(struct gb_study *study, size_t i, struct goblin_er
 static int study_wait(struct gb_study *study, size_t i, struct gb_progress *progress,
                       struct gb_worker_reply *reply, struct goblin_error *error)
 {
-    struct gb_study_tally *counters = &study->tallies[i];
+    struct gb_study_tally *counters = &study->counters[i];
     int rc = 0;
     while (rc == 0) {
         if (gb_interrupt_seen()) {
@@ -224,7 +224,7 @@ static int study_wait(struct gb_study *study, size_t i, struct gb_progress *prog
         if (progress) {
             gb_progress_show(
                 progress, atomic_load_explicit(&study->shared->done_bytes, memory_order_relaxed));
-            gb_study_tally_rss(counters, &study->workers[i], study->started_ns);
+            gb_study_tally_sample_rss(counters, &study->workers[i], study->started_ns);
         }
         /* Sample the size of the files only while populating, that is, until its time is
          * recorded. */
@@ -273,7 +273,7 @@ static int study_populate(struct gb_study *study, size_t i, struct goblin_error 
 {
     struct gb_worker_reply reply;
     const struct gb_worker_order order = {.verb = GB_WORKER_POPULATE};
-    struct gb_study_tally *counters = &study->tallies[i];
+    struct gb_study_tally *counters = &study->counters[i];
     int rc = study_run_order(study, i, &order, study->corpus.total_bytes, &reply, error);
     if (rc < 0) {
         return rc;
@@ -296,9 +296,9 @@ static int study_reopen(struct gb_study *study, size_t i, struct goblin_error *e
     const struct gb_worker_order order = {.verb = GB_WORKER_REOPEN};
     int rc = study_run_order(study, i, &order, 0, &reply, error);
     if (rc == 0) {
-        study->tallies[i].reopen_seconds = reply.seconds;
-        study->tallies[i].warm_seconds = reply.warm_seconds;
-        study->tallies[i].peer = reply.peer;
+        study->counters[i].reopen_seconds = reply.seconds;
+        study->counters[i].warm_seconds = reply.warm_seconds;
+        study->counters[i].peer = reply.peer;
     }
     return rc;
 }
@@ -337,7 +337,7 @@ static int study_replay_slice(struct gb_study *study, size_t i, const struct gb_
                               struct goblin_error *error)
 {
     struct gb_worker_reply reply;
-    struct gb_study_tally *counters = &study->tallies[i];
+    struct gb_study_tally *counters = &study->counters[i];
     const struct gb_worker_order order = {
         .verb = GB_WORKER_REPLAY, .first = slice->first, .count = slice->count};
     int rc = study_run_order(study, i, &order, study->schedule.total_bytes / study->options.slices,
@@ -522,22 +522,22 @@ static int study_apply_limits(const struct gb_study *study, struct gb_cgroup *gr
 
 static int study_init(struct gb_study *study)
 {
-    study->tallies = calloc(study->options.engine_count, sizeof(*study->tallies));
-    if (!study->tallies) {
+    study->counters = calloc(study->options.engine_count, sizeof(*study->counters));
+    if (!study->counters) {
         return -ENOMEM;
     }
     for (size_t i = 0; i < study->options.engine_count; i++) {
-        gb_study_tally_init(&study->tallies[i], study->options.link_rate_bps);
+        gb_study_tally_init(&study->counters[i], study->options.link_rate_bps);
     }
     return 0;
 }
 
 static void study_fini(struct gb_study *study)
 {
-    for (size_t i = 0; i < study->options.engine_count && study->tallies; i++) {
-        gb_study_tally_fini(&study->tallies[i]);
+    for (size_t i = 0; i < study->options.engine_count && study->counters; i++) {
+        gb_study_tally_fini(&study->counters[i]);
     }
-    free(study->tallies);
+    free(study->counters);
     gb_worker_shared_destroy(study->shared);
     if (study->content.corpus) {
         gb_content_fini(&study->content);

@@ -44,7 +44,7 @@ struct gb_study_options {
     const char *rocksdb_options;
     /* Per engine; 0: the same ratio to the corpus as in the original study. */
     uint64_t memory_bytes;
-    uint64_t floor_bytes;       /* Goblin's minimum head; 0: libgoblin's default */
+    uint64_t min_head_bytes;    /* Goblin's minimum head; 0: libgoblin's default */
     uint64_t first_chunk_bytes; /* size of the first tail read; 0: libgoblin's default */
     uint64_t slices;
     uint64_t workers;
@@ -118,8 +118,8 @@ int gb_study_tally_slice(struct gb_study_tally *counters, const struct gb_worker
 
 /* Records the worker's RSS, less that of the harness, unless the last sample is under 200 ms old.
  * `started_ns` is time zero of the samples. Errors: -ENOMEM. */
-int gb_study_tally_rss(struct gb_study_tally *counters, const struct gb_worker *worker,
-                       uint64_t started_ns);
+int gb_study_tally_sample_rss(struct gb_study_tally *counters, const struct gb_worker *worker,
+                              uint64_t started_ns);
 
 /* Converts the counters to a result for the reports. The result borrows counters->rss. */
 void gb_study_tally_result(const struct gb_study_tally *counters, const struct gb_worker *worker,
@@ -137,7 +137,7 @@ struct gb_study {
     uint64_t memory_bytes;
     struct gb_worker_shared *shared;
     struct gb_worker workers[GB_ENGINES_MAX];
-    struct gb_study_tally *tallies; /* [engine_count] */
+    struct gb_study_tally *counters; /* [engine_count] */
     struct gb_fio fio;
     /* Read time for each size, measured after each slice. */
     double probes_us[GB_STUDY_CURVE_POINTS][GB_STUDY_SLICES_MAX];

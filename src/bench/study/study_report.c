@@ -67,7 +67,7 @@ static double populate_mib_s(const struct gb_engine_result *result)
 /* Predicts from the cost curve the device time of the fixed-head policy and of the offline bound
  * (bound.h). The bound's total times add `ram_us`, the time to serve a request's resident bytes,
  * for each request. */
-static int compute_bound(const struct gb_study *study, double ram_us, struct gb_yardsticks *out)
+static int compute_bound(const struct gb_study *study, double ram_us, struct gb_baselines *out)
 {
     const struct gb_cost_curve curve = {study->curve, study->curve_count};
     const struct gb_bound_options options = {
@@ -97,7 +97,7 @@ static int compute_bound(const struct gb_study *study, double ram_us, struct gb_
     out->bound_seconds = (cost.device_us + (double)cost.requests * ram_us) / 1e6;
     gb_bound_evaluate(&bound, &study->schedule, half, 0, &cost);
     out->bound_half_seconds = (cost.device_us + (double)cost.requests * ram_us) / 1e6;
-    out->bound_floor_bytes = bound.floor_bytes;
+    out->bound_min_head_bytes = bound.floor_bytes;
     out->bound_whole_objects = bound.whole_objects;
     gb_bound_fini(&bound);
     return 0;
@@ -107,7 +107,7 @@ static int compute_bound(const struct gb_study *study, double ram_us, struct gb_
  * measured stays 0. Without fio, the rate at which `control` populated serves as the device's write
  * rate. */
 static int compute_baselines(const struct gb_study *study, const struct gb_engine_result *results,
-                             struct gb_yardsticks *out)
+                             struct gb_baselines *out)
 {
     const struct gb_engine_result *null = find_result(study, results, &gb_engine_null);
     const struct gb_engine_result *control = find_result(study, results, &gb_engine_control);
@@ -132,7 +132,7 @@ static int compute_baselines(const struct gb_study *study, const struct gb_engin
 
 static void add_engine_notes(struct notes *notes, const struct gb_study *study, size_t i)
 {
-    const struct gb_study_tally *counters = &study->tallies[i];
+    const struct gb_study_tally *counters = &study->counters[i];
     char sizes[4][GB_UNITS_TEXT];
     add_note(
         notes,
@@ -224,7 +224,7 @@ static void print_table(const struct gb_study *study, const struct gb_engine_res
 }
 
 static int write_reports(const struct gb_study *study, const struct gb_engine_result *results,
-                         const struct notes *notes, struct gb_yardsticks baselines,
+                         const struct notes *notes, struct gb_baselines baselines,
                          struct goblin_error *error)
 {
     char reads[PATH_MAX];
@@ -251,7 +251,7 @@ static int write_reports(const struct gb_study *study, const struct gb_engine_re
         .request_bytes = study->schedule.total_bytes,
         .engines = results,
         .engine_count = study->finished,
-        .yardsticks = baselines,
+        .baselines = baselines,
         .notes = notes->lines,
         .note_count = notes->count,
     };
@@ -261,14 +261,14 @@ static int write_reports(const struct gb_study *study, const struct gb_engine_re
 
 int gb_study_report(struct gb_study *study, struct goblin_error *error)
 {
-    struct gb_yardsticks baselines;
+    struct gb_baselines baselines;
     size_t count = study->finished;
     uint64_t failures = 0;
     struct gb_engine_result *results = calloc(count, sizeof(*results));
     struct notes *notes = calloc(1, sizeof(*notes));
     int rc = results && notes ? 0 : -ENOMEM;
     for (size_t i = 0; i < count && rc == 0; i++) {
-        gb_study_tally_result(&study->tallies[i], &study->workers[i], &study->schedule,
+        gb_study_tally_result(&study->counters[i], &study->workers[i], &study->schedule,
                               &results[i]);
         failures += results[i].verify_failures;
     }

@@ -81,8 +81,8 @@ int gb_study_tally_slice(struct gb_study_tally *counters, const struct gb_worker
     return rc < 0 ? rc : gb_reads_writer_flush(csv);
 }
 
-int gb_study_tally_rss(struct gb_study_tally *counters, const struct gb_worker *worker,
-                       uint64_t started_ns)
+int gb_study_tally_sample_rss(struct gb_study_tally *counters, const struct gb_worker *worker,
+                              uint64_t started_ns)
 {
     uint64_t now_ns = gb_clock_ns();
     uint64_t rss = 0;

@@ -73,7 +73,7 @@ static int create_and_enter(struct gb_cgroup *group, const char *parent,
                             struct goblin_error *error)
 {
     char *path = group->groups[group->count].path;
-    char *saved_parent = group->groups[group->count].home;
+    char *saved_parent = group->groups[group->count].parent;
     char self[32];
     snprintf(self, sizeof(self), "%d", (int)getpid());
     if ((size_t)snprintf(saved_parent, PATH_MAX, "%s", parent) >= PATH_MAX ||
@@ -218,7 +218,7 @@ int gb_cgroup_leave(struct gb_cgroup *group)
     while (group->count > 0) {
         group->count--;
         const char *path = group->groups[group->count].path;
-        int moved = cgroup_write(group->groups[group->count].home, "cgroup.procs", self);
+        int moved = cgroup_write(group->groups[group->count].parent, "cgroup.procs", self);
         if (rmdir(path) < 0 && moved == 0) {
             moved = -errno;
         }

@@ -32,8 +32,8 @@ struct gb_cgroup_limits {
 struct gb_cgroup {
     unsigned count;
     struct {
-        char home[PATH_MAX]; /* the group that the process was in before */
-        char path[PATH_MAX]; /* the group that was created below it */
+        char parent[PATH_MAX]; /* the group that the process was in before */
+        char path[PATH_MAX];   /* the group that was created below it */
     } groups[2];
 };
 

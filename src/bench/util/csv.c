@@ -26,9 +26,9 @@ void gb_csv_fini(struct gb_csv *csv)
     csv->text = NULL;
 }
 
-void gb_csv_settle(struct gb_csv *csv)
+void gb_csv_begin_table(struct gb_csv *csv)
 {
-    csv->is_settled = true;
+    csv->in_table = true;
 }
 
 int gb_csv_fail(const struct gb_csv *csv, struct goblin_error *error, const char *format, ...)
@@ -47,7 +47,7 @@ int gb_csv_fail(const struct gb_csv *csv, struct goblin_error *error, const char
 /* Doubles the capacity of both row buffers, up to GB_CSV_ROW_MAX_BYTES. */
 static int grow_buffers(struct gb_csv *csv, struct goblin_error *error)
 {
-    size_t capacity = csv->room == 0 ? INITIAL_CAPACITY_BYTES : 2 * csv->room;
+    size_t capacity = csv->capacity == 0 ? INITIAL_CAPACITY_BYTES : 2 * csv->capacity;
     if (capacity > GB_CSV_ROW_MAX_BYTES) {
         return gb_csv_fail(csv, error, "the row is longer than 64 MiB");
     }
@@ -59,7 +59,7 @@ static int grow_buffers(struct gb_csv *csv, struct goblin_error *error)
         (void)gb_csv_fail(csv, error, "not enough memory");
         return -ENOMEM;
     }
-    csv->room = capacity;
+    csv->capacity = capacity;
     return 0;
 }
 
@@ -80,7 +80,7 @@ static int read_line(struct gb_csv *csv, struct goblin_error *error)
     size_t before = csv->raw_len;
     int c;
     for (;;) {
-        int rc = csv->raw_len + 2 > csv->room ? grow_buffers(csv, error) : 0;
+        int rc = csv->raw_len + 2 > csv->capacity ? grow_buffers(csv, error) : 0;
         if (rc < 0) {
             return rc;
         }
@@ -94,7 +94,7 @@ static int read_line(struct gb_csv *csv, struct goblin_error *error)
         csv->raw[csv->raw_len++] = (char)c;
     }
     csv->raw[csv->raw_len] = '\0';
-    csv->has_end = c != EOF;
+    csv->has_newline = c != EOF;
     csv->lines_read++;
     /* Treat CRLF as one line end. */
     if (c == '\r' && (c = getc_unlocked(csv->file)) != '\n') {
@@ -104,7 +104,7 @@ static int read_line(struct gb_csv *csv, struct goblin_error *error)
         (void)gb_csv_fail(csv, error, "cannot be read");
         return -EIO;
     }
-    return csv->has_end || csv->raw_len > before;
+    return csv->has_newline || csv->raw_len > before;
 }
 
 /* Continues a quoted field that spans lines: appends lines to `raw`, up to and including the first
@@ -181,7 +181,7 @@ static void copy_plain_field(struct gb_csv *csv, struct cursor *at)
  * copy the field as plain text. In a table row, misplaced quotes are an error. */
 static int copy_quoted_field(struct gb_csv *csv, struct cursor *cursor, struct goblin_error *error)
 {
-    bool is_strict = csv->is_settled && !csv->is_comment;
+    bool is_strict = csv->in_table && !csv->is_comment;
     struct cursor at = {cursor->from + 1, cursor->to};
     /* Copy up to the closing quote. A doubled quote stands for one quote. */
     while (csv->raw[at.from] != '"' || csv->raw[at.from + 1] == '"') {
@@ -216,7 +216,7 @@ static int split_row(struct gb_csv *csv, size_t from, struct goblin_error *error
     int count = 0;
     do {
         if (count == GB_CSV_COLUMNS_MAX) {
-            if (csv->is_comment || (csv->separator == ' ' && !csv->is_settled)) {
+            if (csv->is_comment || (csv->separator == ' ' && !csv->in_table)) {
                 break; /* probably prose: ignore the rest of the line */
             }
             return gb_csv_fail(csv, error, "more than %d columns", GB_CSV_COLUMNS_MAX);
@@ -272,7 +272,7 @@ int gb_csv_next(struct gb_csv *csv, struct goblin_error *error)
         from = strncmp(csv->raw, BYTE_ORDER_MARK, from) == 0 ? from : 0;
         csv->is_comment = is_comment(csv->raw + from);
         from += csv->is_comment;
-        if (!csv->is_settled) {
+        if (!csv->in_table) {
             csv->separator = find_separator(csv->raw + from);
         }
         rc = split_row(csv, from, error);
@@ -316,8 +316,8 @@ int gb_csv_column(const struct gb_csv *csv, const char *name)
     return found;
 }
 
-int gb_csv_whole(const struct gb_csv *csv, int column, const char *what, uint64_t *value,
-                 struct goblin_error *error)
+int gb_csv_parse_uint(const struct gb_csv *csv, int column, const char *what, uint64_t *value,
+                      struct goblin_error *error)
 {
     const char *text = csv->fields[column];
     const char *at = text;

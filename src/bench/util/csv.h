@@ -41,18 +41,18 @@ struct gb_csv {
     int filled;    /* the number of non-empty fields */
     uint64_t line; /* the line on which the row begins, from 1 */
     char separator;
-    bool is_comment; /* the row begins with '#', which is not part of its first field */
-    bool has_end;    /* false if the file ends without a line end after this row */
+    bool is_comment;  /* the row begins with '#', which is not part of its first field */
+    bool has_newline; /* false if the file ends without a line end after this row */
 
     /* The reader's internal state. `file` and `name` are borrowed. */
     FILE *file;
     const char *name;
-    bool is_settled; /* gb_csv_begin_table has been called */
+    bool in_table; /* gb_csv_begin_table has been called */
     uint64_t lines_read;
     char *raw;  /* the row as it is in the file */
     char *text; /* the unquoted fields, each NUL-terminated */
     size_t raw_len;
-    size_t room; /* the allocated size of `raw`, and of `text` */
+    size_t capacity; /* the allocated size of `raw`, and of `text` */
 };
 
 void gb_csv_init(struct gb_csv *csv, FILE *file, const char *name);
@@ -64,7 +64,7 @@ __attribute__((warn_unused_result)) int gb_csv_next(struct gb_csv *csv, struct g
 
 /* Declares that the current row belongs to the table, and keeps its separator for the rest of the
  * file. From then on a quoted field may span lines, and a misplaced quote is an error. */
-void gb_csv_settle(struct gb_csv *csv);
+void gb_csv_begin_table(struct gb_csv *csv);
 
 /* Formats a message about the current row into `error` and returns -EINVAL. */
 __attribute__((format(printf, 3, 4))) int gb_csv_fail(const struct gb_csv *csv,
@@ -83,7 +83,7 @@ int gb_csv_column(const struct gb_csv *csv, const char *name);
 /* Parses a field as an unsigned integer, which may end in ".0" or ".00". Digit groups and exponents
  * are rejected with -EINVAL, because they are ambiguous or rounded. `what` names the field in the
  * error message. */
-int gb_csv_whole(const struct gb_csv *csv, int column, const char *what, uint64_t *value,
-                 struct goblin_error *error);
+int gb_csv_parse_uint(const struct gb_csv *csv, int column, const char *what, uint64_t *value,
+                      struct goblin_error *error);
 
 #endif

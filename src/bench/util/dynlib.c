@@ -17,7 +17,7 @@ static void *dynlib_load(const struct gb_dynlib *dynlib, const char *path,
         if (library) {
             return library;
         }
-        gb_explain_set(error, "no %s: %s; install %s or name a library with %s PATH", dynlib->what,
+        gb_explain_set(error, "no %s: %s; install %s or name a library with %s PATH", dynlib->name,
                        dlerror(), dynlib->package, dynlib->flag);
     }
     return NULL;
@@ -33,8 +33,8 @@ int gb_dynlib_open(const struct gb_dynlib *dynlib, const char *path, void **libr
     for (const struct gb_dynlib_symbol *symbol = dynlib->symbols; symbol->name; symbol++) {
         void *address = dlsym(*library, symbol->name);
         if (!address) {
-            gb_explain_set(error, "the %s library lacks %s; %s is needed", dynlib->what,
-                           symbol->name, dynlib->needs);
+            gb_explain_set(error, "the %s library lacks %s; %s is needed", dynlib->name,
+                           symbol->name, dynlib->min_version);
             dlclose(*library);
             *library = NULL;
             return -ENOSYS;

@@ -16,10 +16,10 @@ struct gb_dynlib_symbol {
 
 /* Describes a library. The first four fields are used only in error messages. */
 struct gb_dynlib {
-    const char *what;         /* such as "RocksDB" */
+    const char *name;         /* such as "RocksDB" */
     const char *package;      /* the package that installs it */
     const char *flag;         /* the flag that selects another build */
-    const char *needs;        /* reported when a symbol is missing: "7.8 or newer" */
+    const char *min_version;  /* reported when a symbol is missing: "7.8 or newer" */
     const char *const *files; /* file names to try with dlopen, in order; NULL-terminated */
     const struct gb_dynlib_symbol *symbols; /* terminated by a NULL name */
 };

@@ -74,7 +74,7 @@ int gb_net_server_port(uint16_t *port, struct goblin_error *error)
     return rc;
 }
 
-int gb_net_server_find(const char *program, char path[PATH_MAX])
+int gb_net_server_find_program(const char *program, char path[PATH_MAX])
 {
     if (strchr(program, '/')) {
         snprintf(path, PATH_MAX, "%s", program);
@@ -93,7 +93,7 @@ int gb_net_server_find(const char *program, char path[PATH_MAX])
     return -ENOENT;
 }
 
-const char *gb_net_server_goblin(char path[PATH_MAX])
+const char *gb_net_server_find_goblin(char path[PATH_MAX])
 {
     static const char name[] = "goblin";
     ssize_t len = readlink("/proc/self/exe", path, PATH_MAX - sizeof(name) - 1);
@@ -105,7 +105,8 @@ const char *gb_net_server_goblin(char path[PATH_MAX])
     return access(path, X_OK) == 0 ? path : name;
 }
 
-int gb_net_server_cap(struct gb_net_server *server, uint64_t bytes, struct goblin_error *error)
+int gb_net_server_limit_memory(struct gb_net_server *server, uint64_t bytes,
+                               struct goblin_error *error)
 {
     char name[64];
     snprintf(name, sizeof(name), "goblin-bench-%d-%s", (int)getpid(), server->name);

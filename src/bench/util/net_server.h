@@ -63,15 +63,16 @@ int gb_net_server_port(uint16_t *port, struct goblin_error *error);
 
 /* Stores the location of an executable in `path`. A `program` that contains a slash is used as it
  * is; any other is searched for in PATH and the sbin directories. Returns 0 or -ENOENT. */
-int gb_net_server_find(const char *program, char path[PATH_MAX]);
+int gb_net_server_find_program(const char *program, char path[PATH_MAX]);
 
 /* Looks for the goblin program in the directory of goblin-bench. Returns `path`, filled in, if it
  * is there, and otherwise just the name "goblin". */
-const char *gb_net_server_goblin(char path[PATH_MAX]);
+const char *gb_net_server_find_goblin(char path[PATH_MAX]);
 
 /* Creates a memory cgroup of `bytes`, which the server joins when it is started. Returns a negative
  * errno if the machine does not allow that. */
-int gb_net_server_cap(struct gb_net_server *server, uint64_t bytes, struct goblin_error *error);
+int gb_net_server_limit_memory(struct gb_net_server *server, uint64_t bytes,
+                               struct goblin_error *error);
 
 /* Returns the IPv4 address on which the server listens. */
 const char *gb_net_server_host(const struct gb_net_server *server);

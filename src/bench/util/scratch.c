@@ -79,7 +79,7 @@ int gb_scratch_usage(const char *path, uint64_t *bytes)
     return 0;
 }
 
-int gb_scratch_free(const char *path, uint64_t *bytes)
+int gb_scratch_free_space(const char *path, uint64_t *bytes)
 {
     struct statvfs status;
     if (statvfs(path, &status) < 0) {
@@ -92,7 +92,7 @@ int gb_scratch_free(const char *path, uint64_t *bytes)
 int gb_scratch_check(const char *path, uint64_t needed, struct goblin_error *error)
 {
     uint64_t available = 0;
-    int rc = gb_scratch_free(path, &available);
+    int rc = gb_scratch_free_space(path, &available);
     if (rc < 0) {
         gb_explain_set(error, "%s: %s", path, strerror(-rc));
         return rc;

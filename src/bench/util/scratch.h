@@ -18,7 +18,7 @@ int gb_scratch_make(const char *path, struct goblin_error *error);
 int gb_scratch_remove(const char *path);
 
 /* Sets *bytes to the space available to this user on the file system of `path`. */
-int gb_scratch_free(const char *path, uint64_t *bytes);
+int gb_scratch_free_space(const char *path, uint64_t *bytes);
 
 /* Returns -ENOSPC if fewer than `needed` bytes are free; `error` then suggests how to need less. */
 int gb_scratch_check(const char *path, uint64_t needed, struct goblin_error *error);

@@ -52,7 +52,7 @@ void gb_churn_tally_end(struct gb_churn_tally *counters, uint64_t at_ns)
 /* Stores the count, p99 and maximum of the current second in its row, and resets the histogram. */
 static void close_second(struct gb_churn_timeline *timeline)
 {
-    struct gb_churn_second *second = &timeline->seconds[timeline->at];
+    struct gb_churn_second *second = &timeline->seconds[timeline->current_row];
     second->count = timeline->current.count;
     second->p99_ns = (uint64_t)gb_histogram_quantile(&timeline->current, tail_quantile);
     second->most_ns = timeline->current.most;
@@ -65,7 +65,7 @@ void gb_churn_timeline_begin(struct gb_churn_timeline *timeline, uint32_t first,
     GB_ASSERT(first < end && end <= GB_CHURN_SECONDS_MAX);
     timeline->first = first;
     timeline->end = end;
-    timeline->at = first;
+    timeline->current_row = first;
     timeline->begun_ns = at_ns;
     gb_histogram_init(&timeline->current);
 }
@@ -77,13 +77,13 @@ void gb_churn_timeline_add(struct gb_churn_timeline *timeline,
         operation->ended_ns > timeline->begun_ns ? operation->ended_ns - timeline->begun_ns : 0;
     uint64_t last = timeline->end - 1;
     uint32_t row = (uint32_t)gb_min(timeline->first + since_ns / second_ns, last);
-    if (row > timeline->at) {
+    if (row > timeline->current_row) {
         close_second(timeline);
-        timeline->at = row;
+        timeline->current_row = row;
     }
     if (!operation->is_miss) {
         gb_histogram_add(&timeline->current, operation->took_ns);
-        timeline->seconds[timeline->at].bytes += operation->bytes;
+        timeline->seconds[timeline->current_row].bytes += operation->bytes;
     }
 }
 

@@ -64,7 +64,7 @@ struct gb_churn_timeline {
     struct gb_churn_second seconds[GB_CHURN_SECONDS_MAX];
     struct gb_histogram current; /* latencies for the row `current_row` */
     uint64_t begun_ns;
-    uint32_t at;
+    uint32_t current_row;
     uint32_t first; /* first row of the interval */
     uint32_t end;   /* row after the interval's last; late operations count in row end - 1 */
 };

@@ -113,7 +113,7 @@ static void state_release_windows(struct gb_worker_state *state)
     state->harness_bytes -= freed < state->harness_bytes ? freed : state->harness_bytes;
 }
 
-void gb_worker_device(const struct gb_worker_state *state, struct gb_engine_stats *stats)
+void gb_worker_get_stats(const struct gb_worker_state *state, struct gb_engine_stats *stats)
 {
     memset(stats, 0, sizeof(*stats));
     if (state->engine) {
@@ -129,10 +129,10 @@ void gb_worker_device(const struct gb_worker_state *state, struct gb_engine_stat
     }
 }
 
-void gb_worker_gained(const struct gb_worker_state *state, struct gb_engine_stats *from)
+void gb_worker_stats_since(const struct gb_worker_state *state, struct gb_engine_stats *from)
 {
     struct gb_engine_stats now;
-    gb_worker_device(state, &now);
+    gb_worker_get_stats(state, &now);
     from->device_reads = now.device_reads - from->device_reads;
     from->device_read_bytes = now.device_read_bytes - from->device_read_bytes;
     from->device_writes = now.device_writes - from->device_writes;
@@ -159,7 +159,7 @@ static int state_reopen(struct gb_worker_state *state, struct gb_worker_reply *r
         reply->peer = *worker->ops->peer(state->engine);
     }
     if (worker->schedule->count > 0) {
-        rc = gb_worker_check(state, worker->schedule->objects[0], reply);
+        rc = gb_worker_verify_object(state, worker->schedule->objects[0], reply);
     }
     uint64_t opened_ns = gb_clock_ns();
     if (rc >= 0 && worker->ops->warm) {

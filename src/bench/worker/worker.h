@@ -58,7 +58,7 @@ void gb_worker_shared_destroy(struct gb_worker_shared *shared);
 
 /* ---- orders and replies -------------------------------------------------------------------- */
 
-enum gb_worker_verb {
+enum gb_worker_order_kind {
     GB_WORKER_POPULATE, /* open the engine, put every object, run the barrier, close */
     GB_WORKER_REOPEN,   /* open the engine, make one get, wait for warming */
     GB_WORKER_PROBE,    /* time `count` reads of tails of `first` bytes */
@@ -73,7 +73,7 @@ enum gb_worker_verb {
 
 /* A command for a worker. The meaning of `first` and `count` depends on `verb`; see above. */
 struct gb_worker_order {
-    enum gb_worker_verb verb;
+    enum gb_worker_order_kind verb;
     uint64_t first;
     uint64_t count;
 };
@@ -156,15 +156,16 @@ int gb_worker_inspect(struct gb_worker_state *state, struct gb_worker_reply *rep
 
 /* Gets one object and verifies every byte, without counting as an access. Adds to the reply's
  * verified_bytes and verify_failures. Returns an enum gb_engine_get_result or a negative error. */
-int gb_worker_check(struct gb_worker_state *state, uint64_t object, struct gb_worker_reply *reply);
+int gb_worker_verify_object(struct gb_worker_state *state, uint64_t object,
+                            struct gb_worker_reply *reply);
 
 /* Fills `stats` from the engine. Uses the kernel's counts of device I/O if the engine has none or
  * is closed. */
-void gb_worker_device(const struct gb_worker_state *state, struct gb_engine_stats *stats);
+void gb_worker_get_stats(const struct gb_worker_state *state, struct gb_engine_stats *stats);
 
 /* Replaces the device, promotion and arena counters in `from`, an earlier result of
  * gb_worker_get_stats, with their increase since then. Sets memory_used_bytes to its current
  * value. */
-void gb_worker_gained(const struct gb_worker_state *state, struct gb_engine_stats *from);
+void gb_worker_stats_since(const struct gb_worker_state *state, struct gb_engine_stats *from);
 
 #endif

@@ -256,7 +256,7 @@ static int read_one(struct gb_worker_state *state, uint64_t object, struct readi
         uint64_t compared = 0;
         bool bytes_match = reading->samples.bytes == claim.size && reading->samples.count > 0 &&
                            reading->samples.items[0].len >= GB_PAYLOAD_STAMP_BYTES;
-        claim.value = bytes_match ? gb_payload_claimed(reading->samples.items[0].first) : 0;
+        claim.value = bytes_match ? gb_payload_stamped_object(reading->samples.items[0].first) : 0;
         bytes_match =
             bytes_match && gb_samples_match(&reading->samples, matches_claim, &claim, &compared);
         check_read(store, object, oldest, &claim, bytes_match);
@@ -385,7 +385,7 @@ static void inspection_on_chunk(void *arg, const void *data, size_t len)
     struct inspection *inspection = arg;
     if (inspection->bytes == 0) {
         inspection->bytes_match = len >= GB_PAYLOAD_STAMP_BYTES;
-        inspection->claim.value = inspection->bytes_match ? gb_payload_claimed(data) : 0;
+        inspection->claim.value = inspection->bytes_match ? gb_payload_stamped_object(data) : 0;
     }
     inspection->bytes_match =
         inspection->bytes_match && matches_claim(&inspection->claim, inspection->bytes, data, len);

@@ -110,7 +110,7 @@ static int populate_finish(struct gb_worker_state *state, const struct gb_procfs
 {
     const struct gb_engine_ops *ops = state->worker->ops;
     int rc = ops->barrier(state->engine, error);
-    gb_worker_gained(state, gained);
+    gb_worker_stats_since(state, gained);
     int close_rc = ops->close(state->engine);
     state->engine = NULL;
     /* Return freed memory to the kernel, so that it does not count towards the replay. */
@@ -143,7 +143,7 @@ int gb_worker_populate(struct gb_worker_state *state, struct gb_worker_reply *re
     }
     struct gb_procfs_io before = {0};
     gb_procfs_io(&before);
-    gb_worker_device(state, &reply->device);
+    gb_worker_get_stats(state, &reply->device);
     uint64_t started_ns = gb_clock_ns();
     rc = populate_run(&populate, threads, count, &reply->error);
     uint64_t put_ns = gb_clock_ns();

@@ -89,7 +89,8 @@ static void check_on_chunk(void *arg, const void *data, size_t len)
     check->bytes += len;
 }
 
-int gb_worker_check(struct gb_worker_state *state, uint64_t object, struct gb_worker_reply *reply)
+int gb_worker_verify_object(struct gb_worker_state *state, uint64_t object,
+                            struct gb_worker_reply *reply)
 {
     const struct gb_corpus *corpus = state->worker->content->corpus;
     char text[GB_CORPUS_KEY_MAX];
@@ -118,9 +119,9 @@ static int verify_during_replay(struct gb_worker_state *state, uint64_t object,
                                 struct gb_worker_reply *reply)
 {
     struct gb_engine_stats spent;
-    gb_worker_device(state, &spent);
-    int result = gb_worker_check(state, object, reply);
-    gb_worker_gained(state, &spent);
+    gb_worker_get_stats(state, &spent);
+    int result = gb_worker_verify_object(state, object, reply);
+    gb_worker_stats_since(state, &spent);
     reply->device.device_reads += spent.device_reads;
     reply->device.device_read_bytes += spent.device_read_bytes;
     return result;
@@ -204,9 +205,9 @@ int gb_worker_replay(struct gb_worker_state *state, const struct gb_worker_order
     if (rc < 0) {
         return rc;
     }
-    gb_worker_device(state, &gained);
+    gb_worker_get_stats(state, &gained);
     rc = replay_requests(state, order, &request, reply);
-    gb_worker_gained(state, &gained);
+    gb_worker_stats_since(state, &gained);
     /* So far reply->device holds only the reads made for verification. Exclude them. */
     gained.device_reads -= reply->device.device_reads;
     gained.device_read_bytes -= reply->device.device_read_bytes;
@@ -219,7 +220,7 @@ int gb_worker_verify(struct gb_worker_state *state, struct gb_worker_reply *repl
 {
     const struct gb_corpus *corpus = state->worker->content->corpus;
     for (uint64_t object = 0; object < corpus->count; object++) {
-        int result = gb_worker_check(state, object, reply);
+        int result = gb_worker_verify_object(state, object, reply);
         if (result < 0) {
             return result;
         }

@@ -200,7 +200,7 @@ int gb_corpus_make(const struct gb_corpus_options *options, struct gb_corpus *co
     if (result < 0) {
         goto fini_build;
     }
-    gb_corpus_build_take(&build, corpus);
+    gb_corpus_build_finish(&build, corpus);
     corpus->seed = options->seed;
     result = make_schedule(corpus, options, counts, &new_schedule);
     if (result < 0) {

@@ -89,10 +89,10 @@ static int grow_table(struct gb_corpus_build *build)
 static int grow_objects(struct gb_corpus_build *build)
 {
     struct gb_corpus *corpus = &build->corpus;
-    if (corpus->count < build->room) {
+    if (corpus->count < build->capacity) {
         return 0;
     }
-    uint64_t capacity = build->room == 0 ? INITIAL_CAPACITY : 2 * build->room;
+    uint64_t capacity = build->capacity == 0 ? INITIAL_CAPACITY : 2 * build->capacity;
     uint64_t *sizes = realloc(corpus->sizes, capacity * sizeof(*sizes));
     if (sizes == NULL) {
         return -ENOMEM;
@@ -104,7 +104,7 @@ static int grow_objects(struct gb_corpus_build *build)
     }
     corpus->key_offsets = offsets;
     corpus->key_offsets[0] = 0;
-    build->room = capacity;
+    build->capacity = capacity;
     return 0;
 }
 
@@ -113,14 +113,14 @@ static int add_key(struct gb_corpus_build *build, const char *key, size_t key_le
 {
     struct gb_corpus *corpus = &build->corpus;
     uint64_t used = corpus->key_offsets[corpus->count];
-    if (used + key_len > build->key_room) {
-        uint64_t capacity = 2 * build->key_room + 64 * (uint64_t)INITIAL_CAPACITY;
+    if (used + key_len > build->key_capacity) {
+        uint64_t capacity = 2 * build->key_capacity + 64 * (uint64_t)INITIAL_CAPACITY;
         char *text = realloc(corpus->key_text, capacity);
         if (text == NULL) {
             return -ENOMEM;
         }
         corpus->key_text = text;
-        build->key_room = capacity;
+        build->key_capacity = capacity;
     }
     memcpy(corpus->key_text + used, key, key_len);
     corpus->key_offsets[corpus->count + 1] = used + key_len;
@@ -193,7 +193,7 @@ int gb_corpus_build_sample(struct gb_corpus_build *build, uint64_t keep, uint64_
     return result;
 }
 
-void gb_corpus_build_take(struct gb_corpus_build *build, struct gb_corpus *corpus)
+void gb_corpus_build_finish(struct gb_corpus_build *build, struct gb_corpus *corpus)
 {
     *corpus = build->corpus;
     corpus->total_bytes = 0;

@@ -14,8 +14,8 @@
 
 struct gb_corpus_build {
     struct gb_corpus corpus; /* the objects so far; gb_corpus_build_finish moves it out */
-    uint64_t room;           /* objects that corpus.sizes and key_offsets can hold */
-    uint64_t key_room;       /* bytes allocated for corpus.key_text */
+    uint64_t capacity;       /* objects that corpus.sizes and key_offsets can hold */
+    uint64_t key_capacity;   /* bytes allocated for corpus.key_text */
     uint32_t *table;         /* open addressing; a slot holds the object number + 1, or 0 if free */
     /* Slots in `table`: a power of two, or 0 before the first key. */
     uint64_t table_size;
@@ -43,7 +43,7 @@ __attribute__((warn_unused_result)) int gb_corpus_build_sample(struct gb_corpus_
                                                                uint64_t keep, uint64_t seed);
 
 /* Moves the corpus into *corpus, computes its total and maximum size, and frees the builder. */
-void gb_corpus_build_take(struct gb_corpus_build *build, struct gb_corpus *corpus);
+void gb_corpus_build_finish(struct gb_corpus_build *build, struct gb_corpus *corpus);
 
 /* Add to `build` the packages of the Debian indexes in `directory`, or the files below `directory`.
  * Both return 0 or a negative errno. */

@@ -137,12 +137,12 @@ static bool clip_stamp(uint64_t stamp_at, uint64_t offset, uint64_t end, uint64_
  * start at multiples of the stride in the mapping, so the range alone determines where they are. */
 static void remove_stamps(struct gb_payload_window *window)
 {
-    uint64_t end = window->stamped_at + window->stamped_bytes;
-    uint64_t at = gb_align_down(window->stamped_at, GB_PAYLOAD_STRIDE_BYTES);
+    uint64_t end = window->stamped_offset + window->stamped_bytes;
+    uint64_t at = gb_align_down(window->stamped_offset, GB_PAYLOAD_STRIDE_BYTES);
     for (; at < end; at += GB_PAYLOAD_STRIDE_BYTES) {
         uint64_t from;
         uint64_t to;
-        if (clip_stamp(at, window->stamped_at, end, &from, &to)) {
+        if (clip_stamp(at, window->stamped_offset, end, &from, &to)) {
             memcpy(window->mapping + at + from,
                    window->payload->pool + at % window->payload->pool_bytes + from, to - from);
         }
@@ -169,7 +169,7 @@ const void *gb_payload_window_prepare(struct gb_payload_window *window, uint64_t
             memcpy(window->mapping + start + (at + from - offset), stamp + from, to - from);
         }
     }
-    window->stamped_at = start;
+    window->stamped_offset = start;
     window->stamped_bytes = len;
     return window->mapping + start;
 }
@@ -216,7 +216,7 @@ bool gb_payload_verify(const struct gb_payload *payload, uint64_t object, uint64
     return true;
 }
 
-uint64_t gb_payload_claimed(const void *first)
+uint64_t gb_payload_stamped_object(const void *first)
 {
     return gb_load_le64(first);
 }

@@ -57,9 +57,9 @@ void gb_payload_fini(struct gb_payload *payload);
 /* One thread's view of the pool. Threads: one at a time. Windows share no writable memory. */
 struct gb_payload_window {
     const struct gb_payload *payload;
-    uint8_t *mapping;       /* 2 x pool_bytes */
-    uint64_t stamped_at;    /* where the last prepared range starts in `mapping` */
-    uint64_t stamped_bytes; /* its length; 0 if the window holds no stamps */
+    uint8_t *mapping;        /* 2 x pool_bytes */
+    uint64_t stamped_offset; /* where the last prepared range starts in `mapping` */
+    uint64_t stamped_bytes;  /* its length; 0 if the window holds no stamps */
 };
 
 /* Maps a window onto `payload`, which must outlive it. Errors: the errno of mmap. */
@@ -81,6 +81,6 @@ bool gb_payload_verify(const struct gb_payload *payload, uint64_t object, uint64
 
 /* Returns the object number in the stamp of a value, given the value's first
  * GB_PAYLOAD_STAMP_BYTES. It does not check the stamp; gb_payload_verify does. */
-uint64_t gb_payload_claimed(const void *first);
+uint64_t gb_payload_stamped_object(const void *first);
 
 #endif

@@ -41,7 +41,7 @@ void gb_samples_add(struct gb_samples *samples, const void *data, size_t len)
     samples->bytes += len;
 }
 
-bool gb_samples_match(const struct gb_samples *samples, gb_samples_same_fn compare, void *arg,
+bool gb_samples_match(const struct gb_samples *samples, gb_samples_compare_fn compare, void *arg,
                       uint64_t *compared_bytes)
 {
     for (uint32_t i = 0; i < samples->count; i++) {

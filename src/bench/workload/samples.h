@@ -39,11 +39,11 @@ void gb_samples_clear(struct gb_samples *samples);
 void gb_samples_add(struct gb_samples *samples, const void *data, size_t len);
 
 /* Returns true if `data` equals the expected value's `len` bytes at `offset`. */
-typedef bool (*gb_samples_same_fn)(void *arg, uint64_t offset, const void *data, size_t len);
+typedef bool (*gb_samples_compare_fn)(void *arg, uint64_t offset, const void *data, size_t len);
 
 /* Returns true if `compare` accepts every saved range. Adds the bytes of the chunks' samples that
  * matched to *compared_bytes. */
-bool gb_samples_match(const struct gb_samples *samples, gb_samples_same_fn compare, void *arg,
+bool gb_samples_match(const struct gb_samples *samples, gb_samples_compare_fn compare, void *arg,
                       uint64_t *compared_bytes);
 
 #endif

@@ -73,11 +73,11 @@ static bool wait_for_tool(struct gb_source *source)
 {
     int status = 0;
     pid_t ended = 0;
-    if (source->tool != 0) {
+    if (source->tool_pid != 0) {
         do {
-            ended = waitpid(source->tool, &status, 0);
+            ended = waitpid(source->tool_pid, &status, 0);
         } while (ended < 0 && errno == EINTR);
-        source->tool = 0;
+        source->tool_pid = 0;
     }
     return ended >= 0 && WIFEXITED(status) && WEXITSTATUS(status) == 0;
 }
@@ -92,7 +92,7 @@ int gb_source_open(struct gb_source *source, const char *path, struct goblin_err
     }
     if (source->tool_name != NULL) {
         int output_fd = -1;
-        int result = start_tool(source->tool_name, fd, &source->tool, &output_fd);
+        int result = start_tool(source->tool_name, fd, &source->tool_pid, &output_fd);
         (void)close(fd);
         if (result < 0) {
             return gb_explain_fail(error, result, "%s: cannot run %s: %s", path, source->tool_name,

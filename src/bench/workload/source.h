@@ -14,7 +14,7 @@
 
 struct gb_source {
     FILE *file;
-    pid_t tool; /* the decompressor; 0 if the file is read directly */
+    pid_t tool_pid; /* the decompressor; 0 if the file is read directly */
     const char *tool_name;
 };
 

@@ -341,12 +341,12 @@ static int read_numbers(const struct gb_trace_columns *columns, int extra,
     if (layout->response_size >= 0 && strcmp(csv->fields[size], "-1") == 0) {
         size = layout->response_size;
     }
-    int rc = gb_csv_whole(csv, size, "the size", &entry->size, error);
+    int rc = gb_csv_parse_uint(csv, size, "the size", &entry->size, error);
     if (rc == 0 && entry->size > SIZE_MAX_BYTES) {
         return gb_csv_fail(csv, error, "an object of more than 1 TiB");
     }
     if (rc == 0 && layout->repeats >= 0) {
-        rc = gb_csv_whole(csv, layout->repeats, "op_count", &entry->repeats, error);
+        rc = gb_csv_parse_uint(csv, layout->repeats, "op_count", &entry->repeats, error);
     }
     if (rc == 0 && entry->repeats > REPEATS_MAX) {
         return gb_csv_fail(csv, error, "op_count is more than %d", REPEATS_MAX);
@@ -419,8 +419,8 @@ int gb_trace_columns_next(struct gb_trace_columns *columns, struct gb_trace_entr
     struct gb_csv *csv = &columns->csv;
     int rc;
     /* The first call finds the layout, and fixes the separator for the rest of the file. */
-    while ((rc = csv->is_settled ? gb_csv_next(csv, error) : find_layout(columns, error)) > 0) {
-        gb_csv_settle(csv);
+    while ((rc = csv->in_table ? gb_csv_next(csv, error) : find_layout(columns, error)) > 0) {
+        gb_csv_begin_table(csv);
         rc = read_row(columns, entry, error);
         if (rc != 0) {
             return rc;

@@ -71,7 +71,7 @@ static int read_token(struct gb_client *client, const char *path, struct goblin_
     int result = gb_textfile_open(&file, path, error);
     if (result == 0) {
         result = parse_token(client, find_token_line(&file), error);
-        result = result < 0 ? gb_textfile_blame(&file, result, error) : result;
+        result = result < 0 ? gb_textfile_fail_at_line(&file, result, error) : result;
         gb_textfile_close(&file);
     }
     if (result < 0) {
@@ -199,7 +199,7 @@ int gb_client_init(struct gb_client *client, const struct gb_client_server *serv
     (void)curl_easy_setopt(client->curl, CURLOPT_CONNECTTIMEOUT, TIMEOUT_S);
     (void)curl_easy_setopt(client->curl, CURLOPT_BUFFERSIZE, BUFFER_BYTES);
     (void)curl_easy_setopt(client->curl, CURLOPT_NOSIGNAL, 1L);
-    (void)curl_easy_setopt(client->curl, CURLOPT_ERRORBUFFER, client->detail);
+    (void)curl_easy_setopt(client->curl, CURLOPT_ERRORBUFFER, client->curl_error);
     return GOBLIN_OK;
 }
 
@@ -369,11 +369,11 @@ static int explain_failure(const struct gb_client *client, CURLcode code,
             error, -EKEYREJECTED,
             "%.*s: The certificate is NOT trusted. %s (use --ca-file to trust its CA)", name_len,
             host,
-            strstr(client->detail, "subject name") != NULL
+            strstr(client->curl_error, "subject name") != NULL
                 ? "The name in the certificate does not match the expected"
-                : client->detail);
+                : client->curl_error);
     case CURLE_SSL_CONNECT_ERROR:
-        return gb_explain_fail(error, -EPROTO, "%.*s: %s", name_len, host, client->detail);
+        return gb_explain_fail(error, -EPROTO, "%.*s: %s", name_len, host, client->curl_error);
     case CURLE_OUT_OF_MEMORY:
         return explain_error(error, -ENOMEM, host);
     default:

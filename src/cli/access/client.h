@@ -63,7 +63,7 @@ struct gb_client {
     const char *socket_path;               /* path of a Unix socket; NULL: TCP */
     char host[GB_CLIENT_HOST];             /* HOST:PORT as given, for messages */
     char token[GB_CLIENT_TOKEN];           /* bearer token; empty: none */
-    char detail[CURL_ERROR_SIZE];
+    char curl_error[CURL_ERROR_SIZE];
 };
 
 #define GB_CLIENT_CHUNKED    UINT64_MAX

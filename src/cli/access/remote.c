@@ -26,7 +26,7 @@ const struct gb_option gb_remote_options[] = {
     {0},
 };
 
-enum gb_exit gb_remote_refuse(const char *verb, const char *option)
+enum gb_exit gb_remote_reject_option(const char *verb, const char *option)
 {
     return gb_print_error(GB_EXIT_USAGE, "%s: --%s cannot be used with --server", verb, option);
 }
@@ -63,7 +63,7 @@ static char *write_escaped(char *out, struct goblin_slice key, size_t always_esc
 
 static enum gb_exit report_error(const struct goblin_error *error, int rc)
 {
-    return gb_print_error(rc == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "%s", error->text);
+    return gb_print_error(rc == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_ERROR, "%s", error->text);
 }
 
 static int init_exchange(struct exchange *exchange, const struct gb_client_server *remote,
@@ -88,7 +88,7 @@ static struct exchange *open_exchange(const struct gb_client_server *remote,
     struct goblin_error error;
     struct exchange *exchange = malloc(sizeof(*exchange));
     if (exchange == NULL) {
-        *code = gb_print_error(GB_EXIT_FAULT, "%s", goblin_strerror(-ENOMEM));
+        *code = gb_print_error(GB_EXIT_ERROR, "%s", goblin_strerror(-ENOMEM));
         return NULL;
     }
     int result = init_exchange(exchange, remote, key, &error);
@@ -133,7 +133,7 @@ static enum gb_exit report_status(const struct exchange *exchange, int status)
     if (error != NULL) {
         return strcmp(error, "damaged") == 0
                    ? gb_print_error(GB_EXIT_DAMAGED, "'%s': the value is damaged", text)
-                   : gb_print_error(GB_EXIT_FAULT, "'%s': the value could not be read", text);
+                   : gb_print_error(GB_EXIT_ERROR, "'%s': the value could not be read", text);
     }
     switch (status) {
     case 404:
@@ -143,7 +143,7 @@ static enum gb_exit report_status(const struct exchange *exchange, int status)
     case 416:
         return gb_print_error(GB_EXIT_MISS, "'%s': the range is outside the object", text);
     default:
-        return gb_print_error(GB_EXIT_FAULT, "'%s': the server returned %d%s", text, status,
+        return gb_print_error(GB_EXIT_ERROR, "'%s': the server returned %d%s", text, status,
                               status_hint(status));
     }
 }
@@ -157,7 +157,7 @@ static int send_request(struct exchange *exchange, struct gb_client_request requ
     request.target = exchange->target;
     int result = gb_client_perform(&exchange->client, &request, &error);
     if (result < 0) {
-        *code = result == -ECANCELED ? GB_EXIT_FAULT : report_error(&error, result);
+        *code = result == -ECANCELED ? GB_EXIT_ERROR : report_error(&error, result);
         return -1;
     }
     return result;
@@ -218,7 +218,7 @@ static enum gb_exit finish_download(struct download *download, enum gb_exit code
         return GB_EXIT_OK; /* the reader of the pipe stopped early */
     }
     if (rc != 0) {
-        return gb_print_error(GB_EXIT_FAULT, "%s: %s", gb_sink_name(&download->sink),
+        return gb_print_error(GB_EXIT_ERROR, "%s: %s", gb_sink_name(&download->sink),
                               strerror(-rc));
     }
     return code;
@@ -403,7 +403,7 @@ int gb_remote_find(const struct gb_client_server *remote, struct goblin_slice ke
 
 /* ---- stats --------------------------------------------------------------------------------- */
 
-bool gb_remote_read_metrics(const char *text, struct goblin_stats *stats)
+bool gb_remote_parse_metrics(const char *text, struct goblin_stats *stats)
 {
     size_t count;
     const struct goblin_stats_field *fields = goblin_stats_fields(&count);
@@ -425,10 +425,10 @@ enum gb_exit gb_remote_stats(const struct gb_client_server *remote, struct gobli
     if (gb_client_fetch(&text, remote, "/metrics", RESPONSE_MAX, &error) < 0) {
         return report_error(&error, GOBLIN_OK);
     }
-    bool is_goblin = gb_remote_read_metrics(text, stats);
+    bool is_goblin = gb_remote_parse_metrics(text, stats);
     free(text);
     return is_goblin ? GB_EXIT_OK
-                     : gb_print_error(GB_EXIT_FAULT, "%s: not a Goblin server", remote->address);
+                     : gb_print_error(GB_EXIT_ERROR, "%s: not a Goblin server", remote->address);
 }
 
 /* ---- rm, stat ------------------------------------------------------------------------------ */
@@ -535,7 +535,7 @@ static struct goblin_info parse_info(const char *at)
 
 /* Searches the text instead of parsing the JSON. This is safe because quotes inside JSON strings
  * are escaped, so "path":" can only be the start of that member. */
-int gb_remote_read_page(struct gb_remote_list *list, const char *page)
+int gb_remote_parse_page(struct gb_remote_list *list, const char *page)
 {
     static const char path[] = "\"path\":\"";
     static const char next[] = "\"next\":\"";
@@ -581,9 +581,9 @@ static enum gb_exit fetch_page(struct gb_remote_list *list, int *more)
     if (result < 0) {
         return report_error(&error, GOBLIN_OK);
     }
-    *more = gb_remote_read_page(list, page);
+    *more = gb_remote_parse_page(list, page);
     free(page);
-    return *more < 0 ? gb_print_error(GB_EXIT_FAULT, "%s: the response is not a list of keys",
+    return *more < 0 ? gb_print_error(GB_EXIT_ERROR, "%s: the response is not a list of keys",
                                       list->remote->address)
                      : GB_EXIT_OK;
 }

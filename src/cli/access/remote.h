@@ -25,7 +25,7 @@
 extern const struct gb_option gb_remote_options[];
 
 /* Reports that `option` cannot be used with --server, and returns GB_EXIT_USAGE. */
-enum gb_exit gb_remote_refuse(const char *verb, const char *option);
+enum gb_exit gb_remote_reject_option(const char *verb, const char *option);
 
 /* Downloads an object to `output`, a path as for gb_sink_init. A NULL `range` selects the whole
  * value. */
@@ -74,7 +74,7 @@ enum gb_exit gb_remote_ls(const struct gb_client_server *remote, struct goblin_s
 
 /* Fills `stats` from the text of /metrics. Returns false if the text is not from a Goblin
  * server. */
-bool gb_remote_read_metrics(const char *text, struct goblin_stats *stats);
+bool gb_remote_parse_metrics(const char *text, struct goblin_stats *stats);
 
 /* The state of a listing, which the server returns in pages. */
 struct gb_remote_list {
@@ -90,6 +90,6 @@ struct gb_remote_list {
 /* Calls list->visit for each key of one JSON page, and records where the next page starts. Returns
  * 1 if another page follows, 0 after the last page or if the visitor stopped the listing, or
  * -EPROTO. */
-int gb_remote_read_page(struct gb_remote_list *list, const char *page);
+int gb_remote_parse_page(struct gb_remote_list *list, const char *page);
 
 #endif

@@ -10,7 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "backup/intake.h"
+#include "backup/backup_parser.h"
 #include "backup/rate.h"
 #include "base/bits.h"
 #include "base/explain.h"
@@ -23,7 +23,7 @@
 struct transfer {
     const struct goblin_backup_options *backup;
     const struct goblin_restore_options *restore;
-    struct gb_intake parser;
+    struct gb_backup_parser parser;
     struct gb_rate rate;
     int local_error; /* a local error (callback or parser), explained in `error`; 0: none */
     struct goblin_error *error;
@@ -75,7 +75,8 @@ static int on_backup_data(void *arg, const void *data, size_t len)
     struct transfer *transfer = arg;
     const struct goblin_backup_options *options = transfer->backup;
     gb_rate_wait(&transfer->rate, len);
-    int rc = gb_intake_feed(&transfer->parser, (struct goblin_slice){data, len}, transfer->error);
+    int rc =
+        gb_backup_parser_feed(&transfer->parser, (struct goblin_slice){data, len}, transfer->error);
     if (rc == 0 && (rc = options->write(options->arg, data, len)) < 0) {
         gb_explain_set(transfer->error, "writing the backup: %s", goblin_strerror(rc));
     }
@@ -93,11 +94,11 @@ static int fetch_page(const struct gb_client_server *server, uint64_t token,
     if (token != 0) {
         (void)snprintf(target, sizeof(target), "/_cluster/backup?id=%" PRIu64, token);
     }
-    int result = gb_cluster_admin_ask(server, "PUT", target, reply, error);
+    int result = gb_remote_cluster_request(server, "PUT", target, reply, error);
     /* Once the backup has begun, retry, so that it survives an election or a briefly busy node. */
     for (unsigned i = 1; result == -EAGAIN && token != 0 && i < ATTEMPTS_MAX; i++) {
         (void)usleep(RETRY_DELAY_US);
-        result = gb_cluster_admin_ask(server, "PUT", target, reply, error);
+        result = gb_remote_cluster_request(server, "PUT", target, reply, error);
     }
     return result;
 }
@@ -109,7 +110,7 @@ static int fetch_from_node(const struct gb_client_server *server, struct transfe
 {
     struct gb_cluster_reply reply = {.text = NULL};
     uint64_t pages = 0;
-    int result = gb_cluster_admin_ask(server, "GET", "/_cluster", &reply, transfer->error);
+    int result = gb_remote_cluster_request(server, "GET", "/_cluster", &reply, transfer->error);
     /* A node responds to the standalone request with 400. If it then refuses /_cluster, keep that
      * error, which names the missing admin token. In all other cases report the first status. */
     if (result < 0 && (result != -EACCES || status != 400)) {
@@ -139,8 +140,8 @@ int gb_remote_backup_save(const struct gb_client_server *server,
     if (rc >= 0 && rc != 200) {
         rc = fetch_from_node(server, &transfer, rc);
     }
-    rc = rc < 0 ? rc : gb_intake_finish(&transfer.parser, result, error);
-    gb_intake_fini(&transfer.parser);
+    rc = rc < 0 ? rc : gb_backup_parser_finish(&transfer.parser, result, error);
+    gb_backup_parser_fini(&transfer.parser);
     return rc;
 }
 
@@ -156,8 +157,8 @@ static int on_restore_read(void *arg, void *buffer, size_t len, size_t *got)
         gb_explain_set(transfer->error, "reading the backup: %s", goblin_strerror(rc));
     } else {
         gb_rate_wait(&transfer->rate, *got);
-        rc =
-            gb_intake_feed(&transfer->parser, (struct goblin_slice){buffer, *got}, transfer->error);
+        rc = gb_backup_parser_feed(&transfer->parser, (struct goblin_slice){buffer, *got},
+                                   transfer->error);
         options->on_progress(options->arg, transfer->parser.bytes,
                              transfer->parser.page.state.totals.bytes);
     }
@@ -191,9 +192,9 @@ int gb_remote_backup_restore(const struct gb_client_server *server,
                                  .wanted_status = GB_CLIENT_ANY_STATUS,
                                  .arg = &transfer});
     if (rc >= 0) {
-        rc = rc == 204 ? gb_intake_finish(&transfer.parser, result, error)
+        rc = rc == 204 ? gb_backup_parser_finish(&transfer.parser, result, error)
                        : explain_status(&transfer, rc);
     }
-    gb_intake_fini(&transfer.parser);
+    gb_backup_parser_fini(&transfer.parser);
     return rc;
 }

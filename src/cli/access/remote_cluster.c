@@ -31,9 +31,9 @@ static int append_body(void *arg, const void *data, size_t len)
     return 0;
 }
 
-int gb_cluster_admin_ask(const struct gb_client_server *server, const char *method,
-                         const char *target, struct gb_cluster_reply *reply,
-                         struct goblin_error *error)
+int gb_remote_cluster_request(const struct gb_client_server *server, const char *method,
+                              const char *target, struct gb_cluster_reply *reply,
+                              struct goblin_error *error)
 {
     const struct gb_client_request request = {.method = method,
                                               .target = target,

@@ -15,8 +15,8 @@ struct gb_cluster_reply {
 /* Sends one request to a node and stores the response body in `reply`. Returns GOBLIN_OK or an
  * explained error: -EAGAIN if the node is temporarily unavailable, -EACCES without an admin token,
  * -EPROTO if the server is not a cluster node. */
-int gb_cluster_admin_ask(const struct gb_client_server *server, const char *method,
-                         const char *target, struct gb_cluster_reply *reply,
-                         struct goblin_error *error);
+int gb_remote_cluster_request(const struct gb_client_server *server, const char *method,
+                              const char *target, struct gb_cluster_reply *reply,
+                              struct goblin_error *error);
 
 #endif

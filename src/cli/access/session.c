@@ -108,7 +108,7 @@ static int split_dirs(struct gb_session *session, struct goblin_error *error)
     return GOBLIN_OK;
 }
 
-void gb_session_forget(struct gb_session *session)
+void gb_session_release(struct gb_session *session)
 {
     free(session->dirs_text);
     session->dirs_text = NULL;
@@ -122,7 +122,7 @@ int gb_session_prepare(struct gb_session *session, const char *name,
     *session = (struct gb_session){.name = name, .log = (enum goblin_log_level)settings->log};
     int result = split_dirs(session, error);
     if (result != GOBLIN_OK) {
-        gb_session_forget(session);
+        gb_session_release(session);
         return result;
     }
     options->dirs = session->dirs;
@@ -141,7 +141,7 @@ int gb_session_prepare(struct gb_session *session, const char *name,
     return GOBLIN_OK;
 }
 
-int gb_session_settle_resize(const struct goblin_options *options, struct goblin_error *error)
+int gb_session_recover_resize(const struct goblin_options *options, struct goblin_error *error)
 {
     const struct goblin_resize_options unchanged = {
         .store = options, .from_dirs = options->dirs, .from_dir_count = options->dir_count};
@@ -192,7 +192,7 @@ int gb_session_try_open(struct gb_session *session, const char *name,
         result = goblin_open(&session->store, &merged, error);
     }
     if (result == -EINPROGRESS) {
-        result = gb_session_settle_resize(&merged, error);
+        result = gb_session_recover_resize(&merged, error);
         result = result < 0 ? result : goblin_open(&session->store, &merged, error);
     }
     if (result == GOBLIN_OK) {
@@ -200,7 +200,7 @@ int gb_session_try_open(struct gb_session *session, const char *name,
     }
     if (result != GOBLIN_OK) {
         session->store = NULL;
-        gb_session_forget(session);
+        gb_session_release(session);
     }
     return result;
 }
@@ -218,8 +218,8 @@ static const char *open_remedy(int rc)
     }
 }
 
-struct goblin_error gb_session_name_flag(int rc, const struct goblin_error *error,
-                                         const char *size_flag)
+struct goblin_error gb_session_field_to_flag(int rc, const struct goblin_error *error,
+                                             const char *size_flag)
 {
     static const char open_prefix[] = "open store: ";
     const struct {
@@ -251,10 +251,10 @@ struct goblin_error gb_session_name_flag(int rc, const struct goblin_error *erro
     return named;
 }
 
-enum gb_exit gb_session_say_open(int rc, const struct goblin_error *error)
+enum gb_exit gb_session_print_open_error(int rc, const struct goblin_error *error)
 {
-    const struct goblin_error named = gb_session_name_flag(rc, error, "--size");
-    return gb_print_error(rc == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "%s%s", named.text,
+    const struct goblin_error named = gb_session_field_to_flag(rc, error, "--size");
+    return gb_print_error(rc == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_ERROR, "%s%s", named.text,
                           open_remedy(rc));
 }
 
@@ -264,7 +264,7 @@ enum gb_exit gb_session_open(struct gb_session *session, const char *name,
 {
     struct goblin_error error = {{0}};
     int result = gb_session_try_open(session, name, settings, options, &error);
-    return result == GOBLIN_OK ? GB_EXIT_OK : gb_session_say_open(result, &error);
+    return result == GOBLIN_OK ? GB_EXIT_OK : gb_session_print_open_error(result, &error);
 }
 
 enum gb_exit gb_session_close(struct gb_session *session, enum gb_exit code)
@@ -275,9 +275,9 @@ enum gb_exit gb_session_close(struct gb_session *session, enum gb_exit code)
     int result = goblin_close(session->store);
     session->store = NULL;
     if (result < 0) {
-        code = gb_session_say(session, "close", NULL, result);
+        code = gb_session_print_error(session, "close", NULL, result);
     }
-    gb_session_forget(session);
+    gb_session_release(session);
     return code;
 }
 
@@ -303,15 +303,15 @@ static const char *operation_remedy(int rc)
     }
 }
 
-enum gb_exit gb_session_say(const struct gb_session *session, const char *operation,
-                            const struct goblin_slice *key, int rc)
+enum gb_exit gb_session_print_error(const struct gb_session *session, const char *operation,
+                                    const struct goblin_slice *key, int rc)
 {
     if (key == NULL) {
-        return gb_print_error(GB_EXIT_FAULT, "%s: %s: %s%s", session->name, operation,
+        return gb_print_error(GB_EXIT_ERROR, "%s: %s: %s%s", session->name, operation,
                               goblin_strerror(rc), operation_remedy(rc));
     }
     char text[GB_TEXT_KEY];
-    return gb_print_error(GB_EXIT_FAULT, "%s: %s '%s': %s%s", session->name, operation,
+    return gb_print_error(GB_EXIT_ERROR, "%s: %s '%s': %s%s", session->name, operation,
                           gb_text_format_key(text, *key, false), goblin_strerror(rc),
                           operation_remedy(rc));
 }

@@ -60,13 +60,13 @@ int gb_session_try_open(struct gb_session *session, const char *name,
 int gb_session_prepare(struct gb_session *session, const char *name,
                        const struct gb_session_settings *settings, struct goblin_options *options,
                        struct goblin_error *error);
-void gb_session_forget(struct gb_session *session);
+void gb_session_release(struct gb_session *session);
 
 /* Finishes or undoes an interrupted resize, which a read-only open reports as -EINPROGRESS. */
-int gb_session_settle_resize(const struct goblin_options *options, struct goblin_error *error);
+int gb_session_recover_resize(const struct goblin_options *options, struct goblin_error *error);
 
 /* Prints an error of gb_session_try_open with its remedy, and returns the exit code. */
-enum gb_exit gb_session_say_open(int rc, const struct goblin_error *error);
+enum gb_exit gb_session_print_open_error(int rc, const struct goblin_error *error);
 
 /* Closes the store and returns `code`. If the close fails, the last writes did not reach the disk:
  * prints the error and returns GB_EXIT_ERROR instead. Safe on a session that is not open. */
@@ -74,12 +74,12 @@ enum gb_exit gb_session_close(struct gb_session *session, enum gb_exit code);
 
 /* Prints "goblin: DIR: operation 'key': reason; remedy" for the error `rc`, and returns
  * GB_EXIT_ERROR. `key` may be NULL. Threads: any. */
-enum gb_exit gb_session_say(const struct gb_session *session, const char *operation,
-                            const struct goblin_slice *key, int rc);
+enum gb_exit gb_session_print_error(const struct gb_session *session, const char *operation,
+                                    const struct goblin_slice *key, int rc);
 
 /* Returns a copy of `error` in which a rejected field of goblin_options is replaced by its
  * command-line flag. `size_flag` is the flag that sets the store's size in the calling command. */
-struct goblin_error gb_session_name_flag(int rc, const struct goblin_error *error,
-                                         const char *size_flag);
+struct goblin_error gb_session_field_to_flag(int rc, const struct goblin_error *error,
+                                             const char *size_flag);
 
 #endif

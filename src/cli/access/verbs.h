@@ -41,11 +41,11 @@ struct gb_verb {
     const struct gb_option *options;
     size_t settings_bytes; /* size of the verb's settings struct, which is zeroed before parsing */
     void (*set_defaults)(void *settings); /* called after the zeroing; may be NULL */
-    int operands_least;
-    int operands_most; /* -1: any number */
-    bool opens_store;  /* also accepts gb_session_options */
-    bool asks_server;  /* also accepts gb_remote_options; --server replaces the first operand */
-    bool configurable; /* also accepts gb_config_options, and reads a file and the environment */
+    int operands_min;
+    int operands_max;     /* -1: any number */
+    bool opens_store;     /* also accepts gb_session_options */
+    bool supports_remote; /* also accepts gb_remote_options; --server replaces the first operand */
+    bool configurable;    /* also accepts gb_config_options, and reads a file and the environment */
     enum gb_exit (*run)(const struct gb_verb_call *call);
 
     /* A verb that only groups other verbs sets just `name`, `summary` and these two fields. The

@@ -43,9 +43,10 @@ int gb_cluster_parse_member(struct gb_kv_member *member, const char *text,
     return GOBLIN_OK;
 }
 
-enum gb_exit gb_cluster_say(const char *subcommand, int result, const struct goblin_error *error)
+enum gb_exit gb_cluster_print_error(const char *subcommand, int result,
+                                    const struct goblin_error *error)
 {
-    return gb_print_error(result == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT,
+    return gb_print_error(result == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_ERROR,
                           "cluster %s: %s", subcommand, error->text);
 }
 
@@ -175,7 +176,7 @@ static enum gb_exit run_init(const struct gb_verb_call *call)
         result = gb_cluster_create(&options, &cluster_id, &error);
     }
     if (result < 0) {
-        return gb_cluster_say("init", result, &error);
+        return gb_cluster_print_error("init", result, &error);
     }
     (void)printf("%s: node %" PRIu64 " of cluster %016" PRIx64 "\n", options.dir, options.id,
                  cluster_id);
@@ -191,8 +192,8 @@ static const struct gb_verb init_verb = {
                "clients do. Run the node with goblin serve --cluster DIR.",
     .options = init_options,
     .settings_bytes = sizeof(struct init_settings),
-    .operands_least = 1,
-    .operands_most = 1,
+    .operands_min = 1,
+    .operands_max = 1,
     .run = run_init,
 };
 
@@ -241,7 +242,7 @@ static enum gb_exit run_resize(const struct gb_verb_call *call)
     }
     int result = gb_cluster_resize(&resizing, &error);
     if (result < 0) {
-        return gb_cluster_say("resize", result, &error);
+        return gb_cluster_print_error("resize", result, &error);
     }
     gb_cluster_warn_of_resize(&resizing);
     (void)printf("%s: can hold a quota of %s", resizing.dir,
@@ -262,8 +263,8 @@ static const struct gb_verb resize_verb = {
                "falls, so sizes below it are refused. If this is interrupted, run it again.",
     .options = resize_options,
     .settings_bytes = sizeof(struct resize_settings),
-    .operands_least = 1,
-    .operands_most = 1,
+    .operands_min = 1,
+    .operands_max = 1,
     .run = run_resize,
 };
 
@@ -289,7 +290,7 @@ static enum gb_exit run_recover(const struct gb_verb_call *call)
     struct gb_cluster_recovery recovery = {.dir = dir, .force = settings->force};
     int result = gb_cluster_parse_member(&recovery.member, call->operands[1], &error);
     if (result < 0) {
-        return gb_cluster_say("recover", result, &error);
+        return gb_cluster_print_error("recover", result, &error);
     }
     (void)gb_print_error(
         GB_EXIT_OK,
@@ -303,7 +304,7 @@ static enum gb_exit run_recover(const struct gb_verb_call *call)
     }
     result = gb_cluster_recover(&recovery, &error);
     if (result < 0) {
-        return gb_cluster_say("recover", result, &error);
+        return gb_cluster_print_error("recover", result, &error);
     }
     if (recovery.keys != recovery.logged_keys) {
         (void)gb_print_error(
@@ -329,8 +330,8 @@ static const struct gb_verb recover_verb = {
                "complete data, pick the one with the highest last_term, then last_index.",
     .options = recover_options,
     .settings_bytes = sizeof(struct recover_settings),
-    .operands_least = 2,
-    .operands_most = 2,
+    .operands_min = 2,
+    .operands_max = 2,
     .run = run_recover,
 };
 

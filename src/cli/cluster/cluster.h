@@ -41,7 +41,8 @@ int gb_cluster_parse_member(struct gb_kv_member *member, const char *text,
                             struct goblin_error *error);
 
 /* Prints the error of a subcommand and returns its exit code. */
-enum gb_exit gb_cluster_say(const char *subcommand, int result, const struct goblin_error *error);
+enum gb_exit gb_cluster_print_error(const char *subcommand, int result,
+                                    const struct goblin_error *error);
 
 struct gb_cluster_init_options;
 struct gb_cluster_resizing;

@@ -159,7 +159,7 @@ static enum gb_exit run_status(const struct gb_verb_call *call)
     const struct admin_settings *settings = call->settings;
     struct goblin_error error = {{0}};
     struct gb_cluster_reply body = {0};
-    int result = gb_cluster_admin_ask(&settings->server, "GET", "/_cluster", &body, &error);
+    int result = gb_remote_cluster_request(&settings->server, "GET", "/_cluster", &body, &error);
     json_t *status = result < 0 ? NULL : json_loads(body.text, 0, NULL);
     if (status != NULL && settings->json) {
         (void)fputs(body.text, stdout);
@@ -168,10 +168,10 @@ static enum gb_exit run_status(const struct gb_verb_call *call)
     }
     free(body.text);
     if (result < 0) {
-        return gb_cluster_say("status", result, &error);
+        return gb_cluster_print_error("status", result, &error);
     }
     if (status == NULL) {
-        return gb_print_error(GB_EXIT_FAULT, "cluster status: %s: the answer is not JSON",
+        return gb_print_error(GB_EXIT_ERROR, "cluster status: %s: the answer is not JSON",
                               settings->server.address);
     }
     json_decref(status);
@@ -202,12 +202,12 @@ static enum gb_exit send_change(const struct gb_verb_call *call, const char *act
     (void)snprintf(target, sizeof(target), "/_cluster/%s%s", action, query);
     /* First check that the server is a cluster node. A standalone server would treat the PUT as a
      * write of a key. */
-    int result = gb_cluster_admin_ask(&settings->server, "GET", "/_cluster", &body, &error);
+    int result = gb_remote_cluster_request(&settings->server, "GET", "/_cluster", &body, &error);
     if (result >= 0) {
-        result = gb_cluster_admin_ask(&settings->server, "PUT", target, &body, &error);
+        result = gb_remote_cluster_request(&settings->server, "PUT", target, &body, &error);
     }
     free(body.text);
-    return result < 0 ? gb_cluster_say(action, result, &error) : GB_EXIT_OK;
+    return result < 0 ? gb_cluster_print_error(action, result, &error) : GB_EXIT_OK;
 }
 
 /* Runs a change whose operand is a member with its addresses. */
@@ -217,7 +217,7 @@ static enum gb_exit change_addresses(const struct gb_verb_call *call, const char
     struct gb_kv_member member;
     int result = gb_cluster_parse_member(&member, call->operands[0], &error);
     if (result < 0) {
-        return gb_cluster_say(action, result, &error);
+        return gb_cluster_print_error(action, result, &error);
     }
     char query[3 * MEMBER_TEXT_MAX + 16] = "?member=";
     size_t len = strlen(query);
@@ -276,7 +276,7 @@ static enum gb_exit run_transfer(const struct gb_verb_call *call)
     {                                                                                              \
         .name = "cluster " #action_, .operands = (operands_), .summary = (summary_),               \
         .options = change_options, .settings_bytes = sizeof(struct admin_settings),                \
-        .operands_least = (operands_min_), .operands_most = 1, .run = run_##action_                \
+        .operands_min = (operands_min_), .operands_max = 1, .run = run_##action_                   \
     }
 
 const struct gb_verb gb_cluster_admin_add =

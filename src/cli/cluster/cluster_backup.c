@@ -25,13 +25,13 @@ static enum gb_exit run_backup(const struct gb_verb_call *call)
     struct goblin_error error = {{0}};
     struct goblin_backup_result saved = {0};
     struct gb_cluster_reply reply = {.text = NULL};
-    bool piped = gb_sink_is_standard(path);
+    bool piped = gb_sink_is_stdout(path);
     /* First check that the server is a cluster node. */
-    int result = gb_cluster_admin_ask(call->settings, "GET", "/_cluster", &reply, &error);
+    int result = gb_remote_cluster_request(call->settings, "GET", "/_cluster", &reply, &error);
     free(reply.text);
     result = result < 0 ? result : gb_backup_save(NULL, call->settings, path, 0, &saved, &error);
     if (result < 0) {
-        return gb_cluster_say("backup", result, &error);
+        return gb_cluster_print_error("backup", result, &error);
     }
     if (!piped) {
         (void)printf("%s: %" PRIu64 " keys\n", path, saved.objects);
@@ -47,8 +47,8 @@ const struct gb_verb gb_cluster_backup_verb = {
                "only by a complete backup; - is standard output.",
     .options = backup_options,
     .settings_bytes = sizeof(struct gb_client_server),
-    .operands_least = 1,
-    .operands_most = 1,
+    .operands_min = 1,
+    .operands_max = 1,
     .run = run_backup,
 };
 
@@ -74,13 +74,13 @@ static enum gb_exit run_restore(const struct gb_verb_call *call)
                                               .size_bytes = settings->size_bytes,
                                               .memory_bytes = settings->memory_bytes,
                                               .backup = call->operands[0],
-                                              .lacking = &restored.unreadable};
+                                              .missing_objects = &restored.unreadable};
     uint64_t cluster_id = 0;
     int result = gb_cluster_parse_member(&options.members.list[0], call->operands[2], &error);
     options.id = options.members.list[0].id;
     result = result < 0 ? result : gb_cluster_create(&options, &cluster_id, &error);
     if (result < 0) {
-        return gb_cluster_say("restore", result, &error);
+        return gb_cluster_print_error("restore", result, &error);
     }
     (void)printf("%s: node %" PRIu64 ", the only member of the new cluster %016" PRIx64 "\n",
                  options.dir, options.id, cluster_id);
@@ -95,7 +95,7 @@ const struct gb_verb gb_cluster_backup_restore_verb = {
                "cluster's quota. Start the node, then add the others.",
     .options = restore_options,
     .settings_bytes = sizeof(struct restore_settings),
-    .operands_least = 3,
-    .operands_most = 3,
+    .operands_min = 3,
+    .operands_max = 3,
     .run = run_restore,
 };

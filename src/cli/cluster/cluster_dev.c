@@ -70,7 +70,7 @@ static void exec_node(const struct dev *dev, const char *config, int log_fd, pid
                     (char *)NULL);
     }
     perror(dev->program);
-    _exit(GB_EXIT_FAULT);
+    _exit(GB_EXIT_ERROR);
 }
 
 static int start_node(struct dev *dev, unsigned id, struct goblin_error *error)
@@ -269,12 +269,12 @@ static enum gb_exit run_dev(const struct gb_verb_call *call)
         return gb_print_error(GB_EXIT_USAGE, "cluster dev: --dir is required");
     }
     if (realpath("/proc/self/exe", dev.program) == NULL) {
-        return gb_print_error(GB_EXIT_FAULT, "cluster dev: /proc/self/exe: %s", strerror(errno));
+        return gb_print_error(GB_EXIT_ERROR, "cluster dev: /proc/self/exe: %s", strerror(errno));
     }
     block_signals(&dev);
     int result = gb_cluster_layout_open(&dev.layout, &settings->layout, &error);
     if (result < 0) {
-        return gb_cluster_say("dev", result, &error);
+        return gb_cluster_print_error("dev", result, &error);
     }
     if (settings->port_file != NULL) {
         /* A file from an earlier run would wrongly signal that the nodes are ready. */
@@ -284,9 +284,9 @@ static enum gb_exit run_dev(const struct gb_verb_call *call)
     stop_nodes(&dev);
     gb_cluster_layout_close(&dev.layout);
     if (result < 0) {
-        return gb_cluster_say("dev", result, &error);
+        return gb_cluster_print_error("dev", result, &error);
     }
-    return dev.failed ? GB_EXIT_FAULT : GB_EXIT_OK;
+    return dev.failed ? GB_EXIT_ERROR : GB_EXIT_OK;
 }
 
 const struct gb_verb gb_cluster_dev_verb = {

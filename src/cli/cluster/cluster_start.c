@@ -154,7 +154,7 @@ static int prepare_directory(struct start *start, const struct gb_cluster_option
 {
     struct gb_cluster_init_options *init = &start->init;
     uint64_t cluster_id = 0;
-    int result = gb_cluster_canvass(init, node, print_wait_reason, error);
+    int result = gb_cluster_discover(init, node, print_wait_reason, error);
     result = result < 0 ? result : gb_cluster_init(init, &cluster_id, error);
     if (result == GOBLIN_OK) {
         print_created(start, cluster_id);
@@ -198,7 +198,7 @@ static enum gb_exit prepare_and_serve(const struct gb_verb_call *call)
             return GB_EXIT_OK; /* a server also exits with 0 on a stop signal */
         }
     }
-    return result < 0 ? gb_cluster_say("start", result, &error) : gb_verbs_serve.run(call);
+    return result < 0 ? gb_cluster_print_error("start", result, &error) : gb_verbs_serve.run(call);
 }
 
 /* ---- the verb ------------------------------------------------------------------------------ */
@@ -224,7 +224,7 @@ static enum gb_exit run_serve_with_defaults(const struct gb_verb_call *call, cha
     size_t passed_count = (size_t)call->operand_count - 1;
     char **words = calloc(1 + defaults_count + passed_count + 1, sizeof(*words));
     if (words == NULL) {
-        return gb_print_error(GB_EXIT_FAULT, "cluster start: %s", strerror(ENOMEM));
+        return gb_print_error(GB_EXIT_ERROR, "cluster start: %s", strerror(ENOMEM));
     }
     char name[] = "serve";
     size_t count = 0;
@@ -250,7 +250,7 @@ static enum gb_exit run_start(const struct gb_verb_call *call)
     struct start start = {.self = {.id = 0}};
     int result = describe_node(&start, call, &error);
     if (result < 0) {
-        return gb_cluster_say("start", result, &error);
+        return gb_cluster_print_error("start", result, &error);
     }
     char memory[24];
     char http[GB_KV_ADDRESS_MAX + 8];
@@ -286,7 +286,7 @@ const struct gb_verb gb_cluster_start_verb = {
     .options = start_options,
     .settings_bytes = sizeof(struct start_settings),
     .set_defaults = set_defaults,
-    .operands_least = 1,
-    .operands_most = -1,
+    .operands_min = 1,
+    .operands_max = -1,
     .run = run_start,
 };

@@ -56,7 +56,7 @@ int gb_backup_save(struct goblin *store, const struct gb_client_server *server, 
                                                   .arg = &output,
                                                   .rate_bytes_s = rate_bytes_s};
     gb_sink_init(&output.sink, path);
-    output.sink.precious = true;
+    output.sink.durable = true;
     gb_progress_init(&output.progress, "backup", 0);
     int rc = store != NULL ? goblin_backup(store, &options, result, error)
                            : gb_remote_backup_save(server, &options, result, error);
@@ -89,7 +89,7 @@ static enum gb_exit run_backup(const struct gb_verb_call *call)
 {
     const struct backup_settings *settings = call->settings;
     const char *path = call->operands[1];
-    bool piped = gb_sink_is_standard(path);
+    bool piped = gb_sink_is_stdout(path);
     if (piped && isatty(STDOUT_FILENO)) {
         return gb_print_error(GB_EXIT_USAGE, "backup: standard output is a terminal; name a file");
     }
@@ -106,7 +106,7 @@ static enum gb_exit run_backup(const struct gb_verb_call *call)
     int rc =
         gb_backup_save(session.store, call->remote, path, settings->rate_bytes_s, &result, &error);
     if (rc < 0) {
-        code = gb_print_error(rc == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "backup: %s",
+        code = gb_print_error(rc == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_ERROR, "backup: %s",
                               error.text);
     } else {
         code = gb_backup_report(piped ? NULL : stdout, "saved", &result);
@@ -124,9 +124,9 @@ const struct gb_verb gb_verbs_backup = {
         "backup is FILE.incomplete.",
     .options = backup_options,
     .settings_bytes = sizeof(struct backup_settings),
-    .operands_least = 2,
-    .operands_most = 2,
+    .operands_min = 2,
+    .operands_max = 2,
     .opens_store = true,
-    .asks_server = true,
+    .supports_remote = true,
     .run = run_backup,
 };

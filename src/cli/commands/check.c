@@ -229,10 +229,10 @@ static enum gb_exit check_store(struct check *check, const struct gb_verb_call *
         gb_progress_init(&check->progress, "check", 0);
         result = goblin_check(&check_opts, &summary, &error);
         gb_progress_clear(&check->progress);
-        gb_session_forget(&session);
+        gb_session_release(&session);
     }
     if (result != GOBLIN_OK) {
-        return gb_session_say_open(result, &error);
+        return gb_session_print_open_error(result, &error);
     }
     uint64_t elapsed_ns = gb_clock_ns() - check->progress.start_ns;
     if (check->settings->json) {
@@ -251,7 +251,7 @@ static enum gb_exit run_check(const struct gb_verb_call *call)
     }
     struct check *check = calloc(1, sizeof(*check));
     if (check == NULL) {
-        return gb_print_error(GB_EXIT_FAULT, "check: %s", strerror(ENOMEM));
+        return gb_print_error(GB_EXIT_ERROR, "check: %s", strerror(ENOMEM));
     }
     check->settings = settings;
     enum gb_exit code = check_store(check, call);
@@ -270,8 +270,8 @@ const struct gb_verb gb_verbs_check = {
         "without --repair. The store must not be open for writing elsewhere.",
     .options = check_options,
     .settings_bytes = sizeof(struct check_settings),
-    .operands_least = 1,
-    .operands_most = 1,
+    .operands_min = 1,
+    .operands_max = 1,
     .opens_store = true,
     .run = run_check,
 };

@@ -12,8 +12,8 @@ int gb_crew_start(struct gb_crew *crew, unsigned workers, void *(*work)(void *),
     GB_ASSERT(workers >= 1 && workers <= GB_CREW_MAX);
     *crew = (struct gb_crew){0};
     (void)pthread_mutex_init(&crew->lock, NULL);
-    (void)pthread_cond_init(&crew->given, NULL);
-    (void)pthread_cond_init(&crew->taken, NULL);
+    (void)pthread_cond_init(&crew->job_added, NULL);
+    (void)pthread_cond_init(&crew->job_removed, NULL);
     int err = 0;
     while (crew->thread_count < workers && err == 0) {
         err = pthread_create(&crew->threads[crew->thread_count], NULL, work, arg);
@@ -36,10 +36,10 @@ int gb_crew_give(struct gb_crew *crew, const void *bytes, size_t len)
     (void)pthread_mutex_lock(&crew->lock);
     GB_ASSERT(!crew->closed);
     while (crew->count == GB_CREW_QUEUE) {
-        (void)pthread_cond_wait(&crew->taken, &crew->lock);
+        (void)pthread_cond_wait(&crew->job_removed, &crew->lock);
     }
     crew->jobs[(crew->first + crew->count++) % GB_CREW_QUEUE] = (struct gb_crew_job){copy, len};
-    (void)pthread_cond_signal(&crew->given);
+    (void)pthread_cond_signal(&crew->job_added);
     (void)pthread_mutex_unlock(&crew->lock);
     return 0;
 }
@@ -48,14 +48,14 @@ bool gb_crew_take(struct gb_crew *crew, struct gb_crew_job *job)
 {
     (void)pthread_mutex_lock(&crew->lock);
     while (crew->count == 0 && !crew->closed) {
-        (void)pthread_cond_wait(&crew->given, &crew->lock);
+        (void)pthread_cond_wait(&crew->job_added, &crew->lock);
     }
     bool taken = crew->count > 0;
     if (taken) {
         *job = crew->jobs[crew->first];
         crew->first = (crew->first + 1) % GB_CREW_QUEUE;
         crew->count--;
-        (void)pthread_cond_signal(&crew->taken);
+        (void)pthread_cond_signal(&crew->job_removed);
     }
     (void)pthread_mutex_unlock(&crew->lock);
     return taken;
@@ -65,12 +65,12 @@ void gb_crew_finish(struct gb_crew *crew)
 {
     (void)pthread_mutex_lock(&crew->lock);
     crew->closed = true;
-    (void)pthread_cond_broadcast(&crew->given);
+    (void)pthread_cond_broadcast(&crew->job_added);
     (void)pthread_mutex_unlock(&crew->lock);
     for (unsigned i = 0; i < crew->thread_count; i++) {
         (void)pthread_join(crew->threads[i], NULL);
     }
-    (void)pthread_cond_destroy(&crew->given);
-    (void)pthread_cond_destroy(&crew->taken);
+    (void)pthread_cond_destroy(&crew->job_added);
+    (void)pthread_cond_destroy(&crew->job_removed);
     (void)pthread_mutex_destroy(&crew->lock);
 }

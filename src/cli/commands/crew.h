@@ -22,9 +22,9 @@ struct gb_crew_job {
 };
 
 struct gb_crew {
-    pthread_mutex_t lock; /* guards the fields below, except `threads` */
-    pthread_cond_t given; /* also signalled when the queue is closed */
-    pthread_cond_t taken;
+    pthread_mutex_t lock;     /* guards the fields below, except `threads` */
+    pthread_cond_t job_added; /* also signalled when the queue is closed */
+    pthread_cond_t job_removed;
     /* A ring buffer with `count` jobs, starting at index `first`. */
     struct gb_crew_job jobs[GB_CREW_QUEUE];
     size_t first;

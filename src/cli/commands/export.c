@@ -152,7 +152,7 @@ static int export_object(void *arg, struct goblin_slice key, const struct goblin
     size_t prefix_len = strlen(run->prefix);
     /* Skip keys without the prefix, and the server's internal record of a delayed clear. */
     if (key.len < prefix_len || memcmp(key.data, run->prefix, prefix_len) != 0 ||
-        gb_clear_note_is(key.data, key.len, info->marks)) {
+        gb_clear_note_matches(key.data, key.len, info->marks)) {
         return 0;
     }
     char path[GOBLIN_KEY_MAX + 1];
@@ -169,7 +169,7 @@ static int export_object(void *arg, struct goblin_slice key, const struct goblin
         run->failed++;
         run->damaged += result == GOBLIN_ECORRUPT;
         gb_progress_clear(&run->progress);
-        (void)gb_print_error(GB_EXIT_FAULT, "'%s': not exported: %s",
+        (void)gb_print_error(GB_EXIT_ERROR, "'%s': not exported: %s",
                              gb_text_format_key(text, key, false),
                              failure_reason(is_plain, result));
     }
@@ -192,17 +192,17 @@ static enum gb_exit export_all(struct export_run *run, const char *out)
     goblin_reader_destroy(run->reader);
     gb_progress_clear(&run->progress);
     if (result < 0) {
-        return gb_session_say(&run->session, "export", NULL, result);
+        return gb_session_print_error(&run->session, "export", NULL, result);
     }
     (void)printf("exported %" PRIu64 " objects, %s; %" PRIu64 " failed\n", run->objects,
                  gb_units_format_size(bytes, sizeof(bytes), run->bytes), run->failed);
-    if (gb_dump_losses(&stats) > 0) {
+    if (gb_dump_count_losses(&stats) > 0) {
         return gb_print_error(
-            GB_EXIT_FAULT, "the export lacks %" PRIu64 " objects, or more, that its store has lost",
-            gb_dump_losses(&stats));
+            GB_EXIT_ERROR, "the export lacks %" PRIu64 " objects, or more, that its store has lost",
+            gb_dump_count_losses(&stats));
     }
     if (run->failed > run->damaged) {
-        return GB_EXIT_FAULT;
+        return GB_EXIT_ERROR;
     }
     return run->damaged > 0 ? GB_EXIT_DAMAGED : GB_EXIT_OK;
 }
@@ -220,7 +220,7 @@ static enum gb_exit run_export(const struct gb_verb_call *call)
     run.out_fd =
         mkdir(out, 0777) == 0 || errno == EEXIST ? open(out, O_PATH | O_DIRECTORY | O_CLOEXEC) : -1;
     if (run.out_fd < 0) {
-        code = gb_print_error(GB_EXIT_FAULT, "%s: %s", out, strerror(errno));
+        code = gb_print_error(GB_EXIT_ERROR, "%s: %s", out, strerror(errno));
     } else {
         code = export_all(&run, out);
         (void)close(run.out_fd);
@@ -238,8 +238,8 @@ const struct gb_verb gb_verbs_export = {
                "damaged values were left out.",
     .options = export_options,
     .settings_bytes = sizeof(struct export_settings),
-    .operands_least = 2,
-    .operands_most = 2,
+    .operands_min = 2,
+    .operands_max = 2,
     .opens_store = true,
     .run = run_export,
 };

@@ -140,7 +140,7 @@ static enum gb_exit finish_transfer(const struct gb_session *session, struct tra
         return GB_EXIT_OK; /* the reader of the pipe stopped early */
     }
     if (rc != 0) {
-        return gb_print_error(GB_EXIT_FAULT, "%s: %s", gb_sink_name(&transfer->sink),
+        return gb_print_error(GB_EXIT_ERROR, "%s: %s", gb_sink_name(&transfer->sink),
                               strerror(-rc));
     }
     if (result == GOBLIN_MISS) {
@@ -159,7 +159,7 @@ static enum gb_exit finish_transfer(const struct gb_session *session, struct tra
             gb_text_format_key(text, request->key, false), goblin_strerror(result));
     }
     if (result < 0) {
-        return gb_session_say(session, "could not read", &request->key, result);
+        return gb_session_print_error(session, "could not read", &request->key, result);
     }
     return GB_EXIT_OK;
 }
@@ -180,7 +180,7 @@ static enum gb_exit run_get(const struct gb_verb_call *call)
     }
     if (call->remote->address != NULL) {
         return settings->meta
-                   ? gb_remote_refuse("get", "meta")
+                   ? gb_remote_reject_option("get", "meta")
                    : gb_remote_get(call->remote, request.key,
                                    settings->range != NULL ? &range : NULL, settings->output);
     }
@@ -209,9 +209,9 @@ const struct gb_verb gb_verbs_get = {
                "3 that it could not be read, and 4 that its value is damaged.",
     .options = get_options,
     .settings_bytes = sizeof(struct get_settings),
-    .operands_least = 2,
-    .operands_most = 2,
+    .operands_min = 2,
+    .operands_max = 2,
     .opens_store = true,
-    .asks_server = true,
+    .supports_remote = true,
     .run = run_get,
 };

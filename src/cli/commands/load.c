@@ -96,7 +96,7 @@ static void report_file_error(struct load *load, const char *path, const char *r
 {
     atomic_fetch_add(&load->failed, 1);
     gb_progress_clear(&load->progress);
-    (void)gb_print_error(GB_EXIT_FAULT, "%s: %s", path, reason);
+    (void)gb_print_error(GB_EXIT_ERROR, "%s: %s", path, reason);
 }
 
 static bool is_remote(const struct load *load)
@@ -135,7 +135,7 @@ static int put_file(struct load *load, struct file *file)
     if (!is_remote(load)) {
         int result = gb_stream_put(load->session.store, file->key, source, &load->options, NULL);
         gb_explain_set(&file->error, "%s",
-                       result == -ENOSPC && source->source_fault == 0
+                       result == -ENOSPC && source->read_error == 0
                            ? "No space left: the store is full, or too small for the file"
                            : goblin_strerror(result));
         return result;
@@ -184,14 +184,15 @@ static void count_file(struct load *load, const struct file *file, int result)
         gb_codec_put(&load->stored, present ? 0 : file->source.bytes, 8);
         gb_codec_put_sized(&load->stored, file->key);
         (void)pthread_mutex_unlock(&load->lock);
-    } else if (file->source.source_fault != 0 || is_file_error(load, result)) {
+    } else if (file->source.read_error != 0 || is_file_error(load, result)) {
         report_file_error(load, file->path, file->error.text);
     } else {
         atomic_fetch_add(&load->failed, 1);
         if (!atomic_exchange(&load->stopped, true)) {
             gb_progress_clear(&load->progress);
-            (void)(is_remote(load) ? gb_print_error(GB_EXIT_FAULT, "%s", file->error.text)
-                                   : gb_session_say(&load->session, "put", &file->key, result));
+            (void)(is_remote(load)
+                       ? gb_print_error(GB_EXIT_ERROR, "%s", file->error.text)
+                       : gb_session_print_error(&load->session, "put", &file->key, result));
         }
     }
 }
@@ -326,7 +327,7 @@ static void find_missing(struct load *load)
             load->failed++;
             load->bytes -= size;
             atomic_fetch_sub(present ? &load->present : &load->objects, 1);
-            (void)gb_print_error(GB_EXIT_FAULT, "%s/%.*s: %s", load->source,
+            (void)gb_print_error(GB_EXIT_ERROR, "%s/%.*s: %s", load->source,
                                  (int)(key.len - prefix_len), (const char *)key.data + prefix_len,
                                  result == GOBLIN_MISS
                                      ? "not in the store any more: evicted or expired"
@@ -344,18 +345,18 @@ static enum gb_exit sync_and_verify(struct load *load)
     if (!is_remote(load)) {
         struct goblin_stats stats;
         int synced = load->stopped ? GOBLIN_OK : goblin_sync(load->session.store);
-        code = synced < 0 ? gb_session_say(&load->session, "sync", NULL, synced) : code;
+        code = synced < 0 ? gb_session_print_error(&load->session, "sync", NULL, synced) : code;
         goblin_stats(load->session.store, &stats);
         if (stats.ram_only_objects + stats.left_disk + stats.left_ram > 0) {
             code = gb_session_close(&load->session, code);
             if (gb_session_open(&load->session, load->call->operands[0], load->call->store,
                                 &(struct goblin_options){.read_only = true}) != GB_EXIT_OK) {
-                return GB_EXIT_FAULT;
+                return GB_EXIT_ERROR;
             }
         }
     }
     if (load->stored.failed) {
-        return gb_print_error(GB_EXIT_FAULT,
+        return gb_print_error(GB_EXIT_ERROR,
                               "load: no memory to check which files are in the store");
     }
     find_missing(load);
@@ -371,7 +372,7 @@ static enum gb_exit load_all(struct load *load)
     gb_progress_init(&load->progress, "load", total_size(load));
     int result = gb_crew_start(&load->crew, workers, run_worker, load);
     if (result < 0) {
-        return gb_print_error(GB_EXIT_FAULT, "load: start workers: %s", strerror(-result));
+        return gb_print_error(GB_EXIT_ERROR, "load: start workers: %s", strerror(-result));
     }
     result = gb_walk_run(load->source, load->session.dirs, load->session.dir_count, queue_file,
                          load, &load->skipped);
@@ -379,10 +380,10 @@ static enum gb_exit load_all(struct load *load)
     gb_progress_clear(&load->progress);
     enum gb_exit code = sync_and_verify(load);
     if (result < 0) {
-        code = gb_print_error(GB_EXIT_FAULT, "%s: %s", load->source, strerror(-result));
+        code = gb_print_error(GB_EXIT_ERROR, "%s: %s", load->source, strerror(-result));
     }
     print_summary(load, gb_clock_ns() - load->progress.start_ns);
-    return load->failed != 0 ? GB_EXIT_FAULT : code;
+    return load->failed != 0 ? GB_EXIT_ERROR : code;
 }
 
 /* Loads into a server. The client here sends no request: it validates the address once, and keeps
@@ -393,7 +394,7 @@ static enum gb_exit load_into_server(struct load *load)
     struct goblin_error error;
     int result = gb_client_init(&client, load->call->remote, &error);
     if (result < 0) {
-        return gb_print_error(result == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "%s",
+        return gb_print_error(result == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_ERROR, "%s",
                               error.text);
     }
     enum gb_exit code = load_all(load);
@@ -433,9 +434,9 @@ const struct gb_verb gb_verbs_load = {
                "at the end: they failed, or a cache has evicted them.",
     .options = load_options,
     .settings_bytes = sizeof(struct load_settings),
-    .operands_least = 2,
-    .operands_most = 2,
+    .operands_min = 2,
+    .operands_max = 2,
     .opens_store = true,
-    .asks_server = true,
+    .supports_remote = true,
     .run = run_load,
 };

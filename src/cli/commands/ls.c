@@ -133,7 +133,7 @@ static enum gb_exit list_server(const struct gb_verb_call *call, struct listing 
 {
     const struct ls_settings *settings = listing->settings;
     const char *local = find_local_only_option(settings);
-    return local != NULL ? gb_remote_refuse("ls", local)
+    return local != NULL ? gb_remote_reject_option("ls", local)
                          : gb_remote_ls(call->remote, listing->range.prefix,
                                         settings->details || settings->json, print_object, listing);
 }
@@ -186,11 +186,11 @@ static enum gb_exit list_store(struct gb_session *session, struct listing *listi
     }
     if (result == -ENOMEM && !listing->settings->unsorted) {
         return gb_print_error(
-            GB_EXIT_FAULT,
+            GB_EXIT_ERROR,
             "%s: not enough memory to sort the keys; increase --memory or use --unsorted",
             session->name);
     }
-    return result < 0 ? gb_session_say(session, "list", NULL, result) : GB_EXIT_OK;
+    return result < 0 ? gb_session_print_error(session, "list", NULL, result) : GB_EXIT_OK;
 }
 
 static enum gb_exit run_ls(const struct gb_verb_call *call)
@@ -223,9 +223,9 @@ const struct gb_verb gb_verbs_ls = {
                "printable UTF-8 are shown as \\xNN, so each line is exactly one key.",
     .options = ls_options,
     .settings_bytes = sizeof(struct ls_settings),
-    .operands_least = 1,
-    .operands_most = 1,
+    .operands_min = 1,
+    .operands_max = 1,
     .opens_store = true,
-    .asks_server = true,
+    .supports_remote = true,
     .run = run_ls,
 };

@@ -66,11 +66,11 @@ static enum gb_exit for_each_key(const struct gb_verb_call *call, const char *ve
     if (code != GB_EXIT_OK) {
         return code;
     }
-    for (int i = 1; i < call->operand_count && code != GB_EXIT_FAULT; i++) {
+    for (int i = 1; i < call->operand_count && code != GB_EXIT_ERROR; i++) {
         (void)gb_text_parse_key(call->operands[i], hex, storage, &key, &error);
         int result = act(&session, key, call->settings);
         if (result < 0) {
-            code = gb_session_say(&session, verb, &key, result);
+            code = gb_session_print_error(&session, verb, &key, result);
         } else if (result != GOBLIN_OK) {
             char text[GB_TEXT_KEY];
             code = gb_print_error(GB_EXIT_MISS, "'%s': no such object",
@@ -112,7 +112,7 @@ static enum gb_exit run_rm(const struct gb_verb_call *call)
 {
     const struct rm_settings *rm = call->settings;
     if (call->remote->address != NULL) {
-        return rm->durability != 0 ? gb_remote_refuse("rm", "durability")
+        return rm->durability != 0 ? gb_remote_reject_option("rm", "durability")
                                    : for_each_remote_key(call, "rm", rm->hex, gb_remote_rm);
     }
     return for_each_key(call, "rm", rm->hex, false, rm_key);
@@ -125,10 +125,10 @@ const struct gb_verb gb_verbs_rm = {
     .details = "Exit code 1 means that some keys did not exist; the others are still removed.",
     .options = rm_options,
     .settings_bytes = sizeof(struct rm_settings),
-    .operands_least = 2,
-    .operands_most = -1,
+    .operands_min = 2,
+    .operands_max = -1,
     .opens_store = true,
-    .asks_server = true,
+    .supports_remote = true,
     .run = run_rm,
 };
 
@@ -187,8 +187,8 @@ const struct gb_verb gb_verbs_touch = {
     .summary = "Sets when objects expire",
     .options = touch_options,
     .settings_bytes = sizeof(struct touch_settings),
-    .operands_least = 2,
-    .operands_most = -1,
+    .operands_min = 2,
+    .operands_max = -1,
     .opens_store = true,
     .run = run_touch,
 };
@@ -244,7 +244,7 @@ static enum gb_exit run_stat(const struct gb_verb_call *call)
 {
     const struct stat_settings *stat = call->settings;
     if (call->remote->address != NULL) {
-        return stat->json ? gb_remote_refuse("stat", "json")
+        return stat->json ? gb_remote_reject_option("stat", "json")
                           : for_each_remote_key(call, "stat", stat->hex, gb_remote_stat);
     }
     return for_each_key(call, "stat", stat->hex, true, stat_key);
@@ -256,9 +256,9 @@ const struct gb_verb gb_verbs_stat = {
     .summary = "Prints size, version, expiry and flags of objects",
     .options = stat_options,
     .settings_bytes = sizeof(struct stat_settings),
-    .operands_least = 2,
-    .operands_most = -1,
+    .operands_min = 2,
+    .operands_max = -1,
     .opens_store = true,
-    .asks_server = true,
+    .supports_remote = true,
     .run = run_stat,
 };

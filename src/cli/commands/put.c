@@ -170,7 +170,7 @@ static enum gb_exit put_to_server(const struct gb_verb_call *call, struct goblin
 {
     const struct put_settings *settings = call->settings;
     const char *local = find_local_only_option(settings);
-    return local != NULL ? gb_remote_refuse("put", local)
+    return local != NULL ? gb_remote_reject_option("put", local)
                          : gb_remote_put(call->remote, key,
                                          &(struct gb_remote_put){
                                              .fd = fd,
@@ -221,12 +221,12 @@ static enum gb_exit put_source(const struct gb_verb_call *call, struct goblin_sl
         result = gb_stream_put(session.store, key, &source, &options, &version);
     }
     gb_progress_clear(&progress);
-    if (source.source_fault != 0) {
-        code = gb_print_error(GB_EXIT_FAULT, "%s: %s", path, strerror(-source.source_fault));
+    if (source.read_error != 0) {
+        code = gb_print_error(GB_EXIT_ERROR, "%s: %s", path, strerror(-source.read_error));
     } else if (result < 0) {
-        code = gb_session_say(&session, "put", &key, result);
+        code = gb_session_print_error(&session, "put", &key, result);
     } else if (result == GOBLIN_OK && is_in_ram_only(session.store)) {
-        code = gb_print_error(GB_EXIT_FAULT,
+        code = gb_print_error(GB_EXIT_ERROR,
                               "put: not stored: --admit or --write-budget keeps it off the disk");
     } else {
         code = report_result(settings, key, result, version, source.bytes);
@@ -254,7 +254,7 @@ static enum gb_exit run_put(const struct gb_verb_call *call)
     }
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
-        return gb_print_error(GB_EXIT_FAULT, "%s: %s", path, strerror(errno));
+        return gb_print_error(GB_EXIT_ERROR, "%s: %s", path, strerror(errno));
     }
     code = put_source(call, key, fd, path);
     (void)close(fd);
@@ -269,9 +269,9 @@ const struct gb_verb gb_verbs_put = {
                "means that a condition was not met.",
     .options = put_options,
     .settings_bytes = sizeof(struct put_settings),
-    .operands_least = 3,
-    .operands_most = 3,
+    .operands_min = 3,
+    .operands_max = 3,
     .opens_store = true,
-    .asks_server = true,
+    .supports_remote = true,
     .run = run_put,
 };

@@ -105,7 +105,7 @@ static enum gb_exit report_losses(const struct goblin_resize_result *losses)
 {
     if (losses->damaged > 0) {
         return gb_print_error(
-            GB_EXIT_FAULT, "resize: dropped %llu objects, %llu of them unreadable",
+            GB_EXIT_ERROR, "resize: dropped %llu objects, %llu of them unreadable",
             (unsigned long long)losses->dropped, (unsigned long long)losses->damaged);
     }
     return losses->dropped > 0 ? gb_print_error(GB_EXIT_OK, "resize: dropped %llu objects",
@@ -143,8 +143,8 @@ static enum gb_exit run_resize(const struct gb_verb_call *call)
     if (result >= 0) {
         print_drives(&store, result);
     }
-    gb_session_forget(&session);
-    return result < 0 ? gb_session_say_open(result, &error) : report_losses(&losses);
+    gb_session_release(&session);
+    return result < 0 ? gb_session_print_open_error(result, &error) : report_losses(&losses);
 }
 
 const struct gb_verb gb_verbs_resize = {
@@ -159,8 +159,8 @@ const struct gb_verb gb_verbs_resize = {
     .options = resize_options,
     .settings_bytes = sizeof(struct resize_settings),
     .set_defaults = set_defaults,
-    .operands_least = 1,
-    .operands_most = 1,
+    .operands_min = 1,
+    .operands_max = 1,
     .opens_store = true,
     .run = run_resize,
 };

@@ -16,7 +16,7 @@
 
 #include <goblin/resize.h>
 
-#include "backup/intake.h"
+#include "backup/backup_parser.h"
 #include "base/bits.h"
 #include "base/explain.h"
 #include "base/fd.h"
@@ -109,7 +109,7 @@ static enum gb_exit report_failure(const struct restoring *restoring, int rc, co
     bool is_bad_backup = rc == GOBLIN_ECORRUPT || rc == -ENODATA || rc == GOBLIN_ENOTSTORE;
     gb_progress_clear(&restoring->progress);
     return gb_print_error(
-        is_bad_backup && restoring->settings->verify ? GB_EXIT_MISS : GB_EXIT_FAULT, "%s: %s%s",
+        is_bad_backup && restoring->settings->verify ? GB_EXIT_MISS : GB_EXIT_ERROR, "%s: %s%s",
         restoring->name, restoring->error.text,
         rc == -EEXIST ? "; --overwrite lets the backup's keys replace its own" : outcome);
 }
@@ -141,7 +141,7 @@ static int verify_file(struct restoring *restoring)
  * and bytes, from which a new store is sized. */
 static int read_totals(struct restoring *restoring)
 {
-    struct gb_intake parser = {.pages = 0};
+    struct gb_backup_parser parser = {.pages = 0};
     int rc = 0;
     while (rc == 0 && parser.pages == 0) {
         size_t got = 0;
@@ -153,14 +153,14 @@ static int read_totals(struct restoring *restoring)
         if (rc < 0) {
             rc = gb_explain_fail(&restoring->error, rc, "%s", strerror(-rc));
         } else if (got == 0) {
-            rc = gb_intake_finish(&parser, NULL, &restoring->error);
+            rc = gb_backup_parser_finish(&parser, NULL, &restoring->error);
         } else {
-            rc = gb_intake_feed(&parser, bytes, &restoring->error);
+            rc = gb_backup_parser_feed(&parser, bytes, &restoring->error);
         }
     }
     restoring->unread = gb_codec_reader(gb_codec_slice(&restoring->read_ahead));
     restoring->totals = parser.page.state.totals;
-    gb_intake_fini(&parser);
+    gb_backup_parser_fini(&parser);
     return rc;
 }
 
@@ -203,7 +203,7 @@ static enum gb_exit open_store(struct restoring *restoring, struct gb_session *s
     struct goblin_options options = {.keep_expired = true, .size_bytes = settings->size_bytes};
     int rc = gb_session_try_open(session, name, &store, &options, &error);
     if (rc != -ENOENT) {
-        return rc < 0 ? gb_session_say_open(rc, &error) : check_mode(session, settings);
+        return rc < 0 ? gb_session_print_open_error(rc, &error) : check_mode(session, settings);
     }
     /* Without --memory, raise the default of 256 MiB if the estimated index needs more. */
     uint64_t index_bytes = 160 * totals->keys + 2 * totals->key_bytes;
@@ -264,15 +264,15 @@ static enum gb_exit fill_new_directory(struct restoring *restoring, const char *
     }
     if (snprintf(partial, sizeof(partial), "%.*s.partial-%ld", (int)len, dir, (long)getpid()) >=
         PATH_MAX) {
-        return gb_print_error(GB_EXIT_FAULT, "%s: %s", dir, strerror(ENAMETOOLONG));
+        return gb_print_error(GB_EXIT_ERROR, "%s: %s", dir, strerror(ENAMETOOLONG));
     }
     if (access(partial, F_OK) == 0) {
-        return gb_print_error(GB_EXIT_FAULT, "%s: left by an interrupted restore; remove it",
+        return gb_print_error(GB_EXIT_ERROR, "%s: left by an interrupted restore; remove it",
                               partial);
     }
     enum gb_exit code = fill_store(restoring, partial);
     if (code == GB_EXIT_OK && rename(partial, dir) != 0) {
-        code = gb_print_error(GB_EXIT_FAULT, "%s: %s", dir, strerror(errno));
+        code = gb_print_error(GB_EXIT_ERROR, "%s: %s", dir, strerror(errno));
     }
     if (code != GB_EXIT_OK) {
         (void)nftw(partial, remove_entry, 8, FTW_DEPTH | FTW_PHYS);
@@ -324,7 +324,7 @@ static enum gb_exit run_restore(const struct gb_verb_call *call)
                               "restore: too few operands; usage: goblin restore FILE|- DIR");
     }
     if (remote && (settings->size_bytes != 0 || settings->mode >= 0)) {
-        return gb_remote_refuse("restore", settings->mode >= 0 ? "mode" : "size");
+        return gb_remote_reject_option("restore", settings->mode >= 0 ? "mode" : "size");
     }
     if (settings->verify && (call->operand_count > 1 || settings->size_bytes != 0 ||
                              settings->mode >= 0 || settings->overwrite)) {
@@ -346,7 +346,7 @@ static enum gb_exit run_restore(const struct gb_verb_call *call)
                     .overwrite = settings->overwrite},
     };
     if (restoring.fd < 0) {
-        return gb_print_error(GB_EXIT_FAULT, "%s: %s", path, strerror(errno));
+        return gb_print_error(GB_EXIT_ERROR, "%s: %s", path, strerror(errno));
     }
     enum gb_exit code = verify_or_restore(&restoring);
     gb_codec_free(&restoring.read_ahead);
@@ -368,9 +368,9 @@ const struct gb_verb gb_verbs_restore = {
     .options = restore_options,
     .settings_bytes = sizeof(struct restore_settings),
     .set_defaults = set_defaults,
-    .operands_least = 1,
-    .operands_most = 2,
+    .operands_min = 1,
+    .operands_max = 2,
     .opens_store = true,
-    .asks_server = true,
+    .supports_remote = true,
     .run = run_restore,
 };

@@ -81,11 +81,11 @@ static enum gb_exit run_init(const struct gb_verb_call *call)
                                      &(struct goblin_options){.read_only = true}, &error);
     if (result == GOBLIN_OK) {
         (void)gb_session_close(&session, GB_EXIT_OK);
-        return gb_print_error(GB_EXIT_FAULT,
+        return gb_print_error(GB_EXIT_ERROR,
                               "%s: a store already exists here; goblin clear empties it", name);
     }
     if (result != -ENOENT) {
-        return gb_session_say_open(result, &error);
+        return gb_session_print_open_error(result, &error);
     }
     const struct goblin_options options = {
         .create = true,
@@ -111,8 +111,8 @@ const struct gb_verb gb_verbs_init = {
         "unchanged.",
     .options = init_options,
     .settings_bytes = sizeof(struct init_settings),
-    .operands_least = 1,
-    .operands_most = 1,
+    .operands_min = 1,
+    .operands_max = 1,
     .opens_store = true,
     .run = run_init,
 };
@@ -215,10 +215,10 @@ const struct gb_verb gb_verbs_stats = {
     .summary = "Prints a store's statistics: objects, disk and memory",
     .options = stats_options,
     .settings_bytes = sizeof(struct stats_settings),
-    .operands_least = 1,
-    .operands_most = 1,
+    .operands_min = 1,
+    .operands_max = 1,
     .opens_store = true,
-    .asks_server = true,
+    .supports_remote = true,
     .run = run_stats,
 };
 
@@ -251,7 +251,7 @@ static enum gb_exit run_clear(const struct gb_verb_call *call)
     }
     int result = goblin_clear(session.store);
     if (result < 0) {
-        code = gb_session_say(&session, "clear", NULL, result);
+        code = gb_session_print_error(&session, "clear", NULL, result);
     }
     return gb_session_close(&session, code);
 }
@@ -262,8 +262,8 @@ const struct gb_verb gb_verbs_clear = {
     .summary = "Removes every object, durably",
     .options = clear_options,
     .settings_bytes = sizeof(struct clear_settings),
-    .operands_least = 1,
-    .operands_most = 1,
+    .operands_min = 1,
+    .operands_max = 1,
     .opens_store = true,
     .run = run_clear,
 };

@@ -202,7 +202,7 @@ static enum gb_exit run_top(const struct gb_verb_call *call)
     settings.period_ms = settings.period_ms == 0 ? DEFAULT_PERIOD_MS : settings.period_ms;
     int result = take_sample(&screen, &settings, &error);
     if (result < 0) {
-        code = gb_print_error(result == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "top: %s",
+        code = gb_print_error(result == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_ERROR, "top: %s",
                               error.text);
     } else if (settings.once) {
         gb_topview_write(stdout, screen.address, screen.samples[1], NULL, 0);
@@ -214,7 +214,7 @@ static enum gb_exit run_top(const struct gb_verb_call *call)
             result = refresh_until_quit(&screen, &settings);
             close_screen(&screen);
         }
-        code = result < 0 ? gb_print_error(GB_EXIT_FAULT, "top: %s", goblin_strerror(result))
+        code = result < 0 ? gb_print_error(GB_EXIT_ERROR, "top: %s", goblin_strerror(result))
                           : GB_EXIT_OK;
     }
     free(screen.samples[0]);
@@ -230,7 +230,7 @@ const struct gb_verb gb_verbs_top = {
         "ADDRESS is the server's HTTP address: HOST:PORT, https://HOST:PORT or a socket path.",
     .options = top_options,
     .settings_bytes = sizeof(struct top_settings),
-    .operands_least = 1,
-    .operands_most = 1,
+    .operands_min = 1,
+    .operands_max = 1,
     .run = run_top,
 };

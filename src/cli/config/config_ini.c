@@ -92,7 +92,7 @@ static int reject_unknown_option(const struct reader *reader, const char *name, 
 
 static int emit_value(const struct reader *reader, const char *text, unsigned line)
 {
-    return reader->ini->take(reader->ini->arg, reader->row, text, line, reader->error);
+    return reader->ini->on_value(reader->ini->arg, reader->row, text, line, reader->error);
 }
 
 /* Parses `text` and adds its items to the current option. The items of a list go to the callback at
@@ -181,7 +181,7 @@ static bool is_continuation(const struct reader *reader, const struct line *line
         return false;
     }
     bool is_deeper = line->indent > reader->indent;
-    bool accepts_more = gb_config_value_continues(&reader->items, reader->row);
+    bool accepts_more = gb_config_value_can_continue(&reader->items, reader->row);
     /* A slash before the = marks a rule, [HOST]/PATH=KEY. Any other line with = sets an option. */
     if (*separator == '=') {
         return memchr(line->text, '/', line->name_len) != NULL;
@@ -243,7 +243,7 @@ static int parse_line(struct reader *reader, char *text)
     normalize(line.name, line.text, line.name_len);
     line.row = line.text[0] == '[' ? NULL : find_row(reader, line.name);
     if (is_continuation(reader, &line)) {
-        return gb_config_value_continues(&reader->items, reader->row)
+        return gb_config_value_can_continue(&reader->items, reader->row)
                    ? add_value(reader, line.text)
                    : gb_explain_option(reader->error,
                                        "expected NAME = VALUE, not '%.60s': %s on line %u takes "
@@ -274,5 +274,5 @@ int gb_config_ini_read(const struct gb_config_ini *ini, const char *path,
     }
     gb_config_value_free(&reader.items);
     gb_textfile_close(&reader.file);
-    return result < 0 ? gb_textfile_blame(&reader.file, result, error) : GOBLIN_OK;
+    return result < 0 ? gb_textfile_fail_at_line(&reader.file, result, error) : GOBLIN_OK;
 }

@@ -16,8 +16,8 @@ struct gb_config_ini {
     size_t group_count;
     /* Called for each value, and for each item of a list, in file order. To stop the parser, it
      * returns a negative code and puts a message in `error`. */
-    int (*take)(void *arg, const struct gb_option *row, const char *text, unsigned line,
-                struct goblin_error *error);
+    int (*on_value)(void *arg, const struct gb_option *row, const char *text, unsigned line,
+                    struct goblin_error *error);
     void *arg;
 };
 

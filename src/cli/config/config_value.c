@@ -361,7 +361,7 @@ int gb_config_value_from_variable(struct gb_config_items *items, const struct gb
     return result;
 }
 
-bool gb_config_value_continues(const struct gb_config_items *items, const struct gb_option *row)
+bool gb_config_value_can_continue(const struct gb_config_items *items, const struct gb_option *row)
 {
     return items->count == 0 || row->kind == GB_OPTION_LIST || shape_of(row)->joiner == ' ';
 }

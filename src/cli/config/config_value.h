@@ -27,7 +27,7 @@ int gb_config_value_from_variable(struct gb_config_items *items, const struct gb
                                   char *text, struct goblin_error *error);
 
 /* Returns whether an option that has these items may have more on the next line. */
-bool gb_config_value_continues(const struct gb_config_items *items, const struct gb_option *row);
+bool gb_config_value_can_continue(const struct gb_config_items *items, const struct gb_option *row);
 
 /* Returns whether the value is empty although the option needs one. Text options may be empty, but
  * most paths may not. */

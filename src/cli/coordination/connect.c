@@ -63,7 +63,7 @@ static int find_servers(struct listing *listing, const struct gb_client_server *
                         struct goblin_error *error)
 {
     struct gb_cluster_reply reply = {0};
-    int result = gb_cluster_admin_ask(server, "GET", "/_cluster", &reply, error);
+    int result = gb_remote_cluster_request(server, "GET", "/_cluster", &reply, error);
     if (result >= 0) {
         json_t *status = json_loads(reply.text, 0, NULL);
         result = list_members(listing->servers, status, server->address, error);
@@ -171,7 +171,8 @@ static int open_client(struct goblin_client **out, struct gb_connect_settings se
     return result < 0 ? result : create_client(out, &settings, options, error);
 }
 
-enum gb_exit gb_connect_say(const struct goblin_client *client, const char *verb, int status)
+enum gb_exit gb_connect_print_error(const struct goblin_client *client, const char *verb,
+                                    int status)
 {
     const char *remedy = "";
     if (status == -EACCES) {
@@ -181,7 +182,7 @@ enum gb_exit gb_connect_say(const struct goblin_client *client, const char *verb
             "; check goblin cluster status, --grpc-tls and --ca-file; behind a forwarded port, "
             "give --grpc and --balanced";
     }
-    return gb_print_error(GB_EXIT_FAULT, "%s: %s%s", verb, goblin_client_last_error(client),
+    return gb_print_error(GB_EXIT_ERROR, "%s: %s%s", verb, goblin_client_last_error(client),
                           remedy);
 }
 
@@ -203,7 +204,7 @@ static enum gb_exit connect_with_retries(struct goblin_client **out, const char 
     }
     if (result < 0) {
         return gb_print_error(result == GOBLIN_EOPTION || result == -EINVAL ? GB_EXIT_USAGE
-                                                                            : GB_EXIT_FAULT,
+                                                                            : GB_EXIT_ERROR,
                               "%s: %s", verb, error.text);
     }
     /* Make a test call. A watch retries forever, so it would never report a wrong address or
@@ -215,7 +216,7 @@ static enum gb_exit connect_with_retries(struct goblin_client **out, const char 
     if (result >= 0) {
         return GB_EXIT_OK;
     }
-    enum gb_exit code = gb_connect_say(*out, verb, result);
+    enum gb_exit code = gb_connect_print_error(*out, verb, result);
     goblin_client_close(*out);
     *out = NULL;
     return code;
@@ -315,7 +316,7 @@ enum gb_exit gb_connect_open(struct goblin_client **out, const char *verb,
         goblin_client_close(*out);
         *out = NULL;
         return gb_print_error(
-            GB_EXIT_FAULT,
+            GB_EXIT_ERROR,
             "%s: from here, the members' gRPC addresses lead to another cluster than "
             "--server; behind a forwarded port, give --grpc and --balanced",
             verb);
@@ -334,19 +335,19 @@ enum gb_exit gb_connect_open(struct goblin_client **out, const char *verb,
 
 /* ---- outages ------------------------------------------------------------------------------- */
 
-void gb_connect_observe(struct gb_connect_outage *outage, const struct goblin_client_watch *watch,
-                        const char *verb)
+void gb_connect_report_outage(struct gb_connect_outage *outage,
+                              const struct goblin_client_watch *watch, const char *verb)
 {
     int64_t now_ms = gb_now_ns() / 1000000;
     if (goblin_client_watch_is_connected(watch)) {
-        if (outage->said) {
+        if (outage->reported) {
             (void)gb_print_error(GB_EXIT_OK, "%s: connected again", verb);
         }
         *outage = (struct gb_connect_outage){.since_ms = 0};
     } else if (outage->since_ms == 0) {
         outage->since_ms = now_ms;
-    } else if (!outage->said && now_ms - outage->since_ms >= OUTAGE_MS) {
-        outage->said = true;
+    } else if (!outage->reported && now_ms - outage->since_ms >= OUTAGE_MS) {
+        outage->reported = true;
         (void)gb_print_error(GB_EXIT_OK, "warning: %s: no leader can be reached; still trying",
                              verb);
     }

@@ -49,16 +49,17 @@ enum gb_exit gb_connect_open(struct goblin_client **out, const char *verb,
 /* The state of an interruption of a watch's connection. Zero-initialize it. */
 struct gb_connect_outage {
     int64_t since_ms; /* when the outage began; 0: no outage */
-    bool said;        /* the warning has been printed */
+    bool reported;    /* the warning has been printed */
 };
 
 /* Prints a warning if the watch has been disconnected for longer than a failover takes, and another
  * message when it reconnects. Call it after every poll. */
-void gb_connect_observe(struct gb_connect_outage *outage, const struct goblin_client_watch *watch,
-                        const char *verb);
+void gb_connect_report_outage(struct gb_connect_outage *outage,
+                              const struct goblin_client_watch *watch, const char *verb);
 
 /* Prints why a call of the client failed with `status`, with a remedy if one is known. Returns the
  * exit code. */
-enum gb_exit gb_connect_say(const struct goblin_client *client, const char *verb, int status);
+enum gb_exit gb_connect_print_error(const struct goblin_client *client, const char *verb,
+                                    int status);
 
 #endif

@@ -72,13 +72,13 @@ static int exec_command(char *const *command, uint64_t token, pid_t guard, const
     (void)snprintf(text, sizeof(text), "%" PRIu64, token);
     if (prctl(PR_SET_PDEATHSIG, SIGKILL) < 0 || getppid() != guard ||
         setenv("GOBLIN_FENCING_TOKEN", text, 1) < 0) {
-        return (int)gb_print_error(GB_EXIT_FAULT, "lock: %s: could not be started", command[0]);
+        return (int)gb_print_error(GB_EXIT_ERROR, "lock: %s: could not be started", command[0]);
     }
     (void)signal(SIGPIPE, SIG_DFL);
     (void)sigprocmask(SIG_SETMASK, mask, NULL);
     (void)execvp(command[0], command);
     int saved_errno = errno;
-    (void)gb_print_error(GB_EXIT_FAULT, "lock: %s: %s", command[0], strerror(saved_errno));
+    (void)gb_print_error(GB_EXIT_ERROR, "lock: %s: %s", command[0], strerror(saved_errno));
     return saved_errno == ENOENT ? EXIT_NOT_FOUND : EXIT_NOT_RUNNABLE;
 }
 
@@ -86,7 +86,7 @@ static int exec_command(char *const *command, uint64_t token, pid_t guard, const
  * expired. */
 static void receive_updates(struct guard_state *state)
 {
-    struct gb_guard_order update;
+    struct gb_guard_update update;
     while (state->updates_fd >= 0) {
         ssize_t len = recv(state->updates_fd, &update, sizeof(update), MSG_DONTWAIT);
         if (len < 0 && errno == EAGAIN) {
@@ -166,10 +166,10 @@ static int supervise(struct guard_state *state)
     }
     /* Print only after the processes have ended, because a write to standard error can block. */
     if (state->updates_fd < 0) {
-        return (int)gb_print_error(GB_EXIT_FAULT,
+        return (int)gb_print_error(GB_EXIT_ERROR,
                                    "lock: the command was ended: goblin lock was killed");
     }
-    return GB_EXIT_FAULT; /* `goblin lock` prints the reason */
+    return GB_EXIT_ERROR; /* `goblin lock` prints the reason */
 }
 
 /* Runs the guard: waits for the first update, forks the command and supervises it. Returns the exit
@@ -177,7 +177,7 @@ static int supervise(struct guard_state *state)
 static int run_guard(int updates_fd, char *const *command, int64_t ttl_ms)
 {
     struct goblin_error error;
-    struct gb_guard_order first;
+    struct gb_guard_update first;
     sigset_t signals;
     sigset_t before;
     (void)sigfillset(&signals);
@@ -187,10 +187,10 @@ static int run_guard(int updates_fd, char *const *command, int64_t ttl_ms)
         return GB_EXIT_OK;
     }
     if (gb_descendants_adopt(&error) < 0) {
-        return (int)gb_print_error(GB_EXIT_FAULT, "lock: %s", error.text);
+        return (int)gb_print_error(GB_EXIT_ERROR, "lock: %s", error.text);
     }
     if (first.held_until_ms - gb_guard_now_ms() <= ttl_ms / GB_GUARD_TERM_DIVISOR) {
-        return (int)gb_print_error(GB_EXIT_FAULT,
+        return (int)gb_print_error(GB_EXIT_ERROR,
                                    "lock: too little of --ttl is left to run the command");
     }
     (void)sigemptyset(&signals);
@@ -203,7 +203,7 @@ static int run_guard(int updates_fd, char *const *command, int64_t ttl_ms)
     pid_t self = getpid();
     state.command = state.children_fd < 0 ? -1 : fork();
     if (state.command < 0) {
-        return (int)gb_print_error(GB_EXIT_FAULT, "lock: %s: %s", command[0], strerror(errno));
+        return (int)gb_print_error(GB_EXIT_ERROR, "lock: %s: %s", command[0], strerror(errno));
     }
     return state.command == 0 ? exec_command(command, first.token, self, &before)
                               : supervise(&state);
@@ -228,12 +228,12 @@ int gb_guard_start(struct gb_guard *guard, char *const *command, int64_t ttl_ms)
     return result;
 }
 
-void gb_guard_send(const struct gb_guard *guard, const struct gb_guard_order *update)
+void gb_guard_send(const struct gb_guard *guard, const struct gb_guard_update *update)
 {
     (void)send(guard->fd, update, sizeof(*update), MSG_DONTWAIT | MSG_NOSIGNAL);
 }
 
-struct gb_guard_report gb_guard_collect(const struct gb_guard *guard)
+struct gb_guard_report gb_guard_read_report(const struct gb_guard *guard)
 {
     struct gb_guard_report report = {.outcome = GB_GUARD_NOT_STARTED};
     /* If the guard left updates unread, recv fails once with ECONNRESET before it returns the
@@ -244,7 +244,7 @@ struct gb_guard_report gb_guard_collect(const struct gb_guard *guard)
     return report;
 }
 
-void gb_guard_dismiss(const struct gb_guard *guard)
+void gb_guard_cancel(const struct gb_guard *guard)
 {
     (void)close(guard->fd);
     (void)waitpid(guard->pid, NULL, 0);

@@ -23,7 +23,7 @@ struct gb_guard {
 };
 
 /* A message from `goblin lock` to the guard. The first update starts the command. */
-struct gb_guard_order {
+struct gb_guard_update {
     uint64_t token;        /* the lock's fencing token, passed to the command in its environment */
     int64_t held_until_ms; /* the lock is held at least until then (gb_guard_now_ms) */
     int64_t signal;        /* a signal to forward to the command; 0: none */
@@ -47,11 +47,11 @@ int64_t gb_guard_now_ms(void);
  * Threads: call it before any other thread starts. */
 int gb_guard_start(struct gb_guard *guard, char *const *command, int64_t ttl_ms);
 /* Sends an update. Never blocks; an update that cannot be sent at once is dropped. */
-void gb_guard_send(const struct gb_guard *guard, const struct gb_guard_order *update);
+void gb_guard_send(const struct gb_guard *guard, const struct gb_guard_update *update);
 /* Returns the report of a guard that has exited, and closes the socket. Without a report, the
  * outcome is GB_GUARD_NOT_STARTED. */
-struct gb_guard_report gb_guard_collect(const struct gb_guard *guard);
+struct gb_guard_report gb_guard_read_report(const struct gb_guard *guard);
 /* Makes a guard that has received no update exit without running the command, and waits for it. */
-void gb_guard_dismiss(const struct gb_guard *guard);
+void gb_guard_cancel(const struct gb_guard *guard);
 
 #endif

@@ -66,7 +66,7 @@ static int await_change(struct goblin_client *client, struct goblin_slice key, i
     int64_t left_ms = until_ms - gb_guard_now_ms();
     struct gb_connect_outage outage = {.since_ms = 0};
     while (result >= 0 && latest == state && left_ms > 0) {
-        gb_connect_observe(&outage, watch, "lock");
+        gb_connect_report_outage(&outage, watch, "lock");
         (void)goblin_client_poll(client, (int)gb_min((uint64_t)left_ms, 1000));
         left_ms = until_ms - gb_guard_now_ms();
     }
@@ -105,7 +105,7 @@ static enum gb_exit acquire_lock(struct goblin_client_lock **lock, struct goblin
         return gb_print_error(GB_EXIT_MISS, "lock: '%s' is taken, and --wait has run out",
                               gb_text_format_key(text, key, false));
     }
-    return result < 0 ? gb_connect_say(client, "lock", result) : GB_EXIT_OK;
+    return result < 0 ? gb_connect_print_error(client, "lock", result) : GB_EXIT_OK;
 }
 
 /* ---- holding ------------------------------------------------------------------------------- */
@@ -151,7 +151,7 @@ static struct hold_result hold_lock(struct goblin_client_lock *lock, const struc
 {
     static const int awaited[] = {SIGCHLD, SIGHUP,  SIGINT,  SIGQUIT,
                                   SIGTERM, SIGUSR1, SIGUSR2, SIGALRM};
-    struct gb_guard_order update = {.token = goblin_client_lock_token(lock)};
+    struct gb_guard_update update = {.token = goblin_client_lock_token(lock)};
     sigset_t signals;
     struct hold_result hold = {.status = 0};
     (void)sigemptyset(&signals);
@@ -171,7 +171,7 @@ static struct hold_result hold_lock(struct goblin_client_lock *lock, const struc
         gb_guard_send(guard, &update);
         update.signal = await_signal(&signals, &hold);
     }
-    hold.report = gb_guard_collect(guard);
+    hold.report = gb_guard_read_report(guard);
     return hold;
 }
 
@@ -204,7 +204,7 @@ static enum gb_exit release_lock(struct goblin_client_lock *lock, const struct h
     }
     missing = missing || result == GOBLIN_MISS;
     if (!under_lock || !ended_under_lock(hold, missing)) {
-        return gb_print_error(code == GB_EXIT_OK ? GB_EXIT_FAULT : code,
+        return gb_print_error(code == GB_EXIT_OK ? GB_EXIT_ERROR : code,
                               "lock: the lock was lost before it was released");
     }
     if (missing) {
@@ -219,7 +219,7 @@ static void print_abort_reason(struct goblin_client_lock *lock)
     struct goblin_error cause;
     int status = goblin_client_lock_status(lock, &cause);
     const char *remedy = status == -EACCES ? "; the token of --token-file is no longer valid" : "";
-    (void)gb_print_error(GB_EXIT_FAULT, "lock: the command was ended: %s%s%s",
+    (void)gb_print_error(GB_EXIT_ERROR, "lock: the command was ended: %s%s%s",
                          status < 0 ? "the lock could not be renewed: " : "",
                          status == GOBLIN_OK ? "the lock could not be renewed in time" : cause.text,
                          remedy);
@@ -246,7 +246,7 @@ static enum gb_exit run_locked(struct goblin_client_lock *lock, const struct gb_
     if (!WIFEXITED(hold.status)) {
         /* The command died with the guard, but its children may still be running. Do not release
          * the lock; let it expire. */
-        _exit((int)gb_print_error(GB_EXIT_FAULT, "lock: the command's guard process was killed"));
+        _exit((int)gb_print_error(GB_EXIT_ERROR, "lock: the command's guard process was killed"));
     }
     enum gb_exit code = (enum gb_exit)WEXITSTATUS(hold.status);
     if (hold.report.outcome == GB_GUARD_ABORTED) {
@@ -280,7 +280,7 @@ static enum gb_exit run_lock(const struct gb_verb_call *call)
     struct gb_guard guard;
     int result = gb_guard_start(&guard, call->operands + 1, settings->ttl_ms);
     if (result < 0) {
-        return gb_print_error(GB_EXIT_FAULT, "lock: cannot start a process: %s", strerror(-result));
+        return gb_print_error(GB_EXIT_ERROR, "lock: cannot start a process: %s", strerror(-result));
     }
     /* Limit each attempt, so that a renewal can move from an unresponsive node to another before
      * the guard terminates the command. */
@@ -294,7 +294,7 @@ static enum gb_exit run_lock(const struct gb_verb_call *call)
     /* The lock has its own connection, and outlives the client. */
     goblin_client_close(client);
     if (code != GB_EXIT_OK) {
-        gb_guard_dismiss(&guard);
+        gb_guard_cancel(&guard);
         return code;
     }
     return run_locked(lock, &guard, settings->ttl_ms);
@@ -311,7 +311,7 @@ const struct gb_verb gb_verbs_lock = {
     .options = lock_options,
     .settings_bytes = sizeof(struct lock_settings),
     .set_defaults = set_defaults,
-    .operands_least = 2,
-    .operands_most = -1,
+    .operands_min = 2,
+    .operands_max = -1,
     .run = run_lock,
 };

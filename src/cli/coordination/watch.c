@@ -122,7 +122,7 @@ static void print_event(struct watcher *watcher, const struct goblin_client_even
     int cause = errno != 0 ? errno : -result;
     watcher->phase = WATCH_ENDED;
     if (cause != EPIPE) { /* a reader that closes the pipe is not an error */
-        watcher->code = gb_print_error(GB_EXIT_FAULT, "standard output: %s", strerror(cause));
+        watcher->code = gb_print_error(GB_EXIT_ERROR, "standard output: %s", strerror(cause));
     }
     clearerr(stdout);
 }
@@ -157,7 +157,7 @@ static void on_event(void *arg, const struct goblin_client_event *reported)
     }
     if (event.status < 0) {
         watcher->phase = WATCH_ENDED;
-        watcher->code = gb_connect_say(watcher->client, "watch", event.status);
+        watcher->code = gb_connect_print_error(watcher->client, "watch", event.status);
     } else if (watcher->settings->prefix) {
         event.key = event.status == GOBLIN_CLIENT_SYNCED ? watcher->key : event.key;
         print_event(watcher, &event);
@@ -185,11 +185,11 @@ static enum gb_exit follow_events(struct watcher *watcher)
             ? goblin_client_watch_prefix(&watch, watcher->client, &prefix, on_event, watcher)
             : goblin_client_watch(&watch, watcher->client, &watcher->key, 1, on_event, watcher);
     if (result < 0) {
-        return gb_connect_say(watcher->client, "watch", result);
+        return gb_connect_print_error(watcher->client, "watch", result);
     }
     struct gb_connect_outage outage = {.since_ms = 0};
     while (watcher->phase != WATCH_ENDED && !stdout_is_closed()) {
-        gb_connect_observe(&outage, watch, "watch");
+        gb_connect_report_outage(&outage, watch, "watch");
         (void)goblin_client_poll(watcher->client, READER_CHECK_MS);
     }
     goblin_client_unwatch(watch);
@@ -222,7 +222,7 @@ const struct gb_verb gb_verbs_watch = {
                "failover it prints what has changed meanwhile.",
     .options = watch_options,
     .settings_bytes = sizeof(struct watch_settings),
-    .operands_least = 1,
-    .operands_most = 1,
+    .operands_min = 1,
+    .operands_max = 1,
     .run = run_watch,
 };

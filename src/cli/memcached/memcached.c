@@ -67,7 +67,7 @@ static const struct row rows[] = {
     {'r', "enable-coredumps", NULL, EFFECT_FLAG, AT(core_dumps), "maximize core file limit"},
     {'u', "user", "user", EFFECT_TEXT, AT(user), "assume identity of <user> (only as root)"},
     {'m', "memory-limit", "num", EFFECT_MEMORY, 0, "memory in megabytes (default: 64)"},
-    {'M', "disable-evictions", NULL, EFFECT_FLAG, AT(keep_all),
+    {'M', "disable-evictions", NULL, EFFECT_FLAG, AT(no_evict),
      "return an error when the store is full instead of evicting"},
     {'c', "conn-limit", "num", EFFECT_COUNT, AT(connections),
      "max simultaneous connections (default: 1024)"},
@@ -137,13 +137,13 @@ struct option_arg {
 
 static int parse_number(const struct option_arg *arg, int base)
 {
-    return gb_memcached_read_number(arg->settings, arg->label, arg->text, base);
+    return gb_memcached_parse_number(arg->settings, arg->label, arg->text, base);
 }
 
 /* Reports an invalid value and records the process's exit code. Returns GOBLIN_EOPTION. */
 static int reject_value(const struct option_arg *arg, int exit_code)
 {
-    arg->settings->refusal = exit_code;
+    arg->settings->exit_code = exit_code;
     return gb_explain_option(arg->error, "%s %s: not a valid value for --%s", arg->label, arg->text,
                              arg->row->name);
 }
@@ -180,7 +180,7 @@ static int apply_ignored(const struct option_arg *arg)
 
 static int apply_item_size(const struct option_arg *arg)
 {
-    uint64_t bytes = gb_memcached_read_size(arg->settings, arg->label, arg->text);
+    uint64_t bytes = gb_memcached_parse_size(arg->settings, arg->label, arg->text);
     arg->settings->item_bytes = bytes;
     return bytes < GB_KIB || bytes > GB_GIB ? reject_value(arg, EX_USAGE) : GOBLIN_OK;
 }
@@ -284,7 +284,7 @@ static int apply_option(const struct option_arg *arg)
     case EFFECT_BACKLOG:
         return apply_tuning(arg, &settings->backlog);
     case EFFECT_ITERATION:
-        return apply_tuning(arg, &settings->turn_commands);
+        return apply_tuning(arg, &settings->iteration_commands);
     case EFFECT_MEMORY:
         return apply_memory(arg);
     case EFFECT_ITEM:
@@ -368,7 +368,7 @@ static int parse_words(struct gb_memcached_settings *settings, int argc, struct 
             .error = error,
         };
         /* The exit code if this option is rejected, unless its handler sets another. */
-        settings->refusal = EXIT_FAILURE;
+        settings->exit_code = EXIT_FAILURE;
         if (arg.row != NULL) {
             result = apply_option(&arg);
         } else if (letter == ':') {
@@ -399,7 +399,7 @@ static int finish_sasl(struct gb_memcached_settings *settings, struct goblin_err
         settings->auth_file = getenv("MEMCACHED_SASL_PWDB");
     }
     if (settings->auth_file == NULL || settings->auth_file[0] == '\0') {
-        settings->refusal = EXIT_FAILURE;
+        settings->exit_code = EXIT_FAILURE;
         return gb_explain_option(error, "-S: needs a file of user:pass lines in -Y or "
                                         "MEMCACHED_SASL_PWDB (a sasldb cannot be read)");
     }
@@ -410,14 +410,14 @@ static int finish_sasl(struct gb_memcached_settings *settings, struct goblin_err
  * parsed. */
 static int finish_settings(struct gb_memcached_settings *settings, struct goblin_error *error)
 {
-    settings->refusal = EX_USAGE;
+    settings->exit_code = EX_USAGE;
     if (settings->sasl && finish_sasl(settings, error) < 0) {
         return GOBLIN_EOPTION;
     }
     if (settings->no_create && settings->store_count == 0) {
         return gb_explain_option(error, "-o no_create: needs ext_path");
     }
-    if (settings->keep_all && settings->max_downtime_ms != 0) {
+    if (settings->no_evict && settings->max_downtime_ms != 0) {
         return gb_explain_option(error, "-o max_downtime: only for a cache; -M never drops items");
     }
     if (settings->memory_file != NULL && settings->store_count > 0) {
@@ -455,10 +455,10 @@ int gb_memcached_parse(struct gb_memcached_settings *settings, int argc, char *c
         .memory_bytes = 64 * GB_MIB,
         .item_bytes = GB_MIB,
         .connections = 1024,
-        .turn_commands = 20,
+        .iteration_commands = 20,
         .backlog = 1024,
         .idle_ms = -1,
-        .refusal = EX_OSERR,
+        .exit_code = EX_OSERR,
     };
     if (settings->words == NULL) {
         return gb_explain_fail(error, -ENOMEM, "%s", goblin_strerror(-ENOMEM));

@@ -20,10 +20,10 @@
 
 #include "server/memcache/memcache.h"
 
-#define GB_MEMCACHED_LISTEN_MAX    16u
-#define GB_MEMCACHED_STORES_MAX    8u
-#define GB_MEMCACHED_ADDRESS_BYTES 160u
-#define GB_MEMCACHED_STORE_LEAST   (UINT64_C(16) << 20) /* per drive */
+#define GB_MEMCACHED_LISTEN_MAX      16u
+#define GB_MEMCACHED_STORES_MAX      8u
+#define GB_MEMCACHED_ADDRESS_BYTES   160u
+#define GB_MEMCACHED_STORE_MIN_BYTES (UINT64_C(16) << 20) /* per drive */
 
 /* The TLS mode that a prefix of a -l address selects. */
 enum gb_memcached_tls {
@@ -58,12 +58,12 @@ struct gb_memcached_settings {
     uint64_t memory_bytes;
     bool memory_given;
     uint64_t item_bytes; /* -I: limits key, value and memcached's header together */
-    bool keep_all;       /* -M: a full store refuses writes */
+    bool no_evict;       /* -M: a full store refuses writes */
     unsigned connections;
     bool connections_given;
-    bool reject_excess;     /* close connections beyond the limit, instead of letting them wait */
-    unsigned threads;       /* 0: one per core */
-    unsigned turn_commands; /* -R: commands of one connection before others are served */
+    bool reject_excess; /* close connections beyond the limit, instead of letting them wait */
+    unsigned threads;   /* 0: one per core */
+    unsigned iteration_commands; /* -R: commands of one connection before others are served */
     unsigned backlog;
     int64_t idle_ms; /* < 0: no limit */
     const char *pid_file;
@@ -92,7 +92,7 @@ struct gb_memcached_settings {
     bool help;
     bool version;
     bool license;
-    int refusal; /* the process's exit code if parsing fails */
+    int exit_code; /* the process's exit code if parsing fails */
 };
 
 /* Fills *settings with memcached's defaults, then applies the options in argv[1...]. Passes each

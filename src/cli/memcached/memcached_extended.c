@@ -66,10 +66,10 @@ static int apply_ext_path(const struct item *item)
         return gb_explain_option(item->error, "-o ext_path: may be given at most %u times",
                                  GB_MEMCACHED_STORES_MAX);
     }
-    uint64_t bytes = gb_memcached_read_size(settings, "-o ext_path", colon + 1);
-    if (bytes < GB_MEMCACHED_STORE_LEAST) {
+    uint64_t bytes = gb_memcached_parse_size(settings, "-o ext_path", colon + 1);
+    if (bytes < GB_MEMCACHED_STORE_MIN_BYTES) {
         gb_memcached_warn(settings, "-o ext_path: %s is below the minimum; using 16m", colon + 1);
-        bytes = GB_MEMCACHED_STORE_LEAST;
+        bytes = GB_MEMCACHED_STORE_MIN_BYTES;
     }
     *colon = '\0';
     settings->stores[settings->store_count++] = item->value;
@@ -117,7 +117,7 @@ static int apply_idle_timeout(const struct item *item)
     if (item->value == NULL) {
         return reject_value(item, "a number of seconds");
     }
-    int seconds = gb_memcached_read_number(item->settings, "-o idle_timeout", item->value, 10);
+    int seconds = gb_memcached_parse_number(item->settings, "-o idle_timeout", item->value, 10);
     item->settings->idle_ms = seconds <= 0 ? -1 : (int64_t)seconds * 1000;
     return GOBLIN_OK;
 }
@@ -176,7 +176,7 @@ static int apply_verify_mode(const struct item *item)
     if (mode == 0) {
         clients = GB_TLS_CLIENTS_ANY;
     } else if (mode == 1) {
-        clients = GB_TLS_CLIENTS_ASKED;
+        clients = GB_TLS_CLIENTS_OPTIONAL;
     }
     item->settings->tls_options.clients = clients;
     return mode < 0 ? mode : GOBLIN_OK;
@@ -189,7 +189,7 @@ static int apply_min_version(const struct item *item)
         gb_memcached_warn(item->settings, "-o ssl_min_version=%d: the oldest version is TLS 1.2",
                           version);
     }
-    item->settings->tls_options.newest_only = version == 3;
+    item->settings->tls_options.tls13_only = version == 3;
     return version < 0 ? version : GOBLIN_OK;
 }
 

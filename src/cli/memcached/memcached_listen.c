@@ -66,7 +66,7 @@ int gb_memcached_listen_parse(struct gb_memcached_settings *settings, char *text
         }
         while (consume_prefix(settings, &listen)) {
         }
-        settings->refusal = EX_OSERR;
+        settings->exit_code = EX_OSERR;
         if (listen.text[0] == '\0' || begins_with(listen.text, "proto[")) {
             return gb_explain_option(
                 error, "-l %s: expected an address, after any of %s", item,
@@ -223,7 +223,7 @@ static int finish_tls(struct gb_memcached_settings *settings, struct goblin_erro
 
 int gb_memcached_listen_finish(struct gb_memcached_settings *settings, struct goblin_error *error)
 {
-    settings->refusal = EX_USAGE;
+    settings->exit_code = EX_USAGE;
     int result = GOBLIN_OK;
     if (settings->unix_path != NULL) {
         result = finish_unix(settings, error);

@@ -21,13 +21,13 @@ char *gb_memcached_trim(char *text);
 
 /* Returns the number at the start of `text`, or 0 if there is none, as memcached does. Any other
  * text causes a warning that begins with `label`. The result is clamped to the range of an int. */
-int gb_memcached_read_number(const struct gb_memcached_settings *settings, const char *label,
-                             const char *text, int base);
+int gb_memcached_parse_number(const struct gb_memcached_settings *settings, const char *label,
+                              const char *text, int base);
 
 /* Returns a size in bytes. A size that base/units.h cannot parse is interpreted as memcached does,
  * with a warning: the leading number, times the unit that the last letter names. */
-uint64_t gb_memcached_read_size(const struct gb_memcached_settings *settings, const char *label,
-                                const char *text);
+uint64_t gb_memcached_parse_size(const struct gb_memcached_settings *settings, const char *label,
+                                 const char *text);
 
 /* Applies the suboptions of one -o. */
 int gb_memcached_extended_parse(struct gb_memcached_settings *settings, char *text,

@@ -40,7 +40,7 @@ struct program {
 
 static int print_errno(const char *what)
 {
-    (void)gb_print_error(GB_EXIT_FAULT, "memcached: %s: %s", what, strerror(errno));
+    (void)gb_print_error(GB_EXIT_ERROR, "memcached: %s: %s", what, strerror(errno));
     return EX_OSERR;
 }
 
@@ -87,7 +87,7 @@ static void write_pid(struct program *program)
 static void warn_of_store_mode(const struct program *program, struct gb_server *server)
 {
     if (gb_server_loop(server, 0)->context->mode == GOBLIN_MODE_STORE &&
-        !program->settings.keep_all) {
+        !program->settings.no_evict) {
         (void)gb_print_error(
             GB_EXIT_OK,
             "memcached: %s is in store mode and evicts nothing, as with -M; goblin resize "
@@ -123,7 +123,7 @@ static void fill_store(struct program *program)
     struct goblin_options *store = &program->server.store;
     store->create = !settings->no_create;
     program->server.no_create_flag = settings->no_create ? "-o no_create" : NULL;
-    store->mode = settings->keep_all ? GOBLIN_MODE_STORE : GOBLIN_MODE_CACHE;
+    store->mode = settings->no_evict ? GOBLIN_MODE_STORE : GOBLIN_MODE_CACHE;
     store->never_stale = true;
     store->durability = settings->durability;
     store->max_downtime_ms = settings->max_downtime_ms;
@@ -176,7 +176,7 @@ static void fill_server(struct program *program)
         .connections = settings->connections,
         .connections_uncharged = true,
         .excess_waits = !settings->reject_excess,
-        .turn_commands = settings->turn_commands,
+        .turn_commands = settings->iteration_commands,
         .idle_ms = settings->idle_ms,
         .drain_ms = DRAIN_MS,
     };
@@ -193,8 +193,8 @@ static int set_up_process(struct program *program)
     const struct gb_memcached_settings *settings = &program->settings;
     int code = settings->core_dumps ? gb_daemon_allow_core() : GB_DAEMON_CONTINUE;
     if (code == GB_DAEMON_CONTINUE) {
-        code = gb_daemon_raise_files(settings->connections + EXTRA_FILES,
-                                     settings->connections_given ? settings->connections : 0);
+        code = gb_daemon_raise_file_limit(settings->connections + EXTRA_FILES,
+                                          settings->connections_given ? settings->connections : 0);
     }
     if (code == GB_DAEMON_CONTINUE) {
         code = gb_daemon_find_user(&program->user, settings->user);
@@ -209,7 +209,7 @@ static int set_up_process(struct program *program)
         gb_daemon_lock_memory();
     }
     if (code == GB_DAEMON_CONTINUE) {
-        code = gb_daemon_become(&program->user);
+        code = gb_daemon_switch_user(&program->user);
     }
     if (code == GB_DAEMON_CONTINUE) {
         code = gb_memcached_store_open(&program->store, settings, &program->server.store);
@@ -219,7 +219,7 @@ static int set_up_process(struct program *program)
 
 static int report_error(int code, const struct goblin_error *error)
 {
-    (void)gb_print_error(GB_EXIT_FAULT, "memcached: %s", error->text);
+    (void)gb_print_error(GB_EXIT_ERROR, "memcached: %s", error->text);
     return code;
 }
 
@@ -250,7 +250,8 @@ static int run_server(struct program *program)
         code = report_error(EX_USAGE, &error);
     } else {
         int result = gb_server_run(&program->server, &error);
-        error = gb_session_name_flag(result, &error, settings->store_count > 0 ? "ext_path" : "-m");
+        error =
+            gb_session_field_to_flag(result, &error, settings->store_count > 0 ? "ext_path" : "-m");
         code = result < 0 ? report_error(EX_OSERR, &error) : 0;
     }
     gb_memcache_destroy(program->memcache);
@@ -270,7 +271,7 @@ int gb_memcached_run(int argc, char **argv)
     program->ready_fd = -1;
     int code = 0;
     if (gb_memcached_parse(&program->settings, argc, argv, print_warning, &error) < 0) {
-        code = program->settings.refusal;
+        code = program->settings.exit_code;
         (void)gb_print_error(GB_EXIT_USAGE, "memcached: %s; -h lists the options", error.text);
     } else if (program->settings.help) {
         gb_memcached_help(stdout);

@@ -49,7 +49,8 @@ static bool format_drive_path(char out[PATH_MAX], const struct gb_memcached_sett
 void gb_memcached_store_prepare(const struct gb_memcached_settings *settings,
                                 const struct gb_daemon_user *user)
 {
-    for (size_t i = 0; user->changes && !settings->no_create && i < count_drives(settings); i++) {
+    for (size_t i = 0; user->must_switch && !settings->no_create && i < count_drives(settings);
+         i++) {
         char dir[PATH_MAX];
         (void)format_drive_path(dir, settings, i);
         /* Root may lack CAP_CHOWN or CAP_DAC_OVERRIDE. Then leave it to the final user to create
@@ -74,7 +75,7 @@ static int make_drives(struct gb_memcached_store *store,
             store->dirs[count++] = dir;
             continue;
         }
-        (void)gb_print_error(GB_EXIT_FAULT, "memcached: %s: %s%s", dir, strerror(errno),
+        (void)gb_print_error(GB_EXIT_ERROR, "memcached: %s: %s%s", dir, strerror(errno),
                              next_to_file ? "; continuing without it" : "");
         if (!next_to_file) {
             return -1;
@@ -100,7 +101,7 @@ static uint64_t try_scratch(struct gb_scratch *scratch, const char *parent, uint
         bytes = gb_min(bytes, gb_align_down(free_bytes / 4 * 3, GB_MIB));
     }
     if (result == 0) {
-        result = bytes < GB_MEMCACHED_STORE_LEAST ? -ENOSPC : gb_scratch_open(scratch, parent);
+        result = bytes < GB_MEMCACHED_STORE_MIN_BYTES ? -ENOSPC : gb_scratch_open(scratch, parent);
     }
     if (result < 0) {
         (void)gb_print_error(GB_EXIT_OK, "memcached: no temporary store in %s: %s", parent,
@@ -126,7 +127,7 @@ static uint64_t make_scratch(struct gb_scratch *scratch, uint64_t memory_bytes)
         }
     }
     if (bytes == 0) {
-        (void)gb_print_error(GB_EXIT_FAULT,
+        (void)gb_print_error(GB_EXIT_ERROR,
                              "memcached: the store needs a writable directory: set TMPDIR "
                              "or give -o ext_path=DIR:SIZE");
     }

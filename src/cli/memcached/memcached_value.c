@@ -41,8 +41,8 @@ static int clamp_to_int(long long number)
     return number < INT_MIN ? INT_MIN : (int)number;
 }
 
-int gb_memcached_read_number(const struct gb_memcached_settings *settings, const char *label,
-                             const char *text, int base)
+int gb_memcached_parse_number(const struct gb_memcached_settings *settings, const char *label,
+                              const char *text, int base)
 {
     char *end = NULL;
     int number = clamp_to_int(strtoll(text, &end, base));
@@ -53,8 +53,8 @@ int gb_memcached_read_number(const struct gb_memcached_settings *settings, const
     return number;
 }
 
-uint64_t gb_memcached_read_size(const struct gb_memcached_settings *settings, const char *label,
-                                const char *text)
+uint64_t gb_memcached_parse_size(const struct gb_memcached_settings *settings, const char *label,
+                                 const char *text)
 {
     static const char units[] = "kmgtp";
     uint64_t bytes = 0;

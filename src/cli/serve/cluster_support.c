@@ -46,9 +46,9 @@ int gb_cluster_recover(struct gb_cluster_recovery *recovery, struct goblin_error
     return gb_cluster_init(NULL, &recovery->cluster_id, error);
 }
 
-int gb_cluster_canvass(struct gb_cluster_init_options *options,
-                       const struct gb_cluster_options *node, void (*report)(const char *text),
-                       struct goblin_error *error)
+int gb_cluster_discover(struct gb_cluster_init_options *options,
+                        const struct gb_cluster_options *node, void (*report)(const char *text),
+                        struct goblin_error *error)
 {
     (void)node;
     (void)report;

@@ -491,7 +491,7 @@ static int add_service(struct gb_server_options *out, const struct service *serv
             .protocol = found,
             .options = service->options,
             .address = service->addresses->items[i],
-            .if_exposed = service->if_exposed,
+            .exposure_warning = service->if_exposed,
             .tls = service->tls,
             .admin = service->admin,
             /* Memcached connection pools and routers expect idle connections to stay open. */
@@ -626,10 +626,10 @@ static int fill_server(struct gb_server_options *out, const struct gb_session_se
 static enum gb_exit report_error(const struct gb_verb_call *call, int result,
                                  const struct goblin_error *error)
 {
-    struct goblin_error named = gb_session_name_flag(result, error, "--store-size");
+    struct goblin_error named = gb_session_field_to_flag(result, error, "--store-size");
     gb_blame_option(serve_options, call->settings, &named);
     gb_config_locate(call->config, &named);
-    return gb_print_error(result == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_FAULT, "serve: %s",
+    return gb_print_error(result == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_ERROR, "serve: %s",
                           named.text);
 }
 
@@ -649,7 +649,7 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
     if (result < 0) {
         return report_error(call, result, &error);
     }
-    gb_daemon_use_all_files();
+    gb_daemon_maximize_file_limit();
     gb_serve_store_fill(&options, &session, &settings->storage);
     struct protocols protocols = {0};
     result = make_protocols(&protocols, &options, settings, &error);
@@ -663,13 +663,13 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
         result = gb_server_check_files(&options, &error);
     }
     if (result >= 0 && !call->config->check && settings->store == NULL && options.store.create) {
-        result = gb_serve_dir_make(dir, &error);
+        result = gb_serve_dir_create(dir, &error);
     }
     if (result >= 0 && !call->config->check) {
         result = gb_server_run(&options, &error);
     }
     destroy_protocols(&protocols);
-    gb_session_forget(&session);
+    gb_session_release(&session);
     return result < 0 ? report_error(call, result, &error) : GB_EXIT_OK;
 }
 
@@ -732,7 +732,7 @@ static enum gb_exit run_node(const struct gb_verb_call *call)
     struct goblin_error error = {{0}};
     struct protocols protocols = {0};
     struct gb_cluster *cluster = NULL;
-    gb_daemon_use_all_files();
+    gb_daemon_maximize_file_limit();
     int result = reject_standalone_options(settings, call->store, &error);
     if (result >= 0) {
         result = make_protocols(&protocols, &options, settings, &error);
@@ -788,7 +788,7 @@ const struct gb_verb gb_verbs_serve = {
     .options = serve_options,
     .settings_bytes = sizeof(struct serve_settings),
     .set_defaults = set_defaults,
-    .operands_most = 0,
+    .operands_max = 0,
     .opens_store = true,
     .configurable = true,
     .run = run_serve,

@@ -41,7 +41,7 @@ int gb_serve_dir_choose(char out[PATH_MAX], struct goblin_error *error)
                : gb_explain_option(error, "HOME is too long: choose a directory with --store DIR");
 }
 
-int gb_serve_dir_make(const char *dir, struct goblin_error *error)
+int gb_serve_dir_create(const char *dir, struct goblin_error *error)
 {
     char parent[PATH_MAX];
     (void)snprintf(parent, sizeof(parent), "%s", dir);

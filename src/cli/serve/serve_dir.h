@@ -14,7 +14,7 @@ int gb_serve_dir_choose(char out[PATH_MAX], struct goblin_error *error);
 
 /* Creates `dir` with mode 0700, and its parent too if that is missing. Returns GOBLIN_OK, also if
  * `dir` exists, or a negative errno. */
-int gb_serve_dir_make(const char *dir, struct goblin_error *error);
+int gb_serve_dir_create(const char *dir, struct goblin_error *error);
 
 /* Returns whether the directory is absent, or empty apart from lost+found. */
 bool gb_serve_dir_is_unused(const char *name);

@@ -65,7 +65,7 @@ static int detect_open_writes(struct gb_serve_http *http, struct goblin_error *e
 {
     struct gb_tokens *tokens = NULL;
     int result = gb_tokens_load(&tokens, http->options.tokens_file, error);
-    http->open_to_writes = tokens == NULL || gb_tokens_judge(tokens, gb_http_text_of(NULL),
+    http->open_to_writes = tokens == NULL || gb_tokens_check(tokens, gb_http_text_of(NULL),
                                                              GB_ROLE_WRITE) == GB_TOKENS_ALLOWED;
     gb_tokens_free(tokens);
     return result;

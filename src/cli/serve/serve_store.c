@@ -20,7 +20,7 @@ void gb_serve_store_fill(struct gb_server_options *out, const struct gb_session 
     store->mode = settings->store_mode == GB_SERVE_NOT_GIVEN
                       ? GOBLIN_MODE_CACHE
                       : (enum goblin_mode)settings->store_mode;
-    out->asked_mode = settings->store_mode == GB_SERVE_NOT_GIVEN ? NULL : &store->mode;
+    out->requested_mode = settings->store_mode == GB_SERVE_NOT_GIVEN ? NULL : &store->mode;
     store->durability = settings->durability == GB_SERVE_NOT_GIVEN
                             ? GOBLIN_DURABILITY_NONE
                             : (enum goblin_durability)(settings->durability + 1);

@@ -13,7 +13,7 @@
 #include <sysexits.h>
 #include <unistd.h>
 
-void gb_daemon_use_all_files(void)
+void gb_daemon_maximize_file_limit(void)
 {
     struct rlimit limit;
     if (getrlimit(RLIMIT_NOFILE, &limit) == 0) {
@@ -22,10 +22,10 @@ void gb_daemon_use_all_files(void)
     }
 }
 
-int gb_daemon_raise_files(unsigned wanted, unsigned needed)
+int gb_daemon_raise_file_limit(unsigned wanted, unsigned needed)
 {
     struct rlimit limit;
-    gb_daemon_use_all_files();
+    gb_daemon_maximize_file_limit();
     if (getrlimit(RLIMIT_NOFILE, &limit) != 0) {
         (void)fprintf(stderr, "failed to getrlimit number of files\n");
         return EX_OSERR;
@@ -73,13 +73,14 @@ int gb_daemon_find_user(struct gb_daemon_user *user, const char *name)
         (void)fprintf(stderr, "can't find the user %s to switch to\n", name);
         return EX_NOUSER;
     }
-    *user = (struct gb_daemon_user){.changes = true, .uid = entry->pw_uid, .gid = entry->pw_gid};
+    *user =
+        (struct gb_daemon_user){.must_switch = true, .uid = entry->pw_uid, .gid = entry->pw_gid};
     return GB_DAEMON_CONTINUE;
 }
 
-int gb_daemon_become(const struct gb_daemon_user *user)
+int gb_daemon_switch_user(const struct gb_daemon_user *user)
 {
-    if (!user->changes) {
+    if (!user->must_switch) {
         return GB_DAEMON_CONTINUE;
     }
     /* Root in a container may lack the permission to drop groups. Continue then, as memcached

@@ -17,19 +17,19 @@
 #define GB_DAEMON_CONTINUE (-1)
 
 /* Raises the soft limit on open files to the hard limit. */
-void gb_daemon_use_all_files(void);
+void gb_daemon_maximize_file_limit(void);
 
 /* Raises the soft limit on open files to the hard limit. If that is below `wanted`, tries to raise
  * both limits to `wanted`, which needs privileges. Returns GB_DAEMON_CONTINUE, or EX_OSERR if the
  * limit stays below `needed`. */
-int gb_daemon_raise_files(unsigned wanted, unsigned needed);
+int gb_daemon_raise_file_limit(unsigned wanted, unsigned needed);
 
 /* Raises the size limit of core dumps as far as permitted. Returns GB_DAEMON_CONTINUE, or EX_OSERR
  * if core dumps remain disabled. */
 int gb_daemon_allow_core(void);
 
 struct gb_daemon_user {
-    bool changes; /* false: the process is not root and keeps its user */
+    bool must_switch; /* false: the process is not root and keeps its user */
     uid_t uid;
     gid_t gid;
 };
@@ -39,7 +39,7 @@ struct gb_daemon_user {
 int gb_daemon_find_user(struct gb_daemon_user *user, const char *name);
 
 /* Switches to `user` permanently. Returns GB_DAEMON_CONTINUE or EX_OSERR. */
-int gb_daemon_become(const struct gb_daemon_user *user);
+int gb_daemon_switch_user(const struct gb_daemon_user *user);
 
 /* Locks each page in RAM once it is touched, including those of later threads and buffers. Call
  * this after gb_daemon_start, whose fork would drop the locks, and before gb_daemon_switch_user,

@@ -13,7 +13,7 @@ enum gb_exit {
     GB_EXIT_OK = 0,
     GB_EXIT_MISS = 1, /* no such object, a failed condition, or damage found */
     GB_EXIT_USAGE = 2,
-    GB_EXIT_FAULT = 3,
+    GB_EXIT_ERROR = 3,
     GB_EXIT_DAMAGED = 4, /* a value was read and does not match its checksum */
 };
 

@@ -112,7 +112,7 @@ static bool copy_attributes(int fd, int old_fd)
     return copied && len >= 0;
 }
 
-bool gb_draft_imitate(const struct gb_draft *draft, int old_fd)
+bool gb_draft_copy_metadata(const struct gb_draft *draft, int old_fd)
 {
     struct stat old;
     bool copied = fstat(old_fd, &old) == 0 && fchown(draft->fd, old.st_uid, old.st_gid) == 0 &&

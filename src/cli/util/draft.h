@@ -24,7 +24,7 @@ int gb_draft_open(struct gb_draft *draft, int at_fd, const char *dir, mode_t mod
 
 /* Gives the draft the owner, mode and extended attributes of `old_fd`. Returns false if that is not
  * permitted; the draft then has mode 0600. */
-bool gb_draft_imitate(const struct gb_draft *draft, int old_fd);
+bool gb_draft_copy_metadata(const struct gb_draft *draft, int old_fd);
 
 /* Gives the draft its temporary name, unless it has one. */
 int gb_draft_link(struct gb_draft *draft);

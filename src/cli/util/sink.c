@@ -63,7 +63,7 @@ static const char *temporary_dir(void)
 static int open_draft_near_target(struct gb_sink *sink, int at_fd)
 {
     char *dir = sink->target != NULL ? sibling_path(sink->target, ".") : NULL;
-    mode_t mode = sink->precious || sink->old_fd >= 0 ? 0600 : 0666;
+    mode_t mode = sink->durable || sink->old_fd >= 0 ? 0600 : 0666;
     int rc = dir != NULL ? gb_draft_open(&sink->draft, at_fd, dir, mode) : -ENOENT;
     free(dir);
     return rc;
@@ -77,20 +77,20 @@ static int open_regular(struct gb_sink *sink, int at_fd, const struct stat *old)
     /* Rename if the file is new, or if it has no other hard links and the draft can take its
      * metadata. */
     if (sink->old_fd < 0 ||
-        (rc == 0 && old->st_nlink == 1 && gb_draft_imitate(&sink->draft, sink->old_fd))) {
-        sink->way = GB_SINK_RENAME;
+        (rc == 0 && old->st_nlink == 1 && gb_draft_copy_metadata(&sink->draft, sink->old_fd))) {
+        sink->method = GB_SINK_RENAME;
     } else if (rc < 0 && old->st_size == 0) {
-        sink->way = GB_SINK_DIRECT; /* the file is empty, so an error loses nothing */
+        sink->method = GB_SINK_DIRECT; /* the file is empty, so an error loses nothing */
         sink->fd = sink->old_fd;
         sink->old_fd = -1;
         return 0;
     } else {
-        sink->way = GB_SINK_OVERWRITE;
+        sink->method = GB_SINK_OVERWRITE;
         /* If the file's directory cannot hold the draft, use the temporary directory. */
         rc = rc == 0 ? 0 : gb_draft_open(&sink->draft, AT_FDCWD, temporary_dir(), 0600);
         if (rc < 0) {
             (void)gb_print_error(
-                GB_EXIT_FAULT,
+                GB_EXIT_ERROR,
                 "%s cannot be replaced, and %s cannot take a complete copy first: set "
                 "TMPDIR to a directory that can",
                 sink->path, temporary_dir());
@@ -135,7 +135,7 @@ int gb_sink_open(struct gb_sink *sink)
     sink->old_fd = old_fd;
     sink->target = follow_links(sink->path);
     if (sink->target != NULL && belongs_to_store(sink->target)) {
-        (void)gb_print_error(GB_EXIT_FAULT, "%s belongs to a store; choose another name",
+        (void)gb_print_error(GB_EXIT_ERROR, "%s belongs to a store; choose another name",
                              sink->path);
         return -EPERM;
     }
@@ -160,7 +160,7 @@ int gb_sink_open_in(struct gb_sink *sink, int dir_fd)
 int gb_sink_write(struct gb_sink *sink, const void *data, size_t len)
 {
     int result = gb_write_all(sink->fd, data, len);
-    if (sink->precious) {
+    if (sink->durable) {
         /* Start writeback now, so that the device works while more data is read instead of only at
          * the final sync. */
         (void)sync_file_range(sink->fd, 0, 0, SYNC_FILE_RANGE_WRITE);
@@ -181,7 +181,7 @@ static void sync_directory(int dir_fd)
  * such errors only on close, so this closes a duplicate and leaves `fd` open. */
 static int flush_file(const struct gb_sink *sink, int fd)
 {
-    if (sink->precious && fsync(fd) != 0 && errno != EINVAL) {
+    if (sink->durable && fsync(fd) != 0 && errno != EINVAL) {
         return -errno;
     }
     int copy = fcntl(fd, F_DUPFD_CLOEXEC, 0);
@@ -193,13 +193,13 @@ static int flush_file(const struct gb_sink *sink, int fd)
 static int overwrite_from_draft(struct gb_sink *sink)
 {
     bool modified = false;
-    if (sink->precious) {
+    if (sink->durable) {
         sync_directory(sink->draft.dir_fd);
     }
     int rc = gb_draft_copy(&sink->draft, sink->old_fd, &modified);
     rc = rc < 0 ? rc : flush_file(sink, sink->old_fd);
     if (rc < 0 && modified) {
-        (void)gb_print_error(GB_EXIT_FAULT,
+        (void)gb_print_error(GB_EXIT_ERROR,
                              "%s is partly overwritten; its new contents are in %s, beside "
                              "it or in %s",
                              sink->path, sink->draft.name, temporary_dir());
@@ -212,14 +212,14 @@ static int overwrite_from_draft(struct gb_sink *sink)
 static int commit_file(struct gb_sink *sink)
 {
     int rc = flush_file(sink, sink->fd);
-    if (rc < 0 || sink->way == GB_SINK_DIRECT) {
+    if (rc < 0 || sink->method == GB_SINK_DIRECT) {
         return rc;
     }
     rc = gb_draft_link(&sink->draft);
-    if (rc == 0 && sink->way == GB_SINK_RENAME) {
+    if (rc == 0 && sink->method == GB_SINK_RENAME) {
         const char *slash = strrchr(sink->target, '/');
         rc = gb_draft_rename(&sink->draft, slash != NULL ? slash + 1 : sink->target);
-        if (rc == 0 && sink->precious) {
+        if (rc == 0 && sink->durable) {
             sync_directory(sink->draft.dir_fd);
         }
         /* A mount point, or another user's file in a sticky directory, is detected only when the
@@ -249,7 +249,8 @@ int gb_sink_close_incomplete(struct gb_sink *sink)
     if (rc == 0) {
         sync_directory(sink->draft.dir_fd);
         (void)gb_print_error(GB_EXIT_OK, "%s is unchanged; the new contents are in %s, beside it%s",
-                             sink->path, name, sink->way == GB_SINK_RENAME ? "" : " or in TMPDIR");
+                             sink->path, name,
+                             sink->method == GB_SINK_RENAME ? "" : " or in TMPDIR");
     }
     (void)gb_sink_close(sink, false);
     return rc;
@@ -258,7 +259,7 @@ int gb_sink_close_incomplete(struct gb_sink *sink)
 int gb_sink_close(struct gb_sink *sink, bool keep)
 {
     int rc = keep && sink->fd >= 0 ? commit_file(sink) : 0;
-    if (sink->way == GB_SINK_DIRECT && sink->path != NULL && sink->fd >= 0) {
+    if (sink->method == GB_SINK_DIRECT && sink->path != NULL && sink->fd >= 0) {
         (void)close(sink->fd);
     }
     if (sink->old_fd >= 0) {
@@ -272,7 +273,7 @@ int gb_sink_close(struct gb_sink *sink, bool keep)
     return rc;
 }
 
-bool gb_sink_is_standard(const char *path)
+bool gb_sink_is_stdout(const char *path)
 {
     struct stat named;
     struct stat out;

@@ -15,7 +15,7 @@
 
 #include "cli/util/draft.h"
 
-enum gb_sink_way {
+enum gb_sink_method {
     GB_SINK_DIRECT,    /* no draft: a pipe, a device, or an empty file that cannot be replaced */
     GB_SINK_RENAME,    /* the draft is renamed over the file */
     GB_SINK_OVERWRITE, /* the draft is copied into the file */
@@ -23,8 +23,8 @@ enum gb_sink_way {
 
 struct gb_sink {
     const char *path; /* NULL: standard output */
-    bool precious;    /* set after init: sync the file, and create a new one with mode 0600 */
-    enum gb_sink_way way;
+    bool durable;     /* set after init: sync the file, and create a new one with mode 0600 */
+    enum gb_sink_method method;
     char *target; /* `path` with symbolic links resolved; NULL if they lead to an open descriptor */
     struct gb_draft draft;
     int old_fd; /* the existing file, while there is a draft; else -1 */
@@ -54,7 +54,7 @@ int gb_sink_close(struct gb_sink *sink, bool keep);
 int gb_sink_close_incomplete(struct gb_sink *sink);
 
 /* Returns whether `path` is "-" or another name of standard output, such as /dev/stdout. */
-bool gb_sink_is_standard(const char *path);
+bool gb_sink_is_stdout(const char *path);
 
 /* Returns the path, or "standard output", for use in messages. */
 const char *gb_sink_name(const struct gb_sink *sink);

@@ -22,12 +22,12 @@ uint64_t gb_stream_size(int fd)
  * Returns 0 or a negative errno. */
 static int fill_buffer(struct gb_stream_source *source, size_t *got)
 {
-    source->source_fault = gb_read_all(source->fd, source->buffer, GB_STREAM_BUFFER, got);
+    source->read_error = gb_read_all(source->fd, source->buffer, GB_STREAM_BUFFER, got);
     source->bytes += *got;
     if (source->progress != NULL) {
         gb_progress_add(source->progress, *got);
     }
-    return source->source_fault;
+    return source->read_error;
 }
 
 /* Streams a value whose first GB_STREAM_BUFFER bytes are already in the buffer. */

@@ -16,7 +16,7 @@ struct gb_stream_source {
     unsigned char *buffer;        /* GB_STREAM_BUFFER bytes, owned by the caller */
     struct gb_progress *progress; /* may be NULL */
     uint64_t bytes;               /* out: number of bytes read */
-    int source_fault;             /* out: the negative errno if reading `fd` failed, else 0 */
+    int read_error;               /* out: the negative errno if reading `fd` failed, else 0 */
 };
 
 /* Returns the number of bytes from the current offset of `fd` to the end of a regular file. Returns

@@ -53,7 +53,7 @@ static void configure_server(struct gb_cluster *cluster, struct gb_server_option
     store->durability = GOBLIN_DURABILITY_NONE;
     store->keep_expired = data->keep_expired;
     store->preallocate = data->preallocate;
-    store->on_loss = gb_repair_queue_note_damage;
+    store->on_loss = gb_repair_queue_add_damaged;
     store->on_loss_arg = &cluster->view.repairs;
     cluster->plan.journal.io = store->io;
     cluster->plan.journal.caching = store->caching;
@@ -71,12 +71,12 @@ int gb_cluster_attach(struct gb_cluster **out, const struct gb_cluster_options *
     cluster->wake_fd = -1;
     (void)pthread_mutex_init(&cluster->lock, NULL);
     (void)pthread_mutex_init(&cluster->watch_lock, NULL);
-    TAILQ_INIT(&cluster->orders);
+    TAILQ_INIT(&cluster->local_calls);
     gb_stall_init(&cluster->stall);
-    int rc = gb_peers_settle_options(&cluster->options, error);
+    int rc = gb_peers_prepare_options(&cluster->options, error);
     rc = rc < 0 ? rc : gb_layout_load(&cluster->plan, options->dir, server->memory_bytes, error);
-    rc = rc < 0 ? rc : gb_layout_check_settled(options->dir, error);
-    rc = rc < 0 ? rc : gb_survey_find_journal(&cluster->plan, error);
+    rc = rc < 0 ? rc : gb_layout_check_no_resize(options->dir, error);
+    rc = rc < 0 ? rc : gb_summary_find_journal(&cluster->plan, error);
     if (rc < 0) {
         gb_cluster_destroy(cluster);
         return rc;
@@ -104,23 +104,23 @@ int gb_cluster_check(const struct gb_cluster *cluster, struct goblin_error *erro
 {
     const struct gb_layout_plan *plan = &cluster->plan;
     const char *listen = cluster->options.peer_listen;
-    struct gb_survey summary;
+    struct gb_summary summary;
     if (faccessat(AT_FDCWD, plan->journal_dir, W_OK, AT_EACCESS) != 0) {
         return gb_explain_fail(error, -errno, "%s: %s", plan->journal_dir, strerror(errno));
     }
-    int rc = gb_survey_take(&summary, plan, cluster->options.dir, error);
+    int rc = gb_summary_load(&summary, plan, cluster->options.dir, error);
     /* GOBLIN_MISS means a running node without a summary file. Its quota and recorded address are
      * then unknown, and only an explicit --peer-listen is checked. */
     if (rc == GOBLIN_OK) {
         rc = check_quota(&summary.quota, &plan->capacity, error);
-        rc = rc < 0 ? rc : gb_survey_listen_address(&listen, &summary, &cluster->options, error);
+        rc = rc < 0 ? rc : gb_summary_listen_address(&listen, &summary, &cluster->options, error);
     }
     return rc < 0 || listen == NULL ? rc : gb_peers_check_address(&cluster->options, listen, error);
 }
 
 int gb_cluster_prepare(const struct gb_cluster *cluster, struct goblin_error *error)
 {
-    return gb_directory_renew_data(cluster->options.dir, error);
+    return gb_directory_ensure_data(cluster->options.dir, error);
 }
 
 void gb_cluster_destroy(struct gb_cluster *cluster)
@@ -128,7 +128,7 @@ void gb_cluster_destroy(struct gb_cluster *cluster)
     if (cluster == NULL) {
         return;
     }
-    GB_DEV_ASSERT(!cluster->running && TAILQ_EMPTY(&cluster->orders));
+    GB_DEV_ASSERT(!cluster->running && TAILQ_EMPTY(&cluster->local_calls));
     if (cluster->wake_fd >= 0) {
         (void)close(cluster->wake_fd);
     }

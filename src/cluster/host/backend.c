@@ -39,7 +39,7 @@ static int stat_key(struct gb_backend *backend, struct gb_loop *loop, struct gob
     const struct gb_view *view = &gb_run_cluster_of(backend)->view;
     const struct gb_view_mark mark = gb_view_mark(view);
     int rc = goblin_stat(loop->store, key, info);
-    if (!gb_view_holds(view, mark)) {
+    if (!gb_view_mark_is_valid(view, mark)) {
         return GB_KV_EUNAVAILABLE;
     }
     if (rc != GOBLIN_OK || !is_visible(key, info, mark.time_ms)) {
@@ -59,7 +59,8 @@ static void on_admin_done(struct gb_local_call *local_call)
     struct gb_call_scratch scratch = {.items = {.data = NULL}};
     struct gb_kv_response response;
     char why[256];
-    int rc = gb_call_decode_answer(&response, gb_codec_slice(&local_call->call.response), &scratch);
+    int rc =
+        gb_call_decode_response(&response, gb_codec_slice(&local_call->call.response), &scratch);
     rc = rc < 0 ? GB_KV_EUNKNOWN : response.status;
     (void)snprintf(why, sizeof(why), "%s", gb_backend_strerror(rc));
     if (rc == response.status && response.result_count > 0) {
@@ -72,19 +73,19 @@ static void on_admin_done(struct gb_local_call *local_call)
     }
     admin->done(admin, rc, why);
     gb_call_scratch_free(&scratch);
-    gb_run_destroy_order(local_call);
+    gb_local_call_destroy(local_call);
 }
 
 static int begin_admin(struct gb_loop *loop, struct gb_admin *admin)
 {
-    struct gb_local_call *local_call = gb_run_create_order(loop, on_admin_done, admin);
+    struct gb_local_call *local_call = gb_local_call_create(loop, on_admin_done, admin);
     if (local_call == NULL) {
         return -ENOMEM;
     }
     int rc = gb_call_init_admin(&local_call->call, &admin->request);
-    rc = rc < 0 ? rc : gb_run_send(local_call);
+    rc = rc < 0 ? rc : gb_local_call_send(local_call);
     if (rc != GB_PENDING) {
-        gb_run_destroy_order(local_call);
+        gb_local_call_destroy(local_call);
     }
     return rc;
 }

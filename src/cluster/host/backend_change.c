@@ -60,7 +60,7 @@ struct gb_kv_op gb_backend_op_of(const struct gb_loop *loop, const struct gb_cha
     return op;
 }
 
-void gb_backend_take_answer(struct gb_change *change, const struct gb_kv_response *response)
+void gb_backend_set_change_result(struct gb_change *change, const struct gb_kv_response *response)
 {
     change->result = response->status < 0 ? response->status : GB_KV_EUNKNOWN;
     if (response->status == GOBLIN_OK && response->result_count == 1) {
@@ -77,7 +77,7 @@ static void on_change_done(struct gb_transaction *transaction,
 {
     struct gb_change *change = transaction->arg;
     free(transaction);
-    gb_backend_take_answer(change, response);
+    gb_backend_set_change_result(change, response);
     change->done(change);
 }
 

@@ -125,7 +125,7 @@ static int edit_at_leader(struct node_edit *work)
         .condition = rule->if_version != 0 ? GOBLIN_IF_VERSION : GOBLIN_ALWAYS,
         .number = rule->if_version,
         .ttl_ms = gb_backend_ttl_of(work->loop, rule->expires_ms),
-        .flags = (uint32_t)gb_min(rule->old_bytes_most, GB_KV_BYTES_MAX),
+        .flags = (uint32_t)gb_min(rule->old_bytes_max, GB_KV_BYTES_MAX),
     }};
     ops[1] = (struct gb_kv_op){
         .kind = GB_KV_PUT,

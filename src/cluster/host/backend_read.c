@@ -55,11 +55,11 @@ static void check_progress(struct gb_deadline *deadline)
     /* After its first chunk, a read may only be waiting for a slow client. It is then cancelled
      * only if the monitor has found the disk stalled. */
     if (loop->now_ms - filter->progress_ms >= GB_REPLICATED_TIMEOUT_MS &&
-        (!filter->has_verdict || gb_stall_is_on(stall))) {
+        (!filter->has_verdict || gb_stall_is_active(stall))) {
         filter->has_verdict = true;
         filter->verdict = GB_KV_EUNAVAILABLE;
         goblin_cancel(loop->reader, filter->request);
-        gb_loop_touch_reader(loop);
+        gb_loop_schedule_poll(loop);
         return;
     }
     gb_stall_probe(stall, (struct goblin_slice){filter->key, filter->key_len}, filter->offset);
@@ -74,7 +74,7 @@ static int filter_chunk(void *arg, const struct goblin_chunk *chunk)
     if (!filter->has_verdict) {
         bool hidden = filter->internal || gb_effect_is_expired(chunk->info, filter->mark.time_ms);
         filter->verdict = hidden ? GOBLIN_MISS : GOBLIN_OK;
-        if (!gb_view_holds(filter->view, filter->mark)) {
+        if (!gb_view_mark_is_valid(filter->view, filter->mark)) {
             filter->verdict = GB_KV_EUNAVAILABLE;
         }
         filter->has_verdict = true;
@@ -119,7 +119,7 @@ static int translate_read_error(struct filter *filter, int error)
     bool hidden = !filter->has_verdict &&
                   goblin_stat(filter->loop->store, key, &info) == GOBLIN_OK &&
                   (filter->internal || gb_effect_is_expired(&info, filter->mark.time_ms));
-    if (!gb_view_holds(filter->view, filter->mark)) {
+    if (!gb_view_mark_is_valid(filter->view, filter->mark)) {
         return GB_KV_EUNAVAILABLE;
     }
     return hidden ? GOBLIN_MISS : status;
@@ -132,7 +132,7 @@ static void filter_done(void *arg, int result, const struct goblin_info *info)
     const struct goblin_request original = filter->original;
     if (filter->has_verdict && filter->verdict != GOBLIN_OK) {
         result = filter->verdict;
-    } else if (result == GOBLIN_MISS && !gb_view_holds(filter->view, filter->mark)) {
+    } else if (result == GOBLIN_MISS && !gb_view_mark_is_valid(filter->view, filter->mark)) {
         result = GB_KV_EUNAVAILABLE;
     } else if (result < 0) {
         result = translate_read_error(filter, result);
@@ -150,7 +150,7 @@ int gb_backend_cluster_read(struct gb_backend *backend, struct gb_loop *loop,
                             struct goblin_request *request)
 {
     struct gb_view *view = &gb_run_cluster_of(backend)->view;
-    if (gb_stall_is_on(&gb_run_cluster_of(backend)->stall)) {
+    if (gb_stall_is_active(&gb_run_cluster_of(backend)->stall)) {
         return GB_KV_EUNAVAILABLE;
     }
     struct filter *filter = malloc(sizeof(*filter) + request->key.len);

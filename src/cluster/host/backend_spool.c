@@ -76,7 +76,7 @@ static void complete_later(struct gb_stream *stream, int result, enum spool_stat
 /* Returns the longest value that the stream may store, in one request or in parts. */
 static uint64_t max_value_bytes(struct gb_cluster *cluster, const struct gb_stream *stream)
 {
-    uint64_t single_put_max = gb_backend_whole_max(stream->key, stream->options.meta);
+    uint64_t single_put_max = gb_backend_single_put_max(stream->key, stream->options.meta);
     (void)pthread_mutex_lock(&cluster->lock);
     uint64_t longest = cluster->status.max_value_bytes;
     (void)pthread_mutex_unlock(&cluster->lock);
@@ -115,7 +115,7 @@ static void on_file_written(void *arg, int result, struct goblin_slice bytes)
         struct gb_cluster *cluster = gb_run_cluster_of(stream->loop->backend);
         const struct gb_log_field field[] = {GB_LOG_TEXT("error", goblin_strerror(result))};
         int64_t period = gb_now_ns() / LOG_PERIOD_NS + 1;
-        if (atomic_exchange(&cluster->spool_logged, period) != period) {
+        if (atomic_exchange(&cluster->spool_log_period, period) != period) {
             gb_log_event(cluster->log, GOBLIN_LOG_WARN, "spool_failed", field, 1);
         }
         stream->result = -EBUSY;

@@ -21,7 +21,7 @@ static void on_fence_done(struct gb_local_call *local_call)
 {
     struct gb_fence *fence = local_call->owner;
     int status = gb_call_status(&local_call->call);
-    gb_run_destroy_order(local_call);
+    gb_local_call_destroy(local_call);
     fence->done(fence, status);
 }
 
@@ -30,17 +30,17 @@ int gb_backend_cluster_fence(struct gb_loop *loop, struct gb_fence *fence)
     static const struct gb_kv_request linearizable;
     struct gb_call call = {.next = NULL};
     gb_call_init_fence(&call, &linearizable);
-    if (gb_run_passes(gb_run_cluster_of(loop->backend), &call)) {
+    if (gb_run_fence_is_satisfied(gb_run_cluster_of(loop->backend), &call)) {
         return GOBLIN_OK;
     }
-    struct gb_local_call *local_call = gb_run_create_order(loop, on_fence_done, fence);
+    struct gb_local_call *local_call = gb_local_call_create(loop, on_fence_done, fence);
     if (local_call == NULL) {
         return -ENOMEM;
     }
     local_call->call = call;
-    int rc = gb_run_send(local_call);
+    int rc = gb_local_call_send(local_call);
     if (rc != GB_PENDING) {
-        gb_run_destroy_order(local_call);
+        gb_local_call_destroy(local_call);
     }
     return rc;
 }
@@ -64,7 +64,7 @@ static void on_transaction_done(struct gb_local_call *local_call)
     struct gb_transaction *transaction = local_call->owner;
     struct gb_call_scratch scratch = {.items = {.data = NULL}};
     struct gb_kv_response response;
-    if (gb_call_decode_answer(&response, gb_codec_slice(&local_call->call.response), &scratch) <
+    if (gb_call_decode_response(&response, gb_codec_slice(&local_call->call.response), &scratch) <
         0) {
         response = (struct gb_kv_response){
             .status = local_call->call.kind == GB_CALL_WRITE ? GB_KV_EUNKNOWN : -ENOMEM};
@@ -76,7 +76,7 @@ static void on_transaction_done(struct gb_local_call *local_call)
     }
     transaction->done(transaction, &response);
     gb_call_scratch_free(&scratch);
-    gb_run_destroy_order(local_call);
+    gb_local_call_destroy(local_call);
 }
 
 /* ---- ranges -------------------------------------------------------------------------------- */
@@ -109,7 +109,7 @@ static void send_range(struct gb_job *job)
 {
     struct sort_job *sort_job = (void *)job;
     struct gb_local_call *local_call = sort_job->local_call;
-    int rc = sort_job->result < 0 ? GOBLIN_EUNORDERED : gb_run_send(local_call);
+    int rc = sort_job->result < 0 ? GOBLIN_EUNORDERED : gb_local_call_send(local_call);
     free(sort_job);
     if (rc != GB_PENDING) {
         gb_call_set_status(&local_call->call, rc);
@@ -170,7 +170,7 @@ static void deliver_response(struct get *get)
         *result = (struct gb_kv_result){.result = GOBLIN_MISS};
     }
     get->transaction->done(get->transaction, &response);
-    gb_run_destroy_order(get->local_call);
+    gb_local_call_destroy(get->local_call);
     gb_codec_free(&get->bytes);
     free(get);
 }
@@ -207,7 +207,7 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
     if (!get->started) {
         uint64_t bytes = chunk->meta.len + (get->request.offset == 0 ? chunk->info->size : 0);
         bool fits = bytes <= GB_KV_BYTES_MAX + GOBLIN_META_MAX;
-        if (!fits || !gb_run_take_bytes(get->local_call->cluster, bytes)) {
+        if (!fits || !gb_run_reserve_bytes(get->local_call->cluster, bytes)) {
             get->result.result = fits ? -EBUSY : GOBLIN_ETOOBIG;
             return GOBLIN_CHUNK_STOP;
         }
@@ -245,7 +245,7 @@ static void submit_read(struct gb_waiter *waiter)
     int rc = gb_backend_read(loop, &get->request);
     if (rc == -EAGAIN) {
         get->waiter.wake = submit_read;
-        gb_loop_wait(&loop->request_line, &get->waiter);
+        gb_loop_wait(&loop->reader_queue, &get->waiter);
     } else if (rc < 0) {
         finish_get_later(get, rc);
     }
@@ -269,7 +269,7 @@ static int begin_get(struct gb_loop *loop, struct gb_transaction *transaction)
     const struct gb_kv_op *op = &transaction->request.ops[0];
     struct get *get = calloc(1, sizeof(*get) + op->key.len);
     struct gb_local_call *local_call =
-        get != NULL ? gb_run_create_order(loop, on_get_fence_done, get) : NULL;
+        get != NULL ? gb_local_call_create(loop, on_get_fence_done, get) : NULL;
     if (local_call == NULL) {
         free(get);
         return -ENOMEM;
@@ -288,15 +288,15 @@ static int begin_get(struct gb_loop *loop, struct gb_transaction *transaction)
         .arg = get,
     };
     gb_call_init_fence(&local_call->call, &transaction->request);
-    if (gb_run_passes(local_call->cluster, &local_call->call)) {
+    if (gb_run_fence_is_satisfied(local_call->cluster, &local_call->call)) {
         get->submitting = true;
         submit_read(&get->waiter);
         get->submitting = false;
         return GB_PENDING;
     }
-    int rc = gb_run_send(local_call);
+    int rc = gb_local_call_send(local_call);
     if (rc != GB_PENDING) {
-        gb_run_destroy_order(local_call);
+        gb_local_call_destroy(local_call);
         free(get);
     }
     return rc;
@@ -320,7 +320,7 @@ int gb_backend_transact(struct gb_loop *loop, struct gb_transaction *transaction
     if (is_single_get(transaction)) {
         return begin_get(loop, transaction);
     }
-    struct gb_local_call *local_call = gb_run_create_order(loop, on_transaction_done, transaction);
+    struct gb_local_call *local_call = gb_local_call_create(loop, on_transaction_done, transaction);
     if (local_call == NULL) {
         return -ENOMEM;
     }
@@ -333,11 +333,11 @@ int gb_backend_transact(struct gb_loop *loop, struct gb_transaction *transaction
         rc = local_call->watcher == NULL ? -ENOMEM : 0;
     }
     if (rc == 0) {
-        rc = request->range != NULL ? begin_range(local_call) : gb_run_send(local_call);
+        rc = request->range != NULL ? begin_range(local_call) : gb_local_call_send(local_call);
     }
     if (rc != GB_PENDING) {
         drop_new_watcher(local_call);
-        gb_run_destroy_order(local_call);
+        gb_local_call_destroy(local_call);
     }
     return rc;
 }

@@ -41,7 +41,7 @@ static void finish_upload(struct upload *upload, int result)
  * error. */
 static int send_bytes(struct upload *upload, struct goblin_slice bytes)
 {
-    struct gb_local_call *local_call = gb_run_create_order(upload->loop, on_response, upload);
+    struct gb_local_call *local_call = gb_local_call_create(upload->loop, on_response, upload);
     if (local_call == NULL) {
         return -ENOMEM;
     }
@@ -54,9 +54,9 @@ static int send_bytes(struct upload *upload, struct goblin_slice bytes)
                  ? gb_call_init_part(&local_call->call, &upload->part, &request)
                  : gb_call_init(&local_call->call, &request);
     }
-    rc = rc < 0 ? rc : gb_run_send(local_call);
+    rc = rc < 0 ? rc : gb_local_call_send(local_call);
     if (rc != GB_PENDING) {
-        gb_run_destroy_order(local_call);
+        gb_local_call_destroy(local_call);
     }
     return rc;
 }
@@ -88,7 +88,7 @@ static int read_next_part(struct upload *upload, size_t len)
 static int begin_parts(struct upload *upload)
 {
     uint64_t id = 0;
-    if (gb_stall_is_on(&gb_run_cluster_of(upload->loop->backend)->stall)) {
+    if (gb_stall_is_active(&gb_run_cluster_of(upload->loop->backend)->stall)) {
         return GB_KV_EUNAVAILABLE;
     }
     if (gb_run_now_ms() > upload->deadline_ms || getrandom(&id, sizeof(id), 0) < 0) {
@@ -116,7 +116,7 @@ static int advance_upload(struct upload *upload, const struct gb_kv_response *re
     if (response->status == GOBLIN_OK && !was_last) {
         return read_next_part(upload, gb_min(part->size - part->offset, PART_BYTES));
     }
-    gb_backend_take_answer(upload->change, response);
+    gb_backend_set_change_result(upload->change, response);
     return upload->change->result;
 }
 
@@ -125,13 +125,13 @@ static void on_response(struct gb_local_call *local_call)
     struct upload *upload = local_call->owner;
     struct gb_call_scratch scratch = {.items = {.data = NULL}};
     struct gb_kv_response response;
-    if (gb_call_decode_answer(&response, gb_codec_slice(&local_call->call.response), &scratch) <
+    if (gb_call_decode_response(&response, gb_codec_slice(&local_call->call.response), &scratch) <
         0) {
         response = (struct gb_kv_response){.status = GB_KV_EUNKNOWN};
     }
     int rc = advance_upload(upload, &response);
     gb_call_scratch_free(&scratch);
-    gb_run_destroy_order(local_call);
+    gb_local_call_destroy(local_call);
     if (rc != GB_PENDING) {
         finish_upload(upload, rc);
     }
@@ -149,7 +149,7 @@ int gb_backend_upload(struct gb_loop *loop, struct gb_change *change, struct gb_
                               .file = file,
                               .part = {.size = size},
                               .deadline_ms = gb_run_now_ms() + RESTART_TIMEOUT_MS};
-    int rc = size <= gb_backend_whole_max(change->key, change->options.meta)
+    int rc = size <= gb_backend_single_put_max(change->key, change->options.meta)
                  ? read_next_part(upload, size)
                  : begin_parts(upload);
     if (rc != GB_PENDING) {

@@ -45,7 +45,7 @@ static void copy_owner(int at_fd, const char *model, int fd)
     }
 }
 
-void gb_directory_give(const char *path, int fd)
+void gb_directory_set_owner(const char *path, int fd)
 {
     copy_owner(AT_FDCWD, path, fd);
 }
@@ -67,7 +67,7 @@ static int make_directory(int at_fd, const char *name)
     return 0;
 }
 
-int gb_directory_renew_data(const char *path, struct goblin_error *error)
+int gb_directory_ensure_data(const char *path, struct goblin_error *error)
 {
     char data[PATH_MAX];
     (void)snprintf(data, sizeof(data), "%s/" GB_LAYOUT_DATA, path);

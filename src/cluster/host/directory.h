@@ -45,9 +45,9 @@ void gb_directory_abort(struct gb_directory *directory);
 int gb_directory_lock(struct gb_directory *directory, const char *path, struct goblin_error *error);
 
 /* Creates the directory of the data store if it is missing. */
-int gb_directory_renew_data(const char *path, struct goblin_error *error);
+int gb_directory_ensure_data(const char *path, struct goblin_error *error);
 /* If the process runs as root, gives the new file `fd` the owner and group of the directory
  * `path`. */
-void gb_directory_give(const char *path, int fd);
+void gb_directory_set_owner(const char *path, int fd);
 
 #endif

@@ -32,7 +32,7 @@ int gb_founding_require_all(const char *dir)
     int fd = openat(dir_fd, AWAIT_ALL, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0640);
     int rc = fd >= 0 && fsync(dir_fd) == 0 ? 0 : -errno;
     if (fd >= 0) {
-        gb_directory_give(dir, fd);
+        gb_directory_set_owner(dir, fd);
         (void)close(fd);
     }
     (void)close(dir_fd);
@@ -69,7 +69,7 @@ void gb_founding_end(struct gb_founding *founding)
     if (founding->rule == GB_FOUNDING_AWAIT_ALL) {
         (void)unlink(await_all_path(path, founding->dir));
     }
-    founding->rule = GB_FOUNDING_OVER;
+    founding->rule = GB_FOUNDING_DONE;
     founding->count = 0;
 }
 
@@ -102,41 +102,41 @@ static bool is_other_cluster(const struct gb_founding *founding, const struct gb
 {
     return greeting != NULL && greeting->phase != GB_PHASE_BLANK &&
            greeting->cluster_id != founding->cluster_id &&
-           gb_greeting_may_be_named(greeting, founding->name_hash);
+           gb_greeting_name_may_match(greeting, founding->name_hash);
 }
 
 /* Switches to GB_FOUNDING_AWAIT_ALL and records that in the directory. Returns 0 or a negative
  * errno. */
 static int await_all(struct gb_founding *founding)
 {
-    GB_DEV_ASSERT(founding->rule != GB_FOUNDING_OVER);
+    GB_DEV_ASSERT(founding->rule != GB_FOUNDING_DONE);
     bool recorded = founding->rule == GB_FOUNDING_AWAIT_ALL;
     founding->rule = GB_FOUNDING_AWAIT_ALL;
     return recorded ? 0 : gb_founding_require_all(founding->dir);
 }
 
-int gb_founding_note_attempt(struct gb_founding *founding, uint64_t id,
-                             const struct gb_greeting *greeting, bool accepted)
+int gb_founding_on_dial_result(struct gb_founding *founding, uint64_t id,
+                               const struct gb_greeting *greeting, bool accepted)
 {
     struct gb_founding_peer *peer = find_peer(founding, id);
     if (peer == NULL) {
         return 0;
     }
     if (is_other_cluster(founding, greeting)) {
-        peer->reply = GB_FOUNDING_RIVAL;
-        peer->rival_id = greeting->cluster_id;
+        peer->reply = GB_FOUNDING_OTHER_CLUSTER;
+        peer->other_cluster_id = greeting->cluster_id;
         return await_all(founding);
     }
     /* A later attempt does not undo what a roster has shown. A member of another cluster that stops
      * responding still counts as a member of that cluster. */
-    if (peer->reply == GB_FOUNDING_OURS || peer->reply == GB_FOUNDING_REMOVED ||
-        (peer->reply == GB_FOUNDING_RIVAL && greeting == NULL)) {
+    if (peer->reply == GB_FOUNDING_SAME_CLUSTER || peer->reply == GB_FOUNDING_REMOVED ||
+        (peer->reply == GB_FOUNDING_OTHER_CLUSTER && greeting == NULL)) {
         return 0;
     }
     if (accepted && greeting != NULL) { /* a peer of format 1 sends no roster */
-        peer->reply = greeting->sender.format == 1 ? GB_FOUNDING_OURS : GB_FOUNDING_PENDING;
+        peer->reply = greeting->sender.format == 1 ? GB_FOUNDING_SAME_CLUSTER : GB_FOUNDING_PENDING;
     } else {
-        peer->reply = GB_FOUNDING_SILENT;
+        peer->reply = GB_FOUNDING_UNREACHED;
     }
     return 0;
 }
@@ -150,13 +150,13 @@ static bool reports_removal(const struct gb_message *roster, uint64_t id)
     struct gb_inbuf in = gb_codec_reader(roster->body);
     struct gb_roster_entry entry;
     while (gb_roster_next_entry(&in, &entry)) {
-        removed |= entry.id == id && entry.since > 0;
+        removed |= entry.id == id && entry.removed_index > 0;
     }
     return removed;
 }
 
-int gb_founding_note_message(struct gb_founding *founding, const struct gb_sender *from,
-                             struct goblin_slice bytes)
+int gb_founding_on_message(struct gb_founding *founding, const struct gb_sender *from,
+                           struct goblin_slice bytes)
 {
     struct gb_founding_peer *peer = find_peer(founding, from->id);
     struct gb_message message;
@@ -164,7 +164,7 @@ int gb_founding_note_message(struct gb_founding *founding, const struct gb_sende
         return 0;
     }
     bool removed = reports_removal(&message, founding->id);
-    peer->reply = removed ? GB_FOUNDING_REMOVED : GB_FOUNDING_OURS;
+    peer->reply = removed ? GB_FOUNDING_REMOVED : GB_FOUNDING_SAME_CLUSTER;
     return removed ? await_all(founding) : 0;
 }
 
@@ -172,11 +172,11 @@ bool gb_founding_admits(const struct gb_founding *founding, struct goblin_slice 
 {
     struct gb_message message;
     /* A malformed message passes, so that the node rejects it. */
-    if (founding->rule == GB_FOUNDING_OVER || !gb_message_decode(&message, bytes) ||
+    if (founding->rule == GB_FOUNDING_DONE || !gb_message_decode(&message, bytes) ||
         message.type == GB_MESSAGE_ROSTER) {
         return true;
     }
-    if (find_reply(founding, GB_FOUNDING_RIVAL) != NULL) {
+    if (find_reply(founding, GB_FOUNDING_OTHER_CLUSTER) != NULL) {
         return false;
     }
     /* Only the messages of a first election are held back. A message from a leader, or from a
@@ -186,27 +186,28 @@ bool gb_founding_admits(const struct gb_founding *founding, struct goblin_slice 
         message.type == GB_MESSAGE_VOTED || (message.type == GB_MESSAGE_VOTE && message.index <= 1);
     return !is_first_election || (find_reply(founding, GB_FOUNDING_PENDING) == NULL &&
                                   find_reply(founding, GB_FOUNDING_REMOVED) == NULL &&
-                                  gb_founding_wait(founding).cause == GB_KV_WAIT_NONE);
+                                  gb_founding_wait_reason(founding).cause == GB_KV_WAIT_NONE);
 }
 
 /* ---- reasons for waiting -------------------------------------------------------------------- */
 
-struct gb_kv_wait gb_founding_wait(const struct gb_founding *founding)
+struct gb_kv_wait gb_founding_wait_reason(const struct gb_founding *founding)
 {
-    const struct gb_founding_peer *other = find_reply(founding, GB_FOUNDING_RIVAL);
-    const struct gb_founding_peer *unreached = find_reply(founding, GB_FOUNDING_SILENT);
+    const struct gb_founding_peer *other = find_reply(founding, GB_FOUNDING_OTHER_CLUSTER);
+    const struct gb_founding_peer *unreached = find_reply(founding, GB_FOUNDING_UNREACHED);
     if (other != NULL) {
-        return (struct gb_kv_wait){GB_KV_WAIT_RIVAL, other->id};
+        return (struct gb_kv_wait){GB_KV_WAIT_OTHER_CLUSTER, other->id};
     }
     return unreached != NULL && founding->rule == GB_FOUNDING_AWAIT_ALL
-               ? (struct gb_kv_wait){GB_KV_WAIT_ANSWER, unreached->id}
+               ? (struct gb_kv_wait){GB_KV_WAIT_RESPONSE, unreached->id}
                : (struct gb_kv_wait){GB_KV_WAIT_NONE, 0};
 }
 
-bool gb_founding_explain(struct gb_founding *founding, int64_t now_ms, char *text, size_t size)
+bool gb_founding_format_warning(struct gb_founding *founding, int64_t now_ms, char *text,
+                                size_t size)
 {
-    const struct gb_kv_wait wait = gb_founding_wait(founding);
-    const struct gb_founding_peer *other = find_reply(founding, GB_FOUNDING_RIVAL);
+    const struct gb_kv_wait wait = gb_founding_wait_reason(founding);
+    const struct gb_founding_peer *other = find_reply(founding, GB_FOUNDING_OTHER_CLUSTER);
     bool removed = find_reply(founding, GB_FOUNDING_REMOVED) != NULL;
     if (other != NULL) {
         (void)snprintf(text, size,
@@ -214,16 +215,16 @@ bool gb_founding_explain(struct gb_founding *founding, int64_t now_ms, char *tex
                        "this name, %016" PRIx64 ". To join that one, create this node again with "
                        "--join and an unused id, and add it. If both are new, create them with "
                        "the same members and sizes",
-                       other->id, other->rival_id);
+                       other->id, other->other_cluster_id);
     } else if (removed) {
         (void)snprintf(text, size,
                        "not founding a cluster: it exists already, and has removed node %" PRIu64
                        ". Create this node again with --join and an unused id, and add it",
                        founding->id);
-    } else if (wait.cause == GB_KV_WAIT_ANSWER) {
+    } else if (wait.cause == GB_KV_WAIT_RESPONSE) {
         (void)snprintf(text, size, "not founding a cluster before node %" PRIu64 " has answered",
                        wait.id);
     }
     return (removed || wait.cause != GB_KV_WAIT_NONE) &&
-           gb_complaint_raise(&founding->complaint, text, now_ms);
+           gb_warning_raise(&founding->warning, text, now_ms);
 }

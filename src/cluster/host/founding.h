@@ -21,12 +21,12 @@
 #ifndef GB_CLUSTER_FOUNDING_H
 #define GB_CLUSTER_FOUNDING_H
 
-#include "cluster/peer/complaint.h"
+#include "cluster/peer/warning.h"
 #include "cluster/wire/greeting.h"
 
 /* The condition on which the node may take part in a first election. */
 enum gb_founding_rule {
-    GB_FOUNDING_OVER, /* none: the node is not, or no longer, a new founding member */
+    GB_FOUNDING_DONE, /* none: the node is not, or no longer, a new founding member */
     /* Every other member has been dialled, successfully or not. */
     GB_FOUNDING_TRY_ALL,
     /* Every other member has responded as a node of this cluster. */
@@ -37,11 +37,11 @@ enum gb_founding_rule {
 enum gb_founding_reply {
     /* The first attempt has not ended, or the member's roster has not arrived yet. */
     GB_FOUNDING_PENDING,
-    GB_FOUNDING_SILENT, /* it was not reached, or is not a node of a cluster of this name */
+    GB_FOUNDING_UNREACHED, /* it was not reached, or is not a node of a cluster of this name */
     /* It is in this cluster, and has reported any earlier node with this node's id. */
-    GB_FOUNDING_OURS,
+    GB_FOUNDING_SAME_CLUSTER,
     /* It belongs to another cluster of the same name. */
-    GB_FOUNDING_RIVAL,
+    GB_FOUNDING_OTHER_CLUSTER,
     GB_FOUNDING_REMOVED, /* it reports that the cluster exists and has removed this node's id */
 };
 
@@ -56,9 +56,9 @@ struct gb_founding {
     struct gb_founding_peer {
         uint64_t id;
         enum gb_founding_reply reply;
-        uint64_t rival_id; /* for GB_FOUNDING_OTHER_CLUSTER: the id of that cluster */
+        uint64_t other_cluster_id; /* for GB_FOUNDING_OTHER_CLUSTER: the id of that cluster */
     } peers[GB_KV_MEMBERS_MAX];
-    struct gb_complaint complaint;
+    struct gb_warning warning;
 };
 
 /* Durably records that the node in `dir` must wait for every member. Returns 0 or a negative
@@ -77,19 +77,20 @@ void gb_founding_end(struct gb_founding *founding);
 
 /* Records the result of dialling member `id`; see `on_dial_result` in gb_peers_options. Returns 0,
  * or a negative errno if meeting another cluster could not be recorded in the directory. */
-int gb_founding_note_attempt(struct gb_founding *founding, uint64_t id,
-                             const struct gb_greeting *greeting, bool accepted);
+int gb_founding_on_dial_result(struct gb_founding *founding, uint64_t id,
+                               const struct gb_greeting *greeting, bool accepted);
 /* Updates the sender's state if the message is a roster. Returns 0, or a negative errno if this
  * node's removal could not be recorded in the directory. */
-int gb_founding_note_message(struct gb_founding *founding, const struct gb_sender *from,
-                             struct goblin_slice bytes);
+int gb_founding_on_message(struct gb_founding *founding, const struct gb_sender *from,
+                           struct goblin_slice bytes);
 /* Returns whether the message may be passed to the node. */
 bool gb_founding_admits(const struct gb_founding *founding, struct goblin_slice bytes);
 
 /* Returns the member that is known to delay the founding, and the cause; or GB_KV_WAIT_NONE. */
-struct gb_kv_wait gb_founding_wait(const struct gb_founding *founding);
+struct gb_kv_wait gb_founding_wait_reason(const struct gb_founding *founding);
 /* Writes the reason why the node is not founding its cluster to `text`. Returns true if there is a
  * reason and the rate limit allows logging it now. */
-bool gb_founding_explain(struct gb_founding *founding, int64_t now_ms, char *text, size_t size);
+bool gb_founding_format_warning(struct gb_founding *founding, int64_t now_ms, char *text,
+                                size_t size);
 
 #endif

@@ -10,7 +10,7 @@ static void *run_helper(void *arg)
 {
     struct gb_helper_thread *helper = arg;
     for (;;) {
-        if (sem_wait(&helper->asked) != 0) {
+        if (sem_wait(&helper->wakeup) != 0) {
             continue;
         }
         if (helper->stop) {
@@ -24,7 +24,7 @@ static void *run_helper(void *arg)
 
 int gb_helper_thread_start(struct gb_helper_thread *helper, const char *name)
 {
-    (void)sem_init(&helper->asked, 0, 0);
+    (void)sem_init(&helper->wakeup, 0, 0);
     int rc = gb_thread_start(&helper->thread, name, run_helper, helper);
     helper->started = rc == 0;
     return rc;
@@ -34,9 +34,9 @@ void gb_helper_thread_stop(struct gb_helper_thread *helper)
 {
     if (helper->started) {
         helper->stop = true;
-        (void)sem_post(&helper->asked);
+        (void)sem_post(&helper->wakeup);
         (void)pthread_join(helper->thread, NULL);
-        (void)sem_destroy(&helper->asked);
+        (void)sem_destroy(&helper->wakeup);
         helper->started = false;
     }
 }
@@ -45,10 +45,10 @@ void gb_helper_thread_begin(struct gb_helper_thread *helper)
 {
     GB_DEV_ASSERT(!helper->busy);
     helper->busy = true;
-    (void)sem_post(&helper->asked);
+    (void)sem_post(&helper->wakeup);
 }
 
-bool gb_helper_thread_take(struct gb_helper_thread *helper, int *result)
+bool gb_helper_thread_poll(struct gb_helper_thread *helper, int *result)
 {
     if (!helper->done) {
         return false;

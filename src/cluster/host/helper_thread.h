@@ -20,7 +20,7 @@ struct gb_helper_thread {
 
     pthread_t thread;
     /* Posted to request a run, or the thread's exit. */
-    sem_t asked;
+    sem_t wakeup;
     bool started;
     /* A run has begun, and the owner has not collected its result yet. */
     bool busy;
@@ -38,6 +38,6 @@ void gb_helper_thread_stop(struct gb_helper_thread *helper);
 void gb_helper_thread_begin(struct gb_helper_thread *helper);
 /* Returns true, once for each run, when the function has returned, and stores its result in
  * *result. Does not block. */
-bool gb_helper_thread_take(struct gb_helper_thread *helper, int *result);
+bool gb_helper_thread_poll(struct gb_helper_thread *helper, int *result);
 
 #endif

@@ -21,9 +21,9 @@
 
 #define GRACE_MS 500 /* extra time for the node's own timeout response, which is more precise */
 
-struct gb_local_call *gb_run_create_order(struct gb_loop *loop,
-                                          void (*done)(struct gb_local_call *local_call),
-                                          void *owner)
+struct gb_local_call *gb_local_call_create(struct gb_loop *loop,
+                                           void (*done)(struct gb_local_call *local_call),
+                                           void *owner)
 {
     struct gb_local_call *local_call = calloc(1, sizeof(*local_call));
     if (local_call != NULL) {
@@ -35,7 +35,7 @@ struct gb_local_call *gb_run_create_order(struct gb_loop *loop,
     return local_call;
 }
 
-void gb_run_destroy_order(struct gb_local_call *local_call)
+void gb_local_call_destroy(struct gb_local_call *local_call)
 {
     GB_ASSERT(!gb_wheel_is_armed(&local_call->deadline));
     GB_DEV_ASSERT(local_call->cluster->call_bytes >= local_call->counted_bytes);
@@ -65,7 +65,7 @@ static bool remove_if_queued(struct gb_local_call *local_call)
     (void)pthread_mutex_lock(&cluster->lock);
     bool queued = local_call->state == GB_LOCAL_CALL_QUEUED;
     if (queued) {
-        TAILQ_REMOVE(&cluster->orders, local_call, queue);
+        TAILQ_REMOVE(&cluster->local_calls, local_call, queue);
     }
     (void)pthread_mutex_unlock(&cluster->lock);
     return queued;
@@ -84,7 +84,7 @@ static void on_timeout(struct gb_deadline *deadline)
     /* The node has taken the call. Allocate the substitute before abandoning the call; without
      * memory, try again later. */
     struct gb_local_call *substitute =
-        gb_run_create_order(local_call->loop, local_call->done, local_call->owner);
+        gb_local_call_create(local_call->loop, local_call->done, local_call->owner);
     if (substitute == NULL) {
         gb_loop_arm(local_call->loop, deadline, local_call->loop->now_ms + GRACE_MS);
         return;
@@ -98,17 +98,17 @@ static void on_timeout(struct gb_deadline *deadline)
         fail_call(substitute,
                   gb_call_only_reads(substitute->kind) ? GB_KV_EUNAVAILABLE : GB_KV_EUNKNOWN);
     } else {
-        gb_run_destroy_order(substitute); /* the node has just completed the call */
+        gb_local_call_destroy(substitute); /* the node has just completed the call */
     }
 }
 
-int gb_run_send(struct gb_local_call *local_call)
+int gb_local_call_send(struct gb_local_call *local_call)
 {
     GB_DEV_ASSERT(!gb_wheel_is_armed(&local_call->deadline));
     struct gb_cluster *cluster = local_call->cluster;
     int64_t due_ms = local_call->loop->now_ms + local_call->call.timeout_ms + GRACE_MS;
     uint64_t bytes = sizeof(*local_call) + local_call->call.request.capacity;
-    bool reserved = gb_run_take_bytes(cluster, bytes);
+    bool reserved = gb_run_reserve_bytes(cluster, bytes);
     local_call->counted_bytes += reserved ? bytes : 0;
     local_call->kind = local_call->call.kind;
     (void)pthread_mutex_lock(&cluster->lock);
@@ -117,10 +117,10 @@ int gb_run_send(struct gb_local_call *local_call)
         rc = GB_KV_EUNAVAILABLE;
     }
     /* If the queue is not empty, the sender of an earlier call wakes the node. */
-    bool wakes = rc == GB_PENDING && TAILQ_EMPTY(&cluster->orders);
+    bool wakes = rc == GB_PENDING && TAILQ_EMPTY(&cluster->local_calls);
     if (rc == GB_PENDING) {
         atomic_store_explicit(&local_call->state, GB_LOCAL_CALL_QUEUED, memory_order_relaxed);
-        TAILQ_INSERT_TAIL(&cluster->orders, local_call, queue);
+        TAILQ_INSERT_TAIL(&cluster->local_calls, local_call, queue);
     }
     cluster->refusals.overload += !reserved;
     (void)pthread_mutex_unlock(&cluster->lock);
@@ -142,7 +142,7 @@ static void on_response_posted(struct gb_post *post)
         (void *)((char *)post - offsetof(struct gb_local_call, post));
     GB_DEV_ASSERT(local_call->state == GB_LOCAL_CALL_COMPLETE);
     gb_wheel_drop(&local_call->loop->wheel, &local_call->deadline);
-    if (gb_call_only_reads(local_call->kind) && gb_stall_is_on(&local_call->cluster->stall) &&
+    if (gb_call_only_reads(local_call->kind) && gb_stall_is_active(&local_call->cluster->stall) &&
         gb_call_status(&local_call->call) == GOBLIN_OK) {
         fail_call(local_call, GB_KV_EUNAVAILABLE);
     } else {
@@ -158,7 +158,7 @@ struct gb_call *gb_local_call_take_all(struct gb_cluster *cluster, bool last)
     struct gb_call **end = &first;
     (void)pthread_mutex_lock(&cluster->lock);
     GB_DEV_ASSERT(!cluster->closed);
-    for (struct gb_local_call *local_call = TAILQ_FIRST(&cluster->orders); local_call != NULL;
+    for (struct gb_local_call *local_call = TAILQ_FIRST(&cluster->local_calls); local_call != NULL;
          local_call = TAILQ_NEXT(local_call, queue)) {
         GB_DEV_ASSERT(local_call->state == GB_LOCAL_CALL_QUEUED);
         atomic_store_explicit(&local_call->state, GB_LOCAL_CALL_HELD, memory_order_relaxed);
@@ -166,7 +166,7 @@ struct gb_call *gb_local_call_take_all(struct gb_cluster *cluster, bool last)
         end = &local_call->call.next;
     }
     *end = NULL;
-    TAILQ_INIT(&cluster->orders);
+    TAILQ_INIT(&cluster->local_calls);
     cluster->closed = last;
     (void)pthread_mutex_unlock(&cluster->lock);
     return first;
@@ -179,7 +179,7 @@ void gb_local_call_complete(void *arg, struct gb_call *call)
     enum gb_local_call_state state = GB_LOCAL_CALL_HELD;
     if (!atomic_compare_exchange_strong(&local_call->state, &state, GB_LOCAL_CALL_COMPLETE)) {
         GB_ASSERT(state == GB_LOCAL_CALL_ABANDONED);
-        gb_run_destroy_order(local_call);
+        gb_local_call_destroy(local_call);
         return;
     }
     local_call->counted_bytes += call->response.len;

@@ -86,11 +86,11 @@ void gb_placement_set_server(void *arg, struct gb_server *server)
             placement->grpc_count == GB_PLACEMENT_LISTENERS_MAX) {
             continue;
         }
-        gb_lookup_wait(&numeric, listener->address);
+        gb_lookup_resolve(&numeric, listener->address);
         if (numeric.error == 0) {
-            memcpy(&placement->grpc_listeners[placement->grpc_count++], numeric.found->ai_addr,
-                   numeric.found->ai_addrlen);
-            freeaddrinfo(numeric.found);
+            memcpy(&placement->grpc_listeners[placement->grpc_count++], numeric.addresses->ai_addr,
+                   numeric.addresses->ai_addrlen);
+            freeaddrinfo(numeric.addresses);
         }
     }
     placement->has_server = true;
@@ -136,7 +136,7 @@ static void warn_misplaced(const struct gb_cluster *cluster, struct gb_placement
                            const char *action, const char *why)
 {
     char text[LINE_BYTES];
-    if (gb_complaint_raise(&check->complaint, why, gb_run_now_ms())) {
+    if (gb_warning_raise(&check->warning, why, gb_run_now_ms())) {
         (void)snprintf(text, sizeof(text), "this node does not %s at its recorded address %s: %s",
                        action, check->address, why);
         gb_run_log(cluster, GOBLIN_LOG_WARN, text);
@@ -181,7 +181,7 @@ static bool serves_grpc(struct gb_cluster *cluster, const char *address)
     const struct gb_lookup_result *lookup = poll_lookup(cluster, check, address);
     if (lookup != NULL) {
         check->result =
-            lookup->error == 0 ? match_grpc(placement, lookup->found) : GB_PLACEMENT_WRONG;
+            lookup->error == 0 ? match_grpc(placement, lookup->addresses) : GB_PLACEMENT_WRONG;
         if (check->result == GB_PLACEMENT_WRONG) {
             warn_misplaced(cluster, check, "serve gRPC",
                            lookup->error != 0
@@ -192,7 +192,7 @@ static bool serves_grpc(struct gb_cluster *cluster, const char *address)
         end_lookup(check);
     }
     /* A loopback listener suffices only while all members are on this host. */
-    if (check->result == GB_PLACEMENT_LOOPBACK && gb_peers_span_hosts(cluster->peers)) {
+    if (check->result == GB_PLACEMENT_LOOPBACK && gb_peers_any_remote(cluster->peers)) {
         warn_misplaced(cluster, check, "serve gRPC",
                        "it listens only on loopback, but other members are on other hosts; correct "
                        "/etc/hosts, or give --grpc or --grpc-tls an address that they reach");
@@ -208,7 +208,7 @@ static bool move_peer_listener(struct gb_cluster *cluster, const struct gb_looku
     struct gb_placement_check *check = &cluster->placement.peer;
     const struct sockaddr_storage listener = gb_peers_listener(cluster->peers);
     struct goblin_error error;
-    if (lookup->error == 0 && listens_at(&listener, lookup->found)) {
+    if (lookup->error == 0 && listens_at(&listener, lookup->addresses)) {
         return true;
     }
     if (cluster->options.peer_listen != NULL) {
@@ -248,7 +248,7 @@ static bool accepts_peers(struct gb_cluster *cluster, const struct gb_kv_member 
     return check->result == GB_PLACEMENT_RIGHT || gb_peers_is_dialled_by_any(cluster->peers);
 }
 
-void gb_placement_turn(struct gb_cluster *cluster)
+void gb_placement_tick(struct gb_cluster *cluster)
 {
     const struct gb_kv_members *members = &cluster->members;
     struct gb_kv_reach reach = {.misplaced = 0};

@@ -10,9 +10,9 @@
 
 #include <stdatomic.h>
 
-#include "cluster/peer/complaint.h"
 #include "cluster/peer/lookup.h"
 #include "cluster/peer/peers.h"
+#include "cluster/peer/warning.h"
 
 #define GB_PLACEMENT_LISTENERS_MAX 32u
 
@@ -34,7 +34,7 @@ struct gb_placement_check {
     struct gb_lookup *lookup; /* NULL: no lookup is in progress */
     /* When the next lookup may start. */
     int64_t due_ms;
-    struct gb_complaint complaint;
+    struct gb_warning warning;
 };
 
 /* The checks of both addresses. Initialize the struct with zeros. */
@@ -51,7 +51,7 @@ struct gb_placement {
 void gb_placement_set_server(void *arg, struct gb_server *server);
 /* Advances the checks without blocking. Reports to the node which of its own addresses are wrong,
  * and which members it cannot reach. */
-void gb_placement_turn(struct gb_cluster *cluster);
+void gb_placement_tick(struct gb_cluster *cluster);
 void gb_placement_fini(struct gb_placement *placement);
 
 #endif

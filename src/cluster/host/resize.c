@@ -25,7 +25,7 @@
 #include "cluster/host/directory.h"
 #include "cluster/host/founding.h"
 #include "cluster/host/space.h"
-#include "cluster/host/survey.h"
+#include "cluster/host/summary.h"
 
 /* How much a resize has to do. */
 enum work {
@@ -93,7 +93,7 @@ static int open_journal(struct resize *resize, bool read_only, struct goblin **s
     options.memory_bytes = gb_max(options.memory_bytes, resize->to.journal.memory_bytes);
     options.read_only = read_only;
     options.preallocate = false;
-    int rc = gb_survey_open_journal(store, &options, error);
+    int rc = gb_summary_open_journal(store, &options, error);
     return rc == -EBUSY ? gb_explain_fail(error, rc, "%s is in use: stop its node first",
                                           resize->directory.path)
                         : rc;
@@ -110,10 +110,10 @@ static int read_quota(struct resize *resize, struct goblin_error *error)
         return rc;
     }
     struct gb_journal journal;
-    struct gb_survey summary = {.id = 0};
+    struct gb_summary summary = {.id = 0};
     /* -EROFS is harmless: gb_journal_init writes only after it has checked everything. */
     rc = gb_journal_init(&journal, store, 0);
-    rc = rc < 0 && rc != -EROFS ? rc : gb_survey_journal(&summary, &journal);
+    rc = rc < 0 && rc != -EROFS ? rc : gb_summary_from_journal(&summary, &journal);
     resize->quota = summary.quota;
     gb_journal_fini(&journal);
     (void)goblin_close(store);
@@ -129,7 +129,7 @@ static enum work find_work(const struct resize *resize)
     if (from->size_bytes != to->size_bytes || from->journal_size_bytes != to->journal_size_bytes) {
         return WORK_STORES;
     }
-    if (gb_layout_check_settled(resize->directory.path, NULL) < 0) {
+    if (gb_layout_check_no_resize(resize->directory.path, NULL) < 0) {
         return WORK_REVERT;
     }
     return from->record.present && from->record.memory_bytes == to->record.memory_bytes
@@ -144,7 +144,7 @@ static int check_space(const struct resize *resize, struct goblin_error *error)
     int rc = gb_space_check(&resize->to, resize->directory.path, error);
     if (rc < 0) {
         const struct goblin_error cause = *error;
-        bool settled = gb_layout_check_settled(resize->directory.path, NULL) >= 0;
+        bool settled = gb_layout_check_no_resize(resize->directory.path, NULL) >= 0;
         gb_explain_set(error, "%.380s. %s", cause.text,
                        settled ? "The node keeps its old size"
                                : "An earlier resize is unfinished: run it again with the old size");
@@ -203,7 +203,7 @@ static int trim_journal(struct resize *resize, struct goblin_error *error)
     rc = gb_journal_init(&journal, store, 0);
     if (rc >= 0 && (journal.bytes > resize->to.journal_bytes ||
                     journal.last + 1 - journal.first > resize->to.journal_entries)) {
-        rc = gb_journal_trim(&journal, journal.head.floor.index + 1);
+        rc = gb_journal_trim(&journal, journal.head.snapshot.index + 1);
     }
     gb_journal_fini(&journal);
     int closed = goblin_close(store);
@@ -244,7 +244,7 @@ static int write_marker(const struct resize *resize, struct goblin_error *error)
                     O_WRONLY | O_CREAT | O_NOFOLLOW | O_TRUNC | O_CLOEXEC, 0640);
     int rc = fd >= 0 && fsync(dir_fd) == 0 ? 0 : -errno;
     if (rc == 0) {
-        gb_directory_give(resize->directory.path, fd);
+        gb_directory_set_owner(resize->directory.path, fd);
         if (resize->work != WORK_RECORD) {
             gb_space_release(&resize->from);
         }
@@ -318,7 +318,7 @@ int gb_cluster_resize(struct gb_cluster_resizing *resizing, struct goblin_error 
     rc = rc < 0 || resize.work == WORK_NONE ? rc : execute_resize(&resize, error);
     (void)close(resize.directory.fd);
     if (rc >= 0) {
-        const struct gb_quota offer = gb_layout_offer(&resize.to);
+        const struct gb_quota offer = gb_layout_offered_quota(&resize.to);
         resizing->capacity_keys = offer.keys;
         resizing->capacity_bytes = offer.bytes;
         resizing->damaged = resize.damaged;

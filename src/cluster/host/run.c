@@ -50,7 +50,7 @@ void gb_run_status(struct gb_cluster *cluster, struct gb_kv_status *status)
     status->refused_unavailable += cluster->refusals.unavailable;
     status->unknown_outcomes += cluster->refusals.unknown;
     (void)pthread_mutex_unlock(&cluster->lock);
-    if (status->stalled != 0 || gb_stall_is_on(&cluster->stall)) {
+    if (status->stalled != 0 || gb_stall_is_active(&cluster->stall)) {
         status->stalled = 1;
         status->ready = false;
         status->leader = 0;
@@ -58,10 +58,10 @@ void gb_run_status(struct gb_cluster *cluster, struct gb_kv_status *status)
     }
 }
 
-bool gb_run_passes(const struct gb_cluster *cluster, const struct gb_call *fence)
+bool gb_run_fence_is_satisfied(const struct gb_cluster *cluster, const struct gb_call *fence)
 {
-    return !gb_stall_is_on(&cluster->stall) &&
-           gb_view_passes(&cluster->view, fence, gb_run_now_ms());
+    return !gb_stall_is_active(&cluster->stall) &&
+           gb_view_satisfies_fence(&cluster->view, fence, gb_run_now_ms());
 }
 
 bool gb_run_is_busy(void *arg)
@@ -70,7 +70,7 @@ bool gb_run_is_busy(void *arg)
     return cluster->call_bytes >= cluster->plan.call_bytes;
 }
 
-bool gb_run_take_bytes(struct gb_cluster *cluster, uint64_t bytes)
+bool gb_run_reserve_bytes(struct gb_cluster *cluster, uint64_t bytes)
 {
     if (gb_run_is_busy(cluster)) {
         return false;
@@ -123,12 +123,12 @@ static void begin_sync(void *arg, enum gb_node_store store)
 
 static void on_changed(void *arg, const struct gb_effect *effect)
 {
-    gb_watch_tell(arg, effect);
+    gb_watch_notify(arg, effect);
 }
 
 static void on_entry_applied(void *arg, int64_t time_ms)
 {
-    gb_watch_pass(arg, time_ms);
+    gb_watch_advance_time(arg, time_ms);
 }
 
 static void set_members(void *arg, const struct gb_kv_members *members)
@@ -171,7 +171,7 @@ static void log_node_message(void *arg, enum goblin_log_level level, const char 
 static void fill_greeting(void *arg, struct gb_greeting *greeting)
 {
     const struct gb_cluster *cluster = arg;
-    gb_node_introduce(cluster->node, greeting);
+    gb_node_fill_greeting(cluster->node, greeting);
     greeting->name_hash = cluster->plan.record.name_hash;
 }
 
@@ -179,7 +179,7 @@ static void on_dial_result(void *arg, uint64_t id, const struct gb_greeting *gre
                            const char *why)
 {
     struct gb_cluster *cluster = arg;
-    if (gb_founding_note_attempt(&cluster->founding, id, greeting, why == NULL) < 0) {
+    if (gb_founding_on_dial_result(&cluster->founding, id, greeting, why == NULL) < 0) {
         gb_run_log(cluster, GOBLIN_LOG_ERROR,
                    "cannot record in the node's directory that another cluster has this name");
     }
@@ -187,12 +187,12 @@ static void on_dial_result(void *arg, uint64_t id, const struct gb_greeting *gre
 
 static bool on_greeting(void *arg, const struct gb_sender *from)
 {
-    return gb_node_greet(((struct gb_cluster *)arg)->node, from);
+    return gb_node_on_greeting(((struct gb_cluster *)arg)->node, from);
 }
 
 static void on_partial_message(void *arg, const struct gb_sender *from)
 {
-    gb_node_expect(((struct gb_cluster *)arg)->node, from);
+    gb_node_receive_partial(((struct gb_cluster *)arg)->node, from);
 }
 
 /* Passes a message to the node, unless the founding rules drop it. Returns false if the node finds
@@ -200,7 +200,7 @@ static void on_partial_message(void *arg, const struct gb_sender *from)
 static bool on_message(void *arg, const struct gb_sender *from, struct goblin_slice message)
 {
     struct gb_cluster *cluster = arg;
-    if (gb_founding_note_message(&cluster->founding, from, message) < 0) {
+    if (gb_founding_on_message(&cluster->founding, from, message) < 0) {
         gb_run_log(cluster, GOBLIN_LOG_ERROR,
                    "cannot record in the node's directory that its cluster exists already");
     }
@@ -210,12 +210,12 @@ static bool on_message(void *arg, const struct gb_sender *from, struct goblin_sl
 
 /* ---- the node's thread ---------------------------------------------------------------------- */
 
-static struct gb_survey summary_of(const struct gb_cluster *cluster)
+static struct gb_summary summary_of(const struct gb_cluster *cluster)
 {
     const struct gb_kv_member *self = gb_effect_find_member(&cluster->members, cluster->status.id);
-    struct gb_survey summary = {.quota = {cluster->status.quota_keys, cluster->status.quota_bytes},
-                                .id = cluster->status.id,
-                                .cluster_id = cluster->status.cluster_id};
+    struct gb_summary summary = {.quota = {cluster->status.quota_keys, cluster->status.quota_bytes},
+                                 .id = cluster->status.id,
+                                 .cluster_id = cluster->status.cluster_id};
     if (self != NULL) {
         memcpy(summary.peer, self->peer, sizeof(summary.peer));
     }
@@ -229,7 +229,8 @@ static void update_founding(struct gb_cluster *cluster)
     char text[512];
     if (cluster->status.commit_index > 1) {
         gb_founding_end(&cluster->founding);
-    } else if (gb_founding_explain(&cluster->founding, gb_run_now_ms(), text, sizeof(text))) {
+    } else if (gb_founding_format_warning(&cluster->founding, gb_run_now_ms(), text,
+                                          sizeof(text))) {
         gb_run_log(cluster, GOBLIN_LOG_WARN, text);
     }
 }
@@ -241,14 +242,14 @@ static void publish_status(struct gb_cluster *cluster)
         cluster->peers != NULL ? gb_peers_expiry(cluster->peers) : (struct gb_link_expiry){0};
     (void)pthread_mutex_lock(&cluster->lock);
     gb_node_status(cluster->node, &cluster->status);
-    cluster->status.wait = gb_founding_wait(&cluster->founding);
+    cluster->status.wait = gb_founding_wait_reason(&cluster->founding);
     cluster->status.peer_certificate_expiry_seconds = expiry.own_s;
     cluster->status.peer_ca_certificate_expiry_seconds = expiry.authority_s;
     cluster->lacks_keys &= !cluster->status.ready;
     cluster->status.complete &= !cluster->lacks_keys;
     (void)pthread_mutex_unlock(&cluster->lock);
-    const struct gb_survey summary = summary_of(cluster);
-    gb_survey_publish(&cluster->summary, &summary, cluster->options.dir);
+    const struct gb_summary summary = summary_of(cluster);
+    gb_summary_write(&cluster->summary, &summary, cluster->options.dir);
 }
 
 /* Gives the node the time, followed by this tick's events: finished syncs, peer messages, local
@@ -260,7 +261,7 @@ static void deliver_events(struct gb_cluster *cluster, bool last)
     gb_node_set_time(cluster->node, gb_run_now_ms(), gb_wall_ms());
     for (unsigned store = GB_NODE_JOURNAL; store <= GB_NODE_DATA; store++) {
         int result = 0;
-        if (gb_helper_thread_take(&cluster->syncs[store], &result)) {
+        if (gb_helper_thread_poll(&cluster->syncs[store], &result)) {
             gb_node_synced(cluster->node, (enum gb_node_store)store, result);
         }
     }
@@ -290,7 +291,7 @@ static void *run_node(void *arg)
     bool stale = false; /* the published status does not include the latest tick */
     for (bool last = false; !last;) {
         eventfd_t count = 0;
-        gb_peers_watch(cluster->peers, fds);
+        gb_peers_fill_pollfds(cluster->peers, fds);
         *wake = (struct pollfd){.fd = cluster->wake_fd, .events = POLLIN};
         int idle_ms = stale ? 1 : GB_NODE_TICK_MS;
         (void)poll(fds, GB_PEERS_FDS + 1, more ? 0 : idle_ms);
@@ -301,7 +302,7 @@ static void *run_node(void *arg)
         last = cluster->stop;
         gb_peers_read(cluster->peers, fds, now_ms);
         deliver_events(cluster, last);
-        more = gb_node_turn(cluster->node);
+        more = gb_node_tick(cluster->node);
         gb_watch_flush(cluster);
         more |= gb_peers_flush(cluster->peers);
         /* Publish at most once per millisecond. While the status is stale, the next poll waits for
@@ -309,12 +310,12 @@ static void *run_node(void *arg)
         stale = now_ms == published_ms;
         if (!stale) {
             published_ms = now_ms;
-            gb_placement_turn(cluster);
+            gb_placement_tick(cluster);
             publish_status(cluster);
             update_founding(cluster);
         }
         /* Show the stall monitor that this thread is making progress. */
-        cluster->stall.round++;
+        cluster->stall.ticks++;
     }
     return NULL;
 }
@@ -341,7 +342,7 @@ static int create_node(struct gb_cluster *cluster, struct goblin_error *error)
         .election_ms = cluster->options.election_ms,
         .lease_reads = cluster->options.lease_reads,
         .capacity = plan->capacity,
-        .offered = gb_layout_offer(plan),
+        .offered = gb_layout_offered_quota(plan),
         .journal_bytes = plan->journal_bytes,
         .journal_entries = plan->journal_entries,
         .window_bytes = plan->window_bytes,
@@ -358,7 +359,7 @@ static int create_node(struct gb_cluster *cluster, struct goblin_error *error)
 /* Sets up the founding rules, opens the peer listener and names the members to dial. */
 static int create_peers(struct gb_cluster *cluster, struct goblin_error *error)
 {
-    const struct gb_survey summary = summary_of(cluster);
+    const struct gb_summary summary = summary_of(cluster);
     struct gb_greeting own;
     fill_greeting(cluster, &own);
     gb_founding_init(&cluster->founding, cluster->options.dir, &own, &cluster->members);
@@ -371,14 +372,14 @@ static int create_peers(struct gb_cluster *cluster, struct goblin_error *error)
         .cluster_id = cluster->status.cluster_id,
         .id = cluster->status.id,
         .arg = cluster,
-        .introduce = fill_greeting,
-        .attempted = on_dial_result,
-        .greeted = on_greeting,
-        .expect = on_partial_message,
-        .receive = on_message,
+        .fill_greeting = fill_greeting,
+        .on_dial_result = on_dial_result,
+        .on_greeting = on_greeting,
+        .on_partial_message = on_partial_message,
+        .on_message = on_message,
         .log = log_peer_message,
     };
-    int rc = gb_survey_listen_address(&options.listen, &summary, &cluster->options, error);
+    int rc = gb_summary_listen_address(&options.listen, &summary, &cluster->options, error);
     rc = rc < 0 ? rc : gb_peers_create(&cluster->peers, &options, error);
     if (rc >= 0) {
         gb_peers_set_members(cluster->peers, &cluster->members);
@@ -394,9 +395,9 @@ int gb_run_start(struct gb_cluster *cluster, struct goblin_error *error)
     cluster->wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
     int rc = cluster->wake_fd < 0
                  ? -errno
-                 : gb_survey_open_journal(&cluster->journal, &cluster->plan.journal, error);
+                 : gb_summary_open_journal(&cluster->journal, &cluster->plan.journal, error);
     cluster->summary.quota.keys = UINT64_MAX; /* forces the first write of the summary file */
-    cluster->lacks_keys = rc >= 0 && gb_survey_lacks_keys(cluster->journal, cluster->data);
+    cluster->lacks_keys = rc >= 0 && gb_summary_lacks_keys(cluster->journal, cluster->data);
     for (unsigned store = GB_NODE_JOURNAL; rc >= 0 && store <= GB_NODE_DATA; store++) {
         struct gb_helper_thread *helper = &cluster->syncs[store];
         helper->run = sync_store;

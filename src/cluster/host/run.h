@@ -17,7 +17,7 @@
 #include "cluster/host/placement.h"
 #include "cluster/host/spool_file.h"
 #include "cluster/host/stall.h"
-#include "cluster/host/survey.h"
+#include "cluster/host/summary.h"
 #include "cluster/node/node.h"
 #include "cluster/store/layout.h"
 #include "cluster/store/prefixes.h"
@@ -66,7 +66,7 @@ struct gb_refusals {
 /* The watch events of the log entry that is being applied. */
 struct gb_watch_entry {
     /* The watchers that have a batch of events; the list holds a reference to each. */
-    struct gb_watcher *told;
+    struct gb_watcher *notified;
     uint64_t events;
 };
 
@@ -83,7 +83,7 @@ struct gb_cluster {
     _Atomic uint64_t call_bytes;
     _Atomic unsigned streams;
     _Atomic unsigned spool_files;
-    _Atomic int64_t spool_logged; /* the latest period in which a spool failure was logged */
+    _Atomic int64_t spool_log_period; /* the latest period in which a spool failure was logged */
     /* Requests to the node's thread: hand over leadership, reload the certificates, exit. */
     _Atomic bool retire;
     _Atomic bool reload;
@@ -92,7 +92,7 @@ struct gb_cluster {
     int wake_fd;
 
     pthread_mutex_t lock; /* guards the next four fields; a leaf lock */
-    TAILQ_HEAD(gb_orders, gb_local_call) orders;
+    TAILQ_HEAD(gb_local_call_queue, gb_local_call) local_calls;
     /* The node's thread accepts no more calls. */
     bool closed;
     struct gb_refusals refusals;
@@ -103,7 +103,7 @@ struct gb_cluster {
     struct gb_watchers watchers;
     struct gb_prefixes prefixes;
     _Atomic unsigned watcher_count;
-    struct gb_watch_entry entry; /* used only by the node's thread */
+    struct gb_watch_entry watch_entry; /* used only by the node's thread */
 
     struct gb_stall stall;
 
@@ -115,7 +115,7 @@ struct gb_cluster {
     struct gb_kv_members members;
     struct gb_founding founding;
     struct gb_placement placement;
-    struct gb_survey summary; /* the contents last written to the summary file */
+    struct gb_summary summary; /* the contents last written to the summary file */
     /* The data store lacked keys at the start, and the node has not been ready since. */
     bool lacks_keys;
     struct gb_helper_thread syncs[2]; /* indexed by enum gb_node_store */
@@ -149,22 +149,22 @@ void gb_run_status(struct gb_cluster *cluster, struct gb_kv_status *status);
 bool gb_run_is_busy(void *arg);
 /* Charges `bytes` to the call budget, which may then be exceeded. Returns false, and charges
  * nothing, if the budget is already used up. */
-bool gb_run_take_bytes(struct gb_cluster *cluster, uint64_t bytes);
+bool gb_run_reserve_bytes(struct gb_cluster *cluster, uint64_t bytes);
 /* Returns whether the data store may be read at once, without sending this fence to the node. */
-bool gb_run_passes(const struct gb_cluster *cluster, const struct gb_call *fence);
+bool gb_run_fence_is_satisfied(const struct gb_cluster *cluster, const struct gb_call *fence);
 
 /* ---- local_call.c. Threads: the call's event loop ------------------------------------------- */
 
 /* Allocates a local call, whose `call` the caller then initializes. Returns NULL if out of
  * memory. */
-struct gb_local_call *gb_run_create_order(struct gb_loop *loop,
-                                          void (*done)(struct gb_local_call *local_call),
-                                          void *owner);
-void gb_run_destroy_order(struct gb_local_call *local_call);
+struct gb_local_call *gb_local_call_create(struct gb_loop *loop,
+                                           void (*done)(struct gb_local_call *local_call),
+                                           void *owner);
+void gb_local_call_destroy(struct gb_local_call *local_call);
 /* Queues the call for the node's thread and returns GB_PENDING. Returns -EBUSY if the call
  * budget is used up, or GB_KV_EUNAVAILABLE if the node has stopped; the caller then still owns
  * the call. */
-int gb_run_send(struct gb_local_call *local_call);
+int gb_local_call_send(struct gb_local_call *local_call);
 
 /* Takes all queued calls, and returns them as a list, oldest first. If `last` is set, later calls
  * are refused. Threads: the node's thread. */
@@ -193,14 +193,14 @@ int64_t gb_backend_ttl_of(const struct gb_loop *loop, int64_t expires_ms);
 /* Returns the operation that performs a put, delete, touch or metadata update. */
 struct gb_kv_op gb_backend_op_of(const struct gb_loop *loop, const struct gb_change *change);
 /* Sets the result fields of a change from the response to its operation. */
-void gb_backend_take_answer(struct gb_change *change, const struct gb_kv_response *response);
+void gb_backend_set_change_result(struct gb_change *change, const struct gb_kv_response *response);
 /* Puts the first `size` bytes of `file` as the value of `change`. Returns GB_PENDING, after which
  * the change's `done` is called, or an error. Borrows the file. */
 int gb_backend_upload(struct gb_loop *loop, struct gb_change *change, struct gb_spool_file *file,
                       uint64_t size);
 
 /* Returns the longest value that a single request can put with this key and metadata. */
-static inline uint64_t gb_backend_whole_max(struct goblin_slice key, struct goblin_slice meta)
+static inline uint64_t gb_backend_single_put_max(struct goblin_slice key, struct goblin_slice meta)
 {
     return GB_KV_BYTES_MAX - key.len - meta.len;
 }
@@ -225,10 +225,10 @@ void gb_watch_destroy(struct gb_watcher *watcher);
 void gb_watch_start(struct gb_watcher *watcher, struct gb_call *call);
 /* Notifies the watchers of a change; `changed` in gb_node_host. With a NULL effect it ends all
  * watches, for which the stall monitor also calls it. */
-void gb_watch_tell(struct gb_cluster *cluster, const struct gb_effect *effect);
+void gb_watch_notify(struct gb_cluster *cluster, const struct gb_effect *effect);
 /* Reports the keys that have expired by `time_ms`, and posts the events of the entry that was just
  * applied; `passed` in gb_node_host. */
-void gb_watch_pass(struct gb_cluster *cluster, int64_t time_ms);
+void gb_watch_advance_time(struct gb_cluster *cluster, int64_t time_ms);
 /* Posts the events collected so far, even if their entry was not applied to its end, as after a
  * failed read. */
 void gb_watch_flush(struct gb_cluster *cluster);

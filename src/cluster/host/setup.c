@@ -19,9 +19,9 @@
 #include "base/explain.h"
 #include "cluster/host/directory.h"
 #include "cluster/host/founding.h"
-#include "cluster/host/survey.h"
+#include "cluster/host/summary.h"
 #include "cluster/store/backup_file.h"
-#include "cluster/store/found.h"
+#include "cluster/store/bootstrap.h"
 #include "cluster/store/layout.h"
 
 /* A backup may need this percentage of the quota, because the responses that are stored for retries
@@ -42,7 +42,7 @@ static int init_founding_head(struct gb_journal_head *head,
                               const struct gb_cluster_init_options *options,
                               const struct gb_quota *quota, struct goblin_error *error)
 {
-    struct gb_snapshot *snapshot = &head->floor;
+    struct gb_snapshot *snapshot = &head->snapshot;
     const char *name = options->name != NULL ? options->name : "";
     head->term = 1;
     *snapshot = (struct gb_snapshot){
@@ -56,9 +56,9 @@ static int init_founding_head(struct gb_journal_head *head,
     /* Encode the snapshot to hash it, and decode it again to validate the members. */
     struct gb_outbuf out = {.data = NULL};
     struct gb_snapshot decoded;
-    gb_effect_encode_floor(&out, snapshot);
+    gb_effect_encode_snapshot(&out, snapshot);
     struct gb_inbuf in = gb_codec_reader(gb_codec_slice(&out));
-    gb_effect_decode_floor(&in, &decoded);
+    gb_effect_decode_snapshot(&in, &decoded);
     head->cluster_id = XXH3_64bits_withSeed(out.data, out.len, XXH3_64bits(name, strlen(name))) | 1;
     gb_codec_free(&out);
     return in.failed ? gb_explain_option(error, "members need distinct ids and peer addresses") : 0;
@@ -121,13 +121,13 @@ static int read_backup(const struct gb_cluster_init_options *options, struct gb_
 static int adopt_backup(struct gb_journal_head *head, const struct gb_cluster_init_options *options,
                         struct goblin_error *error)
 {
-    struct gb_snapshot *snapshot = &head->floor;
+    struct gb_snapshot *snapshot = &head->snapshot;
     const struct gb_totals *totals = &snapshot->state.totals;
     struct gb_backup_page last = {.id = 0};
     int rc = read_backup(options, NULL, &last, error);
     snapshot->state = last.state;
-    if (options->lacking != NULL) {
-        *options->lacking = last.unreadable;
+    if (options->missing_objects != NULL) {
+        *options->missing_objects = last.unreadable;
     }
     uint64_t keys = gb_max(totals->keys, totals->key_bytes / GB_QUOTA_KEY_BYTES);
     if (rc == 0 && (keys > snapshot->quota.keys * BACKUP_PERCENT / 100 ||
@@ -140,7 +140,7 @@ static int adopt_backup(struct gb_journal_head *head, const struct gb_cluster_in
                                  (unsigned long long)snapshot->quota.bytes);
     }
     rc = rc < 0 ? rc : draw_id(&head->cluster_id);
-    snapshot->state.version = gb_found_version(&snapshot->state, gb_wall_ms());
+    snapshot->state.version = gb_bootstrap_version(&snapshot->state, gb_wall_ms());
     return rc;
 }
 
@@ -168,7 +168,7 @@ static int create_stores(struct gb_layout_plan *plan, struct gb_journal_head *he
     }
     struct gb_backup_page last = {.id = 0};
     rc = options->backup != NULL ? load_backup(store, options, &last, error) : 0;
-    head->floor.state.totals = last.state.totals;
+    head->snapshot.state.totals = last.state.totals;
     int closed = goblin_close(store);
     if (rc == 0 && closed < 0) {
         return gb_explain_fail(error, closed, "%s: %s", plan->data_dir, goblin_strerror(closed));
@@ -180,7 +180,7 @@ static int create_stores(struct gb_layout_plan *plan, struct gb_journal_head *he
     }
     uint64_t incarnation = 0;
     rc = draw_id(&incarnation);
-    rc = rc < 0 ? rc : gb_found_journal(store, head, incarnation, last.clock_offset_ms);
+    rc = rc < 0 ? rc : gb_bootstrap_journal(store, head, incarnation, last.clock_offset_ms);
     closed = goblin_close(store);
     rc = rc < 0 ? rc : closed;
     return rc < 0 ? gb_explain_fail(error, rc, "%s: %s", plan->journal_dir, goblin_strerror(rc))
@@ -217,10 +217,10 @@ static int create_node_dir(struct gb_layout_plan *plan, struct gb_journal_head *
  * cluster's id is derived from its first addresses and sizes, which may have changed since. So for
  * a founding member an equal name also counts, or an equal peer address if the node has no recorded
  * name. */
-static bool is_same_cluster(const struct gb_layout_plan *plan, const struct gb_survey *summary,
+static bool is_same_cluster(const struct gb_layout_plan *plan, const struct gb_summary *summary,
                             const struct gb_journal_head *head, uint64_t name_hash)
 {
-    const struct gb_kv_member *self = gb_effect_find_member(&head->floor.members, head->id);
+    const struct gb_kv_member *self = gb_effect_find_member(&head->snapshot.members, head->id);
     if (summary->cluster_id == head->cluster_id || self == NULL) {
         return summary->cluster_id == head->cluster_id;
     }
@@ -234,20 +234,20 @@ static int match_existing_node(const char *dir, struct gb_journal_head *head, ui
                                struct goblin_error *error)
 {
     struct gb_layout_plan plan = {.size_bytes = 0};
-    struct gb_survey summary = {.id = 0};
+    struct gb_summary summary = {.id = 0};
     int rc = gb_layout_load(&plan, dir, 0, error);
     if (rc == -ENOENT) {
         return gb_explain_fail(error, -EEXIST, "%s holds other data: use an empty directory", dir);
     }
     /* After an unfinished resize, the journal has either its old or its new size. Opening it for
      * writing, with any size accepted, resolves which. */
-    if (rc >= 0 && gb_layout_check_settled(dir, error) < 0) {
+    if (rc >= 0 && gb_layout_check_no_resize(dir, error) < 0) {
         struct goblin *journal = NULL;
         plan.journal.size_bytes = plan.journal.segment_bytes = 0;
-        rc = gb_survey_open_journal(&journal, &plan.journal, error);
+        rc = gb_summary_open_journal(&journal, &plan.journal, error);
         (void)goblin_close(journal);
     }
-    rc = rc < 0 ? rc : gb_survey_take(&summary, &plan, dir, error);
+    rc = rc < 0 ? rc : gb_summary_load(&summary, &plan, dir, error);
     if (rc < 0) {
         return rc;
     }
@@ -288,8 +288,9 @@ static uint64_t hash_name(const char *name)
     return name != NULL ? XXH3_64bits(name, strlen(name)) | 1 : 0;
 }
 
-int gb_setup_propose(struct gb_greeting *greeting, const struct gb_cluster_init_options *options,
-                     struct goblin_error *error)
+int gb_setup_make_greeting(struct gb_greeting *greeting,
+                           const struct gb_cluster_init_options *options,
+                           struct goblin_error *error)
 {
     struct gb_layout_plan plan;
     struct gb_journal_head head = {.id = options->id};
@@ -317,7 +318,7 @@ int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *clu
     plan.record.name_hash = hash_name(options->name);
     rc = rc < 0 ? rc : gb_directory_check_vacant(options->dir, error);
     rc = rc < 0 || !options->if_absent ? rc : gb_directory_check_no_store(options->dir, error);
-    rc = rc < 0 ? rc : check_addresses(&head.floor.members, error);
+    rc = rc < 0 ? rc : check_addresses(&head.snapshot.members, error);
     rc = rc < 0 || options->backup == NULL ? rc : adopt_backup(&head, options, error);
     rc = rc < 0 ? rc : create_node_dir(&plan, &head, options, error);
     if (rc == -EEXIST && options->if_absent) {
@@ -331,19 +332,19 @@ int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *clu
 
 /* ---- recovering ---------------------------------------------------------------------------- */
 
-/* Runs gb_found_recover with a new cluster id and incarnation, and explains its errors. */
+/* Runs gb_bootstrap_recover with a new cluster id and incarnation, and explains its errors. */
 static int recover_stores(struct goblin *journal, struct goblin *data,
                           struct gb_cluster_recovery *recovery, struct goblin_error *error)
 {
-    struct gb_found_recovery found = {
+    struct gb_bootstrap_recovery found = {
         .member = recovery->member, .wall_ms = gb_wall_ms(), .force = recovery->force};
     int rc = draw_id(&found.cluster_id);
     rc = rc < 0 ? rc : draw_id(&found.incarnation);
-    rc = rc < 0 ? rc : gb_found_recover(journal, data, &found);
+    rc = rc < 0 ? rc : gb_bootstrap_recover(journal, data, &found);
     recovery->cluster_id = found.cluster_id;
     recovery->keys = found.keys;
     recovery->logged_keys = found.logged_keys;
-    if (rc == GB_FOUND_EINCOMPLETE && found.damaged > 0) {
+    if (rc == GB_BOOTSTRAP_EINCOMPLETE && found.damaged > 0) {
         return gb_explain_fail(error, -ENODATA,
                                "%s: the data is incomplete: it has %llu of %llu keys, %llu of them "
                                "damaged. Recover another survivor, or accept the loss with --force",
@@ -351,7 +352,7 @@ static int recover_stores(struct goblin *journal, struct goblin *data,
                                (unsigned long long)found.logged_keys,
                                (unsigned long long)found.damaged);
     }
-    if (rc == GB_FOUND_EINCOMPLETE) {
+    if (rc == GB_BOOTSTRAP_EINCOMPLETE) {
         return gb_explain_fail(
             error, -ENODATA,
             "%s: the data is incomplete: it has %llu of %llu keys%s. Recover "
@@ -359,7 +360,7 @@ static int recover_stores(struct goblin *journal, struct goblin *data,
             recovery->dir, (unsigned long long)found.keys, (unsigned long long)found.logged_keys,
             found.keys < found.logged_keys ? "" : ", but not as the log has them");
     }
-    if (rc == GB_FOUND_EFORGOTTEN) {
+    if (rc == GB_BOOTSTRAP_EFORGOTTEN) {
         return gb_explain_fail(
             error, -ENODATA,
             "%s: the data is incomplete: the node was created again or started from an old "
@@ -380,9 +381,9 @@ int gb_cluster_recover(struct gb_cluster_recovery *recovery, struct goblin_error
     /* The memory that the node ran with is not given here, so allow the data store a generous
      * budget. */
     plan.data.memory_bytes = gb_max(plan.data.memory_bytes, gb_min(plan.size_bytes, 256 * GB_GIB));
-    rc = rc < 0 ? rc : gb_layout_check_settled(recovery->dir, error);
-    rc = rc < 0 ? rc : gb_survey_open_journal(&journal, &plan.journal, error);
-    rc = rc < 0 ? rc : gb_directory_renew_data(recovery->dir, error);
+    rc = rc < 0 ? rc : gb_layout_check_no_resize(recovery->dir, error);
+    rc = rc < 0 ? rc : gb_summary_open_journal(&journal, &plan.journal, error);
+    rc = rc < 0 ? rc : gb_directory_ensure_data(recovery->dir, error);
     rc = rc < 0 ? rc : goblin_open(&data, &plan.data, error);
     rc = rc < 0 ? rc : recover_stores(journal, data, recovery, error);
     (void)goblin_close(data); /* errors are harmless: both stores were synced */

@@ -16,7 +16,7 @@
 #define PROBE_BYTES (64 * GB_KIB)
 
 static const char *const stall_messages[] = {
-    [GB_STALL_ROUND] = "the disk does not answer and blocks the node: it serves nothing",
+    [GB_STALL_TICK] = "the disk does not answer and blocks the node: it serves nothing",
     [GB_STALL_SYNC] = "the disk does not answer a sync: the node serves no reads",
     [GB_STALL_READ] = "the disk does not answer a read: the node serves no reads",
     [GB_STALL_SPOOL] = "the disk does not answer an upload: the node serves no reads",
@@ -30,7 +30,7 @@ void gb_stall_probe(struct gb_stall *stall, struct goblin_slice key, uint64_t of
     GB_ASSERT(key.len <= sizeof(probe->key));
     (void)pthread_mutex_lock(&stall->lock);
     if (probe->state == GB_PROBE_IDLE) {
-        probe->state = GB_PROBE_ASKED;
+        probe->state = GB_PROBE_REQUESTED;
         probe->offset = offset;
         probe->key_len = key.len;
         memcpy(probe->key, key.data, key.len);
@@ -68,14 +68,14 @@ static int run_probe(void *arg)
  * check started is still running. */
 static bool advance_probe_locked(struct gb_probe *probe)
 {
-    GB_DEV_ASSERT(probe->errand.busy == (probe->state == GB_PROBE_RUNNING));
+    GB_DEV_ASSERT(probe->helper.busy == (probe->state == GB_PROBE_RUNNING));
     int result = 0;
-    if (probe->state == GB_PROBE_ASKED) {
+    if (probe->state == GB_PROBE_REQUESTED) {
         probe->state = GB_PROBE_RUNNING;
-        gb_helper_thread_begin(&probe->errand);
+        gb_helper_thread_begin(&probe->helper);
         return false;
     }
-    if (probe->state == GB_PROBE_RUNNING && gb_helper_thread_take(&probe->errand, &result)) {
+    if (probe->state == GB_PROBE_RUNNING && gb_helper_thread_poll(&probe->helper, &result)) {
         probe->state = GB_PROBE_IDLE;
     }
     return probe->state == GB_PROBE_RUNNING;
@@ -96,18 +96,18 @@ static enum gb_stall_cause find_cause_locked(struct gb_cluster *cluster,
     GB_ASSERT_LOCKED(&cluster->stall.lock);
     struct gb_stall *stall = &cluster->stall;
     int64_t limit_ms = GB_STALL_ELECTIONS * (int64_t)cluster->options.election_ms;
-    uint64_t ticks = stall->round;
-    durations->tick_ms = ticks == stall->stuck_round ? durations->tick_ms + CHECK_MS : 0;
+    uint64_t ticks = stall->ticks;
+    durations->tick_ms = ticks == stall->seen_ticks ? durations->tick_ms + CHECK_MS : 0;
     durations->probe_ms = advance_probe_locked(&stall->probe) ? durations->probe_ms + CHECK_MS : 0;
     if (durations->tick_ms >= limit_ms) {
-        return GB_STALL_ROUND;
+        return GB_STALL_TICK;
     }
-    if (stall->cause == GB_STALL_ROUND) {
+    if (stall->cause == GB_STALL_TICK) {
         /* Clear the cause before `seen_ticks` is updated. Otherwise gb_stall_is_active would
          * briefly take the new tick for a stuck one. */
         stall->cause = GB_STALL_NONE;
     }
-    stall->stuck_round = ticks;
+    stall->seen_ticks = ticks;
     if (durations->probe_ms >= limit_ms) {
         return GB_STALL_READ;
     }
@@ -129,7 +129,7 @@ static void check_locked(struct gb_cluster *cluster, struct durations *durations
     enum gb_stall_cause cause = find_cause_locked(cluster, durations);
     cluster->stall.cause = cause;
     if (cause != GB_STALL_NONE) {
-        gb_watch_tell(cluster, NULL);
+        gb_watch_notify(cluster, NULL);
     }
     if (cause != GB_STALL_NONE && !was_stalled) {
         gb_run_log(cluster, GOBLIN_LOG_ERROR, stall_messages[cause]);
@@ -145,7 +145,7 @@ static void *run_monitor(void *arg)
     struct durations durations = {0};
     gb_log_never_wait(); /* the log file may be on the hung disk */
     (void)pthread_mutex_lock(&stall->lock);
-    while (!stall->ending) {
+    while (!stall->stopping) {
         int64_t until_ns = gb_now_ns() + CHECK_MS * INT64_C(1000000);
         const struct timespec until = {until_ns / 1000000000, until_ns % 1000000000};
         if (pthread_cond_clockwait(&stall->changed, &stall->lock, CLOCK_MONOTONIC, &until) ==
@@ -175,9 +175,9 @@ void gb_stall_fini(struct gb_stall *stall)
 int gb_stall_start(struct gb_cluster *cluster)
 {
     struct gb_stall *stall = &cluster->stall;
-    stall->probe.errand =
+    stall->probe.helper =
         (struct gb_helper_thread){.run = run_probe, .arg = cluster, .wake_fd = cluster->wake_fd};
-    int rc = gb_helper_thread_start(&stall->probe.errand, "goblin-probe");
+    int rc = gb_helper_thread_start(&stall->probe.helper, "goblin-probe");
     rc = rc < 0 ? rc : gb_thread_start(&stall->thread, "goblin-monitor", run_monitor, cluster);
     stall->started = rc >= 0;
     return rc;
@@ -187,11 +187,11 @@ void gb_stall_stop(struct gb_stall *stall)
 {
     if (stall->started) {
         (void)pthread_mutex_lock(&stall->lock);
-        stall->ending = true;
+        stall->stopping = true;
         (void)pthread_cond_signal(&stall->changed);
         (void)pthread_mutex_unlock(&stall->lock);
         (void)pthread_join(stall->thread, NULL);
         stall->started = false;
     }
-    gb_helper_thread_stop(&stall->probe.errand);
+    gb_helper_thread_stop(&stall->probe.helper);
 }

@@ -26,20 +26,20 @@ struct gb_cluster;
 
 enum gb_stall_cause {
     GB_STALL_NONE,
-    GB_STALL_ROUND, /* the node's thread does not finish its tick */
+    GB_STALL_TICK,  /* the node's thread does not finish its tick */
     GB_STALL_SYNC,  /* a sync does not finish, as the node reports in its status */
     GB_STALL_READ,  /* the probe's read does not return */
     GB_STALL_SPOOL, /* a job on a spool file is overdue */
 };
 
-enum gb_probe_state { GB_PROBE_IDLE, GB_PROBE_ASKED, GB_PROBE_RUNNING };
+enum gb_probe_state { GB_PROBE_IDLE, GB_PROBE_REQUESTED, GB_PROBE_RUNNING };
 
 /* Repeats a client's read that makes no progress, to distinguish a hung disk from a slow client. */
 struct gb_probe {
     enum gb_probe_state state;
     /* Driven by the monitor. While the probe runs, the helper thread reads the fields below without
      * the lock. */
-    struct gb_helper_thread errand;
+    struct gb_helper_thread helper;
     uint64_t offset;
     size_t key_len;
     unsigned char key[GOBLIN_KEY_MAX];
@@ -48,7 +48,7 @@ struct gb_probe {
 struct gb_stall {
     _Atomic enum gb_stall_cause cause; /* written by the monitor, after `seen_ticks` */
     /* The value of `ticks` at the monitor's latest check. */
-    _Atomic uint64_t stuck_round;
+    _Atomic uint64_t seen_ticks;
     _Atomic unsigned overdue_jobs; /* the number of overdue spool jobs; updated by the loops */
 
     /* Guards `stopping` and the probe. The monitor ends watches while it holds this lock, so it is
@@ -57,10 +57,10 @@ struct gb_stall {
     pthread_cond_t changed;
     pthread_t thread;
     bool started;
-    bool ending;
+    bool stopping;
     struct gb_probe probe;
 
-    _Atomic uint64_t round; /* the number of ticks that the node's thread has finished */
+    _Atomic uint64_t ticks; /* the number of ticks that the node's thread has finished */
 };
 
 void gb_stall_init(struct gb_stall *stall);
@@ -72,10 +72,10 @@ void gb_stall_stop(struct gb_stall *stall);
 
 /* Returns whether the node is stalled. GB_STALL_TICK ends as soon as the node's thread finishes a
  * tick, without waiting for the monitor's next check. */
-static inline bool gb_stall_is_on(const struct gb_stall *stall)
+static inline bool gb_stall_is_active(const struct gb_stall *stall)
 {
     enum gb_stall_cause cause = stall->cause;
-    return cause == GB_STALL_ROUND ? stall->round == stall->stuck_round : cause != GB_STALL_NONE;
+    return cause == GB_STALL_TICK ? stall->ticks == stall->seen_ticks : cause != GB_STALL_NONE;
 }
 
 /* Requests a probe that reads the object from `offset`. Does nothing if a probe is already

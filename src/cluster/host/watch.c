@@ -111,9 +111,9 @@ static int add_page_locked(struct gb_watcher *watcher, const struct gb_call *cal
     struct gb_kv_response page;
     int rc = watcher->lost
                  ? GB_KV_EUNAVAILABLE
-                 : gb_call_decode_answer(&page, gb_codec_slice(&call->response), &scratch);
+                 : gb_call_decode_response(&page, gb_codec_slice(&call->response), &scratch);
     if (rc == 0) {
-        cluster->prefixes.expiries.most_bytes = cluster->plan.call_bytes;
+        cluster->prefixes.expiries.max_bytes = cluster->plan.call_bytes;
         rc = gb_prefixes_add(&cluster->prefixes, &watcher->prefix, &page, cluster->view.time_ms);
     }
     gb_call_scratch_free(&scratch);
@@ -268,8 +268,8 @@ static bool grow_batch(struct gb_watcher *watcher)
     if (watcher->batch == NULL) {
         *grown = (struct batch){.post.run = deliver_batch, .watcher = watcher};
         watcher->references++;
-        watcher->next_notified = cluster->entry.told;
-        cluster->entry.told = watcher;
+        watcher->next_notified = cluster->watch_entry.notified;
+        cluster->watch_entry.notified = watcher;
     }
     grown->capacity = capacity;
     watcher->batch = grown;
@@ -284,7 +284,7 @@ static void queue_change(struct gb_watcher *watcher, struct change *change)
     if (watcher->lost) {
         return;
     }
-    if (change != NULL && watcher->cluster->entry.events++ < ENTRY_EVENTS_MAX &&
+    if (change != NULL && watcher->cluster->watch_entry.events++ < ENTRY_EVENTS_MAX &&
         grow_batch(watcher)) {
         GB_DEV_ASSERT(watcher->batch->count < watcher->batch->capacity);
         watcher->batch->changes[watcher->batch->count++] = change;
@@ -353,9 +353,9 @@ static void notify_prefix(void *arg, struct gb_prefix_watch *watch, const struct
 static void begin_notifying(struct notifier *notifier)
 {
     (void)pthread_mutex_lock(&notifier->cluster->watch_lock);
-    notifier->cluster->watchers.tell = notify_key;
+    notifier->cluster->watchers.notify = notify_key;
     notifier->cluster->watchers.arg = notifier;
-    notifier->cluster->prefixes.tell = notify_prefix;
+    notifier->cluster->prefixes.notify = notify_prefix;
     notifier->cluster->prefixes.arg = notifier;
 }
 
@@ -367,24 +367,24 @@ static void end_notifying(struct notifier *notifier)
     release_change(notifier->cluster, notifier->change);
 }
 
-void gb_watch_tell(struct gb_cluster *cluster, const struct gb_effect *effect)
+void gb_watch_notify(struct gb_cluster *cluster, const struct gb_effect *effect)
 {
     struct notifier notifier = {.cluster = cluster};
     if (cluster->watcher_count > 0) {
         begin_notifying(&notifier);
-        gb_watchers_change(&cluster->watchers, effect);
-        gb_prefixes_change(&cluster->prefixes, effect);
+        gb_watchers_on_change(&cluster->watchers, effect);
+        gb_prefixes_on_change(&cluster->prefixes, effect);
         end_notifying(&notifier);
     }
 }
 
-void gb_watch_pass(struct gb_cluster *cluster, int64_t time_ms)
+void gb_watch_advance_time(struct gb_cluster *cluster, int64_t time_ms)
 {
     struct notifier notifier = {.cluster = cluster};
     if (cluster->watcher_count > 0) {
         begin_notifying(&notifier);
-        gb_watchers_pass(&cluster->watchers, time_ms);
-        gb_prefixes_pass(&cluster->prefixes, time_ms);
+        gb_watchers_advance_time(&cluster->watchers, time_ms);
+        gb_prefixes_advance_time(&cluster->prefixes, time_ms);
         end_notifying(&notifier);
     }
     gb_watch_flush(cluster);
@@ -392,8 +392,8 @@ void gb_watch_pass(struct gb_cluster *cluster, int64_t time_ms)
 
 void gb_watch_flush(struct gb_cluster *cluster)
 {
-    struct gb_watcher *watcher = cluster->entry.told;
-    cluster->entry = (struct gb_watch_entry){.told = NULL};
+    struct gb_watcher *watcher = cluster->watch_entry.notified;
+    cluster->watch_entry = (struct gb_watch_entry){.notified = NULL};
     if (watcher == NULL) {
         return;
     }

@@ -58,21 +58,21 @@ void gb_apply_set_ready(struct gb_node *node, bool ready)
     node->view->epoch++;
     GB_DEV_ASSERT((node->view->epoch % 2 == 1) == ready);
     if (!ready) {
-        node->leading.deciding = false;
+        node->leading.evaluating = false;
         node->options.host.changed(node->options.host.arg, NULL);
     }
 }
 
-void gb_apply_damaged(struct gb_node *node, const char *why)
+void gb_apply_mark_damaged(struct gb_node *node, const char *why)
 {
     if (!node->damaged) {
         gb_node_log(node, GOBLIN_LOG_ERROR, "%s: this node needs a full copy of the data", why);
     }
-    gb_propose_close(node);
+    gb_propose_close_entry(node);
     gb_apply_set_ready(node, false);
     node->damaged = true;
     /* A running sync must no longer complete a snapshot or a copy. */
-    node->data_sync = node->data_sync == GB_DATA_SYNC_NONE ? GB_DATA_SYNC_NONE : GB_DATA_SYNC_VOID;
+    node->data_sync = node->data_sync == GB_DATA_SYNC_NONE ? GB_DATA_SYNC_NONE : GB_DATA_SYNC_PLAIN;
 }
 
 /* Publishes the applied state in the view, for the event loops. */
@@ -85,22 +85,23 @@ static void publish_applied(struct gb_node *node)
     node->view->applied = applied->index;
 }
 
-void gb_apply_doubt(struct gb_node *node)
+void gb_apply_require_check(struct gb_node *node)
 {
-    gb_propose_close(node);
+    gb_propose_close_entry(node);
     gb_apply_set_ready(node, false);
-    node->ready_ticket = gb_read_ticket(node);
+    node->ready_ticket = gb_read_request_ticket(node);
     node->ready_index = 0;
 }
 
 void gb_apply_rewind(struct gb_node *node)
 {
-    gb_apply_doubt(node);
+    gb_apply_require_check(node);
     gb_data_abort(&node->data.parts);
-    node->applied = node->journal.head.floor;
-    node->unfloored_bytes = 0;
+    node->applied = node->journal.head.snapshot;
+    node->bytes_since_snapshot = 0;
     /* Cancel a pending snapshot, which describes the state before the rewind. */
-    node->data_sync = node->data_sync == GB_DATA_SYNC_FLOOR ? GB_DATA_SYNC_VOID : node->data_sync;
+    node->data_sync =
+        node->data_sync == GB_DATA_SYNC_SNAPSHOT ? GB_DATA_SYNC_PLAIN : node->data_sync;
     node->view->applying = node->applied.index;
     node->view->version = node->applied.state.version;
     publish_applied(node);
@@ -110,14 +111,14 @@ void gb_apply_rewind(struct gb_node *node)
  * starts at the read index: before that, the store may be ahead of the entries being replayed. */
 static void check_store(struct gb_node *node)
 {
-    if (node->damaged || node->failed || gb_health_is_out(node)) {
+    if (node->damaged || node->failed || gb_health_is_withdrawn(node)) {
         return;
     }
     if (node->ready_index == 0 || node->applied.index < node->ready_index) {
         return;
     }
     if (memcmp(&node->data.totals, &node->applied.state.totals, sizeof(struct gb_totals)) != 0) {
-        gb_apply_damaged(node, "the data does not match the log");
+        gb_apply_mark_damaged(node, "the data does not match the log");
     } else if (!node->ready) {
         gb_apply_set_ready(node, true);
         gb_node_log(node, GOBLIN_LOG_INFO, "ready at index %llu",
@@ -142,7 +143,7 @@ static uint64_t first_to_keep(const struct gb_node *node)
     uint64_t needed = gb_copy_first_needed(node);
     /* Unsynced entries stay too, because libraft looks them up when it learns that they are
      * synced. */
-    while (first <= gb_min(journal->head.floor.index, journal->synced)) {
+    while (first <= gb_min(journal->head.snapshot.index, journal->synced)) {
         uint64_t percent = first < needed ? KEPT_PERCENT : NEEDED_PERCENT;
         if (first > node->damaged_entry && bytes * 100 <= node->options.journal_bytes * percent &&
             (journal->last + 1 - first) * 100 <= node->options.journal_entries * percent) {
@@ -157,7 +158,7 @@ static void trim_journal(struct gb_node *node)
 {
     if (gb_node_check(node, gb_journal_trim(&node->journal, first_to_keep(node)),
                       "trimming the journal")) {
-        gb_consensus_floored(node);
+        gb_consensus_on_snapshot(node);
     }
 }
 
@@ -176,9 +177,9 @@ void gb_apply_synced(struct gb_node *node)
     node->data_sync = GB_DATA_SYNC_NONE;
     if (purpose == GB_DATA_SYNC_COPY) {
         gb_copy_synced(node);
-    } else if (purpose == GB_DATA_SYNC_FLOOR) {
-        GB_ASSERT(node->next_floor.index > node->journal.head.floor.index);
-        node->journal.head.floor = node->next_floor;
+    } else if (purpose == GB_DATA_SYNC_SNAPSHOT) {
+        GB_ASSERT(node->next_snapshot.index > node->journal.head.snapshot.index);
+        node->journal.head.snapshot = node->next_snapshot;
         trim_journal(node);
     }
 }
@@ -188,22 +189,23 @@ void gb_apply_synced(struct gb_node *node)
  * installed the current one. */
 static void maybe_snapshot(struct gb_node *node)
 {
-    uint64_t entries = gb_apply_boundary(node)->index - node->journal.head.floor.index;
+    uint64_t entries = gb_apply_boundary(node)->index - node->journal.head.snapshot.index;
     bool full = gb_apply_journal_is_at(node, FULL_PERCENT);
-    bool due = node->unfloored_bytes >= gb_min(SNAPSHOT_BYTES, node->options.journal_bytes / 4) ||
-               entries >= node->options.journal_entries / 4 || node->floor_asked || full;
+    bool due =
+        node->bytes_since_snapshot >= gb_min(SNAPSHOT_BYTES, node->options.journal_bytes / 4) ||
+        entries >= node->options.journal_entries / 4 || node->snapshot_requested || full;
     if (node->data_sync != GB_DATA_SYNC_NONE || node->failed) {
         return;
     }
     bool drops_damage = node->damaged_entry >= node->journal.first &&
-                        node->damaged_entry <= node->journal.head.floor.index;
+                        node->damaged_entry <= node->journal.head.snapshot.index;
     if (drops_damage || (full && first_to_keep(node) > node->journal.first)) {
         trim_journal(node);
-    } else if (due && entries > 0 && !node->damaged && (full || !gb_copy_holds_floor(node))) {
-        node->next_floor = *gb_apply_boundary(node);
-        node->unfloored_bytes = 0;
-        node->floor_asked = false;
-        gb_apply_sync(node, GB_DATA_SYNC_FLOOR);
+    } else if (due && entries > 0 && !node->damaged && (full || !gb_copy_holds_snapshot(node))) {
+        node->next_snapshot = *gb_apply_boundary(node);
+        node->bytes_since_snapshot = 0;
+        node->snapshot_requested = false;
+        gb_apply_sync(node, GB_DATA_SYNC_SNAPSHOT);
     }
 }
 
@@ -234,7 +236,7 @@ static int apply_entry(struct gb_node *node, const struct gb_message_entry *entr
     if (entry->type == GB_ENTRY_QUOTA) {
         /* Take a snapshot, so that its offer shows a new member the quota before it receives a
          * copy. */
-        node->floor_asked = true;
+        node->snapshot_requested = true;
         int rc = gb_data_apply_entry(NULL, entry->type, entry->term, entry->payload, applied);
         return gb_quota_check(node, &applied->quota) ? rc : -ENOSPC;
     }
@@ -252,7 +254,7 @@ static int apply_entry(struct gb_node *node, const struct gb_message_entry *entr
  * replay. */
 static void rewind_to_boundary(struct gb_node *node)
 {
-    gb_apply_doubt(node);
+    gb_apply_require_check(node);
     gb_data_abort(&node->data.parts);
     node->applied = node->before_parts;
     node->view->applying = node->applied.index;
@@ -281,7 +283,7 @@ static size_t apply_next(struct gb_node *node)
         node->leading.window_bytes -= gb_min(node->leading.window_bytes, entry.payload.len);
     }
     /* Once an entry is applied to a received copy, the copy can no longer skip to a snapshot. */
-    node->copying.valid_through = 0;
+    node->copy_in.valid_through = 0;
     bool at_boundary = node->data.parts.writer == NULL;
     const struct gb_state state_before = node->applied.state;
     uint64_t term_before = node->applied.term;
@@ -300,11 +302,11 @@ static size_t apply_next(struct gb_node *node)
         rewind_to_boundary(node);
     } else if (gb_node_check(node, rc, "applying an entry")) {
         if (node->ready) {
-            node->options.host.passed(node->options.host.arg, node->applied.state.time_ms);
+            node->options.host.time_passed(node->options.host.arg, node->applied.state.time_ms);
         }
         publish_applied(node);
         gb_overlay_drop(&node->overlay, index);
-        node->unfloored_bytes += gb_journal_cost(entry.payload.len);
+        node->bytes_since_snapshot += gb_journal_cost(entry.payload.len);
         node->counts.applied_entries++;
     }
     return entry.payload.len + GB_STATE_BYTES;
@@ -316,19 +318,19 @@ static size_t apply_next(struct gb_node *node)
 static bool can_apply(const struct gb_node *node)
 {
     bool awaits_offer =
-        node->copying.valid_through != 0 && node->now_ms < node->copying.offered_until_ms;
+        node->copy_in.valid_through != 0 && node->now_ms < node->copy_in.offered_until_ms;
     return node->applied.index < node->commit && !node->damaged && !node->failed && !awaits_offer &&
            !gb_journal_outage_blocks(node, node->applied.index + 1) && !gb_data_outage_blocks(node);
 }
 
-bool gb_apply_turn(struct gb_node *node)
+bool gb_apply_tick(struct gb_node *node)
 {
     check_store(node);
     gb_slice_begin(node, GB_SLICE_US);
     for (size_t bytes = 0; bytes < TICK_BATCHES * node->options.batch_bytes && can_apply(node);) {
         bytes += apply_next(node);
         check_store(node);
-        if (gb_slice_is_over(node)) {
+        if (gb_slice_has_expired(node)) {
             break;
         }
     }

@@ -27,17 +27,17 @@
 
 static void begin_backup(struct gb_node *node)
 {
-    struct gb_backing *backup = &node->backing;
+    struct gb_backup_source *backup = &node->backup;
     gb_codec_free(&backup->walk.keys);
     gb_codec_free(&backup->omitted);
-    *backup = (struct gb_backing){.id = gb_rng_mix(node->next_id++) | 1,
-                                  .epoch = node->view->epoch,
-                                  .index = gb_apply_boundary(node)->index};
+    *backup = (struct gb_backup_source){.id = gb_rng_mix(node->next_id++) | 1,
+                                        .epoch = node->view->epoch,
+                                        .index = gb_apply_boundary(node)->index};
 }
 
 /* Returns the number with which the client requests the next page. It is never 0, which requests a
  * new backup. */
-static uint64_t next_token(const struct gb_backing *backup)
+static uint64_t next_token(const struct gb_backup_source *backup)
 {
     return (backup->id + backup->pages) % INT32_MAX + 1;
 }
@@ -60,8 +60,8 @@ static void forget_omitted(struct gb_outbuf *omitted, struct goblin_slice key)
 
 void gb_backup_source_changed(struct gb_node *node, const struct gb_effect *effect)
 {
-    if (node->backing.id != 0 && effect->kind != GB_EFFECT_AMEND) {
-        forget_omitted(&node->backing.omitted, effect->key);
+    if (node->backup.id != 0 && effect->kind != GB_EFFECT_AMEND) {
+        forget_omitted(&node->backup.omitted, effect->key);
     }
 }
 
@@ -69,7 +69,7 @@ void gb_backup_source_changed(struct gb_node *node, const struct gb_effect *effe
  * of the key, since the log's effects may have put it into an earlier page. */
 static void omit_lost_object(struct gb_node *node, struct goblin_slice key)
 {
-    struct gb_backing *backup = &node->backing;
+    struct gb_backup_source *backup = &node->backup;
     const struct gb_effect removal = {.kind = GB_EFFECT_DELETE, .key = key, .info = {.version = 1}};
     gb_effect_encode(&node->body, &removal);
     forget_omitted(&backup->omitted, key);
@@ -81,13 +81,13 @@ static void omit_lost_object(struct gb_node *node, struct goblin_slice key)
  * lost ones. Internal and expired keys do not count as lost. */
 static void account_for_omitted(struct gb_node *node, struct gb_state *state)
 {
-    struct gb_inbuf in = gb_codec_reader(gb_codec_slice(&node->backing.omitted));
+    struct gb_inbuf in = gb_codec_reader(gb_codec_slice(&node->backup.omitted));
     uint64_t lost = 0;
     while (in.left > 0) {
         const struct goblin_slice key = gb_codec_get_sized(&in);
         struct goblin_info info;
         if (goblin_stat(node->data.store, key, &info) == GOBLIN_OK) {
-            gb_effect_count(&state->totals, key, &info, NULL);
+            gb_effect_update_totals(&state->totals, key, &info, NULL);
             lost += !gb_kv_is_internal(key) && !gb_effect_is_expired(&info, state->time_ms);
         }
     }
@@ -103,8 +103,8 @@ static void account_for_omitted(struct gb_node *node, struct gb_state *state)
  * is being repaired, GB_KV_EREAD or -ENOMEM. */
 static int add_objects(struct gb_node *node)
 {
-    GB_DEV_ASSERT(node->backing.index == node->applied.index);
-    struct gb_backing *backup = &node->backing;
+    GB_DEV_ASSERT(node->backup.index == node->applied.index);
+    struct gb_backup_source *backup = &node->backup;
     gb_slice_begin(node, gb_slice_bulk_us(node));
     int rc = gb_data_walk(&node->data, &backup->walk, &node->body,
                           OBJECT_BATCHES * node->options.batch_bytes);
@@ -124,7 +124,7 @@ static int add_objects(struct gb_node *node)
  * the same page can be built again later. */
 static int add_page(struct gb_node *node, struct gb_outbuf *out)
 {
-    struct gb_backing *backup = &node->backing;
+    struct gb_backup_source *backup = &node->backup;
     uint64_t batch_bytes = node->options.batch_bytes;
     gb_codec_reset(&node->body);
     /* The first page records the offset from cluster time to the wall clock. */
@@ -157,7 +157,7 @@ static int add_page(struct gb_node *node, struct gb_outbuf *out)
 /* Returns the reason why the backup cannot continue with this token, or NULL. */
 static const char *check_token(const struct gb_node *node, uint64_t token)
 {
-    const struct gb_backing *backup = &node->backing;
+    const struct gb_backup_source *backup = &node->backup;
     if (backup->id == 0 || token != next_token(backup) || backup->epoch != node->view->epoch) {
         return "the backup was interrupted: the node's disk failed a read, the node restarted or "
                "repaired its data, or another backup began";
@@ -176,7 +176,7 @@ void gb_backup_source_serve(struct gb_node *node, struct gb_call *call)
     /* The request carries the token in member.id. */
     const char *why = admin.member.id == 0 ? NULL : check_token(node, admin.member.id);
     if (why != NULL) {
-        gb_route_explain(node, call, -EINVAL, why);
+        gb_route_respond_error(node, call, -EINVAL, why);
         return;
     }
     if (admin.member.id == 0) {
@@ -194,5 +194,5 @@ void gb_backup_source_serve(struct gb_node *node, struct gb_call *call)
     }
     gb_codec_free(&page);
     gb_codec_reset(&node->body);
-    gb_route_answer(node, call);
+    gb_route_respond(node, call);
 }

@@ -86,7 +86,7 @@ void gb_clock_save(struct gb_node *node)
 
 /* Cluster time may have fallen back at an election, so an estimate from an older term can be ahead
  * of it. */
-int64_t gb_clock_vouch(const struct gb_node *node, uint64_t term)
+int64_t gb_clock_estimate_since(const struct gb_node *node, uint64_t term)
 {
     return source_term(&node->clock) >= term ? gb_clock_time_ms(node) : 1;
 }
@@ -98,13 +98,13 @@ uint64_t gb_clock_last_term(const struct gb_node *node)
     while (index >= journal->first && gb_journal_slot(journal, index)->type != GB_ENTRY_EFFECTS) {
         index--;
     }
-    return index >= journal->first ? gb_journal_term(journal, index) : journal->head.floor.term;
+    return index >= journal->first ? gb_journal_term(journal, index) : journal->head.snapshot.term;
 }
 
 /* ---- following ----------------------------------------------------------------------------- */
 
 /* The first timestamp of a term replaces the estimate. Later ones only advance it. */
-void gb_clock_take_stamp(struct gb_node *node, int64_t time_ms)
+void gb_clock_follow_leader(struct gb_node *node, int64_t time_ms)
 {
     GB_DEV_ASSERT(!gb_node_leads(node));
     struct gb_clock *clock = &node->clock;
@@ -118,15 +118,15 @@ void gb_clock_take_stamp(struct gb_node *node, int64_t time_ms)
  * Instead, the estimate is set back by as much as this node's clock can have run ahead since the
  * previous round (half the interval, counting at most one heartbeat), and then advanced to the
  * round's time if that is later. */
-void gb_clock_take_round(struct gb_node *node, int64_t time_ms, int64_t wall_ms)
+void gb_clock_on_round(struct gb_node *node, int64_t time_ms, int64_t wall_ms)
 {
     struct gb_clock *clock = &node->clock;
-    int64_t drift_ms = node->now_ms - clock->heard_ms;
+    int64_t drift_ms = node->now_ms - clock->round_ms;
     drift_ms = drift_ms < gb_node_heartbeat_ms(node) ? drift_ms : gb_node_heartbeat_ms(node);
     clock->ahead_ms -= (drift_ms + 1) / 2;
-    clock->heard_ms = node->now_ms;
+    clock->round_ms = node->now_ms;
     clock->majority_offset_ms = wall_ms - time_ms;
-    gb_clock_take_stamp(node, time_ms);
+    gb_clock_follow_leader(node, time_ms);
 }
 
 /* ---- leading ------------------------------------------------------------------------------- */
@@ -155,14 +155,14 @@ bool gb_clock_is_leading(const struct gb_node *node)
     return gb_node_leads(node) && node->clock.term == node->leading.term;
 }
 
-bool gb_clock_lead(struct gb_node *node)
+bool gb_clock_start_leading(struct gb_node *node)
 {
     GB_ASSERT(gb_node_leads(node));
     if (gb_clock_is_leading(node)) {
         return true;
     }
-    uint64_t own_ms = (uint64_t)gb_clock_vouch(node, node->leading.time_term);
-    uint64_t time_ms = gb_read_majority(node, own_ms, peer_cluster_time);
+    uint64_t own_ms = (uint64_t)gb_clock_estimate_since(node, node->leading.time_term);
+    uint64_t time_ms = gb_read_majority_value(node, own_ms, peer_cluster_time);
     if (time_ms == 0) {
         return false;
     }
@@ -177,15 +177,15 @@ bool gb_clock_lead(struct gb_node *node)
 
 /* Cluster time counts as behind only if a majority of the wall clocks is later, and as ahead only
  * if a majority is earlier. */
-void gb_clock_compare(struct gb_node *node)
+void gb_clock_compare_wall(struct gb_node *node)
 {
-    if (!node->leading.deciding) {
+    if (!node->leading.evaluating) {
         return;
     }
     GB_DEV_ASSERT(gb_clock_is_leading(node));
     uint64_t wall_ms = (uint64_t)node->wall_ms;
-    uint64_t left_ms = gb_read_majority(node, GB_TIME_MS_MAX - wall_ms, peer_wall_time_left);
-    int64_t reached_ms = (int64_t)gb_read_majority(node, wall_ms, peer_wall_time);
+    uint64_t left_ms = gb_read_majority_value(node, GB_TIME_MS_MAX - wall_ms, peer_wall_time_left);
+    int64_t reached_ms = (int64_t)gb_read_majority_value(node, wall_ms, peer_wall_time);
     int64_t behind_ms = reached_ms - gb_clock_time_ms(node);
     int64_t ahead_ms = gb_clock_time_ms(node) - (GB_TIME_MS_MAX - (int64_t)left_ms);
     /* Without an expiry on any key, cluster time may jump forward to the wall clocks. */

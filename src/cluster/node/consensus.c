@@ -26,8 +26,8 @@
 
 /* The address of each libraft server is the member's whole text form, so libraft's configuration
  * preserves all of the member's addresses. */
-bool gb_consensus_configure(struct gb_node *node, struct raft_configuration *configuration,
-                            const struct gb_kv_members *members)
+bool gb_consensus_convert_members(struct gb_node *node, struct raft_configuration *configuration,
+                                  const struct gb_kv_members *members)
 {
     int rv = 0;
     raft_configuration_init(configuration);
@@ -41,8 +41,8 @@ bool gb_consensus_configure(struct gb_node *node, struct raft_configuration *con
     return gb_node_check(node, rv == 0 ? 0 : -ENOMEM, "listing the members");
 }
 
-void gb_consensus_convert(struct gb_node *node, struct raft_entry *entry,
-                          const struct gb_message_entry *full)
+void gb_consensus_convert_entry(struct gb_node *node, struct raft_entry *entry,
+                                const struct gb_message_entry *full)
 {
     *entry = (struct raft_entry){.term = full->term, .type = RAFT_COMMAND};
     if (full->type == GB_ENTRY_MEMBERS) {
@@ -51,7 +51,7 @@ void gb_consensus_convert(struct gb_node *node, struct raft_entry *entry,
         struct raft_configuration configuration;
         gb_effect_decode_members(&in, &members);
         entry->type = RAFT_CHANGE;
-        if (gb_consensus_configure(node, &configuration, &members) &&
+        if (gb_consensus_convert_members(node, &configuration, &members) &&
             raft_configuration_encode(&configuration, &entry->buf) != 0) {
             (void)gb_node_check(node, -ENOMEM, "encoding the members");
         }
@@ -85,11 +85,11 @@ static void update_members(struct gb_node *node, bool entries_changed)
 /* Returns the journal's snapshot in libraft's form. The caller owns its configuration. */
 static struct raft_snapshot_metadata describe_snapshot(struct gb_node *node)
 {
-    const struct gb_snapshot *snapshot = &node->journal.head.floor;
+    const struct gb_snapshot *snapshot = &node->journal.head.snapshot;
     struct raft_snapshot_metadata metadata = {.index = snapshot->index,
                                               .term = snapshot->term,
                                               .configuration_index = snapshot->members_index};
-    (void)gb_consensus_configure(node, &metadata.configuration, &snapshot->members);
+    (void)gb_consensus_convert_members(node, &metadata.configuration, &snapshot->members);
     return metadata;
 }
 
@@ -104,7 +104,7 @@ static void follow_entry_time(struct gb_node *node, const struct gb_message_entr
         struct gb_inbuf in = gb_codec_reader(entry->payload);
         struct gb_state state;
         gb_effect_decode_state(&in, &state);
-        gb_clock_take_stamp(node, state.time_ms);
+        gb_clock_follow_leader(node, state.time_ms);
     }
 }
 
@@ -118,8 +118,9 @@ static void write_entries(struct gb_node *node, const struct gb_step *step,
      * cover their replacements. A conflict with a committed entry is fatal. */
     if (update->entries.index <= journal->last) {
         node->journal_sync_to = gb_min(node->journal_sync_to, update->entries.index - 1);
-        rc = update->entries.index > node->commit ? gb_journal_cut(journal, update->entries.index)
-                                                  : -EPROTO;
+        rc = update->entries.index > node->commit
+                 ? gb_journal_truncate(journal, update->entries.index)
+                 : -EPROTO;
     }
     /* Without entries in the event, this is the no-op entry that libraft appends after an
      * election. */
@@ -132,12 +133,12 @@ static void write_entries(struct gb_node *node, const struct gb_step *step,
     /* libraft's batch points into step->entries, which is parallel to step->full_entries. */
     for (unsigned i = 0; rc == 0 && step->entries != NULL && i < update->entries.n; i++) {
         const struct gb_message_entry *entry =
-            &step->wholes[update->entries.batch - step->entries + i];
+            &step->full_entries[update->entries.batch - step->entries + i];
         rc = gb_journal_append(journal, entry);
         follow_entry_time(node, entry);
     }
     if (gb_node_check(node, rc, "writing the journal")) {
-        gb_evidence_follow_log(node);
+        gb_log_gap_update(node);
     }
 }
 
@@ -145,7 +146,7 @@ static void write_entries(struct gb_node *node, const struct gb_step *step,
 static void send_offer(struct gb_node *node, uint64_t to, uint64_t term)
 {
     gb_codec_reset(&node->body);
-    gb_effect_encode_floor(&node->body, &node->journal.head.floor);
+    gb_effect_encode_snapshot(&node->body, &node->journal.head.snapshot);
     const struct gb_message offer = {
         .type = GB_MESSAGE_OFFER, .term = term, .body = gb_codec_slice(&node->body)};
     if (!node->body.failed) {
@@ -159,7 +160,7 @@ static struct gb_message make_append_response(const struct gb_node *node,
 {
     struct gb_message message = {.type = GB_MESSAGE_APPENDED, .term = result->term};
     /* Guard: libraft's response to a leader of an older term holds an uninitialised index. */
-    if (!step->stale || !gb_consensus_guards(node, GB_GUARD_STALE_ANSWER)) {
+    if (!step->stale || !gb_consensus_has_guard(node, GB_GUARD_STALE_RESPONSE)) {
         message.index = result->rejected;
         message.hint = result->last_log_index;
     }
@@ -171,7 +172,7 @@ static struct gb_message make_vote_response(const struct gb_node *node,
 {
     /* Guard: libraft's refusal of a pre-vote repeats the candidate's term, so the candidate might
      * never learn of a higher one (Raft paper, section 5.1). */
-    bool raise = gb_consensus_guards(node, GB_GUARD_PRE_VOTE_TERM);
+    bool raise = gb_consensus_has_guard(node, GB_GUARD_PRE_VOTE_TERM);
     return (struct gb_message){
         .type = GB_MESSAGE_VOTED,
         .flags = (result->pre_vote ? GB_MESSAGE_PRE_VOTE : 0u) |
@@ -185,7 +186,7 @@ static struct gb_message make_vote_response(const struct gb_node *node,
 static uint64_t version_for_vote(struct gb_node *node)
 {
     uint64_t version = 0;
-    bool known = gb_evidence_logged_version(node, &version);
+    bool known = gb_log_gap_logged_version(node, &version);
     return gb_min(known ? version : gb_max(version, 1), INT64_MAX);
 }
 
@@ -200,12 +201,12 @@ static void send_message(struct gb_node *node, const struct gb_step *step,
     case RAFT_APPEND_ENTRIES:
         /* Guard: libraft treats a snapshot at index 1 as an entry, and never offers it to a new
          * node. */
-        if (append->prev_log_index == 0 && gb_consensus_guards(node, GB_GUARD_FIRST_FLOOR)) {
+        if (append->prev_log_index == 0 && gb_consensus_has_guard(node, GB_GUARD_FIRST_SNAPSHOT)) {
             send_offer(node, out->server_id, append->term);
         }
         message.index = append->prev_log_index;
         message.log_term = append->prev_log_term;
-        gb_replicate_order(node, out->server_id, &message, append->n_entries);
+        gb_replicate_schedule(node, out->server_id, &message, append->n_entries);
         return;
     case RAFT_INSTALL_SNAPSHOT:
         send_offer(node, out->server_id, out->install_snapshot.term);
@@ -253,7 +254,7 @@ static void save_vote(struct gb_node *node)
      * could then write a different entry under an index and term that a standby already has, which
      * breaks the Log Matching Property (Raft paper, section 5.3). */
     if (raft_state(raft) == RAFT_LEADER && !gb_node_leads(node) && count_voters(raft) == 1 &&
-        gb_consensus_guards(node, GB_GUARD_SOLE_VOTER_TERM)) {
+        gb_consensus_has_guard(node, GB_GUARD_SOLE_VOTER_TERM)) {
         raft->current_term++;
         raft->voted_for = node->id;
     }
@@ -272,9 +273,10 @@ static void install_snapshot(struct gb_node *node, const struct gb_snapshot *sna
     struct gb_step step = {.event = {.type = RAFT_PERSISTED_SNAPSHOT,
                                      .persisted_snapshot = {.metadata = *metadata, .last = true}}};
     node->journal_sync_to = 0;
-    if (gb_node_check(node, gb_journal_restart(&node->journal, snapshot), "installing a floor")) {
+    if (gb_node_check(node, gb_journal_install_snapshot(&node->journal, snapshot),
+                      "installing a floor")) {
         gb_apply_rewind(node);
-        gb_evidence_follow_log(node);
+        gb_log_gap_update(node);
     }
     gb_consensus_step(node, &step);
 }
@@ -302,7 +304,7 @@ void gb_consensus_step(struct gb_node *node, struct gb_step *step)
         return;
     }
     /* Guard: libraft can lower a follower's commit index. */
-    bool highest = gb_consensus_guards(node, GB_GUARD_HIGHEST_COMMIT);
+    bool highest = gb_consensus_has_guard(node, GB_GUARD_HIGHEST_COMMIT);
     node->commit = gb_max(raft_commit_index(raft), highest ? node->commit : 0);
     node->view->commit = node->commit;
     raft_id leader = 0;
@@ -310,23 +312,23 @@ void gb_consensus_step(struct gb_node *node, struct gb_step *step)
     raft_leader(raft, &leader, &address);
     node->leader = raft_state(raft) == RAFT_LEADER ? node->id : leader;
     update_members(node, entries_changed);
-    gb_node_observe(node);
+    gb_node_update_role(node);
     for (unsigned i = 0; i < update.messages.n; i++) {
         send_message(node, step, &update.messages.batch[i]);
     }
     /* libraft must be notified when its latest configuration has been committed. */
     uint64_t change = raft->configuration_uncommitted_index;
     if (change != 0 && change <= node->commit && !node->failed) {
-        gb_consensus_confirm(node);
+        gb_consensus_commit_members(node);
     }
 }
 
-void gb_consensus_confirm(struct gb_node *node)
+void gb_consensus_commit_members(struct gb_node *node)
 {
     GB_DEV_ASSERT(gb_consensus_is_changing(node));
     struct gb_step step = {.event = {.type = RAFT_CONFIGURATION}};
     step.event.configuration.index = node->consensus->raft.configuration_uncommitted_index;
-    if (gb_consensus_configure(node, &step.event.configuration.conf, &node->members)) {
+    if (gb_consensus_convert_members(node, &step.event.configuration.conf, &node->members)) {
         gb_consensus_step(node, &step);
     } else {
         raft_configuration_close(&step.event.configuration.conf);
@@ -346,7 +348,7 @@ static void start_from_journal(struct gb_node *node, struct raft_entry *entries)
         struct gb_message_entry full = {.type = slot->type, .term = slot->term};
         if (slot->type != GB_ENTRY_MEMBERS ||
             gb_node_check(node, gb_journal_read(journal, index, &full), "reading the journal")) {
-            gb_consensus_convert(node, &entries[count++], &full);
+            gb_consensus_convert_entry(node, &entries[count++], &full);
         }
     }
     struct raft_snapshot_metadata metadata = describe_snapshot(node);
@@ -408,7 +410,7 @@ static bool may_campaign(const struct gb_node *node)
 {
     bool unfit = node->damaged || node->retiring || gb_node_cannot_read(node);
     int64_t delay_ms = unfit ? 4 * node->options.election_ms : 0;
-    return gb_contacts_exclusion(node) == NULL && !gb_evidence_lacks_entries(node) &&
+    return gb_contacts_exclusion(node) == NULL && !gb_log_gap_exists(node) &&
            node->now_ms >= node->reads.promised_until_ms &&
            node->now_ms - node->leader_heard_ms >= delay_ms;
 }
@@ -429,14 +431,14 @@ void gb_consensus_persisted(struct gb_node *node, uint64_t index)
     gb_consensus_step(node, &step);
 }
 
-void gb_consensus_floored(struct gb_node *node)
+void gb_consensus_on_snapshot(struct gb_node *node)
 {
     struct gb_step step = {.event = {.type = RAFT_SNAPSHOT}};
     struct raft_trail *trail = &node->consensus->raft.trail;
     /* The journal may be trimmed again under the same snapshot. libraft drops entries only at a
      * snapshot event, and asserts that the snapshot is new. So lower its snapshot index first,
      * unless it has no entries left to drop; the step restores the index. */
-    if (trail->snapshot.index == node->journal.head.floor.index) {
+    if (trail->snapshot.index == node->journal.head.snapshot.index) {
         if (trail->offset == trail->snapshot.index) {
             return;
         }
@@ -444,19 +446,20 @@ void gb_consensus_floored(struct gb_node *node)
     }
     step.event.snapshot.metadata = describe_snapshot(node);
     step.event.snapshot.trailing =
-        (unsigned)(node->journal.head.floor.index + 1 - node->journal.first);
+        (unsigned)(node->journal.head.snapshot.index + 1 - node->journal.first);
     gb_consensus_step(node, &step);
 }
 
 void gb_consensus_submit(struct gb_node *node, enum gb_entry_type type, struct goblin_slice payload)
 {
-    GB_DEV_ASSERT(type == GB_ENTRY_EFFECTS || node->leading.open.len == 0 || node->failed);
+    GB_DEV_ASSERT(type == GB_ENTRY_EFFECTS || node->leading.open_entry.len == 0 || node->failed);
     const struct gb_message_entry full = {type, node->leading.term, payload};
     struct raft_entry entry;
     GB_ASSERT(gb_node_leads(node));
-    struct gb_step step = {
-        .event = {.type = RAFT_SUBMIT, .submit = {&entry, 1}}, .entries = &entry, .wholes = &full};
-    gb_consensus_convert(node, &entry, &full);
+    struct gb_step step = {.event = {.type = RAFT_SUBMIT, .submit = {&entry, 1}},
+                           .entries = &entry,
+                           .full_entries = &full};
+    gb_consensus_convert_entry(node, &entry, &full);
     entry.batch = &entry; /* libraft requires a batch pointer, but does not free it here */
     if (!node->failed) {
         gb_consensus_step(node, &step);
@@ -471,7 +474,7 @@ void gb_consensus_transfer(struct gb_node *node, uint64_t to)
     gb_consensus_step(node, &step);
 }
 
-void gb_consensus_offer(struct gb_node *node, uint64_t to)
+void gb_consensus_offer_snapshot(struct gb_node *node, uint64_t to)
 {
     GB_ASSERT(gb_node_leads(node));
     send_offer(node, to, node->leading.term);

@@ -19,13 +19,13 @@ void gb_consensus_stop(struct gb_node *node);
  * instruction to take over. */
 void gb_consensus_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
 /* Prevents timeouts while a long message is arriving and heartbeats are queued after it. */
-void gb_consensus_expect(struct gb_node *node, uint64_t from);
+void gb_consensus_receive_partial(struct gb_node *node, uint64_t from);
 /* Runs libraft's timer if it is due: a leader sends heartbeats, and a follower campaigns. */
 void gb_consensus_tick(struct gb_node *node);
 /* Reports that the journal is synced up to `index`. */
 void gb_consensus_persisted(struct gb_node *node, uint64_t index);
 /* Reports that the journal has a new snapshot, or was trimmed. */
-void gb_consensus_floored(struct gb_node *node);
+void gb_consensus_on_snapshot(struct gb_node *node);
 
 /* Appends an entry to the log. This node must lead, and not be transferring leadership. */
 void gb_consensus_submit(struct gb_node *node, enum gb_entry_type type,
@@ -34,7 +34,7 @@ void gb_consensus_submit(struct gb_node *node, enum gb_entry_type type,
  * and not be transferring leadership already. */
 void gb_consensus_transfer(struct gb_node *node, uint64_t to);
 /* Sends a snapshot offer with the journal's snapshot to a member. This node must lead. */
-void gb_consensus_offer(struct gb_node *node, uint64_t to);
+void gb_consensus_offer_snapshot(struct gb_node *node, uint64_t to);
 
 enum gb_kv_role gb_consensus_role(const struct gb_node *node);
 /* Returns the last entry that a member is known to have (Raft's matchIndex), or 0 if this node does

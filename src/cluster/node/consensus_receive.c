@@ -30,7 +30,7 @@ static void deliver(struct gb_node *node, struct gb_step *step, uint64_t from,
 static unsigned decode_run(const struct gb_node *node, struct gb_inbuf *in,
                            struct gb_message_entry *full_entries)
 {
-    bool split = gb_consensus_guards(node, GB_GUARD_SPLIT_APPEND);
+    bool split = gb_consensus_has_guard(node, GB_GUARD_SPLIT_APPEND);
     unsigned count = 0;
     struct gb_inbuf ahead = *in;
     while (count < GB_CONSENSUS_INFLIGHT && gb_message_next_entry(&ahead, &full_entries[count]) &&
@@ -50,8 +50,8 @@ static void commit_earlier_change(struct gb_node *node, const struct gb_message 
     uint64_t change = node->consensus->raft.configuration_uncommitted_index;
     if (change != 0 && change <= at->index &&
         gb_journal_term(&node->journal, at->index) == at->log_term &&
-        gb_consensus_guards(node, GB_GUARD_CONFIRM_EARLIER)) {
-        gb_consensus_confirm(node);
+        gb_consensus_has_guard(node, GB_GUARD_CONFIRM_EARLIER)) {
+        gb_consensus_commit_members(node);
     }
 }
 
@@ -87,7 +87,7 @@ static void append_run(struct gb_node *node, uint64_t from, struct gb_message *a
         commit_earlier_change(node, at);
     }
     for (unsigned i = 0; i < count; i++) {
-        gb_consensus_convert(node, &entries[i], &full_entries[i]);
+        gb_consensus_convert_entry(node, &entries[i], &full_entries[i]);
     }
     struct raft_message message = {
         .type = RAFT_APPEND_ENTRIES,
@@ -98,8 +98,9 @@ static void append_run(struct gb_node *node, uint64_t from, struct gb_message *a
                            .entries = entries,
                            .n_entries = count},
     };
-    struct gb_step step = {
-        .entries = entries, .wholes = full_entries, .stale = at->term < node->journal.head.term};
+    struct gb_step step = {.entries = entries,
+                           .full_entries = full_entries,
+                           .stale = at->term < node->journal.head.term};
     if (!node->failed) {
         deliver_entries(node, &step, from, &message);
     }
@@ -115,8 +116,8 @@ static void append_run(struct gb_node *node, uint64_t from, struct gb_message *a
  * up to the snapshot are committed, so they match the leader's (Raft paper, section 5.4). */
 static void skip_trimmed(const struct gb_node *node, struct gb_message *at, struct gb_inbuf *in)
 {
-    const struct gb_snapshot *snapshot = &node->journal.head.floor;
-    if (at->index >= snapshot->index || !gb_consensus_guards(node, GB_GUARD_TRIMMED_PREFIX)) {
+    const struct gb_snapshot *snapshot = &node->journal.head.snapshot;
+    if (at->index >= snapshot->index || !gb_consensus_has_guard(node, GB_GUARD_TRIMMED_PREFIX)) {
         return;
     }
     struct gb_message_entry entry;
@@ -153,13 +154,13 @@ static void receive_offer(struct gb_node *node, uint64_t from, const struct gb_m
 {
     struct gb_snapshot snapshot;
     struct gb_inbuf in = gb_codec_reader(offer->body);
-    gb_effect_decode_floor(&in, &snapshot);
+    gb_effect_decode_snapshot(&in, &snapshot);
     struct gb_step step = {.offer = &snapshot, .stale = offer->term < node->journal.head.term};
-    bool reached = snapshot.index <= node->journal.head.floor.index ||
+    bool reached = snapshot.index <= node->journal.head.snapshot.index ||
                    gb_journal_term(&node->journal, snapshot.index) == snapshot.term;
     /* If the log does not reach the snapshot, libraft would install it. Allow that only once the
      * store holds a suitable copy; until then, ignore the offer. */
-    if (!step.stale && !reached && !gb_copy_covers(node, &snapshot)) {
+    if (!step.stale && !reached && !gb_copy_covers_snapshot(node, &snapshot)) {
         return;
     }
     struct raft_message message = {
@@ -169,7 +170,7 @@ static void receive_offer(struct gb_node *node, uint64_t from, const struct gb_m
                              .last_term = snapshot.term,
                              .conf_index = snapshot.members_index},
     };
-    if (gb_consensus_configure(node, &message.install_snapshot.conf, &snapshot.members)) {
+    if (gb_consensus_convert_members(node, &message.install_snapshot.conf, &snapshot.members)) {
         deliver(node, &step, from, &message);
     } else {
         raft_configuration_close(&message.install_snapshot.conf);
@@ -221,14 +222,14 @@ static void receive_vote(struct gb_node *node, uint64_t from, const struct gb_me
         return;
     }
     /* Ignore a candidate that lacks committed writes which this node's data store holds. */
-    if (!has_outdated_log(node, vote) && !gb_evidence_allows(node, vote)) {
+    if (!has_outdated_log(node, vote) && !gb_log_gap_allows_vote(node, vote)) {
         return;
     }
     /* Guard: a standby may have been promoted without knowing it, and must then vote (Raft thesis,
      * section 4.1). So it poses as a voter for this step. It also forgets a silent leader here,
      * because libraft does that only when it campaigns, which a standby never does. */
     struct raft_server *self = NULL;
-    if (raft_state(raft) == RAFT_FOLLOWER && gb_consensus_guards(node, GB_GUARD_STANDBY_VOTES)) {
+    if (raft_state(raft) == RAFT_FOLLOWER && gb_consensus_has_guard(node, GB_GUARD_STANDBY_VOTES)) {
         self = find_own_standby(raft);
         if (node->now_ms - node->leader_heard_ms >= node->options.election_ms) {
             raft->follower_state.current_leader.id = 0;
@@ -260,7 +261,7 @@ static void receive_vote(struct gb_node *node, uint64_t from, const struct gb_me
 static bool is_late_vote(const struct gb_node *node, const struct gb_message *message)
 {
     return message->type == GB_MESSAGE_VOTED && gb_consensus_role(node) != GB_KV_CANDIDATE &&
-           gb_consensus_guards(node, GB_GUARD_LATE_VOTE);
+           gb_consensus_has_guard(node, GB_GUARD_LATE_VOTE);
 }
 
 /* ---- responses, timeouts and dispatch ------------------------------------------------------- */
@@ -343,20 +344,20 @@ static void redraw_timeout(struct gb_node *node)
  * follower restarts its election timer, and once per heartbeat interval acknowledges its
  * committed and synced entries again. That is safe, because committed entries always match the
  * leader's log. */
-void gb_consensus_expect(struct gb_node *node, uint64_t from)
+void gb_consensus_receive_partial(struct gb_node *node, uint64_t from)
 {
     struct raft *raft = &node->consensus->raft;
     if (from != node->leader || raft_state(raft) != RAFT_FOLLOWER) {
         return;
     }
     raft->election_timer_start = (raft_time)node->now_ms;
-    bool due = node->now_ms - node->leader_assured_ms >= gb_node_heartbeat_ms(node);
+    bool due = node->now_ms - node->keepalive_sent_ms >= gb_node_heartbeat_ms(node);
     node->leader_heard_ms = node->now_ms;
     if (due) {
         const struct gb_message message = {.type = GB_MESSAGE_APPENDED,
                                            .term = node->journal.head.term,
                                            .hint = gb_min(node->commit, node->journal.synced)};
-        node->leader_assured_ms = node->now_ms;
+        node->keepalive_sent_ms = node->now_ms;
         gb_node_send(node, from, &message);
     }
 }

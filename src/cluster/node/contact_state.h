@@ -9,7 +9,7 @@
 enum gb_contact_state {
     GB_CONTACT_GOOD,
     GB_CONTACT_SILENT,    /* connected, but sends nothing */
-    GB_CONTACT_STRANGER,  /* another incarnation is known under its id */
+    GB_CONTACT_RECREATED, /* another incarnation is known under its id */
     GB_CONTACT_WITHDRAWN, /* reports that it has lost entries or votes, and takes no part */
 };
 
@@ -27,7 +27,7 @@ struct gb_contacts {
         enum gb_contact_state state;
         enum gb_contact_origin origin;
     } list[GB_CONTACTS_MAX];
-    int64_t tell_at_ms;
+    int64_t send_at_ms;
     /* A peer has reported that this node is not a member as of the entry with this index and term.
      * 0: no such report. */
     uint64_t removed_at;
@@ -46,8 +46,8 @@ struct gb_reports {
         struct gb_message_reach reach;
     } list[GB_KV_MEMBERS_MAX];
     struct gb_message_reach own_reach;
-    int64_t tell_at_ms;
-    bool told_ready;
+    int64_t send_at_ms;
+    bool sent_ready;
 };
 
 #endif

@@ -47,7 +47,7 @@ static struct gb_roster_entry *find_or_add_entry(struct gb_node *node, uint64_t 
     for (unsigned i = 0; i < GB_ROSTER_MAX && roster->count == GB_ROSTER_MAX; i++) {
         struct gb_roster_entry *other = &roster->list[i];
         if (other->id != node->id && gb_effect_find_member(&node->members, other->id) == NULL &&
-            (entry == NULL || other->since < entry->since)) {
+            (entry == NULL || other->removed_index < entry->removed_index)) {
             entry = other;
         }
     }
@@ -62,7 +62,7 @@ static void save_roster(struct gb_node *node)
 {
     int rc = gb_roster_save(&node->roster, node->journal.store, node->journal.head.cluster_id);
     (void)gb_node_check(node, rc, "writing the journal");
-    node->contacts.tell_at_ms = 0;
+    node->contacts.send_at_ms = 0;
 }
 
 void gb_contacts_init(struct gb_node *node)
@@ -78,11 +78,11 @@ void gb_contacts_init(struct gb_node *node)
     save_roster(node);
 }
 
-void gb_contacts_forget(struct gb_node *node, uint64_t id, uint64_t index)
+void gb_contacts_record_removal(struct gb_node *node, uint64_t id, uint64_t index)
 {
     struct gb_roster_entry *entry = find_or_add_entry(node, id);
-    if (entry->since < index) {
-        *entry = (struct gb_roster_entry){.id = id, .since = index};
+    if (entry->removed_index < index) {
+        *entry = (struct gb_roster_entry){.id = id, .removed_index = index};
         save_roster(node);
     }
 }
@@ -143,7 +143,7 @@ unsigned gb_contacts_format(const struct gb_node *node, uint64_t id)
 bool gb_contacts_is_excluded(const struct gb_node *node, uint64_t id)
 {
     const struct gb_contact *contact = latest_contact(node, id);
-    return contact != NULL && contact->state >= GB_CONTACT_STRANGER;
+    return contact != NULL && contact->state >= GB_CONTACT_RECREATED;
 }
 
 /* Returns whether the roster has a different incarnation for the sender's id. */
@@ -156,14 +156,15 @@ static bool is_recreated(struct gb_node *node, const struct gb_sender *sender)
 static bool is_removed(struct gb_node *node, uint64_t id)
 {
     const struct gb_roster_entry *entry = find_entry(&node->roster, id);
-    return entry != NULL && entry->since > 0 && gb_effect_find_member(&node->members, id) == NULL;
+    return entry != NULL && entry->removed_index > 0 &&
+           gb_effect_find_member(&node->members, id) == NULL;
 }
 
 /* Sets a contact's state, and logs the change. */
 static void set_state(struct gb_node *node, struct gb_contact *contact, enum gb_contact_state state)
 {
     unsigned long long id = contact->sender.id;
-    if (state != contact->state && state == GB_CONTACT_STRANGER) {
+    if (state != contact->state && state == GB_CONTACT_RECREATED) {
         gb_node_log(node, GOBLIN_LOG_WARN,
                     "node %llu was created again under its old id, so it has forgotten its votes "
                     "and is ignored: " REMEDY,
@@ -187,7 +188,7 @@ bool gb_contacts_admit(struct gb_node *node, const struct gb_sender *sender)
     if (is_recreated(node, sender)) {
         /* Format 1 has no roster message, in which gb_contacts_receive would set the state. */
         if (sender->format == 1) {
-            set_state(node, contact, GB_CONTACT_STRANGER);
+            set_state(node, contact, GB_CONTACT_RECREATED);
         }
         return false;
     }
@@ -218,16 +219,16 @@ static enum gb_phase own_phase(const struct gb_node *node)
     return node->journal.last <= 1 ? GB_PHASE_FOUNDING : GB_PHASE_MEMBER;
 }
 
-void gb_node_introduce(const struct gb_node *node, struct gb_greeting *greeting)
+void gb_node_fill_greeting(const struct gb_node *node, struct gb_greeting *greeting)
 {
     *greeting = (struct gb_greeting){
-        .sender = {node->id, node->roster.own, GB_MESSAGE_FORMAT},
+        .sender = {node->id, node->roster.incarnation, GB_MESSAGE_FORMAT},
         .cluster_id = node->journal.head.cluster_id,
         .phase = own_phase(node),
     };
     for (unsigned i = 0; i < node->roster.count; i++) {
         const struct gb_roster_entry *entry = &node->roster.list[i];
-        if (entry->known || entry->since > 0) {
+        if (entry->known || entry->removed_index > 0) {
             greeting->used_ids[greeting->used_count++] = (uint32_t)entry->id;
         }
     }
@@ -284,13 +285,13 @@ static void check_silence(struct gb_node *node, struct gb_contact *contact)
     }
 }
 
-void gb_contacts_turn(struct gb_node *node)
+void gb_contacts_tick(struct gb_node *node)
 {
     const struct gb_node_host *host = &node->options.host;
-    if (node->now_ms < node->contacts.tell_at_ms) {
+    if (node->now_ms < node->contacts.send_at_ms) {
         return;
     }
-    node->contacts.tell_at_ms = node->now_ms + node->options.election_ms;
+    node->contacts.send_at_ms = node->now_ms + node->options.election_ms;
     for (unsigned i = 0; i < GB_CONTACTS_MAX; i++) {
         struct gb_contact *contact = &node->contacts.list[i];
         const struct gb_sender *to = &contact->sender;
@@ -302,7 +303,7 @@ void gb_contacts_turn(struct gb_node *node)
             send_roster(node, to);
         } else if (node->now_ms - contact->heard_ms < gb_node_heartbeat_ms(node) * 2) {
             /* The peer has just sent a greeting, so try again soon. */
-            node->contacts.tell_at_ms = node->now_ms + GB_NODE_TICK_MS;
+            node->contacts.send_at_ms = node->now_ms + GB_NODE_TICK_MS;
         }
     }
 }
@@ -322,17 +323,17 @@ static bool merge_entry(struct gb_node *node, const struct gb_roster_entry *repo
     const struct gb_roster_entry *own = find_entry(&node->roster, reported->id);
     bool about_self = reported->id == node->id;
     bool known = reported->known && !(about_self && met_old && reported->incarnation == 0);
-    uint64_t since = own != NULL ? own->since : 0;
+    uint64_t since = own != NULL ? own->removed_index : 0;
     bool differs = own == NULL || !own->known ||
-                   (about_self && own->incarnation == node->roster.own &&
+                   (about_self && own->incarnation == node->roster.incarnation &&
                     reported->incarnation != own->incarnation);
     bool has_space = own != NULL || about_self || node->roster.count < GB_ROSTER_MAX;
-    if (!has_space || reported->since < since ||
-        (reported->since == since && !(known && differs))) {
+    if (!has_space || reported->removed_index < since ||
+        (reported->removed_index == since && !(known && differs))) {
         return false;
     }
     struct gb_roster_entry *entry = find_or_add_entry(node, reported->id);
-    entry->since = reported->since;
+    entry->removed_index = reported->removed_index;
     entry->known = known;
     entry->incarnation = reported->incarnation;
     return true;
@@ -363,12 +364,12 @@ static bool is_beyond_log(const struct gb_node *node, uint64_t index, uint64_t t
 static bool is_left_over(const struct gb_node *node, const struct gb_roster_entry *theirs,
                          const struct gb_message *roster)
 {
-    bool left_over = theirs != NULL && theirs->since > 0 &&
+    bool left_over = theirs != NULL && theirs->removed_index > 0 &&
                      gb_effect_find_member(&node->members, theirs->id) == NULL;
     struct gb_inbuf in = gb_codec_reader(roster->body);
     struct gb_roster_entry reported;
     while (left_over && gb_roster_next_entry(&in, &reported)) {
-        left_over = reported.id != theirs->id || reported.since < theirs->since;
+        left_over = reported.id != theirs->id || reported.removed_index < theirs->removed_index;
     }
     return left_over;
 }
@@ -417,7 +418,7 @@ static bool correct_incarnation(struct gb_node *node, const struct gb_sender *se
     struct gb_inbuf in = gb_codec_reader(roster->body);
     struct gb_roster_entry reported;
     while (gb_roster_next_entry(&in, &reported)) {
-        if (reported.id == sender->id && reported.since > entry->since) {
+        if (reported.id == sender->id && reported.removed_index > entry->removed_index) {
             return merge_entry(node, &reported, false);
         }
     }
@@ -431,7 +432,7 @@ static bool knows_of_removal(const struct gb_sender *sender, const struct gb_mes
     struct gb_inbuf in = gb_codec_reader(roster->body);
     struct gb_roster_entry reported;
     while (gb_roster_next_entry(&in, &reported)) {
-        knows |= reported.id == sender->id && reported.since > 0;
+        knows |= reported.id == sender->id && reported.removed_index > 0;
     }
     return knows;
 }
@@ -440,7 +441,7 @@ void gb_contacts_receive(struct gb_node *node, const struct gb_sender *sender,
                          const struct gb_message *roster)
 {
     bool changed = is_recreated(node, sender) && correct_incarnation(node, sender, roster);
-    enum gb_contact_state state = GB_CONTACT_STRANGER;
+    enum gb_contact_state state = GB_CONTACT_RECREATED;
     if (!is_recreated(node, sender)) {
         bool withdrawn = (roster->flags & GB_MESSAGE_WITHDRAWN) != 0;
         state = withdrawn ? GB_CONTACT_WITHDRAWN : GB_CONTACT_GOOD;

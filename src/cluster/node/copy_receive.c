@@ -23,9 +23,9 @@ bool gb_copy_has_stalled(const struct gb_node *node, int64_t progress_ms)
     return node->now_ms - progress_ms >= STALL_ELECTIONS * (int64_t)node->options.election_ms;
 }
 
-bool gb_copy_covers(struct gb_node *node, const struct gb_snapshot *snapshot)
+bool gb_copy_covers_snapshot(struct gb_node *node, const struct gb_snapshot *snapshot)
 {
-    struct gb_copying *copy = &node->copying;
+    struct gb_copy_in *copy = &node->copy_in;
     if (!gb_quota_check(node, &snapshot->quota)) {
         return false;
     }
@@ -40,7 +40,7 @@ bool gb_copy_covers(struct gb_node *node, const struct gb_snapshot *snapshot)
  * the log nor a fresh copy reaches. */
 static bool needs_copy(const struct gb_node *node)
 {
-    const struct gb_copying *copy = &node->copying;
+    const struct gb_copy_in *copy = &node->copy_in;
     return node->damaged || (node->now_ms < copy->offered_until_ms &&
                              copy->offered_index > gb_max(copy->valid_through, node->commit));
 }
@@ -49,7 +49,7 @@ static bool needs_copy(const struct gb_node *node)
  * repeated once per heartbeat interval until the first chunk arrives. */
 static void request_copy(struct gb_node *node)
 {
-    struct gb_copying *copy = &node->copying;
+    struct gb_copy_in *copy = &node->copy_in;
     if (copy->complete) {
         return;
     }
@@ -61,17 +61,17 @@ static void request_copy(struct gb_node *node)
         copy->id = 0;
         copy->chunks = 0;
     }
-    if (!needs_copy(node) || !gb_route_has_leader(node) ||
+    if (!needs_copy(node) || !gb_route_reaches_leader(node) ||
         node->now_ms - copy->progress_ms < gb_node_heartbeat_ms(node)) {
         return;
     }
     /* The source ignores repeated requests with the same id. If its first chunk was lost, only a
      * new id makes it start again. */
     if (copy->id == 0 || copy->source != node->leader ||
-        gb_copy_has_stalled(node, copy->asked_ms)) {
+        gb_copy_has_stalled(node, copy->requested_ms)) {
         copy->id = node->next_id++;
         copy->source = node->leader;
-        copy->asked_ms = node->now_ms;
+        copy->requested_ms = node->now_ms;
     }
     copy->progress_ms = node->now_ms;
     const struct gb_message message = {
@@ -79,7 +79,7 @@ static void request_copy(struct gb_node *node)
         .flags = gb_contacts_format(node, copy->source) > 1 ? GB_MESSAGE_LOGGED | GB_MESSAGE_DAMAGE
                                                             : GB_MESSAGE_DAMAGE,
         .id = copy->id,
-        .hint = node->journal.head.floor.index,
+        .hint = node->journal.head.snapshot.index,
     };
     gb_node_send(node, copy->source, &message);
 }
@@ -89,15 +89,15 @@ static void request_copy(struct gb_node *node)
 static int clear_store(struct gb_node *node)
 {
     gb_node_log(node, GOBLIN_LOG_INFO, "receiving a copy of the data from node %llu",
-                (unsigned long long)node->copying.source);
+                (unsigned long long)node->copy_in.source);
     /* Setting the flag first keeps gb_apply_mark_damaged from logging an error. */
     node->damaged = true;
-    gb_apply_damaged(node, "a copy has begun");
-    node->copying.valid_through = 0;
-    node->evidence.stored_version = 0;
+    gb_apply_mark_damaged(node, "a copy has begun");
+    node->copy_in.valid_through = 0;
+    node->log_gap.stored_version = 0;
     node->journal.head.data_is_empty = true;
     int rc = gb_journal_save(&node->journal);
-    gb_repair_forget(node);
+    gb_repair_reset(node);
     rc = rc < 0 ? rc : gb_data_clear(&node->data);
     gb_apply_rewind(node);
     return rc;
@@ -112,7 +112,7 @@ static int store_damaged(struct gb_node *node, const struct gb_effect *object)
         info.version == object->info.version) {
         return 0;
     }
-    gb_repair_queue_note_damage(&node->view->repairs, object->key.data, object->key.len);
+    gb_repair_queue_add_damaged(&node->view->repairs, object->key.data, object->key.len);
     return gb_data_put_damaged(&node->data, object->key, &object->info);
 }
 
@@ -137,20 +137,20 @@ static int store_chunk(struct gb_node *node, const struct gb_message *chunk)
 /* Returns whether the chunk belongs to a different walk than the earlier chunks. A delayed request
  * can make the source start another walk under the same id. `term` identifies the walk; a source of
  * format 1 sends 0 there, and its start index (`hint`) is compared instead. */
-static bool is_of_another_walk(const struct gb_copying *copy, const struct gb_message *chunk)
+static bool is_of_another_walk(const struct gb_copy_in *copy, const struct gb_message *chunk)
 {
     return chunk->step > 0 &&
            (chunk->term != copy->walk_id || (chunk->term == 0 && chunk->hint != copy->index));
 }
 
-void gb_copy_take_chunk(struct gb_node *node, uint64_t from, const struct gb_message *chunk)
+void gb_copy_on_chunk(struct gb_node *node, uint64_t from, const struct gb_message *chunk)
 {
-    struct gb_copying *copy = &node->copying;
+    struct gb_copy_in *copy = &node->copy_in;
     if (copy->id == 0 || chunk->id != copy->id || from != copy->source ||
         chunk->step != copy->chunks || copy->complete || is_of_another_walk(copy, chunk)) {
         return;
     }
-    if (chunk->hint < node->journal.head.floor.index) {
+    if (chunk->hint < node->journal.head.snapshot.index) {
         /* The snapshot has advanced past the copy since the request, so request a new copy. */
         copy->id = 0;
         return;
@@ -173,8 +173,8 @@ void gb_copy_take_chunk(struct gb_node *node, uint64_t from, const struct gb_mes
 
 void gb_copy_synced(struct gb_node *node)
 {
-    GB_DEV_ASSERT(node->copying.complete && node->damaged);
-    struct gb_copying *copy = &node->copying;
+    GB_DEV_ASSERT(node->copy_in.complete && node->damaged);
+    struct gb_copy_in *copy = &node->copy_in;
     gb_data_abort(&node->data.pieces);
     node->journal.head.data_is_empty = false;
     if (gb_node_check(node, gb_journal_save(&node->journal), "ending a copy")) {
@@ -190,13 +190,13 @@ void gb_copy_synced(struct gb_node *node)
     }
 }
 
-void gb_copy_receive_turn(struct gb_node *node)
+void gb_copy_receive_tick(struct gb_node *node)
 {
-    struct gb_copying *copy = &node->copying;
+    struct gb_copy_in *copy = &node->copy_in;
     request_copy(node);
     bool due = copy->complete || copy->unsynced_bytes >= SYNC_BATCHES * node->options.batch_bytes;
     if (due && node->data_sync == GB_DATA_SYNC_NONE && !node->failed) {
         copy->unsynced_bytes = 0;
-        gb_apply_sync(node, copy->complete ? GB_DATA_SYNC_COPY : GB_DATA_SYNC_VOID);
+        gb_apply_sync(node, copy->complete ? GB_DATA_SYNC_COPY : GB_DATA_SYNC_PLAIN);
     }
 }

@@ -66,8 +66,8 @@ static void begin_copy(struct gb_node *node, uint64_t to, const struct gb_messag
         .to = to,
         .id = request->id,
         .walk_id = node->next_id++,
-        .logged = with_log,
-        .takes_damage = (request->flags & GB_MESSAGE_DAMAGE) != 0,
+        .with_log = with_log,
+        .accepts_damage = (request->flags & GB_MESSAGE_DAMAGE) != 0,
         .window = WINDOW_MAX,
         .index = with_log ? gb_apply_boundary(node)->index : node->applied.index,
         .progress_ms = node->now_ms,
@@ -76,7 +76,7 @@ static void begin_copy(struct gb_node *node, uint64_t to, const struct gb_messag
                 (unsigned long long)to);
 }
 
-void gb_copy_send_receive(struct gb_node *node, uint64_t from, const struct gb_message *message)
+void gb_copy_send_on_message(struct gb_node *node, uint64_t from, const struct gb_message *message)
 {
     struct gb_copy_out *out = &node->copy_out;
     if (message->type == GB_MESSAGE_ASK_COPY) {
@@ -98,14 +98,14 @@ void gb_copy_send_receive(struct gb_node *node, uint64_t from, const struct gb_m
 static bool lacks_snapshot(const struct gb_node *node)
 {
     const struct gb_copy_out *out = &node->copy_out;
-    return gb_consensus_match(node, out->to) < out->floor_index &&
-           node->journal.head.floor.index <= out->index;
+    return gb_consensus_match(node, out->to) < out->snapshot_index &&
+           node->journal.head.snapshot.index <= out->index;
 }
 
-bool gb_copy_holds_floor(const struct gb_node *node)
+bool gb_copy_holds_snapshot(const struct gb_node *node)
 {
     const struct gb_copy_out *out = &node->copy_out;
-    return out->to != 0 && (out->logged ? out->walk.ended && lacks_snapshot(node) : true);
+    return out->to != 0 && (out->with_log ? out->walk.ended && lacks_snapshot(node) : true);
 }
 
 uint64_t gb_copy_first_needed(const struct gb_node *node)
@@ -126,7 +126,7 @@ uint64_t gb_copy_first_needed(const struct gb_node *node)
 bool gb_copy_carries_log(struct gb_node *node, uint64_t to)
 {
     const struct gb_copy_out *out = &node->copy_out;
-    return out->to == to && out->logged && !out->walk.ended && gb_read_has_majority(node, to);
+    return out->to == to && out->with_log && !out->walk.ended && gb_read_has_majority(node, to);
 }
 
 /* ---- sending ------------------------------------------------------------------------------- */
@@ -137,7 +137,7 @@ static void offer_snapshot(struct gb_node *node)
 {
     if (lacks_snapshot(node)) {
         node->copy_out.offered_ms = node->now_ms;
-        gb_consensus_offer(node, node->copy_out.to);
+        gb_consensus_offer_snapshot(node, node->copy_out.to);
     }
 }
 
@@ -150,7 +150,7 @@ static int handle_failed_object(struct gb_node *node, int error)
     const struct goblin_slice key = gb_data_walk_key(&out->walk);
     struct goblin_info info;
     int status = gb_repair_queue_report(&node->view->repairs, key, error);
-    if ((error != GOBLIN_ECORRUPT && status != GOBLIN_ECORRUPT) || !out->takes_damage ||
+    if ((error != GOBLIN_ECORRUPT && status != GOBLIN_ECORRUPT) || !out->accepts_damage ||
         goblin_stat(node->data.store, key, &info) != GOBLIN_OK) {
         return status;
     }
@@ -166,11 +166,11 @@ static int fill_chunk(struct gb_node *node)
     struct gb_copy_out *out = &node->copy_out;
     size_t bytes = CHUNK_BATCHES * node->options.batch_bytes;
     gb_codec_reset(&node->body);
-    int rc = out->logged ? gb_apply_add_effects(node, &out->index, bytes) : 0;
+    int rc = out->with_log ? gb_apply_add_effects(node, &out->index, bytes) : 0;
     if (rc < 0 || node->body.len >= bytes) {
         return rc;
     }
-    GB_ASSERT(!out->logged || out->index == node->applied.index);
+    GB_ASSERT(!out->with_log || out->index == node->applied.index);
     gb_slice_begin(node, gb_slice_bulk_us(node));
     rc = gb_data_walk(&node->data, &out->walk, &node->body, bytes);
     return rc < 0 && !node->body.failed && !out->walk.keys.failed ? handle_failed_object(node, rc)
@@ -183,7 +183,7 @@ static bool send_chunk(struct gb_node *node)
 {
     GB_DEV_ASSERT(gb_node_leads(node) && !node->copy_out.walk.ended);
     struct gb_copy_out *out = &node->copy_out;
-    out->floor_index = node->journal.head.floor.index;
+    out->snapshot_index = node->journal.head.snapshot.index;
     /* The offer must precede the last chunk, so that the receiver waits for the snapshot. */
     offer_snapshot(node);
     int rc = fill_chunk(node);
@@ -198,8 +198,8 @@ static bool send_chunk(struct gb_node *node)
     }
     const struct gb_message message = {
         .type = GB_MESSAGE_COPY,
-        .flags = (out->walk.ended ? GB_MESSAGE_LAST : 0u) | (out->logged ? GB_MESSAGE_LOGGED : 0u) |
-                 (rc > 0 ? (unsigned)rc : 0u),
+        .flags = (out->walk.ended ? GB_MESSAGE_LAST : 0u) |
+                 (out->with_log ? GB_MESSAGE_LOGGED : 0u) | (rc > 0 ? (unsigned)rc : 0u),
         .term = out->walk_id,
         .id = out->id,
         .step = out->sent++,
@@ -228,14 +228,14 @@ static const char *check_end(struct gb_node *node)
     if (delivered && !lacks_snapshot(node) && match + CAUGHT_UP >= node->journal.last) {
         return "is complete";
     }
-    if (!out->walk.ended && (out->logged ? out->index + 1 < node->journal.first
-                                         : out->index < node->journal.head.floor.index)) {
+    if (!out->walk.ended && (out->with_log ? out->index + 1 < node->journal.first
+                                           : out->index < node->journal.head.snapshot.index)) {
         return "fell behind the cluster's writes and starts again";
     }
     return gb_copy_has_stalled(node, out->progress_ms) ? "has stalled" : NULL;
 }
 
-bool gb_copy_send_turn(struct gb_node *node)
+bool gb_copy_send_tick(struct gb_node *node)
 {
     const struct gb_node_host *host = &node->options.host;
     struct gb_copy_out *out = &node->copy_out;

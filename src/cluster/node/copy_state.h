@@ -5,7 +5,7 @@
 #include "cluster/store/data.h"
 
 /* The copy that this node receives. */
-struct gb_copying {
+struct gb_copy_in {
     uint64_t id; /* of the request; 0: no copy is requested */
     uint64_t source;
     uint64_t walk_id;
@@ -18,7 +18,7 @@ struct gb_copying {
     /* A finished copy can continue from any snapshot up to this index. Reset to 0 as soon as an
      * entry is applied to the copy. */
     uint64_t valid_through;
-    int64_t asked_ms;
+    int64_t requested_ms;
     uint64_t offered_index;   /* an offered snapshot that the log does not reach */
     int64_t offered_until_ms; /* until when that offer counts as current */
 };
@@ -28,10 +28,10 @@ struct gb_copy_out {
     uint64_t to; /* the receiver; 0: no copy is being sent */
     uint64_t id;
     uint64_t walk_id;
-    bool logged; /* the chunks include the log's effects */
+    bool with_log; /* the chunks include the log's effects */
     /* With `with_log`, the last entry included so far. Otherwise the applied index at the start. */
     uint64_t index;
-    uint64_t floor_index; /* the leader's snapshot when the last chunk was sent */
+    uint64_t snapshot_index; /* the leader's snapshot when the last chunk was sent */
     /* The numbers of chunks sent and acknowledged. */
     uint64_t sent;
     uint64_t acknowledged;
@@ -41,12 +41,12 @@ struct gb_copy_out {
     int64_t progress_ms;
     int64_t offered_ms;
     int64_t paused_until_ms; /* set after a failed read */
-    bool takes_damage;       /* the receiver can store an object as damaged */
+    bool accepts_damage;     /* the receiver can store an object as damaged */
     struct gb_walk walk;
 };
 
 /* The backup that this node serves. A new backup replaces it. */
-struct gb_backing {
+struct gb_backup_source {
     uint64_t id;    /* 0: none */
     uint64_t epoch; /* the view's epoch at the start; a change interrupts the backup */
     uint64_t pages;

@@ -9,7 +9,7 @@
 
 #include "cluster/node/node_internal.h"
 
-void gb_data_outage_turn(struct gb_node *node)
+void gb_data_outage_tick(struct gb_node *node)
 {
     struct gb_data_outage *outage = &node->data_outage;
     if (node->now_ms - outage->checked_ms < gb_node_heartbeat_ms(node)) {

@@ -50,7 +50,7 @@ int gb_evaluate_fetch(struct gb_evaluation *eval, struct goblin_slice key,
                                  : gb_repair_queue_report(&node->view->repairs, key, rc);
     }
     /* Otherwise they are in the open entry, or in a journal entry that is not applied yet. */
-    struct gb_message_entry entry = {.payload = gb_codec_slice(&node->leading.open)};
+    struct gb_message_entry entry = {.payload = gb_codec_slice(&node->leading.open_entry)};
     if (object->put_index <= node->journal.last &&
         !gb_journal_outage_read(node, object->put_index, &entry)) {
         return GB_KV_EREAD;
@@ -71,12 +71,12 @@ static int add_effect(struct gb_evaluation *eval, struct gb_effect *effect,
     struct gb_node *node = eval->node;
     struct gb_leading *leading = &node->leading;
     struct gb_overlay_object after = *before;
-    GB_ASSERT(eval->writes && (leading->deciding || node->failed) && effect->info.version != 0);
+    GB_ASSERT(eval->writes && (leading->evaluating || node->failed) && effect->info.version != 0);
     if (effect->kind == GB_EFFECT_PUT) {
         effect->info.size = effect->value.len;
         effect->info.meta_len = (uint16_t)effect->meta.len;
         after.put_index = node->journal.last + 1;
-        after.put_offset = (uint32_t)leading->open.len;
+        after.put_offset = (uint32_t)leading->open_entry.len;
     }
     /* The put that ends an upload is logged as the last part of its long value. */
     if (eval->part.upload != 0 && effect->kind == GB_EFFECT_PUT) {
@@ -86,14 +86,16 @@ static int add_effect(struct gb_evaluation *eval, struct gb_effect *effect,
     }
     after.stored = effect->kind != GB_EFFECT_DELETE;
     after.info = effect->info;
-    gb_effect_count(&leading->state.totals, effect->key, before->stored ? &before->info : NULL,
-                    after.stored ? &after.info : NULL);
+    gb_effect_update_totals(&leading->state.totals, effect->key,
+                            before->stored ? &before->info : NULL,
+                            after.stored ? &after.info : NULL);
     if (gb_kv_is_internal(effect->key)) {
-        gb_effect_count(&leading->answers, effect->key, before->stored ? &before->info : NULL,
-                        after.stored ? &after.info : NULL);
+        gb_effect_update_totals(&leading->responses, effect->key,
+                                before->stored ? &before->info : NULL,
+                                after.stored ? &after.info : NULL);
     }
-    gb_effect_encode(&leading->open, effect);
-    return leading->open.failed
+    gb_effect_encode(&leading->open_entry, effect);
+    return leading->open_entry.failed
                ? -ENOMEM
                : gb_overlay_add(&node->overlay, effect->key, node->journal.last + 1, &after);
 }
@@ -109,7 +111,7 @@ int gb_evaluate_emit(struct gb_evaluation *eval, struct gb_effect *effect,
         return add_effect(eval, effect, before);
     }
     struct gb_effect removal = {.kind = GB_EFFECT_DELETE, .key = effect->key, .info = before->info};
-    eval->expiries++;
+    eval->expired_deletes++;
     int rc = add_effect(eval, &removal, before);
     return rc < 0 ? rc : add_effect(eval, effect, &(struct gb_overlay_object){.stored = false});
 }
@@ -149,23 +151,23 @@ void gb_evaluate_read(struct gb_node *node, struct gb_call *call)
  * negative error, or at least 0 if the call has its response. */
 static int evaluate_once(struct gb_evaluation *eval, const struct gb_usage *before)
 {
-    unsigned char key_bytes[GB_ANSWER_KEY_MAX];
+    unsigned char key_bytes[GB_RESPONSE_KEY_MAX];
     bool has_client_id = eval->request->client.len > 0;
     const struct goblin_slice key = gb_evaluate_response_key(key_bytes, eval->request);
-    int rc = has_client_id ? gb_evaluate_recall(eval, key) : 0;
+    int rc = has_client_id ? gb_evaluate_load_response(eval, key) : 0;
     if (rc != 0) {
         /* If the stored response is lost, a new request cannot be distinguished from a retry. */
         return rc == GOBLIN_ECORRUPT ? GB_KV_EUNKNOWN : rc;
     }
     rc = evaluate_request(eval);
-    rc = rc >= 0 && has_client_id ? gb_evaluate_remember(eval, key) : rc;
+    rc = rc >= 0 && has_client_id ? gb_evaluate_store_response(eval, key) : rc;
     return rc < 0 ? rc : gb_evaluate_check_quota(eval->node, before);
 }
 
 /* Returns the context for the leader's next write, with the current time and the next version. */
 static struct gb_evaluation next_evaluation(struct gb_node *node)
 {
-    GB_DEV_ASSERT(node->leading.open.len > 0 || node->leading.open.failed);
+    GB_DEV_ASSERT(node->leading.open_entry.len > 0 || node->leading.open_entry.failed);
     uint64_t latest = node->leading.state.version;
     return (struct gb_evaluation){
         .node = node,
@@ -180,7 +182,7 @@ bool gb_evaluate_write(struct gb_node *node, struct gb_call *call)
     struct gb_leading *leading = &node->leading;
     /* Save the state that an error must restore. */
     const struct gb_usage usage = gb_evaluate_usage(node);
-    size_t len = leading->open.len;
+    size_t len = leading->open_entry.len;
     uint64_t records = node->overlay.last;
     struct gb_kv_request request;
     struct gb_evaluation eval = next_evaluation(node);
@@ -191,7 +193,8 @@ bool gb_evaluate_write(struct gb_node *node, struct gb_call *call)
                  ? gb_call_decode_part(&eval.part, &request, bytes, &node->scratch)
                  : gb_call_decode(&request, bytes, &node->scratch);
     rc = rc < 0 ? rc : evaluate_once(&eval, &usage);
-    if (rc >= 0 && eval.expiries > 0 && leading->open.len - len > 2 * (size_t)GB_KV_BYTES_MAX) {
+    if (rc >= 0 && eval.expired_deletes > 0 &&
+        leading->open_entry.len - len > 2 * (size_t)GB_KV_BYTES_MAX) {
         /* With the added deletes, the entry would not fit in a message. The request can succeed
          * once the sweep has deleted the expired objects. */
         rc = -EBUSY;
@@ -199,10 +202,10 @@ bool gb_evaluate_write(struct gb_node *node, struct gb_call *call)
     if (rc < 0) {
         /* Undo the request's effects. */
         leading->state.totals = usage.all;
-        leading->answers = usage.answers;
+        leading->responses = usage.responses;
         leading->refused_ms = rc == -ENOSPC || rc == -EBUSY ? node->now_ms : leading->refused_ms;
-        leading->open.len = len;
-        leading->open.failed &= len == 0;
+        leading->open_entry.len = len;
+        leading->open_entry.failed &= len == 0;
         gb_overlay_undo(&node->overlay, records);
         gb_call_set_status(call, rc);
         /* Local failures can be reported at once. Other errors may depend on uncommitted writes. */

@@ -17,7 +17,7 @@ struct gb_evaluation {
     uint64_t version; /* the version that the request's writes get */
     bool wrote;
     /* Deletes that were added for expired objects before their keys were put again. */
-    unsigned expiries;
+    unsigned expired_deletes;
     uint64_t read_bytes; /* bytes of values and metadata read so far; limits the response */
     /* A bit for each operation: a put that a failed metadata condition skips. */
     unsigned char skips[GB_KV_ITEMS_MAX / 8];
@@ -51,12 +51,12 @@ int64_t gb_evaluate_expiry(const struct gb_evaluation *eval, int64_t ttl_ms);
 
 /* ---- evaluate_responses.c ------------------------------------------------------------------- */
 
-#define GB_ANSWER_KEY_MAX (sizeof(GB_KV_INTERNAL_PREFIX) + 4 + GB_KV_CLIENT_MAX)
+#define GB_RESPONSE_KEY_MAX (sizeof(GB_KV_INTERNAL_PREFIX) + 4 + GB_KV_CLIENT_MAX)
 
 /* The totals of all objects, and the part of them that stored responses take. */
 struct gb_usage {
     struct gb_totals all;
-    struct gb_totals answers;
+    struct gb_totals responses;
 };
 
 /* Returns the usage after all evaluations so far. */
@@ -66,14 +66,14 @@ struct gb_usage gb_evaluate_usage(const struct gb_node *node);
 int gb_evaluate_check_quota(const struct gb_node *node, const struct gb_usage *earlier);
 
 /* Builds the internal key that holds the last response for the request's client id and slot. */
-struct goblin_slice gb_evaluate_response_key(unsigned char key[GB_ANSWER_KEY_MAX],
+struct goblin_slice gb_evaluate_response_key(unsigned char key[GB_RESPONSE_KEY_MAX],
                                              const struct gb_kv_request *request);
 /* Checks for a retry. Returns 1 if this request or a later one of its slot was evaluated before;
  * the call then has the stored response or GB_KV_ESERIAL. Returns 0 for a new request, or an
  * error. */
-int gb_evaluate_recall(struct gb_evaluation *eval, struct goblin_slice key);
+int gb_evaluate_load_response(struct gb_evaluation *eval, struct goblin_slice key);
 /* Adds an effect that stores the call's response under `key`. Returns 0 or an error. */
-int gb_evaluate_remember(struct gb_evaluation *eval, struct goblin_slice key);
+int gb_evaluate_store_response(struct gb_evaluation *eval, struct goblin_slice key);
 /* Shortens or deletes an old stored response if space is short. Returns 0 or an error. */
 int gb_evaluate_trim_response(struct gb_evaluation *eval, struct goblin_slice key);
 

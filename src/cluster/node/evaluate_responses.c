@@ -42,10 +42,10 @@ static void fill_measures(const struct gb_node *node, const struct gb_usage *usa
                           struct measure out[MEASURES])
 {
     const struct gb_quota *quota = &node->applied.quota;
-    out[0] = (struct measure){usage->all.keys, usage->answers.keys, quota->keys};
-    out[1] = (struct measure){usage->all.key_bytes, usage->answers.key_bytes,
+    out[0] = (struct measure){usage->all.keys, usage->responses.keys, quota->keys};
+    out[1] = (struct measure){usage->all.key_bytes, usage->responses.key_bytes,
                               quota->keys * GB_QUOTA_KEY_BYTES};
-    out[2] = (struct measure){usage->all.bytes, usage->answers.bytes, quota->bytes};
+    out[2] = (struct measure){usage->all.bytes, usage->responses.bytes, quota->bytes};
 }
 
 /* Returns how much of this measure the stored responses may take. */
@@ -57,7 +57,7 @@ static uint64_t allowance_of(const struct measure *at)
 
 struct gb_usage gb_evaluate_usage(const struct gb_node *node)
 {
-    return (struct gb_usage){node->leading.state.totals, node->leading.answers};
+    return (struct gb_usage){node->leading.state.totals, node->leading.responses};
 }
 
 int gb_evaluate_check_quota(const struct gb_node *node, const struct gb_usage *earlier)
@@ -102,18 +102,18 @@ static uint64_t percent_taken(const struct gb_node *node)
 static uint64_t percent_of_bytes(const struct gb_node *node, uint64_t more)
 {
     const struct gb_usage usage = gb_evaluate_usage(node);
-    const struct measure at = {usage.all.bytes, usage.answers.bytes, node->applied.quota.bytes};
+    const struct measure at = {usage.all.bytes, usage.responses.bytes, node->applied.quota.bytes};
     return (at.answers + more) * 100 / gb_max(allowance_of(&at), 1);
 }
 
-bool gb_evaluate_is_crowded(const struct gb_node *node)
+bool gb_evaluate_needs_trim(const struct gb_node *node)
 {
     return percent_taken(node) >= 60;
 }
 
 /* ---- retries ------------------------------------------------------------------------------- */
 
-struct goblin_slice gb_evaluate_response_key(unsigned char key[GB_ANSWER_KEY_MAX],
+struct goblin_slice gb_evaluate_response_key(unsigned char key[GB_RESPONSE_KEY_MAX],
                                              const struct gb_kv_request *request)
 {
     const size_t prefix = sizeof(GB_KV_INTERNAL_PREFIX);
@@ -124,7 +124,7 @@ struct goblin_slice gb_evaluate_response_key(unsigned char key[GB_ANSWER_KEY_MAX
 }
 
 /* The stored response's metadata is the serial number of its request. */
-int gb_evaluate_recall(struct gb_evaluation *eval, struct goblin_slice key)
+int gb_evaluate_load_response(struct gb_evaluation *eval, struct goblin_slice key)
 {
     struct gb_overlay_object object;
     struct gb_effect put;
@@ -174,7 +174,7 @@ static int emit_response(struct gb_evaluation *eval, struct gb_effect *effect, u
 
 /* The response to a request that wrote nothing is stored too, because a late duplicate must not be
  * evaluated again. */
-int gb_evaluate_remember(struct gb_evaluation *eval, struct goblin_slice key)
+int gb_evaluate_store_response(struct gb_evaluation *eval, struct goblin_slice key)
 {
     const struct gb_outbuf *response = &eval->call->response;
     struct gb_effect effect = {
@@ -201,7 +201,7 @@ int gb_evaluate_trim_response(struct gb_evaluation *eval, struct goblin_slice ke
     /* A long response becomes a marker once responses take a quarter of their byte allowance. Any
      * other response is deleted if the allowance is mostly used. */
     if (object.info.size <= LONG_BYTES || percent_of_bytes(eval->node, 0) < 25) {
-        return gb_evaluate_is_crowded(eval->node) ? gb_evaluate_emit(eval, &effect, &object) : 0;
+        return gb_evaluate_needs_trim(eval->node) ? gb_evaluate_emit(eval, &effect, &object) : 0;
     }
     struct gb_effect put;
     if (gb_evaluate_fetch(eval, key, &object, false, &put) < 0 || put.meta.len != 8) {

@@ -26,7 +26,7 @@ int64_t gb_health_stalled_ms(const struct gb_node *node)
 
 static bool has_quorum(struct gb_node *node)
 {
-    return gb_node_leads(node) ? gb_read_has_majority(node, 0) : gb_route_has_leader(node);
+    return gb_node_leads(node) ? gb_read_has_majority(node, 0) : gb_route_reaches_leader(node);
 }
 
 /* Returns whether an entry is waiting to be committed. This detects a majority that responds but
@@ -102,11 +102,11 @@ static void log_state(struct gb_node *node, enum gb_health_state state)
     }
 }
 
-void gb_health_turn(struct gb_node *node)
+void gb_health_tick(struct gb_node *node)
 {
     struct gb_health *health = &node->health;
     enum gb_health_state state = find_state(node);
-    if (gb_route_has_leader(node) && health->term != node->journal.head.term) {
+    if (gb_route_reaches_leader(node) && health->term != node->journal.head.term) {
         health->term = node->journal.head.term;
         gb_node_log(node, GOBLIN_LOG_INFO, "node %llu is the leader of term %llu",
                     (unsigned long long)node->leader, (unsigned long long)health->term);
@@ -114,8 +114,8 @@ void gb_health_turn(struct gb_node *node)
     if (state != health->state) {
         log_state(node, state);
         health->state = state;
-        if (gb_health_is_out(node)) {
-            gb_apply_doubt(node);
+        if (gb_health_is_withdrawn(node)) {
+            gb_apply_require_check(node);
         }
     }
     /* End all watches in every tick, because a stale read may have started a new one. */
@@ -140,7 +140,7 @@ void gb_health_members_applied(struct gb_node *node, const struct gb_kv_members 
     for (unsigned i = 0; i < before->count; i++) {
         if (gb_effect_find_member(after, before->list[i].id) == NULL) {
             log_member(node, &before->list[i], "was removed");
-            gb_contacts_forget(node, before->list[i].id, node->applied.index);
+            gb_contacts_record_removal(node, before->list[i].id, node->applied.index);
         }
     }
     for (unsigned i = 0; i < after->count; i++) {

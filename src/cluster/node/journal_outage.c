@@ -19,19 +19,20 @@
 
 bool gb_journal_outage_blocks(const struct gb_node *node, uint64_t index)
 {
-    return node->outage.error != 0 && !gb_journal_is_cached(&node->journal, index) &&
-           node->now_ms - node->outage.failed_ms < gb_node_heartbeat_ms(node);
+    return node->journal_outage.error != 0 && !gb_journal_is_cached(&node->journal, index) &&
+           node->now_ms - node->journal_outage.failed_ms < gb_node_heartbeat_ms(node);
 }
 
 bool gb_journal_outage_persists(const struct gb_node *node)
 {
-    return node->outage.error != 0 &&
-           node->outage.failed_ms - node->outage.since_ms >= (int64_t)node->options.election_ms;
+    return node->journal_outage.error != 0 &&
+           node->journal_outage.failed_ms - node->journal_outage.since_ms >=
+               (int64_t)node->options.election_ms;
 }
 
 static void record_failure(struct gb_node *node, int error)
 {
-    struct gb_journal_outage *outage = &node->outage;
+    struct gb_journal_outage *outage = &node->journal_outage;
     if (outage->error == 0) {
         gb_node_log(node, GOBLIN_LOG_WARN, "the journal could not be read: %s; trying again",
                     goblin_strerror(error));
@@ -46,7 +47,7 @@ static void record_failure(struct gb_node *node, int error)
  * then needs a full copy. If the node still has to apply the entry, it fails. */
 static void handle_damaged_entry(struct gb_node *node, uint64_t index)
 {
-    if (index > (node->damaged ? node->journal.head.floor.index : node->applied.index)) {
+    if (index > (node->damaged ? node->journal.head.snapshot.index : node->applied.index)) {
         gb_node_log(node, GOBLIN_LOG_ERROR, "%s", GB_NODE_JOURNAL_DAMAGED);
         (void)gb_node_check(node, GOBLIN_ECORRUPT, "reading the journal");
     } else if (index > node->damaged_entry) {
@@ -55,7 +56,7 @@ static void handle_damaged_entry(struct gb_node *node, uint64_t index)
                     "and is dropped",
                     (unsigned long long)index);
         node->damaged_entry = index;
-        node->floor_asked |= index > node->journal.head.floor.index;
+        node->snapshot_requested |= index > node->journal.head.snapshot.index;
     }
 }
 
@@ -70,7 +71,7 @@ static bool is_drive_failing(const struct gb_node *node)
  * Dropping such an entry loses nothing, but may cost a follower a full copy. */
 static bool is_on_bad_sector(struct gb_node *node, uint64_t index)
 {
-    struct gb_journal_outage *outage = &node->outage;
+    struct gb_journal_outage *outage = &node->journal_outage;
     if (outage->index != index || is_drive_failing(node)) {
         outage->index = index;
         outage->index_since_ms = node->now_ms;
@@ -87,7 +88,8 @@ bool gb_journal_outage_read(struct gb_node *node, uint64_t index, struct gb_mess
         return false;
     }
     int rc = gb_journal_read(&node->journal, index, entry);
-    node->outage.index = rc == 0 && node->outage.index == index ? 0 : node->outage.index;
+    node->journal_outage.index =
+        rc == 0 && node->journal_outage.index == index ? 0 : node->journal_outage.index;
     if (rc == GOBLIN_ECORRUPT || (rc == -EIO && is_on_bad_sector(node, index))) {
         handle_damaged_entry(node, index);
     } else if (rc < 0) {
@@ -96,9 +98,9 @@ bool gb_journal_outage_read(struct gb_node *node, uint64_t index, struct gb_mess
     return rc == 0;
 }
 
-void gb_journal_outage_turn(struct gb_node *node)
+void gb_journal_outage_tick(struct gb_node *node)
 {
-    struct gb_journal_outage *outage = &node->outage;
+    struct gb_journal_outage *outage = &node->journal_outage;
     if (outage->error == 0 ||
         node->now_ms - outage->failed_ms < QUIET_HEARTBEATS * gb_node_heartbeat_ms(node)) {
         return;

@@ -4,7 +4,7 @@
 
 #include "cluster/wire/effect.h"
 
-#define GB_PEER_ASKS 4u
+#define GB_PEER_QUERIES 4u
 
 /* The leader's state for another member, during one term. */
 struct gb_peer {
@@ -30,11 +30,11 @@ struct gb_peer {
     int64_t time_ahead_ms; /* its estimate of cluster time minus our monotonic clock */
     bool ready;
     /* The peer's pending queries for the read index, oldest first. */
-    struct gb_peer_ask {
-        uint64_t theirs; /* the ticket of the query */
+    struct gb_peer_query {
+        uint64_t peer_ticket; /* the ticket of the query */
         /* The round that must be confirmed before the leader responds. */
-        uint64_t ours;
-    } queries[GB_PEER_ASKS];
+        uint64_t own_ticket;
+    } queries[GB_PEER_QUERIES];
     unsigned query_count;
 };
 
@@ -61,9 +61,9 @@ struct gb_leading {
     uint64_t barrier;
     /* This term's first entry of effects, which has a timestamp; 0: none yet. */
     uint64_t first_stamp;
-    struct gb_state state;    /* after all evaluated requests; valid if `evaluating` */
-    struct gb_totals answers; /* the part of state.totals that stored responses take */
-    bool deciding;
+    struct gb_state state;      /* after all evaluated requests; valid if `evaluating` */
+    struct gb_totals responses; /* the part of state.totals that stored responses take */
+    bool evaluating;
     int64_t stamped_ms; /* when the last entry of effects was closed */
     int64_t refused_ms; /* when the quota last refused a write */
     /* When and where the sweep for expired objects continues. */
@@ -71,13 +71,13 @@ struct gb_leading {
     uint64_t sweep_cursor;
     /* The open entry, which collects effects and will follow the journal's last entry. Empty: there
      * is none. */
-    struct gb_outbuf open;
+    struct gb_outbuf open_entry;
     uint64_t window_bytes; /* the size of the entries that are closed but not applied */
     struct gb_parts parts;
     uint64_t quota_index; /* the last quota entry that this leader has logged */
     /* The voter that is catching up to take over leadership; 0: none. */
-    uint64_t handing_to;
-    int64_t handing_until_ms;
+    uint64_t successor;
+    int64_t transfer_until_ms;
     bool transferred; /* a node was instructed to take over, so this term has no more leases */
     struct gb_peer peers[GB_KV_MEMBERS_MAX];
     unsigned peer_count;

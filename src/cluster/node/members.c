@@ -38,12 +38,12 @@ static void retry_or_refuse(struct gb_node *node, struct gb_call *call, const ch
         call->refuse_at_ms =
             node->now_ms + (int64_t)gb_min(node->options.election_ms, call->timeout_ms / 2);
         /* A new round makes the peers report their readiness. */
-        (void)gb_read_ticket(node);
+        (void)gb_read_request_ticket(node);
     }
     if (is_temporary && node->now_ms < call->refuse_at_ms) {
-        gb_route_wait(node, call);
+        gb_route_enqueue(node, call);
     } else {
-        gb_route_explain(node, call, -EINVAL, why);
+        gb_route_respond_error(node, call, -EINVAL, why);
     }
 }
 
@@ -81,7 +81,7 @@ static bool passes_probe(struct gb_node *node, struct gb_call *call,
         if (!has_live_majority(node, members, 0)) {
             return false;
         }
-        gb_propose_close(node);
+        gb_propose_close_entry(node);
         call->probe = (struct gb_call_probe){node->leading.term, node->journal.last + 1};
         call->refuse_at_ms = 0;
         gb_consensus_submit(node, GB_ENTRY_BARRIER, (struct goblin_slice){"", 0});
@@ -183,13 +183,13 @@ static void submit_members(struct gb_node *node, struct gb_call *call,
     struct gb_outbuf payload = {.data = NULL};
     gb_effect_encode_members(&payload, members);
     if (payload.failed) {
-        gb_route_refuse(node, call, -ENOMEM);
+        gb_route_respond_status(node, call, -ENOMEM);
     } else {
-        gb_propose_close(node);
+        gb_propose_close_entry(node);
         gb_call_set_status(call, GOBLIN_OK);
         call->index = node->journal.last + 1;
         call->term = node->leading.term;
-        gb_route_push(&node->decided, call);
+        gb_route_push(&node->proposed, call);
         gb_consensus_submit(node, GB_ENTRY_MEMBERS, gb_codec_slice(&payload));
     }
     gb_codec_free(&payload);
@@ -220,9 +220,9 @@ static bool begin_transfer(struct gb_node *node, uint64_t wanted)
     GB_DEV_ASSERT(gb_node_leads(node));
     uint64_t successor = choose_successor(node, wanted);
     if (successor != 0) {
-        gb_propose_close(node);
-        node->leading.handing_to = successor;
-        node->leading.handing_until_ms = node->now_ms + node->options.election_ms;
+        gb_propose_close_entry(node);
+        node->leading.successor = successor;
+        node->leading.transfer_until_ms = node->now_ms + node->options.election_ms;
     }
     return successor != 0;
 }
@@ -235,19 +235,19 @@ static void advance_transfer(struct gb_node *node)
     struct gb_leading *leading = &node->leading;
     bool disk_fails =
         gb_health_stalled_ms(node) >= node->options.election_ms || gb_node_cannot_read(node);
-    if (leading->handing_to == 0 && !gb_consensus_is_transferring(node) &&
+    if (leading->successor == 0 && !gb_consensus_is_transferring(node) &&
         (node->retiring || node->damaged || disk_fails) && leading->barrier != 0) {
         (void)begin_transfer(node, 0);
     }
-    uint64_t to = leading->handing_to;
+    uint64_t to = leading->successor;
     if (to == 0) {
         return;
     }
-    if (node->now_ms >= leading->handing_until_ms || choose_successor(node, to) == 0) {
-        leading->handing_to = 0;
+    if (node->now_ms >= leading->transfer_until_ms || choose_successor(node, to) == 0) {
+        leading->successor = 0;
     } else if (gb_consensus_match(node, to) == node->journal.last &&
                node->commit == node->journal.last) {
-        leading->handing_to = 0;
+        leading->successor = 0;
         leading->transferred = true;
         gb_read_revoke_lease(node);
         gb_consensus_transfer(node, to);
@@ -262,7 +262,7 @@ static void advance_transfer(struct gb_node *node)
 static void leave_to_successor(struct gb_node *node, struct gb_call *call)
 {
     if (begin_transfer(node, 0)) {
-        gb_route_wait(node, call);
+        gb_route_enqueue(node, call);
     } else {
         retry_or_refuse(node, call, no_successor);
     }
@@ -273,7 +273,7 @@ bool gb_members_call_locally(struct gb_node *node, struct gb_call *call)
     struct gb_kv_admin admin;
     if (gb_call_decode_admin(&admin, gb_codec_slice(&call->request)) < 0 ||
         (admin.kind == GB_KV_ADMIN_BACKUP && call->from != 0)) {
-        gb_route_refuse(node, call, -EINVAL);
+        gb_route_respond_status(node, call, -EINVAL);
         return true;
     }
     if (admin.kind == GB_KV_ADMIN_BACKUP) {
@@ -282,32 +282,33 @@ bool gb_members_call_locally(struct gb_node *node, struct gb_call *call)
         gb_read_call(node, call);
         return true;
     }
-    if (admin.kind != GB_KV_ADMIN_FLOOR) {
+    if (admin.kind != GB_KV_ADMIN_SNAPSHOT) {
         return false;
     }
     call->index = node->applied.index;
     call->term = 0;
-    node->floor_asked = true;
+    node->snapshot_requested = true;
     gb_route_push(&node->pending, call);
     return true;
 }
 
 void gb_members_call(struct gb_node *node, struct gb_call *call)
 {
-    GB_DEV_ASSERT(node->leading.deciding);
+    GB_DEV_ASSERT(node->leading.evaluating);
     struct gb_kv_admin admin;
     struct gb_kv_members members = node->members;
     const char *why = NULL;
     (void)gb_call_decode_admin(&admin, gb_codec_slice(&call->request));
     if (admin.kind == GB_KV_ADMIN_TRANSFER && admin.member.id == node->id) {
-        gb_route_refuse(node, call, GOBLIN_OK);
+        gb_route_respond_status(node, call, GOBLIN_OK);
     } else if (admin.kind == GB_KV_ADMIN_TRANSFER && !begin_transfer(node, admin.member.id)) {
         retry_or_refuse(node, call, no_such_successor);
     } else if (admin.kind == GB_KV_ADMIN_TRANSFER) {
         call->term = node->leading.term;
         gb_route_push(&node->pending, call);
     } else if (gb_consensus_is_changing(node)) {
-        gb_route_explain(node, call, -EBUSY, "another change of the members is not committed yet");
+        gb_route_respond_error(node, call, -EBUSY,
+                               "another change of the members is not committed yet");
     } else if ((why = change_members(node, call, &members, &admin)) != NULL) {
         retry_or_refuse(node, call, why);
     } else if (admin.member.id == node->id &&
@@ -320,23 +321,23 @@ void gb_members_call(struct gb_node *node, struct gb_call *call)
 
 /* Completes the pending calls. One with term 0 waits for a snapshot that reaches its index. Any
  * other waits until a leader of a later term is known. */
-void gb_members_turn(struct gb_node *node)
+void gb_members_tick(struct gb_node *node)
 {
     if (gb_node_leads(node)) {
         advance_transfer(node);
     }
-    bool transferring = node->leading.handing_to != 0 || gb_consensus_is_transferring(node);
+    bool transferring = node->leading.successor != 0 || gb_consensus_is_transferring(node);
     struct gb_calls all = node->pending;
     node->pending = (struct gb_calls){.first = NULL};
     for (struct gb_call *call = NULL; (call = gb_route_pop(&all)) != NULL;) {
         bool done = call->term == 0
-                        ? node->journal.head.floor.index >= call->index
-                        : node->journal.head.term > call->term && gb_route_has_leader(node);
+                        ? node->journal.head.snapshot.index >= call->index
+                        : node->journal.head.term > call->term && gb_route_reaches_leader(node);
         if (done) {
-            gb_route_refuse(node, call, GOBLIN_OK);
+            gb_route_respond_status(node, call, GOBLIN_OK);
         } else if (call->term != 0 && gb_node_leads(node) && !transferring) {
-            gb_route_explain(node, call, GB_KV_EUNAVAILABLE,
-                             "the other node did not take over in time");
+            gb_route_respond_error(node, call, GB_KV_EUNAVAILABLE,
+                                   "the other node did not take over in time");
         } else {
             gb_route_push(&node->pending, call);
         }

@@ -85,13 +85,13 @@ static void stop_leading(struct gb_node *node)
                 (unsigned long long)node->leading.term);
     gb_read_revoke_lease(node);
     gb_overlay_drop(&node->overlay, UINT64_MAX);
-    gb_codec_free(&node->leading.open);
+    gb_codec_free(&node->leading.open_entry);
     node->leading = (struct gb_leading){.term = 0};
     node->reads.confirmed = 0;
     node->leader_heard_ms = node->now_ms;
 }
 
-void gb_node_observe(struct gb_node *node)
+void gb_node_update_role(struct gb_node *node)
 {
     /* The term in which this node leads, or 0. */
     uint64_t term = gb_consensus_role(node) == GB_KV_LEADER ? node->journal.head.term : 0;
@@ -103,7 +103,7 @@ void gb_node_observe(struct gb_node *node)
         node->leading.since_ms = node->now_ms;
         node->leading.time_term = gb_clock_last_term(node);
         node->counts.elections++;
-        node->leading.first_ticket = gb_read_ticket(node);
+        node->leading.first_ticket = gb_read_request_ticket(node);
         gb_node_log(node, GOBLIN_LOG_INFO, "elected leader of term %llu", (unsigned long long)term);
     }
     if (term != 0) {
@@ -130,7 +130,7 @@ static void on_data_change(void *arg, const struct gb_effect *effect)
 
 static bool has_slice_expired(void *node)
 {
-    return gb_slice_is_over(node);
+    return gb_slice_has_expired(node);
 }
 
 /* Loads the journal and the roster, checks that the node can hold the quota, and computes the data
@@ -148,7 +148,7 @@ static int open_stores(struct gb_node *node, struct goblin_error *error)
     if (rc < 0) {
         return gb_explain_fail(error, rc, "opening the journal: %s", goblin_strerror(rc));
     }
-    const struct gb_quota *quota = &node->journal.head.floor.quota;
+    const struct gb_quota *quota = &node->journal.head.snapshot.quota;
     if (!gb_quota_fits(quota, &options->capacity)) {
         return gb_explain_fail(error, GOBLIN_EOPTION,
                                "the cluster's quota is %llu keys and %llu bytes, but this node's "
@@ -159,7 +159,7 @@ static int open_stores(struct gb_node *node, struct goblin_error *error)
     }
     rc = gb_data_init(&node->data, options->data);
     node->data.on_change = on_data_change;
-    node->data.is_late = has_slice_expired;
+    node->data.should_stop = has_slice_expired;
     node->data.arg = node;
     return rc < 0 ? gb_explain_fail(error, rc, "reading the data: %s", goblin_strerror(rc)) : 0;
 }
@@ -186,7 +186,7 @@ int gb_node_create(struct gb_node **out, const struct gb_node_options *options,
         gb_apply_rewind(node);
         gb_consensus_start(node);
         gb_contacts_init(node);
-        gb_evidence_init(node);
+        gb_log_gap_init(node);
         rc = node->failed ? gb_explain_fail(error, -EIO, "the node cannot start: see its log") : 0;
     }
     if (rc < 0) {
@@ -205,16 +205,16 @@ void gb_node_destroy(struct gb_node *node)
     gb_apply_set_ready(node, false);
     gb_read_revoke_lease(node);
     gb_route_expire(node, INT64_MAX);
-    GB_DEV_ASSERT(node->guest_bytes == 0 && node->slices.cache.bytes == 0);
+    GB_DEV_ASSERT(node->remote_bytes == 0 && node->slices.cache.bytes == 0);
     gb_consensus_stop(node);
     gb_overlay_fini(&node->overlay);
     gb_data_fini(&node->data);
     gb_journal_fini(&node->journal);
     gb_call_scratch_free(&node->scratch);
-    gb_codec_free(&node->leading.open);
+    gb_codec_free(&node->leading.open_entry);
     gb_codec_free(&node->copy_out.walk.keys);
-    gb_codec_free(&node->backing.walk.keys);
-    gb_codec_free(&node->backing.omitted);
+    gb_codec_free(&node->backup.walk.keys);
+    gb_codec_free(&node->backup.omitted);
     gb_codec_free(&node->body);
     free(node);
 }
@@ -228,22 +228,22 @@ void gb_node_set_time(struct gb_node *node, int64_t now_ms, int64_t wall_ms)
     node->wall_ms = wall_ms < 0 ? 0 : (int64_t)gb_min((uint64_t)wall_ms, GB_TIME_MS_MAX / 2);
 }
 
-bool gb_node_greet(struct gb_node *node, const struct gb_sender *from)
+bool gb_node_on_greeting(struct gb_node *node, const struct gb_sender *from)
 {
     if (from->id == node->id || from->id == 0 || node->failed) {
         return false;
     }
     bool admitted = gb_contacts_admit(node, from);
-    node->contacts.tell_at_ms = 0;
-    gb_reports_greeted(node, from->id);
+    node->contacts.send_at_ms = 0;
+    gb_reports_on_greeting(node, from->id);
     node->view->leader_format = gb_contacts_format(node, node->leader);
     return admitted;
 }
 
-void gb_node_expect(struct gb_node *node, const struct gb_sender *from)
+void gb_node_receive_partial(struct gb_node *node, const struct gb_sender *from)
 {
     if (!node->failed && gb_contacts_admit(node, from) && gb_contacts_exclusion(node) == NULL) {
-        gb_consensus_expect(node, from->id);
+        gb_consensus_receive_partial(node, from->id);
     }
 }
 
@@ -274,9 +274,9 @@ bool gb_node_receive(struct gb_node *node, const struct gb_sender *sender,
     } else if (message.type <= GB_MESSAGE_FORWARDED) {
         gb_route_receive(node, from, &message);
     } else if (message.type == GB_MESSAGE_COPY) {
-        gb_copy_take_chunk(node, from, &message);
+        gb_copy_on_chunk(node, from, &message);
     } else if (message.type <= GB_MESSAGE_COPIED) {
-        gb_copy_send_receive(node, from, &message);
+        gb_copy_send_on_message(node, from, &message);
     } else {
         gb_repair_receive(node, from, &message);
     }
@@ -286,12 +286,12 @@ bool gb_node_receive(struct gb_node *node, const struct gb_sender *sender,
 void gb_node_call(struct gb_node *node, struct gb_call *call)
 {
     call->deadline_ms = node->now_ms + call->timeout_ms;
-    if (gb_health_is_out(node)) {
-        gb_route_refuse(node, call, GB_KV_EUNAVAILABLE);
+    if (gb_health_is_withdrawn(node)) {
+        gb_route_respond_status(node, call, GB_KV_EUNAVAILABLE);
     } else if (gb_call_only_reads(call->kind)) {
         gb_read_call(node, call);
     } else if (call->kind != GB_CALL_ADMIN || !gb_members_call_locally(node, call)) {
-        gb_route_wait(node, call);
+        gb_route_enqueue(node, call);
     }
 }
 
@@ -327,7 +327,7 @@ static void sync_journal(struct gb_node *node)
     bool due = journal->synced < journal->last || gb_clock_has_stepped(node);
     if (!due && journal->marked < journal->synced &&
         node->now_ms - node->journal_sync_ms >= gb_node_heartbeat_ms(node)) {
-        due = gb_node_check(node, gb_journal_mark(journal), "writing the journal");
+        due = gb_node_check(node, gb_journal_mark_synced(journal), "writing the journal");
     }
     if (due) {
         gb_clock_save(node);
@@ -339,7 +339,7 @@ static void sync_journal(struct gb_node *node)
     }
 }
 
-bool gb_node_turn(struct gb_node *node)
+bool gb_node_tick(struct gb_node *node)
 {
     if (node->now_ms - node->expired_ms >= GB_NODE_TICK_MS) {
         node->expired_ms = node->now_ms;
@@ -351,38 +351,38 @@ bool gb_node_turn(struct gb_node *node)
     /* Start to sync the entries just received, so that the disk works while this tick applies. */
     sync_journal(node);
     /* Run the timers, and update the node's health and clock. */
-    gb_journal_outage_turn(node);
-    gb_data_outage_turn(node);
-    if (node->evidence.is_estimate) {
-        gb_evidence_follow_log(node);
+    gb_journal_outage_tick(node);
+    gb_data_outage_tick(node);
+    if (node->log_gap.is_estimate) {
+        gb_log_gap_update(node);
     }
     gb_consensus_tick(node);
-    gb_contacts_turn(node);
-    gb_health_turn(node);
-    gb_clock_compare(node);
+    gb_contacts_tick(node);
+    gb_health_tick(node);
+    gb_clock_compare_wall(node);
     gb_clock_publish(node);
     /* Apply committed entries, and respond to the calls that waited for them. */
-    bool more = gb_apply_turn(node);
-    more |= gb_repair_turn(node);
-    gb_route_settle(node);
-    gb_members_turn(node);
+    bool more = gb_apply_tick(node);
+    more |= gb_repair_tick(node);
+    gb_route_complete_writes(node);
+    gb_members_tick(node);
     /* Send reports, and evaluate or forward new calls. */
-    gb_reports_turn(node);
-    gb_quota_turn(node);
+    gb_reports_tick(node);
+    gb_quota_tick(node);
     gb_parts_admit(node);
-    more |= gb_route_turn(node);
-    gb_propose_turn(node);
+    more |= gb_route_tick(node);
+    gb_propose_tick(node);
     sync_journal(node);
     /* New entries are sent while the leader's own sync runs (Raft thesis, section 10.2.1). */
-    more |= gb_replicate_turn(node);
-    more |= gb_read_turn(node);
-    gb_copy_receive_turn(node);
-    more |= gb_copy_send_turn(node);
-    GB_ASSERT(node->failed || (node->journal.head.floor.index <= node->applied.index &&
+    more |= gb_replicate_tick(node);
+    more |= gb_read_tick(node);
+    gb_copy_receive_tick(node);
+    more |= gb_copy_send_tick(node);
+    GB_ASSERT(node->failed || (node->journal.head.snapshot.index <= node->applied.index &&
                                node->applied.index <= node->journal.last &&
                                node->journal.synced <= node->journal.last));
     GB_DEV_ASSERT(!(node->ready && node->damaged));
-    GB_DEV_ASSERT(!node->leading.deciding || (gb_node_leads(node) && node->ready));
+    GB_DEV_ASSERT(!node->leading.evaluating || (gb_node_leads(node) && node->ready));
     return more && !node->failed;
 }
 
@@ -414,7 +414,7 @@ static void describe_members(const struct gb_node *node, struct gb_kv_status *st
     }
 }
 
-bool gb_node_is_led(const struct gb_node *node)
+bool gb_node_has_live_leader(const struct gb_node *node)
 {
     const struct gb_node_host *host = &node->options.host;
     return node->health.state == GB_HEALTH_GOOD &&
@@ -425,24 +425,24 @@ bool gb_node_is_led(const struct gb_node *node)
 
 void gb_node_status(const struct gb_node *node, struct gb_kv_status *status)
 {
-    bool has_leader = gb_node_is_led(node);
+    bool has_leader = gb_node_has_live_leader(node);
     *status = node->counts;
     status->cluster_id = node->journal.head.cluster_id;
     status->id = node->id;
     status->leader = has_leader ? node->leader : 0;
     /* A leader without a majority, and a withdrawn node, report themselves as followers. */
-    status->role = (gb_node_leads(node) && !has_leader) || gb_health_is_out(node)
+    status->role = (gb_node_leads(node) && !has_leader) || gb_health_is_withdrawn(node)
                        ? GB_KV_FOLLOWER
                        : gb_consensus_role(node);
     status->ready = node->ready && status->leader != 0;
-    status->withdrawn = gb_health_is_out(node);
+    status->withdrawn = gb_health_is_withdrawn(node);
     status->stalled = node->health.state == GB_HEALTH_STALLED;
     status->route_version = node->view->route_version;
     describe_members(node, status);
     status->term = node->journal.head.term;
     status->commit_index = node->commit;
     status->applied_index = node->applied.index;
-    status->floor_index = node->journal.head.floor.index;
+    status->floor_index = node->journal.head.snapshot.index;
     status->first_index = node->journal.first;
     status->last_index = node->journal.last;
     status->last_term = gb_journal_term(&node->journal, node->journal.last);
@@ -456,9 +456,9 @@ void gb_node_status(const struct gb_node *node, struct gb_kv_status *status)
     status->quota_bytes = node->applied.quota.bytes;
     status->quota_key_bytes = node->applied.quota.keys * GB_QUOTA_KEY_BYTES;
     status->max_value_bytes = gb_parts_max_value(node);
-    status->copying = node->damaged || node->copying.id != 0;
+    status->copying = node->damaged || node->copy_in.id != 0;
     status->damaged_values = node->view->repairs.damaged;
     status->complete = !status->copying && status->damaged_values == 0 &&
-                       gb_contacts_exclusion(node) == NULL && !gb_evidence_lacks_entries(node);
+                       gb_contacts_exclusion(node) == NULL && !gb_log_gap_exists(node);
     gb_reports_describe(node, status);
 }

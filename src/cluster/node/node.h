@@ -37,14 +37,14 @@ struct gb_node_host {
     void (*sync)(void *arg, enum gb_node_store store);
     /* Returns a finished local call to the host. For a read, this happens between the application
      * of two entries. */
-    void (*answer)(void *arg, struct gb_call *call);
+    void (*respond)(void *arg, struct gb_call *call);
     /* Returns whether pending responses take too much memory. The node then refuses reads. */
     bool (*is_busy)(void *arg);
     /* Reports that an object is about to change. NULL means that changes will be missed from here
      * on, so watches must end. */
     void (*changed)(void *arg, const struct gb_effect *effect);
     /* Reports that an entry has been applied, and the cluster time as of that entry. */
-    void (*passed)(void *arg, int64_t time_ms);
+    void (*time_passed)(void *arg, int64_t time_ms);
     /* Reports the latest members in the log, committed or not. */
     void (*members)(void *arg, const struct gb_kv_members *members);
     /* Logs a line. `fatal` is set with GOBLIN_LOG_ERROR when the node has failed and does no
@@ -64,7 +64,7 @@ struct gb_node_host {
 /* The workarounds for defects of libraft 0.22.1. Each is explained where consensus.c or
  * consensus_receive.c applies it. */
 enum gb_node_guard {
-    GB_GUARD_STALE_ANSWER = 1u << 0,
+    GB_GUARD_STALE_RESPONSE = 1u << 0,
     GB_GUARD_SPLIT_APPEND = 1u << 1,
     GB_GUARD_CONFIRM_EARLIER = 1u << 2,
     GB_GUARD_STANDBY_VOTES = 1u << 3,
@@ -73,7 +73,7 @@ enum gb_node_guard {
     GB_GUARD_HIGHEST_COMMIT = 1u << 6,
     GB_GUARD_TRIMMED_PREFIX = 1u << 7,
     GB_GUARD_SOLE_VOTER_TERM = 1u << 8,
-    GB_GUARD_FIRST_FLOOR = 1u << 9,
+    GB_GUARD_FIRST_SNAPSHOT = 1u << 9,
 };
 
 struct gb_node_options {
@@ -118,9 +118,9 @@ void gb_node_destroy(struct gb_node *node);
 void gb_node_set_time(struct gb_node *node, int64_t now_ms, int64_t wall_ms);
 /* Reports that a connection to a peer has opened. Returns false if the peer is not admitted, as
  * when the node knows another incarnation under its id. */
-bool gb_node_greet(struct gb_node *node, const struct gb_sender *from);
+bool gb_node_on_greeting(struct gb_node *node, const struct gb_sender *from);
 /* Reports that more bytes of a message have arrived, but not all of them. */
-void gb_node_expect(struct gb_node *node, const struct gb_sender *from);
+void gb_node_receive_partial(struct gb_node *node, const struct gb_sender *from);
 /* Handles a message from a peer. Returns false if it is malformed and was ignored. */
 bool gb_node_receive(struct gb_node *node, const struct gb_sender *sender,
                      struct goblin_slice bytes);
@@ -130,12 +130,12 @@ void gb_node_call(struct gb_node *node, struct gb_call *call);
 void gb_node_synced(struct gb_node *node, enum gb_node_store store, int result);
 /* Runs one tick, in which each kind of pending work advances. Returns true if more work can be done
  * at once. */
-bool gb_node_turn(struct gb_node *node);
+bool gb_node_tick(struct gb_node *node);
 
 /* Makes the node transfer leadership away from now on, and avoid being elected. */
 void gb_node_retire(struct gb_node *node);
 /* Fills in a greeting, except for the cluster's name and the options. */
-void gb_node_introduce(const struct gb_node *node, struct gb_greeting *greeting);
+void gb_node_fill_greeting(const struct gb_node *node, struct gb_greeting *greeting);
 /* Reports the result of the host's check of the addresses, for the members that it was last
  * given. */
 void gb_node_set_reach(struct gb_node *node, const struct gb_kv_reach *reach);

@@ -18,26 +18,27 @@ void gb_route_push(struct gb_calls *calls, struct gb_call *call);
 /* Removes and returns the first call of a queue, or NULL. */
 struct gb_call *gb_route_pop(struct gb_calls *calls);
 /* Queues a call to be evaluated here or forwarded to the leader. */
-void gb_route_wait(struct gb_node *node, struct gb_call *call);
+void gb_route_enqueue(struct gb_node *node, struct gb_call *call);
 /* Delivers the call's response to the host, or to the node that forwarded the call. The call must
  * not be used afterwards. */
-void gb_route_answer(struct gb_node *node, struct gb_call *call);
+void gb_route_respond(struct gb_node *node, struct gb_call *call);
 /* Responds with only a status, which may be GOBLIN_OK. */
-void gb_route_refuse(struct gb_node *node, struct gb_call *call, int status);
+void gb_route_respond_status(struct gb_node *node, struct gb_call *call, int status);
 /* Responds with an error and a text that explains it. */
-void gb_route_explain(struct gb_node *node, struct gb_call *call, int status, const char *why);
+void gb_route_respond_error(struct gb_node *node, struct gb_call *call, int status,
+                            const char *why);
 /* Responds to the call, or postpones it if its attempt ended with GB_SLICE_INTERRUPTED. */
 void gb_route_end_attempt(struct gb_node *node, struct gb_call *call);
 /* Returns whether another node leads, is connected, and has been heard from recently. */
-bool gb_route_has_leader(struct gb_node *node);
+bool gb_route_reaches_leader(struct gb_node *node);
 /* Handles a forwarded call, or the response to a call that this node has forwarded. */
 void gb_route_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
 /* Evaluates the queued calls at a leader, or forwards them at a follower. Returns true if more work
  * can be done at once. */
-bool gb_route_turn(struct gb_node *node);
+bool gb_route_tick(struct gb_node *node);
 /* Responds to the writes whose entries have been applied, and requeues those whose entries another
  * leader has replaced. */
-void gb_route_settle(struct gb_node *node);
+void gb_route_complete_writes(struct gb_node *node);
 /* Responds with an error to all calls whose deadline is at or before `now_ms`. */
 void gb_route_expire(struct gb_node *node, int64_t now_ms);
 
@@ -48,16 +49,17 @@ void gb_read_init(struct gb_node *node);
 void gb_read_call(struct gb_node *node, struct gb_call *call);
 /* Requests a new confirmation round or query, and returns the ticket that it will have. It is sent
  * after this function returns. */
-uint64_t gb_read_ticket(struct gb_node *node);
+uint64_t gb_read_request_ticket(struct gb_node *node);
 void gb_read_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
 /* Sends rounds or queries, and serves reads. Returns true if more can be served at once. */
-bool gb_read_turn(struct gb_node *node);
+bool gb_read_tick(struct gb_node *node);
 /* Ends the lease. Only a round that is sent later can start a new one. */
 void gb_read_revoke_lease(struct gb_node *node);
 /* Returns the highest value that a majority of the voters has reached. `own` is this node's value,
  * and `of_peer` returns a peer's. For leaders only. */
-uint64_t gb_read_majority(struct gb_node *node, uint64_t own,
-                          uint64_t (*of_peer)(const struct gb_node *, const struct gb_peer *));
+uint64_t gb_read_majority_value(struct gb_node *node, uint64_t own,
+                                uint64_t (*of_peer)(const struct gb_node *,
+                                                    const struct gb_peer *));
 /* Returns whether a majority of the voters is live, without counting the member `without` (0: count
  * all). For leaders only. */
 bool gb_read_has_majority(struct gb_node *node, uint64_t without);
@@ -72,29 +74,29 @@ void gb_range_read(struct gb_node *node, struct gb_call *call);
 
 /* Returns whether this node leads and knows the state at the end of its log, so that it may
  * evaluate requests. When that becomes true, it initializes the leader's state. */
-bool gb_propose_is_deciding(struct gb_node *node);
+bool gb_propose_is_evaluating(struct gb_node *node);
 /* Like gb_propose_is_evaluating, but also requires space in the window and in the journal. */
-bool gb_propose_can_decide(struct gb_node *node);
+bool gb_propose_can_evaluate(struct gb_node *node);
 /* Evaluates a write into the open entry, and queues the call until that entry is applied. */
 void gb_propose_call(struct gb_node *node, struct gb_call *call);
 /* Logs an effect that changes no object (a part or an abort), and closes the entry. */
 void gb_propose_effect(struct gb_node *node, const struct gb_effect *effect);
 /* Submits the open entry to the log, if there is one. */
-void gb_propose_close(struct gb_node *node);
-void gb_propose_turn(struct gb_node *node);
+void gb_propose_close_entry(struct gb_node *node);
+void gb_propose_tick(struct gb_node *node);
 
 /* Returns the maximum size of a value, whether it is written whole or in parts. */
 uint64_t gb_parts_max_value(const struct gb_node *node);
 /* Handles one call of an upload, at a leader that can evaluate. */
 void gb_parts_call(struct gb_node *node, struct gb_call *call);
 /* Returns whether another write of `bytes` leaves the current upload its share of the journal. */
-bool gb_parts_has_room(const struct gb_node *node, uint64_t bytes);
+bool gb_parts_has_space(const struct gb_node *node, uint64_t bytes);
 /* Returns whether enough of the earlier parts are committed to log another part. */
-bool gb_parts_can_go_on(const struct gb_node *node);
+bool gb_parts_can_continue(const struct gb_node *node);
 /* Lets the next waiting upload start, if none is in progress. */
 void gb_parts_admit(struct gb_node *node);
 /* Aborts a long value that has stalled or fills the journal. The leader must be evaluating. */
-void gb_parts_watch(struct gb_node *node);
+void gb_parts_abort_if_stuck(struct gb_node *node);
 
 /* Fills in the response to a read from the applied state. */
 void gb_evaluate_read(struct gb_node *node, struct gb_call *call);
@@ -106,13 +108,13 @@ bool gb_evaluate_write(struct gb_node *node, struct gb_call *call);
  * has not expired, trims that response when space is short. */
 void gb_evaluate_sweep(struct gb_node *node, struct goblin_slice key);
 /* Returns whether stored responses take most of the space that they are allowed. */
-bool gb_evaluate_is_crowded(const struct gb_node *node);
+bool gb_evaluate_needs_trim(const struct gb_node *node);
 
 /* Takes an administrative call that does not need the leader. Returns false, and leaves the call to
  * the caller, if the leader must handle it. */
 bool gb_members_call_locally(struct gb_node *node, struct gb_call *call);
 /* Handles a membership change or a leadership transfer, at a leader that is evaluating. */
 void gb_members_call(struct gb_node *node, struct gb_call *call);
-void gb_members_turn(struct gb_node *node);
+void gb_members_tick(struct gb_node *node);
 
 #endif

@@ -25,12 +25,12 @@ bool gb_node_check(struct gb_node *node, int rc, const char *what);
 void gb_node_send(struct gb_node *node, uint64_t to, const struct gb_message *message);
 /* Returns whether this node is healthy, and either leads a majority or is connected to a leader
  * that it has heard from within an election timeout. */
-bool gb_node_is_led(const struct gb_node *node);
+bool gb_node_has_live_leader(const struct gb_node *node);
 /* Returns the leader's state for another member. Returns NULL for this node's own id, for a
  * non-member, and if this node does not lead. */
 struct gb_peer *gb_node_peer(struct gb_node *node, uint64_t id);
 /* Updates `leading` after libraft may have changed the role, the term or the members. */
-void gb_node_observe(struct gb_node *node);
+void gb_node_update_role(struct gb_node *node);
 
 static inline int64_t gb_node_heartbeat_ms(const struct gb_node *node)
 {
@@ -51,11 +51,11 @@ bool gb_journal_outage_read(struct gb_node *node, uint64_t index, struct gb_mess
 bool gb_journal_outage_blocks(const struct gb_node *node, uint64_t index);
 /* Returns whether reads of the journal have been failing for an election timeout. */
 bool gb_journal_outage_persists(const struct gb_node *node);
-void gb_journal_outage_turn(struct gb_node *node);
+void gb_journal_outage_tick(struct gb_node *node);
 
 /* ---- data_outage.c ------------------------------------------------------------------------- */
 
-void gb_data_outage_turn(struct gb_node *node);
+void gb_data_outage_tick(struct gb_node *node);
 /* Handles the error with which applying entry `index` has failed. Returns true if failing reads
  * caused it; the entry is then to be applied again later. */
 bool gb_data_outage_defers(struct gb_node *node, uint64_t index, int error);
@@ -80,7 +80,7 @@ void gb_clock_init(struct gb_node *node);
 int64_t gb_clock_time_ms(const struct gb_node *node);
 /* Returns the estimate if it derives from the leader of `term` or a later one. Otherwise returns 1,
  * the earliest possible time. */
-int64_t gb_clock_vouch(const struct gb_node *node, uint64_t term);
+int64_t gb_clock_estimate_since(const struct gb_node *node, uint64_t term);
 /* Returns the term of the last entry that has a timestamp (an entry of effects). If the journal has
  * none, returns the snapshot's term, which may be later. */
 uint64_t gb_clock_last_term(const struct gb_node *node);
@@ -92,17 +92,17 @@ bool gb_clock_has_stepped(const struct gb_node *node);
 /* Writes the offset to the journal if it has changed. Call it before a sync of the journal. */
 void gb_clock_save(struct gb_node *node);
 /* Updates the estimate from a timestamp of the current term's leader. */
-void gb_clock_take_stamp(struct gb_node *node, int64_t time_ms);
+void gb_clock_follow_leader(struct gb_node *node, int64_t time_ms);
 /* Updates the estimate from the times in a confirmation round of the current term's leader. */
-void gb_clock_take_round(struct gb_node *node, int64_t time_ms, int64_t wall_ms);
+void gb_clock_on_round(struct gb_node *node, int64_t time_ms, int64_t wall_ms);
 /* Sets cluster time at a new leader that has applied its whole log. Returns false if no majority
  * has reported its estimate yet. */
-bool gb_clock_lead(struct gb_node *node);
+bool gb_clock_start_leading(struct gb_node *node);
 /* Returns whether this node leads and has set cluster time for its term. */
 bool gb_clock_is_leading(const struct gb_node *node);
 /* Compares cluster time with the voters' wall clocks, at a leader. Updates majority_offset_ms, and
  * lets cluster time catch up if no key has an expiry. */
-void gb_clock_compare(struct gb_node *node);
+void gb_clock_compare_wall(struct gb_node *node);
 
 /* ---- contacts.c, log_gap.c, health.c -------------------------------------------------------- */
 
@@ -113,9 +113,9 @@ bool gb_contacts_admit(struct gb_node *node, const struct gb_sender *sender);
 /* Handles a GB_MESSAGE_ROSTER, even from a sender that was not admitted. */
 void gb_contacts_receive(struct gb_node *node, const struct gb_sender *sender,
                          const struct gb_message *roster);
-void gb_contacts_turn(struct gb_node *node);
+void gb_contacts_tick(struct gb_node *node);
 /* Records that the entry at `index` has removed the member, and forgets its incarnation. */
-void gb_contacts_forget(struct gb_node *node, uint64_t id, uint64_t index);
+void gb_contacts_record_removal(struct gb_node *node, uint64_t id, uint64_t index);
 /* Returns the latest message format that a node reads, or 1 if it has not been heard from. */
 unsigned gb_contacts_format(const struct gb_node *node, uint64_t id);
 /* Returns whether another node is known to have lost its votes or entries. */
@@ -126,25 +126,25 @@ const char *gb_contacts_exclusion(const struct gb_node *node);
 /* Returns whether a peer has shown that this node was removed from the cluster. */
 bool gb_contacts_is_removed(const struct gb_node *node);
 
-void gb_evidence_init(struct gb_node *node);
+void gb_log_gap_init(struct gb_node *node);
 /* Compares the store with the journal again, after the end of the journal has changed. */
-void gb_evidence_follow_log(struct gb_node *node);
+void gb_log_gap_update(struct gb_node *node);
 /* Sets *version to the latest object version as of the journal's last entry. Returns false if the
  * entry could not be read; *version is then a lower bound. */
-bool gb_evidence_logged_version(struct gb_node *node, uint64_t *version);
+bool gb_log_gap_logged_version(struct gb_node *node, uint64_t *version);
 /* Returns whether the data store has committed writes that the journal lacks. */
-bool gb_evidence_lacks_entries(const struct gb_node *node);
+bool gb_log_gap_exists(const struct gb_node *node);
 /* Returns false if the candidate's log lacks those writes too, so that it must get no vote. */
-bool gb_evidence_allows(const struct gb_node *node, const struct gb_message *vote);
+bool gb_log_gap_allows_vote(const struct gb_node *node, const struct gb_message *vote);
 
-void gb_health_turn(struct gb_node *node);
+void gb_health_tick(struct gb_node *node);
 /* Returns how long the node has been held up by a running sync, or 0. */
 int64_t gb_health_stalled_ms(const struct gb_node *node);
 /* Logs the differences and records removals, after a membership entry was applied. */
 void gb_health_members_applied(struct gb_node *node, const struct gb_kv_members *before);
 
 /* Returns whether the node was removed or excluded, so that waiting will not make it serve. */
-static inline bool gb_health_is_out(const struct gb_node *node)
+static inline bool gb_health_is_withdrawn(const struct gb_node *node)
 {
     return node->health.state >= GB_HEALTH_REMOVED;
 }
@@ -152,15 +152,15 @@ static inline bool gb_health_is_out(const struct gb_node *node)
 /* ---- reports.c, quota.c -------------------------------------------------------------------- */
 
 /* Forgets the capacity of a peer that has just connected, since it may have been resized. */
-void gb_reports_greeted(struct gb_node *node, uint64_t id);
+void gb_reports_on_greeting(struct gb_node *node, uint64_t id);
 void gb_reports_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
-void gb_reports_turn(struct gb_node *node);
+void gb_reports_tick(struct gb_node *node);
 /* Returns a member's report, or NULL unless the member is connected and has reported recently. */
 const struct gb_report *gb_reports_current(const struct gb_node *node, uint64_t id);
 /* Fills in the health, lag and capacity of each member, in a status that is otherwise complete. */
 void gb_reports_describe(const struct gb_node *node, struct gb_kv_status *status);
 
-void gb_quota_turn(struct gb_node *node);
+void gb_quota_tick(struct gb_node *node);
 /* Fails the node if it cannot hold the quota. Returns false if the node has failed. */
 bool gb_quota_check(struct gb_node *node, const struct gb_quota *quota);
 

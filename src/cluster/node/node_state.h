@@ -23,7 +23,7 @@ struct gb_reads {
     uint64_t next;
     uint64_t wanted;    /* the highest ticket that a read or other work waits for */
     uint64_t confirmed; /* the highest that a majority confirmed in this term as leader; 0: none */
-    uint64_t answered;  /* the highest ticket that has received a read index */
+    uint64_t resolved;  /* the highest ticket that has received a read index */
     /* When the latest tickets were sent, indexed by ticket modulo GB_READ_ROUNDS. */
     int64_t sent_ms[GB_READ_ROUNDS];
     uint64_t lease_from; /* rounds with lower tickets grant no lease */
@@ -41,7 +41,7 @@ struct gb_clock {
     /* The term of the leader that supplied the estimate; 0: it derives from `saved`. */
     uint64_t term;
     /* When the leader's last round arrived. */
-    int64_t heard_ms;
+    int64_t round_ms;
     struct gb_journal_clock saved;
     int64_t majority_offset_ms; /* add it to cluster time to get the time of most wall clocks */
 };
@@ -67,7 +67,7 @@ struct gb_health {
 };
 
 /* The state of log_gap.c: compares the latest object versions in the data store and the journal. */
-struct gb_evidence {
+struct gb_log_gap {
     /* The highest version in the store at startup. 0: the log has been applied that far, or the
      * store was cleared. */
     uint64_t stored_version;
@@ -79,7 +79,12 @@ struct gb_evidence {
 /* The purpose of the running sync of the data store: to take a snapshot, or to finish a received
  * copy. A plain sync has no follow-up action. A snapshot or copy is cancelled by making its sync
  * plain. */
-enum gb_data_sync { GB_DATA_SYNC_NONE, GB_DATA_SYNC_FLOOR, GB_DATA_SYNC_COPY, GB_DATA_SYNC_VOID };
+enum gb_data_sync {
+    GB_DATA_SYNC_NONE,
+    GB_DATA_SYNC_SNAPSHOT,
+    GB_DATA_SYNC_COPY,
+    GB_DATA_SYNC_PLAIN
+};
 
 struct gb_node {
     struct gb_node_options options;
@@ -98,7 +103,7 @@ struct gb_node {
     /* The last entry that the running sync makes durable. */
     uint64_t journal_sync_to;
     int64_t journal_sync_ms; /* when the running sync began, or else when the last one ended */
-    struct gb_journal_outage outage;
+    struct gb_journal_outage journal_outage;
     struct gb_data_outage data_outage;
     uint64_t damaged_entry; /* an applied entry that is unreadable and must be trimmed; 0: none */
 
@@ -113,19 +118,19 @@ struct gb_node {
     uint64_t commit;
     uint64_t leader;
     int64_t leader_heard_ms;
-    int64_t leader_assured_ms; /* when the leader was last notified that its message is arriving */
+    int64_t keepalive_sent_ms; /* when the leader was last notified that its message is arriving */
 
     struct gb_data data;
-    struct gb_evidence evidence;
+    struct gb_log_gap log_gap;
     /* The cluster's state as of the last applied entry. */
     struct gb_snapshot applied;
     struct gb_snapshot before_parts; /* the state before the unfinished value in data.parts */
-    uint64_t unfloored_bytes;
+    uint64_t bytes_since_snapshot;
     enum gb_data_sync data_sync;
     int64_t data_sync_ms; /* when the running sync began */
     /* Becomes the journal's snapshot when a GB_DATA_SYNC_SNAPSHOT ends. */
-    struct gb_snapshot next_floor;
-    bool floor_asked;
+    struct gb_snapshot next_snapshot;
+    bool snapshot_requested;
     bool damaged; /* the data store needs a full copy, or is receiving one */
     /* The data store has been checked against the log, so it may be read. To become ready, the node
      * obtains the read index for `ready_ticket`, applies up to it, and compares the totals
@@ -138,19 +143,19 @@ struct gb_node {
     struct gb_reads reads;
     struct gb_leading leading;
     struct gb_overlay overlay;
-    struct gb_copying copying;
+    struct gb_copy_in copy_in;
     struct gb_copy_out copy_out;
-    struct gb_backing backing;
+    struct gb_backup_source backup;
     struct gb_repair repair;
 
     struct gb_calls waiting;   /* writes that are not evaluated or forwarded yet */
     struct gb_calls urgent;    /* likewise administrative calls and parts, which go first */
     struct gb_calls uploads;   /* uploads of long values that wait for the current one to end */
-    struct gb_calls decided;   /* calls that wait for their entry to be applied, in index order */
+    struct gb_calls proposed;  /* calls that wait for their entry to be applied, in index order */
     struct gb_calls forwarded; /* calls that wait for the leader's response, in id order */
     struct gb_calls pending;   /* administrative calls that wait for a transfer or a snapshot */
-    uint64_t next_id;     /* for forwarded calls, copies, repairs and backups; starts at random */
-    uint64_t guest_bytes; /* memory charged for calls that other nodes have forwarded here */
+    uint64_t next_id;      /* for forwarded calls, copies, repairs and backups; starts at random */
+    uint64_t remote_bytes; /* memory charged for calls that other nodes have forwarded here */
 
     struct gb_call_scratch scratch;
     struct gb_outbuf body; /* scratch buffer, mostly for the body of an outgoing message */

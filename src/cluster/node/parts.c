@@ -56,7 +56,7 @@ uint64_t gb_parts_max_value(const struct gb_node *node)
 /* Other writes may use an eighth of the span's spare space at once, and another three quarters in
  * proportion to the value's progress. They do not wait for a part that is late; the value may then
  * run out of space instead. */
-bool gb_parts_has_room(const struct gb_node *node, uint64_t bytes)
+bool gb_parts_has_space(const struct gb_node *node, uint64_t bytes)
 {
     const struct gb_parts *parts = &node->leading.parts;
     bool late = node->urgent.first == NULL &&
@@ -67,13 +67,13 @@ bool gb_parts_has_room(const struct gb_node *node, uint64_t bytes)
     uint64_t per_mille = 125 + 750 * parts->offset / parts->size;
     uint64_t spare = span_bytes(node) - gb_min(span_bytes(node), gb_journal_cost(parts->size));
     uint64_t taken = parts->log_bytes - gb_min(parts->log_bytes, gb_journal_cost(parts->offset)) +
-                     gb_journal_cost(node->leading.open.len + bytes);
+                     gb_journal_cost(node->leading.open_entry.len + bytes);
     return taken * 1000 <= spare * per_mille &&
            (node->journal.last + 1 - parts->first_index) * 1000 <= span_entries(node) * per_mille;
 }
 
 /* Other writes queue after the uncommitted parts, so at most two of those are allowed. */
-bool gb_parts_can_go_on(const struct gb_node *node)
+bool gb_parts_can_continue(const struct gb_node *node)
 {
     return node->commit >= node->leading.parts.indexes[0];
 }
@@ -93,9 +93,9 @@ static void end_upload(struct gb_node *node)
     node->leading.parts = (struct gb_parts){.upload = 0};
 }
 
-void gb_parts_watch(struct gb_node *node)
+void gb_parts_abort_if_stuck(struct gb_node *node)
 {
-    GB_DEV_ASSERT(node->leading.deciding);
+    GB_DEV_ASSERT(node->leading.evaluating);
     const struct gb_parts *parts = &node->leading.parts;
     bool too_long =
         parts->first_index != 0 && (parts->log_bytes > span_bytes(node) ||
@@ -124,13 +124,13 @@ static void begin_upload(struct gb_node *node, struct gb_call *call,
                          const struct gb_call_part *part)
 {
     if (part->size > gb_parts_max_value(node)) {
-        gb_route_refuse(node, call, GOBLIN_ETOOBIG);
+        gb_route_respond_status(node, call, GOBLIN_ETOOBIG);
     } else if (is_idle(&node->leading.parts)) {
         node->leading.parts = (struct gb_parts){.upload = part->upload,
                                                 .size = part->size,
                                                 .from = call->from,
                                                 .heard_ms = node->now_ms};
-        gb_route_refuse(node, call, GOBLIN_OK);
+        gb_route_respond_status(node, call, GOBLIN_OK);
     } else {
         int64_t soon_ms = node->now_ms + wait_limit_ms(node);
         call->deadline_ms = soon_ms < call->deadline_ms ? soon_ms : call->deadline_ms;
@@ -165,25 +165,25 @@ static void log_part(struct gb_node *node, struct gb_call *call, const struct gb
         end_upload(node);
     } else {
         gb_propose_effect(node, &effect);
-        gb_route_refuse(node, call, GOBLIN_OK);
+        gb_route_respond_status(node, call, GOBLIN_OK);
     }
 }
 
 void gb_parts_call(struct gb_node *node, struct gb_call *call)
 {
-    GB_DEV_ASSERT(node->leading.deciding);
+    GB_DEV_ASSERT(node->leading.evaluating);
     const struct gb_parts *parts = &node->leading.parts;
     struct gb_call_part part;
     struct gb_kv_request request;
     int rc = gb_call_decode_part(&part, &request, gb_codec_slice(&call->request), &node->scratch);
     if (rc < 0) {
-        gb_route_refuse(node, call, rc);
+        gb_route_respond_status(node, call, rc);
     } else if (request.ops[0].value.len == 0) {
         begin_upload(node, call, &part);
     } else if (part.upload != parts->upload || part.offset != parts->offset ||
                part.size != parts->size) {
         /* The upload was aborted, or began under another leader. The sender starts again. */
-        gb_route_refuse(node, call, -EAGAIN);
+        gb_route_respond_status(node, call, -EAGAIN);
     } else {
         log_part(node, call, &part, request.ops);
     }

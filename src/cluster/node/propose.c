@@ -36,29 +36,29 @@
 static uint64_t window_used(const struct gb_node *node)
 {
     GB_DEV_ASSERT(node->overlay.dropped <= node->overlay.last);
-    return node->leading.window_bytes + node->leading.open.len +
+    return node->leading.window_bytes + node->leading.open_entry.len +
            (node->overlay.last - node->overlay.dropped) * EFFECT_BYTES;
 }
 
-bool gb_propose_is_deciding(struct gb_node *node)
+bool gb_propose_is_evaluating(struct gb_node *node)
 {
     struct gb_leading *leading = &node->leading;
     /* The leader must be ready and not transferring leadership. Its barrier must be applied, and a
      * majority must have confirmed a round of this term. */
-    if (!gb_node_leads(node) || !node->ready || leading->handing_to != 0 ||
+    if (!gb_node_leads(node) || !node->ready || leading->successor != 0 ||
         gb_consensus_is_transferring(node) || leading->barrier == 0 ||
         node->applied.index < leading->barrier || node->reads.confirmed < leading->first_ticket) {
         return false;
     }
-    if (!leading->deciding) {
-        if (node->applied.index < node->journal.last || !gb_clock_lead(node)) {
+    if (!leading->evaluating) {
+        if (node->applied.index < node->journal.last || !gb_clock_start_leading(node)) {
             return false;
         }
-        leading->deciding = true;
+        leading->evaluating = true;
         leading->window_bytes = 0;
         leading->state = node->applied.state;
-        leading->answers = node->data.internal;
-        gb_clock_compare(node);
+        leading->responses = node->data.internal;
+        gb_clock_compare_wall(node);
         gb_overlay_drop(&node->overlay, UINT64_MAX);
         /* If the log ends in an unfinished value, gb_parts_abort_if_stuck will abort it. */
         leading->parts = (struct gb_parts){
@@ -67,9 +67,9 @@ bool gb_propose_is_deciding(struct gb_node *node)
     return true;
 }
 
-bool gb_propose_can_decide(struct gb_node *node)
+bool gb_propose_can_evaluate(struct gb_node *node)
 {
-    return gb_propose_is_deciding(node) && window_used(node) < node->options.window_bytes &&
+    return gb_propose_is_evaluating(node) && window_used(node) < node->options.window_bytes &&
            !gb_apply_journal_is_at(node, 100);
 }
 
@@ -78,18 +78,18 @@ bool gb_propose_can_decide(struct gb_node *node)
 static void open_entry(struct gb_node *node)
 {
     struct gb_leading *leading = &node->leading;
-    GB_ASSERT((leading->deciding || node->failed) &&
+    GB_ASSERT((leading->evaluating || node->failed) &&
               gb_clock_time_ms(node) >= leading->state.time_ms);
     leading->state.time_ms = gb_clock_time_ms(node);
-    if (leading->open.len == 0) {
-        gb_effect_encode_state(&leading->open, &leading->state);
+    if (leading->open_entry.len == 0) {
+        gb_effect_encode_state(&leading->open_entry, &leading->state);
     }
 }
 
-void gb_propose_close(struct gb_node *node)
+void gb_propose_close_entry(struct gb_node *node)
 {
     struct gb_leading *leading = &node->leading;
-    struct gb_outbuf *open = &leading->open;
+    struct gb_outbuf *open = &leading->open_entry;
     size_t len = open->len;
     if (len == 0 || !gb_node_check(node, open->failed ? -ENOMEM : 0, "building an entry")) {
         return;
@@ -117,12 +117,12 @@ void gb_propose_call(struct gb_node *node, struct gb_call *call)
     }
     call->index = node->journal.last + 1;
     call->term = node->leading.term;
-    GB_DEV_ASSERT(node->failed || node->decided.last == NULL ||
-                  node->decided.last->index <= call->index);
-    gb_route_push(&node->decided, call);
+    GB_DEV_ASSERT(node->failed || node->proposed.last == NULL ||
+                  node->proposed.last->index <= call->index);
+    gb_route_push(&node->proposed, call);
     node->counts.proposed_requests++;
-    if (node->leading.open.len >= node->options.batch_bytes) {
-        gb_propose_close(node);
+    if (node->leading.open_entry.len >= node->options.batch_bytes) {
+        gb_propose_close_entry(node);
     }
 }
 
@@ -130,8 +130,8 @@ void gb_propose_effect(struct gb_node *node, const struct gb_effect *effect)
 {
     GB_DEV_ASSERT(effect->kind == GB_EFFECT_PART || effect->kind == GB_EFFECT_ABORT);
     open_entry(node);
-    gb_effect_encode(&node->leading.open, effect);
-    gb_propose_close(node);
+    gb_effect_encode(&node->leading.open_entry, effect);
+    gb_propose_close_entry(node);
 }
 
 /* ---- expiry -------------------------------------------------------------------------------- */
@@ -151,10 +151,10 @@ static void sweep(struct gb_node *node)
 {
     struct gb_leading *leading = &node->leading;
     gb_slice_begin(node, GB_SLICE_US);
-    for (unsigned seen = 0; seen < SWEEP_OBJECTS && leading->open.len < node->options.batch_bytes;
-         seen += 64) {
+    for (unsigned seen = 0;
+         seen < SWEEP_OBJECTS && leading->open_entry.len < node->options.batch_bytes; seen += 64) {
         if (goblin_iterate(node->data.store, &leading->sweep_cursor, 64, sweep_object, node) < 0 ||
-            leading->sweep_cursor == 0 || gb_slice_is_over(node)) {
+            leading->sweep_cursor == 0 || gb_slice_has_expired(node)) {
             return;
         }
     }
@@ -172,22 +172,22 @@ static void stamp_and_sweep(struct gb_node *node)
         (expiring && node->now_ms - leading->stamped_ms >= period_ms)) {
         open_entry(node);
     }
-    if (!expiring || node->now_ms < leading->sweep_at_ms || !gb_parts_has_room(node, 0)) {
+    if (!expiring || node->now_ms < leading->sweep_at_ms || !gb_parts_has_space(node, 0)) {
         return;
     }
-    size_t len_before = leading->open.len;
+    size_t len_before = leading->open_entry.len;
     open_entry(node);
-    size_t len = leading->open.len;
+    size_t len = leading->open_entry.len;
     sweep(node);
-    bool found = leading->open.len > len;
-    bool urgent = found || gb_evaluate_is_crowded(node) ||
+    bool found = leading->open_entry.len > len;
+    bool urgent = found || gb_evaluate_needs_trim(node) ||
                   node->now_ms - leading->refused_ms < (int64_t)node->options.election_ms;
     /* If the entry was opened only for a sweep that found nothing, discard it. */
-    leading->open.len = found ? leading->open.len : len_before;
+    leading->open_entry.len = found ? leading->open_entry.len : len_before;
     leading->sweep_at_ms = node->now_ms + (urgent ? GB_NODE_TICK_MS : period_ms);
 }
 
-void gb_propose_turn(struct gb_node *node)
+void gb_propose_tick(struct gb_node *node)
 {
     struct gb_leading *leading = &node->leading;
     /* Log the term's barrier, unless libraft has already appended an entry in this term. */
@@ -198,14 +198,14 @@ void gb_propose_turn(struct gb_node *node)
         leading->barrier = node->journal.last;
     }
     /* This also runs with a full journal, which perhaps only an abort can relieve. */
-    if (gb_propose_is_deciding(node)) {
-        gb_parts_watch(node);
+    if (gb_propose_is_evaluating(node)) {
+        gb_parts_abort_if_stuck(node);
     }
-    if (gb_propose_can_decide(node)) {
+    if (gb_propose_can_evaluate(node)) {
         stamp_and_sweep(node);
     }
     if (node->journal.last - node->commit < ENTRIES_IN_FLIGHT ||
-        leading->open.len >= node->options.batch_bytes) {
-        gb_propose_close(node);
+        leading->open_entry.len >= node->options.batch_bytes) {
+        gb_propose_close_entry(node);
     }
 }

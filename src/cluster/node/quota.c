@@ -35,7 +35,7 @@ static struct gb_quota smallest_offer(const struct gb_node *node)
     return smallest;
 }
 
-void gb_quota_turn(struct gb_node *node)
+void gb_quota_tick(struct gb_node *node)
 {
     const struct gb_quota *quota = &node->applied.quota;
     /* The quota can rise only if this leader offers more, and no quota or membership change is
@@ -45,7 +45,7 @@ void gb_quota_turn(struct gb_node *node)
         return;
     }
     const struct gb_quota smallest = smallest_offer(node);
-    if (gb_quota_fits(&smallest, quota) || !gb_propose_can_decide(node)) {
+    if (gb_quota_fits(&smallest, quota) || !gb_propose_can_evaluate(node)) {
         return;
     }
     const struct gb_quota raised = {gb_max(smallest.keys, quota->keys),
@@ -53,7 +53,7 @@ void gb_quota_turn(struct gb_node *node)
     struct gb_outbuf payload = {.data = NULL};
     gb_effect_encode_quota(&payload, &raised);
     if (!payload.failed) {
-        gb_propose_close(node);
+        gb_propose_close_entry(node);
         node->leading.quota_index = node->journal.last + 1;
         gb_node_log(node, GOBLIN_LOG_INFO, "raising the quota to %llu keys and %llu bytes",
                     (unsigned long long)raised.keys, (unsigned long long)raised.bytes);

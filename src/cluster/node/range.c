@@ -45,7 +45,7 @@ static int add_key(void *arg, struct goblin_slice key, const struct goblin_info 
     listing->bytes += GB_KV_RANGE_ENTRY_BYTES + key.len + (result.skipped ? 0 : info->size);
     /* At a limit, GOBLIN_EXISTS in the last result shows the client that more keys follow. */
     if (listing->count == listing->range.keys.limit ||
-        (listing->count > 0 && listing->bytes > listing->range.most_bytes)) {
+        (listing->count > 0 && listing->bytes > listing->range.max_bytes)) {
         gb_call_set_result(listing->call, listing->last_at, GOBLIN_EXISTS);
         return STOP_SCAN;
     }

@@ -37,7 +37,7 @@ void gb_read_init(struct gb_node *node)
      * one's. */
     reads->first = (gb_rng_mix(node->options.seed) >> 2) + 1;
     reads->next = reads->first;
-    reads->answered = reads->first - 1;
+    reads->resolved = reads->first - 1;
     /* The previous process may have made a promise just before it ended. */
     if (node->options.lease_reads) {
         reads->promised_until_ms = node->now_ms + node->options.election_ms;
@@ -45,7 +45,7 @@ void gb_read_init(struct gb_node *node)
     }
 }
 
-uint64_t gb_read_ticket(struct gb_node *node)
+uint64_t gb_read_request_ticket(struct gb_node *node)
 {
     node->reads.wanted = node->reads.next;
     return node->reads.next;
@@ -68,15 +68,15 @@ void gb_read_call(struct gb_node *node, struct gb_call *call)
         call->index = call->allow_stale ? 0 : node->commit;
         gb_route_push(&node->reads.unapplied, call);
     } else {
-        call->ticket = gb_read_ticket(node);
+        call->ticket = gb_read_request_ticket(node);
         gb_route_push(&node->reads.unconfirmed, call);
     }
 }
 
 /* ---- majorities ---------------------------------------------------------------------------- */
 
-uint64_t gb_read_majority(struct gb_node *node, uint64_t own,
-                          uint64_t (*of_peer)(const struct gb_node *, const struct gb_peer *))
+uint64_t gb_read_majority_value(struct gb_node *node, uint64_t own,
+                                uint64_t (*of_peer)(const struct gb_node *, const struct gb_peer *))
 {
     GB_DEV_ASSERT(gb_node_leads(node));
     uint64_t sorted[GB_KV_MEMBERS_MAX] = {0};
@@ -133,7 +133,7 @@ static void resolve_ticket(struct gb_node *node, uint64_t ticket, uint64_t index
 {
     GB_DEV_ASSERT(ticket < node->reads.next);
     struct gb_reads *reads = &node->reads;
-    reads->answered = gb_max(reads->answered, ticket);
+    reads->resolved = gb_max(reads->resolved, ticket);
     resolve_readiness(node, ticket, index);
     while (reads->unconfirmed.first != NULL && reads->unconfirmed.first->ticket <= ticket) {
         struct gb_call *call = gb_route_pop(&reads->unconfirmed);
@@ -148,14 +148,14 @@ static void respond_to_queries(struct gb_node *node, struct gb_peer *peer)
 {
     GB_DEV_ASSERT(node->leading.barrier != 0 && node->commit >= node->leading.barrier);
     unsigned done = 0;
-    while (done < peer->query_count && peer->queries[done].ours <= node->reads.confirmed) {
+    while (done < peer->query_count && peer->queries[done].own_ticket <= node->reads.confirmed) {
         done++;
     }
     if (done == 0) {
         return;
     }
     const struct gb_message message = {.type = GB_MESSAGE_READ_INDEX,
-                                       .id = peer->queries[done - 1].theirs,
+                                       .id = peer->queries[done - 1].peer_ticket,
                                        .commit = node->commit};
     gb_node_send(node, peer->id, &message);
     peer->query_count -= done;
@@ -192,7 +192,7 @@ static void resolve_as_leader(struct gb_node *node)
     const struct gb_leading *leading = &node->leading;
     struct gb_reads *reads = &node->reads;
     reads->confirmed =
-        gb_max(reads->confirmed, gb_read_majority(node, reads->next - 1, confirmed_by));
+        gb_max(reads->confirmed, gb_read_majority_value(node, reads->next - 1, confirmed_by));
     if (leading->barrier == 0 || node->commit < leading->barrier ||
         reads->confirmed < leading->first_ticket) {
         return;
@@ -230,7 +230,7 @@ static void confirm_round(struct gb_node *node, uint64_t from, const struct gb_m
         node->reads.promised_term = round->term;
     }
     if (round->hint != 0 && !gb_node_leads(node)) {
-        gb_clock_take_round(node, clamp_time(round->hint), clamp_time(round->step));
+        gb_clock_on_round(node, clamp_time(round->hint), clamp_time(round->step));
     }
     bool ready = node->ready && !node->retiring && node->health.state != GB_HEALTH_STALLED &&
                  !gb_node_cannot_read(node);
@@ -239,7 +239,7 @@ static void confirm_round(struct gb_node *node, uint64_t from, const struct gb_m
         .flags = ready ? GB_MESSAGE_READY : 0u,
         .term = round->term,
         .id = round->id,
-        .step = (uint64_t)gb_clock_vouch(node, round->hint == 0 ? round->step : 0),
+        .step = (uint64_t)gb_clock_estimate_since(node, round->hint == 0 ? round->step : 0),
         .hint = (uint64_t)node->wall_ms,
     };
     gb_node_send(node, from, &message);
@@ -253,7 +253,7 @@ static bool is_issued(const struct gb_reads *reads, uint64_t ticket)
 /* Handles a follower's query: responds at once under a lease, or else after the next round. */
 static void receive_query(struct gb_node *node, struct gb_peer *peer, uint64_t peer_ticket)
 {
-    GB_DEV_ASSERT(peer->query_count <= GB_PEER_ASKS);
+    GB_DEV_ASSERT(peer->query_count <= GB_PEER_QUERIES);
     if (node->now_ms < node->view->lease_until_ms) {
         const struct gb_message message = {
             .type = GB_MESSAGE_READ_INDEX, .id = peer_ticket, .commit = node->commit};
@@ -261,8 +261,9 @@ static void receive_query(struct gb_node *node, struct gb_peer *peer, uint64_t p
         return;
     }
     /* If the list is full, replace the newest query. The response to this one will cover it. */
-    peer->query_count -= peer->query_count == GB_PEER_ASKS;
-    peer->queries[peer->query_count++] = (struct gb_peer_ask){peer_ticket, gb_read_ticket(node)};
+    peer->query_count -= peer->query_count == GB_PEER_QUERIES;
+    peer->queries[peer->query_count++] =
+        (struct gb_peer_query){peer_ticket, gb_read_request_ticket(node)};
 }
 
 void gb_read_receive(struct gb_node *node, uint64_t from, const struct gb_message *message)
@@ -295,13 +296,13 @@ static void send_ticket(struct gb_node *node)
     struct gb_reads *reads = &node->reads;
     bool leads = gb_node_leads(node);
     uint64_t done =
-        leads ? gb_max(reads->confirmed, node->leading.first_ticket - 1) : reads->answered;
+        leads ? gb_max(reads->confirmed, node->leading.first_ticket - 1) : reads->resolved;
     GB_DEV_ASSERT(done < reads->next && reads->wanted <= reads->next);
     bool due = node->now_ms - reads->sent_ms[(reads->next - 1) % GB_READ_ROUNDS] >=
                gb_node_heartbeat_ms(node);
     bool wanted = reads->wanted == reads->next && reads->next - done <= ROUNDS_IN_FLIGHT;
     if (leads ? !wanted && !due
-              : !gb_route_has_leader(node) || !(wanted || (due && reads->wanted > done))) {
+              : !gb_route_reaches_leader(node) || !(wanted || (due && reads->wanted > done))) {
         return;
     }
     struct gb_message message = {
@@ -331,7 +332,7 @@ static void send_ticket(struct gb_node *node)
 /* Returns whether the call must be served by the leader, and another node leads. */
 static bool must_redirect(struct gb_node *node, const struct gb_call *call)
 {
-    return call->leader_only && !gb_node_leads(node) && gb_route_has_leader(node);
+    return call->leader_only && !gb_node_leads(node) && gb_route_reaches_leader(node);
 }
 
 /* Refuses the unconfirmed reads that only the leader may serve, once another node leads. */
@@ -341,7 +342,7 @@ static void redirect_reads(struct gb_node *node)
     node->reads.unconfirmed = (struct gb_calls){.first = NULL};
     for (struct gb_call *call = NULL; (call = gb_route_pop(&all)) != NULL;) {
         if (must_redirect(node, call)) {
-            gb_route_refuse(node, call, GB_KV_ENOTLEADER);
+            gb_route_respond_status(node, call, GB_KV_ENOTLEADER);
         } else {
             gb_route_push(&node->reads.unconfirmed, call);
         }
@@ -361,13 +362,13 @@ static void serve_read(struct gb_node *node, struct gb_call *call)
 {
     const struct gb_node_host *host = &node->options.host;
     if (must_redirect(node, call)) {
-        gb_route_refuse(node, call, GB_KV_ENOTLEADER);
+        gb_route_respond_status(node, call, GB_KV_ENOTLEADER);
     } else if (!can_serve(node, call)) {
         gb_route_push(&node->reads.unapplied, call);
     } else if (call->kind == GB_CALL_FENCE) {
-        gb_route_refuse(node, call, GOBLIN_OK);
+        gb_route_respond_status(node, call, GOBLIN_OK);
     } else if (host->is_busy(host->arg)) {
-        gb_route_refuse(node, call, -EBUSY);
+        gb_route_respond_status(node, call, -EBUSY);
     } else if (call->kind == GB_CALL_ADMIN) {
         gb_backup_source_serve(node, call);
     } else {
@@ -408,7 +409,7 @@ static bool serve_queue(struct gb_node *node)
         } else {
             serve_read(node, call);
             /* A page of a backup takes a whole slice of its own. */
-            expired = kind == GB_CALL_ADMIN || gb_slice_is_over(node);
+            expired = kind == GB_CALL_ADMIN || gb_slice_has_expired(node);
         }
     }
     return more;
@@ -425,7 +426,7 @@ static bool resume_long_read(struct gb_node *node)
     return true;
 }
 
-bool gb_read_turn(struct gb_node *node)
+bool gb_read_tick(struct gb_node *node)
 {
     const struct gb_node_host *host = &node->options.host;
     if (!gb_node_leads(node)) {

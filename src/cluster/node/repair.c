@@ -102,7 +102,7 @@ static void fail_attempt(struct gb_node *node, bool everywhere)
         uint64_t elections = gb_min(node->repair.offset / LOST_BYTES, LOST_ELECTIONS_MAX);
         node->repair.lost_at_ms = node->now_ms + (int64_t)(elections * node->options.election_ms);
     }
-    gb_repair_queue_defer(&node->view->repairs, item);
+    gb_repair_queue_requeue(&node->view->repairs, item);
     end_attempt(node);
 }
 
@@ -118,7 +118,7 @@ void gb_repair_changed(struct gb_node *node, const struct gb_effect *effect)
     }
 }
 
-void gb_repair_forget(struct gb_node *node)
+void gb_repair_reset(struct gb_node *node)
 {
     gb_repair_queue_clear(&node->view->repairs);
     end_attempt(node);
@@ -133,7 +133,7 @@ static void request_piece(struct gb_node *node, uint64_t source)
     struct gb_repair *repair = &node->repair;
     repair->id = node->next_id++;
     repair->source = source;
-    repair->asked_ms = node->now_ms;
+    repair->requested_ms = node->now_ms;
     const struct gb_message message = {
         .type = GB_MESSAGE_FETCH,
         .flags = GB_MESSAGE_DAMAGE,
@@ -156,21 +156,21 @@ static void try_next_member(struct gb_node *node)
         repair->member = (repair->member + 1) % members->count;
         uint64_t id = members->list[repair->member].id;
         if (id == node->id) {
-            repair->lacking |= 1u << repair->member;
-        } else if ((repair->lacking >> repair->member & 1) == 0 &&
+            repair->damaged_at |= 1u << repair->member;
+        } else if ((repair->damaged_at >> repair->member & 1) == 0 &&
                    host->is_connected(host->arg, id)) {
             request_piece(node, id);
             return;
         }
     }
-    fail_attempt(node, repair->lacking == (1u << members->count) - 1);
+    fail_attempt(node, repair->damaged_at == (1u << members->count) - 1);
 }
 
 static void begin_piece(struct gb_repair *repair, uint64_t offset)
 {
     repair->offset = offset;
     repair->tries = 0;
-    repair->lacking = 0;
+    repair->damaged_at = 0;
 }
 
 /* Writes a piece to the store, and returns false if the node has failed. Watchers are not notified,
@@ -211,7 +211,7 @@ static void receive_piece(struct gb_node *node, const struct gb_message *respons
     struct gb_repair *repair = &node->repair;
     struct gb_effect piece;
     if (!decode_piece(node, response, &piece)) {
-        repair->lacking |= (response->flags & GB_MESSAGE_DAMAGE) != 0 ? 1u << repair->member : 0;
+        repair->damaged_at |= (response->flags & GB_MESSAGE_DAMAGE) != 0 ? 1u << repair->member : 0;
         try_next_member(node);
         return;
     }
@@ -219,7 +219,7 @@ static void receive_piece(struct gb_node *node, const struct gb_message *respons
     bool last = gb_effect_ends_value(&piece);
     /* Stop serving before bytes become visible that may be ahead of this node's applied state. */
     if (last && repair->unverified) {
-        gb_apply_doubt(node);
+        gb_apply_require_check(node);
     }
     if (!store_piece(node, &piece)) {
         return;
@@ -306,13 +306,13 @@ static void read_again(struct gb_node *node)
     try_next_member(node);
 }
 
-bool gb_repair_turn(struct gb_node *node)
+bool gb_repair_tick(struct gb_node *node)
 {
     struct gb_repair *repair = &node->repair;
     if (repair->unsynced && node->data_sync == GB_DATA_SYNC_NONE && !node->failed) {
         /* Sync a finished repair, because no replay of the journal would repeat it. */
         repair->unsynced = false;
-        gb_apply_sync(node, GB_DATA_SYNC_VOID);
+        gb_apply_sync(node, GB_DATA_SYNC_PLAIN);
     }
     if (!node->ready) {
         end_attempt(node);
@@ -321,7 +321,7 @@ bool gb_repair_turn(struct gb_node *node)
     if (repair->phase == GB_REPAIR_READING) {
         read_again(node);
     } else if (repair->phase == GB_REPAIR_FETCHING &&
-               node->now_ms - repair->asked_ms >= 2 * gb_node_heartbeat_ms(node)) {
+               node->now_ms - repair->requested_ms >= 2 * gb_node_heartbeat_ms(node)) {
         try_next_member(node);
     }
     if (repair->phase == GB_REPAIR_IDLE) {

@@ -11,10 +11,10 @@ struct gb_repair {
     uint64_t offset; /* of the next piece */
     uint64_t id;     /* of the pending fetch request */
     uint64_t source;
-    int64_t asked_ms;
+    int64_t requested_ms;
     unsigned member;     /* the position of `source` in the list of members */
     unsigned tries;      /* members considered for this piece */
-    unsigned lacking;    /* a bit for each position in that list at which this piece is damaged */
+    unsigned damaged_at; /* a bit for each position in that list at which this piece is damaged */
     bool unverified;     /* a piece was received from a peer that is not ready */
     bool unsynced;       /* an earlier repair is not durable yet */
     int64_t retry_at_ms; /* when the next round of attempts may start */

@@ -22,8 +22,8 @@
 
 #define MESSAGE_BATCHES 4u /* a message ends when it reaches this many times batch_bytes */
 
-void gb_replicate_order(struct gb_node *node, uint64_t to, const struct gb_message *append,
-                        uint64_t count)
+void gb_replicate_schedule(struct gb_node *node, uint64_t to, const struct gb_message *append,
+                           uint64_t count)
 {
     struct gb_peer *peer = gb_node_peer(node, to);
     if (peer == NULL) {
@@ -119,7 +119,7 @@ static void send_append(struct gb_node *node, struct gb_peer *peer)
     /* Start a new in-flight range, unless these entries continue the current one. */
     if (node->body.len > 0 && message.index != peer->sent_to) {
         peer->sent_from = message.index;
-        peer->sent_ticket = gb_read_ticket(node);
+        peer->sent_ticket = gb_read_request_ticket(node);
     }
     peer->sent_to = node->body.len > 0 ? peer->previous : peer->sent_to;
     peer->has_append = peer->previous < peer->send_to;
@@ -141,11 +141,11 @@ static void announce_commit(struct gb_node *node, struct gb_peer *peer)
                                       .log_term = gb_journal_term(&node->journal, match)};
     if (!peer->has_append && gb_min(node->commit, match) > peer->commit_sent &&
         append.log_term != 0) {
-        gb_replicate_order(node, peer->id, &append, 0);
+        gb_replicate_schedule(node, peer->id, &append, 0);
     }
 }
 
-bool gb_replicate_turn(struct gb_node *node)
+bool gb_replicate_tick(struct gb_node *node)
 {
     const struct gb_node_host *host = &node->options.host;
     bool more = false;

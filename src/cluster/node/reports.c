@@ -36,7 +36,7 @@ static uint64_t lag_behind(const struct gb_node *node, uint64_t index)
     return node->commit - gb_min(index, node->commit);
 }
 
-void gb_reports_greeted(struct gb_node *node, uint64_t id)
+void gb_reports_on_greeting(struct gb_node *node, uint64_t id)
 {
     int at = find_report(node, id);
     if (at >= 0) {
@@ -93,19 +93,19 @@ void gb_node_set_reach(struct gb_node *node, const struct gb_kv_reach *reach)
     if (own->members_index != node->applied.members_index ||
         memcmp(&own->found, &found, sizeof(found)) != 0) {
         *own = (struct gb_message_reach){node->applied.members_index, found};
-        node->reports.tell_at_ms = 0;
+        node->reports.send_at_ms = 0;
     }
 }
 
-void gb_reports_turn(struct gb_node *node)
+void gb_reports_tick(struct gb_node *node)
 {
     struct gb_reports *reports = &node->reports;
-    bool ready = node->ready && gb_node_is_led(node);
-    if (node->now_ms < reports->tell_at_ms && ready == reports->told_ready) {
+    bool ready = node->ready && gb_node_has_live_leader(node);
+    if (node->now_ms < reports->send_at_ms && ready == reports->sent_ready) {
         return;
     }
-    reports->tell_at_ms = node->now_ms + node->options.election_ms / REPORTS_PER_ELECTION;
-    reports->told_ready = ready;
+    reports->send_at_ms = node->now_ms + node->options.election_ms / REPORTS_PER_ELECTION;
+    reports->sent_ready = ready;
     gb_codec_reset(&node->body);
     gb_message_put_reach(&node->body, &reports->own_reach);
     struct gb_message message = {.type = GB_MESSAGE_REPORT,
@@ -169,10 +169,10 @@ static enum gb_kv_health peer_health(const struct gb_node *node, const struct gb
 
 /* Returns the health, lag and capacity of another member. A leader takes the lag from the match
  * index, and other nodes from the member's report. */
-static struct gb_kv_sighting describe_peer(const struct gb_node *node,
-                                           const struct gb_kv_status *status, unsigned i)
+static struct gb_kv_member_status describe_peer(const struct gb_node *node,
+                                                const struct gb_kv_status *status, unsigned i)
 {
-    struct gb_kv_sighting description = {.health = peer_health(node, status, i)};
+    struct gb_kv_member_status description = {.health = peer_health(node, status, i)};
     int at = find_report(node, status->members.list[i].id);
     if (at >= 0) {
         const struct gb_report *report = &node->reports.list[at];
@@ -200,7 +200,7 @@ static enum gb_kv_health own_health(const struct gb_kv_status *status)
 
 void gb_reports_describe(const struct gb_node *node, struct gb_kv_status *status)
 {
-    const struct gb_kv_sighting own = {
+    const struct gb_kv_member_status own = {
         .health = own_health(status),
         .has_lag = status->leader != 0,
         .capacity_keys = node->options.offered.keys,
@@ -208,7 +208,7 @@ void gb_reports_describe(const struct gb_node *node, struct gb_kv_status *status
         .reach = node->reports.own_reach.found,
     };
     for (unsigned i = 0; i < status->members.count; i++) {
-        struct gb_kv_sighting *description = &status->sightings[i];
+        struct gb_kv_member_status *description = &status->member_status[i];
         *description =
             status->members.list[i].id == node->id ? own : describe_peer(node, status, i);
         if (description->health == GB_KV_HEALTH_GOOD && description->reach.misplaced != 0) {

@@ -51,7 +51,7 @@ struct gb_call *gb_route_pop(struct gb_calls *calls)
     return call;
 }
 
-void gb_route_wait(struct gb_node *node, struct gb_call *call)
+void gb_route_enqueue(struct gb_node *node, struct gb_call *call)
 {
     gb_route_push(call->kind == GB_CALL_WRITE ? &node->waiting : &node->urgent, call);
 }
@@ -66,13 +66,13 @@ static void respond_to_peer(struct gb_node *node, struct gb_call *call)
     if (!call->response.failed) {
         gb_node_send(node, call->from, &message);
     }
-    GB_ASSERT(node->guest_bytes >= CALL_BYTES + call->request.len);
-    node->guest_bytes -= CALL_BYTES + call->request.len;
+    GB_ASSERT(node->remote_bytes >= CALL_BYTES + call->request.len);
+    node->remote_bytes -= CALL_BYTES + call->request.len;
     gb_call_fini(call);
     free(call);
 }
 
-void gb_route_answer(struct gb_node *node, struct gb_call *call)
+void gb_route_respond(struct gb_node *node, struct gb_call *call)
 {
     gb_call_stamp(call, node->applied.state.version, node->leader);
     if (call->from != 0) {
@@ -85,13 +85,13 @@ void gb_route_answer(struct gb_node *node, struct gb_call *call)
     node->counts.refused_quota += status == -ENOSPC;
     node->counts.refused_overload += status == -EBUSY;
     node->counts.unknown_outcomes += status == GB_KV_EUNKNOWN;
-    node->options.host.answer(node->options.host.arg, call);
+    node->options.host.respond(node->options.host.arg, call);
 }
 
-void gb_route_refuse(struct gb_node *node, struct gb_call *call, int status)
+void gb_route_respond_status(struct gb_node *node, struct gb_call *call, int status)
 {
     gb_call_set_status(call, status);
-    gb_route_answer(node, call);
+    gb_route_respond(node, call);
 }
 
 void gb_route_end_attempt(struct gb_node *node, struct gb_call *call)
@@ -99,17 +99,17 @@ void gb_route_end_attempt(struct gb_node *node, struct gb_call *call)
     if (gb_call_status(call) == GB_SLICE_INTERRUPTED) {
         gb_slice_postpone(node, call);
     } else {
-        gb_route_answer(node, call);
+        gb_route_respond(node, call);
     }
 }
 
 /* The explanation is sent as the value of a result. */
-void gb_route_explain(struct gb_node *node, struct gb_call *call, int status, const char *why)
+void gb_route_respond_error(struct gb_node *node, struct gb_call *call, int status, const char *why)
 {
     const struct gb_kv_result result = {.value = {why, strlen(why)}};
     gb_call_set_status(call, status);
     gb_call_add_result(call, &result);
-    gb_route_answer(node, call);
+    gb_route_respond(node, call);
 }
 
 /* Responds with `status` to the calls in one queue that have reached their deadline. */
@@ -119,7 +119,7 @@ static void expire_queue(struct gb_node *node, struct gb_calls *calls, int64_t n
     *calls = (struct gb_calls){.first = NULL};
     for (struct gb_call *call = NULL; (call = gb_route_pop(&all)) != NULL;) {
         if (call->deadline_ms <= now_ms) {
-            gb_route_refuse(node, call, status);
+            gb_route_respond_status(node, call, status);
         } else {
             gb_route_push(calls, call);
         }
@@ -149,7 +149,7 @@ void gb_route_expire(struct gb_node *node, int64_t now_ms)
     expire_queue(node, &node->reads.unconfirmed, now_ms, GB_KV_EUNAVAILABLE);
     expire_queue(node, &node->reads.unapplied, now_ms, GB_KV_EUNAVAILABLE);
     expire_queue(node, &node->pending, now_ms, GB_KV_EUNAVAILABLE);
-    expire_queue(node, &node->decided, now_ms, GB_KV_EUNKNOWN);
+    expire_queue(node, &node->proposed, now_ms, GB_KV_EUNKNOWN);
     expire_queue(node, &node->forwarded, now_ms, GB_KV_EUNKNOWN);
 }
 
@@ -157,31 +157,31 @@ void gb_route_expire(struct gb_node *node, int64_t now_ms)
  * Raft paper, section 5.3). It will never be written if that entry, or an earlier committed one,
  * has a later term; it can then be retried. A damaged node applies nothing, so it responds at the
  * commit. */
-void gb_route_settle(struct gb_node *node)
+void gb_route_complete_writes(struct gb_node *node)
 {
     uint64_t final_index = node->damaged ? node->commit : node->applied.index;
-    while (node->decided.first != NULL && !node->failed) {
-        struct gb_call *call = node->decided.first;
+    while (node->proposed.first != NULL && !node->failed) {
+        struct gb_call *call = node->proposed.first;
         uint64_t index = gb_min(call->index, final_index);
         uint64_t term = gb_journal_term(&node->journal, index);
         if (index < call->index && term <= call->term) {
             return;
         }
-        (void)gb_route_pop(&node->decided);
+        (void)gb_route_pop(&node->proposed);
         if (term == call->term) {
-            gb_route_answer(node, call);
+            gb_route_respond(node, call);
         } else if (term == 0) {
             /* A copy has skipped the entry, so its term is unknown. */
-            gb_route_refuse(node, call, GB_KV_EUNKNOWN);
+            gb_route_respond_status(node, call, GB_KV_EUNKNOWN);
         } else {
-            gb_route_wait(node, call);
+            gb_route_enqueue(node, call);
         }
     }
 }
 
 /* ---- forwarding ---------------------------------------------------------------------------- */
 
-bool gb_route_has_leader(struct gb_node *node)
+bool gb_route_reaches_leader(struct gb_node *node)
 {
     const struct gb_node_host *host = &node->options.host;
     return node->leader != 0 && node->leader != node->id &&
@@ -207,13 +207,13 @@ static void forward_queue(struct gb_node *node, struct gb_calls *calls)
 {
     const struct gb_node_host *host = &node->options.host;
     struct gb_calls all = *calls;
-    bool has_leader = all.first != NULL && gb_route_has_leader(node);
+    bool has_leader = all.first != NULL && gb_route_reaches_leader(node);
     *calls = (struct gb_calls){.first = NULL};
     for (struct gb_call *call = NULL; (call = gb_route_pop(&all)) != NULL;) {
         if (call->from != 0 || (call->leader_only && has_leader)) {
-            gb_route_refuse(node, call, GB_KV_ENOTLEADER);
+            gb_route_respond_status(node, call, GB_KV_ENOTLEADER);
         } else if (has_leader && call->format > node->view->leader_format) {
-            gb_route_refuse(node, call, -ENOTSUP);
+            gb_route_respond_status(node, call, -ENOTSUP);
         } else if (has_leader && node->now_ms >= call->not_before_ms &&
                    host->can_send(host->arg, node->leader)) {
             forward_call(node, call);
@@ -230,10 +230,10 @@ static void evaluate_urgent(struct gb_node *node)
     struct gb_calls all = node->urgent;
     node->urgent = (struct gb_calls){.first = NULL};
     for (struct gb_call *call = NULL; (call = gb_route_pop(&all)) != NULL;) {
-        if (call->kind == GB_CALL_ADMIN && gb_propose_is_deciding(node)) {
+        if (call->kind == GB_CALL_ADMIN && gb_propose_is_evaluating(node)) {
             gb_members_call(node, call);
-        } else if (call->kind == GB_CALL_PART && gb_parts_can_go_on(node) &&
-                   gb_propose_can_decide(node)) {
+        } else if (call->kind == GB_CALL_PART && gb_parts_can_continue(node) &&
+                   gb_propose_can_evaluate(node)) {
             gb_parts_call(node, call);
         } else {
             gb_route_push(&node->urgent, call);
@@ -243,8 +243,8 @@ static void evaluate_urgent(struct gb_node *node)
 
 static bool can_evaluate(struct gb_node *node, const struct gb_call *call)
 {
-    return call != NULL && gb_propose_can_decide(node) &&
-           gb_parts_has_room(node, call->request.len);
+    return call != NULL && gb_propose_can_evaluate(node) &&
+           gb_parts_has_space(node, call->request.len);
 }
 
 /* Gives the first long call another attempt if it is a write, or requeues it if this node is no
@@ -258,15 +258,15 @@ static bool resume_long_write(struct gb_node *node)
     }
     if (can_evaluate(node, call)) {
         gb_slice_resume(node, gb_propose_call);
-    } else if (!gb_propose_is_deciding(node)) {
-        gb_slice_resume(node, gb_route_wait);
+    } else if (!gb_propose_is_evaluating(node)) {
+        gb_slice_resume(node, gb_route_enqueue);
     } else {
         return false;
     }
     return true;
 }
 
-bool gb_route_turn(struct gb_node *node)
+bool gb_route_tick(struct gb_node *node)
 {
     bool more = resume_long_write(node);
     if (!gb_node_leads(node)) {
@@ -283,7 +283,7 @@ bool gb_route_turn(struct gb_node *node)
         } else {
             gb_propose_call(node, call);
         }
-        if (gb_slice_is_over(node)) {
+        if (gb_slice_has_expired(node)) {
             return true;
         }
     }
@@ -301,13 +301,13 @@ static void receive_forwarded_call(struct gb_node *node, uint64_t from,
     }
     bool is_write = message->body.len > 0 && *(const char *)message->body.data == GB_CALL_WRITE;
     uint64_t limit = (is_write ? 1 : 2) * node->options.window_bytes;
-    int rc = node->guest_bytes < limit ? gb_call_init_forwarded(call, message->body) : -EBUSY;
+    int rc = node->remote_bytes < limit ? gb_call_init_forwarded(call, message->body) : -EBUSY;
     call->from = from;
     call->ticket = message->id;
-    node->guest_bytes += CALL_BYTES + call->request.len;
+    node->remote_bytes += CALL_BYTES + call->request.len;
     if (rc < 0) {
         /* Report overload as GB_KV_ENOTLEADER, which makes the sender retry. */
-        gb_route_refuse(node, call, rc == -EBUSY ? GB_KV_ENOTLEADER : rc);
+        gb_route_respond_status(node, call, rc == -EBUSY ? GB_KV_ENOTLEADER : rc);
     } else {
         gb_node_call(node, call);
     }
@@ -330,11 +330,11 @@ static void receive_response(struct gb_node *node, const struct gb_message *mess
     gb_codec_put_raw(&call->response, message->body);
     if (gb_call_status(call) == GB_KV_ENOTLEADER) {
         call->not_before_ms = node->now_ms + GB_NODE_TICK_MS;
-        gb_route_wait(node, call);
+        gb_route_enqueue(node, call);
     } else if (call->response.failed) {
-        gb_route_refuse(node, call, GB_KV_EUNKNOWN);
+        gb_route_respond_status(node, call, GB_KV_EUNKNOWN);
     } else {
-        gb_route_answer(node, call);
+        gb_route_respond(node, call);
     }
 }
 

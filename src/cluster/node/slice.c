@@ -45,7 +45,7 @@ void gb_slice_begin(struct gb_node *node, int64_t length_us)
     node->slices.until_us = now_us(node) + length_us;
 }
 
-bool gb_slice_is_over(const struct gb_node *node)
+bool gb_slice_has_expired(const struct gb_node *node)
 {
     return now_us(node) >= node->slices.until_us;
 }
@@ -184,7 +184,7 @@ static void shed_load(struct gb_node *node)
     struct gb_calls *calls = &node->slices.long_calls;
     while (calls->first != calls->last &&
            calls->first->deadline_ms - node->now_ms < calls->first->timeout_ms / 2) {
-        gb_route_refuse(node, gb_route_pop(calls), -EBUSY);
+        gb_route_respond_status(node, gb_route_pop(calls), -EBUSY);
     }
 }
 

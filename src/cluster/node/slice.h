@@ -17,7 +17,7 @@ static inline int64_t gb_slice_bulk_us(const struct gb_node *node)
 }
 
 void gb_slice_begin(struct gb_node *node, int64_t length_us);
-bool gb_slice_is_over(const struct gb_node *node);
+bool gb_slice_has_expired(const struct gb_node *node);
 /* Resets the time spent on disk reads. Call it before a call is served or evaluated. */
 void gb_slice_begin_attempt(struct gb_node *node);
 /*

@@ -102,7 +102,7 @@ void gb_link_release_identity(struct gb_link_identity *identity)
 
 void gb_link_open(struct gb_link *link, int fd, struct gb_link_identity *identity, const char *host)
 {
-    *link = (struct gb_link){.fd = fd, .identity = identity, .shaking = identity != NULL};
+    *link = (struct gb_link){.fd = fd, .identity = identity, .handshaking = identity != NULL};
     if (identity == NULL) {
         return;
     }
@@ -137,8 +137,8 @@ void gb_link_close(struct gb_link *link)
 
 short gb_link_events(const struct gb_link *link)
 {
-    bool writes =
-        link->shaking ? gnutls_record_get_direction(link->session) == 1 : gb_link_unsent(link) > 0;
+    bool writes = link->handshaking ? gnutls_record_get_direction(link->session) == 1
+                                    : gb_link_unsent(link) > 0;
     return (short)(POLLIN | (writes ? POLLOUT : 0));
 }
 
@@ -223,14 +223,14 @@ static size_t check_io_result(struct gb_link *link, ssize_t transferred)
 /* Continues a pending TLS handshake. Returns whether the link can carry data. */
 static bool advance_handshake(struct gb_link *link)
 {
-    if (link->shaking && !link->broken) {
+    if (link->handshaking && !link->broken) {
         int rc = gnutls_handshake(link->session);
-        link->shaking = rc < 0;
+        link->handshaking = rc < 0;
         if (rc < 0) {
             (void)check_io_result(link, rc);
         }
     }
-    return !link->shaking && !link->broken;
+    return !link->handshaking && !link->broken;
 }
 
 /* Drops the consumed bytes before `*at`. To limit copying, waits until they fill at least half of
@@ -271,7 +271,7 @@ void gb_link_read(struct gb_link *link)
     link->in.len = len + got;
 }
 
-bool gb_link_next(struct gb_link *link, size_t max_len, struct goblin_slice *frame)
+bool gb_link_next_frame(struct gb_link *link, size_t max_len, struct goblin_slice *frame)
 {
     GB_DEV_ASSERT(link->in_at <= link->in.len);
     size_t left = link->in.len - link->in_at;
@@ -319,10 +319,10 @@ void gb_link_flush(struct gb_link *link)
             transferred = check_io_result(link, send(link->fd, from, len, MSG_NOSIGNAL));
         } else {
             /* GnuTLS resumes an interrupted send when it is called without data. */
-            transferred = check_io_result(link, link->interrupted
+            transferred = check_io_result(link, link->send_pending
                                                     ? gnutls_record_send(link->session, NULL, 0)
                                                     : gnutls_record_send(link->session, from, len));
-            link->interrupted = transferred == 0;
+            link->send_pending = transferred == 0;
         }
         link->out_at += transferred;
     }

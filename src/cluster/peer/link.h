@@ -39,8 +39,8 @@ struct gb_link {
     struct gb_link_identity *identity; /* NULL: no TLS */
     gnutls_session_t session;
     /* The TLS handshake is in progress. */
-    bool shaking;
-    bool interrupted; /* GnuTLS holds a record that the socket has not accepted yet */
+    bool handshaking;
+    bool send_pending; /* GnuTLS holds a record that the socket has not accepted yet */
     bool broken;
     const char *why; /* a static text that explains why the link broke, or NULL */
     int error;       /* the errno that broke the link, or 0 */
@@ -67,7 +67,7 @@ void gb_link_read(struct gb_link *link);
 /* Sets *frame to the payload of the next complete frame, which is valid until the next
  * gb_link_read. Returns false if there is none. A payload longer than `max_len`, or a wrong
  * checksum, breaks the link. */
-bool gb_link_next(struct gb_link *link, size_t max_len, struct goblin_slice *frame);
+bool gb_link_next_frame(struct gb_link *link, size_t max_len, struct goblin_slice *frame);
 /* Queues one frame whose payload is `header` followed by `body`. */
 void gb_link_queue(struct gb_link *link, struct goblin_slice header, struct goblin_slice body);
 /* Continues the TLS handshake, and sends as many queued bytes as the socket accepts. */

@@ -29,11 +29,11 @@ static void resolve(struct gb_lookup_result *result, int flags)
     const struct addrinfo hints = {.ai_flags = AI_NUMERICSERV | AI_PASSIVE | flags,
                                    .ai_socktype = SOCK_STREAM};
     const char *host = result->host[0] != '\0' ? result->host : NULL;
-    result->found = NULL;
-    result->error = getaddrinfo(host, result->port, &hints, &result->found);
+    result->addresses = NULL;
+    result->error = getaddrinfo(host, result->port, &hints, &result->addresses);
 }
 
-void gb_lookup_wait(struct gb_lookup_result *result, const char *address)
+void gb_lookup_resolve(struct gb_lookup_result *result, const char *address)
 {
     split_address(result, address);
     resolve(result, 0);
@@ -79,8 +79,8 @@ void gb_lookup_destroy(struct gb_lookup *lookup)
     if (lookup == NULL || --lookup->references > 0) {
         return;
     }
-    if (lookup->result.found != NULL) {
-        freeaddrinfo(lookup->result.found);
+    if (lookup->result.addresses != NULL) {
+        freeaddrinfo(lookup->result.addresses);
     }
     free(lookup);
 }

@@ -14,13 +14,13 @@
 struct gb_lookup_result {
     char host[GB_KV_ADDRESS_MAX];
     char port[8];
-    int error;              /* the result of getaddrinfo; 0: success */
-    struct addrinfo *found; /* valid only if `error` is 0 */
+    int error;                  /* the result of getaddrinfo; 0: success */
+    struct addrinfo *addresses; /* valid only if `error` is 0 */
 };
 
 /* Resolves `address` on the calling thread, and blocks until that is done. On success, the caller
  * frees `result->addresses` with freeaddrinfo. */
-void gb_lookup_wait(struct gb_lookup_result *result, const char *address);
+void gb_lookup_resolve(struct gb_lookup_result *result, const char *address);
 
 struct gb_lookup;
 

@@ -13,8 +13,8 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/explain.h"
-#include "cluster/peer/complaint.h"
 #include "cluster/peer/link.h"
+#include "cluster/peer/warning.h"
 
 #define BULK_LIMIT_BYTES (512 * GB_KIB) /* unsent bytes at which bulk data pauses */
 #define UNSENT_MAX       (8 * GB_MIB)   /* unsent bytes at which every message is dropped */
@@ -56,7 +56,7 @@ struct target {
     char resolved[INET6_ADDRSTRLEN];
     /* Where the member was when it was last reached. */
     enum { SITE_UNKNOWN, SITE_THIS_HOST, SITE_OTHER_HOST } site;
-    struct gb_complaint warning;
+    struct gb_warning warning;
 };
 
 struct gb_peers {
@@ -67,7 +67,7 @@ struct gb_peers {
     unsigned target_count;
     struct target targets[GB_KV_MEMBERS_MAX];
     /* Rate limits for the warnings about connections that belong to no target. */
-    struct gb_complaint other_warnings[GB_COMPLAINT_STRANGERS];
+    struct gb_warning other_warnings[GB_WARNING_TABLE_SIZE];
     struct connection connections[GB_PEERS_LINKS];
 };
 
@@ -97,7 +97,7 @@ static void log_unreachable(struct gb_peers *peers, struct target *target, const
 {
     char text[LINE_BYTES];
     bool named = target->resolved[0] != '\0';
-    if (gb_complaint_raise(&target->warning, why, peers->now_ms)) {
+    if (gb_warning_raise(&target->warning, why, peers->now_ms)) {
         (void)snprintf(text, sizeof(text), "cannot reach node %llu at %s%s%s%s: %s",
                        (unsigned long long)target->member.id, target->member.peer,
                        named ? " (" : "", target->resolved, named ? ")" : "", why);
@@ -107,14 +107,14 @@ static void log_unreachable(struct gb_peers *peers, struct target *target, const
 
 static void report_unreachable(struct gb_peers *peers, struct target *target, const char *why)
 {
-    peers->options.attempted(peers->options.arg, target->member.id, NULL, why);
+    peers->options.on_dial_result(peers->options.arg, target->member.id, NULL, why);
     log_unreachable(peers, target, why);
 }
 
 static void report_reached(struct gb_peers *peers, struct target *target)
 {
     char text[LINE_BYTES];
-    if (gb_complaint_withdraw(&target->warning)) {
+    if (gb_warning_clear(&target->warning)) {
         (void)snprintf(text, sizeof(text), "node %llu at %s is reachable again",
                        (unsigned long long)target->member.id, target->member.peer);
         peers->options.log(peers->options.arg, GOBLIN_LOG_INFO, text);
@@ -136,12 +136,12 @@ static void report_broken(struct gb_peers *peers, const struct connection *conne
     if (target == NULL && link->why != NULL) {
         (void)snprintf(text, sizeof(text), "no connection with %s: %s", connection->host,
                        link->why);
-        if (gb_complaint_raise_among(peers->other_warnings, text, peers->now_ms)) {
+        if (gb_warning_raise_in_table(peers->other_warnings, text, peers->now_ms)) {
             peers->options.log(peers->options.arg, GOBLIN_LOG_WARN, text);
         }
     } else if (target != NULL && refused) {
-        peers->options.attempted(peers->options.arg, connection->id, &connection->greeting,
-                                 link->why);
+        peers->options.on_dial_result(peers->options.arg, connection->id, &connection->greeting,
+                                      link->why);
         log_unreachable(peers, target, link->why);
     } else if (target != NULL && (link->why != NULL || !ended)) {
         report_unreachable(peers, target, link->why != NULL ? link->why : strerror(link->error));
@@ -200,12 +200,12 @@ static int bind_address(const struct gb_cluster_options *settings, const char *a
         return gb_explain_option(error, "peer address %s: %s", address,
                                  gai_strerror(lookup->error));
     }
-    if (!is_allowed(settings, lookup->found)) {
+    if (!is_allowed(settings, lookup->addresses)) {
         return gb_explain_option(error, "peer address %s: %s", address, needs_tls);
     }
-    int fd = open_socket(lookup->found);
+    int fd = open_socket(lookup->addresses);
     set_option(fd, SOL_SOCKET, SO_REUSEADDR, 1);
-    if (fd >= 0 && bind(fd, lookup->found->ai_addr, lookup->found->ai_addrlen) == 0) {
+    if (fd >= 0 && bind(fd, lookup->addresses->ai_addr, lookup->addresses->ai_addrlen) == 0) {
         return fd;
     }
     int rc = gb_explain_fail(error, -errno, "peer address %s: %s; --peer-listen sets another",
@@ -220,13 +220,13 @@ int gb_peers_check_address(const struct gb_cluster_options *settings, const char
                            struct goblin_error *error)
 {
     struct gb_lookup_result lookup;
-    gb_lookup_wait(&lookup, address);
+    gb_lookup_resolve(&lookup, address);
     int fd = bind_address(settings, address, &lookup, error);
     if (fd >= 0) {
         (void)close(fd);
     }
     if (lookup.error == 0) {
-        freeaddrinfo(lookup.found);
+        freeaddrinfo(lookup.addresses);
     }
     return fd >= 0 || fd == -EADDRINUSE ? GOBLIN_OK : fd;
 }
@@ -263,10 +263,10 @@ struct sockaddr_storage gb_peers_listener(const struct gb_peers *peers)
 static int open_listener(struct gb_peers *peers, struct goblin_error *error)
 {
     struct gb_lookup_result lookup;
-    gb_lookup_wait(&lookup, peers->options.listen);
+    gb_lookup_resolve(&lookup, peers->options.listen);
     int rc = gb_peers_listen(peers, peers->options.listen, &lookup, error);
     if (lookup.error == 0) {
-        freeaddrinfo(lookup.found);
+        freeaddrinfo(lookup.addresses);
     }
     bool is_elsewhere = lookup.error != 0 || rc == -EADDRNOTAVAIL;
     return is_elsewhere && peers->options.may_have_moved ? GOBLIN_OK : rc;
@@ -298,7 +298,7 @@ static void send_greeting(struct gb_peers *peers, struct gb_link *link)
 {
     struct gb_greeting greeting;
     struct gb_outbuf out = {.data = NULL};
-    peers->options.introduce(peers->options.arg, &greeting);
+    peers->options.fill_greeting(peers->options.arg, &greeting);
     greeting.lease_reads = peers->options.settings->lease_reads;
     greeting.election_ms = peers->options.settings->election_ms;
     gb_greeting_encode(&out, &greeting);
@@ -376,8 +376,8 @@ static const char *handle_greeting(struct gb_peers *peers, struct connection *co
     connection->greeting = greeting;
     const char *why = check_greeting(peers, connection);
     if (why != NULL) {
-        if (connection->origin == ORIGIN_ACCEPTED && peers->options.turned_away != NULL) {
-            peers->options.turned_away(peers->options.arg, &greeting);
+        if (connection->origin == ORIGIN_ACCEPTED && peers->options.on_refused != NULL) {
+            peers->options.on_refused(peers->options.arg, &greeting);
         }
         return why;
     }
@@ -389,11 +389,11 @@ static const char *handle_greeting(struct gb_peers *peers, struct connection *co
     }
     connection->id = id;
     connection->greeted = true;
-    connection->trusted = peers->options.greeted(peers->options.arg, &greeting.sender);
+    connection->trusted = peers->options.on_greeting(peers->options.arg, &greeting.sender);
     struct target *target = connection->origin == ORIGIN_DIALLED ? find_target(peers, id) : NULL;
     if (target != NULL) {
         target->site = is_remote(connection->link.fd) ? SITE_OTHER_HOST : SITE_THIS_HOST;
-        peers->options.attempted(peers->options.arg, id, &greeting, NULL);
+        peers->options.on_dial_result(peers->options.arg, id, &greeting, NULL);
         report_reached(peers, target);
     }
     return NULL;
@@ -421,7 +421,7 @@ static void accept_connections(struct gb_peers *peers)
 static const struct addrinfo *choose_address(struct target *target,
                                              const struct gb_lookup_result *lookup)
 {
-    const struct addrinfo *address = lookup->found;
+    const struct addrinfo *address = lookup->addresses;
     unsigned count = 1;
     GB_ASSERT(address != NULL);
     for (const struct addrinfo *each = address->ai_next; each != NULL; each = each->ai_next) {
@@ -504,14 +504,14 @@ static void dial(struct gb_peers *peers, struct target *target)
         gb_lookup_destroy(target->lookup);
         target->lookup = NULL;
     } else if (peers->now_ms - target->dialled_ms >= timeout_ms(peers) &&
-               target->warning.state != GB_COMPLAINT_STANDING) {
+               target->warning.state != GB_WARNING_ACTIVE) {
         report_unreachable(peers, target, "unknown name (the look-up timed out)");
     }
 }
 
 /* ---- creating and configuring --------------------------------------------------------------- */
 
-int gb_peers_settle_options(struct gb_cluster_options *options, struct goblin_error *error)
+int gb_peers_prepare_options(struct gb_cluster_options *options, struct goblin_error *error)
 {
     int files =
         (options->peer_cert != NULL) + (options->peer_key != NULL) + (options->peer_ca != NULL);
@@ -638,7 +638,7 @@ void gb_peers_set_members(struct gb_peers *peers, const struct gb_kv_members *me
 
 /* ---- the steps of a tick -------------------------------------------------------------------- */
 
-void gb_peers_watch(struct gb_peers *peers, struct pollfd fds[GB_PEERS_FDS])
+void gb_peers_fill_pollfds(struct gb_peers *peers, struct pollfd fds[GB_PEERS_FDS])
 {
     for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
         const struct gb_link *link = &peers->connections[i].link;
@@ -674,14 +674,14 @@ void gb_peers_deliver(struct gb_peers *peers)
         struct connection *connection = &peers->connections[i];
         struct gb_link *link = &connection->link;
         struct goblin_slice frame;
-        while (link->why == NULL &&
-               gb_link_next(link,
-                            connection->greeted ? GB_MESSAGE_BYTES_MAX : GB_GREETING_BYTES_MAX,
-                            &frame)) {
+        while (link->why == NULL && gb_link_next_frame(link,
+                                                       connection->greeted ? GB_MESSAGE_BYTES_MAX
+                                                                           : GB_GREETING_BYTES_MAX,
+                                                       &frame)) {
             if (!connection->greeted) {
                 link->why = handle_greeting(peers, connection, frame);
-            } else if (!peers->options.receive(peers->options.arg, &connection->greeting.sender,
-                                               frame)) {
+            } else if (!peers->options.on_message(peers->options.arg, &connection->greeting.sender,
+                                                  frame)) {
                 link->why = "it sent a malformed message";
             }
         }
@@ -690,7 +690,7 @@ void gb_peers_deliver(struct gb_peers *peers)
         size_t partial_bytes = link->fd >= 0 ? link->in.len - link->in_at : 0;
         if (connection->greeted && partial_bytes > 0 &&
             partial_bytes != connection->partial_bytes) {
-            peers->options.expect(peers->options.arg, &connection->greeting.sender);
+            peers->options.on_partial_message(peers->options.arg, &connection->greeting.sender);
         }
         connection->partial_bytes = partial_bytes;
     }
@@ -757,7 +757,7 @@ bool gb_peers_reaches(const struct gb_peers *peers, uint64_t id)
     return false;
 }
 
-bool gb_peers_span_hosts(const struct gb_peers *peers)
+bool gb_peers_any_remote(const struct gb_peers *peers)
 {
     for (unsigned i = 0; i < peers->target_count; i++) {
         if (peers->targets[i].site == SITE_OTHER_HOST) {

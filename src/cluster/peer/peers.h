@@ -37,27 +37,28 @@ struct gb_peers_options {
     uint64_t id;
     void *arg;
     /* Fills in this side's greeting, except for the fields taken from `settings`. */
-    void (*introduce)(void *arg, struct gb_greeting *greeting);
+    void (*fill_greeting)(void *arg, struct gb_greeting *greeting);
     /* Reports the result of dialling member `id`. `greeting` is NULL if none arrived. `why` is the
      * reason for a failure, or NULL if the connection was accepted. */
-    void (*attempted)(void *arg, uint64_t id, const struct gb_greeting *greeting, const char *why);
+    void (*on_dial_result)(void *arg, uint64_t id, const struct gb_greeting *greeting,
+                           const char *why);
     /* Reports that an incoming connection was refused after its greeting. May be NULL. */
-    void (*turned_away)(void *arg, const struct gb_greeting *greeting);
+    void (*on_refused)(void *arg, const struct gb_greeting *greeting);
     /* Reports an accepted greeting. Returns false if another incarnation is known under the
      * sender's id; connections to the known incarnation are then preferred. */
-    bool (*greeted)(void *arg, const struct gb_sender *from);
+    bool (*on_greeting)(void *arg, const struct gb_sender *from);
     /* Reports that more bytes of a message have arrived, but not yet the whole message. */
-    void (*expect)(void *arg, const struct gb_sender *from);
+    void (*on_partial_message)(void *arg, const struct gb_sender *from);
     /* Delivers a message. Returns false if the message is malformed, which closes its
      * connection. */
-    bool (*receive)(void *arg, const struct gb_sender *from, struct goblin_slice message);
+    bool (*on_message)(void *arg, const struct gb_sender *from, struct goblin_slice message);
     void (*log)(void *arg, enum goblin_log_level level, const char *text);
 };
 
 struct gb_peers;
 
 /* Fills in the default election timeout, and checks the timeout and the certificate files. */
-int gb_peers_settle_options(struct gb_cluster_options *options, struct goblin_error *error);
+int gb_peers_prepare_options(struct gb_cluster_options *options, struct goblin_error *error);
 /* Checks that a node could listen at `address`. An address that is in use passes. */
 int gb_peers_check_address(const struct gb_cluster_options *settings, const char *address,
                            struct goblin_error *error);
@@ -86,7 +87,7 @@ void gb_peers_set_members(struct gb_peers *peers, const struct gb_kv_members *me
  * 3. gb_peers_deliver, which passes greetings and messages to the callbacks;
  * 4. the node's own work, which queues messages;
  * 5. gb_peers_flush. */
-void gb_peers_watch(struct gb_peers *peers, struct pollfd fds[GB_PEERS_FDS]);
+void gb_peers_fill_pollfds(struct gb_peers *peers, struct pollfd fds[GB_PEERS_FDS]);
 void gb_peers_read(struct gb_peers *peers, const struct pollfd fds[GB_PEERS_FDS], int64_t now_ms);
 void gb_peers_deliver(struct gb_peers *peers);
 /* Sends queued bytes and closes broken connections. Returns true if a connection that was too
@@ -99,7 +100,7 @@ bool gb_peers_is_connected(struct gb_peers *peers, uint64_t id);
  * established. */
 bool gb_peers_reaches(const struct gb_peers *peers, uint64_t id);
 /* Returns whether any member was on another host when it was last reached. */
-bool gb_peers_span_hosts(const struct gb_peers *peers);
+bool gb_peers_any_remote(const struct gb_peers *peers);
 /* Returns whether any peer has an established connection to this node's listener. */
 bool gb_peers_is_dialled_by_any(const struct gb_peers *peers);
 /* Returns whether node `to` is connected and has few enough unsent bytes to be sent bulk data. */

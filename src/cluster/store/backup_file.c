@@ -9,7 +9,7 @@
 #include "base/explain.h"
 
 struct restore {
-    struct gb_intake parser;
+    struct gb_backup_parser parser;
     struct gb_data *data;
 };
 
@@ -23,8 +23,8 @@ static int apply_effect(void *arg, const struct gb_effect *effect, struct goblin
                                "an object has %" PRIu64 " bytes; a cluster's limit is 64 MiB",
                                effect->info.size);
     }
-    if (restore->parser.page.of_store &&
-        (gb_restore_is_internal(effect->key) || effect->info.version >= UINT64_C(1) << 62)) {
+    if (restore->parser.page.from_store &&
+        (gb_restore_is_internal_key(effect->key) || effect->info.version >= UINT64_C(1) << 62)) {
         return gb_explain_fail(error, -EINVAL,
                                "an object has a key or version that a cluster reserves");
     }
@@ -40,18 +40,18 @@ int gb_backup_file_read(FILE *file, const char *name, struct gb_data *data,
     int rc = 0;
     while (rc == 0 && !feof(file)) {
         size_t got = fread(buffer, 1, sizeof(buffer), file);
-        rc = ferror(file)
-                 ? gb_explain_fail(error, -errno, "%s", strerror(errno))
-                 : gb_intake_feed(&restore.parser, (struct goblin_slice){buffer, got}, error);
+        rc = ferror(file) ? gb_explain_fail(error, -errno, "%s", strerror(errno))
+                          : gb_backup_parser_feed(&restore.parser,
+                                                  (struct goblin_slice){buffer, got}, error);
     }
-    rc = rc < 0 ? rc : gb_intake_finish(&restore.parser, NULL, error);
+    rc = rc < 0 ? rc : gb_backup_parser_finish(&restore.parser, NULL, error);
     *last = restore.parser.page;
     last->effects = (struct goblin_slice){NULL, 0};
     last->clock_offset_ms = restore.parser.clock_offset_ms;
     struct gb_state *state = &last->state;
     if (rc == GOBLIN_ENOTSTORE) {
         gb_explain_set(error, "not a cluster backup, nor a store's");
-    } else if (rc == 0 && data != NULL && restore.parser.page.of_store) {
+    } else if (rc == 0 && data != NULL && restore.parser.page.from_store) {
         /* A standalone store's backup may contain a key twice, so its own totals cannot be
          * compared. */
         state->totals = data->totals;
@@ -63,6 +63,6 @@ int gb_backup_file_read(FILE *file, const char *name, struct gb_data *data,
     if (rc < 0) {
         gb_explain_wrap(error, "%s", name);
     }
-    gb_intake_fini(&restore.parser);
+    gb_backup_parser_fini(&restore.parser);
     return rc;
 }

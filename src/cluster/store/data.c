@@ -50,7 +50,7 @@ int gb_data_put_damaged(struct gb_data *data, struct goblin_slice key,
         goblin_writer_abort(writer);
         return rc;
     }
-    gb_data_count(data, key, NULL, info);
+    gb_data_update_totals(data, key, NULL, info);
     rc = goblin_writer_commit(writer, NULL);
     return rc < 0 ? rc : 0;
 }

@@ -57,7 +57,7 @@ struct gb_expiry *gb_expiries_earliest(const struct gb_expiries *set)
  * Returns NULL if the set is full or memory runs out. */
 static struct gb_expiry *create_entry(struct gb_expiries *set, struct goblin_slice key)
 {
-    bool fits = set->bytes + GB_EXPIRY_BYTES + key.len <= set->most_bytes;
+    bool fits = set->bytes + GB_EXPIRY_BYTES + key.len <= set->max_bytes;
     struct gb_expiry *expiry = fits ? malloc(sizeof(*expiry) + key.len) : NULL;
     if (expiry == NULL) {
         return NULL;

@@ -22,7 +22,7 @@ struct gb_expiry {
 
 /* Zero it, and set `max_bytes`. An empty set holds no memory. */
 struct gb_expiries {
-    uint64_t most_bytes;
+    uint64_t max_bytes;
     uint64_t bytes;
     struct gb_key_table table;
     struct gb_outbuf heap; /* a binary min-heap of gb_expiry pointers, ordered by expires_ms */

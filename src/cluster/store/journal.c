@@ -95,7 +95,7 @@ static int save_head(struct gb_journal *journal, uint64_t truncate_from)
     journal->marked = journal->synced;
     gb_codec_put(&out, truncate_from, 8);
     gb_codec_put(&out, head->data_is_empty, 1);
-    gb_effect_encode_floor(&out, &head->floor);
+    gb_effect_encode_snapshot(&out, &head->snapshot);
     const struct goblin_put_options synced = {.durability = GOBLIN_DURABILITY_SYNCED};
     int rc = out.failed ? -ENOMEM : 0;
     for (unsigned i = 0; rc >= 0 && i < 2; i++) {
@@ -112,8 +112,10 @@ int gb_journal_save(struct gb_journal *journal)
 
 int gb_journal_create(struct goblin *store, const struct gb_journal_head *head)
 {
-    struct gb_journal journal = {
-        .store = store, .head = *head, .first = head->floor.index + 1, .synced = head->floor.index};
+    struct gb_journal journal = {.store = store,
+                                 .head = *head,
+                                 .first = head->snapshot.index + 1,
+                                 .synced = head->snapshot.index};
     return save_head(&journal, 0);
 }
 
@@ -144,7 +146,7 @@ static int load_head(struct gb_journal *journal, unsigned copy, uint64_t *trunca
     journal->synced = gb_codec_get(&in, 8);
     *truncate_from = gb_codec_get(&in, 8);
     head->data_is_empty = gb_codec_get(&in, 1) != 0;
-    gb_effect_decode_floor(&in, &head->floor);
+    gb_effect_decode_snapshot(&in, &head->snapshot);
     return gb_codec_is_done(&in) && journal->first > 0 ? 0 : GOBLIN_EFORMAT;
 }
 
@@ -177,7 +179,7 @@ static int load_clock(struct gb_journal *journal)
 
 /* The mark includes the head's serial number and is valid only with that head, because a later head
  * may have truncated the log. */
-int gb_journal_mark(struct gb_journal *journal)
+int gb_journal_mark_synced(struct gb_journal *journal)
 {
     const struct goblin_put_options options = {.durability = GOBLIN_DURABILITY_NONE};
     unsigned char bytes[16];
@@ -276,7 +278,7 @@ static bool is_usable(struct gb_journal *journal, uint64_t index)
 static int load_entries(struct gb_journal *journal, uint64_t truncate_from)
 {
     struct goblin_info info;
-    uint64_t first = journal->head.floor.index + 1;
+    uint64_t first = journal->head.snapshot.index + 1;
     while (first > journal->first && is_usable(journal, first - 1)) {
         first--;
     }
@@ -378,7 +380,7 @@ uint64_t gb_journal_term(const struct gb_journal *journal, uint64_t index)
     if (index >= journal->first && index <= journal->last) {
         return gb_journal_slot(journal, index)->term;
     }
-    return index == journal->head.floor.index ? journal->head.floor.term : 0;
+    return index == journal->head.snapshot.index ? journal->head.snapshot.term : 0;
 }
 
 int gb_journal_read(struct gb_journal *journal, uint64_t index, struct gb_message_entry *entry)
@@ -441,7 +443,7 @@ int gb_journal_append(struct gb_journal *journal, const struct gb_message_entry 
 
 /* The head records the truncation first, because a crash may keep some of the deletes and lose
  * others. The record is cleared once the deletes are synced. */
-int gb_journal_cut(struct gb_journal *journal, uint64_t index)
+int gb_journal_truncate(struct gb_journal *journal, uint64_t index)
 {
     GB_DEV_ASSERT(index >= journal->first);
     journal->synced = gb_min(journal->synced, index - 1);
@@ -454,18 +456,18 @@ int gb_journal_cut(struct gb_journal *journal, uint64_t index)
 
 int gb_journal_trim(struct gb_journal *journal, uint64_t first)
 {
-    GB_DEV_ASSERT(first >= journal->first && first <= journal->head.floor.index + 1);
+    GB_DEV_ASSERT(first >= journal->first && first <= journal->head.snapshot.index + 1);
     uint64_t from = journal->first;
     journal->first = first;
     int rc = save_head(journal, 0);
     return rc < 0 ? rc : remove_entries(journal, from, first);
 }
 
-int gb_journal_restart(struct gb_journal *journal, const struct gb_snapshot *snapshot)
+int gb_journal_install_snapshot(struct gb_journal *journal, const struct gb_snapshot *snapshot)
 {
     uint64_t from = journal->first;
     uint64_t end = journal->last + 1;
-    journal->head.floor = *snapshot;
+    journal->head.snapshot = *snapshot;
     journal->first = snapshot->index + 1;
     journal->last = journal->synced = snapshot->index;
     /* As in gb_journal_truncate: after a crash, old entries must not follow the new snapshot. */

@@ -25,8 +25,8 @@ struct gb_journal_head {
     uint64_t term;
     /* The candidate that this node voted for in `term`; 0: none. */
     uint64_t vote;
-    bool data_is_empty;       /* the data store is incomplete: a full copy has not finished */
-    struct gb_snapshot floor; /* index 0: the node has not joined a cluster yet */
+    bool data_is_empty;          /* the data store is incomplete: a full copy has not finished */
+    struct gb_snapshot snapshot; /* index 0: the node has not joined a cluster yet */
 };
 
 /* The in-memory description of one entry. */
@@ -99,7 +99,7 @@ int gb_journal_save(struct gb_journal *journal);
 /* Writes the sync mark, which records `synced`. Without the mark or a later entry, damage to the
  * last entries would look like a torn write. The mark is durable after the next sync. Returns 0 or
  * an error. */
-int gb_journal_mark(struct gb_journal *journal);
+int gb_journal_mark_synced(struct gb_journal *journal);
 
 /* Stores the clock, which is durable after the next sync. Returns 0 or an error. */
 int gb_journal_put_clock(struct goblin *store, struct gb_journal_clock clock);
@@ -134,12 +134,12 @@ int gb_journal_read(struct gb_journal *journal, uint64_t index, struct gb_messag
 int gb_journal_append(struct gb_journal *journal, const struct gb_message_entry *entry);
 /* Removes the entries from `index` on, as when they conflict with the leader's log (Raft paper,
  * section 5.3). A crash leaves either all of them or none. */
-int gb_journal_cut(struct gb_journal *journal, uint64_t index);
+int gb_journal_truncate(struct gb_journal *journal, uint64_t index);
 /* Saves the head and removes the entries before `first`. Only entries that the snapshot covers may
  * be removed. */
 int gb_journal_trim(struct gb_journal *journal, uint64_t first);
 /* Removes all entries and adopts `snapshot`, which did not come from this log. The next entry
  * follows the snapshot. */
-int gb_journal_restart(struct gb_journal *journal, const struct gb_snapshot *snapshot);
+int gb_journal_install_snapshot(struct gb_journal *journal, const struct gb_snapshot *snapshot);
 
 #endif

@@ -113,7 +113,7 @@ int gb_layout_make(struct gb_layout_plan *plan, const char *dir, uint64_t size_b
     return complete_plan(plan, dir, memory_bytes, error);
 }
 
-struct gb_quota gb_layout_offer(const struct gb_layout_plan *plan)
+struct gb_quota gb_layout_offered_quota(const struct gb_layout_plan *plan)
 {
     struct gb_quota offer = {.bytes = plan->record.present ? plan->capacity.bytes : 0};
     if (plan->record.memory_bytes != 0) {
@@ -153,7 +153,7 @@ static bool read_sizes(struct gb_layout_plan *plan, int fd)
     return len > 0 && gb_layout_parse(plan, text);
 }
 
-int gb_layout_check_settled(const char *dir, struct goblin_error *error)
+int gb_layout_check_no_resize(const char *dir, struct goblin_error *error)
 {
     char path[PATH_MAX];
     char size[GB_UNITS_TEXT] = "SIZE";

@@ -56,11 +56,11 @@ int gb_layout_load(struct gb_layout_plan *plan, const char *dir, uint64_t memory
 bool gb_layout_parse(struct gb_layout_plan *plan, const char *text);
 /* Returns GOBLIN_OK, or -EINPROGRESS if a resize of the node is unfinished. The message then names
  * the command that finishes it. */
-int gb_layout_check_settled(const char *dir, struct goblin_error *error);
+int gb_layout_check_no_resize(const char *dir, struct goblin_error *error);
 /* Returns the largest quota that this node supports when the leader raises it (ADR 39). That is the
  * capacity, limited to the capacity with the recorded sizes. A field is 0 if the size on which it
  * depends was not recorded. */
-struct gb_quota gb_layout_offer(const struct gb_layout_plan *plan);
+struct gb_quota gb_layout_offered_quota(const struct gb_layout_plan *plan);
 /* Writes the text of the size file to `fd` and syncs it. Returns 0 or a negative errno. */
 int gb_layout_write(const struct gb_layout_plan *plan, int fd);
 

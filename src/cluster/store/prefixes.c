@@ -134,7 +134,7 @@ static void end_group(struct gb_prefixes *prefixes, struct gb_prefix_group *grou
     for (struct gb_prefix_watch *at = LIST_FIRST(&group->watches); at != NULL;
          at = LIST_NEXT(at, link)) {
         at->group = NULL;
-        prefixes->tell(prefixes->arg, at, NULL);
+        prefixes->notify(prefixes->arg, at, NULL);
     }
     for (struct gb_prefix_watch *at = LIST_FIRST(&group->muted); at != NULL;
          at = LIST_NEXT(at, link)) {
@@ -218,7 +218,7 @@ static void notify_matching(struct gb_prefixes *prefixes, const struct gb_effect
         for (struct gb_prefix_watch *at = LIST_FIRST(&group->watches), *next = NULL; at != NULL;
              at = next) {
             next = LIST_NEXT(at, link);
-            prefixes->tell(prefixes->arg, at, effect);
+            prefixes->notify(prefixes->arg, at, effect);
         }
     }
 }
@@ -251,7 +251,7 @@ static void handle_change(struct gb_prefixes *prefixes, const struct gb_effect *
     }
 }
 
-void gb_prefixes_change(struct gb_prefixes *prefixes, const struct gb_effect *effect)
+void gb_prefixes_on_change(struct gb_prefixes *prefixes, const struct gb_effect *effect)
 {
     GB_DEV_ASSERT(prefixes->table.count > 0 || prefixes->expiries.bytes == 0);
     GB_DEV_ASSERT((prefixes->table.count == 0) == LIST_EMPTY(&prefixes->groups));
@@ -266,7 +266,7 @@ void gb_prefixes_change(struct gb_prefixes *prefixes, const struct gb_effect *ef
     }
 }
 
-void gb_prefixes_pass(struct gb_prefixes *prefixes, int64_t time_ms)
+void gb_prefixes_advance_time(struct gb_prefixes *prefixes, int64_t time_ms)
 {
     prefixes->time_ms = time_ms;
     for (struct gb_expiry *due = NULL;

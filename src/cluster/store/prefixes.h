@@ -28,7 +28,7 @@ struct gb_prefixes {
      * delete with the version that it removes. A NULL effect means that the watch has left the set
      * and will miss all later changes. The callback must not add or remove a watch, but may mute
      * this one. */
-    void (*tell)(void *arg, struct gb_prefix_watch *watch, const struct gb_effect *effect);
+    void (*notify)(void *arg, struct gb_prefix_watch *watch, const struct gb_effect *effect);
     void *arg;
     uint64_t changes; /* counts changes; during `notify`, it identifies the change across watches */
     int64_t time_ms;  /* expiries up to this cluster time have been reported */
@@ -54,7 +54,7 @@ void gb_prefixes_mute(struct gb_prefix_watch *watch);
 /* Report a change that is about to be applied, and the expiries up to a new cluster time. They take
  * the arguments of `changed` and `time_passed` in struct gb_node_host. A NULL effect means that
  * changes will be skipped, which ends all watches. */
-void gb_prefixes_change(struct gb_prefixes *prefixes, const struct gb_effect *effect);
-void gb_prefixes_pass(struct gb_prefixes *prefixes, int64_t time_ms);
+void gb_prefixes_on_change(struct gb_prefixes *prefixes, const struct gb_effect *effect);
+void gb_prefixes_advance_time(struct gb_prefixes *prefixes, int64_t time_ms);
 
 #endif

@@ -114,7 +114,7 @@ static enum gb_repair_state raise_state(struct gb_repair_queue *queue, struct go
     return state;
 }
 
-void gb_repair_queue_note_damage(void *arg, const void *key, size_t key_len)
+void gb_repair_queue_add_damaged(void *arg, const void *key, size_t key_len)
 {
     (void)raise_state(arg, (struct goblin_slice){key, key_len}, GB_REPAIR_NEW);
 }
@@ -152,7 +152,7 @@ bool gb_repair_queue_peek(struct gb_repair_queue *queue, unsigned states,
     return found;
 }
 
-void gb_repair_queue_defer(struct gb_repair_queue *queue, const struct gb_repair_item *item)
+void gb_repair_queue_requeue(struct gb_repair_queue *queue, const struct gb_repair_item *item)
 {
     const struct goblin_slice key = {item->key, item->key_len};
     (void)pthread_mutex_lock(&queue->lock);

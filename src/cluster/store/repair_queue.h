@@ -49,7 +49,7 @@ struct gb_repair_queue {
 
 /* Adds a key whose value is damaged. This is the data store's on_loss callback; `arg` is the
  * queue. */
-void gb_repair_queue_note_damage(void *arg, const void *key, size_t key_len);
+void gb_repair_queue_add_damaged(void *arg, const void *key, size_t key_len);
 
 /* Takes the result of a read from the data store, and queues the key if the result is
  * GOBLIN_ECORRUPT or -EIO. Returns the result for the client:
@@ -64,7 +64,7 @@ int gb_repair_queue_report(struct gb_repair_queue *queue, struct goblin_slice ke
 bool gb_repair_queue_peek(struct gb_repair_queue *queue, unsigned states,
                           struct gb_repair_item *item);
 /* Moves the item's key to the end of the queue, with the item's state and failure count. */
-void gb_repair_queue_defer(struct gb_repair_queue *queue, const struct gb_repair_item *item);
+void gb_repair_queue_requeue(struct gb_repair_queue *queue, const struct gb_repair_item *item);
 void gb_repair_queue_remove(struct gb_repair_queue *queue, struct goblin_slice key);
 void gb_repair_queue_clear(struct gb_repair_queue *queue);
 

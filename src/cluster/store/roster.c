@@ -29,8 +29,8 @@ static int load_copy(struct gb_roster *roster, struct gb_journal *journal, unsig
     if (gb_codec_get(&in, 8) != journal->head.cluster_id || serial <= roster->serial) {
         return 0;
     }
-    *roster = (struct gb_roster){.serial = serial, .own = gb_codec_get(&in, 8)};
-    roster->standing = (enum gb_standing)gb_codec_get_to(&in, 1, GB_STANDING_ROLLED_BACK);
+    *roster = (struct gb_roster){.serial = serial, .incarnation = gb_codec_get(&in, 8)};
+    roster->standing = (enum gb_standing)gb_codec_get_bounded(&in, 1, GB_STANDING_ROLLED_BACK);
     while (roster->count < GB_ROSTER_MAX &&
            gb_roster_next_entry(&in, &roster->list[roster->count])) {
         roster->count++;
@@ -52,7 +52,7 @@ int gb_roster_save(struct gb_roster *roster, struct goblin *store, uint64_t clus
     gb_codec_put(&out, ROSTER_FORMAT, 1);
     gb_codec_put(&out, ++roster->serial, 8);
     gb_codec_put(&out, cluster_id, 8);
-    gb_codec_put(&out, roster->own, 8);
+    gb_codec_put(&out, roster->incarnation, 8);
     gb_codec_put(&out, roster->standing, 1);
     for (unsigned i = 0; i < roster->count; i++) {
         gb_roster_put_entry(&out, &roster->list[i]);
@@ -70,7 +70,7 @@ bool gb_roster_is_recreated(const struct gb_roster *roster, uint64_t own_id)
 {
     for (unsigned i = 0; i < roster->count; i++) {
         const struct gb_roster_entry *entry = &roster->list[i];
-        if (entry->id == own_id && entry->known && entry->incarnation != roster->own) {
+        if (entry->id == own_id && entry->known && entry->incarnation != roster->incarnation) {
             return true;
         }
     }

@@ -20,8 +20,8 @@ enum gb_standing {
 };
 
 struct gb_roster {
-    uint64_t serial; /* incremented by each save; 0: never saved */
-    uint64_t own;    /* of this node; 0: the node was created in format 1 */
+    uint64_t serial;      /* incremented by each save; 0: never saved */
+    uint64_t incarnation; /* of this node; 0: the node was created in format 1 */
     enum gb_standing standing;
     unsigned count;
     struct gb_roster_entry list[GB_ROSTER_MAX];

@@ -44,15 +44,15 @@ static inline struct gb_view_mark gb_view_mark(const struct gb_view *view)
 }
 
 /* Returns whether the node has been ready without interruption since the mark was taken. */
-static inline bool gb_view_holds(const struct gb_view *view, struct gb_view_mark mark)
+static inline bool gb_view_mark_is_valid(const struct gb_view *view, struct gb_view_mark mark)
 {
     return mark.epoch % 2 == 1 && view->epoch == mark.epoch;
 }
 
 /* Returns whether a fence is satisfied already, so that the caller may read the store without
  * sending the fence to the node. `now_ms` must have been read after the request arrived. */
-static inline bool gb_view_passes(const struct gb_view *view, const struct gb_call *fence,
-                                  int64_t now_ms)
+static inline bool gb_view_satisfies_fence(const struct gb_view *view, const struct gb_call *fence,
+                                           int64_t now_ms)
 {
     if (view->epoch % 2 == 0 || (fence->allow_stale && fence->leader_only)) {
         return false;

@@ -72,24 +72,24 @@ static void notify_key(struct gb_watchers *watchers, const struct gb_effect *eff
         }
         set_state(watchers, at, deletes ? NULL : &effect->info);
         if (effect->kind != GB_EFFECT_AMEND) {
-            watchers->tell(watchers->arg, at, effect);
+            watchers->notify(watchers->arg, at, effect);
         }
     }
 }
 
-void gb_watchers_change(struct gb_watchers *watchers, const struct gb_effect *effect)
+void gb_watchers_on_change(struct gb_watchers *watchers, const struct gb_effect *effect)
 {
     if (watchers->count > 0 && effect != NULL) {
         notify_key(watchers, effect);
     }
     for (unsigned i = 0; watchers->count > 0 && effect == NULL && i < GB_WATCHERS_BUCKETS; i++) {
         for (struct gb_watched *at = watchers->buckets[i]; at != NULL; at = at->next) {
-            watchers->tell(watchers->arg, at, NULL);
+            watchers->notify(watchers->arg, at, NULL);
         }
     }
 }
 
-void gb_watchers_pass(struct gb_watchers *watchers, int64_t time_ms)
+void gb_watchers_advance_time(struct gb_watchers *watchers, int64_t time_ms)
 {
     if (watchers->next_expiry_ms == 0 || time_ms < watchers->next_expiry_ms) {
         return;

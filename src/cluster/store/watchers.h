@@ -30,7 +30,7 @@ struct gb_watchers {
     /* Reports a change to one watcher. The effect is a put, the last part of a long value, or a
      * delete with the version that it removes. A NULL effect means that changes will be skipped
      * from now on. The callback must not add a watched key, and may remove only `watched`. */
-    void (*tell)(void *arg, struct gb_watched *watched, const struct gb_effect *effect);
+    void (*notify)(void *arg, struct gb_watched *watched, const struct gb_effect *effect);
     void *arg;
     /* Counts changes; during `notify`, it identifies the change across watchers. */
     uint64_t changes;
@@ -48,7 +48,7 @@ void gb_watchers_remove(struct gb_watchers *watchers, struct gb_watched *watched
 
 /* Report a change that is about to be applied, and the expiries up to a new cluster time. They take
  * the arguments of `changed` and `time_passed` in struct gb_node_host. */
-void gb_watchers_change(struct gb_watchers *watchers, const struct gb_effect *effect);
-void gb_watchers_pass(struct gb_watchers *watchers, int64_t time_ms);
+void gb_watchers_on_change(struct gb_watchers *watchers, const struct gb_effect *effect);
+void gb_watchers_advance_time(struct gb_watchers *watchers, int64_t time_ms);
 
 #endif

@@ -52,8 +52,8 @@ static void encode_op(struct gb_outbuf *out, const struct gb_kv_op *op)
 
 static void decode_op(struct gb_inbuf *in, struct gb_kv_op *op)
 {
-    op->kind = (enum gb_kv_op_kind)gb_codec_get_to(in, 1, GB_KV_PREPEND);
-    op->condition = (enum goblin_condition)gb_codec_get_to(in, 1, GOBLIN_IF_VERSION);
+    op->kind = (enum gb_kv_op_kind)gb_codec_get_bounded(in, 1, GB_KV_PREPEND);
+    op->condition = (enum goblin_condition)gb_codec_get_bounded(in, 1, GOBLIN_IF_VERSION);
     op->marks = (uint8_t)gb_codec_get(in, 1);
     op->marks_clear = (uint8_t)gb_codec_get(in, 1);
     op->options = (unsigned)gb_codec_get(in, 2);
@@ -73,7 +73,7 @@ static int init_range(struct gb_call *call, const struct gb_kv_range *range)
     gb_codec_put(out, range->keys.reverse, 1);
     gb_codec_put(out, range->keys_only, 1);
     gb_codec_put(out, range->keys.limit, 2);
-    gb_codec_put(out, range->most_bytes, 4);
+    gb_codec_put(out, range->max_bytes, 4);
     gb_codec_put_sized(out, range->keys.from);
     gb_codec_put_sized(out, range->keys.to);
     gb_codec_put_sized(out, range->keys.prefix);
@@ -88,7 +88,7 @@ int gb_call_decode_range(struct gb_kv_range *range, struct goblin_slice bytes)
     *range = (struct gb_kv_range){.keys = {.reverse = gb_codec_get(&in, 1) != 0}};
     range->keys_only = gb_codec_get(&in, 1) != 0;
     range->keys.limit = gb_codec_get(&in, 2);
-    range->most_bytes = (uint32_t)gb_codec_get_to(&in, 4, GB_KV_RANGE_BYTES_MAX);
+    range->max_bytes = (uint32_t)gb_codec_get_bounded(&in, 4, GB_KV_RANGE_BYTES_MAX);
     range->keys.from = gb_codec_get_sized(&in);
     range->keys.to = gb_codec_get_sized(&in);
     range->keys.prefix = gb_codec_get_sized(&in);
@@ -142,9 +142,9 @@ int gb_call_decode(struct gb_kv_request *request, struct goblin_slice bytes,
 {
     struct gb_inbuf in = gb_codec_reader(bytes);
     *request = (struct gb_kv_request){.op_count = 0};
-    (void)gb_codec_get_to(&in, 1, GB_CALL_WRITE);
-    request->condition_count = gb_codec_get_to(&in, 2, GB_KV_ITEMS_MAX);
-    request->op_count = gb_codec_get_to(&in, 2, GB_KV_ITEMS_MAX);
+    (void)gb_codec_get_bounded(&in, 1, GB_CALL_WRITE);
+    request->condition_count = gb_codec_get_bounded(&in, 2, GB_KV_ITEMS_MAX);
+    request->op_count = gb_codec_get_bounded(&in, 2, GB_KV_ITEMS_MAX);
     request->slot = (uint32_t)gb_codec_get(&in, 4);
     request->serial = gb_codec_get(&in, 8);
     request->client = gb_codec_get_sized(&in);
@@ -155,8 +155,9 @@ int gb_call_decode(struct gb_kv_request *request, struct goblin_slice bytes,
         return -ENOMEM;
     }
     for (size_t i = 0; i < request->condition_count; i++) {
-        conditions[i].kind = (enum gb_kv_condition_kind)gb_codec_get_to(&in, 1, GB_KV_IF_META_TEXT);
-        conditions[i].compare = (enum gb_kv_compare)gb_codec_get_to(&in, 1, GB_KV_NOT_EQUAL);
+        conditions[i].kind =
+            (enum gb_kv_condition_kind)gb_codec_get_bounded(&in, 1, GB_KV_IF_META_TEXT);
+        conditions[i].compare = (enum gb_kv_compare)gb_codec_get_bounded(&in, 1, GB_KV_NOT_EQUAL);
         conditions[i].number = gb_codec_get(&in, 8);
         conditions[i].key = gb_codec_get_sized(&in);
         conditions[i].meta = gb_codec_get_sized(&in);
@@ -189,8 +190,8 @@ int gb_call_decode_part(struct gb_call_part *part, struct gb_kv_request *request
     struct gb_inbuf in = gb_codec_reader(bytes);
     bool kind_matches = gb_codec_get(&in, 1) == GB_CALL_PART;
     part->upload = gb_codec_get(&in, 8);
-    part->offset = gb_codec_get_to(&in, 8, GB_KV_LONG_MAX);
-    part->size = gb_codec_get_to(&in, 8, GB_KV_LONG_MAX);
+    part->offset = gb_codec_get_bounded(&in, 8, GB_KV_LONG_MAX);
+    part->size = gb_codec_get_bounded(&in, 8, GB_KV_LONG_MAX);
     if (!kind_matches || in.failed || part->upload == 0 || part->size == 0) {
         return -EINVAL;
     }
@@ -227,7 +228,7 @@ int gb_call_decode_admin(struct gb_kv_admin *admin, struct goblin_slice bytes)
     struct gb_inbuf in = gb_codec_reader(bytes);
     struct gb_kv_members added;
     bool kind_matches = gb_codec_get(&in, 1) == GB_CALL_ADMIN;
-    admin->kind = (enum gb_kv_admin_kind)gb_codec_get_to(&in, 1, GB_KV_ADMIN_READDRESS);
+    admin->kind = (enum gb_kv_admin_kind)gb_codec_get_bounded(&in, 1, GB_KV_ADMIN_READDRESS);
     admin->member = (struct gb_kv_member){.id = gb_codec_get(&in, 8)};
     gb_effect_decode_members(&in, &added);
     if (!kind_matches || !gb_codec_is_done(&in) ||
@@ -242,7 +243,7 @@ int gb_call_init_forwarded(struct gb_call *call, struct goblin_slice request)
 {
     GB_DEV_ASSERT(call->request.len == 0);
     struct gb_inbuf in = gb_codec_reader(request);
-    call->kind = (enum gb_call_kind)gb_codec_get_to(&in, 1, GB_CALL_PART);
+    call->kind = (enum gb_call_kind)gb_codec_get_bounded(&in, 1, GB_CALL_PART);
     /* A call is forwarded at most once. */
     call->leader_only = true;
     call->timeout_ms = TIMEOUT_MS_MAX;
@@ -290,7 +291,7 @@ void gb_call_set_result(struct gb_call *call, size_t at, int result)
 
 static void decode_result(struct gb_inbuf *in, struct gb_kv_result *result)
 {
-    *result = (struct gb_kv_result){.result = (int)gb_codec_get_to(in, 1, GOBLIN_CHANGED)};
+    *result = (struct gb_kv_result){.result = (int)gb_codec_get_bounded(in, 1, GOBLIN_CHANGED)};
     result->skipped = gb_codec_get(in, 1) != 0;
     result->info.marks = (uint8_t)gb_codec_get(in, 1);
     result->info.meta_len = (uint16_t)gb_codec_get(in, 2);
@@ -321,8 +322,8 @@ int gb_call_status(const struct gb_call *call)
     return has_complete_response(call) ? (int)(int32_t)gb_load_le32(call->response.data) : -ENOMEM;
 }
 
-int gb_call_decode_answer(struct gb_kv_response *response, struct goblin_slice bytes,
-                          struct gb_call_scratch *scratch)
+int gb_call_decode_response(struct gb_kv_response *response, struct goblin_slice bytes,
+                            struct gb_call_scratch *scratch)
 {
     struct gb_inbuf in = gb_codec_reader(bytes);
     *response = (struct gb_kv_response){.status = (int)(int32_t)gb_codec_get(&in, 4)};

@@ -104,8 +104,8 @@ int gb_call_decode_part(struct gb_call_part *part, struct gb_kv_request *request
                         struct goblin_slice bytes, struct gb_call_scratch *scratch);
 int gb_call_decode_range(struct gb_kv_range *range, struct goblin_slice bytes);
 int gb_call_decode_admin(struct gb_kv_admin *admin, struct goblin_slice bytes);
-int gb_call_decode_answer(struct gb_kv_response *response, struct goblin_slice bytes,
-                          struct gb_call_scratch *scratch);
+int gb_call_decode_response(struct gb_kv_response *response, struct goblin_slice bytes,
+                            struct gb_call_scratch *scratch);
 
 /* Replaces the response with one that has `status` and no results. */
 void gb_call_set_status(struct gb_call *call, int status);

@@ -23,12 +23,12 @@ void gb_effect_encode_members(struct gb_outbuf *out, const struct gb_kv_members 
 
 void gb_effect_decode_members(struct gb_inbuf *in, struct gb_kv_members *members)
 {
-    unsigned count = (unsigned)gb_codec_get_to(in, 1, GB_KV_MEMBERS_MAX);
+    unsigned count = (unsigned)gb_codec_get_bounded(in, 1, GB_KV_MEMBERS_MAX);
     members->count = 0;
     while (!in->failed && members->count < count) {
         struct gb_kv_member member = {.id = 0};
         char text[GB_KV_MEMBER_TEXT] = "";
-        bool voter = gb_codec_get_to(in, 1, 1) != 0;
+        bool voter = gb_codec_get_bounded(in, 1, 1) != 0;
         const struct goblin_slice raw = gb_codec_get_sized(in);
         /* An overlong text is left empty, so that parsing fails. */
         memcpy(text, raw.data, raw.len < sizeof(text) ? raw.len : 0);
@@ -93,8 +93,8 @@ void gb_effect_encode_damaged(struct gb_outbuf *out, struct goblin_slice key,
 bool gb_effect_decode_damaged(struct gb_effect *effect)
 {
     struct gb_inbuf in = gb_codec_reader(effect->value);
-    effect->info.size = gb_codec_get_to(&in, 8, GB_KV_LONG_MAX);
-    effect->info.meta_len = (uint16_t)gb_codec_get_to(&in, 2, GOBLIN_META_MAX);
+    effect->info.size = gb_codec_get_bounded(&in, 8, GB_KV_LONG_MAX);
+    effect->info.meta_len = (uint16_t)gb_codec_get_bounded(&in, 2, GOBLIN_META_MAX);
     effect->value = (struct goblin_slice){NULL, 0};
     return effect->kind == GB_EFFECT_PUT && gb_codec_is_done(&in);
 }
@@ -113,7 +113,7 @@ void gb_effect_decode_quota(struct gb_inbuf *in, struct gb_quota *quota)
     quota->bytes = gb_codec_get(in, 8);
 }
 
-void gb_effect_encode_floor(struct gb_outbuf *out, const struct gb_snapshot *snapshot)
+void gb_effect_encode_snapshot(struct gb_outbuf *out, const struct gb_snapshot *snapshot)
 {
     GB_DEV_ASSERT(snapshot->members_index <= snapshot->index);
     gb_codec_put(out, snapshot->index, 8);
@@ -124,11 +124,11 @@ void gb_effect_encode_floor(struct gb_outbuf *out, const struct gb_snapshot *sna
     gb_effect_encode_members(out, &snapshot->members);
 }
 
-void gb_effect_decode_floor(struct gb_inbuf *in, struct gb_snapshot *snapshot)
+void gb_effect_decode_snapshot(struct gb_inbuf *in, struct gb_snapshot *snapshot)
 {
-    snapshot->index = gb_codec_get_to(in, 8, INT64_MAX);
-    snapshot->term = gb_codec_get_to(in, 8, INT64_MAX);
-    snapshot->members_index = gb_codec_get_to(in, 8, snapshot->index);
+    snapshot->index = gb_codec_get_bounded(in, 8, INT64_MAX);
+    snapshot->term = gb_codec_get_bounded(in, 8, INT64_MAX);
+    snapshot->members_index = gb_codec_get_bounded(in, 8, snapshot->index);
     gb_effect_decode_quota(in, &snapshot->quota);
     gb_effect_decode_state(in, &snapshot->state);
     gb_effect_decode_members(in, &snapshot->members);

@@ -64,7 +64,7 @@ struct gb_snapshot {
     struct gb_quota quota;
 };
 
-void gb_effect_encode_floor(struct gb_outbuf *out, const struct gb_snapshot *snapshot);
-void gb_effect_decode_floor(struct gb_inbuf *in, struct gb_snapshot *snapshot);
+void gb_effect_encode_snapshot(struct gb_outbuf *out, const struct gb_snapshot *snapshot);
+void gb_effect_decode_snapshot(struct gb_inbuf *in, struct gb_snapshot *snapshot);
 
 #endif

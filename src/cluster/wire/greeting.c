@@ -34,13 +34,13 @@ bool gb_greeting_decode(struct gb_greeting *greeting, struct goblin_slice bytes)
     greeting->lease_reads = gb_codec_get(&in, 1) != 0;
     greeting->election_ms = (uint32_t)gb_codec_get(&in, 4);
     greeting->cluster_id = gb_codec_get(&in, 8);
-    greeting->sender.id = gb_codec_get_to(&in, 8, INT32_MAX);
+    greeting->sender.id = gb_codec_get_bounded(&in, 8, INT32_MAX);
     greeting->sender.incarnation = format >= 2 ? gb_codec_get(&in, 8) : 0;
     if (format >= 3) {
-        greeting->phase = (enum gb_phase)gb_codec_get_to(&in, 1, GB_PHASE_MEMBER);
+        greeting->phase = (enum gb_phase)gb_codec_get_bounded(&in, 1, GB_PHASE_MEMBER);
         greeting->name_hash = gb_codec_get(&in, 8);
         greeting->proposed_id = gb_codec_get(&in, 8);
-        greeting->used_count = (unsigned)gb_codec_get_to(&in, 1, (uint64_t)GB_ROSTER_MAX);
+        greeting->used_count = (unsigned)gb_codec_get_bounded(&in, 1, (uint64_t)GB_ROSTER_MAX);
     }
     for (unsigned i = 0; i < greeting->used_count && !in.failed; i++) {
         greeting->used_ids[i] = (uint32_t)gb_codec_get(&in, 4);

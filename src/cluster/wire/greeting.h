@@ -12,7 +12,7 @@
 
 /* How far the sender is on its way to membership (ADR 48). */
 enum gb_phase {
-    GB_PHASE_UNTOLD,   /* the sender's format is below 3, which has no phase */
+    GB_PHASE_UNKNOWN,  /* the sender's format is below 3, which has no phase */
     GB_PHASE_BLANK,    /* a host that has not created its node yet; its cluster id is 0 */
     GB_PHASE_FOUNDING, /* a founding member that has never followed a leader */
     GB_PHASE_JOINING,  /* a node that waits to be added */
@@ -41,7 +41,8 @@ bool gb_greeting_decode(struct gb_greeting *greeting, struct goblin_slice bytes)
 
 /* Returns whether the sender's cluster may have the name with that hash. An unknown name matches
  * every name. */
-static inline bool gb_greeting_may_be_named(const struct gb_greeting *greeting, uint64_t name_hash)
+static inline bool gb_greeting_name_may_match(const struct gb_greeting *greeting,
+                                              uint64_t name_hash)
 {
     return greeting->name_hash == 0 || name_hash == 0 || greeting->name_hash == name_hash;
 }

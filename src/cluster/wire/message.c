@@ -27,7 +27,7 @@ bool gb_message_next_entry(struct gb_inbuf *in, struct gb_message_entry *entry)
     if (in->left == 0) {
         return false;
     }
-    entry->type = (enum gb_entry_type)gb_codec_get_to(in, 1, GB_ENTRY_QUOTA);
+    entry->type = (enum gb_entry_type)gb_codec_get_bounded(in, 1, GB_ENTRY_QUOTA);
     entry->term = gb_codec_get(in, 8);
     entry->payload = gb_codec_get_sized(in);
     return !in->failed;
@@ -36,7 +36,7 @@ bool gb_message_next_entry(struct gb_inbuf *in, struct gb_message_entry *entry)
 void gb_roster_put_entry(struct gb_outbuf *out, const struct gb_roster_entry *entry)
 {
     gb_codec_put(out, entry->id, 8);
-    gb_codec_put(out, entry->since, 8);
+    gb_codec_put(out, entry->removed_index, 8);
     gb_codec_put(out, entry->known, 1);
     gb_codec_put(out, entry->met_old, 1);
     gb_codec_put(out, entry->incarnation, 8);
@@ -47,10 +47,10 @@ bool gb_roster_next_entry(struct gb_inbuf *in, struct gb_roster_entry *entry)
     if (in->left == 0) {
         return false;
     }
-    entry->id = gb_codec_get_to(in, 8, INT32_MAX);
-    entry->since = gb_codec_get_to(in, 8, INT64_MAX);
-    entry->known = gb_codec_get_to(in, 1, 1) != 0;
-    entry->met_old = gb_codec_get_to(in, 1, 1) != 0;
+    entry->id = gb_codec_get_bounded(in, 8, INT32_MAX);
+    entry->removed_index = gb_codec_get_bounded(in, 8, INT64_MAX);
+    entry->known = gb_codec_get_bounded(in, 1, 1) != 0;
+    entry->met_old = gb_codec_get_bounded(in, 1, 1) != 0;
     entry->incarnation = gb_codec_get(in, 8);
     return !in->failed;
 }
@@ -73,12 +73,12 @@ void gb_message_get_reach(struct gb_inbuf *in, struct gb_message_reach *reach)
     if (in->left == 0) {
         return;
     }
-    reach->members_index = gb_codec_get_to(in, 8, INT64_MAX);
+    reach->members_index = gb_codec_get_bounded(in, 8, INT64_MAX);
     found->misplaced =
-        (unsigned)gb_codec_get_to(in, 1, GB_KV_MISPLACED_PEER | GB_KV_MISPLACED_GRPC);
-    found->unreached_count = (unsigned)gb_codec_get_to(in, 1, GB_KV_MEMBERS_MAX);
+        (unsigned)gb_codec_get_bounded(in, 1, GB_KV_MISPLACED_PEER | GB_KV_MISPLACED_GRPC);
+    found->unreached_count = (unsigned)gb_codec_get_bounded(in, 1, GB_KV_MEMBERS_MAX);
     for (unsigned i = 0; i < found->unreached_count && !in->failed; i++) {
-        found->unreached[i] = (uint32_t)gb_codec_get_to(in, 4, INT32_MAX);
+        found->unreached[i] = (uint32_t)gb_codec_get_bounded(in, 4, INT32_MAX);
     }
 }
 
@@ -98,19 +98,19 @@ static void check_entries(struct gb_inbuf *in, const struct gb_message *message)
 bool gb_message_decode(struct gb_message *message, struct goblin_slice bytes)
 {
     struct gb_inbuf in = gb_codec_reader(bytes);
-    message->type = (enum gb_message_type)gb_codec_get_to(&in, 1, GB_MESSAGE_REPORT);
+    message->type = (enum gb_message_type)gb_codec_get_bounded(&in, 1, GB_MESSAGE_REPORT);
     message->flags = (unsigned)gb_codec_get(&in, 1);
-    message->term = gb_codec_get_to(&in, 8, INT64_MAX);
-    message->index = gb_codec_get_to(&in, 8, INT64_MAX);
-    message->log_term = gb_codec_get_to(&in, 8, INT64_MAX);
-    message->commit = gb_codec_get_to(&in, 8, INT64_MAX);
+    message->term = gb_codec_get_bounded(&in, 8, INT64_MAX);
+    message->index = gb_codec_get_bounded(&in, 8, INT64_MAX);
+    message->log_term = gb_codec_get_bounded(&in, 8, INT64_MAX);
+    message->commit = gb_codec_get_bounded(&in, 8, INT64_MAX);
     message->body = (struct goblin_slice){in.at, in.left};
     /* Validate the body. Each branch must consume all of it; other types must have none. */
     if (message->type == GB_MESSAGE_APPEND) {
         check_entries(&in, message);
     } else if (message->type == GB_MESSAGE_OFFER) {
         struct gb_snapshot snapshot;
-        gb_effect_decode_floor(&in, &snapshot);
+        gb_effect_decode_snapshot(&in, &snapshot);
         in.failed |=
             snapshot.members_index == 0 || snapshot.term == 0 || snapshot.members.count == 0;
     } else if (message->type == GB_MESSAGE_COPY || message->type == GB_MESSAGE_FETCHED) {

@@ -139,9 +139,9 @@ bool gb_message_decode(struct gb_message *message, struct goblin_slice bytes);
 /* A node's knowledge about the incarnation of one member. */
 struct gb_roster_entry {
     uint64_t id;
-    uint64_t since; /* the log index at which the id was last removed; 0: never */
-    bool known;     /* `incarnation` is valid */
-    bool met_old;   /* the roster's owner has met the member while the member read only format 1 */
+    uint64_t removed_index; /* the log index at which the id was last removed; 0: never */
+    bool known;             /* `incarnation` is valid */
+    bool met_old; /* the roster's owner has met the member while the member read only format 1 */
     uint64_t incarnation;
 };
 

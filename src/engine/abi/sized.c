@@ -76,7 +76,7 @@ int goblin_open_sized(struct goblin **out, const struct goblin_options *options,
 {
     struct goblin_options own;
     int rc = import_options(&own, sizeof(own), options, options_size, error);
-    rc = rc < 0 ? rc : gb_resize_settle(&own, error);
+    rc = rc < 0 ? rc : gb_resize_recover(&own, error);
     return rc < 0 ? rc : gb_native_open(out, &own, error);
 }
 
@@ -116,7 +116,7 @@ int goblin_check_sized(const struct goblin_check_options *options,
     rc = rc < 0 ? rc : import_options(&store, sizeof(store), own.store, store_size, error);
     own.store = &store;
     if (rc == 0) {
-        int settled = gb_resize_settle(&store, error);
+        int settled = gb_resize_recover(&store, error);
         rc = settled < 0 ? settled : 0;
     }
     if (rc == 0 && result_size == sizeof(*result)) {

@@ -12,7 +12,7 @@
 #include "engine/check/check_internal.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive.h"
-#include "engine/gc/trial.h"
+#include "engine/gc/health_probe.h"
 #include "engine/util/error_kinds.h"
 
 /* ---- reporting findings --------------------------------------------------------------------- */
@@ -25,83 +25,83 @@ static const struct {
     const char *means;
     const char *remedy;
 } problems[] = {
-    [GB_TROUBLE_DRIVE_GONE] = {GOBLIN_PART_DRIVE, false, "the drive is missing",
-                               "its objects are unavailable; the others are intact", NULL},
-    [GB_TROUBLE_DRIVE_OUTSIDE] =
+    [GB_PROBLEM_DRIVE_MISSING] = {GOBLIN_PART_DRIVE, false, "the drive is missing",
+                                  "its objects are unavailable; the others are intact", NULL},
+    [GB_PROBLEM_DRIVE_STALE] =
         {GOBLIN_PART_DRIVE, false, "the drive is missing: it is stale, or its directory is empty",
          "its objects are lost; the others are intact",
          "erases and reuses the directory, if confirmed (--yes, or readd_drives in the library)"},
-    [GB_TROUBLE_COPIED] = {GOBLIN_PART_DRIVE, false, "the store was copied while it was open",
+    [GB_PROBLEM_COPIED] = {GOBLIN_PART_DRIVE, false, "the store was copied while it was open",
                            "objects may be missing or out of date; use goblin backup instead",
                            "accepts the copy as it is"},
-    [GB_TROUBLE_RESTORING] = {GOBLIN_PART_DRIVE, false, "a restore into the store did not finish",
+    [GB_PROBLEM_RESTORING] = {GOBLIN_PART_DRIVE, false, "a restore into the store did not finish",
                               "objects are missing; repeat the restore with --overwrite",
                               "accepts the store as it is"},
-    [GB_TROUBLE_STRANGER] = {GOBLIN_PART_FILE, true, "this file does not belong to the store",
-                             "nothing", NULL},
-    [GB_TROUBLE_IDENTITY] = {GOBLIN_PART_IDENTITY, false,
-                             "one of the two superblock copies is corrupt",
-                             "the other copy is used; without it the drive would be missing",
-                             "rewrites both copies"},
-    [GB_TROUBLE_CHECKPOINT] = {GOBLIN_PART_CHECKPOINT, false, "the checkpoint is corrupt",
+    [GB_PROBLEM_FOREIGN_FILE] = {GOBLIN_PART_FILE, true, "this file does not belong to the store",
+                                 "nothing", NULL},
+    [GB_PROBLEM_SUPERBLOCK] = {GOBLIN_PART_IDENTITY, false,
+                               "one of the two superblock copies is corrupt",
+                               "the other copy is used; without it the drive would be missing",
+                               "rewrites both copies"},
+    [GB_PROBLEM_CHECKPOINT] = {GOBLIN_PART_CHECKPOINT, false, "the checkpoint is corrupt",
                                "its copy or the log is used instead", "rewrites it"},
-    [GB_TROUBLE_CHECKPOINT_HALF] = {GOBLIN_PART_CHECKPOINT, true, "an unfinished checkpoint",
-                                    "nothing", "removes it"},
-    [GB_TROUBLE_CHECKPOINT_LOST] = {GOBLIN_PART_CHECKPOINT, false,
+    [GB_PROBLEM_CHECKPOINT_PARTIAL] = {GOBLIN_PART_CHECKPOINT, true, "an unfinished checkpoint",
+                                       "nothing", "removes it"},
+    [GB_PROBLEM_CHECKPOINT_LOST] = {GOBLIN_PART_CHECKPOINT, false,
                                     "the checkpoint that recorded an earlier loss is missing",
                                     "replaced or deleted values may reappear",
                                     "accepts the newest remaining values"},
-    [GB_TROUBLE_DRIVE_UNREADABLE] =
+    [GB_PROBLEM_DRIVE_UNREADABLE] =
         {GOBLIN_PART_DRIVE, false, "the drive could not be read",
          "its objects are unavailable, but may be intact",
          "gives the drive up, if confirmed (--yes, or readd_drives in the library)"},
-    [GB_TROUBLE_UNREADABLE] =
+    [GB_PROBLEM_UNREADABLE] =
         {GOBLIN_PART_FILE, false, "the segment file could not be read",
          "its objects are unavailable, but may be intact",
          "gives the segment up, if confirmed (--yes, or readd_drives in the library)"},
-    [GB_TROUBLE_BAD_BLOCK] = {GOBLIN_PART_FILE, false, "a block of the file could not be read",
+    [GB_PROBLEM_BAD_BLOCK] = {GOBLIN_PART_FILE, false, "a block of the file could not be read",
                               "it was not checked, and may be intact", NULL},
-    [GB_TROUBLE_SHORT] = {GOBLIN_PART_FILE, false, "the segment file is shorter than a segment",
+    [GB_PROBLEM_SHORT] = {GOBLIN_PART_FILE, false, "the segment file is shorter than a segment",
                           "records past its end are lost", "restores its length"},
-    [GB_TROUBLE_SHORT_FREE] = {GOBLIN_PART_FILE, true,
+    [GB_PROBLEM_SHORT_FREE] = {GOBLIN_PART_FILE, true,
                                "the file of a free segment is shorter than a segment", "nothing",
                                "restores its length"},
-    [GB_TROUBLE_LONG] = {GOBLIN_PART_FILE, true, "the segment file is longer than a segment",
+    [GB_PROBLEM_LONG] = {GOBLIN_PART_FILE, true, "the segment file is longer than a segment",
                          "none: the extra bytes were never part of the store", "truncates it"},
-    [GB_TROUBLE_HEADER] = {GOBLIN_PART_HEADER, false, "one of the segment's two headers is corrupt",
+    [GB_PROBLEM_HEADER] = {GOBLIN_PART_HEADER, false, "one of the segment's two headers is corrupt",
                            "the other header is used; without it the segment would be lost",
                            "rewrites it"},
-    [GB_TROUBLE_HEADER_HALF] =
+    [GB_PROBLEM_HEADER_EMPTY] =
         {GOBLIN_PART_HEADER, true,
          "one of the segment's two headers is empty, which a crash can cause",
          "none: the other header is used", "rewrites it"},
-    [GB_TROUBLE_HEADER_FREE] = {GOBLIN_PART_HEADER, true, "a header of a free segment is not empty",
+    [GB_PROBLEM_HEADER_FREE] = {GOBLIN_PART_HEADER, true, "a header of a free segment is not empty",
                                 "nothing", "wipes it"},
-    [GB_TROUBLE_HEADERS] = {GOBLIN_PART_HEADER, false, "both headers of the segment are corrupt",
+    [GB_PROBLEM_HEADERS] = {GOBLIN_PART_HEADER, false, "both headers of the segment are corrupt",
                             "the segment cannot be read: its objects are lost, and in store mode "
                             "values that it replaced or deleted may reappear",
                             "frees the segment and accepts the loss"},
-    [GB_TROUBLE_GONE] = {GOBLIN_PART_FILE, false, "the segment is empty, but has held data",
-                         "objects in it are lost", "records the loss"},
-    [GB_TROUBLE_FOOTER] = {GOBLIN_PART_SUMMARY, false, "the segment's footer is corrupt",
+    [GB_PROBLEM_EMPTIED] = {GOBLIN_PART_FILE, false, "the segment is empty, but has held data",
+                            "objects in it are lost", "records the loss"},
+    [GB_PROBLEM_FOOTER] = {GOBLIN_PART_SUMMARY, false, "the segment's footer is corrupt",
                            "opening must scan the whole segment, which takes longer",
                            "removes the footer"},
-    [GB_TROUBLE_SUMMARY] = {GOBLIN_PART_SUMMARY, false, "the segment's record summary is corrupt",
+    [GB_PROBLEM_SUMMARY] = {GOBLIN_PART_SUMMARY, false, "the segment's record summary is corrupt",
                             "opening must scan the whole segment, which takes longer",
                             "removes the summary"},
-    [GB_TROUBLE_RECORD] = {GOBLIN_PART_RECORD, false, "the record's header is corrupt",
+    [GB_PROBLEM_RECORD] = {GOBLIN_PART_RECORD, false, "the record's header is corrupt",
                            "the segment's summary is used; without it the record would be lost",
                            "rewrites it from the summary"},
-    [GB_TROUBLE_DISCARDED] = {GOBLIN_PART_RECORD, false, "the record is damaged and was discarded",
+    [GB_PROBLEM_DISCARDED] = {GOBLIN_PART_RECORD, false, "the record is damaged and was discarded",
                               "its change is lost: the key has its older value, if it had one",
                               "erases the record and accepts the older value"},
-    [GB_TROUBLE_TORN] = {GOBLIN_PART_RECORD, true,
+    [GB_PROBLEM_TORN] = {GOBLIN_PART_RECORD, true,
                          "the record is incomplete, which a crash can cause, and was discarded",
                          "its change is lost: the key has its older value",
                          "erases the record and accepts the older value"},
-    [GB_TROUBLE_OBJECT] = {GOBLIN_PART_OBJECT, false, NULL, "the object is lost",
+    [GB_PROBLEM_OBJECT] = {GOBLIN_PART_OBJECT, false, NULL, "the object is lost",
                            "removes it, so that no older value of its key reappears"},
-    [GB_TROUBLE_OBJECT_UNREADABLE] = {GOBLIN_PART_OBJECT, false, "it could not be read",
+    [GB_PROBLEM_OBJECT_UNREADABLE] = {GOBLIN_PART_OBJECT, false, "it could not be read",
                                       "it may be intact; if the error persists, delete the key",
                                       NULL},
 };
@@ -115,19 +115,19 @@ const char *goblin_part_name(enum goblin_part part)
 }
 
 /* Passes a finding to the caller's on_finding callback, if there is one. */
-static void report_finding(const struct gb_check *check, const struct gb_case *finding,
+static void report_finding(const struct gb_check *check, const struct gb_finding *finding,
                            enum goblin_finding_state state, int error)
 {
     const struct goblin_finding report = {
-        .part = problems[finding->trouble].part,
+        .part = problems[finding->problem].part,
         .state = state,
-        .harmless = problems[finding->trouble].harmless,
+        .harmless = problems[finding->problem].harmless,
         .path = finding->path,
         .offset = finding->offset,
         .key = {finding->key_len > 0 ? finding->key : NULL, finding->key_len},
-        .what = finding->what,
-        .means = problems[finding->trouble].means,
-        .remedy = problems[finding->trouble].remedy,
+        .what = finding->description,
+        .means = problems[finding->problem].means,
+        .remedy = problems[finding->problem].remedy,
         .fault = error,
     };
     if (check->options->on_finding != NULL) {
@@ -135,16 +135,18 @@ static void report_finding(const struct gb_check *check, const struct gb_case *f
     }
 }
 
-void gb_check_found(struct gb_check *check, const struct gb_case *finding, struct goblin_slice key)
+void gb_check_add_finding(struct gb_check *check, const struct gb_finding *finding,
+                          struct goblin_slice key)
 {
-    struct gb_case *found = malloc(sizeof(*found) + key.len);
+    struct gb_finding *found = malloc(sizeof(*found) + key.len);
     if (found == NULL) {
-        check->fault = -ENOMEM;
+        check->error = -ENOMEM;
         return;
     }
     *found = *finding;
     found->next = NULL;
-    found->what = finding->what != NULL ? finding->what : problems[finding->trouble].what;
+    found->description =
+        finding->description != NULL ? finding->description : problems[finding->problem].what;
     found->key_len = key.len;
     if (key.len > 0) {
         memcpy(found->key, key.data, key.len);
@@ -152,22 +154,23 @@ void gb_check_found(struct gb_check *check, const struct gb_case *finding, struc
     GB_DEV_ASSERT(*check->last == NULL);
     *check->last = found;
     check->last = &found->next;
-    bool harmless = problems[found->trouble].harmless;
+    bool harmless = problems[found->problem].harmless;
     check->result->harmless += harmless;
     check->result->damaged += !harmless;
-    check->result->bad_objects += problems[found->trouble].part == GOBLIN_PART_OBJECT;
+    check->result->bad_objects += problems[found->problem].part == GOBLIN_PART_OBJECT;
     report_finding(check, found, GOBLIN_FINDING_FOUND, 0);
 }
 
 bool gb_check_is_bad_block(struct gb_check *check, unsigned drive, int error)
 {
     /* Probe the drive: if other reads work, only this block is bad. */
-    int outage = gb_error_is_device(error) ? gb_trial_reads(check->store, drive) : error;
-    check->fault = check->fault < 0 ? check->fault : outage;
+    int outage = gb_error_is_device(error) ? gb_health_probe_reads(check->store, drive) : error;
+    check->error = check->error < 0 ? check->error : outage;
     return outage == 0;
 }
 
-void gb_check_dealt(struct gb_check *check, const struct gb_case *finding, bool repaired, int error)
+void gb_check_report_repair(struct gb_check *check, const struct gb_finding *finding, bool repaired,
+                            int error)
 {
     check->result->repaired += repaired;
     check->result->unrepaired += !repaired;
@@ -202,7 +205,7 @@ static int inspect_store(struct gb_check *check, struct goblin_error *error)
         return rc;
     }
     gb_check_files(check);
-    if (check->fault == 0) {
+    if (check->error == 0) {
         gb_check_objects(check);
     }
     struct goblin_stats stats;
@@ -211,13 +214,13 @@ static int inspect_store(struct gb_check *check, struct goblin_error *error)
     check->result->read_errors = stats.read_errors;
     rc = goblin_close(check->store);
     /* Objects that were evicted for lack of memory have not been checked. */
-    if (check->fault == 0 && stats.left_ram > 0) {
+    if (check->error == 0 && stats.left_ram > 0) {
         return gb_explain_fail(error, -ENOMEM,
                                "check: memory of %llu bytes is too small to look at every object: "
                                "increase the memory limit",
                                (unsigned long long)stats.memory_budget_bytes);
     }
-    rc = check->fault < 0 ? check->fault : rc;
+    rc = check->error < 0 ? check->error : rc;
     if (rc < 0) {
         gb_explain_set(error, "check: %s", goblin_strerror(rc));
     }
@@ -226,14 +229,15 @@ static int inspect_store(struct gb_check *check, struct goblin_error *error)
 
 /* Returns the first finding of a loss that requires the option `degraded` to open the store, or
  * NULL. With `only_unreadable`, considers only data that could not be read and may be intact. */
-static const struct gb_case *find_loss(const struct gb_check *check, bool only_unreadable)
+static const struct gb_finding *find_loss(const struct gb_check *check, bool only_unreadable)
 {
-    for (const struct gb_case *finding = check->first; finding != NULL; finding = finding->next) {
-        enum gb_trouble problem = finding->trouble;
-        bool certain = problem == GB_TROUBLE_DRIVE_GONE || problem == GB_TROUBLE_DRIVE_OUTSIDE ||
-                       problem == GB_TROUBLE_HEADERS || problem == GB_TROUBLE_CHECKPOINT_LOST ||
-                       problem == GB_TROUBLE_CHECKPOINT;
-        if (problem == GB_TROUBLE_UNREADABLE || problem == GB_TROUBLE_DRIVE_UNREADABLE ||
+    for (const struct gb_finding *finding = check->first; finding != NULL;
+         finding = finding->next) {
+        enum gb_problem problem = finding->problem;
+        bool certain = problem == GB_PROBLEM_DRIVE_MISSING || problem == GB_PROBLEM_DRIVE_STALE ||
+                       problem == GB_PROBLEM_HEADERS || problem == GB_PROBLEM_CHECKPOINT_LOST ||
+                       problem == GB_PROBLEM_CHECKPOINT;
+        if (problem == GB_PROBLEM_UNREADABLE || problem == GB_PROBLEM_DRIVE_UNREADABLE ||
             (certain && !only_unreadable)) {
             return finding;
         }
@@ -247,7 +251,7 @@ static const struct gb_case *find_loss(const struct gb_check *check, bool only_u
 static int repair_store(struct gb_check *check, struct goblin_error *error)
 {
     struct goblin_options options = *check->options->store;
-    const struct gb_case *unreadable = find_loss(check, true);
+    const struct gb_finding *unreadable = find_loss(check, true);
     if (unreadable != NULL && !options.readd_drives) {
         return gb_explain_fail(
             error, -EIO,
@@ -264,9 +268,9 @@ static int repair_store(struct gb_check *check, struct goblin_error *error)
         gb_explain_wrap(error, "repair");
         return rc;
     }
-    gb_check_mend(check);
+    gb_check_repair(check);
     rc = goblin_close(check->store);
-    rc = check->fault < 0 ? check->fault : rc;
+    rc = check->error < 0 ? check->error : rc;
     if (rc < 0) {
         gb_explain_set(error, "repair: %s", goblin_strerror(rc));
     }
@@ -284,7 +288,7 @@ int gb_native_check(const struct goblin_check_options *options, struct goblin_ch
         rc = repair_store(&check, error);
     }
     while (check.first != NULL) {
-        struct gb_case *next = check.first->next;
+        struct gb_finding *next = check.first->next;
         free(check.first);
         check.first = next;
     }

@@ -24,13 +24,13 @@ static const struct goblin_slice no_key;
 /* Returns whether `rc` means that a read failed, as opposed to success or invalid bytes. Handles
  * such a failure: either records a bad block at the location in `finding`, or ends the check. */
 static bool handle_read_error(struct gb_check *check, const struct gb_drive *drive, int64_t rc,
-                              const struct gb_case *finding)
+                              const struct gb_finding *finding)
 {
     bool failed = gb_error_is_errno(rc) && rc != -ENODATA;
     if (failed && gb_check_is_bad_block(check, (unsigned)(drive - check->store->drives), (int)rc)) {
-        struct gb_case block = *finding;
-        block.trouble = GB_TROUBLE_BAD_BLOCK;
-        gb_check_found(check, &block, no_key);
+        struct gb_finding block = *finding;
+        block.problem = GB_PROBLEM_BAD_BLOCK;
+        gb_check_add_finding(check, &block, no_key);
     }
     return failed;
 }
@@ -56,7 +56,7 @@ static int visit_name(void *arg, const char *name)
                                       GB_STATE_NAME, GB_PENDING_NAME,    "HEADS",
                                       "ORIGIN",      "lost+found"};
     const struct listing *listing = arg;
-    struct gb_case finding = {.trouble = GB_TROUBLE_STRANGER};
+    struct gb_finding finding = {.problem = GB_PROBLEM_FOREIGN_FILE};
     for (size_t i = 0; i < sizeof(own) / sizeof(own[0]); i++) {
         if (strcmp(name, own[i]) == 0) {
             return 0;
@@ -67,10 +67,10 @@ static int visit_name(void *arg, const char *name)
         return 0;
     }
     if (strcmp(name, GB_CHECKPOINT_NAME GB_CHECKPOINT_NEW) == 0) {
-        finding.trouble = GB_TROUBLE_CHECKPOINT_HALF;
+        finding.problem = GB_PROBLEM_CHECKPOINT_PARTIAL;
     }
     path_in(finding.path, sizeof(finding.path), listing->drive->dir, name);
-    gb_check_found(listing->check, &finding, no_key);
+    gb_check_add_finding(listing->check, &finding, no_key);
     return 0;
 }
 
@@ -87,15 +87,15 @@ static void check_missing(struct gb_check *check, const struct gb_drive *drive)
 {
     const struct gb_io *io = check->store->io;
     bool usable = io->ops->list(check->store->io, drive->dir, ignore_name, NULL) == 0;
-    struct gb_case finding = {
-        .trouble = usable ? GB_TROUBLE_DRIVE_OUTSIDE : GB_TROUBLE_DRIVE_GONE,
+    struct gb_finding finding = {
+        .problem = usable ? GB_PROBLEM_DRIVE_STALE : GB_PROBLEM_DRIVE_MISSING,
         .slot = drive->identity.drive,
     };
     if (atomic_load(&drive->read_outage.error) < 0) {
-        finding.trouble = GB_TROUBLE_DRIVE_UNREADABLE;
+        finding.problem = GB_PROBLEM_DRIVE_UNREADABLE;
     }
     (void)snprintf(finding.path, sizeof(finding.path), "%s", drive->dir);
-    gb_check_found(check, &finding, no_key);
+    gb_check_add_finding(check, &finding, no_key);
 }
 
 /* ---- superblocks and checkpoints ------------------------------------------------------------ */
@@ -104,7 +104,7 @@ static void check_superblock(struct gb_check *check, const struct gb_drive *driv
 {
     static const unsigned char zeros[GB_BLOCK];
     unsigned char blocks[2 * GB_BLOCK] = {0};
-    struct gb_case finding = {.trouble = GB_TROUBLE_IDENTITY};
+    struct gb_finding finding = {.problem = GB_PROBLEM_SUPERBLOCK};
     path_in(finding.path, sizeof(finding.path), drive->dir, "GOBLIN");
     int64_t n = gb_drive_read(drive, drive->identity_file, blocks, sizeof(blocks), 0, NULL);
     if (handle_read_error(check, drive, n, &finding)) {
@@ -117,7 +117,7 @@ static void check_superblock(struct gb_check *check, const struct gb_drive *driv
         bool unwritten = drive->identity.epoch == 0 && memcmp(block, zeros, GB_BLOCK) == 0;
         if (!unwritten && gb_identity_decode(&identity, block) != 0) {
             finding.offset = i * (uint64_t)GB_BLOCK;
-            gb_check_found(check, &finding, no_key);
+            gb_check_add_finding(check, &finding, no_key);
         }
     }
 }
@@ -125,22 +125,23 @@ static void check_superblock(struct gb_check *check, const struct gb_drive *driv
 /* Verifies the drive's checkpoint. Returns whether the drive has one. */
 static bool check_checkpoint(struct gb_check *check, const struct gb_drive *drive)
 {
-    struct gb_case finding = {.trouble = GB_TROUBLE_CHECKPOINT};
+    struct gb_finding finding = {.problem = GB_PROBLEM_CHECKPOINT};
     int rc = gb_checkpoint_verify(check->store, drive, &finding.offset);
     path_in(finding.path, sizeof(finding.path), drive->dir, GB_CHECKPOINT_NAME);
     if (rc < 0 && rc != -ENOENT && !handle_read_error(check, drive, rc, &finding)) {
-        gb_check_found(check, &finding, no_key);
+        gb_check_add_finding(check, &finding, no_key);
     }
     return rc != -ENOENT;
 }
 
 /* ---- segments ------------------------------------------------------------------------------ */
 
-static struct gb_case make_finding(const struct gb_check *check, const struct gb_segment *segment,
-                                   enum gb_trouble problem, uint64_t offset)
+static struct gb_finding make_finding(const struct gb_check *check,
+                                      const struct gb_segment *segment, enum gb_problem problem,
+                                      uint64_t offset)
 {
-    struct gb_case finding = {
-        .trouble = problem,
+    struct gb_finding finding = {
+        .problem = problem,
         .slot = segment->slot,
         .generation = segment->generation,
         .offset = offset,
@@ -153,10 +154,10 @@ static struct gb_case make_finding(const struct gb_check *check, const struct gb
 }
 
 static void report_in_segment(struct gb_check *check, const struct gb_segment *segment,
-                              enum gb_trouble problem, uint64_t offset)
+                              enum gb_problem problem, uint64_t offset)
 {
-    const struct gb_case finding = make_finding(check, segment, problem, offset);
-    gb_check_found(check, &finding, no_key);
+    const struct gb_finding finding = make_finding(check, segment, problem, offset);
+    gb_check_add_finding(check, &finding, no_key);
 }
 
 /* Like handle_read_error, for a read at `offset` in a segment. */
@@ -166,7 +167,7 @@ static bool handle_segment_read_error(struct gb_check *check, const struct gb_se
     if (rc >= 0) {
         return false;
     }
-    const struct gb_case finding = make_finding(check, segment, GB_TROUBLE_BAD_BLOCK, offset);
+    const struct gb_finding finding = make_finding(check, segment, GB_PROBLEM_BAD_BLOCK, offset);
     return handle_read_error(check, gb_store_drive(check->store, segment), rc, &finding);
 }
 
@@ -180,9 +181,9 @@ static void check_length(struct gb_check *check, const struct gb_segment *segmen
     }
     if (bytes < whole) {
         bool sealed = segment->status == GB_SEGMENT_SEALED;
-        report_in_segment(check, segment, sealed ? GB_TROUBLE_SHORT : GB_TROUBLE_SHORT_FREE, bytes);
+        report_in_segment(check, segment, sealed ? GB_PROBLEM_SHORT : GB_PROBLEM_SHORT_FREE, bytes);
     } else if (bytes > whole) {
-        report_in_segment(check, segment, GB_TROUBLE_LONG, whole);
+        report_in_segment(check, segment, GB_PROBLEM_LONG, whole);
     }
 }
 
@@ -195,14 +196,14 @@ static void check_header_copy(struct gb_check *check, const struct gb_segment *s
     uint64_t at = gb_segment_header_at(check->store->segments.segment_bytes, number);
     bool left_by_crash = copy == GB_COPY_ZERO || copy == GB_COPY_TORN;
     if (headers->good && copy != GB_COPY_GOOD) {
-        struct gb_case finding = make_finding(
-            check, segment, left_by_crash ? GB_TROUBLE_HEADER_HALF : GB_TROUBLE_HEADER, at);
-        finding.what = copy == GB_COPY_UNREADABLE
-                           ? "one of the segment's two headers could not be read"
-                           : NULL;
-        gb_check_found(check, &finding, no_key);
+        struct gb_finding finding = make_finding(
+            check, segment, left_by_crash ? GB_PROBLEM_HEADER_EMPTY : GB_PROBLEM_HEADER, at);
+        finding.description = copy == GB_COPY_UNREADABLE
+                                  ? "one of the segment's two headers could not be read"
+                                  : NULL;
+        gb_check_add_finding(check, &finding, no_key);
     } else if (!headers->good && copy != GB_COPY_ZERO) {
-        report_in_segment(check, segment, GB_TROUBLE_HEADER_FREE, at);
+        report_in_segment(check, segment, GB_PROBLEM_HEADER_FREE, at);
     }
 }
 
@@ -211,10 +212,10 @@ static void check_headers(struct gb_check *check, const struct gb_segment *segme
     struct gb_headers headers;
     int rc = gb_headers_look(check->store, segment, &headers);
     if (rc < 0) {
-        check->fault = rc;
+        check->error = rc;
     } else if (segment->status == GB_SEGMENT_LOST) {
-        bool damaged = segment->doubt == GOBLIN_ECORRUPT;
-        report_in_segment(check, segment, damaged ? GB_TROUBLE_HEADERS : GB_TROUBLE_UNREADABLE, 0);
+        bool damaged = segment->header_error == GOBLIN_ECORRUPT;
+        report_in_segment(check, segment, damaged ? GB_PROBLEM_HEADERS : GB_PROBLEM_UNREADABLE, 0);
     } else {
         for (unsigned i = 0; i < GB_HEADER_COPIES; i++) {
             check_header_copy(check, segment, i, &headers);
@@ -230,13 +231,13 @@ struct segment_check {
     bool sealed; /* set by the reader: the records come from a valid summary, not from a scan */
 };
 
-static void report_record(const struct segment_check *segment_check, enum gb_trouble problem,
+static void report_record(const struct segment_check *segment_check, enum gb_problem problem,
                           const struct gb_entry *entry)
 {
     struct gb_check *check = segment_check->check;
-    struct gb_case finding = make_finding(check, segment_check->segment, problem, entry->place);
+    struct gb_finding finding = make_finding(check, segment_check->segment, problem, entry->place);
     finding.record = entry->record;
-    gb_check_found(check, &finding, (struct goblin_slice){entry->key, entry->record.key_len});
+    gb_check_add_finding(check, &finding, (struct goblin_slice){entry->key, entry->record.key_len});
 }
 
 /* Called for a record that fails verification in a segment without a valid footer. Reports it if
@@ -244,11 +245,11 @@ static void report_record(const struct segment_check *segment_check, enum gb_tro
 static int on_discarded_record(void *arg, const struct gb_discard *discard)
 {
     const struct segment_check *segment_check = arg;
-    if (gb_discards_matters(segment_check->check->store, discard)) {
-        report_record(segment_check, discard->torn ? GB_TROUBLE_TORN : GB_TROUBLE_DISCARDED,
+    if (gb_discards_reverts_value(segment_check->check->store, discard)) {
+        report_record(segment_check, discard->torn ? GB_PROBLEM_TORN : GB_PROBLEM_DISCARDED,
                       &discard->entry);
     }
-    return segment_check->check->fault;
+    return segment_check->check->error;
 }
 
 /* Called for each valid record of a segment without a valid footer. The commit record of a stream
@@ -265,7 +266,7 @@ static int on_scanned_record(void *arg, const struct gb_entry *entry)
 static int compare_record(void *arg, const struct gb_entry *entry)
 {
     struct segment_check *segment_check = arg;
-    if (!segment_check->sealed || segment_check->check->fault < 0) {
+    if (!segment_check->sealed || segment_check->check->error < 0) {
         return 1;
     }
     const unsigned char *bytes = NULL;
@@ -280,7 +281,7 @@ static int compare_record(void *arg, const struct gb_entry *entry)
     }
     if (!handle_segment_read_error(segment_check->check, segment_check->segment, rc,
                                    entry->place)) {
-        report_record(segment_check, GB_TROUBLE_RECORD, entry);
+        report_record(segment_check, GB_PROBLEM_RECORD, entry);
     }
     return 0;
 }
@@ -316,7 +317,7 @@ static void check_sealed(struct gb_check *check, struct segment_check *segment_c
     check->result->segments++;
     check->result->unsealed += footer == FOOTER_NONE;
     if (footer == FOOTER_BAD) {
-        report_in_segment(check, segment, GB_TROUBLE_FOOTER, at);
+        report_in_segment(check, segment, GB_PROBLEM_FOOTER, at);
     }
     /* With a valid footer, verify the summary's entries. Without one, the reader scans the records
      * as recovery does. */
@@ -325,31 +326,31 @@ static void check_sealed(struct gb_check *check, struct segment_check *segment_c
     rc = gb_segment_reader_records(&segment_check->reader,
                                    footer == FOOTER_GOOD ? compare_record : on_scanned_record,
                                    segment_check, &used, &segment_check->sealed);
-    if (check->fault < 0 || handle_segment_read_error(check, segment, rc, used)) {
+    if (check->error < 0 || handle_segment_read_error(check, segment, rc, used)) {
         return;
     }
     if (footer == FOOTER_GOOD && !segment_check->sealed) {
         report_in_segment(
             check, segment,
-            segment_check->reader.bad_block ? GB_TROUBLE_BAD_BLOCK : GB_TROUBLE_SUMMARY, at);
+            segment_check->reader.bad_block ? GB_PROBLEM_BAD_BLOCK : GB_PROBLEM_SUMMARY, at);
     }
 }
 
 static void check_segment(struct gb_check *check, const struct gb_segment *segment)
 {
-    if (segment->gone) {
-        report_in_segment(check, segment, GB_TROUBLE_GONE, 0);
+    if (segment->contents_lost) {
+        report_in_segment(check, segment, GB_PROBLEM_EMPTIED, 0);
     }
     if (segment->file == NULL) {
-        if (segment->doubt < 0) {
-            report_in_segment(check, segment, GB_TROUBLE_UNREADABLE, 0);
+        if (segment->header_error < 0) {
+            report_in_segment(check, segment, GB_PROBLEM_UNREADABLE, 0);
         }
         return; /* the file has not been created yet */
     }
     struct segment_check segment_check = {.check = check, .segment = segment};
     int rc = gb_segment_reader_open(&segment_check.reader, &check->store->segments, segment);
     if (rc < 0) {
-        check->fault = rc;
+        check->error = rc;
         return;
     }
     check_length(check, segment);
@@ -360,11 +361,11 @@ static void check_segment(struct gb_check *check, const struct gb_segment *segme
     gb_segment_reader_close(&segment_check.reader);
 }
 
-static void report_in_store(struct gb_check *check, enum gb_trouble problem)
+static void report_in_store(struct gb_check *check, enum gb_problem problem)
 {
-    struct gb_case finding = {.trouble = problem};
+    struct gb_finding finding = {.problem = problem};
     (void)snprintf(finding.path, sizeof(finding.path), "%s", check->store->drives[0].dir);
-    gb_check_found(check, &finding, no_key);
+    gb_check_add_finding(check, &finding, no_key);
 }
 
 void gb_check_files(struct gb_check *check)
@@ -372,13 +373,13 @@ void gb_check_files(struct gb_check *check)
     GB_DEV_ASSERT(check->store->options.read_only);
     struct goblin *store = check->store;
     if (store->state.copied) {
-        report_in_store(check, GB_TROUBLE_COPIED);
+        report_in_store(check, GB_PROBLEM_COPIED);
     }
     if (store->state.restoring) {
-        report_in_store(check, GB_TROUBLE_RESTORING);
+        report_in_store(check, GB_PROBLEM_RESTORING);
     }
     bool has_checkpoint = false;
-    for (unsigned i = 0; i < store->drive_count && check->fault == 0; i++) {
+    for (unsigned i = 0; i < store->drive_count && check->error == 0; i++) {
         struct listing listing = {.check = check, .drive = &store->drives[i]};
         if (store->drives[i].missing) {
             check_missing(check, &store->drives[i]);
@@ -389,11 +390,11 @@ void gb_check_files(struct gb_check *check)
         has_checkpoint |= check_checkpoint(check, &store->drives[i]);
     }
     /* A replay start means that data was lost earlier, and only a checkpoint records which. */
-    if (check->fault == 0 && !has_checkpoint && store->drives[0].identity.floor != 0 &&
+    if (check->error == 0 && !has_checkpoint && store->drives[0].identity.floor != 0 &&
         store->options.mode == GOBLIN_MODE_STORE) {
-        report_in_store(check, GB_TROUBLE_CHECKPOINT_LOST);
+        report_in_store(check, GB_PROBLEM_CHECKPOINT_LOST);
     }
-    for (uint32_t i = 0; i < store->segments.count && check->fault == 0; i++) {
+    for (uint32_t i = 0; i < store->segments.count && check->error == 0; i++) {
         const struct gb_segment *segment = &store->segments.table[i];
         if (!gb_store_drive(store, segment)->missing) {
             check_segment(check, segment);

@@ -10,41 +10,41 @@
 #include "engine/core/store.h"
 
 /* The kind of a finding, which determines its repair. Indexes the table of texts in check.c. */
-enum gb_trouble {
-    GB_TROUBLE_DRIVE_GONE,      /* a missing drive whose directory cannot be used */
-    GB_TROUBLE_DRIVE_OUTSIDE,   /* a missing drive whose directory could be reused */
-    GB_TROUBLE_COPIED,          /* the store was copied while it was open */
-    GB_TROUBLE_RESTORING,       /* a restore did not finish */
-    GB_TROUBLE_STRANGER,        /* a file that does not belong to the store */
-    GB_TROUBLE_IDENTITY,        /* one of the two superblock copies is corrupt */
-    GB_TROUBLE_CHECKPOINT,      /* the checkpoint fails verification */
-    GB_TROUBLE_CHECKPOINT_HALF, /* an unfinished checkpoint, left by a crash */
-    GB_TROUBLE_CHECKPOINT_LOST, /* the only record of an earlier loss is missing */
-    GB_TROUBLE_DRIVE_UNREADABLE,
-    GB_TROUBLE_UNREADABLE, /* a segment file, or both its headers, cannot be read */
-    GB_TROUBLE_BAD_BLOCK,  /* a block of any other structure cannot be read */
-    GB_TROUBLE_SHORT,      /* a segment file with records is too short */
-    GB_TROUBLE_SHORT_FREE, /* the file of a free segment is too short */
-    GB_TROUBLE_LONG,
-    GB_TROUBLE_HEADER,      /* one of a segment's two headers is corrupt */
-    GB_TROUBLE_HEADER_HALF, /* one header is valid; a crash left the other empty */
-    GB_TROUBLE_HEADER_FREE, /* a header of a free segment is not empty */
-    GB_TROUBLE_HEADERS,     /* both headers are corrupt */
-    GB_TROUBLE_GONE,        /* a segment that held data is empty */
-    GB_TROUBLE_FOOTER,
-    GB_TROUBLE_SUMMARY,
-    GB_TROUBLE_RECORD,
-    GB_TROUBLE_DISCARDED,         /* a record is damaged, so an older value is visible */
-    GB_TROUBLE_TORN,              /* the same, but a crash can explain the damage */
-    GB_TROUBLE_OBJECT,            /* a value was read and is corrupt */
-    GB_TROUBLE_OBJECT_UNREADABLE, /* a value cannot be read, but may be intact */
+enum gb_problem {
+    GB_PROBLEM_DRIVE_MISSING,      /* a missing drive whose directory cannot be used */
+    GB_PROBLEM_DRIVE_STALE,        /* a missing drive whose directory could be reused */
+    GB_PROBLEM_COPIED,             /* the store was copied while it was open */
+    GB_PROBLEM_RESTORING,          /* a restore did not finish */
+    GB_PROBLEM_FOREIGN_FILE,       /* a file that does not belong to the store */
+    GB_PROBLEM_SUPERBLOCK,         /* one of the two superblock copies is corrupt */
+    GB_PROBLEM_CHECKPOINT,         /* the checkpoint fails verification */
+    GB_PROBLEM_CHECKPOINT_PARTIAL, /* an unfinished checkpoint, left by a crash */
+    GB_PROBLEM_CHECKPOINT_LOST,    /* the only record of an earlier loss is missing */
+    GB_PROBLEM_DRIVE_UNREADABLE,
+    GB_PROBLEM_UNREADABLE, /* a segment file, or both its headers, cannot be read */
+    GB_PROBLEM_BAD_BLOCK,  /* a block of any other structure cannot be read */
+    GB_PROBLEM_SHORT,      /* a segment file with records is too short */
+    GB_PROBLEM_SHORT_FREE, /* the file of a free segment is too short */
+    GB_PROBLEM_LONG,
+    GB_PROBLEM_HEADER,       /* one of a segment's two headers is corrupt */
+    GB_PROBLEM_HEADER_EMPTY, /* one header is valid; a crash left the other empty */
+    GB_PROBLEM_HEADER_FREE,  /* a header of a free segment is not empty */
+    GB_PROBLEM_HEADERS,      /* both headers are corrupt */
+    GB_PROBLEM_EMPTIED,      /* a segment that held data is empty */
+    GB_PROBLEM_FOOTER,
+    GB_PROBLEM_SUMMARY,
+    GB_PROBLEM_RECORD,
+    GB_PROBLEM_DISCARDED,         /* a record is damaged, so an older value is visible */
+    GB_PROBLEM_TORN,              /* the same, but a crash can explain the damage */
+    GB_PROBLEM_OBJECT,            /* a value was read and is corrupt */
+    GB_PROBLEM_OBJECT_UNREADABLE, /* a value cannot be read, but may be intact */
 };
 
 /* One finding, kept in a list until the repair. */
-struct gb_case {
-    struct gb_case *next;
-    enum gb_trouble trouble;
-    const char *what; /* a static string; NULL selects the table's text */
+struct gb_finding {
+    struct gb_finding *next;
+    enum gb_problem problem;
+    const char *description; /* a static string; NULL selects the table's text */
     char path[4096];
     uint32_t slot;       /* the segment's slot, or the drive's number for a missing drive */
     uint64_t generation; /* of the segment */
@@ -61,15 +61,16 @@ struct gb_check {
     struct goblin_check_result *result;
     struct goblin *store; /* read-only during the check, writable during the repair */
     /* The findings in the order of discovery; `last` points to the final link. */
-    struct gb_case *first;
-    struct gb_case **last;
+    struct gb_finding *first;
+    struct gb_finding **last;
     uint64_t total_bytes; /* the size of all values, for progress reports */
-    int fault;            /* the error that ends the check; 0: none */
+    int error;            /* the error that ends the check; 0: none */
 };
 
 /* Adds a copy of `finding` and `key`, which may be empty, to the list. Counts the finding and
  * reports it to the caller's callback. A lack of memory ends the check with -ENOMEM. */
-void gb_check_found(struct gb_check *check, const struct gb_case *finding, struct goblin_slice key);
+void gb_check_add_finding(struct gb_check *check, const struct gb_finding *finding,
+                          struct goblin_slice key);
 
 /* Classifies a failed read of the drive. Returns true if the error concerns only that location,
  * which is a finding. Returns false if the drive cannot be read at present; the check then ends
@@ -77,8 +78,8 @@ void gb_check_found(struct gb_check *check, const struct gb_case *finding, struc
 bool gb_check_is_bad_block(struct gb_check *check, unsigned drive, int error);
 
 /* Counts and reports the outcome of a finding's repair. `error` is the repair's error, or 0. */
-void gb_check_dealt(struct gb_check *check, const struct gb_case *finding, bool repaired,
-                    int error);
+void gb_check_report_repair(struct gb_check *check, const struct gb_finding *finding, bool repaired,
+                            int error);
 
 /* Checks directories, superblocks, checkpoints and the structure of every segment. */
 void gb_check_files(struct gb_check *check);
@@ -87,6 +88,6 @@ void gb_check_files(struct gb_check *check);
 void gb_check_objects(struct gb_check *check);
 
 /* Repairs all findings that have a remedy. The store must be open for writing. */
-void gb_check_mend(struct gb_check *check);
+void gb_check_repair(struct gb_check *check);
 
 #endif

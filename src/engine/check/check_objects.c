@@ -61,13 +61,13 @@ static uint64_t place_of(struct goblin *store, const struct object_read *object)
     return place;
 }
 
-static void report_object(struct object_read *object, enum gb_trouble problem, const char *what)
+static void report_object(struct object_read *object, enum gb_problem problem, const char *what)
 {
     struct gb_check *check = object->pass->check;
     uint64_t place = place_of(check->store, object);
-    struct gb_case finding = {
-        .trouble = problem,
-        .what = what,
+    struct gb_finding finding = {
+        .problem = problem,
+        .description = what,
         .slot = gb_place_slot(place),
         .offset = gb_place_offset(place),
         .version = object->info.version,
@@ -76,7 +76,7 @@ static void report_object(struct object_read *object, enum gb_trouble problem, c
         0) {
         finding.path[0] = '\0';
     }
-    gb_check_found(check, &finding, (struct goblin_slice){object->key, object->key_len});
+    gb_check_add_finding(check, &finding, (struct goblin_slice){object->key, object->key_len});
 }
 
 /* Completion callback of a read: counts the object, and reports it if it is damaged or
@@ -98,7 +98,7 @@ static void on_read_done(void *arg, int result, const struct goblin_info *info)
         unreadable ? gb_segment_at(&check->store->segments, place_of(check->store, object))->drive
                    : 0;
     if (result == GOBLIN_ECANCELED) {
-        check->fault = check->fault < 0 ? check->fault : result;
+        check->error = check->error < 0 ? check->error : result;
     }
     /* A cancelled read or a failing drive ends the check, and is no finding about this object. */
     if (result == GOBLIN_ECANCELED ||
@@ -107,25 +107,25 @@ static void on_read_done(void *arg, int result, const struct goblin_info *info)
     }
     check->result->objects++;
     if (unreadable) {
-        report_object(object, GB_TROUBLE_OBJECT_UNREADABLE, NULL);
+        report_object(object, GB_PROBLEM_OBJECT_UNREADABLE, NULL);
     } else if (result != GOBLIN_OK) { /* a cache reports damage as a miss */
-        report_object(object, GB_TROUBLE_OBJECT, goblin_strerror(GOBLIN_ECORRUPT));
+        report_object(object, GB_PROBLEM_OBJECT, goblin_strerror(GOBLIN_ECORRUPT));
     } else if (object->out_of_order || object->next != object->info.size) {
-        report_object(object, GB_TROUBLE_OBJECT, "the bytes read do not match its size");
+        report_object(object, GB_PROBLEM_OBJECT, "the bytes read do not match its size");
     }
 }
 
 /* Returns a free slot, waiting for a read to finish if necessary. Returns NULL after an error. */
 static struct object_read *wait_for_slot(struct pass *pass)
 {
-    while (pass->check->fault == 0) {
+    while (pass->check->error == 0) {
         for (unsigned i = 0; i < pass->count; i++) {
             if (!pass->reads[i].busy) {
                 return &pass->reads[i];
             }
         }
         int rc = goblin_poll(pass->reader, -1);
-        pass->check->fault = rc < 0 ? rc : pass->check->fault;
+        pass->check->error = rc < 0 ? rc : pass->check->error;
     }
     return NULL;
 }
@@ -159,9 +159,9 @@ static int start_read(void *arg, struct goblin_slice key, const struct goblin_in
     }
     if (rc < 0) {
         object->busy = false;
-        pass->check->fault = rc;
+        pass->check->error = rc;
     }
-    return pass->check->fault < 0;
+    return pass->check->error < 0;
 }
 
 static int add_size(void *arg, struct goblin_slice key, const struct goblin_info *info)
@@ -205,7 +205,7 @@ void gb_check_objects(struct gb_check *check)
         goblin_reader_destroy(pass.reader);
     }
     free(pass.reads);
-    if (check->fault >= 0) {
-        check->fault = rc < 0 ? rc : 0;
+    if (check->error >= 0) {
+        check->error = rc < 0 ? rc : 0;
     }
 }

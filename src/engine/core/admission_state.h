@@ -13,7 +13,7 @@
 
 /* Keys of RAM-only objects that have been read and should now be written to disk. The keys are
  * stored back to back, each after its length. */
-struct gb_asked {
+struct gb_key_queue {
     unsigned char *bytes;
     size_t len;
 };
@@ -21,16 +21,16 @@ struct gb_asked {
 struct gb_admission {
     uint64_t day_bytes;       /* daily write budget; 0: unlimited */
     uint32_t ram_max;         /* largest RAM-only payload; 0: every value is written */
-    bool second;              /* write a new value only after it has been read */
+    bool on_second_use;       /* write a new value only after it has been read */
     _Atomic int64_t left;     /* bytes that may be written now; negative: debt */
     _Atomic uint64_t objects; /* number of RAM-only objects */
 
     pthread_mutex_t lock;        /* guards the next three fields */
     _Atomic int64_t refilled_ms; /* when `left` was last refilled */
-    double owed;                 /* fraction of a byte left over for the next refill */
-    struct gb_asked asked;
+    double refill_fraction;      /* fraction of a byte left over for the next refill */
+    struct gb_key_queue requested;
 
-    struct gb_asked taken; /* the queue that the cleaner took over and is writing */
+    struct gb_key_queue taken; /* the queue that the cleaner took over and is writing */
     /* Offset of the next key in `taken`. Only the cleaner uses these two fields. */
     size_t taken_at;
 };

@@ -12,8 +12,8 @@ struct gb_budget {
     _Atomic uint64_t write;
     _Atomic uint64_t read;
     _Atomic uint64_t other;
-    _Atomic uint64_t lent;   /* the part of `other` that the application has borrowed */
-    _Atomic uint64_t coming; /* being freed by the arena for an account; not yet charged */
+    _Atomic uint64_t lent;     /* the part of `other` that the application has borrowed */
+    _Atomic uint64_t incoming; /* being freed by the arena for an account; not yet charged */
 };
 
 #endif

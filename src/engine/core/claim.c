@@ -41,12 +41,13 @@ void gb_ram_claim_make(struct goblin *store, uint64_t hash, uint32_t blocks,
     claim->hash = hash;
     claim->demand = *demand;
     claim->made_ms = gb_store_now_ms(store);
-    claim->patience_bytes = (int64_t)SURVIVOR_FACTOR * (blocks + 1) * store->arena.block_bytes;
+    claim->survivor_limit_bytes =
+        (int64_t)SURVIVOR_FACTOR * (blocks + 1) * store->arena.block_bytes;
     atomic_store(&claim->blocks, blocks);
     gb_store_wake(store, GB_MAINTENANCE);
 }
 
-bool gb_ram_claim_is_of(const struct goblin *store, uint64_t hash)
+bool gb_ram_claim_is_for(const struct goblin *store, uint64_t hash)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
     const struct gb_ram_claim *claim = &store->residency.claim;
@@ -68,7 +69,7 @@ static bool walk_for_claim(struct goblin *store)
     GB_ASSERT_LOCKED(&store->residency.lock);
     struct gb_residency *residency = &store->residency;
     struct gb_ram_claim *claim = &residency->claim;
-    if (claim->patience_bytes < 0 || claim_age_ms(store) >= EXPIRY_MS) {
+    if (claim->survivor_limit_bytes < 0 || claim_age_ms(store) >= EXPIRY_MS) {
         atomic_store(&claim->blocks, 0); /* `made` stays set, so the next claim must wait */
     }
     if (atomic_load(&claim->blocks) == 0 ||
@@ -84,7 +85,8 @@ static bool walk_for_claim(struct goblin *store)
         }
     }
     /* The hand never copies a span, so a surviving span counts as one block at most. */
-    claim->patience_bytes -= (int64_t)gb_min(residency->walked_kept, store->arena.block_bytes);
+    claim->survivor_limit_bytes -=
+        (int64_t)gb_min(residency->walked_kept, store->arena.block_bytes);
     return true;
 }
 

@@ -54,7 +54,7 @@ void gb_device_read_failed(struct goblin *store, uint64_t place, int error)
     gb_outage_suspect(outage, error);
 }
 
-bool gb_device_is_news(struct goblin *store, uint64_t place)
+bool gb_device_is_new_error(struct goblin *store, uint64_t place)
 {
     uint64_t hash = gb_rng_mix(place);
     uint32_t bit = 1u << hash % 32;
@@ -66,9 +66,9 @@ void gb_device_damaged(struct goblin *store, uint64_t place)
 {
     gb_tally_add_shared(&store->tally, GB_COUNT_checksum_errors, 1);
     if (!atomic_exchange(&gb_segment_at(&store->segments, place)->damaged, true)) {
-        atomic_store(&store->device_log.found_damage, true);
+        atomic_store(&store->device_log.damage_found, true);
     }
-    if (gb_device_is_news(store, place)) {
+    if (gb_device_is_new_error(store, place)) {
         gb_store_log(store, GOBLIN_LOG_ERROR,
                      "segment %u, offset %llu: a value is damaged (%s); %s", gb_place_slot(place),
                      (unsigned long long)gb_place_offset(place), goblin_strerror(GOBLIN_ECORRUPT),
@@ -110,7 +110,7 @@ int gb_device_read_error(const struct goblin *store)
 static bool blocks_syncs(void *arg, struct gb_segment *segment)
 {
     (void)arg;
-    return gb_segment_is_log(segment) && gb_segment_is_in_doubt(segment) &&
+    return gb_segment_is_log(segment) && gb_segment_is_at_risk(segment) &&
            atomic_load(&segment->cleaning.error) < 0;
 }
 
@@ -124,7 +124,7 @@ int gb_device_write_error(struct goblin *store, uint32_t reserve)
             return error;
         }
     }
-    if (gb_segments_retired(segments)) {
+    if (gb_segments_all_retired(segments)) {
         return -EIO;
     }
     for (unsigned i = 0; i < store->lane_count; i++) {
@@ -134,7 +134,7 @@ int gb_device_write_error(struct goblin *store, uint32_t reserve)
         }
     }
     const struct gb_segment *blocking = gb_segments_visit(segments, 0, blocks_syncs, NULL);
-    return blocking != NULL ? gb_segment_fault(blocking)
+    return blocking != NULL ? gb_segment_error(blocking)
                             : gb_segments_creation_error(segments, reserve);
 }
 

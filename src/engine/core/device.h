@@ -3,7 +3,7 @@
  *
  * A failed read changes nothing stored. A checksum mismatch is logged, and only a cache drops the
  * object. A failed write abandons its segment. disk/outage.h describes how single errors become an
- * outage, and gc/trial.c how a health probe ends it.
+ * outage, and gc/health_probe.c how a health probe ends it.
  *
  * Threads: any.
  */
@@ -24,7 +24,7 @@ enum gb_device_lines { GB_LINES_OUTAGES, GB_LINES_WRITES, GB_LINES_KINDS };
 
 /* The state that keeps device errors from flooding the log. */
 struct gb_device_log {
-    _Atomic bool found_damage; /* a segment was marked damaged since the cleaner last checked */
+    _Atomic bool damage_found; /* a segment was marked damaged since the cleaner last checked */
     struct {
         _Atomic int64_t since_ms;
         _Atomic unsigned count;
@@ -43,7 +43,7 @@ void gb_device_read_failed(struct goblin *store, uint64_t place, int error);
 /* Reports a value that was read but failed verification, and marks its segment as damaged. */
 void gb_device_damaged(struct goblin *store, uint64_t place);
 /* Records an error at this disk location. Returns false if one was recorded there before. */
-bool gb_device_is_news(struct goblin *store, uint64_t place);
+bool gb_device_is_new_error(struct goblin *store, uint64_t place);
 
 /* Counts a log line of that kind. Returns false if there have been too many within a minute. */
 bool gb_device_may_log(struct goblin *store, enum gb_device_lines kind);

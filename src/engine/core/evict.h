@@ -14,7 +14,7 @@
 
 #include <goblin/eviction.h>
 
-#include "engine/core/departed.h"
+#include "engine/core/miss_causes.h"
 
 struct gb_item;
 struct gb_locked;
@@ -24,8 +24,8 @@ struct gb_evictions {
     pthread_mutex_t lock; /* guards the next three fields, and is held during the callback */
     goblin_evicted_fn evicted;
     void *arg;
-    size_t info_size;            /* size of struct goblin_info in the application's build */
-    struct gb_departed departed; /* needs no lock */
+    size_t info_size;                  /* size of struct goblin_info in the application's build */
+    struct gb_miss_causes miss_causes; /* needs no lock */
 };
 
 void gb_evict_init(struct gb_evictions *evictions);

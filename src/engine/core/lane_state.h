@@ -62,7 +62,7 @@ struct gb_sealing {
     struct gb_sealing *next;
     struct gb_segment *segment;
     struct gb_segment_footer footer;
-    bool whole; /* false: the segment gets no footer, and recovery must scan it */
+    bool summary_complete; /* false: the segment gets no footer, and recovery must scan it */
 };
 
 /* An entry of the change list that has not been written to the file yet. */
@@ -98,7 +98,7 @@ struct gb_lane {
     uint64_t position;          /* offset of the next byte in the open segment */
     /* An enum gb_claim. If the open segment was one of the last free ones, it is reserved for
      * appends of this priority or higher; other appends may not use it yet. */
-    unsigned kept_for;
+    unsigned reserved_for;
     /* Consecutive segments given back because their header write failed. */
     unsigned refused_headers;
     unsigned futile_waits; /* consecutive waits for space while no drive accepted writes */
@@ -148,7 +148,7 @@ struct gb_lane {
      * has. */
     struct gb_segment *dirty[GB_LANE_DIRTY_MAX];
     unsigned dirty_count;
-    bool dirty_beyond;
+    bool dirty_overflow;
 };
 
 #endif

@@ -59,8 +59,8 @@ static bool change_state(struct gb_ordered *ordered, enum gb_ordered_state from,
 void gb_ordered_add(struct gb_ordered *ordered, struct goblin_slice key)
 {
     (void)pthread_rwlock_wrlock(&ordered->lock);
-    if (gb_ordered_kept(ordered) && gb_keytree_insert(&ordered->tree, key) < 0) {
-        atomic_store_explicit(&ordered->state, GB_ORDERED_GIVEN_UP, memory_order_release);
+    if (gb_ordered_is_active(ordered) && gb_keytree_insert(&ordered->tree, key) < 0) {
+        atomic_store_explicit(&ordered->state, GB_ORDERED_DROPPED, memory_order_release);
     }
     (void)pthread_rwlock_unlock(&ordered->lock);
 }
@@ -68,21 +68,21 @@ void gb_ordered_add(struct gb_ordered *ordered, struct goblin_slice key)
 void gb_ordered_remove(struct gb_ordered *ordered, struct goblin_slice key)
 {
     (void)pthread_rwlock_wrlock(&ordered->lock);
-    if (gb_ordered_kept(ordered)) {
+    if (gb_ordered_is_active(ordered)) {
         /* The key is absent if the build has not reached its bucket yet. */
         (void)gb_keytree_remove(&ordered->tree, key);
     }
     (void)pthread_rwlock_unlock(&ordered->lock);
 }
 
-bool gb_ordered_copy(struct gb_ordered *ordered, const struct gb_ordered_ask *request)
+bool gb_ordered_copy(struct gb_ordered *ordered, const struct gb_ordered_request *request)
 {
     (void)pthread_rwlock_rdlock(&ordered->lock);
-    bool complete = state_of(ordered) == GB_ORDERED_WHOLE;
+    bool complete = state_of(ordered) == GB_ORDERED_COMPLETE;
     if (complete && request->reverse) {
-        gb_keytree_backward(&ordered->tree, request->bound, request->most, request->batch);
+        gb_keytree_backward(&ordered->tree, request->bound, request->max_keys, request->batch);
     } else if (complete) {
-        gb_keytree_forward(&ordered->tree, request->bound, request->behind, request->most,
+        gb_keytree_forward(&ordered->tree, request->bound, request->exclusive, request->max_keys,
                            request->batch);
     }
     (void)pthread_rwlock_unlock(&ordered->lock);
@@ -95,7 +95,7 @@ static void add_item(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)locked;
     struct gb_ordered *ordered = arg;
-    if (gb_ordered_kept(ordered)) {
+    if (gb_ordered_is_active(ordered)) {
         gb_ordered_add(ordered, (struct goblin_slice){gb_item_key(item), gb_item_key_len(item)});
     }
 }
@@ -109,11 +109,12 @@ static void free_dropped_tree(struct goblin *store)
     if (gb_ordered_bytes(ordered) == 0) {
         return;
     }
-    ordered->too_many = gb_index_count(store->index);
+    ordered->failed_count = gb_index_count(store->index);
     gb_store_log(store, GOBLIN_LOG_WARN,
                  "memory of %llu bytes is too small to keep %llu keys in order: scans are refused "
                  "until there are fewer; increase the memory limit",
-                 (unsigned long long)store->budget.total, (unsigned long long)ordered->too_many);
+                 (unsigned long long)store->budget.total,
+                 (unsigned long long)ordered->failed_count);
     gb_keytree_fini(&ordered->tree);
     gb_store_rebudget(store);
 }
@@ -125,10 +126,10 @@ static int begin_build(struct goblin *store)
     GB_ASSERT_LOCKED(&store->ordered.building);
     struct gb_ordered *ordered = &store->ordered;
     unsigned state = state_of(ordered);
-    GB_DEV_ASSERT(state == GB_ORDERED_IDLE || state == GB_ORDERED_GIVEN_UP);
-    if (state == GB_ORDERED_GIVEN_UP) {
+    GB_DEV_ASSERT(state == GB_ORDERED_IDLE || state == GB_ORDERED_DROPPED);
+    if (state == GB_ORDERED_DROPPED) {
         free_dropped_tree(store);
-        if (gb_index_count(store->index) > ordered->too_many / 4 * 3) {
+        if (gb_index_count(store->index) > ordered->failed_count / 4 * 3) {
             return -ENOMEM;
         }
     }
@@ -152,9 +153,9 @@ static void shrink_arena_or_drop(struct goblin *store)
     uint64_t resident = 0;
     gb_arena_count(arena, &live, &resident);
     if (live - resident > allowed / 4 * 3) {
-        (void)change_state(&store->ordered, GB_ORDERED_BUILDING, GB_ORDERED_GIVEN_UP);
+        (void)change_state(&store->ordered, GB_ORDERED_BUILDING, GB_ORDERED_DROPPED);
     } else {
-        gb_residency_give_way(store);
+        gb_residency_shrink(store);
     }
 }
 
@@ -164,7 +165,7 @@ static int build_slice(struct goblin *store)
 {
     GB_ASSERT_LOCKED(&store->ordered.building);
     struct gb_ordered *ordered = &store->ordered;
-    if (!gb_ordered_kept(ordered)) {
+    if (!gb_ordered_is_active(ordered)) {
         int rc = begin_build(store);
         if (rc < 0) {
             return rc;
@@ -178,19 +179,19 @@ static int build_slice(struct goblin *store)
         } while (ordered->cursor != 0 && buckets < SLICE_BUCKETS);
         shrink_arena_or_drop(store);
         if (ordered->cursor == 0) {
-            (void)change_state(ordered, GB_ORDERED_BUILDING, GB_ORDERED_WHOLE);
+            (void)change_state(ordered, GB_ORDERED_BUILDING, GB_ORDERED_COMPLETE);
         }
     }
-    if (state_of(ordered) == GB_ORDERED_GIVEN_UP) {
+    if (state_of(ordered) == GB_ORDERED_DROPPED) {
         free_dropped_tree(store);
         return -ENOMEM;
     }
-    return state_of(ordered) == GB_ORDERED_WHOLE;
+    return state_of(ordered) == GB_ORDERED_COMPLETE;
 }
 
 int gb_ordered_build(struct goblin *store)
 {
-    if (state_of(&store->ordered) == GB_ORDERED_WHOLE) {
+    if (state_of(&store->ordered) == GB_ORDERED_COMPLETE) {
         return 1;
     }
     (void)pthread_mutex_lock(&store->ordered.building);
@@ -199,18 +200,18 @@ int gb_ordered_build(struct goblin *store)
     return rc;
 }
 
-void gb_ordered_keep(struct goblin *store)
+void gb_ordered_maintain(struct goblin *store)
 {
     struct gb_ordered *ordered = &store->ordered;
     unsigned state = state_of(ordered);
     bool always = store->options.ordered == GOBLIN_ORDERED_ALWAYS;
     bool more = false;
-    if (state == GB_ORDERED_GIVEN_UP || (always && state != GB_ORDERED_WHOLE)) {
+    if (state == GB_ORDERED_DROPPED || (always && state != GB_ORDERED_COMPLETE)) {
         (void)pthread_mutex_lock(&ordered->building);
         if (always) {
             /* A set that does not fit has been logged, and a later round tries again. */
             more = build_slice(store) == 0;
-        } else if (state_of(ordered) == GB_ORDERED_GIVEN_UP) {
+        } else if (state_of(ordered) == GB_ORDERED_DROPPED) {
             free_dropped_tree(store);
         }
         (void)pthread_mutex_unlock(&ordered->building);
@@ -220,15 +221,15 @@ void gb_ordered_keep(struct goblin *store)
     }
 }
 
-bool gb_ordered_give_up(struct goblin *store)
+bool gb_ordered_drop(struct goblin *store)
 {
     struct gb_ordered *ordered = &store->ordered;
-    if (!change_state(ordered, GB_ORDERED_WHOLE, GB_ORDERED_GIVEN_UP) &&
-        !change_state(ordered, GB_ORDERED_BUILDING, GB_ORDERED_GIVEN_UP)) {
+    if (!change_state(ordered, GB_ORDERED_COMPLETE, GB_ORDERED_DROPPED) &&
+        !change_state(ordered, GB_ORDERED_BUILDING, GB_ORDERED_DROPPED)) {
         return false;
     }
     (void)pthread_mutex_lock(&ordered->building);
-    if (state_of(ordered) == GB_ORDERED_GIVEN_UP) { /* unless another thread has begun a build */
+    if (state_of(ordered) == GB_ORDERED_DROPPED) { /* unless another thread has begun a build */
         free_dropped_tree(store);
     }
     (void)pthread_mutex_unlock(&ordered->building);

@@ -31,8 +31,8 @@
 enum gb_ordered_state {
     GB_ORDERED_IDLE = 0,     /* the set has not been built */
     GB_ORDERED_BUILDING = 1, /* the index is being walked; writers update the set */
-    GB_ORDERED_WHOLE = 2,    /* the set holds every key of the index */
-    GB_ORDERED_GIVEN_UP = 3, /* there was not enough memory for the set */
+    GB_ORDERED_COMPLETE = 2, /* the set holds every key of the index */
+    GB_ORDERED_DROPPED = 3,  /* there was not enough memory for the set */
 };
 
 struct gb_ordered {
@@ -41,7 +41,7 @@ struct gb_ordered {
     _Atomic unsigned state;   /* enum gb_ordered_state */
     pthread_mutex_t building; /* guards the next two fields, and creating and freeing the tree */
     uint64_t cursor;          /* position of the walk over the index */
-    uint64_t too_many;        /* number of objects when the set was dropped; 0: unknown */
+    uint64_t failed_count;    /* number of objects when the set was dropped; 0: unknown */
 };
 
 void gb_ordered_init(struct gb_ordered *ordered);
@@ -49,10 +49,10 @@ void gb_ordered_fini(struct gb_ordered *ordered);
 
 /* Returns whether writers must update the set. A relaxed load suffices: under a bucket's lock the
  * result is right for that bucket's keys, because a later walk takes the same lock. */
-static inline bool gb_ordered_kept(const struct gb_ordered *ordered)
+static inline bool gb_ordered_is_active(const struct gb_ordered *ordered)
 {
     unsigned state = atomic_load_explicit(&ordered->state, memory_order_relaxed);
-    return state == GB_ORDERED_BUILDING || state == GB_ORDERED_WHOLE;
+    return state == GB_ORDERED_BUILDING || state == GB_ORDERED_COMPLETE;
 }
 
 /* Adds or removes one key. The key's bucket must be locked. Called only if gb_ordered_is_active.
@@ -69,22 +69,22 @@ int gb_ordered_build(struct goblin *store);
 
 /* Frees a dropped set, and continues the build if the options always require the set. Threads: the
  * maintenance thread, once per round. */
-void gb_ordered_keep(struct goblin *store);
+void gb_ordered_maintain(struct goblin *store);
 
 /* Drops the set to free its memory. Returns false if there was no set. The caller must hold no
  * bucket lock. */
-bool gb_ordered_give_up(struct goblin *store);
+bool gb_ordered_drop(struct goblin *store);
 
 /* Selects the keys that gb_ordered_copy copies into `batch`. */
-struct gb_ordered_ask {
+struct gb_ordered_request {
     struct goblin_slice bound; /* forward: first key; reverse: keys before it; empty: no bound */
-    bool behind;               /* forward: skip a key equal to the bound */
+    bool exclusive;            /* forward: skip a key equal to the bound */
     bool reverse;
-    uint32_t most;
+    uint32_t max_keys;
     struct gb_keybatch *batch;
 };
 
 /* Copies one batch of keys out of the set. Returns false if the set is not complete. */
-bool gb_ordered_copy(struct gb_ordered *ordered, const struct gb_ordered_ask *request);
+bool gb_ordered_copy(struct gb_ordered *ordered, const struct gb_ordered_request *request);
 
 #endif

@@ -55,7 +55,7 @@ void gb_pending_file_put(struct goblin *store, uint64_t index, uint64_t hash, ui
 static void put_horizon(struct goblin *store, unsigned lane, uint64_t sequence)
 {
     if (store->pending.file != NULL) {
-        gb_pending_file_put(store, GB_PENDING_MARKS + lane,
+        gb_pending_file_put(store, GB_PENDING_OVERFLOW_MARKS + lane,
                             gb_pending_horizon_hash(store->segments.store_id, lane), sequence);
     }
 }

@@ -26,7 +26,7 @@ static void *take_block(struct goblin *store, uint64_t max_bytes)
     (void)pthread_mutex_lock(&pool->lock);
     if (pool->count > 0) {
         block = pool->spare[--pool->count];
-        pool->least = pool->count < pool->least ? pool->count : pool->least;
+        pool->min_count = pool->count < pool->min_count ? pool->count : pool->min_count;
     }
     (void)pthread_mutex_unlock(&pool->lock);
     uint32_t bytes = store->options.write_block_bytes;
@@ -41,7 +41,7 @@ static void *take_block(struct goblin *store, uint64_t max_bytes)
     return block;
 }
 
-bool gb_pool_has(struct goblin *store, unsigned count, uint64_t more_bytes)
+bool gb_pool_can_supply(struct goblin *store, unsigned count, uint64_t more_bytes)
 {
     struct gb_pool *pool = &store->pool;
     (void)pthread_mutex_lock(&pool->lock);
@@ -56,7 +56,7 @@ void *gb_pool_take(struct goblin *store)
     return take_block(store, store->budget.total / 4);
 }
 
-void *gb_pool_take_anyway(struct goblin *store)
+void *gb_pool_take_unlimited(struct goblin *store)
 {
     return take_block(store, UINT64_MAX);
 }
@@ -87,8 +87,8 @@ void gb_pool_trim(struct goblin *store)
 {
     struct gb_pool *pool = &store->pool;
     (void)pthread_mutex_lock(&pool->lock);
-    unmap_locked(store, pool->least);
-    pool->least = pool->count;
+    unmap_locked(store, pool->min_count);
+    pool->min_count = pool->count;
     (void)pthread_mutex_unlock(&pool->lock);
 }
 

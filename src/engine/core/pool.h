@@ -21,7 +21,7 @@ struct gb_pool {
     pthread_mutex_t lock;
     void *spare[GB_POOL_SPARE_MAX];
     unsigned count;
-    unsigned least; /* lowest `count` since the last trim: this many blocks were never needed */
+    unsigned min_count; /* lowest `count` since the last trim: this many blocks were never needed */
 };
 
 void gb_pool_init(struct gb_pool *pool);
@@ -29,12 +29,12 @@ void gb_pool_fini(struct goblin *store);
 
 /* Returns whether `count` blocks and another `more_bytes` are available within the limit on write
  * memory, a quarter of the budget. Does not wait. */
-bool gb_pool_has(struct goblin *store, unsigned count, uint64_t more_bytes);
+bool gb_pool_can_supply(struct goblin *store, unsigned count, uint64_t more_bytes);
 
 /* Returns a block, or NULL if the system is out of memory or write memory is at its limit. */
 void *gb_pool_take(struct goblin *store);
 /* Like gb_pool_take, but ignores the limit: returns NULL only if the system is out of memory. */
-void *gb_pool_take_anyway(struct goblin *store);
+void *gb_pool_take_unlimited(struct goblin *store);
 /* Returns a block to the pool, or unmaps it if the pool is full. */
 void gb_pool_give(struct goblin *store, void *block);
 

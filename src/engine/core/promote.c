@@ -117,7 +117,8 @@ static bool earn_credit(struct goblin *store, const struct candidate *candidate)
                         candidate->count >= MIN_HEAD_COUNT &&
                         gb_residency_within_hot_share(store, 0);
     const struct gb_demand demand = {worth_of(store, candidate),
-                                     for_min_head ? GB_FLOORS_LESSER : GB_FLOORS_STAY, false};
+                                     for_min_head ? GB_MIN_HEADS_CUT_BY_WORTH : GB_MIN_HEADS_KEEP,
+                                     false};
     unsigned survivors = 0;
     /* Small ones pause instead. */
     bool large = candidate->shape.resident > store->options.head_bytes;
@@ -176,7 +177,7 @@ static void make_claim(struct goblin *store, const struct candidate *candidate)
     }
     bool outranks = outranks_min_heads(store, candidate);
     const struct gb_demand demand = {worth_of(store, candidate),
-                                     outranks ? GB_FLOORS_UNREAD : GB_FLOORS_STAY, false};
+                                     outranks ? GB_MIN_HEADS_CUT_UNREAD : GB_MIN_HEADS_KEEP, false};
     uint32_t bytes = gb_shape_footprint(&candidate->shape);
     /* Claim only if the hand can free something: unread minimum heads, promoted bytes beyond the
      * hot share, or dead items. A futile claim would only block other claims. */
@@ -191,7 +192,7 @@ static void make_claim(struct goblin *store, const struct candidate *candidate)
 static uint64_t place_in_span(struct goblin *store, const struct candidate *candidate)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
-    bool claimed = gb_ram_claim_is_of(store, candidate->hash);
+    bool claimed = gb_ram_claim_is_for(store, candidate->hash);
     /* The claim's owner may use the claimed blocks and those kept for puts. A candidate with few
      * accesses must leave half of the arena free. */
     uint32_t reserve = claimed ? GB_RESIDENCY_RESERVE : gb_residency_reserve(store);
@@ -227,7 +228,7 @@ static uint64_t allocate_promotion(struct goblin *store, struct candidate *candi
         gb_store_wake(store, GB_MAINTENANCE);
         return 0;
     }
-    uint64_t place = gb_cursor_lay(&store->arena, cursor, bytes);
+    uint64_t place = gb_cursor_alloc(&store->arena, cursor, bytes);
     atomic_fetch_add(&gb_arena_block(&store->arena, place)->fillers, 1);
     return place;
 }
@@ -239,7 +240,7 @@ static uint64_t place_in_block(struct goblin *store, struct candidate *candidate
 {
     uint32_t reserve = gb_residency_reserve(store);
     bool whole = candidate->shape.resident == candidate->shape.size;
-    if (whole && gb_ram_claim_is_of(store, candidate->hash)) {
+    if (whole && gb_ram_claim_is_for(store, candidate->hash)) {
         uint64_t place = allocate_promotion(store, candidate, reserve - 1);
         if (place != 0) {
             gb_ram_claim_end(store);
@@ -275,7 +276,7 @@ static bool fits_span(const struct goblin *store, const struct gb_shape *shape)
 {
     return store->options.residency == GOBLIN_RESIDENCY_ADAPTIVE &&
            shape->size > max_resident_in_block(store, shape) &&
-           shape->size + gb_shape_fixed(shape) + 8 <= gb_arena_span_most(&store->arena);
+           shape->size + gb_shape_fixed(shape) + 8 <= gb_arena_span_max(&store->arena);
 }
 
 /* When memory is short, an object gets its cover first and the rest at a later read. Returns the
@@ -334,7 +335,7 @@ bool gb_residency_admit(struct goblin *store, const struct gb_item *item, unsign
     }
     GB_DEV_ASSERT(candidate.shape.resident > old_resident && candidate.shape.resident <= size);
     /* Copy the header, the key and the resident bytes. The caller fills in the rest. */
-    gb_item_copy_head(gb_arena_item(&store->arena, promotion->place), item, &candidate.shape);
+    gb_item_copy_header(gb_arena_item(&store->arena, promotion->place), item, &candidate.shape);
     promotion->sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
     promotion->hash = candidate.hash;
     promotion->resident = candidate.shape.resident;
@@ -361,7 +362,7 @@ static int allocate_restored(struct goblin *store, const struct gb_item *item, u
     struct gb_cursor *cursor = hot ? &residency->hot : &residency->cold;
     const struct gb_shape shape = gb_shape_of(item, resident);
     uint32_t bytes = gb_shape_footprint(&shape);
-    uint32_t reserve = atomic_load(&residency->ahead) +
+    uint32_t reserve = atomic_load(&residency->spare_target) +
                        (uint32_t)gb_max(RESTORE_RESERVE, atomic_load(&store->arena.allowed) / 32);
     if (bytes > gb_arena_item_max(&store->arena)) {
         bool spans = resident == size && fits_span(store, &shape);
@@ -371,14 +372,14 @@ static int allocate_restored(struct goblin *store, const struct gb_item *item, u
         }
     } else if (gb_cursor_fits(&store->arena, cursor, bytes) ||
                gb_cursor_renew(&store->arena, cursor, reserve)) {
-        promotion->place = gb_cursor_lay(&store->arena, cursor, bytes);
+        promotion->place = gb_cursor_alloc(&store->arena, cursor, bytes);
         atomic_fetch_add(&gb_arena_block(&store->arena, promotion->place)->fillers, 1);
     } else {
         return -ENOMEM;
     }
     promotion->resident = resident;
     promotion->filled = 0;
-    gb_item_copy_head(gb_arena_item(&store->arena, promotion->place), item, &shape);
+    gb_item_copy_header(gb_arena_item(&store->arena, promotion->place), item, &shape);
     return 1;
 }
 
@@ -411,7 +412,7 @@ int gb_residency_restore(struct goblin *store, struct goblin_slice key, uint64_t
      * endlessly without freeing any. */
     uint32_t used = atomic_load(&store->arena.used);
     for (unsigned futile = 0;
-         rc == -ENOMEM && futile < FUTILE_WALKS_MAX && gb_residency_tidy(store);) {
+         rc == -ENOMEM && futile < FUTILE_WALKS_MAX && gb_residency_compact(store);) {
         gb_residency_release(store);
         rc = try_restore(store, key, resident, promotion);
         uint32_t before = used;
@@ -450,16 +451,17 @@ void gb_residency_finish(struct goblin *store, struct gb_promotion *promotion)
      * the copy if its header is too short for the new metadata. */
     struct gb_record amended = {0};
     if (same) {
-        gb_item_tell(current, &amended);
+        gb_item_fill_record(current, &amended);
     }
-    if (same && gb_item_resident(current) < promotion->resident && gb_item_holds(copy, &amended)) {
+    if (same && gb_item_resident(current) < promotion->resident &&
+        gb_item_can_hold(copy, &amended)) {
         gb_item_amend(copy, &amended);
-        atomic_store_explicit(&copy->heat,
-                              atomic_load_explicit(&current->heat, memory_order_relaxed),
+        atomic_store_explicit(&copy->accesses,
+                              atomic_load_explicit(&current->accesses, memory_order_relaxed),
                               memory_order_relaxed);
-        gb_arena_born(&store->arena, copy);
+        gb_arena_add_live(&store->arena, copy);
         gb_index_replace_locked(&locked, promotion->place);
-        gb_arena_died(&store->arena, current);
+        gb_arena_remove_live(&store->arena, current);
         gb_tally_add_shared(&store->tally, GB_COUNT_promotions, 1);
     }
     gb_index_unlock(&locked);

@@ -56,7 +56,7 @@
 void gb_residency_init(struct gb_residency *residency)
 {
     *residency =
-        (struct gb_residency){.block = GB_NO_BLOCK, .threshold = THRESHOLD_MIN, .ahead = 1};
+        (struct gb_residency){.block = GB_NO_BLOCK, .threshold = THRESHOLD_MIN, .spare_target = 1};
     gb_cursor_init(&residency->hot, GB_BLOCK_HOT);
     gb_cursor_init(&residency->cold, GB_BLOCK_COLD);
     (void)pthread_mutex_init(&residency->lock, NULL);
@@ -92,7 +92,7 @@ double gb_residency_worth(const struct goblin *store, unsigned count, uint64_t s
 uint32_t gb_residency_reserve(const struct goblin *store)
 {
     const struct gb_residency *residency = &store->residency;
-    return atomic_load(&residency->ahead) + atomic_load(&residency->claim.blocks) +
+    return atomic_load(&residency->spare_target) + atomic_load(&residency->claim.blocks) +
            GB_RESIDENCY_RESERVE;
 }
 
@@ -223,10 +223,10 @@ static bool may_walk(struct goblin *store)
     const struct gb_arena *arena = &store->arena;
     uint32_t used = atomic_load(&arena->used);
     uint32_t limbo = atomic_load(&arena->limbo);
-    if (limbo > 0 && atomic_load(&store->residency.pressed) > 0) {
+    if (limbo > 0 && atomic_load(&store->residency.urgent_callers) > 0) {
         return used + GB_RESIDENCY_HAND <= arena->block_count;
     }
-    return limbo == 0 || (limbo < GB_RESIDENCY_SPARE / 2 &&
+    return limbo == 0 || (limbo < GB_RESIDENCY_EXTRA / 2 &&
                           used < atomic_load(&arena->allowed) + GB_RESIDENCY_HAND);
 }
 
@@ -246,7 +246,7 @@ static bool begin_walk(struct goblin *store, enum aim aim)
     residency->block = block;
     /* The arena's first bytes hold no item, because place 0 means "none". */
     residency->offset = block == 0 ? 64 : 0;
-    residency->ahead_first = residency->ahead_end = 0;
+    residency->prefetch_first = residency->prefetch_end = 0;
     residency->walked_live = gb_block_live(&store->arena.blocks[block]);
     residency->walked_kept = 0;
     return true;
@@ -273,7 +273,7 @@ uint32_t gb_residency_fit(struct goblin *store, const struct gb_cursor *cursor,
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
     uint32_t fixed = gb_shape_fixed(shape);
-    uint32_t space = gb_cursor_room(&store->arena, cursor);
+    uint32_t space = gb_cursor_space(&store->arena, cursor);
     if (!gb_cursor_fits(&store->arena, cursor, gb_shape_footprint(shape)) &&
         space > fixed + shape->resident / 2) {
         shape->resident = (uint32_t)gb_align_down(space - fixed, GB_BLOCK);
@@ -295,7 +295,7 @@ static uint64_t allocate_copy(struct goblin *store, const struct gb_item *item,
         !gb_cursor_renew(&store->arena, cursor, GB_RENEW_FORCED)) {
         return 0;
     }
-    return gb_cursor_lay(&store->arena, cursor, bytes);
+    return gb_cursor_alloc(&store->arena, cursor, bytes);
 }
 
 /* Returns whether the item can be cut to `resident` bytes. A RAM-only item cannot, and an item in a
@@ -330,7 +330,8 @@ static uint32_t bytes_to_keep(const struct goblin *store, const struct gb_item *
     uint64_t size = gb_item_size(item);
     uint32_t min_head = (uint32_t)gb_min(min_head_of(store, size), resident);
     uint32_t epoch = atomic_load_explicit(&store->residency.epoch, memory_order_relaxed);
-    unsigned count = gb_heat_count(atomic_load_explicit(&item->heat, memory_order_relaxed), epoch);
+    unsigned count =
+        gb_heat_count(atomic_load_explicit(&item->accesses, memory_order_relaxed), epoch);
     if (resident > min_head) {
         /* A saturated count may understate the accesses by any amount, so within the hot share such
          * an item is kept until the threshold is at its maximum. */
@@ -343,10 +344,10 @@ static uint32_t bytes_to_keep(const struct goblin *store, const struct gb_item *
         }
     }
     /* At most the minimum head remains. Decide whether to cut that too. */
-    if (demand->floors == GB_FLOORS_STAY || min_head == 0) {
+    if (demand->min_heads == GB_MIN_HEADS_KEEP || min_head == 0) {
         return min_head;
     }
-    if (demand->floors == GB_FLOORS_UNREAD) {
+    if (demand->min_heads == GB_MIN_HEADS_CUT_UNREAD) {
         return count > 0 ? min_head : 0;
     }
     double worth = MIN_HEAD_BONUS * gb_residency_worth(store, count + 1, size, 0, min_head);
@@ -369,14 +370,14 @@ static uint32_t move_or_remove_item(struct goblin *store, struct gb_locked *lock
     int64_t expires = gb_item_expiry(item);
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
     if (cache && gb_store_expired(store, expires)) {
-        gb_store_forgetful(store, item);
+        gb_store_note_unindexed(store, item);
         gb_store_forget_locked(store, locked, item);
         gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, 1);
         return 0;
     }
     /* In store mode only the cleaner may remove an expired object. */
     if (residency->evicting && gb_store_expired(store, expires)) {
-        atomic_store_explicit(&residency->clogged, true, memory_order_relaxed);
+        atomic_store_explicit(&residency->needs_expiry, true, memory_order_relaxed);
     }
     /* A RAM-only value has no copy on disk, so it is evicted instead of being cut. */
     bool cut = keep < gb_item_size(item) || residency->evicting;
@@ -393,7 +394,7 @@ static uint32_t move_or_remove_item(struct goblin *store, struct gb_locked *lock
         if (gb_evict_spare(store, item)) {
             keep = resident;
         } else if (residency->evicting && gb_evict_is_allowed(store, item)) {
-            atomic_store_explicit(&store->forgetful, true, memory_order_relaxed);
+            atomic_store_explicit(&store->log_has_unindexed, true, memory_order_relaxed);
             gb_evict_locked(store, locked, item, GOBLIN_EVICTION_RAM);
             return 0;
         }
@@ -407,9 +408,9 @@ static uint32_t move_or_remove_item(struct goblin *store, struct gb_locked *lock
     GB_ASSERT(place != 0); /* gb_store_rebudget leaves extra address space for the hand */
     struct gb_item *copy = gb_arena_item(&store->arena, place);
     gb_item_copy(copy, item, &shape);
-    gb_arena_born(&store->arena, copy);
+    gb_arena_add_live(&store->arena, copy);
     gb_index_replace_locked(locked, place);
-    gb_arena_died(&store->arena, item);
+    gb_arena_remove_live(&store->arena, item);
     gb_tally_add_shared(&store->tally, GB_COUNT_arena_moved_bytes, gb_item_footprint(copy));
     return gb_item_footprint(copy);
 }
@@ -420,22 +421,23 @@ static void prefetch_next_items(struct goblin *store, uint64_t base)
 {
     struct gb_residency *residency = &store->residency;
     uint32_t fill = store->arena.blocks[residency->block].fill;
-    residency->ahead_first = residency->ahead_end = 0;
-    for (uint32_t at = residency->offset; residency->ahead_end < GB_RESIDENCY_AHEAD && at < fill;) {
+    residency->prefetch_first = residency->prefetch_end = 0;
+    for (uint32_t at = residency->offset;
+         residency->prefetch_end < GB_RESIDENCY_PREFETCH && at < fill;) {
         const struct gb_item *item = gb_arena_item(&store->arena, base + at);
         uint32_t bytes = gb_item_footprint(item);
         /* An item's size is unknown until its header is loaded, but neighbours often have the same
          * size. Prefetch where the items of the next batch would then be. */
-        uint64_t guess = at + (uint64_t)GB_RESIDENCY_AHEAD * bytes;
+        uint64_t guess = at + (uint64_t)GB_RESIDENCY_PREFETCH * bytes;
         if (guess + 64 < fill) {
             __builtin_prefetch(gb_arena_item(&store->arena, base + guess));
             __builtin_prefetch(gb_arena_item(&store->arena, base + guess + 64));
         }
-        residency->ahead_hash[residency->ahead_end++] =
+        residency->prefetch_hash[residency->prefetch_end++] =
             gb_index_hash(store->index, gb_item_key(item), gb_item_key_len(item));
         at += bytes;
     }
-    gb_index_prefetch_many(store->index, residency->ahead_hash, residency->ahead_end, false);
+    gb_index_prefetch_many(store->index, residency->prefetch_hash, residency->prefetch_end, false);
 }
 
 /* Returns the item under the hand, and sets *hash to the hash of its key. */
@@ -443,11 +445,11 @@ static struct gb_item *next_item(struct goblin *store, uint64_t *hash)
 {
     struct gb_residency *residency = &store->residency;
     uint64_t base = (uint64_t)residency->block << store->arena.block_shift;
-    if (residency->ahead_first == residency->ahead_end) {
+    if (residency->prefetch_first == residency->prefetch_end) {
         prefetch_next_items(store, base);
     }
-    GB_DEV_ASSERT(residency->ahead_first < residency->ahead_end);
-    *hash = residency->ahead_hash[residency->ahead_first++];
+    GB_DEV_ASSERT(residency->prefetch_first < residency->prefetch_end);
+    *hash = residency->prefetch_hash[residency->prefetch_first++];
     return gb_arena_item(&store->arena, base + residency->offset);
 }
 
@@ -458,7 +460,7 @@ enum gb_step gb_residency_step(struct goblin *store, const struct gb_demand *dem
     struct gb_residency *residency = &store->residency;
     *freed = 0;
     /* A promotion that may cut minimum heads needs the blocks that hold them. */
-    bool for_min_heads = demand->floors != GB_FLOORS_STAY && !demand->for_puts;
+    bool for_min_heads = demand->min_heads != GB_MIN_HEADS_KEEP && !demand->for_puts;
     if (residency->block == GB_NO_BLOCK &&
         !begin_walk(store, for_min_heads ? AIM_MIN_HEADS : AIM_BYTES)) {
         return GB_STEP_NOTHING;
@@ -537,8 +539,8 @@ static void adjust_threshold(struct goblin *store)
     bool stuck = kept > KEPT_MUCH && residency->threshold >= THRESHOLD_MAX;
     bool continues = residency->evicting && may_evict(store) && holds_few_values(store);
     bool evict = (stuck || continues) && gb_residency_is_crowded(store);
-    if (evict && !residency->told) {
-        residency->told = true; /* log once: `evicting` may change with every block */
+    if (evict && !residency->eviction_logged) {
+        residency->eviction_logged = true; /* log once: `evicting` may change with every block */
         gb_store_log(store, GOBLIN_LOG_WARN,
                      "memory of %llu bytes is too small for the keys of this store: %s; increase "
                      "the memory limit or store fewer objects",
@@ -572,7 +574,7 @@ static bool walk_block(struct goblin *store)
 {
     struct gb_residency *residency = &store->residency;
     prepare_eviction(store);
-    const struct gb_demand demand = {residency->threshold, GB_FLOORS_LESSER, true};
+    const struct gb_demand demand = {residency->threshold, GB_MIN_HEADS_CUT_BY_WORTH, true};
     enum gb_step step = GB_STEP_DEAD;
     while (step != GB_STEP_BLOCK) {
         uint32_t freed = 0;
@@ -625,7 +627,7 @@ static bool exceeds_limit_without_limbo(const struct gb_arena *arena)
 static void free_around_pins(struct goblin *store)
 {
     struct gb_residency *residency = &store->residency;
-    atomic_fetch_add(&residency->pressed, 1);
+    atomic_fetch_add(&residency->urgent_callers, 1);
     uint32_t passes = 2 * atomic_load(&store->arena.used) + 64;
     for (bool walked = true; walked && passes > 0 && exceeds_limit_without_limbo(&store->arena);
          passes--) {
@@ -634,10 +636,10 @@ static void free_around_pins(struct goblin *store)
         gb_residency_release(store);
         (void)pthread_mutex_unlock(&residency->lock);
     }
-    atomic_fetch_sub(&residency->pressed, 1);
+    atomic_fetch_sub(&residency->urgent_callers, 1);
 }
 
-void gb_residency_give_way(struct goblin *store)
+void gb_residency_shrink(struct goblin *store)
 {
     for (unsigned i = 0; i < SHRINK_TRIES && is_over_limit(store); i++) {
         (void)gb_residency_reclaim(store, GB_RESIDENCY_RESERVE);
@@ -648,7 +650,7 @@ void gb_residency_give_way(struct goblin *store)
     }
 }
 
-bool gb_residency_tidy(struct goblin *store)
+bool gb_residency_compact(struct goblin *store)
 {
     struct gb_residency *residency = &store->residency;
     (void)pthread_mutex_lock(&residency->lock);
@@ -672,12 +674,12 @@ void gb_residency_release(struct goblin *store)
     (void)gb_arena_release(&store->arena, stamp);
 }
 
-uint32_t gb_residency_look_ahead(struct goblin *store)
+uint32_t gb_residency_update_spare_target(struct goblin *store)
 {
     struct gb_residency *residency = &store->residency;
     uint32_t taken = atomic_exchange(&residency->renewals, 0);
     bool starved = atomic_exchange(&residency->starved, false);
-    uint32_t target = atomic_load(&residency->ahead);
+    uint32_t target = atomic_load(&residency->spare_target);
     uint32_t share = atomic_load(&store->arena.allowed) / SPARE_STARVED_SHARE;
     share = (uint32_t)gb_max(1, gb_min(share, UINT64_C(2) * SPARE_MAX));
     /* If puts used up the spare blocks, aim at one more than they took, and double the target, up
@@ -695,7 +697,7 @@ uint32_t gb_residency_look_ahead(struct goblin *store)
         target = (uint32_t)gb_max(target - 1, 1);
         residency->calm_rounds = 0;
     }
-    atomic_store(&residency->ahead, target);
+    atomic_store(&residency->spare_target, target);
     return target;
 }
 
@@ -711,7 +713,7 @@ bool gb_residency_try_renew(struct goblin *store, struct gb_cursor *cursor)
     if (!renewed) {
         atomic_store_explicit(&residency->starved, true, memory_order_relaxed);
     }
-    if (!renewed || gb_arena_available(&store->arena) < atomic_load(&residency->ahead)) {
+    if (!renewed || gb_arena_available(&store->arena) < atomic_load(&residency->spare_target)) {
         gb_store_wake(store, GB_MAINTENANCE);
     }
     return renewed;
@@ -749,11 +751,11 @@ bool gb_residency_renew(struct goblin *store, struct gb_cursor *cursor)
     bool renewed = walk_and_renew(store, cursor);
     if (!renewed) {
         /* Try again, and let the hand exceed the budget if readers pin the walked blocks. */
-        atomic_fetch_add(&residency->pressed, 1);
+        atomic_fetch_add(&residency->urgent_callers, 1);
         renewed = walk_and_renew(store, cursor);
-        atomic_fetch_sub(&residency->pressed, 1);
+        atomic_fetch_sub(&residency->urgent_callers, 1);
     }
-    if (renewed && gb_arena_available(&store->arena) < atomic_load(&residency->ahead)) {
+    if (renewed && gb_arena_available(&store->arena) < atomic_load(&residency->spare_target)) {
         gb_store_wake(store, GB_MAINTENANCE);
     }
     return renewed;

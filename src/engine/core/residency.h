@@ -31,19 +31,19 @@
 struct goblin;
 
 /* Number of upcoming items whose index buckets the clock hand prefetches. */
-#define GB_RESIDENCY_AHEAD 32u
+#define GB_RESIDENCY_PREFETCH 32u
 
 /* Selects the minimum heads that a walk may cut, leaving only the item's header and key. */
-enum gb_floors {
-    GB_FLOORS_STAY,
-    GB_FLOORS_UNREAD, /* those of objects that have not been read recently */
-    GB_FLOORS_LESSER, /* those worth less than the threshold */
+enum gb_min_heads {
+    GB_MIN_HEADS_KEEP,
+    GB_MIN_HEADS_CUT_UNREAD,   /* those of objects that have not been read recently */
+    GB_MIN_HEADS_CUT_BY_WORTH, /* those worth less than the threshold */
 };
 
 /* Selects the bytes that the clock hand may cut. */
 struct gb_demand {
     double threshold; /* bytes whose worth is no higher than this are cut */
-    enum gb_floors floors;
+    enum gb_min_heads min_heads;
     bool for_puts; /* the memory is for new objects, not for a promotion */
 };
 
@@ -54,7 +54,7 @@ struct gb_ram_claim {
     bool made;
     uint64_t hash;
     int64_t made_ms;
-    int64_t patience_bytes; /* the claim expires when walks have kept this many more bytes */
+    int64_t survivor_limit_bytes; /* the claim expires when walks have kept this many more bytes */
     struct gb_demand demand;
 };
 
@@ -68,25 +68,25 @@ struct gb_residency {
     uint32_t oldest_cold;  /* the oldest cold block at the time `block` was chosen */
     uint32_t offset;       /* position of the next item in `block` */
     /* [prefetch_first, prefetch_end) holds the key hashes of the next items. */
-    uint32_t ahead_first;
-    uint32_t ahead_end;
-    uint64_t ahead_hash[GB_RESIDENCY_AHEAD];
-    int64_t credit;            /* bytes that walks for candidates have freed, not yet spent */
-    double threshold;          /* the worth up to which bytes are cut for new objects */
-    bool evicting;             /* headers and keys alone fill memory: a cache evicts cold objects */
-    bool told;                 /* the warning about `evicting` has been logged */
-    uint32_t walked_live;      /* live bytes of `block` when its walk began */
-    uint32_t walked_kept;      /* bytes of `block` that have survived so far */
-    uint32_t last_kept;        /* bytes kept of the last live item that the hand met */
-    int64_t allowance_bytes;   /* copying that large candidates may still cause; see promote.c */
-    _Atomic uint32_t ahead;    /* blocks that the maintenance thread keeps free for puts */
-    _Atomic uint32_t renewals; /* blocks that puts requested since the last maintenance round */
+    uint32_t prefetch_first;
+    uint32_t prefetch_end;
+    uint64_t prefetch_hash[GB_RESIDENCY_PREFETCH];
+    int64_t credit;          /* bytes that walks for candidates have freed, not yet spent */
+    double threshold;        /* the worth up to which bytes are cut for new objects */
+    bool evicting;           /* headers and keys alone fill memory: a cache evicts cold objects */
+    bool eviction_logged;    /* the warning about `evicting` has been logged */
+    uint32_t walked_live;    /* live bytes of `block` when its walk began */
+    uint32_t walked_kept;    /* bytes of `block` that have survived so far */
+    uint32_t last_kept;      /* bytes kept of the last live item that the hand met */
+    int64_t allowance_bytes; /* copying that large candidates may still cause; see promote.c */
+    _Atomic uint32_t spare_target; /* blocks that the maintenance thread keeps free for puts */
+    _Atomic uint32_t renewals;     /* blocks that puts requested since the last maintenance round */
     /* Memory is short, and the hand has met expired items that only the cleaner may remove. */
-    _Atomic bool clogged;
-    _Atomic bool starved;         /* a put found no free block since the last maintenance round */
-    _Atomic uint32_t pressed;     /* callers that need the hand to walk even beyond the budget */
-    _Atomic uint32_t small_pause; /* reads of small objects to skip before the next attempt */
-    uint32_t small_backoff;       /* the length of the last such pause */
+    _Atomic bool needs_expiry;
+    _Atomic bool starved; /* a put found no free block since the last maintenance round */
+    _Atomic uint32_t urgent_callers; /* callers that need the hand to walk even beyond the budget */
+    _Atomic uint32_t small_pause;    /* reads of small objects to skip before the next attempt */
+    uint32_t small_backoff;          /* the length of the last such pause */
     struct gb_ram_claim claim;
     struct gb_cover cover;
     /* Maintenance rounds since spare_target was last too low or changed. Owned by that thread. */
@@ -115,7 +115,7 @@ bool gb_residency_is_crowded(struct goblin *store);
 #define GB_RESIDENCY_MARGIN 1u
 
 /* Blocks of address space beyond the budget, so that the hand can always copy a surviving item. */
-#define GB_RESIDENCY_SPARE 16u
+#define GB_RESIDENCY_EXTRA 16u
 
 /* Returns how many payload bytes of a new object are resident: its minimum head. */
 uint32_t gb_residency_initial(const struct goblin *store, uint64_t size);
@@ -135,16 +135,16 @@ static inline unsigned gb_heat_count(uint8_t heat, uint32_t epoch)
 /* Counts an access and returns the new count. Concurrent updates may be lost. Once the count has
  * reached `sample_from`, it is stored only if `sampled` is set, so that most accesses do not dirty
  * the item's cache line. */
-static inline unsigned gb_heat_touch_sparing(struct gb_item *item, uint32_t epoch,
+static inline unsigned gb_heat_touch_sampled(struct gb_item *item, uint32_t epoch,
                                              unsigned sample_from, bool sampled)
 {
-    uint8_t heat = atomic_load_explicit(&item->heat, memory_order_relaxed);
+    uint8_t heat = atomic_load_explicit(&item->accesses, memory_order_relaxed);
     unsigned count = gb_heat_count(heat, epoch);
     bool writes = count < sample_from || sampled;
     count += count < 15;
     uint8_t next = (uint8_t)(count << 4 | (epoch & 15u));
     if (writes && next != heat) {
-        atomic_store_explicit(&item->heat, next, memory_order_relaxed);
+        atomic_store_explicit(&item->accesses, next, memory_order_relaxed);
     }
     return count;
 }
@@ -152,7 +152,7 @@ static inline unsigned gb_heat_touch_sparing(struct gb_item *item, uint32_t epoc
 /* Counts an access, without sampling, and returns the new count. */
 static inline unsigned gb_heat_touch(struct gb_item *item, uint32_t epoch)
 {
-    return gb_heat_touch_sparing(item, epoch, 16, true);
+    return gb_heat_touch_sampled(item, epoch, 16, true);
 }
 
 /* Adds `requests` to the current epoch, and starts a new one after about six per object. */
@@ -162,7 +162,7 @@ void gb_residency_tick(struct goblin *store, uint64_t requests);
 
 /* Adapts spare_target to the number of blocks that puts have taken recently, and returns it.
  * Threads: the maintenance thread, once per round. */
-uint32_t gb_residency_look_ahead(struct goblin *store);
+uint32_t gb_residency_update_spare_target(struct goblin *store);
 
 /* Opens a new block for a lane's cursor, and moves the hand itself if the maintenance thread has
  * fallen behind. Returns false if no block is available now.
@@ -183,11 +183,11 @@ void gb_residency_serve_claim(struct goblin *store);
 /* Frees dead items by finishing the current walk, or else by walking one sparsely filled block.
  * Cuts no minimum head, and other bytes only of objects whose access count is 0. Returns false if
  * there is no such block. */
-bool gb_residency_tidy(struct goblin *store);
+bool gb_residency_compact(struct goblin *store);
 
 /* Frees the blocks above the arena's limit after that limit was lowered, except for blocks that
  * readers have pinned. Blocks: may wait for an RCU grace period. */
-void gb_residency_give_way(struct goblin *store);
+void gb_residency_shrink(struct goblin *store);
 
 /* Waits for an RCU grace period, then frees the unpinned blocks that were walked before it. */
 void gb_residency_release(struct goblin *store);

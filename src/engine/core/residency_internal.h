@@ -35,7 +35,7 @@ bool gb_ram_claim_is_vacant(struct goblin *store);
 void gb_ram_claim_make(struct goblin *store, uint64_t hash, uint32_t blocks,
                        const struct gb_demand *demand);
 /* Returns whether the key with this hash holds the active claim. */
-bool gb_ram_claim_is_of(const struct goblin *store, uint64_t hash);
+bool gb_ram_claim_is_for(const struct goblin *store, uint64_t hash);
 /* Ends the claim, because its object has taken the memory. */
 void gb_ram_claim_end(struct goblin *store);
 

@@ -60,7 +60,7 @@ int64_t gb_steady_import(struct gb_steady *steady, const struct goblin_options *
                          int64_t expires_ms);
 
 /* Returns whether an item's expiry was set before the open. Not valid in GB_STEADY_SETTLED. */
-static inline bool gb_steady_is_older(int64_t expires_ms)
+static inline bool gb_steady_predates_open(int64_t expires_ms)
 {
     return expires_ms != 0 && expires_ms % 2 == 0;
 }

@@ -23,7 +23,7 @@ void gb_store_log(const struct goblin *store, enum goblin_log_level level, const
     store->options.log(store->options.log_arg, level, line);
 }
 
-void gb_store_count_identities(struct goblin *store)
+void gb_store_count_superblock_writes(struct goblin *store)
 {
     for (unsigned i = 0; i < store->drive_count; i++) {
         struct gb_drive *drive = &store->drives[i];
@@ -39,13 +39,13 @@ void gb_store_count_identities(struct goblin *store)
 void gb_store_wake(struct goblin *store, uint32_t threads)
 {
     /* A thread whose bit was already set has been signalled before. */
-    uint32_t new_bits = threads & ~atomic_fetch_or(&store->poked, threads);
+    uint32_t new_bits = threads & ~atomic_fetch_or(&store->wake_bits, threads);
     if (new_bits == 0) {
         return;
     }
-    (void)pthread_mutex_lock(&store->keeper_lock);
+    (void)pthread_mutex_lock(&store->wake_lock);
     if ((new_bits & GB_MAINTENANCE) != 0) {
-        (void)pthread_cond_signal(&store->keeper.wake);
+        (void)pthread_cond_signal(&store->maintenance.wake);
     }
     if ((new_bits & (GB_SEALER | GB_FLUSHER)) != 0) {
         (void)pthread_cond_signal(&store->sealer.wake);
@@ -53,15 +53,15 @@ void gb_store_wake(struct goblin *store, uint32_t threads)
     if ((new_bits & GB_CLEANER) != 0) {
         (void)pthread_cond_signal(&store->cleaner.wake);
     }
-    (void)pthread_mutex_unlock(&store->keeper_lock);
+    (void)pthread_mutex_unlock(&store->wake_lock);
 }
 
-bool gb_store_ask_cleaner(struct goblin *store)
+bool gb_store_request_cleaning(struct goblin *store)
 {
     if (store->cleaner.running) {
         gb_store_wake(store, GB_SEALER | GB_CLEANER);
     } else {
-        store->round(store);
+        store->run_round(store);
     }
     return store->cleaner.running;
 }
@@ -81,7 +81,7 @@ static uint32_t arena_share(const struct goblin *store)
 {
     const struct gb_budget *budget = &store->budget;
     /* Read this first: its bytes move to another account, and must not be missed in both. */
-    uint64_t spent = atomic_load(&budget->coming);
+    uint64_t spent = atomic_load(&budget->incoming);
     spent += atomic_load(&budget->write) + atomic_load(&budget->read) +
              atomic_load(&budget->other) + index_reserve_bytes(store);
     uint64_t left = budget->total > spent ? budget->total - spent : 0;
@@ -90,7 +90,7 @@ static uint32_t arena_share(const struct goblin *store)
     /* With fewer blocks the clock hand cannot work. gb_store_open refuses a budget that starts so
      * low. */
     blocks = gb_max(blocks, 8);
-    return (uint32_t)gb_min(blocks, store->arena.block_count - GB_RESIDENCY_SPARE);
+    return (uint32_t)gb_min(blocks, store->arena.block_count - GB_RESIDENCY_EXTRA);
 }
 
 void gb_store_rebudget(struct goblin *store)
@@ -114,14 +114,14 @@ bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint6
         return false;
     }
     /* Shrink the arena before charging the account, so that the total never exceeds the budget. */
-    atomic_fetch_add(&store->budget.coming, bytes);
+    atomic_fetch_add(&store->budget.incoming, bytes);
     gb_store_rebudget(store);
-    gb_residency_give_way(store);
+    gb_residency_shrink(store);
     uint64_t taken = atomic_load(account);
     while (taken + bytes <= max_bytes &&
            !atomic_compare_exchange_weak(account, &taken, taken + bytes)) {
     }
-    atomic_fetch_sub(&store->budget.coming, bytes);
+    atomic_fetch_sub(&store->budget.incoming, bytes);
     gb_store_rebudget(store);
     return taken + bytes <= max_bytes;
 }
@@ -155,25 +155,25 @@ static uint64_t user_bytes(const struct gb_item *item)
     return gb_item_key_len(item) + gb_item_size(item);
 }
 
-void gb_store_disk_born(struct goblin *store, const struct gb_item *item)
+void gb_store_disk_add_live(struct goblin *store, const struct gb_item *item)
 {
     if (gb_item_ram_only(item)) {
         atomic_fetch_add_explicit(&store->admission.objects, 1, memory_order_relaxed);
         return;
     }
-    for_each_disk_range(store, item, gb_segments_born);
+    for_each_disk_range(store, item, gb_segments_add_live);
     atomic_fetch_add_explicit(&store->segments.live_user_bytes, user_bytes(item),
                               memory_order_relaxed);
 }
 
-void gb_store_disk_died(struct goblin *store, const struct gb_item *item)
+void gb_store_disk_remove_live(struct goblin *store, const struct gb_item *item)
 {
     if (gb_item_ram_only(item)) {
         GB_DEV_ASSERT(atomic_load(&store->admission.objects) > 0);
         atomic_fetch_sub_explicit(&store->admission.objects, 1, memory_order_relaxed);
         return;
     }
-    for_each_disk_range(store, item, gb_segments_died);
+    for_each_disk_range(store, item, gb_segments_sub_live);
     atomic_fetch_sub_explicit(&store->segments.live_user_bytes, user_bytes(item),
                               memory_order_relaxed);
 }
@@ -181,12 +181,12 @@ void gb_store_disk_died(struct goblin *store, const struct gb_item *item)
 void gb_store_move_locked(struct goblin *store, struct gb_item *item, uint64_t place,
                           struct gb_record *record)
 {
-    gb_item_tell(item, record);
+    gb_item_fill_record(item, record);
     record->sequence = gb_store_next_sequence(store);
-    gb_store_disk_died(store, item);
+    gb_store_disk_remove_live(store, item);
     atomic_store_explicit(&item->place, place, memory_order_relaxed);
     atomic_store_explicit(&item->sequence, record->sequence, memory_order_relaxed);
-    gb_store_disk_born(store, item);
+    gb_store_disk_add_live(store, item);
 }
 
 bool gb_store_amend_locked(struct goblin *store, struct gb_locked *locked, struct gb_item *item,
@@ -194,7 +194,7 @@ bool gb_store_amend_locked(struct goblin *store, struct gb_locked *locked, struc
 {
     struct gb_arena *arena = &store->arena;
     gb_store_note_expiry(store, record->expires_ms);
-    if (gb_item_holds(item, record)) {
+    if (gb_item_can_hold(item, record)) {
         gb_item_amend(item, record);
         return true;
     }
@@ -204,26 +204,26 @@ bool gb_store_amend_locked(struct goblin *store, struct gb_locked *locked, struc
     if (!gb_cursor_fits(arena, cursor, gb_shape_footprint(&shape))) {
         return false;
     }
-    uint64_t place = gb_cursor_lay(arena, cursor, gb_shape_footprint(&shape));
+    uint64_t place = gb_cursor_alloc(arena, cursor, gb_shape_footprint(&shape));
     struct gb_item *wide = gb_arena_item(arena, place);
     gb_item_copy(wide, item, &shape);
     gb_item_amend(wide, record);
-    gb_arena_born(arena, wide);
+    gb_arena_add_live(arena, wide);
     gb_index_replace_locked(locked, place);
-    gb_arena_died(arena, item);
+    gb_arena_remove_live(arena, item);
     return true;
 }
 
-void gb_store_disk_replaced(struct goblin *store, const struct gb_item *old,
-                            const struct gb_item *item)
+void gb_store_disk_replace_live(struct goblin *store, const struct gb_item *old,
+                                const struct gb_item *item)
 {
     if (gb_item_ram_only(item) || gb_item_ram_only(old)) {
-        gb_store_disk_born(store, item);
-        gb_store_disk_died(store, old);
+        gb_store_disk_add_live(store, item);
+        gb_store_disk_remove_live(store, old);
         return;
     }
-    for_each_disk_range(store, item, gb_segments_born);
-    for_each_disk_range(store, old, gb_segments_died);
+    for_each_disk_range(store, item, gb_segments_add_live);
+    for_each_disk_range(store, old, gb_segments_sub_live);
     /* Wraps around if the new object is smaller. */
     uint64_t growth = user_bytes(item) - user_bytes(old);
     if (growth != 0) {
@@ -236,13 +236,13 @@ void gb_store_forget_locked(struct goblin *store, struct gb_locked *locked,
 {
     if (gb_store_expired(store, gb_item_expiry(item))) {
         uint64_t hash = gb_index_hash(store->index, gb_item_key(item), gb_item_key_len(item));
-        gb_departed_note(&store->evictions.departed, hash, GB_DEPARTURE_EXPIRED);
+        gb_miss_causes_record(&store->evictions.miss_causes, hash, GB_MISS_CAUSE_EXPIRED);
     }
     gb_index_remove_locked(locked);
-    if (gb_ordered_kept(&store->ordered)) {
+    if (gb_ordered_is_active(&store->ordered)) {
         gb_ordered_remove(&store->ordered,
                           (struct goblin_slice){gb_item_key(item), gb_item_key_len(item)});
     }
-    gb_store_disk_died(store, item);
-    gb_arena_died(&store->arena, item);
+    gb_store_disk_remove_live(store, item);
+    gb_arena_remove_live(&store->arena, item);
 }

@@ -41,7 +41,7 @@ struct gb_unwritten;
 /* Times of the current run, which the file STATE passes to the next; see recovery/run_state.h. */
 struct gb_uptime {
     uint64_t downtime_ms; /* how long the store was closed before this run; 0: unknown */
-    bool counts;          /* a cache that is open for writing, and not by a maintenance tool */
+    bool is_serving;      /* a cache that is open for writing, and not by a maintenance tool */
     int64_t opened_ns;
     uint64_t sequence; /* the sequence number when the store was last recorded as running */
     struct gb_steady steady;
@@ -54,7 +54,7 @@ struct goblin {
     struct gb_io *io;
     struct gb_drive *drives;
     unsigned drive_count;
-    struct gb_state_note state;
+    struct gb_state_info state;
     struct gb_uptime uptime;
     bool keeps_keys; /* a cache must not evict for lack of RAM; see recovery/run_state.h */
 
@@ -84,28 +84,28 @@ struct goblin {
     _Atomic uint64_t pinned_bytes;    /* copied by pins of values in RAM only */
     pthread_mutex_t rescue_lock;      /* held while a stream is moved out of a failed segment */
     uint64_t epoch;
-    uint64_t opening_sequence; /* the last sequence number before those of this epoch */
+    uint64_t epoch_start_sequence; /* the last sequence number before those of this epoch */
 
     struct gb_tally tally; /* shared counters, including those of destroyed readers */
 
     pthread_mutex_t readers_lock;
     struct goblin_reader *readers;
 
-    struct gb_worker keeper;
+    struct gb_worker maintenance;
     struct gb_worker sealer;
     struct gb_worker cleaner;
     struct gb_worker checkpointer;
     struct gb_worker warmer;
-    void (*round)(struct goblin *store); /* gb_keeper_round, for a store without threads */
-    void (*purge)(struct goblin *store); /* gb_expire_all; both are set at open */
-    pthread_mutex_t keeper_lock;         /* the mutex for the threads' condition variables */
-    _Atomic bool keeper_stop;            /* all background threads must exit */
-    _Atomic uint32_t poked;              /* GB_MAINTENANCE etc.: the threads that have work */
+    void (*run_round)(struct goblin *store);     /* gb_keeper_round, for a store without threads */
+    void (*purge_expired)(struct goblin *store); /* gb_expire_all; both are set at open */
+    pthread_mutex_t wake_lock;  /* the mutex for the threads' condition variables */
+    _Atomic bool stopping;      /* all background threads must exit */
+    _Atomic uint32_t wake_bits; /* GB_MAINTENANCE etc.: the threads that have work */
     struct gb_throttle throttle;
     struct gb_cleaning cleaning;
     struct gb_footers footers;
-    _Atomic bool expiring;  /* some object has had an expiry since the open */
-    _Atomic bool forgetful; /* the log may hold objects that have left the index */
+    _Atomic bool expiring;          /* some object has had an expiry since the open */
+    _Atomic bool log_has_unindexed; /* the log may hold objects that have left the index */
     _Atomic bool warming;
     pthread_mutex_t checkpoint_lock; /* held while a checkpoint is written */
     uint64_t heads_salt; /* salt of the heads file that matches the loaded checkpoint; 0: none */
@@ -194,7 +194,7 @@ static inline void gb_store_count_read(struct goblin *store, uint64_t bytes)
 }
 
 /* Adds the drives' superblock writes and syncs since the last call to the store's counters. */
-void gb_store_count_identities(struct goblin *store);
+void gb_store_count_superblock_writes(struct goblin *store);
 
 static inline bool gb_expired(int64_t expires_ms, int64_t now_ms)
 {
@@ -244,10 +244,10 @@ void gb_store_wake(struct goblin *store, uint32_t threads);
 
 /* Requests free segments. Wakes the cleaner and returns true; in a store without background
  * threads, runs their round and returns false. The caller must hold no lock. */
-bool gb_store_ask_cleaner(struct goblin *store);
+bool gb_store_request_cleaning(struct goblin *store);
 
 /* Calls on_loss for a damaged value, or for an unreadable one that a cache reports as a miss. */
-static inline void gb_store_tell_loss(const struct goblin *store, const void *key, size_t key_len)
+static inline void gb_store_report_loss(const struct goblin *store, const void *key, size_t key_len)
 {
     if (store->options.on_loss != NULL) {
         store->options.on_loss(store->options.on_loss_arg, key, key_len);
@@ -269,17 +269,17 @@ static inline void gb_store_note_expiry(struct goblin *store, int64_t expires_ms
 }
 
 /* Notes that the item leaves the index without a tombstone, so the log may still hold it. */
-static inline void gb_store_forgetful(struct goblin *store, const struct gb_item *item)
+static inline void gb_store_note_unindexed(struct goblin *store, const struct gb_item *item)
 {
     if (!gb_item_ram_only(item)) {
-        atomic_store_explicit(&store->forgetful, true, memory_order_relaxed);
+        atomic_store_explicit(&store->log_has_unindexed, true, memory_order_relaxed);
     }
 }
 
 /* These add or subtract the live bytes of the object's record and extents, or count a RAM-only
  * object. */
-void gb_store_disk_born(struct goblin *store, const struct gb_item *item);
-void gb_store_disk_died(struct goblin *store, const struct gb_item *item);
+void gb_store_disk_add_live(struct goblin *store, const struct gb_item *item);
+void gb_store_disk_remove_live(struct goblin *store, const struct gb_item *item);
 
 /* Points the item to `place`, where its record was appended again. Fills `record` with a new
  * sequence number and the item's current metadata. The bucket must be locked. */
@@ -290,7 +290,7 @@ void gb_store_move_locked(struct goblin *store, struct gb_item *item, uint64_t p
 bool gb_store_amend_locked(struct goblin *store, struct gb_locked *locked, struct gb_item *item,
                            const struct gb_record *record, struct gb_cursor *cursor);
 /* Counts `item` as live and `old` as dead, skipping totals that the overwrite leaves unchanged. */
-void gb_store_disk_replaced(struct goblin *store, const struct gb_item *old,
-                            const struct gb_item *item);
+void gb_store_disk_replace_live(struct goblin *store, const struct gb_item *old,
+                                const struct gb_item *item);
 
 #endif

@@ -49,9 +49,10 @@ struct gb_cleaning {
     uint64_t expire_cursor;    /* position of the scan for expired objects in the index */
     _Atomic uint32_t failures; /* counts the rounds that found nothing to reclaim */
     _Atomic uint32_t waiting;  /* writers that are waiting for a free segment */
-    uint64_t room_objects;     /* number of objects at the last estimate of the checkpoint's size */
-    uint64_t room_bytes;       /* the result of that estimate */
-    bool pile_turn;            /* alternates: prefer lanes with many tombstones (gc/victim.c) */
+    uint64_t
+        checkpoint_objects; /* number of objects at the last estimate of the checkpoint's size */
+    uint64_t checkpoint_estimate_bytes; /* the result of that estimate */
+    bool prefer_tombstones; /* alternates: prefer lanes with many tombstones (gc/victim.c) */
 };
 
 /* The state that slows writers while free segments are short; see log/throttle.h. */

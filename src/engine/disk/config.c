@@ -287,8 +287,8 @@ static int report_conflict(struct goblin_error *error, const char *name, const c
         name, value, format_value(actual_text, name, actual), flag, value);
 }
 
-int gb_config_adopt(struct goblin_options *options, const struct gb_identity *identity,
-                    struct goblin_error *error)
+int gb_config_adopt_superblock(struct goblin_options *options, const struct gb_identity *identity,
+                               struct goblin_error *error)
 {
     if (options->size_bytes != 0 && options->size_bytes != identity->size_bytes) {
         return report_conflict(error, "size_bytes", "size", options->size_bytes,

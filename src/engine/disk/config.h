@@ -23,8 +23,8 @@ unsigned gb_config_lanes(const struct goblin_options *options, unsigned cpus);
 /* Copies the settings that were fixed at creation (size, segment size, lanes and mode) from a
  * drive's superblock into the options. Returns GOBLIN_EOPTION, with an explanation, if the options
  * conflict with them. */
-int gb_config_adopt(struct goblin_options *options, const struct gb_identity *identity,
-                    struct goblin_error *error);
+int gb_config_adopt_superblock(struct goblin_options *options, const struct gb_identity *identity,
+                               struct goblin_error *error);
 
 /* Returns the number of segment slots on each drive of a store of `size_bytes` with `drives`
  * drives. */

@@ -70,7 +70,7 @@ int gb_drives_choose_io(struct gb_io **io, const struct goblin_options *options,
         find_existing_dir(first_existing_dir(options), probe_dir, sizeof(probe_dir));
         int rc = gb_io_uring_create(io, options->read_only ? NULL : probe_dir, why, sizeof(why));
         if (rc >= 0 && (options->io == GOBLIN_IO_URING ||
-                        gb_io_uring_do_without(*io, options->log, options->log_arg) == 0)) {
+                        gb_io_uring_enable_fallback(*io, options->log, options->log_arg) == 0)) {
             return 0;
         }
         /* io_uring works, but its fallback backend could not be allocated. */
@@ -310,16 +310,16 @@ static int remove_file(struct gb_drive *drive, const char *name)
     return rc == -ENOENT ? 0 : rc;
 }
 
-void gb_drives_unmake(struct gb_drive *drives, unsigned count)
+void gb_drives_undo_create(struct gb_drive *drives, unsigned count)
 {
     for (unsigned i = 0; i < count; i++) {
-        if (drives[i].made) {
+        if (drives[i].created) {
             (void)remove_file(&drives[i], NAME);
         }
     }
 }
 
-int gb_drive_empty(struct gb_drive *drive)
+int gb_drive_erase(struct gb_drive *drive)
 {
     const struct gb_identity *identity = &drive->identity;
     int rc = 0;

@@ -42,11 +42,11 @@ void gb_drives_close(struct gb_drive *drives, unsigned count);
 
 /* Removes the superblocks of a store that gb_drives_open has just created and that is still
  * empty. */
-void gb_drives_unmake(struct gb_drive *drives, unsigned count);
+void gb_drives_undo_create(struct gb_drive *drives, unsigned count);
 
 /* Returns whether data has been lost since the store was last opened: a whole drive, or a
  * segment. */
-bool gb_drives_bereft(const struct gb_drive *drives, unsigned count);
+bool gb_drives_have_new_loss(const struct gb_drive *drives, unsigned count);
 
 /* Returns the newest epoch among the drives. */
 uint64_t gb_drives_epoch(const struct gb_drive *drives, unsigned count);
@@ -57,10 +57,10 @@ uint64_t gb_drives_epoch(const struct gb_drive *drives, unsigned count);
 uint64_t gb_drives_epoch_reached(const struct gb_drive *drives, unsigned count);
 
 /* The values that a new epoch records in the superblocks, in addition to the missing drives. */
-struct gb_passage {
+struct gb_epoch_params {
     /* The replay start: the sequence below which the log counts only through a checkpoint. */
-    uint64_t floor;
-    uint64_t beyond; /* the new epoch must exceed this one */
+    uint64_t replay_start;
+    uint64_t greater_than; /* the new epoch must exceed this one */
     /* A bit for each lane that may have segments outside its home drive. */
     uint32_t strayed;
 };
@@ -70,16 +70,16 @@ struct gb_passage {
  * between before any continues. A difference of one thus means a crash in this function, and a
  * greater one means a stale drive. If a write fails, marks the drive as `refused` and returns the
  * error. */
-int gb_drives_enter_epoch(struct gb_drive *drives, unsigned count, const struct gb_passage *params,
-                          struct goblin_error *error);
+int gb_drives_enter_epoch(struct gb_drive *drives, unsigned count,
+                          const struct gb_epoch_params *params, struct goblin_error *error);
 
 /* Adds the drives that gb_drives_enter_epoch marked as `refused`, with its `error`, to `refusals`.
  * Returns whether the open should start again: a drive was added, and others remain. */
-bool gb_drives_refused(const struct gb_drive *drives, unsigned count, int error,
-                       struct gb_refusals *refusals);
+bool gb_drives_collect_refusals(const struct gb_drive *drives, unsigned count, int error,
+                                struct gb_refusals *refusals);
 
 /* Sets and durably writes the epoch of a drive, in a store that has just been created. */
-int gb_drives_note_epoch(struct gb_drive *drive, uint64_t epoch);
+int gb_drives_write_epoch(struct gb_drive *drive, uint64_t epoch);
 
 /* Writes the drive's superblock again within the current epoch, including strayed lanes that an
  * earlier write failed to record. The caller holds gb_segments.superblock_lock. */
@@ -88,11 +88,11 @@ int gb_drives_note_again(struct gb_drive *drive);
 /* Writes a new mode to the superblock of every drive. If a crash interrupts that, the mode of
  * the first drive with the newest epoch applies. The caller must exclude other writers of
  * superblocks. */
-int gb_drives_note_mode(struct gb_drive *drives, unsigned count, enum goblin_mode mode);
+int gb_drives_write_mode(struct gb_drive *drives, unsigned count, enum goblin_mode mode);
 
 /* Records in the drive's superblock that `lane` has *strayed*: it has a segment outside its home
  * drive. If an earlier call failed to write that, tries again only with `retry`. The caller holds
  * gb_segments.superblock_lock. */
-int gb_drives_note_stray(struct gb_drive *drive, unsigned lane, bool retry);
+int gb_drives_record_strayed_lane(struct gb_drive *drive, unsigned lane, bool retry);
 
 #endif

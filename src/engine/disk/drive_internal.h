@@ -34,7 +34,7 @@ int gb_drive_sync_parents(struct gb_io *io, const char *dir);
 
 /* Durably removes the drive's segments, checkpoints and other data files, but not its
  * superblock. */
-int gb_drive_empty(struct gb_drive *drive);
+int gb_drive_erase(struct gb_drive *drive);
 
 /* Sets drive->direct if the options select direct I/O and the file system supports it, and sets
  * drive->alignment. */

@@ -27,14 +27,14 @@ struct gb_drive_cache {
         /* Samples taken; the next one goes to waits[count % GB_DRIVE_CACHE_SAMPLES]. */
         uint64_t count;
     } best, tried;
-    bool probing;      /* the step of `tried` is in use instead of that of `best` */
-    unsigned probes;   /* probes since `best` changed or the drive was last idle */
-    int64_t probed_ns; /* when a probe last began, synced or ended */
-    int64_t faded_ns;  /* when `reading` was last decremented */
+    bool probing;       /* the step of `tried` is in use instead of that of `best` */
+    unsigned probes;    /* probes since `best` changed or the drive was last idle */
+    int64_t probed_ns;  /* when a probe last began, synced or ended */
+    int64_t decayed_ns; /* when `reading` was last decremented */
 };
 
 /* Resets the count of unsynced bytes. Call it when a sync of the drive begins. */
-static inline void gb_drive_cache_emptied(struct gb_drive_cache *cache)
+static inline void gb_drive_cache_sync_started(struct gb_drive_cache *cache)
 {
     atomic_store_explicit(&cache->bytes, 0, memory_order_relaxed);
 }
@@ -48,36 +48,36 @@ struct gb_drive {
     struct gb_io *io;
     struct gb_file *identity_file; /* the superblock file, which holds the lock */
     struct gb_identity identity;
-    uint32_t strays_unwritten; /* bits of identity.strayed not yet written to this drive (B) */
-    bool rewrite_failed;       /* a rewrite failed, so the newest superblock may be torn (B) */
-    bool one_block;            /* only one of the two superblocks was valid at open */
+    uint32_t strayed_unwritten; /* bits of identity.strayed not yet written to this drive (B) */
+    bool rewrite_failed;        /* a rewrite failed, so the newest superblock may be torn (B) */
+    bool one_block;             /* only one of the two superblocks was valid at open */
     struct gb_alignment alignment;
     /* Segment files are opened for direct I/O. */
     bool direct;
     bool read_only;      /* files are opened read-only */
     bool full;           /* the last new file did not fit; retried when a file is needed (S) */
-    int lack_told;       /* the error that gb_segments_prepare last reported; 0: none (S) */
+    int reported_error;  /* the error that gb_segments_prepare last reported; 0: none (S) */
     int create_error;    /* from creating the last file; 0: none, or out of space (S) */
-    bool full_told;      /* gb_segments_prepare has reported `full` (S) */
+    bool full_reported;  /* gb_segments_prepare has reported `full` (S) */
     uint64_t writes;     /* superblock writes, of one block each, not yet added to the counters */
     uint64_t syncs;      /* superblock syncs not yet added to the counters */
     uint64_t read_bytes; /* size of the one superblock read at open */
     uint32_t parked;     /* number of parked slots; owned by the cleaner */
     unsigned failures;   /* segments that failed with a device error (S) */
     bool retired;        /* too many failures: not written until a health probe passes (S) */
-    uint32_t returns;    /* calls of gb_segments_reinstate_drive (S) */
+    uint32_t reinstatements; /* calls of gb_segments_reinstate_drive (S) */
     /* Serial number of the newest segment file. The files that existed at open all have number
      * 1. */
-    _Atomic uint32_t names;
-    _Atomic uint32_t names_safe; /* files up to this number have durable directory entries */
+    _Atomic uint32_t files_created;
+    _Atomic uint32_t files_durable; /* files up to this number have durable directory entries */
     struct gb_outage read_outage;
     struct gb_outage write_outage;
     struct gb_drive_cache cache;
-    bool made;    /* this open created the drive */
-    bool refused; /* writing the superblock of identity.epoch failed during this open */
-    bool missing; /* unavailable: `identity` is derived from other drives, segments are lost */
-    bool bereft;  /* its earlier contents are lost, and no superblock recorded that before */
-    bool pierced; /* a segment is lost: its file or both of its headers */
+    bool created;      /* this open created the drive */
+    bool refused;      /* writing the superblock of identity.epoch failed during this open */
+    bool missing;      /* unavailable: `identity` is derived from other drives, segments are lost */
+    bool newly_lost;   /* its earlier contents are lost, and no superblock recorded that before */
+    bool lost_segment; /* a segment is lost: its file or both of its headers */
 };
 
 #endif

@@ -83,7 +83,7 @@ static int create_superblocks(struct drive_set *set)
     }
     for (unsigned i = 0; i < set->count; i++) {
         struct gb_drive *drive = &set->drives[i];
-        drive->made = true;
+        drive->created = true;
         drive->identity = identity;
         drive->identity.drive = i;
         drive->identity.first_slot = i * identity.slot_count;
@@ -209,7 +209,7 @@ static int reuse_stale_drive(struct drive_set *set, struct gb_drive *drive)
     if (!may_readd(set)) {
         return continue_without(set, drive, why, advice);
     }
-    int rc = gb_drive_empty(drive);
+    int rc = gb_drive_erase(drive);
     rc = rc < 0 ? rc : write_provisional_superblock(set, drive);
     if (rc < 0) {
         char reason[160];
@@ -307,7 +307,7 @@ static int evaluate_drive(struct drive_set *set, struct gb_drive *drive, int cla
     bool known_lost = gb_identity_absent(newest, (unsigned)(drive - set->drives));
     bool stale = claim >= GB_CLAIM_BARE && drive->identity.epoch + 1 < newest->epoch;
     int rc = 0;
-    drive->bereft = (claim < GB_CLAIM_BARE || stale) && !known_lost;
+    drive->newly_lost = (claim < GB_CLAIM_BARE || stale) && !known_lost;
     if (claim < 0) {
         rc = continue_without(set, drive, goblin_strerror(claim), "restore or replace it");
     } else if (claim == GB_CLAIM_EMPTY) {
@@ -431,11 +431,11 @@ void gb_drives_close(struct gb_drive *drives, unsigned count)
     free(drives);
 }
 
-bool gb_drives_bereft(const struct gb_drive *drives, unsigned count)
+bool gb_drives_have_new_loss(const struct gb_drive *drives, unsigned count)
 {
     bool bereft = false;
     for (unsigned i = 0; i < count; i++) {
-        bereft |= drives[i].bereft || drives[i].pierced;
+        bereft |= drives[i].newly_lost || drives[i].lost_segment;
     }
     return bereft;
 }
@@ -457,7 +457,7 @@ uint64_t gb_drives_epoch_reached(const struct gb_drive *drives, unsigned count)
     bool torn = count > 1 && newest % 2 == 1;
     for (unsigned i = 0; i < count; i++) {
         const struct gb_drive *drive = &drives[i];
-        if (!drive->missing && !drive->bereft && drive->identity.epoch + 1 >= newest) {
+        if (!drive->missing && !drive->newly_lost && drive->identity.epoch + 1 >= newest) {
             torn &= drive->identity.epoch == newest && drive->one_block;
         }
     }
@@ -477,8 +477,8 @@ static int write_or_mark_refused(struct gb_drive *drive, struct goblin_error *er
     return rc;
 }
 
-bool gb_drives_refused(const struct gb_drive *drives, unsigned count, int error,
-                       struct gb_refusals *refusals)
+bool gb_drives_collect_refusals(const struct gb_drive *drives, unsigned count, int error,
+                                struct gb_refusals *refusals)
 {
     bool any = false;
     unsigned remaining = 0;
@@ -499,11 +499,11 @@ bool gb_drives_refused(const struct gb_drive *drives, unsigned count, int error,
 /* Sets the fields that only the last step of an epoch change records. Nothing else is written until
  * all present drives have taken that step. */
 static void set_final_fields(struct gb_drive *drives, unsigned count, struct gb_identity *identity,
-                             const struct gb_passage *params)
+                             const struct gb_epoch_params *params)
 {
     GB_DEV_ASSERT(count == 1 || identity->epoch % 2 == 0);
     identity->strayed = params->strayed;
-    identity->floor = params->floor;
+    identity->floor = params->replay_start;
     memset(identity->absent, 0, sizeof(identity->absent));
     for (unsigned i = 0; i < count; i++) {
         identity->absent[i / 8] |= (unsigned char)(drives[i].missing << i % 8);
@@ -517,7 +517,7 @@ static uint64_t max_possible_epoch(const struct gb_drive *drives, unsigned count
 {
     bool lost = false;
     for (unsigned i = 0; i < count; i++) {
-        lost |= drives[i].missing || drives[i].bereft;
+        lost |= drives[i].missing || drives[i].newly_lost;
     }
     return lost ? newest + 1 : newest;
 }
@@ -534,8 +534,8 @@ static int write_other_block(struct gb_drive *drive, uint64_t epoch, struct gobl
     return rc;
 }
 
-int gb_drives_enter_epoch(struct gb_drive *drives, unsigned count, const struct gb_passage *params,
-                          struct goblin_error *error)
+int gb_drives_enter_epoch(struct gb_drive *drives, unsigned count,
+                          const struct gb_epoch_params *params, struct goblin_error *error)
 {
     uint64_t min_epoch = UINT64_MAX;
     uint64_t max_epoch = 0;
@@ -546,7 +546,7 @@ int gb_drives_enter_epoch(struct gb_drive *drives, unsigned count, const struct 
         }
     }
     /* The new epoch, `last`, must exceed every epoch that any drive may have stored. */
-    max_epoch = gb_max(params->beyond, max_possible_epoch(drives, count, max_epoch));
+    max_epoch = gb_max(params->greater_than, max_possible_epoch(drives, count, max_epoch));
     max_epoch = gb_max(max_epoch, gb_drives_epoch_reached(drives, count));
     uint64_t last = count == 1 ? max_epoch + 1 : gb_align_down(max_epoch, 2) + 2;
     /* Advance all drives together, one epoch at a time. */
@@ -554,7 +554,7 @@ int gb_drives_enter_epoch(struct gb_drive *drives, unsigned count, const struct 
         for (unsigned i = 0; i < count; i++) {
             /* A drive with newly lost contents must stay stale until the last step records that
              * loss. */
-            bool skips = drives[i].bereft && epoch != last;
+            bool skips = drives[i].newly_lost && epoch != last;
             if (drives[i].missing || drives[i].identity.epoch >= epoch || skips) {
                 continue;
             }
@@ -571,7 +571,7 @@ int gb_drives_enter_epoch(struct gb_drive *drives, unsigned count, const struct 
     for (unsigned i = 0; i < count; i++) {
         /* A drive that skipped the earlier steps needs a current superblock in its other block
          * too. */
-        int rc = drives[i].missing || !drives[i].bereft
+        int rc = drives[i].missing || !drives[i].newly_lost
                      ? 0
                      : write_other_block(&drives[i], last - 1, error);
         if (rc < 0) {
@@ -582,20 +582,20 @@ int gb_drives_enter_epoch(struct gb_drive *drives, unsigned count, const struct 
     return 0;
 }
 
-int gb_drives_note_stray(struct gb_drive *drive, unsigned lane, bool retry)
+int gb_drives_record_strayed_lane(struct gb_drive *drive, unsigned lane, bool retry)
 {
     GB_DEV_ASSERT(lane < GB_LANES_MAX && !drive->missing);
     uint32_t bit = 1u << lane;
     if ((drive->identity.strayed & bit) != 0) {
-        return retry && (drive->strays_unwritten & bit) != 0 ? gb_drives_note_again(drive) : 0;
+        return retry && (drive->strayed_unwritten & bit) != 0 ? gb_drives_note_again(drive) : 0;
     }
     drive->identity.strayed |= bit;
-    drive->strays_unwritten |= bit;
+    drive->strayed_unwritten |= bit;
     /* Try twice. */
     return gb_drives_note_again(drive) == 0 ? 0 : gb_drives_note_again(drive);
 }
 
-int gb_drives_note_mode(struct gb_drive *drives, unsigned count, enum goblin_mode mode)
+int gb_drives_write_mode(struct gb_drive *drives, unsigned count, enum goblin_mode mode)
 {
     int rc = 0;
     for (unsigned i = 0; rc >= 0 && i < count; i++) {
@@ -610,7 +610,7 @@ int gb_drives_note_mode(struct gb_drive *drives, unsigned count, enum goblin_mod
     return rc;
 }
 
-int gb_drives_note_epoch(struct gb_drive *drive, uint64_t epoch)
+int gb_drives_write_epoch(struct gb_drive *drive, uint64_t epoch)
 {
     drive->identity.epoch = epoch;
     return gb_drive_write_identity(drive);
@@ -628,7 +628,7 @@ int gb_drives_note_again(struct gb_drive *drive)
     rc = gb_drive_write_identity(drive);
     drive->rewrite_failed = rc < 0;
     if (rc == 0) {
-        drive->strays_unwritten = 0;
+        drive->strayed_unwritten = 0;
     }
     return rc;
 }

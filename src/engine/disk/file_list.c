@@ -22,7 +22,7 @@ int gb_file_list_read(struct gb_segments *segments)
         const struct gb_drive *drive = &segments->drives[d];
         struct gb_segment *drive_segments = first_segment_of(segments, drive);
         struct gb_state_files files;
-        int found = drive->bereft ? 0 : gb_state_read_files(drive, &files);
+        int found = drive->newly_lost ? 0 : gb_state_read_files(drive, &files);
         if (found < 0) {
             return found;
         }
@@ -60,7 +60,7 @@ void gb_file_list_begin(struct gb_segments *segments)
         struct gb_segment *segment = &segments->table[i];
         if (segment->file == NULL) {
             atomic_store(&segment->listing, GB_FILE_UNLISTED);
-        } else if (segment->named && gb_segment_is_log(segment)) {
+        } else if (segment->in_checkpoint && gb_segment_is_log(segment)) {
             /* It was synced before the checkpoint was written. */
             atomic_store(&segment->listing, GB_FILE_SYNCED);
         }

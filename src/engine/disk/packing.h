@@ -14,13 +14,13 @@
 #include "base/bits.h"
 #include "engine/format/format.h"
 
-#define GB_EXTENT_LEAST (64 * GB_KIB) /* a shorter extent is not worth an EXTENT record */
+#define GB_EXTENT_MIN (64 * GB_KIB) /* a shorter extent is not worth an EXTENT record */
 
 struct gb_packing {
     uint64_t overhead_bytes; /* summary entries and alignment */
     uint64_t largest_bytes;  /* key and payload of the largest record */
     /* Overhead that appended_bytes may include, if set from a checkpoint. */
-    uint64_t doubtful_bytes;
+    uint64_t uncertain_bytes;
 };
 
 /* Adds one record, or one extent of a stream, to the estimate. */
@@ -30,7 +30,7 @@ static inline void gb_packing_add(struct gb_packing *packing, uint32_t key_len,
     /* The summary repeats the key. Long keys also leave gaps at the ends of write blocks. */
     uint64_t overhead = key_len + key_len / 2 + 56;
     if (extent) {
-        overhead += GB_EXTENT_LEAST + 2 * (uint64_t)GB_BLOCK;
+        overhead += GB_EXTENT_MIN + 2 * (uint64_t)GB_BLOCK;
     } else if (payload_len > GB_PACKED_MAX) {
         overhead += GB_BLOCK;
     }

@@ -38,18 +38,18 @@ int gb_segments_init(struct gb_segments *segments, struct gb_io *io, struct gb_d
     }
     for (unsigned d = 0; d < drive_count; d++) {
         const struct gb_identity *identity = &drives[d].identity;
-        atomic_store(&drives[d].names, 1);
+        atomic_store(&drives[d].files_created, 1);
         for (uint32_t i = 0; i < identity->slot_count; i++) {
             struct gb_segment *segment = &segments->table[identity->first_slot + i];
             segment->slot = identity->first_slot + i;
-            segment->name = 1;
+            segment->file_serial = 1;
             segment->drive = (uint8_t)d;
             (void)pthread_mutex_init(&segment->sync_lock, NULL);
         }
     }
     segments->free_count = segments->count;
     (void)pthread_mutex_init(&segments->lock, NULL);
-    (void)pthread_mutex_init(&segments->strays_lock, NULL);
+    (void)pthread_mutex_init(&segments->superblock_lock, NULL);
     (void)pthread_mutex_init(&segments->streams_lock, NULL);
     (void)pthread_cond_init(&segments->freed, NULL);
     return 0;
@@ -68,7 +68,7 @@ void gb_segments_fini(struct gb_segments *segments)
     }
     free(segments->table);
     (void)pthread_mutex_destroy(&segments->lock);
-    (void)pthread_mutex_destroy(&segments->strays_lock);
+    (void)pthread_mutex_destroy(&segments->superblock_lock);
     (void)pthread_mutex_destroy(&segments->streams_lock);
     (void)pthread_cond_destroy(&segments->freed);
     *segments = (struct gb_segments){0};
@@ -106,7 +106,7 @@ int gb_segment_open_file(struct gb_segments *segments, struct gb_segment *segmen
     rc = segments->io->ops->file_size(segment->file, &size);
     if (rc == 0 && size < segments->segment_bytes) {
         rc = segments->io->ops->file_allocate(segment->file, segments->segment_bytes);
-        segment->name = atomic_fetch_add(&drive->names, 1) + 1;
+        segment->file_serial = atomic_fetch_add(&drive->files_created, 1) + 1;
     }
     if (rc < 0) {
         segments->io->ops->file_close(segment->file);
@@ -157,7 +157,7 @@ static struct gb_segment *find_for_lane_locked(struct gb_segments *segments, uns
                                                bool with_file)
 {
     GB_ASSERT_LOCKED(&segments->lock);
-    unsigned home = gb_segments_home(segments, lane);
+    unsigned home = gb_segments_home_drive(segments, lane);
     struct gb_segment *segment = NULL;
     if (home < segments->drive_count) {
         segment = with_file ? find_on_drive_locked(segments, home, true) : NULL;
@@ -192,14 +192,14 @@ static int on_create_failed(struct gb_segments *segments, struct gb_segment *seg
     GB_DEV_ASSERT(segment->status == GB_SEGMENT_PREPARING || segment->status == GB_SEGMENT_OPEN);
     bool was_free = segment->status == GB_SEGMENT_PREPARING; /* still in free_count */
     struct gb_drive *drive = &segments->drives[segment->drive];
-    bool reported = no_space ? drive->full_told : was_free && drive->lack_told == error;
-    drive->lack_told = was_free ? error : drive->lack_told;
+    bool reported = no_space ? drive->full_reported : was_free && drive->reported_error == error;
+    drive->reported_error = was_free ? error : drive->reported_error;
     drive->create_error = no_space ? 0 : error;
     drive->full |= no_space;
-    drive->full_told |= no_space && was_free; /* only gb_segments_prepare reports it */
+    drive->full_reported |= no_space && was_free; /* only gb_segments_prepare reports it */
     bool usable = (was_free || gb_error_is_resource(error)) && !drive->retired;
     segment->status = usable ? GB_SEGMENT_FREE : GB_SEGMENT_LOST;
-    segment->spare = !usable;
+    segment->set_aside = !usable;
     if (usable && !was_free) {
         segments->free_count++;
     } else if (!usable && was_free) {
@@ -219,7 +219,7 @@ static void end_preparing_locked(struct gb_segments *segments, struct gb_segment
     if (segment->status == GB_SEGMENT_PREPARING) {
         bool retired = segments->drives[segment->drive].retired;
         segment->status = retired ? GB_SEGMENT_LOST : GB_SEGMENT_FREE;
-        segment->spare = retired;
+        segment->set_aside = retired;
         segments->free_count -= retired;
     }
 }
@@ -230,8 +230,8 @@ static void on_file_created(struct gb_segments *segments, struct gb_segment *seg
     (void)pthread_mutex_lock(&segments->lock);
     struct gb_drive *drive = &segments->drives[segment->drive];
     drive->full = false;
-    drive->full_told = false;
-    drive->lack_told = 0;
+    drive->full_reported = false;
+    drive->reported_error = 0;
     drive->create_error = 0;
     end_preparing_locked(segments, segment);
     (void)pthread_mutex_unlock(&segments->lock);
@@ -277,7 +277,7 @@ int gb_segments_prepare(struct gb_segments *segments, uint32_t ahead)
 
 static bool is_set_aside(const struct gb_segment *segment)
 {
-    return segment->status == GB_SEGMENT_LOST && segment->spare;
+    return segment->status == GB_SEGMENT_LOST && segment->set_aside;
 }
 
 static bool needs_file(const struct gb_segment *segment)
@@ -308,7 +308,7 @@ static struct gb_segment *find_nowait_locked(struct gb_segments *segments, unsig
                                              uint32_t reserve)
 {
     GB_ASSERT_LOCKED(&segments->lock);
-    unsigned home = gb_segments_home(segments, lane);
+    unsigned home = gb_segments_home_drive(segments, lane);
     if (count_ready_locked(segments) <= reserve) {
         return NULL;
     }
@@ -321,22 +321,22 @@ static void reset_locked(struct gb_segment *segment)
 {
     segment->used_bytes = 0;
     segment->packing = (struct gb_packing){.overhead_bytes = 0};
-    segment->guarded = false;
+    segment->has_needed_clear = false;
     segment->stuck = false;
     segment->cleaning.phase = GB_PHASE_NONE;
     segment->cleaning.failures = 0;
     segment->cleaning.collect = segment->cleaning.rewrite = (struct gb_backoff){0};
-    segment->has_rooms = false;
-    segment->outlived = false;
+    segment->has_extents = false;
+    segment->replacements_synced = false;
     atomic_store(&segment->dirty, false);
     atomic_store(&segment->unsafe, false);
     atomic_store(&segment->failing, false);
     atomic_store(&segment->damaged, false);
-    atomic_store(&segment->lack, 0);
+    atomic_store(&segment->resource_error, 0);
     atomic_store(&segment->written, 0);
     atomic_store(&segment->live_bytes, 0);
-    atomic_store(&segment->laid_bytes, 0);
-    atomic_store(&segment->kept_bytes, 0);
+    atomic_store(&segment->appended_bytes, 0);
+    atomic_store(&segment->tombstone_bytes, 0);
     atomic_store(&segment->batch, 0);
     atomic_store(&segment->marked_end, 0);
     atomic_store(&segment->records, 0);
@@ -344,7 +344,7 @@ static void reset_locked(struct gb_segment *segment)
     atomic_store(&segment->cleaning.stream_error, 0);
 }
 
-int gb_segments_take(struct gb_segments *segments, const struct gb_taking *request,
+int gb_segments_take(struct gb_segments *segments, const struct gb_segment_request *request,
                      struct gb_segment **out)
 {
     unsigned lane = request->lane;
@@ -355,7 +355,7 @@ int gb_segments_take(struct gb_segments *segments, const struct gb_taking *reque
     }
     (void)pthread_mutex_lock(&segments->lock);
     struct gb_segment *segment = NULL;
-    if (segments->free_count > reserve && request->at_hand) {
+    if (segments->free_count > reserve && request->nowait) {
         segment = find_nowait_locked(segments, lane, reserve);
     } else if (segments->free_count > reserve) {
         segment = find_for_lane_locked(segments, lane, count_ready_locked(segments) > reserve);
@@ -421,14 +421,14 @@ void gb_segments_reopen(struct gb_segments *segments, struct gb_segment *segment
 static int sync_dir_entry(struct gb_segments *segments, const struct gb_segment *segment)
 {
     struct gb_drive *drive = &segments->drives[segment->drive];
-    uint32_t created = atomic_load(&drive->names);
-    if (segment->name <= atomic_load(&drive->names_safe)) {
+    uint32_t created = atomic_load(&drive->files_created);
+    if (segment->file_serial <= atomic_load(&drive->files_durable)) {
         return 0;
     }
     int rc = segments->io->ops->sync_dir(segments->io, drive->dir);
     if (rc >= 0) {
         /* A race may lower it, which costs one more sync. */
-        atomic_store(&drive->names_safe, created);
+        atomic_store(&drive->files_durable, created);
     }
     return rc < 0 ? rc : 0;
 }
@@ -443,16 +443,16 @@ void gb_segments_sync_many(struct gb_segments *segments, struct gb_queue **queue
         /* A nonzero result makes gb_io_many skip the segment. */
         GB_DEV_ASSERT(i == 0 || list[i - 1]->slot < list[i]->slot); /* the lock order */
         (void)pthread_mutex_lock(&list[i]->sync_lock);
-        results[i] = atomic_load(&list[i]->unsafe) ? gb_segment_fault(list[i])
+        results[i] = atomic_load(&list[i]->unsafe) ? gb_segment_error(list[i])
                                                    : sync_dir_entry(segments, list[i]);
         results[i] = list[i]->file == NULL ? ALREADY_PARKED : results[i];
         syncs[i] = (struct gb_operation){.op = GB_OP_SYNC, .file = list[i]->file};
         requested += results[i] == 0;
-        gb_drive_cache_emptied(&segments->drives[list[i]->drive].cache);
+        gb_drive_cache_sync_started(&segments->drives[list[i]->drive].cache);
     }
     gb_io_many(queue, syncs, count, results);
-    if (segments->tally != NULL) {
-        gb_tally_add_shared(segments->tally, GB_COUNT_device_syncs, requested);
+    if (segments->counters != NULL) {
+        gb_tally_add_shared(segments->counters, GB_COUNT_device_syncs, requested);
     }
     for (unsigned i = 0; i < count; i++) {
         if (results[i] == 0 && atomic_load(&list[i]->listing) == GB_FILE_UNLISTED) {
@@ -511,12 +511,12 @@ static void retire_locked(struct gb_segments *segments, unsigned drive)
         struct gb_segment *segment = &segments->table[i];
         if (segment->drive == drive && segment->status == GB_SEGMENT_FREE) {
             segment->status = GB_SEGMENT_LOST;
-            segment->spare = true;
+            segment->set_aside = true;
             GB_DEV_ASSERT(segments->free_count > 0);
             segments->free_count--;
         } else if (segment->drive == drive && segment->status == GB_SEGMENT_OPEN &&
                    !atomic_exchange(&segment->failing, true)) {
-            segment->failed_in = segments->drives[drive].returns;
+            segment->failed_in_period = segments->drives[drive].reinstatements;
             atomic_fetch_add(&segments->failing_count, 1);
         }
     }
@@ -530,13 +530,13 @@ bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, 
     struct gb_drive *drive = &segments->drives[segment->drive];
     /* A segment counts against its drive once, at its first device error. */
     bool first_failure = !atomic_load(&segment->failing);
-    bool no_device_error = first_failure || atomic_load(&segment->lack) < 0; /* so far */
-    atomic_store(&segment->lack, no_device_error && is_resource ? error : 0);
+    bool no_device_error = first_failure || atomic_load(&segment->resource_error) < 0; /* so far */
+    atomic_store(&segment->resource_error, no_device_error && is_resource ? error : 0);
     atomic_store(&segment->failing, true);
     atomic_fetch_add(&segments->failing_count, first_failure);
     gb_outage_suspect(&drive->write_outage, error);
     if (no_device_error) {
-        segment->failed_in = drive->returns;
+        segment->failed_in_period = drive->reinstatements;
         drive->failures += !is_resource;
         if (drive->failures >= GB_DRIVE_FAILURES_MAX && !drive->retired) {
             retire_locked(segments, segment->drive);
@@ -554,7 +554,7 @@ void gb_segments_restore(struct gb_segments *segments, struct gb_segment *segmen
     GB_ASSERT(segment->status == GB_SEGMENT_SEALED);
     atomic_store(&segment->unsafe, false);
     atomic_store(&segment->failing, false);
-    atomic_store(&segment->lack, 0);
+    atomic_store(&segment->resource_error, 0);
     (void)pthread_mutex_unlock(&segments->lock);
     (void)pthread_mutex_unlock(&segment->sync_lock);
 }
@@ -568,7 +568,7 @@ void gb_segments_drain(struct gb_segments *segments, struct gb_segment *segment)
     (void)pthread_mutex_unlock(&segments->lock);
 }
 
-void gb_segments_strand(struct gb_segments *segments, struct gb_segment *segment)
+void gb_segments_mark_stuck(struct gb_segments *segments, struct gb_segment *segment)
 {
     (void)pthread_mutex_lock(&segments->lock);
     GB_DEV_ASSERT(segment->status == GB_SEGMENT_DRAINING && !segment->stuck);
@@ -578,7 +578,7 @@ void gb_segments_strand(struct gb_segments *segments, struct gb_segment *segment
     (void)pthread_mutex_unlock(&segments->lock);
 }
 
-void gb_segments_none(struct gb_segments *segments)
+void gb_segments_wake_waiters(struct gb_segments *segments)
 {
     (void)pthread_mutex_lock(&segments->lock);
     if (segments->draining_count == 0) {
@@ -587,7 +587,7 @@ void gb_segments_none(struct gb_segments *segments)
     (void)pthread_mutex_unlock(&segments->lock);
 }
 
-void gb_segments_keep(struct gb_segments *segments, struct gb_segment *segment)
+void gb_segments_unclaim(struct gb_segments *segments, struct gb_segment *segment)
 {
     (void)pthread_mutex_lock(&segments->lock);
     GB_DEV_ASSERT(segment->status == GB_SEGMENT_RECLAIMING);
@@ -603,7 +603,7 @@ uint32_t gb_segments_free_count(struct gb_segments *segments)
     return count;
 }
 
-bool gb_segments_retired(struct gb_segments *segments)
+bool gb_segments_all_retired(struct gb_segments *segments)
 {
     bool all = true;
     (void)pthread_mutex_lock(&segments->lock);
@@ -658,17 +658,17 @@ void gb_segments_end_borrow(struct gb_segments *segments, struct gb_segment *seg
     (void)pthread_mutex_unlock(&segments->lock);
 }
 
-void gb_segments_return(struct gb_segments *segments, unsigned drive)
+void gb_segments_reinstate_drive(struct gb_segments *segments, unsigned drive)
 {
     (void)pthread_mutex_lock(&segments->lock);
     segments->drives[drive].retired = false;
     segments->drives[drive].failures = 0;
-    segments->drives[drive].returns++;
+    segments->drives[drive].reinstatements++;
     for (uint32_t i = 0; i < segments->count; i++) {
         struct gb_segment *segment = &segments->table[i];
         if (segment->drive == drive && is_set_aside(segment)) {
             segment->status = GB_SEGMENT_FREE;
-            segment->spare = false;
+            segment->set_aside = false;
             atomic_store(&segment->failing, false);
             segments->free_count++;
         } else if (segment->drive == drive && segment->stuck) {
@@ -689,7 +689,7 @@ uint32_t gb_segments_used_count(struct gb_segments *segments)
     return count;
 }
 
-uint32_t gb_segments_coming_count(struct gb_segments *segments)
+uint32_t gb_segments_free_soon_count(struct gb_segments *segments)
 {
     (void)pthread_mutex_lock(&segments->lock);
     uint32_t count = free_count_locked(segments) + segments->draining_count;

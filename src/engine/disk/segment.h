@@ -32,7 +32,7 @@
 
 struct gb_segments {
     struct gb_io *io;
-    struct gb_tally *tally; /* for segment readers and syncs; may be NULL */
+    struct gb_tally *counters; /* for segment readers and syncs; may be NULL */
     struct gb_drive *drives;
     unsigned drive_count;
     uint64_t segment_bytes;
@@ -40,10 +40,10 @@ struct gb_segments {
     uint32_t count;
     struct gb_segment *table;
 
-    pthread_mutex_t lock;         /* taken in segment*.c only */
-    pthread_cond_t freed;         /* signalled when a segment becomes free */
-    pthread_mutex_t streams_lock; /* serializes gb_segments_sync_streams */
-    pthread_mutex_t strays_lock;  /* guards the drives' superblocks after open; a leaf */
+    pthread_mutex_t lock;            /* taken in segment*.c only */
+    pthread_cond_t freed;            /* signalled when a segment becomes free */
+    pthread_mutex_t streams_lock;    /* serializes gb_segments_sync_streams */
+    pthread_mutex_t superblock_lock; /* guards the drives' superblocks after open; a leaf */
     uint32_t free_count;
     uint32_t draining_count;
     _Atomic uint32_t held_count;
@@ -64,7 +64,7 @@ static inline struct gb_segment *gb_segment_at(struct gb_segments *segments, uin
 
 /* Returns the drive that a lane uses while it has space, so that all records of a key are on one
  * drive. Returns drive_count (none) if the lanes do not divide evenly among the drives. */
-static inline unsigned gb_segments_home(const struct gb_segments *segments, unsigned lane)
+static inline unsigned gb_segments_home_drive(const struct gb_segments *segments, unsigned lane)
 {
     unsigned lanes = segments->drives[0].identity.lanes;
     bool even = lanes % segments->drive_count == 0;
@@ -79,18 +79,18 @@ int gb_segment_path(const struct gb_segments *segments, uint32_t slot, char *pat
 int gb_segment_open_file(struct gb_segments *segments, struct gb_segment *segment, bool create);
 
 /* The arguments of gb_segments_take. */
-struct gb_taking {
+struct gb_segment_request {
     unsigned lane;
     uint64_t generation; /* for the segment that is taken */
     /* Free segments to leave; as many must keep a file, unless more can be created. */
     uint32_t reserve;
-    bool at_hand; /* take only one that has a file, on the lane's home drive if any */
+    bool nowait; /* take only one that has a file, on the lane's home drive if any */
 };
 
 /* Takes a free segment for a lane, with its file open and preallocated. Returns -ENOSPC if none is
  * free or its file does not fit, or another error of the file system. Except after a resource
  * error, the failed slot is set aside. */
-int gb_segments_take(struct gb_segments *segments, const struct gb_taking *request,
+int gb_segments_take(struct gb_segments *segments, const struct gb_segment_request *request,
                      struct gb_segment **out);
 
 /* Returns a segment that was just taken but is unusable because of the resource error `error`, as
@@ -109,7 +109,7 @@ int gb_segments_creation_error(struct gb_segments *segments, uint32_t reserve);
 void gb_segments_park(struct gb_segments *segments, unsigned drive, uint32_t count,
                       uint32_t reserve);
 /* Clears `full` on all drives. Call it after freeing space in their file systems. */
-void gb_segments_hope(struct gb_segments *segments);
+void gb_segments_clear_full(struct gb_segments *segments);
 
 /* Moves a segment from open to sealed. */
 void gb_segments_seal(struct gb_segments *segments, struct gb_segment *segment);
@@ -158,9 +158,9 @@ bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, 
 void gb_segments_restore(struct gb_segments *segments, struct gb_segment *segment);
 
 /* Returns the error for callers that wait for a failing segment. */
-static inline int gb_segment_fault(const struct gb_segment *segment)
+static inline int gb_segment_error(const struct gb_segment *segment)
 {
-    int error = atomic_load(&segment->lack);
+    int error = atomic_load(&segment->resource_error);
     return error < 0 ? error : -EIO;
 }
 
@@ -168,18 +168,18 @@ static inline int gb_segment_fault(const struct gb_segment *segment)
  * may. */
 void gb_segments_drain(struct gb_segments *segments, struct gb_segment *segment);
 /* Keeps a draining segment whose headers could not be wiped, until its drive is reinstated. */
-void gb_segments_strand(struct gb_segments *segments, struct gb_segment *segment);
+void gb_segments_mark_stuck(struct gb_segments *segments, struct gb_segment *segment);
 /* Frees a draining segment or, if it was failing, sets it aside until its drive is reinstated.
  * Returns false if the segment still has pins or readers, and is held instead. */
 bool gb_segments_free(struct gb_segments *segments, struct gb_segment *segment);
 /* Wakes the threads in gb_segments_wait when nothing can be freed, so that they retry or give up.
  * Does nothing while a segment is draining, because that one is worth waiting for. */
-void gb_segments_none(struct gb_segments *segments);
+void gb_segments_wake_waiters(struct gb_segments *segments);
 /* Moves a segment that could not be emptied from reclaiming back to sealed. */
-void gb_segments_keep(struct gb_segments *segments, struct gb_segment *segment);
+void gb_segments_unclaim(struct gb_segments *segments, struct gb_segment *segment);
 
 /* Returns whether every drive that is present has been retired. */
-bool gb_segments_retired(struct gb_segments *segments);
+bool gb_segments_all_retired(struct gb_segments *segments);
 bool gb_segments_is_retired(struct gb_segments *segments, unsigned drive);
 /* Returns whether the drive has segments that are set aside or stuck. */
 bool gb_segments_has_set_aside(struct gb_segments *segments, unsigned drive);
@@ -189,14 +189,14 @@ struct gb_segment *gb_segments_borrow(struct gb_segments *segments, unsigned dri
 void gb_segments_end_borrow(struct gb_segments *segments, struct gb_segment *segment);
 /* Makes a drive writable after it has passed a probe, and releases its set-aside or stuck
  * segments. */
-void gb_segments_return(struct gb_segments *segments, unsigned drive);
+void gb_segments_reinstate_drive(struct gb_segments *segments, unsigned drive);
 
 /* Returns the number of free segments that can be taken. On a full drive, these need a file. */
 uint32_t gb_segments_free_count(struct gb_segments *segments);
 /* Returns the number of segments that are not free. Unusable free ones count as free. */
 uint32_t gb_segments_used_count(struct gb_segments *segments);
 /* Returns gb_segments_free_count plus the draining segments, which will soon be free. */
-uint32_t gb_segments_coming_count(struct gb_segments *segments);
+uint32_t gb_segments_free_soon_count(struct gb_segments *segments);
 
 /* Returns the number of segments that are empty but may still have readers. */
 uint32_t gb_segments_draining_count(struct gb_segments *segments);
@@ -223,13 +223,14 @@ static inline uint64_t gb_span(uint32_t key_len, uint64_t payload_len)
 }
 
 /* Counts a record or extent that was appended to the segment. The caller holds the lane's lock. */
-static inline void gb_segment_count_laid(struct gb_segment *segment, const struct gb_record *record)
+static inline void gb_segment_count_appended(struct gb_segment *segment,
+                                             const struct gb_record *record)
 {
     bool extent = record->type == GB_RECORD_EXTENT;
     uint64_t payload = extent ? record->size : gb_record_inline_len(record);
     uint64_t span = gb_span(record->key_len, payload);
-    atomic_fetch_add_explicit(&segment->laid_bytes, span, memory_order_relaxed);
-    segment->has_rooms |= extent;
+    atomic_fetch_add_explicit(&segment->appended_bytes, span, memory_order_relaxed);
+    segment->has_extents |= extent;
     /* No other thread changes `records`, so a load and a store save an atomic addition per put. */
     int64_t records = atomic_load_explicit(&segment->records, memory_order_relaxed);
     atomic_store_explicit(&segment->records, records + !extent, memory_order_relaxed);
@@ -238,7 +239,7 @@ static inline void gb_segment_count_laid(struct gb_segment *segment, const struc
         atomic_store(&segment->batch, record->link);
     }
     if (!extent && record->type != GB_RECORD_PUT) {
-        atomic_fetch_add_explicit(&segment->kept_bytes, span, memory_order_relaxed);
+        atomic_fetch_add_explicit(&segment->tombstone_bytes, span, memory_order_relaxed);
     }
 }
 
@@ -247,13 +248,13 @@ uint64_t gb_segments_live_bytes(const struct gb_segments *segments);
 
 /* These two add a record's span to, or subtract it from, the live bytes of the segment at
  * `place`. */
-static inline void gb_segments_born(struct gb_segments *segments, uint64_t place, uint64_t span)
+static inline void gb_segments_add_live(struct gb_segments *segments, uint64_t place, uint64_t span)
 {
     atomic_fetch_add_explicit(&gb_segment_at(segments, place)->live_bytes, span,
                               memory_order_relaxed);
 }
 
-static inline void gb_segments_died(struct gb_segments *segments, uint64_t place, uint64_t span)
+static inline void gb_segments_sub_live(struct gb_segments *segments, uint64_t place, uint64_t span)
 {
     atomic_fetch_sub_explicit(&gb_segment_at(segments, place)->live_bytes, span,
                               memory_order_relaxed);

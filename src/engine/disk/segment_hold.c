@@ -15,11 +15,11 @@ static void free_locked(struct gb_segments *segments, struct gb_segment *segment
     GB_ASSERT_LOCKED(&segments->lock);
     GB_DEV_ASSERT(segment->status == GB_SEGMENT_DRAINING || segment->status == GB_SEGMENT_HELD);
     const struct gb_drive *drive = &segments->drives[segment->drive];
-    bool healthy = !atomic_load(&segment->failing) || atomic_load(&segment->lack) < 0 ||
-                   segment->failed_in < drive->returns;
+    bool healthy = !atomic_load(&segment->failing) || atomic_load(&segment->resource_error) < 0 ||
+                   segment->failed_in_period < drive->reinstatements;
     if (drive->retired || !healthy) {
         segment->status = GB_SEGMENT_LOST;
-        segment->spare = true;
+        segment->set_aside = true;
     } else {
         atomic_store(&segment->failing, false);
         segment->status = GB_SEGMENT_FREE;
@@ -72,8 +72,8 @@ bool gb_segments_free(struct gb_segments *segments, struct gb_segment *segment)
     return !held;
 }
 
-bool gb_segments_enter(struct gb_segments *segments, struct gb_segment *segment,
-                       uint64_t generation)
+bool gb_segments_add_reader(struct gb_segments *segments, struct gb_segment *segment,
+                            uint64_t generation)
 {
     (void)pthread_mutex_lock(&segments->lock);
     bool intact = (gb_segment_is_log(segment) || segment->status == GB_SEGMENT_HELD) &&
@@ -83,7 +83,7 @@ bool gb_segments_enter(struct gb_segments *segments, struct gb_segment *segment,
     return intact;
 }
 
-uint32_t gb_segments_release(struct gb_segments *segments, bool force)
+uint32_t gb_segments_free_held(struct gb_segments *segments, bool force)
 {
     if (atomic_load(&segments->held_count) == 0) {
         return 0;

@@ -14,12 +14,12 @@ void gb_segment_count_pin(struct gb_segment *segment, uint64_t generation, bool 
 
 /* Increments segment->readers and returns true, if the segment still holds the data of `generation`
  * and is not failing. Otherwise returns false. */
-bool gb_segments_enter(struct gb_segments *segments, struct gb_segment *segment,
-                       uint64_t generation);
+bool gb_segments_add_reader(struct gb_segments *segments, struct gb_segment *segment,
+                            uint64_t generation);
 
 /* Frees the held segments that have neither pins nor readers. If there are none and `force` is set,
  * frees the oldest one that has pins but no readers. Returns the number freed. Threads: the
  * cleaner. */
-uint32_t gb_segments_release(struct gb_segments *segments, bool force);
+uint32_t gb_segments_free_held(struct gb_segments *segments, bool force);
 
 #endif

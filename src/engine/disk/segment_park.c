@@ -68,7 +68,7 @@ static void unpark_one(struct gb_segments *segments, struct gb_drive *drive)
     struct gb_segment *segment = find_by_status_locked(segments, drive, GB_SEGMENT_PARKED);
     GB_DEV_ASSERT(segment != NULL && drive->parked > 0);
     segment->status = drive->retired ? GB_SEGMENT_LOST : GB_SEGMENT_FREE;
-    segment->spare = drive->retired;
+    segment->set_aside = drive->retired;
     segments->free_count += !drive->retired;
     drive->parked--;
     (void)pthread_cond_broadcast(&segments->freed);
@@ -93,7 +93,7 @@ void gb_segments_park(struct gb_segments *segments, unsigned drive, uint32_t cou
     }
 }
 
-void gb_segments_hope(struct gb_segments *segments)
+void gb_segments_clear_full(struct gb_segments *segments)
 {
     (void)pthread_mutex_lock(&segments->lock);
     for (unsigned i = 0; i < segments->drive_count; i++) {

@@ -40,7 +40,7 @@ static void init(struct gb_segment_reader *reader, const struct gb_segments *seg
         .segment = segment,
         .drive = &segments->drives[segment->drive],
         .segment_bytes = segments->segment_bytes,
-        .tally = segments->tally,
+        .counters = segments->counters,
     };
 }
 
@@ -93,7 +93,7 @@ void gb_segment_reader_read_ahead(struct gb_segment_reader *reader, struct gb_re
     gb_readahead_begin(ahead, reader->segment->file, end_of_records(reader));
 }
 
-void gb_segment_reader_forget(struct gb_segment_reader *reader)
+void gb_segment_reader_invalidate(struct gb_segment_reader *reader)
 {
     reader->window_len = 0;
 }
@@ -161,9 +161,9 @@ int gb_segment_reader_at(struct gb_segment_reader *reader, uint64_t offset, uint
         memset(reader->window + n, 0, want - (uint64_t)n);
         reader->window_offset = from;
         reader->window_len = want;
-        if (reader->tally != NULL) {
-            gb_tally_add_shared(reader->tally, GB_COUNT_device_reads, 1);
-            gb_tally_add_shared(reader->tally, GB_COUNT_device_read_bytes, (uint64_t)n);
+        if (reader->counters != NULL) {
+            gb_tally_add_shared(reader->counters, GB_COUNT_device_reads, 1);
+            gb_tally_add_shared(reader->counters, GB_COUNT_device_read_bytes, (uint64_t)n);
         }
     }
     GB_DEV_ASSERT(offset + len <= reader->window_offset + reader->window_len);
@@ -182,8 +182,8 @@ static int compare_checksums(struct gb_segment_reader *reader, const struct gb_p
     int rc = gb_segment_reader_at(reader, table + first * GB_SUM_SIZE, count * GB_SUM_SIZE, &bytes);
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
         uint64_t stored = gb_load_le64(bytes + (size_t)i * GB_SUM_SIZE);
-        bool passes =
-            stored == checksums[i] || (part->marks_pass && stored == gb_marked_sum(checksums[i]));
+        bool passes = stored == checksums[i] ||
+                      (part->accept_marked && stored == gb_marked_checksum(checksums[i]));
         rc = passes ? 0 : GOBLIN_ECORRUPT;
     }
     return rc;
@@ -224,9 +224,10 @@ int gb_segment_reader_payload(struct gb_segment_reader *reader, uint64_t offset,
     return gb_segment_reader_part(reader, &whole, out);
 }
 
-int gb_segment_reader_complete(struct gb_segment_reader *reader, uint64_t offset, uint64_t len)
+int gb_segment_reader_check_complete(struct gb_segment_reader *reader, uint64_t offset,
+                                     uint64_t len)
 {
-    const struct gb_part whole = {.offset = offset, .len = len, .to = len, .marks_pass = true};
+    const struct gb_part whole = {.offset = offset, .len = len, .to = len, .accept_marked = true};
     return gb_segment_reader_part(reader, &whole, NULL);
 }
 
@@ -472,7 +473,8 @@ static int report_bad_header(struct gb_segment_reader *reader, uint64_t offset, 
     struct gb_record *record = &discard.entry.record;
     if (len < GB_RECORD_HEADER || gb_segment_reader_at(reader, offset, len, &bytes) < 0 ||
         gb_record_decode(record, reader->segment->salt, offset, bytes, len) >= 0 ||
-        !gb_record_guess(record, bytes) || record->sequence <= reader->segment->generation) {
+        !gb_record_decode_unverified(record, bytes) ||
+        record->sequence <= reader->segment->generation) {
         return 0;
     }
     record->key_len = (uint16_t)gb_min(record->key_len, len - GB_RECORD_HEADER);
@@ -509,7 +511,8 @@ static int scan_records(struct gb_segment_reader *reader, gb_segment_reader_fn v
         bool valid = found;
         /* Verify the payload. An EXTENT record only reserves space, which need not be filled. */
         if (valid && entry.record.type != GB_RECORD_EXTENT && layout.payload_len > 0) {
-            rc = gb_segment_reader_complete(reader, layout.payload_offset, layout.payload_len);
+            rc =
+                gb_segment_reader_check_complete(reader, layout.payload_offset, layout.payload_len);
             if (rc < 0 && rc != GOBLIN_ECORRUPT && rc != -ENODATA) {
                 return rc;
             }

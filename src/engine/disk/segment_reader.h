@@ -39,7 +39,7 @@ struct gb_segment_reader {
     bool bad_block; /* the last failed read hit a bad block, not an outage (drive_read.h) */
     const struct gb_segment_reader_losses *losses; /* NULL: a bad block is an error */
     void *losses_arg;
-    struct gb_tally *tally;     /* where device reads are counted, or NULL */
+    struct gb_tally *counters;  /* where device reads are counted, or NULL */
     struct gb_readahead *ahead; /* tried before the file itself, or NULL */
     /* If not NULL, receives the entries of a summary in groups, before they are visited. Returns a
      * mask with bit i set if entries[i] needs no visit. */
@@ -64,7 +64,7 @@ void gb_segment_reader_read_ahead(struct gb_segment_reader *reader, struct gb_re
 void gb_segment_reader_close(struct gb_segment_reader *reader);
 
 /* Discards the contents of the window. Call it after the segment has been written to. */
-void gb_segment_reader_forget(struct gb_segment_reader *reader);
+void gb_segment_reader_invalidate(struct gb_segment_reader *reader);
 
 /* Points *bytes at the `len` bytes (at most 64 KiB) at `offset`. The pointer is valid until the
  * next call on this reader. Returns 0 or a negative errno; -ENODATA past the end of the segment. */
@@ -78,7 +78,8 @@ int gb_segment_reader_payload(struct gb_segment_reader *reader, uint64_t offset,
 
 /* Checks that a payload was written completely. Like gb_segment_reader_payload, but accepts units
  * that are marked as damaged (damaged_units.h). */
-int gb_segment_reader_complete(struct gb_segment_reader *reader, uint64_t offset, uint64_t len);
+int gb_segment_reader_check_complete(struct gb_segment_reader *reader, uint64_t offset,
+                                     uint64_t len);
 
 /* Returns 1 if the segment has a valid footer, 0 if it has none, or a negative errno. */
 int gb_segment_reader_has_footer(struct gb_segment_reader *reader);
@@ -90,7 +91,7 @@ struct gb_part {
     uint64_t from;   /* relative to the payload; a multiple of GB_UNIT */
     uint64_t to;     /* a multiple of GB_UNIT, or `len` */
     /* Units that are marked as damaged count as valid. */
-    bool marks_pass;
+    bool accept_marked;
 };
 
 /* Like gb_segment_reader_payload, for a part of a payload. The byte at `from` goes to out[0]. */

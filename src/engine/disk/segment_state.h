@@ -49,7 +49,7 @@ enum gb_segment_phase {
     GB_PHASE_REWRITTEN,  /* a sync failed, and its data was written again in place: see rewrite.h */
     GB_PHASE_UNREADABLE, /* a bad block prevented some of its records from being moved */
     GB_PHASE_EMPTIED,    /* its records were moved; it is freed when the copies are durable */
-    GB_PHASE_BURIED,     /* its headers could not be wiped, so its keys got tombstones elsewhere */
+    GB_PHASE_TOMBSTONED, /* its headers could not be wiped, so its keys got tombstones elsewhere */
 };
 
 /* Owned by the cleaner; other threads read only `error` and `stream_error`. */
@@ -69,11 +69,11 @@ struct gb_segment {
     /* Random seed of the checksums in this generation. */
     uint64_t salt;
     _Atomic uint64_t live_bytes; /* gb_span of the records and extents that the index refers to */
-    _Atomic uint64_t laid_bytes; /* gb_span of all records and extents, live or dead */
-    _Atomic uint64_t batch;      /* the latest batch with a record here; 0: none */
+    _Atomic uint64_t appended_bytes; /* gb_span of all records and extents, live or dead */
+    _Atomic uint64_t batch;          /* the latest batch with a record here; 0: none */
     /* The part of appended_bytes in deletes, metadata updates and other records that hold no value.
      * Garbage collection must move them while the lane has an older segment. */
-    _Atomic uint64_t kept_bytes;
+    _Atomic uint64_t tombstone_bytes;
     _Atomic uint64_t written;    /* all bytes below this offset have been written to the device */
     _Atomic uint64_t marked_end; /* no record with a marked (damaged) unit ends after this offset */
     _Atomic int64_t records;     /* records that it must contain, excluding EXTENT and SUMMARY */
@@ -83,43 +83,46 @@ struct gb_segment {
     _Atomic uint64_t pins;       /* pin count and generation: see segment_hold.c */
     _Atomic uint32_t pending;    /* extents still being streamed */
     _Atomic bool stream_dirty;   /* has unsynced writes of streams */
-    _Atomic bool dirty;          /* has unsynced writes of its lane: see gb_lane_clean */
-    _Atomic bool unsafe;  /* a sync failed, so all later ones fail too: see gb_segment_sync */
-    _Atomic bool failing; /* a write or sync failed: it takes no more records */
-    _Atomic bool damaged; /* a value in it has failed its checksum */
-    _Atomic int lack;     /* why it is failing, if for a resource error; otherwise 0 */
+    _Atomic bool dirty;          /* has unsynced writes of its lane: see gb_lane_mark_clean */
+    _Atomic bool unsafe;        /* a sync failed, so all later ones fail too: see gb_segment_sync */
+    _Atomic bool failing;       /* a write or sync failed: it takes no more records */
+    _Atomic bool damaged;       /* a value in it has failed its checksum */
+    _Atomic int resource_error; /* why it is failing, if for a resource error; otherwise 0 */
     uint32_t slot;
-    uint32_t name; /* the drive's files_created when this file was created */
+    uint32_t file_serial; /* the drive's files_created when this file was created */
     uint8_t drive;
     uint8_t lane;
     /* An enum gb_segment_status; guarded by the lock of the table. */
     uint8_t status;
     _Atomic uint8_t listing; /* enum gb_file_listing */
-    bool guarded;            /* holds a CLEAR that older segments of its lane still need */
-    bool stuck;     /* draining, but wiping its headers failed; retried after a health probe */
-    bool cramped;   /* collecting it failed for lack of a free segment; owned by the cleaner */
-    bool named;     /* the checkpoint that was loaded lists this segment */
-    bool held;      /* that checkpoint also lists objects in it */
-    bool has_rooms; /* may contain extents of streams; guarded by its lane's lock */
+    bool has_needed_clear;   /* holds a CLEAR that older segments of its lane still need */
+    bool stuck;         /* draining, but wiping its headers failed; retried after a health probe */
+    bool no_space;      /* collecting it failed for lack of a free segment; owned by the cleaner */
+    bool in_checkpoint; /* the checkpoint that was loaded lists this segment */
+    bool live_in_checkpoint; /* that checkpoint also lists objects in it */
+    bool has_extents;        /* may contain extents of streams; guarded by its lane's lock */
     /* The records that replaced all of its contents are synced; owned by the cleaner. */
-    bool outlived;
+    bool replacements_synced;
     /* Found empty at open, although a checkpoint or the file list shows that it was in use. */
-    bool gone;
-    bool unpaired; /* its second header could not be written; guarded by its lane's lock */
-    bool headless; /* the first header failed too, so recovery cannot find its records; same lock */
-    bool landed;   /* a block of records has been written to it; same lock */
-    bool spare;    /* LOST, but known to be empty: its headers were wiped or never written */
-    uint32_t failed_in; /* the drive's `reinstatements` when the segment failed */
-    uint32_t unfound;   /* during open: objects that should be in it but were not found */
-    uint8_t mend;       /* during open: a bit for each header that must be rewritten or wiped */
+    bool contents_lost;
+    bool
+        second_header_failed; /* its second header could not be written; guarded by its lane's lock */
+    bool
+        both_headers_failed; /* the first header failed too, so recovery cannot find its records; same lock */
+    bool block_written; /* a block of records has been written to it; same lock */
+    bool set_aside;     /* LOST, but known to be empty: its headers were wiped or never written */
+    uint32_t failed_in_period; /* the drive's `reinstatements` when the segment failed */
+    uint32_t missing_objects;  /* during open: objects that should be in it but were not found */
+    uint8_t
+        headers_to_repair; /* during open: a bit for each header that must be rewritten or wiped */
     struct gb_segment_cleaning cleaning;
     pthread_mutex_t sync_lock; /* serializes its syncs; taken before gb_segments.lock */
-    int doubt; /* negative: neither header was usable at open, so its contents are unknown */
+    int header_error; /* negative: neither header was usable at open, so its contents are unknown */
 };
 
 /* Returns whether a sync has failed, and the data that it covered has not been rewritten or
  * moved. */
-static inline bool gb_segment_is_in_doubt(const struct gb_segment *segment)
+static inline bool gb_segment_is_at_risk(const struct gb_segment *segment)
 {
     return atomic_load(&segment->unsafe) &&
            (atomic_load(&segment->dirty) || atomic_load(&segment->stream_dirty));

@@ -65,7 +65,7 @@ static int write_block(const struct gb_drive *drive, struct gb_file *file, uint6
 
 /* Merges the run state of one drive into `state`. Ignores a block that is absent, invalid or from
  * another store. */
-static int merge_drive_state(const struct gb_drive *drive, struct gb_state_note *state)
+static int merge_drive_state(const struct gb_drive *drive, struct gb_state_info *state)
 {
     struct gb_fingerprint fingerprint = {0};
     unsigned char block[GB_BLOCK];
@@ -77,9 +77,9 @@ static int merge_drive_state(const struct gb_drive *drive, struct gb_state_note 
     }
     /* The store was copied while open if the superblock is no longer the file that STATE
      * recorded. */
-    bool have_birth_times = found.born_ns != 0 && fingerprint.born_ns != 0;
+    bool have_birth_times = found.birth_ns != 0 && fingerprint.born_ns != 0;
     bool same_file = found.inode == fingerprint.inode &&
-                     (!have_birth_times || found.born_ns == fingerprint.born_ns);
+                     (!have_birth_times || found.birth_ns == fingerprint.born_ns);
     state->copied |= found.copied || (found.open && !same_file);
     state->restoring = state->restoring || found.restoring;
     state->memory_bytes = gb_max(state->memory_bytes, found.memory_bytes);
@@ -93,10 +93,10 @@ static int merge_drive_state(const struct gb_drive *drive, struct gb_state_note 
     return 0;
 }
 
-int gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state_note *state,
+int gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state_info *state,
                   struct goblin_error *error)
 {
-    *state = (struct gb_state_note){.memory_bytes = 0};
+    *state = (struct gb_state_info){.memory_bytes = 0};
     for (unsigned i = 0; i < count; i++) {
         int rc = has_state(&drives[i]) ? merge_drive_state(&drives[i], state) : 0;
         if (rc < 0) {
@@ -120,12 +120,12 @@ static int write_drive_state(const struct gb_drive *drive, struct gb_state_block
     unsigned char block[GB_BLOCK];
     memcpy(state->store_id, drive->identity.store_id, sizeof(state->store_id));
     state->inode = fingerprint.inode;
-    state->born_ns = fingerprint.born_ns;
+    state->birth_ns = fingerprint.born_ns;
     gb_state_block_encode(state, block);
     return write_block(drive, file, 0, block, sync);
 }
 
-int gb_state_write(const struct gb_drive *drives, unsigned count, const struct gb_state_note *state,
+int gb_state_write(const struct gb_drive *drives, unsigned count, const struct gb_state_info *state,
                    bool open, bool sync)
 {
     struct gb_state_block block = {

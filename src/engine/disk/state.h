@@ -15,7 +15,7 @@
 
 /* The run state, merged from the files of all drives. docs/internals/format.md defines the
  * fields. */
-struct gb_state_note {
+struct gb_state_info {
     uint64_t memory_bytes; /* the store's last memory limit; 0: unknown */
     int64_t running_ms;    /* when a cache was last known to run; 0: unknown */
     bool copied; /* the store was copied while open; stays set until a repair accepts that */
@@ -26,13 +26,13 @@ struct gb_state_note {
 
 /* Reads and merges the state of all drives. Returns 0, or a read error that is explained in
  * `error`. */
-int gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state_note *state,
+int gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state_info *state,
                   struct goblin_error *error);
 
 /* Writes the state to every drive that is present, with `open` as the mark that the store is open.
  * With `sync` the write survives a power cut, which is unnecessary if an outdated mark is harmless.
  * Returns 0 or the last error. */
-int gb_state_write(const struct gb_drive *drives, unsigned count, const struct gb_state_note *state,
+int gb_state_write(const struct gb_drive *drives, unsigned count, const struct gb_state_info *state,
                    bool open, bool sync);
 
 /* Reads the drive's list of segment files (file_list.h). Returns 1, 0 if the drive has no list of

@@ -36,7 +36,7 @@ bool gb_damaged_units_mark(const struct gb_damaged_units *units, uint64_t first,
     for (uint64_t i = 0; units != NULL && i < count && (first + i) / 64 < units->words; i++) {
         if ((units->bits[(first + i) / 64] >> (first + i) % 64 & 1) != 0) {
             unsigned char *checksum = table + i * GB_SUM_SIZE;
-            gb_store_le64(checksum, gb_marked_sum(gb_load_le64(checksum)));
+            gb_store_le64(checksum, gb_marked_checksum(gb_load_le64(checksum)));
             marked = true;
         }
     }

@@ -20,7 +20,7 @@ struct gb_damaged_units {
 };
 
 /* Returns the value that a checksum table holds for a marked unit. */
-static inline uint64_t gb_marked_sum(uint64_t checksum)
+static inline uint64_t gb_marked_checksum(uint64_t checksum)
 {
     return ~checksum;
 }

@@ -196,7 +196,7 @@ uint16_t gb_record_peek_key_len(const unsigned char *header);
 
 /* Extracts type, key length, sequence and version from a header that fails verification, for use in
  * a report. Returns false if the header has no magic. */
-bool gb_record_guess(struct gb_record *record, const unsigned char *header);
+bool gb_record_decode_unverified(struct gb_record *record, const unsigned char *header);
 
 /* Returns the payload bytes stored in the record itself; for a streamed PUT, the extent list. */
 uint64_t gb_record_inline_len(const struct gb_record *record);

@@ -9,10 +9,10 @@
 #include "base/bits.h"
 #include "engine/format/format.h"
 
-#define GB_PENDING_NAME  "PENDING"
-#define GB_PENDING_ENTRY 16u
-#define GB_PENDING_MARKS 16u /* number of overflow marks, one for each possible lane */
-#define GB_PENDING_RINGS 32u /* index of the first entry of the rings */
+#define GB_PENDING_NAME           "PENDING"
+#define GB_PENDING_ENTRY          16u
+#define GB_PENDING_OVERFLOW_MARKS 16u /* number of overflow marks, one for each possible lane */
+#define GB_PENDING_RINGS          32u /* index of the first entry of the rings */
 
 /* Returns the hash under which a key is listed. An overflow mark has the hash of the empty key. */
 static inline uint64_t gb_pending_hash(const unsigned char store_id[16], const void *key,

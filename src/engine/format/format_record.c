@@ -164,7 +164,7 @@ uint16_t gb_record_peek_key_len(const unsigned char *header)
     return gb_load_le16(header + RECORD_KEY_LEN);
 }
 
-bool gb_record_guess(struct gb_record *record, const unsigned char *header)
+bool gb_record_decode_unverified(struct gb_record *record, const unsigned char *header)
 {
     *record = (struct gb_record){
         .type = header[RECORD_TYPE],

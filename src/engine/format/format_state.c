@@ -46,7 +46,7 @@ static void encode_skews(const struct gb_state_skews *skews, unsigned char *bloc
     gb_store_le64(block + STATE_SKEW_COUNT, skews->count);
     for (size_t i = 0; i < skews->count; i++) {
         unsigned char *at = block + STATE_SKEWS + i * SKEW_SIZE;
-        gb_store_le64(at, skews->runs[i].last);
+        gb_store_le64(at, skews->runs[i].last_sequence);
         gb_store_le64(at + 8, (uint64_t)skews->runs[i].skew_ms);
     }
 }
@@ -93,7 +93,7 @@ void gb_state_block_encode(const struct gb_state_block *state, unsigned char *bl
     memcpy(block + STATE_STORE_ID, state->store_id, sizeof(state->store_id));
     gb_store_le64(block + STATE_MEMORY, state->memory_bytes);
     gb_store_le64(block + STATE_INODE, state->inode);
-    gb_store_le64(block + STATE_BIRTH, state->born_ns);
+    gb_store_le64(block + STATE_BIRTH, state->birth_ns);
     gb_store_le64(block + STATE_RUNNING, state->running_ms);
     encode_skews(&state->skews, block);
     gb_store_le64(block + STATE_CLOCK_LAST, clamp_clock(state->clock.last_ms));
@@ -114,7 +114,7 @@ int gb_state_block_decode(struct gb_state_block *state, const unsigned char *blo
         .restoring = (flags & FLAG_RESTORING) != 0,
         .memory_bytes = gb_load_le64(block + STATE_MEMORY),
         .inode = gb_load_le64(block + STATE_INODE),
-        .born_ns = gb_load_le64(block + STATE_BIRTH),
+        .birth_ns = gb_load_le64(block + STATE_BIRTH),
         .running_ms = gb_load_le64(block + STATE_RUNNING),
     };
     memcpy(state->store_id, block + STATE_STORE_ID, sizeof(state->store_id));

@@ -17,7 +17,7 @@
 /* A step of the wall clock during one run. It shifts every expiry that was written up to the end of
  * that run. */
 struct gb_state_skew {
-    uint64_t last; /* of that run; UINT64_MAX: no later run has written yet */
+    uint64_t last_sequence; /* of that run; UINT64_MAX: no later run has written yet */
     int64_t skew_ms;
 };
 
@@ -41,7 +41,7 @@ struct gb_state_block {
     uint64_t memory_bytes; /* the store's last memory limit; 0: unknown */
     /* Inode number and birth time (0: unknown) of the superblock's file. They reveal a copy. */
     uint64_t inode;
-    uint64_t born_ns;
+    uint64_t birth_ns;
     uint64_t running_ms; /* when a cache was last known to run; 0: unknown */
     struct gb_state_skews skews;
     struct gb_state_clock clock;

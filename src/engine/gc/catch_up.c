@@ -13,7 +13,7 @@ static void make_even(void *arg, struct gb_locked *locked, struct gb_item *item)
     (void)arg;
     (void)locked;
     struct gb_record record = {0};
-    gb_item_tell(item, &record);
+    gb_item_fill_record(item, &record);
     if (record.expires_ms % 2 != 0) {
         record.expires_ms = gb_steady_shift(record.expires_ms, -1);
         gb_item_amend(item, &record);
@@ -44,7 +44,7 @@ static void find_old_expiry(void *arg, struct gb_locked *locked, struct gb_item 
     (void)locked;
     struct found_key *key = arg;
     int64_t expires_ms = gb_item_expiry(item);
-    if (key->len == 0 && gb_steady_is_older(expires_ms) &&
+    if (key->len == 0 && gb_steady_predates_open(expires_ms) &&
         !gb_store_expired(key->store, expires_ms)) {
         key->len = gb_item_key_len(item);
         memcpy(key->bytes, gb_item_key(item), key->len);

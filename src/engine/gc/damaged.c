@@ -44,9 +44,9 @@ static int read_unit(struct goblin *store, struct gb_segment_reader *reader,
         return 0;
     }
     /* A marked unit was reported when it was first found. */
-    if (gb_load_le64(stored) != gb_marked_sum(checksum)) {
+    if (gb_load_le64(stored) != gb_marked_checksum(checksum)) {
         gb_device_damaged(store, gb_place(reader->segment->slot, part->offset));
-        gb_store_tell_loss(store, request->key.data, request->key.len);
+        gb_store_report_loss(store, request->key.data, request->key.len);
     }
     return gb_damaged_units_add(request->units, request->first_unit + done / GB_UNIT);
 }
@@ -59,7 +59,7 @@ int gb_damaged_read(struct goblin *store, struct gb_segment_reader *reader,
     struct gb_readahead *ahead = reader->ahead;
     /* Bypass the buffered bytes: they may have been damaged in transfer, not on the device. */
     reader->ahead = NULL;
-    gb_segment_reader_forget(reader);
+    gb_segment_reader_invalidate(reader);
     int rc = 0;
     for (uint64_t at = request->part.from; rc == 0 && at < request->part.to; at += GB_UNIT) {
         rc = read_unit(store, reader, request, at, out + (at - request->part.from));

@@ -107,7 +107,7 @@ static void expire_without_record(struct goblin *store, const unsigned char *key
     gb_index_lock(store->index, gb_index_hash(store->index, key, key_len), &locked);
     const struct gb_item *item = gb_index_find_locked(&locked, key, key_len);
     if (item != NULL && is_expired(store, item)) {
-        gb_store_forgetful(store, item);
+        gb_store_note_unindexed(store, item);
         gb_store_forget_locked(store, &locked, item);
         gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, 1);
     }
@@ -180,7 +180,7 @@ int gb_expire_some(struct goblin *store)
 {
     int rc = 0;
     /* The clock hand is short of memory and has met expired objects that it may not remove. */
-    if (atomic_exchange(&store->residency.clogged, false)) {
+    if (atomic_exchange(&store->residency.needs_expiry, false)) {
         gb_expire_all(store);
     } else if (atomic_load_explicit(&store->expiring, memory_order_relaxed)) {
         rc = expire_from(store, &store->cleaning.expire_cursor);

@@ -29,13 +29,13 @@ static int rewrite_if_changed(void *arg, const struct gb_entry *entry)
     gb_index_lock(index, gb_index_hash(index, entry->key, record->key_len), &locked);
     const struct gb_item *item = gb_index_find_locked(&locked, entry->key, record->key_len);
     if (item != NULL) {
-        gb_item_tell(item, &update.record);
+        gb_item_fill_record(item, &update.record);
     }
     gb_index_unlock(&locked);
     /* The call appends a tombstone for an absent key, and nothing if the value has been
      * replaced. */
     bool differs = item == NULL || !same_metadata(record, &update.record);
-    return differs ? gb_relocate_amendment(mover, &update) : 0;
+    return differs ? gb_relocate_delete_or_meta(mover, &update) : 0;
 }
 
 /* Returns whether `segment` is in the lane of the emptied segment `arg`, and not newer than it. */
@@ -46,7 +46,7 @@ static bool is_same_or_older(void *arg, struct gb_segment *segment)
            segment->generation <= emptied->generation;
 }
 
-int gb_lost_changes_restate(struct gb_mover *mover)
+int gb_lost_changes_rewrite(struct gb_mover *mover)
 {
     struct gb_segments *segments = &mover->store->segments;
     GB_DEV_ASSERT(gb_segments_status(segments, mover->segment) == GB_SEGMENT_RECLAIMING);

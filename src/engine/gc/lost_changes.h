@@ -17,6 +17,6 @@
 
 /* Runs the comparison for the segment that `mover` has emptied and all older segments of its lane.
  * Returns 0, or the error of a read or write. */
-int gb_lost_changes_restate(struct gb_mover *mover);
+int gb_lost_changes_rewrite(struct gb_mover *mover);
 
 #endif

@@ -26,10 +26,10 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "engine/core/evict.h"
+#include "engine/gc/health_probe.h"
 #include "engine/gc/lost_changes.h"
 #include "engine/gc/release.h"
 #include "engine/gc/relocate.h"
-#include "engine/gc/trial.h"
 #include "engine/log/batches.h"
 #include "engine/log/drive_cache.h"
 #include "engine/log/lane_internal.h"
@@ -81,10 +81,10 @@ static void drop_item_locked(struct goblin *store, struct gb_locked *locked,
 {
     GB_DEV_ASSERT(reason == GB_COUNT_left_expired || store->options.mode == GOBLIN_MODE_CACHE);
     if (reason != GB_COUNT_left_expired) {
-        atomic_store_explicit(&store->forgetful, true, memory_order_relaxed);
+        atomic_store_explicit(&store->log_has_unindexed, true, memory_order_relaxed);
     }
     if (reason == GB_COUNT_left_bad) {
-        gb_store_tell_loss(store, gb_item_key(item), gb_item_key_len(item));
+        gb_store_report_loss(store, gb_item_key(item), gb_item_key_len(item));
     }
     if (reason == GB_COUNT_left_disk) {
         gb_evict_locked(store, locked, item, GOBLIN_EVICTION_DISK);
@@ -137,11 +137,11 @@ static enum fate decide_fate(struct reclaim *reclaim, const struct gb_entry *ent
     bool live =
         item != NULL &&
         (record->type == GB_RECORD_EXTENT
-             ? extents && gb_relocate_touches(item, slot)
+             ? extents && gb_relocate_has_extent_in(item, slot)
              : atomic_load_explicit(&item->sequence, memory_order_relaxed) == record->sequence);
     if (live) {
         uint32_t epoch = atomic_load_explicit(&store->residency.epoch, memory_order_relaxed);
-        uint8_t heat = atomic_load_explicit(&item->heat, memory_order_relaxed);
+        uint8_t heat = atomic_load_explicit(&item->accesses, memory_order_relaxed);
         uint64_t expiry = gb_item_expiry_meta(item);
         bool expired = gb_expired(gb_expiry_of(expiry), gb_store_expiry_now_ms(store));
         /* An eviction spares objects that have been read, while the budget lasts. */
@@ -183,10 +183,10 @@ static int write_tombstone(struct reclaim *reclaim, struct goblin_slice key, boo
     if (reclaim->victim.oldest && !elsewhere) {
         return 0;
     }
-    int rc = gb_relocate_bury(&reclaim->mover, key);
+    int rc = gb_relocate_write_tombstone(&reclaim->mover, key);
     if (rc < 0 && !reclaim->victim.oldest) {
         /* The record stays in the log, and the next attempt visits it again. */
-        atomic_store_explicit(&reclaim->store->forgetful, true, memory_order_relaxed);
+        atomic_store_explicit(&reclaim->store->log_has_unindexed, true, memory_order_relaxed);
         return rc;
     }
     /* The lane's oldest segment must be freed even without space for the tombstone, or no space
@@ -203,7 +203,8 @@ static bool is_out_of_space(int rc)
  * read. */
 static bool met_bad_block(const struct reclaim *reclaim, const struct gb_segment_reader *reader)
 {
-    return reader->bad_block && gb_trial_reads(reclaim->store, reclaim->victim.segment->drive) == 0;
+    return reader->bad_block &&
+           gb_health_probe_reads(reclaim->store, reclaim->victim.segment->drive) == 0;
 }
 
 /* Moves the key's object out of the victim. If the object can never be moved, store mode keeps
@@ -265,7 +266,7 @@ static int collect_object(struct reclaim *reclaim, const struct gb_entry *entry)
         /* The object may have been dropped without a tombstone, and an older record of its key must
          * not become current. That also applies to an extent: without it, recovery ignores the
          * object's PUT. */
-        return atomic_load_explicit(&reclaim->store->forgetful, memory_order_relaxed)
+        return atomic_load_explicit(&reclaim->store->log_has_unindexed, memory_order_relaxed)
                    ? write_tombstone(reclaim, key, extent)
                    : 0;
     case FATE_REPLACED:
@@ -292,16 +293,17 @@ static void credit_writers(struct reclaim *reclaim, uint64_t position)
 static void pace_cleaner(struct reclaim *reclaim)
 {
     struct goblin *store = reclaim->store;
-    if (!store->cleaner.running || atomic_load(&store->keeper_stop)) {
+    if (!store->cleaner.running || atomic_load(&store->stopping)) {
         return;
     }
-    int64_t reserve = gb_lane_reserve_segments(store, GB_CLAIM_PLAIN);
+    int64_t reserve = gb_lane_reserved_segments(store, GB_CLAIM_PLAIN);
     GB_DEV_ASSERT(reclaim->target > reserve);
     int64_t spare = (int64_t)gb_segments_free_count(&store->segments) - reserve;
-    int64_t slack = spare * gb_throttle_left(store) / (reclaim->target - reserve); /* percent */
+    int64_t slack =
+        spare * gb_throttle_percent_left(store) / (reclaim->target - reserve); /* percent */
     int64_t busy_ns = gb_now_ns() - reclaim->resumed_ns;
     reclaim->mover.ahead.gentle =
-        gb_drive_cache_is_read(&gb_store_drive(store, reclaim->victim.segment)->cache);
+        gb_drive_cache_has_readers(&gb_store_drive(store, reclaim->victim.segment)->cache);
     if (slack > YIELD_SLACK) {
         gb_drive_caches_yield(store);
     }
@@ -333,7 +335,7 @@ static uint32_t on_preview(void *arg, const struct gb_entry *entries, size_t cou
     struct reclaim *reclaim = arg;
     GB_DEV_ASSERT(!gb_record_is_member(&reclaim->mover.member));
     note_progress(reclaim, entries[0].place);
-    return gb_relocate_several(&reclaim->mover, entries, count, !reclaim->victim.evict);
+    return gb_relocate_small_objects(&reclaim->mover, entries, count, !reclaim->victim.evict);
 }
 
 /* Moves or drops one record of the victim, according to its type. Returns 0 or an error that ends
@@ -344,14 +346,14 @@ static int collect_record(struct reclaim *reclaim, const struct gb_entry *entry)
     switch (entry->record.type) {
     case GB_RECORD_DELETE:
     case GB_RECORD_META:
-        return oldest ? 0 : gb_relocate_amendment(&reclaim->mover, entry);
+        return oldest ? 0 : gb_relocate_delete_or_meta(&reclaim->mover, entry);
     case GB_RECORD_CLEAR:
         /* A CLEAR keeps its segment in the log as long as the older segments that it clears. It is
          * moved only out of a failing segment. */
         if (!oldest && atomic_load(&reclaim->victim.segment->failing)) {
             return gb_relocate_keyless(&reclaim->mover, &entry->record);
         }
-        reclaim->victim.segment->guarded = !oldest;
+        reclaim->victim.segment->has_needed_clear = !oldest;
         return oldest ? 0 : -EBUSY;
     case GB_RECORD_PUT:
     case GB_RECORD_EXTENT:
@@ -377,13 +379,13 @@ static int on_record(void *arg, const struct gb_entry *entry)
     struct gb_mover *mover = &reclaim->mover;
     note_progress(reclaim, entry->place);
     reclaim->records += entry->record.type != GB_RECORD_EXTENT;
-    mover->bound = false;
+    mover->member_written = false;
     mover->member = (struct gb_record){.sequence = 0};
-    if (gb_batches_binds(reclaim->store, &entry->record)) {
+    if (gb_batches_needs_member(reclaim->store, &entry->record)) {
         mover->member = entry->record;
     }
     int rc = collect_record(reclaim, entry);
-    rc = rc < 0 ? rc : gb_relocate_stand_in(mover);
+    rc = rc < 0 ? rc : gb_relocate_write_standin(mover);
     mover->member = (struct gb_record){.sequence = 0};
     reclaim->entry_error = rc;
     return rc;
@@ -513,9 +515,9 @@ static int walk_victim(struct reclaim *reclaim, gb_segment_reader_fn visit)
     }
     gb_segment_reader_close(&records);
     /* Records are missing after a failed sync, and some may be deletes or metadata updates. */
-    if (rc == 0 && visit == on_record && !sealed && gb_segment_is_in_doubt(segment) &&
+    if (rc == 0 && visit == on_record && !sealed && gb_segment_is_at_risk(segment) &&
         reclaim->records < atomic_load(&segment->records)) {
-        rc = gb_lost_changes_restate(&reclaim->mover);
+        rc = gb_lost_changes_rewrite(&reclaim->mover);
     }
     /* Live bytes that remain because of a bad block were in the summary, so a scan of the index
      * would find no others. */
@@ -535,7 +537,7 @@ static int empty_victim(struct reclaim *reclaim)
         return 0;
     }
     int rc = 0;
-    if (!gb_victim_is_outdated(store, &reclaim->victim)) {
+    if (!gb_victim_is_obsolete(store, &reclaim->victim)) {
         /* After a bad block, first try the live objects alone. While the block stays bad, each full
          * attempt would copy the tombstones again. */
         rc = phase == GB_PHASE_UNREADABLE ? walk_victim(reclaim, on_live_record) : 0;
@@ -554,7 +556,7 @@ static int keep_victim(const struct reclaim *reclaim, int rc)
     struct goblin *store = reclaim->store;
     struct gb_segment *segment = reclaim->victim.segment;
     GB_DEV_ASSERT(gb_segments_status(&store->segments, segment) == GB_SEGMENT_RECLAIMING);
-    gb_segments_keep(&store->segments, segment);
+    gb_segments_unclaim(&store->segments, segment);
     if (reclaim->obstacle == BAD_BLOCK) {
         if (segment->cleaning.phase != GB_PHASE_UNREADABLE) {
             gb_store_log(store, GOBLIN_LOG_ERROR,
@@ -585,7 +587,7 @@ static int reclaim_victim(struct goblin *store, const struct gb_victim *victim,
     struct gb_segment *segment = victim->segment;
     GB_DEV_ASSERT(gb_segments_status(&store->segments, segment) == GB_SEGMENT_RECLAIMING);
     GB_DEV_ASSERT(!victim->evict || !victim->streaming);
-    GB_DEV_ASSERT(group->count < sizeof(group->some) / sizeof(group->some[0]));
+    GB_DEV_ASSERT(group->count < sizeof(group->entries) / sizeof(group->entries[0]));
     struct reclaim reclaim = {
         .store = store,
         .victim = *victim,
@@ -610,7 +612,7 @@ static int reclaim_victim(struct goblin *store, const struct gb_victim *victim,
     /* The copies made by an earlier, failed attempt may not be durable yet either. */
     bool moved = reclaim.mover.moved_bytes > 0 || segment->cleaning.failures > 0;
     segment->cleaning.phase = victim->streaming ? segment->cleaning.phase : GB_PHASE_EMPTIED;
-    group->some[group->count++] = (struct gb_emptied){.victim = *victim, .moved = moved};
+    group->entries[group->count++] = (struct gb_emptied){.victim = *victim, .moved = moved};
     return 0;
 }
 
@@ -627,7 +629,7 @@ uint32_t gb_reclaim_target(const struct goblin *store)
     uint64_t whole = segments->count * segments->segment_bytes;
     uint64_t spare = whole - gb_min(whole, gb_segments_live_bytes(segments));
     uint64_t ahead = gb_min(spare / SPARE_SHARE, 2 * GROUP_BYTES) / segments->segment_bytes;
-    return gb_lane_reserve_segments(store, GB_CLAIM_PLAIN) +
+    return gb_lane_reserved_segments(store, GB_CLAIM_PLAIN) +
            (uint32_t)gb_max(store->lane_count + more, ahead);
 }
 
@@ -640,13 +642,13 @@ static bool should_extend_group(struct goblin *store, const struct gb_emptied_gr
            (group->count < GB_WIPES_MAX / 2 &&
             (group->count + 1) * segments->segment_bytes <= GROUP_BYTES &&
             gb_segments_free_count(segments) > 1 &&
-            gb_segments_coming_count(segments) + group->count < gb_reclaim_target(store));
+            gb_segments_free_soon_count(segments) + group->count < gb_reclaim_target(store));
 }
 
 /* Claims the next victim. Probes suspected drives first, so that the choice knows of outages. */
 static bool choose_victim(struct goblin *store, enum gb_effort effort, struct gb_victim *victim)
 {
-    gb_trial_suspects(store);
+    gb_health_probe_suspects(store);
     return gb_device_can_write(store) && gb_victim_choose(store, effort, victim);
 }
 
@@ -662,14 +664,14 @@ static int reclaim_group(struct goblin *store, enum gb_effort effort)
         rc = reclaim_victim(store, &victim, &group);
         if (rc == -EBUSY) {
             rc = 0; /* the victim is guarded or deferred now, so the next choice differs */
-        } else if (rc == -ENOSPC && !victim.segment->cramped) {
+        } else if (rc == -ENOSPC && !victim.segment->no_space) {
             /* Skip this victim for now: another may have nothing to move. */
-            victim.segment->cramped = no_space = true;
+            victim.segment->no_space = no_space = true;
             rc = 0;
         }
     }
     if (no_space) {
-        gb_victim_retry_all(store);
+        gb_victim_clear_no_space(store);
         rc = rc == 0 ? -ENOSPC : rc;
     }
     return group.count > 0 ? gb_release_group(store, &group) : rc;

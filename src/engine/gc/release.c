@@ -44,7 +44,7 @@ static int sync_lane(struct goblin *store, struct gb_lane *lane)
     rc = rc < 0 ? rc : gb_lane_synced(lane, gb_lane_serial(lane));
     for (uint32_t i = 0; dead != NULL && rc >= 0 && i < segments->count; i++) {
         if (dead[i]) { /* other segments may be in use by other threads */
-            segments->table[i].outlived = true;
+            segments->table[i].replacements_synced = true;
         }
     }
     free(dead);
@@ -59,22 +59,22 @@ static void sync_replacements(struct goblin *store, struct gb_emptied_group *gro
     bool due[GB_LANES_MAX] = {false};
     int errors[GB_LANES_MAX] = {0};
     for (unsigned i = 0; i < group->count; i++) {
-        struct gb_segment *segment = group->some[i].victim.segment;
-        GB_DEV_ASSERT(group->some[i].victim.streaming ||
+        struct gb_segment *segment = group->entries[i].victim.segment;
+        GB_DEV_ASSERT(group->entries[i].victim.streaming ||
                       segment->cleaning.phase == GB_PHASE_EMPTIED);
         bool failing = atomic_load(&segment->failing);
         if (failing) {
             /* Its unsynced records have been moved, so the lane need not sync it any more. */
-            gb_lane_saved(&store->lanes[segment->lane], segment);
+            gb_lane_segment_evacuated(&store->lanes[segment->lane], segment);
         }
-        due[segment->lane] |= !segment->outlived || group->some[i].moved || failing;
+        due[segment->lane] |= !segment->replacements_synced || group->entries[i].moved || failing;
     }
     for (unsigned i = 0; i < store->lane_count; i++) {
         errors[i] = due[i] ? sync_lane(store, &store->lanes[i]) : 0;
     }
-    int batches = gb_batches_secure(store, GOBLIN_DURABILITY_SYNCED);
+    int batches = gb_batches_make_durable(store, GOBLIN_DURABILITY_SYNCED);
     for (unsigned i = 0; i < group->count; i++) {
-        const struct gb_victim *victim = &group->some[i].victim;
+        const struct gb_victim *victim = &group->entries[i].victim;
         int rc = errors[victim->segment->lane];
         rc = rc < 0 ? rc : batches;
         /* A cache keeps working on a failing device, as long as no older value can return. Objects
@@ -82,8 +82,8 @@ static void sync_replacements(struct goblin *store, struct gb_emptied_group *gro
         bool evicted = victim->evict && victim->oldest;
         /* A segment that failed before its first record has nothing to wait for, and may be the
          * only space in which its lane can recover. */
-        bool unused = atomic_load(&victim->segment->laid_bytes) == 0;
-        group->some[i].fault = evicted || unused ? 0 : rc;
+        bool unused = atomic_load(&victim->segment->appended_bytes) == 0;
+        group->entries[i].error = evicted || unused ? 0 : rc;
     }
 }
 
@@ -104,7 +104,7 @@ static int tombstone_entry(void *arg, const struct gb_entry *entry)
 {
     bool object = entry->record.type == GB_RECORD_PUT || entry->record.type == GB_RECORD_EXTENT;
     const struct goblin_slice key = {entry->key, entry->record.key_len};
-    int rc = object ? gb_relocate_bury(arg, key) : 0;
+    int rc = object ? gb_relocate_write_tombstone(arg, key) : 0;
     return rc == GOBLIN_ECORRUPT ? -EIO : rc;
 }
 
@@ -114,8 +114,8 @@ static int tombstone_entry(void *arg, const struct gb_entry *entry)
 static void tombstone_all_keys(struct goblin *store, struct gb_segment *segment, int error)
 {
     GB_DEV_ASSERT(gb_segments_status(&store->segments, segment) == GB_SEGMENT_DRAINING);
-    atomic_store_explicit(&store->forgetful, true, memory_order_relaxed);
-    segment->cleaning.phase = GB_PHASE_BURIED;
+    atomic_store_explicit(&store->log_has_unindexed, true, memory_order_relaxed);
+    segment->cleaning.phase = GB_PHASE_TOMBSTONED;
     gb_store_log(store, GOBLIN_LOG_ERROR, "segment %u could not be freed (%s): it is set aside",
                  segment->slot, goblin_strerror(error));
     struct gb_mover mover;
@@ -150,9 +150,9 @@ static uint32_t wipe_and_free(struct goblin *store, struct gb_segment *const *dr
         /* Retry once: the device may accept a write that it has just refused. */
         int rc = results[i] < 0 ? gb_headers_wipe(store, drained[i]) : 0;
         if (rc < 0) {
-            gb_segments_strand(&store->segments, drained[i]);
+            gb_segments_mark_stuck(&store->segments, drained[i]);
             gb_outage_suspect(&store->drives[drained[i]->drive].write_outage, rc);
-            if (!gb_error_is_resource(rc) && drained[i]->cleaning.phase != GB_PHASE_BURIED) {
+            if (!gb_error_is_resource(rc) && drained[i]->cleaning.phase != GB_PHASE_TOMBSTONED) {
                 tombstone_all_keys(store, drained[i], rc);
             }
             continue;
@@ -168,7 +168,7 @@ uint32_t gb_release_drained(struct goblin *store)
     struct gb_segments *segments = &store->segments;
     struct gb_segment *drained[GB_WIPES_MAX];
     unsigned ready = 0;
-    uint32_t freed = gb_segments_release(segments, false);
+    uint32_t freed = gb_segments_free_held(segments, false);
     uint32_t count = gb_segments_draining_count(segments) > 0 ? segments->count : 0;
     for (uint32_t i = 0; i < count; i++) {
         if (is_drained(segments, &segments->table[i])) {
@@ -190,7 +190,7 @@ static void begin_draining(struct goblin *store, struct gb_segment *segment)
     atomic_store(&segment->cleaning.error, 0);
     gb_segments_drain(&store->segments, segment);
     gb_lane_lock(lane);
-    gb_lane_clean(lane, segment); /* another lane may take the segment next */
+    gb_lane_mark_clean(lane, segment); /* another lane may take the segment next */
     gb_lane_unlock(lane);
 }
 
@@ -200,15 +200,15 @@ int gb_release_group(struct goblin *store, struct gb_emptied_group *group)
     int rc = 0;
     sync_replacements(store, group);
     for (unsigned i = 0; i < group->count; i++) {
-        const struct gb_emptied *emptied = &group->some[i];
+        const struct gb_emptied *emptied = &group->entries[i];
         GB_DEV_ASSERT(gb_segments_status(&store->segments, emptied->victim.segment) ==
                       GB_SEGMENT_RECLAIMING);
-        if (emptied->fault < 0) {
-            gb_segments_keep(&store->segments, emptied->victim.segment);
-            gb_victim_defer(store, emptied->victim.segment, emptied->fault);
-            rc = rc == 0 ? emptied->fault : rc;
+        if (emptied->error < 0) {
+            gb_segments_unclaim(&store->segments, emptied->victim.segment);
+            gb_victim_defer(store, emptied->victim.segment, emptied->error);
+            rc = rc == 0 ? emptied->error : rc;
         } else if (emptied->victim.streaming) {
-            gb_segments_keep(&store->segments, emptied->victim.segment);
+            gb_segments_unclaim(&store->segments, emptied->victim.segment);
             rc = 1;
         } else {
             begin_draining(store, emptied->victim.segment);
@@ -220,7 +220,7 @@ int gb_release_group(struct goblin *store, struct gb_emptied_group *group)
     }
     /* Add the segments that have nothing to keep, so that they share the sync of the wipe. */
     struct gb_segment *others[GB_WIPES_MAX];
-    unsigned count = gb_victim_choose_others(store, others, GB_WIPES_MAX - group->count);
+    unsigned count = gb_victim_claim_obsolete(store, others, GB_WIPES_MAX - group->count);
     for (unsigned i = 0; i < count; i++) {
         gb_throttle_earn(store, (int64_t)store->segments.segment_bytes);
         begin_draining(store, others[i]);

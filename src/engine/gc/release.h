@@ -20,8 +20,8 @@ struct gb_emptied_group {
         struct gb_victim victim;
         bool moved; /* records were copied out of it, and may not be durable yet */
         /* Set by gb_release_group: the error of the sync that keeps it in the log; 0: none. */
-        int fault;
-    } some[GB_WIPES_MAX / 2];
+        int error;
+    } entries[GB_WIPES_MAX / 2];
     unsigned count;
 };
 

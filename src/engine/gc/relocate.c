@@ -14,7 +14,7 @@
 #include "engine/io/iomem.h"
 #include "engine/log/batches.h"
 #include "engine/log/lane_internal.h"
-#include "engine/log/restate.h"
+#include "engine/log/refresh.h"
 #include "engine/log/throttle.h"
 #include "engine/util/rcu.h"
 #include "engine/write/put.h"
@@ -121,10 +121,10 @@ bool gb_relocate_is_in(const struct gb_item *item, uint32_t slot)
 {
     uint64_t place = atomic_load_explicit(&item->place, memory_order_relaxed);
     return (!gb_item_ram_only(item) && gb_place_slot(place) == slot) ||
-           (gb_item_form(item) == GB_FORM_EXTENTS && gb_relocate_touches(item, slot));
+           (gb_item_form(item) == GB_FORM_EXTENTS && gb_relocate_has_extent_in(item, slot));
 }
 
-bool gb_relocate_touches(const struct gb_item *item, uint32_t slot)
+bool gb_relocate_has_extent_in(const struct gb_item *item, uint32_t slot)
 {
     GB_DEV_ASSERT(gb_item_form(item) == GB_FORM_EXTENTS);
     const unsigned char *side = gb_item_side(item);
@@ -281,7 +281,7 @@ static int append_object_locked(struct gb_mover *mover, const struct source *sou
         return 0;
     }
     (void)gb_lane_commit(lane, &append, append.record.sequence);
-    mover->bound |= is_member;
+    mover->member_written |= is_member;
     count_moved(mover, (uint32_t)source->key.len, source->size);
     return 1;
 }
@@ -366,7 +366,7 @@ static void classify_entry(struct goblin *store, const struct gb_entry *entry, u
                            uint32_t bit, struct small_group *group)
 {
     const struct gb_record *record = &entry->record;
-    if (record->type != GB_RECORD_PUT || gb_batches_binds(store, record)) {
+    if (record->type != GB_RECORD_PUT || gb_batches_needs_member(store, record)) {
         return;
     }
     struct gb_glimpse lookup;
@@ -418,8 +418,8 @@ static void move_group(struct gb_mover *mover, struct small_group *group)
     gb_lane_unlock(lane);
 }
 
-uint32_t gb_relocate_several(struct gb_mover *mover, const struct gb_entry *entries, size_t count,
-                             bool may_move)
+uint32_t gb_relocate_small_objects(struct gb_mover *mover, const struct gb_entry *entries,
+                                   size_t count, bool may_move)
 {
     GB_DEV_ASSERT(count <= GB_SEGMENT_READER_PREVIEW);
     struct goblin *store = mover->store;
@@ -491,7 +491,8 @@ static int copy_extent(struct gb_mover *mover, const struct source *source,
             .from = at,
             .to = gb_min(at + PART_BYTES, extent->len),
         };
-        rc = read_part(mover, source, &part, start + at, &writer->damaged, writer->taken / GB_UNIT);
+        rc = read_part(mover, source, &part, start + at, &writer->damaged,
+                       writer->payload_len / GB_UNIT);
         if (rc == 0) {
             int wrote = goblin_writer_write(writer, mover->store->cleaning.moving.buffer,
                                             part.to - part.from);
@@ -530,8 +531,8 @@ static int publish_extents(struct gb_mover *mover, const struct source *source,
         .object_size = source->size,
         .resident_parts = {source->resident},
         .resident_len = {source->resident_len},
-        .resident_want = source->resident_len,
-        .relocates = source->sequence,
+        .resident_min = source->resident_len,
+        .source_sequence = source->sequence,
     };
     bool is_member = source->sequence == mover->member.sequence;
     if (is_member) {
@@ -541,7 +542,7 @@ static int publish_extents(struct gb_mover *mover, const struct source *source,
     int rc = gb_publish(mover->store, &publication);
     gb_lane_unlock(publication.lane);
     if (rc == GOBLIN_OK) {
-        mover->bound |= is_member;
+        mover->member_written |= is_member;
         count_moved(mover, (uint32_t)source->key.len, list_bytes);
     }
     return rc < 0 ? rc : 0;
@@ -633,14 +634,14 @@ int gb_relocate_object(struct gb_mover *mover, struct goblin_slice key)
 
 /* ---- tombstones and metadata updates -------------------------------------------------------- */
 
-int gb_relocate_amendment(struct gb_mover *mover, const struct gb_entry *entry)
+int gb_relocate_delete_or_meta(struct gb_mover *mover, const struct gb_entry *entry)
 {
     GB_DEV_ASSERT(entry->record.type == GB_RECORD_DELETE || entry->record.type == GB_RECORD_META);
     struct goblin *store = mover->store;
     uint64_t hash = gb_index_hash(store->index, entry->key, entry->record.key_len);
     struct gb_lane *lane = gb_store_lane(store, entry->key, entry->record.key_len);
     struct gb_append append = {.record = entry->record, .key = entry->key, .claim = GB_CLAIM_MOVE};
-    gb_batches_loosen(store, &append.record);
+    gb_batches_strip_membership(store, &append.record);
     gb_lane_lock(lane);
     int rc = gb_lane_begin(lane, &append);
     if (rc == 0) {
@@ -649,12 +650,12 @@ int gb_relocate_amendment(struct gb_mover *mover, const struct gb_entry *entry)
         const struct gb_item *item =
             gb_index_find_locked(&locked, entry->key, entry->record.key_len);
         /* Bring the record up to date with the item, and find out whether it is still needed. */
-        bool needed = gb_restate_record(&append.record, item);
+        bool needed = gb_refresh_record(&append.record, item);
         uint64_t sequence = needed ? gb_store_next_sequence(store) : 0;
         gb_index_unlock(&locked);
         if (needed) {
             (void)gb_lane_commit(lane, &append, sequence);
-            mover->bound |= gb_record_is_member(&append.record);
+            mover->member_written |= gb_record_is_member(&append.record);
             count_moved(mover, entry->record.key_len, 0);
         } else {
             gb_lane_cancel(lane, &append);
@@ -664,14 +665,14 @@ int gb_relocate_amendment(struct gb_mover *mover, const struct gb_entry *entry)
     return rc;
 }
 
-int gb_relocate_bury(struct gb_mover *mover, struct goblin_slice key)
+int gb_relocate_write_tombstone(struct gb_mover *mover, struct goblin_slice key)
 {
     struct gb_entry tombstone = {
         .record = {.type = GB_RECORD_DELETE, .key_len = (uint16_t)key.len},
         .key = key.data,
     };
     copy_membership(mover, &tombstone.record);
-    return gb_relocate_amendment(mover, &tombstone);
+    return gb_relocate_delete_or_meta(mover, &tombstone);
 }
 
 /* ---- records without a key ------------------------------------------------------------------ */
@@ -696,9 +697,9 @@ int gb_relocate_keyless(struct gb_mover *mover, const struct gb_record *record)
     return rc;
 }
 
-int gb_relocate_stand_in(struct gb_mover *mover)
+int gb_relocate_write_standin(struct gb_mover *mover)
 {
-    if (!gb_record_is_member(&mover->member) || mover->bound) {
+    if (!gb_record_is_member(&mover->member) || mover->member_written) {
         return 0;
     }
     struct gb_record record = {.type = GB_RECORD_STANDIN};

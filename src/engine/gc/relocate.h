@@ -28,7 +28,7 @@ struct gb_mover {
     /* The error of the read that kept the last object from moving; 0: none. See also
      * `payloads.bad_block`. */
     int read_error;
-    bool bound; /* a new record carries the membership of `member` */
+    bool member_written; /* a new record carries the membership of `member` */
 };
 
 /* Prepares to move records out of `segment`. A store has one mover at a time, and keeps the buffers
@@ -48,17 +48,17 @@ int gb_relocate_object(struct gb_mover *mover, struct goblin_slice key);
  * records: plain PUTs that have been replaced, or that are small and live. If `may_move` is set,
  * the live ones are moved under one hold of the lane's lock. Returns a bit for each entry that is
  * finished. The caller must handle the others, which are special cases or have failed. */
-uint32_t gb_relocate_several(struct gb_mover *mover, const struct gb_entry *entries, size_t count,
-                             bool may_move);
+uint32_t gb_relocate_small_objects(struct gb_mover *mover, const struct gb_entry *entries,
+                                   size_t count, bool may_move);
 
 /* Appends a DELETE or META record again, updated to the key's current state, because it may still
  * override a record in an older segment. Appends nothing if a newer value on disk has made the
  * record unnecessary. Returns 0 or the error of the append. */
-int gb_relocate_amendment(struct gb_mover *mover, const struct gb_entry *entry);
+int gb_relocate_delete_or_meta(struct gb_mover *mover, const struct gb_entry *entry);
 
 /* Appends a STANDIN record for `mover->member`, unless there is no such member or a new record
  * already carries its membership. Returns 0 or the error of the append. */
-int gb_relocate_stand_in(struct gb_mover *mover);
+int gb_relocate_write_standin(struct gb_mover *mover);
 /* Appends a copy of a record without a key: a CLEAR, VOID or STANDIN. Returns 0 or the error of the
  * append. */
 int gb_relocate_keyless(struct gb_mover *mover, const struct gb_record *record);
@@ -66,10 +66,10 @@ int gb_relocate_keyless(struct gb_mover *mover, const struct gb_record *record);
 /* Returns whether the object's record or any of its extents is in the segment `slot`. */
 bool gb_relocate_is_in(const struct gb_item *item, uint32_t slot);
 /* Returns whether an object of the form GB_FORM_EXTENTS has an extent in the segment `slot`. */
-bool gb_relocate_touches(const struct gb_item *item, uint32_t slot);
+bool gb_relocate_has_extent_in(const struct gb_item *item, uint32_t slot);
 
 /* Appends a tombstone for a dropped object, of whose key other segments may hold records. Appends
  * nothing if the key has an object on disk again. Returns 0 or the error of the append. */
-int gb_relocate_bury(struct gb_mover *mover, struct goblin_slice key);
+int gb_relocate_write_tombstone(struct gb_mover *mover, struct goblin_slice key);
 
 #endif

@@ -12,7 +12,7 @@ bool gb_rewrite_applies(const struct goblin *store, const struct gb_segment *seg
 {
     GB_ASSERT_LOCKED(&store->segments.lock);
     const struct gb_drive *drive = gb_store_drive(store, segment);
-    return segment->status == GB_SEGMENT_SEALED && gb_segment_is_in_doubt(segment) &&
+    return segment->status == GB_SEGMENT_SEALED && gb_segment_is_at_risk(segment) &&
            segment->cleaning.phase != GB_PHASE_EMPTIED &&
            store->lanes[segment->lane].lost_serial == 0 && !drive->retired &&
            gb_outage_error(&drive->write_outage) == 0 && gb_outage_error(&drive->read_outage) == 0;
@@ -82,7 +82,7 @@ static int verify_entry(void *arg, const struct gb_entry *entry)
     gb_record_layout(&entry->record, entry->place, &layout);
     uint64_t place = gb_place(verification->extents.segment->slot, layout.payload_offset);
     uint64_t len = extent_len_at(verification->store, entry, place);
-    return gb_segment_reader_complete(&verification->extents, layout.payload_offset, len);
+    return gb_segment_reader_check_complete(&verification->extents, layout.payload_offset, len);
 }
 
 /* Drops the segment's cached pages and scans it from the device. Returns 0, GOBLIN_ECORRUPT if the
@@ -98,7 +98,7 @@ static int verify_segment(struct goblin *store, const struct gb_segment *segment
     uint64_t used = 0;
     bool sealed = false;
     (void)store->io->ops->file_advise_away(segment->file);
-    gb_segment_reader_forget(reader);
+    gb_segment_reader_invalidate(reader);
     rc = gb_segment_reader_records(reader, verify_entry, &verification, &used, &sealed);
     gb_segment_reader_close(&verification.extents);
     return rc == 0 && verification.records < atomic_load(&segment->records) ? GOBLIN_ECORRUPT : rc;
@@ -111,7 +111,7 @@ static void rewrite_segment(struct goblin *store, struct gb_segment *segment)
     GB_DEV_ASSERT(gb_segments_status(&store->segments, segment) == GB_SEGMENT_SEALED);
     GB_DEV_ASSERT(atomic_load(&segment->unsafe));
     /* Unfinished streams with bytes in this segment fail at their commit. */
-    atomic_store(&segment->cleaning.stream_error, gb_segment_fault(segment));
+    atomic_store(&segment->cleaning.stream_error, gb_segment_error(segment));
     struct gb_segment_reader reader;
     int rc = gb_segment_reader_open(&reader, &store->segments, segment);
     rc = rc < 0 ? rc : write_in_place(store, segment, &reader);
@@ -121,7 +121,7 @@ static void rewrite_segment(struct goblin *store, struct gb_segment *segment)
         gb_store_log(store, GOBLIN_LOG_ERROR,
                      "segment %u: a sync failed (%s), and the drive has lost changes that were not "
                      "synced; the rest of the segment is moved",
-                     segment->slot, goblin_strerror(gb_segment_fault(segment)));
+                     segment->slot, goblin_strerror(gb_segment_error(segment)));
     }
     if (rc < 0) {
         gb_backoff_extend(&segment->cleaning.rewrite, gb_device_now_ms(store));
@@ -130,7 +130,7 @@ static void rewrite_segment(struct goblin *store, struct gb_segment *segment)
     if (gb_device_may_log(store, GB_LINES_WRITES)) {
         gb_store_log(store, GOBLIN_LOG_WARN,
                      "segment %u: a sync failed (%s); its data has been written again and verified",
-                     segment->slot, goblin_strerror(gb_segment_fault(segment)));
+                     segment->slot, goblin_strerror(gb_segment_error(segment)));
     }
     gb_segments_restore(&store->segments, segment);
     segment->cleaning.phase = GB_PHASE_REWRITTEN;
@@ -147,7 +147,7 @@ static bool is_due(void *arg, struct gb_segment *segment)
 void gb_rewrite_round(struct goblin *store)
 {
     struct gb_segment *segment = gb_segments_visit(&store->segments, 0, is_due, store);
-    while (segment != NULL && !atomic_load(&store->keeper_stop)) {
+    while (segment != NULL && !atomic_load(&store->stopping)) {
         rewrite_segment(store, segment);
         segment = gb_segments_visit(&store->segments, segment->slot + 1, is_due, store);
     }

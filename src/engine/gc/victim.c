@@ -84,7 +84,7 @@ static bool add_to_overview(void *arg, struct gb_segment *segment)
         struct lane_overview *lane = &overview->lanes[segment->lane];
         lane->oldest = gb_min(lane->oldest, segment->generation);
         lane->log_bytes += overview->store->segments.segment_bytes;
-        lane->kept_bytes += atomic_load(&segment->kept_bytes);
+        lane->kept_bytes += atomic_load(&segment->tombstone_bytes);
         overview->newest = gb_max(overview->newest, segment->generation);
         lane->open |= segment->status == GB_SEGMENT_OPEN;
         if (segment->status == GB_SEGMENT_SEALED) {
@@ -113,7 +113,7 @@ static bool is_oldest(const struct overview *overview, const struct gb_segment *
  * can make nothing durable until the segment's records have been moved. */
 static bool is_urgent(const struct goblin *store, const struct gb_segment *segment)
 {
-    return gb_segment_is_in_doubt(segment) ||
+    return gb_segment_is_at_risk(segment) ||
            (atomic_load(&segment->failing) && store->lanes[segment->lane].lost_serial != 0 &&
             atomic_load(&segment->pending) == 0);
 }
@@ -126,7 +126,7 @@ static bool can_be_emptied(const struct overview *overview, const struct gb_segm
     bool failing = atomic_load(&segment->failing);
     return segment->status == GB_SEGMENT_SEALED && segment->generation <= overview->newest &&
            (atomic_load(&segment->pending) == 0 || is_urgent(overview->store, segment)) &&
-           (!segment->guarded || failing || is_oldest(overview, segment));
+           (!segment->has_needed_clear || failing || is_oldest(overview, segment));
 }
 
 static struct gb_victim victim_of(const struct overview *overview, struct gb_segment *segment,
@@ -168,7 +168,7 @@ static bool is_available(const struct overview *overview, struct gb_segment *seg
     }
     const struct gb_victim victim = victim_of(overview, segment, evict);
     /* An outage of reads does not matter for a segment whose records need not be read. */
-    bool needs_no_read = is_emptied(segment) || gb_victim_is_outdated(store, &victim);
+    bool needs_no_read = is_emptied(segment) || gb_victim_is_obsolete(store, &victim);
     if ((!needs_no_read && gb_outage_error(&drive->read_outage) < 0) ||
         (evict && has_write_only_drive(store))) {
         return false;
@@ -221,14 +221,14 @@ static struct yield yield_of(const struct goblin *store, const struct overview *
 {
     GB_ASSERT_LOCKED(&store->segments.lock);
     GB_DEV_ASSERT(segment->status == GB_SEGMENT_SEALED);
-    uint64_t kept = is_oldest(overview, segment) ? 0 : atomic_load(&segment->kept_bytes);
+    uint64_t kept = is_oldest(overview, segment) ? 0 : atomic_load(&segment->tombstone_bytes);
     uint64_t move_bytes = atomic_load(&segment->live_bytes) + kept;
-    uint64_t appended = atomic_load(&segment->laid_bytes);
+    uint64_t appended = atomic_load(&segment->appended_bytes);
     uint64_t garbage = appended > move_bytes ? appended - move_bytes : 0;
     uint64_t unwritten = unused_bytes(store, overview, segment, segment->used_bytes);
     uint64_t unpacked =
         unused_bytes(store, overview, segment, move_bytes + segment->packing.overhead_bytes);
-    uint64_t sure_garbage = garbage - gb_min(garbage, segment->packing.doubtful_bytes);
+    uint64_t sure_garbage = garbage - gb_min(garbage, segment->packing.uncertain_bytes);
     return (struct yield){.move_bytes = move_bytes,
                           .unwritten = unwritten,
                           .gain = gb_max(garbage + unwritten, unpacked),
@@ -278,7 +278,7 @@ struct choice {
 static bool choose_best(void *arg, struct gb_segment *segment)
 {
     struct choice *choice = arg;
-    bool candidate = is_available(choice->overview, segment, false) && !segment->cramped &&
+    bool candidate = is_available(choice->overview, segment, false) && !segment->no_space &&
                      (!choice->failing || atomic_load(&segment->failing));
     double score =
         candidate ? score_segment(choice->overview->store, choice->overview, segment) : -1;
@@ -316,7 +316,7 @@ static bool choose_to_reopen(void *arg, struct gb_segment *segment)
     struct choice *choice = arg;
     const struct overview *overview = choice->overview;
     if (overview->lanes[segment->lane].open || !is_available(overview, segment, false) ||
-        segment->cramped || !gains_space(overview->store, segment)) {
+        segment->no_space || !gains_space(overview->store, segment)) {
         return false;
     }
     uint64_t whole = overview->store->segments.segment_bytes;
@@ -341,10 +341,10 @@ static bool holds_up_tombstones(void *arg, struct gb_segment *segment)
            lane->kept_bytes > lane->log_bytes / TOMBSTONE_SHARE;
 }
 
-void gb_victim_retry_all(struct goblin *store)
+void gb_victim_clear_no_space(struct goblin *store)
 {
     for (uint32_t i = 0; i < store->segments.count; i++) {
-        store->segments.table[i].cramped = false;
+        store->segments.table[i].no_space = false;
     }
 }
 
@@ -374,7 +374,7 @@ void gb_victim_forget_failures(struct goblin *store)
 static bool expire_error(void *arg, struct gb_segment *segment)
 {
     const int64_t *now_ms = arg;
-    if (atomic_load(&segment->cleaning.error) < 0 && !gb_segment_is_in_doubt(segment) &&
+    if (atomic_load(&segment->cleaning.error) < 0 && !gb_segment_is_at_risk(segment) &&
         gb_backoff_is_due(&segment->cleaning.collect, *now_ms)) {
         atomic_store(&segment->cleaning.error, 0);
     }
@@ -402,13 +402,13 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
     take_overview_for_cleaner(store, &overview);
     bool evict = false;
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
-    struct choice choice = {.overview = &overview, .failing = effort == GB_EFFORT_SAVE};
+    struct choice choice = {.overview = &overview, .failing = effort == GB_EFFORT_RESCUE};
     /* Tombstones get priority only in every second choice, so that other victims get their
      * share. */
-    store->cleaning.pile_turn = !store->cleaning.pile_turn;
+    store->cleaning.prefer_tombstones = !store->cleaning.prefer_tombstones;
     /* Moving an old segment that is completely full may take more than one free segment. */
     bool spare = overview.free_count > 1;
-    if (!cache && store->cleaning.pile_turn && spare && effort != GB_EFFORT_SAVE) {
+    if (!cache && store->cleaning.prefer_tombstones && spare && effort != GB_EFFORT_RESCUE) {
         choice.best = gb_segments_visit(segments, 0, holds_up_tombstones, &overview);
     }
     if (choice.best == NULL && effort != GB_EFFORT_EVICT) {
@@ -471,14 +471,14 @@ uint64_t gb_victim_gains_bytes(struct goblin *store)
     return gains.bytes;
 }
 
-bool gb_victim_is_outdated(const struct goblin *store, const struct gb_victim *victim)
+bool gb_victim_is_obsolete(const struct goblin *store, const struct gb_victim *victim)
 {
     const struct gb_segment *segment = victim->segment;
     /* If objects were dropped without a tombstone, even a dead PUT may hide an older value. */
     bool overrides =
-        !victim->oldest && (atomic_load(&segment->kept_bytes) > 0 ||
-                            atomic_load_explicit(&store->forgetful, memory_order_relaxed));
-    return !overrides && atomic_load(&segment->live_bytes) == 0 && !segment->has_rooms &&
+        !victim->oldest && (atomic_load(&segment->tombstone_bytes) > 0 ||
+                            atomic_load_explicit(&store->log_has_unindexed, memory_order_relaxed));
+    return !overrides && atomic_load(&segment->live_bytes) == 0 && !segment->has_extents &&
            !atomic_load(&segment->failing) &&
            atomic_load(&segment->batch) <= atomic_load(&store->batches.settled);
 }
@@ -488,11 +488,11 @@ static bool can_free_unread(void *arg, struct gb_segment *segment)
 {
     const struct overview *overview = arg;
     const struct gb_victim other = {.segment = segment, .oldest = is_oldest(overview, segment)};
-    return segment->outlived && is_available(overview, segment, false) &&
-           gains_space(overview->store, segment) && gb_victim_is_outdated(overview->store, &other);
+    return segment->replacements_synced && is_available(overview, segment, false) &&
+           gains_space(overview->store, segment) && gb_victim_is_obsolete(overview->store, &other);
 }
 
-unsigned gb_victim_choose_others(struct goblin *store, struct gb_segment **others, unsigned max)
+unsigned gb_victim_claim_obsolete(struct goblin *store, struct gb_segment **others, unsigned max)
 {
     struct overview overview;
     unsigned count = 0;

@@ -20,10 +20,10 @@ struct gb_victim {
 
 /* How far garbage collection may go to free a segment. */
 enum gb_effort {
-    GB_EFFORT_SAVE,  /* only empty failing segments */
-    GB_EFFORT_MOVE,  /* move live objects, but evict none */
-    GB_EFFORT_ANY,   /* a cache also evicts if no segment is worth moving */
-    GB_EFFORT_EVICT, /* only evict, because there is no space to move objects into */
+    GB_EFFORT_RESCUE, /* only empty failing segments */
+    GB_EFFORT_MOVE,   /* move live objects, but evict none */
+    GB_EFFORT_ANY,    /* a cache also evicts if no segment is worth moving */
+    GB_EFFORT_EVICT,  /* only evict, because there is no space to move objects into */
 };
 
 /* Chooses a victim and marks it as reclaiming. Returns false if no segment is worth collecting, or
@@ -40,7 +40,7 @@ uint64_t gb_victim_gains_bytes(struct goblin *store);
 
 /* Makes the segments candidates again that were flagged because there was no space to move their
  * records. gb_victim_choose skips them until this call, except for eviction. */
-void gb_victim_retry_all(struct goblin *store);
+void gb_victim_clear_no_space(struct goblin *store);
 
 /* Records that collecting the segment failed; it is tried again, from the second failure on with
  * back-off. Writers that wait for space get `error`. */
@@ -62,10 +62,10 @@ void gb_victim_expire_errors(struct goblin *store);
  * A segment with extents is always read, because records in other segments refer to them. So is a
  * failing segment, and one with members of unsettled batches.
  */
-bool gb_victim_is_outdated(const struct goblin *store, const struct gb_victim *victim);
+bool gb_victim_is_obsolete(const struct goblin *store, const struct gb_victim *victim);
 
 /* Marks up to `max` obsolete segments as reclaiming, and stores them in `others`. Takes only
  * segments whose replacements are known to be durable. Returns how many it took. */
-unsigned gb_victim_choose_others(struct goblin *store, struct gb_segment **others, unsigned max);
+unsigned gb_victim_claim_obsolete(struct goblin *store, struct gb_segment **others, unsigned max);
 
 #endif

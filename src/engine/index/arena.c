@@ -72,9 +72,9 @@ int gb_arena_init(struct gb_arena *arena, uint64_t reserve, uint32_t block_bytes
     GB_ASSERT(gb_is_power_of_two(block_bytes) && reserve >= block_bytes);
     *arena = (struct gb_arena){
         .block_bytes = block_bytes,
-        .floor_bytes = UINT32_MAX,
-        .whole = {.head = GB_NO_BLOCK},
-        .loose = {.head = GB_NO_BLOCK},
+        .min_head_bytes = UINT32_MAX,
+        .free_huge = {.head = GB_NO_BLOCK},
+        .free_loose = {.head = GB_NO_BLOCK},
     };
     arena->block_shift = (unsigned)__builtin_ctz(block_bytes);
     arena->block_count = (uint32_t)(reserve / block_bytes);
@@ -161,11 +161,11 @@ static uint32_t pop_locked(struct gb_arena *arena, struct gb_free_list *list)
 static uint32_t take_free_locked(struct gb_arena *arena)
 {
     GB_ASSERT_LOCKED(&arena->lock);
-    if (arena->whole.count > 0) {
-        return pop_locked(arena, &arena->whole);
+    if (arena->free_huge.count > 0) {
+        return pop_locked(arena, &arena->free_huge);
     }
-    if (arena->loose.count > 0) {
-        return pop_locked(arena, &arena->loose);
+    if (arena->free_loose.count > 0) {
+        return pop_locked(arena, &arena->free_loose);
     }
     return arena->never_used < arena->block_count ? arena->never_used++ : GB_NO_BLOCK;
 }
@@ -175,7 +175,7 @@ static void add_free_locked(struct gb_arena *arena, uint32_t number)
     struct gb_block *block = &arena->blocks[number];
     GB_DEV_ASSERT(block->state == GB_BLOCK_LIMBO);
     block->state = GB_BLOCK_FREE;
-    push_locked(arena, block->loose ? &arena->loose : &arena->whole, number);
+    push_locked(arena, block->loose ? &arena->free_loose : &arena->free_huge, number);
 }
 
 bool gb_arena_discard(void *at, uint64_t bytes)
@@ -201,7 +201,7 @@ void gb_arena_trim(struct gb_arena *arena, uint32_t spare)
     uint32_t max_blocks = atomic_load(&arena->allowed) + spare;
     /* `keep` free blocks may keep their memory; `excess` free blocks must give it up. */
     uint32_t keep = used < max_blocks ? max_blocks - used : 0;
-    uint32_t free_blocks = arena->whole.count + arena->loose.count;
+    uint32_t free_blocks = arena->free_huge.count + arena->free_loose.count;
     uint32_t excess = free_blocks > keep ? free_blocks - keep : 0;
     /* Prefaulted blocks have memory too. Keep only as many as the free lists leave of `keep`. */
     uint32_t prefault_limit = arena->never_used + (keep > free_blocks ? keep - free_blocks : 0);
@@ -212,7 +212,7 @@ void gb_arena_trim(struct gb_arena *arena, uint32_t spare)
         arena->prefaulted = prefault_limit;
     }
     /* Choose first the blocks whose huge pages are split already. */
-    for (uint32_t number = arena->loose.head; number != GB_NO_BLOCK && excess > 0;
+    for (uint32_t number = arena->free_loose.head; number != GB_NO_BLOCK && excess > 0;
          number = arena->blocks[number].next_free) {
         if (!arena->blocks[number].bare) {
             discard_block_locked(arena, number);
@@ -220,9 +220,9 @@ void gb_arena_trim(struct gb_arena *arena, uint32_t spare)
         excess--;
     }
     for (; excess > 0; excess--) {
-        uint32_t number = pop_locked(arena, &arena->whole);
+        uint32_t number = pop_locked(arena, &arena->free_huge);
         discard_block_locked(arena, number);
-        push_locked(arena, &arena->loose, number);
+        push_locked(arena, &arena->free_loose, number);
     }
     (void)pthread_mutex_unlock(&arena->lock);
 }
@@ -254,7 +254,7 @@ bool gb_cursor_renew(struct gb_arena *arena, struct gb_cursor *cursor, uint32_t 
     return number != GB_NO_BLOCK;
 }
 
-uint64_t gb_cursor_lay(struct gb_arena *arena, struct gb_cursor *cursor, uint32_t bytes)
+uint64_t gb_cursor_alloc(struct gb_arena *arena, struct gb_cursor *cursor, uint32_t bytes)
 {
     GB_ASSERT(bytes % 8 == 0 && gb_cursor_fits(arena, cursor, bytes));
     cursor->in_gap = gb_cursor_fits_gap(arena, cursor, bytes);
@@ -265,7 +265,7 @@ uint64_t gb_cursor_lay(struct gb_arena *arena, struct gb_cursor *cursor, uint32_
     return place;
 }
 
-void gb_cursor_unlay(struct gb_cursor *cursor, uint32_t bytes)
+void gb_cursor_undo_alloc(struct gb_cursor *cursor, uint32_t bytes)
 {
     uint32_t *fill = cursor->in_gap ? &cursor->gap_fill : &cursor->fill;
     GB_ASSERT(*fill >= bytes);
@@ -278,23 +278,23 @@ static uint64_t pack_live_bytes(const struct gb_item *item)
     return (uint64_t)gb_item_resident(item) << 32 | gb_item_footprint(item);
 }
 
-void gb_arena_born(struct gb_arena *arena, const struct gb_item *item)
+void gb_arena_add_live(struct gb_arena *arena, const struct gb_item *item)
 {
     struct gb_block *block = gb_arena_block(arena, gb_arena_place(arena, item));
     atomic_fetch_add_explicit(&block->live, pack_live_bytes(item), memory_order_relaxed);
     uint32_t resident = gb_item_resident(item);
-    if (resident > arena->floor_bytes) {
+    if (resident > arena->min_head_bytes) {
         atomic_fetch_add_explicit(&arena->promoted_bytes, resident, memory_order_relaxed);
     }
 }
 
-void gb_arena_died(struct gb_arena *arena, const struct gb_item *item)
+void gb_arena_remove_live(struct gb_arena *arena, const struct gb_item *item)
 {
     uint64_t removed = pack_live_bytes(item);
     struct gb_block *block = gb_arena_block(arena, gb_arena_place(arena, item));
     uint64_t before = atomic_fetch_sub_explicit(&block->live, removed, memory_order_relaxed);
     GB_ASSERT((uint32_t)before >= (uint32_t)removed && before >= removed);
-    if (removed >> 32 > arena->floor_bytes) {
+    if (removed >> 32 > arena->min_head_bytes) {
         atomic_fetch_sub_explicit(&arena->promoted_bytes, removed >> 32, memory_order_relaxed);
     }
 }
@@ -404,7 +404,7 @@ uint32_t gb_arena_available(struct gb_arena *arena)
 static uint32_t next_block_to_prefault(struct gb_arena *arena, uint32_t blocks)
 {
     (void)pthread_mutex_lock(&arena->lock);
-    uint32_t free_blocks = arena->whole.count + arena->loose.count;
+    uint32_t free_blocks = arena->free_huge.count + arena->free_loose.count;
     uint32_t available = gb_arena_available(arena);
     uint64_t end =
         arena->never_used + gb_min(blocks, available > free_blocks ? available - free_blocks : 0);

@@ -74,15 +74,15 @@ struct gb_arena {
     uint64_t reserved_bytes;
     uint32_t block_bytes;
     unsigned block_shift;
-    uint32_t block_count; /* blocks in the reserved range */
-    uint32_t span_slots;  /* slots after the blocks; 0 if the address space is limited */
-    uint32_t floor_bytes; /* an item with more resident bytes counts as promoted */
+    uint32_t block_count;    /* blocks in the reserved range */
+    uint32_t span_slots;     /* slots after the blocks; 0 if the address space is limited */
+    uint32_t min_head_bytes; /* an item with more resident bytes counts as promoted */
     struct gb_block *blocks;
 
     pthread_mutex_t lock;
     /* Free blocks that were never returned to the system, and those that were (`loose`). */
-    struct gb_free_list whole;
-    struct gb_free_list loose;
+    struct gb_free_list free_huge;
+    struct gb_free_list free_loose;
     uint32_t never_used; /* first block that has never been opened */
     uint32_t prefaulted; /* first block that has not been prefaulted */
     /* Memory of all spans, in whole pages. */
@@ -144,7 +144,7 @@ static inline void gb_cursor_init(struct gb_cursor *cursor, enum gb_block_kind k
 uint32_t gb_arena_item_max(const struct gb_arena *arena);
 
 /* Returns the bytes left in the cursor's current block. */
-static inline uint32_t gb_cursor_room(const struct gb_arena *arena, const struct gb_cursor *cursor)
+static inline uint32_t gb_cursor_space(const struct gb_arena *arena, const struct gb_cursor *cursor)
 {
     return cursor->block == GB_NO_BLOCK ? 0 : arena->block_bytes - cursor->fill;
 }
@@ -159,7 +159,7 @@ static inline bool gb_cursor_fits_gap(const struct gb_arena *arena, const struct
 static inline bool gb_cursor_fits(const struct gb_arena *arena, const struct gb_cursor *cursor,
                                   uint32_t bytes)
 {
-    return bytes <= gb_cursor_room(arena, cursor) || gb_cursor_fits_gap(arena, cursor, bytes);
+    return bytes <= gb_cursor_space(arena, cursor) || gb_cursor_fits_gap(arena, cursor, bytes);
 }
 
 #define GB_RENEW_FORCED UINT32_MAX
@@ -171,10 +171,10 @@ static inline bool gb_cursor_fits(const struct gb_arena *arena, const struct gb_
 bool gb_cursor_renew(struct gb_arena *arena, struct gb_cursor *cursor, uint32_t reserve);
 
 /* Allocates `bytes`, which must be a multiple of 8 and fit (gb_cursor_fits). Returns the place. */
-uint64_t gb_cursor_lay(struct gb_arena *arena, struct gb_cursor *cursor, uint32_t bytes);
+uint64_t gb_cursor_alloc(struct gb_arena *arena, struct gb_cursor *cursor, uint32_t bytes);
 
 /* Undoes the cursor's last allocation. The item must never have been published in the index. */
-void gb_cursor_unlay(struct gb_cursor *cursor, uint32_t bytes);
+void gb_cursor_undo_alloc(struct gb_cursor *cursor, uint32_t bytes);
 
 /* ---- live items and pins -------------------------------------------------------------------- */
 
@@ -189,8 +189,8 @@ void gb_arena_count(const struct gb_arena *arena, uint64_t *live_bytes, uint64_t
 
 /* Count an item as live when an index slot is pointed at it, and as dead when the slot no longer
  * points to it. The caller holds the item's bucket lock. */
-void gb_arena_born(struct gb_arena *arena, const struct gb_item *item);
-void gb_arena_died(struct gb_arena *arena, const struct gb_item *item);
+void gb_arena_add_live(struct gb_arena *arena, const struct gb_item *item);
+void gb_arena_remove_live(struct gb_arena *arena, const struct gb_item *item);
 
 /* Pins the block that contains `place`, so that the block is not reused. Call it inside the RCU
  * read-side section in which the item was found; gb_arena_unpin may be called anywhere. Returns

@@ -63,7 +63,7 @@ int gb_index_create(struct gb_index **out, const unsigned char *arena, uint64_t 
     index->end = index->table + max_buckets;
     index->max_buckets = max_buckets;
     index->arena = arena;
-    index->claimed = GB_INDEX_FIRST_BUCKETS;
+    index->reserved = GB_INDEX_FIRST_BUCKETS;
     atomic_init(&index->buckets, GB_INDEX_FIRST_BUCKETS);
     atomic_flag_clear(&index->growing);
     atomic_flag_clear(&index->nodes_lock);
@@ -89,7 +89,7 @@ void gb_index_reset(struct gb_index *index)
         memset(index->end - nodes, 0, nodes * sizeof(struct gb_bucket));
     }
     index->free_node = 0;
-    index->claimed = GB_INDEX_FIRST_BUCKETS;
+    index->reserved = GB_INDEX_FIRST_BUCKETS;
     atomic_store(&index->nodes, 0);
     atomic_store(&index->buckets, GB_INDEX_FIRST_BUCKETS);
     for (unsigned i = 0; i < GB_INDEX_STRIPES; i++) {
@@ -118,11 +118,11 @@ void gb_index_prefetch_item(const struct gb_index *index, uint64_t hash)
 {
     uint64_t buckets = atomic_load_explicit(&index->buckets, memory_order_relaxed);
     const struct gb_bucket *bucket = &index->table[gb_index_home(buckets, hash)];
-    for (unsigned matches = gb_index_look_tags(bucket, hash); matches != 0;
+    for (unsigned matches = gb_index_match_tags(bucket, hash); matches != 0;
          matches &= matches - 1) {
         uint64_t value = gb_index_slot(bucket, (unsigned)__builtin_ctz(matches) / 2 - 1);
         __builtin_prefetch(gb_index_item(index, value));
-        gb_index_look_prefetch(index, value, GB_INDEX_LOOK_HEAD);
+        gb_index_prefetch_lines(index, value, GB_INDEX_KEY_LINES);
     }
 }
 
@@ -139,7 +139,7 @@ static void prefetch_all(const void *const *lines, size_t count)
 static const char *guess_item(const struct gb_index *index, const struct gb_bucket *bucket,
                               uint64_t hash)
 {
-    unsigned matches = gb_index_look_tags(bucket, hash);
+    unsigned matches = gb_index_match_tags(bucket, hash);
     if (matches == 0) {
         return NULL;
     }
@@ -152,7 +152,7 @@ void gb_index_prefetch_many(const struct gb_index *index, const uint64_t *hashes
 {
     GB_ASSERT(count <= GB_INDEX_PREFETCH_MAX);
     const void *homes[GB_INDEX_PREFETCH_MAX];
-    const void *lines[GB_INDEX_LOOK_HEAD * GB_INDEX_PREFETCH_MAX];
+    const void *lines[GB_INDEX_KEY_LINES * GB_INDEX_PREFETCH_MAX];
     size_t line_count = 0;
     uint64_t buckets = atomic_load_explicit(&index->buckets, memory_order_relaxed);
     for (size_t i = 0; i < count; i++) {
@@ -166,7 +166,7 @@ void gb_index_prefetch_many(const struct gb_index *index, const uint64_t *hashes
         if (node != NULL) {
             lines[line_count++] = node;
         }
-        for (size_t line = 0; item != NULL && items && line < GB_INDEX_LOOK_HEAD; line++) {
+        for (size_t line = 0; item != NULL && items && line < GB_INDEX_KEY_LINES; line++) {
             lines[line_count++] = item + line * 64;
         }
     }
@@ -193,19 +193,19 @@ uint64_t gb_index_bytes(const struct gb_index *index)
 
 bool gb_index_unchanged(const struct gb_glimpse *lookup)
 {
-    return gb_index_look_holds(lookup);
+    return gb_index_unchanged_inline(lookup);
 }
 
 /* Searches the overflow nodes of the home bucket in `lookup`. Returns the item, or NULL if the key
  * was not found or the bucket has changed. Nodes move between chains, so the home bucket is checked
  * before each step; otherwise the search could follow other chains endlessly. */
-static const struct gb_item *find_in_nodes(const struct gb_look *query,
+static const struct gb_item *find_in_nodes(const struct gb_index_query *query,
                                            const struct gb_glimpse *lookup)
 {
     const struct gb_bucket *node = gb_index_node(query->index, lookup->version);
     while (node != NULL) {
         uint64_t value;
-        if (gb_index_look_bucket(query, node, &value) != NULL) {
+        if (gb_index_search_bucket(query, node, &value) != NULL) {
             return gb_index_item(query->index, value);
         }
         node = gb_index_next(query->index, node);
@@ -216,22 +216,21 @@ static const struct gb_item *find_in_nodes(const struct gb_look *query,
     return NULL;
 }
 
-const struct gb_item *gb_index_look_patiently(const struct gb_index *index, uint64_t hash,
-                                              const void *key, size_t len,
-                                              struct gb_glimpse *lookup)
+const struct gb_item *gb_index_find_slow(const struct gb_index *index, uint64_t hash,
+                                         const void *key, size_t len, struct gb_glimpse *lookup)
 {
-    const struct gb_look query = {index, key, len, hash, GB_INDEX_LOOK_BYTES};
+    const struct gb_index_query query = {index, key, len, hash, GB_INDEX_VALUE_LINES};
     for (unsigned spins = 0;; gb_index_wait(&spins)) {
-        uint64_t buckets = gb_index_look_home(index, hash, lookup);
+        uint64_t buckets = gb_index_begin_lookup(index, hash, lookup);
         if ((lookup->version & GB_WORD_LOCKED) != 0) {
             continue;
         }
         uint64_t value;
-        if (gb_index_look_bucket(&query, lookup->bucket, &value) != NULL) {
+        if (gb_index_search_bucket(&query, lookup->bucket, &value) != NULL) {
             return gb_index_item(index, value);
         }
         const struct gb_item *item = find_in_nodes(&query, lookup);
-        if (item != NULL || gb_index_look_missing(index, hash, buckets, lookup)) {
+        if (item != NULL || gb_index_confirm_miss(index, hash, buckets, lookup)) {
             return item;
         }
     }
@@ -240,7 +239,7 @@ const struct gb_item *gb_index_look_patiently(const struct gb_index *index, uint
 const struct gb_item *gb_index_find(const struct gb_index *index, uint64_t hash, const void *key,
                                     size_t len, struct gb_glimpse *lookup)
 {
-    return gb_index_look(index, hash, key, len, lookup);
+    return gb_index_find_inline(index, hash, key, len, lookup);
 }
 
 /* ---- locking ------------------------------------------------------------------------------- */
@@ -317,11 +316,11 @@ struct gb_item *gb_index_find_locked(struct gb_locked *locked, const void *key, 
 {
     GB_DEV_ASSERT(gb_index_bucket_is_locked(locked->bucket));
     const struct gb_index *index = locked->index;
-    const struct gb_look query = {index, key, len, locked->hash, GB_INDEX_LOOK_HEAD};
+    const struct gb_index_query query = {index, key, len, locked->hash, GB_INDEX_KEY_LINES};
     for (struct gb_bucket *bucket = locked->bucket; bucket != NULL;
          bucket = gb_index_next(index, bucket)) {
         uint64_t value;
-        const _Atomic uint64_t *slot = gb_index_look_bucket(&query, bucket, &value);
+        const _Atomic uint64_t *slot = gb_index_search_bucket(&query, bucket, &value);
         if (slot != NULL) {
             locked->slot = &bucket->slots[slot - bucket->slots];
             return gb_index_item(index, value);
@@ -382,7 +381,7 @@ int gb_index_insert_locked(struct gb_locked *locked, uint64_t place)
     struct chain_end chain_end = find_chain_end(index, locked->bucket);
     uint64_t value = gb_index_marks(locked->hash) | place;
     if (chain_end.used == GB_BUCKET_SLOTS) {
-        struct gb_bucket *node = gb_index_grow_take(index);
+        struct gb_bucket *node = gb_index_alloc_node(index);
         if (node == NULL) {
             return -ENOMEM;
         }
@@ -420,7 +419,7 @@ void gb_index_remove_locked(struct gb_locked *locked)
     gb_index_set_slot(last, 0);
     if (chain_end.used == 1 && chain_end.before != NULL) {
         gb_index_link(index, chain_end.before, NULL);
-        gb_index_grow_give(index, chain_end.bucket);
+        gb_index_free_node(index, chain_end.bucket);
     }
     locked->slot = NULL;
     (void)atomic_fetch_sub_explicit(&gb_index_stripe(index, locked->hash)->count, 1,

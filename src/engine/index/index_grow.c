@@ -43,7 +43,7 @@ static void clear_slots(struct gb_bucket *bucket)
     }
 }
 
-struct gb_bucket *gb_index_grow_take(struct gb_index *index)
+struct gb_bucket *gb_index_alloc_node(struct gb_index *index)
 {
     struct gb_bucket *node = NULL;
     lock_nodes(index);
@@ -53,7 +53,7 @@ struct gb_bucket *gb_index_grow_take(struct gb_index *index)
         node = index->end - index->free_node;
         struct gb_bucket *next = gb_index_next(index, node);
         index->free_node = next == NULL ? 0 : (uint64_t)(index->end - next);
-    } else if (nodes < GB_WORD_NODE_MAX && nodes + index->claimed < index->max_buckets) {
+    } else if (nodes < GB_WORD_NODE_MAX && nodes + index->reserved < index->max_buckets) {
         node = index->end - (nodes + 1);
         atomic_store_explicit(&index->nodes, nodes + 1, memory_order_relaxed);
     }
@@ -66,7 +66,7 @@ struct gb_bucket *gb_index_grow_take(struct gb_index *index)
 
 /* The node's slots must be empty: a reader with an outdated view may still search the node, and
  * would follow any entry there to an item. */
-void gb_index_grow_give(struct gb_index *index, struct gb_bucket *node)
+void gb_index_free_node(struct gb_index *index, struct gb_bucket *node)
 {
     GB_DEV_ASSERT(gb_index_slot(node, 0) == 0);
     lock_nodes(index);
@@ -132,7 +132,7 @@ static void redistribute(struct gb_index *index, struct gb_bucket *old, struct g
 {
     GB_DEV_ASSERT(gb_index_bucket_is_locked(old));
     /* If the slots do not store that bit of the hash (mask 0), the keys must be hashed again. */
-    uint64_t mask = gb_index_split_mark(level);
+    uint64_t mask = gb_index_split_mask(level);
     struct chain stay = {.tail = old};
     struct chain move = {.tail = fresh};
     struct gb_bucket *spare = NULL;
@@ -157,7 +157,7 @@ static void redistribute(struct gb_index *index, struct gb_bucket *old, struct g
     }
     while (spare != NULL) {
         struct gb_bucket *next = gb_index_next(index, spare);
-        gb_index_grow_give(index, spare);
+        gb_index_free_node(index, spare);
         spare = next;
     }
 }
@@ -168,10 +168,10 @@ static void redistribute(struct gb_index *index, struct gb_bucket *old, struct g
 static bool reserve_bucket(struct gb_index *index)
 {
     lock_nodes(index);
-    GB_DEV_ASSERT(index->claimed == atomic_load(&index->buckets));
-    bool has_space = index->claimed + atomic_load_explicit(&index->nodes, memory_order_relaxed) <
+    GB_DEV_ASSERT(index->reserved == atomic_load(&index->buckets));
+    bool has_space = index->reserved + atomic_load_explicit(&index->nodes, memory_order_relaxed) <
                      index->max_buckets;
-    index->claimed += has_space ? 1 : 0;
+    index->reserved += has_space ? 1 : 0;
     unlock_nodes(index);
     return has_space;
 }
@@ -179,8 +179,8 @@ static bool reserve_bucket(struct gb_index *index)
 static void unreserve_bucket(struct gb_index *index)
 {
     lock_nodes(index);
-    GB_DEV_ASSERT(index->claimed == atomic_load(&index->buckets) + 1);
-    index->claimed--;
+    GB_DEV_ASSERT(index->reserved == atomic_load(&index->buckets) + 1);
+    index->reserved--;
     unlock_nodes(index);
 }
 

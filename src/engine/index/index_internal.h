@@ -38,12 +38,12 @@
  * Hash bits 13 to 22 decide the splits in tables of 2^13 to 2^23 buckets. With them in the slot, a
  * split need not read the keys from items, which have long left the CPU caches.
  */
-#define GB_TAG_LOW     48
-#define GB_PLACE_BITS  41
-#define GB_PLACE_MASK  (((UINT64_C(1) << GB_PLACE_BITS) - 1) & ~UINT64_C(7))
-#define GB_SPLIT_LEAST 13 /* first hash bit that is stored for splits */
-#define GB_SPLIT_HIGH  7  /* hash bits stored above the place */
-#define GB_SPLIT_LOW   3  /* further hash bits, stored below the place */
+#define GB_TAG_LOW         48
+#define GB_PLACE_BITS      41
+#define GB_PLACE_MASK      (((UINT64_C(1) << GB_PLACE_BITS) - 1) & ~UINT64_C(7))
+#define GB_SPLIT_FIRST_BIT 13 /* first hash bit that is stored for splits */
+#define GB_SPLIT_HIGH      7  /* hash bits stored above the place */
+#define GB_SPLIT_LOW       3  /* further hash bits, stored below the place */
 
 struct gb_bucket {
     alignas(64) _Atomic uint64_t word;
@@ -89,7 +89,7 @@ struct gb_index {
     /* Allocation of nodes. This lock is the innermost, and is held for only a few instructions. */
     alignas(64) atomic_flag nodes_lock;
     uint64_t free_node;     /* under nodes_lock: first free node (0: none), linked by `word` */
-    uint64_t claimed;       /* under nodes_lock: `buckets`, plus one during a split */
+    uint64_t reserved;      /* under nodes_lock: `buckets`, plus one during a split */
     _Atomic uint64_t nodes; /* written under nodes_lock: nodes ever taken from the range */
 
     struct gb_stripe stripes[GB_INDEX_STRIPES];
@@ -184,7 +184,7 @@ static inline uint64_t gb_index_slot(const struct gb_bucket *bucket, unsigned i)
  * are unrelated to the marks of an object. */
 static inline uint64_t gb_index_marks(uint64_t hash)
 {
-    uint64_t split = hash >> GB_SPLIT_LEAST;
+    uint64_t split = hash >> GB_SPLIT_FIRST_BIT;
     uint64_t high = split & ((1u << GB_SPLIT_HIGH) - 1);
     uint64_t low = split >> GB_SPLIT_HIGH & ((1u << GB_SPLIT_LOW) - 1);
     return hash >> GB_TAG_LOW << GB_TAG_LOW | high << GB_PLACE_BITS | low;
@@ -192,7 +192,7 @@ static inline uint64_t gb_index_marks(uint64_t hash)
 
 /* Returns the mask of the slot bit that stores bit `level` of the hash, which decides the splits in
  * a table of 2^level buckets. Returns 0 if slots do not store that bit. */
-static inline uint64_t gb_index_split_mark(unsigned level)
+static inline uint64_t gb_index_split_mask(unsigned level)
 {
     return gb_index_marks(UINT64_C(1) << level) & ~(UINT64_MAX << GB_TAG_LOW);
 }
@@ -223,8 +223,8 @@ void gb_index_bucket_unlock(struct gb_bucket *bucket);
 /* ---- index_grow.c -------------------------------------------------------------------------- */
 
 /* Returns an empty node without a successor, or NULL if the reserved range is full. */
-struct gb_bucket *gb_index_grow_take(struct gb_index *index);
-void gb_index_grow_give(struct gb_index *index, struct gb_bucket *node);
+struct gb_bucket *gb_index_alloc_node(struct gb_index *index);
+void gb_index_free_node(struct gb_index *index, struct gb_bucket *node);
 
 /* Splits up to two buckets if the stripe of `hash` shows that the table is too full. The caller
  * holds no lock. Gives up instead of waiting. */

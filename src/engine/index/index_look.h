@@ -23,8 +23,8 @@
 
 /* Cache lines of an item to prefetch: header, key and about 400 bytes of value for a reader; only
  * header and key for a writer that replaces the item. */
-#define GB_INDEX_LOOK_BYTES 8u
-#define GB_INDEX_LOOK_HEAD  2u
+#define GB_INDEX_VALUE_LINES 8u
+#define GB_INDEX_KEY_LINES   2u
 
 /* ---- searching a bucket --------------------------------------------------------------------- */
 
@@ -43,7 +43,7 @@ static inline bool gb_index_look_equal(const unsigned char *a, const unsigned ch
     return differ == 0;
 }
 
-static inline bool gb_index_look_key(const struct gb_item *item, const void *key, size_t len)
+static inline bool gb_index_key_matches(const struct gb_item *item, const void *key, size_t len)
 {
     return gb_item_key_len(item) == len && gb_index_look_equal(gb_item_key(item), key, len);
 }
@@ -54,25 +54,26 @@ static inline bool gb_index_look_key(const struct gb_item *item, const void *key
  * It needs fewer instructions, and was measured to serve a third more gets. Its helper
  * gb_index_match_pair compares the tags of two of the bucket's eight words. */
 #if defined(__SSE2__) && !GB_TSAN
-static inline __m128i gb_index_look_pair(const struct gb_bucket *bucket, unsigned pair, __m128i tag)
+static inline __m128i gb_index_match_pair(const struct gb_bucket *bucket, unsigned pair,
+                                          __m128i tag)
 {
     __m128i words = _mm_load_si128((const __m128i *)(const void *)bucket + pair);
     return _mm_cmpeq_epi32(_mm_srli_epi64(words, GB_TAG_LOW), tag);
 }
 
-static inline unsigned gb_index_look_tags(const struct gb_bucket *bucket, uint64_t hash)
+static inline unsigned gb_index_match_tags(const struct gb_bucket *bucket, uint64_t hash)
 {
     const __m128i tag = _mm_set1_epi64x((long long)(hash >> GB_TAG_LOW));
     __m128i low =
-        _mm_packs_epi32(gb_index_look_pair(bucket, 0, tag), gb_index_look_pair(bucket, 1, tag));
+        _mm_packs_epi32(gb_index_match_pair(bucket, 0, tag), gb_index_match_pair(bucket, 1, tag));
     __m128i high =
-        _mm_packs_epi32(gb_index_look_pair(bucket, 2, tag), gb_index_look_pair(bucket, 3, tag));
+        _mm_packs_epi32(gb_index_match_pair(bucket, 2, tag), gb_index_match_pair(bucket, 3, tag));
     /* The mask has two bits per word. The low bit is the comparison of the tag; the high bit only
      * compares zeros. 0x5554 drops the high bits, and the bit of the bucket's version word. */
     return (unsigned)_mm_movemask_epi8(_mm_packs_epi16(low, high)) & 0x5554;
 }
 #else
-static inline unsigned gb_index_look_tags(const struct gb_bucket *bucket, uint64_t hash)
+static inline unsigned gb_index_match_tags(const struct gb_bucket *bucket, uint64_t hash)
 {
     unsigned matches = 0;
     for (unsigned i = 0; i < GB_BUCKET_SLOTS; i++) {
@@ -86,8 +87,8 @@ static inline unsigned gb_index_look_tags(const struct gb_bucket *bucket, uint64
 /* Prefetches the first `lines` cache lines of the item in the slot contents `value`, except the
  * very first, which the caller reads next. The misses then overlap, instead of starting after the
  * key has been loaded and compared. */
-static inline void gb_index_look_prefetch(const struct gb_index *index, uint64_t value,
-                                          unsigned lines)
+static inline void gb_index_prefetch_lines(const struct gb_index *index, uint64_t value,
+                                           unsigned lines)
 {
     const char *item = (const char *)gb_index_item(index, value);
 #pragma GCC unroll 8
@@ -97,7 +98,7 @@ static inline void gb_index_look_prefetch(const struct gb_index *index, uint64_t
 }
 
 /* The arguments of one lookup. */
-struct gb_look {
+struct gb_index_query {
     const struct gb_index *index;
     const void *key;
     size_t len;
@@ -107,19 +108,18 @@ struct gb_look {
 
 /* Searches one bucket or node. Returns the key's slot and sets *value to the slot's contents, or
  * returns NULL. */
-static GB_ALWAYS_INLINE const _Atomic uint64_t *gb_index_look_bucket(const struct gb_look *query,
-                                                                     const struct gb_bucket *bucket,
-                                                                     uint64_t *value)
+static GB_ALWAYS_INLINE const _Atomic uint64_t *gb_index_search_bucket(
+    const struct gb_index_query *query, const struct gb_bucket *bucket, uint64_t *value)
 {
-    for (unsigned matches = gb_index_look_tags(bucket, query->hash); matches != 0;
+    for (unsigned matches = gb_index_match_tags(bucket, query->hash); matches != 0;
          matches &= matches - 1) {
         const _Atomic uint64_t *slot = &bucket->slots[(unsigned)__builtin_ctz(matches) / 2 - 1];
         /* Acquire: pairs with gb_index_set_slot, so that the item's key is visible. The slot may be
          * 0: it may have been emptied meanwhile, and every empty slot matches a tag of 0. */
         *value = atomic_load_explicit(slot, memory_order_acquire);
-        gb_index_look_prefetch(query->index, *value, query->lines);
+        gb_index_prefetch_lines(query->index, *value, query->lines);
         if (*value != 0 &&
-            gb_index_look_key(gb_index_item(query->index, *value), query->key, query->len)) {
+            gb_index_key_matches(gb_index_item(query->index, *value), query->key, query->len)) {
             return slot;
         }
     }
@@ -131,8 +131,8 @@ static GB_ALWAYS_INLINE const _Atomic uint64_t *gb_index_look_bucket(const struc
 /* Records the home bucket of `hash` and its word in `lookup`, and returns the number of buckets.
  * Acquire: pairs with the store in gb_index_bucket_unlock, so the chain and its items are at least
  * as new as the last writer left them. */
-static inline uint64_t gb_index_look_home(const struct gb_index *index, uint64_t hash,
-                                          struct gb_glimpse *lookup)
+static inline uint64_t gb_index_begin_lookup(const struct gb_index *index, uint64_t hash,
+                                             struct gb_glimpse *lookup)
 {
     uint64_t buckets = atomic_load_explicit(&index->buckets, memory_order_acquire);
     lookup->bucket = &index->table[gb_index_home(buckets, hash)];
@@ -141,7 +141,7 @@ static inline uint64_t gb_index_look_home(const struct gb_index *index, uint64_t
 }
 
 /* Returns whether the bucket has not been locked or changed since gb_index_begin_lookup. */
-static inline bool gb_index_look_holds(const struct gb_glimpse *lookup)
+static inline bool gb_index_unchanged_inline(const struct gb_glimpse *lookup)
 {
     /* Pairs with the fence in gb_index_bucket_try_lock: a reader that has seen a store made under
      * the lock now sees the lock bit or a later version. */
@@ -153,10 +153,10 @@ static inline bool gb_index_look_holds(const struct gb_glimpse *lookup)
  * the key's home. `buckets` is the result of gb_index_begin_lookup. A split that ended before the
  * word was read stored the new number of buckets before its unlock, so the load below sees that
  * number. */
-static inline bool gb_index_look_missing(const struct gb_index *index, uint64_t hash,
+static inline bool gb_index_confirm_miss(const struct gb_index *index, uint64_t hash,
                                          uint64_t buckets, const struct gb_glimpse *lookup)
 {
-    if (!gb_index_look_holds(lookup)) {
+    if (!gb_index_unchanged_inline(lookup)) {
         return false;
     }
     uint64_t now = atomic_load_explicit(&index->buckets, memory_order_relaxed);
@@ -168,29 +168,29 @@ static inline bool gb_index_look_missing(const struct gb_index *index, uint64_t 
 /* Looks the key up when the first attempt of gb_index_find_inline is not enough: waits for a locked
  * bucket, searches the overflow nodes, and retries. It is out of line, in index.c, so that the fast
  * path keeps its variables in registers. */
-const struct gb_item *gb_index_look_patiently(const struct gb_index *index, uint64_t hash,
-                                              const void *key, size_t len,
-                                              struct gb_glimpse *lookup);
+const struct gb_item *gb_index_find_slow(const struct gb_index *index, uint64_t hash,
+                                         const void *key, size_t len, struct gb_glimpse *lookup);
 
 /* Does the same as gb_index_find. The fast path handles a hit in an unlocked home bucket, and a
  * miss in a bucket without overflow nodes. */
-static GB_ALWAYS_INLINE const struct gb_item *gb_index_look(const struct gb_index *index,
-                                                            uint64_t hash, const void *key,
-                                                            size_t len, struct gb_glimpse *lookup)
+static GB_ALWAYS_INLINE const struct gb_item *gb_index_find_inline(const struct gb_index *index,
+                                                                   uint64_t hash, const void *key,
+                                                                   size_t len,
+                                                                   struct gb_glimpse *lookup)
 {
-    const struct gb_look query = {index, key, len, hash, GB_INDEX_LOOK_BYTES};
-    uint64_t buckets = gb_index_look_home(index, hash, lookup);
+    const struct gb_index_query query = {index, key, len, hash, GB_INDEX_VALUE_LINES};
+    uint64_t buckets = gb_index_begin_lookup(index, hash, lookup);
     if ((lookup->version & GB_WORD_LOCKED) == 0) {
         uint64_t value;
-        if (gb_index_look_bucket(&query, lookup->bucket, &value) != NULL) {
+        if (gb_index_search_bucket(&query, lookup->bucket, &value) != NULL) {
             return gb_index_item(index, value);
         }
         if ((lookup->version & GB_WORD_NODE) == 0 &&
-            gb_index_look_missing(index, hash, buckets, lookup)) {
+            gb_index_confirm_miss(index, hash, buckets, lookup)) {
             return NULL;
         }
     }
-    return gb_index_look_patiently(index, hash, key, len, lookup);
+    return gb_index_find_slow(index, hash, key, len, lookup);
 }
 
 #endif

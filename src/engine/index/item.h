@@ -42,9 +42,9 @@ struct gb_item {
      * header, bits 2-5 are the high bits of key length - 1, bit 6 is GB_SHAPE_EXTENTS, bit 7 is
      * GB_SHAPE_WARM, and bits 8-15 are the high bits of the resident length. */
     uint16_t shape;
-    uint8_t key_low;        /* low 8 bits of key length - 1 */
-    _Atomic uint8_t heat;   /* high 4 bits: access count; low 4: epoch of the last access */
-    _Atomic uint32_t flags; /* the user's flags; not part of a short header */
+    uint8_t key_low;          /* low 8 bits of key length - 1 */
+    _Atomic uint8_t accesses; /* high 4 bits: access count; low 4: epoch of the last access */
+    _Atomic uint32_t flags;   /* the user's flags; not part of a short header */
 };
 
 struct gb_item_wide {
@@ -70,8 +70,8 @@ enum gb_header {
 
 /* Values of `place` for an object that is in RAM only (admission.h). They cannot be real locations,
  * because no payload is stored that close to the start of a segment. */
-#define GB_PLACE_RAM   UINT64_C(0)
-#define GB_PLACE_ASKED UINT64_C(1) /* a get has found it and queued it for writing */
+#define GB_PLACE_RAM      UINT64_C(0)
+#define GB_PLACE_RAM_READ UINT64_C(1) /* a get has found it and queued it for writing */
 
 #define GB_SIZE_BITS     44
 #define GB_SIZE_MASK     ((UINT64_C(1) << GB_SIZE_BITS) - 1)
@@ -125,7 +125,7 @@ static inline enum gb_form gb_item_form(const struct gb_item *item)
 
 /* Returns the number of payload bytes that are resident or, with `warm`, that were resident before
  * the last close. An item stores only one of the two numbers; the other is 0. */
-static inline uint32_t gb_item_kept(const struct gb_item *item, bool warm)
+static inline uint32_t gb_item_head_len(const struct gb_item *item, bool warm)
 {
     if (!gb_item_is_wide(item)) {
         int header = warm ? GB_HEADER_WARM : GB_HEADER_WHOLE;
@@ -138,17 +138,17 @@ static inline uint32_t gb_item_kept(const struct gb_item *item, bool warm)
 
 static inline uint32_t gb_item_resident(const struct gb_item *item)
 {
-    return gb_item_kept(item, false);
+    return gb_item_head_len(item, false);
 }
 
 static inline uint32_t gb_item_warm(const struct gb_item *item)
 {
-    return gb_item_kept(item, true);
+    return gb_item_head_len(item, true);
 }
 
 static inline bool gb_item_ram_only(const struct gb_item *item)
 {
-    return atomic_load_explicit(&item->place, memory_order_relaxed) <= GB_PLACE_ASKED;
+    return atomic_load_explicit(&item->place, memory_order_relaxed) <= GB_PLACE_RAM_READ;
 }
 
 /* ---- the fields that a metadata update changes ---------------------------------------------- */
@@ -192,7 +192,7 @@ static inline uint32_t gb_item_flags(const struct gb_item *item)
 }
 
 /* Copies the item's version, flags, expiry and marks to `record`. The bucket must be locked. */
-static inline void gb_item_tell(const struct gb_item *item, struct gb_record *record)
+static inline void gb_item_fill_record(const struct gb_item *item, struct gb_record *record)
 {
     uint64_t packed = gb_item_expiry_meta(item);
     record->version = atomic_load_explicit(&item->version, memory_order_relaxed);
@@ -202,7 +202,7 @@ static inline void gb_item_tell(const struct gb_item *item, struct gb_record *re
 }
 
 /* Returns whether the item's header can store the fields that gb_item_amend sets from `record`. */
-static inline bool gb_item_holds(const struct gb_item *item, const struct gb_record *record)
+static inline bool gb_item_can_hold(const struct gb_item *item, const struct gb_record *record)
 {
     return gb_item_is_wide(item) ||
            (record->expires_ms == 0 && record->flags == 0 && record->marks == 0);
@@ -256,7 +256,7 @@ static inline void gb_item_describe(const struct gb_item *item, struct goblin_in
         .flags = gb_item_flags(item),
         .meta_len = (uint16_t)meta_len,
         .marks = gb_marks_of(packed),
-        .accesses = atomic_load_explicit(&item->heat, memory_order_relaxed) >> 4,
+        .accesses = atomic_load_explicit(&item->accesses, memory_order_relaxed) >> 4,
     };
 }
 

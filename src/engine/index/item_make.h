@@ -97,14 +97,14 @@ static inline void gb_item_init_state(struct gb_item *item, const struct gb_reco
 /* Copies the header, key and extent list of `from`, using a shape from gb_shape_of. The caller
  * fills in the resident bytes. The copy is exact only if the bucket has been locked since the call
  * to gb_shape_of. */
-static inline void gb_item_copy_head(struct gb_item *to, const struct gb_item *from,
-                                     const struct gb_shape *shape)
+static inline void gb_item_copy_header(struct gb_item *to, const struct gb_item *from,
+                                       const struct gb_shape *shape)
 {
     gb_item_init_shape(to, shape);
     atomic_init(&to->place, atomic_load_explicit(&from->place, memory_order_relaxed));
     atomic_init(&to->sequence, atomic_load_explicit(&from->sequence, memory_order_relaxed));
     atomic_init(&to->version, atomic_load_explicit(&from->version, memory_order_relaxed));
-    atomic_init(&to->heat, atomic_load_explicit(&from->heat, memory_order_relaxed));
+    atomic_init(&to->accesses, atomic_load_explicit(&from->accesses, memory_order_relaxed));
     if (gb_item_is_wide(to)) {
         atomic_init(&gb_item_wide(to)->expiry_meta, gb_item_expiry_meta(from));
         atomic_init(&to->flags, gb_item_flags(from));
@@ -116,7 +116,7 @@ static inline void gb_item_copy_head(struct gb_item *to, const struct gb_item *f
 static inline void gb_item_copy(struct gb_item *to, const struct gb_item *from,
                                 const struct gb_shape *shape)
 {
-    gb_item_copy_head(to, from, shape);
+    gb_item_copy_header(to, from, shape);
     memcpy(gb_item_bytes(to), gb_item_bytes(from), shape->resident);
 }
 
@@ -124,7 +124,7 @@ static inline void gb_item_copy(struct gb_item *to, const struct gb_item *from,
  * gb_item_can_hold must be true, and the bucket must be locked. */
 static inline void gb_item_amend(struct gb_item *item, const struct gb_record *record)
 {
-    GB_ASSERT(gb_item_holds(item, record));
+    GB_ASSERT(gb_item_can_hold(item, record));
     if (gb_item_is_wide(item)) {
         uint32_t meta_len = gb_meta_len_of(gb_item_expiry_meta(item));
         atomic_store_explicit(&gb_item_wide(item)->expiry_meta,

@@ -30,7 +30,7 @@ int gb_keypages_init(struct gb_keypages *pages, uint64_t max_bytes)
     /* This is only advice. With huge pages the process would hold more memory than is counted. */
     (void)madvise(range, bytes, MADV_NOHUGEPAGE);
     memset(pages->search, 0, sizeof(pages->search));
-    pages->bytes_most = max_bytes;
+    pages->max_bytes = max_bytes;
     pages->base = range;
     pages->used = (uint64_t *)(void *)(pages->base + words * WORD_BYTES);
     pages->range_bytes = bytes;
@@ -89,7 +89,7 @@ static uint64_t unshared_page_bytes(const struct gb_keypages *pages, uint64_t ot
     return bytes;
 }
 
-uint32_t gb_keypages_take(struct gb_keypages *pages, uint32_t units)
+uint32_t gb_keypages_alloc(struct gb_keypages *pages, uint32_t units)
 {
     GB_ASSERT(units >= 1 && units <= GB_KEYPAGES_RUN_MAX);
     uint32_t word = pages->search[units];
@@ -104,7 +104,7 @@ uint32_t gb_keypages_take(struct gb_keypages *pages, uint32_t units)
     uint32_t bit = (uint32_t)__builtin_ctzll(starts);
     uint64_t grown = unshared_page_bytes(pages, pages->used[word], bit, units);
     uint64_t bytes = atomic_load_explicit(&pages->bytes, memory_order_relaxed) + grown;
-    if (bytes > pages->bytes_most) {
+    if (bytes > pages->max_bytes) {
         return GB_KEYPAGES_NONE;
     }
     pages->used[word] |= run_mask(bit, units);
@@ -115,7 +115,7 @@ uint32_t gb_keypages_take(struct gb_keypages *pages, uint32_t units)
     return word * WORD_UNITS + bit;
 }
 
-void gb_keypages_give(struct gb_keypages *pages, uint32_t first, uint32_t units)
+void gb_keypages_free(struct gb_keypages *pages, uint32_t first, uint32_t units)
 {
     uint32_t word = first / WORD_UNITS;
     uint32_t bit = first % WORD_UNITS;

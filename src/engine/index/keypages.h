@@ -27,7 +27,7 @@ struct gb_keypages {
     uint32_t page_units; /* units per memory page */
     /* Where to start searching: no word before search[n] has a free run of n units. */
     uint32_t search[GB_KEYPAGES_RUN_MAX + 1];
-    uint64_t bytes_most;
+    uint64_t max_bytes;
     _Atomic uint64_t bytes;      /* bytes of the pages that contain allocated units */
     _Atomic uint32_t words_used; /* leading words of `used` that have ever been written */
 };
@@ -40,8 +40,8 @@ void gb_keypages_fini(struct gb_keypages *pages);
 
 /* Allocates a run of `units`, which may contain old data. Returns the number of its first unit, or
  * GB_KEYPAGES_NONE if the range is full or `max_bytes` would be exceeded. */
-uint32_t gb_keypages_take(struct gb_keypages *pages, uint32_t units);
-void gb_keypages_give(struct gb_keypages *pages, uint32_t first, uint32_t units);
+uint32_t gb_keypages_alloc(struct gb_keypages *pages, uint32_t units);
+void gb_keypages_free(struct gb_keypages *pages, uint32_t first, uint32_t units);
 
 static inline void *gb_keypages_at(const struct gb_keypages *pages, uint32_t unit)
 {

@@ -51,11 +51,11 @@ static inline uint32_t common_prefix_len(const unsigned char *a, uint32_t a_len,
  * - If it is smaller, the entry exceeds its predecessor at a byte where `key` still equals the
  *   predecessor, so the entry is greater than `key`.
  * - Only if the two are equal must the remaining bytes be compared. */
-struct gb_keyrun_spot gb_keyrun_seek(const struct gb_keyrun *run, struct goblin_slice key)
+struct gb_keyrun_position gb_keyrun_seek(const struct gb_keyrun *run, struct goblin_slice key)
 {
     const unsigned char *bytes = key.data;
     uint32_t len = (uint32_t)key.len;
-    struct gb_keyrun_spot position = {.before = GB_KEYRUN_NONE};
+    struct gb_keyrun_position position = {.before = GB_KEYRUN_NONE};
     while (position.at < run->used) {
         struct gb_keyrun_entry entry = gb_keyrun_entry(run, position.at);
         if (entry.shared < position.shared) {
@@ -111,7 +111,7 @@ struct successor_change {
 
 /* Returns the effect of an insertion at `position` on the next entry; all zero if there is none. */
 static struct successor_change plan_successor_change(const struct gb_keyrun *run,
-                                                     const struct gb_keyrun_spot *position)
+                                                     const struct gb_keyrun_position *position)
 {
     if (position->at == run->used) {
         return (struct successor_change){0};
@@ -133,14 +133,14 @@ static uint32_t entry_size(const struct gb_keyrun *run, uint32_t shared, uint32_
     return header_size(shared, rest) + rest + run->payload;
 }
 
-uint32_t gb_keyrun_growth(const struct gb_keyrun *run, const struct gb_keyrun_spot *position,
+uint32_t gb_keyrun_growth(const struct gb_keyrun *run, const struct gb_keyrun_position *position,
                           uint32_t key_len)
 {
     struct successor_change next = plan_successor_change(run, position);
     return entry_size(run, position->shared, key_len) + next.header - next.removed;
 }
 
-void gb_keyrun_insert(struct gb_keyrun *run, const struct gb_keyrun_spot *position,
+void gb_keyrun_insert(struct gb_keyrun *run, const struct gb_keyrun_position *position,
                       struct goblin_slice key, uint32_t child)
 {
     GB_ASSERT(!position->found);

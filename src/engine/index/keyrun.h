@@ -44,7 +44,7 @@ struct gb_keyrun_entry {
 };
 
 /* The position in a run at which a key is stored, or would be inserted. */
-struct gb_keyrun_spot {
+struct gb_keyrun_position {
     uint32_t at;          /* the first entry that is not less than the key; `used` if none is */
     uint32_t before;      /* the previous entry, or GB_KEYRUN_NONE */
     uint32_t shared;      /* length of the key's common prefix with the entry at `before` */
@@ -53,7 +53,8 @@ struct gb_keyrun_spot {
 };
 
 /* Decodes a one- or two-byte length into *value. Returns a pointer to the next byte. */
-static inline const unsigned char *gb_keyrun_number(const unsigned char *from, uint32_t *value)
+static inline const unsigned char *gb_keyrun_decode_length(const unsigned char *from,
+                                                           uint32_t *value)
 {
     *value = from[0];
     if (*value < 0x80) {
@@ -66,26 +67,26 @@ static inline const unsigned char *gb_keyrun_number(const unsigned char *from, u
 static inline struct gb_keyrun_entry gb_keyrun_entry(const struct gb_keyrun *run, uint32_t at)
 {
     struct gb_keyrun_entry entry;
-    const unsigned char *from = gb_keyrun_number(run->bytes + at, &entry.shared);
-    from = gb_keyrun_number(from, &entry.rest);
+    const unsigned char *from = gb_keyrun_decode_length(run->bytes + at, &entry.shared);
+    from = gb_keyrun_decode_length(from, &entry.rest);
     entry.key = (uint32_t)(from - run->bytes);
     entry.next = entry.key + entry.rest + run->payload;
     return entry;
 }
 
 /* Returns the position of `key` in the run. */
-struct gb_keyrun_spot gb_keyrun_seek(const struct gb_keyrun *run, struct goblin_slice key);
+struct gb_keyrun_position gb_keyrun_seek(const struct gb_keyrun *run, struct goblin_slice key);
 
 /* Returns the child number in the payload of the entry at `at`. */
 uint32_t gb_keyrun_child(const struct gb_keyrun *run, uint32_t at);
 void gb_keyrun_set_child(struct gb_keyrun *run, uint32_t at, uint32_t child);
 
 /* Returns the bytes by which the run grows if a key that is not in it is inserted at `position`. */
-uint32_t gb_keyrun_growth(const struct gb_keyrun *run, const struct gb_keyrun_spot *position,
+uint32_t gb_keyrun_growth(const struct gb_keyrun *run, const struct gb_keyrun_position *position,
                           uint32_t key_len);
 /* Inserts the key at `position`. The buffer must have space for the growth. `child` is ignored if
  * the run has no payloads. */
-void gb_keyrun_insert(struct gb_keyrun *run, const struct gb_keyrun_spot *position,
+void gb_keyrun_insert(struct gb_keyrun *run, const struct gb_keyrun_position *position,
                       struct goblin_slice key, uint32_t child);
 /* Removes the entry at `at`. This never makes the run longer. */
 void gb_keyrun_remove(struct gb_keyrun *run, uint32_t at);

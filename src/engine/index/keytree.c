@@ -36,7 +36,7 @@
 #define SCRATCH_BYTES (6 * GB_KEYRUN_ENTRY_MAX)
 
 /* Work buffers, allocated once per tree. */
-struct gb_keytree_desk {
+struct gb_keytree_scratch {
     /* An overfull node with its new entry, and the right half after the split. */
     unsigned char whole[SCRATCH_BYTES];
     unsigned char right[SCRATCH_BYTES];
@@ -53,8 +53,8 @@ int gb_keytree_init(struct gb_keytree *tree, uint64_t max_bytes)
 {
     tree->root = GB_KEYPAGES_NONE;
     tree->last_leaf = GB_KEYPAGES_NONE;
-    tree->desk = malloc(sizeof(*tree->desk));
-    if (tree->desk == NULL) {
+    tree->scratch = malloc(sizeof(*tree->scratch));
+    if (tree->scratch == NULL) {
         return -ENOMEM;
     }
     int rc = gb_keypages_init(&tree->pages, max_bytes);
@@ -62,19 +62,19 @@ int gb_keytree_init(struct gb_keytree *tree, uint64_t max_bytes)
         gb_keytree_fini(tree);
         return rc;
     }
-    atomic_store(&tree->desk_bytes, sizeof(*tree->desk));
+    atomic_store(&tree->scratch_bytes, sizeof(*tree->scratch));
     return 0;
 }
 
 void gb_keytree_fini(struct gb_keytree *tree)
 {
-    free(tree->desk);
-    tree->desk = NULL;
+    free(tree->scratch);
+    tree->scratch = NULL;
     gb_keypages_fini(&tree->pages);
     tree->root = GB_KEYPAGES_NONE;
     tree->last_leaf = GB_KEYPAGES_NONE;
     atomic_store(&tree->count, 0);
-    atomic_store(&tree->desk_bytes, 0);
+    atomic_store(&tree->scratch_bytes, 0);
 }
 
 uint64_t gb_keytree_count(const struct gb_keytree *tree)
@@ -85,7 +85,7 @@ uint64_t gb_keytree_count(const struct gb_keytree *tree)
 uint64_t gb_keytree_bytes(const struct gb_keytree *tree)
 {
     return gb_keypages_bytes(&tree->pages) +
-           atomic_load_explicit(&tree->desk_bytes, memory_order_relaxed);
+           atomic_load_explicit(&tree->scratch_bytes, memory_order_relaxed);
 }
 
 /* Adds `change` to the number of keys; UINT64_MAX subtracts one. A load and a store suffice,
@@ -115,7 +115,7 @@ static uint32_t make_node(struct gb_keytree *tree, const struct gb_keyrun *run, 
 {
     GB_DEV_ASSERT(count > 0);
     uint32_t units = units_for(run->used);
-    uint32_t number = gb_keypages_take(&tree->pages, units);
+    uint32_t number = gb_keypages_alloc(&tree->pages, units);
     if (number != GB_KEYPAGES_NONE) {
         struct gb_keynode *node = gb_keypages_at(&tree->pages, number);
         *node = (struct gb_keynode){.used = (uint16_t)run->used,
@@ -129,7 +129,7 @@ static uint32_t make_node(struct gb_keytree *tree, const struct gb_keyrun *run, 
 
 static void free_node(struct gb_keytree *tree, uint32_t number)
 {
-    gb_keypages_give(&tree->pages, number, gb_keytree_node(tree, number)->units);
+    gb_keypages_free(&tree->pages, number, gb_keytree_node(tree, number)->units);
 }
 
 /* Points the parent of the path's node at `depth`, or else the tree's root, at node `number`. */
@@ -173,7 +173,7 @@ static int rewrite_node(struct gb_keytree *tree, struct gb_keypath *path, uint32
 /* Returns the entry of an inner node whose child covers the key: the last that is not greater. */
 static uint32_t find_covering_entry(const struct gb_keyrun *run, struct goblin_slice key)
 {
-    struct gb_keyrun_spot position = gb_keyrun_seek(run, key);
+    struct gb_keyrun_position position = gb_keyrun_seek(run, key);
     GB_DEV_ASSERT(position.found || position.before != GB_KEYRUN_NONE);
     return position.found ? position.at : position.before;
 }
@@ -255,14 +255,14 @@ static int split_node(struct gb_keytree *tree, struct gb_keypath *path, struct g
                       uint32_t split_at, struct insertion *insertion)
 {
     GB_DEV_ASSERT(split_at > 0 && split_at < whole->used);
-    struct gb_keytree_desk *scratch = tree->desk;
+    struct gb_keytree_scratch *scratch = tree->scratch;
     struct gb_keyrun right = {.bytes = scratch->right, .payload = whole->payload};
     struct gb_keyrun_entry entry = gb_keyrun_entry(whole, split_at);
     uint32_t len = gb_keyrun_key(whole, split_at, scratch->next_separator);
     if (whole->payload > 0) {
         /* Inner node: the separator at the split moves up to the parent. Its child becomes the
          * first child of the right half, under an empty separator. */
-        const struct gb_keyrun_spot first = {.before = GB_KEYRUN_NONE};
+        const struct gb_keyrun_position first = {.before = GB_KEYRUN_NONE};
         gb_keyrun_insert(&right, &first, (struct goblin_slice){"", 0},
                          gb_keyrun_child(whole, split_at));
         gb_keyrun_append(&right, whole, entry.next);
@@ -286,10 +286,10 @@ static int split_node(struct gb_keytree *tree, struct gb_keypath *path, struct g
 /* Adds a new root above the two halves of the old root, after a split. Returns 0 or -ENOMEM. */
 static int raise_root(struct gb_keytree *tree, const struct insertion *insertion)
 {
-    struct gb_keyrun run = {.bytes = tree->desk->whole, .payload = GB_KEYTREE_CHILD};
-    const struct gb_keyrun_spot first = {.before = GB_KEYRUN_NONE};
+    struct gb_keyrun run = {.bytes = tree->scratch->whole, .payload = GB_KEYTREE_CHILD};
+    const struct gb_keyrun_position first = {.before = GB_KEYRUN_NONE};
     gb_keyrun_insert(&run, &first, (struct goblin_slice){"", 0}, tree->root);
-    struct gb_keyrun_spot position = gb_keyrun_seek(&run, insertion->key);
+    struct gb_keyrun_position position = gb_keyrun_seek(&run, insertion->key);
     gb_keyrun_insert(&run, &position, insertion->key, insertion->child);
     uint32_t level = gb_keytree_node(tree, tree->root)->level + 1u;
     uint32_t number = make_node(tree, &run, 2, level);
@@ -304,11 +304,11 @@ static int raise_root(struct gb_keytree *tree, const struct insertion *insertion
  * the node. Returns 0 if it was enlarged, 1 if it was split and `insertion` now describes the entry
  * for the parent, or -ENOMEM. */
 static int grow_or_split(struct gb_keytree *tree, struct gb_keypath *path,
-                         const struct gb_keyrun_spot *position, struct insertion *insertion)
+                         const struct gb_keyrun_position *position, struct insertion *insertion)
 {
     const struct gb_keynode *node = gb_keytree_node(tree, path->steps[insertion->depth].number);
     struct gb_keyrun whole = {
-        .bytes = tree->desk->whole,
+        .bytes = tree->scratch->whole,
         .used = node->used,
         .payload = node->level > 0 ? GB_KEYTREE_CHILD : 0,
     };
@@ -328,7 +328,7 @@ static int grow_or_split(struct gb_keytree *tree, struct gb_keypath *path,
 /* Inserts an entry at `position` of the path's node at insertion->depth, and propagates splits
  * towards the root. Returns 0 or -ENOMEM. */
 static int insert_entry(struct gb_keytree *tree, struct gb_keypath *path,
-                        struct gb_keyrun_spot position, struct insertion *insertion)
+                        struct gb_keyrun_position position, struct insertion *insertion)
 {
     for (;;) {
         struct gb_keynode *node = gb_keytree_node(tree, path->steps[insertion->depth].number);
@@ -357,8 +357,8 @@ static int insert_entry(struct gb_keytree *tree, struct gb_keypath *path,
 /* Creates the root leaf of an empty tree, with one key. Returns 0 or -ENOMEM. */
 static int create_root(struct gb_keytree *tree, struct goblin_slice key)
 {
-    struct gb_keyrun run = {.bytes = tree->desk->whole};
-    const struct gb_keyrun_spot first = {.before = GB_KEYRUN_NONE};
+    struct gb_keyrun run = {.bytes = tree->scratch->whole};
+    const struct gb_keyrun_position first = {.before = GB_KEYRUN_NONE};
     gb_keyrun_insert(&run, &first, key, 0);
     tree->root = make_node(tree, &run, 1, 0);
     return tree->root != GB_KEYPAGES_NONE ? 0 : -ENOMEM;
@@ -379,7 +379,7 @@ static bool is_last_leaf(const struct gb_keytree *tree, const struct gb_keypath 
 static void remember_last(struct gb_keytree *tree, uint32_t leaf, uint32_t at,
                           struct goblin_slice key)
 {
-    struct gb_keytree_desk *scratch = tree->desk;
+    struct gb_keytree_scratch *scratch = tree->scratch;
     memcpy(scratch->last, key.data, key.len);
     scratch->last_len = (uint32_t)key.len;
     scratch->last_at = at;
@@ -391,7 +391,7 @@ static void remember_last(struct gb_keytree *tree, uint32_t leaf, uint32_t at,
  * does not fit in that leaf. */
 static bool try_append(struct gb_keytree *tree, struct goblin_slice key)
 {
-    const struct gb_keytree_desk *scratch = tree->desk;
+    const struct gb_keytree_scratch *scratch = tree->scratch;
     if (tree->last_leaf == GB_KEYPAGES_NONE) {
         return false;
     }
@@ -405,7 +405,7 @@ static bool try_append(struct gb_keytree *tree, struct goblin_slice key)
         shared < key.len && (shared == scratch->last_len || bytes[shared] > scratch->last[shared]);
     struct gb_keynode *leaf = gb_keytree_node(tree, tree->last_leaf);
     struct gb_keyrun run = gb_keytree_run(leaf);
-    const struct gb_keyrun_spot position = {
+    const struct gb_keyrun_position position = {
         .at = run.used, .before = scratch->last_at, .shared = shared};
     if (!is_greatest ||
         run.used + gb_keyrun_growth(&run, &position, (uint32_t)key.len) > capacity(leaf)) {
@@ -426,7 +426,7 @@ static int insert_by_descent(struct gb_keytree *tree, struct goblin_slice key)
     struct gb_keynode *leaf = gb_keytree_descend(tree, key, &path);
     struct gb_keyrun run = gb_keytree_run(leaf);
     uint32_t count = leaf->count;
-    struct gb_keyrun_spot position = gb_keyrun_seek(&run, key);
+    struct gb_keyrun_position position = gb_keyrun_seek(&run, key);
     if (position.found) {
         return 0;
     }
@@ -511,12 +511,12 @@ static void move_to_lower_units(struct gb_keytree *tree, struct gb_keyrun *paren
 {
     uint32_t old = gb_keyrun_child(parent, at);
     const struct gb_keynode *node = gb_keytree_node(tree, old);
-    uint32_t number = gb_keypages_take(&tree->pages, node->units);
+    uint32_t number = gb_keypages_alloc(&tree->pages, node->units);
     if (number == GB_KEYPAGES_NONE) {
         return;
     }
     if (number > old) {
-        gb_keypages_give(&tree->pages, number, node->units);
+        gb_keypages_free(&tree->pages, number, node->units);
         return;
     }
     memcpy(gb_keytree_node(tree, number), node, sizeof(*node) + node->used);
@@ -569,7 +569,7 @@ bool gb_keytree_remove(struct gb_keytree *tree, struct goblin_slice key)
     struct gb_keypath path;
     struct gb_keynode *leaf = gb_keytree_descend(tree, key, &path);
     struct gb_keyrun run = gb_keytree_run(leaf);
-    struct gb_keyrun_spot position = gb_keyrun_seek(&run, key);
+    struct gb_keyrun_position position = gb_keyrun_seek(&run, key);
     if (!position.found) {
         return false;
     }

@@ -16,15 +16,15 @@
 
 #include "engine/index/keypages.h"
 
-struct gb_keytree_desk;
+struct gb_keytree_scratch;
 
 struct gb_keytree {
     struct gb_keypages pages;
-    struct gb_keytree_desk *desk; /* buffers for splitting nodes, and the greatest key */
-    uint32_t root;                /* GB_KEYPAGES_NONE: the tree is empty */
-    uint32_t last_leaf;           /* leaf with the greatest key; GB_KEYPAGES_NONE: unknown */
+    struct gb_keytree_scratch *scratch; /* buffers for splitting nodes, and the greatest key */
+    uint32_t root;                      /* GB_KEYPAGES_NONE: the tree is empty */
+    uint32_t last_leaf;                 /* leaf with the greatest key; GB_KEYPAGES_NONE: unknown */
     _Atomic uint64_t count;
-    _Atomic uint64_t desk_bytes;
+    _Atomic uint64_t scratch_bytes;
 };
 
 /* Initializes an empty tree whose nodes may take up to `max_bytes`. `tree` must be zeroed or have

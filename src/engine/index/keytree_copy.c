@@ -133,7 +133,7 @@ void gb_keytree_forward(const struct gb_keytree *tree, struct goblin_slice from,
     struct gb_keyrun run = gb_keytree_run(leaf);
     uint32_t begin = 0;
     if (from.len > 0) {
-        struct gb_keyrun_spot position = gb_keyrun_seek(&run, from);
+        struct gb_keyrun_position position = gb_keyrun_seek(&run, from);
         begin = position.found && exclusive ? gb_keyrun_entry(&run, position.at).next : position.at;
     }
     while (copy_entries(batch, &run, begin, run.used, max_keys)) {

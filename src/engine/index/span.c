@@ -14,7 +14,7 @@ static uint64_t round_up_to_pages(uint32_t bytes)
     return gb_align_up(bytes, (uint64_t)sysconf(_SC_PAGESIZE));
 }
 
-uint32_t gb_arena_span_most(const struct gb_arena *arena)
+uint32_t gb_arena_span_max(const struct gb_arena *arena)
 {
     uint64_t share = (uint64_t)(atomic_load(&arena->allowed) / SHARE) * arena->block_bytes;
     return arena->span_slots == 0 ? 0 : (uint32_t)gb_min(share, GB_RESIDENT_MAX);

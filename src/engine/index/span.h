@@ -13,7 +13,7 @@
 
 /* Returns the largest footprint that a span may have, or 0 if the arena has no span slots. The
  * limit is at most a fifth of the arena, so that a reader can always pin a span. */
-uint32_t gb_arena_span_most(const struct gb_arena *arena);
+uint32_t gb_arena_span_max(const struct gb_arena *arena);
 
 /* Returns the maximum number of allowed blocks that a span of `bytes` uses up. */
 uint32_t gb_arena_span_blocks(const struct gb_arena *arena, uint32_t bytes);

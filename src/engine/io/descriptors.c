@@ -88,7 +88,7 @@ static void install_fork_handler(void)
     (void)pthread_atfork(NULL, NULL, forget_pools_in_child);
 }
 
-unsigned gb_descriptors_most(void)
+unsigned gb_descriptors_share(void)
 {
     (void)pthread_mutex_lock(&pools.lock);
     unsigned share = share_per_pool(pools.count > 0 ? pools.count : 1);
@@ -100,7 +100,7 @@ void gb_descriptors_init(struct gb_descriptors *pool)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     (void)pthread_once(&once, install_fork_handler);
-    *pool = (struct gb_descriptors){.base = AT_FDCWD};
+    *pool = (struct gb_descriptors){.base_dir = AT_FDCWD};
     (void)pthread_mutex_init(&pool->lock, NULL);
     (void)pthread_mutex_lock(&pools.lock);
     pool->next = pools.first;
@@ -128,23 +128,23 @@ void gb_descriptors_fini(struct gb_descriptors *pool)
 {
     gb_descriptors_give_up_share(pool);
     GB_ASSERT(pool->hand == NULL);
-    if (atomic_load(&pool->base) != AT_FDCWD) {
-        (void)close(atomic_load(&pool->base));
+    if (atomic_load(&pool->base_dir) != AT_FDCWD) {
+        (void)close(atomic_load(&pool->base_dir));
     }
     (void)pthread_mutex_destroy(&pool->lock);
 }
 
-int gb_descriptors_base(struct gb_descriptors *pool, const char *path)
+int gb_descriptors_base_dir(struct gb_descriptors *pool, const char *path)
 {
-    int base = atomic_load(&pool->base);
+    int base = atomic_load(&pool->base_dir);
     if (path[0] == '/' || base != AT_FDCWD) {
         return base;
     }
     int fd = gb_low_fds_open(".", O_PATH | O_DIRECTORY | O_CLOEXEC, 0);
-    if (fd >= 0 && !atomic_compare_exchange_strong(&pool->base, &base, fd)) {
+    if (fd >= 0 && !atomic_compare_exchange_strong(&pool->base_dir, &base, fd)) {
         (void)close(fd);
     }
-    return atomic_load(&pool->base);
+    return atomic_load(&pool->base_dir);
 }
 
 /* ---- the ring; the caller holds the pool's lock --------------------------------------------- */
@@ -213,7 +213,7 @@ static int open_path_locked(struct gb_descriptors *pool, const char *path, int f
     bool creates = (flags & O_CREAT) != 0 || (flags & O_TMPFILE) == O_TMPFILE;
     int fd;
     do {
-        int base = gb_descriptors_base(pool, path);
+        int base = gb_descriptors_base_dir(pool, path);
         if (creates) {
             (void)pthread_mutex_unlock(&pool->lock);
         }
@@ -249,7 +249,7 @@ static int open_locked(struct gb_descriptors *pool, struct gb_descriptor *descri
 
 /* ---- one file ------------------------------------------------------------------------------ */
 
-int gb_descriptors_open_plain(struct gb_descriptors *pool, const char *path, int flags)
+int gb_descriptors_open_unpooled(struct gb_descriptors *pool, const char *path, int flags)
 {
     (void)pthread_mutex_lock(&pool->lock);
     int fd = open_path_locked(pool, path, flags);

@@ -36,12 +36,12 @@ struct gb_descriptors {
     /* Maximum for `open`: the pool's share; changes when a pool is added or removed. */
     unsigned most;
     struct gb_descriptors *next; /* list of all pools in the process; guarded by the list's lock */
-    _Atomic int base;            /* see gb_descriptors_base_dir; AT_FDCWD until it is needed */
+    _Atomic int base_dir;        /* see gb_descriptors_base_dir; AT_FDCWD until it is needed */
 };
 
 /* Returns how many descriptors one pool may keep open, given the current RLIMIT_NOFILE and the
  * current number of pools. */
-unsigned gb_descriptors_most(void);
+unsigned gb_descriptors_share(void);
 
 void gb_descriptors_init(struct gb_descriptors *pool);
 /* Gives the pool's share of the limit to the other pools. For a pool that will never hold a
@@ -53,12 +53,12 @@ void gb_descriptors_fini(struct gb_descriptors *pool);
 /* Returns the directory descriptor to pass to openat(2) and similar calls together with `path`. The
  * application may change its working directory, so the pool opens that directory when it sees the
  * first relative path, and resolves all later ones against it. */
-int gb_descriptors_base(struct gb_descriptors *pool, const char *path);
+int gb_descriptors_base_dir(struct gb_descriptors *pool, const char *path);
 
 /* Opens a path for brief use, without adding it to the pool. If the process is out of descriptors,
  * closes idle files of the pool and retries. Returns the descriptor, which the caller must close,
  * or a negative errno. */
-int gb_descriptors_open_plain(struct gb_descriptors *pool, const char *path, int flags);
+int gb_descriptors_open_unpooled(struct gb_descriptors *pool, const char *path, int flags);
 
 /* Initializes an unused `descriptor`, opens `path` with the open(2) `flags`, and leaves the file
  * acquired. Returns the file descriptor or a negative errno. */

@@ -9,7 +9,7 @@
 unsigned gb_forks_depth;
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards the list; a leaf lock */
-static struct gb_withheld *registered;
+static struct gb_close_on_fork *registered;
 
 /* Locks the list, so that the child inherits it in a consistent state. Also runs liburcu's handler:
  * without it, a child that opens its own store would wait for the read-side sections of threads
@@ -41,16 +41,16 @@ static void install_handlers(void)
     (void)pthread_atfork(before_fork, after_fork_in_parent, after_fork_in_child);
 }
 
-void gb_forks_watch(void)
+void gb_forks_install_handlers(void)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     (void)pthread_once(&once, install_handlers);
 }
 
-void gb_forks_withhold(struct gb_withheld *entry, int fd)
+void gb_forks_register(struct gb_close_on_fork *entry, int fd)
 {
     (void)pthread_mutex_lock(&lock);
-    *entry = (struct gb_withheld){.fd = fd, .next = registered, .link = &registered};
+    *entry = (struct gb_close_on_fork){.fd = fd, .next = registered, .link = &registered};
     if (registered != NULL) {
         registered->link = &entry->next;
     }
@@ -58,7 +58,7 @@ void gb_forks_withhold(struct gb_withheld *entry, int fd)
     (void)pthread_mutex_unlock(&lock);
 }
 
-void gb_forks_release(struct gb_withheld *entry)
+void gb_forks_unregister(struct gb_close_on_fork *entry)
 {
     (void)pthread_mutex_lock(&lock);
     *entry->link = entry->next;

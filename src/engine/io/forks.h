@@ -14,18 +14,18 @@
 extern unsigned gb_forks_depth __attribute__((visibility("hidden")));
 
 /* A descriptor that a child process closes right after fork(). An element of a global list. */
-struct gb_withheld {
+struct gb_close_on_fork {
     int fd;
-    struct gb_withheld *next;
-    struct gb_withheld **link; /* the pointer that points to this entry */
+    struct gb_close_on_fork *next;
+    struct gb_close_on_fork **link; /* the pointer that points to this entry */
 };
 
 /* Installs the fork handlers. Later calls do nothing. */
-void gb_forks_watch(void);
+void gb_forks_install_handlers(void);
 
 /* Makes child processes close `fd`. Borrows `entry` until gb_forks_unregister, which the caller
  * must call before it closes the descriptor. */
-void gb_forks_withhold(struct gb_withheld *entry, int fd);
-void gb_forks_release(struct gb_withheld *entry);
+void gb_forks_register(struct gb_close_on_fork *entry, int fd);
+void gb_forks_unregister(struct gb_close_on_fork *entry);
 
 #endif

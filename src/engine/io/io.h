@@ -176,7 +176,7 @@ int gb_io_uring_create(struct gb_io **out, const char *probe_dir, char *why, siz
 /* Makes queue_create return a queue of the sync backend when the kernel refuses a ring (because of
  * RLIMIT_MEMLOCK, the descriptor limit, or a seccomp filter installed later). Logs the first such
  * case. Call it before creating any queue. */
-int gb_io_uring_do_without(struct gb_io *io, goblin_log_fn log, void *log_arg);
+int gb_io_uring_enable_fallback(struct gb_io *io, goblin_log_fn log, void *log_arg);
 
 /* ---- queues served by threads --------------------------------------------------------------- */
 

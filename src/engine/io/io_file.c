@@ -36,9 +36,9 @@
 struct real_file {
     struct gb_file base;
     struct gb_descriptor descriptor;
-    struct gb_alignment alignment;    /* {1, 1} without GB_OPEN_DIRECT; fixed at open */
-    bool locked;                      /* holds a file lock, so its descriptor is in gb_locks.fds */
-    struct gb_withheld close_on_fork; /* registered while `locked` is set */
+    struct gb_alignment alignment; /* {1, 1} without GB_OPEN_DIRECT; fixed at open */
+    bool locked;                   /* holds a file lock, so its descriptor is in gb_locks.fds */
+    struct gb_close_on_fork close_on_fork; /* registered while `locked` is set */
 };
 
 static struct real_file *as_real_file(struct gb_file *file)
@@ -63,12 +63,12 @@ static struct gb_descriptors *pool_of(const struct gb_file *file)
 
 static int base_dir_for(struct gb_io *io, const char *path)
 {
-    return gb_descriptors_base(&as_real_io(io)->descriptors, path);
+    return gb_descriptors_base_dir(&as_real_io(io)->descriptors, path);
 }
 
 static int open_unpooled(struct gb_io *io, const char *path, int flags)
 {
-    return gb_descriptors_open_plain(&as_real_io(io)->descriptors, path, flags);
+    return gb_descriptors_open_unpooled(&as_real_io(io)->descriptors, path, flags);
 }
 
 void gb_io_file_init(struct gb_real_io *io)
@@ -80,7 +80,7 @@ void gb_io_file_init(struct gb_real_io *io)
     if (getrandom(&io->base.seed, sizeof(io->base.seed), 0) != (ssize_t)sizeof(io->base.seed)) {
         io->base.seed = (uint64_t)gb_now_ns() ^ (uintptr_t)io;
     }
-    gb_forks_watch();
+    gb_forks_install_handlers();
 }
 
 void gb_io_file_fini(struct gb_real_io *io)
@@ -250,8 +250,8 @@ static int open_in_memory(void)
     return fd < 0 ? -errno : fd;
 }
 
-int gb_io_file_open_nameless(struct gb_io *io, const char *dir, unsigned flags,
-                             struct gb_file **out)
+int gb_io_file_open_temporary(struct gb_io *io, const char *dir, unsigned flags,
+                              struct gb_file **out)
 {
     int os_flags = O_RDWR | ((flags & GB_OPEN_DIRECT) != 0 ? O_DIRECT : 0);
     int fd = dir == NULL ? open_in_memory() : open_unpooled(io, dir, os_flags | O_TMPFILE);
@@ -295,7 +295,7 @@ static void unregister_lock(struct gb_file *file)
     /* Unlock explicitly: a child that has not run the fork handlers shares the lock, and would keep
      * it after the close. */
     (void)flock(as_real_file(file)->descriptor.fd, LOCK_UN);
-    gb_forks_release(&as_real_file(file)->close_on_fork);
+    gb_forks_unregister(&as_real_file(file)->close_on_fork);
 }
 
 void gb_io_file_close(struct gb_file *file)
@@ -307,7 +307,7 @@ void gb_io_file_close(struct gb_file *file)
     free(file);
 }
 
-bool gb_io_file_is_stuck(const struct gb_file *file, uint64_t offset)
+bool gb_io_file_is_misaligned(const struct gb_file *file, uint64_t offset)
 {
     return offset % as_const_real_file(file)->alignment.offset != 0;
 }
@@ -430,7 +430,7 @@ int gb_io_file_sync(struct gb_file *file)
     return rc;
 }
 
-int32_t gb_io_carry_out(const struct gb_operation *operation)
+int32_t gb_io_execute(const struct gb_operation *operation)
 {
     const struct gb_io_ops *ops = operation->file->io->ops;
     switch (operation->op) {
@@ -469,7 +469,7 @@ static int register_lock(struct gb_file *file, int fd)
     } else if (locks->count < GB_LOCKS_MAX) {
         locks->fds[locks->count++] = fd;
         as_real_file(file)->locked = true;
-        gb_forks_withhold(&as_real_file(file)->close_on_fork, fd);
+        gb_forks_register(&as_real_file(file)->close_on_fork, fd);
     } else {
         rc = -ENOLCK;
     }
@@ -520,7 +520,7 @@ static int64_t read_at(const struct gb_file *file, int fd, unsigned char *to, si
             return -errno;
         }
         done += (size_t)n;
-        if (n == 0 || gb_io_file_is_stuck(file, offset + done)) {
+        if (n == 0 || gb_io_file_is_misaligned(file, offset + done)) {
             break;
         }
     }
@@ -553,7 +553,7 @@ static int64_t write_at(const struct gb_file *file, int fd, const unsigned char 
             return -errno;
         }
         done += (size_t)n;
-        if (n == 0 || (done < len && gb_io_file_is_stuck(file, offset + done))) {
+        if (n == 0 || (done < len && gb_io_file_is_misaligned(file, offset + done))) {
             return -EIO;
         }
     }

@@ -53,7 +53,7 @@ int gb_io_file_sync(struct gb_file *file);
 
 /* Executes an operation with the blocking calls of its file's backend. Returns the result as in
  * struct gb_event. */
-int32_t gb_io_carry_out(const struct gb_operation *operation);
+int32_t gb_io_execute(const struct gb_operation *operation);
 
 /* Sets *deadline to `timeout_ms` from now on the monotonic clock. */
 void gb_io_deadline(struct timespec *deadline, int timeout_ms);
@@ -84,8 +84,8 @@ int gb_io_file_space_id(struct gb_io *io, const char *dir, uint64_t *id);
 /* Creates a file in `dir` that has no name, or is unlinked before this returns. If `dir` is NULL,
  * creates the file in memory. The only flag that counts is GB_OPEN_DIRECT. Owns: the caller owns
  * *out until gb_io_file_close. */
-int gb_io_file_open_nameless(struct gb_io *io, const char *dir, unsigned flags,
-                             struct gb_file **out);
+int gb_io_file_open_temporary(struct gb_io *io, const char *dir, unsigned flags,
+                              struct gb_file **out);
 
 /* Returns the file's descriptor, which stays open until gb_io_file_release, or a negative errno. */
 int gb_io_file_acquire(struct gb_file *file);
@@ -93,6 +93,6 @@ void gb_io_file_release(struct gb_file *file);
 
 /* Returns whether direct I/O cannot start at `offset`, so that a short transfer that stopped there
  * cannot be continued. A read that stops at such an offset has reached the end of the file. */
-bool gb_io_file_is_stuck(const struct gb_file *file, uint64_t offset);
+bool gb_io_file_is_misaligned(const struct gb_file *file, uint64_t offset);
 
 #endif

@@ -68,7 +68,7 @@ static int queue_submit(struct gb_queue *base)
     GB_DEV_ASSERT(queue->reaped <= queue->executed && queue->executed <= queue->prepared);
     while (queue->executed < queue->prepared) {
         struct sync_slot *slot = &queue->slots[queue->executed % queue->depth];
-        slot->result = gb_io_carry_out(&slot->operation);
+        slot->result = gb_io_execute(&slot->operation);
         queue->executed++;
     }
     return 0;

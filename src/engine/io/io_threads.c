@@ -107,7 +107,7 @@ static void execute_next_locked(struct thread_queue *queue)
     struct slot *slot = list_pop(&queue->submitted);
     queue->waiting--;
     (void)pthread_mutex_unlock(&queue->lock);
-    slot->result = gb_io_carry_out(&slot->operation);
+    slot->result = gb_io_execute(&slot->operation);
     (void)pthread_mutex_lock(&queue->lock);
     if (queue->done.first == NULL) {
         signal_eventfd_locked(queue);

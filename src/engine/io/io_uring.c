@@ -70,8 +70,8 @@ struct slot {
 struct uring_queue {
     struct gb_queue base;
     struct io_uring ring;
-    struct gb_withheld close_on_fork; /* because the ring holds the store's file locks */
-    int event_fd;                     /* -1 until queue_eventfd creates it */
+    struct gb_close_on_fork close_on_fork; /* because the ring holds the store's file locks */
+    int event_fd;                          /* -1 until queue_eventfd creates it */
     unsigned in_flight;
     struct slot *free;
     struct slot *waiting; /* operations not yet in the submission ring, oldest first */
@@ -156,11 +156,11 @@ static int queue_create(struct gb_io *io, unsigned depth, struct gb_queue **out)
     }
     int rc = ring_init(&queue->ring, depth);
     if (rc == 0) {
-        gb_forks_withhold(&queue->close_on_fork, queue->ring.ring_fd);
+        gb_forks_register(&queue->close_on_fork, queue->ring.ring_fd);
         (void)io_uring_ring_dontfork(&queue->ring); /* a child's mapping would also keep it alive */
         rc = hold_locks(io_of(io), &queue->ring);
         if (rc != 0) {
-            gb_forks_release(&queue->close_on_fork);
+            gb_forks_unregister(&queue->close_on_fork);
             io_uring_queue_exit(&queue->ring);
         }
     }
@@ -345,7 +345,7 @@ static bool apply_completion(struct slot *slot, int32_t res, int32_t *result)
     if (slot->done < operation->len) {
         /* A short transfer. Continue it if it made progress and stopped at an aligned offset.
          * Otherwise a write has failed, and a read has reached the end of the file. */
-        bool misaligned = gb_io_file_is_stuck(operation->file, operation->offset + slot->done);
+        bool misaligned = gb_io_file_is_misaligned(operation->file, operation->offset + slot->done);
         if (res > 0 && !misaligned) {
             return false;
         }
@@ -509,7 +509,7 @@ static void queue_destroy(struct gb_queue *base)
      * closed. */
     (void)io_uring_unregister_files(&queue->ring);
     (void)atomic_fetch_sub_explicit(&io_of(base->io)->queues, 1, memory_order_release);
-    gb_forks_release(&queue->close_on_fork);
+    gb_forks_unregister(&queue->close_on_fork);
     io_uring_queue_exit(&queue->ring);
     if (queue->event_fd >= 0) {
         close(queue->event_fd);
@@ -627,7 +627,7 @@ static int probe_dir_files(struct gb_io *io, struct gb_queue *queue, const char 
     for (unsigned i = 0; i < (dir != NULL ? 2u : 1u) && rc == 0; i++) {
         struct gb_file *file;
         *step = "probe file";
-        rc = gb_io_file_open_nameless(io, dir, open_flags[i], &file);
+        rc = gb_io_file_open_temporary(io, dir, open_flags[i], &file);
         if (rc == -EINVAL && open_flags[i] == GB_OPEN_DIRECT) {
             rc = 0;
             break;
@@ -690,7 +690,7 @@ free_io:
     return rc;
 }
 
-int gb_io_uring_do_without(struct gb_io *io, goblin_log_fn log, void *log_arg)
+int gb_io_uring_enable_fallback(struct gb_io *io, goblin_log_fn log, void *log_arg)
 {
     struct uring_io *uring = io_of(io);
     uring->log = log;

@@ -30,7 +30,7 @@ void gb_batches_init(struct gb_batches *batches)
 
 void gb_batches_fini(struct gb_batches *batches)
 {
-    gb_batches_forget_log(batches);
+    gb_batches_free_replay_state(batches);
     free(batches->pending);
     free(batches->rejects.list);
     (void)pthread_mutex_destroy(&batches->lock);
@@ -70,7 +70,7 @@ int gb_rejects_reserve(struct gb_rejects *rejects)
     return 0;
 }
 
-int gb_batches_add_pending(struct gb_batches *batches, uint64_t batch, uint32_t lanes)
+int gb_batches_queue_void(struct gb_batches *batches, uint64_t batch, uint32_t lanes)
 {
     if (batches->pending_count == batches->pending_capacity) {
         size_t capacity = 2 * batches->pending_capacity + 8;
@@ -85,12 +85,12 @@ int gb_batches_add_pending(struct gb_batches *batches, uint64_t batch, uint32_t 
     return 0;
 }
 
-int gb_batches_prepare(struct goblin *store)
+int gb_batches_reserve_failure(struct goblin *store)
 {
     GB_ASSERT_LOCKED(&store->batches.lock);
     struct gb_batches *batches = &store->batches;
     /* Add and remove a dummy element, which grows the array if necessary. */
-    int rc = gb_batches_add_pending(batches, 0, 0);
+    int rc = gb_batches_queue_void(batches, 0, 0);
     batches->pending_count -= rc == 0;
     if (rc == 0) {
         (void)pthread_mutex_lock(&batches->rejects_lock);
@@ -104,7 +104,7 @@ void gb_batches_fail(struct goblin *store, uint64_t batch, uint32_t lanes)
 {
     GB_ASSERT_LOCKED(&store->batches.lock);
     struct gb_batches *batches = &store->batches;
-    int rc = gb_batches_add_pending(batches, batch, lanes);
+    int rc = gb_batches_queue_void(batches, batch, lanes);
     GB_ASSERT(rc == 0);
     atomic_store(&batches->last, batch);
     (void)pthread_mutex_lock(&batches->rejects_lock);
@@ -114,7 +114,7 @@ void gb_batches_fail(struct goblin *store, uint64_t batch, uint32_t lanes)
     (void)pthread_mutex_unlock(&batches->rejects_lock);
 }
 
-bool gb_batches_binds(struct goblin *store, const struct gb_record *record)
+bool gb_batches_needs_member(struct goblin *store, const struct gb_record *record)
 {
     struct gb_batches *batches = &store->batches;
     if (!gb_record_is_member(record) || record->link <= atomic_load(&batches->settled)) {
@@ -126,9 +126,9 @@ bool gb_batches_binds(struct goblin *store, const struct gb_record *record)
     return !rejected;
 }
 
-void gb_batches_loosen(struct goblin *store, struct gb_record *record)
+void gb_batches_strip_membership(struct goblin *store, struct gb_record *record)
 {
-    if (gb_record_is_member(record) && !gb_batches_binds(store, record)) {
+    if (gb_record_is_member(record) && !gb_batches_needs_member(store, record)) {
         record->link = 0;
         record->members = 0;
         record->member = 0;
@@ -186,7 +186,7 @@ static uint64_t prepare_settle_locked(struct goblin *store)
     return settle_up_to;
 }
 
-uint64_t gb_batches_ripe(struct goblin *store)
+uint64_t gb_batches_prepare_settle(struct goblin *store)
 {
     (void)pthread_mutex_lock(&store->batches.lock);
     uint64_t settle_up_to = prepare_settle_locked(store);
@@ -194,7 +194,7 @@ uint64_t gb_batches_ripe(struct goblin *store)
     return settle_up_to;
 }
 
-void gb_batches_laid(struct goblin *store, uint64_t batch, uint32_t members)
+void gb_batches_appended(struct goblin *store, uint64_t batch, uint32_t members)
 {
     GB_ASSERT_LOCKED(&store->batches.lock);
     atomic_store(&store->batches.last, batch);
@@ -204,7 +204,7 @@ void gb_batches_laid(struct goblin *store, uint64_t batch, uint32_t members)
     }
 }
 
-int gb_batches_secure(struct goblin *store, enum goblin_durability durability)
+int gb_batches_make_durable(struct goblin *store, enum goblin_durability durability)
 {
     struct gb_batches *batches = &store->batches;
     if (gb_put_durability(store, durability) <= GOBLIN_DURABILITY_NONE) {
@@ -252,7 +252,7 @@ static int write_batches_file(struct goblin *store, const struct gb_drive *drive
         gb_store_count_sync(store);
     }
     io->ops->file_close(file);
-    return rc >= 0 && !store->batches.named ? io->ops->sync_dir(io, drive->dir) : rc;
+    return rc >= 0 && !store->batches.name_is_durable ? io->ops->sync_dir(io, drive->dir) : rc;
 }
 
 /* Writes BATCHES on every drive, so that it survives the loss of any of them. Drives that fail are
@@ -272,7 +272,7 @@ static int write_batches_files(struct goblin *store, uint64_t settled)
         all_written &= drive_rc >= 0;
         rc = rc >= 0 ? rc : drive_rc;
     }
-    store->batches.named |= all_written;
+    store->batches.name_is_durable |= all_written;
     if (rc < 0 && rc != store->batches.note_error) {
         gb_store_log(store, GOBLIN_LOG_WARN, "recording completed batches failed: %s",
                      goblin_strerror(rc));
@@ -351,7 +351,7 @@ bool gb_batches_overdue(struct goblin *store)
     return unsettled_exceeds(store, OVERDUE_FACTOR * gb_batches_members_max(store));
 }
 
-int gb_batches_round(struct goblin *store)
+int gb_batches_settle_if_due(struct goblin *store)
 {
     return unsettled_exceeds(store, gb_batches_members_max(store)) ? gb_batches_settle(store) : 0;
 }

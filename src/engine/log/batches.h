@@ -39,21 +39,21 @@ void gb_batches_fini(struct gb_batches *batches);
 
 /* Returns whether the record is a member of a batch that is neither settled nor rejected. Such a
  * record must not be lost, or recovery would discard the whole batch. */
-bool gb_batches_binds(struct goblin *store, const struct gb_record *record);
+bool gb_batches_needs_member(struct goblin *store, const struct gb_record *record);
 /* Turns a member of a settled or rejected batch into an ordinary record. Leaves others
  * unchanged. */
-void gb_batches_loosen(struct goblin *store, struct gb_record *record);
+void gb_batches_strip_membership(struct goblin *store, struct gb_record *record);
 
 /* ---- appending, with `lock` held ------------------------------------------------------------ */
 
 /* Records that all members of a batch have been appended. Wakes the cleaner if it is time to
  * settle. */
-void gb_batches_laid(struct goblin *store, uint64_t batch, uint32_t members);
+void gb_batches_appended(struct goblin *store, uint64_t batch, uint32_t members);
 /* Rejects a batch that was appended only in part, or failed afterwards. `lanes` has a bit for each
  * lane with a member. Cannot fail, because gb_batches_reserve_failure has allocated the memory. */
 void gb_batches_fail(struct goblin *store, uint64_t batch, uint32_t lanes);
 /* Allocates the memory for one call of gb_batches_fail. Returns 0 or -ENOMEM. */
-int gb_batches_prepare(struct goblin *store);
+int gb_batches_reserve_failure(struct goblin *store);
 
 /* Returns whether every batch so far is settled. This and the next function need no lock. */
 static inline bool gb_batches_are_settled(const struct gb_batches *batches)
@@ -72,7 +72,7 @@ static inline bool gb_batches_may_undo(const struct gb_batches *batches, uint64_
  * on the state it found, such as a delete of a missing key: a batch may have produced that state,
  * which is then durable only if the whole batch is. Returns 0 or the first error.
  * Blocks: on the device. Call it with no lock held. */
-int gb_batches_secure(struct goblin *store, enum goblin_durability durability);
+int gb_batches_make_durable(struct goblin *store, enum goblin_durability durability);
 
 /* ---- settling -------------------------------------------------------------------------------- */
 
@@ -82,13 +82,13 @@ int gb_batches_secure(struct goblin *store, enum goblin_durability durability);
 int gb_batches_settle(struct goblin *store);
 /* Settles if so many members are unsettled that recovery would need much time or memory. Called by
  * the cleaner. */
-int gb_batches_round(struct goblin *store);
+int gb_batches_settle_if_due(struct goblin *store);
 /* Returns whether the cleaner is so far behind that a writer should settle the batches itself. */
 bool gb_batches_overdue(struct goblin *store);
 
 /* Appends the outstanding VOID records. Returns the highest batch that may be declared settled once
  * the log has been synced. */
-uint64_t gb_batches_ripe(struct goblin *store);
+uint64_t gb_batches_prepare_settle(struct goblin *store);
 
 /* ---- recovery ------------------------------------------------------------------------------- */
 
@@ -114,6 +114,6 @@ int gb_batches_replay(struct goblin *store, const struct gb_record *record, unsi
 /* Checks, after the replay, which batches are complete. Returns 0 if the replay was right; 1 if it
  * applied incomplete batches, so that the store must be opened again with the list now in
  * `rejects`; or -ENOMEM. `exact` means that the checkpoint was the last thing written. */
-int gb_batches_judge(struct goblin *store, bool exact);
+int gb_batches_verify(struct goblin *store, bool exact);
 
 #endif

@@ -24,13 +24,13 @@ const struct gb_reject *gb_rejects_find(const struct gb_rejects *rejects, uint64
 /* Makes space for one more element. Returns 0 or -ENOMEM. */
 int gb_rejects_reserve(struct gb_rejects *rejects);
 /* Queues a VOID record for each of the `lanes`, a bit mask. Returns 0 or -ENOMEM. */
-int gb_batches_add_pending(struct gb_batches *batches, uint64_t batch, uint32_t lanes);
+int gb_batches_queue_void(struct gb_batches *batches, uint64_t batch, uint32_t lanes);
 
 /* Returns the number of unsettled members above which the cleaner settles. */
 uint64_t gb_batches_members_max(const struct goblin *store);
 
 /* Frees the lists of members and VOID records that the replay collected. */
-void gb_batches_forget_log(struct gb_batches *batches);
+void gb_batches_free_replay_state(struct gb_batches *batches);
 
 /* Formats the path of a drive's BATCHES file. Returns 0 or -ENAMETOOLONG. */
 int gb_batches_path(const struct gb_drive *drive, char *path, size_t len);

@@ -101,8 +101,8 @@ void gb_drive_cache_probe(struct gb_drive_cache *cache)
  * probe when one is due, and abandons a probe that has had no sync for a second. */
 static void update_timers(struct gb_drive_cache *cache, int64_t now_ns)
 {
-    if (now_ns - cache->faded_ns >= SECOND_NS) {
-        cache->faded_ns = now_ns;
+    if (now_ns - cache->decayed_ns >= SECOND_NS) {
+        cache->decayed_ns = now_ns;
         if (atomic_fetch_sub_explicit(&cache->reading, 1, memory_order_relaxed) == 1) {
             cache->probes = 0;
         }
@@ -210,7 +210,7 @@ void gb_drive_caches_round(struct goblin *store)
     int64_t now_ns = gb_now_ns();
     for (unsigned i = 0; i < store->drive_count; i++) {
         struct gb_drive_cache *cache = &store->drives[i].cache;
-        if (gb_drive_cache_is_read(cache)) {
+        if (gb_drive_cache_has_readers(cache)) {
             update_timers(cache, now_ns);
         }
         if (gb_drive_cache_is_due(cache, atomic_load(&cache->bytes))) {

@@ -56,7 +56,7 @@ static inline void gb_drive_cache_read(struct gb_drive_cache *cache)
     }
 }
 
-static inline bool gb_drive_cache_is_read(const struct gb_drive_cache *cache)
+static inline bool gb_drive_cache_has_readers(const struct gb_drive_cache *cache)
 {
     return atomic_load_explicit(&cache->reading, memory_order_relaxed) > 0;
 }
@@ -65,7 +65,7 @@ static inline bool gb_drive_cache_is_read(const struct gb_drive_cache *cache)
  * false for a drive without readers. */
 static inline bool gb_drive_cache_is_due(const struct gb_drive_cache *cache, uint64_t bytes)
 {
-    return gb_drive_cache_is_read(cache) && bytes >= gb_drive_cache_step(cache);
+    return gb_drive_cache_has_readers(cache) && bytes >= gb_drive_cache_step(cache);
 }
 
 /* Counts a write that was submitted to the drive, and wakes the sealer if a sync is due. */

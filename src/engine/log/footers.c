@@ -31,7 +31,7 @@ static void add_to_group(struct group *group, struct gb_sealing *sealing)
     GB_DEV_ASSERT(group->count <= group->sealing_count && group->sealing_count < GB_IO_MANY_MAX);
     group->sealings[group->sealing_count++] = sealing;
     /* A write that was in flight when the lane closed the segment may have failed since. */
-    if (!sealing->whole || atomic_load(&sealing->segment->failing)) {
+    if (!sealing->summary_complete || atomic_load(&sealing->segment->failing)) {
         return;
     }
     unsigned at = group->count++;
@@ -51,7 +51,7 @@ static void gather_group(struct goblin *store, struct group *group)
     while (more) {
         more = false;
         for (unsigned i = 0; i < store->lane_count && group->sealing_count < GB_IO_MANY_MAX; i++) {
-            struct gb_sealing *sealing = gb_lane_take_settled(&store->lanes[i]);
+            struct gb_sealing *sealing = gb_lane_pop_sealing(&store->lanes[i]);
             if (sealing != NULL) {
                 add_to_group(group, sealing);
                 more = true;
@@ -70,7 +70,7 @@ static void sync_group(struct goblin *store, struct group *group)
         struct gb_lane *lane = &store->lanes[group->segments[i]->lane];
         if (group->results[i] >= 0) {
             gb_lane_lock(lane);
-            gb_lane_clean(lane, group->segments[i]);
+            gb_lane_mark_clean(lane, group->segments[i]);
             gb_lane_unlock(lane);
         }
     }
@@ -151,7 +151,7 @@ bool gb_footers_due(struct goblin *store)
     return atomic_load(&store->footers.waiting) >= gb_max(threshold, 1);
 }
 
-void gb_footers_expect(struct goblin *store)
+void gb_footers_add_waiting(struct goblin *store)
 {
     atomic_fetch_add(&store->footers.waiting, 1);
     if (gb_footers_due(store)) {

@@ -21,7 +21,7 @@ struct goblin;
 int gb_footers_settle(struct goblin *store, bool all);
 
 /* Counts one more segment that awaits its footer, and wakes the sealer if footers are due. */
-void gb_footers_expect(struct goblin *store);
+void gb_footers_add_waiting(struct goblin *store);
 
 /* Returns whether enough segments await a footer to justify a sync. Letting more accumulate would
  * lengthen recovery after a crash, and leave the cleaner without segments to collect. */

@@ -72,16 +72,16 @@ static int read_copy(struct goblin *store, const struct gb_segment *segment, uns
 int gb_headers_look(struct goblin *store, const struct gb_segment *segment,
                     struct gb_headers *headers)
 {
-    *headers = (struct gb_headers){.fault = 0};
+    *headers = (struct gb_headers){.error = 0};
     struct gb_segment_header found[GB_HEADER_COPIES];
     int unreadable = 0;
     for (unsigned copy = 0; copy < GB_HEADER_COPIES; copy++) {
-        int rc = read_copy(store, segment, copy, &found[copy], &headers->fault);
+        int rc = read_copy(store, segment, copy, &found[copy], &headers->error);
         if (rc < 0) {
             return rc;
         }
         headers->copies[copy] = (enum gb_copy)rc;
-        unreadable = rc == GB_COPY_UNREADABLE ? headers->fault : unreadable;
+        unreadable = rc == GB_COPY_UNREADABLE ? headers->error : unreadable;
         headers->empty |= rc == GB_COPY_ZERO || rc == GB_COPY_TORN;
         if (rc == GB_COPY_GOOD &&
             (!headers->good || found[copy].generation > headers->header.generation)) {
@@ -89,7 +89,7 @@ int gb_headers_look(struct goblin *store, const struct gb_segment *segment,
             headers->good = true;
         }
     }
-    headers->fault = unreadable < 0 ? unreadable : headers->fault;
+    headers->error = unreadable < 0 ? unreadable : headers->error;
     headers->empty &= !headers->good;
     /* Two good copies differ if the device has lost a write. The older one then counts as
      * damaged. */
@@ -97,7 +97,7 @@ int gb_headers_look(struct goblin *store, const struct gb_segment *segment,
         if (headers->copies[copy] == GB_COPY_GOOD &&
             found[copy].generation != headers->header.generation) {
             headers->copies[copy] = GB_COPY_DAMAGED;
-            headers->fault = GOBLIN_ECORRUPT;
+            headers->error = GOBLIN_ECORRUPT;
         }
     }
     return 0;
@@ -115,7 +115,7 @@ static void adopt_header(struct goblin *store, struct gb_segment *segment,
     segment->generation = header->generation;
     segment->salt = header->salt;
     segment->used_bytes = store->segments.segment_bytes;
-    segment->has_rooms = true;
+    segment->has_extents = true;
     atomic_store(&segment->written, store->segments.segment_bytes);
     store->segments.free_count--;
     atomic_store(&store->sequence, gb_max(atomic_load(&store->sequence), header->generation));
@@ -130,15 +130,15 @@ static void schedule_repair(struct goblin *store, struct gb_segment *segment,
     for (unsigned copy = 0; copy < GB_HEADER_COPIES; copy++) {
         enum gb_copy found = headers->copies[copy];
         bool as_expected = found == (headers->good ? GB_COPY_GOOD : GB_COPY_ZERO);
-        segment->mend |= as_expected ? 0 : (uint8_t)(1u << copy);
+        segment->headers_to_repair |= as_expected ? 0 : (uint8_t)(1u << copy);
         damaged |= found == GB_COPY_DAMAGED || found == GB_COPY_UNREADABLE;
     }
     if (damaged && headers->good) {
         gb_tally_add_shared(&store->tally, GB_COUNT_headers_by_copy, 1);
         gb_store_log(store, GOBLIN_LOG_WARN,
                      "segment %u: one of its two headers %s (%s): using the other", segment->slot,
-                     headers->fault == GOBLIN_ECORRUPT ? "is damaged" : "could not be read",
-                     goblin_strerror(headers->fault));
+                     headers->error == GOBLIN_ECORRUPT ? "is damaged" : "could not be read",
+                     goblin_strerror(headers->error));
     }
 }
 
@@ -175,7 +175,7 @@ static int read_segment(struct goblin *store, struct gb_segment *segment, int *h
     if (headers.good) {
         adopt_header(store, segment, &headers.header);
     } else if (!headers.empty) {
-        *header_error = headers.fault;
+        *header_error = headers.error;
         return 0;
     }
     schedule_repair(store, segment, &headers);
@@ -201,7 +201,7 @@ static int read_or_mark_lost(struct goblin *store, struct gb_segment *segment,
     }
     if (rc == 0 && header_error < 0) {
         mark_lost(store, segment);
-        segment->doubt = header_error;
+        segment->header_error = header_error;
     }
     return rc;
 }
@@ -209,7 +209,7 @@ static int read_or_mark_lost(struct goblin *store, struct gb_segment *segment,
 /* Returns whether the segment is lost because of an I/O error, as opposed to damaged headers. */
 static bool was_unreadable(const struct gb_segment *segment)
 {
-    return segment->doubt < 0 && segment->doubt != GOBLIN_ECORRUPT;
+    return segment->header_error < 0 && segment->header_error != GOBLIN_ECORRUPT;
 }
 
 static bool can_open(struct goblin *store, const struct gb_segment *segment)
@@ -250,12 +250,12 @@ static int confirm_loss(struct goblin *store, struct gb_segment *segment,
     /* Store mode needs no check here: gb_headers_check_lost refuses any such loss. */
     bool needs_consent = store->options.mode == GOBLIN_MODE_CACHE && !store->options.degraded;
     if (!has_readable_segment(store, drive) && needs_consent) {
-        return gb_explain_fail(error, segment->doubt,
+        return gb_explain_fail(error, segment->header_error,
                                "%s: no segment file could be read (%s); if that is "
                                "permanent, open with `degraded` (--degraded)",
-                               drive->dir, goblin_strerror(segment->doubt));
+                               drive->dir, goblin_strerror(segment->header_error));
     }
-    segment->doubt = 0;
+    segment->header_error = 0;
     segment->status = GB_SEGMENT_FREE;
     store->segments.free_count++;
     return read_or_mark_lost(store, segment, error);
@@ -328,9 +328,9 @@ int gb_headers_read(struct goblin *store, struct goblin_error *error)
 static void free_unused(struct goblin *store, struct gb_segment *segment)
 {
     GB_DEV_ASSERT(segment->status == GB_SEGMENT_LOST);
-    segment->doubt = 0;
+    segment->header_error = 0;
     segment->status = GB_SEGMENT_FREE;
-    segment->mend = REPAIR_BOTH;
+    segment->headers_to_repair = REPAIR_BOTH;
     store->segments.free_count++;
 }
 
@@ -339,8 +339,8 @@ static void free_unused(struct goblin *store, struct gb_segment *segment)
 static bool is_unexpectedly_empty(const struct goblin *store, const struct gb_segment *segment)
 {
     const struct gb_drive *drive = gb_store_drive(store, segment);
-    return segment->named && segment->status == GB_SEGMENT_FREE && !drive->missing &&
-           !drive->bereft;
+    return segment->in_checkpoint && segment->status == GB_SEGMENT_FREE && !drive->missing &&
+           !drive->newly_lost;
 }
 
 static const char *describe_headers(const struct gb_segment *segment)
@@ -361,11 +361,11 @@ static int refuse_open(const struct goblin *store, const struct gb_segment *segm
                    "and values that it replaced or deleted may reappear: fix the drive, accept the "
                    "loss with goblin check --repair%s, or open with `degraded` (--degraded)",
                    path, count > 1 ? " and others" : "", describe_headers(segment),
-                   goblin_strerror(segment->doubt), was_unreadable(segment) ? " --yes" : "");
+                   goblin_strerror(segment->header_error), was_unreadable(segment) ? " --yes" : "");
     return GOBLIN_ESEGMENT;
 }
 
-int gb_headers_judge(struct goblin *store, bool exact, struct goblin_error *error)
+int gb_headers_check_lost(struct goblin *store, bool exact, struct goblin_error *error)
 {
     const struct gb_segment *first = NULL;
     unsigned count = 0;
@@ -374,20 +374,20 @@ int gb_headers_judge(struct goblin *store, bool exact, struct goblin_error *erro
         struct gb_drive *drive = &store->drives[segment->drive];
         /* Mark the drive as having lost a segment, so that no later open revives the values that
          * the segment's records deleted or replaced. */
-        drive->pierced |= segment->doubt < 0 && (!exact || segment->named);
-        drive->pierced |= exact && is_unexpectedly_empty(store, segment);
+        drive->lost_segment |= segment->header_error < 0 && (!exact || segment->in_checkpoint);
+        drive->lost_segment |= exact && is_unexpectedly_empty(store, segment);
         /* There are three cases: unusable headers, but an exact checkpoint lists no object in the
          * segment; unusable headers otherwise; and an empty segment that should hold objects. */
-        if (segment->doubt < 0 && exact && !segment->held) {
+        if (segment->header_error < 0 && exact && !segment->live_in_checkpoint) {
             free_unused(store, segment);
-        } else if (segment->doubt < 0) {
+        } else if (segment->header_error < 0) {
             first = first == NULL ? segment : first;
             count++;
             gb_store_log(store, GOBLIN_LOG_ERROR,
                          "segment %u: both of its headers %s (%s): its objects are unavailable", i,
-                         describe_headers(segment), goblin_strerror(segment->doubt));
-        } else if (exact && segment->held && is_unexpectedly_empty(store, segment)) {
-            segment->gone = true;
+                         describe_headers(segment), goblin_strerror(segment->header_error));
+        } else if (exact && segment->live_in_checkpoint && is_unexpectedly_empty(store, segment)) {
+            segment->contents_lost = true;
             gb_store_log(store, GOBLIN_LOG_ERROR,
                          "segment %u is unexpectedly empty: its objects are lost", i);
         }
@@ -474,7 +474,7 @@ static void rewrite_headers(struct goblin *store, struct gb_segment *segment)
     int rc = 0;
     uint64_t at = 0;
     for (unsigned copy = 0; rc == 0 && copy < GB_HEADER_COPIES; copy++) {
-        if ((segment->mend >> copy & 1) != 0) {
+        if ((segment->headers_to_repair >> copy & 1) != 0) {
             at = header_offset(store, copy);
             rc = gb_headers_write(store, segment, copy);
         }
@@ -500,7 +500,7 @@ static int wipe_or_set_aside(struct goblin *store, struct gb_segment *segment)
     if (was_free && rc < 0) {
         store->segments.free_count--;
     } else if (!was_free && rc >= 0) {
-        segment->doubt = 0;
+        segment->header_error = 0;
         store->segments.free_count++;
     }
     if (rc < 0) {
@@ -510,20 +510,20 @@ static int wipe_or_set_aside(struct goblin *store, struct gb_segment *segment)
     return 0;
 }
 
-int gb_headers_mend(struct goblin *store)
+int gb_headers_repair(struct goblin *store)
 {
     int rc = 0;
     for (uint32_t i = 0; rc == 0 && i < store->segments.count; i++) {
         struct gb_segment *segment = &store->segments.table[i];
         /* Only a cache wipes lost segments. Store mode keeps them, because the operator may yet
          * recover their data. */
-        bool abandoned = segment->doubt < 0 && store->options.mode == GOBLIN_MODE_CACHE;
-        if (abandoned || (segment->mend != 0 && segment->status == GB_SEGMENT_FREE)) {
+        bool abandoned = segment->header_error < 0 && store->options.mode == GOBLIN_MODE_CACHE;
+        if (abandoned || (segment->headers_to_repair != 0 && segment->status == GB_SEGMENT_FREE)) {
             rc = wipe_or_set_aside(store, segment);
-        } else if (segment->mend != 0 && segment->status == GB_SEGMENT_SEALED) {
+        } else if (segment->headers_to_repair != 0 && segment->status == GB_SEGMENT_SEALED) {
             rewrite_headers(store, segment);
         }
-        segment->mend = 0;
+        segment->headers_to_repair = 0;
     }
     return rc;
 }

@@ -30,7 +30,7 @@ enum gb_copy {
 /* The result of reading both headers of a segment. */
 struct gb_headers {
     enum gb_copy copies[GB_HEADER_COPIES];
-    int fault;  /* why a copy is unusable, a read error in preference to damage; else 0 */
+    int error;  /* why a copy is unusable, a read error in preference to damage; else 0 */
     bool good;  /* at least one copy is good */
     bool empty; /* no copy is good, and a zero or torn copy shows that the segment is free */
     struct gb_segment_header header; /* if `good`: the newest good copy */
@@ -50,13 +50,13 @@ int gb_headers_read(struct goblin *store, struct goblin_error *error);
  * found unusable. `exact` means that the checkpoint was the last thing written, so a segment in
  * which it lists no object is free. If a segment is lost, returns GOBLIN_ESEGMENT in store mode
  * without `degraded`. Otherwise returns 0. */
-int gb_headers_judge(struct goblin *store, bool exact, struct goblin_error *error);
+int gb_headers_check_lost(struct goblin *store, bool exact, struct goblin_error *error);
 
 /* Rewrites bad headers from their good copies, and wipes the segments that are to be free. Call it
  * once the new epoch is durable, which ensures that lost records stay lost. A segment that cannot
  * be written is set aside. Returns 0, or a resource error that fails the open; a full file system
  * is not such an error. */
-int gb_headers_mend(struct goblin *store);
+int gb_headers_repair(struct goblin *store);
 
 /* Encodes the header of a segment that has been assigned to a lane. */
 void gb_headers_encode(const struct gb_segments *segments, const struct gb_segment *segment,

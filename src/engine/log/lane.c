@@ -363,7 +363,7 @@ static int append_record(struct gb_lane *lane, struct gb_append *append)
     if (rc < 0) {
         return rc;
     }
-    append->first = lane->current;
+    append->first_block = lane->current;
     append->first_fill = lane->current->fill;
     append->first_position = lane->position;
     append->offset = lane->position;
@@ -381,7 +381,7 @@ static int append_record(struct gb_lane *lane, struct gb_append *append)
         rc = pad_to(lane, append->layout.end);
     }
     /* If the record continues in another block, a rescue of that block must find its start. */
-    if (rc == 0 && lane->current != append->first) {
+    if (rc == 0 && lane->current != append->first_block) {
         lane->current->spills_from = append->offset;
     }
     return rc;
@@ -390,15 +390,15 @@ static int append_record(struct gb_lane *lane, struct gb_append *append)
 void gb_lane_cancel(struct gb_lane *lane, struct gb_append *append)
 {
     GB_ASSERT_LOCKED(&lane->lock);
-    if (lane->current != NULL && lane->current != append->first) {
+    if (lane->current != NULL && lane->current != append->first_block) {
         lane->current->state = GB_WRITE_FREE;
     }
-    append->first->state = GB_WRITE_FILLING;
-    append->first->fill = append->first_fill;
-    if (append->first->first_record == append->offset) {
-        append->first->first_record = 0;
+    append->first_block->state = GB_WRITE_FILLING;
+    append->first_block->fill = append->first_fill;
+    if (append->first_block->first_record == append->offset) {
+        append->first_block->first_record = 0;
     }
-    lane->current = append->first;
+    lane->current = append->first_block;
     lane->position = append->first_position;
 }
 
@@ -415,11 +415,11 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
     if (rc < 0) {
         return rc;
     }
-    const struct gb_taking taking = {
+    const struct gb_segment_request taking = {
         .lane = lane->number,
         .generation = gb_store_next_sequence(store),
-        .reserve = gb_lane_reserve_segments(store, claim),
-        .at_hand = nowait,
+        .reserve = gb_lane_reserved_segments(store, claim),
+        .nowait = nowait,
     };
     rc = -EIO;
     gb_lane_stall_begin(lane);
@@ -433,7 +433,8 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
         lane->refused_headers = 0;
         return rc;
     }
-    lane->segment->unpaired = lane->segment->headless = lane->segment->landed = false;
+    lane->segment->second_header_failed = lane->segment->both_headers_failed =
+        lane->segment->block_written = false;
     if (nowait) {
         gb_lane_submit_second_header(lane);
     } else {
@@ -443,7 +444,7 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
     if (rc < 0) {
         return rc;
     }
-    lane->kept_for = claim;
+    lane->reserved_for = claim;
     gb_store_wake(store, GB_CLEANER); /* to prepare or free the next segments */
     lane->position = 0;
     lane->footer = (struct gb_segment_footer){.generation = taking.generation};
@@ -470,9 +471,9 @@ static void stamp_header(struct gb_lane *lane, struct gb_append *append, uint64_
     if (footer->min_sequence == 0 || sequence < footer->min_sequence) {
         footer->min_sequence = sequence;
     }
-    if (append->first != lane->current) {
+    if (append->first_block != lane->current) {
         /* An error is reported to the callers that wait for the block's serial. */
-        (void)gb_lane_submit(lane, append->first);
+        (void)gb_lane_submit(lane, append->first_block);
     }
 }
 
@@ -494,7 +495,7 @@ static int append_summary(struct gb_lane *lane)
         stamp_header(lane, &piece, gb_store_next_sequence(lane->store));
         lane->footer.pieces[lane->footer.piece_count++] = (uint32_t)(piece.offset >> 3);
         lane->footer.record_count += lane->summary_count;
-    } else if (piece.first != NULL) {
+    } else if (piece.first_block != NULL) {
         gb_lane_cancel(lane, &piece);
     }
     lane->summary_len = 0;
@@ -532,13 +533,13 @@ int gb_lane_seal(struct gb_lane *lane)
     }
     segment->used_bytes = lane->position;
     sealing->segment = segment;
-    sealing->whole = rc == 0 && !lane->summary_failed && !failing;
+    sealing->summary_complete = rc == 0 && !lane->summary_failed && !failing;
     sealing->footer = lane->footer;
     sealing->next = lane->sealing;
     lane->sealing = sealing;
     lane->segment = NULL;
-    gb_lane_advance(lane, segment);
-    gb_footers_expect(lane->store);
+    gb_lane_update_written(lane, segment);
+    gb_footers_add_waiting(lane->store);
     return rc;
 }
 
@@ -568,23 +569,23 @@ static int prepare_append(struct gb_lane *lane, const struct gb_append *append)
 {
     uint64_t need = space_needed(append);
     if (append->nowait) {
-        bool ready = !gb_lane_rescue_pending(lane, UINT64_MAX) && gb_pending_has_room(lane) &&
-                     (gb_lane_has_room(lane, need, append->claim) ||
-                      gb_lane_turn_at_once(lane, append->claim)) &&
+        bool ready = !gb_lane_rescue_pending(lane, UINT64_MAX) && gb_pending_has_space(lane) &&
+                     (gb_lane_has_space(lane, need, append->claim) ||
+                      gb_lane_switch_nowait(lane, append->claim)) &&
                      gb_lane_has_blocks(lane, append);
         return ready ? 0 : -EAGAIN;
     }
-    if (append->steady) {
-        return gb_lane_has_room(lane, need, append->claim) ? 0 : -EAGAIN;
+    if (append->same_segment) {
+        return gb_lane_has_space(lane, need, append->claim) ? 0 : -EAGAIN;
     }
     if (may_rescue(lane, append->claim)) {
         (void)gb_lane_rescue(lane); /* if it lacks space, so will this append */
     }
-    if (!gb_lane_has_room(lane, need, append->claim)) {
+    if (!gb_lane_has_space(lane, need, append->claim)) {
         /* Prefer the switch that does not block, so that other threads do not wait for the lock. */
-        (void)gb_lane_turn_at_once(lane, append->claim);
+        (void)gb_lane_switch_nowait(lane, append->claim);
     }
-    return gb_lane_ready(lane, need, append->claim);
+    return gb_lane_ensure_space(lane, need, append->claim);
 }
 
 int gb_lane_begin(struct gb_lane *lane, struct gb_append *append)
@@ -595,7 +596,7 @@ int gb_lane_begin(struct gb_lane *lane, struct gb_append *append)
         return rc;
     }
     rc = append_record(lane, append);
-    if (rc < 0 && append->first != NULL) {
+    if (rc < 0 && append->first_block != NULL) {
         gb_lane_cancel(lane, append);
     }
     return rc;
@@ -611,7 +612,7 @@ static void write_early(struct gb_lane *lane, const struct gb_append *append)
     uint32_t aligned_fill = (uint32_t)gb_align_down(block->fill, GB_BLOCK);
     uint32_t rest = block->fill - aligned_fill;
     /* The record must start in this block, with its header and key before the cut. */
-    if (!gb_drive_cache_is_due(&drive->cache, aligned_fill) || block != append->first ||
+    if (!gb_drive_cache_is_due(&drive->cache, aligned_fill) || block != append->first_block ||
         aligned_fill < append->first_fill + GB_RECORD_HEADER + append->record.key_len ||
         lane->queue->io->ops->submit_waits) {
         return;
@@ -640,7 +641,7 @@ uint64_t gb_lane_commit(struct gb_lane *lane, struct gb_append *append, uint64_t
     GB_DEV_ASSERT(append->layout.end <= lane->store->segments.segment_bytes - GB_SEGMENT_TRAILER);
     stamp_header(lane, append, sequence);
     write_early(lane, append);
-    gb_segment_count_laid(lane->segment, &append->record);
+    gb_segment_count_appended(lane->segment, &append->record);
     uint64_t serial = lane->current != NULL ? lane->current->serial : lane->next_serial - 1;
     /* gb_lane_begin made space for the summary, so an error here comes from the device or from a
      * lack of memory. The segment then gets no footer, and recovery scans it. */
@@ -653,17 +654,17 @@ uint64_t gb_lane_commit(struct gb_lane *lane, struct gb_append *append, uint64_t
  * have no header. */
 static int ensure_stream_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
 {
-    int rc = gb_lane_ready(lane, need, claim);
+    int rc = gb_lane_ensure_space(lane, need, claim);
     while (rc >= 0 && lane->header != NULL && lane->header->state == GB_WRITE_IN_FLIGHT &&
            lane->header->segment == lane->segment) {
         rc = gb_lane_reap(lane, -1);
-        rc = rc < 0 ? rc : gb_lane_ready(lane, need, claim);
+        rc = rc < 0 ? rc : gb_lane_ensure_space(lane, need, claim);
     }
     return rc;
 }
 
 int gb_lane_reserve(struct gb_lane *lane, struct goblin_slice key, uint64_t stream, uint64_t want,
-                    uint64_t min_len, struct gb_room *reservation)
+                    uint64_t min_len, struct gb_reservation *reservation)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     struct gb_append extent = {
@@ -680,7 +681,7 @@ int gb_lane_reserve(struct gb_lane *lane, struct goblin_slice key, uint64_t stre
     if (rc < 0) {
         return rc;
     }
-    overhead += gb_lane_summary_room(lane) + gb_lane_kept_end(lane, reservation->claim);
+    overhead += gb_lane_summary_space(lane) + gb_lane_delete_reserve(lane, reservation->claim);
     uint64_t left = lane->store->segments.segment_bytes - lane->position - overhead;
     /* A longer payload needs more checksums than `overhead` includes. */
     uint64_t max_len = left - gb_units(left) * GB_SUM_SIZE;
@@ -691,7 +692,7 @@ int gb_lane_reserve(struct gb_lane *lane, struct goblin_slice key, uint64_t stre
     if (rc < 0) {
         return rc;
     }
-    extent.first = lane->current;
+    extent.first_block = lane->current;
     extent.offset = lane->position;
     extent.header = lane->current->data + lane->current->fill;
     if (lane->current->first_record == 0) {
@@ -706,7 +707,7 @@ int gb_lane_reserve(struct gb_lane *lane, struct goblin_slice key, uint64_t stre
                         gb_units(extent.record.size) * GB_SUM_SIZE,
                     GB_BLOCK);
     stamp_header(lane, &extent, gb_store_next_sequence(lane->store));
-    GB_ASSERT(lane->current == extent.first && extent.first != NULL);
+    GB_ASSERT(lane->current == extent.first_block && extent.first_block != NULL);
     (void)gb_lane_submit(lane, lane->current); /* errors are reported as in stamp_header */
     reservation->segment = lane->segment;
     reservation->offset = extent.layout.payload_offset;
@@ -715,7 +716,7 @@ int gb_lane_reserve(struct gb_lane *lane, struct goblin_slice key, uint64_t stre
     atomic_fetch_add(&lane->segment->pending, 1);
     /* Skip the reserved space. */
     lane->position = extent.layout.end;
-    gb_segment_count_laid(lane->segment, &extent.record);
+    gb_segment_count_appended(lane->segment, &extent.record);
     lane->summary_failed |= add_to_summary(lane, &extent) < 0;
     return 0;
 }

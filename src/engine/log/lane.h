@@ -79,14 +79,14 @@ struct gb_append {
     const struct gb_damaged_units *damaged; /* in: units of the payload to mark, or NULL */
     enum gb_claim claim;                    /* in */
     bool nowait; /* in: gb_lane_begin returns -EAGAIN if it or the commit would have to wait */
-    bool steady; /* in: gb_lane_begin returns -EAGAIN rather than switch to another segment */
+    bool same_segment; /* in: gb_lane_begin returns -EAGAIN rather than switch to another segment */
 
     uint64_t offset;         /* out: of the record in its segment */
     struct gb_layout layout; /* out */
     unsigned char *header;   /* the open header, inside a write block */
     /* The block in which the record starts, and that block's fill and the lane's position before
      * the append. gb_lane_cancel restores them. */
-    struct gb_write_block *first;
+    struct gb_write_block *first_block;
     uint32_t first_fill;
     uint64_t first_position;
 };
@@ -101,9 +101,9 @@ struct gb_load {
 void gb_load_add(struct gb_load *load, const struct gb_record *record);
 /* Ensures that the whole load fits into the open segment, switching segments if necessary. Like
  * gb_lane_begin, it may unlock the lane and wait, and it has the same errors. */
-int gb_lane_make_room(struct gb_lane *lane, const struct gb_load *load, enum gb_claim claim);
+int gb_lane_make_space(struct gb_lane *lane, const struct gb_load *load, enum gb_claim claim);
 /* Returns whether the whole load fits into the open segment now. */
-bool gb_lane_takes(struct gb_lane *lane, const struct gb_load *load, enum gb_claim claim);
+bool gb_lane_load_fits(struct gb_lane *lane, const struct gb_load *load, enum gb_claim claim);
 
 /* Returns the size of the largest payload that one record may hold. */
 uint32_t gb_lane_inline_max(const struct goblin *store);
@@ -118,7 +118,7 @@ uint64_t gb_lane_commit(struct gb_lane *lane, struct gb_append *append, uint64_t
 void gb_lane_cancel(struct gb_lane *lane, struct gb_append *append);
 
 /* Space in a segment for one extent of a stream. */
-struct gb_room {
+struct gb_reservation {
     enum gb_claim claim; /* in */
     struct gb_segment *segment;
     uint64_t offset; /* out: of the payload, on a GB_BLOCK boundary */
@@ -128,7 +128,7 @@ struct gb_room {
  * writes the payload and its checksum table itself, and then decrements segment->pending. Waits and
  * fails like gb_lane_begin. */
 int gb_lane_reserve(struct gb_lane *lane, struct goblin_slice key, uint64_t stream, uint64_t want,
-                    uint64_t min_len, struct gb_room *reservation);
+                    uint64_t min_len, struct gb_reservation *reservation);
 
 /* ---- durability, with the lane unlocked ---------------------------------------------------- */
 
@@ -150,7 +150,7 @@ int gb_lane_roll(struct gb_lane *lane);
 /* Removes and returns a segment that is ready for its footer: its blocks are written and its
  * streams have ended. Returns NULL if there is none.
  * Owns: the caller frees the result. */
-struct gb_sealing *gb_lane_take_settled(struct gb_lane *lane);
+struct gb_sealing *gb_lane_pop_sealing(struct gb_lane *lane);
 
 /* Resolves GOBLIN_DURABILITY_DEFAULT to the store's setting. */
 static inline enum goblin_durability gb_put_durability(const struct goblin *store,

@@ -11,7 +11,7 @@
 static void record_foreign_drive(struct gb_lane *lane, const struct gb_segment *segment)
 {
     struct goblin *store = lane->store;
-    unsigned home = gb_segments_home(&store->segments, lane->number);
+    unsigned home = gb_segments_home_drive(&store->segments, lane->number);
     if (home >= store->drive_count || segment->drive == home) {
         return;
     }
@@ -21,10 +21,10 @@ static void record_foreign_drive(struct gb_lane *lane, const struct gb_segment *
             continue;
         }
         bool retry = !gb_segments_is_retired(&store->segments, i);
-        (void)pthread_mutex_lock(&store->segments.strays_lock);
-        int rc = gb_drives_note_stray(drive, lane->number, retry);
-        gb_store_count_identities(store);
-        (void)pthread_mutex_unlock(&store->segments.strays_lock);
+        (void)pthread_mutex_lock(&store->segments.superblock_lock);
+        int rc = gb_drives_record_strayed_lane(drive, lane->number, retry);
+        gb_store_count_superblock_writes(store);
+        (void)pthread_mutex_unlock(&store->segments.superblock_lock);
         if (rc == 0) {
             continue;
         }
@@ -55,7 +55,7 @@ int gb_lane_write_second_header(struct gb_lane *lane)
         return gb_segments_give_back(&store->segments, segment, rc);
     }
     if (rc < 0) {
-        segment->unpaired = true;
+        segment->second_header_failed = true;
         gb_device_write_failed(store, segment,
                                gb_segment_header_at(store->segments.segment_bytes, 1), rc);
     } else {

@@ -30,11 +30,11 @@ int gb_lane_rescue(struct gb_lane *lane);
 /* Returns whether a block up to `serial` still awaits rescue. */
 bool gb_lane_rescue_pending(const struct gb_lane *lane, uint64_t serial);
 /* Returns the error with which the first block that awaits rescue failed, or -EIO. */
-int gb_lane_refusal(const struct gb_lane *lane);
+int gb_lane_rescue_error(const struct gb_lane *lane);
 /* Returns whether a block of the segment has yet to be written or rescued. */
 bool gb_lane_has_unwritten(const struct gb_lane *lane, const struct gb_segment *segment);
 /* Frees the rescued blocks whose bytes no reader and no other rescue can still need. */
-void gb_lane_forget_rescued(struct gb_lane *lane);
+void gb_lane_free_rescued(struct gb_lane *lane);
 void gb_lane_rescue_fini(struct gb_lane *lane);
 
 /* Copies a range of which some bytes exist only in a failed block, and reads the rest from the
@@ -43,18 +43,18 @@ int gb_lane_assemble(const struct gb_lane *lane, const struct gb_segment *segmen
                      void *to, uint32_t len);
 
 /* Records that the segment has been written to since its last sync. */
-void gb_lane_note_dirty(struct gb_lane *lane, struct gb_segment *segment);
+void gb_lane_mark_dirty(struct gb_lane *lane, struct gb_segment *segment);
 
 /* Removes a segment from those to be synced. The lane must have stopped writing to it, and it must
  * be synced or empty. */
-void gb_lane_clean(struct gb_lane *lane, struct gb_segment *segment);
+void gb_lane_mark_clean(struct gb_lane *lane, struct gb_segment *segment);
 
 /* Reports that the cleaner has moved all records out of a failing segment, which therefore needs no
  * sync. Locks the lane itself. */
-void gb_lane_saved(struct gb_lane *lane, struct gb_segment *segment);
+void gb_lane_segment_evacuated(struct gb_lane *lane, struct gb_segment *segment);
 
 /* Recomputes segment->written, the offset below which readers may use the device. */
-void gb_lane_advance(struct gb_lane *lane, struct gb_segment *segment);
+void gb_lane_update_written(struct gb_lane *lane, struct gb_segment *segment);
 
 /* Closes the open segment for appends, if there is one: appends the rest of its summary and submits
  * its last block. The footer is written later (footers.h). Returns 0 or an error. */
@@ -81,12 +81,12 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
 bool gb_lane_resume(struct gb_lane *lane, struct gb_segment *segment, uint64_t position);
 
 /* Returns whether an append with this claim may close the open segment and open another. */
-bool gb_lane_may_turn(struct gb_lane *lane, enum gb_claim claim);
+bool gb_lane_may_switch(struct gb_lane *lane, enum gb_claim claim);
 
 /* Switches to another segment if that needs no wait for the device, and returns whether it did.
  * That requires write blocks for the old segment's summary and the new segment's header, a free
  * segment that has a file, and that the previous write of a second header has finished. */
-bool gb_lane_turn_at_once(struct gb_lane *lane, enum gb_claim claim);
+bool gb_lane_switch_nowait(struct gb_lane *lane, enum gb_claim claim);
 
 /* Returns whether the append can get its write blocks, and submit full ones, without waiting. */
 bool gb_lane_has_blocks(struct gb_lane *lane, const struct gb_append *append);
@@ -98,25 +98,25 @@ uint64_t gb_lane_padded_span(uint32_t key_len, uint64_t payload_len);
 
 /* Returns the bytes needed for the summary entries that are not yet in the segment. The result
  * includes records that other threads appended while the lane was unlocked. */
-uint64_t gb_lane_summary_room(const struct gb_lane *lane);
+uint64_t gb_lane_summary_space(const struct gb_lane *lane);
 /* Returns the bytes at the end of each segment that this claim must leave for deletes. That is 0
  * unless the reserve is too small to hold a segment for each lane. */
-uint64_t gb_lane_kept_end(const struct gb_lane *lane, enum gb_claim claim);
+uint64_t gb_lane_delete_reserve(const struct gb_lane *lane, enum gb_claim claim);
 /* Returns whether an append with this claim may add `need` bytes to the open segment. */
-bool gb_lane_has_room(struct gb_lane *lane, uint64_t need, enum gb_claim claim);
+bool gb_lane_has_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim);
 
 /* Ensures that an open segment has `need` bytes left, switching segments if necessary. A plain
  * claim unlocks the lane and waits for the cleaner if no segment is free. Returns 0, -ENOSPC or
  * another error. */
-int gb_lane_ready(struct gb_lane *lane, uint64_t need, enum gb_claim claim);
+int gb_lane_ensure_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim);
 
 /* Unlocks the lane, waits until the cleaner has freed a segment that this claim may use, and locks
  * the lane again. Returns 0, -ENOSPC if the cleaner found nothing to free, or an error of the
  * drives. The cleaner itself must not call it. */
-int gb_lane_wait(struct gb_lane *lane, enum gb_claim claim);
+int gb_lane_wait_for_space(struct gb_lane *lane, enum gb_claim claim);
 
 /* Returns the number of free segments that appends with this claim must leave. Needs no lock. */
-uint32_t gb_lane_reserve_segments(const struct goblin *store, enum gb_claim claim);
+uint32_t gb_lane_reserved_segments(const struct goblin *store, enum gb_claim claim);
 
 /* Copies a range of the segment from write blocks and failed blocks. Returns false unless they hold
  * all of it. During a stall, the stall's lock suffices. */

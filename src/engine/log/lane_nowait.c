@@ -102,11 +102,11 @@ static bool has_header_block(struct gb_lane *lane)
     return true;
 }
 
-bool gb_lane_turn_at_once(struct gb_lane *lane, enum gb_claim claim)
+bool gb_lane_switch_nowait(struct gb_lane *lane, enum gb_claim claim)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     const struct gb_segment *segment = lane->segment;
-    if (lane->queue->io->ops->submit_waits || !gb_lane_may_turn(lane, claim) ||
+    if (lane->queue->io->ops->submit_waits || !gb_lane_may_switch(lane, claim) ||
         (segment != NULL && atomic_load(&segment->failing))) {
         return false;
     }

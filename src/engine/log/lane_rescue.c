@@ -24,7 +24,7 @@
 #include "engine/log/batches.h"
 #include "engine/log/headers.h"
 #include "engine/log/lane_internal.h"
-#include "engine/log/restate.h"
+#include "engine/log/refresh.h"
 
 /* ---- the rescue list ------------------------------------------------------------------------ */
 
@@ -98,7 +98,7 @@ static bool refresh_record(struct gb_lane *lane, struct gb_append *append, struc
     struct goblin *store = lane->store;
     struct gb_record *record = &append->record;
     if (record->type != GB_RECORD_PUT) {
-        bool current = gb_restate_record(record, item);
+        bool current = gb_refresh_record(record, item);
         record->sequence = current ? gb_store_next_sequence(store) : record->sequence;
         return current;
     }
@@ -186,17 +186,17 @@ static int append_if_current(struct gb_lane *lane, const struct gb_record *recor
 static int append_record_or_tombstone(struct gb_lane *lane, struct gb_record *record,
                                       const struct salvage *salvage)
 {
-    gb_batches_loosen(lane->store, record);
+    gb_batches_strip_membership(lane->store, record);
     if (record->type == GB_RECORD_STANDIN && !gb_record_is_member(record)) {
         return 0;
     }
     int rc = append_if_current(lane, record, salvage);
     if (rc == NOT_INDEXED &&
         (gb_record_is_member(record) ||
-         atomic_load_explicit(&lane->store->forgetful, memory_order_relaxed))) {
+         atomic_load_explicit(&lane->store->log_has_unindexed, memory_order_relaxed))) {
         struct gb_record tombstone = *record;
         tombstone.type = GB_RECORD_DELETE;
-        (void)gb_restate_record(&tombstone, NULL);
+        (void)gb_refresh_record(&tombstone, NULL);
         rc = append_if_current(lane, &tombstone, salvage);
     }
     return rc < 0 ? rc : 0;
@@ -278,7 +278,7 @@ static int fetch_payload(const struct gb_lane *lane, struct gb_segment_reader *r
                         reader->segment->salt, layout->payload_offset + at);
         rc = fetch_range(lane, reader, layout->table_offset + at / GB_UNIT * GB_SUM_SIZE, stored,
                          sizeof(stored));
-        if (rc == 0 && gb_load_le64(stored) == gb_marked_sum(checksum)) {
+        if (rc == 0 && gb_load_le64(stored) == gb_marked_checksum(checksum)) {
             rc = gb_damaged_units_add(&salvage->damaged, at / GB_UNIT);
         } else if (rc == 0 && gb_load_le64(stored) != checksum) {
             rc = GOBLIN_ECORRUPT;
@@ -311,7 +311,7 @@ static int salvage_record(struct gb_lane *lane, struct gb_segment_reader *reader
     *end = 0;
     /* Drop the reader's buffered bytes: appending the previous record may have completed a
      * write. */
-    gb_segment_reader_forget(reader);
+    gb_segment_reader_invalidate(reader);
     int rc = fetch_range(lane, reader, offset, salvage->head, GB_RECORD_HEADER);
     if (rc < 0) {
         return classify_read_error(lane, reader, offset, rc);
@@ -348,9 +348,9 @@ static void rewrite_header(struct gb_lane *lane, struct gb_rescue *rescue)
     while (lane->header != NULL && lane->header->state == GB_WRITE_IN_FLIGHT &&
            gb_lane_reap(lane, -1) >= 0) {
     }
-    if (segment->unpaired && gb_headers_write(lane->store, segment, 1) < 0) {
-        segment->headless = true;
-        rescue->lost |= segment->landed;
+    if (segment->second_header_failed && gb_headers_write(lane->store, segment, 1) < 0) {
+        segment->both_headers_failed = true;
+        rescue->lost |= segment->block_written;
     }
 }
 
@@ -413,7 +413,7 @@ static int write_in_place(struct gb_lane *lane, struct gb_rescue *rescue)
     uint32_t len = (uint32_t)gb_align_up(rescue->fill, GB_BLOCK);
     memset(rescue->data + rescue->fill, 0, len - rescue->fill);
     gb_lane_stall_begin(lane);
-    int64_t n = segment->headless ? gb_headers_write(store, segment, 0) : 0;
+    int64_t n = segment->both_headers_failed ? gb_headers_write(store, segment, 0) : 0;
     if (n >= 0 && len > 0) {
         n = store->io->ops->file_write(segment->file, rescue->data, len, rescue->offset);
         gb_store_count_write(store, len, n);
@@ -423,10 +423,10 @@ static int write_in_place(struct gb_lane *lane, struct gb_rescue *rescue)
         gb_outage_suspect(&store->drives[segment->drive].write_outage, (int)n);
         return (int)n;
     }
-    segment->landed = true;
-    segment->headless = false;
+    segment->block_written = true;
+    segment->both_headers_failed = false;
     rescue->lost = false;
-    gb_lane_note_dirty(lane, segment);
+    gb_lane_mark_dirty(lane, segment);
     return 0;
 }
 
@@ -438,7 +438,7 @@ static bool must_keep_blocks(const struct gb_lane *lane, const struct gb_segment
     return atomic_load(&segment->readers) > 0 || gb_lane_has_unwritten(lane, segment);
 }
 
-void gb_lane_forget_rescued(struct gb_lane *lane)
+void gb_lane_free_rescued(struct gb_lane *lane)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     for (struct gb_rescue **at = &lane->rescues; *at != NULL;) {
@@ -452,7 +452,7 @@ void gb_lane_forget_rescued(struct gb_lane *lane)
         struct gb_segment *segment = rescue->segment;
         gb_slabs_give(lane->store, rescue->data);
         free(rescue);
-        gb_lane_advance(lane, segment);
+        gb_lane_update_written(lane, segment);
     }
 }
 
@@ -477,7 +477,7 @@ int gb_lane_rescue(struct gb_lane *lane)
         if (rescue->done) {
             continue;
         }
-        rc = attempts > 0 ? salvage_block(lane, rescue) : gb_lane_refusal(lane);
+        rc = attempts > 0 ? salvage_block(lane, rescue) : gb_lane_rescue_error(lane);
         attempts -= attempts > 0;
         rc = rc < 0 && write_in_place(lane, rescue) == 0 ? 0 : rc;
         if (rc == 0) {
@@ -490,8 +490,8 @@ int gb_lane_rescue(struct gb_lane *lane)
             gb_tally_add(&lane->tally, GB_COUNT_blocks_rescued, 1);
         }
     }
-    atomic_store(&lane->rescue_error, rc < 0 ? gb_lane_refusal(lane) : 0);
-    gb_lane_forget_rescued(lane);
+    atomic_store(&lane->rescue_error, rc < 0 ? gb_lane_rescue_error(lane) : 0);
+    gb_lane_free_rescued(lane);
     lane->rescuing = false;
     return rc;
 }
@@ -505,10 +505,10 @@ static bool fails_in_same_lane(void *arg, struct gb_segment *segment)
            segment->status != GB_SEGMENT_DRAINING && segment->cleaning.phase != GB_PHASE_EMPTIED;
 }
 
-void gb_lane_saved(struct gb_lane *lane, struct gb_segment *segment)
+void gb_lane_segment_evacuated(struct gb_lane *lane, struct gb_segment *segment)
 {
     gb_lane_lock(lane);
-    gb_lane_clean(lane, segment);
+    gb_lane_mark_clean(lane, segment);
     /* The moved records are in blocks that may not be written yet. */
     atomic_store(&lane->moved_to, lane->next_serial - 1);
     /* Once the lane's last failing segment is empty, waits for durability may succeed again. */

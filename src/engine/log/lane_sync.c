@@ -14,7 +14,7 @@
 
 #define RESCUES_MAX 8u /* consecutive rescues before a wait for a write fails */
 
-void gb_lane_advance(struct gb_lane *lane, struct gb_segment *segment)
+void gb_lane_update_written(struct gb_lane *lane, struct gb_segment *segment)
 {
     uint64_t written = segment == lane->segment ? lane->position : segment->used_bytes;
     for (unsigned i = 0; i < lane->block_count; i++) {
@@ -34,7 +34,7 @@ void gb_lane_advance(struct gb_lane *lane, struct gb_segment *segment)
 
 /* The list of dirty segments overflows if the lane fills segments faster than the sealer syncs
  * them. The next sync then finds the others by their flag, in the table of segments. */
-void gb_lane_note_dirty(struct gb_lane *lane, struct gb_segment *segment)
+void gb_lane_mark_dirty(struct gb_lane *lane, struct gb_segment *segment)
 {
     if (atomic_exchange(&segment->dirty, true)) {
         return;
@@ -42,11 +42,11 @@ void gb_lane_note_dirty(struct gb_lane *lane, struct gb_segment *segment)
     if (lane->dirty_count < GB_LANE_DIRTY_MAX) {
         lane->dirty[lane->dirty_count++] = segment;
     } else {
-        lane->dirty_beyond = true;
+        lane->dirty_overflow = true;
     }
 }
 
-void gb_lane_clean(struct gb_lane *lane, struct gb_segment *segment)
+void gb_lane_mark_clean(struct gb_lane *lane, struct gb_segment *segment)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     unsigned kept = 0;
@@ -77,15 +77,16 @@ int gb_lane_reap(struct gb_lane *lane, int timeout_ms)
         /* A failed second header needs no rescue. A block of records does if its write failed, or
          * if its segment has no header by which recovery could find it. */
         if (block == lane->header) {
-            segment->unpaired = events[i].result < 0; /* the first header has the same contents */
-        } else if (events[i].result < 0 || segment->headless) {
+            segment->second_header_failed =
+                events[i].result < 0; /* the first header has the same contents */
+        } else if (events[i].result < 0 || segment->both_headers_failed) {
             gb_lane_detach(lane, block);
         } else {
-            segment->landed = true;
+            segment->block_written = true;
         }
         block->state = GB_WRITE_FREE;
-        gb_lane_note_dirty(lane, segment);
-        gb_lane_advance(lane, segment);
+        gb_lane_mark_dirty(lane, segment);
+        gb_lane_update_written(lane, segment);
     }
     return count;
 }
@@ -118,7 +119,7 @@ int gb_lane_flush(struct gb_lane *lane, int64_t min_age_ns)
         (void)gb_lane_seal(lane); /* so that the cleaner can empty it */
     }
     rescue_in_background(lane);
-    gb_pending_keep(lane);
+    gb_pending_update_overflow(lane);
     gb_lane_unlock(lane);
     return rc;
 }
@@ -166,11 +167,11 @@ static uint64_t serial_after_moves(const struct gb_lane *lane, uint64_t serial)
     return serial < moved_to ? moved_to : serial;
 }
 
-int gb_lane_refusal(const struct gb_lane *lane)
+int gb_lane_rescue_error(const struct gb_lane *lane)
 {
     for (const struct gb_rescue *rescue = lane->rescues; rescue != NULL; rescue = rescue->next) {
         if (!rescue->done) {
-            return gb_segment_fault(rescue->segment);
+            return gb_segment_error(rescue->segment);
         }
     }
     return -EIO;
@@ -196,10 +197,10 @@ static int written_locked(struct gb_lane *lane, uint64_t serial)
             return lane->lost_serial != 0 && lane->lost_serial <= until ? -EIO : 0;
         }
         if (rc < 0 || gb_lane_rescue(lane) < 0) {
-            return rc < 0 ? rc : gb_lane_refusal(lane); /* also if the rescue lacked space */
+            return rc < 0 ? rc : gb_lane_rescue_error(lane); /* also if the rescue lacked space */
         }
     }
-    return gb_lane_refusal(lane);
+    return gb_lane_rescue_error(lane);
 }
 
 int gb_lane_written(struct gb_lane *lane, uint64_t serial)
@@ -242,7 +243,7 @@ static int sync_segment(struct gb_lane *lane, struct gb_segment *segment)
     if (rc < 0) {
         gb_lane_lock(lane);
         if (!is_emptied(&lane->store->segments, segment)) {
-            gb_lane_note_dirty(lane, segment);
+            gb_lane_mark_dirty(lane, segment);
         }
         gb_lane_unlock(lane);
     }
@@ -258,13 +259,13 @@ static int sync_dirty(struct gb_lane *lane, uint64_t serial, uint64_t *durable_s
     /* Take over the list of dirty segments, to sync them without the lock. */
     struct gb_segment *dirty[GB_LANE_DIRTY_MAX];
     unsigned count = lane->dirty_count;
-    bool overflowed = lane->dirty_beyond;
+    bool overflowed = lane->dirty_overflow;
     memcpy(dirty, lane->dirty, sizeof(dirty));
     for (unsigned i = 0; i < count; i++) {
         atomic_store(&dirty[i]->dirty, false);
     }
     lane->dirty_count = 0;
-    lane->dirty_beyond = false;
+    lane->dirty_overflow = false;
     /* The syncs cover all blocks before the first one that is unwritten or awaits rescue. */
     *durable_serial = lane->next_serial - 1;
     if (lane->header != NULL && lane->header->state != GB_WRITE_FREE) {
@@ -348,12 +349,12 @@ bool gb_lane_has_unwritten(const struct gb_lane *lane, const struct gb_segment *
     return unwritten;
 }
 
-struct gb_sealing *gb_lane_take_settled(struct gb_lane *lane)
+struct gb_sealing *gb_lane_pop_sealing(struct gb_lane *lane)
 {
     struct gb_sealing *found = NULL;
     gb_lane_lock(lane);
     (void)gb_lane_reap(lane, 0);
-    gb_lane_forget_rescued(lane);
+    gb_lane_free_rescued(lane);
     for (struct gb_sealing **at = &lane->sealing; *at != NULL; at = &(*at)->next) {
         struct gb_segment *segment = (*at)->segment;
         /* A failing segment gets no footer, and its records must not wait for a slow stream. */

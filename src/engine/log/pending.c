@@ -16,7 +16,7 @@
 #define DEFERRED_MAX       4096u /* most deferred entries of a lane */
 #define ENTRIES_PER_CHANGE 2u    /* most entries per change: its own and an overflow mark */
 
-_Static_assert(GB_LANES_MAX <= GB_PENDING_MARKS, "every lane has a mark");
+_Static_assert(GB_LANES_MAX <= GB_PENDING_OVERFLOW_MARKS, "every lane has a mark");
 
 /* ---- deferred entries ---------------------------------------------------------------------- */
 
@@ -75,7 +75,7 @@ static void add_entry(struct gb_lane *lane, uint64_t index, uint64_t hash, uint6
     atomic_store_explicit(&deferred->added, at + 1, memory_order_release);
 }
 
-bool gb_pending_has_room(const struct gb_lane *lane)
+bool gb_pending_has_space(const struct gb_lane *lane)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     const struct gb_deferred *deferred = &lane->deferred;
@@ -133,8 +133,8 @@ static void update_overflow_mark(struct gb_lane *lane, uint64_t listed)
     }
 }
 
-void gb_pending_note(struct gb_lane *lane, const void *key, size_t key_len, uint64_t sequence,
-                     bool nowait)
+void gb_pending_add(struct gb_lane *lane, const void *key, size_t key_len, uint64_t sequence,
+                    bool nowait)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     struct goblin *store = lane->store;
@@ -152,7 +152,7 @@ void gb_pending_note(struct gb_lane *lane, const void *key, size_t key_len, uint
     }
 }
 
-void gb_pending_keep(struct gb_lane *lane)
+void gb_pending_update_overflow(struct gb_lane *lane)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     if (lane->store->pending.file != NULL) {
@@ -233,7 +233,7 @@ static void allocate_deferred_queues(struct goblin *store)
 void gb_pending_open(struct goblin *store)
 {
     struct gb_pending_list *pending = &store->pending;
-    if (!gb_pending_is_kept(store)) {
+    if (!gb_pending_is_enabled(store)) {
         return;
     }
     uint64_t buffered = (uint64_t)store->lanes[0].block_count * store->options.write_block_bytes;

@@ -22,7 +22,7 @@
 #include "engine/log/lane.h"
 
 /* Returns whether the store's options call for a change list. */
-static inline bool gb_pending_is_kept(const struct goblin *store)
+static inline bool gb_pending_is_enabled(const struct goblin *store)
 {
     return store->options.mode == GOBLIN_MODE_CACHE || store->options.never_stale;
 }
@@ -33,7 +33,8 @@ void gb_pending_open(struct goblin *store);
 void gb_pending_close(struct goblin *store);
 
 /* Returns whether a change that is acknowledged at this durability must be listed. */
-static inline bool gb_pending_wants(const struct goblin *store, enum goblin_durability durability)
+static inline bool gb_pending_is_required(const struct goblin *store,
+                                          enum goblin_durability durability)
 {
     return store->pending.file != NULL &&
            gb_put_durability(store, durability) <= GOBLIN_DURABILITY_NONE;
@@ -41,15 +42,15 @@ static inline bool gb_pending_wants(const struct goblin *store, enum goblin_dura
 
 /* Returns whether the queue of deferred entries has space for one change, so that gb_pending_add
  * with `nowait` need not write to the file. The lane must be locked. */
-bool gb_pending_has_room(const struct gb_lane *lane);
+bool gb_pending_has_space(const struct gb_lane *lane);
 
 /* Lists a change. Call it after committing the record, with the lane still locked. With `nowait`
  * and the option `defer_listing`, the entry stays in memory until goblin_list_changes. */
-void gb_pending_note(struct gb_lane *lane, const void *key, size_t key_len, uint64_t sequence,
-                     bool nowait);
+void gb_pending_add(struct gb_lane *lane, const void *key, size_t key_len, uint64_t sequence,
+                    bool nowait);
 
 /* Clears the lane's overflow mark once the records of the overwritten entries are written, and
  * writes any deferred entries. The lane must be locked. */
-void gb_pending_keep(struct gb_lane *lane);
+void gb_pending_update_overflow(struct gb_lane *lane);
 
 #endif

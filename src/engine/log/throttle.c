@@ -15,7 +15,7 @@ static int64_t slack(const struct goblin *store)
     return atomic_load_explicit(&store->throttle.slack, memory_order_relaxed);
 }
 
-void gb_throttle_wait_slowly(struct goblin *store, uint64_t bytes)
+void gb_throttle_wait_slow_path(struct goblin *store, uint64_t bytes)
 {
     struct gb_throttle *throttle = &store->throttle;
     if (!store->cleaner.running) {
@@ -48,7 +48,7 @@ bool gb_throttle_would_wait(struct goblin *store, uint64_t bytes)
 void gb_throttle_begin(struct goblin *store, uint32_t free, uint32_t target)
 {
     struct gb_throttle *throttle = &store->throttle;
-    uint32_t reserve = gb_lane_reserve_segments(store, GB_CLAIM_PLAIN);
+    uint32_t reserve = gb_lane_reserved_segments(store, GB_CLAIM_PLAIN);
     /* The share falls below 100% when writers have fewer free segments than half of their target.
      * The reserve counts towards neither number. */
     uint64_t usable = free > reserve ? free - reserve : 0;
@@ -72,7 +72,7 @@ void gb_throttle_end(struct goblin *store)
     atomic_store(&store->throttle.tight, false);
 }
 
-unsigned gb_throttle_left(struct goblin *store)
+unsigned gb_throttle_percent_left(struct goblin *store)
 {
     int64_t waited_ns = atomic_load_explicit(&store->throttle.waited_ns, memory_order_relaxed);
     if (gb_now_ns() - waited_ns < RECENT_NS) {

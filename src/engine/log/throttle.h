@@ -31,12 +31,12 @@ static inline uint64_t gb_throttle_cost(uint32_t key_len, uint64_t payload_len)
 /* gb_throttle_wait spends credit for `bytes` that are about to be appended, and sleeps for up to
  * GB_THROTTLE_MS while the credit is exhausted. Call it with no lock held. */
 #define GB_THROTTLE_MS 50u
-void gb_throttle_wait_slowly(struct goblin *store, uint64_t bytes);
+void gb_throttle_wait_slow_path(struct goblin *store, uint64_t bytes);
 
 static inline void gb_throttle_wait(struct goblin *store, uint64_t bytes)
 {
     if (atomic_load_explicit(&store->throttle.tight, memory_order_relaxed)) {
-        gb_throttle_wait_slowly(store, bytes);
+        gb_throttle_wait_slow_path(store, bytes);
     }
 }
 
@@ -59,7 +59,7 @@ void gb_throttle_end(struct goblin *store);
 
 /* Returns the percentage of the slack that writers have not used, or 0 if a writer is waiting or
  * has waited recently. */
-unsigned gb_throttle_left(struct goblin *store);
+unsigned gb_throttle_percent_left(struct goblin *store);
 
 /* Adds the writers' share of `bytes` to the credit. `bytes` is the space that the cleaner has
  * passed minus the space of the records that it moved, and may be negative. */

@@ -64,7 +64,7 @@ static void release_segments(struct gb_get *get)
 
 void gb_get_recycle(struct gb_get *get)
 {
-    if (get->request != NULL || get->in_flight > 0 || get->busy || get->free) {
+    if (get->request != NULL || get->in_flight > 0 || get->in_callback || get->free) {
         return;
     }
     struct goblin_reader *reader = get->reader;
@@ -72,10 +72,10 @@ void gb_get_recycle(struct gb_get *get)
         gb_tail_release(get, &get->pieces[get->piece_head], false);
     }
     /* Buffers that the caller still holds stay in use, but no longer count against this get. */
-    for (unsigned i = 0; get->held > 0 && i < reader->buffer_count; i++) {
+    for (unsigned i = 0; get->held_buffers > 0 && i < reader->buffer_count; i++) {
         if (reader->buffers[i].holder == get) {
             reader->buffers[i].holder = NULL;
-            get->held--;
+            get->held_buffers--;
         }
     }
     for (unsigned i = 0; i < 2; i++) {
@@ -92,7 +92,7 @@ void gb_get_recycle(struct gb_get *get)
     get->item = NULL;
     /* A held chunk may point into `clone` or `small`. The get then only leaves the active list;
      * gb_get_release_hold calls this function again to free it. */
-    if (get->holds == 0) {
+    if (get->small_holds == 0) {
         free(get->clone);
         get->clone = NULL;
     }
@@ -105,7 +105,7 @@ void gb_get_recycle(struct gb_get *get)
         GB_DEV_ASSERT(reader->active_count > 0);
         reader->active_count--;
     }
-    if (get->holds == 0) {
+    if (get->small_holds == 0) {
         get->free = true;
         get->next = reader->free_gets;
         reader->free_gets = get;
@@ -124,10 +124,10 @@ void gb_get_end(struct gb_get *get, int result)
         gb_residency_drop(reader->store, &get->promotion);
     }
     bool counts = (request->flags & GOBLIN_GET_QUIET) == 0;
-    gb_tally_add(&reader->tally, GB_COUNT_hits, counts && result == GOBLIN_OK);
-    gb_tally_add(&reader->tally, GB_COUNT_misses, counts && result == GOBLIN_MISS);
-    if (get->answer != NULL) {
-        *get->answer = result;
+    gb_tally_add(&reader->counters, GB_COUNT_hits, counts && result == GOBLIN_OK);
+    gb_tally_add(&reader->counters, GB_COUNT_misses, counts && result == GOBLIN_MISS);
+    if (get->result != NULL) {
+        *get->result = result;
     }
     if (request->on_done != NULL) {
         request->on_done(request->arg, result, result == GOBLIN_OK ? &get->info : NULL);
@@ -141,26 +141,26 @@ void gb_get_end(struct gb_get *get, int result)
  * chunk. */
 static bool call_on_chunk(struct gb_get *get, struct goblin_chunk *chunk)
 {
-    GB_DEV_ASSERT(!get->busy && !get->waits);
+    GB_DEV_ASSERT(!get->in_callback && !get->paused);
     struct goblin_reader *reader = get->reader;
     struct goblin_request *request = get->request;
     chunk->info = &get->info;
     chunk->last = get->deliver_at >= get->end;
-    if (!get->handed && get->want_meta) {
+    if (!get->delivered && get->want_meta) {
         chunk->meta = (struct goblin_slice){get->meta, get->meta_len};
     }
-    get->handed = true;
-    gb_tally_add(&reader->tally, GB_COUNT_get_bytes, chunk->len);
-    gb_tally_add(&reader->tally, GB_COUNT_get_resident_bytes, chunk->resident ? chunk->len : 0);
-    get->busy = true;
+    get->delivered = true;
+    gb_tally_add(&reader->counters, GB_COUNT_get_bytes, chunk->len);
+    gb_tally_add(&reader->counters, GB_COUNT_get_resident_bytes, chunk->resident ? chunk->len : 0);
+    get->in_callback = true;
     int action = request->on_chunk(request->arg, chunk);
-    get->busy = false;
+    get->in_callback = false;
     if (action == GOBLIN_CHUNK_HOLD) {
         if (chunk->hold % GB_HOLD_KINDS == GB_HOLD_BLOCK) {
             /* Give the held chunk a pin of its own. The get's pin protects the block meanwhile. */
             atomic_fetch_add(&gb_arena_block(&reader->store->arena, get->pinned)->pins, 1);
         } else if (chunk->hold % GB_HOLD_KINDS == GB_HOLD_SMALL) {
-            get->holds++;
+            get->small_holds++;
         }
     }
     if (action < 0 && get->request != NULL) {
@@ -215,7 +215,7 @@ static void fill_promotion(struct gb_get *get, const struct gb_piece *piece,
  * chunk. Returns false if the callback ended the request. */
 static bool ensure_one_chunk(struct gb_get *get)
 {
-    if (get->handed) {
+    if (get->delivered) {
         return true;
     }
     struct goblin_chunk chunk = {
@@ -237,7 +237,7 @@ static void drop_damaged(struct gb_get *get)
     if (item != NULL &&
         atomic_load_explicit(&item->sequence, memory_order_relaxed) == get->sequence) {
         gb_store_forget_locked(store, &locked, item);
-        atomic_store_explicit(&store->forgetful, true, memory_order_relaxed);
+        atomic_store_explicit(&store->log_has_unindexed, true, memory_order_relaxed);
         gb_tally_add_shared(&store->tally, GB_COUNT_left_bad, 1);
     }
     gb_index_unlock(&locked);
@@ -261,14 +261,14 @@ static void fail_request(struct gb_get *get, const struct gb_piece *piece, int r
     bool reports_miss = store->options.mode == GOBLIN_MODE_CACHE &&
                         (damaged || (!gb_error_is_resource(reason) && !store->options.maintenance));
     if (damaged || reports_miss) {
-        gb_store_tell_loss(store, get->key.data, get->key.len);
+        gb_store_report_loss(store, get->key.data, get->key.len);
     }
     if (damaged && reports_miss && !store->options.read_only) {
         drop_damaged(get);
     }
     /* A miss cannot follow chunks that the caller has seen. The caller of goblin_load sees none
      * before the call returns. */
-    bool delivered = get->handed && get->load == NULL;
+    bool delivered = get->delivered && get->load == NULL;
     gb_get_end(get, reports_miss && !delivered ? GOBLIN_MISS : reason);
 }
 
@@ -287,7 +287,7 @@ static bool deliver_piece(struct gb_get *get)
     struct gb_piece *piece = &get->pieces[get->piece_head];
     GB_DEV_ASSERT(get->piece_count > 0 && piece->from <= get->deliver_at);
     int rc = gb_tail_verify(get, piece);
-    if (rc < 0 && piece->run != NULL) {
+    if (rc < 0 && piece->shared_read != NULL) {
         replan_unshared(get, piece);
         return true;
     }
@@ -308,7 +308,7 @@ static bool deliver_piece(struct gb_get *get)
         fill_promotion(get, piece, bytes);
     }
     gb_tail_release(get, piece, held);
-    get->tail_handed = true;
+    get->tail_delivered = true;
     return continues;
 }
 
@@ -317,11 +317,11 @@ static bool deliver_piece(struct gb_get *get)
 static bool is_piece_ready(const struct gb_get *get)
 {
     const struct gb_piece *piece = &get->pieces[get->piece_head];
-    if (get->piece_count == 0 || get->waits) {
+    if (get->piece_count == 0 || get->paused) {
         return false;
     }
-    if (piece->run != NULL) {
-        return !piece->run->reading;
+    if (piece->shared_read != NULL) {
+        return !piece->shared_read->reading;
     }
     return piece->state == GB_PIECE_READY && (piece->window == NULL || !piece->window->reading);
 }
@@ -331,18 +331,18 @@ bool gb_get_advance(struct gb_get *get)
     /* Loop because a newly planned piece may have been copied from a write block. It is then ready
      * at once, and no completion event will announce it. */
     do {
-        while (get->request != NULL && !get->busy && is_piece_ready(get)) {
+        while (get->request != NULL && !get->in_callback && is_piece_ready(get)) {
             if (!deliver_piece(get)) {
                 break;
             }
         }
-        if (get->request == NULL || get->busy) {
+        if (get->request == NULL || get->in_callback) {
             break;
         }
         int rc = gb_tail_plan(get);
         if (rc < 0) {
             fail_request(get, NULL, rc);
-        } else if (!get->waits && get->deliver_at >= get->end && get->piece_count == 0 &&
+        } else if (!get->paused && get->deliver_at >= get->end && get->piece_count == 0 &&
                    get->plan_at >= get->end && ensure_one_chunk(get)) {
             gb_get_end(get, GOBLIN_OK);
         }
@@ -398,7 +398,7 @@ static int hold_item(struct gb_get *get, const struct gb_item *item,
     uint64_t place = gb_arena_place(&get->reader->store->arena, item);
     get->item = item;
     get->extent_count = 1;
-    if (get->place > GB_PLACE_ASKED) {
+    if (get->place > GB_PLACE_RAM_READ) {
         get->generation = gb_segment_at(&get->reader->store->segments, get->place)->generation;
     }
     if (gb_item_form(item) == GB_FORM_EXTENTS) {
@@ -423,10 +423,12 @@ static int hold_item(struct gb_get *get, const struct gb_item *item,
 static void count_miss_cause(struct gb_get *get, uint64_t hash, bool by_key, bool expired)
 {
     if (by_key) {
-        struct gb_departed *departed = &get->reader->store->evictions.departed;
-        enum gb_departure cause = gb_departed_ask(departed, hash, expired);
-        gb_tally_add(&get->reader->tally, GB_COUNT_misses_expired, cause == GB_DEPARTURE_EXPIRED);
-        gb_tally_add(&get->reader->tally, GB_COUNT_misses_cleared, cause == GB_DEPARTURE_CLEARED);
+        struct gb_miss_causes *departed = &get->reader->store->evictions.miss_causes;
+        enum gb_miss_cause cause = gb_miss_causes_take(departed, hash, expired);
+        gb_tally_add(&get->reader->counters, GB_COUNT_misses_expired,
+                     cause == GB_MISS_CAUSE_EXPIRED);
+        gb_tally_add(&get->reader->counters, GB_COUNT_misses_cleared,
+                     cause == GB_MISS_CAUSE_CLEARED);
     }
 }
 
@@ -474,7 +476,7 @@ static int look_up(struct gb_get *get, const struct goblin_request *request, uin
             uint32_t epoch = atomic_load_explicit(&store->residency.epoch, memory_order_relaxed);
             get->accesses = gb_heat_touch((struct gb_item *)(uintptr_t)item, epoch);
             if (gb_item_ram_only(item)) {
-                gb_admission_ask(store, (struct gb_item *)(uintptr_t)item);
+                gb_admission_queue_write(store, (struct gb_item *)(uintptr_t)item);
             }
         }
         rc = hold_item(get, item, request);
@@ -526,7 +528,7 @@ static void try_promote(struct gb_get *get, const struct goblin_request *request
  * with others, in one system call. */
 static void submit_reads(struct goblin_reader *reader, bool later)
 {
-    if (!later && !reader->gathers) {
+    if (!later && !reader->batching) {
         (void)reader->queue->io->ops->queue_submit(reader->queue);
     }
 }
@@ -556,17 +558,17 @@ static void read_tail(struct gb_get *get, const struct goblin_request *request)
         /* With GOBLIN_GET_RESIDENT the range may be incomplete. That is a miss if no chunk at all
          * was delivered. */
         bool complete = get->deliver_at >= get->end;
-        gb_tally_add(&reader->tally, GB_COUNT_hits_resident, complete);
+        gb_tally_add(&reader->counters, GB_COUNT_hits_resident, complete);
         if (!complete || ensure_one_chunk(get)) {
-            gb_get_end(get, complete || get->handed ? GOBLIN_OK : GOBLIN_MISS);
+            gb_get_end(get, complete || get->delivered ? GOBLIN_OK : GOBLIN_MISS);
         }
         gb_get_recycle(get);
         return;
     }
     bool later = (request->flags & GOBLIN_GET_LATER) != 0;
     /* Return at once, so that the caller can send the head. The next poll plans the reads. */
-    if (later && get->handed && get->load == NULL) {
-        get->put_off = reader->put_off = true;
+    if (later && get->delivered && get->load == NULL) {
+        get->deferred = reader->has_deferred = true;
         return;
     }
     int rc = get->load != NULL ? gb_buffer_reserve(get->load, get->info.size) : 0;
@@ -589,14 +591,14 @@ static void read_tail(struct gb_get *get, const struct goblin_request *request)
     }
 }
 
-void gb_get_admit_put_off(struct goblin_reader *reader)
+void gb_get_promote_deferred(struct goblin_reader *reader)
 {
-    reader->put_off = false;
+    reader->has_deferred = false;
     for (struct gb_get *get = reader->active; get != NULL; get = get->next) {
-        if (get->put_off && !get->tail_handed && get->request != NULL) {
+        if (get->deferred && !get->tail_delivered && get->request != NULL) {
             try_promote(get, get->request);
         }
-        get->put_off = false;
+        get->deferred = false;
     }
 }
 
@@ -609,15 +611,15 @@ static struct gb_get *activate_get(struct goblin_reader *reader, struct goblin_r
     reader->free_gets = get->next;
     get->free = false;
     get->request = request;
-    get->answer = result;
+    get->result = result;
     get->load = load;
-    get->handed = false;
+    get->delivered = false;
     get->first_planned = false;
-    get->tail_handed = false;
-    get->waits = false;
-    get->reads = false;
-    get->put_off = false;
-    get->run = NULL;
+    get->tail_delivered = false;
+    get->paused = false;
+    get->reads_ahead = false;
+    get->deferred = false;
+    get->shared_read = NULL;
     get->extent_count = 1;
     get->first_extent = 0;
     get->plan_at = 0;
@@ -640,7 +642,7 @@ static struct gb_get *activate_get(struct goblin_reader *reader, struct goblin_r
  * tail. */
 static void serve_request(struct gb_get *get, const struct goblin_request *request, int rc)
 {
-    gb_tally_add(&get->reader->tally, GB_COUNT_gets, (request->flags & GOBLIN_GET_QUIET) == 0);
+    gb_tally_add(&get->reader->counters, GB_COUNT_gets, (request->flags & GOBLIN_GET_QUIET) == 0);
     if (rc < 0) {
         gb_get_end(get, rc == GOBLIN_ECANCELED ? GOBLIN_MISS : rc);
         gb_get_recycle(get);
@@ -678,8 +680,8 @@ static int hold_pinned_value(struct gb_get *get, const struct goblin_request *re
         return rc;
     }
     get->key = (struct goblin_slice){gb_item_key(get->item), gb_item_key_len(get->item)};
-    get->holds_segments = pin->on_disk && gb_pin_enter(pin, get);
-    if (get->holds_segments || pin->kept_bytes == get->size) {
+    get->holds_segments = pin->on_disk && gb_pin_hold_segments(pin, get);
+    if (get->holds_segments || pin->copied_bytes == get->size) {
         return 0;
     }
     free(get->clone);
@@ -707,11 +709,11 @@ void gb_get_start_pinned(struct goblin_reader *reader, struct goblin_request *re
 /* ---- requests of a scan --------------------------------------------------------------------- */
 
 void gb_get_start_ahead(struct goblin_reader *reader, struct goblin_request *request, uint64_t hash,
-                        struct gb_run *shared)
+                        struct gb_shared_read *shared)
 {
     struct gb_get *get = activate_get(reader, request, NULL, NULL);
-    gb_tally_add(&reader->tally, GB_COUNT_gets, (request->flags & GOBLIN_GET_QUIET) == 0);
-    get->waits = true;
+    gb_tally_add(&reader->counters, GB_COUNT_gets, (request->flags & GOBLIN_GET_QUIET) == 0);
+    get->paused = true;
     int rc = look_up(get, request, hash, NULL);
     if (rc < 0) {
         gb_get_end(get, rc == GOBLIN_ECANCELED ? GOBLIN_MISS : rc);
@@ -721,41 +723,41 @@ void gb_get_start_ahead(struct goblin_reader *reader, struct goblin_request *req
     if (!find_tail_start(get, request)) {
         return;
     }
-    get->reads = true;
-    get->run = shared;
+    get->reads_ahead = true;
+    get->shared_read = shared;
     rc = gb_tail_plan(get);
-    get->run = NULL;
+    get->shared_read = NULL;
     if (rc < 0) {
         fail_request(get, NULL, rc);
         gb_get_recycle(get);
-    } else if (shared == NULL || !shared->shared) {
+    } else if (shared == NULL || !shared->serves_several) {
         /* Promote only objects that need a read of their own. If the shared read also fetches other
          * values, having this one in RAM would save no read. */
         try_promote(get, request);
     }
 }
 
-bool gb_get_planned(const struct goblin_request *request)
+bool gb_get_is_planned(const struct goblin_request *request)
 {
     const struct gb_get *get = request->internal;
     return get->plan_at >= get->end;
 }
 
-void gb_get_take_turn(struct goblin_request *request)
+void gb_get_start_delivery(struct goblin_request *request)
 {
     struct gb_get *get = request->internal;
-    GB_DEV_ASSERT(get->request == request && get->waits);
-    get->waits = false;
+    GB_DEV_ASSERT(get->request == request && get->paused);
+    get->paused = false;
     if (!deliver_head(get)) {
         gb_get_recycle(get);
-    } else if (!get->reads) {
+    } else if (!get->reads_ahead) {
         read_tail(get, request);
     } else {
         (void)gb_get_advance(get);
     }
 }
 
-bool gb_get_starves(const struct goblin_request *request)
+bool gb_get_is_starved(const struct goblin_request *request)
 {
     const struct gb_get *get = request->internal;
     return get->piece_count == 0 && get->plan_at < get->end && get->reader->buffers_free == 0;
@@ -771,12 +773,12 @@ void gb_get_release_hold(struct goblin_reader *reader, uint64_t hold)
         gb_arena_unpin(&reader->store->arena, value);
         break;
     case GB_HOLD_BUFFER:
-        gb_reader_give_buffer(reader, (unsigned)value);
+        gb_reader_free_buffer(reader, (unsigned)value);
         break;
     case GB_HOLD_SMALL: {
         struct gb_get *get = &reader->gets[value];
-        GB_ASSERT(get->holds > 0);
-        if (--get->holds == 0) {
+        GB_ASSERT(get->small_holds > 0);
+        if (--get->small_holds == 0) {
             gb_get_recycle(get);
         }
         break;

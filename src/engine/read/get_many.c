@@ -72,11 +72,11 @@ static int start_group(struct many *many, size_t count)
     }
     gb_index_prefetch_many(index, hash, count, true);
     int rc = 0;
-    reader->gathers = true;
+    reader->batching = true;
     for (size_t i = 0; rc == 0 && i < count; i++) {
         rc = start_next(many, hash[i]);
     }
-    reader->gathers = false;
+    reader->batching = false;
     /* On failure, the next poll submits again. */
     (void)reader->queue->io->ops->queue_submit(reader->queue);
     return rc;

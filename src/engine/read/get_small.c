@@ -35,9 +35,9 @@ static inline void count_request(struct goblin_reader *reader)
 static inline void count_access(const struct goblin_reader *reader, struct gb_item *item)
 {
     uint32_t epoch = atomic_load_explicit(&reader->store->residency.epoch, memory_order_relaxed);
-    (void)gb_heat_touch_sparing(item, epoch, 4, reader->ticks % 4 == 0);
+    (void)gb_heat_touch_sampled(item, epoch, 4, reader->ticks % 4 == 0);
     if (gb_item_ram_only(item)) {
-        gb_admission_ask(reader->store, item);
+        gb_admission_queue_write(reader->store, item);
     }
 }
 
@@ -59,7 +59,8 @@ static GB_ALWAYS_INLINE struct gb_item *find_item(const struct goblin_reader *re
 {
     struct goblin *store = reader->store;
     struct gb_glimpse lookup;
-    const struct gb_item *item = gb_index_look(store->index, hash, key.data, key.len, &lookup);
+    const struct gb_item *item =
+        gb_index_find_inline(store->index, hash, key.data, key.len, &lookup);
     if (item == NULL) {
         return NULL;
     }
@@ -105,7 +106,7 @@ static inline bool copy_range(struct goblin_reader *reader, const struct goblin_
 static inline int deliver_hit(struct gb_get *get, struct goblin_request *request,
                               const struct hit *hit)
 {
-    GB_DEV_ASSERT(get->free && get->holds == 0);
+    GB_DEV_ASSERT(get->free && get->small_holds == 0);
     struct goblin_reader *reader = get->reader;
     struct goblin_chunk chunk = {
         .data = get->small + (hit->start - hit->from),
@@ -123,7 +124,7 @@ static inline int deliver_hit(struct gb_get *get, struct goblin_request *request
     int action = request->on_chunk(request->arg, &chunk);
     if (action == GOBLIN_CHUNK_HOLD) {
         get->free = false;
-        get->holds = 1;
+        get->small_holds = 1;
     } else {
         get->next = reader->free_gets;
         reader->free_gets = get;

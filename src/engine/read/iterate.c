@@ -145,7 +145,7 @@ static void sweep_item(void *arg, struct gb_locked *locked, struct gb_item *item
     if (atomic_load_explicit(&item->sequence, memory_order_relaxed) < sweep->before) {
         uint64_t hash =
             gb_index_hash(sweep->store->index, gb_item_key(item), gb_item_key_len(item));
-        gb_departed_note(&sweep->store->evictions.departed, hash, GB_DEPARTURE_CLEARED);
+        gb_miss_causes_record(&sweep->store->evictions.miss_causes, hash, GB_MISS_CAUSE_CLEARED);
         gb_store_forget_locked(sweep->store, locked, item);
         sweep->count++;
     }
@@ -213,8 +213,8 @@ static void prepare_lanes(struct goblin *store)
         struct gb_lane *lane = &store->lanes[i];
         gb_lane_lock(lane);
         if (lane->segment == NULL &&
-            gb_lane_make_room(lane, &nothing, GB_CLAIM_DELETE) == -ENOSPC) {
-            (void)gb_lane_wait(lane, GB_CLAIM_DELETE);
+            gb_lane_make_space(lane, &nothing, GB_CLAIM_DELETE) == -ENOSPC) {
+            (void)gb_lane_wait_for_space(lane, GB_CLAIM_DELETE);
         }
         gb_lane_unlock(lane);
     }
@@ -239,7 +239,7 @@ int goblin_clear(struct goblin *store)
         /* Unlock, because the cleaner needs the lanes to free space. */
         unlock_lanes(store);
         const struct timespec pause = {.tv_nsec = 20000000};
-        if (gb_store_ask_cleaner(store)) {
+        if (gb_store_request_cleaning(store)) {
             (void)nanosleep(&pause, NULL);
         }
         lock_lanes(store);

@@ -59,14 +59,14 @@ int goblin_pin(struct goblin_reader *reader, const struct goblin_request *reques
 {
     /* Find the request's get. A pin may be taken only from inside its on_chunk. */
     const struct gb_get *get = reader->active;
-    while (get != NULL && !(get->request == request && get->busy)) {
+    while (get != NULL && !(get->request == request && get->in_callback)) {
         get = get->next;
     }
     if (get == NULL) {
         return -EINVAL;
     }
     struct goblin *store = reader->store;
-    bool on_disk = get->place > GB_PLACE_ASKED;
+    bool on_disk = get->place > GB_PLACE_RAM_READ;
     uint32_t copied = on_disk ? 0 : charge_memory(store, get->resident);
     const struct gb_shape shape = gb_shape_of(get->item, copied);
     struct goblin_pin *pin = malloc(sizeof(*pin) + gb_shape_footprint(&shape));
@@ -80,7 +80,7 @@ int goblin_pin(struct goblin_reader *reader, const struct goblin_request *reques
         .sequence = get->sequence,
         .generation = get->generation,
         .extent_count = get->extent_count,
-        .kept_bytes = copied,
+        .copied_bytes = copied,
         .on_disk = on_disk,
         .item = (struct gb_item *)(void *)(pin + 1),
     };
@@ -95,7 +95,7 @@ void goblin_unpin(struct goblin_reader *reader, struct goblin_pin *pin)
 {
     if (pin != NULL) {
         count_pin(reader->store, pin, false);
-        refund_memory(reader->store, pin->kept_bytes);
+        refund_memory(reader->store, pin->copied_bytes);
         free(pin);
     }
 }
@@ -107,7 +107,7 @@ bool gb_pin_matches(const struct goblin_pin *pin, const struct gb_get *get, bool
                          get->info.meta_len == pin->info.meta_len;
 }
 
-bool gb_pin_enter(const struct goblin_pin *pin, struct gb_get *get)
+bool gb_pin_hold_segments(const struct goblin_pin *pin, struct gb_get *get)
 {
     struct gb_segments *segments = &get->reader->store->segments;
     /* Skip the extents before the range. A request for the metadata, or from offset 0, reads from
@@ -119,8 +119,8 @@ bool gb_pin_enter(const struct goblin_pin *pin, struct gb_get *get)
     }
     for (uint32_t i = first; i < pin->extent_count; i++) {
         struct gb_extent extent = extent_of(pin, i);
-        if (!gb_segments_enter(segments, gb_segment_at(segments, extent.place),
-                               extent.generation)) {
+        if (!gb_segments_add_reader(segments, gb_segment_at(segments, extent.place),
+                                    extent.generation)) {
             while (i-- > first) {
                 atomic_fetch_sub(&gb_segment_at(segments, extent_of(pin, i).place)->readers, 1);
             }

@@ -14,7 +14,7 @@ struct goblin_pin {
     uint64_t sequence;
     uint64_t generation; /* of the segment at `place` */
     uint32_t extent_count;
-    uint32_t kept_bytes; /* payload bytes copied into `item`, of a value in RAM only */
+    uint32_t copied_bytes; /* payload bytes copied into `item`, of a value in RAM only */
     bool on_disk;
     struct gb_item *item; /* copy of header, key and extents, in the same allocation */
 };
@@ -26,6 +26,6 @@ bool gb_pin_matches(const struct goblin_pin *pin, const struct gb_get *get, bool
 
 /* Counts `get`, whose range is set, as a reader of the segments from the range's first extent on,
  * and sets get->first_extent. Returns false, holding none, if one of them has been reused. */
-bool gb_pin_enter(const struct goblin_pin *pin, struct gb_get *get);
+bool gb_pin_hold_segments(const struct goblin_pin *pin, struct gb_get *get);
 
 #endif

@@ -24,7 +24,7 @@
 static int make_queue(struct goblin_reader *reader, unsigned threads)
 {
     struct gb_io *io = reader->store->io;
-    unsigned depth = reader->buffer_count + 2 * reader->get_count + GB_RUNS_READING;
+    unsigned depth = reader->buffer_count + 2 * reader->get_count + GB_SHARED_READS_DEPTH;
     int rc = io->ops->queue_create(io, depth, &reader->queue);
     if (rc < 0 || threads == 0 || !reader->queue->io->ops->submit_waits) {
         return rc;
@@ -70,7 +70,7 @@ static int make_buffers(struct goblin_reader *reader)
         reader->free_gets = get;
     }
     reader->buffers_free = reader->buffer_count;
-    reader->filling = GB_NO_BUFFER;
+    reader->slice_buffer = GB_NO_BUFFER;
     return 0;
 }
 
@@ -166,19 +166,19 @@ void goblin_reader_destroy(struct goblin_reader *reader)
     /* Move the reader's counters to the store, so that the statistics keep them. */
     uint64_t hits = atomic_load(&reader->small_hits);
     uint64_t bytes = atomic_load(&reader->small_bytes);
-    gb_tally_add(&reader->tally, GB_COUNT_gets, hits);
-    gb_tally_add(&reader->tally, GB_COUNT_hits, hits);
-    gb_tally_add(&reader->tally, GB_COUNT_hits_resident, hits);
-    gb_tally_add(&reader->tally, GB_COUNT_get_bytes, bytes);
-    gb_tally_add(&reader->tally, GB_COUNT_get_resident_bytes, bytes);
+    gb_tally_add(&reader->counters, GB_COUNT_gets, hits);
+    gb_tally_add(&reader->counters, GB_COUNT_hits, hits);
+    gb_tally_add(&reader->counters, GB_COUNT_hits_resident, hits);
+    gb_tally_add(&reader->counters, GB_COUNT_get_bytes, bytes);
+    gb_tally_add(&reader->counters, GB_COUNT_get_resident_bytes, bytes);
     for (unsigned i = 0; i < GB_COUNTERS; i++) {
-        gb_tally_add_shared(&store->tally, i, gb_tally_get(&reader->tally, i));
+        gb_tally_add_shared(&store->tally, i, gb_tally_get(&reader->counters, i));
     }
     (void)pthread_mutex_unlock(&store->readers_lock);
     free_reader(reader);
 }
 
-unsigned char *gb_reader_take_buffer(struct goblin_reader *reader, uint32_t *number)
+unsigned char *gb_reader_alloc_buffer(struct goblin_reader *reader, uint32_t *number)
 {
     for (unsigned i = 0; reader->buffers_free > 0 && i < reader->buffer_count; i++) {
         if (!reader->buffers[i].used) {
@@ -192,37 +192,37 @@ unsigned char *gb_reader_take_buffer(struct goblin_reader *reader, uint32_t *num
     return NULL;
 }
 
-unsigned char *gb_reader_take_slice(struct goblin_reader *reader, uint32_t bytes, uint32_t *number)
+unsigned char *gb_reader_alloc_slice(struct goblin_reader *reader, uint32_t bytes, uint32_t *number)
 {
     bytes = (uint32_t)gb_align_up(bytes, GB_BLOCK);
     GB_DEV_ASSERT(bytes <= reader->buffer_bytes);
-    if (reader->filling == GB_NO_BUFFER || reader->fill + bytes > reader->buffer_bytes) {
-        if (gb_reader_take_buffer(reader, &reader->filling) == NULL) {
+    if (reader->slice_buffer == GB_NO_BUFFER || reader->slice_fill + bytes > reader->buffer_bytes) {
+        if (gb_reader_alloc_buffer(reader, &reader->slice_buffer) == NULL) {
             return NULL;
         }
-        reader->fill = 0;
+        reader->slice_fill = 0;
     }
-    struct gb_chunk_buffer *buffer = &reader->buffers[reader->filling];
-    unsigned char *data = buffer->data + reader->fill;
+    struct gb_chunk_buffer *buffer = &reader->buffers[reader->slice_buffer];
+    unsigned char *data = buffer->data + reader->slice_fill;
     buffer->slices++;
-    reader->fill += bytes;
-    *number = reader->filling;
+    reader->slice_fill += bytes;
+    *number = reader->slice_buffer;
     return data;
 }
 
-void gb_reader_give_buffer(struct goblin_reader *reader, unsigned number)
+void gb_reader_free_buffer(struct goblin_reader *reader, unsigned number)
 {
     struct gb_chunk_buffer *buffer = &reader->buffers[number];
     GB_ASSERT(number < reader->buffer_count && buffer->used);
     if (buffer->slices > 0 && --buffer->slices > 0) {
         return;
     }
-    if (reader->filling == number) {
-        reader->filling = GB_NO_BUFFER;
+    if (reader->slice_buffer == number) {
+        reader->slice_buffer = GB_NO_BUFFER;
     }
     if (buffer->holder != NULL) {
-        GB_DEV_ASSERT(buffer->holder->held > 0);
-        buffer->holder->held--;
+        GB_DEV_ASSERT(buffer->holder->held_buffers > 0);
+        buffer->holder->held_buffers--;
         buffer->holder = NULL;
     }
     buffer->used = false;
@@ -317,9 +317,9 @@ int goblin_poll(struct goblin_reader *reader, int timeout_ms)
     /* This delivers pieces that were copied from write blocks, plans the reads of deferred gets,
      * and uses buffers that the caller has released. */
     advance_until_stable(reader);
-    if (reader->put_off) {
+    if (reader->has_deferred) {
         (void)ops->queue_submit(reader->queue); /* on failure, queue_reap submits again */
-        gb_get_admit_put_off(reader);
+        gb_get_promote_deferred(reader);
     }
     /* Process completions in batches until a batch is not full. Only the first batch may wait, and
      * only if a read is in flight. */

@@ -14,7 +14,7 @@
 #include <goblin/reader.h>
 
 #include "engine/core/store.h"
-#include "engine/read/run.h"
+#include "engine/read/shared_read.h"
 
 #define GB_SMALL_MAX    2048u /* resident payloads up to this are copied rather than pinned */
 #define GB_WINDOW_BYTES 8192u /* bytes of checksums in one window */
@@ -36,8 +36,8 @@ struct gb_get;
 /* The checksums of the checksum units [first, first + count) of one extent, read from disk. */
 struct gb_window {
     struct gb_get *get;
-    unsigned char *data;       /* aligned read buffer; NULL until first used */
-    const unsigned char *sums; /* in `data`: the checksum of unit `first` */
+    unsigned char *data;            /* aligned read buffer; NULL until first used */
+    const unsigned char *checksums; /* in `data`: the checksum of unit `first` */
     uint32_t extent;
     uint32_t refs; /* pieces that still need these checksums */
     uint64_t first;
@@ -54,18 +54,18 @@ enum gb_piece_state { GB_PIECE_READING, GB_PIECE_READY };
 /* A range of the payload that one device read fetches. */
 struct gb_piece {
     struct gb_get *get;
-    struct gb_window *window; /* NULL: the checksums are in `data`, or not needed */
-    struct gb_run *run;       /* supplies the bytes; NULL: the piece has its own read */
+    struct gb_window *window;           /* NULL: the checksums are in `data`, or not needed */
+    struct gb_shared_read *shared_read; /* supplies the bytes; NULL: the piece has its own read */
     struct gb_segment *segment;
     uint64_t from; /* the piece covers payload positions [from, to) */
     uint64_t to;
-    uint64_t at;         /* offset of `from` in the segment */
-    uint64_t queued_ns;  /* start time, if the read is timed for the cover; else 0 */
-    uint32_t skew;       /* offset of `from` in `data`, due to alignment */
-    uint32_t sums;       /* offset of its checksums in `data`, if window is NULL */
-    uint32_t len;        /* length of the aligned read */
-    uint32_t buffer;     /* chunk buffer; GB_NO_BUFFER: in a shared read or `load` */
-    unsigned char *data; /* destination of the read */
+    uint64_t at;           /* offset of `from` in the segment */
+    uint64_t queued_ns;    /* start time, if the read is timed for the cover; else 0 */
+    uint32_t skew;         /* offset of `from` in `data`, due to alignment */
+    uint32_t checksums_at; /* offset of its checksums in `data`, if window is NULL */
+    uint32_t len;          /* length of the aligned read */
+    uint32_t buffer;       /* chunk buffer; GB_NO_BUFFER: in a shared read or `load` */
+    unsigned char *data;   /* destination of the read */
     int32_t result;
     uint8_t state;
     uint8_t retries;
@@ -80,7 +80,7 @@ struct gb_get {
     bool dormant;         /* polls skip it until one of its own reads completes */
     struct goblin_reader *reader;
     struct goblin_request *request; /* NULL: ended, but reads may still be in flight */
-    int *answer;                    /* a blocking call's result; NULL if submitted */
+    int *result;                    /* a blocking call's result; NULL if submitted */
     struct goblin_buffer *load;     /* goblin_load's buffer, for tail reads; else NULL */
     struct goblin_info info;
     struct goblin_slice key; /* points into `item` */
@@ -102,11 +102,11 @@ struct gb_get {
     uint64_t end;
     uint64_t deliver_at; /* next payload position to deliver */
     uint64_t plan_at;    /* next payload position to read */
-    bool handed;         /* a chunk has been delivered */
-    bool waits;          /* in a scan: may read, but not deliver yet */
-    bool reads;          /* it had a tail to read while paused */
-    bool put_off;        /* GOBLIN_GET_LATER: the next poll plans its reads */
-    bool busy;           /* on_chunk is running */
+    bool delivered;      /* a chunk has been delivered */
+    bool paused;         /* in a scan: may read, but not deliver yet */
+    bool reads_ahead;    /* it had a tail to read while paused */
+    bool deferred;       /* GOBLIN_GET_LATER: the next poll plans its reads */
+    bool in_callback;    /* on_chunk is running */
     unsigned accesses;   /* the object's access count, including this get */
 
     unsigned char *meta; /* collects the metadata for GOBLIN_GET_META */
@@ -116,18 +116,18 @@ struct gb_get {
     struct gb_piece pieces[GB_DEPTH_MAX];
     unsigned piece_head;
     unsigned piece_count;
-    unsigned in_flight; /* its own device reads, including windows */
-    unsigned ahead;     /* the request's `ahead`; 0: no limit */
-    unsigned held;      /* whole chunk buffers that the caller holds */
+    unsigned in_flight;    /* its own device reads, including windows */
+    unsigned ahead;        /* the request's `ahead`; 0: no limit */
+    unsigned held_buffers; /* whole chunk buffers that the caller holds */
     bool first_planned;
-    bool tail_handed; /* the first piece has been delivered */
+    bool tail_delivered; /* the first piece has been delivered */
     struct gb_window windows[2];
-    struct gb_run *run; /* planned for its first piece; NULL: none */
+    struct gb_shared_read *shared_read; /* planned for its first piece; NULL: none */
 
     struct gb_promotion promotion;
 
-    uint32_t number; /* index in reader->gets */
-    uint32_t holds;  /* held chunks in `small` or `clone` */
+    uint32_t number;      /* index in reader->gets */
+    uint32_t small_holds; /* held chunks in `small` or `clone` */
     unsigned char small[GB_SMALL_MAX];
 };
 
@@ -149,8 +149,8 @@ struct goblin_reader {
     unsigned buffer_count;
     unsigned buffers_free;
     uint32_t buffer_bytes;
-    uint32_t filling; /* source of new slices; GB_NO_BUFFER: none */
-    uint32_t fill;    /* bytes allocated from that buffer */
+    uint32_t slice_buffer; /* source of new slices; GB_NO_BUFFER: none */
+    uint32_t slice_fill;   /* bytes allocated from that buffer */
     unsigned depth;
     struct gb_get *gets;
     unsigned get_count;
@@ -158,16 +158,16 @@ struct goblin_reader {
     struct gb_get *active; /* newest first */
     unsigned active_count;
     uint64_t budget_bytes;
-    struct gb_tally tally;
+    struct gb_tally counters;
     _Atomic uint64_t small_hits; /* hits in get_small.c; added up by goblin_stats */
     _Atomic uint64_t small_bytes;
     uint32_t ticks;
     uint32_t pass;
-    bool starved;                 /* a get could not read for lack of a buffer */
-    bool gathers;                 /* goblin_get_many will submit the prepared reads */
-    bool put_off;                 /* some get is `deferred` */
-    struct gb_value_scan *values; /* NULL until the first scan of values */
-    struct gb_runs *runs;         /* part of `value_scan` */
+    bool starved;                         /* a get could not read for lack of a buffer */
+    bool batching;                        /* goblin_get_many will submit the prepared reads */
+    bool has_deferred;                    /* some get is `deferred` */
+    struct gb_value_scan *value_scan;     /* NULL until the first scan of values */
+    struct gb_shared_reads *shared_reads; /* part of `value_scan` */
 };
 
 /* ---- tail.c -------------------------------------------------------------------------------- */
@@ -184,7 +184,7 @@ int gb_tail_verify(const struct gb_get *get, const struct gb_piece *piece);
 bool gb_tail_retry(struct gb_get *get, struct gb_piece *piece);
 
 /* A read's tag is a pointer to its owner, with the owner's type in the two lowest bits. */
-enum gb_tag { GB_TAG_PIECE, GB_TAG_WINDOW, GB_TAG_RUN, GB_TAGS = 4 };
+enum gb_tag { GB_TAG_PIECE, GB_TAG_WINDOW, GB_TAG_SHARED_READ, GB_TAGS = 4 };
 
 static inline void *gb_tail_tag(void *owner, enum gb_tag tag)
 {
@@ -205,11 +205,12 @@ void gb_tail_release(struct gb_get *get, struct gb_piece *piece, bool keep_buffe
 int gb_buffer_reserve(struct goblin_buffer *buffer, uint64_t bytes);
 
 /* Allocates a whole chunk buffer and sets *number. Returns NULL if none is free. */
-unsigned char *gb_reader_take_buffer(struct goblin_reader *reader, uint32_t *number);
+unsigned char *gb_reader_alloc_buffer(struct goblin_reader *reader, uint32_t *number);
 /* Allocates a slice of a chunk buffer instead, so that many short reads can be in flight. */
-unsigned char *gb_reader_take_slice(struct goblin_reader *reader, uint32_t bytes, uint32_t *number);
+unsigned char *gb_reader_alloc_slice(struct goblin_reader *reader, uint32_t bytes,
+                                     uint32_t *number);
 /* Frees a buffer or one slice of it. A sliced buffer becomes free with its last slice. */
-void gb_reader_give_buffer(struct goblin_reader *reader, unsigned number);
+void gb_reader_free_buffer(struct goblin_reader *reader, unsigned number);
 /* Polls once for a blocking call. Returns 0, an error of the ring, or -EAGAIN if no read was in
  * flight before or after: any unfinished requests then wait for chunks that the caller holds. */
 int gb_reader_wait(struct goblin_reader *reader);
@@ -220,7 +221,7 @@ int gb_reader_wait(struct goblin_reader *reader);
 bool gb_get_advance(struct gb_get *get);
 /* Tries to promote the objects of deferred gets that have not delivered a piece yet. Called once
  * their reads are submitted, so that the work overlaps with the I/O. */
-void gb_get_admit_put_off(struct goblin_reader *reader);
+void gb_get_promote_deferred(struct goblin_reader *reader);
 
 /* Ends the request with `result` and calls on_done, once. The get must be recycled separately. */
 void gb_get_end(struct gb_get *get, int result);
@@ -242,18 +243,18 @@ void gb_get_start_pinned(struct goblin_reader *reader, struct goblin_request *re
 /* Starts a paused request for a scan: it prepares its reads for the queue's next submit, but
  * delivers nothing before gb_get_start_delivery. `shared` is its planned shared read, or NULL. */
 void gb_get_start_ahead(struct goblin_reader *reader, struct goblin_request *request, uint64_t hash,
-                        struct gb_run *shared);
+                        struct gb_shared_read *shared);
 
 /* The next three functions require a request that has not ended. */
 
 /* Returns whether all of the request's reads have been prepared. */
-bool gb_get_planned(const struct goblin_request *request);
+bool gb_get_is_planned(const struct goblin_request *request);
 
 /* Lets a paused request deliver its chunks. */
-void gb_get_take_turn(struct goblin_request *request);
+void gb_get_start_delivery(struct goblin_request *request);
 
 /* Returns whether the request has bytes to read, but no piece in progress and no free buffer. */
-bool gb_get_starves(const struct goblin_request *request);
+bool gb_get_is_starved(const struct goblin_request *request);
 
 /* ---- scan_values.c ------------------------------------------------------------------------- */
 

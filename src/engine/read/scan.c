@@ -58,7 +58,7 @@ static void set_bounds(struct gb_scan *scan, const struct goblin_range *range)
     struct goblin_slice high = range->to;
     struct goblin_slice prefix_end;
     unsigned char buffer[GOBLIN_KEY_MAX];
-    scan->behind = false;
+    scan->exclude_low = false;
     if (range->prefix.len > 0) {
         if (low.len == 0 || compare_keys(low, range->prefix) < 0) {
             low = range->prefix;
@@ -73,7 +73,7 @@ static void set_bounds(struct gb_scan *scan, const struct goblin_range *range)
         high = high.len == 0 || compare_keys(range->after, high) < 0 ? range->after : high;
     } else if (range->after.len > 0 && (low.len == 0 || compare_keys(low, range->after) <= 0)) {
         low = range->after;
-        scan->behind = true;
+        scan->exclude_low = true;
     }
     scan->low = low;
     scan->high = high;
@@ -119,20 +119,20 @@ static void advance_bound(struct gb_scan *scan, const struct gb_keybatch *batch)
     unsigned char *bytes = scan->reverse ? scan->high_bytes : scan->low_bytes;
     memcpy(bytes, last.data, last.len);
     *bound = (struct goblin_slice){bytes, last.len};
-    scan->behind = true;
+    scan->exclude_low = true;
 }
 
 int gb_scan_next(struct gb_scan *scan, struct gb_keybatch *batch, size_t max_keys)
 {
-    struct gb_ordered_ask query = {
+    struct gb_ordered_request query = {
         .bound = scan->reverse ? scan->high : scan->low,
-        .behind = scan->behind,
+        .exclusive = scan->exclude_low,
         .reverse = scan->reverse,
-        .most = (uint32_t)gb_min(max_keys, GB_KEYBATCH_KEYS),
+        .max_keys = (uint32_t)gb_min(max_keys, GB_KEYBATCH_KEYS),
         .batch = batch,
     };
     batch->count = 0;
-    if (query.most == 0 || scan->ended) {
+    if (query.max_keys == 0 || scan->ended) {
         return 0;
     }
     /* The copy fails if the ordered set has not been built yet, or has been dropped. */

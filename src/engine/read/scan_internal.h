@@ -16,7 +16,7 @@ struct gb_scan {
     struct goblin *store;
     bool reverse;
     bool ended;
-    bool behind; /* `low` itself is not in the range */
+    bool exclude_low; /* `low` itself is not in the range */
     /* The rest of the range; `high` is exclusive. An empty slice means no bound. The slices point
      * into the arrays below. */
     struct goblin_slice low;

@@ -37,7 +37,7 @@ struct entry {
     struct gb_value_scan *scan;
     struct goblin_slice key;
     uint64_t hash;
-    struct gb_run *shared_read;
+    struct gb_shared_read *shared_read;
     int result;
     bool needs_read; /* a lookup during read-ahead found bytes that are not resident */
     bool started;
@@ -70,7 +70,7 @@ struct gb_value_scan {
     struct entry *last_started; /* the last entry started ahead; NULL: none */
     unsigned batch_index;       /* index of the batch being delivered */
     struct gb_scan scan;
-    struct gb_runs shared_reads;
+    struct gb_shared_reads shared_reads;
     struct batch batches[2];
 };
 
@@ -78,12 +78,12 @@ struct gb_value_scan {
 
 void gb_value_scan_free(struct goblin_reader *reader)
 {
-    if (reader->runs != NULL) {
-        gb_runs_fini(reader->runs);
+    if (reader->shared_reads != NULL) {
+        gb_shared_reads_fini(reader->shared_reads);
     }
-    free(reader->values);
-    reader->values = NULL;
-    reader->runs = NULL;
+    free(reader->value_scan);
+    reader->value_scan = NULL;
+    reader->shared_reads = NULL;
 }
 
 /* Allocates the reader's scan state on first use. Returns 0, -ENOMEM, or -EBUSY if the reader is
@@ -91,7 +91,7 @@ void gb_value_scan_free(struct goblin_reader *reader)
 static int alloc_scan(struct goblin_reader *reader)
 {
     struct goblin *store = reader->store;
-    struct gb_value_scan *scan = reader->values;
+    struct gb_value_scan *scan = reader->value_scan;
     if (scan != NULL) {
         return scan->running ? -EBUSY : 0;
     }
@@ -109,9 +109,9 @@ static int alloc_scan(struct goblin_reader *reader)
     }
     scan->reader = reader;
     scan->running = false;
-    gb_runs_init(&scan->shared_reads);
-    reader->values = scan;
-    reader->runs = &scan->shared_reads;
+    gb_shared_reads_init(&scan->shared_reads);
+    reader->value_scan = scan;
+    reader->shared_reads = &scan->shared_reads;
     reader->budget_bytes += sizeof(*scan);
     return 0;
 }
@@ -195,16 +195,16 @@ static void prefetch_entries(const struct gb_value_scan *scan, struct batch *bat
 
 /* Plans a shared read for the non-resident bytes and the checksums of the payload at `place`.
  * Returns NULL if the request must read for itself. Call it inside the read-side section. */
-static struct gb_run *plan_shared_read(struct goblin_reader *reader, uint64_t place, uint64_t size,
-                                       uint32_t resident)
+static struct gb_shared_read *plan_shared_read(struct goblin_reader *reader, uint64_t place,
+                                               uint64_t size, uint32_t resident)
 {
     struct goblin *store = reader->store;
     struct gb_segment *segment = gb_segment_at(&store->segments, place);
     uint32_t alignment = gb_store_drive(store, segment)->alignment.offset;
     uint64_t offset = gb_place_offset(place);
     uint64_t end = gb_table_offset(offset, size) + gb_units(size) * GB_SUM_SIZE;
-    return gb_run_plan(reader, segment, gb_align_down(offset + resident, alignment),
-                       gb_align_up(end, alignment));
+    return gb_shared_read_plan(reader, segment, gb_align_down(offset + resident, alignment),
+                               gb_align_up(end, alignment));
 }
 
 /* Looks the entry up to predict whether it needs the device, and plans a shared read for a short,
@@ -232,7 +232,7 @@ static void predict_read(struct gb_value_scan *scan, struct entry *entry)
 static void drop_plan(struct entry *entry)
 {
     if (entry->shared_read != NULL) {
-        gb_run_unplan(entry->shared_read);
+        gb_shared_read_unplan(entry->shared_read);
         entry->shared_read = NULL;
     }
 }
@@ -262,7 +262,7 @@ static void start_request(struct gb_value_scan *scan, struct entry *entry)
 static bool has_unplanned_reads(const struct gb_value_scan *scan)
 {
     return scan->last_started != NULL && !scan->last_started->ended &&
-           !gb_get_planned(&scan->last_started->request);
+           !gb_get_is_planned(&scan->last_started->request);
 }
 
 /* Predicts the reads of the batch's entries before `end` that have not been inspected yet. */
@@ -322,7 +322,7 @@ static int read_ahead(struct gb_value_scan *scan)
             inspect_ahead(scan, other, more);
         }
     }
-    gb_runs_start(reader);
+    gb_shared_reads_start(reader);
     if (start_ahead(scan, batch) && remaining(other) > 0) {
         (void)start_ahead(scan, other);
     }
@@ -387,13 +387,13 @@ static int deliver_by_request(struct gb_value_scan *scan, struct entry *entry)
         start_request(scan, entry);
     }
     if (!entry->ended) {
-        gb_get_take_turn(&entry->request);
+        gb_get_start_delivery(&entry->request);
     }
     while (rc >= 0 && !entry->ended) {
-        if (gb_get_starves(&entry->request)) {
+        if (gb_get_is_starved(&entry->request)) {
             cancel_read_ahead(scan); /* later entries have the buffers that it needs */
         }
-        bool starved = gb_get_starves(&entry->request);
+        bool starved = gb_get_is_starved(&entry->request);
         rc = gb_reader_wait(scan->reader);
         /* An idle device is an error only if the request still lacks a buffer. */
         rc = rc == -EAGAIN && (!starved || entry->ended) ? 0 : rc;
@@ -466,7 +466,7 @@ int gb_native_scan_values(struct goblin_reader *reader, const struct goblin_rang
     if (rc < 0) {
         return rc;
     }
-    struct gb_value_scan *scan = reader->values;
+    struct gb_value_scan *scan = reader->value_scan;
     rc = gb_scan_init(&scan->scan, reader->store, range);
     if (rc < 0) {
         return rc;

@@ -83,8 +83,8 @@ static int queue_read(struct gb_get *get, const struct gb_operation *read)
     int rc = reader->queue->io->ops->queue_prepare(reader->queue, read);
     if (rc == 0) {
         get->in_flight++;
-        gb_tally_add(&reader->tally, GB_COUNT_device_reads, 1);
-        gb_tally_add(&reader->tally, GB_COUNT_device_read_bytes, read->len);
+        gb_tally_add(&reader->counters, GB_COUNT_device_reads, 1);
+        gb_tally_add(&reader->counters, GB_COUNT_device_read_bytes, read->len);
     }
     return rc;
 }
@@ -176,7 +176,7 @@ static int get_window(struct gb_get *get, const struct extent_view *view, uint64
     spare->extent = view->number;
     spare->first = first;
     spare->count = max_count;
-    spare->sums = spare->data + skew;
+    spare->checksums = spare->data + skew;
     spare->refs = 1;
     *out = spare;
     return 0;
@@ -201,8 +201,8 @@ static bool choose_destination(struct gb_get *get, struct gb_piece *piece, uint3
         }
     }
     bool use_slice = piece->to >= get->end && piece->len <= reader->buffer_bytes / SLICES_MIN;
-    piece->data = use_slice ? gb_reader_take_slice(reader, piece->len, &piece->buffer)
-                            : gb_reader_take_buffer(reader, &piece->buffer);
+    piece->data = use_slice ? gb_reader_alloc_slice(reader, piece->len, &piece->buffer)
+                            : gb_reader_alloc_buffer(reader, &piece->buffer);
     return piece->data != NULL;
 }
 
@@ -254,7 +254,7 @@ static int copy_unwritten(const struct gb_get *get, struct gb_segment *segment, 
                           void *to, uint64_t len, uint64_t need)
 {
     struct gb_lane *lane = &get->reader->store->lanes[segment->lane];
-    return get->answer == NULL ? gb_lane_peek(lane, segment, offset, to, (uint32_t)len, need)
+    return get->result == NULL ? gb_lane_peek(lane, segment, offset, to, (uint32_t)len, need)
                                : gb_lane_fetch(lane, segment, offset, to, (uint32_t)len, need);
 }
 
@@ -332,7 +332,7 @@ static bool choose_piece(struct gb_get *get, const struct extent_view *view, str
         .to = to,
         .at = at,
         .skew = (uint32_t)(at - *read_from),
-        .sums = (uint32_t)(table + first_unit * GB_SUM_SIZE - *read_from),
+        .checksums_at = (uint32_t)(table + first_unit * GB_SUM_SIZE - *read_from),
         .len = (uint32_t)(read_end - *read_from),
         .state = GB_PIECE_READING,
     };
@@ -368,7 +368,7 @@ static int read_piece(struct gb_get *get, const struct extent_view *view, struct
             piece->window->refs--;
         }
         if (piece->buffer != GB_NO_BUFFER) {
-            gb_reader_give_buffer(reader, piece->buffer);
+            gb_reader_free_buffer(reader, piece->buffer);
         }
         return rc;
     }
@@ -381,7 +381,7 @@ static int plan_piece(struct gb_get *get, const struct extent_view *view, struct
 {
     uint64_t read_from = 0;
     bool with_checksums = choose_piece(get, view, piece, &read_from);
-    if (with_checksums && gb_run_take(get->run, piece, read_from)) {
+    if (with_checksums && gb_shared_read_attach(get->shared_read, piece, read_from)) {
         return 0;
     }
     uint32_t alignment = gb_store_drive(get->reader->store, view->segment)->alignment.memory;
@@ -394,7 +394,7 @@ static int plan_piece(struct gb_get *get, const struct extent_view *view, struct
  * bytes that follow the head. */
 static bool must_wait_for_first(const struct gb_get *get)
 {
-    return get->first_planned && get->piece_count > 0 && !get->tail_handed &&
+    return get->first_planned && get->piece_count > 0 && !get->tail_delivered &&
            get->end - get->plan_at > LONG_TAIL;
 }
 
@@ -403,7 +403,7 @@ static bool must_wait_for_first(const struct gb_get *get)
 static bool may_plan_more(const struct gb_get *get)
 {
     return get->plan_at < get->end && get->piece_count < get->reader->depth &&
-           (get->ahead == 0 || get->piece_count + get->held < get->ahead);
+           (get->ahead == 0 || get->piece_count + get->held_buffers < get->ahead);
 }
 
 int gb_tail_plan(struct gb_get *get)
@@ -460,8 +460,8 @@ void gb_tail_complete(void *tag, int32_t result)
         window->get->dormant = false;
         break;
     }
-    case GB_TAG_RUN:
-        gb_run_complete((struct gb_run *)(void *)owner, result);
+    case GB_TAG_SHARED_READ:
+        gb_shared_read_complete((struct gb_shared_read *)(void *)owner, result);
         break;
     default: {
         struct gb_piece *piece = (struct gb_piece *)(void *)owner;
@@ -481,7 +481,7 @@ void gb_tail_complete(void *tag, int32_t result)
 
 static int32_t result_of(const struct gb_piece *piece)
 {
-    return piece->run != NULL ? gb_run_result(piece) : piece->result;
+    return piece->shared_read != NULL ? gb_shared_read_result(piece) : piece->result;
 }
 
 /* Returns the checksums of the piece's units, or NULL if their read failed or ended before them. A
@@ -495,8 +495,8 @@ static const unsigned char *find_checksums(const struct gb_piece *piece,
     uint64_t count = gb_units(piece->to - view->start) - first_unit;
     const unsigned char *from = window == NULL ? piece->data : window->data;
     const unsigned char *checksums =
-        window == NULL ? from + piece->sums
-                       : window->sums + (first_unit - window->first) * GB_SUM_SIZE;
+        window == NULL ? from + piece->checksums_at
+                       : window->checksums + (first_unit - window->first) * GB_SUM_SIZE;
     int32_t result = window == NULL ? result_of(piece) : window->result;
     uint64_t end = (uint64_t)(checksums - from) + count * GB_SUM_SIZE;
     return result >= 0 && (uint64_t)result >= end ? checksums : NULL;
@@ -527,7 +527,7 @@ int gb_tail_verify(const struct gb_get *get, const struct gb_piece *piece)
 
 bool gb_tail_retry(struct gb_get *get, struct gb_piece *piece)
 {
-    GB_ASSERT(piece->run == NULL && piece->state == GB_PIECE_READY);
+    GB_ASSERT(piece->shared_read == NULL && piece->state == GB_PIECE_READY);
     if (++piece->retries == GB_READ_TRIES) {
         return false;
     }
@@ -544,13 +544,13 @@ void gb_tail_release(struct gb_get *get, struct gb_piece *piece, bool keep_buffe
         GB_DEV_ASSERT(piece->window->refs > 0);
         piece->window->refs--;
     }
-    if (piece->run != NULL) {
-        gb_run_release(piece);
+    if (piece->shared_read != NULL) {
+        gb_shared_read_detach(piece);
     } else if (piece->buffer != GB_NO_BUFFER && !keep_buffer) {
-        gb_reader_give_buffer(get->reader, piece->buffer);
+        gb_reader_free_buffer(get->reader, piece->buffer);
     } else if (piece->buffer != GB_NO_BUFFER && get->reader->buffers[piece->buffer].slices == 0) {
         get->reader->buffers[piece->buffer].holder = get;
-        get->held++;
+        get->held_buffers++;
     }
     get->piece_head = (get->piece_head + 1) % GB_DEPTH_MAX;
     get->piece_count--;

@@ -5,7 +5,7 @@
 #include "engine/recovery/bad_blocks.h"
 
 #include "base/explain.h"
-#include "engine/gc/trial.h"
+#include "engine/gc/health_probe.h"
 
 /* Accepts the loss of a block and returns 0, or returns GOBLIN_ESEGMENT if the store must not open
  * without the block. */
@@ -21,7 +21,7 @@ static int on_bad_block(void *arg, const struct gb_segment *segment, int error)
             "before a crash: fix the drive or mount it again, or open with `degraded` (--degraded)",
             drive->dir, segment->slot, goblin_strerror(error));
     }
-    drive->pierced = true;
+    drive->lost_segment = true;
     if (blocks->reported != segment) {
         blocks->reported = segment;
         gb_tally_add_shared(&store->tally, GB_COUNT_damage_at_open, 1);
@@ -37,10 +37,10 @@ static int on_bad_block(void *arg, const struct gb_segment *segment, int error)
 static int probe_drive(void *arg, const struct gb_segment *segment)
 {
     const struct gb_bad_blocks *blocks = arg;
-    return gb_trial_reads(blocks->store, segment->drive);
+    return gb_health_probe_reads(blocks->store, segment->drive);
 }
 
-void gb_bad_blocks_watch(struct gb_bad_blocks *blocks, struct gb_segment_reader *reader)
+void gb_bad_blocks_attach(struct gb_bad_blocks *blocks, struct gb_segment_reader *reader)
 {
     static const struct gb_segment_reader_losses losses = {.probe = probe_drive,
                                                            .give_up = on_bad_block};

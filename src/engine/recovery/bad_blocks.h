@@ -14,6 +14,6 @@ struct gb_bad_blocks {
 /* Lets the segment reader skip bad blocks, in a cache or with the option `degraded`. A skipped
  * block counts like the loss of a segment. In store mode without `degraded`, the read fails with
  * GOBLIN_ESEGMENT, and `blocks->error` explains why. `blocks` must outlive the reader. */
-void gb_bad_blocks_watch(struct gb_bad_blocks *blocks, struct gb_segment_reader *reader);
+void gb_bad_blocks_attach(struct gb_bad_blocks *blocks, struct gb_segment_reader *reader);
 
 #endif

@@ -200,7 +200,7 @@ static size_t encode_item(const struct gb_item *item, uint32_t epoch, unsigned c
 {
     GB_DEV_ASSERT(!gb_item_ram_only(item));
     uint64_t packed = gb_item_expiry_meta(item);
-    uint8_t accesses = atomic_load_explicit(&item->heat, memory_order_relaxed);
+    uint8_t accesses = atomic_load_explicit(&item->accesses, memory_order_relaxed);
     struct gb_entry entry = {
         .record = {.type = GB_RECORD_PUT,
                    .key_len = (uint16_t)gb_item_key_len(item),
@@ -213,7 +213,7 @@ static size_t encode_item(const struct gb_item *item, uint32_t epoch, unsigned c
         .resident = gb_item_resident(item),
         .heat = (uint8_t)(gb_heat_count(accesses, epoch) << 4), /* stored as of aging period 0 */
     };
-    gb_item_tell(item, &entry.record);
+    gb_item_fill_record(item, &entry.record);
     return gb_entry_encode(&entry, to);
 }
 
@@ -249,7 +249,7 @@ static int write_file(struct output *output, bool clean, bool heads)
     struct goblin *store = output->store;
     unsigned char block[GB_BLOCK];
     /* This must precede both the listing below and the caller's goblin_sync. */
-    output->settled = gb_batches_ripe(store);
+    output->settled = gb_batches_prepare_settle(store);
     struct gb_checkpoint_head head = {
         .sequence = atomic_load(&store->sequence),
         .salt = output->salt,
@@ -383,7 +383,7 @@ static int write_locked(struct goblin *store, enum gb_checkpoint_kind kind)
     struct output output = {
         .store = store,
         .replay_start =
-            kind == GB_CHECKPOINT_OPENING ? UINT64_MAX : store->drives[0].identity.floor,
+            kind == GB_CHECKPOINT_AT_OPEN ? UINT64_MAX : store->drives[0].identity.floor,
     };
     if (getrandom(&output.salt, sizeof(output.salt), 0) != sizeof(output.salt)) {
         return -EIO;
@@ -507,15 +507,15 @@ static int load_segments(struct input *input, const struct gb_chunk_header *head
             return GOBLIN_ECORRUPT;
         }
         struct gb_segment *segment = &segments->table[state.slot];
-        segment->named = true;
-        segment->held = state.live_bytes > 0;
+        segment->in_checkpoint = true;
+        segment->live_in_checkpoint = state.live_bytes > 0;
         if (segment->status == GB_SEGMENT_SEALED && segment->generation == state.generation) {
             input->covered[state.slot] = true;
             segment->used_bytes = state.used_bytes;
             atomic_store(&segment->batch, input->head.settled); /* an upper bound */
             /* The checkpoint does not record how many of the used bytes are records rather than
              * padding. Assume that nearly all are. */
-            atomic_store(&segment->laid_bytes, state.used_bytes - state.used_bytes / 32);
+            atomic_store(&segment->appended_bytes, state.used_bytes - state.used_bytes / 32);
         }
     }
     return 0;
@@ -530,7 +530,7 @@ static void add_packing(struct gb_segment *segment, uint32_t key_len, uint64_t l
     uint64_t before = packing->overhead_bytes;
     gb_packing_add(packing, key_len, len, extent);
     /* An extent's margin allows for splitting it later; it takes no disk space now. */
-    packing->doubtful_bytes += packing->overhead_bytes - before - (extent ? GB_EXTENT_LEAST : 0);
+    packing->uncertain_bytes += packing->overhead_bytes - before - (extent ? GB_EXTENT_MIN : 0);
 }
 
 /* Adds an object and its extents to the packing estimates of their segments. A checkpoint lists
@@ -570,13 +570,13 @@ static int load_objects(struct input *input, const struct gb_chunk_header *heade
         at += list_bytes;
         if (!input->covered[gb_place_slot(entry.place)]) {
             struct gb_segment *segment = gb_segment_at(&input->store->segments, entry.place);
-            segment->held |= segment->status == GB_SEGMENT_SEALED;
-            (void)gb_absent_note(input->store, gb_place_slot(entry.place));
+            segment->live_in_checkpoint |= segment->status == GB_SEGMENT_SEALED;
+            (void)gb_losses_count_object(input->store, gb_place_slot(entry.place));
             continue; /* its segment is gone or will be replayed */
         }
         count_packing(&input->store->segments, &entry, extents);
         entry.record.expires_ms =
-            gb_run_state_expiry(input->store, input->head.sequence, entry.record.expires_ms);
+            gb_run_state_adjust_expiry(input->store, input->head.sequence, entry.record.expires_ms);
         int rc = gb_recover_object(input->store, &entry, extents);
         if (rc < 0) {
             return rc;

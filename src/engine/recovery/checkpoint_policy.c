@@ -83,7 +83,7 @@ static uint64_t slots_for(const struct goblin *store, const struct gb_drive *dri
     return (missing_bytes + store->segments.segment_bytes - 1) / store->segments.segment_bytes;
 }
 
-uint64_t gb_checkpoint_slots(struct goblin *store, const struct gb_drive *drive)
+uint64_t gb_checkpoint_slots_needed(struct goblin *store, const struct gb_drive *drive)
 {
     return is_bounded(store) ? slots_for(store, drive, estimate_bytes(store)) : 0;
 }
@@ -95,27 +95,27 @@ uint64_t gb_checkpoint_last_slots(const struct goblin *store)
     return is_bounded(store) ? copies * slots_for(store, &store->drives[0], copy_bytes) : 0;
 }
 
-void gb_checkpoint_keep_room(struct goblin *store)
+void gb_checkpoint_reserve_space(struct goblin *store)
 {
     struct gb_segments *segments = &store->segments;
     uint64_t objects = gb_index_count(store->index);
-    uint64_t counted = store->cleaning.room_objects;
+    uint64_t counted = store->cleaning.checkpoint_objects;
     if (!is_bounded(store)) {
         return;
     }
     /* Estimate again only if the number of objects has changed by more than 1/64. */
     if (gb_max(objects, counted) - gb_min(objects, counted) > counted / 64) {
-        store->cleaning.room_objects = objects;
-        store->cleaning.room_bytes = estimate_bytes(store);
+        store->cleaning.checkpoint_objects = objects;
+        store->cleaning.checkpoint_estimate_bytes = estimate_bytes(store);
     }
     unsigned copies = 0;
     for (unsigned i = 0; i < store->drive_count; i++) {
         const struct gb_drive *drive = &store->drives[i];
         copies += !drive->missing;
-        uint64_t slots = slots_for(store, drive, store->cleaning.room_bytes);
+        uint64_t slots = slots_for(store, drive, store->cleaning.checkpoint_estimate_bytes);
         if (!drive->missing && copies <= GB_CHECKPOINT_COPIES) {
             gb_segments_park(segments, i, (uint32_t)gb_min(slots, drive->identity.slot_count / 2),
-                             gb_lane_reserve_segments(store, GB_CLAIM_PLAIN));
+                             gb_lane_reserved_segments(store, GB_CLAIM_PLAIN));
         }
     }
 }

@@ -30,7 +30,7 @@ int gb_discards_add(struct gb_discards **list, const struct gb_segment *segment,
     return 0;
 }
 
-bool gb_discards_matters(struct goblin *store, const struct gb_discard *discard)
+bool gb_discards_reverts_value(struct goblin *store, const struct gb_discard *discard)
 {
     const struct gb_record *record = &discard->entry.record;
     if (record->type == GB_RECORD_SUMMARY || record->type == GB_RECORD_EXTENT) {
@@ -69,7 +69,7 @@ void gb_discards_report(struct goblin *store, const struct gb_discards *list)
     uint64_t lost = 0;
     for (; list != NULL; list = list->next) {
         const struct gb_discard *discard = &list->discard;
-        bool reverts = gb_discards_matters(store, discard);
+        bool reverts = gb_discards_reverts_value(store, discard);
         /* A torn record is not damage: a crash can tear a write that was never acknowledged. */
         gb_tally_add_shared(&store->tally, GB_COUNT_damage_at_open, reverts && !discard->torn);
         if (reverts && count++ < LINES_MAX) {

@@ -26,6 +26,6 @@ void gb_discards_free(struct gb_discards *list);
 
 /* Returns whether the store serves a value that the discarded record had replaced. If the record's
  * key could not be verified, returns whether that is possible. */
-bool gb_discards_matters(struct goblin *store, const struct gb_discard *discard);
+bool gb_discards_reverts_value(struct goblin *store, const struct gb_discard *discard);
 
 #endif

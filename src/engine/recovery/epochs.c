@@ -38,7 +38,7 @@ static uint64_t range_start(const struct goblin *store)
     return sequence_base(store) + epochs * RANGE_SIZE;
 }
 
-uint64_t gb_epochs_beyond(const struct goblin *store)
+uint64_t gb_epochs_last_used(const struct goblin *store)
 {
     uint64_t used = last_used_epoch(store, atomic_load(&store->sequence));
     return store->epoch > 0 && used > store->epoch && used - store->epoch <= STEPS_MAX ? used : 0;
@@ -46,7 +46,7 @@ uint64_t gb_epochs_beyond(const struct goblin *store)
 
 /* If the recovered sequence is too far ahead for the epoch to catch up, it instead advances by the
  * margin plus an amount that differs at each open. */
-void gb_epochs_leap(struct goblin *store)
+void gb_epochs_advance_sequence(struct goblin *store)
 {
     GB_DEV_ASSERT(!store->options.read_only && !store->sealer.running);
     uint64_t found = atomic_load(&store->sequence);
@@ -54,11 +54,11 @@ void gb_epochs_leap(struct goblin *store)
     if (found > begin) {
         begin = found + GB_EPOCHS_MARGIN + gb_rng_mix(store->epoch) % RANGE_SIZE;
     }
-    store->opening_sequence = begin;
+    store->epoch_start_sequence = begin;
     atomic_store(&store->sequence, begin);
 }
 
-int gb_epochs_succeed(struct goblin *store, const struct goblin *old)
+int gb_epochs_inherit(struct goblin *store, const struct goblin *old)
 {
     GB_DEV_ASSERT(!store->options.read_only && !store->sealer.running);
     uint64_t reached = gb_max(atomic_load(&old->sequence), range_start(old));
@@ -68,9 +68,9 @@ int gb_epochs_succeed(struct goblin *store, const struct goblin *old)
     uint64_t epoch = gb_align_down(last, 2) + 4;
     int rc = 0;
     for (unsigned i = 0; rc >= 0 && i < 2 * store->drive_count; i++) {
-        rc = gb_drives_note_epoch(&store->drives[i / 2], epoch - 1 + i % 2);
+        rc = gb_drives_write_epoch(&store->drives[i / 2], epoch - 1 + i % 2);
     }
     store->epoch = epoch;
-    gb_epochs_leap(store);
+    gb_epochs_advance_sequence(store);
     return rc;
 }

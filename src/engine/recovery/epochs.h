@@ -23,12 +23,12 @@
 /* Returns the epoch that the new epoch must exceed, given the sequences that recovery found.
  * Returns 0 if the next epoch is enough, or if the sequences are too far ahead for the epoch to
  * catch up. */
-uint64_t gb_epochs_beyond(const struct goblin *store);
+uint64_t gb_epochs_last_used(const struct goblin *store);
 /* Moves the store's sequence to the start of its epoch's range. Call it once the new epoch is
  * durable. */
-void gb_epochs_leap(struct goblin *store);
+void gb_epochs_advance_sequence(struct goblin *store);
 /* Makes a newly created store continue the epochs and sequences of `old`, for a resize. A crash
  * during the call leaves the new store unusable. Returns 0 or the error of a write. */
-int gb_epochs_succeed(struct goblin *store, const struct goblin *old);
+int gb_epochs_inherit(struct goblin *store, const struct goblin *old);
 
 #endif

@@ -136,7 +136,7 @@ static void dump_item(void *arg, struct gb_locked *locked, struct gb_item *item)
     struct dump *dump = arg;
     uint32_t resident = gb_item_resident(item);
     uint32_t epoch = atomic_load_explicit(&dump->store->residency.epoch, memory_order_relaxed);
-    uint8_t accesses = atomic_load_explicit(&item->heat, memory_order_relaxed);
+    uint8_t accesses = atomic_load_explicit(&item->accesses, memory_order_relaxed);
     if (dump->error < 0 || resident == 0 || gb_item_ram_only(item) ||
         (gb_heat_count(accesses, epoch) >= HOT_COUNT) != dump->hot) {
         return;
@@ -286,7 +286,7 @@ static int load_record(struct goblin *store, struct stream *stream, uint64_t sal
     }
     unsigned char *bytes = gb_promotion_bytes(store, &promotion);
     rc = stream_read(stream, bytes, head.resident);
-    if (rc == 0 && gb_head_sum(&head, key, bytes, salt, offset) != head.sum) {
+    if (rc == 0 && gb_head_checksum(&head, key, bytes, salt, offset) != head.sum) {
         rc = GOBLIN_ECORRUPT;
     }
     if (rc < 0) {
@@ -315,7 +315,7 @@ int gb_heads_load(struct goblin *store, uint64_t salt)
             rc = gb_heads_header_decode(store->segments.store_id, salt, block);
         }
         uint64_t position = GB_BLOCK;
-        while (rc == 0 && !atomic_load(&store->keeper_stop)) {
+        while (rc == 0 && !atomic_load(&store->stopping)) {
             rc = load_record(store, &stream, salt, &position);
         }
         store->io->ops->file_close(stream.file);

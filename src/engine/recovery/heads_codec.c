@@ -40,8 +40,8 @@ static void encode_fields(const struct gb_head *head, unsigned char *out)
     gb_store_le64(out + 16, head->sequence);
 }
 
-uint64_t gb_head_sum(const struct gb_head *head, const unsigned char *key,
-                     const unsigned char *bytes, uint64_t salt, uint64_t offset)
+uint64_t gb_head_checksum(const struct gb_head *head, const unsigned char *key,
+                          const unsigned char *bytes, uint64_t salt, uint64_t offset)
 {
     GB_DEV_ASSERT(head->key_len <= GOBLIN_KEY_MAX);
     unsigned char first[24 + GOBLIN_KEY_MAX];
@@ -53,7 +53,7 @@ uint64_t gb_head_sum(const struct gb_head *head, const unsigned char *key,
 void gb_head_encode(struct gb_head *head, const unsigned char *key, const unsigned char *bytes,
                     uint64_t salt, uint64_t offset, unsigned char *out)
 {
-    head->sum = gb_head_sum(head, key, bytes, salt, offset);
+    head->sum = gb_head_checksum(head, key, bytes, salt, offset);
     encode_fields(head, out);
     gb_store_le64(out + 24, head->sum);
 }

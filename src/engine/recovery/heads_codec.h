@@ -25,8 +25,8 @@ int gb_heads_header_decode(const unsigned char *store_id, uint64_t salt,
                            const unsigned char *block);
 
 /* Returns the checksum of the record at file offset `offset`, whose resident bytes are `bytes`. */
-uint64_t gb_head_sum(const struct gb_head *head, const unsigned char *key,
-                     const unsigned char *bytes, uint64_t salt, uint64_t offset);
+uint64_t gb_head_checksum(const struct gb_head *head, const unsigned char *key,
+                          const unsigned char *bytes, uint64_t salt, uint64_t offset);
 /* Computes head->sum and encodes the fixed part into `out`. */
 void gb_head_encode(struct gb_head *head, const unsigned char *key, const unsigned char *bytes,
                     uint64_t salt, uint64_t offset, unsigned char *out);

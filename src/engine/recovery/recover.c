@@ -51,7 +51,7 @@ static bool extents_exist(struct goblin *store, const unsigned char *list, uint3
         }
         const struct gb_segment *segment = gb_segment_at(&store->segments, extent.place);
         if (segment->status != GB_SEGMENT_SEALED || segment->generation != extent.generation) {
-            (void)gb_absent_note(store, segment->slot);
+            (void)gb_losses_count_object(store, segment->slot);
             return false;
         }
     }
@@ -77,13 +77,13 @@ static struct gb_item *alloc_bare_item(struct goblin *store, const struct gb_ent
         return NULL;
     }
     struct gb_item *item =
-        gb_arena_item(&store->arena, gb_cursor_lay(&store->arena, cursor, bytes));
+        gb_arena_item(&store->arena, gb_cursor_alloc(&store->arena, cursor, bytes));
     gb_item_init_shape(item, &shape);
     atomic_init(&item->place, entry->place);
     atomic_init(&item->sequence, record->sequence);
     gb_item_init_state(item, record);
     gb_store_note_expiry(store, record->expires_ms);
-    atomic_init(&item->heat, entry->heat);
+    atomic_init(&item->accesses, entry->heat);
     memcpy(gb_item_key(item), entry->key, record->key_len);
     if (extents != NULL) {
         gb_store_le64(gb_item_key(item) + record->key_len, record->extent_count);
@@ -99,7 +99,7 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
     const struct gb_record *record = &entry->record;
     GB_DEV_ASSERT(record->type == GB_RECORD_PUT);
     GB_DEV_ASSERT((extents != NULL) == (record->extent_count > 0));
-    if (gb_unwritten_is_behind(store, entry->key, record->key_len, record->sequence)) {
+    if (gb_unwritten_may_be_evicted(store, entry->key, record->key_len, record->sequence)) {
         return 0;
     }
     if (extents != NULL && !extents_exist(store, extents, record->extent_count)) {
@@ -126,16 +126,16 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
     bool newer = old == NULL || atomic_load(&old->sequence) < record->sequence;
     if (newer && old != NULL) {
         gb_index_replace_locked(&locked, gb_arena_place(&store->arena, item));
-        gb_store_disk_died(store, old);
-        gb_arena_died(&store->arena, old);
+        gb_store_disk_remove_live(store, old);
+        gb_arena_remove_live(&store->arena, old);
     } else if (newer) {
         rc = gb_index_insert_locked(&locked, gb_arena_place(&store->arena, item));
     }
     if (newer && rc == 0) {
-        gb_arena_born(&store->arena, item);
-        gb_store_disk_born(store, item);
+        gb_arena_add_live(&store->arena, item);
+        gb_store_disk_add_live(store, item);
     } else {
-        gb_cursor_unlay(&store->residency.cold, gb_item_footprint(item));
+        gb_cursor_undo_alloc(&store->residency.cold, gb_item_footprint(item));
     }
     gb_index_unlock(&locked);
     return rc == -ENOMEM ? GB_RECOVER_KEYS_DO_NOT_FIT : rc;
@@ -161,7 +161,7 @@ static int read_payload(struct replay *replay, uint64_t offset, uint64_t len, un
     struct gb_segment_reader reader;
     int rc = gb_segment_reader_open(&reader, &replay->store->segments, replay->segment);
     if (rc == 0) {
-        gb_bad_blocks_watch(replay->bad_blocks, &reader);
+        gb_bad_blocks_attach(replay->bad_blocks, &reader);
         rc = gb_segment_reader_payload(&reader, offset, len, out);
         gb_segment_reader_close(&reader);
     }
@@ -179,9 +179,10 @@ static int verify_extent(struct replay *replay, const struct gb_extent *extent)
     int rc = gb_segment_reader_open(&reader, &store->segments,
                                     gb_segment_at(&store->segments, extent->place));
     rc = rc < 0 ? rc : gb_segment_reader_has_footer(&reader);
-    gb_bad_blocks_watch(replay->bad_blocks, &reader);
+    gb_bad_blocks_attach(replay->bad_blocks, &reader);
     rc = rc != 0 ? rc
-                 : gb_segment_reader_complete(&reader, gb_place_offset(extent->place), extent->len);
+                 : gb_segment_reader_check_complete(&reader, gb_place_offset(extent->place),
+                                                    extent->len);
     gb_segment_reader_close(&reader);
     return rc < 0 ? rc : 0;
 }
@@ -222,7 +223,7 @@ static int check_batch(struct replay *replay, const struct gb_entry *entry)
         replay_delete(replay->store, entry);
     }
     if (rc == GB_VERDICT_VOID &&
-        gb_unwritten_voided(replay->store, &entry->record, entry->key) < 0) {
+        gb_unwritten_on_void_member(replay->store, &entry->record, entry->key) < 0) {
         return -ENOMEM;
     }
     return rc;
@@ -318,7 +319,7 @@ static int replay_meta(struct goblin *store, const struct gb_entry *entry)
         /* Updates are replayed in order, so the last one wins. */
         done = !applies || gb_store_amend_locked(store, &locked, item, record, cursor);
         if (applies && done) {
-            gb_unwritten_amended(store, record, entry->key);
+            gb_unwritten_on_amend(store, record, entry->key);
         }
         gb_index_unlock(&locked);
     } while (!done && gb_residency_renew(store, cursor));
@@ -360,11 +361,11 @@ static int replay_entry(void *arg, const struct gb_entry *written)
 {
     struct replay *replay = arg;
     struct gb_entry adjusted = *written;
-    adjusted.record.expires_ms =
-        gb_run_state_expiry(replay->store, written->record.sequence, written->record.expires_ms);
+    adjusted.record.expires_ms = gb_run_state_adjust_expiry(replay->store, written->record.sequence,
+                                                            written->record.expires_ms);
     const struct gb_entry *entry = &adjusted;
     replay->max_sequence = gb_max(replay->max_sequence, entry->record.sequence);
-    gb_segment_count_laid(replay->segment, &entry->record);
+    gb_segment_count_appended(replay->segment, &entry->record);
     int rc = 0;
     switch (entry->record.type) {
     case GB_RECORD_PUT:
@@ -418,12 +419,12 @@ static int replay_segment(struct goblin *store, struct gb_segment *segment,
                             .segment = segment,
                             .discards = discards,
                             .bad_blocks = bad_blocks};
-    gb_bad_blocks_watch(bad_blocks, &reader);
+    gb_bad_blocks_attach(bad_blocks, &reader);
     reader.discarded = on_discard;
     /* Drop the cached pages. If a sync failed in the last run, the page cache may hold records that
      * the device lacks. */
     (void)store->io->ops->file_advise_away(segment->file);
-    atomic_store(&segment->laid_bytes, 0);
+    atomic_store(&segment->appended_bytes, 0);
     segment->packing = (struct gb_packing){.overhead_bytes = 0};
     uint64_t used = 0;
     rc = gb_segment_reader_records(&reader, replay_entry, &replay, &used, &replay.sealed);
@@ -449,7 +450,7 @@ static bool covers_its_objects(const struct gb_segments *segments, const bool *c
     bool all = true;
     for (uint32_t i = 0; i < segments->count; i++) {
         const struct gb_segment *segment = &segments->table[i];
-        all &= covered[i] || !segment->held || segment->status != GB_SEGMENT_SEALED;
+        all &= covered[i] || !segment->live_in_checkpoint || segment->status != GB_SEGMENT_SEALED;
     }
     return all;
 }
@@ -467,7 +468,7 @@ static bool should_replay(struct goblin *store, const struct gb_segment *segment
                           uint64_t replay_start, bool complete)
 {
     if (segment->generation >= replay_start && complete &&
-        gb_absent_touches(store, segment->lane)) {
+        gb_losses_affect_lane(store, segment->lane)) {
         gb_store_log(store, GOBLIN_LOG_WARN,
                      "segment %u was absent at an earlier open, and another drive or segment has "
                      "been lost since: its objects are dropped, because they may be out of date",
@@ -584,16 +585,16 @@ static int recover_all(struct goblin *store, bool *covered, struct goblin_error 
         rc = choose_replay_start(store, &replay_start, error);
     }
     /* Decide which segments are lost, read the change list, and replay the log. */
-    rc = rc < 0 ? rc : gb_headers_judge(store, exact, error);
+    rc = rc < 0 ? rc : gb_headers_check_lost(store, exact, error);
     store->closed_cleanly = exact;
     rc = rc < 0 ? rc : gb_unwritten_load(store);
     struct gb_discards *discards = NULL;
     rc = rc < 0 ? rc : replay_uncovered(store, covered, replay_start, exact, &discards, error);
-    rc = rc < 0 ? rc : gb_batches_judge(store, exact);
+    rc = rc < 0 ? rc : gb_batches_verify(store, exact);
     /* The replay is final. Count the losses, and drop the objects that may be outdated. */
     if (rc == 0) {
-        gb_absent_count(store, exact);
-        gb_absent_settle(store, exact);
+        gb_losses_count_segments(store, exact);
+        gb_losses_drop_outdated(store, exact);
         rc = gb_unwritten_drop(store);
         gb_discards_report(store, discards);
     }
@@ -647,7 +648,7 @@ int gb_recover(struct goblin *store, struct goblin_error *error)
         gb_explain_wrap(error, "recovery");
     } else if (rc == 0) {
         GB_DEV_ASSERT(count_free_segments(&store->segments) == store->segments.free_count);
-        atomic_store(&store->forgetful, log_may_have_unindexed(store));
+        atomic_store(&store->log_has_unindexed, log_may_have_unindexed(store));
     }
     free(covered);
     return rc;

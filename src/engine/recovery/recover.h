@@ -35,7 +35,7 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
 
 enum gb_checkpoint_kind {
     GB_CHECKPOINT_RUNNING, /* not exact: the store is in use */
-    GB_CHECKPOINT_OPENING, /* exact: written by an open before the store changes anything */
+    GB_CHECKPOINT_AT_OPEN, /* exact: written by an open before the store changes anything */
     GB_CHECKPOINT_CLEAN,   /* exact: the last write of a close; may come with a heads file */
 };
 
@@ -48,10 +48,10 @@ size_t gb_checkpoint_entry_bytes(const struct gb_item *item);
  * last one. This and the next four functions are in checkpoint_policy.c. */
 bool gb_checkpoint_is_due(struct goblin *store, uint64_t log_bytes, uint64_t sequences);
 /* Returns how many slots of the drive must stay without a file to leave space for a checkpoint. */
-uint64_t gb_checkpoint_slots(struct goblin *store, const struct gb_drive *drive);
+uint64_t gb_checkpoint_slots_needed(struct goblin *store, const struct gb_drive *drive);
 /* Parks or releases segment slots, so that a checkpoint fits within the store's size.
  * Threads: the cleaner, or the closing thread. */
-void gb_checkpoint_keep_room(struct goblin *store);
+void gb_checkpoint_reserve_space(struct goblin *store);
 /* Returns the slots, on all drives together, that a checkpoint as large as the last one needs.
  * Threads: any. */
 uint64_t gb_checkpoint_last_slots(const struct goblin *store);
@@ -92,18 +92,18 @@ bool gb_resume_after_errors(struct goblin *store);
 
 /* Records that an object, or one of its extents, was not found in the segment at `slot`. If that
  * segment or its drive is lost, counts the object as lost and returns true. */
-bool gb_absent_note(struct goblin *store, uint32_t slot);
+bool gb_losses_count_object(struct goblin *store, uint32_t slot);
 
 /* Counts the losses from segments that are unexpectedly empty or missing. Call it after replay. */
-void gb_absent_count(struct goblin *store, bool exact);
+void gb_losses_count_segments(struct goblin *store, bool exact);
 
 /* Returns whether the lane may have written to a drive or segment that has been lost. */
-bool gb_absent_touches(const struct goblin *store, unsigned lane);
+bool gb_losses_affect_lane(const struct goblin *store, unsigned lane);
 
 /* Handles drives and segments that were lost since the last open. Unless the checkpoint is exact, a
  * cache drops the objects that a lost record may have replaced, and store mode logs a warning. Call
  * it after replay. */
-void gb_absent_settle(struct goblin *store, bool exact);
+void gb_losses_drop_outdated(struct goblin *store, bool exact);
 
 /* Makes heads resident again after an open, hottest first: from the heads file of a clean close,
  * and then from the log for the objects that still need them. Stops early when memory is full or

@@ -112,13 +112,13 @@ void gb_resume_if_stalled(struct goblin *store)
     bool listed = false;
     for (unsigned i = 0; i < lanes; i++) {
         resumptions[i] = reopen_newest(store, i);
-        listed |= resumptions[i].end > 0 && resumptions[i].segment->named;
+        listed |= resumptions[i].end > 0 && resumptions[i].segment->in_checkpoint;
     }
     bool stays_listed = listed && gb_checkpoint_write(store, GB_CHECKPOINT_RUNNING) < 0;
     for (unsigned i = 0; i < lanes; i++) {
         /* If the new checkpoint failed, seal the segments that the old one lists again. */
         const struct resumption *resumption = &resumptions[i];
-        if (resumption->end > 0 && stays_listed && resumption->segment->named) {
+        if (resumption->end > 0 && stays_listed && resumption->segment->in_checkpoint) {
             gb_segments_seal(&store->segments, resumption->segment);
         } else if (resumption->end > 0) {
             (void)gb_lane_resume(&store->lanes[i], resumption->segment, resumption->end);

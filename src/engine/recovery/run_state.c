@@ -23,11 +23,12 @@
 
 /* ---- steps of the clock -------------------------------------------------------------------- */
 
-int64_t gb_run_state_expiry(const struct goblin *store, uint64_t sequence, int64_t expires_ms)
+int64_t gb_run_state_adjust_expiry(const struct goblin *store, uint64_t sequence,
+                                   int64_t expires_ms)
 {
     const struct gb_state_skews *skews = &store->state.skews;
     for (uint32_t i = 0; i < skews->count; i++) {
-        if (sequence <= skews->runs[i].last) {
+        if (sequence <= skews->runs[i].last_sequence) {
             expires_ms = gb_steady_shift(expires_ms, -skews->runs[i].skew_ms);
         }
     }
@@ -38,7 +39,7 @@ int64_t gb_run_state_expiry(const struct goblin *store, uint64_t sequence, int64
  * ended. */
 static struct gb_state_skew *find_open_run(struct gb_state_skews *skews)
 {
-    bool open = skews->count > 0 && skews->runs[skews->count - 1].last == UINT64_MAX;
+    bool open = skews->count > 0 && skews->runs[skews->count - 1].last_sequence == UINT64_MAX;
     return open ? &skews->runs[skews->count - 1] : NULL;
 }
 
@@ -48,7 +49,7 @@ static bool end_last_run(struct goblin *store)
 {
     struct gb_state_skew *run = find_open_run(&store->state.skews);
     if (run != NULL) {
-        run->last = store->opening_sequence - 1;
+        run->last_sequence = store->epoch_start_sequence - 1;
     }
     return run != NULL;
 }
@@ -94,8 +95,8 @@ static bool update_clock_at_open(struct goblin *store)
 
 /* ---- opening and closing ------------------------------------------------------------------- */
 
-int gb_run_state_adopt(struct goblin *store, struct goblin_options *options,
-                       struct goblin_error *error)
+int gb_run_state_load(struct goblin *store, struct goblin_options *options,
+                      struct goblin_error *error)
 {
     int rc = gb_state_read(store->drives, store->drive_count, &store->state, error);
     if (rc < 0) {
@@ -164,7 +165,7 @@ void gb_run_state_begin(struct goblin *store)
     }
 }
 
-void gb_run_state_succeed(struct goblin *store, const struct goblin *old)
+void gb_run_state_inherit(struct goblin *store, const struct goblin *old)
 {
     GB_DEV_ASSERT(!store->sealer.running);
     store->state = old->state;
@@ -200,10 +201,11 @@ bool gb_run_state_check_downtime(struct goblin *store)
     return limit < 0 || (limit > 0 && (!known || store->uptime.downtime_ms > (uint64_t)limit));
 }
 
-void gb_run_state_serve(struct goblin *store)
+void gb_run_state_start_serving(struct goblin *store)
 {
     GB_DEV_ASSERT(!store->options.read_only && !store->sealer.running);
-    store->uptime.counts = store->options.mode == GOBLIN_MODE_CACHE && !store->options.maintenance;
+    store->uptime.is_serving =
+        store->options.mode == GOBLIN_MODE_CACHE && !store->options.maintenance;
     store->uptime.opened_ns = gb_now_ns();
     store->uptime.sequence = atomic_load(&store->sequence);
 }
@@ -212,8 +214,8 @@ void gb_run_state_serve(struct goblin *store)
  * server that fails soon after each start must not count. */
 static bool is_running(const struct goblin *store)
 {
-    return store->uptime.counts && (atomic_load(&store->sequence) != store->uptime.sequence ||
-                                    gb_now_ns() - store->uptime.opened_ns >= RUN_MIN_NS);
+    return store->uptime.is_serving && (atomic_load(&store->sequence) != store->uptime.sequence ||
+                                        gb_now_ns() - store->uptime.opened_ns >= RUN_MIN_NS);
 }
 
 /* Records a step of the clock at once. Records the clock's reading only after changes, and only if
@@ -226,7 +228,7 @@ static void record_clock_locked(struct goblin *store)
     bool stepped = update_skew(store);
     int64_t now_ms = store->state.clock.last_ms;
     uint64_t sequence = atomic_load(&store->sequence);
-    bool due = !store->uptime.counts && atomic_load(&store->expiring) &&
+    bool due = !store->uptime.is_serving && atomic_load(&store->expiring) &&
                sequence != store->uptime.sequence &&
                now_ms >= steady->recorded_ms + LAZY_INTERVAL_MS;
     if (stepped || due) {
@@ -257,7 +259,7 @@ static void record_time_locked(struct goblin *store)
     }
 }
 
-void gb_run_state_round(struct goblin *store)
+void gb_run_state_record_time(struct goblin *store)
 {
     (void)pthread_mutex_lock(&store->uptime.state_lock);
     record_time_locked(store);

@@ -223,8 +223,8 @@ int gb_unwritten_load(struct goblin *store)
 
 /* ---- replay -------------------------------------------------------------------------------- */
 
-bool gb_unwritten_is_behind(struct goblin *store, const void *key, size_t key_len,
-                            uint64_t sequence)
+bool gb_unwritten_may_be_evicted(struct goblin *store, const void *key, size_t key_len,
+                                 uint64_t sequence)
 {
     const struct gb_unwritten *list = store->unwritten;
     return list != NULL && list->found &&
@@ -233,7 +233,7 @@ bool gb_unwritten_is_behind(struct goblin *store, const void *key, size_t key_le
 
 /* An item keeps the sequence of its PUT, so it would look older than a listed metadata update that
  * did reach the log. Cancel the listed change instead. */
-void gb_unwritten_amended(struct goblin *store, const struct gb_record *record, const void *key)
+void gb_unwritten_on_amend(struct goblin *store, const struct gb_record *record, const void *key)
 {
     GB_DEV_ASSERT(record->type == GB_RECORD_META);
     struct change *change = find_change(store, key, record->key_len);
@@ -256,7 +256,8 @@ static int compare_with_batch(const void *member, const void *entry)
 /* Treats the member as a listed change if the list has any member of its batch. The entry of a
  * member that was written may have been overwritten by now, but not the entry of a missing member.
  * A batch without any entry was never acknowledged. */
-int gb_unwritten_voided(struct goblin *store, const struct gb_record *record, const void *key)
+int gb_unwritten_on_void_member(struct goblin *store, const struct gb_record *record,
+                                const void *key)
 {
     GB_DEV_ASSERT(gb_record_is_member(record));
     struct gb_unwritten *list = store->unwritten;
@@ -279,7 +280,7 @@ static void drop_if_outdated(void *arg, struct gb_locked *locked, struct gb_item
     struct gb_unwritten *list = store->unwritten;
     uint16_t len = (uint16_t)gb_item_key_len(item);
     if (!store->closed_cleanly &&
-        gb_unwritten_is_behind(store, gb_item_key(item), len, atomic_load(&item->sequence))) {
+        gb_unwritten_may_be_evicted(store, gb_item_key(item), len, atomic_load(&item->sequence))) {
         gb_store_forget_locked(store, locked, item);
         return;
     }
@@ -339,7 +340,7 @@ static void remove_files(struct goblin *store)
  * delete writes a tombstone although the key is not in the index. */
 static int write_tombstones(struct goblin *store, const struct bytes *keys)
 {
-    GB_DEV_ASSERT(atomic_load(&store->forgetful));
+    GB_DEV_ASSERT(atomic_load(&store->log_has_unindexed));
     const struct goblin_put_options buffered = {.durability = GOBLIN_DURABILITY_NONE};
     int rc = 0;
     for (size_t at = 0; rc >= 0 && at < keys->len;) {
@@ -353,27 +354,27 @@ static int write_tombstones(struct goblin *store, const struct bytes *keys)
     return rc < 0 ? rc : goblin_sync(store);
 }
 
-void gb_unwritten_settle(struct goblin *store)
+void gb_unwritten_persist_drops(struct goblin *store)
 {
     GB_DEV_ASSERT(!store->options.read_only && !store->cleaner.running);
     const struct gb_unwritten *list = store->unwritten;
     if (list == NULL) {
         return;
     }
-    bool had_unindexed = atomic_load(&store->forgetful);
-    atomic_store(&store->forgetful, had_unindexed || list->dropped > 0);
+    bool had_unindexed = atomic_load(&store->log_has_unindexed);
+    atomic_store(&store->log_has_unindexed, had_unindexed || list->dropped > 0);
     int rc = 0;
     if (list->all) {
-        rc = atomic_load(&store->forgetful) ? goblin_clear(store) : 0;
+        rc = atomic_load(&store->log_has_unindexed) ? goblin_clear(store) : 0;
     } else if (list->keys.len > 0) {
         rc = write_tombstones(store, &list->keys);
     }
     if (rc >= 0 && store->options.mode == GOBLIN_MODE_STORE) {
-        atomic_store(&store->forgetful, had_unindexed); /* the log now records all drops */
+        atomic_store(&store->log_has_unindexed, had_unindexed); /* the log now records all drops */
     }
     /* An overflow mark that stayed would make a later open drop everything again. */
     bool overflowed = list->all && list->count > 0;
-    if (rc >= 0 && (overflowed || (list->found && !gb_pending_is_kept(store)))) {
+    if (rc >= 0 && (overflowed || (list->found && !gb_pending_is_enabled(store)))) {
         remove_files(store);
     }
     if (rc < 0) {

@@ -19,21 +19,22 @@ int gb_unwritten_load(struct goblin *store);
 
 /* Returns whether the horizon of the key's lane had reached `sequence`, so that an object with this
  * sequence may have been evicted. */
-bool gb_unwritten_is_behind(struct goblin *store, const void *key, size_t key_len,
-                            uint64_t sequence);
+bool gb_unwritten_may_be_evicted(struct goblin *store, const void *key, size_t key_len,
+                                 uint64_t sequence);
 
 /* Notes that replay has applied this META record to its object. */
-void gb_unwritten_amended(struct goblin *store, const struct gb_record *record, const void *key);
+void gb_unwritten_on_amend(struct goblin *store, const struct gb_record *record, const void *key);
 
 /* Notes that replay has skipped this member of an incomplete batch. Returns 0 or -ENOMEM. */
-int gb_unwritten_voided(struct goblin *store, const struct gb_record *record, const void *key);
+int gb_unwritten_on_void_member(struct goblin *store, const struct gb_record *record,
+                                const void *key);
 
 /* Removes the outdated objects from the index. Call it after replay. Returns 0 or -ENOMEM. */
 int gb_unwritten_drop(struct goblin *store);
 
 /* Makes those removals durable, with tombstones or a clear. Call it as soon as the store is
  * writable, before any other change. A failure is logged. */
-void gb_unwritten_settle(struct goblin *store);
+void gb_unwritten_persist_drops(struct goblin *store);
 
 void gb_unwritten_free(struct goblin *store);
 

@@ -87,7 +87,7 @@ static uint32_t resident_target(const struct goblin *store, const struct gb_item
     }
     uint64_t max_bytes = gb_arena_item_max(&store->arena) - GB_HEADER_WIDE_BYTES -
                          gb_item_key_len(item) - gb_item_side_len(item) - 8;
-    bool spans = target == size && size <= gb_arena_span_most(&store->arena);
+    bool spans = target == size && size <= gb_arena_span_max(&store->arena);
     return (uint32_t)(target <= max_bytes || spans ? target : gb_align_down(max_bytes, GB_BLOCK));
 }
 
@@ -116,7 +116,8 @@ static void collect_item(void *arg, struct gb_locked *locked, struct gb_item *it
     struct warming *warming = arg;
     uint32_t target = resident_target(warming->store, item);
     uint32_t epoch = atomic_load_explicit(&warming->store->residency.epoch, memory_order_relaxed);
-    unsigned count = gb_heat_count(atomic_load_explicit(&item->heat, memory_order_relaxed), epoch);
+    unsigned count =
+        gb_heat_count(atomic_load_explicit(&item->accesses, memory_order_relaxed), epoch);
     if (gb_item_resident(item) >= target || count < warming->accesses_min ||
         count > warming->accesses_max || gb_item_ram_only(item) ||
         batch_space_left(warming) < sizeof(struct candidate) + GOBLIN_KEY_MAX) {
@@ -327,7 +328,7 @@ static int warm_batch(struct warming *warming)
     qsort(warming->batch, warming->count, sizeof(*warming->batch), compare_places);
     for (unsigned i = 0; rc >= 0 && i < warming->count; i++) {
         const struct candidate *candidate = &warming->batch[i];
-        if (atomic_load(&warming->store->keeper_stop)) {
+        if (atomic_load(&warming->store->stopping)) {
             rc = -ECANCELED;
             break;
         }

@@ -47,7 +47,7 @@ static int open_store(struct job *job, struct goblin **out, const struct goblin_
     return view != NULL ? gb_store_open(out, options, view, job->error) : -ENOMEM;
 }
 
-struct goblin_options gb_resize_plain_options(const struct goblin_options *options)
+struct goblin_options gb_resize_base_options(const struct goblin_options *options)
 {
     return (struct goblin_options){
         .memory_bytes = options->memory_bytes,
@@ -65,9 +65,9 @@ struct goblin_options gb_resize_plain_options(const struct goblin_options *optio
 
 static struct goblin_options options_for_drives(const struct job *job, const char *dirs[], bool old)
 {
-    struct goblin_options options = gb_resize_plain_options(&job->target);
+    struct goblin_options options = gb_resize_base_options(&job->target);
     options.dirs = dirs;
-    options.dir_count = gb_plan_list(&job->plan, old, dirs);
+    options.dir_count = gb_plan_list_dirs(&job->plan, old, dirs);
     options.degraded = old && job->target.degraded;
     return options;
 }
@@ -113,9 +113,9 @@ static int open_new(struct job *job)
     }
     int rc = open_store(job, &job->copy.to, &options, GB_RESIZE_PREFIX);
     if (rc >= 0) {
-        gb_run_state_succeed(job->copy.to, old);
+        gb_run_state_inherit(job->copy.to, old);
     }
-    rc = rc < 0 || resumes ? rc : gb_epochs_succeed(job->copy.to, old);
+    rc = rc < 0 || resumes ? rc : gb_epochs_inherit(job->copy.to, old);
     return rc < 0 || !job->threads ? rc : gb_keeper_start(job->copy.to);
 }
 
@@ -140,7 +140,7 @@ void gb_resize_count_losses(struct goblin_resize_result *result, struct goblin *
     /* A caller that opens a store as `degraded` or without a drive has accepted that loss. */
     bool accepted = store->options.degraded;
     for (unsigned i = 0; i < store->drive_count; i++) {
-        accepted |= store->drives[i].missing || store->drives[i].bereft;
+        accepted |= store->drives[i].missing || store->drives[i].newly_lost;
     }
     /* Each loss of unknown size counts as one object. The warning about a store that was copied
      * while open does not count. */
@@ -173,7 +173,7 @@ static uint64_t free_share(const struct gb_plan *plan, const uint64_t ids[], uns
     uint64_t sharers = 1;
     (void)plan->io->ops->free_space(plan->io, plan->dirs[dir].path, &bytes);
     for (unsigned i = 0; i < plan->count; i++) {
-        sharers += i != dir && ids[i] == ids[dir] && plan->dirs[i].to != 0;
+        sharers += i != dir && ids[i] == ids[dir] && plan->dirs[i].new_position != 0;
     }
     return bytes / sharers;
 }
@@ -190,14 +190,14 @@ static uint64_t available_bytes(const struct job *job, bool consumes)
         (void)plan->io->ops->space_id(plan->io, plan->dirs[i].path, &ids[i]);
     }
     for (unsigned i = 0; i < plan->count; i++) {
-        uint64_t bytes = plan->dirs[i].to != 0 ? free_share(plan, ids, i) : 0;
+        uint64_t bytes = plan->dirs[i].new_position != 0 ? free_share(plan, ids, i) : 0;
         for (uint32_t slot = 0; consumes && slot < old->count; slot++) {
             const struct gb_segment *segment = &old->table[slot];
-            bool here = segment->drive + 1u == plan->dirs[i].from && segment->file != NULL;
+            bool here = segment->drive + 1u == plan->dirs[i].old_position && segment->file != NULL;
             bytes += here ? old->segment_bytes : 0;
         }
         uint64_t share = job->target.size_bytes / job->target.dir_count;
-        bool usable = plan->dirs[i].to != 0 && bytes >= job->target.segment_bytes;
+        bool usable = plan->dirs[i].new_position != 0 && bytes >= job->target.segment_bytes;
         available += usable ? gb_min(bytes, share) : 0;
     }
     return available;
@@ -220,7 +220,7 @@ static int choose_method(struct job *job)
     GB_DEV_ASSERT(job->plan.phase == GB_RESIZE_TENTATIVE);
     struct goblin *old = job->copy.from;
     const struct goblin_options *target = &job->target;
-    const struct gb_need estimate = gb_resize_need(old);
+    const struct gb_resize_estimate estimate = gb_resize_estimate_space(old);
     uint64_t safe_size = estimate.bytes / USABLE_PERCENT * 100;
     job->safe_size_bytes = safe_size;
     /* Space for the new store's open and spare segments. */
@@ -282,7 +282,7 @@ static int copy_objects(struct job *job)
     }
     rc = rc < 0 || resumes || !job->copy.consumes ? rc : prepare_to_consume(job);
     rc = rc < 0 ? rc : open_new(job);
-    rc = rc < 0 || !job->copy.consumes ? rc : gb_plan_enter(&job->plan, GB_RESIZE_CONSUMING);
+    rc = rc < 0 || !job->copy.consumes ? rc : gb_plan_enter_phase(&job->plan, GB_RESIZE_CONSUMING);
     if (rc >= 0) {
         GB_DEV_ASSERT(job->copy.consumes == (job->plan.phase == GB_RESIZE_CONSUMING));
         rc = gb_resize_copy(&job->copy);
@@ -357,8 +357,8 @@ static int continue_plan(struct job *job)
     return rc < 0 ? rc : gb_resize_replace(plan);
 }
 
-int gb_resize_settle_on(struct gb_io *io, const struct goblin_resize_options *options, bool threads,
-                        struct goblin_error *error)
+int gb_resize_recover_on(struct gb_io *io, const struct goblin_resize_options *options,
+                         bool threads, struct goblin_error *error)
 {
     const char *const *dirs =
         options->from_dirs != NULL ? options->from_dirs : options->store->dirs;
@@ -377,19 +377,19 @@ int gb_resize_settle_on(struct gb_io *io, const struct goblin_resize_options *op
 int gb_resize_on(struct gb_io *io, const struct goblin_resize_options *options, bool threads,
                  struct goblin_error *error)
 {
-    struct gb_survey inspection;
-    int rc = gb_resize_settle_on(io, options, threads, error);
+    struct gb_resize_inspection inspection;
+    int rc = gb_resize_recover_on(io, options, threads, error);
     /* An earlier attempt may have finished, or have left its plan only in the new directories. */
     if (rc >= 0 && options->from_dirs != NULL) {
         const struct goblin_resize_options done = {
             .store = options->store, .mode = options->mode, .result = options->result};
-        rc = gb_resize_settle_on(io, &done, threads, error);
-        if (rc >= 0 && gb_resize_survey(&inspection, io, &done, NULL) == GOBLIN_EXISTS &&
+        rc = gb_resize_recover_on(io, &done, threads, error);
+        if (rc >= 0 && gb_resize_inspect(&inspection, io, &done, NULL) == GOBLIN_EXISTS &&
             inspection.identity.drive_count != options->from_dir_count) {
             return GOBLIN_EXISTS;
         }
     }
-    rc = rc < 0 ? rc : gb_resize_survey(&inspection, io, options, error);
+    rc = rc < 0 ? rc : gb_resize_inspect(&inspection, io, options, error);
     if (rc == GOBLIN_OK && inspection.work == GB_RESIZE_MODE_ONLY) {
         return gb_resize_mode(io, &inspection, options, error);
     }

@@ -22,18 +22,18 @@
 int gb_native_resize(const struct goblin_resize_options *options, struct goblin_error *error);
 /* Finishes or undoes an interrupted resize. Call it before opening a store. Returns GOBLIN_OK or an
  * error; -EINPROGRESS if there is such a resize and `options` are read-only. */
-int gb_resize_settle(const struct goblin_options *options, struct goblin_error *error);
+int gb_resize_recover(const struct goblin_options *options, struct goblin_error *error);
 
 /* Like the two functions above, but on the given disk and with absolute paths. `threads` starts the
  * background threads of the new store. */
 int gb_resize_on(struct gb_io *io, const struct goblin_resize_options *options, bool threads,
                  struct goblin_error *error);
-int gb_resize_settle_on(struct gb_io *io, const struct goblin_resize_options *options, bool threads,
-                        struct goblin_error *error);
+int gb_resize_recover_on(struct gb_io *io, const struct goblin_resize_options *options,
+                         bool threads, struct goblin_error *error);
 
 /* Returns the subset of the caller's options that applies to the stores which a resize opens. The
  * directories are not set. */
-struct goblin_options gb_resize_plain_options(const struct goblin_options *options);
+struct goblin_options gb_resize_base_options(const struct goblin_options *options);
 /* Adds to `result` the objects that `store` has evicted or lost since it was opened. */
 void gb_resize_count_losses(struct goblin_resize_result *result, struct goblin *store);
 /* Adds `result` to options->result, or logs it if the caller passed none. */
@@ -45,7 +45,7 @@ void gb_resize_report(const struct goblin_resize_result *result, const struct go
 enum gb_resize_work { GB_RESIZE_COPY, GB_RESIZE_MODE_ONLY };
 
 /* The store as found in its superblocks, and the store that the caller wants. */
-struct gb_survey {
+struct gb_resize_inspection {
     enum gb_resize_work work;
     const char *from[GB_DRIVES_MAX]; /* the store's current directories, in drive order */
     size_t from_count;
@@ -55,13 +55,13 @@ struct gb_survey {
 
 /* Reads the superblocks, without a lock, and compares them with the options. Returns GOBLIN_OK if a
  * change is needed, GOBLIN_EXISTS if not, or an error. */
-int gb_resize_survey(struct gb_survey *inspection, struct gb_io *io,
-                     const struct goblin_resize_options *options, struct goblin_error *error);
+int gb_resize_inspect(struct gb_resize_inspection *inspection, struct gb_io *io,
+                      const struct goblin_resize_options *options, struct goblin_error *error);
 
 /* ---- resize_mode.c ------------------------------------------------------------------------- */
 
 /* Changes the store's mode in place, without a copy. Returns GOBLIN_OK or an error. */
-int gb_resize_mode(struct gb_io *io, const struct gb_survey *inspection,
+int gb_resize_mode(struct gb_io *io, const struct gb_resize_inspection *inspection,
                    const struct goblin_resize_options *options, struct goblin_error *error);
 
 /* ---- resize_plan.c ------------------------------------------------------------------------- */
@@ -86,16 +86,16 @@ struct gb_plan {
     unsigned count;
     struct gb_plan_dir {
         char *path;
-        unsigned from;        /* among the old drives, from 1; 0: it is being added */
-        unsigned to;          /* among the new drives, from 1; 0: it is being removed */
-        struct gb_file *file; /* its RESIZE file, locked; NULL: it has none */
-        uint64_t len;         /* bytes of that file before the phase byte */
+        unsigned old_position; /* among the old drives, from 1; 0: it is being added */
+        unsigned new_position; /* among the new drives, from 1; 0: it is being removed */
+        struct gb_file *file;  /* its RESIZE file, locked; NULL: it has none */
+        uint64_t len;          /* bytes of that file before the phase byte */
     } dirs[GB_PLAN_DIRS_MAX];
 };
 
 /* Creates the directories that are absent, and writes and locks the plan in every directory.
  * Returns 0, -EBUSY if a plan exists already, or another error. */
-int gb_plan_create(struct gb_plan *plan, const struct gb_survey *inspection);
+int gb_plan_create(struct gb_plan *plan, const struct gb_resize_inspection *inspection);
 /* Locks and reads the plan that any of these directories has, and then its other copies.
  * Errors: -ENOENT if there is no plan; -EBUSY if the resize is still running. */
 int gb_plan_load(struct gb_plan *plan, const char *const *dirs, size_t count);
@@ -103,9 +103,9 @@ int gb_plan_load(struct gb_plan *plan, const char *const *dirs, size_t count);
  * holds this copy. Returns the length without the phase byte, GOBLIN_ECORRUPT or -ENOMEM. */
 int64_t gb_plan_decode(struct gb_plan *plan, struct goblin_slice bytes, unsigned *self);
 /* Sets the phase and syncs it in every directory that has the plan. Returns 0 or an error. */
-int gb_plan_enter(struct gb_plan *plan, enum gb_resize_phase phase);
+int gb_plan_enter_phase(struct gb_plan *plan, enum gb_resize_phase phase);
 /* Fills `dirs` with the old or the new drives, in order, and returns their number. */
-size_t gb_plan_list(const struct gb_plan *plan, bool old, const char *dirs[GB_DRIVES_MAX]);
+size_t gb_plan_list_dirs(const struct gb_plan *plan, bool old, const char *dirs[GB_DRIVES_MAX]);
 /* Releases the locks and frees the paths. The files stay. */
 void gb_plan_fini(struct gb_plan *plan);
 
@@ -116,7 +116,7 @@ void gb_plan_fini(struct gb_plan *plan);
 struct gb_io *gb_resize_view(struct gb_io *disk, const char *prefix);
 /* Joins `dir` and `name`. Returns 0 or -ENAMETOOLONG. */
 int gb_resize_path(char path[PATH_MAX], const char *dir, const char *name);
-bool gb_resize_has(struct gb_io *io, const char *dir, const char *name);
+bool gb_resize_file_exists(struct gb_io *io, const char *dir, const char *name);
 /* Removes the new store's files and then the plan, which must be in the tentative phase. */
 int gb_resize_undo(struct gb_plan *plan);
 /* Replaces the old store's files with the new store's, continuing from the plan's phase, and then
@@ -133,13 +133,13 @@ struct gb_copy_job {
     struct goblin_resize_result *result; /* counts the objects that are not copied */
 };
 
-struct gb_need {
+struct gb_resize_estimate {
     uint64_t bytes;         /* upper bound for objects and checkpoint, in full segments */
     uint64_t largest_bytes; /* the largest payload */
 };
 
 /* Estimates the disk space that a copy of the store's objects needs. */
-struct gb_need gb_resize_need(struct goblin *store);
+struct gb_resize_estimate gb_resize_estimate_space(struct goblin *store);
 /* Copies all objects. Returns 0 or an error. */
 int gb_resize_copy(const struct gb_copy_job *copy);
 

@@ -11,8 +11,8 @@
 
 #include "base/assert.h"
 #include "engine/disk/segment_reader.h"
+#include "engine/gc/health_probe.h"
 #include "engine/gc/relocate.h"
-#include "engine/gc/trial.h"
 #include "engine/resize/resize.h"
 
 #define SMALL_BYTES (256 * GB_KIB) /* larger payloads are streamed instead of read in one piece */
@@ -36,16 +36,16 @@ struct copying {
 static int add_to_estimate(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     uint64_t payload = info->size + info->meta_len;
-    struct gb_need *estimate = arg;
+    struct gb_resize_estimate *estimate = arg;
     estimate->largest_bytes = gb_max(estimate->largest_bytes, payload);
     estimate->bytes += gb_span((uint32_t)key.len, payload) + (payload > GB_UNIT ? GB_BLOCK : 8) +
                        2 * (key.len + ENTRY_BYTES);
     return 0;
 }
 
-struct gb_need gb_resize_need(struct goblin *store)
+struct gb_resize_estimate gb_resize_estimate_space(struct goblin *store)
 {
-    struct gb_need estimate = {.bytes = 0};
+    struct gb_resize_estimate estimate = {.bytes = 0};
     uint64_t cursor = 0;
     if (goblin_iterate(store, &cursor, 0, add_to_estimate, &estimate) < 0) {
         estimate.bytes = store->options.size_bytes;
@@ -210,7 +210,7 @@ static int copy_object(struct copying *copying, struct goblin_slice key)
     } else if (current) {
         rc = copy_value(copying, item, &info);
         /* As in drive_read.h, a block is bad only if it fails again after other reads worked. */
-        bool drive_works = rc == -EIO && gb_trial_reads(from, copying->segment->drive) == 0;
+        bool drive_works = rc == -EIO && gb_health_probe_reads(from, copying->segment->drive) == 0;
         rc = drive_works ? copy_value(copying, item, &info) : rc;
         rc = handle_copy_result(copying, &info, rc, drive_works && rc == -EIO);
     }
@@ -314,7 +314,7 @@ static int remove_copied_segments(const struct gb_copy_job *copy)
         }
     }
     /* Let the new store retry drives that were full. */
-    gb_segments_hope(&copy->to->segments);
+    gb_segments_clear_full(&copy->to->segments);
     return rc < 0 ? rc : 0;
 }
 

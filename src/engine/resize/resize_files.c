@@ -20,7 +20,7 @@ int gb_resize_path(char path[PATH_MAX], const char *dir, const char *name)
     return snprintf(path, PATH_MAX, "%s/%s", dir, name) < PATH_MAX ? 0 : -ENAMETOOLONG;
 }
 
-bool gb_resize_has(struct gb_io *io, const char *dir, const char *name)
+bool gb_resize_file_exists(struct gb_io *io, const char *dir, const char *name)
 {
     char path[PATH_MAX];
     struct gb_file *file = NULL;
@@ -206,7 +206,7 @@ static int remove_plan(struct gb_plan *plan, bool keeps_old)
     int rc = 0;
     for (unsigned i = 0; rc >= 0 && i < 2 * plan->count; i++) {
         const struct gb_plan_dir *dir = &plan->dirs[i < plan->count ? i : i - plan->count];
-        bool stays = (keeps_old ? dir->from : dir->to) != 0;
+        bool stays = (keeps_old ? dir->old_position : dir->new_position) != 0;
         char path[PATH_MAX];
         if (dir->file != NULL && stays == (i >= plan->count)) {
             rc = gb_resize_path(path, dir->path, GB_RESIZE_NAME);
@@ -238,12 +238,12 @@ static int run_phase(struct gb_plan *plan, enum gb_resize_phase phase)
     }
     /* Only the consuming phase may be skipped. */
     GB_DEV_ASSERT(phase == GB_RESIZE_REMOVING || plan->phase + 1 >= phase);
-    int rc = gb_plan_enter(plan, phase);
+    int rc = gb_plan_enter_phase(plan, phase);
     for (unsigned i = 0; rc >= 0 && i < plan->count; i++) {
         const struct gb_plan_dir *dir = &plan->dirs[i];
-        if (phase == GB_RESIZE_REMOVING && dir->from != 0) {
+        if (phase == GB_RESIZE_REMOVING && dir->old_position != 0) {
             rc = remove_or_rename(plan->io, dir->path, "", false);
-        } else if (phase == GB_RESIZE_RENAMING && dir->to != 0) {
+        } else if (phase == GB_RESIZE_RENAMING && dir->new_position != 0) {
             rc = remove_or_rename(plan->io, dir->path, GB_RESIZE_PREFIX, true);
         }
     }

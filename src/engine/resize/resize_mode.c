@@ -118,7 +118,7 @@ static int remove_dropped_keys(struct goblin *store, const struct goblin_resize_
 static int open_store(struct goblin **out, struct gb_io *io, const struct goblin_options *target,
                       struct goblin_error *error)
 {
-    struct goblin_options options = gb_resize_plain_options(target);
+    struct goblin_options options = gb_resize_base_options(target);
     options.dirs = target->dirs;
     options.dir_count = target->dir_count;
     options.degraded = target->degraded;
@@ -142,7 +142,7 @@ static int explain_error(int rc, struct goblin_error *error)
     return gb_explain_fail(error, rc, "changing the mode: %s%s", goblin_strerror(rc), advice);
 }
 
-int gb_resize_mode(struct gb_io *io, const struct gb_survey *inspection,
+int gb_resize_mode(struct gb_io *io, const struct gb_resize_inspection *inspection,
                    const struct goblin_resize_options *options, struct goblin_error *error)
 {
     GB_DEV_ASSERT(inspection->work == GB_RESIZE_MODE_ONLY);
@@ -156,7 +156,7 @@ int gb_resize_mode(struct gb_io *io, const struct gb_survey *inspection,
         store->options.mode = mode; /* from here on nothing is evicted */
         rc = remove_dropped_keys(store, options);
     }
-    rc = rc < 0 ? rc : gb_drives_note_mode(store->drives, store->drive_count, mode);
+    rc = rc < 0 ? rc : gb_drives_write_mode(store->drives, store->drive_count, mode);
     if (rc < 0) {
         gb_store_abandon(store);
         return explain_error(rc, error);

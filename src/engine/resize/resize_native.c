@@ -17,12 +17,12 @@ static bool is_interrupted(struct gb_io *io, const char *const *dirs, size_t cou
 {
     bool found = false;
     for (size_t i = 0; i < count; i++) {
-        found |= gb_resize_has(io, dirs[i], GB_RESIZE_NAME);
+        found |= gb_resize_file_exists(io, dirs[i], GB_RESIZE_NAME);
     }
     return found;
 }
 
-int gb_resize_settle(const struct goblin_options *options, struct goblin_error *error)
+int gb_resize_recover(const struct goblin_options *options, struct goblin_error *error)
 {
     struct gb_io *io = NULL;
     if (gb_native_options_check(options, NULL) < 0 || gb_io_sync_create(&io) < 0) {
@@ -41,8 +41,8 @@ int gb_resize_settle(const struct goblin_options *options, struct goblin_error *
     }
     int rc = gb_drives_choose_io(&io, options, error);
     if (rc >= 0) {
-        rc =
-            gb_resize_settle_on(io, &(struct goblin_resize_options){.store = options}, true, error);
+        rc = gb_resize_recover_on(io, &(struct goblin_resize_options){.store = options}, true,
+                                  error);
         io->ops->destroy(io);
     }
     return rc;
@@ -73,7 +73,7 @@ static int resolve_paths(char *out[], const char *const *dirs, size_t count)
  * are logged, only if there is work to do. */
 static int resize_if_needed(const struct goblin_resize_options *options, struct goblin_error *error)
 {
-    struct gb_survey inspection;
+    struct gb_resize_inspection inspection;
     struct gb_io *io = NULL;
     int rc = gb_io_sync_create(&io);
     if (rc < 0) {
@@ -81,7 +81,7 @@ static int resize_if_needed(const struct goblin_resize_options *options, struct 
     }
     bool interrupted = is_interrupted(io, options->store->dirs, options->store->dir_count) ||
                        is_interrupted(io, options->from_dirs, options->from_dir_count);
-    rc = interrupted ? GOBLIN_OK : gb_resize_survey(&inspection, io, options, error);
+    rc = interrupted ? GOBLIN_OK : gb_resize_inspect(&inspection, io, options, error);
     io->ops->destroy(io);
     if (options->check_only || (rc != GOBLIN_OK && options->from_dirs == NULL)) {
         return rc;

@@ -37,11 +37,11 @@ void gb_plan_fini(struct gb_plan *plan)
     plan->count = 0;
 }
 
-size_t gb_plan_list(const struct gb_plan *plan, bool old, const char *dirs[GB_DRIVES_MAX])
+size_t gb_plan_list_dirs(const struct gb_plan *plan, bool old, const char *dirs[GB_DRIVES_MAX])
 {
     size_t count = 0;
     for (unsigned i = 0; i < plan->count; i++) {
-        unsigned position = old ? plan->dirs[i].from : plan->dirs[i].to;
+        unsigned position = old ? plan->dirs[i].old_position : plan->dirs[i].new_position;
         if (position != 0) {
             dirs[position - 1] = plan->dirs[i].path;
             count++;
@@ -104,8 +104,8 @@ static int write_copy(struct gb_plan *plan, unsigned self)
     gb_store_le16(bytes + SELF_AT, (uint16_t)self);
     unsigned char *at = bytes + HEADER;
     for (unsigned i = 0; i < plan->count; i++) {
-        *at++ = (unsigned char)plan->dirs[i].from;
-        *at++ = (unsigned char)plan->dirs[i].to;
+        *at++ = (unsigned char)plan->dirs[i].old_position;
+        *at++ = (unsigned char)plan->dirs[i].new_position;
         at = (unsigned char *)stpcpy((char *)at, plan->dirs[i].path) + 1;
     }
     gb_store_le64(bytes + CHECKSUM_AT, XXH3_64bits(bytes + LEN_AT, len - LEN_AT));
@@ -119,7 +119,7 @@ static int write_copy(struct gb_plan *plan, unsigned self)
 
 /* Adds the old and then the new directories to the plan. A directory that is both gets one entry
  * with both positions. */
-static int add_all_dirs(struct gb_plan *plan, const struct gb_survey *inspection)
+static int add_all_dirs(struct gb_plan *plan, const struct gb_resize_inspection *inspection)
 {
     for (size_t i = 0; i < inspection->from_count + inspection->target.dir_count; i++) {
         bool old = i < inspection->from_count;
@@ -132,7 +132,8 @@ static int add_all_dirs(struct gb_plan *plan, const struct gb_survey *inspection
         if (at == plan->count && add_dir(plan, path) == NULL) {
             return -ENOMEM;
         }
-        *(old ? &plan->dirs[at].from : &plan->dirs[at].to) = (unsigned)position + 1;
+        *(old ? &plan->dirs[at].old_position : &plan->dirs[at].new_position) =
+            (unsigned)position + 1;
     }
     return 0;
 }
@@ -145,7 +146,7 @@ static int make_dir(struct gb_io *io, const char *dir)
 
 /* Opens the old superblocks before any file is created, because the I/O backend gives new files the
  * owner of the first file that it has opened. */
-static void adopt_owner(struct gb_io *io, const struct gb_survey *inspection)
+static void adopt_owner(struct gb_io *io, const struct gb_resize_inspection *inspection)
 {
     for (size_t i = 0; i < inspection->from_count; i++) {
         char path[PATH_MAX];
@@ -158,7 +159,7 @@ static void adopt_owner(struct gb_io *io, const struct gb_survey *inspection)
     }
 }
 
-int gb_plan_create(struct gb_plan *plan, const struct gb_survey *inspection)
+int gb_plan_create(struct gb_plan *plan, const struct gb_resize_inspection *inspection)
 {
     GB_DEV_ASSERT(plan->count == 0 && inspection->work == GB_RESIZE_COPY);
     adopt_owner(plan->io, inspection);
@@ -166,14 +167,14 @@ int gb_plan_create(struct gb_plan *plan, const struct gb_survey *inspection)
         getrandom(&plan->id, sizeof(plan->id), 0) < 0 ? -errno : add_all_dirs(plan, inspection);
     for (unsigned i = 0; rc >= 0 && i < plan->count; i++) {
         struct gb_plan_dir *dir = &plan->dirs[i];
-        rc = dir->from != 0 ? 0 : make_dir(plan->io, dir->path);
+        rc = dir->old_position != 0 ? 0 : make_dir(plan->io, dir->path);
         rc = rc < 0 ? rc : lock_plan_file(plan->io, dir, GB_OPEN_CREATE | GB_OPEN_EXCLUSIVE);
         rc = rc < 0 ? rc : write_copy(plan, i);
     }
     return rc == -EEXIST ? -EBUSY : rc;
 }
 
-int gb_plan_enter(struct gb_plan *plan, enum gb_resize_phase phase)
+int gb_plan_enter_phase(struct gb_plan *plan, enum gb_resize_phase phase)
 {
     GB_DEV_ASSERT(phase > GB_RESIZE_TENTATIVE && phase >= plan->phase);
     int64_t rc = 0;
@@ -194,7 +195,7 @@ int gb_plan_enter(struct gb_plan *plan, enum gb_resize_phase phase)
 static bool is_complete(const struct gb_plan *plan, bool old)
 {
     const char *dirs[GB_DRIVES_MAX] = {NULL};
-    size_t count = gb_plan_list(plan, old, dirs);
+    size_t count = gb_plan_list_dirs(plan, old, dirs);
     bool complete = count > 0 && count <= GB_DRIVES_MAX;
     for (size_t i = 0; complete && i < count; i++) {
         complete = dirs[i] != NULL;
@@ -220,8 +221,8 @@ int64_t gb_plan_decode(struct gb_plan *plan, struct goblin_slice bytes, unsigned
         if (dir == NULL) {
             return -ENOMEM;
         }
-        dir->from = data[at];
-        dir->to = data[at + 1];
+        dir->old_position = data[at];
+        dir->new_position = data[at + 1];
         at = (size_t)(end - data) + 1;
     }
     const char *phase = len < bytes.len ? memchr(PHASE_BYTES, data[len], GB_RESIZE_DONE) : NULL;
@@ -258,7 +259,8 @@ static int merge_copy(struct gb_plan *plan, struct gb_plan_dir *found)
     if (path != NULL) {
         struct gb_plan_dir *dir = &plan->dirs[self];
         free(dir->path);
-        *dir = (struct gb_plan_dir){path, dir->from, dir->to, found->file, (uint64_t)rc};
+        *dir = (struct gb_plan_dir){path, dir->old_position, dir->new_position, found->file,
+                                    (uint64_t)rc};
         found->file = NULL;
         plan->phase = copy->phase > plan->phase ? copy->phase : plan->phase;
     }
@@ -286,7 +288,7 @@ static int load_from_dir(struct gb_plan *plan, const char *dir)
         return rc == -ENOENT || rc == -ENOTDIR ? 0 : rc;
     }
     rc = merge_copy(plan, &found);
-    if (rc == GOBLIN_ECORRUPT && !gb_resize_has(io, name, GB_RESIZE_PREFIX "GOBLIN")) {
+    if (rc == GOBLIN_ECORRUPT && !gb_resize_file_exists(io, name, GB_RESIZE_PREFIX "GOBLIN")) {
         (void)gb_resize_path(path, name, GB_RESIZE_NAME);
         rc = io->ops->unlink(io, path);
     }

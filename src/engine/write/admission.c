@@ -31,23 +31,23 @@ int gb_admission_init(struct goblin *store)
     struct gb_admission *admission = &store->admission;
     (void)pthread_mutex_init(&admission->lock, NULL);
     admission->day_bytes = store->options.write_budget_day_bytes;
-    admission->second = store->options.admit == GOBLIN_ADMIT_SECOND;
-    if (admission->day_bytes == 0 && !admission->second) {
+    admission->on_second_use = store->options.admit == GOBLIN_ADMIT_SECOND;
+    if (admission->day_bytes == 0 && !admission->on_second_use) {
         return 0;
     }
     admission->ram_max =
         (uint32_t)gb_min(store->arena.block_bytes / BLOCK_SHARE, gb_lane_inline_max(store));
     atomic_store(&admission->left, burst_bytes(admission));
     atomic_store(&admission->refilled_ms, gb_store_now_ms(store));
-    admission->asked.bytes = malloc(QUEUE_BYTES);
+    admission->requested.bytes = malloc(QUEUE_BYTES);
     admission->taken.bytes = malloc(QUEUE_BYTES);
     atomic_fetch_add(&store->budget.other, 2 * QUEUE_BYTES);
-    return admission->asked.bytes != NULL && admission->taken.bytes != NULL ? 0 : -ENOMEM;
+    return admission->requested.bytes != NULL && admission->taken.bytes != NULL ? 0 : -ENOMEM;
 }
 
 void gb_admission_fini(struct goblin *store)
 {
-    free(store->admission.asked.bytes);
+    free(store->admission.requested.bytes);
     free(store->admission.taken.bytes);
     (void)pthread_mutex_destroy(&store->admission.lock);
 }
@@ -67,9 +67,9 @@ static void refill(struct goblin *store)
     int64_t elapsed = now - atomic_exchange(&admission->refilled_ms, now);
     if (elapsed > 0) {
         double part = (double)(elapsed < BURST_MS ? elapsed : BURST_MS) / DAY_MS;
-        double due = admission->owed + part * (double)admission->day_bytes;
+        double due = admission->refill_fraction + part * (double)admission->day_bytes;
         int64_t whole = (int64_t)due;
-        admission->owed = due - (double)whole;
+        admission->refill_fraction = due - (double)whole;
         int64_t left = atomic_fetch_add(&admission->left, whole) + whole;
         int64_t excess = left - burst_bytes(admission);
         if (excess > 0) {
@@ -88,7 +88,7 @@ static bool is_spent(struct goblin *store)
     return atomic_load_explicit(&store->admission.left, memory_order_relaxed) <= 0;
 }
 
-uint64_t gb_admission_left(const struct gb_admission *admission)
+uint64_t gb_admission_budget_left(const struct gb_admission *admission)
 {
     int64_t left = atomic_load_explicit(&admission->left, memory_order_relaxed);
     return left > 0 ? (uint64_t)left : 0;
@@ -120,7 +120,7 @@ static bool is_known(struct goblin *store, uint64_t hash, const void *key, size_
 int gb_admission_publish(struct goblin *store, struct gb_publication *publication)
 {
     GB_ASSERT_LOCKED(&publication->lane->lock);
-    GB_DEV_ASSERT(publication->form == GB_FORM_DIRECT && publication->relocates == 0);
+    GB_DEV_ASSERT(publication->form == GB_FORM_DIRECT && publication->source_sequence == 0);
     const struct gb_admission *admission = &store->admission;
     enum goblin_durability durability = publication->options->durability;
     if (admission->ram_max == 0 || gb_put_durability(store, durability) > GOBLIN_DURABILITY_NONE) {
@@ -131,11 +131,11 @@ int gb_admission_publish(struct goblin *store, struct gb_publication *publicatio
         return rc < 0 ? rc : gb_publish(store, publication);
     }
     const struct gb_append *append = &publication->append;
-    publication->ram_only =
-        is_spent(store) || (admission->second && !is_known(store, publication->hash, append->key,
-                                                           append->record.key_len));
+    publication->ram_only = is_spent(store) || (admission->on_second_use &&
+                                                !is_known(store, publication->hash, append->key,
+                                                          append->record.key_len));
     if (publication->ram_only) {
-        publication->resident_want = (uint32_t)publication->object_size;
+        publication->resident_min = (uint32_t)publication->object_size;
     }
     int result = gb_publish(store, publication);
     if (publication->ram_only && result == GOBLIN_OK) {
@@ -146,7 +146,7 @@ int gb_admission_publish(struct goblin *store, struct gb_publication *publicatio
 
 /* ---- gets ---------------------------------------------------------------------------------- */
 
-void gb_admission_ask(struct goblin *store, struct gb_item *item)
+void gb_admission_queue_write(struct goblin *store, struct gb_item *item)
 {
     struct gb_admission *admission = &store->admission;
     uint64_t unqueued = GB_PLACE_RAM;
@@ -155,10 +155,10 @@ void gb_admission_ask(struct goblin *store, struct gb_item *item)
         pthread_mutex_trylock(&admission->lock) != 0) {
         return; /* queued already, or the lock is taken and the next get will try again */
     }
-    struct gb_asked *queue = &admission->asked;
+    struct gb_key_queue *queue = &admission->requested;
     bool queued =
         queue->len + sizeof(len) + len <= QUEUE_BYTES &&
-        atomic_compare_exchange_strong_explicit(&item->place, &unqueued, GB_PLACE_ASKED,
+        atomic_compare_exchange_strong_explicit(&item->place, &unqueued, GB_PLACE_RAM_READ,
                                                 memory_order_relaxed, memory_order_relaxed);
     if (queued) {
         memcpy(queue->bytes + queue->len, &len, sizeof(len));
@@ -238,8 +238,8 @@ static int write_object(struct goblin *store, struct goblin_slice key, enum gb_c
         .object_size = copy.record.size,
         .resident_parts = {copy.payload},
         .resident_len = {copy.record.size},
-        .resident_want = (uint32_t)copy.record.size,
-        .relocates = copy.sequence,
+        .resident_min = (uint32_t)copy.record.size,
+        .source_sequence = copy.sequence,
     };
     gb_lane_lock(publication.lane);
     rc = gb_publish(store, &publication);
@@ -271,9 +271,9 @@ static void swap_queues(struct gb_admission *admission)
 {
     GB_DEV_ASSERT(admission->taken_at == admission->taken.len);
     (void)pthread_mutex_lock(&admission->lock);
-    struct gb_asked empty = {.bytes = admission->taken.bytes};
-    admission->taken = admission->asked;
-    admission->asked = empty;
+    struct gb_key_queue empty = {.bytes = admission->taken.bytes};
+    admission->taken = admission->requested;
+    admission->requested = empty;
     (void)pthread_mutex_unlock(&admission->lock);
     admission->taken_at = 0;
 }
@@ -287,7 +287,7 @@ void gb_admission_round(struct goblin *store)
     if (admission->taken_at == admission->taken.len) {
         swap_queues(admission);
     }
-    uint32_t reserve = gb_lane_reserve_segments(store, GB_CLAIM_PLAIN);
+    uint32_t reserve = gb_lane_reserved_segments(store, GB_CLAIM_PLAIN);
     while (admission->taken_at < admission->taken.len && !is_spent(store) &&
            gb_segments_free_count(&store->segments) > reserve) {
         const unsigned char *at = admission->taken.bytes + admission->taken_at;

@@ -43,7 +43,7 @@ int gb_admission_init(struct goblin *store);
 void gb_admission_fini(struct goblin *store);
 
 /* Returns the bytes left in the write budget; 0 while it is in debt. */
-uint64_t gb_admission_left(const struct gb_admission *admission);
+uint64_t gb_admission_budget_left(const struct gb_admission *admission);
 
 /* Checks whether a value that is too large to be RAM-only may be written. Returns -EDQUOT if the
  * budget is spent and the put need not be durable, otherwise 0. */
@@ -56,7 +56,7 @@ int gb_admission_publish(struct goblin *store, struct gb_publication *publicatio
 
 /* Queues the key of a RAM-only item that a get has found, for the cleaner to write. Call inside the
  * RCU read-side section; never waits. */
-void gb_admission_ask(struct goblin *store, struct gb_item *item);
+void gb_admission_queue_write(struct goblin *store, struct gb_item *item);
 
 /* Writes the queued objects to the log, as far as the budget and the free segments allow.
  * Threads: the cleaner. */

@@ -55,13 +55,13 @@ static int apply_update(struct goblin *store, struct gb_locked *locked, struct g
 {
     const struct goblin_amendment *amendment = change->amendment;
     struct gb_record *record = &change->append.record;
-    gb_item_tell(item, record);
+    gb_item_fill_record(item, record);
     const struct gb_record was = *record;
     if ((amendment->what & GOBLIN_AMEND_EXPIRES) != 0) {
         record->expires_ms = gb_put_expiry(store, amendment->expires_ms);
     }
     /* An odd expiry counts as new, so it is not shortened again (gc/catch_up.h). */
-    if (change->shorten_ms > 0 && gb_steady_is_older(was.expires_ms)) {
+    if (change->shorten_ms > 0 && gb_steady_predates_open(was.expires_ms)) {
         record->expires_ms = gb_steady_shift(was.expires_ms, -change->shorten_ms) | 1;
     }
     if ((amendment->what & GOBLIN_AMEND_FLAGS) != 0) {
@@ -97,7 +97,7 @@ static int change_locked(struct goblin *store, struct gb_locked *locked, struct 
     if (item == NULL) {
         /* The log may hold an object that the index has dropped; a delete must cover that too. */
         if (erase && change->options->condition == GOBLIN_ALWAYS &&
-            atomic_load_explicit(&store->forgetful, memory_order_relaxed)) {
+            atomic_load_explicit(&store->log_has_unindexed, memory_order_relaxed)) {
             change->sequence = gb_store_next_sequence(store);
         }
         return GOBLIN_MISS;
@@ -136,7 +136,7 @@ static int begin_append(struct gb_lane *lane, struct gb_append *append)
     int rc = gb_lane_begin(lane, append);
     int waited = append->claim == GB_CLAIM_DELETE ? 0 : -ENOSPC;
     while (rc == -ENOSPC && waited == 0) {
-        waited = gb_lane_wait(lane, GB_CLAIM_DELETE);
+        waited = gb_lane_wait_for_space(lane, GB_CLAIM_DELETE);
         rc = gb_lane_begin(lane, append);
     }
     /* The wait may have found the error behind the lack of space. */
@@ -151,7 +151,7 @@ static bool renew_cursor(struct goblin *store, struct gb_lane *lane, const struc
     if (change->append.nowait) {
         return gb_residency_try_renew(store, change->cursor);
     }
-    return gb_lane_renew_cursor(lane) || (gb_ordered_give_up(store) && gb_lane_renew_cursor(lane));
+    return gb_lane_renew_cursor(lane) || (gb_ordered_drop(store) && gb_lane_renew_cursor(lane));
 }
 
 /* Removes the object from the index although an error has kept its tombstone from being written. A
@@ -163,7 +163,7 @@ static void forget_unrecorded(struct goblin *store, uint64_t hash, const struct 
     const struct gb_item *item =
         gb_index_find_locked(&locked, change->append.key, change->append.record.key_len);
     if (item != NULL && gb_check_condition(change->options, item) == GOBLIN_OK) {
-        gb_store_forgetful(store, item);
+        gb_store_note_unindexed(store, item);
         gb_store_forget_locked(store, &locked, item);
         gb_tally_add_shared(&store->tally, GB_COUNT_left_deleted, 1);
     }
@@ -179,7 +179,7 @@ static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t ha
     bool erase = change->amendment == NULL;
     struct gb_append *append = &change->append;
     int rc = begin_append(lane, append);
-    if (rc < 0 && rc != -EAGAIN && erase && gb_pending_is_kept(store) &&
+    if (rc < 0 && rc != -EAGAIN && erase && gb_pending_is_enabled(store) &&
         (rc != -ENOSPC || !gb_device_can_write(store))) {
         forget_unrecorded(store, hash, change);
     }
@@ -198,9 +198,9 @@ static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t ha
     GB_DEV_ASSERT(result >= 0 || change->sequence == 0);
     if (change->sequence != 0) {
         *serial = gb_lane_commit(lane, append, change->sequence);
-        if (gb_pending_wants(store, change->options->durability)) {
-            gb_pending_note(lane, append->key, append->record.key_len, change->sequence,
-                            append->nowait);
+        if (gb_pending_is_required(store, change->options->durability)) {
+            gb_pending_add(lane, append->key, append->record.key_len, change->sequence,
+                           append->nowait);
         }
     } else {
         gb_lane_cancel(lane, append);
@@ -245,7 +245,7 @@ static int execute_change(struct goblin *store, struct goblin_slice key, struct 
     /* The absence of the key, or the updated object, may be the work of a batch. The result is then
      * durable only when the whole batch is. */
     if (rc >= 0 && result == (erase ? GOBLIN_MISS : GOBLIN_OK)) {
-        rc = gb_batches_secure(store, durability);
+        rc = gb_batches_make_durable(store, durability);
     }
     if (rc >= 0 && (result == GOBLIN_OK || (erase && result == GOBLIN_MISS))) {
         rc = gb_make_durable(store, lane, serial, durability);
@@ -304,7 +304,7 @@ int gb_native_amend(struct goblin *store, struct goblin_slice key,
     struct change change = wanted;
     rc = execute_change(store, key, &change);
     /* Retry once if RAM was short and expired objects may have held some. */
-    if (change.sequence == 0 && gb_put_purged(store, rc)) {
+    if (change.sequence == 0 && gb_put_purge_for_retry(store, rc)) {
         change = wanted;
         rc = execute_change(store, key, &change);
     }

@@ -291,7 +291,7 @@ static struct gb_lane *lock_lanes(struct batch *batch)
             struct gb_lane *lane = &store->lanes[i];
             gb_lane_lock(lane);
             (void)gb_lane_rescue(lane); /* first append the records of failed blocks again */
-            full_lane = gb_lane_takes(lane, &batch->loads[i], batch->claim) ? full_lane : lane;
+            full_lane = gb_lane_load_fits(lane, &batch->loads[i], batch->claim) ? full_lane : lane;
         }
     }
     return full_lane;
@@ -303,10 +303,10 @@ static int wait_for_space(struct batch *batch, struct gb_lane *lane)
 {
     const struct gb_load *load = &batch->loads[lane->number];
     gb_lane_lock(lane);
-    int rc = gb_lane_make_room(lane, load, batch->claim);
+    int rc = gb_lane_make_space(lane, load, batch->claim);
     if (rc == -ENOSPC && batch->claim == GB_CLAIM_DELETE) {
-        rc = gb_lane_wait(lane, GB_CLAIM_DELETE);
-        rc = rc == 0 || rc == -ENOSPC ? gb_lane_make_room(lane, load, batch->claim) : rc;
+        rc = gb_lane_wait_for_space(lane, GB_CLAIM_DELETE);
+        rc = rc == 0 || rc == -ENOSPC ? gb_lane_make_space(lane, load, batch->claim) : rc;
     }
     gb_lane_unlock(lane);
     return rc;
@@ -406,7 +406,7 @@ static struct gb_item *alloc_item(struct goblin *store, const struct member *mem
         .resident_len = {bare ? 0 : options->meta.len, bare ? 0 : value.len},
     };
     uint32_t footprint = 0;
-    return gb_publish_lay(store, &publication, &footprint);
+    return gb_publish_alloc_item(store, &publication, &footprint);
 }
 
 /* Allocates and holds the items of all puts, without resident bytes if those would exceed the
@@ -426,7 +426,7 @@ static int alloc_items(struct batch *batch)
             continue;
         }
         member->item = alloc_item(store, member, bare);
-        if (member->item == NULL && gb_ordered_give_up(store)) {
+        if (member->item == NULL && gb_ordered_drop(store)) {
             member->item = alloc_item(store, member, bare);
         }
         if (member->item == NULL) {
@@ -461,7 +461,7 @@ static int append_record(struct batch *batch, struct member *member, uint64_t fi
         .parts = {put ? options->meta.data : NULL, put ? value.data : NULL},
         .part_len = {put ? options->meta.len : 0, put ? value.len : 0},
         .claim = batch->claim,
-        .steady = true,
+        .same_segment = true,
     };
     int rc = gb_lane_begin(member->lane, &append);
     if (rc < 0) {
@@ -490,7 +490,7 @@ static int append_records(struct batch *batch, uint64_t *first)
     struct goblin *store = batch->store;
     *first = atomic_fetch_add_explicit(&store->sequence, batch->count, memory_order_relaxed) + 1;
     batch->appended_lanes = 0;
-    int rc = gb_batches_prepare(store);
+    int rc = gb_batches_reserve_failure(store);
     for (uint32_t i = 0; rc == 0 && i < batch->count; i++) {
         rc = append_record(batch, &batch->members[i], *first, i);
     }
@@ -540,7 +540,7 @@ static void init_item(const struct batch *batch, const struct member *member)
     const struct gb_record *record = &member->record;
     atomic_init(&member->item->place, member->place);
     atomic_init(&member->item->sequence, record->sequence);
-    atomic_init(&member->item->heat, 0);
+    atomic_init(&member->item->accesses, 0);
     gb_item_init_state(member->item, record);
     gb_store_note_expiry(batch->store, record->expires_ms);
 }
@@ -550,19 +550,19 @@ static void publish_put(struct batch *batch, struct member *member)
     struct goblin *store = batch->store;
     struct gb_item *item = member->item;
     struct gb_tally *tally = &member->lane->tally;
-    gb_arena_born(&store->arena, item);
-    gb_departed_forget(&store->evictions.departed, member->locked.hash);
+    gb_arena_add_live(&store->arena, item);
+    gb_miss_causes_forget(&store->evictions.miss_causes, member->locked.hash);
     if (member->inserted) {
-        gb_store_disk_born(store, item);
-        if (gb_ordered_kept(&store->ordered)) {
+        gb_store_disk_add_live(store, item);
+        if (gb_ordered_is_active(&store->ordered)) {
             gb_ordered_add(&store->ordered, member->change->key);
         }
     } else {
         const struct gb_item *old = find_item(member);
         GB_ASSERT(old != NULL);
         gb_index_replace_locked(&member->locked, place_in_ram(batch, member));
-        gb_store_disk_replaced(store, old, item);
-        gb_arena_died(&store->arena, old);
+        gb_store_disk_replace_live(store, old, item);
+        gb_arena_remove_live(&store->arena, old);
         gb_tally_add(tally, GB_COUNT_left_overwritten, 1);
     }
     member->change->version = member->record.version;
@@ -633,10 +633,10 @@ static int commit_locked(struct batch *batch)
         void_attempt(batch, first);
         return rc;
     }
-    gb_batches_laid(store, first, batch->count);
+    gb_batches_appended(store, first, batch->count);
     for (uint32_t i = 0; batch->buffered && i < batch->count; i++) {
         const struct member *member = &batch->members[i];
-        gb_pending_note(member->lane, member->change->key.data, key_len(member), first + i, false);
+        gb_pending_add(member->lane, member->change->key.data, key_len(member), first + i, false);
     }
     gb_tally_add_shared(&store->tally, GB_COUNT_batches, 1);
     return GOBLIN_OK;
@@ -694,7 +694,7 @@ static int execute_batch(struct batch *batch, enum goblin_durability durability)
         gb_throttle_wait(store, batch->bytes);
     }
     int result = commit_with_retries(batch);
-    result = gb_put_purged(store, result) ? commit_with_retries(batch) : result;
+    result = gb_put_purge_for_retry(store, result) ? commit_with_retries(batch) : result;
     if (result == GOBLIN_OK) {
         rc = make_durable(batch, durability);
     }
@@ -715,7 +715,7 @@ int gb_native_batch_commit(struct goblin *store, struct goblin_change *changes, 
         .changes = changes,
         .change_count = count,
         .which = NO_CHANGE,
-        .buffered = gb_pending_wants(store, durability),
+        .buffered = gb_pending_is_required(store, durability),
     };
     rc = build_members(&batch);
     if (rc == 0) {

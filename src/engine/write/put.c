@@ -64,8 +64,8 @@ int gb_check_put(const struct goblin *store, struct goblin_slice key, uint64_t v
 
 /* ---- publishing ---------------------------------------------------------------------------- */
 
-struct gb_item *gb_publish_lay(struct goblin *store, struct gb_publication *publication,
-                               uint32_t *footprint)
+struct gb_item *gb_publish_alloc_item(struct goblin *store, struct gb_publication *publication,
+                                      uint32_t *footprint)
 {
     GB_ASSERT_LOCKED(&publication->lane->lock);
     struct gb_cursor *cursor = &publication->lane->cursor;
@@ -76,7 +76,7 @@ struct gb_item *gb_publish_lay(struct goblin *store, struct gb_publication *publ
                         : 0;
     uint64_t available = publication->resident_len[0] + publication->resident_len[1];
     uint64_t wanted =
-        gb_max(gb_residency_initial(store, publication->object_size), publication->resident_want);
+        gb_max(gb_residency_initial(store, publication->object_size), publication->resident_min);
     uint32_t resident = (uint32_t)gb_min(wanted, available);
     if (resident >
         gb_arena_item_max(&store->arena) - GB_HEADER_WIDE_BYTES - record->key_len - side) {
@@ -91,7 +91,7 @@ struct gb_item *gb_publish_lay(struct goblin *store, struct gb_publication *publ
         .side_len = side,
         .resident = resident,
         /* A relocation learns its metadata only when it publishes, so it needs the wide header. */
-        .plain = publication->relocates == 0 && gb_record_is_plain(record),
+        .plain = publication->source_sequence == 0 && gb_record_is_plain(record),
     };
     *footprint = gb_shape_footprint(&shape);
     if (*footprint > gb_arena_item_max(&store->arena)) {
@@ -102,7 +102,7 @@ struct gb_item *gb_publish_lay(struct goblin *store, struct gb_publication *publ
                                        : gb_lane_renew_cursor(publication->lane))) {
         return NULL;
     }
-    uint64_t place = gb_cursor_lay(&store->arena, cursor, *footprint);
+    uint64_t place = gb_cursor_alloc(&store->arena, cursor, *footprint);
     struct gb_item *item = gb_arena_item(&store->arena, place);
     gb_item_init_shape(item, &shape);
     unsigned char *to = gb_item_key(item);
@@ -130,9 +130,9 @@ struct gb_item *gb_publish_lay(struct goblin *store, struct gb_publication *publ
 static int check_publication(struct goblin *store, const struct gb_publication *publication,
                              const struct gb_item *old)
 {
-    if (publication->relocates != 0) {
+    if (publication->source_sequence != 0) {
         bool same = old != NULL && atomic_load_explicit(&old->sequence, memory_order_relaxed) ==
-                                       publication->relocates;
+                                       publication->source_sequence;
         return same ? GOBLIN_OK : GOBLIN_CHANGED;
     }
     if (old != NULL && gb_store_expired(store, gb_item_expiry(old))) {
@@ -147,16 +147,16 @@ static void replace_old(struct goblin *store, const struct gb_publication *publi
                         struct gb_locked *locked, const struct gb_item *old, struct gb_item *item)
 {
     struct gb_tally *tally = &publication->lane->tally;
-    gb_arena_born(&store->arena, item);
-    gb_departed_forget(&store->evictions.departed, publication->hash);
+    gb_arena_add_live(&store->arena, item);
+    gb_miss_causes_forget(&store->evictions.miss_causes, publication->hash);
     if (old == NULL) {
-        gb_store_disk_born(store, item); /* the caller has inserted it into the index */
+        gb_store_disk_add_live(store, item); /* the caller has inserted it into the index */
         return;
     }
     gb_index_replace_locked(locked, gb_arena_place(&store->arena, item));
-    gb_store_disk_replaced(store, old, item);
-    gb_arena_died(&store->arena, old);
-    if (publication->relocates == 0) {
+    gb_store_disk_replace_live(store, old, item);
+    gb_arena_remove_live(&store->arena, old);
+    if (publication->source_sequence == 0) {
         gb_tally_add(tally, GB_COUNT_left_overwritten, 1);
     }
 }
@@ -176,30 +176,31 @@ static int update_index(struct goblin *store, struct gb_publication *publication
         old != NULL ? atomic_load_explicit(&old->version, memory_order_relaxed) : 0;
     if (result == GOBLIN_OK) {
         *sequence = gb_store_next_sequence(store);
-        if (publication->relocates == 0 && append->record.version == 0) {
+        if (publication->source_sequence == 0 && append->record.version == 0) {
             append->record.version = *sequence;
         }
         uint8_t access_count = 0;
         /* A relocation keeps the object's current metadata and access count. */
-        if (publication->relocates != 0) {
-            gb_item_tell(old, &append->record);
-            access_count = atomic_load_explicit(&old->heat, memory_order_relaxed);
+        if (publication->source_sequence != 0) {
+            gb_item_fill_record(old, &append->record);
+            access_count = atomic_load_explicit(&old->accesses, memory_order_relaxed);
         }
         uint64_t place = publication->ram_only ? GB_PLACE_RAM
                                                : gb_place(publication->lane->segment->slot,
                                                           append->layout.payload_offset);
-        publication->buries = (old != NULL && !gb_item_ram_only(old)) ||
-                              atomic_load_explicit(&store->forgetful, memory_order_relaxed);
+        publication->needs_tombstone =
+            (old != NULL && !gb_item_ram_only(old)) ||
+            atomic_load_explicit(&store->log_has_unindexed, memory_order_relaxed);
         atomic_init(&item->place, place);
         atomic_init(&item->sequence, *sequence);
         gb_item_init_state(item, &append->record);
         gb_store_note_expiry(store, append->record.expires_ms);
-        atomic_init(&item->heat, access_count);
+        atomic_init(&item->accesses, access_count);
         publication->version = append->record.version;
         if (old == NULL) {
             result = gb_index_insert_locked(&locked, gb_arena_place(&store->arena, item));
             result = result == 0 ? GOBLIN_OK : result;
-            if (result == GOBLIN_OK && gb_ordered_kept(&store->ordered)) {
+            if (result == GOBLIN_OK && gb_ordered_is_active(&store->ordered)) {
                 gb_ordered_add(&store->ordered,
                                (struct goblin_slice){append->key, append->record.key_len});
             }
@@ -232,9 +233,9 @@ int gb_publish(struct goblin *store, struct gb_publication *publication)
     }
     uint32_t footprint = 0;
     gb_index_prefetch_item(store->index, publication->hash);
-    struct gb_item *item = gb_publish_lay(store, publication, &footprint);
-    if (item == NULL && !nowait && gb_ordered_give_up(store)) {
-        item = gb_publish_lay(store, publication, &footprint);
+    struct gb_item *item = gb_publish_alloc_item(store, publication, &footprint);
+    if (item == NULL && !nowait && gb_ordered_drop(store)) {
+        item = gb_publish_alloc_item(store, publication, &footprint);
     }
     if (item == NULL) {
         gb_lane_cancel(lane, append);
@@ -245,18 +246,19 @@ int gb_publish(struct goblin *store, struct gb_publication *publication)
     uint64_t sequence = 0;
     int result = update_index(store, publication, item, &sequence);
     if (result != GOBLIN_OK) {
-        gb_cursor_unlay(&lane->cursor, footprint);
+        gb_cursor_undo_alloc(&lane->cursor, footprint);
         gb_lane_cancel(lane, append);
         return result;
     }
-    if (publication->ram_only && !publication->buries) {
+    if (publication->ram_only && !publication->needs_tombstone) {
         gb_lane_cancel(lane, append);
         publication->serial = lane->next_serial - 1;
         return GOBLIN_OK;
     }
     publication->serial = gb_lane_commit(lane, append, sequence);
-    if (publication->relocates == 0 && gb_pending_wants(store, publication->options->durability)) {
-        gb_pending_note(lane, append->key, append->record.key_len, sequence, nowait);
+    if (publication->source_sequence == 0 &&
+        gb_pending_is_required(store, publication->options->durability)) {
+        gb_pending_add(lane, append->key, append->record.key_len, sequence, nowait);
     }
     return GOBLIN_OK;
 }
@@ -269,12 +271,12 @@ int gb_would_wait(struct goblin *store)
     return -EAGAIN;
 }
 
-bool gb_put_purged(struct goblin *store, int result)
+bool gb_put_purge_for_retry(struct goblin *store, int result)
 {
     if (result != -ENOMEM || !atomic_load_explicit(&store->expiring, memory_order_relaxed)) {
         return false;
     }
-    store->purge(store);
+    store->purge_expired(store);
     return true;
 }
 
@@ -361,7 +363,8 @@ int gb_native_put(struct goblin *store, struct goblin_slice key, struct goblin_s
     };
     rc = put_inline(store, &publication, version);
     /* Retry once if nothing was stored for lack of RAM, and expired objects may have held some. */
-    bool retry = rc < 0 && !options->nowait && publication.serial == 0 && gb_put_purged(store, rc);
+    bool retry =
+        rc < 0 && !options->nowait && publication.serial == 0 && gb_put_purge_for_retry(store, rc);
     return retry ? put_inline(store, &publication, version) : rc;
 }
 

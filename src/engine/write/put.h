@@ -20,15 +20,15 @@ struct gb_publication {
     const void *resident_parts[2]; /* the first bytes of the payload, in up to two parts */
     size_t resident_len[2];
     /* Keep at least this many bytes resident, whatever the residency policy. */
-    uint32_t resident_want;
+    uint32_t resident_min;
     /* Not 0: this is a relocation, a new record for an existing object. It is published only if the
      * key's item still has this sequence, and takes over that item's metadata. */
-    uint64_t relocates;
+    uint64_t source_sequence;
     /* Write no PUT record (admission.h). `resident_parts` must hold the whole payload. */
     bool ram_only;
-    bool buries;      /* internal: the log may hold an older value of the key */
-    uint64_t version; /* out: the key's version after the call; 0: none, or not looked up */
-    uint64_t serial;  /* out: the write block to wait for */
+    bool needs_tombstone; /* internal: the log may hold an older value of the key */
+    uint64_t version;     /* out: the key's version after the call; 0: none, or not looked up */
+    uint64_t serial;      /* out: the write block to wait for */
 };
 
 /* Appends the record and allocates the item. Then, under the bucket's lock, checks the condition,
@@ -38,8 +38,8 @@ int gb_publish(struct goblin *store, struct gb_publication *publication);
 
 /* Allocates the publication's item in the arena, and copies key, list of extents and resident bytes
  * into it. Sets *footprint to the item's size. The lane is locked. Returns NULL if RAM is short. */
-struct gb_item *gb_publish_lay(struct goblin *store, struct gb_publication *publication,
-                               uint32_t *footprint);
+struct gb_item *gb_publish_alloc_item(struct goblin *store, struct gb_publication *publication,
+                                      uint32_t *footprint);
 
 /* Stores a value that is too large for one record, through a writer. The caller has checked the
  * options. Returns as goblin_put. */
@@ -53,7 +53,7 @@ int gb_check_condition(const struct goblin_put_options *options, const struct gb
 /* Removes all expired objects if a write has failed with the `result` -ENOMEM and such objects may
  * hold RAM. Returns whether it did, in which case the write is worth another try. Call with no lock
  * held. */
-bool gb_put_purged(struct goblin *store, int result);
+bool gb_put_purge_for_retry(struct goblin *store, int result);
 
 /* Subtracts `by_ms`, which is positive, from the key's expiry if that was set before the open
  * (gc/catch_up.h). Returns as goblin_amend. */

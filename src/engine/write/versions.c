@@ -20,7 +20,7 @@ int goblin_skip_versions(struct goblin *store, uint64_t version)
     }
     /* Two stores that are restored from one backup must not assign the same versions afterwards.
      * Each was opened at a random sequence number, which supplies an offset. */
-    version += store->opening_sequence % SPREAD;
+    version += store->epoch_start_sequence % SPREAD;
     uint64_t now = atomic_load(&store->sequence);
     while (now < version && !atomic_compare_exchange_weak(&store->sequence, &now, version)) {
     }

@@ -49,7 +49,7 @@ static bool take_buffers(struct goblin *store, struct buffers *buffers)
 {
     *buffers = (struct buffers){.blocks = {NULL}};
     /* Check the pool first, so that the arena does not shrink for a writer that is then refused. */
-    if (!gb_pool_has(store, 2, store->options.head_bytes) ||
+    if (!gb_pool_can_supply(store, 2, store->options.head_bytes) ||
         !gb_store_take_memory(store, &store->budget.write, store->options.head_bytes,
                               store->budget.total / 4)) {
         return false;
@@ -108,7 +108,7 @@ static int create_writer(struct goblin_writer **out, struct goblin *store,
     writer->lane = gb_store_lane(store, key.data, key.len);
     writer->options = *options;
     writer->claim = GB_CLAIM_PLAIN;
-    writer->announced = size == GOBLIN_SIZE_UNKNOWN ? size : size + options->meta.len;
+    writer->expected_len = size == GOBLIN_SIZE_UNKNOWN ? size : size + options->meta.len;
     writer->stream = atomic_fetch_add(&store->next_stream, 1) + 1;
     writer->key_len = (uint16_t)key.len;
     memcpy(writer->key, key.data, key.len);
@@ -119,7 +119,7 @@ static int create_writer(struct goblin_writer **out, struct goblin *store,
     }
     writer->fill = (uint32_t)options->meta.len;
     writer->head_len = (uint32_t)options->meta.len;
-    writer->taken = options->meta.len;
+    writer->payload_len = options->meta.len;
     *out = writer;
     return GOBLIN_OK;
 }
@@ -146,16 +146,17 @@ int goblin_writer_write(struct goblin_writer *writer, const void *data, size_t l
     if (gb_store_is_inherited(writer->store)) {
         return GOBLIN_EFORKED;
     }
-    if (writer->fault < 0) {
-        return writer->fault;
+    if (writer->error < 0) {
+        return writer->error;
     }
     if (data == NULL && len > 0) {
-        writer->fault = -EINVAL;
-        return writer->fault;
+        writer->error = -EINVAL;
+        return writer->error;
     }
-    if (writer->announced != GOBLIN_SIZE_UNKNOWN && len > writer->announced - writer->taken) {
-        writer->fault = GOBLIN_ESIZE;
-        return writer->fault;
+    if (writer->expected_len != GOBLIN_SIZE_UNKNOWN &&
+        len > writer->expected_len - writer->payload_len) {
+        writer->error = GOBLIN_ESIZE;
+        return writer->error;
     }
     if (len > 0 && writer->head_len < writer->head_capacity) {
         uint32_t n = (uint32_t)gb_min(len, writer->head_capacity - writer->head_len);
@@ -167,13 +168,13 @@ int goblin_writer_write(struct goblin_writer *writer, const void *data, size_t l
         uint32_t n = (uint32_t)gb_min(len, writer->block_bytes - writer->fill);
         memcpy(writer->blocks[writer->filling].data + writer->fill, from, n);
         writer->fill += n;
-        writer->taken += n;
+        writer->payload_len += n;
         from += n;
         len -= n;
         if (writer->fill == writer->block_bytes) {
-            writer->fault = gb_writer_drain(writer, false);
-            if (writer->fault < 0) {
-                return writer->fault;
+            writer->error = gb_writer_drain(writer, false);
+            if (writer->error < 0) {
+                return writer->error;
             }
         }
     }
@@ -187,7 +188,7 @@ int goblin_writer_write(struct goblin_writer *writer, const void *data, size_t l
 static void release_extents(struct goblin_writer *writer)
 {
     struct goblin *store = writer->store;
-    gb_writer_leave_room(writer);
+    gb_writer_abandon_extent(writer);
     for (uint32_t i = 0; i < writer->extent_count; i++) {
         struct gb_extent extent;
         int rc = gb_extent_decode(&extent, writer->extents + (size_t)i * GB_EXTENT_SIZE);
@@ -227,7 +228,7 @@ static uint64_t extents_len(const struct goblin_writer *writer)
 static int sync_or_flag_extents(struct goblin_writer *writer)
 {
     GB_DEV_ASSERT(writer->room.segment == NULL && writer->fill == 0);
-    GB_DEV_ASSERT(extents_len(writer) == writer->taken);
+    GB_DEV_ASSERT(extents_len(writer) == writer->payload_len);
     bool sync =
         gb_put_durability(writer->store, writer->options.durability) == GOBLIN_DURABILITY_SYNCED;
     struct gb_segment *last = NULL;
@@ -237,7 +238,7 @@ static int sync_or_flag_extents(struct goblin_writer *writer)
         if (segment != last && sync) {
             rc = gb_segment_sync(&writer->store->segments, segment);
         } else if (segment != last && atomic_load(&segment->unsafe)) {
-            rc = gb_segment_fault(segment); /* a failed sync may have lost some of the bytes */
+            rc = gb_segment_error(segment); /* a failed sync may have lost some of the bytes */
         } else if (segment != last) {
             atomic_store(&segment->stream_dirty, true);
         }
@@ -289,29 +290,29 @@ static int publish_value(struct goblin_writer *writer, bool extents, uint64_t *v
                            .marks = writer->options.marks,
                            .flags = writer->options.flags,
                            .version = writer->options.version,
-                           .size = writer->taken,
+                           .size = writer->payload_len,
                            .expires_ms = gb_put_expiry(store, writer->options.expires_ms),
                            .extent_count = writer->extent_count},
                 .key = writer->key,
                 .parts = {extents ? writer->extents : inline_data},
                 .part_len = {extents ? (size_t)writer->extent_count * GB_EXTENT_SIZE
-                                     : writer->taken},
+                                     : writer->payload_len},
                 .extents = writer->extents,
                 .damaged = extents ? NULL : &writer->damaged,
             },
         .options = &writer->options,
         .form = extents ? GB_FORM_EXTENTS : GB_FORM_DIRECT,
-        .object_size = writer->taken,
+        .object_size = writer->payload_len,
         .resident_parts = {extents ? writer->head : inline_data},
         .resident_len = {extents || writer->damaged.bits != NULL ? writer->head_len
-                                                                 : writer->taken},
+                                                                 : writer->payload_len},
     };
     gb_lane_lock(lane);
     int result =
         extents ? gb_publish(store, &publication) : gb_admission_publish(store, &publication);
     gb_tally_add(&lane->tally, result == GOBLIN_OK ? GB_COUNT_puts : GB_COUNT_puts_refused,
                  result >= 0);
-    gb_tally_add(&lane->tally, GB_COUNT_put_bytes, result == GOBLIN_OK ? writer->taken : 0);
+    gb_tally_add(&lane->tally, GB_COUNT_put_bytes, result == GOBLIN_OK ? writer->payload_len : 0);
     gb_tally_add(&lane->tally, GB_COUNT_put_key_bytes, result == GOBLIN_OK ? writer->key_len : 0);
     note_unsafe_extents(writer);
     gb_lane_unlock(lane);
@@ -343,15 +344,16 @@ int goblin_writer_amend(struct goblin_writer *writer, uint64_t version, int64_t 
 int goblin_writer_mark_damaged(struct goblin_writer *writer)
 {
     if (writer->store->options.mode != GOBLIN_MODE_STORE ||
-        writer->announced == GOBLIN_SIZE_UNKNOWN || writer->taken > writer->options.meta.len) {
+        writer->expected_len == GOBLIN_SIZE_UNKNOWN ||
+        writer->payload_len > writer->options.meta.len) {
         return -EINVAL;
     }
     /* Keep no head: resident bytes are served unverified. */
     writer->head_capacity = writer->head_len = 0;
-    for (uint64_t unit = 0; writer->fault == 0 && unit < gb_units(writer->announced); unit++) {
-        writer->fault = gb_damaged_units_add(&writer->damaged, unit);
+    for (uint64_t unit = 0; writer->error == 0 && unit < gb_units(writer->expected_len); unit++) {
+        writer->error = gb_damaged_units_add(&writer->damaged, unit);
     }
-    return writer->fault < 0 ? writer->fault : GOBLIN_OK;
+    return writer->error < 0 ? writer->error : GOBLIN_OK;
 }
 
 static void end_writer(struct goblin_writer *writer)
@@ -364,11 +366,12 @@ static void end_writer(struct goblin_writer *writer)
 /* Finishes and publishes the value, and frees the writer whatever the result. */
 static int commit_writer(struct goblin_writer *writer, uint64_t *version)
 {
-    int rc = writer->fault;
-    if (rc == 0 && writer->announced != GOBLIN_SIZE_UNKNOWN && writer->taken != writer->announced) {
+    int rc = writer->error;
+    if (rc == 0 && writer->expected_len != GOBLIN_SIZE_UNKNOWN &&
+        writer->payload_len != writer->expected_len) {
         rc = GOBLIN_ESIZE;
     }
-    bool extents = writer->queue != NULL || writer->taken > gb_lane_inline_max(writer->store);
+    bool extents = writer->queue != NULL || writer->payload_len > gb_lane_inline_max(writer->store);
     if (rc == 0 && extents) {
         rc = finish_extents(writer);
     }
@@ -376,7 +379,7 @@ static int commit_writer(struct goblin_writer *writer, uint64_t *version)
         uint64_t key_version =
             0; /* set once the condition has been checked, which rules out a retry */
         rc = publish_value(writer, extents, &key_version);
-        rc = key_version == 0 && gb_put_purged(writer->store, rc)
+        rc = key_version == 0 && gb_put_purge_for_retry(writer->store, rc)
                  ? publish_value(writer, extents, &key_version)
                  : rc;
         if (version != NULL) {
@@ -409,7 +412,7 @@ int gb_writer_begin_move(struct goblin_writer **out, struct goblin *store, struc
     (void)gb_store_take_memory(store, &store->budget.write, store->options.head_bytes, UINT64_MAX);
     for (unsigned i = 0; i < 2; i++) {
         /* Exceed the pool's limit: writers that wait for disk space may hold all its blocks. */
-        buffers.blocks[i] = gb_pool_take_anyway(store);
+        buffers.blocks[i] = gb_pool_take_unlimited(store);
     }
     if (buffers.blocks[0] == NULL || buffers.blocks[1] == NULL) {
         give_buffers(store, &buffers);
@@ -419,7 +422,7 @@ int gb_writer_begin_move(struct goblin_writer **out, struct goblin *store, struc
     if (rc < 0) {
         return rc;
     }
-    (*out)->moves = true;
+    (*out)->is_move = true;
     (*out)->claim = GB_CLAIM_MOVE;
     return 0;
 }
@@ -427,7 +430,7 @@ int gb_writer_begin_move(struct goblin_writer **out, struct goblin *store, struc
 int gb_writer_finish_move(struct goblin_writer *writer, const unsigned char **extents,
                           uint32_t *count)
 {
-    int rc = writer->fault < 0 ? writer->fault : finish_extents(writer);
+    int rc = writer->error < 0 ? writer->error : finish_extents(writer);
     *extents = writer->extents;
     *count = writer->extent_count;
     return rc;

@@ -29,7 +29,7 @@ static int count_streaming(const struct goblin_writer *writer, uint64_t bytes)
     struct goblin *store = writer->store;
     uint64_t whole = store->segments.count * store->segments.segment_bytes;
     uint64_t limit = store->options.maintenance ? whole - whole / 8 : whole / 2;
-    if (atomic_fetch_add(&store->streaming_bytes, bytes) + bytes > limit && !writer->moves) {
+    if (atomic_fetch_add(&store->streaming_bytes, bytes) + bytes > limit && !writer->is_move) {
         atomic_fetch_sub(&store->streaming_bytes, bytes);
         return -ENOSPC;
     }
@@ -82,7 +82,7 @@ static int open_extent(struct goblin_writer *writer)
 {
     GB_DEV_ASSERT(writer->room.segment == NULL);
     struct goblin *store = writer->store;
-    bool first = writer->queue == NULL && !writer->moves;
+    bool first = writer->queue == NULL && !writer->is_move;
     int rc = first ? gb_admission_allow(store, writer->options.durability) : 0;
     rc = rc == 0 ? gb_writer_grow_extents(writer, 1) : rc;
     if (rc == 0 && writer->queue == NULL) {
@@ -91,24 +91,24 @@ static int open_extent(struct goblin_writer *writer)
     if (rc < 0) {
         return rc;
     }
-    uint64_t submitted = writer->taken - writer->fill;
+    uint64_t submitted = writer->payload_len - writer->fill;
     /* An extent is within one segment, so a larger request would only count against the limit. */
     uint64_t want =
         gb_min(EXTENT_GROWTH << gb_min(writer->extent_count, 16), store->segments.segment_bytes);
-    if (writer->announced != GOBLIN_SIZE_UNKNOWN) {
-        want = gb_max(writer->announced - submitted, writer->fill);
+    if (writer->expected_len != GOBLIN_SIZE_UNKNOWN) {
+        want = gb_max(writer->expected_len - submitted, writer->fill);
     }
-    uint64_t min_len = gb_max(GB_EXTENT_LEAST, gb_min(want, gb_align_up(writer->fill, GB_UNIT)));
+    uint64_t min_len = gb_max(GB_EXTENT_MIN, gb_min(want, gb_align_up(writer->fill, GB_UNIT)));
     rc = count_streaming(writer, want);
     /* A value of unknown size may need far less, so settle for less at the limit. */
-    while (rc < 0 && writer->announced == GOBLIN_SIZE_UNKNOWN && want / 2 >= min_len) {
+    while (rc < 0 && writer->expected_len == GOBLIN_SIZE_UNKNOWN && want / 2 >= min_len) {
         want /= 2;
         rc = count_streaming(writer, want);
     }
     if (rc < 0) {
         return rc;
     }
-    if (!writer->moves) {
+    if (!writer->is_move) {
         gb_throttle_wait(store, min_len);
     }
     gb_lane_lock(writer->lane);
@@ -132,13 +132,13 @@ static void reset_open_extent(struct goblin_writer *writer)
 {
     writer->room.segment = NULL;
     writer->room_used = 0;
-    writer->tabled = false;
+    writer->table_written = false;
     for (unsigned i = 0; i < 2; i++) {
         writer->blocks[i].len = 0;
     }
 }
 
-void gb_writer_leave_room(struct goblin_writer *writer)
+void gb_writer_abandon_extent(struct goblin_writer *writer)
 {
     if (writer->room.segment != NULL) {
         GB_DEV_ASSERT(atomic_load(&writer->store->streaming_bytes) >= writer->room.len);
@@ -154,7 +154,8 @@ void gb_writer_leave_room(struct goblin_writer *writer)
 static void add_extent_to_list(struct goblin_writer *writer)
 {
     GB_DEV_ASSERT(writer->extent_count < writer->extent_capacity);
-    GB_DEV_ASSERT(!writer->blocks[0].in_flight && !writer->blocks[1].in_flight && !writer->refused);
+    GB_DEV_ASSERT(!writer->blocks[0].in_flight && !writer->blocks[1].in_flight &&
+                  !writer->write_failed);
     struct gb_segment *segment = writer->room.segment;
     const struct gb_extent extent = {
         .place = gb_place(segment->slot, writer->room.offset),
@@ -165,9 +166,9 @@ static void add_extent_to_list(struct goblin_writer *writer)
     writer->extent_count++;
     uint64_t rest = writer->room.len - writer->room_used;
     atomic_fetch_sub(&writer->store->streaming_bytes, rest);
-    if (rest < GB_EXTENT_LEAST) {
+    if (rest < GB_EXTENT_MIN) {
         /* Do not count a small rest as garbage: a moved copy would reserve as much again. */
-        atomic_fetch_sub(&segment->laid_bytes, rest);
+        atomic_fetch_sub(&segment->appended_bytes, rest);
     }
     reset_open_extent(writer);
 }
@@ -177,7 +178,7 @@ static void add_extent_to_list(struct goblin_writer *writer)
 static void note_write_error(struct goblin_writer *writer, struct gb_segment *segment,
                              uint64_t offset, int error)
 {
-    writer->refused = true;
+    writer->write_failed = true;
     gb_tally_add_shared(&writer->store->tally, GB_COUNT_write_errors, 1);
     gb_device_write_failed(writer->store, segment, offset, error);
 }
@@ -247,7 +248,7 @@ static struct gb_writer_block *assign_block(struct goblin_writer *writer, uint32
     block->len = len;
     unsigned char *checksums = writer->table + GB_BLOCK + writer->room_used / GB_UNIT * GB_SUM_SIZE;
     gb_table_encode(block->data, len, block->segment->salt, block->offset, checksums);
-    (void)gb_damaged_units_mark(&writer->damaged, (writer->taken - writer->fill) / GB_UNIT,
+    (void)gb_damaged_units_mark(&writer->damaged, (writer->payload_len - writer->fill) / GB_UNIT,
                                 gb_units(len), checksums);
     writer->room_used += len;
     return block;
@@ -273,7 +274,7 @@ static int submit_last_block(struct goblin_writer *writer)
     memcpy(block->data + at, checksums, checksums_len);
     memset(block->data + at + checksums_len, 0, end - at - checksums_len);
     writer->fill = 0;
-    writer->tabled = true;
+    writer->table_written = true;
     return submit_write(writer, block, end);
 }
 
@@ -293,7 +294,7 @@ static int submit_block(struct goblin_writer *writer, uint32_t len)
     if (rc == 0) {
         rc = wait_block(writer, other);
     }
-    if (rc == 0 && writer->refused) {
+    if (rc == 0 && writer->write_failed) {
         rc = gb_writer_rescue(writer);
     }
     if (rc == 0) {
@@ -335,10 +336,10 @@ static int write_table(struct goblin_writer *writer)
 int gb_writer_close_extent(struct goblin_writer *writer)
 {
     int rc = gb_writer_wait(writer);
-    if (rc == 0 && writer->refused) {
+    if (rc == 0 && writer->write_failed) {
         rc = gb_writer_rescue(writer);
     }
-    if (rc == 0 && writer->room.segment != NULL && !writer->tabled) {
+    if (rc == 0 && writer->room.segment != NULL && !writer->table_written) {
         rc = write_table(writer);
     }
     if (rc == 0 && writer->room.segment != NULL) {
@@ -354,7 +355,7 @@ static int leave_failed_segment(struct goblin_writer *writer)
     if (writer->room_used > 0) {
         return gb_writer_close_extent(writer);
     }
-    gb_writer_leave_room(writer);
+    gb_writer_abandon_extent(writer);
     return 0;
 }
 
@@ -375,7 +376,7 @@ static int ensure_extent(struct goblin_writer *writer)
 static bool is_used_up(const struct goblin_writer *writer)
 {
     uint64_t left = writer->room.len - writer->room_used;
-    uint64_t rest = writer->announced - (writer->taken - writer->fill);
+    uint64_t rest = writer->expected_len - (writer->payload_len - writer->fill);
     return left < GB_UNIT && (rest == 0 || rest > left);
 }
 

@@ -29,13 +29,13 @@ struct goblin_writer {
     struct gb_lane *lane;
     uint64_t hash;
     struct goblin_put_options options; /* meta.data is not valid: it was copied into the payload */
-    uint64_t announced;                /* declared size of the payload, or GOBLIN_SIZE_UNKNOWN */
-    uint64_t taken;                    /* payload bytes received so far, including metadata */
+    uint64_t expected_len;             /* declared size of the payload, or GOBLIN_SIZE_UNKNOWN */
+    uint64_t payload_len;              /* payload bytes received so far, including metadata */
     /* The stream's number, for its EXTENT records. */
     uint64_t stream;
     /* The first error, which later writes and the commit return; 0: none. */
-    int fault;
-    bool moves; /* moves bytes that are in the store already */
+    int error;
+    bool is_move; /* moves bytes that are in the store already */
     enum gb_claim claim;
     struct gb_damaged_units damaged; /* numbered from the first byte that this writer received */
 
@@ -47,10 +47,10 @@ struct goblin_writer {
     /* For the writes of the blocks; NULL until the first extent is opened. */
     struct gb_queue *queue;
 
-    struct gb_room room;  /* the region reserved for the open extent; segment NULL: none */
-    uint64_t room_used;   /* payload bytes submitted to that region */
-    bool refused;         /* one of those writes failed: see gb_writer_rescue */
-    bool tabled;          /* the last of those writes included the table */
+    struct gb_reservation room; /* the region reserved for the open extent; segment NULL: none */
+    uint64_t room_used;         /* payload bytes submitted to that region */
+    bool write_failed;          /* one of those writes failed: see gb_writer_rescue */
+    bool table_written;         /* the last of those writes included the table */
     unsigned char *table; /* checksums of the open extent; writer_extents.c shows the layout */
     uint64_t table_capacity;
     unsigned char *extents; /* encoded list of the closed extents, whose bytes are on the device */
@@ -84,7 +84,7 @@ int gb_writer_wait(struct goblin_writer *writer);
 int gb_writer_grow_extents(struct goblin_writer *writer, uint32_t count);
 
 /* Gives up the open extent, if there is one. Its bytes become garbage. */
-void gb_writer_leave_room(struct goblin_writer *writer);
+void gb_writer_abandon_extent(struct goblin_writer *writer);
 
 /* ---- writer_rescue.c ----------------------------------------------------------------------- */
 
@@ -103,7 +103,7 @@ int gb_writer_read_back(const struct goblin_writer *writer, uint64_t at, uint64_
  * the stream can continue. Returns 0 or an error:
  * - -EIO if the bytes cannot be read back, or no drive is left;
  * - -ENOSPC if there is no space;
- * - the segment's error (gb_segment_fault) for a writer that moves data, whose caller still has the
+ * - the segment's error (gb_segment_error) for a writer that moves data, whose caller still has the
  *   source. */
 int gb_writer_rescue(struct goblin_writer *writer);
 

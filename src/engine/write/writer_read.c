@@ -57,9 +57,9 @@ static int read_open(struct goblin_writer *writer, struct range *range, unsigned
 static int fetch_range(struct goblin_writer *writer, uint64_t at, uint64_t end,
                        unsigned char *buffer, struct range *out)
 {
-    uint64_t submitted = writer->taken - writer->fill;
+    uint64_t submitted = writer->payload_len - writer->fill;
     if (at >= submitted) {
-        *out = (struct range){writer->blocks[writer->filling].data, submitted, writer->taken};
+        *out = (struct range){writer->blocks[writer->filling].data, submitted, writer->payload_len};
         return 0;
     }
     /* Find the extent with that byte; `start` becomes its offset in the payload. */
@@ -88,10 +88,10 @@ int goblin_writer_read(struct goblin_writer *writer, uint64_t offset, void *data
     if (gb_store_is_inherited(writer->store)) {
         return GOBLIN_EFORKED;
     }
-    if (writer->fault < 0) {
-        return writer->fault;
+    if (writer->error < 0) {
+        return writer->error;
     }
-    uint64_t written = writer->taken - writer->options.meta.len;
+    uint64_t written = writer->payload_len - writer->options.meta.len;
     if (offset > written || len > written - offset) {
         return -EINVAL;
     }

@@ -107,7 +107,7 @@ static int adopt_extents(struct goblin_writer *writer, struct goblin_writer *car
 static int try_rescue(struct goblin_writer *writer, unsigned char *buffer, bool *lost)
 {
     GB_ASSERT_LOCKED(&writer->store->rescue_lock);
-    GB_DEV_ASSERT(!writer->moves);
+    GB_DEV_ASSERT(!writer->is_move);
     struct goblin_writer *carrier = NULL;
     const struct goblin_slice key = {writer->key, writer->key_len};
     int rc = gb_writer_begin_move(&carrier, writer->store, key, writer->room_used);
@@ -127,13 +127,13 @@ int gb_writer_rescue(struct goblin_writer *writer)
 {
     struct goblin *store = writer->store;
     int rc = gb_writer_wait(writer);
-    writer->refused = false;
+    writer->write_failed = false;
     if (rc < 0) {
         return rc;
     }
-    if (writer->moves) {
+    if (writer->is_move) {
         const struct gb_segment *segment = writer->room.segment;
-        return segment != NULL ? gb_segment_fault(segment) : -EIO;
+        return segment != NULL ? gb_segment_error(segment) : -EIO;
     }
     void *buffer = NULL;
     if (posix_memalign(&buffer, GB_BLOCK, READ_BYTES) != 0) {
@@ -151,7 +151,7 @@ int gb_writer_rescue(struct goblin_writer *writer)
     (void)pthread_mutex_unlock(&store->rescue_lock);
     free(buffer);
     if (rc == 0) {
-        gb_writer_leave_room(writer);
+        gb_writer_abandon_extent(writer);
         /* The stream no longer keeps the failed segment from being emptied. */
         gb_store_wake(store, GB_SEALER | GB_CLEANER);
         gb_tally_add_shared(&store->tally, GB_COUNT_streams_rescued, 1);

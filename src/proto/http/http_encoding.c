@@ -13,7 +13,7 @@ static const char *const names[CODINGS] = {"gzip", "br", "zstd", "identity", "*"
 static enum preference parse_weight(struct gb_http_text text)
 {
     if (text.len < 3 || text.len > sizeof("q=0.000") - 1 ||
-        !gb_http_text_same_letters(text.at, "q=", 2) || (text.at[2] != '0' && text.at[2] != '1') ||
+        !gb_http_text_equal_nocase(text.at, "q=", 2) || (text.at[2] != '0' && text.at[2] != '1') ||
         (text.len > 3 && text.at[3] != '.')) {
         return REFUSED;
     }

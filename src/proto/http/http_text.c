@@ -29,7 +29,7 @@ bool gb_http_text_equal(struct gb_http_text a, struct gb_http_text b)
     return a.len == b.len && (a.len == 0 || memcmp(a.at, b.at, a.len) == 0);
 }
 
-bool gb_http_text_same_letters(const char *a, const char *b, size_t len)
+bool gb_http_text_equal_nocase(const char *a, const char *b, size_t len)
 {
     for (size_t i = 0; i < len; i++) {
         if (a[i] != b[i] && gb_http_text_lower(a[i]) != gb_http_text_lower(b[i])) {

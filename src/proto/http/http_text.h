@@ -42,10 +42,10 @@ bool gb_http_text_is_token(struct gb_http_text text);
 
 /* These compare texts: the first exactly, the other two ignoring the case of ASCII letters. */
 bool gb_http_text_equal(struct gb_http_text a, struct gb_http_text b);
-bool gb_http_text_same_letters(const char *a, const char *b, size_t len);
+bool gb_http_text_equal_nocase(const char *a, const char *b, size_t len);
 static inline bool gb_http_text_same_name(struct gb_http_text a, struct gb_http_text b)
 {
-    return a.len == b.len && gb_http_text_same_letters(a.at, b.at, a.len);
+    return a.len == b.len && gb_http_text_equal_nocase(a.at, b.at, a.len);
 }
 
 /* Returns the text without leading or trailing spaces and tabs. */

@@ -235,7 +235,7 @@ struct gb_kv_status {
     struct gb_kv_members members;
     uint64_t match_index[GB_KV_MEMBERS_MAX]; /* leader only: Raft's matchIndex */
     bool member_ready[GB_KV_MEMBERS_MAX];    /* leader only: has responded recently, and is ready */
-    struct gb_kv_sighting sightings[GB_KV_MEMBERS_MAX]; /* available on any node */
+    struct gb_kv_member_status member_status[GB_KV_MEMBERS_MAX]; /* available on any node */
 #define GB_X(name, help) uint64_t name;
     GB_KV_COUNTERS(GB_X)
     GB_KV_GAUGES(GB_X)

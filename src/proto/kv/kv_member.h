@@ -42,7 +42,7 @@ enum gb_kv_admin_kind {
     GB_KV_ADMIN_DEMOTE,
     GB_KV_ADMIN_REMOVE,
     GB_KV_ADMIN_TRANSFER, /* transfer leadership to `member.id`; 0: to any ready voter */
-    GB_KV_ADMIN_FLOOR,    /* sync this node's data, so that its journal can be trimmed */
+    GB_KV_ADMIN_SNAPSHOT, /* sync this node's data, so that its journal can be trimmed */
     /* Get a backup page from this node: the first, or the one `member.id` names. */
     GB_KV_ADMIN_BACKUP,
     GB_KV_ADMIN_READDRESS, /* change the addresses of `member.id` to those in `member` */
@@ -84,14 +84,14 @@ struct gb_kv_wait {
     enum gb_kv_wait_cause {
         GB_KV_WAIT_NONE,
         /* The member has not responded. */
-        GB_KV_WAIT_ANSWER,
-        GB_KV_WAIT_RIVAL, /* the member belongs to another cluster of the same name */
+        GB_KV_WAIT_RESPONSE,
+        GB_KV_WAIT_OTHER_CLUSTER, /* the member belongs to another cluster of the same name */
     } cause;
     uint64_t id; /* the member that the node waits for */
 };
 
 /* The status of a member, as seen by one node. */
-struct gb_kv_sighting {
+struct gb_kv_member_status {
     enum gb_kv_health health;
     bool has_lag;
     uint64_t lag; /* committed entries that the member lacks; valid if has_lag */

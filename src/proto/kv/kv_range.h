@@ -26,7 +26,7 @@ struct gb_kv_keys {
 
 struct gb_kv_range {
     struct gb_kv_keys keys;
-    uint32_t most_bytes; /* size limit of the response; the first key is returned regardless */
+    uint32_t max_bytes; /* size limit of the response; the first key is returned regardless */
     bool keys_only;
 };
 

@@ -48,10 +48,10 @@ static void add_wait_reason(struct gb_kv_verdict *verdict, const struct gb_kv_wa
 {
     char text[128];
     if (wait->cause != GB_KV_WAIT_NONE) {
-        (void)snprintf(text, sizeof(text), "this node founds no cluster while node %" PRIu64 " %s",
-                       wait->id,
-                       wait->cause == GB_KV_WAIT_RIVAL ? "belongs to another one of this name"
-                                                       : "has not answered");
+        (void)snprintf(
+            text, sizeof(text), "this node founds no cluster while node %" PRIu64 " %s", wait->id,
+            wait->cause == GB_KV_WAIT_OTHER_CLUSTER ? "belongs to another one of this name"
+                                                    : "has not answered");
         add_reason(verdict, text);
     }
 }
@@ -61,7 +61,7 @@ static void add_wait_reason(struct gb_kv_verdict *verdict, const struct gb_kv_wa
 static bool is_named_already(const struct gb_kv_status *status, uint64_t id)
 {
     for (unsigned i = 0; i < status->members.count; i++) {
-        enum gb_kv_health health = status->sightings[i].health;
+        enum gb_kv_health health = status->member_status[i].health;
         if (status->members.list[i].id == id) {
             return health != GB_KV_HEALTH_GOOD && health != GB_KV_HEALTH_UNKNOWN;
         }
@@ -82,9 +82,9 @@ static const char *misplaced_name(unsigned misplaced)
 static bool add_address_reasons(struct gb_kv_verdict *verdict, const struct gb_kv_status *status,
                                 unsigned i)
 {
-    const struct gb_kv_reach *reach = &status->sightings[i].reach;
+    const struct gb_kv_reach *reach = &status->member_status[i].reach;
     uint64_t id = status->members.list[i].id;
-    bool has_problem = status->sightings[i].health == GB_KV_HEALTH_MISADDRESSED;
+    bool has_problem = status->member_status[i].health == GB_KV_HEALTH_MISADDRESSED;
     char text[96];
     if (has_problem) {
         (void)snprintf(text, sizeof(text), "node %" PRIu64 " does not listen at its recorded %s",
@@ -109,7 +109,7 @@ static bool add_member_reasons(struct gb_kv_verdict *verdict, const struct gb_kv
 {
     bool has_problem = false;
     for (unsigned i = 0; i < status->members.count; i++) {
-        enum gb_kv_health health = status->sightings[i].health;
+        enum gb_kv_health health = status->member_status[i].health;
         uint64_t id = status->members.list[i].id;
         char text[64];
         if (health == GB_KV_HEALTH_GOOD || health == GB_KV_HEALTH_MISADDRESSED) {
@@ -131,7 +131,7 @@ static bool is_nearly_full(uint64_t used, uint64_t quota)
     return quota != 0 && used >= quota / 100 * FULL_PERCENT;
 }
 
-void gb_kv_verdict_reach(struct gb_kv_verdict *verdict, const struct gb_kv_status *status)
+void gb_kv_verdict_from_status(struct gb_kv_verdict *verdict, const struct gb_kv_status *status)
 {
     const char *own = own_problem(status);
     bool full = is_nearly_full(status->keys, status->quota_keys) ||

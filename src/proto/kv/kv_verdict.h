@@ -13,7 +13,7 @@ struct gb_kv_verdict {
     char reason[640]; /* may be empty; contains no user-supplied text, quote or backslash */
 };
 
-void gb_kv_verdict_reach(struct gb_kv_verdict *verdict, const struct gb_kv_status *status);
+void gb_kv_verdict_from_status(struct gb_kv_verdict *verdict, const struct gb_kv_status *status);
 const char *gb_kv_verdict_health_name(enum gb_kv_health health);
 
 #endif

@@ -101,12 +101,12 @@ struct gb_mc_request {
     /* M. For ms: S set, E add, A append, P prepend, R replace. For ma: I increment, D decrement.
      * Binary set, add and replace also have S, E and R. 0 for other requests. */
     char mode;
-    unsigned char words; /* words in the line, counting the verb */
+    unsigned char word_count; /* words in the line, counting the verb */
     /* The number of meta flags, and their letters in the order in which the client sent them. */
     unsigned char options;
     char order[GB_MC_OPTIONS_MAX];
     uint32_t client_flags;    /* stored with the object; F */
-    uint64_t given;           /* GB_MC_FLAG of each meta flag in the request */
+    uint64_t flag_bits;       /* GB_MC_FLAG of each meta flag in the request */
     struct gb_mc_text key;    /* after base64 decoding */
     struct gb_mc_text opaque; /* O, with its letter; the response repeats it */
     struct gb_mc_text rest;   /* commands without a key: the text after the verb */
@@ -123,7 +123,7 @@ struct gb_mc_request {
 /* Returns whether the request has the meta flag `letter`. */
 static inline bool gb_mc_has(const struct gb_mc_request *request, char letter)
 {
-    return (request->given & GB_MC_FLAG(letter)) != 0;
+    return (request->flag_bits & GB_MC_FLAG(letter)) != 0;
 }
 
 /* Returns whether the verb is a storage command, whose line is followed by a value. */

@@ -53,10 +53,10 @@ static struct gb_mc_text slabs_response(const struct gb_mc_request *request)
 {
     struct gb_mc_text rest = request->rest;
     struct gb_mc_text subcommand = gb_mc_next_word(&rest);
-    if (request->words == 4 && gb_mc_is(subcommand, "reassign")) {
+    if (request->word_count == 4 && gb_mc_is(subcommand, "reassign")) {
         return GB_MC_LITERAL("CLIENT_ERROR slab reassignment disabled");
     }
-    if (request->words >= 3 && gb_mc_is(subcommand, "automove")) {
+    if (request->word_count >= 3 && gb_mc_is(subcommand, "automove")) {
         return automove_response(rest);
     }
     return GB_MC_LITERAL("ERROR");
@@ -121,7 +121,7 @@ static struct gb_mc_text tuning_response(const struct gb_mc_request *request)
     struct gb_mc_text rest = request->rest;
     struct gb_mc_text name = gb_mc_next_word(&rest);
     for (size_t i = 0; i < sizeof(known) / sizeof(known[0]); i++) {
-        if (known[i].verb == request->verb && request->words >= known[i].words &&
+        if (known[i].verb == request->verb && request->word_count >= known[i].words &&
             gb_mc_is(name, known[i].name)) {
             return GB_MC_LITERAL("OK");
         }
@@ -133,11 +133,11 @@ static struct gb_mc_text crawler_response(const struct gb_mc_request *request)
 {
     struct gb_mc_text rest = request->rest;
     struct gb_mc_text subcommand = gb_mc_next_word(&rest);
-    if (request->words == 2 &&
+    if (request->word_count == 2 &&
         (gb_mc_is(subcommand, "enable") || gb_mc_is(subcommand, "disable"))) {
         return GB_MC_LITERAL("OK");
     }
-    if (request->words != 3) {
+    if (request->word_count != 3) {
         return GB_MC_LITERAL("ERROR");
     }
     if (gb_mc_is(subcommand,
@@ -161,7 +161,7 @@ bool gb_mc_admin_dumps(const struct gb_mc_request *request, bool *mgdump,
     struct gb_mc_text rest = request->rest;
     struct gb_mc_text subcommand = gb_mc_next_word(&rest);
     *mgdump = gb_mc_is(subcommand, "mgdump");
-    if (request->verb != GB_MC_LRU_CRAWLER || request->words != 3 ||
+    if (request->verb != GB_MC_LRU_CRAWLER || request->word_count != 3 ||
         (!*mgdump && !gb_mc_is(subcommand, "metadump"))) {
         return false;
     }
@@ -279,7 +279,7 @@ void gb_mc_admin_stats(const struct gb_mc_request *request, struct gb_mc_stats_r
     } else if (text && gb_mc_is(word, "extstore")) {
         accept_stats(stats, GB_MC_LITERAL("END"));
     } else if (text && gb_mc_is(word, "cachedump")) {
-        parse_cachedump(request->words, rest, stats);
+        parse_cachedump(request->word_count, rest, stats);
     } else {
         refuse_stats(stats, GB_MC_LITERAL("ERROR"));
     }
@@ -304,8 +304,8 @@ int gb_mc_admin_topics(const struct gb_mc_request *request, unsigned *topics)
     };
     enum { KNOWN = sizeof(known) / sizeof(known[0]) };
     struct gb_mc_text rest = request->rest;
-    *topics = request->words == 1 ? GB_MC_WATCH_FETCHERS : 0;
-    for (unsigned word_at = 1; word_at < request->words; word_at++) {
+    *topics = request->word_count == 1 ? GB_MC_WATCH_FETCHERS : 0;
+    for (unsigned word_at = 1; word_at < request->word_count; word_at++) {
         struct gb_mc_text word = gb_mc_next_word(&rest);
         size_t i = 0;
         while (i < KNOWN && !gb_mc_is(word, known[i].word)) {

@@ -142,7 +142,7 @@ static void parse_delta_extras(struct gb_mc_request *request, const char *extras
     if (load32(extras + 16) != UINT32_MAX) {
         request->initial = load64(extras + 8);
         request->vivify_s = load32(extras + 16);
-        request->given |= GB_MC_FLAG('N');
+        request->flag_bits |= GB_MC_FLAG('N');
         request->order[request->options++] = 'N';
     }
 }
@@ -158,8 +158,8 @@ static void fill_request(struct gb_mc_request *request, const struct opcode *opc
     *((opcode->shape & ARGUMENT) != 0 ? &request->rest : &request->key) = key;
     request->size = lengths.body - lengths.extras - lengths.key;
     request->cas = load64(header + 16);
-    request->given = (request->cas != 0 ? GB_MC_FLAG('C') : 0) |
-                     ((opcode->shape & ECHO_KEY) != 0 ? GB_MC_FLAG('k') : 0);
+    request->flag_bits = (request->cas != 0 ? GB_MC_FLAG('C') : 0) |
+                         ((opcode->shape & ECHO_KEY) != 0 ? GB_MC_FLAG('k') : 0);
     /* The length of the extras identifies their layout. */
     if (lengths.extras == 4) {
         request->exptime_s = load32(extras);
@@ -179,7 +179,7 @@ static size_t reject_and_close(struct gb_mc_event *event, enum gb_mc_status stat
     return 0;
 }
 
-size_t gb_mc_binary_read(const char *data, size_t len, struct gb_mc_event *event)
+size_t gb_mc_binary_parse(const char *data, size_t len, struct gb_mc_event *event)
 {
     struct gb_mc_request *request = &event->request;
     if (len > 0 && (unsigned char)data[0] != GB_MC_BINARY_MAGIC) {

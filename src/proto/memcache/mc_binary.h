@@ -59,7 +59,7 @@ struct gb_mc_text gb_mc_binary_status_text(enum gb_mc_status status);
 /* Parses a packet up to its value into a zeroed event, and returns the bytes consumed. The event
  * stays GB_MC_MORE until header, extras and key have all arrived. An unknown opcode yields
  * GB_MC_REFUSED, and a malformed packet GB_MC_CLOSE. */
-size_t gb_mc_binary_read(const char *data, size_t len, struct gb_mc_event *event);
+size_t gb_mc_binary_parse(const char *data, size_t len, struct gb_mc_event *event);
 
 /* Like gb_mc_parser_peek, for input that starts with a packet. */
 size_t gb_mc_binary_peek(const char *data, size_t len, struct gb_mc_text *keys, size_t max_keys,

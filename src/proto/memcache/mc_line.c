@@ -64,7 +64,7 @@ static bool parse_key(const struct gb_mc_line *line, struct gb_mc_event *event)
 
 /* Reads the length as a 32-bit number, as memcached does, unless the server accepts longer values
  * than memcached. Then all 64 bits count. */
-int gb_mc_line_size(const struct gb_mc_line *line, struct gb_mc_text word, uint64_t *size)
+int gb_mc_line_parse_size(const struct gb_mc_line *line, struct gb_mc_text word, uint64_t *size)
 {
     if (line->value_max > GB_MC_VALUE_MAX) {
         return gb_mc_read_unsigned(word, line->value_max, size);
@@ -88,7 +88,7 @@ static void parse_store(const struct gb_mc_line *line, struct gb_mc_event *event
     }
     bool bad = gb_mc_read_unsigned32(line->words[2], &request->client_flags) < 0 ||
                gb_mc_read_signed32(line->words[3], &request->exptime_s) < 0 ||
-               gb_mc_line_size(line, line->words[4], &request->size) < 0;
+               gb_mc_line_parse_size(line, line->words[4], &request->size) < 0;
     if (!bad && request->verb == GB_MC_CAS) {
         bad = gb_mc_read_unsigned(line->words[5], UINT64_MAX, &request->cas) < 0;
     }
@@ -192,7 +192,7 @@ static parse_fn *find_parser(enum gb_mc_verb verb)
     case GB_MC_MD:
     case GB_MC_MA:
     case GB_MC_ME:
-        return gb_mc_meta_read;
+        return gb_mc_meta_parse;
     case GB_MC_TOUCH:
         return parse_touch;
     case GB_MC_DELETE:
@@ -231,7 +231,7 @@ static bool is_http(const struct gb_mc_line *line)
            memcmp(last.data, "HTTP/", 5) == 0;
 }
 
-void gb_mc_line_read(const struct gb_mc_line *line, struct gb_mc_event *event)
+void gb_mc_line_parse(const struct gb_mc_line *line, struct gb_mc_event *event)
 {
     const struct command *command = line->count > 0 ? find_command(line->words[0]) : NULL;
     if (command == NULL && line->count > 0 && is_http(line)) {
@@ -244,7 +244,7 @@ void gb_mc_line_read(const struct gb_mc_line *line, struct gb_mc_event *event)
     }
     event->kind = GB_MC_REQUEST;
     event->request.verb = (enum gb_mc_verb)(command - commands);
-    event->request.words = (unsigned char)line->count;
+    event->request.word_count = (unsigned char)line->count;
     parse_fn *parse = find_parser(event->request.verb);
     if (parse != NULL) {
         parse(line, event);

@@ -28,14 +28,14 @@ void gb_mc_line_split(struct gb_mc_line *line, const char *data, size_t len);
 /* Parses the line into event->request, which must be zeroed. Sets event->kind to GB_MC_REQUEST, to
  * GB_MC_REFUSED, or to GB_MC_CLOSE for an HTTP request. The keys of get, gets, gat and gats are
  * left to the caller. */
-void gb_mc_line_read(const struct gb_mc_line *line, struct gb_mc_event *event);
+void gb_mc_line_parse(const struct gb_mc_line *line, struct gb_mc_event *event);
 
 /* Parses the value length of a storage command.
  * Errors: -EINVAL, -ERANGE. */
-int gb_mc_line_size(const struct gb_mc_line *line, struct gb_mc_text word, uint64_t *size);
+int gb_mc_line_parse_size(const struct gb_mc_line *line, struct gb_mc_text word, uint64_t *size);
 
 /* Parses the arguments of mg, ms, md, ma or me, or refuses the line. The caller has set
  * event->request.verb. */
-void gb_mc_meta_read(const struct gb_mc_line *line, struct gb_mc_event *event);
+void gb_mc_meta_parse(const struct gb_mc_line *line, struct gb_mc_event *event);
 
 #endif

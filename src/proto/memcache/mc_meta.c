@@ -146,7 +146,7 @@ static void parse_flags(struct state *state, unsigned first)
             set_error(state, GB_MC_LITERAL("CLIENT_ERROR invalid flag"));
             return;
         }
-        request->given |= GB_MC_FLAG(letter);
+        request->flag_bits |= GB_MC_FLAG(letter);
         request->order[request->options++] = (char)letter;
         parse_flag(state, word);
     }
@@ -218,7 +218,7 @@ static void parse_options(const struct gb_mc_line *line, struct gb_mc_event *eve
     }
 }
 
-void gb_mc_meta_read(const struct gb_mc_line *line, struct gb_mc_event *event)
+void gb_mc_meta_parse(const struct gb_mc_line *line, struct gb_mc_event *event)
 {
     struct gb_mc_request *request = &event->request;
     bool is_ms = request->verb == GB_MC_MS;
@@ -233,7 +233,7 @@ void gb_mc_meta_read(const struct gb_mc_line *line, struct gb_mc_event *event)
         gb_mc_refuse(event, request->verb == GB_MC_MG
                                 ? GB_MC_LITERAL("CLIENT_ERROR options flags are too long")
                                 : GB_MC_LITERAL("CLIENT_ERROR options flags too long"));
-    } else if (is_ms && gb_mc_line_size(line, line->words[2], &request->size) < 0) {
+    } else if (is_ms && gb_mc_line_parse_size(line, line->words[2], &request->size) < 0) {
         gb_mc_refuse(event, GB_MC_LITERAL(GB_MC_BAD_LINE));
     } else {
         parse_options(line, event);

@@ -42,7 +42,7 @@ void gb_mc_parser_init(struct gb_mc_parser *parser, uint64_t value_max_bytes)
     *parser = (struct gb_mc_parser){.value_max = gb_max(value_max_bytes, GB_MC_VALUE_MAX)};
 }
 
-void gb_mc_parser_binary(struct gb_mc_parser *parser)
+void gb_mc_parser_set_binary(struct gb_mc_parser *parser)
 {
     parser->binary = true;
 }
@@ -50,7 +50,7 @@ void gb_mc_parser_binary(struct gb_mc_parser *parser)
 void gb_mc_parser_swallow(struct gb_mc_parser *parser)
 {
     GB_ASSERT(parser->mode == MODE_VALUE);
-    parser->left += gb_mc_parser_end_len(parser) - parser->ends;
+    parser->remaining += gb_mc_parser_terminator_len(parser) - parser->terminator_seen;
     parser->mode = MODE_SWALLOW;
 }
 
@@ -66,17 +66,17 @@ void gb_mc_parser_skip(struct gb_mc_parser *parser)
 void gb_mc_parser_taken(struct gb_mc_parser *parser)
 {
     GB_ASSERT(parser->mode == MODE_VALUE);
-    parser->left = 0;
+    parser->remaining = 0;
 }
 
-bool gb_mc_parser_end(struct gb_mc_parser *parser, const char *end)
+bool gb_mc_parser_finish_value(struct gb_mc_parser *parser, const char *end)
 {
-    GB_ASSERT(parser->mode == MODE_VALUE && parser->ends == 0);
+    GB_ASSERT(parser->mode == MODE_VALUE && parser->terminator_seen == 0);
     parser->mode = MODE_LINE;
     return parser->binary || (end[0] == '\r' && end[1] == '\n');
 }
 
-size_t gb_mc_parser_keys_end(struct gb_mc_parser *parser, const char *data, size_t len)
+size_t gb_mc_parser_finish_keys(struct gb_mc_parser *parser, const char *data, size_t len)
 {
     GB_ASSERT(parser->mode == MODE_KEYS);
     size_t end = len > 0 && data[0] == '\r' ? 1 : 0;
@@ -144,7 +144,7 @@ static size_t try_long_key_line(struct gb_mc_parser *parser, const char *data)
     if (line.count < 2 || line.words[0].data - data > LEADING_SPACES_MAX) {
         return 0;
     }
-    gb_mc_line_read(&line, &event);
+    gb_mc_line_parse(&line, &event);
     bool is_key_line = event.kind == GB_MC_REQUEST && is_retrieval(event.request.verb);
     size_t offset = is_key_line ? keys_offset(&line, event.request.verb) : 0;
     if (!is_key_line || offset >= KEYS_LINE_MAX) {
@@ -160,12 +160,12 @@ static void set_next_mode(struct gb_mc_parser *parser, const struct gb_mc_event 
     if (event->kind == GB_MC_CLOSE) {
         parser->mode = MODE_CLOSED;
     } else if (event->swallow > 0) {
-        parser->left = event->swallow;
+        parser->remaining = event->swallow;
         parser->mode = MODE_SWALLOW;
     } else if (event->kind == GB_MC_REQUEST && gb_mc_has_value(event->request.verb)) {
-        parser->left = event->request.size;
-        parser->ends = 0;
-        parser->ends_good = true;
+        parser->remaining = event->request.size;
+        parser->terminator_seen = 0;
+        parser->terminator_ok = true;
         parser->mode = MODE_VALUE;
     }
 }
@@ -195,7 +195,7 @@ static size_t parse_line(struct gb_mc_parser *parser, const char *data, size_t l
     line_len = strnlen(data, line_len); /* a NUL also ends the line */
     struct gb_mc_line line = {.value_max = parser->value_max};
     gb_mc_line_split(&line, data, line_len);
-    gb_mc_line_read(&line, event);
+    gb_mc_line_parse(&line, event);
     set_next_mode(parser, event);
     if (event->kind != GB_MC_REQUEST || !is_retrieval(event->request.verb)) {
         return used;
@@ -268,24 +268,25 @@ static size_t parse_key(struct gb_mc_parser *parser, const char *data, size_t le
 static size_t parse_value(struct gb_mc_parser *parser, const char *data, size_t len,
                           struct gb_mc_event *event)
 {
-    if (parser->left > 0) {
-        size_t piece = (size_t)gb_min(parser->left, len);
+    if (parser->remaining > 0) {
+        size_t piece = (size_t)gb_min(parser->remaining, len);
         if (piece > 0) {
             event->kind = GB_MC_VALUE;
             event->text = (struct gb_mc_text){data, piece};
-            parser->left -= piece;
+            parser->remaining -= piece;
         }
         return piece;
     }
     size_t used = 0;
-    while (used < len && parser->ends < gb_mc_parser_end_len(parser)) {
-        parser->ends_good = parser->ends_good && data[used] == "\r\n"[parser->ends];
-        parser->ends++;
+    while (used < len && parser->terminator_seen < gb_mc_parser_terminator_len(parser)) {
+        parser->terminator_ok =
+            parser->terminator_ok && data[used] == "\r\n"[parser->terminator_seen];
+        parser->terminator_seen++;
         used++;
     }
-    if (parser->ends == gb_mc_parser_end_len(parser)) {
+    if (parser->terminator_seen == gb_mc_parser_terminator_len(parser)) {
         event->kind = GB_MC_VALUE_END;
-        event->good = parser->ends_good;
+        event->good = parser->terminator_ok;
         parser->mode = MODE_LINE;
     }
     return used;
@@ -296,9 +297,9 @@ static size_t parse_value(struct gb_mc_parser *parser, const char *data, size_t 
 static size_t skip_input(struct gb_mc_parser *parser, const char *data, size_t len)
 {
     if (parser->mode == MODE_SWALLOW) {
-        size_t piece = (size_t)gb_min(parser->left, len);
-        parser->left -= piece;
-        parser->mode = parser->left == 0 ? MODE_LINE : MODE_SWALLOW;
+        size_t piece = (size_t)gb_min(parser->remaining, len);
+        parser->remaining -= piece;
+        parser->mode = parser->remaining == 0 ? MODE_LINE : MODE_SWALLOW;
         return piece;
     }
     const char *newline = len > 0 ? memchr(data, '\n', len) : NULL;
@@ -325,7 +326,7 @@ size_t gb_mc_parse(struct gb_mc_parser *parser, const char *data, size_t len,
         used = skip_input(parser, data, len);
     }
     if (parser->mode == MODE_LINE && parser->binary) {
-        used += gb_mc_binary_read(data + used, len - used, event);
+        used += gb_mc_binary_parse(data + used, len - used, event);
         set_next_mode(parser, event);
         return used;
     }

@@ -50,14 +50,14 @@ struct gb_mc_event {
  * by restoring a copy. */
 struct gb_mc_parser {
     uint64_t value_max;
-    uint64_t left; /* bytes of the value still to deliver, or bytes still to skip */
+    uint64_t remaining; /* bytes of the value still to deliver, or bytes still to skip */
     /* The expiry time and verb of the current key line, repeated in the request for each key. */
     int64_t exptime_s;
     enum gb_mc_verb verb;
     unsigned char mode;
-    unsigned char ends; /* bytes of the value's \r\n consumed so far */
-    bool ends_good;     /* those bytes were correct */
-    bool any_key;       /* the current key line has had at least one key */
+    unsigned char terminator_seen; /* bytes of the value's \r\n consumed so far */
+    bool terminator_ok;            /* those bytes were correct */
+    bool any_key;                  /* the current key line has had at least one key */
     bool binary;
 };
 
@@ -66,7 +66,7 @@ struct gb_mc_parser {
 void gb_mc_parser_init(struct gb_mc_parser *parser, uint64_t value_max_bytes);
 
 /* Switches to the binary protocol. Call before parsing the first byte. */
-void gb_mc_parser_binary(struct gb_mc_parser *parser);
+void gb_mc_parser_set_binary(struct gb_mc_parser *parser);
 
 /* Parses the next event from `data` and returns the number of bytes consumed. That number can be
  * nonzero with GB_MC_MORE, when bytes were skipped. After GB_MC_CLOSE nothing more is consumed. */
@@ -81,7 +81,7 @@ void gb_mc_parser_swallow(struct gb_mc_parser *parser);
 void gb_mc_parser_skip(struct gb_mc_parser *parser);
 
 /* Returns the length of a value's terminator: 2 for \r\n, or 0 in the binary protocol. */
-static inline size_t gb_mc_parser_end_len(const struct gb_mc_parser *parser)
+static inline size_t gb_mc_parser_terminator_len(const struct gb_mc_parser *parser)
 {
     return parser->binary ? 0 : 2;
 }
@@ -91,11 +91,11 @@ void gb_mc_parser_taken(struct gb_mc_parser *parser);
 
 /* Ends a value that the caller has consumed together with its terminator, which is at `end`.
  * Returns whether the terminator is correct. The binary protocol ignores `end`. */
-bool gb_mc_parser_end(struct gb_mc_parser *parser, const char *end);
+bool gb_mc_parser_finish_value(struct gb_mc_parser *parser, const char *end);
 
 /* Consumes the line ending if it directly follows the key that was just parsed, and returns its
  * length; there is then no GB_MC_KEYS_END event. Returns 0 otherwise. */
-size_t gb_mc_parser_keys_end(struct gb_mc_parser *parser, const char *data, size_t len);
+size_t gb_mc_parser_finish_keys(struct gb_mc_parser *parser, const char *data, size_t len);
 
 /*
  * Scans ahead for the keys that the commands in `data` will read or write, without changing the

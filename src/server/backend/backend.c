@@ -75,7 +75,7 @@ static void run_change(struct gb_job *job)
 static void on_change_listed(struct gb_waiter *waiter)
 {
     struct gb_change *change =
-        (struct gb_change *)(void *)((char *)waiter - offsetof(struct gb_change, listed));
+        (struct gb_change *)(void *)((char *)waiter - offsetof(struct gb_change, listing_waiter));
     change->done(change);
 }
 
@@ -84,7 +84,7 @@ static void end_change(struct gb_job *job)
 {
     struct gb_change *change = change_of(job);
     if (change->kind == GB_CHANGE_CLEAR) {
-        gb_local_watch_clear(gb_local_of(change->loop->backend), change->loop);
+        gb_local_schedule_clear(gb_local_of(change->loop->backend), change->loop);
     }
     change->done(change);
 }
@@ -110,8 +110,9 @@ static int change(struct gb_backend *backend, struct gb_loop *loop, struct gb_ch
         if (change->result != -EAGAIN) {
             /* Finished. Delay the acknowledgement until the change is on the change list
              * (docs/adr/0031), unless the caller does that itself. */
-            change->listed = (struct gb_waiter){.wake = on_change_listed};
-            bool unlisted = !change->holds_output && gb_loop_await_listing(loop, &change->listed);
+            change->listing_waiter = (struct gb_waiter){.wake = on_change_listed};
+            bool unlisted =
+                !change->awaits_listing && gb_loop_await_listing(loop, &change->listing_waiter);
             return unlisted ? GB_PENDING : change->result;
         }
     }
@@ -143,7 +144,7 @@ static int stat_object(struct gb_backend *backend, struct gb_loop *loop, struct 
 static void destroy(struct gb_backend *backend)
 {
     struct gb_local *local = gb_local_of(backend);
-    GB_ASSERT(local->active == 0 && local->line.next == &local->line);
+    GB_ASSERT(local->active == 0 && local->queue.next == &local->queue);
     gb_spool_close(&local->spool);
     (void)pthread_mutex_destroy(&local->clear.lock);
     (void)pthread_mutex_destroy(&local->lock);
@@ -177,12 +178,12 @@ int gb_backend_create_local(struct gb_backend **out, const struct gb_backend_loc
     /* The engine has write blocks for about 24 writers, and for one more with each 16 MiB of memory
      * above 512 MiB. Keep the number of direct streams (backend_stream.c) below that. */
     uint64_t affordable = gb_max(16, stats.memory_budget_bytes / (32 * GB_MIB));
-    local->streams_most = options->streams;
-    local->direct_most = (unsigned)gb_min((options->streams + 1) / 2, affordable);
+    local->streams_max = options->streams;
+    local->direct_max = (unsigned)gb_min((options->streams + 1) / 2, affordable);
     gb_spool_open(&local->spool, options->spool_dir, stats.disk_bytes / 4);
     local->durability = options->durability == GOBLIN_DURABILITY_DEFAULT ? GOBLIN_DURABILITY_NONE
                                                                          : options->durability;
-    local->line.next = local->line.prev = &local->line;
+    local->queue.next = local->queue.prev = &local->queue;
     (void)pthread_mutex_init(&local->lock, NULL);
     (void)pthread_mutex_init(&local->clear.lock, NULL);
     *out = &local->backend;
@@ -318,6 +319,7 @@ bool gb_backend_is_unavailable(int code)
 bool gb_backend_is_visible(struct gb_backend *backend, struct goblin_slice key,
                            struct goblin_info *info)
 {
-    return gb_backend_is_replicated(backend) ? backend->ops->replicated->visible(backend, key, info)
-                                             : !gb_clear_note_is(key.data, key.len, info->marks);
+    return gb_backend_is_replicated(backend)
+               ? backend->ops->replicated->visible(backend, key, info)
+               : !gb_clear_note_matches(key.data, key.len, info->marks);
 }

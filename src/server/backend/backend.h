@@ -58,7 +58,7 @@ struct gb_change {
     bool keeps_expiry;
     /* The caller itself holds back its response until the change is on the change list
      * (gb_conn_await_listing), so the backend does not wait for that. */
-    bool holds_output;
+    bool awaits_listing;
     /* Called on completion, only if gb_backend_change returned GB_PENDING. */
     void (*done)(struct gb_change *change);
     void *arg;
@@ -69,7 +69,7 @@ struct gb_change {
 
     struct gb_loop *loop; /* This and the following members are private to the backend. */
     struct gb_job job;
-    struct gb_waiter listed;
+    struct gb_waiter listing_waiter;
 };
 
 /* Starts a change. If it finishes at once, returns its result or error, which is also in
@@ -105,8 +105,8 @@ struct gb_edit_rule {
     uint64_t amount; /* the number to add or subtract */
     /* The bytes to append or prepend; also the value of an object that the edit creates. */
     struct goblin_slice piece;
-    uint64_t if_version;     /* the version that the object must have; 0: any */
-    uint64_t old_bytes_most; /* a longer old value is left to `decide` */
+    uint64_t if_version;    /* the version that the object must have; 0: any */
+    uint64_t old_bytes_max; /* a longer old value is left to `decide` */
     /* Set the expiry to expires_ms. If false, the object keeps its expiry. */
     bool sets_expiry;
     int64_t expires_ms;
@@ -123,7 +123,7 @@ struct gb_edit {
      * or a quarter of the network budget, whichever is larger. */
     uint64_t value_bytes;
 
-    bool holds_output;               /* as in struct gb_change */
+    bool awaits_listing;             /* as in struct gb_change */
     const struct gb_edit_rule *rule; /* may be NULL; must live until the edit has finished */
 
     /* Chooses the action; called once per attempt. `info` is NULL if the object does not exist.
@@ -196,8 +196,8 @@ struct gb_stream {
     /* This member and the next two are used only by the local backend. `usage` is an enum
      * stream_usage, `resume_state` the state of the call that waits for a writer, and `begun` is
      * set once a writer has been opened. */
-    uint8_t place;
-    uint8_t resumes;
+    uint8_t usage;
+    uint8_t resume_state;
     bool begun;
     bool aborted;
     bool counted;

@@ -113,8 +113,8 @@ static void end_tick(struct gb_job *job)
 {
     struct gb_local *local = local_of(job, offsetof(struct gb_local, clear.job));
     struct gb_loop *loop = local->clear.loop;
-    atomic_store(&local->clear.watched, false);
-    gb_local_watch_clear(local, loop);
+    atomic_store(&local->clear.scheduled, false);
+    gb_local_schedule_clear(local, loop);
 }
 
 /* Hands a tick to a worker, because clearing and writing the note block. */
@@ -127,11 +127,11 @@ static void on_timer(struct gb_deadline *deadline)
     gb_work_submit(local->work, clear->loop, &clear->job);
 }
 
-void gb_local_watch_clear(struct gb_local *local, struct gb_loop *loop)
+void gb_local_schedule_clear(struct gb_local *local, struct gb_loop *loop)
 {
     struct gb_local_clear *clear = &local->clear;
     int64_t at_ms = atomic_load(&clear->at_ms);
-    if (at_ms == 0 || atomic_exchange(&clear->watched, true)) {
+    if (at_ms == 0 || atomic_exchange(&clear->scheduled, true)) {
         return;
     }
     int64_t left_ms = at_ms - loop->wall_ms;
@@ -155,7 +155,7 @@ int gb_backend_resume(struct gb_loop *loop, struct goblin_error *error)
         gb_explain_set(error, "resume a delayed flush_all: %s", goblin_strerror(result));
         return result;
     }
-    gb_local_watch_clear(local, loop);
+    gb_local_schedule_clear(local, loop);
     return GOBLIN_OK;
 }
 

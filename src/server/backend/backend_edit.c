@@ -162,7 +162,7 @@ static void reserve_buffer(struct gb_edit_work *work, size_t bytes)
     work->capacity = bytes;
     if (bytes > 0 && !gb_limits_take(work->loop->limits, bytes)) {
         work->waiter.wake = on_budget_available;
-        gb_loop_wait(&work->loop->bytes_line, &work->waiter);
+        gb_loop_wait(&work->loop->memory_queue, &work->waiter);
         return;
     }
     work->bytes = bytes > 0 ? malloc(bytes) : NULL;
@@ -225,7 +225,7 @@ static void submit_read(struct gb_edit_work *work)
     if (rc == -EAGAIN) {
         gb_metrics_add(work->loop->metrics, GB_METRICS_waits_request, 1);
         work->waiter.wake = on_reader_available;
-        gb_loop_wait(&work->loop->request_line, &work->waiter);
+        gb_loop_wait(&work->loop->reader_queue, &work->waiter);
     } else if (rc < 0) {
         work->after_read(work, rc);
     }
@@ -294,7 +294,7 @@ static void store_value(struct gb_edit_work *work, struct goblin_slice value)
         .value = value,
         .options = work->edit->options,
         .keeps_expiry = keeps_expiry(work),
-        .holds_output = work->edit->holds_output,
+        .awaits_listing = work->edit->awaits_listing,
         .done = on_change_done,
         .arg = work,
     };

@@ -19,7 +19,7 @@ struct gb_local_clear {
 
     /* Set while a loop runs the timer; that loop owns the following members. Accesses to this flag
      * and to at_ms are sequentially consistent. */
-    _Atomic bool watched;
+    _Atomic bool scheduled;
     struct gb_loop *loop;
     struct gb_deadline tick;
     struct gb_job job;
@@ -33,17 +33,17 @@ struct gb_local {
     struct gb_work *work;
     enum goblin_durability durability; /* for changes that specify GOBLIN_DURABILITY_DEFAULT */
     /* Limit on `active`. */
-    unsigned streams_most;
-    unsigned direct_most; /* limit on `direct` */
+    unsigned streams_max;
+    unsigned direct_max; /* limit on `direct` */
     struct gb_spool spool;
     struct gb_local_clear clear;
 
     /* Guards the following members. Only the lock of gb_work may be taken while it is held. */
     pthread_mutex_t lock;
-    unsigned active;       /* streams that have a writer, or are about to get one */
-    unsigned direct;       /* active streams that keep their writer while their bytes arrive */
-    unsigned waiting;      /* streams that are in the queue, or are collecting in the spool */
-    struct gb_stream line; /* head of the circular list of streams that wait for a writer */
+    unsigned active;        /* streams that have a writer, or are about to get one */
+    unsigned direct;        /* active streams that keep their writer while their bytes arrive */
+    unsigned waiting;       /* streams that are in the queue, or are collecting in the spool */
+    struct gb_stream queue; /* head of the circular list of streams that wait for a writer */
 };
 
 static inline struct gb_local *gb_local_of(struct gb_backend *backend)
@@ -56,7 +56,7 @@ static inline struct gb_local *gb_local_of(struct gb_backend *backend)
 int gb_local_clear(struct gb_local *local, int64_t at_ms);
 /* Starts the timer of a pending clear on `loop`, unless some loop runs it already. Call after
  * gb_local_clear. Threads: that of `loop`. */
-void gb_local_watch_clear(struct gb_local *local, struct gb_loop *loop);
+void gb_local_schedule_clear(struct gb_local *local, struct gb_loop *loop);
 
 /* The remaining functions are the local backend's methods in struct gb_backend_ops. */
 int gb_local_edit(struct gb_backend *backend, struct gb_loop *loop, struct gb_edit *edit);

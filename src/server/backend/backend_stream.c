@@ -69,10 +69,10 @@ static void end_begin(struct gb_job *job);
 /* Changes a stream's usage and updates the counters to match. */
 static void set_usage_locked(struct gb_local *local, struct gb_stream *stream, uint8_t usage)
 {
-    local->waiting -= stream->place == USAGE_WAITING;
-    local->direct -= stream->place == USAGE_DIRECT;
-    local->active -= stream->place >= USAGE_DIRECT;
-    stream->place = usage;
+    local->waiting -= stream->usage == USAGE_WAITING;
+    local->direct -= stream->usage == USAGE_DIRECT;
+    local->active -= stream->usage >= USAGE_DIRECT;
+    stream->usage = usage;
     local->waiting += usage == USAGE_WAITING;
     local->direct += usage == USAGE_DIRECT;
     local->active += usage >= USAGE_DIRECT;
@@ -80,7 +80,7 @@ static void set_usage_locked(struct gb_local *local, struct gb_stream *stream, u
 
 static void enqueue_locked(struct gb_local *local, struct gb_stream *stream, bool at_front)
 {
-    struct gb_stream *before = at_front ? &local->line : local->line.prev;
+    struct gb_stream *before = at_front ? &local->queue : local->queue.prev;
     stream->prev = before;
     stream->next = before->next;
     before->next->prev = stream;
@@ -100,15 +100,15 @@ static void dequeue_locked(struct gb_stream *stream)
  * from the limit on direct streams. */
 static bool may_start_locked(const struct gb_local *local, const struct gb_stream *stream)
 {
-    return local->active < local->streams_most &&
-           (stream->resumes == STATE_COMMITTING || local->direct < local->direct_most);
+    return local->active < local->streams_max &&
+           (stream->resume_state == STATE_COMMITTING || local->direct < local->direct_max);
 }
 
 /* Counts the stream as active, and has a worker open its writer. */
 static void start_locked(struct gb_local *local, struct gb_stream *stream)
 {
     set_usage_locked(local, stream,
-                     stream->resumes == STATE_COMMITTING ? USAGE_COPYING : USAGE_DIRECT);
+                     stream->resume_state == STATE_COMMITTING ? USAGE_COPYING : USAGE_DIRECT);
     stream->state = STATE_BEGINNING;
     stream->job.run = run_begin;
     stream->job.done = end_begin;
@@ -118,7 +118,7 @@ static void start_locked(struct gb_local *local, struct gb_stream *stream)
 /* Starts the first queued stream that the limits allow, if there is one. */
 static void start_next_locked(struct gb_local *local)
 {
-    for (struct gb_stream *next = local->line.next; next != &local->line; next = next->next) {
+    for (struct gb_stream *next = local->queue.next; next != &local->queue; next = next->next) {
         if (may_start_locked(local, next)) {
             dequeue_locked(next);
             start_locked(local, next);
@@ -132,7 +132,7 @@ static void finish_stream(struct gb_stream *stream)
 {
     struct gb_local *local = local_of(stream);
     (void)pthread_mutex_lock(&local->lock);
-    bool had_writer = stream->place >= USAGE_DIRECT;
+    bool had_writer = stream->usage >= USAGE_DIRECT;
     stream->state = STATE_FINISHED;
     set_usage_locked(local, stream, USAGE_NONE);
     if (had_writer) {
@@ -147,7 +147,7 @@ static void request_writer(struct gb_stream *stream, enum stream_state resume_st
 {
     struct gb_local *local = local_of(stream);
     (void)pthread_mutex_lock(&local->lock);
-    stream->resumes = (uint8_t)resume_state;
+    stream->resume_state = (uint8_t)resume_state;
     enqueue_locked(local, stream, false);
     start_next_locked(local);
     (void)pthread_mutex_unlock(&local->lock);
@@ -314,12 +314,12 @@ static void end_begin(struct gb_job *job)
         gb_metrics_add(stream->loop->metrics, GB_METRICS_waits_stream, 1);
     } else if (stream->aborted) {
         abort_now(stream);
-    } else if (stream->resumes == STATE_COMMITTING) {
+    } else if (stream->resume_state == STATE_COMMITTING) {
         /* A commit ends the stream even if the open or the copy failed. */
         submit_job(stream, stream->result < 0 ? run_abort : run_commit, end_commit);
-    } else if (stream->resumes == STATE_WRITING && stream->result >= 0) {
+    } else if (stream->resume_state == STATE_WRITING && stream->result >= 0) {
         submit_job(stream, run_write, end_write);
-    } else if (stream->resumes == STATE_WRITING || stream->result >= 0) {
+    } else if (stream->resume_state == STATE_WRITING || stream->result >= 0) {
         /* Report a write that failed, or a begin that succeeded. */
         end_write(job);
     } else {
@@ -336,14 +336,14 @@ void gb_local_stream_begin(struct gb_backend *backend, struct gb_loop *loop,
 {
     struct gb_local *local = gb_local_of(backend);
     uint64_t known_bytes = stream->size != GOBLIN_SIZE_UNKNOWN ? stream->size : 0;
-    stream->place = USAGE_NONE;
-    stream->resumes = STATE_NONE;
+    stream->usage = USAGE_NONE;
+    stream->resume_state = STATE_NONE;
     stream->begun = false;
     (void)pthread_mutex_lock(&local->lock);
-    bool must_wait = !may_start_locked(local, stream) || local->line.next != &local->line;
+    bool must_wait = !may_start_locked(local, stream) || local->queue.next != &local->queue;
     if (!must_wait) {
         start_locked(local, stream);
-    } else if (known_bytes < local->spool.most_bytes) {
+    } else if (known_bytes < local->spool.max_bytes) {
         set_usage_locked(local, stream, USAGE_WAITING);
         stream->state = STATE_BEGINNING;
         /* Use an empty job, because `done` must not run from within this call. */

@@ -40,24 +40,26 @@ static bool replace_buffer(struct gb_feed *feed, size_t wanted)
 
 static void arm_stall_timer(struct gb_feed *feed)
 {
-    feed->seen = feed->filled;
-    gb_loop_arm(feed->loop, &feed->rest, feed->loop->now_ms + feed->loop->limits->set.hold_ms);
+    feed->filled_when_armed = feed->filled;
+    gb_loop_arm(feed->loop, &feed->stall_timer,
+                feed->loop->now_ms + feed->loop->limits->set.hold_ms);
 }
 
 /* Checks the client's progress every limits.hold_ms. If the client has stalled, releases the large
  * buffer: by moving its contents to a small one if they fit, else by having the owner write it. */
 static void on_stall_timer(struct gb_deadline *deadline)
 {
-    struct gb_feed *feed = (void *)((char *)deadline - offsetof(struct gb_feed, rest));
+    struct gb_feed *feed = (void *)((char *)deadline - offsetof(struct gb_feed, stall_timer));
     if (feed->filled == feed->size) {
         return; /* the upload is waiting for the store, not for the client */
     }
-    if (feed->filled - feed->seen >= GB_LIMITS_PROGRESS_BYTES) {
+    if (feed->filled - feed->filled_when_armed >= GB_LIMITS_PROGRESS_BYTES) {
         arm_stall_timer(feed);
         return;
     }
-    if (feed->filled < GB_LIMITS_LEAST_BYTES) {
-        (void)replace_buffer(feed, GB_LIMITS_LEAST_BYTES); /* on failure the large buffer stays */
+    if (feed->filled < GB_LIMITS_BUFFER_MIN_BYTES) {
+        (void)replace_buffer(feed,
+                             GB_LIMITS_BUFFER_MIN_BYTES); /* on failure the large buffer stays */
         return;
     }
     feed->slow = true;
@@ -69,15 +71,15 @@ bool gb_feed_is_due(const struct gb_feed *feed)
     return feed->bytes != NULL && (feed->filled == feed->size || feed->slow);
 }
 
-size_t gb_feed_room(struct gb_feed *feed, uint64_t left, unsigned char **to)
+size_t gb_feed_space(struct gb_feed *feed, uint64_t left, unsigned char **to)
 {
     if (feed->bytes == NULL) {
         if (!replace_buffer(feed, (size_t)gb_min(feed->wanted, left))) {
             return 0;
         }
         feed->since_ms = feed->loop->now_ms;
-        if (feed->size > GB_LIMITS_LEAST_BYTES) {
-            feed->rest.fire = on_stall_timer;
+        if (feed->size > GB_LIMITS_BUFFER_MIN_BYTES) {
+            feed->stall_timer.fire = on_stall_timer;
             arm_stall_timer(feed);
         }
     }
@@ -95,7 +97,8 @@ void gb_feed_write(struct gb_feed *feed, struct gb_stream *stream)
     bool quick = feed->loop->now_ms - feed->since_ms < set->hold_ms;
     uint64_t growth = quick ? GROWTH : 1;
     uint64_t next = feed->slow ? 0 : feed->size * growth;
-    feed->wanted = (size_t)gb_min(gb_max(next, GB_LIMITS_LEAST_BYTES), (set->upload_bytes + 1) / 2);
+    feed->wanted =
+        (size_t)gb_min(gb_max(next, GB_LIMITS_BUFFER_MIN_BYTES), (set->upload_bytes + 1) / 2);
     gb_feed_stop(feed);
     feed->writing = feed->bytes;
     feed->writing_size = feed->size;
@@ -112,8 +115,8 @@ void gb_feed_written(struct gb_feed *feed)
 
 void gb_feed_stop(struct gb_feed *feed)
 {
-    if (gb_wheel_is_armed(&feed->rest)) {
-        gb_wheel_drop(&feed->loop->wheel, &feed->rest);
+    if (gb_wheel_is_armed(&feed->stall_timer)) {
+        gb_wheel_drop(&feed->loop->wheel, &feed->stall_timer);
     }
 }
 

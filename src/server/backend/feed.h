@@ -4,9 +4,9 @@
  *
  * The buffer size adapts to the client's speed. A buffer that fills within limits.hold_ms is
  * followed by a larger one, if the network budget can spare it. When the client stalls, the buffer
- * shrinks to GB_LIMITS_LEAST_BYTES; if it already holds too much for that, it becomes *due*, which
+ * shrinks to GB_LIMITS_BUFFER_MIN_BYTES; if it already holds too much for that, it becomes *due*, which
  * means that the owner must write it. A waiting upload therefore holds no more than
- * GB_LIMITS_LEAST_BYTES.
+ * GB_LIMITS_BUFFER_MIN_BYTES.
  *
  * Threads: the thread of the feed's loop.
  */
@@ -26,10 +26,10 @@ struct gb_feed {
     size_t filled; /* bytes in that buffer; the owner adds the number that it has put there */
     unsigned char *writing; /* the buffer being written to the stream; NULL: none */
     size_t writing_size;
-    struct gb_deadline rest;
-    int64_t since_ms; /* when `bytes` was allocated */
-    size_t seen;      /* `filled` when stall_timer was last armed */
-    bool slow;        /* the client has stalled, so `bytes` is due although it is not full */
+    struct gb_deadline stall_timer;
+    int64_t since_ms;         /* when `bytes` was allocated */
+    size_t filled_when_armed; /* `filled` when stall_timer was last armed */
+    bool slow; /* the client has stalled, so `bytes` is due although it is not full */
 };
 
 /* Returns whether the buffer must be written before more bytes are accepted. */
@@ -37,7 +37,7 @@ bool gb_feed_is_due(const struct gb_feed *feed);
 /* Sets *to to the free space of the buffer, which is allocated if necessary. `left` is the number
  * of bytes that the client has yet to send. Returns the length of the space, at most `left`, or 0
  * if there is no memory. Must not be called while the feed is due. */
-size_t gb_feed_room(struct gb_feed *feed, uint64_t left, unsigned char **to);
+size_t gb_feed_space(struct gb_feed *feed, uint64_t left, unsigned char **to);
 /* Writes the filled bytes to the stream. When the stream has finished that write, call
  * gb_feed_written, which frees the buffer. */
 void gb_feed_write(struct gb_feed *feed, struct gb_stream *stream);

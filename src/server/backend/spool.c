@@ -13,7 +13,7 @@
 void gb_spool_open(struct gb_spool *spool, const char *dir, uint64_t max_bytes)
 {
     int fd = dir != NULL ? open(dir, O_TMPFILE | O_EXCL | O_RDWR | O_CLOEXEC, 0600) : -1;
-    *spool = (struct gb_spool){.fd = fd, .most_bytes = fd >= 0 ? max_bytes : 0};
+    *spool = (struct gb_spool){.fd = fd, .max_bytes = fd >= 0 ? max_bytes : 0};
     (void)pthread_mutex_init(&spool->lock, NULL);
 }
 
@@ -53,7 +53,7 @@ static bool add_slot_locked(struct gb_spool *spool, struct gb_spooled *bytes)
 static bool reserve(struct gb_spool *spool, struct gb_spooled *bytes, size_t len)
 {
     (void)pthread_mutex_lock(&spool->lock);
-    bool fits = spool->used_bytes + len <= spool->most_bytes;
+    bool fits = spool->used_bytes + len <= spool->max_bytes;
     while (fits && bytes->count * SLOT_BYTES < bytes->len + len) {
         fits = add_slot_locked(spool, bytes);
     }

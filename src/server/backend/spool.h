@@ -18,7 +18,7 @@
 struct gb_spool {
     int fd; /* -1: there is no spool */
     /* Limit on used_bytes; 0 if there is no spool. */
-    uint64_t most_bytes;
+    uint64_t max_bytes;
     pthread_mutex_t lock; /* guards the following members; a leaf lock */
     uint64_t used_bytes;
     uint32_t slot_count;

@@ -43,10 +43,10 @@ static int create_pools(struct gb_loop *loop)
     unsigned loops = loop->context->loop_count;
     uint64_t share = loop->limits->set.network_bytes / 32 / (loops == 0 ? 1 : loops);
     pools->scratch_bytes = (size_t)gb_min(
-        gb_max(loop->limits->set.network_bytes / 512, GB_CONN_SCRATCH_LEAST), GB_CONN_SCRATCH_MOST);
-    pools->blocks_most = (unsigned)gb_min(gb_max(share / GB_CONN_BLOCK_BYTES, 2), 256);
-    pools->sends_most =
-        (unsigned)gb_min(gb_max(share / GB_CONN_SEND_CHARGE, 16), GB_CONN_SENDS_KEPT);
+        gb_max(loop->limits->set.network_bytes / 512, GB_CONN_SCRATCH_MIN), GB_CONN_SCRATCH_MAX);
+    pools->blocks_max = (unsigned)gb_min(gb_max(share / GB_CONN_BLOCK_BYTES, 2), 256);
+    pools->sends_max =
+        (unsigned)gb_min(gb_max(share / GB_CONN_SEND_CHARGE, 16), GB_CONN_FREE_SENDS_MAX);
     return 0;
 }
 
@@ -94,13 +94,13 @@ static void destroy_pools(struct gb_loop *loop)
 /* Does the connection's next step: the handshake, a read, or an iteration over buffered input. */
 static void run_conn(struct gb_conn *conn, bool readable)
 {
-    gb_loop_idle_end(conn->loop, &conn->idler);
-    if (conn->shaking) {
-        gb_conn_tls_shake(conn);
+    gb_loop_idle_end(conn->loop, &conn->idle_entry);
+    if (conn->handshaking) {
+        gb_conn_tls_handshake(conn);
     } else if ((readable || gb_conn_tls_has_more(conn)) && gb_conn_wants_input(conn)) {
         gb_conn_read(conn);
     } else {
-        gb_conn_turn(conn);
+        gb_conn_run_iteration(conn);
     }
 }
 
@@ -182,10 +182,10 @@ static bool run_dirty(struct gb_loop *loop)
         conn->is_dirty = false;
         if (!conn->closed) {
             gb_conn_flush(conn);
-            if (gb_loop_is_wary(loop)) {
-                gb_conn_give_up_holds(conn);
+            if (gb_loop_has_slow_clients(loop)) {
+                gb_conn_release_holds(conn);
             }
-            gb_conn_settle(conn);
+            gb_conn_update_state(conn);
         }
         gb_conn_unref(conn);
         conn = next;
@@ -228,10 +228,10 @@ static void record_working_event(struct gb_conn *conn, int events)
 static void on_socket_event(uv_poll_t *poll, int status, int events)
 {
     struct gb_conn *conn = poll->data;
-    gb_loop_refresh(conn->loop);
+    gb_loop_update_time(conn->loop);
     /* See input_events for UV_PRIORITIZED. */
     if (status < 0 || (events & UV_PRIORITIZED) != 0) {
-        gb_conn_cut(conn, GB_CONN_END_client);
+        gb_conn_abort(conn, GB_CONN_END_client);
         return;
     }
     gb_conn_ref(conn);
@@ -264,7 +264,7 @@ static struct gb_conn *create_conn(struct gb_loop *loop, int fd, const struct gb
     conn->ops = ops;
     conn->fd = fd;
     conn->charge = bytes;
-    conn->begun_ms = conn->command_ms = loop->now_ms;
+    conn->progress_ms = conn->command_ms = loop->now_ms;
     if (tls != NULL && gb_conn_tls_open(conn, tls) < 0) {
         free(conn);
         return NULL;
@@ -294,7 +294,7 @@ static void start_conn(struct gb_conn *conn, const struct gb_listener *listener)
     }
     loop->conns = conn;
     if (conn->ops->on_open != NULL && conn->ops->on_open(conn) < 0) {
-        gb_conn_cut(conn, GB_CONN_END_session);
+        gb_conn_abort(conn, GB_CONN_END_session);
         return;
     }
     gb_conn_mark_ready(conn); /* starts polling; often the first command has already arrived */
@@ -306,7 +306,7 @@ int gb_conn_open(struct gb_loop *loop, const struct gb_listener *listener, int f
     struct gb_conn *conn = create_conn(loop, fd, ops, tls);
     if (conn == NULL) {
         (void)close(fd);
-        gb_limits_end(loop->limits, listener->number);
+        gb_limits_end_connection(loop->limits, listener->number);
         return -ENOMEM;
     }
     if (loop->limits->set.connections_uncharged) {
@@ -339,14 +339,14 @@ bool gb_conn_open_refused(struct gb_loop *loop, const struct gb_listener *listen
         return false;
     }
     GB_ASSERT(conn->charge == charge);
-    conn->place = GB_CONN_PLACE_REFUSED;
+    conn->slot = GB_CONN_SLOT_REFUSED;
     start_conn(conn, listener);
     return true;
 }
 
 bool gb_conn_is_refused(const struct gb_conn *conn)
 {
-    return conn->place == GB_CONN_PLACE_REFUSED;
+    return conn->slot == GB_CONN_SLOT_REFUSED;
 }
 
 void gb_conn_ref(struct gb_conn *conn)
@@ -376,16 +376,16 @@ void gb_conn_unref(struct gb_conn *conn)
 static void release_slot(struct gb_conn *conn)
 {
     GB_DEV_ASSERT(conn->closed);
-    if (conn->place == GB_CONN_PLACE_RELEASED) {
+    if (conn->slot == GB_CONN_SLOT_RELEASED) {
         return;
     }
     (void)close(conn->fd);
-    if (conn->place == GB_CONN_PLACE_REFUSED) {
+    if (conn->slot == GB_CONN_SLOT_REFUSED) {
         gb_limits_end_refusal(conn->loop->limits);
     } else {
-        gb_limits_end(conn->loop->limits, conn->listener->number);
+        gb_limits_end_connection(conn->loop->limits, conn->listener->number);
     }
-    conn->place = GB_CONN_PLACE_RELEASED;
+    conn->slot = GB_CONN_SLOT_RELEASED;
 }
 
 static void on_handle_closed(uv_handle_t *handle)
@@ -417,7 +417,7 @@ static void unlink_conn(struct gb_conn *conn)
     conn->next = conn->prev = NULL;
 }
 
-void gb_conn_cut(struct gb_conn *conn, enum gb_conn_end why)
+void gb_conn_abort(struct gb_conn *conn, enum gb_conn_end why)
 {
     if (conn->closed) {
         return;
@@ -440,10 +440,10 @@ void gb_conn_cut(struct gb_conn *conn, enum gb_conn_end why)
     gb_wheel_drop(&loop->wheel, &conn->input_deadline);
     gb_wheel_drop(&loop->wheel, &conn->stall_deadline);
     gb_wheel_drop(&loop->wheel, &conn->hold_deadline);
-    gb_wheel_drop(&loop->wheel, &conn->gather_deadline);
-    gb_loop_leave(&loop->bytes_line, &conn->waiter);
-    gb_loop_leave_listing(loop, &conn->listed);
-    gb_loop_idle_end(loop, &conn->idler);
+    gb_wheel_drop(&loop->wheel, &conn->buffer_deadline);
+    gb_loop_leave(&loop->memory_queue, &conn->memory_waiter);
+    gb_loop_leave_listing(loop, &conn->listing_waiter);
+    gb_loop_idle_end(loop, &conn->idle_entry);
     unlink_conn(conn);
     gb_conn_send_close(conn);
     (void)gb_conn_drop_pieces(conn, &conn->main);
@@ -451,7 +451,8 @@ void gb_conn_cut(struct gb_conn *conn, enum gb_conn_end why)
     gb_conn_upload_close(conn);
     /* Send the TLS close alert, except in the middle of a response: a truncated response must not
      * look complete. */
-    if (conn->tls != NULL && !conn->shaking && !conn->lingering && conn->stage != GB_CONN_WORKING) {
+    if (conn->tls != NULL && !conn->handshaking && !conn->lingering &&
+        conn->stage != GB_CONN_WORKING) {
         gb_tls_finish(conn->tls);
     }
     uv_close((uv_handle_t *)&conn->poll, on_handle_closed);
@@ -465,7 +466,7 @@ void gb_conn_cut(struct gb_conn *conn, enum gb_conn_end why)
 void gb_conn_finish(struct gb_conn *conn)
 {
     conn->finishing = true;
-    if (!conn->in_turn) {
+    if (!conn->in_iteration) {
         gb_conn_mark_dirty(conn);
     }
 }
@@ -481,13 +482,13 @@ void gb_conn_set_stage(struct gb_conn *conn, enum gb_conn_stage stage)
         conn->stage = stage;
         conn->seen = GB_CONN_SEEN_NOTHING;
         conn->command_ms = conn->loop->now_ms;
-        gb_conn_note_partial(conn);
+        gb_conn_update_partial(conn);
     }
 }
 
-void gb_conn_listen(struct gb_conn *conn)
+void gb_conn_set_push_only(struct gb_conn *conn)
 {
-    conn->listens = true;
+    conn->push_only = true;
 }
 
 /* ---- deciding whether to close, and which events to poll for -------------------------------- */
@@ -497,7 +498,7 @@ static bool is_quiet(const struct gb_conn *conn)
 {
     return conn->sends == NULL && conn->main.first == NULL && conn->pauses == 0 &&
            conn->stage != GB_CONN_WORKING && conn->upload == NULL && !gb_conn_tls_is_unsent(conn) &&
-           !gb_conn_is_held(conn);
+           !gb_conn_is_awaiting_listing(conn);
 }
 
 bool gb_conn_is_busy(const struct gb_conn *conn)
@@ -516,8 +517,8 @@ static bool should_close(const struct gb_conn *conn)
         return true;
     }
     /* Any remaining input is an incomplete command, or it would have been dispatched. */
-    bool stuck = !conn->is_ready && !conn->waiting && !gb_conn_can_take(conn);
-    return (conn->ended && stuck) ||
+    bool stuck = !conn->is_ready && !conn->awaits_memory && !gb_conn_can_dispatch(conn);
+    return (conn->input_ended && stuck) ||
            (conn->loop->draining && stuck && conn->len == 0 && conn->swallow == 0 &&
             conn->stage == GB_CONN_BETWEEN && !gb_conn_is_busy(conn));
 }
@@ -527,10 +528,10 @@ static void discard_input(uv_poll_t *poll, int status, int events)
 {
     (void)events;
     struct gb_conn *conn = poll->data;
-    char bytes[GB_CONN_SCRATCH_LEAST];
+    char bytes[GB_CONN_SCRATCH_MIN];
     ssize_t n = status < 0 ? 0 : recv(conn->fd, bytes, sizeof(bytes), 0);
     if (n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR)) {
-        gb_conn_cut(conn, GB_CONN_END_session);
+        gb_conn_abort(conn, GB_CONN_END_session);
     }
 }
 
@@ -546,7 +547,7 @@ static bool linger(struct gb_conn *conn)
     struct gb_loop *loop = conn->loop;
     bool unread = conn->stage == GB_CONN_RECEIVING;
     bool unsent = conn->ops->lingers && gb_conn_deadline_has_unsent(conn);
-    if (conn->ended || (loop->draining && !unsent)) {
+    if (conn->input_ended || (loop->draining && !unsent)) {
         return false;
     }
     if (conn->lingering) {
@@ -569,15 +570,15 @@ static bool linger(struct gb_conn *conn)
 /* Closes an idle connection to admit a new one. Returns false if input has arrived meanwhile. The
  * slot and the charge are released here, because the acceptor checks the limits again before libuv
  * has closed the handle. */
-static bool evict_idle(struct gb_idler *entry)
+static bool evict_idle(struct gb_idle_entry *entry)
 {
-    struct gb_conn *conn = (void *)((char *)entry - offsetof(struct gb_conn, idler));
-    GB_DEV_ASSERT(!conn->closed && conn->place == GB_CONN_PLACE_ADMITTED);
+    struct gb_conn *conn = (void *)((char *)entry - offsetof(struct gb_conn, idle_entry));
+    GB_DEV_ASSERT(!conn->closed && conn->slot == GB_CONN_SLOT_ADMITTED);
     char byte = 0;
     if (gb_conn_tls_has_more(conn) || recv(conn->fd, &byte, 1, MSG_PEEK) > 0) {
         return false;
     }
-    gb_conn_cut(conn, GB_CONN_END_evicted);
+    gb_conn_abort(conn, GB_CONN_END_evicted);
     release_slot(conn);
     release_charge(conn->loop, conn->charge);
     conn->charge = 0;
@@ -587,10 +588,10 @@ static bool evict_idle(struct gb_idler *entry)
 /* Adds the connection to the loop's idle list if it may be evicted now. */
 static void mark_if_idle(struct gb_conn *conn)
 {
-    if (conn->ops->evictable && conn->idler.next == NULL && conn->stage == GB_CONN_BETWEEN &&
-        conn->place == GB_CONN_PLACE_ADMITTED && conn->len == 0 && is_quiet(conn)) {
-        conn->idler.close = evict_idle;
-        gb_loop_idle_begin(conn->loop, &conn->idler);
+    if (conn->ops->evictable && conn->idle_entry.next == NULL && conn->stage == GB_CONN_BETWEEN &&
+        conn->slot == GB_CONN_SLOT_ADMITTED && conn->len == 0 && is_quiet(conn)) {
+        conn->idle_entry.close = evict_idle;
+        gb_loop_idle_begin(conn->loop, &conn->idle_entry);
     }
 }
 
@@ -615,24 +616,24 @@ static enum gb_conn_end close_reason(const struct gb_conn *conn)
     if (conn->finishing) {
         return GB_CONN_END_session;
     }
-    return conn->ended ? GB_CONN_END_client : GB_CONN_END_drained;
+    return conn->input_ended ? GB_CONN_END_client : GB_CONN_END_drained;
 }
 
-void gb_conn_settle(struct gb_conn *conn)
+void gb_conn_update_state(struct gb_conn *conn)
 {
     /* An iteration calls this function itself when it ends. */
-    if (conn->closed || conn->in_turn) {
+    if (conn->closed || conn->in_iteration) {
         return;
     }
     if (conn->lingering || should_close(conn)) {
         if (linger(conn)) {
             return;
         }
-        gb_conn_cut(conn, close_reason(conn));
+        gb_conn_abort(conn, close_reason(conn));
         return;
     }
     /* Input that is already buffered raises no socket event. */
-    if (gb_conn_can_take(conn) || (gb_conn_tls_has_more(conn) && gb_conn_wants_input(conn))) {
+    if (gb_conn_can_dispatch(conn) || (gb_conn_tls_has_more(conn) && gb_conn_wants_input(conn))) {
         gb_conn_mark_ready(conn);
     }
     mark_if_idle(conn);
@@ -647,7 +648,7 @@ void gb_conn_settle(struct gb_conn *conn)
                          : uv_poll_start(&conn->poll, events, on_socket_event);
     conn->events = events;
     if (rc < 0) {
-        gb_conn_cut(conn, GB_CONN_END_client);
+        gb_conn_abort(conn, GB_CONN_END_client);
     }
 }
 
@@ -658,14 +659,14 @@ static void drain_all(struct gb_loop *loop)
     struct gb_conn *next = NULL;
     for (struct gb_conn *conn = loop->conns; conn != NULL; conn = next) {
         next = conn->next;
-        gb_conn_settle(conn);
+        gb_conn_update_state(conn);
     }
 }
 
 static void abort_all(struct gb_loop *loop)
 {
     while (loop->conns != NULL) {
-        gb_conn_cut(loop->conns, GB_CONN_END_drained);
+        gb_conn_abort(loop->conns, GB_CONN_END_drained);
     }
 }
 
@@ -676,7 +677,7 @@ const struct gb_loop_conn_hooks gb_conn_hooks = {
     .run_dirty = run_dirty,
     .is_idle = is_idle,
     .drain_all = drain_all,
-    .cut_all = abort_all,
+    .abort_all = abort_all,
 };
 
 /* ---- getters -------------------------------------------------------------------------------- */

@@ -70,10 +70,10 @@ enum gb_conn_stage {
 
 /* The settings and callbacks of a session. Every callback but on_bytes may be NULL. */
 struct gb_conn_ops {
-    size_t state_bytes;     /* size of the zeroed per-connection state; see gb_conn_state */
-    unsigned turn_commands; /* commands per iteration; 0: the value in the limits */
-    bool lingers;           /* delay the close so that late input cannot reset unsent output */
-    bool evictable;         /* an idle connection may be closed to admit another */
+    size_t state_bytes;          /* size of the zeroed per-connection state; see gb_conn_state */
+    unsigned iteration_commands; /* commands per iteration; 0: the value in the limits */
+    bool lingers;                /* delay the close so that late input cannot reset unsent output */
+    bool evictable;              /* an idle connection may be closed to admit another */
 
     /* Starts the session, and may append a greeting. Returns GOBLIN_OK, or an error, which closes
      * the connection. */
@@ -158,10 +158,10 @@ void gb_conn_finish(struct gb_conn *conn);
 bool gb_conn_is_finishing(const struct gb_conn *conn);
 
 /* Marks the client as one that only receives events from now on, so its silence never times out. */
-void gb_conn_listen(struct gb_conn *conn);
+void gb_conn_set_push_only(struct gb_conn *conn);
 
 /* Closes the connection at once and counts the reason. Calls on_close before it returns. */
-void gb_conn_cut(struct gb_conn *conn, enum gb_conn_end why);
+void gb_conn_abort(struct gb_conn *conn, enum gb_conn_end why);
 
 /* A reference keeps the connection and its state in memory after it has closed. */
 void gb_conn_ref(struct gb_conn *conn);
@@ -183,11 +183,11 @@ bool gb_conn_await_line(struct gb_conn *conn, size_t max_len);
 
 /* Returns true if the client is slow or memory is short; call from on_bytes. The session should
  * then stream an incomplete value if it can, however short the value is. */
-bool gb_conn_is_cramped(const struct gb_conn *conn);
+bool gb_conn_should_stream(const struct gb_conn *conn);
 
 /* Returns whether another command directly preceded this one in the same iteration; for
  * on_bytes. */
-bool gb_conn_in_row(const struct gb_conn *conn);
+bool gb_conn_is_pipelined(const struct gb_conn *conn);
 
 /* Discards the next `len` bytes after those that on_bytes consumes. */
 void gb_conn_swallow(struct gb_conn *conn, uint64_t len);
@@ -240,7 +240,7 @@ void gb_conn_flush_soon(struct gb_conn *conn);
 /* Suspends all output until the store has put this loop's changes on its change list
  * (docs/adr/0031). Call after a change and before appending its response. Commands are still
  * processed, so the changes of a pipeline share one wait. */
-void gb_conn_hold_output(struct gb_conn *conn);
+void gb_conn_await_listing(struct gb_conn *conn);
 
 /* Returns true if too much output is unsent. A session that produces output without further
  * commands (listings, events) must then stop until on_drained. */

@@ -22,10 +22,10 @@
 static bool is_waiting_for_server(const struct gb_conn *conn)
 {
     bool upload_waits = conn->upload != NULL && !gb_conn_wants_input(conn);
-    return !conn->shaking &&
-           (conn->sends != NULL || conn->main.first != NULL || conn->waiting || upload_waits ||
-            (conn->pauses > 0 && conn->upload == NULL) || conn->is_ready || conn->listens ||
-            conn->stage == GB_CONN_WORKING || gb_conn_is_busy(conn));
+    return !conn->handshaking &&
+           (conn->sends != NULL || conn->main.first != NULL || conn->awaits_memory ||
+            upload_waits || (conn->pauses > 0 && conn->upload == NULL) || conn->is_ready ||
+            conn->push_only || conn->stage == GB_CONN_WORKING || gb_conn_is_busy(conn));
 }
 
 /* Enforces request_ms if a request is incomplete, and otherwise idle_ms. */
@@ -36,15 +36,16 @@ static void on_input_deadline(struct gb_deadline *deadline)
     const struct gb_limits_options *set = &loop->limits->set;
     /* Restart the timeout if the delay is ours, or if the request has made enough progress. */
     if (is_waiting_for_server(conn)) {
-        conn->command_ms = conn->begun_ms = loop->now_ms;
-        conn->begun_bytes = conn->bytes_in;
-    } else if (conn->partial && conn->bytes_in - conn->begun_bytes >= GB_LIMITS_PROGRESS_BYTES) {
-        conn->begun_ms = loop->now_ms;
-        conn->begun_bytes = conn->bytes_in;
+        conn->command_ms = conn->progress_ms = loop->now_ms;
+        conn->progress_bytes = conn->bytes_in;
+    } else if (conn->partial && conn->bytes_in - conn->progress_bytes >= GB_LIMITS_PROGRESS_BYTES) {
+        conn->progress_ms = loop->now_ms;
+        conn->progress_bytes = conn->bytes_in;
     }
     int64_t idle_ms = conn->listener->idle_ms;
     bool limited = conn->partial ? set->request_ms > 0 : idle_ms > 0;
-    int64_t due_ms = conn->partial ? conn->begun_ms + set->request_ms : conn->command_ms + idle_ms;
+    int64_t due_ms =
+        conn->partial ? conn->progress_ms + set->request_ms : conn->command_ms + idle_ms;
     if (!limited) {
         return; /* armed again when the next command begins */
     }
@@ -52,7 +53,7 @@ static void on_input_deadline(struct gb_deadline *deadline)
         gb_loop_arm(loop, deadline, due_ms);
         return;
     }
-    gb_conn_cut(conn, conn->partial ? GB_CONN_END_request : GB_CONN_END_idle);
+    gb_conn_abort(conn, conn->partial ? GB_CONN_END_request : GB_CONN_END_idle);
 }
 
 /* Subtracts the kernel's send queue from the bytes written. Writes alone are a poor measure of
@@ -97,7 +98,7 @@ static void on_stall_deadline(struct gb_deadline *deadline)
     if (loop->now_ms - conn->stall_ms < loop->limits->set.stall_ms) {
         arm_stall(conn);
     } else {
-        gb_conn_cut(conn, GB_CONN_END_stalled);
+        gb_conn_abort(conn, GB_CONN_END_stalled);
     }
 }
 
@@ -117,10 +118,10 @@ static void on_close_deadline(struct gb_deadline *deadline)
     struct gb_conn *conn = FROM_DEADLINE(deadline, stall_deadline);
     if (conn->loop->now_ms < conn->stall_ms) {
         gb_loop_arm(conn->loop, deadline, conn->loop->now_ms + LINGER_CHECK_MS);
-        gb_conn_settle(conn);
+        gb_conn_update_state(conn);
         return;
     }
-    gb_conn_cut(conn, conn->finishing ? GB_CONN_END_session : GB_CONN_END_request);
+    gb_conn_abort(conn, conn->finishing ? GB_CONN_END_session : GB_CONN_END_request);
 }
 
 void gb_conn_deadline_close_after(struct gb_conn *conn, int64_t ms)
@@ -135,14 +136,14 @@ void gb_conn_deadline_close_after(struct gb_conn *conn, int64_t ms)
 void gb_conn_deadline_start(struct gb_conn *conn)
 {
     const struct gb_limits_options *set = &conn->loop->limits->set;
-    int64_t timeout_ms = conn->shaking ? set->request_ms : conn->listener->idle_ms;
+    int64_t timeout_ms = conn->handshaking ? set->request_ms : conn->listener->idle_ms;
     conn->input_deadline.fire = on_input_deadline;
     conn->stall_deadline.fire = on_stall_deadline;
     conn->hold_deadline.fire = gb_conn_hold_fired;
     if (timeout_ms > 0) {
         gb_loop_arm(conn->loop, &conn->input_deadline, conn->loop->now_ms + timeout_ms);
     }
-    if (conn->place == GB_CONN_PLACE_REFUSED) {
+    if (conn->slot == GB_CONN_SLOT_REFUSED) {
         gb_conn_deadline_close_after(conn, REFUSED_MS);
     }
 }

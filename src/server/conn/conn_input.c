@@ -56,7 +56,7 @@ static bool is_open_for_commands(const struct gb_conn *conn)
            conn->stage != GB_CONN_WORKING;
 }
 
-bool gb_conn_can_take(const struct gb_conn *conn)
+bool gb_conn_can_dispatch(const struct gb_conn *conn)
 {
     return is_open_for_commands(conn) && !is_full(conn) && conn->len > 0 &&
            (conn->len >= conn->want || conn->swallow > 0);
@@ -64,7 +64,7 @@ bool gb_conn_can_take(const struct gb_conn *conn)
 
 bool gb_conn_wants_input(const struct gb_conn *conn)
 {
-    if (conn->closed || conn->ended || conn->waiting) {
+    if (conn->closed || conn->input_ended || conn->awaits_memory) {
         return false;
     }
     if (conn->upload != NULL) {
@@ -79,13 +79,13 @@ static void on_memory_available(struct gb_waiter *waiter);
 
 static void wait_for_memory(struct gb_conn *conn)
 {
-    if (!conn->waiting) {
+    if (!conn->awaits_memory) {
         gb_metrics_add(conn->loop->metrics, GB_METRICS_waits_bytes, 1);
         gb_loop_report_limit(conn->loop, GB_LIMITS_MEMORY);
     }
-    conn->waiting = true;
-    conn->waiter.wake = on_memory_available;
-    gb_loop_wait(&conn->loop->bytes_line, &conn->waiter);
+    conn->awaits_memory = true;
+    conn->memory_waiter.wake = on_memory_available;
+    gb_loop_wait(&conn->loop->memory_queue, &conn->memory_waiter);
 }
 
 /* Returns the loop's scratch buffer, allocating it if necessary, or NULL if malloc fails. */
@@ -127,7 +127,7 @@ static void move_to_new_buffer(struct gb_conn *conn, size_t bytes)
     unsigned char *in = malloc(bytes);
     if (in == NULL) {
         gb_loop_give_bytes(conn->loop, bytes);
-        gb_conn_cut(conn, GB_CONN_END_session);
+        gb_conn_abort(conn, GB_CONN_END_session);
         return;
     }
     size_t len = conn->in != NULL ? conn->len : 0;
@@ -144,7 +144,7 @@ static void move_to_new_buffer(struct gb_conn *conn, size_t bytes)
 /* Schedules on_bytes again for the same command, so that the session can stream its value. */
 static void request_streaming(struct gb_conn *conn)
 {
-    conn->cramped = true;
+    conn->should_stream = true;
     conn->want = 0;
     gb_conn_mark_ready(conn);
 }
@@ -155,11 +155,11 @@ static void arm_buffer_deadline(struct gb_conn *conn);
  * session stream the value instead. */
 static void on_buffer_deadline(struct gb_deadline *deadline)
 {
-    struct gb_conn *conn = (void *)((char *)deadline - offsetof(struct gb_conn, gather_deadline));
-    if (conn->want <= conn->len + 1 || conn->cramped) {
+    struct gb_conn *conn = (void *)((char *)deadline - offsetof(struct gb_conn, buffer_deadline));
+    if (conn->want <= conn->len + 1 || conn->should_stream) {
         return;
     }
-    if (conn->bytes_in - conn->gather_bytes >= GB_LIMITS_PROGRESS_BYTES) {
+    if (conn->bytes_in - conn->buffer_bytes_in >= GB_LIMITS_PROGRESS_BYTES) {
         arm_buffer_deadline(conn);
     } else {
         request_streaming(conn);
@@ -169,9 +169,9 @@ static void on_buffer_deadline(struct gb_deadline *deadline)
 static void arm_buffer_deadline(struct gb_conn *conn)
 {
     struct gb_loop *loop = conn->loop;
-    conn->gather_bytes = conn->bytes_in;
-    conn->gather_deadline.fire = on_buffer_deadline;
-    gb_loop_arm(loop, &conn->gather_deadline, loop->now_ms + loop->limits->set.hold_ms);
+    conn->buffer_bytes_in = conn->bytes_in;
+    conn->buffer_deadline.fire = on_buffer_deadline;
+    gb_loop_arm(loop, &conn->buffer_deadline, loop->now_ms + loop->limits->set.hold_ms);
 }
 
 /*
@@ -220,7 +220,7 @@ static bool try_reserve_buffer(struct gb_conn *conn)
     }
     /* A large buffer of known size comes from the share for copies, others from the whole
      * budget. */
-    bool large = need > GB_LIMITS_LEAST_BYTES && conn->want > conn->len + 1;
+    bool large = need > GB_LIMITS_BUFFER_MIN_BYTES && conn->want > conn->len + 1;
     if (large ? gb_limits_take_spare(limits, need, GB_LIMITS_FOR_COPY)
               : gb_limits_take(limits, need)) {
         if (large) {
@@ -230,7 +230,7 @@ static bool try_reserve_buffer(struct gb_conn *conn)
         return true;
     }
     /* Streaming was requested, but the session still wants the whole value. */
-    if (large && conn->cramped && overdraw(conn, need)) {
+    if (large && conn->should_stream && overdraw(conn, need)) {
         return true;
     }
     /* No buffer is available, but the bytes received so far must leave the scratch buffer. */
@@ -239,7 +239,7 @@ static bool try_reserve_buffer(struct gb_conn *conn)
         gb_limits_take_anyway(limits, min_bytes);
         move_to_new_buffer(conn, min_bytes);
     }
-    if (large && !conn->cramped) {
+    if (large && !conn->should_stream) {
         request_streaming(conn);
         return true;
     }
@@ -253,10 +253,10 @@ static bool try_reserve_buffer(struct gb_conn *conn)
 static void reserve_buffer_or_wait(struct gb_conn *conn)
 {
     bool found = try_reserve_buffer(conn);
-    if (found && conn->waiting) {
-        gb_loop_leave(&conn->loop->bytes_line, &conn->waiter);
-        conn->waiting = false;
-    } else if (!found && !conn->waiting) {
+    if (found && conn->awaits_memory) {
+        gb_loop_leave(&conn->loop->memory_queue, &conn->memory_waiter);
+        conn->awaits_memory = false;
+    } else if (!found && !conn->awaits_memory) {
         wait_for_memory(conn);
     }
 }
@@ -290,18 +290,18 @@ static void save_input(struct gb_conn *conn)
 static void on_memory_available(struct gb_waiter *waiter)
 {
     struct gb_conn *conn =
-        (struct gb_conn *)(void *)((char *)waiter - offsetof(struct gb_conn, waiter));
-    GB_DEV_ASSERT(conn->waiting && !conn->closed);
-    conn->waiting = false;
+        (struct gb_conn *)(void *)((char *)waiter - offsetof(struct gb_conn, memory_waiter));
+    GB_DEV_ASSERT(conn->awaits_memory && !conn->closed);
+    conn->awaits_memory = false;
     gb_conn_ref(conn);
     if (conn->len > 0) {
         reserve_buffer_or_wait(conn);
-    } else if (gb_limits_overrun(conn->loop->limits, conn->listener->number)) {
+    } else if (gb_limits_is_exhausted(conn->loop->limits, conn->listener->number)) {
         wait_for_memory(conn);
     }
     /* The wait does not count against the client's timeouts. */
-    conn->begun_ms = conn->command_ms = conn->loop->now_ms;
-    gb_conn_settle(conn);
+    conn->progress_ms = conn->command_ms = conn->loop->now_ms;
+    gb_conn_update_state(conn);
     gb_conn_unref(conn);
 }
 
@@ -319,9 +319,9 @@ static size_t receive(struct gb_conn *conn, unsigned char *to, size_t space)
         return (size_t)n;
     }
     if (n == 0) {
-        conn->ended = true;
+        conn->input_ended = true;
     } else if (errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR) {
-        gb_conn_cut(conn, GB_CONN_END_client);
+        gb_conn_abort(conn, GB_CONN_END_client);
     }
     return 0;
 }
@@ -339,34 +339,35 @@ static bool begin_input(struct gb_conn *conn)
         conn->in = get_scratch(conn);
         conn->in_capacity = scratch_bytes;
         if (conn->in == NULL) {
-            gb_conn_cut(conn, GB_CONN_END_session);
+            gb_conn_abort(conn, GB_CONN_END_session);
         }
     } else if (conn->stage == GB_CONN_RECEIVING ||
-               !gb_limits_overrun(limits, conn->listener->number)) {
-        size_t bytes = conn->stage == GB_CONN_RECEIVING ? GB_LIMITS_LEAST_BYTES : SHORT_READ_BYTES;
+               !gb_limits_is_exhausted(limits, conn->listener->number)) {
+        size_t bytes =
+            conn->stage == GB_CONN_RECEIVING ? GB_LIMITS_BUFFER_MIN_BYTES : SHORT_READ_BYTES;
         gb_limits_take_anyway(limits, bytes);
         move_to_new_buffer(conn, bytes);
     } else {
         wait_for_memory(conn);
-        gb_conn_settle(conn);
+        gb_conn_update_state(conn);
     }
     return conn->in != NULL;
 }
 
 void gb_conn_read(struct gb_conn *conn)
 {
-    GB_DEV_ASSERT(!conn->waiting && !conn->shaking);
+    GB_DEV_ASSERT(!conn->awaits_memory && !conn->handshaking);
     /* An upload receives directly into its own buffers. */
     if (conn->upload != NULL) {
         unsigned char *to = NULL;
-        size_t space = gb_conn_upload_room(conn->upload, &to);
+        size_t space = gb_conn_upload_space(conn->upload, &to);
         size_t n = space > 0 ? receive(conn, to, space) : 0;
         if (n > 0) {
-            (void)gb_conn_upload_take(conn->upload, n);
-        } else if (conn->ended) {
-            gb_conn_cut(conn, GB_CONN_END_client); /* the rest of the value will never arrive */
+            (void)gb_conn_upload_received(conn->upload, n);
+        } else if (conn->input_ended) {
+            gb_conn_abort(conn, GB_CONN_END_client); /* the rest of the value will never arrive */
         }
-        gb_conn_settle(conn);
+        gb_conn_update_state(conn);
         return;
     }
     if (conn->in == NULL && !begin_input(conn)) {
@@ -375,7 +376,7 @@ void gb_conn_read(struct gb_conn *conn)
     size_t used = conn->start + conn->len;
     GB_DEV_ASSERT(used <= conn->in_capacity);
     if (used == conn->in_capacity) { /* full of commands that had to wait for output */
-        gb_conn_turn(conn);
+        gb_conn_run_iteration(conn);
         return;
     }
     size_t space = conn->in_capacity - used;
@@ -383,11 +384,11 @@ void gb_conn_read(struct gb_conn *conn)
      * keep those bytes. Read less when memory is short. */
     if (conn->ops->on_hangup != NULL &&
         gb_limits_spare(conn->loop->limits, GB_LIMITS_FOR_SPEED) == 0) {
-        space = gb_min(space, GB_LIMITS_LEAST_BYTES);
+        space = gb_min(space, GB_LIMITS_BUFFER_MIN_BYTES);
     }
     conn->len += receive(conn, conn->in + used, space);
     if (!conn->closed) {
-        gb_conn_turn(conn);
+        gb_conn_run_iteration(conn);
     }
 }
 
@@ -409,13 +410,13 @@ static bool dispatch_command(struct gb_conn *conn)
         return false;
     }
     /* The session wants to close, but earlier responses are still waiting for the change list. */
-    if (n < 0 && gb_conn_is_held(conn)) {
+    if (n < 0 && gb_conn_is_awaiting_listing(conn)) {
         gb_conn_finish(conn);
         return false;
     }
     if (n < 0) {
         gb_conn_flush(conn);
-        gb_conn_cut(conn, GB_CONN_END_session);
+        gb_conn_abort(conn, GB_CONN_END_session);
         return false;
     }
     if (n == 0) {
@@ -429,8 +430,8 @@ static bool dispatch_command(struct gb_conn *conn)
     consume(conn, (size_t)n);
     conn->want = 0;
     conn->partial = conn->partial && conn->stage == GB_CONN_RECEIVING;
-    conn->cramped = false;
-    conn->in_row = true;
+    conn->should_stream = false;
+    conn->pipelined = true;
     conn->command_ms = conn->loop->now_ms;
     return true;
 }
@@ -439,10 +440,10 @@ static bool dispatch_command(struct gb_conn *conn)
  * iteration, the connection joins the ready list so that other connections get to run. */
 static void dispatch_commands(struct gb_conn *conn)
 {
-    unsigned left = conn->ops->turn_commands > 0 ? conn->ops->turn_commands
-                                                 : conn->loop->limits->set.turn_commands;
-    conn->in_row = false;
-    while (gb_conn_can_take(conn)) {
+    unsigned left = conn->ops->iteration_commands > 0 ? conn->ops->iteration_commands
+                                                      : conn->loop->limits->set.turn_commands;
+    conn->pipelined = false;
+    while (gb_conn_can_dispatch(conn)) {
         if (conn->swallow > 0) {
             size_t n = (size_t)gb_min(conn->swallow, conn->len);
             consume(conn, n);
@@ -463,7 +464,7 @@ static void dispatch_commands(struct gb_conn *conn)
     }
 }
 
-void gb_conn_note_partial(struct gb_conn *conn)
+void gb_conn_update_partial(struct gb_conn *conn)
 {
     bool partial = conn->stage == GB_CONN_RECEIVING || conn->upload != NULL || conn->swallow > 0 ||
                    (conn->len > 0 && conn->len < conn->want);
@@ -474,8 +475,8 @@ void gb_conn_note_partial(struct gb_conn *conn)
     struct gb_loop *loop = conn->loop;
     int64_t request_ms = loop->limits->set.request_ms;
     conn->partial = true;
-    conn->begun_ms = loop->now_ms;
-    conn->begun_bytes = conn->bytes_in;
+    conn->progress_ms = loop->now_ms;
+    conn->progress_bytes = conn->bytes_in;
     /* The deadline may be armed for the idle timeout; only ever move it earlier. */
     if (request_ms > 0 && (!gb_wheel_is_armed(&conn->input_deadline) ||
                            conn->input_deadline.at_ms > loop->now_ms + request_ms)) {
@@ -491,23 +492,23 @@ static void rearm_idle(struct gb_conn *conn)
     }
 }
 
-void gb_conn_turn(struct gb_conn *conn)
+void gb_conn_run_iteration(struct gb_conn *conn)
 {
-    GB_DEV_ASSERT(!conn->in_turn);
+    GB_DEV_ASSERT(!conn->in_iteration);
     gb_conn_ref(conn);
-    conn->in_turn = true;
+    conn->in_iteration = true;
     dispatch_commands(conn);
-    conn->in_turn = false;
+    conn->in_iteration = false;
     if (!conn->closed && conn->upload != NULL) {
         gb_conn_upload_feed(conn);
     }
     save_input(conn);
     GB_DEV_ASSERT(conn->closed || conn->in == NULL || !is_scratch(conn));
     if (!conn->closed) {
-        gb_conn_note_partial(conn);
+        gb_conn_update_partial(conn);
         rearm_idle(conn);
         gb_conn_flush(conn);
-        gb_conn_settle(conn);
+        gb_conn_update_state(conn);
     }
     gb_conn_unref(conn);
 }
@@ -516,7 +517,7 @@ void gb_conn_turn(struct gb_conn *conn)
 
 void gb_conn_want(struct gb_conn *conn, size_t len)
 {
-    GB_ASSERT(conn->in_turn && len <= conn->loop->limits->set.whole_bytes + 64 * GB_KIB);
+    GB_ASSERT(conn->in_iteration && len <= conn->loop->limits->set.whole_bytes + 64 * GB_KIB);
     conn->want = len;
 }
 
@@ -546,7 +547,7 @@ static bool grow_buffer(struct gb_conn *conn, size_t bytes)
 
 bool gb_conn_await_line(struct gb_conn *conn, size_t max_len)
 {
-    GB_ASSERT(conn->in_turn);
+    GB_ASSERT(conn->in_iteration);
     const unsigned char *unsearched = conn->in + conn->start + conn->searched;
     if (memchr(unsearched, '\n', conn->len - conn->searched) != NULL || conn->len >= max_len) {
         return false;
@@ -557,18 +558,18 @@ bool gb_conn_await_line(struct gb_conn *conn, size_t max_len)
         return true;
     }
     /* Grow by a quarter, so that a line is not charged for much more than its length. */
-    size_t wanted = (size_t)gb_min(need + gb_max(need / 4, GB_LIMITS_LEAST_BYTES), max_len);
+    size_t wanted = (size_t)gb_min(need + gb_max(need / 4, GB_LIMITS_BUFFER_MIN_BYTES), max_len);
     return grow_buffer(conn, (size_t)gb_align_up(wanted, MIN_BUFFER_BYTES));
 }
 
-bool gb_conn_is_cramped(const struct gb_conn *conn)
+bool gb_conn_should_stream(const struct gb_conn *conn)
 {
-    return conn->cramped;
+    return conn->should_stream;
 }
 
-bool gb_conn_in_row(const struct gb_conn *conn)
+bool gb_conn_is_pipelined(const struct gb_conn *conn)
 {
-    return conn->in_row;
+    return conn->pipelined;
 }
 
 void gb_conn_swallow(struct gb_conn *conn, uint64_t len)

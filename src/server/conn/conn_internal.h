@@ -12,30 +12,30 @@
 #include "server/tls/tls.h"
 
 /* The bounds of a loop's scratch buffer for input, whose size is 1/512 of the network budget. */
-#define GB_CONN_SCRATCH_LEAST 16384u
-#define GB_CONN_SCRATCH_MOST  65536u
-#define GB_CONN_BLOCK_BYTES   8192u /* size of an output block */
-#define GB_CONN_COPY_BYTES    4096u /* chunks up to this size are copied rather than held */
-#define GB_CONN_AHEAD         3u    /* tail chunks that one send may have in the reader's buffers */
+#define GB_CONN_SCRATCH_MIN    16384u
+#define GB_CONN_SCRATCH_MAX    65536u
+#define GB_CONN_BLOCK_BYTES    8192u /* size of an output block */
+#define GB_CONN_COPY_BYTES     4096u /* chunks up to this size are copied rather than held */
+#define GB_CONN_AHEAD          3u /* tail chunks that one send may have in the reader's buffers */
 /* Size of the first reread for a slow client; then it doubles. */
-#define GB_CONN_WINDOW_BYTES  65536u
-#define GB_CONN_WINDOW_MOST   8388608u
+#define GB_CONN_WINDOW_BYTES   65536u
+#define GB_CONN_WINDOW_MAX     8388608u
 /* Partial responses below this size wait for their next object. */
-#define GB_CONN_GATHER_BYTES  32768u
-#define GB_CONN_IOV           64
-#define GB_CONN_SENDS_KEPT    256u /* upper limit of a loop's pool of free sends */
+#define GB_CONN_COALESCE_BYTES 32768u
+#define GB_CONN_IOV            64
+#define GB_CONN_FREE_SENDS_MAX 256u /* upper limit of a loop's pool of free sends */
 /* The budget's charge for a send, including the copy of its key. */
-#define GB_CONN_SEND_CHARGE   (sizeof(struct gb_send) + 256u)
+#define GB_CONN_SEND_CHARGE    (sizeof(struct gb_send) + 256u)
 
 _Static_assert(GB_CONN_BLOCK_BYTES >= GB_CONN_RESERVE_MAX, "a reserved reply lies in one block");
 
 struct gb_upload;
 
 /* The kind of slot that a connection occupies in the limits; RELEASED: none any more. */
-enum gb_conn_place {
-    GB_CONN_PLACE_ADMITTED,
-    GB_CONN_PLACE_REFUSED,
-    GB_CONN_PLACE_RELEASED,
+enum gb_conn_slot {
+    GB_CONN_SLOT_ADMITTED,
+    GB_CONN_SLOT_REFUSED,
+    GB_CONN_SLOT_RELEASED,
 };
 
 /* The event that the socket has reported during GB_CONN_WORKING, and is no longer polled for. */
@@ -62,27 +62,27 @@ struct gb_conn {
 
     unsigned refs; /* includes one for being open and one for the poll handle */
     unsigned pauses;
-    enum gb_conn_place place;
+    enum gb_conn_slot slot;
     enum gb_conn_stage stage;
     enum gb_conn_seen seen;
-    struct gb_idler idler;
+    struct gb_idle_entry idle_entry;
     enum gb_conn_end why; /* valid once `closed` is set */
     bool closed;
-    bool listens;   /* see gb_conn_set_push_only */
-    bool finishing; /* no more commands; close when all output is sent */
-    bool lingering; /* our half is shut down; further input is discarded */
-    bool ended;     /* the peer has closed its half */
-    bool shaking;   /* the TLS handshake is in progress: no commands, no output */
+    bool push_only;   /* see gb_conn_set_push_only */
+    bool finishing;   /* no more commands; close when all output is sent */
+    bool lingering;   /* our half is shut down; further input is discarded */
+    bool input_ended; /* the peer has closed its half */
+    bool handshaking; /* the TLS handshake is in progress: no commands, no output */
     bool is_ready;
     bool is_dirty;
-    bool in_turn;
-    bool in_row;  /* a command has been processed in this iteration */
-    bool waiting; /* in the loop's memory_queue */
-    bool full;    /* gb_conn_full returned true, and on_drained is due */
+    bool in_iteration;
+    bool pipelined;     /* a command has been processed in this iteration */
+    bool awaits_memory; /* in the loop's memory_queue */
+    bool full;          /* gb_conn_full returned true, and on_drained is due */
     bool handle_closed;
-    bool overdrawn; /* `in` is the one buffer allowed by gb_limits.overdrawn */
-    bool cramped;   /* the current command was denied a large buffer */
-    bool partial;   /* a request has begun to arrive, so request_ms applies */
+    bool overdrawn;     /* `in` is the one buffer allowed by gb_limits.overdrawn */
+    bool should_stream; /* the current command was denied a large buffer */
+    bool partial;       /* a request has begun to arrive, so request_ms applies */
 
     /* Input: the `len` bytes at `in + start` are unconsumed. `in` is NULL, a buffer that the
      * connection owns, or, during an iteration, the loop's scratch buffer. */
@@ -97,7 +97,7 @@ struct gb_conn {
     /* Input bytes still to discard. */
     uint64_t swallow;
     struct gb_upload *upload;
-    struct gb_waiter waiter;
+    struct gb_waiter memory_waiter;
 
     /* Output: `main` can be written now, and the sends follow it in request order. */
     struct gb_pieces main;
@@ -108,7 +108,7 @@ struct gb_conn {
     size_t unsent; /* total bytes in `main` and in the lists of all sends */
     bool blocked;  /* the socket is full; wait for UV_WRITABLE */
     bool flushing;
-    struct gb_waiter listed; /* while this is queued, no output is sent */
+    struct gb_waiter listing_waiter; /* while this is queued, no output is sent */
 
     /* Deadlines are armed lazily and checked when they fire, so a command costs no timer
      * operation. */
@@ -116,14 +116,14 @@ struct gb_conn {
     struct gb_deadline stall_deadline;
     struct gb_deadline hold_deadline;
     /* Checks that a large input buffer is filling fast enough. */
-    struct gb_deadline gather_deadline;
-    uint64_t gather_bytes; /* bytes_in when buffer_deadline was armed */
-    int64_t command_ms;    /* time of the last command */
-    int64_t begun_ms;      /* when the current request last made enough progress */
-    uint64_t begun_bytes;  /* bytes_in at progress_ms */
-    int64_t stall_ms;      /* when output last made enough progress, or the time to close */
-    int64_t stall_bytes;   /* gb_conn_delivered at stall_ms */
-    uint64_t hold_bytes;   /* bytes_out when hold_deadline was armed */
+    struct gb_deadline buffer_deadline;
+    uint64_t buffer_bytes_in; /* bytes_in when buffer_deadline was armed */
+    int64_t command_ms;       /* time of the last command */
+    int64_t progress_ms;      /* when the current request last made enough progress */
+    uint64_t progress_bytes;  /* bytes_in at progress_ms */
+    int64_t stall_ms;         /* when output last made enough progress, or the time to close */
+    int64_t stall_bytes;      /* gb_conn_delivered at stall_ms */
+    uint64_t hold_bytes;      /* bytes_out when hold_deadline was armed */
 
     uint64_t bytes_in;
     uint64_t bytes_out;
@@ -137,11 +137,11 @@ struct gb_conn_pools {
     size_t scratch_bytes;
     struct gb_piece_out *blocks; /* free output blocks, still charged to the budget */
     unsigned block_count;
-    unsigned blocks_most;
+    unsigned blocks_max;
     struct gb_piece_out *held; /* free pieces for held chunks; they have no `bytes` */
     struct gb_send *sends;     /* free sends, still charged to the budget */
     unsigned send_count;
-    unsigned sends_most;
+    unsigned sends_max;
     /* Connections that need an iteration, oldest first. */
     struct gb_conn *ready;
     struct gb_conn *ready_last;
@@ -157,7 +157,7 @@ void gb_conn_mark_dirty(struct gb_conn *conn);
 
 /* Closes the connection if it has finished; otherwise updates its scheduling and poll events. Call
  * after any event that may have changed the connection's state. */
-void gb_conn_settle(struct gb_conn *conn);
+void gb_conn_update_state(struct gb_conn *conn);
 
 /* Returns whether the session reports requests in progress. */
 bool gb_conn_is_busy(const struct gb_conn *conn);
@@ -179,22 +179,22 @@ bool gb_conn_wants_input(const struct gb_conn *conn);
 /* Receives once from the socket, and passes the bytes to the upload or to an iteration. */
 void gb_conn_read(struct gb_conn *conn);
 /* Runs one iteration: dispatches buffered commands, keeps leftover input, flushes output. */
-void gb_conn_turn(struct gb_conn *conn);
+void gb_conn_run_iteration(struct gb_conn *conn);
 void gb_conn_free_input(struct gb_conn *conn);
 /* Returns whether the buffered input may be passed to on_bytes, or discarded, now. */
-bool gb_conn_can_take(const struct gb_conn *conn);
+bool gb_conn_can_dispatch(const struct gb_conn *conn);
 /* Updates `partial`, and starts the request_ms timeout if a request has just become incomplete. */
-void gb_conn_note_partial(struct gb_conn *conn);
+void gb_conn_update_partial(struct gb_conn *conn);
 
 /* ---- conn_upload.c ------------------------------------------------------------------------- */
 
 bool gb_conn_upload_wants(const struct gb_upload *upload);
 /* Sets `*to` to the buffer for the next bytes and returns its size. Returns 0 if the upload cannot
  * accept bytes now, or if the connection was aborted for lack of memory. */
-size_t gb_conn_upload_room(struct gb_upload *upload, unsigned char **to);
+size_t gb_conn_upload_space(struct gb_upload *upload, unsigned char **to);
 /* Accounts for `len` bytes stored in that buffer. Returns false if the upload ended and was
  * freed. */
-bool gb_conn_upload_take(struct gb_upload *upload, size_t len);
+bool gb_conn_upload_received(struct gb_upload *upload, size_t len);
 /* Moves bytes from the connection's input buffer into the upload. */
 void gb_conn_upload_feed(struct gb_conn *conn);
 void gb_conn_upload_close(struct gb_conn *conn);
@@ -207,7 +207,7 @@ void gb_conn_tls_close(struct gb_conn *conn);
 /* Calls gb_tls_send and updates the charge for unsent encrypted bytes. */
 ssize_t gb_conn_tls_send(struct gb_conn *conn, const struct iovec *iov, size_t count);
 /* Continues the handshake. */
-void gb_conn_tls_shake(struct gb_conn *conn);
+void gb_conn_tls_handshake(struct gb_conn *conn);
 
 /* Returns whether the TLS layer has buffered input, which polling the socket does not reveal. */
 static inline bool gb_conn_tls_has_more(const struct gb_conn *conn)
@@ -218,14 +218,14 @@ static inline bool gb_conn_tls_has_more(const struct gb_conn *conn)
 /* Returns whether the TLS layer has output that has left `main` but not reached the socket. */
 static inline bool gb_conn_tls_is_unsent(const struct gb_conn *conn)
 {
-    return conn->tls != NULL && gb_tls_is_unsent(conn->tls);
+    return conn->tls != NULL && gb_tls_has_unsent(conn->tls);
 }
 
 /* ---- conn_output.c ------------------------------------------------------------------------- */
 
-static inline bool gb_conn_is_held(const struct gb_conn *conn)
+static inline bool gb_conn_is_awaiting_listing(const struct gb_conn *conn)
 {
-    return conn->listed.next != NULL;
+    return conn->listing_waiter.next != NULL;
 }
 
 /* Writes output until none can be sent or the socket is full. May close the connection. */
@@ -243,20 +243,20 @@ void gb_conn_splice(struct gb_pieces *to, struct gb_pieces *from);
 /* Frees the pieces, releases their held chunks, and returns their total length. */
 size_t gb_conn_drop_pieces(struct gb_conn *conn, struct gb_pieces *pieces);
 /* Copies or drops the held pieces if output cannot be sent, which frees the reader's buffers. */
-void gb_conn_give_up_holds(struct gb_conn *conn);
+void gb_conn_release_holds(struct gb_conn *conn);
 void gb_conn_hold_fired(struct gb_deadline *deadline);
 
 /* ---- conn_send.c --------------------------------------------------------------------------- */
 
 /* Records that a held piece of the first send was written or copied. */
-void gb_conn_send_unheld(struct gb_conn *conn);
+void gb_conn_send_hold_released(struct gb_conn *conn);
 /* Stops the first send's read, to resume it later. Its output from `offset` on was dropped;
  * UINT64_MAX means that none was. */
 void gb_conn_send_dropped(struct gb_conn *conn, uint64_t offset);
 /* Removes completed sends from the front, and resumes the first send if it is parked. */
 void gb_conn_send_advance(struct gb_conn *conn);
 /* Returns whether `main` should wait for the first send's object, so that both share one write. */
-bool gb_conn_send_gathers(const struct gb_conn *conn);
+bool gb_conn_send_should_coalesce(const struct gb_conn *conn);
 void gb_conn_send_close(struct gb_conn *conn);
 
 #endif

@@ -61,7 +61,7 @@ static struct gb_piece_out *alloc_owned(struct gb_conn *conn, size_t space, bool
     piece->kind = GB_PIECE_OWNED;
     piece->data = piece->bytes;
     piece->len = 0;
-    piece->room = space;
+    piece->space = space;
     return piece;
 }
 
@@ -72,7 +72,7 @@ static void free_owned(struct gb_conn *conn, struct gb_piece_out *piece)
     struct gb_conn_pools *pools = conn->loop->pools;
     bool is_block = piece->charge == sizeof(*piece) + GB_CONN_BLOCK_BYTES;
     bool has_waiters = atomic_load_explicit(&conn->loop->limits->waiters, memory_order_relaxed) > 0;
-    if (is_block && pools->block_count < pools->blocks_most && !has_waiters) {
+    if (is_block && pools->block_count < pools->blocks_max && !has_waiters) {
         piece->next = pools->blocks;
         pools->blocks = piece;
         pools->block_count++;
@@ -89,11 +89,11 @@ static void release_held(struct gb_conn *conn, struct gb_piece_out *piece)
 {
     GB_DEV_ASSERT(piece->kind == GB_PIECE_HELD);
     struct gb_conn_pools *pools = conn->loop->pools;
-    if (piece->pending) {
+    if (piece->in_callback) {
         conn->sends->released = true;
     } else {
         goblin_release(conn->loop->reader, piece->hold);
-        gb_loop_touch_reader(conn->loop);
+        gb_loop_schedule_poll(conn->loop);
     }
     piece->next = pools->held;
     pools->held = piece;
@@ -145,12 +145,12 @@ static struct gb_piece_out *get_block_with_space(struct gb_conn *conn, struct gb
                                                  size_t min_space)
 {
     struct gb_piece_out *piece = pieces->last;
-    if (piece != NULL && piece->kind == GB_PIECE_OWNED && piece->room >= min_space) {
+    if (piece != NULL && piece->kind == GB_PIECE_OWNED && piece->space >= min_space) {
         return piece;
     }
     piece = alloc_owned(conn, GB_CONN_BLOCK_BYTES, true);
     if (piece == NULL) {
-        gb_conn_cut(conn, GB_CONN_END_session);
+        gb_conn_abort(conn, GB_CONN_END_session);
         return NULL;
     }
     append_piece(pieces, piece);
@@ -160,7 +160,7 @@ static struct gb_piece_out *get_block_with_space(struct gb_conn *conn, struct gb
 /* Schedules a flush. An iteration needs none, because it flushes when it ends. */
 static void schedule_flush(struct gb_conn *conn)
 {
-    if (!conn->in_turn) {
+    if (!conn->in_iteration) {
         gb_conn_mark_dirty(conn);
     }
 }
@@ -173,10 +173,10 @@ void gb_conn_put(struct gb_conn *conn, struct gb_pieces *pieces, const void *dat
         if (piece == NULL) {
             return;
         }
-        size_t n = (size_t)gb_min(piece->room, len);
+        size_t n = (size_t)gb_min(piece->space, len);
         memcpy((unsigned char *)(uintptr_t)piece->data + piece->len, from, n);
         piece->len += n;
-        piece->room -= n;
+        piece->space -= n;
         conn->unsent += n;
         from += n;
         len -= n;
@@ -204,7 +204,7 @@ struct gb_piece_out *gb_conn_put_held(struct gb_conn *conn, struct gb_pieces *pi
         .hold = chunk->hold,
         .offset = chunk->offset,
         .kind = GB_PIECE_HELD,
-        .pending = true,
+        .in_callback = true,
     };
     append_piece(pieces, piece);
     conn->unsent += chunk->len;
@@ -221,7 +221,7 @@ bool gb_conn_put_copy(struct gb_conn *conn, struct gb_pieces *pieces,
     }
     memcpy(piece->bytes, chunk->data, chunk->len);
     piece->len = chunk->len;
-    piece->room = 0;
+    piece->space = 0;
     append_piece(pieces, piece);
     conn->unsent += chunk->len;
     schedule_flush(conn);
@@ -257,9 +257,9 @@ void gb_conn_commit(struct gb_conn *conn, size_t len)
         return;
     }
     struct gb_piece_out *piece = append_target(conn)->last;
-    GB_ASSERT(piece != NULL && len <= piece->room);
+    GB_ASSERT(piece != NULL && len <= piece->space);
     piece->len += len;
-    piece->room -= len;
+    piece->space -= len;
     conn->unsent += len;
     schedule_flush(conn);
 }
@@ -296,7 +296,7 @@ static void consume_sent(struct gb_conn *conn, size_t n)
         bool held = piece->kind == GB_PIECE_HELD;
         free_piece(conn, piece);
         if (held) {
-            gb_conn_send_unheld(conn);
+            gb_conn_send_hold_released(conn);
         }
     }
 }
@@ -327,7 +327,7 @@ static bool send_some(struct gb_conn *conn)
         return true;
     }
     if (n < 0 && errno != EAGAIN && errno != EWOULDBLOCK) {
-        gb_conn_cut(conn, GB_CONN_END_client);
+        gb_conn_abort(conn, GB_CONN_END_client);
         return false;
     }
     if (n >= 0) {
@@ -358,31 +358,31 @@ static void watch_blocked(struct gb_conn *conn)
     struct gb_loop *loop = conn->loop;
     gb_conn_deadline_watch_output(conn);
     arm_hold(conn);
-    if (has_held(conn) && gb_loop_is_wary(loop)) {
+    if (has_held(conn) && gb_loop_has_slow_clients(loop)) {
         gb_conn_mark_dirty(conn); /* to release the holds outside the reader's callbacks */
     }
 }
 
 void gb_conn_flush(struct gb_conn *conn)
 {
-    if (conn->flushing || conn->closed || conn->shaking) {
+    if (conn->flushing || conn->closed || conn->handshaking) {
         return;
     }
     conn->flushing = true;
     gb_conn_ref(conn);
-    while (!conn->closed && !conn->blocked && !gb_conn_is_held(conn)) {
+    while (!conn->closed && !conn->blocked && !gb_conn_is_awaiting_listing(conn)) {
         if (conn->main.first == NULL) {
             gb_conn_send_advance(conn); /* may add output to `main` */
         }
         bool has_output = conn->main.first != NULL || gb_conn_tls_is_unsent(conn);
-        if (conn->closed || !has_output || gb_conn_send_gathers(conn) || !send_some(conn)) {
+        if (conn->closed || !has_output || gb_conn_send_should_coalesce(conn) || !send_some(conn)) {
             break;
         }
     }
     conn->flushing = false;
     if (!conn->closed && conn->blocked) {
         watch_blocked(conn);
-    } else if (!conn->closed && gb_conn_is_held(conn)) {
+    } else if (!conn->closed && gb_conn_is_awaiting_listing(conn)) {
         arm_hold(conn);
     }
     /* Let a session that stopped for gb_conn_full continue. */
@@ -406,7 +406,7 @@ bool gb_conn_is_blocked(const struct gb_conn *conn)
  * pieces. Returns false if the socket is full or closed. */
 static bool begin_write(struct gb_conn *conn, struct iovec *part)
 {
-    GB_ASSERT(conn->sends == NULL && !gb_conn_is_held(conn));
+    GB_ASSERT(conn->sends == NULL && !gb_conn_is_awaiting_listing(conn));
     if (conn->main.first != conn->main.last) {
         gb_conn_flush(conn);
     }
@@ -421,7 +421,7 @@ static bool begin_write(struct gb_conn *conn, struct iovec *part)
 static size_t end_write(struct gb_conn *conn, ssize_t n, size_t appended, size_t direct)
 {
     if (n < 0 && errno != EAGAIN && errno != EINTR) {
-        gb_conn_cut(conn, GB_CONN_END_client);
+        gb_conn_abort(conn, GB_CONN_END_client);
         return 0;
     }
     size_t taken = n < 0 ? 0 : (size_t)n;
@@ -471,14 +471,15 @@ size_t gb_conn_write_file(struct gb_conn *conn, int file, uint64_t offset, size_
 static struct gb_piece_out *copy_if_short(struct gb_conn *conn, const struct gb_piece_out *piece,
                                           size_t before)
 {
-    if (before + piece->len > gb_min(conn->loop->limits->set.output_bytes, GB_LIMITS_LEAST_BYTES)) {
+    if (before + piece->len >
+        gb_min(conn->loop->limits->set.output_bytes, GB_LIMITS_BUFFER_MIN_BYTES)) {
         return NULL;
     }
     struct gb_piece_out *copy = alloc_owned(conn, piece->len, false);
     if (copy != NULL) {
         memcpy(copy->bytes, piece->data, piece->len);
         copy->len = piece->len;
-        copy->room = 0;
+        copy->space = 0;
     }
     return copy;
 }
@@ -489,21 +490,21 @@ void gb_conn_hold_fired(struct gb_deadline *deadline)
 {
     struct gb_conn *conn =
         (struct gb_conn *)(void *)((char *)deadline - offsetof(struct gb_conn, hold_deadline));
-    if (!conn->blocked && !gb_conn_is_held(conn)) {
+    if (!conn->blocked && !gb_conn_is_awaiting_listing(conn)) {
         return;
     }
     if (conn->bytes_out - conn->hold_bytes >= HOLD_PROGRESS_BYTES) {
         arm_hold(conn);
         return;
     }
-    gb_loop_note_slow(conn->loop);
-    gb_conn_give_up_holds(conn);
-    gb_conn_settle(conn);
+    gb_loop_report_slow_client(conn->loop);
+    gb_conn_release_holds(conn);
+    gb_conn_update_state(conn);
 }
 
-void gb_conn_give_up_holds(struct gb_conn *conn)
+void gb_conn_release_holds(struct gb_conn *conn)
 {
-    if ((!conn->blocked && !gb_conn_is_held(conn)) || !has_held(conn)) {
+    if ((!conn->blocked && !gb_conn_is_awaiting_listing(conn)) || !has_held(conn)) {
         return;
     }
     /* Rebuild `main`: keep owned pieces and replace held ones with copies, up to the first held
@@ -523,7 +524,7 @@ void gb_conn_give_up_holds(struct gb_conn *conn)
         if (keep != piece) {
             free_piece(conn, piece);
             gb_metrics_add(conn->loop->metrics, GB_METRICS_holds_copied, 1);
-            gb_conn_send_unheld(conn);
+            gb_conn_send_hold_released(conn);
         }
     }
     /* The remaining pieces are all part of the first send's value, which can be read again. */
@@ -540,17 +541,17 @@ void gb_conn_give_up_holds(struct gb_conn *conn)
 static void on_changes_listed(struct gb_waiter *waiter)
 {
     struct gb_conn *conn =
-        (struct gb_conn *)(void *)((char *)waiter - offsetof(struct gb_conn, listed));
+        (struct gb_conn *)(void *)((char *)waiter - offsetof(struct gb_conn, listing_waiter));
     gb_conn_ref(conn);
     gb_conn_flush(conn);
-    gb_conn_settle(conn);
+    gb_conn_update_state(conn);
     gb_conn_unref(conn);
 }
 
-void gb_conn_hold_output(struct gb_conn *conn)
+void gb_conn_await_listing(struct gb_conn *conn)
 {
     if (!conn->closed) {
-        conn->listed.wake = on_changes_listed;
-        (void)gb_loop_await_listing(conn->loop, &conn->listed);
+        conn->listing_waiter.wake = on_changes_listed;
+        (void)gb_loop_await_listing(conn->loop, &conn->listing_waiter);
     }
 }

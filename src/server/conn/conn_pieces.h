@@ -25,10 +25,10 @@ struct gb_piece_out {
     /* Held pieces only: the handle for goblin_release. */
     uint64_t hold;
     uint64_t offset; /* held pieces only: the position of `data` in the value */
-    size_t room;     /* blocks only: free bytes after the data */
+    size_t space;    /* blocks only: free bytes after the data */
     uint64_t charge; /* bytes charged to the network budget */
     uint8_t kind;
-    bool pending; /* on_chunk has not yet returned GOBLIN_CHUNK_HOLD for this piece */
+    bool in_callback; /* on_chunk has not yet returned GOBLIN_CHUNK_HOLD for this piece */
     unsigned char bytes[];
 };
 
@@ -39,7 +39,7 @@ struct gb_pieces {
 
 /* GB_SEND_BUFFERING: the send's output stays in `own` even if it is the first send, so that it can
  * be discarded after a read error. See gb_send_request.withhold_bytes. */
-enum gb_send_flow { GB_SEND_FLOWING, GB_SEND_WITHHELD };
+enum gb_send_flow { GB_SEND_STREAMING, GB_SEND_BUFFERING };
 
 /* One object being read from the store and sent to the client. */
 struct gb_send {

@@ -36,13 +36,13 @@ static bool is_first(const struct gb_send *send)
 
 static bool writes_to_main(const struct gb_send *send)
 {
-    return is_first(send) && send->flow == GB_SEND_FLOWING;
+    return is_first(send) && send->flow == GB_SEND_STREAMING;
 }
 
 /* Ends GB_SEND_BUFFERING, and moves the first send's collected output to `main`. */
 static void stop_buffering(struct gb_send *send)
 {
-    send->flow = GB_SEND_FLOWING;
+    send->flow = GB_SEND_STREAMING;
     if (is_first(send)) {
         gb_conn_splice(&send->conn->main, &send->own);
     }
@@ -61,11 +61,11 @@ static void free_send(struct gb_send *send)
 {
     struct gb_conn *conn = send->conn;
     struct gb_conn_pools *pools = conn->loop->pools;
-    gb_loop_leave(&conn->loop->request_line, &send->waiter);
-    gb_loop_leave(&conn->loop->reread_line, &send->waiter);
+    gb_loop_leave(&conn->loop->reader_queue, &send->waiter);
+    gb_loop_leave(&conn->loop->reread_queue, &send->waiter);
     free(send->key);
     goblin_unpin(conn->loop->reader, send->pin);
-    if (pools->send_count < pools->sends_most) {
+    if (pools->send_count < pools->sends_max) {
         send->next = pools->sends;
         pools->sends = send;
         pools->send_count++;
@@ -106,7 +106,8 @@ static void fill_request(struct gb_send *send)
         .offset = params->offset,
         .length = params->length,
         .flags = params->flags | GOBLIN_GET_LATER,
-        .ahead = !send->head_called && gb_loop_is_wary(send->conn->loop) ? 1 : GB_CONN_AHEAD,
+        .ahead =
+            !send->head_called && gb_loop_has_slow_clients(send->conn->loop) ? 1 : GB_CONN_AHEAD,
         .on_chunk = on_chunk,
         .on_done = on_done,
         .arg = send,
@@ -145,11 +146,11 @@ static bool submit_read(struct gb_send *send)
         send->reading = false;
         end_reread(send);
         gb_metrics_add(loop->metrics, GB_METRICS_waits_request, 1);
-        gb_loop_wait(&loop->request_line, &send->waiter);
+        gb_loop_wait(&loop->reader_queue, &send->waiter);
     } else if (rc < 0) {
         on_done(send, rc, NULL);
     } else if (send->reading) {
-        gb_loop_touch_reader(loop); /* reads the tail later, after the head has been sent */
+        gb_loop_schedule_poll(loop); /* reads the tail later, after the head has been sent */
     }
     send->submitting = false;
     if (send->conn->closed) {
@@ -202,7 +203,7 @@ void gb_conn_send(struct gb_conn *conn, const struct gb_send_request *request)
     }
     struct gb_send *send = new_send(conn->loop);
     if (send == NULL) {
-        gb_conn_cut(conn, GB_CONN_END_session);
+        gb_conn_abort(conn, GB_CONN_END_session);
         return;
     }
     /* The send holds one reference to the connection. The second one below covers this call. */
@@ -220,7 +221,7 @@ void gb_conn_send(struct gb_conn *conn, const struct gb_send_request *request)
         if (copy_key(send)) {
             gb_conn_send_advance(conn);
         } else {
-            gb_conn_cut(conn, GB_CONN_END_session);
+            gb_conn_abort(conn, GB_CONN_END_session);
         }
     }
     gb_conn_unref(conn);
@@ -241,7 +242,7 @@ static bool begin_body(struct gb_send *send, const struct goblin_chunk *chunk)
     send->end_offset =
         from + (send->params.length == 0 ? available : gb_min(send->params.length, available));
     if (!chunk->last && send->end_offset - from <= send->params.withhold_bytes) {
-        send->flow = GB_SEND_WITHHELD;
+        send->flow = GB_SEND_BUFFERING;
     }
     if (send->params.on_head(send, GOBLIN_OK, info, chunk->meta) == GB_SEND_NO_BODY) {
         send->end_offset = send->next_offset;
@@ -263,7 +264,7 @@ static int deliver_held(struct gb_send *send, const struct goblin_chunk *chunk)
     struct gb_conn *conn = send->conn;
     struct gb_piece_out *piece = gb_conn_put_held(conn, &conn->main, chunk);
     if (piece == NULL) {
-        gb_conn_cut(conn, GB_CONN_END_session);
+        gb_conn_abort(conn, GB_CONN_END_session);
         return GOBLIN_CHUNK_STOP;
     }
     send->holds++;
@@ -271,7 +272,7 @@ static int deliver_held(struct gb_send *send, const struct goblin_chunk *chunk)
     send->released = false;
     /* During a submit or an iteration, the later flush writes this chunk together with the
      * connection's other output. */
-    if (!send->submitting && !conn->in_turn) {
+    if (!send->submitting && !conn->in_iteration) {
         gb_conn_flush(conn);
     }
     if (conn->closed) {
@@ -280,7 +281,7 @@ static int deliver_held(struct gb_send *send, const struct goblin_chunk *chunk)
     if (send->released) {
         return GOBLIN_CHUNK_DONE;
     }
-    piece->pending = false;
+    piece->in_callback = false;
     return GOBLIN_CHUNK_HOLD;
 }
 
@@ -297,12 +298,12 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
             return GOBLIN_CHUNK_STOP;
         }
     } else if (chunk->info->version != send->version) {
-        gb_conn_cut(conn, GB_CONN_END_changed);
+        gb_conn_abort(conn, GB_CONN_END_changed);
         return GOBLIN_CHUNK_STOP;
     }
     send->from_disk = send->from_disk || !chunk->resident;
     /* Collect a buffered value until its last chunk arrives or memory runs short. */
-    if (send->flow == GB_SEND_WITHHELD && is_first(send)) {
+    if (send->flow == GB_SEND_BUFFERING && is_first(send)) {
         if (!chunk->last && gb_conn_put_copy(conn, &send->own, chunk)) {
             send->next_offset += chunk->len;
             return GOBLIN_CHUNK_DONE;
@@ -319,7 +320,7 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
     }
     /* Only the first send may hold reader buffers: if waiting sends held them, the sends ahead
      * could be left without any. Copy the chunk if that is affordable, and otherwise park. */
-    uint64_t max_unsent = gb_loop_is_wary(conn->loop) ? GB_CONN_WINDOW_BYTES : UINT64_MAX;
+    uint64_t max_unsent = gb_loop_has_slow_clients(conn->loop) ? GB_CONN_WINDOW_BYTES : UINT64_MAX;
     if (!conn->blocked && conn->unsent + chunk->len <= max_unsent &&
         gb_conn_put_copy(conn, &send->own, chunk)) {
         send->next_offset += chunk->len;
@@ -374,13 +375,13 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
     } else if (send->next_offset == send->end_offset) {
         complete_send(send);
     } else if (result == GOBLIN_OK) { /* one window is complete; double the next */
-        send->window = send->window >= GB_CONN_WINDOW_MOST ? 0 : send->window * 2;
+        send->window = send->window >= GB_CONN_WINDOW_MAX ? 0 : send->window * 2;
         send->parked = true;
         gb_conn_mark_dirty(conn);
     } else if (result == GOBLIN_MISS) {
         /* The object disappeared before a reread. */
-        gb_conn_cut(conn, GB_CONN_END_changed);
-    } else if (send->flow == GB_SEND_WITHHELD) {
+        gb_conn_abort(conn, GB_CONN_END_changed);
+    } else if (send->flow == GB_SEND_BUFFERING) {
         /* The read failed before anything was sent, so an error can replace the response. */
         (void)gb_conn_drop_pieces(conn, &send->own);
         complete_without_body(send, result);
@@ -388,12 +389,12 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
         /* Part of the value is already in the output. Have the next read of this key verify it
          * first. */
         gb_suspects_add(conn->loop->context->suspects, send->params.key, send->next_offset);
-        gb_conn_cut(conn, GB_CONN_END_broken);
+        gb_conn_abort(conn, GB_CONN_END_broken);
     }
     /* During a submit or a flush, the caller advances the sends itself. */
     if (!conn->closed && !send->submitting && send->done && !conn->flushing) {
         gb_conn_send_advance(conn);
-        if (!conn->in_turn) {
+        if (!conn->in_iteration) {
             gb_conn_mark_dirty(conn);
         }
     }
@@ -417,11 +418,11 @@ static void pop_first_send(struct gb_conn *conn)
         conn->awaited = NULL;
     }
     gb_conn_splice(&conn->main, &send->after);
-    if (conn->sends != NULL && conn->sends->flow == GB_SEND_FLOWING) {
+    if (conn->sends != NULL && conn->sends->flow == GB_SEND_STREAMING) {
         gb_conn_splice(&conn->main, &conn->sends->own);
     }
     free_send(send);
-    if (!conn->in_turn) {
+    if (!conn->in_iteration) {
         gb_conn_mark_dirty(conn);
     }
 }
@@ -452,14 +453,14 @@ void gb_conn_send_advance(struct gb_conn *conn)
     gb_conn_unref(conn);
 }
 
-bool gb_conn_send_gathers(const struct gb_conn *conn)
+bool gb_conn_send_should_coalesce(const struct gb_conn *conn)
 {
     const struct gb_send *send = conn->sends;
     return send != NULL && send->params.continues && send->reading && !send->head_called &&
-           conn->unsent < GB_CONN_GATHER_BYTES && !gb_conn_tls_is_unsent(conn);
+           conn->unsent < GB_CONN_COALESCE_BYTES && !gb_conn_tls_is_unsent(conn);
 }
 
-void gb_conn_send_unheld(struct gb_conn *conn)
+void gb_conn_send_hold_released(struct gb_conn *conn)
 {
     struct gb_send *send = conn->sends;
     GB_ASSERT(send != NULL && send->holds > 0);
@@ -498,7 +499,7 @@ void gb_conn_send_close(struct gb_conn *conn)
         (void)gb_conn_drop_pieces(conn, &send->own);
         (void)gb_conn_drop_pieces(conn, &send->trailer);
         (void)gb_conn_drop_pieces(conn, &send->after);
-        gb_loop_leave(&conn->loop->request_line, &send->waiter);
+        gb_loop_leave(&conn->loop->reader_queue, &send->waiter);
         if (send->reading && !send->submitting) {
             goblin_cancel(conn->loop->reader, &send->request);
         }

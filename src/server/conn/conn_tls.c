@@ -18,7 +18,7 @@ int gb_conn_tls_open(struct gb_conn *conn, struct gb_tls *tls)
         return rc;
     }
     conn->charge += GB_TLS_SESSION_BYTES;
-    conn->shaking = true;
+    conn->handshaking = true;
     /* Makes the input deadline apply request_ms. */
     conn->partial = true;
     return GOBLIN_OK;
@@ -63,7 +63,7 @@ static void log_handshake_error(const struct gb_conn *conn, const char *why)
 
 static void begin_commands(struct gb_conn *conn)
 {
-    conn->shaking = false;
+    conn->handshaking = false;
     conn->partial = false;
     conn->command_ms = conn->loop->now_ms;
     /* The first iteration arms it for idle_ms. */
@@ -71,23 +71,23 @@ static void begin_commands(struct gb_conn *conn)
     gb_conn_mark_ready(conn);
 }
 
-void gb_conn_tls_shake(struct gb_conn *conn)
+void gb_conn_tls_handshake(struct gb_conn *conn)
 {
     const char *why = NULL;
-    int rc = gb_tls_shake(conn->tls, &why);
+    int rc = gb_tls_handshake(conn->tls, &why);
     if (rc == -EPROTO) {
         log_handshake_error(conn, why);
-        gb_conn_cut(conn, GB_CONN_END_handshake);
+        gb_conn_abort(conn, GB_CONN_END_handshake);
         return;
     }
     if (rc == -ECONNRESET) {
-        gb_conn_cut(conn, GB_CONN_END_client);
+        gb_conn_abort(conn, GB_CONN_END_client);
         return;
     }
     update_charge(conn);
-    conn->blocked = gb_tls_is_unsent(conn->tls);
+    conn->blocked = gb_tls_has_unsent(conn->tls);
     if (rc == GOBLIN_OK) {
         begin_commands(conn);
     }
-    gb_conn_settle(conn);
+    gb_conn_update_state(conn);
 }

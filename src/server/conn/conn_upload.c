@@ -72,7 +72,7 @@ static void on_feed_due(struct gb_feed *feed)
     struct gb_upload *upload = (void *)((char *)feed - offsetof(struct gb_upload, feed));
     struct gb_conn *conn = upload->conn;
     (void)advance_upload(upload);
-    gb_conn_settle(conn);
+    gb_conn_update_state(conn);
 }
 
 /* Called by the stream when a write has completed. */
@@ -87,11 +87,11 @@ static void on_written(struct gb_stream *stream)
     }
     gb_conn_ref(conn);
     /* Waiting for a free buffer does not count against the client's request timeout. */
-    conn->begun_ms = conn->loop->now_ms;
+    conn->progress_ms = conn->loop->now_ms;
     if (advance_upload(upload)) {
         gb_conn_upload_feed(conn);
     }
-    gb_conn_settle(conn);
+    gb_conn_update_state(conn);
     gb_conn_unref(conn);
 }
 
@@ -100,19 +100,19 @@ bool gb_conn_upload_wants(const struct gb_upload *upload)
     return upload->left > 0 && !gb_feed_is_due(&upload->feed);
 }
 
-size_t gb_conn_upload_room(struct gb_upload *upload, unsigned char **to)
+size_t gb_conn_upload_space(struct gb_upload *upload, unsigned char **to)
 {
     if (!gb_conn_upload_wants(upload)) {
         return 0;
     }
-    size_t space = gb_feed_room(&upload->feed, upload->left, to);
+    size_t space = gb_feed_space(&upload->feed, upload->left, to);
     if (space == 0) {
-        gb_conn_cut(upload->conn, GB_CONN_END_session);
+        gb_conn_abort(upload->conn, GB_CONN_END_session);
     }
     return space;
 }
 
-bool gb_conn_upload_take(struct gb_upload *upload, size_t len)
+bool gb_conn_upload_received(struct gb_upload *upload, size_t len)
 {
     GB_DEV_ASSERT(len <= upload->left);
     upload->left -= len;
@@ -126,16 +126,16 @@ void gb_conn_upload_feed(struct gb_conn *conn)
     bool active = conn->upload != NULL;
     while (active && conn->len > 0) {
         unsigned char *to = NULL;
-        size_t n = (size_t)gb_min(gb_conn_upload_room(conn->upload, &to), conn->len);
+        size_t n = (size_t)gb_min(gb_conn_upload_space(conn->upload, &to), conn->len);
         if (n == 0) {
             return;
         }
         memcpy(to, conn->in + conn->start, n);
         conn->start += n;
         conn->len -= n;
-        active = gb_conn_upload_take(conn->upload, n);
+        active = gb_conn_upload_received(conn->upload, n);
     }
-    if (active && !conn->in_turn) {
+    if (active && !conn->in_iteration) {
         gb_conn_free_input(conn); /* the input buffer is empty, and may be large */
     }
 }
@@ -147,7 +147,7 @@ void gb_conn_upload(struct gb_conn *conn, struct gb_stream *stream, uint64_t len
     struct gb_upload *upload = calloc(1, sizeof(*upload));
     if (upload == NULL) {
         gb_backend_stream_abort(stream);
-        gb_conn_cut(conn, GB_CONN_END_session);
+        gb_conn_abort(conn, GB_CONN_END_session);
         return;
     }
     *upload = (struct gb_upload){
@@ -169,12 +169,12 @@ void gb_conn_upload(struct gb_conn *conn, struct gb_stream *stream, uint64_t len
     gb_conn_pause(conn);
     /* During an iteration, the start of the value is unknown until on_bytes returns, so
      * gb_conn_run_iteration feeds the upload. */
-    if (!conn->in_turn) {
+    if (!conn->in_iteration) {
         gb_conn_upload_feed(conn);
     }
-    if (!conn->in_turn && !conn->closed) {
-        gb_conn_note_partial(conn);
-        gb_conn_settle(conn);
+    if (!conn->in_iteration && !conn->closed) {
+        gb_conn_update_partial(conn);
+        gb_conn_update_state(conn);
     }
 }
 

@@ -100,8 +100,8 @@ static void create_snapshot(struct gb_grpc_call *call, const void *arg, struct g
 {
     (void)arg;
     (void)arena;
-    call->admin =
-        (struct gb_admin){.request.kind = GB_KV_ADMIN_FLOOR, .done = on_snapshot_done, .arg = call};
+    call->admin = (struct gb_admin){
+        .request.kind = GB_KV_ADMIN_SNAPSHOT, .done = on_snapshot_done, .arg = call};
     int rc = gb_grpc_backend(call)->admin(call->loop, &call->admin);
     if (rc == GB_PENDING) {
         gb_grpc_hold(call);

@@ -76,18 +76,18 @@ static void arm_timer(struct gb_grpc_call *call)
     }
 }
 
-void gb_grpc_call_expect(struct gb_grpc_call *call, int64_t within_ms)
+void gb_grpc_call_set_stall_timeout(struct gb_grpc_call *call, int64_t within_ms)
 {
     call->stall_ms = within_ms > 0 ? call->loop->now_ms + within_ms : INT64_MAX;
-    call->moved_bytes = 0;
+    call->progress_bytes = 0;
     arm_timer(call);
 }
 
 void gb_grpc_call_progress(struct gb_grpc_call *call, size_t bytes, int64_t within_ms)
 {
-    call->moved_bytes += bytes;
-    if (call->moved_bytes >= GB_LIMITS_PROGRESS_BYTES && !call->closed) {
-        gb_grpc_call_expect(call, within_ms);
+    call->progress_bytes += bytes;
+    if (call->progress_bytes >= GB_LIMITS_PROGRESS_BYTES && !call->closed) {
+        gb_grpc_call_set_stall_timeout(call, within_ms);
     }
 }
 
@@ -106,7 +106,7 @@ static void reset_stream(struct gb_grpc_call *call, uint32_t code)
         0) {
         (void)nghttp2_session_terminate_session(call->session->h2, NGHTTP2_INTERNAL_ERROR);
     }
-    gb_grpc_session_mark(call->session);
+    gb_grpc_session_flush_soon(call->session);
 }
 
 bool gb_grpc_call_is_endless(const struct gb_grpc_call *call)
@@ -143,7 +143,7 @@ static void on_timer(struct gb_deadline *timer)
 
 struct gb_grpc_call *gb_grpc_call_create(struct gb_grpc_session *session, int32_t stream_id)
 {
-    struct gb_loop *loop = session->home->loop;
+    struct gb_loop *loop = session->loop_state->loop;
     if (!gb_limits_take(loop->limits, GB_GRPC_CALL_BYTES)) {
         return NULL;
     }
@@ -169,7 +169,7 @@ struct gb_grpc_call *gb_grpc_call_create(struct gb_grpc_session *session, int32_
     session->calls = call;
     session->call_count++;
     gb_conn_ref(session->conn);
-    gb_grpc_call_expect(call, loop->limits->set.request_ms);
+    gb_grpc_call_set_stall_timeout(call, loop->limits->set.request_ms);
     return call;
 }
 
@@ -267,7 +267,7 @@ static ssize_t read_output(nghttp2_session *h2, int32_t stream_id, uint8_t *to, 
     /* The queue is empty, but more responses may follow. Only a partly received request needs a
      * timeout now. A deferred stream is resumed by submit_output. */
     if (!call->finished) {
-        gb_grpc_call_expect(call, call->prefix_len > 0 ? limits->request_ms : 0);
+        gb_grpc_call_set_stall_timeout(call, call->prefix_len > 0 ? limits->request_ms : 0);
         return filled > 0 ? (ssize_t)filled : NGHTTP2_ERR_DEFERRED;
     }
     /* All responses are sent: end the data, and let the trailers end the stream. */
@@ -283,7 +283,7 @@ static ssize_t read_output(nghttp2_session *h2, int32_t stream_id, uint8_t *to, 
 static void submit_output(struct gb_grpc_call *call)
 {
     nghttp2_session *h2 = call->session->h2;
-    gb_grpc_session_mark(call->session);
+    gb_grpc_session_flush_soon(call->session);
     if (call->responding) {
         /* Fails harmlessly unless deferred. */
         (void)nghttp2_session_resume_data(h2, call->stream_id);
@@ -327,7 +327,7 @@ void gb_grpc_send(struct gb_grpc_call *call, const ProtobufCMessage *message)
     gb_rpc_encode(message, buffer->bytes);
     if (call->output == NULL) {
         call->output = buffer;
-        gb_grpc_call_expect(call, call->loop->limits->set.stall_ms);
+        gb_grpc_call_set_stall_timeout(call, call->loop->limits->set.stall_ms);
     } else {
         call->output_last->next = buffer;
     }
@@ -377,7 +377,7 @@ void gb_grpc_finish(struct gb_grpc_call *call, enum gb_rpc_status status, const 
     call->status_text = text;
     record_finished_call(call);
     gb_grpc_input_drop(call);
-    gb_grpc_call_expect(call, call->loop->limits->set.stall_ms);
+    gb_grpc_call_set_stall_timeout(call, call->loop->limits->set.stall_ms);
     submit_output(call);
 }
 
@@ -402,7 +402,7 @@ void gb_grpc_call_refuse_http(struct gb_grpc_call *call, const char *status)
     }
 }
 
-void gb_grpc_note_event(struct gb_grpc_call *call)
+void gb_grpc_mark_event_queued(struct gb_grpc_call *call)
 {
     call->session->has_events = true;
 }

@@ -126,10 +126,10 @@ struct gb_grpc_call {
     struct gb_grpc_buffer *output;
     struct gb_grpc_buffer *output_last;
     size_t output_bytes;
-    size_t moved_bytes; /* bytes sent or received since stall_ms was set */
-    bool responding;    /* the response headers have been submitted */
-    bool finished;      /* the status is set; no more messages are accepted or queued */
-    bool closed;        /* the HTTP/2 stream no longer exists */
+    size_t progress_bytes; /* bytes sent or received since stall_ms was set */
+    bool responding;       /* the response headers have been submitted */
+    bool finished;         /* the status is set; no more messages are accepted or queued */
+    bool closed;           /* the HTTP/2 stream no longer exists */
     enum gb_rpc_status status;
     const char *status_text;
 };
@@ -172,7 +172,7 @@ void gb_grpc_buffer_destroy(struct gb_loop *loop, struct gb_grpc_buffer *buffer)
  * queueing an event. Call the second before queueing a response: it flushes the connection if
  * events are queued. That may close the call, so use it only on a held call, in a callback of the
  * backend. */
-void gb_grpc_note_event(struct gb_grpc_call *call);
+void gb_grpc_mark_event_queued(struct gb_grpc_call *call);
 void gb_grpc_flush_events(struct gb_grpc_call *call);
 
 static inline const struct gb_replicated_ops *gb_grpc_backend(const struct gb_grpc_call *call)

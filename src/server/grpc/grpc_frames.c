@@ -17,7 +17,7 @@
 void gb_grpc_frames_init(struct gb_grpc_frames *frames)
 {
     /* The connection preface comes before the first frame, and passes like a payload. */
-    *frames = (struct gb_grpc_frames){.rest_bytes = NGHTTP2_CLIENT_MAGIC_LEN};
+    *frames = (struct gb_grpc_frames){.remaining_bytes = NGHTTP2_CLIENT_MAGIC_LEN};
 }
 
 /* Parses a frame header, and sets remaining_bytes to the length of the whole frame. Returns false,
@@ -33,7 +33,7 @@ static bool enter_frame(struct gb_grpc_frames *frames, const unsigned char *head
         }
         frames->last_stream = header[3] == NGHTTP2_HEADERS ? stream : frames->last_stream;
     }
-    frames->rest_bytes = bytes;
+    frames->remaining_bytes = bytes;
     return true;
 }
 
@@ -42,10 +42,10 @@ enum gb_grpc_frames_step gb_grpc_frames_next(struct gb_grpc_frames *frames,
 {
     size_t at = 0;
     /* Advance to the end of the data, an incomplete header, or a frame to be dropped. */
-    while (at < *len && (frames->rest_bytes > 0 ||
+    while (at < *len && (frames->remaining_bytes > 0 ||
                          (*len - at >= HEADER_BYTES && enter_frame(frames, data + at)))) {
-        size_t part = gb_min(frames->rest_bytes, *len - at);
-        frames->rest_bytes -= part;
+        size_t part = gb_min(frames->remaining_bytes, *len - at);
+        frames->remaining_bytes -= part;
         at += part;
     }
     if (at > 0) {

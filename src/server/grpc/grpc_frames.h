@@ -16,8 +16,8 @@
 
 /* The filter's position in the bytes from one client. */
 struct gb_grpc_frames {
-    size_t rest_bytes;    /* until the next frame header */
-    uint32_t last_stream; /* the highest stream id that the client has opened */
+    size_t remaining_bytes; /* until the next frame header */
+    uint32_t last_stream;   /* the highest stream id that the client has opened */
 };
 
 enum gb_grpc_frames_step {

@@ -46,7 +46,7 @@ static bool is_grpc_type(struct gb_http_text type)
  * may write. HTTP/2 sends pseudo-headers such as :path first, so the method is already known. */
 static void authorize(struct gb_grpc_call *call, struct gb_http_text authorization)
 {
-    const struct gb_tokens *tokens = call->session->home->tokens;
+    const struct gb_tokens *tokens = call->session->loop_state->tokens;
     struct gb_grpc_headers *headers = &call->session->headers;
     headers->has_token = true;
     if (tokens == NULL || call->method == NULL || call->method->role == GB_ROLE_NONE) {
@@ -54,8 +54,8 @@ static void authorize(struct gb_grpc_call *call, struct gb_http_text authorizati
         call->may_write = tokens == NULL;
         return;
     }
-    headers->verdict = gb_tokens_judge(tokens, authorization, call->method->role);
-    call->may_write = gb_tokens_judge(tokens, authorization, GB_ROLE_WRITE) == GB_TOKENS_ALLOWED;
+    headers->verdict = gb_tokens_check(tokens, authorization, call->method->role);
+    call->may_write = gb_tokens_check(tokens, authorization, GB_ROLE_WRITE) == GB_TOKENS_ALLOWED;
 }
 
 /* Stores the value of a gRPC or Goblin metadata header in the call, and ignores unknown names.
@@ -137,6 +137,6 @@ void gb_grpc_headers_end(struct gb_grpc_call *call)
         gb_grpc_finish(call, GB_RPC_INVALID_ARGUMENT,
                        "goblin-client-id and goblin-serial go together");
     } else {
-        gb_grpc_call_expect(call, call->loop->limits->set.request_ms);
+        gb_grpc_call_set_stall_timeout(call, call->loop->limits->set.request_ms);
     }
 }

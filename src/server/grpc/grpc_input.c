@@ -29,8 +29,8 @@
 void gb_grpc_input_drop(struct gb_grpc_call *call)
 {
     if (call->waiting) {
-        gb_loop_leave(&call->loop->bytes_line, &call->waiter);
-        call->session->home->waiting--;
+        gb_loop_leave(&call->loop->memory_queue, &call->waiter);
+        call->session->loop_state->waiting--;
         call->waiting = false;
     }
     gb_grpc_buffer_destroy(call->loop, gb_grpc_keep_request(call));
@@ -49,7 +49,7 @@ static void open_window(struct gb_grpc_call *call, size_t bytes)
                                                   call->stream_id, (int32_t)bytes) != 0) {
         gb_grpc_finish_no_memory(call);
     }
-    gb_grpc_session_mark(call->session);
+    gb_grpc_session_flush_soon(call->session);
 }
 
 /* Lets the client send a message that has its whole buffer, by opening the stream's window by the
@@ -70,16 +70,16 @@ static void on_budget_available(struct gb_waiter *waiter)
     struct gb_grpc_buffer *whole =
         gb_grpc_buffer_create(call->loop, gb_rpc_prefix_length(call->prefix));
     if (whole == NULL) {
-        gb_loop_wait(&call->loop->bytes_line, waiter);
+        gb_loop_wait(&call->loop->memory_queue, waiter);
         return;
     }
     whole->len = call->input->len;
     memcpy(whole->bytes, call->input->bytes, whole->len);
     gb_grpc_buffer_destroy(call->loop, call->input);
-    call->session->home->waiting--;
+    call->session->loop_state->waiting--;
     call->waiting = false;
     call->input = whole;
-    gb_grpc_call_expect(call, call->loop->limits->set.request_ms);
+    gb_grpc_call_set_stall_timeout(call, call->loop->limits->set.request_ms);
     admit_message(call);
 }
 
@@ -142,7 +142,7 @@ static void begin_message(struct gb_grpc_call *call)
     uint64_t budget_bytes = call->loop->limits->set.network_bytes;
     uint64_t max_waiting =
         budget_bytes / 8 / GB_GRPC_WINDOW_BYTES / call->loop->context->loop_count;
-    if (len > GB_GRPC_WINDOW_BYTES && call->session->home->waiting < max_waiting) {
+    if (len > GB_GRPC_WINDOW_BYTES && call->session->loop_state->waiting < max_waiting) {
         call->input = gb_grpc_buffer_create(call->loop, GB_GRPC_WINDOW_BYTES);
     }
     if (call->input == NULL) {
@@ -151,9 +151,9 @@ static void begin_message(struct gb_grpc_call *call)
     }
     gb_metrics_add(call->loop->metrics, GB_METRICS_waits_bytes, 1);
     call->waiting = true;
-    call->session->home->waiting++;
+    call->session->loop_state->waiting++;
     call->waiter.wake = on_budget_available;
-    gb_loop_wait(&call->loop->bytes_line, &call->waiter);
+    gb_loop_wait(&call->loop->memory_queue, &call->waiter);
 }
 
 static bool is_complete(const struct gb_grpc_call *call)
@@ -211,7 +211,7 @@ static void dispatch_message(struct gb_grpc_call *call)
     /* The client owes no more bytes. Cancel the stall timeout, unless it is timing queued
      * output. */
     if (call->output == NULL) {
-        gb_grpc_call_expect(call, 0);
+        gb_grpc_call_set_stall_timeout(call, 0);
     }
     if (request == NULL && arena.exhausted) {
         gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED, "the request has too many fields");
@@ -233,7 +233,7 @@ static size_t consume_bytes(struct gb_grpc_call *call, const unsigned char *data
     if (call->input == NULL) {
         /* A further message of a stream begins, so restart the request timeout. */
         if (call->prefix_len == 0 && call->requests > 0 && call->output == NULL) {
-            gb_grpc_call_expect(call, call->loop->limits->set.request_ms);
+            gb_grpc_call_set_stall_timeout(call, call->loop->limits->set.request_ms);
         }
         len = gb_min(len, GB_RPC_PREFIX_BYTES - call->prefix_len);
         memcpy(call->prefix + call->prefix_len, data, len);

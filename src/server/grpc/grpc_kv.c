@@ -184,7 +184,7 @@ static void on_transaction_done(struct gb_transaction *transaction,
         /* The backend took the request for a retry, and returned the stored response of a different
          * one. */
         gb_grpc_refuse(call, "this serial number was used for another request");
-    } else if (gb_grpc_accept_answer(call, kv_response, &response.header, leader)) {
+    } else if (gb_grpc_accept_response(call, kv_response, &response.header, leader)) {
         gb_rpc_arena_init(&response.arena, GB_RPC_REQUEST_MAX);
         respond[call->tag](&response);
         gb_rpc_arena_fini(&response.arena);

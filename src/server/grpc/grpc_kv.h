@@ -50,9 +50,9 @@ bool gb_grpc_submit(struct gb_grpc_call *call, const struct Goblin__Proto__Reque
 /* Checks the status of the backend's response. On success, fills in `header`, which points into
  * `leader`, and returns true; the caller then sends the results. Otherwise sends the error to the
  * client and returns false. Also returns false if the call is already finished. */
-bool gb_grpc_accept_answer(struct gb_grpc_call *call, const struct gb_kv_response *kv_response,
-                           struct Goblin__Proto__ResponseHeader *header,
-                           char leader[GB_GRPC_ID_TEXT]);
+bool gb_grpc_accept_response(struct gb_grpc_call *call, const struct gb_kv_response *kv_response,
+                             struct Goblin__Proto__ResponseHeader *header,
+                             char leader[GB_GRPC_ID_TEXT]);
 
 /* ---- grpc_translate.c ---------------------------------------------------------------------- */
 
@@ -88,7 +88,7 @@ void gb_grpc_from_range(struct Goblin__V1__Entry *out, const struct gb_kv_result
 /* Sets call->state to a buffer of `size` bytes from the share of the network budget that watches
  * may use. Returns false if it has finished the call for lack of memory. The second function frees
  * the buffer. */
-bool gb_grpc_watch_take_room(struct gb_grpc_call *call, size_t size);
-void gb_grpc_watch_give_room(struct gb_grpc_call *call);
+bool gb_grpc_watch_alloc_state(struct gb_grpc_call *call, size_t size);
+void gb_grpc_watch_free_state(struct gb_grpc_call *call);
 
 #endif

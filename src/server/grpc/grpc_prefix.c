@@ -59,7 +59,7 @@ static void send_events(struct gb_grpc_call *call, Goblin__V1__Event **events, s
     message.n_events = count;
     message.events = events;
     gb_grpc_send(call, &message.base);
-    gb_grpc_note_event(call);
+    gb_grpc_mark_event_queued(call);
     if (watch->phase == SYNCED) {
         call->on_tick = send_heartbeat;
         gb_grpc_tick_in(call, GB_GRPC_HEARTBEAT_MS);
@@ -193,7 +193,7 @@ static void on_page_read(struct gb_transaction *transaction,
     if (watch->phase == STARTING && kv_response->status == GOBLIN_OK) {
         watch->phase = LISTING;
     }
-    if (gb_grpc_accept_answer(call, kv_response, &header, leader)) {
+    if (gb_grpc_accept_response(call, kv_response, &header, leader)) {
         process_page(call, kv_response);
     }
     gb_grpc_release(call);
@@ -206,7 +206,7 @@ static void read_page(struct gb_grpc_call *call, const Goblin__Proto__RequestHea
     struct watch *watch = watch_of(call);
     struct gb_kv_range range = {
         .keys = {.prefix = {watch->prefix, watch->prefix_len}, .limit = PAGE_KEYS},
-        .most_bytes = PAGE_BYTES,
+        .max_bytes = PAGE_BYTES,
         .keys_only = watch->keys_only,
     };
     if (watch->last_key != NULL) {
@@ -229,7 +229,7 @@ static void on_free(struct gb_grpc_call *call)
         gb_grpc_backend(call)->unwatch(call->loop, &watch->watch);
     }
     gb_grpc_buffer_destroy(call->loop, watch->last_key);
-    gb_grpc_watch_give_room(call);
+    gb_grpc_watch_free_state(call);
 }
 
 static void handle_watch(struct gb_grpc_call *call, const void *arg, struct gb_rpc_arena *arena)
@@ -240,7 +240,7 @@ static void handle_watch(struct gb_grpc_call *call, const void *arg, struct gb_r
         gb_grpc_refuse(call, "a prefix has at most 4,096 bytes");
         return;
     }
-    if (!gb_grpc_watch_take_room(call, sizeof(struct watch) + message->prefix.len)) {
+    if (!gb_grpc_watch_alloc_state(call, sizeof(struct watch) + message->prefix.len)) {
         return;
     }
     struct watch *watch = watch_of(call);

@@ -22,7 +22,7 @@ static void complete_call(struct gb_grpc_call *call, const struct gb_kv_response
     Goblin__Proto__ResponseHeader header;
     char leader[GB_GRPC_ID_TEXT];
     gb_grpc_flush_events(call);
-    if (gb_grpc_accept_answer(call, kv_response, &header, leader)) {
+    if (gb_grpc_accept_response(call, kv_response, &header, leader)) {
         struct gb_rpc_arena arena;
         gb_rpc_arena_init(&arena, GB_RPC_REQUEST_MAX);
         respond(call, kv_response, &header, &arena);
@@ -83,7 +83,7 @@ static void handle_range(struct gb_grpc_call *call, const void *arg, struct gb_r
                  .reverse = message->reverse},
         /* Limit the page to a quarter of the network budget. A response that the budget can never
          * hold would fail at every attempt. */
-        .most_bytes =
+        .max_bytes =
             (uint32_t)gb_min(GB_KV_RANGE_BYTES_MAX, call->loop->limits->set.network_bytes / 4),
         .keys_only = message->keys_only,
     };

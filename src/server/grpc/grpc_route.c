@@ -134,8 +134,8 @@ static const char *explain_exhaustion(int status)
     }
 }
 
-bool gb_grpc_accept_answer(struct gb_grpc_call *call, const struct gb_kv_response *kv_response,
-                           Goblin__Proto__ResponseHeader *header, char leader[GB_GRPC_ID_TEXT])
+bool gb_grpc_accept_response(struct gb_grpc_call *call, const struct gb_kv_response *kv_response,
+                             Goblin__Proto__ResponseHeader *header, char leader[GB_GRPC_ID_TEXT])
 {
     if (call->finished) {
         return false;
@@ -211,7 +211,7 @@ bool gb_grpc_submit(struct gb_grpc_call *call, const Goblin__Proto__RequestHeade
     /* The backend refused the transaction at once. Report that like an error in a response. */
     Goblin__Proto__ResponseHeader unused;
     char leader[GB_GRPC_ID_TEXT];
-    (void)gb_grpc_accept_answer(call, &(struct gb_kv_response){.status = rc}, &unused, leader);
+    (void)gb_grpc_accept_response(call, &(struct gb_kv_response){.status = rc}, &unused, leader);
     return false;
 }
 
@@ -304,7 +304,7 @@ static void send_route(struct gb_grpc_call *call)
     call->on_tick = NULL;
     if (shards == NULL) {
         gb_grpc_finish_no_memory(call);
-    } else if (gb_grpc_accept_answer(call, &kv_response, &header, leader)) {
+    } else if (gb_grpc_accept_response(call, &kv_response, &header, leader)) {
         reply_route(call, &header, &addresses, shards);
     }
     gb_rpc_arena_fini(&arena);

@@ -31,7 +31,7 @@
 
 /* ---- output -------------------------------------------------------------------------------- */
 
-void gb_grpc_session_mark(struct gb_grpc_session *session)
+void gb_grpc_session_flush_soon(struct gb_grpc_session *session)
 {
     gb_conn_flush_soon(session->conn);
 }
@@ -40,11 +40,11 @@ void gb_grpc_session_flush(struct gb_grpc_session *session)
 {
     session->has_events = false;
     /* Send nothing before the client's first bytes: a TLS handshake may still be in progress. */
-    while (session->greeted && session->h2 != NULL && !gb_conn_full(session->conn)) {
+    while (session->has_input && session->h2 != NULL && !gb_conn_full(session->conn)) {
         const uint8_t *data = NULL;
         ssize_t len = nghttp2_session_mem_send(session->h2, &data);
         if (len < 0) {
-            gb_conn_cut(session->conn, GB_CONN_END_session);
+            gb_conn_abort(session->conn, GB_CONN_END_session);
         } else if (len > 0) {
             gb_conn_append(session->conn, data, (size_t)len);
         } else {
@@ -81,7 +81,7 @@ void gb_grpc_session_drain(struct gb_grpc_session *session)
             gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "the node is shutting down");
         }
     }
-    if (session->greeted) {
+    if (session->has_input) {
         submit_goaway(session);
         gb_grpc_session_flush(session);
     }
@@ -185,8 +185,8 @@ static int on_frame_sent(nghttp2_session *h2, const nghttp2_frame *frame, void *
 /* Adds a reset to the leaky bucket, and ends the connection if the bucket overflows. */
 static void count_rapid_reset(struct gb_grpc_session *session)
 {
-    struct gb_grpc_resets *resets = &session->hasty;
-    int64_t now_ms = session->home->loop->now_ms;
+    struct gb_grpc_resets *resets = &session->rapid_resets;
+    int64_t now_ms = session->loop_state->loop->now_ms;
     resets->count -=
         gb_min(resets->count, (uint64_t)(now_ms - resets->last_ms) * RAPID_RESETS_PER_MS);
     resets->last_ms = now_ms;
@@ -231,7 +231,7 @@ static int create_h2(struct gb_grpc_session *session)
         nghttp2_option_set_no_auto_window_update(options, 1);
         nghttp2_option_set_no_closed_streams(options, 1);
         nghttp2_option_set_stream_reset_rate_limit(options, RESET_FRAMES_BURST, RESET_FRAMES_PER_S);
-        gb_glitches_allow(options);
+        gb_glitches_raise_limit(options);
         rc = nghttp2_session_server_new2(&h2, callbacks, session, options);
     }
     nghttp2_option_del(options);
@@ -250,7 +250,7 @@ static int on_open(struct gb_conn *conn)
     struct gb_loop *loop = gb_conn_loop(conn);
     session->conn = conn;
     gb_grpc_frames_init(&session->frames);
-    session->home = gb_loop_protocol_state(loop, gb_conn_listener(conn)->protocol);
+    session->loop_state = gb_loop_protocol_state(loop, gb_conn_listener(conn)->protocol);
     gb_limits_take_fixed(loop->limits, SESSION_BYTES);
     /* The settings are only queued here. They are sent in response to the client's preface, and
      * thus after any TLS handshake. */
@@ -270,7 +270,7 @@ static int on_open(struct gb_conn *conn)
 static ptrdiff_t on_bytes(struct gb_conn *conn, const unsigned char *data, size_t len)
 {
     struct gb_grpc_session *session = gb_conn_state(conn);
-    session->greeted = true;
+    session->has_input = true;
     len = gb_min(len, INPUT_SLICE_BYTES);
     enum gb_grpc_frames_step step = gb_grpc_frames_next(&session->frames, data, &len);
     if (step == GB_GRPC_FRAMES_DROP) {

@@ -48,23 +48,23 @@ struct gb_grpc_resets {
 
 struct gb_grpc_session {
     struct gb_conn *conn;
-    struct gb_grpc_loop *home; /* must not be used once the connection is closed */
-    nghttp2_session *h2;       /* NULL once the connection is closed */
+    struct gb_grpc_loop *loop_state; /* must not be used once the connection is closed */
+    nghttp2_session *h2;             /* NULL once the connection is closed */
     /* List of the calls whose stream is open. */
     struct gb_grpc_call *calls;
     unsigned call_count; /* includes calls that are closed but still held */
     struct gb_grpc_frames frames;
     struct gb_grpc_headers headers;
-    struct gb_grpc_resets hasty;
+    struct gb_grpc_resets rapid_resets;
     /* Watch events have been queued since the last flush. */
     bool has_events;
-    bool greeted; /* the client has sent bytes, so any TLS handshake is complete */
+    bool has_input; /* the client has sent bytes, so any TLS handshake is complete */
 };
 
 extern const struct gb_conn_ops gb_grpc_session_ops;
 
 /* Schedules a flush before the loop sleeps. */
-void gb_grpc_session_mark(struct gb_grpc_session *session);
+void gb_grpc_session_flush_soon(struct gb_grpc_session *session);
 /* Moves nghttp2's pending frames to the connection's output, until that is full. May close calls.
  * Ends the connection if nghttp2 has nothing more to read or write. */
 void gb_grpc_session_flush(struct gb_grpc_session *session);
@@ -100,7 +100,7 @@ bool gb_grpc_call_is_endless(const struct gb_grpc_call *call);
 /* Responds to a request that is not gRPC with an HTTP status, which must be a static string. */
 void gb_grpc_call_refuse_http(struct gb_grpc_call *call, const char *status);
 /* Gives the client within_ms from now to send or read more bytes. 0 or less removes the timeout. */
-void gb_grpc_call_expect(struct gb_grpc_call *call, int64_t within_ms);
+void gb_grpc_call_set_stall_timeout(struct gb_grpc_call *call, int64_t within_ms);
 /* Counts bytes that the client has sent or read. After GB_LIMITS_PROGRESS_BYTES, the stall timeout
  * starts again with within_ms. */
 void gb_grpc_call_progress(struct gb_grpc_call *call, size_t bytes, int64_t within_ms);

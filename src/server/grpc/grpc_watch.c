@@ -54,7 +54,7 @@ static void send_changes(struct gb_grpc_call *call, Goblin__Proto__Watch__Change
     message.n_changes = count;
     message.changes = changes;
     gb_grpc_send(call, &message.base);
-    gb_grpc_note_event(call);
+    gb_grpc_mark_event_queued(call);
     gb_grpc_tick_in(call, GB_GRPC_HEARTBEAT_MS);
 }
 
@@ -152,7 +152,7 @@ static void on_watch_started(struct gb_transaction *transaction,
     char leader[GB_GRPC_ID_TEXT];
     watch->active = kv_response->status == GOBLIN_OK;
     watch->latest_version = kv_response->latest_version;
-    if (gb_grpc_accept_answer(call, kv_response, &header, leader)) {
+    if (gb_grpc_accept_response(call, kv_response, &header, leader)) {
         send_state(call, kv_response->results);
     }
     gb_grpc_release(call);
@@ -164,17 +164,17 @@ static void on_free(struct gb_grpc_call *call)
     if (watch->active) {
         gb_grpc_backend(call)->unwatch(call->loop, &watch->watch);
     }
-    gb_grpc_watch_give_room(call);
+    gb_grpc_watch_free_state(call);
 }
 
-void gb_grpc_watch_give_room(struct gb_grpc_call *call)
+void gb_grpc_watch_free_state(struct gb_grpc_call *call)
 {
     const struct gb_grpc_buffer *buffer = call->state;
     gb_limits_end_watch(call->loop->limits, GB_GRPC_CALL_BYTES + buffer->size);
     gb_grpc_buffer_destroy(call->loop, call->state);
 }
 
-bool gb_grpc_watch_take_room(struct gb_grpc_call *call, size_t size)
+bool gb_grpc_watch_alloc_state(struct gb_grpc_call *call, size_t size)
 {
     if (!gb_limits_begin_watch(call->loop->limits, GB_GRPC_CALL_BYTES + size)) {
         gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED,
@@ -198,7 +198,7 @@ static struct watch *create_watch(struct gb_grpc_call *call,
     for (size_t i = 0; i < request->n_entries; i++) {
         size += request->entries[i]->key.len;
     }
-    if (!gb_grpc_watch_take_room(call, size)) {
+    if (!gb_grpc_watch_alloc_state(call, size)) {
         return NULL;
     }
     struct watch *watch = watch_of(call);

@@ -30,17 +30,17 @@
 #define REREADS_MAX      4u
 #define SLOW_CLIENTS_MS  1000
 
-void gb_loop_refresh(struct gb_loop *loop)
+void gb_loop_update_time(struct gb_loop *loop)
 {
     const struct gb_loop_options *options = &loop->internal->options;
     int64_t now_ms =
         options->clock != NULL ? options->clock(options->clock_arg) : (int64_t)uv_now(&loop->uv);
     int64_t uv_ms = (int64_t)uv_now(&loop->uv);
     /* Read the wall clock only if time has advanced since the last call. */
-    if (loop->internal->turned_ms == uv_ms && loop->now_ms == now_ms) {
+    if (loop->internal->clocks_read_ms == uv_ms && loop->now_ms == now_ms) {
         return;
     }
-    loop->internal->turned_ms = uv_ms;
+    loop->internal->clocks_read_ms = uv_ms;
     loop->now_ms = now_ms;
     loop->wall_ms =
         options->wall_clock != NULL ? options->wall_clock(options->wall_clock_arg) : gb_wall_ms();
@@ -48,19 +48,19 @@ void gb_loop_refresh(struct gb_loop *loop)
 
 /* ---- wait queues ---------------------------------------------------------------------------- */
 
-static void init_queue(struct gb_line *queue, struct gb_loop *loop, _Atomic unsigned *total)
+static void init_queue(struct gb_wait_queue *queue, struct gb_loop *loop, _Atomic unsigned *total)
 {
-    queue->ends.next = queue->ends.prev = &queue->ends;
+    queue->head.next = queue->head.prev = &queue->head;
     queue->woken = NULL;
     queue->total = total;
     queue->loop = loop;
 }
 
-void gb_loop_wait(struct gb_line *queue, struct gb_waiter *waiter)
+void gb_loop_wait(struct gb_wait_queue *queue, struct gb_waiter *waiter)
 {
     GB_ASSERT(waiter->next == NULL);
     bool first = queue->woken == waiter;
-    struct gb_waiter *before = first ? &queue->ends : queue->ends.prev;
+    struct gb_waiter *before = first ? &queue->head : queue->head.prev;
     if (first) {
         queue->woken = NULL;
     }
@@ -78,7 +78,7 @@ void gb_loop_wait(struct gb_line *queue, struct gb_waiter *waiter)
     }
 }
 
-static void unlink_waiter(struct gb_line *queue, struct gb_waiter *waiter)
+static void unlink_waiter(struct gb_wait_queue *queue, struct gb_waiter *waiter)
 {
     GB_DEV_ASSERT(waiter->prev->next == waiter && waiter->next->prev == waiter);
     waiter->prev->next = waiter->next;
@@ -89,7 +89,7 @@ static void unlink_waiter(struct gb_line *queue, struct gb_waiter *waiter)
     }
 }
 
-void gb_loop_leave(struct gb_line *queue, struct gb_waiter *waiter)
+void gb_loop_leave(struct gb_wait_queue *queue, struct gb_waiter *waiter)
 {
     if (queue->woken == waiter) {
         queue->woken = NULL;
@@ -100,16 +100,16 @@ void gb_loop_leave(struct gb_line *queue, struct gb_waiter *waiter)
 }
 
 /* Wakes waiters in order, until one queues itself again because the resource is still short. */
-static void wake_queue(struct gb_line *queue)
+static void wake_queue(struct gb_wait_queue *queue)
 {
     /* A waiter is out of the queue while it retries. Keep `total` above zero meanwhile, so that
      * bytes returned by another thread still cause a wake-up. */
-    bool counted = queue->total != NULL && queue->ends.next != &queue->ends;
+    bool counted = queue->total != NULL && queue->head.next != &queue->head;
     if (counted) {
         atomic_fetch_add(queue->total, 1);
     }
-    while (queue->woken == NULL && queue->ends.next != &queue->ends) {
-        struct gb_waiter *waiter = queue->ends.next;
+    while (queue->woken == NULL && queue->head.next != &queue->head) {
+        struct gb_waiter *waiter = queue->head.next;
         unlink_waiter(queue, waiter);
         queue->woken = waiter;
         waiter->wake(waiter);
@@ -155,27 +155,27 @@ void gb_loop_give_bytes(struct gb_loop *loop, uint64_t bytes)
 void gb_loop_give_buffer(struct gb_loop *loop, size_t bytes)
 {
     /* gb_limits_take_buffer counts a buffer of the minimum size as fixed bytes. */
-    if (bytes <= GB_LIMITS_LEAST_BYTES) {
+    if (bytes <= GB_LIMITS_BUFFER_MIN_BYTES) {
         gb_limits_unfix(loop->limits, bytes);
     }
     gb_loop_give_bytes(loop, bytes);
 }
 
-void gb_loop_note_slow(struct gb_loop *loop)
+void gb_loop_report_slow_client(struct gb_loop *loop)
 {
-    loop->internal->wary_until_ms = loop->now_ms + SLOW_CLIENTS_MS;
+    loop->internal->slow_until_ms = loop->now_ms + SLOW_CLIENTS_MS;
 }
 
-bool gb_loop_is_wary(const struct gb_loop *loop)
+bool gb_loop_has_slow_clients(const struct gb_loop *loop)
 {
-    return loop->now_ms < loop->internal->wary_until_ms;
+    return loop->now_ms < loop->internal->slow_until_ms;
 }
 
 bool gb_loop_begin_reread(struct gb_loop *loop, struct gb_waiter *waiter)
 {
-    bool others_wait = loop->reread_line.ends.next != &loop->reread_line.ends;
-    if (loop->internal->rereads >= REREADS_MAX && (others_wait || gb_loop_is_wary(loop))) {
-        gb_loop_wait(&loop->reread_line, waiter);
+    bool others_wait = loop->reread_queue.head.next != &loop->reread_queue.head;
+    if (loop->internal->rereads >= REREADS_MAX && (others_wait || gb_loop_has_slow_clients(loop))) {
+        gb_loop_wait(&loop->reread_queue, waiter);
         return false;
     }
     loop->internal->rereads++;
@@ -186,8 +186,8 @@ void gb_loop_end_reread(struct gb_loop *loop)
 {
     GB_DEV_ASSERT(loop->internal->rereads > 0);
     loop->internal->rereads--;
-    if (loop->reread_line.ends.next != &loop->reread_line.ends) {
-        loop->internal->touched = true;
+    if (loop->reread_queue.head.next != &loop->reread_queue.head) {
+        loop->internal->poll_due = true;
     }
 }
 
@@ -195,14 +195,14 @@ void gb_loop_request_ended(struct gb_loop *loop)
 {
     /* The request's slot is free only after on_done has returned, so the queue is woken by the next
      * poll of the reader, before the loop sleeps. */
-    if (loop->request_line.ends.next != &loop->request_line.ends) {
-        loop->internal->touched = true;
+    if (loop->reader_queue.head.next != &loop->reader_queue.head) {
+        loop->internal->poll_due = true;
     }
 }
 
-void gb_loop_touch_reader(struct gb_loop *loop)
+void gb_loop_schedule_poll(struct gb_loop *loop)
 {
-    loop->internal->touched = true;
+    loop->internal->poll_due = true;
 }
 
 /* ---- posts and hooks ----------------------------------------------------------------------- */
@@ -272,7 +272,7 @@ static void on_timer(uv_timer_t *timer)
 {
     struct gb_loop *loop = timer->data;
     loop->internal->tick_ms = INT64_MAX;
-    gb_loop_refresh(loop);
+    gb_loop_update_time(loop);
     (void)gb_wheel_turn(&loop->wheel, loop->now_ms);
     set_timer(loop);
 }
@@ -312,14 +312,14 @@ void gb_loop_arm(struct gb_loop *loop, struct gb_deadline *deadline, int64_t at_
 static void poll_reader(struct gb_loop *loop)
 {
     struct gb_loop_internal *internal = loop->internal;
-    internal->touched = false;
+    internal->poll_due = false;
     int n = goblin_poll(loop->reader, 0);
     if (n < 0) {
         const struct gb_log_field field[] = {GB_LOG_TEXT("error", goblin_strerror(n))};
         gb_log_event(loop->log, GOBLIN_LOG_ERROR, "reader failed", field, 1);
     }
-    wake_queue(&loop->request_line);
-    wake_queue(&loop->reread_line);
+    wake_queue(&loop->reader_queue);
+    wake_queue(&loop->reread_queue);
 }
 
 /* Does the work that this iteration's callbacks have left for the end. */
@@ -329,12 +329,12 @@ static void finish_iteration(struct gb_loop *loop)
     run_deferred(loop);
     run_hooks(loop);
     if (atomic_exchange(&internal->wake_bytes, false)) {
-        wake_queue(&loop->bytes_line);
+        wake_queue(&loop->memory_queue);
     }
     /* Writing output frees reader buffers, and polling the reader produces output, so alternate. */
     bool more = internal->options.conns->run_dirty(loop);
-    for (int i = 0; i < FLUSH_ROUNDS_MAX && (internal->touched || more); i++) {
-        if (internal->touched) {
+    for (int i = 0; i < FLUSH_ROUNDS_MAX && (internal->poll_due || more); i++) {
+        if (internal->poll_due) {
             poll_reader(loop);
         }
         more = internal->options.conns->run_dirty(loop);
@@ -359,7 +359,7 @@ static void on_trim_done(struct gb_job *job)
 static void maybe_trim_memory(struct gb_loop *loop)
 {
     struct gb_loop_internal *internal = loop->internal;
-    if (internal->trimming || internal->stopping || !gb_limits_crowd_left(loop->limits)) {
+    if (internal->trimming || internal->stopping || !gb_limits_should_trim(loop->limits)) {
         return;
     }
     internal->trimming = true;
@@ -372,7 +372,7 @@ static void maybe_trim_memory(struct gb_loop *loop)
 static void on_busy(uv_idle_t *idle)
 {
     struct gb_loop *loop = idle->data;
-    gb_loop_refresh(loop);
+    gb_loop_update_time(loop);
     loop->internal->options.conns->run_ready(loop);
 }
 
@@ -411,20 +411,20 @@ static void before_sleep(uv_prepare_t *prepare)
 {
     struct gb_loop *loop = prepare->data;
     struct gb_loop_internal *internal = loop->internal;
-    gb_loop_refresh(loop);
+    gb_loop_update_time(loop);
     finish_iteration(loop);
-    gb_loop_balance(loop);
+    gb_loop_balance_loan(loop);
     maybe_trim_memory(loop);
     /* A stopping loop ends once nothing can call into it any more. */
     if (internal->stopping && internal->handles == 0 && atomic_load(&internal->jobs) == 0 &&
-        !has_posts(internal) && !internal->listing.due && !internal->listing.under_way) {
+        !has_posts(internal) && !internal->listing.due && !internal->listing.in_progress) {
         close_handles(loop);
         return;
     }
     /* A due listing needs the iteration to end (gb_loop_run), unless one is already in progress. */
-    bool may_sleep = internal->options.conns->is_idle(loop) && !internal->touched &&
+    bool may_sleep = internal->options.conns->is_idle(loop) && !internal->poll_due &&
                      internal->deferred == NULL && !atomic_load(&internal->wake_bytes) &&
-                     (!internal->listing.due || internal->listing.under_way);
+                     (!internal->listing.due || internal->listing.in_progress);
     if (may_sleep) {
         (void)uv_idle_stop(&internal->busy);
     } else {
@@ -435,7 +435,7 @@ static void before_sleep(uv_prepare_t *prepare)
 static void on_async(uv_async_t *async)
 {
     struct gb_loop *loop = async->data;
-    gb_loop_refresh(loop);
+    gb_loop_update_time(loop);
     run_posts(loop);
 }
 
@@ -444,7 +444,7 @@ static void on_reader_event(uv_poll_t *poll, int status, int events)
     (void)status;
     (void)events;
     struct gb_loop *loop = poll->data;
-    gb_loop_refresh(loop);
+    gb_loop_update_time(loop);
     poll_reader(loop);
 }
 
@@ -492,12 +492,12 @@ static void init_fields(struct gb_loop *loop, const struct gb_loop_options *opti
     loop->limits = options->limits;
     loop->log = options->log;
     loop->uv.data = loop;
-    init_queue(&loop->bytes_line, loop, &options->limits->waiters);
-    init_queue(&loop->request_line, loop, NULL);
-    init_queue(&loop->reread_line, loop, NULL);
+    init_queue(&loop->memory_queue, loop, &options->limits->waiters);
+    init_queue(&loop->reader_queue, loop, NULL);
+    init_queue(&loop->reread_queue, loop, NULL);
     init_queue(&internal->listing.current, loop, NULL);
     init_queue(&internal->listing.next, loop, NULL);
-    gb_loop_room_init(loop);
+    gb_loop_capacity_init(loop);
     (void)pthread_mutex_init(&internal->posts_lock, NULL);
 }
 
@@ -540,7 +540,7 @@ int gb_loop_create(struct gb_loop **out, const struct gb_loop_options *options,
         goto close_loop;
     }
     uv_update_time(&loop->uv);
-    gb_loop_refresh(loop);
+    gb_loop_update_time(loop);
     gb_wheel_init(&loop->wheel, loop->now_ms);
     *out = loop;
     return GOBLIN_OK;
@@ -626,7 +626,7 @@ static void stop_posted(struct gb_post *post)
 {
     struct gb_loop *loop = owner_of(post, offsetof(struct gb_loop_internal, stop_post))->async.data;
     begin_drain(loop);
-    loop->internal->options.conns->cut_all(loop);
+    loop->internal->options.conns->abort_all(loop);
     for (unsigned i = 0; i < loop->internal->service_count; i++) {
         const struct gb_loop_service *service = &loop->internal->services[i];
         if (service->protocol->stop != NULL) {
@@ -640,7 +640,7 @@ static void reload_posted(struct gb_post *post)
 {
     struct gb_loop *loop =
         owner_of(post, offsetof(struct gb_loop_internal, reload_post))->async.data;
-    (void)atomic_exchange_explicit(&loop->internal->reloads, false, memory_order_acq_rel);
+    (void)atomic_exchange_explicit(&loop->internal->reload_pending, false, memory_order_acq_rel);
     for (unsigned i = 0; i < loop->internal->service_count; i++) {
         const struct gb_loop_service *service = &loop->internal->services[i];
         if (service->protocol->reload != NULL) {
@@ -657,7 +657,7 @@ void gb_loop_drain(struct gb_loop *loop)
 
 void gb_loop_reload(struct gb_loop *loop)
 {
-    if (!atomic_exchange_explicit(&loop->internal->reloads, true, memory_order_acq_rel)) {
+    if (!atomic_exchange_explicit(&loop->internal->reload_pending, true, memory_order_acq_rel)) {
         loop->internal->reload_post.run = reload_posted;
         gb_loop_post(loop, &loop->internal->reload_post);
     }

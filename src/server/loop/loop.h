@@ -75,8 +75,8 @@ struct gb_waiter {
 };
 
 /* A first-in, first-out queue of waiters on one loop. */
-struct gb_line {
-    struct gb_waiter ends;   /* sentinel of a circular list */
+struct gb_wait_queue {
+    struct gb_waiter head;   /* sentinel of a circular list */
     struct gb_waiter *woken; /* the waiter whose `wake` is running, or NULL */
     _Atomic unsigned *total; /* counts this resource's waiters on all loops; may be NULL */
     struct gb_loop *loop;
@@ -84,13 +84,13 @@ struct gb_line {
 
 /* An entry in the loop's list of idle connections, which may be closed to admit new ones. Embed it
  * in the connection; zero means not idle. */
-struct gb_idler {
-    struct gb_idler *next;
-    struct gb_idler *prev;
+struct gb_idle_entry {
+    struct gb_idle_entry *next;
+    struct gb_idle_entry *prev;
     int64_t since_ms;
     /* Called after the entry has left the list. Returns true if the connection is closed and its
      * slot is free, or soon will be; false if the connection was not idle after all. */
-    bool (*close)(struct gb_idler *entry);
+    bool (*close)(struct gb_idle_entry *entry);
 };
 
 struct gb_loop {
@@ -109,9 +109,9 @@ struct gb_loop {
     int64_t wall_ms; /* the store's clock at that time, in ms since 1970 */
     struct gb_wheel wheel;
 
-    struct gb_line bytes_line;   /* waiters for network memory (gb_limits_take) */
-    struct gb_line request_line; /* waiters whose gb_backend_read returned -EAGAIN */
-    struct gb_line reread_line;  /* waiters that gb_loop_begin_reread has queued */
+    struct gb_wait_queue memory_queue; /* waiters for network memory (gb_limits_take) */
+    struct gb_wait_queue reader_queue; /* waiters whose gb_backend_read returned -EAGAIN */
+    struct gb_wait_queue reread_queue; /* waiters that gb_loop_begin_reread has queued */
 
     struct gb_log_buffer access_lines;
     struct gb_conn *conns;       /* list of this loop's open connections */
@@ -142,7 +142,7 @@ void gb_loop_add_hook(struct gb_loop *loop, struct gb_hook *hook);
 void gb_loop_arm(struct gb_loop *loop, struct gb_deadline *deadline, int64_t at_ms);
 
 /* Schedules a poll of the reader before the loop sleeps. Call after goblin_release. */
-void gb_loop_touch_reader(struct gb_loop *loop);
+void gb_loop_schedule_poll(struct gb_loop *loop);
 
 /* Reports that a request slot of the reader is becoming free, so that reader_queue is woken. Every
  * user of gb_backend_read must call this from on_done. */
@@ -159,14 +159,14 @@ bool gb_loop_take_or_borrow(struct gb_loop *loop, uint64_t bytes);
 void gb_loop_give_buffer(struct gb_loop *loop, size_t bytes);
 
 /* These add a connection to the end of the idle list, or remove it. Both may be repeated. */
-void gb_loop_idle_begin(struct gb_loop *loop, struct gb_idler *entry);
-void gb_loop_idle_end(struct gb_loop *loop, struct gb_idler *entry);
+void gb_loop_idle_begin(struct gb_loop *loop, struct gb_idle_entry *entry);
+void gb_loop_idle_end(struct gb_loop *loop, struct gb_idle_entry *entry);
 
 /* Reports that a client has not kept up for limits.hold_ms. For one second afterwards
  * gb_loop_has_slow_clients returns true, and a transfer whose socket is full must release the
  * reader's buffers at once instead of after hold_ms. */
-void gb_loop_note_slow(struct gb_loop *loop);
-bool gb_loop_is_wary(const struct gb_loop *loop);
+void gb_loop_report_slow_client(struct gb_loop *loop);
+bool gb_loop_has_slow_clients(const struct gb_loop *loop);
 
 /* Limits concurrent rereads while the loop has slow clients, so that new requests do not queue
  * behind many of them. Returns true if the read may start; call gb_loop_end_reread when it ends.
@@ -178,9 +178,9 @@ void gb_loop_end_reread(struct gb_loop *loop);
 void gb_loop_report_limit(struct gb_loop *loop, enum gb_limits_kind kind);
 
 /* Adds a waiter to the end of the queue, or to the front if it is the one being woken. */
-void gb_loop_wait(struct gb_line *queue, struct gb_waiter *waiter);
+void gb_loop_wait(struct gb_wait_queue *queue, struct gb_waiter *waiter);
 /* Removes a waiter from the queue. Does nothing if it is not queued. */
-void gb_loop_leave(struct gb_line *queue, struct gb_waiter *waiter);
+void gb_loop_leave(struct gb_wait_queue *queue, struct gb_waiter *waiter);
 
 /* Waits until the store has put this loop's changes on its change list (docs/adr/0031). Call after
  * a change and before acknowledging it. Returns false if no wait is needed. Returns true if the
@@ -200,7 +200,7 @@ struct gb_loop_conn_hooks {
     bool (*run_dirty)(struct gb_loop *loop);     /* writes pending output; true if there was any */
     bool (*is_idle)(const struct gb_loop *loop); /* true if neither of the above has work */
     void (*drain_all)(struct gb_loop *loop);
-    void (*cut_all)(struct gb_loop *loop);
+    void (*abort_all)(struct gb_loop *loop);
 };
 
 struct gb_loop_options {

@@ -47,7 +47,7 @@ static void serve_socket(struct gb_loop *loop, unsigned service, const struct gb
     const struct gb_loop_service *entry = &loop->internal->services[service];
     if (loop->draining) {
         (void)close(fd);
-        gb_limits_end(loop->limits, listener->number);
+        gb_limits_end_connection(loop->limits, listener->number);
         return;
     }
     gb_metrics_add(loop->metrics, GB_METRICS_accepted, 1);
@@ -58,7 +58,7 @@ static void serve_socket(struct gb_loop *loop, unsigned service, const struct gb
 static void on_handoff(struct gb_post *post)
 {
     struct handoff *handoff = (struct handoff *)(void *)post;
-    gb_loop_refresh(handoff->loop);
+    gb_loop_update_time(handoff->loop);
     serve_socket(handoff->loop, handoff->service, handoff->listener, handoff->fd);
     gb_limits_unfix(handoff->loop->limits, HANDOFF_BYTES);
     gb_loop_give_bytes(handoff->loop, HANDOFF_BYTES);
@@ -136,7 +136,7 @@ void gb_loop_report_limit(struct gb_loop *loop, enum gb_limits_kind kind)
 /* Records whether a limit is keeping this acceptor's clients out, for gb_limits_accepting. */
 static void set_stopped(struct gb_acceptor *acceptor, bool stopped)
 {
-    _Atomic unsigned *count = &acceptor->loop->limits->stopped;
+    _Atomic unsigned *count = &acceptor->loop->limits->stopped_sockets;
     if (stopped && !acceptor->stopped) {
         atomic_fetch_add_explicit(count, 1, memory_order_relaxed);
     } else if (!stopped && acceptor->stopped) {
@@ -148,7 +148,7 @@ static void set_stopped(struct gb_acceptor *acceptor, bool stopped)
 static void pause_for(struct gb_acceptor *acceptor, uint64_t ms)
 {
     (void)uv_poll_stop(&acceptor->poll);
-    (void)uv_timer_start(&acceptor->again, on_retry_timer, ms, 0);
+    (void)uv_timer_start(&acceptor->retry_timer, on_retry_timer, ms, 0);
 }
 
 static void pause_and_retry(struct gb_acceptor *acceptor)
@@ -169,7 +169,8 @@ static void stop_at_limit(struct gb_acceptor *acceptor, enum gb_limits_kind kind
 /* Returns the limit that would keep a new client out, or GB_LIMITS_KINDS if there is none. */
 static enum gb_limits_kind exceeded_limit(const struct gb_acceptor *acceptor)
 {
-    return gb_limits_lack(acceptor->loop->limits, acceptor->listener->number, NEW_CONN_BYTES);
+    return gb_limits_find_shortage(acceptor->loop->limits, acceptor->listener->number,
+                                   NEW_CONN_BYTES);
 }
 
 /* Returns whether clients beyond the limits are refused instead of left in the backlog. HTTP
@@ -186,14 +187,15 @@ static bool can_refuse(const struct gb_acceptor *acceptor)
 static enum gb_capacity try_free_capacity(struct gb_acceptor *acceptor, enum gb_limits_kind limit)
 {
     int64_t now_ms = (int64_t)uv_now(&acceptor->loop->uv);
-    enum gb_capacity capacity = gb_loop_make_room(acceptor->loop, limit);
+    enum gb_capacity capacity = gb_loop_free_capacity(acceptor->loop, limit);
     /* Wait up to CAPACITY_WAIT_MS for idle connections to age. Also wait before refusing an HTTP
      * client, so that the loops can notice clients that have disconnected. */
     if (capacity == GB_CAPACITY_AGING ||
         (capacity == GB_CAPACITY_NONE && acceptor->listener->protocol->refuse != NULL)) {
-        acceptor->pressed_ms = acceptor->pressed_ms != 0 ? acceptor->pressed_ms : now_ms;
-        capacity = now_ms - acceptor->pressed_ms < CAPACITY_WAIT_MS ? GB_CAPACITY_PENDING
-                                                                    : GB_CAPACITY_NONE;
+        acceptor->limit_since_ms =
+            acceptor->limit_since_ms != 0 ? acceptor->limit_since_ms : now_ms;
+        capacity = now_ms - acceptor->limit_since_ms < CAPACITY_WAIT_MS ? GB_CAPACITY_PENDING
+                                                                        : GB_CAPACITY_NONE;
     }
     if (capacity == GB_CAPACITY_PENDING) {
         pause_for(acceptor, RETRY_SOON_MS);
@@ -210,7 +212,7 @@ static void refuse_client(struct gb_acceptor *acceptor, int fd, enum gb_limits_k
     gb_loop_report_limit(loop, limit);
     gb_metrics_add(loop->metrics, GB_METRICS_rejected, 1);
     set_stopped(acceptor, true);
-    (void)uv_timer_start(&acceptor->again, on_retry_timer, RETRY_MS, 0);
+    (void)uv_timer_start(&acceptor->retry_timer, on_retry_timer, RETRY_MS, 0);
     if (entry->protocol->refuse != NULL &&
         entry->protocol->refuse(loop, entry->state, acceptor->listener, fd)) {
         return;
@@ -229,22 +231,22 @@ static void refuse_client(struct gb_acceptor *acceptor, int fd, enum gb_limits_k
  * capacity; it is then kept in pending_fd, and the acceptor has paused. */
 static bool admit_socket(struct gb_acceptor *acceptor, int fd)
 {
-    GB_DEV_ASSERT(acceptor->kept_fd == -1 || acceptor->kept_fd == fd);
+    GB_DEV_ASSERT(acceptor->pending_fd == -1 || acceptor->pending_fd == fd);
     struct gb_limits *limits = acceptor->loop->limits;
-    acceptor->kept_fd = fd;
+    acceptor->pending_fd = fd;
     for (;;) {
         enum gb_limits_kind limit = exceeded_limit(acceptor);
         if (limit == GB_LIMITS_KINDS) {
             /* This fails if another loop has just taken the last slot; then check the limits
              * again. */
-            if (gb_limits_begin(limits, acceptor->listener->number)) {
+            if (gb_limits_begin_connection(limits, acceptor->listener->number)) {
                 break;
             }
             continue;
         }
         enum gb_capacity capacity = try_free_capacity(acceptor, limit);
         if (capacity == GB_CAPACITY_NONE && can_refuse(acceptor)) {
-            acceptor->kept_fd = -1;
+            acceptor->pending_fd = -1;
             refuse_client(acceptor, fd, limit);
             return true;
         }
@@ -255,8 +257,8 @@ static bool admit_socket(struct gb_acceptor *acceptor, int fd)
             return false;
         }
     }
-    acceptor->kept_fd = -1;
-    acceptor->pressed_ms = 0;
+    acceptor->pending_fd = -1;
+    acceptor->limit_since_ms = 0;
     set_stopped(acceptor, false);
     assign_socket(acceptor, fd);
     return true;
@@ -266,8 +268,8 @@ static bool admit_socket(struct gb_acceptor *acceptor, int fd)
 static void on_retry_timer(uv_timer_t *timer)
 {
     struct gb_acceptor *acceptor = timer->data;
-    gb_loop_refresh(acceptor->loop);
-    if (acceptor->kept_fd >= 0 && !admit_socket(acceptor, acceptor->kept_fd)) {
+    gb_loop_update_time(acceptor->loop);
+    if (acceptor->pending_fd >= 0 && !admit_socket(acceptor, acceptor->pending_fd)) {
         return;
     }
     int rc = uv_poll_start(&acceptor->poll, UV_READABLE, on_listener_readable);
@@ -277,7 +279,7 @@ static void on_retry_timer(uv_timer_t *timer)
         /* Refused clients do not wait in the backlog, so no accept will show that capacity is back.
          * Check the limits periodically instead. */
         set_stopped(acceptor, exceeded_limit(acceptor) != GB_LIMITS_KINDS);
-        (void)uv_timer_start(&acceptor->again, on_retry_timer, RETRY_MS, 0);
+        (void)uv_timer_start(&acceptor->retry_timer, on_retry_timer, RETRY_MS, 0);
     }
 }
 
@@ -312,7 +314,7 @@ static bool accept_one(struct gb_acceptor *acceptor, bool first)
     int error = errno;
     set_stopped(acceptor, acceptor->stopped && exceeded_limit(acceptor) != GB_LIMITS_KINDS);
     if (error == EAGAIN || error == EWOULDBLOCK) {
-        acceptor->pressed_ms = 0;
+        acceptor->limit_since_ms = 0;
         return false;
     }
     if (error == EINTR || error == ECONNABORTED) {
@@ -332,7 +334,7 @@ static void on_listener_readable(uv_poll_t *poll, int status, int events)
     (void)status;
     (void)events;
     struct gb_acceptor *acceptor = poll->data;
-    gb_loop_refresh(acceptor->loop);
+    gb_loop_update_time(acceptor->loop);
     for (int i = 0; i < ACCEPTS_PER_ITERATION && accept_one(acceptor, i == 0); i++) {
     }
 }
@@ -343,7 +345,8 @@ int gb_loop_listen(struct gb_loop *loop, const struct gb_listener *listener, int
     GB_DEV_ASSERT(!internal->started);
     GB_ASSERT(internal->acceptor_count < GB_LOOP_LISTENERS_MAX);
     struct gb_acceptor *acceptor = &internal->acceptors[internal->acceptor_count];
-    *acceptor = (struct gb_acceptor){.loop = loop, .listener = listener, .fd = fd, .kept_fd = -1};
+    *acceptor =
+        (struct gb_acceptor){.loop = loop, .listener = listener, .fd = fd, .pending_fd = -1};
     while (acceptor->service < internal->service_count &&
            internal->services[acceptor->service].protocol != listener->protocol) {
         acceptor->service++;
@@ -354,8 +357,8 @@ int gb_loop_listen(struct gb_loop *loop, const struct gb_listener *listener, int
         (void)close(fd);
         return rc;
     }
-    (void)uv_timer_init(&loop->uv, &acceptor->again); /* cannot fail */
-    acceptor->poll.data = acceptor->again.data = acceptor;
+    (void)uv_timer_init(&loop->uv, &acceptor->retry_timer); /* cannot fail */
+    acceptor->poll.data = acceptor->retry_timer.data = acceptor;
     internal->acceptor_count++;
     gb_limits_add_listener(loop->limits, listener->number);
     return GOBLIN_OK;
@@ -385,9 +388,9 @@ void gb_loop_accept_end(struct gb_loop *loop)
     struct gb_loop_internal *internal = loop->internal;
     for (unsigned i = 0; i < internal->acceptor_count; i++) {
         struct gb_acceptor *acceptor = &internal->acceptors[i];
-        uv_close((uv_handle_t *)&acceptor->again, NULL);
-        if (acceptor->kept_fd >= 0) {
-            (void)close(acceptor->kept_fd);
+        uv_close((uv_handle_t *)&acceptor->retry_timer, NULL);
+        if (acceptor->pending_fd >= 0) {
+            (void)close(acceptor->pending_fd);
         }
         uv_close((uv_handle_t *)&acceptor->poll, acceptor_closed);
     }

@@ -18,24 +18,24 @@ struct gb_loop_service {
 /* One listening socket of a loop. */
 struct gb_acceptor {
     uv_poll_t poll;
-    uv_timer_t again; /* resumes accepting after a pause */
+    uv_timer_t retry_timer; /* resumes accepting after a pause */
     struct gb_loop *loop;
     const struct gb_listener *listener;
-    unsigned service;   /* the protocol's index in `services`, the same on all loops */
-    int fd;             /* -1: closed */
-    int kept_fd;        /* accepted, and waiting for capacity; -1: none */
-    bool stopped;       /* a limit kept its last client out; counted in gb_limits.stopped */
-    bool lacks_files;   /* its last accept failed for lack of descriptors */
-    int64_t pressed_ms; /* libuv time when the wait for capacity began; 0: no wait */
+    unsigned service;       /* the protocol's index in `services`, the same on all loops */
+    int fd;                 /* -1: closed */
+    int pending_fd;         /* accepted, and waiting for capacity; -1: none */
+    bool stopped;           /* a limit kept its last client out; counted in gb_limits.stopped */
+    bool lacks_files;       /* its last accept failed for lack of descriptors */
+    int64_t limit_since_ms; /* libuv time when the wait for capacity began; 0: no wait */
 };
 
 /* The waiters for goblin_list_changes; see loop_listing.c. */
 struct gb_listing {
-    struct gb_line current; /* waiters for the call in progress */
+    struct gb_wait_queue current; /* waiters for the call in progress */
     /* Waiters for the next call. */
-    struct gb_line next;
+    struct gb_wait_queue next;
     bool due; /* changes were made since the last call began */
-    bool under_way;
+    bool in_progress;
 };
 
 /* The thread that may run the loop. */
@@ -60,8 +60,8 @@ struct gb_fallback {
     pthread_cond_t changed;
     pthread_t thread;
     enum gb_fallback_state state;
-    enum gb_runner turn;
-    uint64_t absences; /* listings that the loop's thread has begun */
+    enum gb_runner runner;
+    uint64_t listing_count; /* listings that the loop's thread has begun */
 };
 
 struct gb_loop_internal {
@@ -69,7 +69,7 @@ struct gb_loop_internal {
     pthread_t thread;
     bool started;
     struct gb_listing listing;
-    struct gb_fallback relief;
+    struct gb_fallback fallback;
 
     uv_async_t async;
     bool has_async;
@@ -78,7 +78,7 @@ struct gb_loop_internal {
     uv_timer_t tick; /* advances the timer wheel while a deadline is armed */
     uv_poll_t completions;
     bool has_completions;
-    bool touched; /* poll the reader before sleeping */
+    bool poll_due; /* poll the reader before sleeping */
 
     pthread_mutex_t posts_lock; /* guards the next three fields; a leaf lock */
     struct gb_post *posts;
@@ -88,7 +88,7 @@ struct gb_loop_internal {
     /* memory_queue should be woken. Any thread sets this (release); the loop's thread clears it
      * (acquire) before it wakes the queue. */
     _Atomic bool wake_bytes;
-    int64_t turned_ms; /* libuv time when the clocks were last read */
+    int64_t clocks_read_ms; /* libuv time when the clocks were last read */
 
     _Atomic unsigned jobs; /* jobs submitted to workers whose `done` has not run */
     struct gb_job trim;    /* the job that returns free memory to the system */
@@ -102,19 +102,19 @@ struct gb_loop_internal {
     unsigned acceptor_count;
     _Atomic unsigned load; /* this loop's connections, including sockets in transit to it */
 
-    struct gb_idler idlers;         /* sentinel of a circular list, oldest first */
+    struct gb_idle_entry idle_list; /* sentinel of a circular list, oldest first */
     _Atomic int64_t oldest_idle_ms; /* since_ms of the oldest; INT64_MAX: none (relaxed) */
-    struct gb_post shed_post;
-    _Atomic int64_t shed_age_ms; /* minimum idle time for evict_post; 0: not posted (acq_rel) */
+    struct gb_post evict_post;
+    _Atomic int64_t evict_age_ms; /* minimum idle time for evict_post; 0: not posted (acq_rel) */
     /* gb_loop_has_slow_clients returns true until this time. */
-    int64_t wary_until_ms;
+    int64_t slow_until_ms;
     unsigned rereads;
 
     int64_t tick_ms; /* when the timer will fire; INT64_MAX: it is not set */
 
     struct gb_post drain_post;
     struct gb_post reload_post;
-    _Atomic bool reloads; /* reload_post is queued, so do not post it again (acq_rel) */
+    _Atomic bool reload_pending; /* reload_post is queued, so do not post it again (acq_rel) */
     struct gb_post quiesce_post;
     uv_sem_t quiesced;
     struct gb_post stop_post;
@@ -144,17 +144,17 @@ enum gb_capacity {
     GB_CAPACITY_NONE,
 };
 
-void gb_loop_room_init(struct gb_loop *loop);
+void gb_loop_capacity_init(struct gb_loop *loop);
 /* Tries to relieve `limit` for a new connection, by closing idle connections or borrowing
  * memory. */
-enum gb_capacity gb_loop_make_room(struct gb_loop *loop, enum gb_limits_kind limit);
+enum gb_capacity gb_loop_free_capacity(struct gb_loop *loop, enum gb_limits_kind limit);
 /* Borrows memory from the store for transfers in progress, or returns memory that is no longer
  * needed. Call before the loop sleeps. */
-void gb_loop_balance(struct gb_loop *loop);
+void gb_loop_balance_loan(struct gb_loop *loop);
 
 /* ---- loop.c -------------------------------------------------------------------------------- */
 
 /* Updates now_ms and wall_ms. Every callback that wakes the loop calls this first. */
-void gb_loop_refresh(struct gb_loop *loop);
+void gb_loop_update_time(struct gb_loop *loop);
 
 #endif

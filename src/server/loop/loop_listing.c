@@ -29,17 +29,17 @@
  * during each iteration. */
 static void take_over_locked(struct gb_loop *loop)
 {
-    struct gb_fallback *fallback = &loop->internal->relief;
+    struct gb_fallback *fallback = &loop->internal->fallback;
     GB_ASSERT_LOCKED(&fallback->lock);
-    GB_DEV_ASSERT(fallback->turn == GB_RUNNER_NONE);
-    fallback->turn = GB_RUNNER_FALLBACK;
-    while (fallback->turn == GB_RUNNER_FALLBACK) {
+    GB_DEV_ASSERT(fallback->runner == GB_RUNNER_NONE);
+    fallback->runner = GB_RUNNER_FALLBACK;
+    while (fallback->runner == GB_RUNNER_FALLBACK) {
         (void)pthread_mutex_unlock(&fallback->lock);
         (void)uv_run(&loop->uv, UV_RUN_ONCE);
         (void)pthread_mutex_lock(&fallback->lock);
     }
-    GB_DEV_ASSERT(fallback->turn == GB_RUNNER_HANDING_BACK);
-    fallback->turn = GB_RUNNER_LOOP_THREAD;
+    GB_DEV_ASSERT(fallback->runner == GB_RUNNER_HANDING_BACK);
+    fallback->runner = GB_RUNNER_LOOP_THREAD;
     (void)pthread_cond_broadcast(&fallback->changed);
 }
 
@@ -49,7 +49,7 @@ static void take_over_locked(struct gb_loop *loop)
 static void *run_fallback(void *arg)
 {
     struct gb_loop *loop = arg;
-    struct gb_fallback *fallback = &loop->internal->relief;
+    struct gb_fallback *fallback = &loop->internal->fallback;
     gb_log_never_wait();
     (void)pthread_mutex_lock(&fallback->lock);
     while (fallback->state != GB_FALLBACK_ENDING) {
@@ -57,15 +57,15 @@ static void *run_fallback(void *arg)
             (void)pthread_cond_wait(&fallback->changed, &fallback->lock);
             continue;
         }
-        uint64_t listing_count = fallback->absences;
+        uint64_t listing_count = fallback->listing_count;
         int64_t until_ns = gb_now_ns() + WATCH_PERIOD_NS;
         const struct timespec until = {until_ns / 1000000000, until_ns % 1000000000};
         int rc =
             pthread_cond_clockwait(&fallback->changed, &fallback->lock, CLOCK_MONOTONIC, &until);
-        if (rc != ETIMEDOUT || listing_count != fallback->absences) {
+        if (rc != ETIMEDOUT || listing_count != fallback->listing_count) {
             continue;
         }
-        if (fallback->turn == GB_RUNNER_NONE) {
+        if (fallback->runner == GB_RUNNER_NONE) {
             take_over_locked(loop);
         } else if (fallback->state == GB_FALLBACK_WATCHING) {
             fallback->state = GB_FALLBACK_ASLEEP;
@@ -79,11 +79,11 @@ static void *run_fallback(void *arg)
  * cannot be started, the next listing tries again. */
 static void release_loop(struct gb_loop *loop)
 {
-    struct gb_fallback *fallback = &loop->internal->relief;
+    struct gb_fallback *fallback = &loop->internal->fallback;
     (void)pthread_mutex_lock(&fallback->lock);
-    GB_DEV_ASSERT(fallback->turn == GB_RUNNER_LOOP_THREAD);
-    fallback->turn = GB_RUNNER_NONE;
-    fallback->absences++;
+    GB_DEV_ASSERT(fallback->runner == GB_RUNNER_LOOP_THREAD);
+    fallback->runner = GB_RUNNER_NONE;
+    fallback->listing_count++;
     if (fallback->state == GB_FALLBACK_ASLEEP) {
         fallback->state = GB_FALLBACK_WATCHING;
         (void)pthread_cond_broadcast(&fallback->changed);
@@ -98,17 +98,17 @@ static void release_loop(struct gb_loop *loop)
  * thread's poll and waits for its iteration to end. */
 static void reclaim_loop(struct gb_loop *loop)
 {
-    struct gb_fallback *fallback = &loop->internal->relief;
+    struct gb_fallback *fallback = &loop->internal->fallback;
     (void)pthread_mutex_lock(&fallback->lock);
-    GB_DEV_ASSERT(fallback->turn == GB_RUNNER_NONE || fallback->turn == GB_RUNNER_FALLBACK);
-    if (fallback->turn == GB_RUNNER_FALLBACK) {
-        fallback->turn = GB_RUNNER_HANDING_BACK;
+    GB_DEV_ASSERT(fallback->runner == GB_RUNNER_NONE || fallback->runner == GB_RUNNER_FALLBACK);
+    if (fallback->runner == GB_RUNNER_FALLBACK) {
+        fallback->runner = GB_RUNNER_HANDING_BACK;
         (void)uv_async_send(&loop->internal->async);
     }
-    while (fallback->turn == GB_RUNNER_HANDING_BACK) {
+    while (fallback->runner == GB_RUNNER_HANDING_BACK) {
         (void)pthread_cond_wait(&fallback->changed, &fallback->lock);
     }
-    fallback->turn = GB_RUNNER_LOOP_THREAD;
+    fallback->runner = GB_RUNNER_LOOP_THREAD;
     (void)pthread_mutex_unlock(&fallback->lock);
 }
 
@@ -150,21 +150,21 @@ void gb_loop_leave_listing(struct gb_loop *loop, struct gb_waiter *waiter)
 static void list_changes(struct gb_loop *loop)
 {
     struct gb_listing *listing = &loop->internal->listing;
-    GB_DEV_ASSERT(!listing->under_way && listing->current.ends.next == &listing->current.ends);
-    while (listing->next.ends.next != &listing->next.ends) {
-        struct gb_waiter *waiter = listing->next.ends.next;
+    GB_DEV_ASSERT(!listing->in_progress && listing->current.head.next == &listing->current.head);
+    while (listing->next.head.next != &listing->next.head) {
+        struct gb_waiter *waiter = listing->next.head.next;
         gb_loop_leave(&listing->next, waiter);
         gb_loop_wait(&listing->current, waiter);
     }
     listing->due = false;
-    listing->under_way = true;
+    listing->in_progress = true;
     release_loop(loop);
     int rc = goblin_list_changes(loop->store, false);
     GB_ASSERT(rc == GOBLIN_OK);
     reclaim_loop(loop);
-    listing->under_way = false;
-    while (listing->current.ends.next != &listing->current.ends) {
-        struct gb_waiter *waiter = listing->current.ends.next;
+    listing->in_progress = false;
+    while (listing->current.head.next != &listing->current.head) {
+        struct gb_waiter *waiter = listing->current.head.next;
         gb_loop_leave(&listing->current, waiter);
         waiter->wake(waiter);
     }
@@ -172,7 +172,7 @@ static void list_changes(struct gb_loop *loop)
 
 void gb_loop_run(struct gb_loop *loop)
 {
-    struct gb_fallback *fallback = &loop->internal->relief;
+    struct gb_fallback *fallback = &loop->internal->fallback;
     (void)pthread_mutex_init(&fallback->lock, NULL);
     (void)pthread_cond_init(&fallback->changed, NULL);
     gb_log_never_wait();

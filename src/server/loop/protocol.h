@@ -38,7 +38,7 @@ struct gb_protocol {
 
     /* Serves a connected socket, which is non-blocking, close-on-exec and already counted against
      * the limits.
-     * Owns: takes fd, also on failure. gb_limits_end must be called once fd is closed. */
+     * Owns: takes fd, also on failure. gb_limits_end_connection must be called once fd is closed. */
     void (*accept)(struct gb_loop *loop, void *state, const struct gb_listener *listener, int fd);
 
     /* Offers the protocol a socket that exceeds the limits and is not counted against them. Returns

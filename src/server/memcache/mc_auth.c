@@ -72,7 +72,7 @@ static int read_file(struct gb_mc_auth *auth, const char *path, struct goblin_er
         result = add_line(auth, line, error);
     }
     gb_textfile_close(&file);
-    return result < 0 ? gb_textfile_blame(&file, result, error) : 0;
+    return result < 0 ? gb_textfile_fail_at_line(&file, result, error) : 0;
 }
 
 int gb_mc_auth_load(struct gb_mc_auth **out, const char *path, struct goblin_error *error)
@@ -169,7 +169,7 @@ static bool check_with_host(const struct gb_mc_auth *auth, struct gb_mc_text nam
 static bool credentials_are_valid(const struct gb_mc_session *session, struct gb_mc_text name,
                                   struct gb_mc_text password)
 {
-    const struct gb_mc_auth *auth = session->home->auth;
+    const struct gb_mc_auth *auth = session->mc_loop->auth;
     bool as_given = gb_mc_auth_check(auth, name, password);
     bool with_host = session->event.request.binary && check_with_host(auth, name, password);
     return as_given || with_host;
@@ -180,7 +180,7 @@ static bool credentials_are_valid(const struct gb_mc_session *session, struct gb
 static bool log_in(struct gb_mc_session *session, struct gb_mc_text name,
                    struct gb_mc_text password)
 {
-    gb_mc_auth_reload(session->home, GB_MC_AUTH_AT_LOGIN);
+    gb_mc_auth_reload(session->mc_loop, GB_MC_AUTH_AT_LOGIN);
     /* A colon in the name would shift the boundary between name and password. */
     session->authenticated = name.len > 0 && memchr(name.data, ':', name.len) == NULL &&
                              credentials_are_valid(session, name, password);
@@ -261,7 +261,7 @@ static bool respond_unless_login(struct gb_mc_session *session)
 {
     const struct gb_mc_request *request = &session->event.request;
     bool logs_in = request->binary ? request->verb >= GB_MC_SASL_AUTH : request->verb == GB_MC_SET;
-    if (session->home->auth == NULL) {
+    if (session->mc_loop->auth == NULL) {
         /* Without authentication, the SASL opcodes are unknown commands. */
         gb_mc_parser_skip(&session->parser);
         gb_mc_reply_packet(session, GB_MC_STATUS_UNKNOWN, 0, GB_MC_LITERAL(""));
@@ -275,15 +275,15 @@ static bool respond_unless_login(struct gb_mc_session *session)
     return true;
 }
 
-ptrdiff_t gb_mc_auth_take(struct gb_mc_session *session, const struct gb_mc_parser *before,
-                          const char *data, size_t len, size_t used)
+ptrdiff_t gb_mc_auth_handle(struct gb_mc_session *session, const struct gb_mc_parser *before,
+                            const char *data, size_t len, size_t used)
 {
     session->event.request.noreply = false;
     if (respond_unless_login(session)) {
         return (ptrdiff_t)used;
     }
     const struct gb_mc_text value = {data + used, (size_t)session->event.request.size};
-    size_t total_len = used + value.len + gb_mc_parser_end_len(&session->parser);
+    size_t total_len = used + value.len + gb_mc_parser_terminator_len(&session->parser);
     /* Parse the command again when all of the credentials have arrived. */
     if (len < total_len) {
         session->parser = *before;
@@ -291,7 +291,7 @@ ptrdiff_t gb_mc_auth_take(struct gb_mc_session *session, const struct gb_mc_pars
         return 0;
     }
     gb_mc_parser_taken(&session->parser);
-    if (!gb_mc_parser_end(&session->parser, value.data + value.len)) {
+    if (!gb_mc_parser_finish_value(&session->parser, value.data + value.len)) {
         gb_mc_reply_line(session, GB_MC_LITERAL("CLIENT_ERROR bad command line termination"));
     } else if (session->event.request.binary) {
         handle_sasl_plain(session, value);

@@ -32,7 +32,7 @@ bool gb_mc_auth_check(const struct gb_mc_auth *auth, struct gb_mc_text name,
 
 /* Returns whether the current command must go to gb_mc_auth_handle: any SASL command, and before
  * login every command except a binary version or a text quit. */
-static inline bool gb_mc_auth_takes(const struct gb_mc_session *session)
+static inline bool gb_mc_auth_intercepts(const struct gb_mc_session *session)
 {
     const struct gb_mc_request *request = &session->event.request;
     bool needs_no_login = request->verb == (request->binary ? GB_MC_VERSION : GB_MC_QUIT);
@@ -46,7 +46,7 @@ void gb_mc_auth_deny(struct gb_mc_session *session);
 /* Handles a command for which gb_mc_auth_intercepts is true. The command was parsed from the first
  * `used` bytes of `data`, and `before` is the parser's state before that. Returns as
  * gb_conn_ops.on_bytes does. */
-ptrdiff_t gb_mc_auth_take(struct gb_mc_session *session, const struct gb_mc_parser *before,
-                          const char *data, size_t len, size_t used);
+ptrdiff_t gb_mc_auth_handle(struct gb_mc_session *session, const struct gb_mc_parser *before,
+                            const char *data, size_t len, size_t used);
 
 #endif

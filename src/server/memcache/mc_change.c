@@ -22,7 +22,7 @@ static void count_delete(struct gb_mc_session *session, int result)
 static void on_deleted(struct gb_mc_session *session, int result)
 {
     if (result < 0) {
-        gb_mc_reply_fault(session, result);
+        gb_mc_reply_error(session, result);
         gb_mc_session_done(session, GB_METRICS_OP_delete, "FAILED");
         return;
     }
@@ -68,7 +68,7 @@ static void mark_stale(struct gb_mc_session *session)
     amendment->what = GOBLIN_AMEND_VERSION;
     amendment->version = request->new_cas;
     amendment->marks_set = GB_MC_STALE;
-    amendment->marks_clear = GB_MC_SENT;
+    amendment->marks_clear = GB_MC_TOKEN_SENT;
     if (gb_mc_has(request, 'T')) {
         amendment->what |= GOBLIN_AMEND_EXPIRES;
         amendment->expires_ms = gb_mc_session_expiry(session, request->exptime_s);
@@ -100,7 +100,7 @@ static void on_emptied(struct gb_mc_session *session, int result)
 static void empty_object(struct gb_mc_session *session)
 {
     const struct gb_mc_request *request = &session->event.request;
-    int found = gb_backend_stat(session->home->loop, gb_mc_slice(request->key), &session->info);
+    int found = gb_backend_stat(session->mc_loop->loop, gb_mc_slice(request->key), &session->info);
     bool stale = gb_mc_has(request, 'I');
     if (found != GOBLIN_OK || (gb_mc_has(request, 'C') && session->info.version != request->cas)) {
         on_deleted(session, found == GOBLIN_OK ? GOBLIN_CHANGED : found);
@@ -148,7 +148,7 @@ static void on_touched(struct gb_mc_session *session, int result)
 {
     gb_mc_session_count(session, GB_MC_COUNT_cmd_touch);
     if (result < 0) {
-        gb_mc_reply_fault(session, result);
+        gb_mc_reply_error(session, result);
         gb_mc_session_done(session, GB_METRICS_OP_touch, "FAILED");
         return;
     }
@@ -176,7 +176,7 @@ void gb_mc_change_touch(struct gb_mc_session *session)
 static void on_flushed(struct gb_mc_session *session, int result)
 {
     if (result < 0) {
-        gb_mc_reply_fault(session, result);
+        gb_mc_reply_error(session, result);
     } else {
         gb_mc_reply_status(session, GB_MC_STATUS_OK, "OK");
     }
@@ -185,7 +185,7 @@ static void on_flushed(struct gb_mc_session *session, int result)
 
 void gb_mc_change_flush(struct gb_mc_session *session)
 {
-    struct gb_mc_loop *mc_loop = session->home;
+    struct gb_mc_loop *mc_loop = session->mc_loop;
     int64_t at_ms = gb_mc_session_expiry(session, session->event.request.exptime_s);
     /* A forbidden flush is counted in the text protocol, but not in the binary one. */
     if (!mc_loop->memcache->options.no_flush || !session->event.request.binary) {

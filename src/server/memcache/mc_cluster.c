@@ -63,7 +63,7 @@ static bool reads_after(const struct gb_mc_request *request, int result)
 static int begin_fence(struct gb_mc_session *session, void (*done)(struct gb_fence *, int))
 {
     session->fence = (struct gb_fence){.done = done, .arg = session};
-    int result = session->replicated->fence(session->home->loop, &session->fence);
+    int result = session->replicated->fence(session->mc_loop->loop, &session->fence);
     if (result == GB_PENDING) {
         gb_conn_pause(session->conn);
     }
@@ -117,12 +117,12 @@ static bool refuse_unsupported(struct gb_mc_session *session)
 /* Prepares one key of a text get or gat. `fenced` is the result of its fence, and `rest` the input
  * after the key. An error in any key replaces the END of the line, so the last key waits for those
  * before it. */
-static enum gb_mc_admission prepare_key(struct gb_mc_session *session, int fenced, const char *rest,
-                                        size_t rest_len, size_t *used)
+static enum gb_mc_cluster_action prepare_key(struct gb_mc_session *session, int fenced,
+                                             const char *rest, size_t rest_len, size_t *used)
 {
     /* Test for the end of the line on a copy of the parser, so that nothing is consumed yet. */
     struct gb_mc_parser parser = session->parser;
-    size_t end = gb_mc_parser_keys_end(&parser, rest, rest_len);
+    size_t end = gb_mc_parser_finish_keys(&parser, rest, rest_len);
     if (end > 0 && gb_mc_cluster_await_keys(session)) {
         return GB_MC_WAIT;
     }
@@ -134,15 +134,15 @@ static enum gb_mc_admission prepare_key(struct gb_mc_session *session, int fence
     session->parser = parser;
     *used += end;
     gb_mc_get_fail(session, fenced, end > 0);
-    return GB_MC_ANSWERED;
+    return GB_MC_RESPONDED;
 }
 
-enum gb_mc_admission gb_mc_cluster_admit(struct gb_mc_session *session, const char *data,
-                                         size_t len, size_t *used)
+enum gb_mc_cluster_action gb_mc_cluster_prepare(struct gb_mc_session *session, const char *data,
+                                                size_t len, size_t *used)
 {
     const struct gb_mc_request *request = &session->event.request;
     if (refuse_unsupported(session)) {
-        return GB_MC_ANSWERED;
+        return GB_MC_RESPONDED;
     }
     int fenced = reads_first(request) ? fence_command(session, len - *used) : GOBLIN_OK;
     if (fenced == GB_PENDING) {
@@ -152,9 +152,9 @@ enum gb_mc_admission gb_mc_cluster_admit(struct gb_mc_session *session, const ch
         return prepare_key(session, fenced, data + *used, len - *used, used);
     }
     if (fenced < 0) {
-        gb_mc_reply_fault(session, fenced);
+        gb_mc_reply_error(session, fenced);
         gb_mc_session_done(session, GB_METRICS_OP_other, "FAILED");
-        return GB_MC_ANSWERED;
+        return GB_MC_RESPONDED;
     }
     if (request->key.len > 0 && request->verb != GB_MC_MG && !reads_first(request)) {
         session->fenced_bytes = 0; /* a write: the next read needs a new fence */
@@ -194,7 +194,7 @@ static void on_fence_after_change(struct gb_fence *fence, int result)
     gb_conn_resume(conn);
 }
 
-void gb_mc_cluster_changed(struct gb_mc_session *session, int result)
+void gb_mc_cluster_on_change(struct gb_mc_session *session, int result)
 {
     session->fenced_bytes = 0;
     session->change.result = result;

@@ -40,7 +40,7 @@ void gb_mc_put_free(struct gb_mc_session *session);
  * aborts it. */
 void gb_mc_put_end(struct gb_mc_session *session, bool good);
 /* Responds to a value that does not end in \r\n. */
-void gb_mc_put_bad(struct gb_mc_session *session);
+void gb_mc_put_bad_terminator(struct gb_mc_session *session);
 /* Fails the storage command with `error`. In a cache, a set first deletes the key, so that the old
  * value cannot be mistaken for the new one. */
 void gb_mc_put_refuse(struct gb_mc_session *session, int error);
@@ -53,7 +53,7 @@ void gb_mc_put_close(struct gb_mc_session *session);
 bool gb_mc_gather_begin(struct gb_mc_session *session);
 /* Collects more of the value, and executes the command once the terminator has arrived. Returns as
  * gb_conn_ops.on_bytes does. */
-ptrdiff_t gb_mc_gather_take(struct gb_mc_session *session, const char *data, size_t len);
+ptrdiff_t gb_mc_gather_consume(struct gb_mc_session *session, const char *data, size_t len);
 /* Frees the collected value, if there is one. */
 void gb_mc_gather_end(struct gb_mc_session *session);
 
@@ -79,7 +79,7 @@ void gb_mc_change_flush(struct gb_mc_session *session);
 /* ---- mc_stats.c ---------------------------------------------------------------------------- */
 
 /* Handles `stats` and its subcommands. */
-void gb_mc_stats_answer(struct gb_mc_session *session);
+void gb_mc_stats_respond(struct gb_mc_session *session);
 
 /* ---- mc_dump.c ----------------------------------------------------------------------------- */
 
@@ -95,21 +95,21 @@ void gb_mc_dump_close(struct gb_mc_session *session);
 
 /* ---- mc_cluster.c: for sessions with `replicated` set --------------------------------------- */
 
-enum gb_mc_admission {
-    GB_MC_RUN,      /* execute the command */
-    GB_MC_WAIT,     /* parse the command again later */
-    GB_MC_ANSWERED, /* the command has failed; *used bytes are consumed */
+enum gb_mc_cluster_action {
+    GB_MC_RUN,       /* execute the command */
+    GB_MC_WAIT,      /* parse the command again later */
+    GB_MC_RESPONDED, /* the command has failed; *used bytes are consumed */
 };
 
 /* Decides whether the current command, parsed from the first *used bytes of `data`, can run on a
  * cluster node. Starts a read fence if the command needs one, and refuses unsupported commands. */
-enum gb_mc_admission gb_mc_cluster_admit(struct gb_mc_session *session, const char *data,
-                                         size_t len, size_t *used);
+enum gb_mc_cluster_action gb_mc_cluster_prepare(struct gb_mc_session *session, const char *data,
+                                                size_t len, size_t *used);
 /* Returns true if earlier keys of the current line are still being read; on_bytes must then return
  * 0, as after gb_conn_await_sends. Always false on a standalone server. */
 bool gb_mc_cluster_await_keys(struct gb_mc_session *session);
 /* Calls session->next_step with the result of a change, after a fence if that step reads the
  * store. */
-void gb_mc_cluster_changed(struct gb_mc_session *session, int result);
+void gb_mc_cluster_on_change(struct gb_mc_session *session, int result);
 
 #endif

@@ -58,7 +58,7 @@ static int visit_object(void *arg, struct goblin_slice key, const struct goblin_
     struct goblin_info shown = *info;
     if (key.len > GB_MC_KEY_MAX || dump->left == 0 ||
         dump->len + GB_MC_DUMP_MAX > sizeof(dump->text) ||
-        !gb_backend_is_visible(dump->session->home->loop->backend, key, &shown) ||
+        !gb_backend_is_visible(dump->session->mc_loop->loop->backend, key, &shown) ||
         (shown.expires_ms != 0 && shown.expires_ms <= dump->now_ms)) {
         return 0;
     }
@@ -72,13 +72,13 @@ static int visit_object(void *arg, struct goblin_slice key, const struct goblin_
 static void run_slice(struct gb_job *job)
 {
     struct gb_mc_dump *dump = (struct gb_mc_dump *)job; /* `job` is the first member */
-    dump->result = goblin_iterate(dump->session->home->loop->store, &dump->cursor, SLICE_OBJECTS,
+    dump->result = goblin_iterate(dump->session->mc_loop->loop->store, &dump->cursor, SLICE_OBJECTS,
                                   visit_object, dump);
 }
 
 static void submit_slice(struct gb_mc_dump *dump)
 {
-    struct gb_loop *loop = dump->session->home->loop;
+    struct gb_loop *loop = dump->session->mc_loop->loop;
     dump->working = true;
     dump->len = 0;
     dump->now_ms = loop->wall_ms;
@@ -89,7 +89,7 @@ static void submit_slice(struct gb_mc_dump *dump)
 static void end_dump(struct gb_mc_dump *dump)
 {
     struct gb_mc_session *session = dump->session;
-    gb_limits_give(session->home->loop->limits, sizeof(*dump));
+    gb_limits_give(session->mc_loop->loop->limits, sizeof(*dump));
     session->dump = NULL;
     free(dump);
     gb_conn_resume(session->conn);
@@ -113,7 +113,7 @@ static void on_slice_done(struct gb_job *job)
     if (dump->result < 0 || dump->cursor == 0 || dump->left == 0) {
         dump->session->event.request.noreply = false;
         if (dump->result < 0) {
-            gb_mc_reply_fault(dump->session, dump->result);
+            gb_mc_reply_error(dump->session, dump->result);
         } else {
             gb_mc_reply_line(dump->session, dump->form == GB_MC_DUMP_MG ? GB_MC_LITERAL("EN")
                                                                         : GB_MC_LITERAL("END"));
@@ -142,7 +142,7 @@ void gb_mc_dump_close(struct gb_mc_session *session)
 
 void gb_mc_dump_begin(struct gb_mc_session *session, enum gb_mc_dump_form form, uint64_t limit)
 {
-    struct gb_limits *limits = session->home->loop->limits;
+    struct gb_limits *limits = session->mc_loop->loop->limits;
     struct gb_mc_dump *dump = NULL;
     if (gb_limits_take(limits, sizeof(*dump))) {
         dump = malloc(sizeof(*dump));

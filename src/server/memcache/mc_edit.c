@@ -47,7 +47,7 @@ static void on_edit_done(struct gb_edit *edit)
     struct gb_mc_session *session = edit->arg;
     struct gb_conn *conn = session->conn;
     if (!gb_conn_is_closed(conn)) {
-        gb_conn_hold_output(conn);
+        gb_conn_await_listing(conn);
         session->next_step(session, edit->result);
     }
     gb_conn_resume(conn);
@@ -56,14 +56,14 @@ static void on_edit_done(struct gb_edit *edit)
 /* Submits session->edit and calls `step` with the result, at once or after a pause. */
 static void run_edit(struct gb_mc_session *session, gb_mc_step *step)
 {
-    session->edit.holds_output = true;
+    session->edit.awaits_listing = true;
     session->edit.done = on_edit_done;
     session->next_step = step;
-    int result = gb_backend_edit(session->home->loop, &session->edit);
+    int result = gb_backend_edit(session->mc_loop->loop, &session->edit);
     if (result == GB_PENDING) {
         gb_conn_pause(session->conn);
     } else {
-        gb_conn_hold_output(session->conn);
+        gb_conn_await_listing(session->conn);
         step(session, result);
     }
 }
@@ -131,7 +131,7 @@ static void on_join_done(struct gb_mc_session *session, int result)
 {
     gb_mc_session_count(session, GB_MC_COUNT_cmd_set);
     if (result < 0) {
-        gb_mc_reply_fault(session, result);
+        gb_mc_reply_error(session, result);
         gb_mc_session_done(session, GB_METRICS_OP_edit, "FAILED");
         return;
     }
@@ -165,14 +165,14 @@ static void on_join_done(struct gb_mc_session *session, int result)
 static void set_join_rule(struct gb_mc_session *session, struct goblin_slice value)
 {
     const struct gb_mc_request *request = &session->event.request;
-    uint64_t max_bytes = session->home->memcache->options.value_max_bytes;
+    uint64_t max_bytes = session->mc_loop->memcache->options.value_max_bytes;
     uint64_t added = gb_mc_item_bytes(request->key.len, UINT32_MAX, value.len);
     session->edit.rule = &session->rule;
     session->rule = (struct gb_edit_rule){
         .kind = is_prepend(request) ? GB_EDIT_PREPEND : GB_EDIT_APPEND,
         .piece = value,
         .if_version = request->cas,
-        .old_bytes_most = max_bytes - gb_min(max_bytes, added),
+        .old_bytes_max = max_bytes - gb_min(max_bytes, added),
         .creates = gb_mc_has(request, 'N'),
         .created_flags = request->client_flags,
         .created_expires_ms = gb_mc_session_expiry(session, request->vivify_s),
@@ -235,7 +235,7 @@ static enum gb_edit_answer create_number(struct gb_edit *edit, struct gb_mc_sess
  * network budget, and within NUMBER_ITEM_BYTES. */
 static bool may_be_number(const struct gb_mc_session *session, const struct goblin_info *info)
 {
-    uint64_t max_bytes = session->home->loop->limits->set.network_bytes / 4;
+    uint64_t max_bytes = session->mc_loop->loop->limits->set.network_bytes / 4;
     return info->size > 0 && info->size <= max_bytes &&
            gb_mc_item_bytes(session->edit.key.len, info->flags, info->size) <= NUMBER_ITEM_BYTES;
 }
@@ -351,14 +351,14 @@ static void on_delta_done(struct gb_mc_session *session, int result)
     }
     const char *status = "STORED";
     if (result < 0) {
-        gb_mc_reply_fault(session, result);
+        gb_mc_reply_error(session, result);
         status = "FAILED";
     } else if (session->outcome == OUTCOME_CREATED) {
         reply_number(session);
     } else if (session->outcome == OUTCOME_STORED || session->outcome == OUTCOME_REWRITTEN) {
         gb_mc_session_count(session,
                             is_increment(request) ? GB_MC_COUNT_incr_hits : GB_MC_COUNT_decr_hits);
-        gb_mc_count_many(&session->home->counts, GB_MC_COUNT_rewrites,
+        gb_mc_count_many(&session->mc_loop->counts, GB_MC_COUNT_rewrites,
                          session->outcome == OUTCOME_REWRITTEN);
         reply_number(session);
     } else {
@@ -378,7 +378,7 @@ static void set_delta_rule(struct gb_mc_session *session, uint64_t value_bytes)
         .amount = request->delta,
         .piece = {session->number, (size_t)(end - session->number)},
         .if_version = request->cas,
-        .old_bytes_most = value_bytes,
+        .old_bytes_max = value_bytes,
         .sets_expiry = gb_mc_has(request, 'T'),
         .expires_ms = gb_mc_session_expiry_at(session, 0, false, 0),
         .creates = gb_mc_has(request, 'N'),

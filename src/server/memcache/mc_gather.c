@@ -22,7 +22,7 @@ struct gb_mc_gather {
 bool gb_mc_gather_begin(struct gb_mc_session *session)
 {
     struct gb_mc_request *request = &session->event.request;
-    struct gb_loop *loop = session->home->loop;
+    struct gb_loop *loop = session->mc_loop->loop;
     size_t size = (size_t)request->size;
     struct gb_mc_gather *gather = NULL;
     if (gb_limits_take_spare(loop->limits, size, GB_LIMITS_FOR_COPY)) {
@@ -36,34 +36,34 @@ bool gb_mc_gather_begin(struct gb_mc_session *session)
     }
     gather->size = size;
     gather->filled = 0;
-    gb_mc_session_keep(&request->key, gather->key);
-    gb_mc_session_keep(&request->opaque, gather->opaque);
+    gb_mc_session_copy_text(&request->key, gather->key);
+    gb_mc_session_copy_text(&request->opaque, gather->opaque);
     session->gather = gather;
     return true;
 }
 
 /* Leaves at least one byte in the input until the terminator has arrived. The connection then sees
  * an incomplete request, and applies its request timeout. */
-ptrdiff_t gb_mc_gather_take(struct gb_mc_session *session, const char *data, size_t len)
+ptrdiff_t gb_mc_gather_consume(struct gb_mc_session *session, const char *data, size_t len)
 {
     struct gb_mc_gather *gather = session->gather;
     size_t missing = gather->size - gather->filled;
-    size_t needed = missing + gb_mc_parser_end_len(&session->parser);
+    size_t needed = missing + gb_mc_parser_terminator_len(&session->parser);
     size_t piece = len >= needed ? missing : (size_t)gb_min(missing, len - 1);
     memcpy(gather->bytes + gather->filled, data, piece);
     gather->filled += piece;
     if (len < needed) {
         if (piece == 0) {
             gb_conn_want(session->conn,
-                         (size_t)gb_min(needed, session->home->loop->limits->set.whole_bytes));
+                         (size_t)gb_min(needed, session->mc_loop->loop->limits->set.whole_bytes));
         }
         return (ptrdiff_t)piece;
     }
     gb_mc_parser_taken(&session->parser);
-    if (gb_mc_parser_end(&session->parser, data + missing)) {
+    if (gb_mc_parser_finish_value(&session->parser, data + missing)) {
         gb_mc_session_store(session, (struct goblin_slice){gather->bytes, gather->size});
     } else {
-        gb_mc_put_bad(session);
+        gb_mc_put_bad_terminator(session);
         gb_mc_gather_end(session);
     }
     return (ptrdiff_t)needed;
@@ -72,7 +72,7 @@ ptrdiff_t gb_mc_gather_take(struct gb_mc_session *session, const char *data, siz
 void gb_mc_gather_end(struct gb_mc_session *session)
 {
     if (session->gather != NULL) {
-        gb_loop_give_bytes(session->home->loop, session->gather->size);
+        gb_loop_give_bytes(session->mc_loop->loop, session->gather->size);
         free(session->gather);
         session->gather = NULL;
     }

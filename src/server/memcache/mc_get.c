@@ -50,10 +50,10 @@ enum tag {
  * NULL if there is no memory. */
 static struct gb_mc_answer *new_response(struct gb_mc_session *session)
 {
-    struct gb_mc_loop *mc_loop = session->home;
-    struct gb_mc_answer *response = mc_loop->free_answers;
+    struct gb_mc_loop *mc_loop = session->mc_loop;
+    struct gb_mc_answer *response = mc_loop->free_responses;
     if (response != NULL) {
-        mc_loop->free_answers = response->next;
+        mc_loop->free_responses = response->next;
         mc_loop->free_answer_count--;
     } else {
         response = malloc(sizeof(*response));
@@ -66,20 +66,20 @@ static struct gb_mc_answer *new_response(struct gb_mc_session *session)
     response->session = session;
     response->request = session->event.request;
     response->begun_ns = session->begun_ns;
-    response->next = session->answers;
-    if (session->answers != NULL) {
-        session->answers->prev = response;
+    response->next = session->responses;
+    if (session->responses != NULL) {
+        session->responses->prev = response;
     }
-    session->answers = response;
+    session->responses = response;
     return response;
 }
 
 /* Keeps a response for reuse, or frees it. It must already be unlinked from its session. */
 static void release_response(struct gb_mc_loop *mc_loop, struct gb_mc_answer *response)
 {
-    if (mc_loop->free_answer_count < GB_MC_ANSWERS_KEPT) {
-        response->next = mc_loop->free_answers;
-        mc_loop->free_answers = response;
+    if (mc_loop->free_answer_count < GB_MC_FREE_RESPONSES_MAX) {
+        response->next = mc_loop->free_responses;
+        mc_loop->free_responses = response;
         mc_loop->free_answer_count++;
     } else {
         free(response);
@@ -94,7 +94,7 @@ static void unlink_response(struct gb_mc_answer *response)
     if (response->prev != NULL) {
         response->prev->next = response->next;
     } else {
-        session->answers = response->next;
+        session->responses = response->next;
     }
     if (response->next != NULL) {
         response->next->prev = response->prev;
@@ -103,13 +103,13 @@ static void unlink_response(struct gb_mc_answer *response)
 
 void gb_mc_get_close(struct gb_mc_session *session)
 {
-    struct gb_mc_answer *response = session->answers;
+    struct gb_mc_answer *response = session->responses;
     bool paused = false;
-    session->answers = NULL;
+    session->responses = NULL;
     while (response != NULL) {
         struct gb_mc_answer *next = response->next;
         paused = paused || response->expires;
-        release_response(session->home, response);
+        release_response(session->mc_loop, response);
         response = next;
     }
     /* end_grace will not run, so end the pause that send_object began. */
@@ -124,7 +124,7 @@ void gb_mc_get_close(struct gb_mc_session *session)
  * Sets session->expiring in the latter case. */
 static int64_t apply_grace(struct gb_mc_session *session, int64_t expires_ms)
 {
-    int64_t now_ms = session->home->loop->wall_ms;
+    int64_t now_ms = session->mc_loop->loop->wall_ms;
     session->expiring = expires_ms != 0 && expires_ms <= now_ms;
     return session->expiring ? now_ms + GRACE_MS : expires_ms;
 }
@@ -257,7 +257,8 @@ static bool is_in_key_line(const struct gb_mc_request *request)
  * not as a miss. */
 static bool reports_read_errors(const struct gb_mc_session *session)
 {
-    return session->replicated != NULL || session->home->loop->context->mode == GOBLIN_MODE_STORE;
+    return session->replicated != NULL ||
+           session->mc_loop->loop->context->mode == GOBLIN_MODE_STORE;
 }
 
 /* Handles the result of a lookup: writes the header of a hit or the response to a miss, or saves an
@@ -277,9 +278,9 @@ static enum gb_send_answer on_head(struct gb_send *send, int result, const struc
     }
     response->hit = false;
     response->bytes = 0;
-    gb_mc_count_many(&response->session->home->counts, GB_MC_COUNT_get_failed, result < 0);
+    gb_mc_count_many(&response->session->mc_loop->counts, GB_MC_COUNT_get_failed, result < 0);
     if (result < 0 && reports_read_errors(response->session)) {
-        response->fault = result;
+        response->error = result;
         return GB_SEND_NO_BODY;
     }
     if (result != GOBLIN_OK) { /* a cache also reports an unreadable object as a miss */
@@ -287,7 +288,7 @@ static enum gb_send_answer on_head(struct gb_send *send, int result, const struc
         return GB_SEND_NO_BODY;
     }
     if (request->binary && info->size > GB_MC_BINARY_VALUE_MAX) {
-        response->fault = GOBLIN_ETOOBIG;
+        response->error = GOBLIN_ETOOBIG;
         return GB_SEND_NO_BODY;
     }
     char text[GB_MC_META_HEAD_MAX];
@@ -305,13 +306,13 @@ static const char *log_status(const struct gb_mc_answer *response)
     if (response->hit) {
         return "HIT";
     }
-    return response->fault != 0 ? "FAILED" : "MISS";
+    return response->error != 0 ? "FAILED" : "MISS";
 }
 
 static void log_response(const struct gb_mc_answer *response, enum gb_metrics_tier tier)
 {
-    struct gb_loop *loop = response->session->home->loop;
-    uint64_t duration_ns = gb_mc_session_ended(response->session, response->begun_ns);
+    struct gb_loop *loop = response->session->mc_loop->loop;
+    uint64_t duration_ns = gb_mc_session_stop_timer(response->session, response->begun_ns);
     gb_metrics_time(loop->metrics, GB_METRICS_OP_get, tier, duration_ns);
     if (gb_log_wants_access(loop->log, duration_ns)) {
         const struct gb_log_access access = {
@@ -331,7 +332,7 @@ static void log_response(const struct gb_mc_answer *response, enum gb_metrics_ti
 static void append_read_error(struct gb_send *send, const struct gb_mc_session *session,
                               const struct gb_mc_request *request, int error)
 {
-    char text[GB_MC_FAULT_MAX];
+    char text[GB_MC_ERROR_MAX];
     const char *end = gb_mc_reply_write_read_error(session, request, error, text);
     gb_send_append(send, text, (size_t)(end - text));
 }
@@ -349,18 +350,19 @@ static void on_body(struct gb_send *send, bool from_ram)
     /* Unlink the response first. Without memory, appending closes the connection, which releases
      * every response that is still in the session's list. */
     unlink_response(response);
-    if (response->fault != 0 && is_in_key_line(&response->request)) {
-        gb_send_tag(send)[TAG_READ_ERROR] = (uint64_t)-response->fault;
-    } else if (response->fault != 0) {
-        append_read_error(send, session, &response->request, response->fault);
+    if (response->error != 0 && is_in_key_line(&response->request)) {
+        gb_send_tag(send)[TAG_READ_ERROR] = (uint64_t)-response->error;
+    } else if (response->error != 0) {
+        append_read_error(send, session, &response->request, response->error);
     } else if (body) {
         gb_send_append(send, "\r\n", 2);
     }
     enum gb_metrics_tier hit_tier = from_ram ? GB_METRICS_TIER_ram : GB_METRICS_TIER_disk;
     log_response(response, response->hit ? hit_tier : GB_METRICS_TIER_miss);
-    gb_mc_count_many(&session->home->counts, GB_MC_COUNT_get_extstore, response->hit && !from_ram);
-    response->over = true;
-    release_response(session->home, response);
+    gb_mc_count_many(&session->mc_loop->counts, GB_MC_COUNT_get_extstore,
+                     response->hit && !from_ram);
+    response->done = true;
+    release_response(session->mc_loop, response);
     if (expires) {
         end_grace(session);
     }
@@ -378,8 +380,8 @@ static void on_key_sent(struct gb_send *send)
         session->sent_error = -(int)tag[TAG_READ_ERROR];
     }
     if (tag[TAG_LINE_END] > 1) {
-        char text[GB_MC_FAULT_MAX];
-        const char *end = gb_mc_reply_write_fault(session, &line, 1 - (int)tag[TAG_LINE_END], text);
+        char text[GB_MC_ERROR_MAX];
+        const char *end = gb_mc_reply_write_error(session, &line, 1 - (int)tag[TAG_LINE_END], text);
         gb_send_append(send, text, (size_t)(end - text));
     } else if (tag[TAG_LINE_END] == 1 && session->sent_error != 0) {
         append_read_error(send, session, &line, session->sent_error);
@@ -398,8 +400,8 @@ static void on_first_key_sent(struct gb_send *send)
 /* Returns the TAG_LINE_END for the last key of the current line, and clears the line's error. */
 static uint64_t make_line_end_tag(struct gb_mc_session *session)
 {
-    uint64_t tag = (uint64_t)(1 - session->keys_fault);
-    session->keys_fault = 0;
+    uint64_t tag = (uint64_t)(1 - session->keys_error);
+    session->keys_error = 0;
     return tag;
 }
 
@@ -408,7 +410,7 @@ static uint64_t make_line_end_tag(struct gb_mc_session *session)
 static uint64_t withhold_bytes(const struct gb_mc_session *session, struct goblin_slice key)
 {
     uint64_t offset = 0;
-    if (gb_suspects_find(session->home->loop->context->suspects, key, &offset)) {
+    if (gb_suspects_find(session->mc_loop->loop->context->suspects, key, &offset)) {
         return UINT64_MAX;
     }
     return reports_read_errors(session) ? WITHHOLD_BYTES : 0;
@@ -437,9 +439,9 @@ static void send_object(struct gb_mc_session *session, struct gb_mc_answer *resp
     }
     gb_conn_send(session->conn, &send_request);
     /* A response that is still pending outlives the input, so it needs its own texts. */
-    if (!gb_conn_is_closed(session->conn) && !response->over) {
-        gb_mc_session_keep(&response->request.key, response->key);
-        gb_mc_session_keep(&response->request.opaque, response->opaque);
+    if (!gb_conn_is_closed(session->conn) && !response->done) {
+        gb_mc_session_copy_text(&response->request.key, response->key);
+        gb_mc_session_copy_text(&response->request.opaque, response->opaque);
     }
 }
 
@@ -448,7 +450,7 @@ static void send_object(struct gb_mc_session *session, struct gb_mc_answer *resp
 void gb_mc_get_fail(struct gb_mc_session *session, int error, bool last)
 {
     gb_mc_session_count(session, GB_MC_COUNT_get_failed);
-    session->keys_fault = error;
+    session->keys_error = error;
     if (last || session->event.request.binary) {
         gb_mc_get_end(session);
     }
@@ -478,17 +480,17 @@ void gb_mc_get_end(struct gb_mc_session *session)
     struct gb_send *last_send = session->keys_sent ? gb_conn_last_send(session->conn) : NULL;
     if (last_send != NULL) {
         gb_send_tag(last_send)[TAG_LINE_END] = make_line_end_tag(session);
-    } else if (session->keys_fault != 0) {
-        gb_mc_reply_fault(session, session->keys_fault);
+    } else if (session->keys_error != 0) {
+        gb_mc_reply_error(session, session->keys_error);
     } else if (session->keys_sent && session->sent_error != 0) {
-        char text[GB_MC_FAULT_MAX];
+        char text[GB_MC_ERROR_MAX];
         const char *end = gb_mc_reply_write_read_error(session, &session->event.request,
                                                        session->sent_error, text);
         gb_conn_append(session->conn, text, (size_t)(end - text));
     } else {
         gb_mc_reply_line(session, GB_MC_LITERAL("END"));
     }
-    session->keys_fault = 0;
+    session->keys_error = 0;
     session->keys_begun = session->keys_sent = false;
 }
 
@@ -497,8 +499,8 @@ void gb_mc_get_end(struct gb_mc_session *session)
 static bool needs_touch(struct gb_mc_session *session)
 {
     struct goblin_info info;
-    return gb_backend_stat(session->home->loop, gb_mc_slice(session->event.request.key), &info) ==
-               GOBLIN_OK &&
+    return gb_backend_stat(session->mc_loop->loop, gb_mc_slice(session->event.request.key),
+                           &info) == GOBLIN_OK &&
            info.expires_ms != session->change.options.expires_ms;
 }
 
@@ -535,13 +537,14 @@ static void send_meta(struct gb_mc_session *session, bool amended, bool won)
 {
     struct gb_mc_answer *response = new_response(session);
     if (response == NULL) {
-        gb_mc_reply_fault(session, -ENOMEM);
+        gb_mc_reply_error(session, -ENOMEM);
         return;
     }
     response->won = won;
     response->touches = amended && gb_mc_has(&response->request, 'T');
     response->expires = response->touches && session->expiring;
-    response->left_before_s = gb_mc_left_s(session->info.expires_ms, session->home->loop->wall_ms);
+    response->left_before_s =
+        gb_mc_left_s(session->info.expires_ms, session->mc_loop->loop->wall_ms);
     send_object(session, response);
 }
 
@@ -552,7 +555,7 @@ static void on_placeholder_created(struct gb_mc_session *session, int result)
     if (result == GOBLIN_EXISTS) {
         gb_mc_get_meta(session);
     } else if (result < 0) {
-        gb_mc_reply_fault(session, result);
+        gb_mc_reply_error(session, result);
     } else {
         const struct goblin_info info = {.version = session->change.version,
                                          .expires_ms =
@@ -578,7 +581,7 @@ static void create_placeholder(struct gb_mc_session *session)
     session->info = (struct goblin_info){0};
     change->options.condition = GOBLIN_IF_ABSENT;
     change->options.expires_ms = gb_mc_session_expiry_at(session, 0, true, 0);
-    change->options.marks = GB_MC_SENT;
+    change->options.marks = GB_MC_TOKEN_SENT;
     change->options.version = session->event.request.new_cas;
     gb_mc_session_change(session, on_placeholder_created);
 }
@@ -604,10 +607,11 @@ static void on_object_amended(struct gb_mc_session *session, int result)
     if (result == GOBLIN_CHANGED) {
         gb_mc_get_meta(session);
     } else if (result < 0) {
-        gb_mc_reply_fault(session, result);
+        gb_mc_reply_error(session, result);
     } else {
-        bool tried_to_win = (change->amendment.marks_set & GB_MC_SENT) != 0;
-        bool won = result == GOBLIN_OK && tried_to_win && (change->before.marks & GB_MC_SENT) == 0;
+        bool tried_to_win = (change->amendment.marks_set & GB_MC_TOKEN_SENT) != 0;
+        bool won =
+            result == GOBLIN_OK && tried_to_win && (change->before.marks & GB_MC_TOKEN_SENT) == 0;
         send_meta(session, result == GOBLIN_OK, won);
     }
 }
@@ -620,7 +624,7 @@ static void amend_object(struct gb_mc_session *session, bool wins)
     struct gb_change *change = gb_mc_session_new_change(session, GB_CHANGE_AMEND);
     change->amendment.condition = GOBLIN_IF_VERSION;
     change->amendment.if_version = session->info.version;
-    change->amendment.marks_set = wins ? GB_MC_SENT : 0;
+    change->amendment.marks_set = wins ? GB_MC_TOKEN_SENT : 0;
     if (gb_mc_has(request, 'T')) {
         change->amendment.what = GOBLIN_AMEND_EXPIRES;
         change->amendment.expires_ms =
@@ -634,19 +638,19 @@ static void amend_object(struct gb_mc_session *session, bool wins)
 void gb_mc_get_meta(struct gb_mc_session *session)
 {
     const struct gb_mc_request *request = &session->event.request;
-    int result = gb_backend_stat(session->home->loop, gb_mc_slice(request->key), &session->info);
+    int result = gb_backend_stat(session->mc_loop->loop, gb_mc_slice(request->key), &session->info);
     if (result != GOBLIN_OK) {
         session->info = (struct goblin_info){0};
         if (result == GOBLIN_MISS && gb_mc_has(request, 'N')) {
             create_placeholder(session);
         } else if (result < 0 && session->replicated != NULL) {
-            gb_mc_reply_fault(session, result);
+            gb_mc_reply_error(session, result);
         } else {
             send_meta(session, false, false);
         }
         return;
     }
-    bool token_available = (session->info.marks & GB_MC_SENT) == 0;
+    bool token_available = (session->info.marks & GB_MC_TOKEN_SENT) == 0;
     bool wins =
         token_available && ((session->info.marks & GB_MC_STALE) != 0 || should_recache(session));
     if (wins || gb_mc_has(request, 'T')) {
@@ -662,9 +666,9 @@ void gb_mc_get_debug(struct gb_mc_session *session)
 {
     gb_mc_session_count(session, GB_MC_COUNT_cmd_meta);
     const struct gb_mc_request *request = &session->event.request;
-    int result = gb_backend_stat(session->home->loop, gb_mc_slice(request->key), &session->info);
+    int result = gb_backend_stat(session->mc_loop->loop, gb_mc_slice(request->key), &session->info);
     if (result < 0 && session->replicated != NULL) {
-        gb_mc_reply_fault(session, result);
+        gb_mc_reply_error(session, result);
     } else if (result != GOBLIN_OK) {
         gb_mc_reply_line(session, GB_MC_LITERAL("EN"));
     } else {

@@ -130,9 +130,9 @@ static void unref_upload(struct gb_mc_upload *upload)
 
 void gb_mc_put_free(struct gb_mc_session *session)
 {
-    if (session->refused != NULL) {
-        unref_upload(session->refused);
-        session->refused = NULL;
+    if (session->failed_upload != NULL) {
+        unref_upload(session->failed_upload);
+        session->failed_upload = NULL;
     }
 }
 
@@ -140,7 +140,7 @@ void gb_mc_put_free(struct gb_mc_session *session)
 static void finish_failed_put(struct gb_mc_session *session, int result)
 {
     (void)result; /* the client gets the put's error, not the result of the delete */
-    gb_mc_reply_fault(session, session->fault);
+    gb_mc_reply_error(session, session->put_error);
     gb_mc_session_done(session, GB_METRICS_OP_put, "FAILED");
     gb_mc_put_free(session);
 }
@@ -151,9 +151,9 @@ void gb_mc_put_refuse(struct gb_mc_session *session, int error)
 {
     const struct gb_mc_request *request = &session->event.request;
     bool sets = request->verb == GB_MC_SET || request->verb == GB_MC_MS || request->mode == 'S';
-    bool caches = session->home->loop->context->mode == GOBLIN_MODE_CACHE ||
-                  session->home->memcache->options.limits_item;
-    session->fault = error;
+    bool caches = session->mc_loop->loop->context->mode == GOBLIN_MODE_CACHE ||
+                  session->mc_loop->memcache->options.limits_item;
+    session->put_error = error;
     if (sets && caches) {
         (void)gb_mc_session_new_change(session, GB_CHANGE_DELETE);
         gb_mc_session_change(session, finish_failed_put);
@@ -163,7 +163,7 @@ void gb_mc_put_refuse(struct gb_mc_session *session, int error)
 }
 
 /* A meta command reports every error, even with q. */
-void gb_mc_put_bad(struct gb_mc_session *session)
+void gb_mc_put_bad_terminator(struct gb_mc_session *session)
 {
     struct gb_mc_request *request = &session->event.request;
     request->noreply = request->noreply && request->verb != GB_MC_MS;
@@ -183,14 +183,14 @@ static bool prepare_stale_put(struct gb_mc_session *session, int result)
     const struct gb_mc_request *request = &session->event.request;
     struct goblin_put_options *options = &session->change.options;
     if (result != GOBLIN_CHANGED || request->verb != GB_MC_MS || !gb_mc_has(request, 'I') ||
-        gb_backend_stat(session->home->loop, session->change.key, &session->info) != GOBLIN_OK ||
+        gb_backend_stat(session->mc_loop->loop, session->change.key, &session->info) != GOBLIN_OK ||
         request->cas == 0 || request->cas >= session->info.version) {
         return false;
     }
     options->if_version = session->info.version;
     options->expires_ms = session->info.expires_ms;
     session->change.keeps_expiry = true;
-    options->marks = GB_MC_STALE | (session->info.marks & GB_MC_SENT);
+    options->marks = GB_MC_STALE | (session->info.marks & GB_MC_TOKEN_SENT);
     return true;
 }
 
@@ -231,7 +231,7 @@ static void abort_upload(struct gb_mc_session *session)
 {
     struct gb_stream *stream = &session->upload->stream;
     session->upload = NULL;
-    session->upload_ends = false;
+    session->awaits_terminator = false;
     gb_backend_stream_abort(stream);
 }
 
@@ -246,8 +246,8 @@ static void release_upload(struct gb_mc_session *session)
  * after the stream has ended. */
 static void refuse_upload(struct gb_mc_session *session, int error)
 {
-    session->refused = session->upload;
-    session->refused->refs++;
+    session->failed_upload = session->upload;
+    session->failed_upload->refs++;
     gb_mc_put_refuse(session, error);
 }
 
@@ -284,9 +284,9 @@ static void on_upload_received(struct gb_conn *conn, struct gb_stream *stream, i
     (void)conn;
     gb_mc_parser_taken(&session->parser);
     if (result == GOBLIN_OK) {
-        session->upload_ends = true;
+        session->awaits_terminator = true;
         if (session->event.request.binary) { /* a packet has no terminator */
-            gb_mc_put_end(session, gb_mc_parser_end(&session->parser, NULL));
+            gb_mc_put_end(session, gb_mc_parser_finish_value(&session->parser, NULL));
         }
         return;
     }
@@ -328,8 +328,8 @@ void gb_mc_put_upload(struct gb_mc_session *session)
     upload->session = session;
     upload->begun_ns = session->begun_ns;
     upload->request = session->event.request;
-    gb_mc_session_keep(&upload->request.key, upload->key);
-    gb_mc_session_keep(&upload->request.opaque, upload->opaque);
+    gb_mc_session_copy_text(&upload->request.key, upload->key);
+    gb_mc_session_copy_text(&upload->request.opaque, upload->opaque);
     struct gb_stream *stream = &upload->stream;
     stream->key = gb_mc_slice(upload->request.key);
     stream->size = upload->request.size;
@@ -338,21 +338,21 @@ void gb_mc_put_upload(struct gb_mc_session *session)
     fill_options(session, &stream->options);
     session->upload = upload;
     gb_conn_pause(session->conn);
-    gb_backend_stream_begin(session->home->loop, stream);
+    gb_backend_stream_begin(session->mc_loop->loop, stream);
 }
 
 void gb_mc_put_end(struct gb_mc_session *session, bool good)
 {
     struct gb_stream *stream = &session->upload->stream;
     (void)restore_command(session->upload);
-    session->upload_ends = false;
+    session->awaits_terminator = false;
     if (good) {
         stream->done = on_upload_committed;
         gb_conn_pause(session->conn);
         gb_backend_stream_commit(stream);
         return;
     }
-    gb_mc_put_bad(session);
+    gb_mc_put_bad_terminator(session);
     abort_upload(session);
 }
 
@@ -361,7 +361,7 @@ void gb_mc_put_end(struct gb_mc_session *session, bool good)
  * which cleans up. */
 void gb_mc_put_close(struct gb_mc_session *session)
 {
-    if (session->upload_ends) {
+    if (session->awaits_terminator) {
         abort_upload(session);
     }
 }

@@ -88,8 +88,8 @@ static struct gb_mc_text error_text(const struct gb_mc_session *session,
     enum gb_mc_status status = status_of(error);
     bool quota = error == -ENOSPC && session->replicated != NULL;
     if (status != GB_MC_STATUS_TOO_LARGE && (status != GB_MC_STATUS_NO_MEMORY || quota)) {
-        const char *text = gb_backend_explain(session->home->loop->backend, error);
-        return (struct gb_mc_text){text, strnlen(text, GB_MC_FAULT_MAX - GB_MC_BINARY_HEADER)};
+        const char *text = gb_backend_explain(session->mc_loop->loop->backend, error);
+        return (struct gb_mc_text){text, strnlen(text, GB_MC_ERROR_MAX - GB_MC_BINARY_HEADER)};
     }
     if (request->binary) {
         return gb_mc_binary_status_text(status);
@@ -101,9 +101,9 @@ static struct gb_mc_text error_text(const struct gb_mc_session *session,
                                        : GB_MC_LITERAL("out of memory storing object");
 }
 
-char *gb_mc_reply_write_fault(const struct gb_mc_session *session,
+char *gb_mc_reply_write_error(const struct gb_mc_session *session,
                               const struct gb_mc_request *request, int error,
-                              char to[GB_MC_FAULT_MAX])
+                              char to[GB_MC_ERROR_MAX])
 {
     const struct gb_mc_text text = error_text(session, request, error);
     if (request->binary) {
@@ -114,14 +114,14 @@ char *gb_mc_reply_write_fault(const struct gb_mc_session *session,
 
 char *gb_mc_reply_write_read_error(const struct gb_mc_session *session,
                                    const struct gb_mc_request *request, int error,
-                                   char to[GB_MC_FAULT_MAX])
+                                   char to[GB_MC_ERROR_MAX])
 {
-    _Static_assert(GB_MC_BINARY_HEADER + GB_BACKEND_TEXT_MAX <= GB_MC_FAULT_MAX, "the text fits");
+    _Static_assert(GB_MC_BINARY_HEADER + GB_BACKEND_TEXT_MAX <= GB_MC_ERROR_MAX, "the text fits");
     if (gb_backend_classify_read(error) == GB_READ_FAILURE_OTHER) {
-        return gb_mc_reply_write_fault(session, request, error, to);
+        return gb_mc_reply_write_error(session, request, error, to);
     }
     char buffer[GB_BACKEND_TEXT_MAX];
-    const char *reason = gb_backend_explain_read(session->home->loop->backend, error, buffer);
+    const char *reason = gb_backend_explain_read(session->mc_loop->loop->backend, error, buffer);
     const struct gb_mc_text text = {reason, strlen(reason)};
     if (request->binary) {
         return write_packet(to, request, GB_MC_STATUS_FAILED, 0, text);
@@ -129,7 +129,7 @@ char *gb_mc_reply_write_read_error(const struct gb_mc_session *session,
     return gb_mc_write_line(gb_mc_write_text(to, GB_MC_LITERAL("SERVER_ERROR ")), text);
 }
 
-void gb_mc_reply_fault(struct gb_mc_session *session, int error)
+void gb_mc_reply_error(struct gb_mc_session *session, int error)
 {
     const struct gb_mc_request *request = &session->event.request;
     enum gb_mc_verb verb = request->verb;
@@ -142,8 +142,8 @@ void gb_mc_reply_fault(struct gb_mc_session *session, int error)
         gb_mc_session_count(session, GB_MC_COUNT_store_no_memory);
     }
     if (!request->noreply || meta || request->binary) {
-        char text[GB_MC_FAULT_MAX];
-        const char *end = gb_mc_reply_write_fault(session, request, error, text);
+        char text[GB_MC_ERROR_MAX];
+        const char *end = gb_mc_reply_write_error(session, request, error, text);
         gb_conn_append(session->conn, text, (size_t)(end - text));
     }
 }

@@ -33,7 +33,7 @@ enum { KEYS_LINE_BYTES = 10 << 20 };
 
 /* ---- helpers ------------------------------------------------------------------------------- */
 
-void gb_mc_session_keep(struct gb_mc_text *text, char *buffer)
+void gb_mc_session_copy_text(struct gb_mc_text *text, char *buffer)
 {
     if (text->len > 0) {
         memcpy(buffer, text->data, text->len);
@@ -44,7 +44,7 @@ void gb_mc_session_keep(struct gb_mc_text *text, char *buffer)
 bool gb_mc_session_too_large(const struct gb_mc_session *session, uint32_t client_flags,
                              uint64_t size)
 {
-    const struct gb_memcache_options *options = &session->home->memcache->options;
+    const struct gb_memcache_options *options = &session->mc_loop->memcache->options;
     if (options->limits_item) {
         size = gb_mc_item_bytes(session->event.request.key.len, client_flags, size);
     }
@@ -53,7 +53,7 @@ bool gb_mc_session_too_large(const struct gb_mc_session *session, uint32_t clien
 
 int64_t gb_mc_session_expiry(const struct gb_mc_session *session, int64_t exptime_s)
 {
-    return gb_mc_expiry_ms(exptime_s, session->home->loop->wall_ms);
+    return gb_mc_expiry_ms(exptime_s, session->mc_loop->loop->wall_ms);
 }
 
 int64_t gb_mc_session_expiry_at(const struct gb_mc_session *session, int64_t expires_ms,
@@ -76,16 +76,16 @@ void gb_mc_session_describe(const struct gb_mc_session *session, const struct go
     *object = (struct gb_mc_object){
         .size = info->size,
         .cas = info->version,
-        .left_s = gb_mc_left_s(info->expires_ms, session->home->loop->wall_ms),
+        .left_s = gb_mc_left_s(info->expires_ms, session->mc_loop->loop->wall_ms),
         .client_flags = info->flags,
         .fetched = info->accesses > 0,
         .stale = (info->marks & GB_MC_STALE) != 0,
-        .sent = (info->marks & GB_MC_SENT) != 0,
+        .sent = (info->marks & GB_MC_TOKEN_SENT) != 0,
     };
     object->left_before_s = object->left_s;
 }
 
-uint64_t gb_mc_session_ended(struct gb_mc_session *session, uint64_t begun_ns)
+uint64_t gb_mc_session_stop_timer(struct gb_mc_session *session, uint64_t begun_ns)
 {
     session->ended_ns = gb_clock_ns();
     return session->ended_ns - begun_ns;
@@ -93,8 +93,8 @@ uint64_t gb_mc_session_ended(struct gb_mc_session *session, uint64_t begun_ns)
 
 void gb_mc_session_done(struct gb_mc_session *session, enum gb_metrics_op op, const char *status)
 {
-    struct gb_loop *loop = session->home->loop;
-    uint64_t duration_ns = gb_mc_session_ended(session, session->begun_ns);
+    struct gb_loop *loop = session->mc_loop->loop;
+    uint64_t duration_ns = gb_mc_session_stop_timer(session, session->begun_ns);
     const struct gb_mc_request *request = &session->event.request;
     gb_metrics_time(loop->metrics, op, GB_METRICS_TIER_none, duration_ns);
     if (gb_log_wants_access(loop->log, duration_ns)) {
@@ -129,9 +129,9 @@ struct gb_change *gb_mc_session_new_change(struct gb_mc_session *session, enum g
 static void continue_after_change(struct gb_mc_session *session, int result)
 {
     if (session->replicated != NULL) {
-        gb_mc_cluster_changed(session, result);
+        gb_mc_cluster_on_change(session, result);
     } else {
-        gb_conn_hold_output(session->conn);
+        gb_conn_await_listing(session->conn);
         session->next_step(session, result);
     }
 }
@@ -148,11 +148,11 @@ static void on_change_done(struct gb_change *change)
 
 void gb_mc_session_change(struct gb_mc_session *session, gb_mc_step *step)
 {
-    session->change.holds_output = true;
+    session->change.awaits_listing = true;
     session->change.done = on_change_done;
     session->change.arg = session;
     session->next_step = step;
-    int result = gb_backend_change(session->home->loop, &session->change);
+    int result = gb_backend_change(session->mc_loop->loop, &session->change);
     if (result == GB_PENDING) {
         gb_conn_pause(session->conn);
     } else {
@@ -165,7 +165,7 @@ void gb_mc_session_change(struct gb_mc_session *session, gb_mc_step *step)
 /* Handles `debugtime N`, which shifts the server's clock by N seconds. Only tests enable it. */
 static void handle_debugtime(struct gb_mc_session *session)
 {
-    _Atomic int64_t *offset_ms = session->home->memcache->options.clock_offset_ms;
+    _Atomic int64_t *offset_ms = session->mc_loop->memcache->options.clock_offset_ms;
     struct gb_mc_text rest = session->event.request.rest;
     int64_t seconds;
     if (offset_ms == NULL || gb_mc_read_signed(gb_mc_next_word(&rest), &seconds) < 0 ||
@@ -174,7 +174,7 @@ static void handle_debugtime(struct gb_mc_session *session)
         return;
     }
     atomic_fetch_add_explicit(offset_ms, seconds * 1000, memory_order_relaxed);
-    session->home->loop->wall_ms += seconds * 1000;
+    session->mc_loop->loop->wall_ms += seconds * 1000;
     gb_mc_reply_line(session, GB_MC_LITERAL("OK"));
 }
 
@@ -184,7 +184,7 @@ static void refresh_certificates(struct gb_mc_session *session)
         gb_mc_reply_line(session, GB_MC_LITERAL("Error TLS not enabled"));
         return;
     }
-    const struct gb_context *context = session->home->loop->context;
+    const struct gb_context *context = session->mc_loop->loop->context;
     context->reload(context->server);
     gb_mc_reply_line(session, GB_MC_LITERAL("OK"));
 }
@@ -193,12 +193,12 @@ static void handle_shutdown(struct gb_mc_session *session)
 {
     const struct gb_mc_request *request = &session->event.request;
     struct gb_mc_text rest = request->rest;
-    if (!session->home->memcache->options.shutdown) {
+    if (!session->mc_loop->memcache->options.shutdown) {
         gb_mc_reply_line(session, gb_mc_admin_answer(request));
-    } else if (request->words == 1 ||
-               (request->words == 2 && gb_mc_is(gb_mc_next_word(&rest), "graceful"))) {
+    } else if (request->word_count == 1 ||
+               (request->word_count == 2 && gb_mc_is(gb_mc_next_word(&rest), "graceful"))) {
         gb_conn_finish(session->conn);
-        const struct gb_context *context = session->home->loop->context;
+        const struct gb_context *context = session->mc_loop->loop->context;
         context->shut_down(context->server);
     } else {
         gb_mc_reply_line(session, GB_MC_LITERAL("CLIENT_ERROR invalid shutdown mode"));
@@ -212,7 +212,7 @@ static void handle_lru_crawler(struct gb_mc_session *session)
     struct gb_mc_text response;
     if (!gb_mc_admin_dumps(&session->event.request, &mgdump, &response)) {
         gb_mc_reply_line(session, gb_mc_admin_answer(&session->event.request));
-    } else if (session->home->memcache->options.no_dump) {
+    } else if (session->mc_loop->memcache->options.no_dump) {
         gb_mc_reply_line(session, mgdump ? GB_MC_LITERAL("ERROR mgdump not allowed")
                                          : GB_MC_LITERAL("ERROR metadump not allowed"));
     } else if (response.len > 0) {
@@ -253,7 +253,7 @@ static void run_admin(struct gb_mc_session *session)
         handle_quit(session);
         break;
     case GB_MC_STATS:
-        gb_mc_stats_answer(session);
+        gb_mc_stats_respond(session);
         break;
     case GB_MC_WATCH:
         gb_mc_watch_begin(session);
@@ -363,7 +363,7 @@ static ptrdiff_t handle_storage_command(struct gb_mc_session *session,
                                         size_t len, size_t used)
 {
     const struct gb_mc_request *request = &session->event.request;
-    uint64_t whole_bytes = session->home->loop->limits->set.whole_bytes;
+    uint64_t whole_bytes = session->mc_loop->loop->limits->set.whole_bytes;
     if (gb_mc_session_too_large(session, request->client_flags, request->size)) {
         gb_mc_parser_swallow(&session->parser);
         gb_mc_put_refuse(session, GOBLIN_ETOOBIG);
@@ -374,9 +374,9 @@ static ptrdiff_t handle_storage_command(struct gb_mc_session *session,
         return (ptrdiff_t)used;
     }
     size_t size = (size_t)request->size;
-    size_t total_len = used + size + gb_mc_parser_end_len(&session->parser);
+    size_t total_len = used + size + gb_mc_parser_terminator_len(&session->parser);
     /* If the client is slow or memory is short, stream even a short value. */
-    if (len < used + size && gb_conn_is_cramped(session->conn) && can_stream(session)) {
+    if (len < used + size && gb_conn_should_stream(session->conn) && can_stream(session)) {
         gb_mc_put_upload(session);
         return (ptrdiff_t)used;
     }
@@ -388,8 +388,8 @@ static ptrdiff_t handle_storage_command(struct gb_mc_session *session,
     }
     struct goblin_slice value = {data + used, size};
     gb_mc_parser_taken(&session->parser);
-    if (!gb_mc_parser_end(&session->parser, data + used + size)) {
-        gb_mc_put_bad(session);
+    if (!gb_mc_parser_finish_value(&session->parser, data + used + size)) {
+        gb_mc_put_bad_terminator(session);
     } else {
         gb_mc_session_store(session, value);
     }
@@ -425,13 +425,13 @@ static ptrdiff_t execute_request(struct gb_mc_session *session, const struct gb_
         session->parser = *before;
         return 0;
     }
-    enum gb_mc_admission action =
-        session->replicated != NULL ? gb_mc_cluster_admit(session, data, len, &used) : GB_MC_RUN;
+    enum gb_mc_cluster_action action =
+        session->replicated != NULL ? gb_mc_cluster_prepare(session, data, len, &used) : GB_MC_RUN;
     if (action == GB_MC_WAIT) {
         session->parser = *before;
         return 0;
     }
-    if (action == GB_MC_ANSWERED) {
+    if (action == GB_MC_RESPONDED) {
         return (ptrdiff_t)used;
     }
     if (gb_mc_stores(verb)) {
@@ -440,8 +440,9 @@ static ptrdiff_t execute_request(struct gb_mc_session *session, const struct gb_
     if (verb == GB_MC_GET || verb == GB_MC_GETS || verb == GB_MC_GAT || verb == GB_MC_GATS) {
         /* If the line ends after this key, consume the ending now, so that the key's send can end
          * the response. */
-        size_t end =
-            request->binary ? 0 : gb_mc_parser_keys_end(&session->parser, data + used, len - used);
+        size_t end = request->binary
+                         ? 0
+                         : gb_mc_parser_finish_keys(&session->parser, data + used, len - used);
         gb_mc_get_key(session, end > 0);
         return (ptrdiff_t)(used + end);
     }
@@ -453,7 +454,7 @@ static ptrdiff_t execute_request(struct gb_mc_session *session, const struct gb_
  * which saves a reading of the clock. */
 static void start_timer(struct gb_mc_session *session)
 {
-    bool chained = session->ended_ns != 0 && gb_conn_in_row(session->conn);
+    bool chained = session->ended_ns != 0 && gb_conn_is_pipelined(session->conn);
     session->begun_ns = chained ? session->ended_ns : gb_clock_ns();
     session->ended_ns = 0;
 }
@@ -462,8 +463,8 @@ static void start_timer(struct gb_mc_session *session)
 static void handle_refusal(struct gb_mc_session *session)
 {
     session->keys_begun = session->keys_sent = false;
-    session->keys_fault = 0;
-    gb_metrics_add(session->home->loop->metrics, GB_METRICS_bad_requests, 1);
+    session->keys_error = 0;
+    gb_metrics_add(session->mc_loop->loop->metrics, GB_METRICS_bad_requests, 1);
     /* memcached counts a flush_all before it parses the arguments. */
     if (session->authenticated && session->event.request.verb == GB_MC_FLUSH_ALL) {
         gb_mc_session_count(session, GB_MC_COUNT_cmd_flush);
@@ -481,7 +482,7 @@ static void handle_refusal(struct gb_mc_session *session)
  * responses. */
 static void close_after_bad_input(struct gb_mc_session *session)
 {
-    gb_metrics_add(session->home->loop->metrics, GB_METRICS_bad_requests, 1);
+    gb_metrics_add(session->mc_loop->loop->metrics, GB_METRICS_bad_requests, 1);
     if (session->event.status != GB_MC_STATUS_OK) {
         gb_mc_reply_packet(session, session->event.status, 0, GB_MC_LITERAL(""));
     }
@@ -516,10 +517,10 @@ static ptrdiff_t dispatch_event(struct gb_conn *conn, const unsigned char *bytes
     switch (session->event.kind) {
     case GB_MC_REQUEST:
         start_timer(session);
-        ptrdiff_t consumed = gb_mc_auth_takes(session)
-                                 ? gb_mc_auth_take(session, &before, data, len, used)
+        ptrdiff_t consumed = gb_mc_auth_intercepts(session)
+                                 ? gb_mc_auth_handle(session, &before, data, len, used)
                                  : execute_request(session, &before, data, len, used);
-        gb_metrics_add(session->home->loop->metrics, GB_METRICS_requests, consumed != 0);
+        gb_metrics_add(session->mc_loop->loop->metrics, GB_METRICS_requests, consumed != 0);
         return consumed;
     case GB_MC_KEYS_END:
         (session->authenticated ? gb_mc_get_end : gb_mc_auth_deny)(session);
@@ -547,13 +548,13 @@ static void prefetch_keys(struct gb_mc_session *session, const char *data, size_
 {
     struct gb_mc_text keys[PREFETCH_KEYS_MAX];
     struct goblin_slice slices[PREFETCH_KEYS_MAX];
-    size_t count =
-        gb_mc_parser_peek(&session->parser, data, len, keys, PREFETCH_KEYS_MAX, &session->hinted);
+    size_t count = gb_mc_parser_peek(&session->parser, data, len, keys, PREFETCH_KEYS_MAX,
+                                     &session->hinted_bytes);
     for (size_t i = 0; i < count; i++) {
         slices[i] = gb_mc_slice(keys[i]);
     }
     if (count > 1) {
-        goblin_hint(session->home->loop->store, slices, count);
+        goblin_hint(session->mc_loop->loop->store, slices, count);
     }
 }
 
@@ -562,19 +563,20 @@ static ptrdiff_t on_bytes(struct gb_conn *conn, const unsigned char *bytes, size
 {
     struct gb_mc_session *session = gb_conn_state(conn);
     if (session->gather != NULL) {
-        session->hinted = 0;
-        return gb_mc_gather_take(session, (const char *)bytes, len);
+        session->hinted_bytes = 0;
+        return gb_mc_gather_consume(session, (const char *)bytes, len);
     }
-    if (session->undecided && bytes[0] == GB_MC_BINARY_MAGIC) {
-        gb_mc_parser_binary(&session->parser);
+    if (session->detect_protocol && bytes[0] == GB_MC_BINARY_MAGIC) {
+        gb_mc_parser_set_binary(&session->parser);
     }
-    session->undecided = false;
-    if (session->hinted == 0) {
+    session->detect_protocol = false;
+    if (session->hinted_bytes == 0) {
         prefetch_keys(session, (const char *)bytes, len);
     }
     ptrdiff_t used = dispatch_event(conn, bytes, len);
     /* Prefetch again once the scanned bytes are consumed, or after the command had to wait. */
-    session->hinted -= used > 0 ? gb_min((uint64_t)used, session->hinted) : session->hinted;
+    session->hinted_bytes -=
+        used > 0 ? gb_min((uint64_t)used, session->hinted_bytes) : session->hinted_bytes;
     return used;
 }
 
@@ -585,14 +587,14 @@ static int on_open(struct gb_conn *conn)
     struct gb_mc_session *session = gb_conn_state(conn);
     const struct gb_listener *listener = gb_conn_listener(conn);
     session->conn = conn;
-    session->home = gb_memcache_home(listener->options, gb_conn_loop(conn));
-    session->replicated = session->home->loop->backend->ops->replicated;
-    session->authenticated = session->home->auth == NULL;
-    const struct gb_memcache_options *options = &session->home->memcache->options;
+    session->mc_loop = gb_memcache_find_loop(listener->options, gb_conn_loop(conn));
+    session->replicated = session->mc_loop->loop->backend->ops->replicated;
+    session->authenticated = session->mc_loop->auth == NULL;
+    const struct gb_memcache_options *options = &session->mc_loop->memcache->options;
     gb_mc_parser_init(&session->parser, options->value_max_bytes);
-    session->undecided = options->binding == GB_MEMCACHE_AUTO;
+    session->detect_protocol = options->binding == GB_MEMCACHE_AUTO;
     if (options->binding == GB_MEMCACHE_BINARY) {
-        gb_mc_parser_binary(&session->parser);
+        gb_mc_parser_set_binary(&session->parser);
     }
     gb_mc_watch_opened(session);
     return GOBLIN_OK;

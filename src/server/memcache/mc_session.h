@@ -40,13 +40,13 @@
 /* The object marks (GOBLIN_MARKS) that the meta protocol uses. When mg finds an object stale,
  * nearly expired (R) or missing (N), exactly one client *wins*: it gets the flag W, and is expected
  * to store a fresh value. */
-#define GB_MC_STALE 0x01u /* invalidated, but still served */
-#define GB_MC_SENT  0x02u /* a client has already won */
+#define GB_MC_STALE      0x01u /* invalidated, but still served */
+#define GB_MC_TOKEN_SENT 0x02u /* a client has already won */
 
 struct gb_mc_auth;
 struct gb_mc_dump;
 struct gb_mc_gather;
-struct gb_mc_note;
+struct gb_mc_watch_batch;
 struct gb_mc_session;
 struct gb_mc_watcher;
 
@@ -71,7 +71,7 @@ struct gb_mc_loop {
     struct gb_mc_loop *next; /* under memcache->lock */
     struct gb_mc_counts counts;
     /* Unused responses, kept for reuse and still charged to the network budget. */
-    struct gb_mc_answer *free_answers;
+    struct gb_mc_answer *free_responses;
     unsigned free_answer_count;
     struct gb_mc_auth *auth; /* NULL: no login is required */
     struct gb_tls *tls;      /* NULL: no listener uses TLS */
@@ -80,10 +80,10 @@ struct gb_mc_loop {
     _Atomic unsigned topics;
     /* Eviction lines that are posted to this loop and not yet delivered, so that more can be added.
      * NULL: none. Under memcache->lock. */
-    struct gb_mc_note *gathering;
+    struct gb_mc_watch_batch *eviction_batch;
 };
 
-#define GB_MC_ANSWERS_KEPT 256u /* unused responses that a loop keeps for reuse */
+#define GB_MC_FREE_RESPONSES_MAX 256u /* unused responses that a loop keeps for reuse */
 
 /* The pending response ("answer") for one key of a get, gat or mg. It is in its session's list from
  * before gb_conn_send until on_body. */
@@ -95,13 +95,13 @@ struct gb_mc_answer {
     uint64_t begun_ns;            /* when the command began */
     uint64_t bytes;               /* the size of the object, for the access log */
     int64_t left_before_s;        /* seconds to live before the flag T changed the expiry */
-    int fault;                    /* the error to send instead of the object; 0: none */
+    int error;                    /* the error to send instead of the object; 0: none */
     bool last;                    /* the last key of its line */
     bool hit;
     bool won;     /* this client has won the right to recache */
     bool touches; /* counts as a touch, not a get; for mg, left_before_s is set */
     bool expires; /* expire the object once it is sent; the session pauses until then */
-    bool over;    /* set by on_body */
+    bool done;    /* set by on_body */
     /* Copies of the request's texts, made only if the response outlives the command. */
     char key[GB_MC_KEY_MAX];
     char opaque[GB_MC_OPAQUE_MAX];
@@ -114,20 +114,20 @@ typedef void gb_mc_step(struct gb_mc_session *session, int result);
  * each of its keys is handled as a command of its own. */
 struct gb_mc_session {
     struct gb_conn *conn;
-    struct gb_mc_loop *home;
+    struct gb_mc_loop *mc_loop;
     struct gb_mc_parser parser;
-    struct gb_mc_event event;     /* the current command */
-    struct gb_mc_answer *answers; /* the list of pending responses */
-    struct gb_mc_upload *upload;  /* the value being streamed, or NULL */
-    bool upload_ends;             /* only that value's \r\n is missing */
-    struct gb_mc_upload *refused; /* kept while its key is still needed */
-    struct gb_mc_gather *gather;  /* a long value being collected, or NULL */
+    struct gb_mc_event event;           /* the current command */
+    struct gb_mc_answer *responses;     /* the list of pending responses */
+    struct gb_mc_upload *upload;        /* the value being streamed, or NULL */
+    bool awaits_terminator;             /* only that value's \r\n is missing */
+    struct gb_mc_upload *failed_upload; /* kept while its key is still needed */
+    struct gb_mc_gather *gather;        /* a long value being collected, or NULL */
     struct gb_mc_watcher *watcher;
     struct gb_mc_dump *dump;
-    uint64_t begun_ns; /* when the command began */
-    uint64_t ended_ns; /* when the previous command ended; 0: not known */
-    size_t hinted;     /* input bytes whose keys have been prefetched */
-    bool undecided;    /* the first byte will select text or binary */
+    uint64_t begun_ns;    /* when the command began */
+    uint64_t ended_ns;    /* when the previous command ended; 0: not known */
+    size_t hinted_bytes;  /* input bytes whose keys have been prefetched */
+    bool detect_protocol; /* the first byte will select text or binary */
     bool authenticated;
     bool challenged; /* a SASL exchange is waiting for its step packet */
     bool expiring;   /* the command sets a past expiry, but still returns the object */
@@ -140,7 +140,7 @@ struct gb_mc_session {
     struct goblin_slice piece;     /* the bytes that append or prepend adds */
     char number[GB_MC_NUMBER_MAX]; /* incr, decr, ma: the new value in decimal */
     size_t number_len;
-    int fault; /* the error of a failed put, until it is reported */
+    int put_error; /* the error of a failed put, until it is reported */
     /* In mc_edit.c an enum outcome; in mc_get.c nonzero for the last key of a line. */
     uint8_t outcome;
     bool keys_sent; /* an earlier key of the current key line has started a send */
@@ -151,7 +151,7 @@ struct gb_mc_session {
     struct gb_fence fence;
     uint64_t fenced_bytes; /* input bytes that had arrived when the last fence began */
     int fence_result;      /* the result of that fence, or GB_PENDING */
-    int keys_fault;        /* an error that kept a key of the current line from being read */
+    int keys_error;        /* an error that kept a key of the current line from being read */
     bool keys_begun;       /* in a cluster: the current key line has had a key */
 };
 
@@ -168,7 +168,7 @@ struct gb_change *gb_mc_session_new_change(struct gb_mc_session *session, enum g
 
 /* Records that a command ends now, and returns the nanoseconds since begun_ns. A pipelined command
  * that follows uses this time as its start. */
-uint64_t gb_mc_session_ended(struct gb_mc_session *session, uint64_t begun_ns);
+uint64_t gb_mc_session_stop_timer(struct gb_mc_session *session, uint64_t begun_ns);
 
 /* Finishes the current command: records its latency, logs it with `status`, notifies watchers and
  * frees a collected value. */
@@ -176,7 +176,7 @@ void gb_mc_session_done(struct gb_mc_session *session, enum gb_metrics_op op, co
 
 static inline void gb_mc_session_count(struct gb_mc_session *session, enum gb_mc_counter counter)
 {
-    gb_mc_count(&session->home->counts, counter);
+    gb_mc_count(&session->mc_loop->counts, counter);
 }
 
 static inline struct goblin_slice gb_mc_slice(struct gb_mc_text text)
@@ -188,7 +188,7 @@ static inline struct goblin_slice gb_mc_slice(struct gb_mc_text text)
 void gb_mc_session_store(struct gb_mc_session *session, struct goblin_slice value);
 
 /* Copies the text into `buffer` and points it there, so that it outlives the input. */
-void gb_mc_session_keep(struct gb_mc_text *text, char *buffer);
+void gb_mc_session_copy_text(struct gb_mc_text *text, char *buffer);
 
 /* Returns whether a value of this size, under the command's key, exceeds the server's limit. */
 bool gb_mc_session_too_large(const struct gb_mc_session *session, uint32_t client_flags,
@@ -227,23 +227,23 @@ void gb_mc_reply_status(struct gb_mc_session *session, enum gb_mc_status status,
 
 /* Responds with a backend error, and counts it. Quiet meta and binary commands get the response
  * too; only a text command with noreply does not. */
-void gb_mc_reply_fault(struct gb_mc_session *session, int error);
+void gb_mc_reply_error(struct gb_mc_session *session, int error);
 
 /* Writes the complete response to `request` for a backend error, and returns its end. */
-#define GB_MC_FAULT_MAX 160u
-char *gb_mc_reply_write_fault(const struct gb_mc_session *session,
+#define GB_MC_ERROR_MAX 160u
+char *gb_mc_reply_write_error(const struct gb_mc_session *session,
                               const struct gb_mc_request *request, int error,
-                              char to[GB_MC_FAULT_MAX]);
+                              char to[GB_MC_ERROR_MAX]);
 /* Like gb_mc_reply_write_error, for a failed read. Reports an unreadable or damaged value as
  * such. */
 char *gb_mc_reply_write_read_error(const struct gb_mc_session *session,
                                    const struct gb_mc_request *request, int error,
-                                   char to[GB_MC_FAULT_MAX]);
+                                   char to[GB_MC_ERROR_MAX]);
 
 /* ---- memcache.c ---------------------------------------------------------------------------- */
 
 /* Returns the memcached state of `loop`, or NULL if the loop does not serve this protocol.
  * `options` is a listener's options, which point to a struct gb_memcache. */
-struct gb_mc_loop *gb_memcache_home(const void *options, const struct gb_loop *loop);
+struct gb_mc_loop *gb_memcache_find_loop(const void *options, const struct gb_loop *loop);
 
 #endif

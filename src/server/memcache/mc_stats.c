@@ -123,10 +123,10 @@ static void derive_totals(struct snapshot *snapshot)
  * the current counts the new baseline. */
 static void take_snapshot(struct gb_mc_session *session, struct snapshot *snapshot, bool reset)
 {
-    struct gb_memcache *memcache = session->home->memcache;
-    const struct gb_context *context = session->home->loop->context;
+    struct gb_memcache *memcache = session->mc_loop->memcache;
+    const struct gb_context *context = session->mc_loop->loop->context;
     memset(snapshot, 0, sizeof(*snapshot));
-    gb_backend_stats(session->home->loop, &snapshot->store);
+    gb_backend_stats(session->mc_loop->loop, &snapshot->store);
     context->read_gauges(context->server, &snapshot->gauges);
     gb_context_sum_metrics(context, &snapshot->metrics);
     (void)pthread_mutex_lock(&memcache->lock);
@@ -146,7 +146,7 @@ static void take_snapshot(struct gb_mc_session *session, struct snapshot *snapsh
 
 static void add_process(struct gb_mc_session *session)
 {
-    const struct gb_loop *loop = session->home->loop;
+    const struct gb_loop *loop = session->mc_loop->loop;
     struct rusage usage = {0};
     (void)getrusage(RUSAGE_SELF, &usage);
     add_number(session, "pid", (uint64_t)getpid());
@@ -296,7 +296,7 @@ static void add_tls(struct gb_mc_session *session, const struct gb_tls_options *
     add_stat(session, "ssl_key", tls->certificates[0].key);
     add_number(session, "ssl_verify_mode", (uint64_t)tls->clients); /* 0 to 2, as in memcached */
     add_stat(session, "ssl_ca_cert", tls->ca_file != NULL ? tls->ca_file : "NULL");
-    add_stat(session, "ssl_min_version", tls->newest_only ? "tlsv1.3" : "tlsv1.2");
+    add_stat(session, "ssl_min_version", tls->tls13_only ? "tlsv1.3" : "tlsv1.2");
 }
 
 static void add_settings(struct gb_mc_session *session, const struct snapshot *snapshot)
@@ -304,10 +304,10 @@ static void add_settings(struct gb_mc_session *session, const struct snapshot *s
     static const char *const bindings[] = {[GB_MEMCACHE_AUTO] = "auto-negotiate",
                                            [GB_MEMCACHE_ASCII] = "ascii",
                                            [GB_MEMCACHE_BINARY] = "binary"};
-    const struct gb_memcache_options *options = &session->home->memcache->options;
-    const struct gb_context *context = session->home->loop->context;
+    const struct gb_memcache_options *options = &session->mc_loop->memcache->options;
+    const struct gb_context *context = session->mc_loop->loop->context;
     const struct gb_listener *listener = gb_conn_listener(session->conn);
-    const struct gb_limits_options *limits = &session->home->loop->limits->set;
+    const struct gb_limits_options *limits = &session->mc_loop->loop->limits->set;
     const char *colon = strrchr(listener->address, ':');
     add_number(session, "maxbytes", snapshot->store.disk_bytes);
     add_number(session, "maxconns", snapshot->gauges.connections_limit);
@@ -391,7 +391,7 @@ static void finish_walk(struct gb_post *post)
 static void visit_loop(struct gb_post *post)
 {
     struct walk *walk = (struct walk *)post;
-    struct gb_loop *session_loop = walk->session->home->loop;
+    struct gb_loop *session_loop = walk->session->mc_loop->loop;
     const struct gb_loop *here = session_loop->context->loops[walk->next];
     for (struct gb_conn *conn = gb_conn_next(here, NULL); conn != NULL;
          conn = gb_conn_next(here, conn)) {
@@ -418,7 +418,7 @@ static void list_conns(struct gb_mc_session *session)
     walk->session = session;
     walk->post.run = visit_loop;
     gb_conn_pause(session->conn);
-    gb_loop_post(session->home->loop->context->loops[0], &walk->post);
+    gb_loop_post(session->mc_loop->loop->context->loops[0], &walk->post);
 }
 
 /* ---- dispatch ------------------------------------------------------------------------------- */
@@ -453,7 +453,7 @@ static void respond_with_snapshot(struct gb_mc_session *session, enum gb_mc_stat
     gb_mc_reply_status(session, GB_MC_STATUS_OK, subcommand == GB_MC_STATS_RESET ? "RESET" : "END");
 }
 
-void gb_mc_stats_answer(struct gb_mc_session *session)
+void gb_mc_stats_respond(struct gb_mc_session *session)
 {
     struct gb_mc_stats_request request;
     gb_mc_admin_stats(&session->event.request, &request);
@@ -468,7 +468,7 @@ void gb_mc_stats_answer(struct gb_mc_session *session)
         list_conns(session);
         break;
     case GB_MC_STATS_CACHEDUMP:
-        if (session->home->memcache->options.no_dump) {
+        if (session->mc_loop->memcache->options.no_dump) {
             gb_mc_reply_line(session, GB_MC_LITERAL("CLIENT_ERROR stats cachedump not allowed"));
         } else {
             gb_mc_dump_begin(session, GB_MC_DUMP_CACHE, request.limit);

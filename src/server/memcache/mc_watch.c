@@ -21,7 +21,7 @@ struct gb_mc_watcher {
 };
 
 /* Lines of one topic that are posted to one loop, for its watchers. */
-struct gb_mc_note {
+struct gb_mc_watch_batch {
     struct gb_post post;
     struct gb_memcache *memcache;
     struct gb_loop *to;
@@ -69,7 +69,7 @@ static void update_topics(struct gb_mc_loop *mc_loop)
 void gb_mc_watch_begin(struct gb_mc_session *session)
 {
     unsigned topics;
-    if (session->home->memcache->options.no_watch) {
+    if (session->mc_loop->memcache->options.no_watch) {
         gb_mc_reply_line(session, GB_MC_LITERAL("CLIENT_ERROR watch commands not allowed"));
         return;
     }
@@ -82,12 +82,12 @@ void gb_mc_watch_begin(struct gb_mc_session *session)
         gb_mc_reply_line(session, GB_MC_LITERAL("WATCHER_FAILED failed to add log watcher"));
         return;
     }
-    struct gb_mc_loop *mc_loop = session->home;
+    struct gb_mc_loop *mc_loop = session->mc_loop;
     *watcher =
         (struct gb_mc_watcher){.next = mc_loop->watchers, .session = session, .topics = topics};
     mc_loop->watchers = watcher;
     session->watcher = watcher;
-    gb_conn_listen(session->conn);
+    gb_conn_set_push_only(session->conn);
     update_topics(mc_loop);
     session->event.request.noreply = false;
     gb_mc_reply_line(session, GB_MC_LITERAL("OK"));
@@ -98,14 +98,14 @@ void gb_mc_watch_end(struct gb_mc_session *session)
     if (session->watcher == NULL) {
         return;
     }
-    struct gb_mc_watcher **at = &session->home->watchers;
+    struct gb_mc_watcher **at = &session->mc_loop->watchers;
     while (*at != session->watcher) {
         at = &(*at)->next;
     }
     *at = session->watcher->next;
     free(session->watcher);
     session->watcher = NULL;
-    update_topics(session->home);
+    update_topics(session->mc_loop);
 }
 
 /* ---- delivery between loops ----------------------------------------------------------------- */
@@ -119,7 +119,7 @@ static void count_skipped(struct gb_mc_loop *mc_loop, unsigned lines)
 
 /* Appends the batch to the output of each of the loop's watchers of its topic, unless that output
  * is full. */
-static void deliver_batch(struct gb_mc_loop *mc_loop, const struct gb_mc_note *batch)
+static void deliver_batch(struct gb_mc_loop *mc_loop, const struct gb_mc_watch_batch *batch)
 {
     for (struct gb_mc_watcher *watcher = mc_loop->watchers, *next; watcher != NULL;
          watcher = next) {
@@ -140,13 +140,14 @@ static void deliver_batch(struct gb_mc_loop *mc_loop, const struct gb_mc_note *b
  * serving memcached meanwhile. */
 static void on_batch_posted(struct gb_post *post)
 {
-    struct gb_mc_note *batch = (struct gb_mc_note *)post; /* `post` is the first member */
+    struct gb_mc_watch_batch *batch =
+        (struct gb_mc_watch_batch *)post; /* `post` is the first member */
     struct gb_memcache *memcache = batch->memcache;
-    struct gb_mc_loop *mc_loop = gb_memcache_home(memcache, batch->to);
+    struct gb_mc_loop *mc_loop = gb_memcache_find_loop(memcache, batch->to);
     if (mc_loop != NULL) {
         (void)pthread_mutex_lock(&memcache->lock);
-        if (mc_loop->gathering == batch) {
-            mc_loop->gathering = NULL; /* from now on no thread adds to it */
+        if (mc_loop->eviction_batch == batch) {
+            mc_loop->eviction_batch = NULL; /* from now on no thread adds to it */
         }
         (void)pthread_mutex_unlock(&memcache->lock);
         deliver_batch(mc_loop, batch);
@@ -156,19 +157,20 @@ static void on_batch_posted(struct gb_post *post)
 
 /* Allocates a batch with space for `bytes` of text, without posting it. Returns NULL if there is no
  * memory. */
-static struct gb_mc_note *new_batch(const struct gb_mc_loop *to, unsigned topic, size_t bytes)
+static struct gb_mc_watch_batch *new_batch(const struct gb_mc_loop *to, unsigned topic,
+                                           size_t bytes)
 {
-    struct gb_mc_note *batch = malloc(sizeof(*batch) + bytes);
+    struct gb_mc_watch_batch *batch = malloc(sizeof(*batch) + bytes);
     if (batch != NULL) {
-        *batch = (struct gb_mc_note){.post = {.run = on_batch_posted},
-                                     .memcache = to->memcache,
-                                     .to = to->loop,
-                                     .topic = topic};
+        *batch = (struct gb_mc_watch_batch){.post = {.run = on_batch_posted},
+                                            .memcache = to->memcache,
+                                            .to = to->loop,
+                                            .topic = topic};
     }
     return batch;
 }
 
-static void add_line(struct gb_mc_note *batch, const char *text, size_t len)
+static void add_line(struct gb_mc_watch_batch *batch, const char *text, size_t len)
 {
     memcpy(batch->text + batch->len, text, len);
     batch->len += len;
@@ -178,7 +180,7 @@ static void add_line(struct gb_mc_note *batch, const char *text, size_t len)
 /* Posts one line to a loop as a batch of its own. */
 static void post_line(struct gb_mc_loop *to, unsigned topic, const char *text, size_t len)
 {
-    struct gb_mc_note *batch = new_batch(to, topic, len);
+    struct gb_mc_watch_batch *batch = new_batch(to, topic, len);
     if (batch == NULL) {
         count_skipped(to, 1);
         return;
@@ -192,14 +194,14 @@ static void post_line(struct gb_mc_loop *to, unsigned topic, const char *text, s
  * from the loops. The caller holds memcache->lock. */
 static void post_batched_line(struct gb_mc_loop *to, unsigned topic, const char *text, size_t len)
 {
-    if (to->gathering == NULL) {
-        to->gathering = new_batch(to, topic, EVICTION_BATCH_BYTES);
-        if (to->gathering != NULL) {
+    if (to->eviction_batch == NULL) {
+        to->eviction_batch = new_batch(to, topic, EVICTION_BATCH_BYTES);
+        if (to->eviction_batch != NULL) {
             /* Posting before the line is added is safe: on_batch_posted waits for the lock. */
-            gb_loop_post(to->loop, &to->gathering->post);
+            gb_loop_post(to->loop, &to->eviction_batch->post);
         }
     }
-    struct gb_mc_note *batch = to->gathering;
+    struct gb_mc_watch_batch *batch = to->eviction_batch;
     if (batch == NULL || len > EVICTION_BATCH_BYTES - batch->len) {
         count_skipped(to, 1);
     } else {
@@ -275,12 +277,12 @@ void gb_mc_watch_fetch_line(struct gb_mc_session *session, const struct gb_mc_re
                             const struct goblin_info *info)
 {
     struct line line;
-    begin_line(&line, session->home->memcache, "item_get");
+    begin_line(&line, session->mc_loop->memcache, "item_get");
     add_key(&line, request->key);
     add_format(&line, " status=%s clsid=%d cfd=%d size=%llu", info != NULL ? "found" : "not_found",
                info != NULL ? 1 : 0, gb_conn_fd(session->conn),
                info != NULL ? (unsigned long long)info->size : 0);
-    end_line(&line, session->home->memcache, GB_MC_WATCH_FETCHERS);
+    end_line(&line, session->mc_loop->memcache, GB_MC_WATCH_FETCHERS);
 }
 
 /* Translates the status of a storage command into the word that memcached logs. */
@@ -304,14 +306,15 @@ static void publish_store(struct gb_mc_session *session, const char *status)
     const struct gb_mc_request *request = &session->event.request;
     int64_t expires_ms = gb_mc_session_expiry(session, request->exptime_s);
     struct line line;
-    begin_line(&line, session->home->memcache, "item_store");
+    begin_line(&line, session->mc_loop->memcache, "item_store");
     add_key(&line, request->key);
-    add_format(
-        &line, " status=%s cmd=%s ttl=%lld clsid=1 cfd=%d size=%llu", status_of(status),
-        gb_mc_verb_name(request->verb),
-        (long long)(expires_ms == 0 ? 0 : gb_mc_left_s(expires_ms, session->home->loop->wall_ms)),
-        gb_conn_fd(session->conn), (unsigned long long)request->size);
-    end_line(&line, session->home->memcache, GB_MC_WATCH_MUTATIONS);
+    add_format(&line, " status=%s cmd=%s ttl=%lld clsid=1 cfd=%d size=%llu", status_of(status),
+               gb_mc_verb_name(request->verb),
+               (long long)(expires_ms == 0
+                               ? 0
+                               : gb_mc_left_s(expires_ms, session->mc_loop->loop->wall_ms)),
+               gb_conn_fd(session->conn), (unsigned long long)request->size);
+    end_line(&line, session->mc_loop->memcache, GB_MC_WATCH_MUTATIONS);
 }
 
 void gb_mc_watch_mutation_line(struct gb_mc_session *session, const char *status)
@@ -320,11 +323,11 @@ void gb_mc_watch_mutation_line(struct gb_mc_session *session, const char *status
     bool deletes = verb == GB_MC_DELETE || verb == GB_MC_MD;
     if (deletes && (strcmp(status, "DELETED") == 0 || strcmp(status, "HD") == 0)) {
         struct line line;
-        begin_line(&line, session->home->memcache, "deleted");
+        begin_line(&line, session->mc_loop->memcache, "deleted");
         add_key(&line, session->event.request.key);
         add_format(&line, " cmd=%s cfd=%d", verb == GB_MC_MD ? "md" : "delete",
                    gb_conn_fd(session->conn));
-        end_line(&line, session->home->memcache, GB_MC_WATCH_DELETIONS);
+        end_line(&line, session->mc_loop->memcache, GB_MC_WATCH_DELETIONS);
     } else if (gb_mc_stores(verb) || verb == GB_MC_INCR || verb == GB_MC_DECR || verb == GB_MC_MA ||
                (verb == GB_MC_MG && strcmp(status, "WON") == 0)) {
         publish_store(session, status);
@@ -351,10 +354,10 @@ static void add_peer(struct line *line, const struct gb_mc_session *session)
 void gb_mc_watch_opened_line(struct gb_mc_session *session)
 {
     struct line line;
-    begin_line(&line, session->home->memcache, "conn_new");
+    begin_line(&line, session->mc_loop->memcache, "conn_new");
     add_peer(&line, session);
     add_format(&line, " cfd=%d", gb_conn_fd(session->conn));
-    end_line(&line, session->home->memcache, GB_MC_WATCH_CONNECTIONS);
+    end_line(&line, session->mc_loop->memcache, GB_MC_WATCH_CONNECTIONS);
 }
 
 static const char *close_reason(const struct gb_conn *conn)
@@ -376,10 +379,10 @@ static const char *close_reason(const struct gb_conn *conn)
 void gb_mc_watch_closed_line(struct gb_mc_session *session)
 {
     struct line line;
-    begin_line(&line, session->home->memcache, "conn_close");
+    begin_line(&line, session->mc_loop->memcache, "conn_close");
     add_peer(&line, session);
     add_format(&line, " reason=%s cfd=%d", close_reason(session->conn), gb_conn_fd(session->conn));
-    end_line(&line, session->home->memcache, GB_MC_WATCH_CONNECTIONS);
+    end_line(&line, session->mc_loop->memcache, GB_MC_WATCH_CONNECTIONS);
 }
 
 /* Publishes an eviction. Runs on any thread, with locks of the store held. Omits keys that are too

@@ -37,28 +37,29 @@ static inline void gb_mc_watch_fetch(struct gb_mc_session *session,
                                      const struct gb_mc_request *request,
                                      const struct goblin_info *info)
 {
-    if (gb_mc_watch_wants(session->home->memcache, GB_MC_WATCH_FETCHERS)) {
+    if (gb_mc_watch_wants(session->mc_loop->memcache, GB_MC_WATCH_FETCHERS)) {
         gb_mc_watch_fetch_line(session, request, info);
     }
 }
 
 static inline void gb_mc_watch_mutation(struct gb_mc_session *session, const char *status)
 {
-    if (gb_mc_watch_wants(session->home->memcache, GB_MC_WATCH_MUTATIONS | GB_MC_WATCH_DELETIONS)) {
+    if (gb_mc_watch_wants(session->mc_loop->memcache,
+                          GB_MC_WATCH_MUTATIONS | GB_MC_WATCH_DELETIONS)) {
         gb_mc_watch_mutation_line(session, status);
     }
 }
 
 static inline void gb_mc_watch_opened(struct gb_mc_session *session)
 {
-    if (gb_mc_watch_wants(session->home->memcache, GB_MC_WATCH_CONNECTIONS)) {
+    if (gb_mc_watch_wants(session->mc_loop->memcache, GB_MC_WATCH_CONNECTIONS)) {
         gb_mc_watch_opened_line(session);
     }
 }
 
 static inline void gb_mc_watch_closed(struct gb_mc_session *session)
 {
-    if (gb_mc_watch_wants(session->home->memcache, GB_MC_WATCH_CONNECTIONS)) {
+    if (gb_mc_watch_wants(session->mc_loop->memcache, GB_MC_WATCH_CONNECTIONS)) {
         gb_mc_watch_closed_line(session);
     }
 }

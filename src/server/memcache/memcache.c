@@ -92,7 +92,7 @@ static struct gb_memcache *memcache_of(const void *options)
     return (struct gb_memcache *)(uintptr_t)options;
 }
 
-struct gb_mc_loop *gb_memcache_home(const void *options, const struct gb_loop *loop)
+struct gb_mc_loop *gb_memcache_find_loop(const void *options, const struct gb_loop *loop)
 {
     struct gb_memcache *memcache = memcache_of(options);
     (void)pthread_mutex_lock(&memcache->lock);
@@ -182,9 +182,9 @@ static void stop_loop(struct gb_loop *loop, void *state)
     }
     *at = mc_loop->next;
     (void)pthread_mutex_unlock(&memcache->lock);
-    while (mc_loop->free_answers != NULL) {
-        struct gb_mc_answer *response = mc_loop->free_answers;
-        mc_loop->free_answers = response->next;
+    while (mc_loop->free_responses != NULL) {
+        struct gb_mc_answer *response = mc_loop->free_responses;
+        mc_loop->free_responses = response->next;
         free(response);
         gb_limits_give(loop->limits, sizeof(*response));
     }

@@ -304,7 +304,7 @@ uint64_t gb_origin_epoch(struct gb_origin *origin, struct goblin_slice base)
 static bool has_responded(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->lock);
-    bool responded = fill->audience.state == GB_ORIGIN_ANSWERED;
+    bool responded = fill->audience.state == GB_ORIGIN_RESPONDED;
     (void)pthread_mutex_unlock(&fill->lock);
     return responded;
 }
@@ -477,13 +477,13 @@ static int find_or_create(struct gb_origin_loop *home, const struct gb_origin_fe
     struct gb_origin *origin = home->origin;
     int rc = GOBLIN_OK;
     (void)pthread_mutex_lock(&origin->lock);
-    struct gb_origin_fill *fill = args->alone ? NULL : find_locked(origin, args);
+    struct gb_origin_fill *fill = args->unshared ? NULL : find_locked(origin, args);
     *is_new = fill == NULL;
     if (fill == NULL) {
         rc = is_stored_page(home->loop, args) ? -EEXIST : gb_origin_fill_create(&fill, home, args);
         /* A request that is only forwarded stores nothing, so it is not listed. */
         if (rc >= 0 && args->method == NULL) {
-            insert_locked(fill, !args->alone);
+            insert_locked(fill, !args->unshared);
         }
     }
     *follower = rc >= 0 ? gb_origin_follower_create(fill, home->loop) : NULL;
@@ -513,7 +513,7 @@ int gb_origin_follow(struct gb_origin *origin, struct gb_loop *loop,
     if (is_new) {
         rc = follower != NULL ? gb_origin_fill_start(fill, args) : -ENOMEM;
         if (rc < 0) {
-            gb_origin_fill_end(fill, rc);
+            gb_origin_fill_abort(fill, rc);
         }
     } else if (args->role != GB_ORIGIN_ROLE_PAGE) {
         gb_metrics_add(loop->metrics, GB_METRICS_origin_collapsed, 1);

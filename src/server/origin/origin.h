@@ -114,8 +114,8 @@ bool gb_origin_is_unpaged(struct gb_origin *origin, struct goblin_slice base, in
 void gb_origin_stop_paging(struct gb_origin *origin, struct goblin_slice base, int64_t now_ms);
 /* Reports that a page did not match the record with this store version. Mismatches of three records
  * suspend paging for the key. */
-void gb_origin_doubt_pages(struct gb_origin *origin, struct goblin_slice base, uint64_t version,
-                           int64_t now_ms);
+void gb_origin_count_mismatch(struct gb_origin *origin, struct goblin_slice base, uint64_t version,
+                              int64_t now_ms);
 
 /* Returns a counter that grows with every purge of the key, and with purges of some other keys. */
 uint64_t gb_origin_epoch(struct gb_origin *origin, struct goblin_slice base);
@@ -132,11 +132,11 @@ struct gb_origin_fetch_args {
     struct goblin_slice meta;        /* metadata of the stale response at `key`; empty: none */
     uint64_t version;                /* store version of the object at `key`; 0: none */
     struct gb_cache_control control; /* the request's Cache-Control */
-    bool alone;                      /* neither join another fill nor let others join */
+    bool unshared;                   /* neither join another fill nor let others join */
     bool unstored;
     bool authorized; /* `lines` identify the client */
     bool with_cookie;
-    bool verbatim; /* do not send the validators of `meta` */
+    bool no_validators; /* do not send the validators of `meta` */
     enum { GB_ORIGIN_KEEP_CONNECTION, GB_ORIGIN_CLOSE_CONNECTION } afterwards;
     enum gb_origin_role role;
     struct gb_origin_page page;
@@ -153,12 +153,12 @@ const char *gb_origin_method(const struct gb_origin_fetch_args *args);
 
 /* The state of a fill, as one of its followers sees it. */
 enum gb_origin_state {
-    GB_ORIGIN_ASKING,   /* no response yet */
-    GB_ORIGIN_ANSWERED, /* the headers have arrived */
-    GB_ORIGIN_REFUSED,  /* the response is for another client only: send a new request */
-    GB_ORIGIN_SAME,     /* a 304 confirmed the stored response: look it up again */
-    GB_ORIGIN_GONE,     /* a 304 made the stored response unusable: request a new one */
-    GB_ORIGIN_FAILED,   /* the origin did not respond */
+    GB_ORIGIN_REQUESTING,  /* no response yet */
+    GB_ORIGIN_RESPONDED,   /* the headers have arrived */
+    GB_ORIGIN_NOT_SHARED,  /* the response is for another client only: send a new request */
+    GB_ORIGIN_REVALIDATED, /* a 304 confirmed the stored response: look it up again */
+    GB_ORIGIN_DISCARDED,   /* a 304 made the stored response unusable: request a new one */
+    GB_ORIGIN_FAILED,      /* the origin did not respond */
 };
 
 /* Creates a follower of the key's fill, and starts that fill if there is none to join. If the
@@ -173,7 +173,7 @@ struct gb_origin_follower *gb_origin_follow_writer(struct gb_origin *origin, str
                                                    struct goblin_slice key);
 /* For a follower whose response is not stored because another fill stores the key: follows that
  * other fill, with the same `wake`, if it has the same representation. Returns NULL otherwise. */
-struct gb_origin_follower *gb_origin_follow_rival(const struct gb_origin_follower *follower);
+struct gb_origin_follower *gb_origin_follow_duplicate(const struct gb_origin_follower *follower);
 /* Sets the callback for a change of state or new bytes. It runs on the follower's loop, only after
  * a function has made the follower wait, and never from within such a function. */
 void gb_origin_set_wake(struct gb_origin_follower *follower, void (*wake)(void *arg), void *arg);
@@ -201,14 +201,14 @@ const struct gb_origin_head *gb_origin_head(const struct gb_origin_follower *fol
 
 /* Details of a fill in the state GB_ORIGIN_RESPONDED or GB_ORIGIN_REVALIDATED. */
 struct gb_origin_facts {
-    bool first;    /* the follower's own request was sent */
-    bool late;     /* the follower joined after the headers had arrived */
-    bool keeps;    /* the response is being stored */
-    bool whole;    /* the whole body has arrived */
-    bool unranged; /* the origin ignored a Range */
-    bool yielded;  /* not stored, because another fill is storing the key */
+    bool first;         /* the follower's own request was sent */
+    bool late;          /* the follower joined after the headers had arrived */
+    bool storing;       /* the response is being stored */
+    bool complete;      /* the whole body has arrived */
+    bool range_ignored; /* the origin ignored a Range */
+    bool yielded;       /* not stored, because another fill is storing the key */
     enum gb_origin_role role;
-    uint64_t come;
+    uint64_t received;
     struct gb_origin_record record; /* for GB_ORIGIN_ROLE_RECORD */
     struct gb_http_text vary;       /* the names in Vary, as one list */
     struct gb_http_text variant;    /* see origin_keys.h */
@@ -222,18 +222,18 @@ struct gb_origin_facts {
 /* Returns those details. Their texts are valid until the follower leaves. */
 struct gb_origin_facts gb_origin_facts(const struct gb_origin_follower *follower);
 /* Returns whether the fill will store nothing more. After false, `wake` will be called. */
-bool gb_origin_is_over(struct gb_origin_follower *follower);
+bool gb_origin_is_finished(struct gb_origin_follower *follower);
 /* For a response to a range or a condition: returns whether the whole object would be stored. */
-bool gb_origin_would_keep(const struct gb_origin_follower *follower);
+bool gb_origin_would_store_whole(const struct gb_origin_follower *follower);
 /* In GB_ORIGIN_NOT_SHARED: returns whether the only obstacle was the first client's range,
  * conditions or cookies, so that the others may still share a request for the whole object. */
 bool gb_origin_may_regroup(const struct gb_origin_follower *follower, bool with_cookie);
 /* In GB_ORIGIN_NOT_SHARED: returns whether the response created a record that others can use. */
-bool gb_origin_has_left_record(const struct gb_origin_follower *follower);
+bool gb_origin_created_record(const struct gb_origin_follower *follower);
 /* For a page fetch that failed: returns what the origin's response meant. */
-enum gb_origin_answer gb_origin_page_answer(const struct gb_origin_follower *follower);
+enum gb_origin_match_result gb_origin_page_result(const struct gb_origin_follower *follower);
 /* In GB_ORIGIN_FAILED: returns the status for the client, 502 or 504. */
-int gb_origin_failure(const struct gb_origin_follower *follower);
+int gb_origin_failure_status(const struct gb_origin_follower *follower);
 
 #define GB_ORIGIN_END    0          /* all bytes were read */
 #define GB_ORIGIN_WAIT   (-EAGAIN)  /* `wake` will be called */

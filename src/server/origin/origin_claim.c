@@ -105,7 +105,7 @@ struct gb_origin_follower *gb_origin_follow_writer(struct gb_origin *origin, str
     return follower;
 }
 
-struct gb_origin_follower *gb_origin_follow_rival(const struct gb_origin_follower *follower)
+struct gb_origin_follower *gb_origin_follow_duplicate(const struct gb_origin_follower *follower)
 {
     const struct gb_origin_fill *fill = follower->fill;
     const struct goblin_slice key = {fill->object.key, fill->object.key_len};
@@ -117,8 +117,7 @@ struct gb_origin_follower *gb_origin_follow_rival(const struct gb_origin_followe
                                              writer->response.variant.len};
         const struct gb_origin_part whole = {.of = gb_origin_match_head(&writer->head, variant),
                                              .request = fill->request.lines};
-        if (gb_origin_match(&fill->origin->options, &whole, &fill->head) ==
-            GB_ORIGIN_ANSWER_WHOLE) {
+        if (gb_origin_match(&fill->origin->options, &whole, &fill->head) == GB_ORIGIN_MATCH_WHOLE) {
             duplicate = join_locked(writer, follower->loop);
         }
     }

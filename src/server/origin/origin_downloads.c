@@ -10,7 +10,8 @@ static struct gb_origin_download *find_set(struct gb_origin *origin,
                                            const struct gb_origin_download *part)
 {
     const size_t sets = GB_ORIGIN_DOWNLOADS / GB_ORIGIN_DOWNLOAD_WAYS;
-    return &origin->downloads.notes[(part->object ^ part->reader) % sets * GB_ORIGIN_DOWNLOAD_WAYS];
+    return &origin->downloads
+                .entries[(part->object ^ part->reader) % sets * GB_ORIGIN_DOWNLOAD_WAYS];
 }
 
 /* Returns whether the entry is for the request's reader and object, and has not expired. */
@@ -37,12 +38,12 @@ static void add_earlier(struct gb_origin_download *entry, const struct gb_origin
     entry->announced =
         earlier->delivered > earlier->announced ? 0 : entry->announced + earlier->announced;
     entry->delivered += earlier->delivered;
-    if (earlier->source == GB_ORIGIN_DOWNLOAD_REMEMBERED) {
+    if (earlier->source == GB_ORIGIN_DOWNLOAD_FROM_STORE) {
         entry->source = earlier->source;
     }
 }
 
-void gb_origin_downloads_note(struct gb_origin *origin, const struct gb_origin_download *part)
+void gb_origin_downloads_add(struct gb_origin *origin, const struct gb_origin_download *part)
 {
     struct gb_origin_download *set = find_set(origin, part);
     struct gb_origin_download *slot = set;
@@ -69,7 +70,7 @@ bool gb_origin_downloads_would_mix(struct gb_origin *origin, const struct gb_ori
     for (size_t i = 0; i < GB_ORIGIN_DOWNLOAD_WAYS && !mixes; i++) {
         /* If `first` is equal, the reader is repeating the only range that it has read. */
         mixes = is_same_download(&set[i], part) && set[i].version != part->version &&
-                set[i].first != part->first && set[i].source == GB_ORIGIN_DOWNLOAD_REMEMBERED &&
+                set[i].first != part->first && set[i].source == GB_ORIGIN_DOWNLOAD_FROM_STORE &&
                 !is_complete(&set[i]);
     }
     (void)pthread_mutex_unlock(&origin->downloads.lock);
@@ -81,8 +82,8 @@ void gb_origin_downloads_forget(struct gb_origin *origin, struct goblin_slice ke
     const uint64_t object = gb_origin_hash(key);
     (void)pthread_mutex_lock(&origin->downloads.lock);
     for (size_t i = 0; i < GB_ORIGIN_DOWNLOADS; i++) {
-        if (origin->downloads.notes[i].object == object) {
-            origin->downloads.notes[i] = (struct gb_origin_download){0};
+        if (origin->downloads.entries[i].object == object) {
+            origin->downloads.entries[i] = (struct gb_origin_download){0};
         }
     }
     (void)pthread_mutex_unlock(&origin->downloads.lock);

@@ -30,8 +30,8 @@
 #define GB_ORIGIN_DOWNLOAD_ANY  UINT64_MAX
 
 enum gb_origin_download_source {
-    GB_ORIGIN_DOWNLOAD_ASKED,      /* the origin has just confirmed the version */
-    GB_ORIGIN_DOWNLOAD_REMEMBERED, /* a stored grant; only this adds a risk of mixing */
+    GB_ORIGIN_DOWNLOAD_FROM_ORIGIN, /* the origin has just confirmed the version */
+    GB_ORIGIN_DOWNLOAD_FROM_STORE,  /* a stored grant; only this adds a risk of mixing */
 };
 
 /* One request of a download or, as a table entry, the total of a reader's requests for a
@@ -49,11 +49,11 @@ struct gb_origin_download {
 
 struct gb_origin_downloads {
     pthread_mutex_t lock;
-    struct gb_origin_download notes[GB_ORIGIN_DOWNLOADS];
+    struct gb_origin_download entries[GB_ORIGIN_DOWNLOADS];
 };
 
 /* Records a request that has been served. */
-void gb_origin_downloads_note(struct gb_origin *origin, const struct gb_origin_download *part);
+void gb_origin_downloads_add(struct gb_origin *origin, const struct gb_origin_download *part);
 
 /* Returns whether the range request may continue a download of another version. */
 bool gb_origin_downloads_would_mix(struct gb_origin *origin, const struct gb_origin_download *part);

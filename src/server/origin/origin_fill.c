@@ -68,7 +68,7 @@ static int copy_request(struct gb_origin_request *request, const struct gb_origi
     gb_origin_kept_read(&request->old, request->old_meta.data, request->old_meta.len, 0);
     /* Revalidate the stale response if it has a validator. An object of release 0.1 is not
      * revalidated, because it lacks headers that a 304 would not supply. */
-    if (!args->verbatim && request->old.lines.at != NULL &&
+    if (!args->no_validators && request->old.lines.at != NULL &&
         (request->old.etag.at != NULL || request->old.modified_ms >= 0)) {
         request->conditions = GB_ORIGIN_CONDITIONS_STORED;
     } else if (args->conditions.len > 0) {
@@ -90,10 +90,10 @@ int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *ho
         return -ENOMEM;
     }
     (void)pthread_mutex_init(&fill->lock, NULL);
-    fill->at = home;
+    fill->home = home;
     fill->loop = home->loop;
     fill->origin = home->origin;
-    fill->window.mode = args->method != NULL ? GB_ORIGIN_MODE_PASS : GB_ORIGIN_MODE_GATHER;
+    fill->window.mode = args->method != NULL ? GB_ORIGIN_MODE_PASS : GB_ORIGIN_MODE_BUFFER;
     fill->storing = args->unstored ? GB_ORIGIN_STORING_FORBIDDEN : GB_ORIGIN_STORING_ALLOWED;
     fill->invalidation = args->unsafe ? GB_ORIGIN_INVALIDATION_DUE : GB_ORIGIN_INVALIDATION_NONE;
     atomic_init(&fill->refs, 1);
@@ -124,7 +124,7 @@ void gb_origin_fill_free(struct gb_origin_fill *fill)
     free(fill->request.memory);
     free(fill->response.bytes);
     free(fill->object.key);
-    free(fill->object.kept);
+    free(fill->object.full_meta);
     free(fill->response.vary);
     free(fill->transfer.body.bytes);
     free(fill->s3.body);
@@ -139,15 +139,15 @@ static void on_timeout(struct gb_deadline *deadline)
     struct gb_origin_fill *fill =
         fill_of(deadline, offsetof(struct gb_origin_fill, transfer.deadline));
     gb_origin_report(fill, CURLE_OPERATION_TIMEDOUT);
-    gb_origin_fill_end(fill, -ETIMEDOUT);
+    gb_origin_fill_abort(fill, -ETIMEDOUT);
 }
 
-void gb_origin_fill_progress(struct gb_origin_fill *fill)
+void gb_origin_fill_reset_timeout(struct gb_origin_fill *fill)
 {
     GB_DEV_ASSERT(fill->transfer.easy != NULL);
     struct gb_loop *loop = fill->loop;
     const struct gb_origin_options *options = &fill->origin->options;
-    bool is_sent_write = fill->transfer.attempt.once && fill->transfer.attempt.sent;
+    bool is_sent_write = fill->transfer.attempt.no_retry && fill->transfer.attempt.sent;
     fill->transfer.deadline.fire = on_timeout;
     gb_loop_arm(loop, &fill->transfer.deadline,
                 loop->now_ms + (is_sent_write ? options->write_timeout_ms : options->timeout_ms));
@@ -155,7 +155,7 @@ void gb_origin_fill_progress(struct gb_origin_fill *fill)
 
 bool gb_origin_fill_allocate_window(struct gb_origin_fill *fill, size_t bytes)
 {
-    GB_DEV_ASSERT(fill->window.bytes == NULL && fill->outcome == GB_ORIGIN_ASKING);
+    GB_DEV_ASSERT(fill->window.bytes == NULL && fill->outcome == GB_ORIGIN_REQUESTING);
     fill->window.bytes = malloc(bytes);
     if (fill->window.bytes == NULL) {
         gb_loop_give_bytes(fill->loop, bytes);
@@ -174,7 +174,7 @@ bool gb_origin_fill_make_window(struct gb_origin_fill *fill)
     uint64_t length = fill->paging.role == GB_ORIGIN_ROLE_HEAD ? 0 : fill->head.length;
     size_t bytes = (size_t)gb_max(1, gb_min(length, GB_ORIGIN_WINDOW_BYTES));
     if (!gb_limits_take_spare(limits, bytes, GB_LIMITS_FOR_COPY)) {
-        bytes = gb_min(bytes, GB_ORIGIN_WINDOW_LEAST);
+        bytes = gb_min(bytes, GB_ORIGIN_WINDOW_MIN);
         gb_limits_take_anyway(limits, bytes);
         gb_metrics_add(fill->loop->metrics, GB_METRICS_waits_bytes, 1);
     }
@@ -190,7 +190,7 @@ static int append_to_window(struct gb_origin_fill *fill, const char *bytes, size
     if (fill->window.mode == GB_ORIGIN_MODE_PASS && fill->audience.followers == NULL &&
         !gb_origin_s3_is_pending(fill)) {
         result = -1;
-    } else if (gb_origin_room_locked(fill) < len) {
+    } else if (gb_origin_space_locked(fill) < len) {
         fill->window.flow = GB_ORIGIN_FLOW_PAUSED;
         result = 0;
     } else {
@@ -199,7 +199,7 @@ static int append_to_window(struct gb_origin_fill *fill, const char *bytes, size
         memcpy(fill->window.bytes + offset, bytes, first);
         memcpy(fill->window.bytes, bytes + first, len - first);
         fill->window.received += len;
-        gb_origin_wake_locked(fill);
+        gb_origin_wake_followers_locked(fill);
     }
     (void)pthread_mutex_unlock(&fill->lock);
     return result;
@@ -225,7 +225,7 @@ static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
         fill->paging.skip -= skipped;
         len += skipped;
         gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_bytes, len);
-        gb_origin_fill_progress(fill);
+        gb_origin_fill_reset_timeout(fill);
         gb_origin_store_pump(fill);
         return len;
     case 0:
@@ -256,7 +256,7 @@ static bool is_unwanted_locked(const struct gb_origin_fill *fill)
     return fill->window.mode == GB_ORIGIN_MODE_PASS && fill->audience.followers == NULL && !awaited;
 }
 
-void gb_origin_fill_go_on(struct gb_origin_fill *fill)
+void gb_origin_fill_resume(struct gb_origin_fill *fill)
 {
     if (fill->transfer.easy == NULL) {
         return;
@@ -265,15 +265,15 @@ void gb_origin_fill_go_on(struct gb_origin_fill *fill)
     bool unwanted = is_unwanted_locked(fill);
     /* Resume only when a quarter of the window is free. */
     bool resumes = fill->window.flow == GB_ORIGIN_FLOW_PAUSED &&
-                   gb_origin_room_locked(fill) >= fill->window.size / 4;
+                   gb_origin_space_locked(fill) >= fill->window.size / 4;
     if (resumes) {
         fill->window.flow = GB_ORIGIN_FLOW_RUNNING;
     }
     (void)pthread_mutex_unlock(&fill->lock);
     if (unwanted) {
-        gb_origin_fill_end(fill, -ECANCELED);
+        gb_origin_fill_abort(fill, -ECANCELED);
     } else if (resumes) {
-        gb_origin_fill_progress(fill);
+        gb_origin_fill_reset_timeout(fill);
         (void)curl_easy_pause(fill->transfer.easy, CURLPAUSE_CONT);
     }
 }
@@ -293,8 +293,8 @@ static void on_home_wake(struct gb_post *post)
     bool orphaned = fill->audience.followers == NULL && fill->window.mode != GB_ORIGIN_MODE_PASS;
     (void)pthread_mutex_unlock(&fill->lock);
     if (!finished) {
-        gb_origin_store_attend(fill);
-        gb_origin_fill_go_on(fill);
+        gb_origin_store_serve_followers(fill);
+        gb_origin_fill_resume(fill);
     }
     if (orphaned && fill->transfer.easy != NULL) {
         gb_origin_orphan_watch(fill);
@@ -302,7 +302,7 @@ static void on_home_wake(struct gb_post *post)
     gb_origin_unref(fill, loop);
 }
 
-void gb_origin_fill_poke_locked(struct gb_origin_fill *fill)
+void gb_origin_fill_wake_home_locked(struct gb_origin_fill *fill)
 {
     GB_ASSERT_LOCKED(&fill->lock);
     if (fill->audience.mailbox == GB_ORIGIN_MAILBOX_EMPTY) {
@@ -315,17 +315,17 @@ void gb_origin_fill_poke_locked(struct gb_origin_fill *fill)
 
 /* ---- the response's headers ----------------------------------------------------------------- */
 
-void gb_origin_fill_tell(struct gb_origin_fill *fill)
+void gb_origin_fill_publish(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->lock);
-    if (fill->purges == 0 && fill->audience.state == GB_ORIGIN_ASKING) {
+    if (fill->purges == 0 && fill->audience.state == GB_ORIGIN_REQUESTING) {
         fill->audience.state = fill->outcome;
     }
-    gb_origin_wake_locked(fill);
+    gb_origin_wake_followers_locked(fill);
     (void)pthread_mutex_unlock(&fill->lock);
 }
 
-void gb_origin_fill_note_use(struct gb_origin_fill *fill, const struct gb_origin_head *head)
+void gb_origin_fill_predict_sharing(struct gb_origin_fill *fill, const struct gb_origin_head *head)
 {
     struct gb_cache_control no_directives;
     gb_cache_control_init(&no_directives);
@@ -352,8 +352,8 @@ static bool evaluate_sharing(struct gb_origin_fill *fill)
     /* A response that is unshared because of its own request, or is a server error, predicts
      * nothing about other requests. */
     if (shared) {
-        gb_origin_fill_note_use(fill, &fill->head);
-    } else if (!gb_origin_is_particular(fill) && !gb_origin_is_unstored(fill) &&
+        gb_origin_fill_predict_sharing(fill, &fill->head);
+    } else if (!gb_origin_is_client_specific(fill) && !gb_origin_is_unstored(fill) &&
                !fill->request.authorized && fill->head.cache.status < 500) {
         gb_origin_note_sharing(fill, false);
     }
@@ -362,9 +362,9 @@ static bool evaluate_sharing(struct gb_origin_fill *fill)
 
 /* The purges start before the outcome is published, so no client sees the response while an object
  * that it invalidates can still be served. */
-void gb_origin_fill_tell_head(struct gb_origin_fill *fill)
+void gb_origin_fill_publish_head(struct gb_origin_fill *fill)
 {
-    GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_TRANSFER && fill->outcome == GB_ORIGIN_ASKING);
+    GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_TRANSFER && fill->outcome == GB_ORIGIN_REQUESTING);
     GB_DEV_ASSERT(fill->window.bytes != NULL || fill->paging.role == GB_ORIGIN_ROLE_RECORD);
     bool shared = fill->paging.role == GB_ORIGIN_ROLE_PAGE ? !gb_origin_is_unstored(fill)
                                                            : evaluate_sharing(fill);
@@ -381,19 +381,19 @@ void gb_origin_fill_tell_head(struct gb_origin_fill *fill)
         fill->window.result = GB_ORIGIN_STORE_NEVER;
     }
     if (!shared) {
-        gb_origin_refuse_locked(fill);
+        gb_origin_exclude_others_locked(fill);
     }
     (void)pthread_mutex_unlock(&fill->lock);
     if (fill->storing != GB_ORIGIN_STORING_CHOSEN && fill->head.cache.status != 304) {
         gb_origin_drop_old(fill);
     }
     gb_origin_invalidate(fill);
-    fill->outcome = GB_ORIGIN_ANSWERED;
-    gb_origin_fill_tell(fill);
+    fill->outcome = GB_ORIGIN_RESPONDED;
+    gb_origin_fill_publish(fill);
 }
 
-void gb_origin_fill_read(const struct gb_origin_fill *fill, struct gb_origin_head *head, int status,
-                         struct gb_http_text lines)
+void gb_origin_fill_parse_head(const struct gb_origin_fill *fill, struct gb_origin_head *head,
+                               int status, struct gb_http_text lines)
 {
     gb_origin_head_read(head, status, lines, fill->request.sent_s, fill->loop->wall_ms / 1000);
     head->cache.authorized = fill->request.authorized;
@@ -405,7 +405,7 @@ void gb_origin_fill_read(const struct gb_origin_fill *fill, struct gb_origin_hea
     }
 }
 
-bool gb_origin_fill_select(struct gb_origin_fill *fill, const struct gb_origin_head *head)
+bool gb_origin_fill_select_variant(struct gb_origin_fill *fill, const struct gb_origin_head *head)
 {
     GB_DEV_ASSERT(fill->response.vary == NULL);
     /* For S3 the variant is the object's version, whatever Vary names. */
@@ -419,17 +419,17 @@ bool gb_origin_fill_select(struct gb_origin_fill *fill, const struct gb_origin_h
                       : gb_origin_head_join(head->lines, GB_HTTP_TEXT("Vary"), fill->response.vary,
                                             GB_ORIGIN_VARY_MAX);
     fill->response.vary_len = len < 0 ? 0 : (size_t)len;
-    return len >= 0 &&
-           (!head->varies ||
-            gb_origin_select((struct gb_http_text){fill->response.vary, fill->response.vary_len},
-                             fill->request.lines, false, &fill->response.variant));
+    return len >= 0 && (!head->varies ||
+                        gb_origin_select_variant(
+                            (struct gb_http_text){fill->response.vary, fill->response.vary_len},
+                            fill->request.lines, false, &fill->response.variant));
 }
 
 /* Overwrites the first character of each such name with a blank, which makes the parser skip the
  * line. */
 void gb_origin_fill_omit_lines(struct gb_origin_fill *fill, bool (*omits)(struct gb_http_text name))
 {
-    GB_DEV_ASSERT(fill->outcome == GB_ORIGIN_ASKING);
+    GB_DEV_ASSERT(fill->outcome == GB_ORIGIN_REQUESTING);
     struct gb_http_text rest = fill->head.lines;
     struct gb_http_text name;
     struct gb_http_text value;
@@ -447,7 +447,7 @@ static bool is_content_range(struct gb_http_text name)
 
 /* A range that covers the whole object is stored like a 200. on_head does not do so after If-Range,
  * which allows the origin to omit headers (RFC 9110, 15.3.7). */
-void gb_origin_fill_take_as_whole(struct gb_origin_fill *fill)
+void gb_origin_fill_treat_as_whole(struct gb_origin_fill *fill)
 {
     gb_origin_fill_omit_lines(fill, is_content_range);
     fill->head.cache.status = 200;
@@ -470,34 +470,34 @@ static bool is_expectation_refused(const struct gb_origin_fill *fill)
 static bool on_head(struct gb_origin_fill *fill, int status)
 {
     struct gb_origin_head *head = &fill->head;
-    gb_origin_fill_read(fill, head, status,
-                        (struct gb_http_text){fill->response.bytes, fill->response.len});
+    gb_origin_fill_parse_head(fill, head, status,
+                              (struct gb_http_text){fill->response.bytes, fill->response.len});
     head->length = is_expectation_refused(fill) ? 0 : head->length;
     /* A 304 for the stale response is applied when the transfer ends. */
-    if (gb_origin_is_renewal(fill)) {
+    if (gb_origin_is_revalidated(fill)) {
         return true;
     }
     if (!gb_origin_is_unstored(fill) && gb_origin_head_spans_whole(head) &&
         (head->partial ||
          (fill->head.cache.status == 206 && fill->request.range == GB_ORIGIN_RANGE_PLAIN))) {
-        gb_origin_fill_take_as_whole(fill);
+        gb_origin_fill_treat_as_whole(fill);
     }
     if (head->varies && fill->paging.role != GB_ORIGIN_ROLE_PAGE &&
-        !gb_origin_fill_select(fill, head)) {
+        !gb_origin_fill_select_variant(fill, head)) {
         fill->storing = GB_ORIGIN_STORING_FORBIDDEN;
     }
-    enum gb_origin_paging_verdict verdict = gb_origin_paging_take_head(fill);
+    enum gb_origin_paging_verdict verdict = gb_origin_paging_on_head(fill);
     if (verdict != GB_ORIGIN_PAGING_PLAIN) {
-        return verdict == GB_ORIGIN_PAGING_TAKEN;
+        return verdict == GB_ORIGIN_PAGING_HANDLED;
     }
     /* A 304 is valid here only if the client's request may have been conditional. */
-    bool expects_304 = gb_origin_is_particular(fill) || gb_origin_is_unstored(fill);
+    bool expects_304 = gb_origin_is_client_specific(fill) || gb_origin_is_unstored(fill);
     if (head->bad || (fill->head.cache.status == 304 && !expects_304) ||
         !gb_origin_fill_make_window(fill)) {
         return false;
     }
     gb_origin_store_begin(fill);
-    gb_origin_fill_tell_head(fill);
+    gb_origin_fill_publish_head(fill);
     return true;
 }
 
@@ -521,7 +521,7 @@ static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
 {
     struct gb_origin_fill *fill = ((struct gb_origin_handle *)arg)->fill;
     size_t len = size * count;
-    gb_origin_fill_progress(fill);
+    gb_origin_fill_reset_timeout(fill);
     /* Ignore trailers. */
     if (gb_origin_has_head(fill)) {
         return len;
@@ -579,14 +579,14 @@ int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_fet
     if (rc < 0) {
         return rc;
     }
-    gb_origin_fill_progress(fill);
+    gb_origin_fill_reset_timeout(fill);
     if (args->unsafe && fill->origin->options.s3) {
         gb_origin_s3_begin_write(fill, args);
     }
     fill->request.sent_s = loop->wall_ms / 1000;
     gb_metrics_add(loop->metrics, GB_METRICS_origin_requests, 1);
-    return curl_multi_add_handle(fill->at->multi, fill->transfer.easy) == CURLM_OK ? GOBLIN_OK
-                                                                                   : -ENOMEM;
+    return curl_multi_add_handle(fill->home->multi, fill->transfer.easy) == CURLM_OK ? GOBLIN_OK
+                                                                                     : -ENOMEM;
 }
 
 /* ---- ending --------------------------------------------------------------------------------- */
@@ -608,7 +608,7 @@ void gb_origin_fill_finish(struct gb_origin_fill *fill)
 {
     GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_FINISHED && fill->transfer.easy == NULL);
     GB_DEV_ASSERT(fill->window.writing == 0 && fill->stream.backlog == NULL);
-    struct gb_origin_loop *home = fill->at;
+    struct gb_origin_loop *home = fill->home;
     gb_wheel_drop(&fill->loop->wheel, &fill->stream.deadline);
     gb_origin_leave_table(fill);
     if (fill->prev != NULL) {
@@ -624,18 +624,18 @@ void gb_origin_fill_finish(struct gb_origin_fill *fill)
     if (fill->window.result == GB_ORIGIN_STORE_PENDING) {
         fill->window.result = GB_ORIGIN_STORE_NEVER;
     }
-    gb_origin_wake_locked(fill);
+    gb_origin_wake_followers_locked(fill);
     (void)pthread_mutex_unlock(&fill->lock);
     /* Followers may keep the fill alive for long. If clients wait for memory, free the window
      * now. */
     if (atomic_load(&fill->loop->limits->waiters) > 0) {
-        gb_origin_yield(fill, fill->loop);
+        gb_origin_release_window(fill, fill->loop);
     }
     gb_origin_unref(fill, fill->loop);
     gb_origin_loop_unref(home);
 }
 
-void gb_origin_fill_end(struct gb_origin_fill *fill, int error)
+void gb_origin_fill_abort(struct gb_origin_fill *fill, int error)
 {
     if (fill->phase != GB_ORIGIN_PHASE_TRANSFER && error != GOBLIN_ECLOSED) {
         return;
@@ -650,26 +650,26 @@ void gb_origin_fill_end(struct gb_origin_fill *fill, int error)
     (void)pthread_mutex_lock(&fill->lock);
     /* Before the headers, followers get a failure status. Afterwards they get the error when they
      * read past the bytes that did arrive. */
-    if (fill->outcome == GB_ORIGIN_ASKING) {
+    if (fill->outcome == GB_ORIGIN_REQUESTING) {
         fill->outcome = GB_ORIGIN_FAILED;
         fill->audience.failure = error == -ETIMEDOUT ? 504 : 502;
     } else if (fill->window.flow != GB_ORIGIN_FLOW_COMPLETE) {
         fill->window.error = error;
     }
     (void)pthread_mutex_unlock(&fill->lock);
-    gb_origin_fill_tell(fill);
+    gb_origin_fill_publish(fill);
     if (!was_ending && error != -ECANCELED) {
         gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_failures, 1);
     }
     gb_origin_store_abort(fill);
 }
 
-void gb_origin_fill_done(struct gb_origin_fill *fill, CURLcode code)
+void gb_origin_fill_transfer_done(struct gb_origin_fill *fill, CURLcode code)
 {
     GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_TRANSFER);
     /* A page must have its full length. For a page cut from a 200, on_bytes ended the transfer on
      * purpose, so libcurl's error is ignored. */
-    if (fill->paging.role == GB_ORIGIN_ROLE_PAGE && fill->outcome == GB_ORIGIN_ANSWERED) {
+    if (fill->paging.role == GB_ORIGIN_ROLE_PAGE && fill->outcome == GB_ORIGIN_RESPONDED) {
         bool full = fill->window.received == fill->head.length;
         if (full && fill->head.cache.status == 200) {
             code = CURLE_OK;
@@ -678,14 +678,14 @@ void gb_origin_fill_done(struct gb_origin_fill *fill, CURLcode code)
         }
     }
     code = is_expectation_refused(fill) ? CURLE_OK : code;
-    bool revalidated = gb_origin_is_renewal(fill);
+    bool revalidated = gb_origin_is_revalidated(fill);
     (void)pthread_mutex_lock(&fill->lock);
-    bool complete = code == CURLE_OK && (revalidated || fill->outcome == GB_ORIGIN_ANSWERED);
+    bool complete = code == CURLE_OK && (revalidated || fill->outcome == GB_ORIGIN_RESPONDED);
     /* The fill itself ended the transfer if no client wants the body, or if the response to a page
      * request did not match. Neither is logged as a failure of the origin. */
     bool unwanted =
         (fill->window.mode == GB_ORIGIN_MODE_PASS && fill->audience.followers == NULL) ||
-        (fill->outcome == GB_ORIGIN_ASKING && fill->paging.answer != GB_ORIGIN_ANSWER_ERROR);
+        (fill->outcome == GB_ORIGIN_REQUESTING && fill->paging.match != GB_ORIGIN_MATCH_ERROR);
     if (complete && !revalidated) {
         fill->window.flow = GB_ORIGIN_FLOW_COMPLETE;
     }
@@ -695,18 +695,18 @@ void gb_origin_fill_done(struct gb_origin_fill *fill, CURLcode code)
             gb_origin_report(fill, code);
         }
         int cause = code == CURLE_OPERATION_TIMEDOUT ? -ETIMEDOUT : -EPIPE;
-        gb_origin_fill_end(fill, unwanted ? -ECANCELED : cause);
+        gb_origin_fill_abort(fill, unwanted ? -ECANCELED : cause);
         return;
     }
     fill->phase = GB_ORIGIN_PHASE_STORE;
     close_transfer(fill);
     gb_origin_invalidate(fill);
     if (revalidated) {
-        gb_origin_renew(fill);
+        gb_origin_apply_304(fill);
         return;
     }
     (void)pthread_mutex_lock(&fill->lock);
-    gb_origin_wake_locked(fill);
+    gb_origin_wake_followers_locked(fill);
     (void)pthread_mutex_unlock(&fill->lock);
     gb_origin_store_pump(fill);
 }

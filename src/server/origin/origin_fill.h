@@ -70,7 +70,7 @@ struct gb_origin_entry {
 struct gb_origin_body {
     unsigned char *bytes; /* owned; NULL: the request has no body */
     size_t capacity;      /* charged to the network budget */
-    size_t at;
+    size_t offset;
     size_t len;
     bool starved; /* libcurl is paused until more bytes arrive */
     bool ended;
@@ -135,8 +135,8 @@ enum gb_origin_write_step {
 struct gb_origin_object {
     unsigned char *key; /* owned; has space for a suffix */
     size_t key_len;
-    unsigned char *kept; /* owned: the metadata with all headers, however long */
-    size_t kept_len;
+    unsigned char *full_meta; /* owned: the metadata with all headers, however long */
+    size_t full_meta_len;
     unsigned char meta[GOBLIN_META_MAX]; /* the metadata for the put; reused for the marker */
     size_t meta_len;
     int64_t expires_ms;
@@ -145,14 +145,14 @@ struct gb_origin_object {
     enum gb_origin_write_step step;
     struct gb_change change;
     struct gb_edit edit;
-    unsigned char tie[8]; /* `version`, as the metadata of separately stored headers */
-    uint64_t displaced;   /* the id of the variant that the marker dropped; 0: none */
+    unsigned char head_meta[8]; /* `version`, as the metadata of separately stored headers */
+    uint64_t displaced;         /* the id of the variant that the marker dropped; 0: none */
 };
 
 /* Where the body goes, and therefore who frees space in the window. */
 enum gb_origin_mode {
     GB_ORIGIN_MODE_PASS,   /* not stored: the slowest follower frees space */
-    GB_ORIGIN_MODE_GATHER, /* no space is freed: a body that fits is stored by one put */
+    GB_ORIGIN_MODE_BUFFER, /* no space is freed: a body that fits is stored by one put */
     GB_ORIGIN_MODE_STREAM, /* streamed: each write to the store frees space */
 };
 
@@ -219,8 +219,8 @@ enum gb_origin_invalidation {
 struct gb_origin_fill {
     /* Constant after creation. */
     struct gb_origin *origin;
-    struct gb_origin_loop *at; /* valid until the fill has finished */
-    struct gb_loop *loop;      /* the home loop */
+    struct gb_origin_loop *home; /* valid until the fill has finished */
+    struct gb_loop *loop;        /* the home loop */
     struct gb_origin_request request;
 
     _Atomic unsigned refs;
@@ -262,14 +262,14 @@ static inline bool gb_origin_is_ranged(const struct gb_origin_fill *fill)
 }
 
 /* Returns whether the request had a range or the client's own conditions. */
-static inline bool gb_origin_is_particular(const struct gb_origin_fill *fill)
+static inline bool gb_origin_is_client_specific(const struct gb_origin_fill *fill)
 {
     return fill->request.range != GB_ORIGIN_RANGE_NONE ||
            fill->request.conditions == GB_ORIGIN_CONDITIONS_CLIENT;
 }
 
 /* Returns whether the origin confirmed the stale response with a 304. */
-static inline bool gb_origin_is_renewal(const struct gb_origin_fill *fill)
+static inline bool gb_origin_is_revalidated(const struct gb_origin_fill *fill)
 {
     return fill->head.cache.status == 304 &&
            fill->request.conditions == GB_ORIGIN_CONDITIONS_STORED;

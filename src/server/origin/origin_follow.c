@@ -25,8 +25,8 @@ static void on_wake(struct gb_post *post)
     struct gb_origin_fill *fill = follower->fill;
     struct gb_loop *loop = follower->loop;
     (void)pthread_mutex_lock(&fill->lock);
-    GB_DEV_ASSERT(follower->queued);
-    follower->queued = false;
+    GB_DEV_ASSERT(follower->wake_posted);
+    follower->wake_posted = false;
     bool left = follower->left;
     (void)pthread_mutex_unlock(&fill->lock);
     if (left) {
@@ -42,16 +42,16 @@ static void wake_one_locked(struct gb_origin_follower *follower)
 {
     GB_ASSERT_LOCKED(&follower->fill->lock);
     GB_DEV_ASSERT(!follower->left);
-    if (follower->waits && !follower->queued) {
-        follower->waits = false;
-        follower->queued = true;
+    if (follower->wants_wake && !follower->wake_posted) {
+        follower->wants_wake = false;
+        follower->wake_posted = true;
         follower->post.run = on_wake;
         (follower->loop == follower->fill->loop ? gb_loop_defer : gb_loop_post)(follower->loop,
                                                                                 &follower->post);
     }
 }
 
-void gb_origin_wake_locked(struct gb_origin_fill *fill)
+void gb_origin_wake_followers_locked(struct gb_origin_fill *fill)
 {
     GB_ASSERT_LOCKED(&fill->lock);
     for (struct gb_origin_follower *follower = fill->audience.followers; follower != NULL;
@@ -60,13 +60,13 @@ void gb_origin_wake_locked(struct gb_origin_fill *fill)
     }
 }
 
-void gb_origin_refuse_locked(struct gb_origin_fill *fill)
+void gb_origin_exclude_others_locked(struct gb_origin_fill *fill)
 {
     GB_ASSERT_LOCKED(&fill->lock);
     fill->audience.access = GB_ORIGIN_ACCESS_FIRST;
     for (struct gb_origin_follower *follower = fill->audience.followers; follower != NULL;
          follower = follower->next) {
-        follower->refused = !follower->first;
+        follower->excluded = !follower->first;
     }
 }
 
@@ -86,8 +86,8 @@ struct gb_origin_follower *gb_origin_follower_create(struct gb_origin_fill *fill
     if (follower->first) {
         fill->audience.access = GB_ORIGIN_ACCESS_ALL;
     }
-    follower->late = fill->audience.state != GB_ORIGIN_ASKING;
-    follower->refused = fill->audience.access == GB_ORIGIN_ACCESS_FIRST;
+    follower->late = fill->audience.state != GB_ORIGIN_REQUESTING;
+    follower->excluded = fill->audience.access == GB_ORIGIN_ACCESS_FIRST;
     follower->next = fill->audience.followers;
     if (follower->next != NULL) {
         follower->next->prev = follower;
@@ -145,11 +145,12 @@ void gb_origin_leave(struct gb_origin_follower *follower)
     (void)pthread_mutex_lock(&fill->lock);
     unlink_locked(follower);
     follower->left = true;
-    bool queued = follower->queued;
+    bool queued = follower->wake_posted;
     struct gb_origin_backlog *backlog = follower->backlog;
     if (fill->window.mode == GB_ORIGIN_MODE_PASS || gb_origin_is_doomed(fill) ||
         (fill->audience.followers == NULL && fill->window.flow != GB_ORIGIN_FLOW_COMPLETE)) {
-        gb_origin_fill_poke_locked(fill); /* it may have been the slowest follower, or the last */
+        gb_origin_fill_wake_home_locked(
+            fill); /* it may have been the slowest follower, or the last */
     }
     (void)pthread_mutex_unlock(&fill->lock);
     gb_origin_free_backlog(loop, backlog);
@@ -165,8 +166,8 @@ enum gb_origin_state gb_origin_state(struct gb_origin_follower *follower)
 {
     struct gb_origin_fill *fill = follower->fill;
     (void)pthread_mutex_lock(&fill->lock);
-    enum gb_origin_state state = follower->refused ? GB_ORIGIN_REFUSED : fill->audience.state;
-    follower->waits = state == GB_ORIGIN_ASKING;
+    enum gb_origin_state state = follower->excluded ? GB_ORIGIN_NOT_SHARED : fill->audience.state;
+    follower->wants_wake = state == GB_ORIGIN_REQUESTING;
     (void)pthread_mutex_unlock(&fill->lock);
     return state;
 }
@@ -186,22 +187,22 @@ struct gb_origin_facts gb_origin_facts(const struct gb_origin_follower *follower
     struct gb_origin_fill *fill = follower->fill;
     (void)pthread_mutex_lock(&fill->lock);
     /* The home loop writes object.version without the lock until one of these holds. */
-    bool is_final = fill->audience.state == GB_ORIGIN_SAME ||
+    bool is_final = fill->audience.state == GB_ORIGIN_REVALIDATED ||
                     fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED;
     const struct gb_origin_facts facts = {
         .first = follower->first,
         .late = follower->late,
-        .keeps = fill->storing == GB_ORIGIN_STORING_CHOSEN,
-        .whole = fill->window.flow == GB_ORIGIN_FLOW_COMPLETE ||
-                 fill->window.received == fill->head.length,
-        .unranged = gb_origin_is_ranged(fill) && fill->head.cache.status == 200,
+        .storing = fill->storing == GB_ORIGIN_STORING_CHOSEN,
+        .complete = fill->window.flow == GB_ORIGIN_FLOW_COMPLETE ||
+                    fill->window.received == fill->head.length,
+        .range_ignored = gb_origin_is_ranged(fill) && fill->head.cache.status == 200,
         .yielded = follower->first && fill->entry.claim == GB_ORIGIN_CLAIM_YIELDED,
         .role = fill->paging.role,
         .record = fill->paging.record,
-        .come = fill->window.received,
+        .received = fill->window.received,
         .vary = {fill->response.vary, fill->response.vary_len},
         .variant = {fill->response.variant.bytes, fill->response.variant.len},
-        .meta = {fill->object.kept, fill->object.kept_len},
+        .meta = {fill->object.full_meta, fill->object.full_meta_len},
         .version = is_final ? fill->object.version : 0,
         .expires_ms = fill->object.expires_ms,
     };
@@ -209,13 +210,13 @@ struct gb_origin_facts gb_origin_facts(const struct gb_origin_follower *follower
     return facts;
 }
 
-bool gb_origin_is_over(struct gb_origin_follower *follower)
+bool gb_origin_is_finished(struct gb_origin_follower *follower)
 {
     struct gb_origin_fill *fill = follower->fill;
     (void)pthread_mutex_lock(&fill->lock);
     bool finished = fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED ||
                     fill->window.mode == GB_ORIGIN_MODE_PASS || gb_origin_is_doomed(fill);
-    follower->waits = !finished;
+    follower->wants_wake = !finished;
     (void)pthread_mutex_unlock(&fill->lock);
     return finished;
 }
@@ -241,31 +242,31 @@ static bool would_store_whole(const struct gb_origin_fill *fill, bool with_cooki
            gb_origin_head_may_keep(&whole, &fill->request.control);
 }
 
-bool gb_origin_would_keep(const struct gb_origin_follower *follower)
+bool gb_origin_would_store_whole(const struct gb_origin_follower *follower)
 {
     const struct gb_origin_fill *fill = follower->fill;
-    return gb_origin_is_particular(fill) && !gb_origin_is_unstored(fill) &&
+    return gb_origin_is_client_specific(fill) && !gb_origin_is_unstored(fill) &&
            would_store_whole(fill, fill->request.with_cookie);
 }
 
 bool gb_origin_may_regroup(const struct gb_origin_follower *follower, bool with_cookie)
 {
     const struct gb_origin_fill *fill = follower->fill;
-    if (gb_origin_is_particular(fill) &&
+    if (gb_origin_is_client_specific(fill) &&
         (fill->head.cache.status == 412 || fill->head.cache.status == 416)) {
         return true;
     }
-    return (gb_origin_is_particular(fill) || fill->request.with_cookie != with_cookie) &&
+    return (gb_origin_is_client_specific(fill) || fill->request.with_cookie != with_cookie) &&
            !gb_origin_is_unstored(fill) && !fill->head.cache.control.no_cache &&
            would_store_whole(fill, with_cookie);
 }
 
-enum gb_origin_answer gb_origin_page_answer(const struct gb_origin_follower *follower)
+enum gb_origin_match_result gb_origin_page_result(const struct gb_origin_follower *follower)
 {
-    return follower->fill->paging.answer;
+    return follower->fill->paging.match;
 }
 
-int gb_origin_failure(const struct gb_origin_follower *follower)
+int gb_origin_failure_status(const struct gb_origin_follower *follower)
 {
     struct gb_origin_fill *fill = follower->fill;
     (void)pthread_mutex_lock(&fill->lock);
@@ -283,7 +284,7 @@ static uint64_t window_start(const struct gb_origin_fill *fill)
                                                      : 0;
 }
 
-void gb_origin_yield(struct gb_origin_fill *fill, struct gb_loop *loop)
+void gb_origin_release_window(struct gb_origin_fill *fill, struct gb_loop *loop)
 {
     GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_FINISHED);
     /* Setting the pin needs no lock: no follower uses it while the window holds the whole
@@ -303,7 +304,7 @@ void gb_origin_yield(struct gb_origin_fill *fill, struct gb_loop *loop)
     gb_loop_give_bytes(loop, bytes);
 }
 
-size_t gb_origin_room_locked(const struct gb_origin_fill *fill)
+size_t gb_origin_space_locked(const struct gb_origin_fill *fill)
 {
     GB_ASSERT_LOCKED(&fill->lock);
     /* The position of the oldest byte that must not be overwritten. */
@@ -316,7 +317,7 @@ size_t gb_origin_room_locked(const struct gb_origin_fill *fill)
              follower = follower->next) {
             /* A follower that fell behind the window before the store failed has lost its bytes
              * already, so the fill does not wait for it. */
-            if (!follower->refused && !follower->dropped &&
+            if (!follower->excluded && !follower->dropped &&
                 follower->position >= window_start(fill)) {
                 oldest_needed = gb_min(oldest_needed, follower->position);
             }
@@ -359,11 +360,11 @@ static ssize_t read_behind_locked(struct gb_origin_follower *follower)
     if (fill->window.result != GB_ORIGIN_STORE_PENDING) {
         return GB_ORIGIN_LOST;
     }
-    if (follower->ticket == 0 && !follower->fetches) {
+    if (follower->ticket == 0 && !follower->backlog_pending) {
         follower->ticket = ++fill->audience.tickets;
-        gb_origin_fill_poke_locked(fill);
+        gb_origin_fill_wake_home_locked(fill);
     }
-    follower->waits = true;
+    follower->wants_wake = true;
     return GB_ORIGIN_WAIT;
 }
 
@@ -386,7 +387,7 @@ static ssize_t read_locked(struct gb_origin_follower *follower, uint64_t positio
     /* Withhold the last byte of the response to an S3 write until its keys have been purged. */
     if (gb_origin_s3_is_pending(fill)) {
         if (position >= fill->window.received || position + 1 >= fill->head.length) {
-            follower->waits = true;
+            follower->wants_wake = true;
             return GB_ORIGIN_WAIT;
         }
         max_bytes = gb_min(max_bytes, fill->head.length - 1 - position);
@@ -402,7 +403,7 @@ static ssize_t read_locked(struct gb_origin_follower *follower, uint64_t positio
     if (fill->window.flow == GB_ORIGIN_FLOW_COMPLETE) {
         return GB_ORIGIN_END;
     }
-    follower->waits = true;
+    follower->wants_wake = true;
     return GB_ORIGIN_WAIT;
 }
 
@@ -416,8 +417,8 @@ ssize_t gb_origin_read(struct gb_origin_follower *follower, uint64_t position, v
     /* Have a paused transfer resumed once a quarter of the window is free, not after every few
      * bytes. */
     if (fill->window.mode == GB_ORIGIN_MODE_PASS && fill->window.flow == GB_ORIGIN_FLOW_PAUSED &&
-        gb_origin_room_locked(fill) >= fill->window.size / 4) {
-        gb_origin_fill_poke_locked(fill);
+        gb_origin_space_locked(fill) >= fill->window.size / 4) {
+        gb_origin_fill_wake_home_locked(fill);
     }
     /* Free the backlog once the follower has read past its end. */
     struct gb_origin_backlog *consumed = follower->backlog;
@@ -427,7 +428,7 @@ ssize_t gb_origin_read(struct gb_origin_follower *follower, uint64_t position, v
     follower->backlog = consumed != NULL ? NULL : follower->backlog;
     if (consumed != NULL && gb_origin_is_doomed(fill)) {
         /* The stream may have stayed open only for this follower. */
-        gb_origin_fill_poke_locked(fill);
+        gb_origin_fill_wake_home_locked(fill);
     }
     (void)pthread_mutex_unlock(&fill->lock);
     gb_origin_free_backlog(follower->loop, consumed);
@@ -485,7 +486,7 @@ struct goblin_pin *gb_origin_stored(struct gb_origin_follower *follower, struct 
 
 /* ---- backlogs ------------------------------------------------------------------------------ */
 
-bool gb_origin_has_laggard(struct gb_origin_fill *fill)
+bool gb_origin_has_slow_follower(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->lock);
     const struct gb_origin_follower *follower = fill->audience.followers;
@@ -496,21 +497,21 @@ bool gb_origin_has_laggard(struct gb_origin_fill *fill)
     return follower != NULL;
 }
 
-bool gb_origin_next_laggard(struct gb_origin_fill *fill, uint64_t *position)
+bool gb_origin_next_slow_follower(struct gb_origin_fill *fill, uint64_t *position)
 {
     struct gb_origin_follower *next = NULL;
     (void)pthread_mutex_lock(&fill->lock);
     /* Find the lowest ticket. The list is not searched if no ticket has been issued. */
     for (struct gb_origin_follower *follower = fill->audience.followers;
          fill->audience.tickets > 0 && follower != NULL; follower = follower->next) {
-        follower->fetches = false;
+        follower->backlog_pending = false;
         if (follower->ticket != 0 && (next == NULL || follower->ticket < next->ticket)) {
             next = follower;
         }
     }
     if (next != NULL) {
         next->ticket = 0;
-        next->fetches = true;
+        next->backlog_pending = true;
         *position = next->position;
     } else {
         fill->audience.tickets = 0;
@@ -519,16 +520,16 @@ bool gb_origin_next_laggard(struct gb_origin_fill *fill, uint64_t *position)
     return next != NULL;
 }
 
-void gb_origin_hand_backlog(struct gb_origin_fill *fill, struct gb_origin_backlog *backlog)
+void gb_origin_deliver_backlog(struct gb_origin_fill *fill, struct gb_origin_backlog *backlog)
 {
     (void)pthread_mutex_lock(&fill->lock);
     struct gb_origin_follower *follower = backlog != NULL ? fill->audience.followers : NULL;
-    while (follower != NULL && !follower->fetches) {
+    while (follower != NULL && !follower->backlog_pending) {
         follower = follower->next;
     }
     if (follower != NULL) {
         GB_ASSERT(follower->backlog == NULL);
-        follower->fetches = false;
+        follower->backlog_pending = false;
         follower->backlog = backlog;
         backlog = NULL;
         wake_one_locked(follower);

@@ -31,38 +31,38 @@ struct gb_origin_follower {
     uint64_t position;                 /* of the next body byte that it needs */
     struct gb_origin_backlog *backlog; /* owned; NULL: none */
     uint64_t ticket;                   /* its place in the line for a backlog; 0: not waiting */
-    bool fetches;                      /* the backlog that is being read is for this follower */
+    bool backlog_pending;              /* the backlog that is being read is for this follower */
     bool first;                        /* it started the fill */
     bool late;                         /* it joined after the outcome was published */
-    bool refused;                      /* the response is for the first follower only */
+    bool excluded;                     /* the response is for the first follower only */
     bool dropped;                      /* the fill does not wait for it (origin_pace.h) */
-    bool waits;                        /* it was made to wait, so the next event wakes it */
-    bool queued;                       /* `post` is queued on its loop */
+    bool wants_wake;                   /* it was made to wait, so the next event wakes it */
+    bool wake_posted;                  /* `post` is queued on its loop */
     bool left;                         /* it has left; if `post` is queued, that frees it */
 };
 
 /* Passes a 1xx response to the first follower, which runs on the home loop. */
 void gb_origin_pass_interim(struct gb_origin_fill *fill, int status, struct gb_http_text lines);
 /* Wakes the followers that wait. The caller is the home loop and holds the fill's lock. */
-void gb_origin_wake_locked(struct gb_origin_fill *fill);
+void gb_origin_wake_followers_locked(struct gb_origin_fill *fill);
 /* Excludes all present and future followers except the first. The caller holds the fill's lock. */
-void gb_origin_refuse_locked(struct gb_origin_fill *fill);
+void gb_origin_exclude_others_locked(struct gb_origin_fill *fill);
 /* Returns how many more bytes the window can accept. The caller holds the fill's lock. */
-size_t gb_origin_room_locked(const struct gb_origin_fill *fill);
+size_t gb_origin_space_locked(const struct gb_origin_fill *fill);
 /* Returns whether a follower still needs bytes that have left the window. */
-bool gb_origin_has_laggard(struct gb_origin_fill *fill);
+bool gb_origin_has_slow_follower(struct gb_origin_fill *fill);
 /* Selects the follower that has waited longest for a backlog, and sets *position to the first byte
  * that it needs. Returns false if none waits. */
-bool gb_origin_next_laggard(struct gb_origin_fill *fill, uint64_t *position);
+bool gb_origin_next_slow_follower(struct gb_origin_fill *fill, uint64_t *position);
 /* Gives the backlog to the selected follower, or frees it if that one has left. Accepts NULL. */
-void gb_origin_hand_backlog(struct gb_origin_fill *fill, struct gb_origin_backlog *backlog);
+void gb_origin_deliver_backlog(struct gb_origin_fill *fill, struct gb_origin_backlog *backlog);
 void gb_origin_free_backlog(struct gb_loop *loop, struct gb_origin_backlog *backlog);
 /* Pins the fill's stored object, or the value that `from` pins. Returns NULL if that fails; the
  * object is then read by its key. */
 struct goblin_pin *gb_origin_pin(const struct gb_origin_fill *fill, struct gb_loop *loop,
                                  const struct goblin_pin *from);
 /* Frees the window early, if the whole body is in the store and can be pinned there. */
-void gb_origin_yield(struct gb_origin_fill *fill, struct gb_loop *loop);
+void gb_origin_release_window(struct gb_origin_fill *fill, struct gb_loop *loop);
 /* Adds a follower on `loop`. The caller must add a reference to the fill for it. Returns NULL if
  * out of memory. */
 struct gb_origin_follower *gb_origin_follower_create(struct gb_origin_fill *fill,

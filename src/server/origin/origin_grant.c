@@ -339,7 +339,7 @@ int gb_origin_grant_store(struct gb_origin *origin, struct gb_loop *loop,
         return GOBLIN_OK;
     }
     struct grant_write *grant_write =
-        calloc(1, sizeof(*grant_write) + update->key.len + GB_ORIGIN_KEY_MORE);
+        calloc(1, sizeof(*grant_write) + update->key.len + GB_ORIGIN_SUFFIX_MAX);
     if (grant_write == NULL) {
         return GOBLIN_OK;
     }

@@ -45,8 +45,8 @@
 #include "server/util/metrics.h"
 
 #define GB_ORIGIN_WINDOW_BYTES 262144u /* the window's size, unless the body is shorter */
-#define GB_ORIGIN_WINDOW_LEAST 32768u  /* when memory is short: two chunks from libcurl */
-#define GB_ORIGIN_PIECE_BYTES  65536u  /* unwritten bytes that trigger a write to the stream */
+#define GB_ORIGIN_WINDOW_MIN   32768u  /* when memory is short: two chunks from libcurl */
+#define GB_ORIGIN_FLUSH_BYTES  65536u  /* unwritten bytes that trigger a write to the stream */
 #define GB_ORIGIN_BUCKETS      1024u
 
 struct gb_origin {
@@ -69,8 +69,8 @@ struct gb_origin {
     /* Hashes of keys whose last response could not be shared. Requests for such a key do not wait
      * for each other. A collision overwrites the slot. */
     _Atomic uint64_t unshared[GB_ORIGIN_BUCKETS];
-    struct gb_origin_paging_note unpaged[GB_ORIGIN_BUCKETS]; /* see gb_origin_is_unpaged */
-    _Atomic uint64_t epochs[GB_ORIGIN_BUCKETS];              /* see gb_origin_epoch */
+    struct gb_origin_mismatches unpaged[GB_ORIGIN_BUCKETS]; /* see gb_origin_is_unpaged */
+    _Atomic uint64_t epochs[GB_ORIGIN_BUCKETS];             /* see gb_origin_epoch */
     _Atomic int64_t ahead_from_ms; /* no page is read ahead before this time */
 };
 
@@ -107,16 +107,16 @@ int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *ho
 int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args);
 void gb_origin_fill_free(struct gb_origin_fill *fill);
 /* Restarts the timeout, because the transfer has made progress. */
-void gb_origin_fill_progress(struct gb_origin_fill *fill);
+void gb_origin_fill_reset_timeout(struct gb_origin_fill *fill);
 /* Parses response headers into `head`, with the adjustments for a proxy or for S3. */
-void gb_origin_fill_read(const struct gb_origin_fill *fill, struct gb_origin_head *head, int status,
-                         struct gb_http_text lines);
+void gb_origin_fill_parse_head(const struct gb_origin_fill *fill, struct gb_origin_head *head,
+                               int status, struct gb_http_text lines);
 /* Records, for the next requests of the key, whether the store could serve a response with these
  * headers without validation. */
-void gb_origin_fill_note_use(struct gb_origin_fill *fill, const struct gb_origin_head *head);
+void gb_origin_fill_predict_sharing(struct gb_origin_fill *fill, const struct gb_origin_head *head);
 /* Sets response.vary and response.variant from these headers. Returns false if the variant cannot
  * be determined. */
-bool gb_origin_fill_select(struct gb_origin_fill *fill, const struct gb_origin_head *head);
+bool gb_origin_fill_select_variant(struct gb_origin_fill *fill, const struct gb_origin_head *head);
 /* Installs the header and body callbacks in a new handle. */
 void gb_origin_fill_attach(struct gb_origin_handle *handle);
 /* Allocates a window of `bytes` that the caller has taken from the network budget. If malloc fails,
@@ -128,25 +128,25 @@ bool gb_origin_fill_make_window(struct gb_origin_fill *fill);
 void gb_origin_fill_omit_lines(struct gb_origin_fill *fill,
                                bool (*omits)(struct gb_http_text name));
 /* Rewrites the status and headers of a range response as those of a 200. */
-void gb_origin_fill_take_as_whole(struct gb_origin_fill *fill);
+void gb_origin_fill_treat_as_whole(struct gb_origin_fill *fill);
 /* Decides whether the response is shared, starts the purges that it calls for, and publishes it.
  * Call gb_origin_store_begin first. */
-void gb_origin_fill_tell_head(struct gb_origin_fill *fill);
+void gb_origin_fill_publish_head(struct gb_origin_fill *fill);
 /* Makes `outcome` the state that followers see, unless a purge is pending, and wakes them. */
-void gb_origin_fill_tell(struct gb_origin_fill *fill);
+void gb_origin_fill_publish(struct gb_origin_fill *fill);
 /* Handles the end of the transfer, which libcurl has reported with `code`. */
-void gb_origin_fill_done(struct gb_origin_fill *fill, CURLcode code);
+void gb_origin_fill_transfer_done(struct gb_origin_fill *fill, CURLcode code);
 /* Ends the fill with an error, in any state; nothing more is stored. After the transfer has ended,
  * only GOBLIN_ECLOSED has an effect. The fill may be freed on return. */
-void gb_origin_fill_end(struct gb_origin_fill *fill, int error);
+void gb_origin_fill_abort(struct gb_origin_fill *fill, int error);
 /* Resumes a paused transfer if the window has space again, or aborts a transfer that has become
  * useless. */
-void gb_origin_fill_go_on(struct gb_origin_fill *fill);
+void gb_origin_fill_resume(struct gb_origin_fill *fill);
 /* Releases the fill from its home loop, once the transfer and all writes have ended. */
 void gb_origin_fill_finish(struct gb_origin_fill *fill);
 /* Makes the home loop examine the fill again, unless it has finished. The caller holds the fill's
  * lock. Threads: any. */
-void gb_origin_fill_poke_locked(struct gb_origin_fill *fill);
+void gb_origin_fill_wake_home_locked(struct gb_origin_fill *fill);
 
 /* ---- origin_store.c ------------------------------------------------------------------------ */
 
@@ -157,7 +157,7 @@ void gb_origin_store_pump(struct gb_origin_fill *fill);
 /* Stops storing the response, and aborts its stream. */
 void gb_origin_store_abort(struct gb_origin_fill *fill);
 /* Advances an open stream after followers have requested a backlog or left. */
-void gb_origin_store_attend(struct gb_origin_fill *fill);
+void gb_origin_store_serve_followers(struct gb_origin_fill *fill);
 /* Finishes the fill if its transfer has ended and no write is pending. That may free it. */
 void gb_origin_store_maybe_finish(struct gb_origin_fill *fill);
 

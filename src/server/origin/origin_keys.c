@@ -18,8 +18,8 @@
 /* Release 0.1 hashed the variants of a key into this many keys. */
 #define OLD_VARIANT_SLOTS 64u
 
-bool gb_origin_select(struct gb_http_text vary, struct gb_http_text lines, bool old,
-                      struct gb_origin_variant *out)
+bool gb_origin_select_variant(struct gb_http_text vary, struct gb_http_text lines, bool old,
+                              struct gb_origin_variant *out)
 {
     char text[GB_ORIGIN_HEAD_MAX + GB_ORIGIN_VARY_MAX];
     int64_t len = old ? gb_origin_head_variant(vary, lines, out->bytes, sizeof(out->bytes))
@@ -54,7 +54,7 @@ bool gb_origin_digest(const struct gb_http_text *texts, size_t count, struct gb_
 
 size_t gb_origin_variant_key(unsigned char *key, size_t len, const void *id)
 {
-    return len + (size_t)snprintf((char *)key + len, GB_ORIGIN_KEY_MORE, MARK "%016" PRIx64,
+    return len + (size_t)snprintf((char *)key + len, GB_ORIGIN_SUFFIX_MAX, MARK "%016" PRIx64,
                                   gb_load_le64(id));
 }
 
@@ -63,13 +63,13 @@ size_t gb_origin_old_variant_key(unsigned char *key, size_t len,
 {
     uint64_t hash = gb_origin_hash((struct goblin_slice){key, len}) ^
                     gb_origin_hash((struct goblin_slice){variant->bytes, variant->len});
-    return len + (size_t)snprintf((char *)key + len, GB_ORIGIN_KEY_MORE, MARK "%u",
+    return len + (size_t)snprintf((char *)key + len, GB_ORIGIN_SUFFIX_MAX, MARK "%u",
                                   (unsigned)(hash % OLD_VARIANT_SLOTS));
 }
 
 size_t gb_origin_grant_key(unsigned char *key, size_t len, const void *reader)
 {
-    return len + (size_t)snprintf((char *)key + len, GB_ORIGIN_KEY_MORE, MARK "g%016" PRIx64,
+    return len + (size_t)snprintf((char *)key + len, GB_ORIGIN_SUFFIX_MAX, MARK "g%016" PRIx64,
                                   gb_load_le64(reader));
 }
 
@@ -86,7 +86,7 @@ struct goblin_slice gb_origin_page_key(char key[GB_ORIGIN_PAGE_KEY_MAX],
     return (struct goblin_slice){key, (size_t)len};
 }
 
-bool gb_origin_is_own_key(struct goblin_slice key)
+bool gb_origin_is_internal_key(struct goblin_slice key)
 {
     return memmem(key.data, key.len, MARK, sizeof(MARK) - 1) != NULL;
 }

@@ -20,7 +20,7 @@
 #include "server/origin/origin.h"
 
 #define GB_ORIGIN_HEAD_APART   1u
-#define GB_ORIGIN_KEY_MORE     24u /* space needed after KEY for any suffix above */
+#define GB_ORIGIN_SUFFIX_MAX   24u /* space needed after KEY for any suffix above */
 #define GB_ORIGIN_PAGE_KEY_MAX 40u
 #define GB_ORIGIN_VARY_MAX     3072u /* longest list of names in Vary, in bytes */
 #define GB_ORIGIN_VARIANT_MAX  1024u
@@ -34,8 +34,8 @@ struct gb_origin_variant {
 
 /* Computes the variant that a request with the headers `lines` selects, in the form of release 0.1
  * if `old` is set. Returns false if the variant cannot be determined. */
-bool gb_origin_select(struct gb_http_text vary, struct gb_http_text lines, bool old,
-                      struct gb_origin_variant *out);
+bool gb_origin_select_variant(struct gb_http_text vary, struct gb_http_text lines, bool old,
+                              struct gb_origin_variant *out);
 
 /* Returns an unseeded, non-cryptographic hash. Stored data depends on its values. */
 uint64_t gb_origin_hash(struct goblin_slice key);
@@ -56,7 +56,7 @@ struct goblin_slice gb_origin_page_key(char key[GB_ORIGIN_PAGE_KEY_MAX],
                                        const struct gb_origin_record *record, uint64_t page);
 
 /* Returns whether the key contains "\n#", as the keys of variants, headers, grants and pages do. */
-bool gb_origin_is_own_key(struct goblin_slice key);
+bool gb_origin_is_internal_key(struct goblin_slice key);
 
 /* Separates the fills that existed when a purge began from later ones, so that later fills cannot
  * keep the purge waiting. Zero it before the first attempt, and pass it unchanged to retries. */

@@ -57,7 +57,7 @@ static void handle_finished_transfers(struct gb_origin_loop *home)
         }
         GB_DEV_ASSERT(handle->fill->transfer.easy == handle->easy);
         memcpy(handle->fill->transfer.attempt.error, handle->error, sizeof(handle->error));
-        gb_origin_fill_done(handle->fill, code);
+        gb_origin_fill_transfer_done(handle->fill, code);
     }
 }
 
@@ -65,7 +65,7 @@ static void handle_finished_transfers(struct gb_origin_loop *home)
 static void run_curl(struct gb_origin_loop *home, curl_socket_t fd, int events)
 {
     int running = 0;
-    gb_loop_refresh(home->loop);
+    gb_loop_update_time(home->loop);
     (void)curl_multi_socket_action(home->multi, fd, events, &running);
     handle_finished_transfers(home);
 }
@@ -429,7 +429,7 @@ void gb_origin_stop(struct gb_origin *origin, struct gb_loop *loop)
     home->stopped = true;
     for (struct gb_origin_fill *fill = home->fills; fill != NULL;) {
         struct gb_origin_fill *next = fill->next;
-        gb_origin_fill_end(fill, GOBLIN_ECLOSED);
+        gb_origin_fill_abort(fill, GOBLIN_ECLOSED);
         fill = next;
     }
     while (home->spare.count > 0) {

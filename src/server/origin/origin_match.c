@@ -101,7 +101,7 @@ static bool has_same_variant(const struct gb_origin_part *part, struct gb_http_t
     }
     struct gb_origin_variant selected;
     return part->of.variant.len == 0 ||
-           (gb_origin_select(stored, part->request, false, &selected) &&
+           (gb_origin_select_variant(stored, part->request, false, &selected) &&
             gb_http_text_equal((struct gb_http_text){selected.bytes, selected.len},
                                part->of.variant));
 }
@@ -148,31 +148,31 @@ static bool is_exact_range(const struct gb_origin_part *part, const struct gb_or
                gb_http_text_of(range));
 }
 
-enum gb_origin_answer gb_origin_match_status(int status)
+enum gb_origin_match_result gb_origin_match_status(int status)
 {
     if (status >= 500 || status == 408 || status == 429) {
-        return GB_ORIGIN_ANSWER_ERROR;
+        return GB_ORIGIN_MATCH_ERROR;
     }
     bool is_gone = status == 404 || status == 410 || status == 412 || status == 416;
-    return is_gone ? GB_ORIGIN_ANSWER_OTHER_VERSION : GB_ORIGIN_ANSWER_REFUSAL;
+    return is_gone ? GB_ORIGIN_MATCH_OTHER_VERSION : GB_ORIGIN_MATCH_REFUSAL;
 }
 
-enum gb_origin_answer gb_origin_match(const struct gb_origin_options *options,
-                                      const struct gb_origin_part *part,
-                                      const struct gb_origin_head *response)
+enum gb_origin_match_result gb_origin_match(const struct gb_origin_options *options,
+                                            const struct gb_origin_part *part,
+                                            const struct gb_origin_head *response)
 {
     const int status = response->cache.status;
     if (status != 200 && status != 206) {
         return gb_origin_match_status(status);
     }
     if (response->bad) {
-        return GB_ORIGIN_ANSWER_ERROR;
+        return GB_ORIGIN_MATCH_ERROR;
     }
     if (!is_same_representation(options, part, response)) {
-        return GB_ORIGIN_ANSWER_OTHER_VERSION;
+        return GB_ORIGIN_MATCH_OTHER_VERSION;
     }
     if (status == 200 && !response->partial) {
-        return GB_ORIGIN_ANSWER_WHOLE;
+        return GB_ORIGIN_MATCH_WHOLE;
     }
-    return is_exact_range(part, response) ? GB_ORIGIN_ANSWER_PART : GB_ORIGIN_ANSWER_OTHER_VERSION;
+    return is_exact_range(part, response) ? GB_ORIGIN_MATCH_PART : GB_ORIGIN_MATCH_OTHER_VERSION;
 }

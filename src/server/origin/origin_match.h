@@ -45,21 +45,21 @@ struct gb_origin_part {
 };
 
 /* The meaning of the response to such a request. */
-enum gb_origin_answer {
-    GB_ORIGIN_ANSWER_ERROR,         /* a temporary error, or no response */
-    GB_ORIGIN_ANSWER_PART,          /* the body is exactly the range */
-    GB_ORIGIN_ANSWER_WHOLE,         /* the body is the whole representation */
-    GB_ORIGIN_ANSWER_OTHER_VERSION, /* also if the object is gone, or cannot be read in ranges */
-    GB_ORIGIN_ANSWER_REFUSAL,       /* the origin refuses or redirects this client */
+enum gb_origin_match_result {
+    GB_ORIGIN_MATCH_ERROR,         /* a temporary error, or no response */
+    GB_ORIGIN_MATCH_PART,          /* the body is exactly the range */
+    GB_ORIGIN_MATCH_WHOLE,         /* the body is the whole representation */
+    GB_ORIGIN_MATCH_OTHER_VERSION, /* also if the object is gone, or cannot be read in ranges */
+    GB_ORIGIN_MATCH_REFUSAL,       /* the origin refuses or redirects this client */
 };
 
 /* Classifies `response`, the origin's response to the request for `part`. */
-enum gb_origin_answer gb_origin_match(const struct gb_origin_options *options,
-                                      const struct gb_origin_part *part,
-                                      const struct gb_origin_head *response);
+enum gb_origin_match_result gb_origin_match(const struct gb_origin_options *options,
+                                            const struct gb_origin_part *part,
+                                            const struct gb_origin_head *response);
 
 /* Classifies a status other than 200 and 206 as an error, another version or a refusal. */
-enum gb_origin_answer gb_origin_match_status(int status);
+enum gb_origin_match_result gb_origin_match_status(int status);
 
 /* Returns the Content-Encoding in these headers; empty if there is none or it is "identity". */
 struct gb_http_text gb_origin_match_encoding(struct gb_http_text lines);

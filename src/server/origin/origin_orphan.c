@@ -17,7 +17,7 @@ static void abort_unless_followed(struct gb_origin_fill *fill)
     (void)pthread_mutex_unlock(&fill->lock);
     (void)pthread_mutex_unlock(&fill->origin->lock);
     if (!followed) {
-        gb_origin_fill_end(fill, -ECANCELED);
+        gb_origin_fill_abort(fill, -ECANCELED);
     }
 }
 
@@ -33,7 +33,7 @@ static void on_deadline(struct gb_deadline *deadline)
     bool waits = gb_origin_has_head(fill) ? fill->window.flow == GB_ORIGIN_FLOW_PAUSED
                                           : fill->transfer.orphan.background;
     if (has_length || waits ||
-        fill->window.received - fill->transfer.orphan.come >= GB_LIMITS_PROGRESS_BYTES) {
+        fill->window.received - fill->transfer.orphan.received >= GB_LIMITS_PROGRESS_BYTES) {
         gb_origin_orphan_watch(fill);
     } else {
         abort_unless_followed(fill);
@@ -54,7 +54,7 @@ void gb_origin_orphan_watch(struct gb_origin_fill *fill)
         abort_unless_followed(fill);
         return;
     }
-    fill->transfer.orphan.come = fill->window.received;
+    fill->transfer.orphan.received = fill->window.received;
     fill->transfer.orphan.deadline.fire = on_deadline;
     gb_loop_arm(fill->loop, &fill->transfer.orphan.deadline,
                 fill->loop->now_ms + GB_ORIGIN_ORPHAN_MS);
@@ -74,12 +74,12 @@ static bool mark_unwanted_locked(struct gb_origin_fill *fill, int status)
     (void)pthread_mutex_lock(&fill->lock);
     const bool is_orphan = fill->audience.followers == NULL;
     const bool is_sending =
-        fill->audience.state == GB_ORIGIN_ANSWERED && fill->head.cache.status < 300;
+        fill->audience.state == GB_ORIGIN_RESPONDED && fill->head.cache.status < 300;
     const bool is_unwanted = fill->window.flow != GB_ORIGIN_FLOW_COMPLETE &&
                              (status == 403 ? is_orphan && is_sending : is_orphan || is_sending);
     if (is_unwanted) {
         atomic_store(&fill->transfer.orphan.fate, GB_ORIGIN_ORPHAN_UNWANTED);
-        gb_origin_fill_poke_locked(fill);
+        gb_origin_fill_wake_home_locked(fill);
     }
     (void)pthread_mutex_unlock(&fill->lock);
     return is_unwanted;

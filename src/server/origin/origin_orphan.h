@@ -30,8 +30,8 @@ struct gb_origin_orphan {
     uint64_t object; /* gb_origin_hash of the base key (for a page, that of its record); constant */
     _Atomic enum gb_origin_orphan_fate fate; /* set by any loop, which then wakes the home loop */
     struct gb_deadline deadline;
-    uint64_t come;   /* window.received when the deadline was armed */
-    bool background; /* started only for the store, so it waits for the headers in any case */
+    uint64_t received; /* window.received when the deadline was armed */
+    bool background;   /* started only for the store, so it waits for the headers in any case */
 };
 
 /* Ends the fill, or arms its progress deadline. Called when the last follower has left. */

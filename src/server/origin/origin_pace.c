@@ -11,7 +11,7 @@ static void drop_slow_locked(struct gb_origin_fill *fill)
     GB_ASSERT_LOCKED(&fill->lock);
     const struct gb_origin_follower *caught_up = fill->audience.followers;
     while (caught_up != NULL &&
-           (caught_up->refused || caught_up->position < fill->window.received)) {
+           (caught_up->excluded || caught_up->position < fill->window.received)) {
         caught_up = caught_up->next;
     }
     for (struct gb_origin_follower *follower = fill->audience.followers;
@@ -35,7 +35,7 @@ static void on_deadline(struct gb_deadline *deadline)
     if (fill->window.mode == GB_ORIGIN_MODE_PASS ||
         fill->window.received > fill->origin->options.object_bytes) {
         drop_slow_locked(fill);
-        gb_origin_fill_poke_locked(fill);
+        gb_origin_fill_wake_home_locked(fill);
     }
     (void)pthread_mutex_unlock(&fill->lock);
 }

@@ -37,12 +37,12 @@ static unsigned add_mismatches(struct gb_origin *origin, struct goblin_slice bas
                                unsigned more, uint64_t version)
 {
     uint64_t hash = gb_origin_hash(base);
-    struct gb_origin_paging_note *entry = &origin->unpaged[hash % GB_ORIGIN_BUCKETS];
+    struct gb_origin_mismatches *entry = &origin->unpaged[hash % GB_ORIGIN_BUCKETS];
     (void)pthread_mutex_lock(&origin->lock);
-    unsigned count = entry->hash == hash && now_ms < entry->until_ms ? entry->doubts : 0;
-    if (more > 0 && (count == 0 || version == 0 || version != entry->doubted_version)) {
+    unsigned count = entry->hash == hash && now_ms < entry->until_ms ? entry->count : 0;
+    if (more > 0 && (count == 0 || version == 0 || version != entry->last_version)) {
         count += more;
-        *entry = (struct gb_origin_paging_note){hash, now_ms + UNPAGED_MS, count, version};
+        *entry = (struct gb_origin_mismatches){hash, now_ms + UNPAGED_MS, count, version};
     }
     (void)pthread_mutex_unlock(&origin->lock);
     return count;
@@ -58,8 +58,8 @@ void gb_origin_stop_paging(struct gb_origin *origin, struct goblin_slice base, i
     (void)add_mismatches(origin, base, now_ms, MISMATCHES_MAX, 0);
 }
 
-void gb_origin_doubt_pages(struct gb_origin *origin, struct goblin_slice base, uint64_t version,
-                           int64_t now_ms)
+void gb_origin_count_mismatch(struct gb_origin *origin, struct goblin_slice base, uint64_t version,
+                              int64_t now_ms)
 {
     (void)add_mismatches(origin, base, now_ms, 1, version);
 }
@@ -117,10 +117,10 @@ int gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_fe
          !can_spare(fill->loop->limits, page_len(paging) + GB_ORIGIN_QUEUE_FETCH_BYTES))) {
         return -EAGAIN;
     }
-    if (!gb_origin_queue_enter(&fill->at->queue, is_ahead ? NULL : args->page.ticket)) {
+    if (!gb_origin_queue_enter(&fill->home->queue, is_ahead ? NULL : args->page.ticket)) {
         return -EAGAIN;
     }
-    paging->place = GB_ORIGIN_PLACE_HELD;
+    paging->slot = GB_ORIGIN_SLOT_HELD;
     /* If this fails, begin_page tries again when the headers arrive. */
     if (is_page && !args->unstored) {
         (void)reserve_window(fill);
@@ -130,17 +130,17 @@ int gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_fe
 
 void gb_origin_paging_release(struct gb_origin_fill *fill)
 {
-    if (fill->paging.place == GB_ORIGIN_PLACE_HELD) {
-        fill->paging.place = GB_ORIGIN_PLACE_NONE;
-        gb_origin_queue_release(&fill->at->queue);
+    if (fill->paging.slot == GB_ORIGIN_SLOT_HELD) {
+        fill->paging.slot = GB_ORIGIN_SLOT_NONE;
+        gb_origin_queue_release(&fill->home->queue);
     }
 }
 
 /* Matches the fill's response against the `len` bytes of a representation from `first` on, or fewer
  * at its end. */
-static enum gb_origin_answer match_range(const struct gb_origin_fill *fill,
-                                         struct gb_origin_representation of, uint64_t first,
-                                         uint64_t len)
+static enum gb_origin_match_result match_range(const struct gb_origin_fill *fill,
+                                               struct gb_origin_representation of, uint64_t first,
+                                               uint64_t len)
 {
     const struct gb_origin_part part = {of, first, gb_min(first + len, of.size),
                                         fill->request.lines};
@@ -158,7 +158,7 @@ static bool begin_page(struct gb_origin_fill *fill)
         return false;
     }
     gb_origin_store_begin(fill);
-    gb_origin_fill_tell_head(fill);
+    gb_origin_fill_publish_head(fill);
     return true;
 }
 
@@ -176,13 +176,13 @@ static enum gb_origin_paging_verdict on_page_head(struct gb_origin_fill *fill)
 {
     struct gb_origin_paging *paging = &fill->paging;
     const uint64_t first = paging->page * paging->record.page_bytes;
-    paging->answer = match_range(fill, gb_origin_match_kept(&fill->request.old, 0), first,
-                                 paging->record.page_bytes);
+    paging->match = match_range(fill, gb_origin_match_kept(&fill->request.old, 0), first,
+                                paging->record.page_bytes);
     /* Cutting a page from a 200 costs all bytes before it, so read-ahead accepts only page 0. */
-    if (paging->answer == GB_ORIGIN_ANSWER_WHOLE &&
+    if (paging->match == GB_ORIGIN_MATCH_WHOLE &&
         first <= (paging->need == GB_ORIGIN_NEED_LATER ? 0 : GB_ORIGIN_SKIP_MAX_BYTES)) {
         paging->skip = first;
-    } else if (paging->answer != GB_ORIGIN_ANSWER_PART) {
+    } else if (paging->match != GB_ORIGIN_MATCH_PART) {
         return GB_ORIGIN_PAGING_ABORT;
     }
     /* The record may be public while this page's own headers restrict it to one client. */
@@ -190,10 +190,10 @@ static enum gb_origin_paging_verdict on_page_head(struct gb_origin_fill *fill)
         fill->storing = GB_ORIGIN_STORING_FORBIDDEN;
     }
     if (!begin_page(fill)) {
-        paging->answer = GB_ORIGIN_ANSWER_ERROR;
+        paging->match = GB_ORIGIN_MATCH_ERROR;
         return GB_ORIGIN_PAGING_ABORT;
     }
-    return GB_ORIGIN_PAGING_TAKEN;
+    return GB_ORIGIN_PAGING_HANDLED;
 }
 
 /* ---- records ------------------------------------------------------------------------------- */
@@ -218,9 +218,9 @@ static bool shows_ranges(const struct gb_origin_fill *fill)
     switch (fill->paging.role) {
     case GB_ORIGIN_ROLE_PROBE:
         return match_range(fill, representation_of(fill), fill->paging.page * page_bytes,
-                           page_bytes) == GB_ORIGIN_ANSWER_PART;
+                           page_bytes) == GB_ORIGIN_MATCH_PART;
     case GB_ORIGIN_ROLE_CHECK:
-        return match_range(fill, representation_of(fill), 0, 1) == GB_ORIGIN_ANSWER_PART;
+        return match_range(fill, representation_of(fill), 0, 1) == GB_ORIGIN_MATCH_PART;
     default: /* the client's own range, which the origin may have compressed separately */
         return fill->request.range == GB_ORIGIN_RANGE_PLAIN &&
                gb_origin_match_encoding(head->lines).len == 0;
@@ -236,8 +236,8 @@ static bool may_page(const struct gb_origin_fill *fill, struct gb_origin_represe
     return (head->cache.status == 200 || head->cache.status == 206) && !head->bad &&
            !gb_origin_is_unstored(fill) && object.etag.len > 0 && object.etag.at[0] == '"' &&
            object.size > options->page_bytes && object.size <= options->paged_object_bytes &&
-           fill->request.base.len + GB_ORIGIN_KEY_MORE <= GOBLIN_KEY_MAX && may_store_whole(fill) &&
-           (!head->varies || object.variant.len > 0);
+           fill->request.base.len + GB_ORIGIN_SUFFIX_MAX <= GOBLIN_KEY_MAX &&
+           may_store_whole(fill) && (!head->varies || object.variant.len > 0);
 }
 
 /* Returns the id for a new record, or 0 if out of memory. Concurrent fills of one representation
@@ -274,8 +274,8 @@ static struct gb_origin_record choose_record(const struct gb_origin_fill *fill)
     }
     if (fill->paging.role == GB_ORIGIN_ROLE_CHECK && old->record.page_bytes == page_bytes &&
         gb_http_text_equal(old->variant, object.variant)) {
-        enum gb_origin_answer result = match_range(fill, gb_origin_match_kept(old, 0), 0, 1);
-        if (result == GB_ORIGIN_ANSWER_PART || result == GB_ORIGIN_ANSWER_WHOLE) {
+        enum gb_origin_match_result result = match_range(fill, gb_origin_match_kept(old, 0), 0, 1);
+        if (result == GB_ORIGIN_MATCH_PART || result == GB_ORIGIN_MATCH_WHOLE) {
             return old->record;
         }
     }
@@ -289,15 +289,15 @@ static struct gb_origin_fill *clone_fill(const struct gb_origin_fill *from,
                                          const struct gb_origin_fetch_args *args)
 {
     struct gb_origin_fill *fill = NULL;
-    if (gb_origin_fill_create(&fill, from->at, args) < 0) {
+    if (gb_origin_fill_create(&fill, from->home, args) < 0) {
         return NULL;
     }
     fill->response.len = from->response.len;
     memcpy(fill->response.bytes, from->response.bytes, from->response.len);
     fill->request.sent_s = from->request.sent_s;
     fill->audience.access = GB_ORIGIN_ACCESS_ALL;
-    gb_origin_fill_read(fill, &fill->head, from->head.cache.status,
-                        (struct gb_http_text){fill->response.bytes, fill->response.len});
+    gb_origin_fill_parse_head(fill, &fill->head, from->head.cache.status,
+                              (struct gb_http_text){fill->response.bytes, fill->response.len});
     gb_origin_enter_table(fill);
     return fill;
 }
@@ -308,16 +308,16 @@ static void store_record(struct gb_origin_fill *fill, struct gb_origin_record re
     GB_DEV_ASSERT(record.id != 0 && fill->paging.role != GB_ORIGIN_ROLE_PAGE);
     if (fill->head.cache.status == 206) {
         gb_origin_fill_omit_lines(fill, gb_origin_head_is_checksum);
-        gb_origin_fill_take_as_whole(fill);
+        gb_origin_fill_treat_as_whole(fill);
     }
     fill->paging.role = GB_ORIGIN_ROLE_RECORD;
     fill->paging.record = record;
     fill->head.length = 0;
     gb_origin_store_begin(fill);
-    gb_origin_fill_tell_head(fill);
+    gb_origin_fill_publish_head(fill);
     /* Without a transfer, libcurl will not report an end. */
     if (fill->transfer.easy == NULL) {
-        gb_origin_fill_done(fill, CURLE_OK);
+        gb_origin_fill_transfer_done(fill, CURLE_OK);
     }
 }
 
@@ -339,14 +339,14 @@ static void store_record_separately(struct gb_origin_fill *from, struct gb_origi
         return;
     }
     if (gb_origin_is_doomed(from) ||
-        (fill->head.varies && !gb_origin_fill_select(fill, &fill->head))) {
-        gb_origin_fill_end(fill, -ECANCELED);
+        (fill->head.varies && !gb_origin_fill_select_variant(fill, &fill->head))) {
+        gb_origin_fill_abort(fill, -ECANCELED);
         return;
     }
     store_record(fill, record);
 }
 
-bool gb_origin_has_left_record(const struct gb_origin_follower *follower)
+bool gb_origin_created_record(const struct gb_origin_follower *follower)
 {
     return follower->fill->paging.record.id != 0;
 }
@@ -369,18 +369,18 @@ static enum gb_origin_paging_verdict split_fill(struct gb_origin_fill *fill,
     }
     page->paging.record = record;
     if (!begin_page(page)) {
-        gb_origin_fill_end(page, -ENOMEM);
+        gb_origin_fill_abort(page, -ENOMEM);
         return GB_ORIGIN_PAGING_ABORT;
     }
     gb_origin_request_move(page, fill);
-    GB_DEV_ASSERT(page->paging.place == GB_ORIGIN_PLACE_NONE);
-    page->paging.place = fill->paging.place;
-    fill->paging.place = GB_ORIGIN_PLACE_NONE;
+    GB_DEV_ASSERT(page->paging.slot == GB_ORIGIN_SLOT_NONE);
+    page->paging.slot = fill->paging.slot;
+    fill->paging.slot = GB_ORIGIN_SLOT_NONE;
     store_record(fill, record);
-    return GB_ORIGIN_PAGING_TAKEN;
+    return GB_ORIGIN_PAGING_HANDLED;
 }
 
-enum gb_origin_paging_verdict gb_origin_paging_take_head(struct gb_origin_fill *fill)
+enum gb_origin_paging_verdict gb_origin_paging_on_head(struct gb_origin_fill *fill)
 {
     const enum gb_origin_role role = fill->paging.role;
     const int status = fill->head.cache.status;
@@ -403,7 +403,7 @@ enum gb_origin_paging_verdict gb_origin_paging_take_head(struct gb_origin_fill *
     /* A check has fetched only one byte, so there is no page to store. */
     if (role == GB_ORIGIN_ROLE_CHECK && status == 206) {
         store_record(fill, record);
-        return GB_ORIGIN_PAGING_TAKEN;
+        return GB_ORIGIN_PAGING_HANDLED;
     }
     /* The client's own range is not a page. Nor is an encoded body cut into pages: an origin that
      * compresses on the fly sends ranges that are not part of this body, so the pages of an encoded

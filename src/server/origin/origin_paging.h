@@ -16,17 +16,17 @@ struct gb_origin_fill;
 
 /* Counts the records of a key that pages did not match; too many suspend paging for the key.
  * Guarded by the table's lock. */
-struct gb_origin_paging_note {
+struct gb_origin_mismatches {
     uint64_t hash;
     /* When the count expires. */
     int64_t until_ms;
-    unsigned doubts;
-    uint64_t doubted_version; /* store version of the last record counted; each counts once */
+    unsigned count;
+    uint64_t last_version; /* store version of the last record counted; each counts once */
 };
 
-enum gb_origin_place {
-    GB_ORIGIN_PLACE_NONE,
-    GB_ORIGIN_PLACE_HELD, /* the fill holds a slot of the loop's queue (origin_queue.h) */
+enum gb_origin_slot {
+    GB_ORIGIN_SLOT_NONE,
+    GB_ORIGIN_SLOT_HELD, /* the fill holds a slot of the loop's queue (origin_queue.h) */
 };
 
 /* A fill's paging state. Followers may read `role`, `record` and `match` once the outcome has been
@@ -37,9 +37,9 @@ struct gb_origin_paging {
     struct gb_origin_record record;
     uint64_t page;
     enum gb_origin_need need;
-    enum gb_origin_answer answer; /* how the response to a page request matched */
+    enum gb_origin_match_result match; /* how the response to a page request matched */
     uint64_t skip; /* bytes of a 200 response still to discard before the page begins */
-    enum gb_origin_place place;
+    enum gb_origin_slot slot;
 };
 
 /* Initializes the paging state before the fill starts, and takes a slot in the queue for a page or
@@ -50,14 +50,14 @@ int gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_fe
 void gb_origin_paging_release(struct gb_origin_fill *fill);
 
 enum gb_origin_paging_verdict {
-    GB_ORIGIN_PAGING_PLAIN, /* the caller handles the response like any other */
-    GB_ORIGIN_PAGING_TAKEN, /* already published; the transfer may have moved to another fill */
+    GB_ORIGIN_PAGING_PLAIN,   /* the caller handles the response like any other */
+    GB_ORIGIN_PAGING_HANDLED, /* already published; the transfer may have moved to another fill */
     GB_ORIGIN_PAGING_ABORT,
 };
 
 /* Decides from the response's headers whether it supplies a page or a record, and starts storing
  * those. The caller holds a reference to the fill. */
-enum gb_origin_paging_verdict gb_origin_paging_take_head(struct gb_origin_fill *fill);
+enum gb_origin_paging_verdict gb_origin_paging_on_head(struct gb_origin_fill *fill);
 
 /* If the fill is for a page: reports that the store did not take it, which pauses read-ahead. */
 void gb_origin_paging_note_unstored(struct gb_origin_fill *fill);

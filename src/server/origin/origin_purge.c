@@ -158,7 +158,7 @@ int gb_origin_purge(struct gb_origin *origin, struct gb_loop *loop,
     if (home == NULL) {
         return GOBLIN_ECLOSED;
     }
-    struct purge_state *state = malloc(sizeof(*state) + purge->key.len + GB_ORIGIN_KEY_MORE);
+    struct purge_state *state = malloc(sizeof(*state) + purge->key.len + GB_ORIGIN_SUFFIX_MAX);
     if (state == NULL) {
         return -ENOMEM;
     }

@@ -11,25 +11,25 @@
 
 static bool is_empty(const struct gb_origin_queue *queue)
 {
-    return queue->ends.next == &queue->ends;
+    return queue->waiters.next == &queue->waiters;
 }
 
 /* Returns whether spare memory covers one more fetch, after those of the woken tickets. */
 static bool has_spare_slot(const struct gb_origin_queue *queue)
 {
     return gb_limits_spare(queue->loop->limits, GB_LIMITS_FOR_COPY) >=
-           (uint64_t)(queue->called + 1) * GB_ORIGIN_QUEUE_FETCH_BYTES;
+           (uint64_t)(queue->woken + 1) * GB_ORIGIN_QUEUE_FETCH_BYTES;
 }
 
 static bool has_slot(const struct gb_origin_queue *queue)
 {
-    return queue->running + queue->called < queue->guaranteed || has_spare_slot(queue);
+    return queue->running + queue->woken < queue->guaranteed || has_spare_slot(queue);
 }
 
 /* Schedules the next tick if tickets are waiting or slots are reserved. */
 static void arm_tick(struct gb_origin_queue *queue)
 {
-    if (!gb_wheel_is_armed(&queue->tick) && (!is_empty(queue) || queue->called > 0)) {
+    if (!gb_wheel_is_armed(&queue->tick) && (!is_empty(queue) || queue->woken > 0)) {
         gb_loop_arm(queue->loop, &queue->tick, queue->loop->now_ms + GB_WHEEL_TICK_MS);
     }
 }
@@ -38,10 +38,10 @@ static void arm_tick(struct gb_origin_queue *queue)
 static void wake_waiters(struct gb_origin_queue *queue)
 {
     while (!is_empty(queue) && has_slot(queue)) {
-        struct gb_origin_ticket *ticket = queue->ends.next;
+        struct gb_origin_ticket *ticket = queue->waiters.next;
         gb_origin_queue_cancel(ticket);
-        ticket->called_until_ms = queue->loop->now_ms + WAKE_VALID_MS;
-        queue->called++;
+        ticket->admit_until_ms = queue->loop->now_ms + WAKE_VALID_MS;
+        queue->woken++;
         ticket->wake(ticket->arg);
     }
     arm_tick(queue);
@@ -51,7 +51,7 @@ static void wake_waiters(struct gb_origin_queue *queue)
 static void on_tick(struct gb_deadline *tick)
 {
     struct gb_origin_queue *queue = (void *)((char *)tick - offsetof(struct gb_origin_queue, tick));
-    queue->called = 0;
+    queue->woken = 0;
     wake_waiters(queue);
 }
 
@@ -59,7 +59,7 @@ void gb_origin_queue_init(struct gb_origin_queue *queue, struct gb_loop *loop, u
 {
     *queue = (struct gb_origin_queue){
         .loop = loop,
-        .ends = {.next = &queue->ends, .prev = &queue->ends},
+        .waiters = {.next = &queue->waiters, .prev = &queue->waiters},
         .tick = {.fire = on_tick},
         .guaranteed = (unsigned)gb_max(GUARANTEED_LOOP_MIN, GUARANTEED_TOTAL / loops),
     };
@@ -69,7 +69,7 @@ void gb_origin_queue_fini(struct gb_origin_queue *queue)
 {
     GB_ASSERT(is_empty(queue));
     GB_DEV_ASSERT(queue->running == 0);
-    queue->called = 0;
+    queue->woken = 0;
     gb_wheel_drop(&queue->loop->wheel, &queue->tick);
 }
 
@@ -80,20 +80,20 @@ static bool admit_or_enqueue(struct gb_origin_queue *queue, struct gb_origin_tic
         return is_empty(queue) && has_spare_slot(queue);
     }
     /* A ticket that was woken recently goes first, even if a tick has dropped its reservation. */
-    if (queue->loop->now_ms < ticket->called_until_ms) {
+    if (queue->loop->now_ms < ticket->admit_until_ms) {
         GB_DEV_ASSERT(ticket->next == NULL);
-        ticket->called_until_ms = 0;
-        queue->called -= queue->called > 0;
+        ticket->admit_until_ms = 0;
+        queue->woken -= queue->woken > 0;
         return true;
     }
     if (is_empty(queue) && has_slot(queue)) {
         return true;
     }
     if (ticket->next == NULL) {
-        ticket->next = &queue->ends;
-        ticket->prev = queue->ends.prev;
+        ticket->next = &queue->waiters;
+        ticket->prev = queue->waiters.prev;
         ticket->prev->next = ticket;
-        queue->ends.prev = ticket;
+        queue->waiters.prev = ticket;
         arm_tick(queue);
     }
     return false;

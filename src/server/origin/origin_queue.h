@@ -22,19 +22,19 @@
 struct gb_origin_ticket {
     struct gb_origin_ticket *next; /* NULL: the request is not waiting */
     struct gb_origin_ticket *prev;
-    int64_t called_until_ms; /* after a wake, it may bypass the queue until this time */
+    int64_t admit_until_ms;  /* after a wake, it may bypass the queue until this time */
     void (*wake)(void *arg); /* must not call the queue's functions */
     void *arg;
 };
 
 struct gb_origin_queue {
     struct gb_loop *loop;
-    struct gb_origin_ticket ends; /* the sentinel of a circular list */
-    struct gb_deadline tick;      /* polls for memory that other code has freed */
+    struct gb_origin_ticket waiters; /* the sentinel of a circular list */
+    struct gb_deadline tick;         /* polls for memory that other code has freed */
     /* How many slots are granted even without spare memory. */
     unsigned guaranteed;
     unsigned running;
-    unsigned called; /* tickets woken since the last tick that have not taken a slot yet */
+    unsigned woken; /* tickets woken since the last tick that have not taken a slot yet */
 };
 
 void gb_origin_queue_init(struct gb_origin_queue *queue, struct gb_loop *loop, unsigned loops);

@@ -35,9 +35,9 @@ struct gb_origin_reports {
 
 /* How far a fill's request has got, and libcurl's error text if it failed. */
 struct gb_origin_attempt {
-    bool once;  /* the request is unsafe, so it must not be sent twice */
-    bool sent;  /* the request may have reached the origin */
-    bool plain; /* a GET without a body that was not retried: its handle may be reused */
+    bool no_retry; /* the request is unsafe, so it must not be sent twice */
+    bool sent;     /* the request may have reached the origin */
+    bool reusable; /* a GET without a body that was not retried: its handle may be reused */
     /* The response's socket, once libcurl has stopped polling it; otherwise CURL_SOCKET_BAD. */
     curl_socket_t socket;
     char error[CURL_ERROR_SIZE];

@@ -108,22 +108,22 @@ static size_t on_read_body(char *to, size_t size, size_t count, void *arg)
 {
     struct gb_origin_fill *fill = arg;
     struct gb_origin_body *body = &fill->transfer.body;
-    GB_DEV_ASSERT(body->at <= body->len && body->len <= body->capacity);
-    size_t len = gb_min(size * count, body->len - body->at);
+    GB_DEV_ASSERT(body->offset <= body->len && body->len <= body->capacity);
+    size_t len = gb_min(size * count, body->len - body->offset);
     if (len == 0 && !body->ended) {
         body->starved = true;
         /* The delay is due to the client, so stop the origin's timeout. */
         gb_wheel_drop(&fill->loop->wheel, &fill->transfer.deadline);
         return CURL_READFUNC_PAUSE;
     }
-    memcpy(to, body->bytes + body->at, len);
-    body->at += len;
-    gb_origin_fill_progress(fill);
+    memcpy(to, body->bytes + body->offset, len);
+    body->offset += len;
+    gb_origin_fill_reset_timeout(fill);
     /* The buffer is empty again: wake the client to refill it. */
-    if (body->at == body->len) {
-        body->at = body->len = 0;
+    if (body->offset == body->len) {
+        body->offset = body->len = 0;
         (void)pthread_mutex_lock(&fill->lock);
-        gb_origin_wake_locked(fill);
+        gb_origin_wake_followers_locked(fill);
         (void)pthread_mutex_unlock(&fill->lock);
     }
     return len;
@@ -155,7 +155,7 @@ static void resume_upload(struct gb_origin_fill *fill)
 {
     if (fill->transfer.body.starved && fill->transfer.easy != NULL) {
         fill->transfer.body.starved = false;
-        gb_origin_fill_progress(fill);
+        gb_origin_fill_reset_timeout(fill);
         (void)curl_easy_pause(fill->transfer.easy, CURLPAUSE_CONT);
     }
 }
@@ -180,7 +180,7 @@ size_t gb_origin_send(struct gb_origin_follower *follower, const void *data, siz
     gb_origin_s3_note_body(fill, data, len);
     if (len == 0) {
         (void)pthread_mutex_lock(&fill->lock);
-        follower->waits = true;
+        follower->wants_wake = true;
         (void)pthread_mutex_unlock(&fill->lock);
     }
     resume_upload(fill);
@@ -216,23 +216,23 @@ static int before_sending(void *arg, char *peer, char *local, int peer_port, int
     handle->local_port = local_port;
     if (attempt->sent) {
         long sent_bytes = 1;
-        attempt->plain = false;
+        attempt->reusable = false;
         (void)curl_easy_getinfo(handle->easy, CURLINFO_REQUEST_SIZE, &sent_bytes);
-        if (sent_bytes > 0 && attempt->once) {
+        if (sent_bytes > 0 && attempt->no_retry) {
             return CURL_PREREQFUNC_ABORT;
         }
     }
     /* Restart only once, and not if an earlier attempt may have consumed part of the body. */
     bool may_restart = handle->connection == GB_ORIGIN_CONNECTION_ANY &&
                        (!attempt->sent || fill->transfer.body.bytes == NULL);
-    if (may_restart && gb_origin_loop_is_dead(fill->at, local_port)) {
+    if (may_restart && gb_origin_loop_is_dead(fill->home, local_port)) {
         handle->connection = GB_ORIGIN_CONNECTION_DEAD;
-        attempt->plain = false;
+        attempt->reusable = false;
         return CURL_PREREQFUNC_ABORT;
     }
     attempt->sent = true;
-    if (attempt->once) {
-        gb_origin_fill_progress(fill); /* a write may have a longer timeout from now on */
+    if (attempt->no_retry) {
+        gb_origin_fill_reset_timeout(fill); /* a write may have a longer timeout from now on */
     }
     return CURL_PREREQFUNC_OK;
 }
@@ -311,7 +311,7 @@ const char *gb_origin_method(const struct gb_origin_fetch_args *args)
 /* Assigns a spare or new handle to the fill. Returns its easy handle, or NULL if out of memory. */
 static CURL *acquire_handle(struct gb_origin_fill *fill)
 {
-    struct gb_origin_loop *home = fill->at;
+    struct gb_origin_loop *home = fill->home;
     struct gb_origin_handle *handle = NULL;
     if (home->spare.count > 0) {
         handle = home->spare.handles[--home->spare.count];
@@ -336,9 +336,9 @@ int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origi
     if (rc < 0) {
         return rc;
     }
-    fill->transfer.attempt.once = args->unsafe;
+    fill->transfer.attempt.no_retry = args->unsafe;
     fill->transfer.attempt.socket = CURL_SOCKET_BAD;
-    fill->transfer.attempt.plain = args->method == NULL && args->role != GB_ORIGIN_ROLE_HEAD;
+    fill->transfer.attempt.reusable = args->method == NULL && args->role != GB_ORIGIN_ROLE_HEAD;
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FORBID_REUSE,
                            (long)(args->afterwards == GB_ORIGIN_CLOSE_CONNECTION));
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_HTTPHEADER, fill->transfer.fields);
@@ -355,12 +355,12 @@ int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origi
 
 void gb_origin_request_close(struct gb_origin_fill *fill)
 {
-    struct gb_origin_spare_handles *spare = &fill->at->spare;
+    struct gb_origin_spare_handles *spare = &fill->home->spare;
     struct gb_origin_handle *handle = gb_origin_loop_handle(fill->transfer.easy);
     GB_DEV_ASSERT(handle->fill == fill);
-    (void)curl_multi_remove_handle(fill->at->multi, fill->transfer.easy);
+    (void)curl_multi_remove_handle(fill->home->multi, fill->transfer.easy);
     /* Reuse the handle only after a plain GET that completed. */
-    if (fill->transfer.attempt.plain && fill->window.flow == GB_ORIGIN_FLOW_COMPLETE &&
+    if (fill->transfer.attempt.reusable && fill->window.flow == GB_ORIGIN_FLOW_COMPLETE &&
         spare->count < sizeof(spare->handles) / sizeof(struct gb_origin_handle *)) {
         handle->fill = NULL;
         spare->handles[spare->count++] = handle;
@@ -368,7 +368,7 @@ void gb_origin_request_close(struct gb_origin_fill *fill)
         gb_origin_loop_destroy_handle(handle);
     }
     fill->transfer.easy = NULL;
-    gb_origin_loop_watch_idle(fill->at, fill->transfer.attempt.socket);
+    gb_origin_loop_watch_idle(fill->home, fill->transfer.attempt.socket);
 }
 
 void gb_origin_request_move(struct gb_origin_fill *to, struct gb_origin_fill *from)
@@ -381,5 +381,5 @@ void gb_origin_request_move(struct gb_origin_fill *to, struct gb_origin_fill *fr
     from->transfer.easy = NULL;
     from->transfer.fields = NULL;
     gb_origin_loop_handle(to->transfer.easy)->fill = to;
-    gb_origin_fill_progress(to);
+    gb_origin_fill_reset_timeout(to);
 }

@@ -120,8 +120,8 @@ static void update_record(const char *dir, const struct record *record, struct g
     }
 }
 
-int gb_origin_source_settle(struct gb_origin *origin, const char *const *dirs, size_t dir_count,
-                            struct gb_log *log)
+int gb_origin_source_init(struct gb_origin *origin, const char *const *dirs, size_t dir_count,
+                          struct gb_log *log)
 {
     const char *moved_from = origin->options.moved_from;
     uint64_t url = 0;

@@ -26,8 +26,8 @@ struct gb_origin_source {
  * Threads: before the loops run.
  * Blocks: on the disk.
  * Errors: -ENOMEM. */
-int gb_origin_source_settle(struct gb_origin *origin, const char *const *dirs, size_t dir_count,
-                            struct gb_log *log);
+int gb_origin_source_init(struct gb_origin *origin, const char *const *dirs, size_t dir_count,
+                          struct gb_log *log);
 
 /* Returns whether a stored response came from this origin. */
 bool gb_origin_source_owns(const struct gb_origin *origin, const struct gb_origin_kept *kept);

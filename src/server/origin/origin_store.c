@@ -44,8 +44,8 @@ static void stop_storing(struct gb_origin_fill *fill)
     (void)pthread_mutex_lock(&fill->lock);
     fill->window.mode = GB_ORIGIN_MODE_PASS;
     fill->window.result = GB_ORIGIN_STORE_NEVER;
-    gb_origin_wake_locked(fill);
-    gb_origin_fill_poke_locked(fill); /* followers now free the window's space */
+    gb_origin_wake_followers_locked(fill);
+    gb_origin_fill_wake_home_locked(fill); /* followers now free the window's space */
     (void)pthread_mutex_unlock(&fill->lock);
 }
 
@@ -84,7 +84,7 @@ static void on_store_result(struct gb_origin_fill *fill, int result, uint64_t ve
     bool readable = !outgrown || fill->object.pin != NULL || stored_version(fill) == version;
     (void)pthread_mutex_lock(&fill->lock);
     fill->window.result = readable ? GB_ORIGIN_STORE_DONE : GB_ORIGIN_STORE_NEVER;
-    gb_origin_wake_locked(fill);
+    gb_origin_wake_followers_locked(fill);
     (void)pthread_mutex_unlock(&fill->lock);
     gb_origin_update(fill);
 }
@@ -96,7 +96,7 @@ static struct goblin_put_options put_options(const struct gb_origin_fill *fill)
     struct goblin_put_options options = {
         .meta = {fill->object.meta, fill->object.meta_len},
         .expires_ms = fill->object.expires_ms,
-        .flags = fill->object.kept_len > GOBLIN_META_MAX ? GB_ORIGIN_HEAD_APART : 0,
+        .flags = fill->object.full_meta_len > GOBLIN_META_MAX ? GB_ORIGIN_HEAD_APART : 0,
     };
     /* With --origin, clients can put the key themselves. Such an object is newer than a response
      * that was requested earlier, so the fill must not overwrite it. */
@@ -149,7 +149,7 @@ static void on_stream_gone(struct gb_stream *stream)
     GB_DEV_ASSERT(fill->stream.state != GB_ORIGIN_STREAM_NONE);
     (void)pthread_mutex_lock(&fill->lock);
     fill->window.writing = 0;
-    gb_origin_fill_poke_locked(fill);
+    gb_origin_fill_wake_home_locked(fill);
     (void)pthread_mutex_unlock(&fill->lock);
     gb_origin_free_backlog(fill->loop, fill->stream.backlog);
     fill->stream.backlog = NULL;
@@ -187,11 +187,11 @@ static void on_stream_done(struct gb_stream *stream)
         stop_storing(fill);
         abort_stream(fill);
     } else {
-        gb_origin_hand_backlog(fill, fill->stream.backlog);
+        gb_origin_deliver_backlog(fill, fill->stream.backlog);
         fill->stream.backlog = NULL;
         gb_origin_store_pump(fill);
     }
-    gb_origin_fill_go_on(fill);
+    gb_origin_fill_resume(fill);
     gb_origin_unref(fill, loop);
 }
 
@@ -257,7 +257,7 @@ static bool read_stream(struct gb_origin_fill *fill)
     GB_DEV_ASSERT(fill->stream.state == GB_ORIGIN_STREAM_IDLE && fill->stream.backlog == NULL);
     struct gb_limits *limits = fill->loop->limits;
     uint64_t position = 0;
-    if (!gb_origin_next_laggard(fill, &position)) {
+    if (!gb_origin_next_slow_follower(fill, &position)) {
         return false;
     }
     size_t len = (size_t)gb_min(fill->window.stored - position, BACKLOG_BYTES);
@@ -302,7 +302,7 @@ static void end_stream(struct gb_origin_fill *fill)
     }
     (void)pthread_mutex_lock(&fill->lock);
     bool followed = fill->audience.followers != NULL;
-    gb_origin_wake_locked(fill); /* they may wait in gb_origin_is_finished */
+    gb_origin_wake_followers_locked(fill); /* they may wait in gb_origin_is_finished */
     (void)pthread_mutex_unlock(&fill->lock);
     if (followed) {
         (void)read_stream(fill);
@@ -321,7 +321,7 @@ static void pump_stream(struct gb_origin_fill *fill)
         return;
     }
     /* Write once enough bytes have collected, or when the transfer is paused or complete. */
-    bool write_due = unwritten >= GB_ORIGIN_PIECE_BYTES ||
+    bool write_due = unwritten >= GB_ORIGIN_FLUSH_BYTES ||
                      (unwritten > 0 && fill->window.flow != GB_ORIGIN_FLOW_RUNNING);
     if (fill->window.flow == GB_ORIGIN_FLOW_COMPLETE && !write_due) {
         end_stream(fill);
@@ -332,7 +332,7 @@ static void pump_stream(struct gb_origin_fill *fill)
     }
 }
 
-void gb_origin_store_attend(struct gb_origin_fill *fill)
+void gb_origin_store_serve_followers(struct gb_origin_fill *fill)
 {
     if (fill->window.mode == GB_ORIGIN_MODE_STREAM && fill->stream.state != GB_ORIGIN_STREAM_NONE) {
         gb_origin_store_pump(fill);
@@ -347,7 +347,7 @@ void gb_origin_store_pump(struct gb_origin_fill *fill)
         doom_fill(fill);
         /* Keep the stream until all followers have caught up with the window. Nothing more is
          * written, so the origin waits meanwhile. */
-        if (fill->stream.state != GB_ORIGIN_STREAM_NONE && gb_origin_has_laggard(fill)) {
+        if (fill->stream.state != GB_ORIGIN_STREAM_NONE && gb_origin_has_slow_follower(fill)) {
             if (fill->stream.state == GB_ORIGIN_STREAM_IDLE) {
                 (void)read_stream(fill);
             }
@@ -363,7 +363,7 @@ void gb_origin_store_pump(struct gb_origin_fill *fill)
     case GB_ORIGIN_MODE_PASS:
         gb_origin_store_maybe_finish(fill);
         break;
-    case GB_ORIGIN_MODE_GATHER:
+    case GB_ORIGIN_MODE_BUFFER:
         if (fill->window.flow == GB_ORIGIN_FLOW_COMPLETE) {
             put_whole(fill);
         } else if (fill->window.flow == GB_ORIGIN_FLOW_PAUSED &&
@@ -401,7 +401,7 @@ void gb_origin_store_abort(struct gb_origin_fill *fill)
  * or out of memory. */
 static bool choose_key(struct gb_origin_fill *fill)
 {
-    fill->object.key = malloc(fill->request.base.len + GB_ORIGIN_KEY_MORE);
+    fill->object.key = malloc(fill->request.base.len + GB_ORIGIN_SUFFIX_MAX);
     if (fill->object.key == NULL) {
         return false;
     }
@@ -436,12 +436,13 @@ static bool prepare_to_store(struct gb_origin_fill *fill)
                      fill->request.old.cache.status < 500;
     return !gb_origin_is_unstored(fill) && fits && !displaces &&
            gb_origin_head_may_keep(head, &fill->request.control) && choose_key(fill) &&
-           gb_origin_describe(fill, head);
+           gb_origin_build_meta(fill, head);
 }
 
 void gb_origin_store_begin(struct gb_origin_fill *fill)
 {
-    GB_DEV_ASSERT(fill->storing != GB_ORIGIN_STORING_CHOSEN && fill->outcome == GB_ORIGIN_ASKING);
+    GB_DEV_ASSERT(fill->storing != GB_ORIGIN_STORING_CHOSEN &&
+                  fill->outcome == GB_ORIGIN_REQUESTING);
     bool streams =
         fill->head.length != GB_ORIGIN_HEAD_LENGTH_UNKNOWN && fill->head.length > fill->window.size;
     if (!prepare_to_store(fill) ||

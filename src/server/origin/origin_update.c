@@ -23,29 +23,29 @@ static struct gb_http_text variant_of(const struct gb_origin_fill *fill)
                                  fill->response.variant.len};
 }
 
-bool gb_origin_describe(struct gb_origin_fill *fill, const struct gb_origin_head *head)
+bool gb_origin_build_meta(struct gb_origin_fill *fill, const struct gb_origin_head *head)
 {
-    GB_DEV_ASSERT(fill->object.kept == NULL);
+    GB_DEV_ASSERT(fill->object.full_meta == NULL);
     struct gb_http_meta_writer writer;
     size_t size = head->lines.len + (GB_ORIGIN_KEPT_MAX - GB_ORIGIN_HEAD_MAX);
-    fill->object.kept = malloc(size);
-    if (fill->object.kept == NULL) {
+    fill->object.full_meta = malloc(size);
+    if (fill->object.full_meta == NULL) {
         return false;
     }
     /* First the full metadata, with all headers. */
-    gb_http_meta_begin(&writer, fill->object.kept, size);
+    gb_http_meta_begin(&writer, fill->object.full_meta, size);
     const uint64_t source = fill->origin->source.number;
     bool fits = gb_origin_kept_write(head, variant_of(fill), true, &writer) &&
                 gb_origin_kept_write_source(source, &writer) &&
                 gb_origin_kept_write_pages(&fill->paging.record, &writer);
-    fill->object.kept_len = writer.len;
+    fill->object.full_meta_len = writer.len;
     fill->object.expires_ms = (gb_origin_head_birth_s(head) + gb_origin_head_kept_s(head)) * 1000;
     /* Then the metadata for the put. It omits the headers if they do not fit; put_head then stores
      * the full metadata separately. */
     gb_http_meta_begin(&writer, fill->object.meta, sizeof(fill->object.meta));
     fits = fits &&
-           gb_origin_kept_write(head, variant_of(fill), fill->object.kept_len <= GOBLIN_META_MAX,
-                                &writer) &&
+           gb_origin_kept_write(head, variant_of(fill),
+                                fill->object.full_meta_len <= GOBLIN_META_MAX, &writer) &&
            gb_origin_kept_write_source(source, &writer) &&
            gb_origin_kept_write_pages(&fill->paging.record, &writer);
     fill->object.meta_len = writer.len;
@@ -60,7 +60,7 @@ void gb_origin_update_purged(void *arg, int result)
     (void)result;
     GB_DEV_ASSERT(fill->purges > 0);
     if (--fill->purges == 0) {
-        gb_origin_fill_tell(fill);
+        gb_origin_fill_publish(fill);
     }
     gb_origin_unref(fill, fill->loop);
 }
@@ -83,7 +83,7 @@ void gb_origin_drop_old(struct gb_origin_fill *fill)
     if (fill->paging.role == GB_ORIGIN_ROLE_PAGE ||
         (fill->request.old.record.id != 0 && fill->head.cache.status >= 300 &&
          fill->head.cache.status != 304 &&
-         gb_origin_match_status(fill->head.cache.status) != GB_ORIGIN_ANSWER_OTHER_VERSION)) {
+         gb_origin_match_status(fill->head.cache.status) != GB_ORIGIN_MATCH_OTHER_VERSION)) {
         return;
     }
     /* A server error or a failed range or condition does not show that the stale response is
@@ -260,12 +260,12 @@ static bool submit_change(struct gb_origin_fill *fill)
  * whether the put is pending. */
 static bool put_head(struct gb_origin_fill *fill)
 {
-    gb_store_le64(fill->object.tie, fill->object.version);
+    gb_store_le64(fill->object.head_meta, fill->object.version);
     fill->object.change = (struct gb_change){
         .kind = GB_CHANGE_PUT,
         .key = {fill->object.key, gb_origin_head_key(fill->object.key, fill->object.key_len)},
-        .value = {fill->object.kept, fill->object.kept_len},
-        .options = {.meta = {fill->object.tie, sizeof(fill->object.tie)},
+        .value = {fill->object.full_meta, fill->object.full_meta_len},
+        .options = {.meta = {fill->object.head_meta, sizeof(fill->object.head_meta)},
                     .expires_ms = fill->object.expires_ms},
     };
     return submit_change(fill);
@@ -301,7 +301,7 @@ static bool edit_marker(struct gb_origin_fill *fill)
 static void purge_leftovers(struct gb_origin_fill *fill)
 {
     if (fill->object.displaced != 0 && fill->object.edit.result == GOBLIN_OK) {
-        unsigned char key[GOBLIN_KEY_MAX + GB_ORIGIN_KEY_MORE];
+        unsigned char key[GOBLIN_KEY_MAX + GB_ORIGIN_SUFFIX_MAX];
         memcpy(key, fill->request.base.data, fill->request.base.len);
         size_t len = gb_origin_variant_key(key, fill->request.base.len, &fill->object.displaced);
         gb_origin_update_purge(fill, (struct goblin_slice){key, len}, 0);
@@ -319,7 +319,7 @@ static bool begin_step(struct gb_origin_fill *fill)
     bool revalidated = fill->head.cache.status == 304;
     switch (fill->object.step) {
     case GB_ORIGIN_WRITE_HEAD:
-        return (fill->object.kept_len > GOBLIN_META_MAX || revalidated) && put_head(fill);
+        return (fill->object.full_meta_len > GOBLIN_META_MAX || revalidated) && put_head(fill);
     case GB_ORIGIN_WRITE_POINTER:
         return revalidated && fill->object.change.result == GOBLIN_OK && point_to_head(fill);
     default:
@@ -343,8 +343,8 @@ static void run_steps(struct gb_origin_fill *fill)
     fill->object.step = GB_ORIGIN_WRITE_NONE;
     if (fill->head.cache.status == 304) {
         gb_origin_leave_table(fill);
-        fill->outcome = GB_ORIGIN_SAME;
-        gb_origin_fill_tell(fill);
+        fill->outcome = GB_ORIGIN_REVALIDATED;
+        gb_origin_fill_publish(fill);
     }
     gb_origin_store_maybe_finish(fill);
 }
@@ -367,7 +367,7 @@ static bool varies_as_before(struct gb_origin_fill *fill, const struct gb_origin
     char before[GB_ORIGIN_VARY_MAX];
     int64_t len =
         gb_origin_head_join(fill->request.old.lines, GB_HTTP_TEXT("Vary"), before, sizeof(before));
-    return gb_origin_fill_select(fill, head) && len == (int64_t)fill->response.vary_len &&
+    return gb_origin_fill_select_variant(fill, head) && len == (int64_t)fill->response.vary_len &&
            gb_http_text_same_name(
                (struct gb_http_text){before, fill->response.vary_len},
                (struct gb_http_text){fill->response.vary, fill->response.vary_len});
@@ -402,25 +402,25 @@ static bool merge_headers(struct gb_origin_fill *fill)
         return false;
     }
     struct gb_origin_head head;
-    gb_origin_fill_read(fill, &head, fill->request.old.cache.status,
-                        (struct gb_http_text){lines, (size_t)len});
+    gb_origin_fill_parse_head(fill, &head, fill->request.old.cache.status,
+                              (struct gb_http_text){lines, (size_t)len});
     struct gb_cache_control request = fill->request.control;
     request.no_store = false; /* it concerns only this request's response, not the stored one */
-    fill->object.key = malloc(fill->request.key.len + GB_ORIGIN_KEY_MORE);
+    fill->object.key = malloc(fill->request.key.len + GB_ORIGIN_SUFFIX_MAX);
     if (fill->object.key == NULL) {
         return false;
     }
     memcpy(fill->object.key, fill->request.key.data, fill->request.key.len);
     fill->object.key_len = fill->request.key.len;
     fill->paging.record = fill->request.old.record;
-    gb_origin_fill_note_use(fill, &head);
+    gb_origin_fill_predict_sharing(fill, &head);
     return gb_origin_head_may_keep(&head, &request) && varies_as_before(fill, &head) &&
-           gb_origin_describe(fill, &head);
+           gb_origin_build_meta(fill, &head);
 }
 
-void gb_origin_renew(struct gb_origin_fill *fill)
+void gb_origin_apply_304(struct gb_origin_fill *fill)
 {
-    GB_DEV_ASSERT(gb_origin_is_renewal(fill) && fill->outcome == GB_ORIGIN_ASKING);
+    GB_DEV_ASSERT(gb_origin_is_revalidated(fill) && fill->outcome == GB_ORIGIN_REQUESTING);
     if (merge_headers(fill)) {
         gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_revalidated, 1);
         fill->object.version = fill->request.old_version;
@@ -429,7 +429,7 @@ void gb_origin_renew(struct gb_origin_fill *fill)
     }
     gb_origin_leave_table(fill);
     gb_origin_drop_old(fill);
-    fill->outcome = GB_ORIGIN_GONE;
-    gb_origin_fill_tell(fill);
+    fill->outcome = GB_ORIGIN_DISCARDED;
+    gb_origin_fill_publish(fill);
     gb_origin_store_maybe_finish(fill);
 }

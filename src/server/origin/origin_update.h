@@ -12,12 +12,12 @@ struct gb_origin_fill;
 
 /* Builds the metadata and the expiry of the response in fill->object. Returns false if the response
  * cannot be stored. */
-bool gb_origin_describe(struct gb_origin_fill *fill, const struct gb_origin_head *head);
+bool gb_origin_build_meta(struct gb_origin_fill *fill, const struct gb_origin_head *head);
 /* Writes the separate headers and the marker, where needed, after the response has been stored as
  * object.version. Then lets the fill finish. */
 void gb_origin_update(struct gb_origin_fill *fill);
 /* Updates the stored response with the headers of a 304, or discards it if that is not possible. */
-void gb_origin_renew(struct gb_origin_fill *fill);
+void gb_origin_apply_304(struct gb_origin_fill *fill);
 /* Deletes the stale response when the new one is not stored. Keeps it if the new response, such as
  * a server error, does not supersede it. */
 void gb_origin_drop_old(struct gb_origin_fill *fill);

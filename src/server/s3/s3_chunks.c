@@ -14,7 +14,7 @@
 
 #define MALFORMED ((struct gb_s3_error){400, "IncompleteBody", "a chunk is malformed or missing"})
 
-bool gb_s3_chunks_apply(struct gb_s3_chunks *chunks, const char *payload)
+bool gb_s3_chunks_detect(struct gb_s3_chunks *chunks, const char *payload)
 {
     chunks->has_trailer = strcmp(payload, STREAMING "-TRAILER") == 0;
     return chunks->has_trailer || strcmp(payload, STREAMING) == 0;

@@ -26,7 +26,7 @@ struct gb_s3_chunks {
 
 /* Returns whether `payload`, the value of x-amz-content-sha256, announces signed chunks. Sets
  * chunks->has_trailer. */
-bool gb_s3_chunks_apply(struct gb_s3_chunks *chunks, const char *payload);
+bool gb_s3_chunks_detect(struct gb_s3_chunks *chunks, const char *payload);
 
 /* Processes the first `len` bytes of a chunk; `ended` means that the body ends after them. Sets
  * *wanted to the length at which to call again. If that equals `len`, the chunk is complete,

@@ -41,7 +41,7 @@ static size_t match_domain(struct gb_http_text name, const char *text)
     }
     size_t start = name.len - domain.len;
     bool fits = (start == 0 || name.at[start - 1] == '.') &&
-                gb_http_text_same_letters(name.at + start, domain.at, domain.len);
+                gb_http_text_equal_nocase(name.at + start, domain.at, domain.len);
     return fits ? domain.len : 0;
 }
 

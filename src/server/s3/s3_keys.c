@@ -253,7 +253,7 @@ static int read_file(struct gb_s3_keys *keys, const char *path, struct goblin_er
         rc = add_profile(keys, &reader.profiles[i], &reader.defaults, error);
     }
     free(reader.profiles);
-    return rc < 0 ? gb_textfile_blame(&keys->file, rc, error) : GOBLIN_OK;
+    return rc < 0 ? gb_textfile_fail_at_line(&keys->file, rc, error) : GOBLIN_OK;
 }
 
 /* ---- the set ------------------------------------------------------------------------------- */

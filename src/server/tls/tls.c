@@ -118,7 +118,7 @@ int gb_tls_load(struct gb_tls **out, const struct gb_tls_options *options,
     if (rc >= 0) {
         rc = gnutls_priority_init(
             &tls->priorities,
-            options->newest_only ? GB_CERTS_PRIORITIES ":-VERS-TLS1.2" : GB_CERTS_PRIORITIES, NULL);
+            options->tls13_only ? GB_CERTS_PRIORITIES ":-VERS-TLS1.2" : GB_CERTS_PRIORITIES, NULL);
     }
     if (rc < 0) {
         rc = fail_with_gnutls(error, "TLS", rc);
@@ -307,7 +307,7 @@ void gb_tls_close(struct gb_tls_session *session)
     free(session);
 }
 
-int gb_tls_shake(struct gb_tls_session *session, const char **why)
+int gb_tls_handshake(struct gb_tls_session *session, const char **why)
 {
     if (!send_unsent(session)) {
         return errno == EAGAIN ? -EAGAIN : -ECONNRESET;
@@ -444,7 +444,7 @@ ssize_t gb_tls_send(struct gb_tls_session *session, const struct iovec *iov, siz
     return taken > 0 ? (ssize_t)taken : -1;
 }
 
-bool gb_tls_is_unsent(const struct gb_tls_session *session)
+bool gb_tls_has_unsent(const struct gb_tls_session *session)
 {
     return session->unsent_len > 0;
 }

@@ -32,7 +32,7 @@
 /* The policy for client certificates. */
 enum gb_tls_clients {
     GB_TLS_CLIENTS_ANY,      /* no certificate is requested */
-    GB_TLS_CLIENTS_ASKED,    /* a client may present none, but not an invalid one */
+    GB_TLS_CLIENTS_OPTIONAL, /* a client may present none, but not an invalid one */
     GB_TLS_CLIENTS_REQUIRED, /* a client must present a valid one */
 };
 
@@ -43,7 +43,7 @@ struct gb_tls_options {
     const char *ca_file; /* PEM file of the authorities for client certificates */
     const char *alpn;    /* the protocol offered by ALPN, a static string; NULL: none */
     bool alpn_optional;  /* also serve a client that offers only other protocols */
-    bool newest_only;    /* refuse TLS 1.2 */
+    bool tls13_only;     /* refuse TLS 1.2 */
     /* A secret of GB_TLS_TICKET_KEY_BYTES, which must outlive the context; NULL: sessions cannot be
      * resumed. */
     const unsigned char *ticket_key;
@@ -79,7 +79,7 @@ void gb_tls_close(struct gb_tls_session *session);
  * - -ECONNRESET: the client has disconnected.
  * - -EPROTO: the negotiation failed, and *why is a static text with the reason. A client that
  *   speaks TLS has been sent an alert. */
-int gb_tls_shake(struct gb_tls_session *session, const char **why);
+int gb_tls_handshake(struct gb_tls_session *session, const char **why);
 
 /* Reads decrypted bytes, like recv. Returns their number, 0 at the end of the input, or -1 with
  * errno set, to EAGAIN if no bytes are available. */
@@ -93,7 +93,7 @@ bool gb_tls_has_more(const struct gb_tls_session *session);
 ssize_t gb_tls_send(struct gb_tls_session *session, const struct iovec *iov, size_t count);
 /* Returns whether encrypted bytes are still waiting for the socket. gb_tls_send sends them, even
  * with a count of 0. */
-bool gb_tls_is_unsent(const struct gb_tls_session *session);
+bool gb_tls_has_unsent(const struct gb_tls_session *session);
 /* Returns the size of the buffer for those bytes, which is not part of GB_TLS_SESSION_BYTES. */
 size_t gb_tls_unsent_bytes(const struct gb_tls_session *session);
 

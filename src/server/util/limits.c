@@ -141,12 +141,12 @@ uint64_t gb_limits_spare(const struct gb_limits *limits, enum gb_limits_need nee
 
 size_t gb_limits_take_buffer(struct gb_limits *limits, size_t wanted, enum gb_limits_need need)
 {
-    for (size_t bytes = wanted; bytes > GB_LIMITS_LEAST_BYTES; bytes /= 2) {
+    for (size_t bytes = wanted; bytes > GB_LIMITS_BUFFER_MIN_BYTES; bytes /= 2) {
         if (gb_limits_take_spare(limits, bytes, need)) {
             return bytes;
         }
     }
-    size_t min_bytes = (size_t)gb_min(wanted, GB_LIMITS_LEAST_BYTES);
+    size_t min_bytes = (size_t)gb_min(wanted, GB_LIMITS_BUFFER_MIN_BYTES);
     gb_limits_take_fixed(limits, min_bytes);
     return min_bytes;
 }
@@ -183,14 +183,16 @@ bool gb_limits_may_read(const struct gb_limits *limits, uint64_t bytes)
 
 static unsigned unused_reserve(const struct gb_limits *limits, unsigned listener)
 {
-    unsigned count = atomic_load_explicit(&limits->of_listener[listener], memory_order_relaxed);
+    unsigned count =
+        atomic_load_explicit(&limits->listener_connections[listener], memory_order_relaxed);
     return count < limits->reserve ? limits->reserve - count : 0;
 }
 
-bool gb_limits_overrun(const struct gb_limits *limits, unsigned listener)
+bool gb_limits_is_exhausted(const struct gb_limits *limits, unsigned listener)
 {
     uint64_t budget = gb_limits_budget(limits);
-    unsigned count = atomic_load_explicit(&limits->of_listener[listener], memory_order_relaxed);
+    unsigned count =
+        atomic_load_explicit(&limits->listener_connections[listener], memory_order_relaxed);
     /* A listener beyond its own reserve must leave the last sixteenth to the other listeners. */
     bool beyond_reserve = limits->reserve > 0 && count > limits->reserve;
     return used_bytes(limits) > (beyond_reserve ? budget / 16 * 15 : budget);
@@ -217,8 +219,8 @@ static unsigned connection_limit(const struct gb_limits *limits, unsigned listen
     return slots;
 }
 
-enum gb_limits_kind gb_limits_lack(const struct gb_limits *limits, unsigned listener,
-                                   uint64_t bytes)
+enum gb_limits_kind gb_limits_find_shortage(const struct gb_limits *limits, unsigned listener,
+                                            uint64_t bytes)
 {
     uint64_t budget = gb_limits_budget(limits);
     if (atomic_load_explicit(&limits->connections, memory_order_relaxed) >=
@@ -235,7 +237,7 @@ bool gb_limits_accepting(const struct gb_limits *limits)
 {
     return atomic_load_explicit(&limits->connections, memory_order_relaxed) <
                limits->set.connections &&
-           atomic_load_explicit(&limits->stopped, memory_order_relaxed) == 0;
+           atomic_load_explicit(&limits->stopped_sockets, memory_order_relaxed) == 0;
 }
 
 bool gb_limits_report_due(struct gb_limits *limits, enum gb_limits_kind kind, int64_t now_ms)
@@ -266,18 +268,18 @@ static void count_down(_Atomic unsigned *counter)
     GB_ASSERT(count > 0);
 }
 
-bool gb_limits_begin(struct gb_limits *limits, unsigned listener)
+bool gb_limits_begin_connection(struct gb_limits *limits, unsigned listener)
 {
     if (!count_up_to(&limits->connections, connection_limit(limits, listener))) {
         return false;
     }
-    atomic_fetch_add_explicit(&limits->of_listener[listener], 1, memory_order_relaxed);
+    atomic_fetch_add_explicit(&limits->listener_connections[listener], 1, memory_order_relaxed);
     return true;
 }
 
-void gb_limits_end(struct gb_limits *limits, unsigned listener)
+void gb_limits_end_connection(struct gb_limits *limits, unsigned listener)
 {
-    count_down(&limits->of_listener[listener]);
+    count_down(&limits->listener_connections[listener]);
     count_down(&limits->connections);
 }
 
@@ -326,17 +328,17 @@ void gb_limits_end_refusal(struct gb_limits *limits)
     count_down(&limits->refusals);
 }
 
-bool gb_limits_crowd_left(struct gb_limits *limits)
+bool gb_limits_should_trim(struct gb_limits *limits)
 {
     unsigned count = atomic_load_explicit(&limits->connections, memory_order_relaxed);
-    unsigned peak = atomic_load_explicit(&limits->crowd, memory_order_relaxed);
+    unsigned peak = atomic_load_explicit(&limits->peak_connections, memory_order_relaxed);
     if (count > peak) {
-        atomic_store_explicit(&limits->crowd, count, memory_order_relaxed);
+        atomic_store_explicit(&limits->peak_connections, count, memory_order_relaxed);
         return false;
     }
     /* The peak has passed when a sixteenth of its connections remain. Only one thread wins the
      * exchange. */
     return peak >= TRIM_PEAK_MIN && count <= peak / 16 &&
-           atomic_compare_exchange_strong_explicit(&limits->crowd, &peak, count,
+           atomic_compare_exchange_strong_explicit(&limits->peak_connections, &peak, count,
                                                    memory_order_relaxed, memory_order_relaxed);
 }

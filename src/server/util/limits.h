@@ -23,7 +23,7 @@
 
 /* Buffer size of a transfer that waits for its client, or for which no larger buffer is
  * available. */
-#define GB_LIMITS_LEAST_BYTES 8192u
+#define GB_LIMITS_BUFFER_MIN_BYTES 8192u
 
 #define GB_LIMITS_LISTENERS_MAX 32u
 #define GB_LIMITS_REFUSALS_MAX  16u /* connections kept open only to send a refusal */
@@ -78,7 +78,7 @@ struct gb_limits {
     _Atomic uint64_t fixed_bytes; /* the part of used_bytes that is fixed cost (limits.c) */
     _Atomic uint64_t watch_bytes; /* the part of used_bytes that watches hold */
     _Atomic unsigned connections;
-    _Atomic unsigned of_listener[GB_LIMITS_LISTENERS_MAX];
+    _Atomic unsigned listener_connections[GB_LIMITS_LISTENERS_MAX];
     unsigned listeners; /* `listeners` and `reserve` are constant once the loops run */
     unsigned reserve;   /* connections guaranteed to each listener */
     /* Connections that are open only for their refusal. */
@@ -86,11 +86,12 @@ struct gb_limits {
     _Atomic unsigned descriptors; /* see gb_limits_take_descriptor */
     _Atomic bool overdrawn; /* one connection has a buffer beyond the GB_LIMITS_FOR_COPY share */
     /* Highest number of connections since memory was last returned to the system. */
-    _Atomic unsigned crowd;
+    _Atomic unsigned peak_connections;
     /* Waiters for memory in all loops' queues. Giving bytes back wakes the loops only if there are
      * any. */
     _Atomic unsigned waiters;
-    _Atomic unsigned stopped; /* listening sockets whose latest client could not be admitted */
+    _Atomic unsigned
+        stopped_sockets; /* listening sockets whose latest client could not be admitted */
     /* No shortage of that kind is logged before this time. */
     _Atomic int64_t quiet_until_ms[GB_LIMITS_KINDS];
 };
@@ -143,7 +144,7 @@ void gb_limits_unfix(struct gb_limits *limits, uint64_t bytes);
 bool gb_limits_may_read(const struct gb_limits *limits, uint64_t bytes);
 /* Returns whether the budget is so full that not even a few bytes may be read from a client of this
  * listener. */
-bool gb_limits_overrun(const struct gb_limits *limits, unsigned listener);
+bool gb_limits_is_exhausted(const struct gb_limits *limits, unsigned listener);
 /* Returns whether a budget of `budget_bytes` would admit a connection that costs `bytes`. */
 bool gb_limits_fits(const struct gb_limits *limits, uint64_t bytes, uint64_t budget_bytes);
 
@@ -155,11 +156,11 @@ bool gb_limits_report_due(struct gb_limits *limits, enum gb_limits_kind kind, in
 
 /* Returns the resource that is too short for a new connection that costs `bytes`, or
  * GB_LIMITS_KINDS if the connection can be admitted. */
-enum gb_limits_kind gb_limits_lack(const struct gb_limits *limits, unsigned listener,
-                                   uint64_t bytes);
+enum gb_limits_kind gb_limits_find_shortage(const struct gb_limits *limits, unsigned listener,
+                                            uint64_t bytes);
 /* Counts a new connection. Returns false if the listener has no connection slot left. */
-bool gb_limits_begin(struct gb_limits *limits, unsigned listener);
-void gb_limits_end(struct gb_limits *limits, unsigned listener);
+bool gb_limits_begin_connection(struct gb_limits *limits, unsigned listener);
+void gb_limits_end_connection(struct gb_limits *limits, unsigned listener);
 
 /* Takes a connection slot for a file descriptor that is only an optimization. Returns false if
  * connections use half of the slots, or such descriptors an eighth. */
@@ -180,6 +181,6 @@ void gb_limits_end_watch(struct gb_limits *limits, uint64_t bytes);
 
 /* Returns true once after each large peak of connections has passed. The caller then returns freed
  * memory to the system. */
-bool gb_limits_crowd_left(struct gb_limits *limits);
+bool gb_limits_should_trim(struct gb_limits *limits);
 
 #endif

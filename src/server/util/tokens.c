@@ -112,7 +112,7 @@ int gb_tokens_load(struct gb_tokens **out, const char *path, struct goblin_error
         for (char *line = NULL; rc == 0 && (line = gb_textfile_next(&file)) != NULL;) {
             rc = parse_line(tokens, line, error);
         }
-        rc = rc < 0 ? gb_textfile_blame(&file, rc, error) : rc;
+        rc = rc < 0 ? gb_textfile_fail_at_line(&file, rc, error) : rc;
         gb_textfile_close(&file);
     }
     if (rc < 0) {
@@ -156,7 +156,7 @@ bool gb_tokens_revoke_any(const struct gb_tokens *before, const struct gb_tokens
     return after->anonymous < before->anonymous;
 }
 
-enum gb_tokens_verdict gb_tokens_judge(const struct gb_tokens *tokens,
+enum gb_tokens_verdict gb_tokens_check(const struct gb_tokens *tokens,
                                        struct gb_http_text authorization, enum gb_role needed)
 {
     char scratch[GB_HTTP_AUTH_BYTES];

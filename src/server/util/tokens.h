@@ -38,7 +38,7 @@ void gb_tokens_free(struct gb_tokens *tokens); /* accepts NULL */
 
 /* Checks whether the value of an Authorization field, which may be absent, grants the role
  * `needed`. The time taken does not depend on how much of a token matches. */
-enum gb_tokens_verdict gb_tokens_judge(const struct gb_tokens *tokens,
+enum gb_tokens_verdict gb_tokens_check(const struct gb_tokens *tokens,
                                        struct gb_http_text authorization, enum gb_role needed);
 
 /* Returns whether any token, or anonymous access, has a lower role in `after` than in `before`. */

@@ -13,7 +13,7 @@ void gb_wheel_init(struct gb_wheel *wheel, int64_t now_ms)
     for (size_t i = 0; i < GB_WHEEL_SLOTS; i++) {
         wheel->slots[i].next = wheel->slots[i].prev = &wheel->slots[i];
     }
-    wheel->turned_ms = now_ms - now_ms % GB_WHEEL_TICK_MS;
+    wheel->last_tick_ms = now_ms - now_ms % GB_WHEEL_TICK_MS;
     wheel->armed = 0;
 }
 
@@ -52,8 +52,8 @@ void gb_wheel_arm(struct gb_wheel *wheel, struct gb_deadline *deadline, int64_t 
     /* Round up to a tick, and never use a tick that has already been processed. */
     int64_t tick_ms = at_ms + GB_WHEEL_TICK_MS - 1;
     tick_ms -= tick_ms % GB_WHEEL_TICK_MS;
-    if (tick_ms <= wheel->turned_ms) {
-        tick_ms = wheel->turned_ms + GB_WHEEL_TICK_MS;
+    if (tick_ms <= wheel->last_tick_ms) {
+        tick_ms = wheel->last_tick_ms + GB_WHEEL_TICK_MS;
     }
     deadline->at_ms = tick_ms;
     link_before(slot_of(wheel, tick_ms), deadline);
@@ -62,8 +62,8 @@ void gb_wheel_arm(struct gb_wheel *wheel, struct gb_deadline *deadline, int64_t 
 
 int64_t gb_wheel_soonest_ms(const struct gb_wheel *wheel, int64_t within_ms)
 {
-    int64_t at_ms = wheel->turned_ms;
-    int64_t limit_ms = wheel->turned_ms + within_ms;
+    int64_t at_ms = wheel->last_tick_ms;
+    int64_t limit_ms = wheel->last_tick_ms + within_ms;
     while (at_ms < limit_ms) {
         at_ms += GB_WHEEL_TICK_MS;
         const struct gb_deadline *slot =
@@ -104,12 +104,12 @@ size_t gb_wheel_turn(struct gb_wheel *wheel, int64_t now_ms)
     size_t fired = 0;
     int64_t until_ms = now_ms - now_ms % GB_WHEEL_TICK_MS;
     int64_t revolution_ms = (int64_t)GB_WHEEL_SLOTS * GB_WHEEL_TICK_MS;
-    if (until_ms - wheel->turned_ms > revolution_ms) {
-        wheel->turned_ms = until_ms - revolution_ms; /* visiting each slot once is enough */
+    if (until_ms - wheel->last_tick_ms > revolution_ms) {
+        wheel->last_tick_ms = until_ms - revolution_ms; /* visiting each slot once is enough */
     }
-    while (wheel->turned_ms < until_ms) {
-        wheel->turned_ms += GB_WHEEL_TICK_MS;
-        fired += fire_slot(wheel, slot_of(wheel, wheel->turned_ms), until_ms);
+    while (wheel->last_tick_ms < until_ms) {
+        wheel->last_tick_ms += GB_WHEEL_TICK_MS;
+        fired += fire_slot(wheel, slot_of(wheel, wheel->last_tick_ms), until_ms);
     }
     return fired;
 }

@@ -32,7 +32,7 @@ struct gb_deadline {
 
 struct gb_wheel {
     struct gb_deadline slots[GB_WHEEL_SLOTS]; /* heads of circular lists */
-    int64_t turned_ms;                        /* all deadlines up to this time have fired */
+    int64_t last_tick_ms;                     /* all deadlines up to this time have fired */
     size_t armed;
 };
 

@@ -27,7 +27,7 @@ static void evict(struct goblin *store, uint64_t number)
     struct gb_locked locked;
     const struct goblin_slice key = gb_key_at(&buffer, number);
     gb_index_lock(store->index, gb_index_hash(store->index, key.data, key.len), &locked);
-    atomic_store(&store->forgetful, true);
+    atomic_store(&store->log_has_unindexed, true);
     gb_store_forget_locked(store, &locked, gb_index_find_locked(&locked, key.data, key.len));
     gb_index_unlock(&locked);
 }

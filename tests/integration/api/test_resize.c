@@ -133,13 +133,13 @@ static uint64_t operations(struct gb_simstore *sim)
 static bool settle(struct gb_simstore *sim, const struct change *change, uint64_t cut_at)
 {
     struct goblin_error error = {""};
-    struct gb_survey survey;
+    struct gb_resize_inspection survey;
     const struct goblin_resize_options options = {.store = &sim->options};
     use(sim, change->from, 0);
     for (int attempt = 0; attempt < 2; attempt++) { /* settling is cut off too */
         simdisk_restart(sim->disk);
         simdisk_cut_at_nth(sim->disk, SIMDISK_ANY, attempt == 0 ? cut_at : 0);
-        int rc = gb_resize_settle_on(sim->disk, &options, false, &error);
+        int rc = gb_resize_recover_on(sim->disk, &options, false, &error);
         if (attempt == 0) {
             simdisk_power_cut(sim->disk);
         } else if (rc < 0) {
@@ -147,8 +147,8 @@ static bool settle(struct gb_simstore *sim, const struct change *change, uint64_
         }
     }
     use(sim, change->to, change->to_mib);
-    assert_int_equal(gb_resize_settle_on(sim->disk, &options, false, &error), GOBLIN_OK);
-    bool through = gb_resize_survey(&survey, sim->disk, &options, NULL) == GOBLIN_EXISTS;
+    assert_int_equal(gb_resize_recover_on(sim->disk, &options, false, &error), GOBLIN_OK);
+    bool through = gb_resize_inspect(&survey, sim->disk, &options, NULL) == GOBLIN_EXISTS;
     if (!through) {
         use(sim, change->from, change->from_mib);
     }

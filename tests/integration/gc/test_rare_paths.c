@@ -52,9 +52,9 @@ static void index__gives_no_node_the_place_that_a_split_has_reserved(void **stat
     gb_simstore_open(sim);
     struct gb_index *index = sim->store->index;
     const uint64_t max_buckets = index->max_buckets;
-    index->max_buckets = ++index->claimed + index->nodes;
-    const struct gb_bucket *node = gb_index_grow_take(index);
-    index->claimed--;
+    index->max_buckets = ++index->reserved + index->nodes;
+    const struct gb_bucket *node = gb_index_alloc_node(index);
+    index->reserved--;
     index->max_buckets = max_buckets;
     assert_null(node);
 }
@@ -104,7 +104,7 @@ static void stream__may_have_as_many_extents_as_fit_a_record(void **state)
 
 static void *drop_ordered_set(void *store)
 {
-    return gb_ordered_give_up(store) ? store : NULL;
+    return gb_ordered_drop(store) ? store : NULL;
 }
 
 static void ordered_set__that_was_built_again_is_not_freed_by_an_earlier_drop(void **state)
@@ -118,10 +118,10 @@ static void ordered_set__that_was_built_again_is_not_freed_by_an_earlier_drop(vo
     pthread_t thread;
     (void)pthread_mutex_lock(&ordered->building);
     assert_int_equal(pthread_create(&thread, NULL, drop_ordered_set, sim->store), 0);
-    while (ordered->state != GB_ORDERED_GIVEN_UP) {
+    while (ordered->state != GB_ORDERED_DROPPED) {
         (void)usleep(100);
     }
-    ordered->state = GB_ORDERED_WHOLE; /* as after a build by the holder of the lock */
+    ordered->state = GB_ORDERED_COMPLETE; /* as after a build by the holder of the lock */
     (void)pthread_mutex_unlock(&ordered->building);
     assert_int_equal(pthread_join(thread, NULL), 0);
     assert_int_not_equal(gb_ordered_bytes(ordered), 0);

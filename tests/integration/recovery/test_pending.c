@@ -323,7 +323,7 @@ static void downtime__is_counted_from_the_kill_of_an_idle_cache(void **state)
     fixture->options.max_downtime_ms = 10000;
     fill(fixture);
     fixture->now_ms += 500000;
-    struct gb_state_note note = {.running_ms = 0};
+    struct gb_state_info note = {.running_ms = 0};
     for (unsigned i = 0; note.running_ms != fixture->now_ms; i++) {
         assert_true(i < 3000);
         (void)usleep(10000);

@@ -81,7 +81,7 @@ static void fill_across_a_step(struct gb_fixture *fixture, int64_t step_ms)
 
 static void kill_once_recorded(struct gb_fixture *fixture, uint32_t skews)
 {
-    struct gb_state_note note = {.running_ms = 0};
+    struct gb_state_info note = {.running_ms = 0};
     for (unsigned i = 0; note.skews.count < skews; i++) {
         assert_true(i < 3000);
         (void)usleep(10000);

@@ -95,7 +95,7 @@ static void blame__keeps_control_characters_out_of_the_message(void **state)
     (void)state;
     const struct gb_textfile file = {.path = "a.ini", .line = 7};
     struct goblin_error error = {"x\x1b[2J\ty"};
-    assert_int_equal(gb_textfile_blame(&file, -EINVAL, &error), -EINVAL);
+    assert_int_equal(gb_textfile_fail_at_line(&file, -EINVAL, &error), -EINVAL);
     assert_string_equal(error.text, "a.ini:7: x?[2J y");
 }
 

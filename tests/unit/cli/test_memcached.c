@@ -33,7 +33,7 @@ static int parse(const char *line)
     struct goblin_error error = {{0}};
     warnings[0] = '\0';
     gb_memcached_free(&got);
-    return gb_memcached_parse(&got, count, words, note, &error) < 0 ? got.refusal : 0;
+    return gb_memcached_parse(&got, count, words, note, &error) < 0 ? got.exit_code : 0;
 }
 
 static void memcached__ignores_blanks_around_values(void **state)

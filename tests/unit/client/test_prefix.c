@@ -32,7 +32,7 @@ static void expect(struct gb_prefix *prefix, uint64_t stream, const char *sent, 
         Goblin__V1__Event *events = &event;
         Goblin__V1__WatchPrefixResponse message = {
             .header = &header, .n_events = 1, .events = &events};
-        assert_int_equal(gb_prefix_take(prefix, stream, &message),
+        assert_int_equal(gb_prefix_handle_response(prefix, stream, &message),
                          *sent == '?' ? -EPROTO : GOBLIN_OK);
     }
     assert_string_equal(prefix->arg, wanted);
@@ -59,7 +59,7 @@ static void put(struct gb_prefix *prefix, uint64_t stream, const char *value, co
     Goblin__V1__WatchPrefixResponse message = {.n_events = 1, .events = &events};
     entry.size = entry.value.len;
     *(char *)prefix->arg = '\0';
-    assert_int_equal(gb_prefix_take(prefix, stream, &message), GOBLIN_OK);
+    assert_int_equal(gb_prefix_handle_response(prefix, stream, &message), GOBLIN_OK);
     assert_string_equal(prefix->arg, wanted);
 }
 

@@ -35,9 +35,9 @@ static int status_after_repair(struct scene *scene, struct machine *at, unsigned
 /* After a floor, so that no replay of the journal brings the values back. */
 static void take_a_copy(struct scene *scene, struct machine *machine)
 {
-    (void)expect_ok(scene, begin_admin(scene, machine, GB_KV_ADMIN_FLOOR, machine));
+    (void)expect_ok(scene, begin_admin(scene, machine, GB_KV_ADMIN_SNAPSHOT, machine));
     machine->hurt = true;
-    gb_apply_damaged(machine->node, "the script says so");
+    gb_apply_mark_damaged(machine->node, "the script says so");
     pass_time(scene, 3 * WORLD_ELECTION_MS);
     assert_true(machine->node->ready);
     assert_int_equal(machine->node->counts.copies, 1);
@@ -107,13 +107,13 @@ static void queue__is_bounded_and_prefers_new_damage(void **state)
     static struct gb_repair_item item;
     for (uint32_t i = 0; i < 100; i++) {
         memcpy(item.key, &i, sizeof(i));
-        gb_repair_queue_note_damage(&queue, item.key, GOBLIN_KEY_MAX);
+        gb_repair_queue_add_damaged(&queue, item.key, GOBLIN_KEY_MAX);
     }
     unsigned held = queue.damaged;
     assert_in_range(held, 1, 99);
     while (gb_repair_queue_peek(&queue, 1u << GB_REPAIR_NEW, &item)) {
         item.state = GB_REPAIR_LOST;
-        gb_repair_queue_defer(&queue, &item);
+        gb_repair_queue_requeue(&queue, &item);
     }
     const struct goblin_slice key = {item.key, item.key_len};
     assert_int_equal(gb_repair_queue_report(&queue, key, GOBLIN_ECORRUPT), GOBLIN_ECORRUPT);
@@ -142,7 +142,7 @@ static void lost_value__fails_alone_until_it_is_put_again(void **state)
     assert_int_equal(await(scene, begin_get(scene, scene->other)).status, GOBLIN_ECORRUPT);
     assert_int_equal(damaged_values(scene->other), 1);
 
-    const struct gb_kv_range all = {.keys = {.limit = 9}, .most_bytes = GB_KV_RANGE_BYTES_MAX};
+    const struct gb_kv_range all = {.keys = {.limit = 9}, .max_bytes = GB_KV_RANGE_BYTES_MAX};
     const struct gb_kv_response page =
         await(scene, begin(scene, scene->other, (struct gb_kv_request){.range = &all}));
     assert_int_equal(page.result_count, 2);

@@ -56,9 +56,9 @@ static struct gb_kv_response await(struct world *world, unsigned client)
     while (!world->clients[client].answered) {
         world_step(world);
     }
-    assert_int_equal(gb_call_decode_answer(&answer,
-                                           gb_codec_slice(&world->clients[client].call.response),
-                                           &world->scratch),
+    assert_int_equal(gb_call_decode_response(&answer,
+                                             gb_codec_slice(&world->clients[client].call.response),
+                                             &world->scratch),
                      0);
     return answer;
 }

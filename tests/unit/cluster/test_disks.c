@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/bits.h"
-#include "cluster/store/found.h"
+#include "cluster/store/bootstrap.h"
 #include "clustersim/scene.h"
 
 /* ---- the end of the journal ---------------------------------------------------------------- */
@@ -32,15 +32,15 @@ static void put_until_applied(struct scene *scene, struct goblin_slice value)
 
 static int recover(struct machine *machine, bool force)
 {
-    struct gb_found_recovery recovery = {.member = {.id = machine->id, .peer = "node:1"},
-                                         .cluster_id = 2,
-                                         .incarnation = 2,
-                                         .wall_ms = WORLD_EPOCH_MS,
-                                         .force = force};
+    struct gb_bootstrap_recovery recovery = {.member = {.id = machine->id, .peer = "node:1"},
+                                             .cluster_id = 2,
+                                             .incarnation = 2,
+                                             .wall_ms = WORLD_EPOCH_MS,
+                                             .force = force};
     assert_int_equal(machine_open(machine, GB_NODE_JOURNAL), GOBLIN_OK);
     assert_int_equal(machine_open(machine, GB_NODE_DATA), GOBLIN_OK);
-    int rc = gb_found_recover(machine->stores[GB_NODE_JOURNAL], machine->stores[GB_NODE_DATA],
-                              &recovery);
+    int rc = gb_bootstrap_recover(machine->stores[GB_NODE_JOURNAL], machine->stores[GB_NODE_DATA],
+                                  &recovery);
     machine_crash(machine, false);
     return rc;
 }
@@ -67,7 +67,7 @@ static void last_entry__is_missed_once_the_node_has_been_idle(void **state)
     machine->doomed = true;
     machine_start(machine);
     assert_null(machine->node);
-    assert_int_equal(recover(machine, false), GB_FOUND_EFORGOTTEN);
+    assert_int_equal(recover(machine, false), GB_BOOTSTRAP_EFORGOTTEN);
     assert_int_equal(recover(machine, true), 0);
     start_alone(scene, machine);
     expect_read(scene, begin_get(scene, machine), NEW);
@@ -191,7 +191,7 @@ static void store_a_damaged_value(struct scene *scene, struct machine *machine)
     static unsigned char value[40000];
     memset(value, 'v', sizeof(value));
     put_until_applied(scene, (struct goblin_slice){value, sizeof(value)});
-    (void)expect_ok(scene, begin_admin(scene, machine, GB_KV_ADMIN_FLOOR, machine));
+    (void)expect_ok(scene, begin_admin(scene, machine, GB_KV_ADMIN_SNAPSHOT, machine));
     machine_crash(machine, false);
     assert_int_equal(machine_open(machine, GB_NODE_DATA), GOBLIN_OK);
     assert_int_equal(goblin_close(machine->stores[GB_NODE_DATA]), GOBLIN_OK);
@@ -208,7 +208,7 @@ static void recover__reads_the_values(void **state)
     struct scene *scene = *state;
     struct machine *machine = scene->follower;
     store_a_damaged_value(scene, machine);
-    assert_int_equal(recover(machine, false), GB_FOUND_EINCOMPLETE);
+    assert_int_equal(recover(machine, false), GB_BOOTSTRAP_EINCOMPLETE);
     assert_int_equal(recover(machine, true), 0);
     start_alone(scene, machine);
     assert_int_equal(await(scene, begin_get(scene, machine)).status, GB_KV_EUNAVAILABLE);

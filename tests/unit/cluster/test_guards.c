@@ -204,7 +204,7 @@ static bool node_joins_before_the_first_floor_is_raised(struct world *world)
     gb_consensus_submit(leader, GB_ENTRY_MEMBERS, gb_codec_slice(&payload));
     gb_codec_free(&payload);
     step_all(world, 5 * WORLD_ELECTION_MS);
-    assert_int_equal(leader->journal.head.floor.index, 1);
+    assert_int_equal(leader->journal.head.snapshot.index, 1);
     return world->machines[1].node->ready;
 }
 
@@ -215,7 +215,7 @@ static void guards__are_needed_and_enough(void **state)
         enum gb_node_guard guard;
         bool (*script)(struct world *world);
     } cases[] = {
-        {GB_GUARD_STALE_ANSWER, answer_to_an_older_term_names_no_index},
+        {GB_GUARD_STALE_RESPONSE, answer_to_an_older_term_names_no_index},
         {GB_GUARD_SPLIT_APPEND, change_behind_an_entry_is_not_committed_with_it},
         {GB_GUARD_CONFIRM_EARLIER, cutting_a_change_keeps_the_one_before},
         {GB_GUARD_STANDBY_VOTES, standby_votes_when_its_leader_is_silent},
@@ -224,7 +224,7 @@ static void guards__are_needed_and_enough(void **state)
         {GB_GUARD_HIGHEST_COMMIT, commit_index_does_not_fall},
         {GB_GUARD_TRIMMED_PREFIX, append_behind_a_trimmed_entry_is_accepted},
         {GB_GUARD_SOLE_VOTER_TERM, sole_voter_leads_each_life_in_a_new_term},
-        {GB_GUARD_FIRST_FLOOR, node_joins_before_the_first_floor_is_raised},
+        {GB_GUARD_FIRST_SNAPSHOT, node_joins_before_the_first_floor_is_raised},
     };
     for (size_t i = 0; i < 2 * sizeof(cases) / sizeof(cases[0]); i++) {
         const struct clustersim_options options = {.seed = 1};

@@ -256,7 +256,7 @@ static void lease__is_not_used_again_after_a_failed_transfer(void **state)
 static void raise_floor(struct scene *scene, struct machine *machine)
 {
     (void)expect_ok(scene, begin_get(scene, machine));
-    (void)expect_ok(scene, begin_admin(scene, machine, GB_KV_ADMIN_FLOOR, machine));
+    (void)expect_ok(scene, begin_admin(scene, machine, GB_KV_ADMIN_SNAPSHOT, machine));
     pass_time(scene, WORLD_ELECTION_MS);
 }
 
@@ -293,7 +293,7 @@ static void damaged_node__with_the_only_complete_log_passes_it_on(void **state)
     step(scene);
     machine_crash(scene->leader, true);
     scene->follower->hurt = true;
-    gb_apply_damaged(scene->follower->node, "the script says so");
+    gb_apply_mark_damaged(scene->follower->node, "the script says so");
     lose(scene, scene->other, 0);
     lose(scene, scene->leader, ALL);
     expect_read(scene, begin_get(scene, scene->follower), NEW);

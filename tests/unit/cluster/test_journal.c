@@ -3,7 +3,7 @@
 #include "lib/simstore.h"
 
 static const struct gb_journal_head birth = {
-    .cluster_id = 9, .id = 1, .term = 1, .floor = {.index = 1, .term = 1}};
+    .cluster_id = 9, .id = 1, .term = 1, .snapshot = {.index = 1, .term = 1}};
 
 static void create(struct gb_simstore *sim, struct gb_journal *journal)
 {
@@ -77,7 +77,7 @@ static void gap__below_the_floor_only_costs_history(void **state)
     create(*state, &journal);
     append(&journal, 2, 6);
     sync_all(&journal);
-    journal.head.floor = (struct gb_snapshot){.index = 5, .term = 2};
+    journal.head.snapshot = (struct gb_snapshot){.index = 5, .term = 2};
     assert_int_equal(gb_journal_trim(&journal, 2), 0);
     lose_entry(&journal, 3);
     assert_int_equal(reopen(&journal), 0);
@@ -115,7 +115,7 @@ static void cut__is_atomic_at_every_power_failure(void **state)
         append(&journal, 2, 2000);
         sync_all(&journal);
         simdisk_cut_at_nth(sim->disk, SIMDISK_ANY, nth);
-        finished = gb_journal_cut(&journal, 4) == 0;
+        finished = gb_journal_truncate(&journal, 4) == 0;
         simdisk_cut_at_nth(sim->disk, SIMDISK_ANY, 0);
         gb_journal_fini(&journal);
         gb_simstore_crash(sim);

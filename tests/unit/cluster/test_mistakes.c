@@ -1,7 +1,7 @@
 /* Nodes that were wiped or rolled back, and the honest ones that must not be taken for them. */
 #include <stdio.h>
 
-#include "cluster/store/found.h"
+#include "cluster/store/bootstrap.h"
 #include "clustersim/scene.h"
 
 static void wipe(struct scene *scene, struct machine *machine, const struct gb_snapshot *floor)
@@ -105,7 +105,7 @@ static void rolled_back_node__stays_out_and_shows_as_lagging(void **state)
     struct scene *scene = *state;
     struct gb_kv_status status;
     scene->world->mistakes++;
-    assert_int_equal(gb_journal_cut(&scene->follower->node->journal, 3), 0);
+    assert_int_equal(gb_journal_truncate(&scene->follower->node->journal, 3), 0);
     restart(scene->follower);
     pass_time(scene, WORLD_ELECTION_MS);
     gb_node_status(scene->leader->node, &status);
@@ -170,15 +170,15 @@ static void versions__of_a_later_restore_are_higher(void **state)
     (void)state;
     const struct gb_state backup = {.time_ms = WORLD_EPOCH_MS, .version = UINT64_C(1) << 51};
     struct gb_state first = {.time_ms = WORLD_EPOCH_MS + 1000};
-    first.version = gb_found_version(&backup, first.time_ms) + 100000;
-    uint64_t recovered = gb_found_version(&first, WORLD_EPOCH_MS + 2000);
+    first.version = gb_bootstrap_version(&backup, first.time_ms) + 100000;
+    uint64_t recovered = gb_bootstrap_version(&first, WORLD_EPOCH_MS + 2000);
     assert_true(first.version > backup.version + (UINT64_C(1) << 40) && recovered > first.version);
-    assert_true(gb_found_version(&backup, WORLD_EPOCH_MS + 3000) > recovered + 100000);
+    assert_true(gb_bootstrap_version(&backup, WORLD_EPOCH_MS + 3000) > recovered + 100000);
     first.version = recovered;
-    assert_true(gb_found_version(&first, WORLD_EPOCH_MS + 2001) <
-                gb_found_version(&backup, WORLD_EPOCH_MS + 3000));
+    assert_true(gb_bootstrap_version(&first, WORLD_EPOCH_MS + 2001) <
+                gb_bootstrap_version(&backup, WORLD_EPOCH_MS + 3000));
     assert_true(recovered < UINT64_C(1) << 53);
-    assert_true(gb_found_version(&first, 0) >= first.version + (UINT64_C(1) << 40));
+    assert_true(gb_bootstrap_version(&first, 0) >= first.version + (UINT64_C(1) << 40));
 }
 
 int main(void)

@@ -26,7 +26,7 @@ static void outage__on_all_nodes_fails_requests_and_changes_nothing(void **state
     struct scene *scene = *state;
     struct machine *machines = scene->world->machines;
     const struct gb_kv_op append = {.kind = GB_KV_APPEND, .key = KEY, .value = NEW, .flags = 100};
-    const struct gb_kv_range all = {.keys = {.limit = 9}, .most_bytes = GB_KV_RANGE_BYTES_MAX};
+    const struct gb_kv_range all = {.keys = {.limit = 9}, .max_bytes = GB_KV_RANGE_BYTES_MAX};
     const struct gb_kv_request requests[] = {
         {.ops = &get, .op_count = 1}, {.ops = &append, .op_count = 1}, {.range = &all}};
     static const int errors[3] = {-EIO, -ENOSPC, -ENOENT};
@@ -70,7 +70,7 @@ static void copy__waits_out_an_outage_of_all_sources(void **state)
     fail_reads(scene->leader, -EMFILE);
     fail_reads(scene->other, -EMFILE);
     scene->follower->hurt = true;
-    gb_apply_damaged(scene->follower->node, "the script says so");
+    gb_apply_mark_damaged(scene->follower->node, "the script says so");
     pass_time(scene, 2 * WORLD_ELECTION_MS);
     assert_false(scene->follower->node->journal.head.data_is_empty);
     outages_set(scene->leader, 0, 0);
@@ -84,7 +84,7 @@ static void leader__that_cannot_read_for_a_copy_hands_over(void **state)
     struct scene *scene = *state;
     fail_reads(scene->leader, -EIO);
     scene->follower->hurt = true;
-    gb_apply_damaged(scene->follower->node, "the script says so");
+    gb_apply_mark_damaged(scene->follower->node, "the script says so");
     pass_time(scene, 10 * WORLD_ELECTION_MS);
     assert_true(is_ready(scene->follower));
     assert_true(gb_node_leads(scene->other->node));
@@ -129,9 +129,10 @@ static void bad_sector__on_every_replica_holds_up_no_copy(void **state)
     make_unreadable(scene->leader, GB_NODE_DATA, KEY);
     make_unreadable(scene->other, GB_NODE_DATA, KEY);
     make_unreadable(scene->follower, GB_NODE_DATA, KEY);
-    (void)expect_ok(scene, begin_admin(scene, scene->follower, GB_KV_ADMIN_FLOOR, scene->follower));
+    (void)expect_ok(scene,
+                    begin_admin(scene, scene->follower, GB_KV_ADMIN_SNAPSHOT, scene->follower));
     scene->follower->hurt = true;
-    gb_apply_damaged(scene->follower->node, "the script says so");
+    gb_apply_mark_damaged(scene->follower->node, "the script says so");
     pass_time(scene, 50 * WORLD_ELECTION_MS);
     assert_true(is_ready(scene->follower));
     assert_int_equal(await(scene, begin_get(scene, scene->leader)).status, GOBLIN_ECORRUPT);

@@ -66,8 +66,8 @@ static int create(void **state)
 {
     struct model *model = calloc(1, sizeof(*model));
     assert_non_null(model);
-    model->set.tell = tell;
-    model->set.expiries.most_bytes = 1u << 20;
+    model->set.notify = tell;
+    model->set.expiries.max_bytes = 1u << 20;
     model->time_ms = 1000;
     for (unsigned i = 0; i < KEYS; i++) {
         (void)snprintf(model->names[i], sizeof(model->names[i]), "%u", i);
@@ -124,7 +124,7 @@ static void change(struct model *model, enum gb_effect_kind kind, unsigned key, 
         stored->expires_ms = ttl_ms != 0 ? model->time_ms + ttl_ms : 0;
     }
     const struct gb_effect effect = {.kind = kind, .key = text(model->names[key]), .info = *stored};
-    gb_prefixes_change(&model->set, &effect);
+    gb_prefixes_on_change(&model->set, &effect);
     stored->version = kind == GB_EFFECT_DELETE ? 0 : stored->version;
 }
 
@@ -148,7 +148,7 @@ static void prefixes__tell_each_watch_what_a_read_would_find(void **state)
                    (unsigned)gb_rng_below(&rng, KEYS), ttl_ms);
         }
         model->time_ms += (int64_t)gb_rng_below(&rng, 3);
-        gb_prefixes_pass(&model->set, model->time_ms);
+        gb_prefixes_advance_time(&model->set, model->time_ms);
         for (watch = model->watches; watch < model->watches + WATCHES; watch++) {
             assert_int_equal(watch->losses, 0);
             for (unsigned key = 0; key < KEYS && watch->watch.group != NULL; key++) {
@@ -162,7 +162,7 @@ static void prefixes__end_only_the_watches_whose_keys_find_no_room(void **state)
 {
     struct model *model = *state;
     struct watch *watches = model->watches;
-    model->set.expiries.most_bytes = UINT64_C(3) * (GB_EXPIRY_BYTES + 2);
+    model->set.expiries.max_bytes = UINT64_C(3) * (GB_EXPIRY_BYTES + 2);
     assert_int_equal(start(model, &watches[0], "1"), 0);
     assert_int_equal(start(model, &watches[1], "2"), 0);
     change(model, GB_EFFECT_PUT, 20, 50);
@@ -176,7 +176,7 @@ static void prefixes__end_only_the_watches_whose_keys_find_no_room(void **state)
 
     change(model, GB_EFFECT_PUT, 21, 50); /* these two take the room of the ended watch's keys */
     change(model, GB_EFFECT_PUT, 22, 50);
-    gb_prefixes_pass(&model->set, model->time_ms + 50);
+    gb_prefixes_advance_time(&model->set, model->time_ms + 50);
     assert_int_equal(watches[1].told, 6);
     assert_int_equal(watches[1].losses, 0);
 }
@@ -189,9 +189,9 @@ static void prefixes__hide_reserved_keys_and_end_all_watches_at_a_gap(void **sta
     const struct gb_effect reserved = {.kind = GB_EFFECT_PUT,
                                        .key = text(GB_KV_INTERNAL_PREFIX "r"),
                                        .info = {.version = 1, .expires_ms = 1}};
-    gb_prefixes_change(&model->set, &reserved);
-    gb_prefixes_pass(&model->set, model->time_ms);
-    gb_prefixes_change(&model->set, NULL);
+    gb_prefixes_on_change(&model->set, &reserved);
+    gb_prefixes_advance_time(&model->set, model->time_ms);
+    gb_prefixes_on_change(&model->set, NULL);
     change(model, GB_EFFECT_PUT, 1, 0);
     for (unsigned i = 0; i < 2; i++) {
         assert_int_equal(model->watches[i].told, 0);
@@ -217,7 +217,7 @@ static void prefixes__skip_a_muted_watch(void **state)
     gb_prefixes_remove(&model->set, &watches[0].watch);
     gb_prefixes_remove(&model->set, &watches[1].watch);
     assert_int_equal(model->set.table.count, 1);
-    gb_prefixes_change(&model->set, NULL);
+    gb_prefixes_on_change(&model->set, NULL);
     assert_null(watches[2].watch.group);
 }
 

@@ -31,7 +31,7 @@ static uint64_t write_beside_copy(struct scene *scene, uint64_t most)
     uint64_t first = journal->last;
     link_to(scene, scene->follower)->bytes_per_ms = 250;
     scene->follower->hurt = true;
-    gb_apply_damaged(scene->follower->node, "the script says so");
+    gb_apply_mark_damaged(scene->follower->node, "the script says so");
     for (unsigned i = 0; !scene->follower->node->ready && journal->last - first < most; i++) {
         int64_t sent_ms = scene->world->now_ms;
         (void)expect_ok(scene, begin_numbered(scene, i * 7 % 1500, 10));
@@ -59,11 +59,11 @@ static void copy__is_not_repeated_while_its_receiver_catches_up(void **state)
     }
     lose(scene, scene->follower, 0);
     link_to(scene, scene->follower)->bytes_per_ms = 100;
-    while (gb_consensus_match(leader, follower->id) < leader->journal.head.floor.index) {
+    while (gb_consensus_match(leader, follower->id) < leader->journal.head.snapshot.index) {
         step(scene);
     }
     assert_true(follower->journal.last + 20 < leader->journal.last);
-    (void)expect_ok(scene, begin_admin(scene, scene->leader, GB_KV_ADMIN_FLOOR, scene->leader));
+    (void)expect_ok(scene, begin_admin(scene, scene->leader, GB_KV_ADMIN_SNAPSHOT, scene->leader));
     pass_time(scene, 15 * WORLD_ELECTION_MS);
     assert_true(follower->ready);
     assert_int_equal(scene->result.copies, 1);
@@ -78,8 +78,8 @@ static void long_message__that_arrives_slowly_causes_no_election(void **state)
     scene->lost[from.id][scene->follower->id] = scene->lost[from.id][scene->other->id] = ALL;
     for (unsigned ms = 0; ms < 10 * WORLD_ELECTION_MS; ms += 5) {
         scene->follower->heard_ms = scene->other->heard_ms = scene->world->now_ms;
-        gb_node_expect(scene->follower->node, &from);
-        gb_node_expect(scene->other->node, &from);
+        gb_node_receive_partial(scene->follower->node, &from);
+        gb_node_receive_partial(scene->other->node, &from);
         pass_time(scene, 5);
     }
     lose(scene, scene->leader, 0);
@@ -100,10 +100,10 @@ static void copy__in_format_1_holds_no_write_back(void **state)
 static void copy__takes_no_chunk_of_another_walk(void **state)
 {
     struct scene *scene = *state;
-    const struct gb_copying *copying = &scene->follower->node->copying;
+    const struct gb_copy_in *copying = &scene->follower->node->copy_in;
     lose(scene, scene->follower, ONLY(ASK_COPY));
     scene->follower->hurt = true;
-    gb_apply_damaged(scene->follower->node, "the script says so");
+    gb_apply_mark_damaged(scene->follower->node, "the script says so");
     pass_time(scene, WORLD_ELECTION_MS / 2);
     struct gb_message chunk = {.type = GB_MESSAGE_COPY, .term = 7, .id = copying->id, .hint = 9};
     tell(scene, scene->follower, scene->leader, chunk);
@@ -270,7 +270,7 @@ static void administration__gets_through_a_full_journal(void **state)
 {
     struct scene *scene = *state;
     scene->leader->node->options.journal_entries = 1;
-    scene->leader->node->data_sync = GB_DATA_SYNC_VOID;
+    scene->leader->node->data_sync = GB_DATA_SYNC_PLAIN;
     const struct client *write = begin_put(scene, scene->leader, NEW);
     scene->leader->node->data_sync_ms = scene->leader->node->now_ms;
     (void)expect_ok(scene, begin_admin(scene, scene->leader, GB_KV_ADMIN_DEMOTE, scene->other));

@@ -4,7 +4,7 @@
 
 static struct gb_kv_response read_all(struct scene *scene, struct machine *at)
 {
-    const struct gb_kv_range range = {.keys = {.limit = 10}, .most_bytes = GB_KV_RANGE_BYTES_MAX};
+    const struct gb_kv_range range = {.keys = {.limit = 10}, .max_bytes = GB_KV_RANGE_BYTES_MAX};
     return await(scene, begin(scene, at, (struct gb_kv_request){.range = &range}));
 }
 
@@ -22,7 +22,7 @@ static void range__fails_whole_without_ordered_keys_while_writes_go_on(void **st
     struct scene *scene = *state;
     expect_range(scene, scene->leader, OLD);
     scene->leader->unordered = true;
-    assert_true(gb_ordered_give_up(scene->leader->stores[GB_NODE_DATA]));
+    assert_true(gb_ordered_drop(scene->leader->stores[GB_NODE_DATA]));
     const struct gb_kv_response answer = read_all(scene, scene->leader);
     assert_int_equal(answer.status, GOBLIN_EUNORDERED);
     assert_int_equal(answer.result_count, 0);

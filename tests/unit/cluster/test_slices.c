@@ -32,7 +32,7 @@ static struct client *begin_put_all(struct scene *scene, struct goblin_slice val
 static struct client *begin_range(struct scene *scene, struct machine *at)
 {
     const struct gb_kv_range range = {.keys = {.prefix = GOBLIN_LITERAL("r/"), .limit = KEYS},
-                                      .most_bytes = GB_KV_RANGE_BYTES_MAX};
+                                      .max_bytes = GB_KV_RANGE_BYTES_MAX};
     return begin(scene, at, (struct gb_kv_request){.range = &range});
 }
 

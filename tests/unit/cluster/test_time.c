@@ -54,7 +54,7 @@ static void ttl__starts_with_its_request_not_with_its_entry(void **state)
         step(scene);
     }
     pass_time(scene, 60);
-    assert_true(scene->leader->node->leading.open.len > 0);
+    assert_true(scene->leader->node->leading.open_entry.len > 0);
     expect_life(scene, scene->leader, lock(scene, scene->leader, 200), LATE_MS);
 }
 

@@ -58,10 +58,10 @@ static void tokens__mean_the_same_however_they_are_written(void **state)
     for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++) {
         struct gb_tokens *tokens = NULL;
         assert_int_equal(load_tokens(&tokens, files[i], NULL), GOBLIN_OK);
-        assert_int_equal(gb_tokens_judge(tokens, bearer, GB_ROLE_WRITE), GB_TOKENS_ALLOWED);
-        assert_int_equal(gb_tokens_judge(tokens, bearer, GB_ROLE_ADMIN), GB_TOKENS_FORBIDDEN);
-        assert_int_equal(gb_tokens_judge(tokens, none, GB_ROLE_READ), GB_TOKENS_ALLOWED);
-        assert_int_equal(gb_tokens_judge(tokens, none, GB_ROLE_WRITE), GB_TOKENS_UNKNOWN);
+        assert_int_equal(gb_tokens_check(tokens, bearer, GB_ROLE_WRITE), GB_TOKENS_ALLOWED);
+        assert_int_equal(gb_tokens_check(tokens, bearer, GB_ROLE_ADMIN), GB_TOKENS_FORBIDDEN);
+        assert_int_equal(gb_tokens_check(tokens, none, GB_ROLE_READ), GB_TOKENS_ALLOWED);
+        assert_int_equal(gb_tokens_check(tokens, none, GB_ROLE_WRITE), GB_TOKENS_UNKNOWN);
         gb_tokens_free(tokens);
     }
 }
@@ -73,7 +73,7 @@ static void a_token__may_contain_comment_markers(void **state)
     struct gb_tokens *tokens = NULL;
     (void)snprintf(text, sizeof(text), "# %03000d\nread #" TOKEN ";#\n", 1);
     assert_int_equal(load_tokens(&tokens, text, NULL), GOBLIN_OK);
-    assert_int_equal(gb_tokens_judge(tokens, gb_http_text_of("Bearer #" TOKEN ";#"), GB_ROLE_READ),
+    assert_int_equal(gb_tokens_check(tokens, gb_http_text_of("Bearer #" TOKEN ";#"), GB_ROLE_READ),
                      GB_TOKENS_ALLOWED);
     gb_tokens_free(tokens);
 }

@@ -37,7 +37,7 @@ static uint64_t lag_of(const struct gb_kv_status *status, unsigned i)
 static enum gb_kv_health health_of(const struct gb_kv_status *status, unsigned i)
 {
     if (status->stalled == 0) {
-        return status->sightings[i].health;
+        return status->member_status[i].health;
     }
     return status->members.list[i].id == status->id ? GB_KV_HEALTH_NOT_READY : GB_KV_HEALTH_UNKNOWN;
 }
@@ -85,7 +85,7 @@ static void write_member_metrics(FILE *out, const struct gb_kv_status *status)
 {
     const struct gb_kv_members *members = &status->members;
     struct gb_kv_verdict verdict;
-    gb_kv_verdict_reach(&verdict, status);
+    gb_kv_verdict_from_status(&verdict, status);
     write_metric_header(out, "verdict", "1, with this node's verdict on the cluster", "gauge");
     (void)fprintf(out, "goblin_cluster_verdict{verdict=\"%s\",reason=\"%s\"} 1\n", verdict.word,
                   verdict.reason);
@@ -104,10 +104,10 @@ static void write_member_metrics(FILE *out, const struct gb_kv_status *status)
     write_metric_header(out, "member_lag_entries", "committed entries that a member lacks",
                         "gauge");
     for (unsigned i = 0; i < members->count; i++) {
-        if (status->sightings[i].has_lag) {
+        if (status->member_status[i].has_lag) {
             (void)fprintf(out,
                           "goblin_cluster_member_lag_entries{member=\"%" PRIu64 "\"} %" PRIu64 "\n",
-                          members->list[i].id, status->sightings[i].lag);
+                          members->list[i].id, status->member_status[i].lag);
         }
     }
 }
@@ -154,7 +154,7 @@ static void write_members(struct gb_json *json, const struct gb_kv_status *statu
             gb_json_bool(json, "ready",
                          member->id == status->id ? status->ready : status->member_ready[i]);
         }
-        const struct gb_kv_sighting *member_status = &status->sightings[i];
+        const struct gb_kv_member_status *member_status = &status->member_status[i];
         gb_json_string(json, "health", gb_kv_verdict_health_name(health_of(status, i)));
         if (status->role == GB_KV_LEADER) {
             gb_json_unsigned(json, "lag", lag_of(status, i));
@@ -188,7 +188,7 @@ static int write_status(FILE *out, struct gb_backend *backend)
     gb_json_unsigned(&json, "id", status.id);
     gb_json_string(&json, "role", role_names[status.role]);
     gb_json_bool(&json, "ready", status.ready);
-    gb_kv_verdict_reach(&verdict, &status);
+    gb_kv_verdict_from_status(&verdict, &status);
     gb_json_string(&json, "verdict", verdict.word);
     gb_json_string(&json, "reason", verdict.reason);
 #define GB_X(name, help) gb_json_unsigned(&json, #name, status.name);

@@ -41,11 +41,11 @@ bool gb_http_is_paused(const struct gb_http_conn *conn)
     return gb_wheel_is_armed(&conn->session.pause);
 }
 
-void gb_http_cut(struct gb_http_conn *conn, enum gb_conn_end why)
+void gb_http_abort(struct gb_http_conn *conn, enum gb_conn_end why)
 {
     gb_conn_set_stage(conn->socket, GB_CONN_WORKING);
     (void)gb_conn_write(conn->socket, NULL, 0); /* flush earlier pipelined responses */
-    gb_conn_cut(conn->socket, why);
+    gb_conn_abort(conn->socket, why);
 }
 
 void gb_http_end_operation(struct gb_http_conn *conn)

@@ -95,7 +95,7 @@ struct gb_http_fields {
     struct gb_http_text durability;
     struct gb_cache_control cache_control;
     unsigned hosts;
-    bool bad;       /* a header that is allowed only once was repeated */
+    bool malformed; /* a header that is allowed only once was repeated */
     char *joined;   /* chain of allocations for list headers that were joined from several lines */
     bool no_memory; /* such an allocation failed */
 };
@@ -131,7 +131,7 @@ struct gb_http_request {
     enum gb_http_method method;
     const char *method_name;
     bool begun; /* true from the arrival of the head until cleanup is complete */
-    bool answered;
+    bool responded;
     bool abandoned; /* the request has ended, but one of its operations is still pending */
     int status;
     uint64_t begun_ns;
@@ -141,7 +141,7 @@ struct gb_http_request {
     enum gb_metrics_tier tier;
 
     struct gb_http_output output;
-    struct gb_http_look look;
+    struct gb_http_lookup lookup;
     struct gb_http_body body;
     struct gb_http_upload upload;
     /* The state of the less common routes. Each is allocated on demand, and otherwise NULL. */
@@ -182,8 +182,8 @@ struct gb_http_hooks {
     /* Frees an abandoned request once its last pending operation has finished. */
     void (*clean)(struct gb_http_conn *conn);
     bool (*is_cluster_route)(const struct gb_http_conn *conn);
-    enum gb_http_outcome (*answer_s3_error)(struct gb_http_conn *conn, int status, const char *code,
-                                            const char *message);
+    enum gb_http_outcome (*respond_s3_error)(struct gb_http_conn *conn, int status,
+                                             const char *code, const char *message);
 
     /* These point to functions of the proxy layer, and are documented in its headers. */
     void (*add_cache_status)(struct gb_http_conn *conn, struct gb_http_response *response);
@@ -193,7 +193,7 @@ struct gb_http_hooks {
                            const struct gb_http_object *object);
     bool (*may_use_pages)(const struct gb_http_conn *conn);
     enum gb_http_outcome (*repeat_lookup)(struct gb_http_conn *conn);
-    bool (*fetch_rest)(struct gb_http_conn *conn);
+    bool (*fetch_remainder)(struct gb_http_conn *conn);
     bool (*purge_variants)(struct gb_http_conn *conn);
 };
 
@@ -210,7 +210,7 @@ void gb_http_ref(struct gb_http_conn *conn);
 void gb_http_unref(struct gb_http_conn *conn);
 /* Closes the connection at once. Call from a step or a producer; the request stays valid until that
  * function returns. */
-void gb_http_cut(struct gb_http_conn *conn, enum gb_conn_end why);
+void gb_http_abort(struct gb_http_conn *conn, enum gb_conn_end why);
 
 /* Finishes an asynchronous operation: resumes the request, or cleans it up if it was abandoned
  * meanwhile, and drops the operation's reference. `conn` may have been freed on return. */

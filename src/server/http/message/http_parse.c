@@ -304,7 +304,7 @@ uint64_t gb_http_parse_chunks_left(const struct gb_http_chunks *chunks)
     return chunks->left;
 }
 
-void gb_http_parse_chunks_take(struct gb_http_chunks *chunks, struct gb_http_text data)
+void gb_http_parse_chunks_consume(struct gb_http_chunks *chunks, struct gb_http_text data)
 {
     GB_ASSERT(data.len <= chunks->left);
     if (data.len > 0) {

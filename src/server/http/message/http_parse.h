@@ -65,7 +65,7 @@ ssize_t gb_http_parse_chunks_skip(struct gb_http_chunks *chunks, struct gb_http_
 /* Returns the number of data bytes left in the current chunk; 0 means that framing comes next. */
 uint64_t gb_http_parse_chunks_left(const struct gb_http_chunks *chunks);
 /* Advances past `data`, which must not exceed the data left in the current chunk. */
-void gb_http_parse_chunks_take(struct gb_http_chunks *chunks, struct gb_http_text data);
+void gb_http_parse_chunks_consume(struct gb_http_chunks *chunks, struct gb_http_text data);
 
 /* Returns whether the last chunk and the trailers have been consumed. */
 bool gb_http_parse_chunks_ended(const struct gb_http_chunks *chunks);

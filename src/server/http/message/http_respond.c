@@ -135,7 +135,7 @@ enum gb_http_outcome gb_http_respond(struct gb_http_conn *conn, int status,
         request->output.closes = true;
     }
     request->status = status;
-    request->answered = true;
+    request->responded = true;
     gb_http_response_send(conn, status, response);
     return GB_HTTP_RESPONDED;
 }
@@ -153,7 +153,7 @@ enum gb_http_outcome gb_http_respond_text(struct gb_http_conn *conn, int status,
 {
     char line[256];
     if (gb_http_is_s3(conn)) {
-        return conn->http->hooks->answer_s3_error(conn, status, NULL, text);
+        return conn->http->hooks->respond_s3_error(conn, status, NULL, text);
     }
     (void)snprintf(line, sizeof(line), "%s\n", text);
     return gb_http_respond_copy(conn, status, "text/plain; charset=utf-8", gb_http_text_of(line));

@@ -116,7 +116,7 @@ struct gb_http_response *gb_http_response_copied(struct gb_http_conn *conn,
 /* The producer for gb_http_response_borrowed: writes directly from the caller's memory. */
 static bool produce_borrowed(struct gb_http_conn *conn)
 {
-    struct gb_http_text *unsent = &conn->request.output.rest;
+    struct gb_http_text *unsent = &conn->request.output.unsent;
     const struct iovec part = {(void *)(uintptr_t)unsent->at, unsent->len};
     size_t written = gb_conn_write(conn->socket, &part, 1);
     *unsent = (struct gb_http_text){unsent->at + written, unsent->len - written};
@@ -127,7 +127,7 @@ static bool produce_borrowed(struct gb_http_conn *conn)
 struct gb_http_response *gb_http_response_borrowed(struct gb_http_conn *conn,
                                                    struct gb_http_text body)
 {
-    conn->request.output.rest = body;
+    conn->request.output.unsent = body;
     return gb_http_response_produced(conn, body.len, produce_borrowed);
 }
 
@@ -268,7 +268,7 @@ void gb_http_response_send(struct gb_http_conn *conn, int status, struct gb_http
 void gb_http_response_send_interim(struct gb_http_conn *conn, int status,
                                    const struct gb_http_response *response)
 {
-    if (!is_1_0(&conn->request) && !conn->request.answered && !response->overflow &&
+    if (!is_1_0(&conn->request) && !conn->request.responded && !response->overflow &&
         (status == 100 || !gb_conn_is_blocked(conn->socket))) {
         queue_head(conn, status, response);
     }
@@ -284,11 +284,12 @@ void gb_http_response_probe(struct gb_http_conn *conn)
 
 /* ---- the body ------------------------------------------------------------------------------ */
 
-size_t gb_http_response_room(const struct gb_http_conn *conn, size_t max_len)
+size_t gb_http_response_space(const struct gb_http_conn *conn, size_t max_len)
 {
     uint64_t share = gb_limits_spare(conn->http->loop->limits, GB_LIMITS_FOR_SPEED) / SPARE_DIVISOR;
-    return gb_conn_is_blocked(conn->socket) ? 0
-                                            : gb_min(max_len, gb_max(share, GB_LIMITS_LEAST_BYTES));
+    return gb_conn_is_blocked(conn->socket)
+               ? 0
+               : gb_min(max_len, gb_max(share, GB_LIMITS_BUFFER_MIN_BYTES));
 }
 
 void gb_http_response_write(struct gb_http_conn *conn, const void *data, size_t len)

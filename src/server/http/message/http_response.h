@@ -51,7 +51,7 @@ enum gb_http_framing { GB_HTTP_FRAMING_LENGTH, GB_HTTP_FRAMING_CHUNKS, GB_HTTP_F
 /* The response that a connection is sending. */
 struct gb_http_output {
     gb_http_producer_fn produce; /* NULL: the whole body is already queued */
-    struct gb_http_text rest;    /* the remainder of a borrowed body */
+    struct gb_http_text unsent;  /* the remainder of a borrowed body */
     size_t sent_early;           /* bytes of the status line that gb_http_response_probe has sent */
     enum gb_http_framing framing;
     bool closes; /* close the connection after this response */
@@ -103,7 +103,7 @@ void gb_http_response_probe(struct gb_http_conn *conn);
 
 /* Returns how many bytes, up to `max_len`, a producer may pass to gb_http_response_write now; 0 if
  * the socket is full. */
-size_t gb_http_response_room(const struct gb_http_conn *conn, size_t max_len);
+size_t gb_http_response_space(const struct gb_http_conn *conn, size_t max_len);
 /* Writes part of the body, as a chunk if necessary. Copies any bytes that the socket does not
  * accept, so `data` is not needed afterwards. */
 void gb_http_response_write(struct gb_http_conn *conn, const void *data, size_t len);

@@ -17,7 +17,7 @@
 #define GB_HTTP_ETAG_BYTES  208u   /* an origin's entity tags may be long */
 #define GB_HTTP_BLOCK_BYTES 65536u /* a client is slow if it receives less within hold_ms */
 #define GB_HTTP_COPY_BYTES  4096u  /* data up to this size is copied rather than held */
-#define GB_HTTP_AHEAD       3u     /* tail chunks of one body in the reader's buffers at once */
+#define GB_HTTP_READ_AHEAD  3u     /* tail chunks of one body in the reader's buffers at once */
 #define GB_HTTP_HELD_MAX    6u     /* chunks of one body that may wait to be sent */
 
 struct gb_http_hot_slot;
@@ -38,10 +38,10 @@ struct gb_http_body {
     struct goblin_slice key;      /* the request's key, or that of a page */
     struct gb_http_range *ranges; /* owned */
     size_t range_count;
-    size_t range;     /* index of the range that is being sent */
-    uint64_t at;      /* offset in the value of the next byte to read */
-    uint64_t gone;    /* offset in the value of the next byte to send */
-    uint64_t version; /* of the object; reading any other version ends the response */
+    size_t range;         /* index of the range that is being sent */
+    uint64_t read_offset; /* offset in the value of the next byte to read */
+    uint64_t send_offset; /* offset in the value of the next byte to send */
+    uint64_t version;     /* of the object; reading any other version ends the response */
     uint64_t size;
     uint64_t window; /* length limit of the next read, once the client was slow; 0: none */
     bool multipart;  /* there are several ranges, which are sent as multipart/byteranges */
@@ -59,21 +59,22 @@ struct gb_http_body {
     struct goblin_pin *pin;  /* keeps the value readable, from its first chunk on; may be NULL */
     struct gb_waiter waiter; /* for the loop's reader_queue or reread_queue */
     /* Fires every hold_ms while chunks are held, to check that the client keeps up. */
-    struct gb_deadline hold;
-    uint64_t seen_gone; /* send_offset when hold_timer was armed */
-    int64_t seen_acked; /* the last result of gb_conn_delivered */
+    struct gb_deadline hold_timer;
+    uint64_t seen_send_offset; /* send_offset when hold_timer was armed */
+    int64_t seen_acked;        /* the last result of gb_conn_delivered */
 
     struct gb_http_hot_slot *hot; /* the memory file that is being sent; NULL: none */
     /* The error that ended reading, or 0; -ESTALE: the object changed or vanished. */
-    int fault;
-    unsigned tries; /* how often a GET has started over after -ESTALE */
-    bool parking; /* `active` was stopped on purpose: ignore its result, and read the rest later */
-    bool waiting; /* `waiter` is queued */
+    int error;
+    unsigned restarts; /* how often a GET has started over after -ESTALE */
+    bool
+        cancelled; /* `active` was stopped on purpose: ignore its result, and read the rest later */
+    bool waiting;  /* `waiter` is queued */
     bool rereading; /* `request` counts against the limit of gb_loop_begin_reread */
     bool from_disk;
     /* The whole body is one resident chunk. It is held until it has been sent, even for a slow
      * client. */
-    bool fixed;
+    bool single_resident;
 };
 
 /* The description of an object, from which preconditions are evaluated and response headers
@@ -86,19 +87,19 @@ struct gb_http_object {
     int status;          /* 200, or the status of a cached response from an origin */
     /* Locates the pages of an object that is cached in pages; otherwise its id is 0. */
     struct gb_origin_record record;
-    bool is_origins; /* the object is a cached response from an origin */
+    bool from_origin; /* the object is a cached response from an origin */
 };
 
 /* A lookup of the request's key: a read of the object's metadata, and optionally of its value. */
-struct gb_http_look {
+struct gb_http_lookup {
     struct goblin_request request;
     struct gb_waiter waiter;
     struct gb_http_object object;
     int result; /* valid when `done`: GOBLIN_OK, GOBLIN_MISS or an error */
     bool begun;
-    bool over;
-    bool reading; /* `request` is pending in the reader; this may outlast `done` */
-    bool body;    /* the same read also delivers the value to gb_http_body */
+    bool done;
+    bool reading;   /* `request` is pending in the reader; this may outlast `done` */
+    bool with_body; /* the same read also delivers the value to gb_http_body */
     bool from_disk;
 };
 
@@ -106,7 +107,7 @@ struct gb_http_look {
 enum gb_http_stream {
     GB_HTTP_STREAM_NONE, /* no stream so far: all received bytes are in one buffer */
     GB_HTTP_STREAM_OPEN,
-    GB_HTTP_STREAM_OVER, /* committed, failed or aborted */
+    GB_HTTP_STREAM_FINISHED, /* committed, failed or aborted */
 };
 
 /* The state of a PUT, from its headers to its result. A DELETE uses it too, without a body. */
@@ -124,12 +125,12 @@ struct gb_http_upload {
     uint64_t version; /* the version of the stored object */
     int result;       /* valid when `has_result` */
     enum gb_http_stream state;
-    bool prepared; /* the headers have been parsed */
-    bool judged;   /* the preconditions have been evaluated */
-    bool ready;    /* the body may be received */
-    bool busy;     /* a backend operation is pending, and uses this struct */
-    bool decided;  /* the outcome is known; any further body bytes are discarded */
-    bool opened;   /* gb_backend_stream_begin has completed */
+    bool prepared;           /* the headers have been parsed */
+    bool conditions_checked; /* the preconditions have been evaluated */
+    bool ready;              /* the body may be received */
+    bool busy;               /* a backend operation is pending, and uses this struct */
+    bool has_result;         /* the outcome is known; any further body bytes are discarded */
+    bool opened;             /* gb_backend_stream_begin has completed */
     bool committing;
     bool existed; /* the key existed just before the write, so the status is 204 rather than 201 */
 };

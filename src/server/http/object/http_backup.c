@@ -115,11 +115,11 @@ static bool produce_backup(struct gb_http_conn *conn)
         return false;
     }
     if (backup->result < 0) {
-        gb_http_cut(conn, GB_CONN_END_broken);
+        gb_http_abort(conn, GB_CONN_END_broken);
         return false;
     }
     while (backup->unsent.left > 0) {
-        size_t len = gb_http_response_room(conn, gb_min(BLOCK_BYTES, backup->unsent.left));
+        size_t len = gb_http_response_space(conn, gb_min(BLOCK_BYTES, backup->unsent.left));
         if (len == 0) {
             return false;
         }
@@ -165,8 +165,8 @@ static void begin_restore(struct gb_job *job)
 static void apply_received(struct gb_job *job)
 {
     struct gb_http_backup *backup = (struct gb_http_backup *)(void *)job;
-    int rc =
-        gb_intake_feed(&backup->restore.intake, gb_codec_slice(&backup->received), &backup->error);
+    int rc = gb_backup_parser_feed(&backup->restore.parser, gb_codec_slice(&backup->received),
+                                   &backup->error);
     backup->received.len = 0;
     backup->result =
         rc == 0 && backup->ended ? gb_restore_finish(&backup->restore, NULL, &backup->error) : rc;

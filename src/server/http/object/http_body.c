@@ -75,7 +75,7 @@ static void format_closing_boundary(struct gb_http_body *body)
 
 static void begin_range(struct gb_http_body *body)
 {
-    body->at = body->gone = body->ranges[body->range].first;
+    body->read_offset = body->send_offset = body->ranges[body->range].first;
     if (body->multipart) {
         format_part_header(body);
     }
@@ -126,7 +126,7 @@ static void free_chunk(struct gb_http_conn *conn, struct gb_http_chunk *chunk)
         gb_loop_give_bytes(loop, chunk->charge);
     } else {
         goblin_release(loop->reader, chunk->hold);
-        gb_loop_touch_reader(loop);
+        gb_loop_schedule_poll(loop);
     }
 }
 
@@ -177,7 +177,7 @@ static bool copy_first(struct gb_http_conn *conn)
     struct gb_loop *loop = conn->http->loop;
     if (first->copy == NULL && copy_chunk(loop, first, first->len)) {
         goblin_release(loop->reader, first->hold);
-        gb_loop_touch_reader(loop);
+        gb_loop_schedule_poll(loop);
     }
     return first->copy != NULL;
 }
@@ -189,13 +189,13 @@ static void park_body(struct gb_http_conn *conn)
     struct gb_http_body *body = &conn->request.body;
     struct gb_loop *loop = conn->http->loop;
     if (body->active != NULL) {
-        body->parking = true;
+        body->cancelled = true;
         goblin_cancel(loop->reader, body->active);
     }
     /* Keep the first chunk if it is a copy, or is short enough to become one. Drop all others. */
-    uint64_t kept_end = body->gone;
+    uint64_t kept_end = body->send_offset;
     struct gb_http_chunk *first = &body->chunks[body->first];
-    if (first->copy == NULL && first->len <= GB_LIMITS_LEAST_BYTES) {
+    if (first->copy == NULL && first->len <= GB_LIMITS_BUFFER_MIN_BYTES) {
         (void)copy_first(conn);
         gb_metrics_add(loop->metrics, GB_METRICS_holds_copied, first->copy != NULL);
     }
@@ -208,8 +208,8 @@ static void park_body(struct gb_http_conn *conn)
         free_chunk(conn, last);
         gb_metrics_add(loop->metrics, GB_METRICS_holds_dropped, 1);
     }
-    gb_loop_touch_reader(loop);
-    body->at = kept_end;
+    gb_loop_schedule_poll(loop);
+    body->read_offset = kept_end;
     body->window = WINDOW_MIN;
 }
 
@@ -218,8 +218,8 @@ static void park_body(struct gb_http_conn *conn)
 static bool client_keeps_up(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
-    if (body->gone != body->seen_gone) {
-        body->seen_gone = body->gone;
+    if (body->send_offset != body->seen_send_offset) {
+        body->seen_send_offset = body->send_offset;
         return true;
     }
     int64_t acked = gb_conn_delivered(conn->socket);
@@ -232,21 +232,22 @@ static bool client_keeps_up(struct gb_http_conn *conn)
 static void on_hold_timer(struct gb_deadline *deadline)
 {
     struct gb_http_body *body =
-        (struct gb_http_body *)(void *)((char *)deadline - offsetof(struct gb_http_body, hold));
+        (struct gb_http_body *)(void *)((char *)deadline -
+                                        offsetof(struct gb_http_body, hold_timer));
     struct gb_http_conn *conn = conn_of(body);
     struct gb_loop *loop = conn->http->loop;
-    if (body->fixed) {
+    if (body->single_resident) {
         return;
     }
     if (body->count == 0) {
         /* Nothing is held, but a client that was parked and still blocks counts as slow. */
         if (body->window > 0 && gb_conn_is_blocked(conn->socket)) {
-            gb_loop_note_slow(loop);
+            gb_loop_report_slow_client(loop);
         }
     } else if (client_keeps_up(conn)) {
-        gb_loop_arm(loop, &body->hold, loop->now_ms + loop->limits->set.hold_ms);
+        gb_loop_arm(loop, &body->hold_timer, loop->now_ms + loop->limits->set.hold_ms);
     } else {
-        gb_loop_note_slow(loop);
+        gb_loop_report_slow_client(loop);
         park_body(conn);
     }
 }
@@ -258,27 +259,27 @@ int gb_http_body_chunk(void *arg, const struct goblin_chunk *chunk)
     struct gb_http_conn *conn = arg;
     struct gb_http_body *body = &conn->request.body;
     struct gb_loop *loop = conn->http->loop;
-    if (conn->request.abandoned || body->parking) {
+    if (conn->request.abandoned || body->cancelled) {
         return GOBLIN_CHUNK_STOP;
     }
     if (chunk->info->version != body->version) {
-        body->fault = -ESTALE;
+        body->error = -ESTALE;
         return GOBLIN_CHUNK_STOP;
     }
     /* Pin the value unless no reread can be needed. That is so if this chunk ends the body and will
      * be either held until it is sent or copied. */
     bool ends_body = chunk->last && !body->multipart;
-    body->fixed = ends_body && chunk->resident && body->pin == NULL && body->count == 0;
-    bool never_reread = body->fixed || (ends_body && chunk->len <= GB_HTTP_COPY_BYTES);
+    body->single_resident = ends_body && chunk->resident && body->pin == NULL && body->count == 0;
+    bool never_reread = body->single_resident || (ends_body && chunk->len <= GB_HTTP_COPY_BYTES);
     if (body->pin == NULL && !never_reread &&
         goblin_pin(loop->reader, body->active, &body->pin) < 0) {
         body->pin = NULL; /* reread by key, which works unless the value changes */
     }
     if (body->count == GB_HTTP_HELD_MAX) {
-        body->parking = true; /* the ring is full: read again once it is empty */
+        body->cancelled = true; /* the ring is full: read again once it is empty */
         return GOBLIN_CHUNK_STOP;
     }
-    body->at = chunk->offset + chunk->len;
+    body->read_offset = chunk->offset + chunk->len;
     body->from_disk = body->from_disk || !chunk->resident;
     gb_http_resume(conn);
     if (chunk->len == 0) {
@@ -289,10 +290,10 @@ int gb_http_body_chunk(void *arg, const struct goblin_chunk *chunk)
     if (chunk->len <= GB_HTTP_COPY_BYTES && copy_chunk(loop, entry, chunk->len)) {
         return GOBLIN_CHUNK_DONE;
     }
-    if (!body->fixed && !gb_wheel_is_armed(&body->hold)) {
-        body->hold.fire = on_hold_timer;
-        body->seen_gone = body->gone;
-        gb_loop_arm(loop, &body->hold, loop->now_ms + loop->limits->set.hold_ms);
+    if (!body->single_resident && !gb_wheel_is_armed(&body->hold_timer)) {
+        body->hold_timer.fire = on_hold_timer;
+        body->seen_send_offset = body->send_offset;
+        gb_loop_arm(loop, &body->hold_timer, loop->now_ms + loop->limits->set.hold_ms);
     }
     return GOBLIN_CHUNK_HOLD;
 }
@@ -305,14 +306,14 @@ void gb_http_body_done(void *arg, int result, const struct goblin_info *info)
     struct gb_http_body *body = &conn->request.body;
     (void)info;
     body->active = NULL;
-    if (body->parking) {
-        body->parking = false;
-    } else if (result != GOBLIN_OK && body->fault == 0) {
-        body->fault = result == GOBLIN_MISS ? -ESTALE : result;
+    if (body->cancelled) {
+        body->cancelled = false;
+    } else if (result != GOBLIN_OK && body->error == 0) {
+        body->error = result == GOBLIN_MISS ? -ESTALE : result;
         /* Make the next GET verify this part of the value before it responds (suspects.h). */
         if (gb_backend_classify_read(result) != GB_READ_FAILURE_OTHER) {
             const struct goblin_slice key = {conn->request.key, conn->request.key_len};
-            gb_suspects_add(conn->http->loop->context->suspects, key, body->at);
+            gb_suspects_add(conn->http->loop->context->suspects, key, body->read_offset);
         }
     }
 }
@@ -340,7 +341,7 @@ static void submit_read(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
     struct gb_loop *loop = conn->http->loop;
-    uint64_t len = range_end(body) - body->at;
+    uint64_t len = range_end(body) - body->read_offset;
     /* For a client that was slow, reread one window, subject to the loop's limit on rereads. */
     if (body->window > 0) {
         body->rereading = gb_loop_begin_reread(loop, &body->waiter);
@@ -354,10 +355,10 @@ static void submit_read(struct gb_http_conn *conn)
     }
     body->request = (struct goblin_request){
         .key = body->key,
-        .offset = body->at,
+        .offset = body->read_offset,
         .length = len,
         .flags = GOBLIN_GET_LATER | (body->multipart ? (unsigned)GOBLIN_GET_PIN : 0),
-        .ahead = GB_HTTP_AHEAD,
+        .ahead = GB_HTTP_READ_AHEAD,
         .on_chunk = gb_http_body_chunk,
         .on_done = on_read_done,
         .arg = conn,
@@ -367,7 +368,7 @@ static void submit_read(struct gb_http_conn *conn)
     int rc = body->pin != NULL ? goblin_submit_pinned(loop->reader, &body->request, body->pin)
                                : gb_backend_read(loop, &body->request);
     if (rc == GOBLIN_OK) {
-        gb_loop_touch_reader(loop);
+        gb_loop_schedule_poll(loop);
         return;
     }
     /* The read did not start. If the reader has no free request slot, wait for one. */
@@ -377,10 +378,10 @@ static void submit_read(struct gb_http_conn *conn)
     if (rc == -EAGAIN) {
         body->waiting = true;
         gb_metrics_add(loop->metrics, GB_METRICS_waits_request, 1);
-        gb_loop_wait(&loop->request_line, &body->waiter);
+        gb_loop_wait(&loop->reader_queue, &body->waiter);
         return;
     }
-    body->fault = rc;
+    body->error = rc;
 }
 
 /* Retries a read that waited in one of the loop's queues. */
@@ -399,8 +400,8 @@ static void on_woken(struct gb_waiter *waiter)
 void gb_http_body_read(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
-    if (body->active == NULL && !body->waiting && body->count == 0 && body->fault == 0 &&
-        body->range < body->range_count && body->at < range_end(body)) {
+    if (body->active == NULL && !body->waiting && body->count == 0 && body->error == 0 &&
+        body->range < body->range_count && body->read_offset < range_end(body)) {
         submit_read(conn);
     }
 }
@@ -409,7 +410,7 @@ int gb_http_body_init(struct gb_http_conn *conn, const struct gb_http_range *ran
                       const char *type)
 {
     struct gb_http_body *body = &conn->request.body;
-    const struct gb_http_object *object = &conn->request.look.object;
+    const struct gb_http_object *object = &conn->request.lookup.object;
     body->ranges = malloc(count * sizeof(*ranges));
     if (body->ranges == NULL) {
         return -ENOMEM;
@@ -425,7 +426,7 @@ int gb_http_body_init(struct gb_http_conn *conn, const struct gb_http_range *ran
         (void)snprintf(body->type, sizeof(body->type), "%s", type);
         generate_boundary(conn);
     }
-    if (body->at == 0) { /* otherwise the lookup has already read part of the only range */
+    if (body->read_offset == 0) { /* otherwise the lookup has already read part of the only range */
         begin_range(body);
     }
     return GOBLIN_OK;
@@ -441,7 +442,8 @@ void gb_http_body_use_hot_copy(struct gb_http_conn *conn)
         .version = body->version,
         .size = body->size,
     };
-    if (body->fixed && !conn->listener->tls && body->ranges[0].len >= GB_HTTP_HOT_LEAST_BYTES) {
+    if (body->single_resident && !conn->listener->tls &&
+        body->ranges[0].len >= GB_HTTP_HOT_MIN_BYTES) {
         body->hot = gb_http_hot_acquire(conn->http->hot, &value);
     }
     if (body->hot != NULL) {
@@ -453,11 +455,11 @@ void gb_http_body_use_hot_copy(struct gb_http_conn *conn)
 static bool send_hot_copy(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
-    size_t written =
-        gb_conn_write_file(conn->socket, body->hot->fd, body->gone, range_end(body) - body->gone);
-    body->gone += written;
+    size_t written = gb_conn_write_file(conn->socket, body->hot->fd, body->send_offset,
+                                        range_end(body) - body->send_offset);
+    body->send_offset += written;
     conn->request.bytes_out += written;
-    return body->gone == range_end(body);
+    return body->send_offset == range_end(body);
 }
 
 /* Passes chunks to the connection, and returns how many bytes it accepted. */
@@ -468,8 +470,8 @@ static size_t write_chunks(struct gb_http_conn *conn)
     /* A chunked response needs framing. The short end of a body is queued rather than written, so
      * that pipelined responses share one system call. */
     if (conn->request.output.framing == GB_HTTP_FRAMING_CHUNKS ||
-        (!body->multipart && range_end(body) - body->gone <= GB_HTTP_COPY_BYTES)) {
-        size_t len = gb_http_response_room(conn, first->len);
+        (!body->multipart && range_end(body) - body->send_offset <= GB_HTTP_COPY_BYTES)) {
+        size_t len = gb_http_response_space(conn, first->len);
         gb_http_response_write(conn, first->data, len);
         return len;
     }
@@ -488,7 +490,7 @@ static size_t write_chunks(struct gb_http_conn *conn)
 static void consume_sent(struct gb_http_conn *conn, size_t len)
 {
     struct gb_http_body *body = &conn->request.body;
-    body->gone += len;
+    body->send_offset += len;
     while (len > 0) {
         struct gb_http_chunk *chunk = &body->chunks[body->first];
         size_t part = gb_min(len, chunk->len);
@@ -506,9 +508,10 @@ static void consume_sent(struct gb_http_conn *conn, size_t len)
 static bool send_range(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
-    while (body->gone < range_end(body)) {
+    while (body->send_offset < range_end(body)) {
         if (gb_conn_is_blocked(conn->socket)) {
-            if (body->count > 0 && !body->fixed && gb_loop_is_wary(conn->http->loop)) {
+            if (body->count > 0 && !body->single_resident &&
+                gb_loop_has_slow_clients(conn->http->loop)) {
                 park_body(conn);
             }
             return false;
@@ -555,14 +558,14 @@ bool gb_http_body_produce(struct gb_http_conn *conn)
 {
     const struct gb_http_body *body = &conn->request.body;
     bool complete = gb_http_body_send(conn);
-    if (!complete && body->count == 0 && body->fault != 0 &&
-        (conn->request.origin == NULL || !conn->http->hooks->fetch_rest(conn))) {
-        gb_http_cut(conn, body->fault == -ESTALE ? GB_CONN_END_changed : GB_CONN_END_broken);
+    if (!complete && body->count == 0 && body->error != 0 &&
+        (conn->request.origin == NULL || !conn->http->hooks->fetch_remainder(conn))) {
+        gb_http_abort(conn, body->error == -ESTALE ? GB_CONN_END_changed : GB_CONN_END_broken);
     }
     return complete;
 }
 
-void gb_http_body_drop(struct gb_http_conn *conn)
+void gb_http_body_reset(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
     while (body->count > 0) {
@@ -573,19 +576,19 @@ void gb_http_body_drop(struct gb_http_conn *conn)
     free(body->ranges);
     body->ranges = NULL;
     body->range_count = body->range = 0;
-    body->at = body->gone = 0;
-    body->fault = 0;
+    body->read_offset = body->send_offset = 0;
+    body->error = 0;
     body->text_len = 0;
-    body->fixed = false;
+    body->single_resident = false;
 }
 
 void gb_http_body_clean(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
     struct gb_loop *loop = conn->http->loop;
-    gb_wheel_drop(&loop->wheel, &body->hold);
-    gb_loop_leave(&loop->request_line, &body->waiter);
-    gb_loop_leave(&loop->reread_line, &body->waiter);
+    gb_wheel_drop(&loop->wheel, &body->hold_timer);
+    gb_loop_leave(&loop->reader_queue, &body->waiter);
+    gb_loop_leave(&loop->reread_queue, &body->waiter);
     gb_http_hot_release(&body->hot);
     body->waiting = false;
     while (body->count > 0) {
@@ -594,7 +597,7 @@ void gb_http_body_clean(struct gb_http_conn *conn)
     goblin_unpin(loop->reader, body->pin);
     body->pin = NULL;
     if (body->active != NULL) {
-        body->parking = true; /* its result no longer matters */
+        body->cancelled = true; /* its result no longer matters */
         goblin_cancel(loop->reader, body->active);
     }
 }

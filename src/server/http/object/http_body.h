@@ -35,6 +35,6 @@ bool gb_http_body_produce(struct gb_http_conn *conn);
 void gb_http_body_clean(struct gb_http_conn *conn);
 /* Discards the chunks, the pin, the ranges and any error, so that the body can be prepared
  * again. */
-void gb_http_body_drop(struct gb_http_conn *conn);
+void gb_http_body_reset(struct gb_http_conn *conn);
 
 #endif

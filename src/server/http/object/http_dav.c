@@ -80,7 +80,7 @@ static enum gb_http_outcome respond_properties(struct gb_http_conn *conn,
     return result;
 }
 
-enum gb_http_outcome gb_http_dav_find(struct gb_http_conn *conn, struct gb_http_input *input)
+enum gb_http_outcome gb_http_dav_propfind(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     const struct gb_http_request *request = &conn->request;
     /* Discard the body. */
@@ -97,15 +97,15 @@ enum gb_http_outcome gb_http_dav_find(struct gb_http_conn *conn, struct gb_http_
                    ? respond_properties(conn, NULL)
                    : gb_http_respond_text(conn, 403, "PROPFIND of a collection needs Depth: 0");
     }
-    if (!gb_http_look(conn, false)) {
+    if (!gb_http_lookup(conn, false)) {
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
     }
-    if (request->look.result != GOBLIN_OK) {
-        return gb_http_respond_read_error(conn, request->look.result);
+    if (request->lookup.result != GOBLIN_OK) {
+        return gb_http_respond_read_error(conn, request->lookup.result);
     }
-    return request->look.object.status == 200 ? respond_properties(conn, &request->look.object)
-                                              : gb_http_respond_error(conn, GOBLIN_MISS);
+    return request->lookup.object.status == 200 ? respond_properties(conn, &request->lookup.object)
+                                                : gb_http_respond_error(conn, GOBLIN_MISS);
 }
 
 static enum gb_http_outcome make_collection(struct gb_http_conn *conn, struct gb_http_input *input)
@@ -122,6 +122,6 @@ enum gb_http_outcome gb_http_dav_begin(struct gb_http_conn *conn)
         gb_http_text_number(request->fields.content_length, &length) == 0 && length > BODY_MAX) {
         return gb_http_respond_text(conn, 413, BODY_TOO_LARGE);
     }
-    request->step = request->method == GB_HTTP_MKCOL ? make_collection : gb_http_dav_find;
+    request->step = request->method == GB_HTTP_MKCOL ? make_collection : gb_http_dav_propfind;
     return GB_HTTP_PENDING;
 }

@@ -45,8 +45,8 @@ static enum gb_http_outcome await_fence(struct gb_http_conn *conn, struct gb_htt
     if (call->result < 0) {
         return gb_http_respond_error(conn, call->result);
     }
-    conn->request.step = call->step;
-    return call->step(conn, input);
+    conn->request.step = call->next_step;
+    return call->next_step(conn, input);
 }
 
 enum gb_http_outcome gb_http_fence_prepare(struct gb_http_conn *conn, bool reads)
@@ -57,7 +57,7 @@ enum gb_http_outcome gb_http_fence_prepare(struct gb_http_conn *conn, bool reads
         return gb_http_respond_error(conn, -ENOMEM);
     }
     if (reads) {
-        request->cluster->step = request->step;
+        request->cluster->next_step = request->step;
         request->step = await_fence;
     }
     return GB_HTTP_PENDING;

@@ -17,7 +17,7 @@ struct gb_http_cluster_call {
         struct gb_admin admin;
     };
     /* The step that serves the request once the fence has passed. */
-    enum gb_http_outcome (*step)(struct gb_http_conn *conn, struct gb_http_input *input);
+    enum gb_http_outcome (*next_step)(struct gb_http_conn *conn, struct gb_http_input *input);
     char *text; /* owned; an administrative call's error text or response body, or NULL */
     int result;
     bool begun;

@@ -19,7 +19,7 @@
 
 static enum gb_http_outcome respond_head(struct gb_http_conn *conn)
 {
-    const struct gb_http_object *object = &conn->request.look.object;
+    const struct gb_http_object *object = &conn->request.lookup.object;
     struct gb_http_response *response = gb_http_response_bodiless(conn, object->info.size);
     gb_http_add_object(conn, response, object, "");
     return gb_http_respond(conn, object->status, response);
@@ -33,7 +33,7 @@ static enum gb_http_outcome respond_unsatisfiable(struct gb_http_conn *conn)
     if (gb_http_is_s3(conn)) {
         return gb_http_respond_text(conn, 416, "the range is outside the object");
     }
-    (void)snprintf(range, sizeof(range), "bytes */%" PRIu64, conn->request.look.object.info.size);
+    (void)snprintf(range, sizeof(range), "bytes */%" PRIu64, conn->request.lookup.object.info.size);
     struct gb_http_response *response = gb_http_response_copied(conn, GB_HTTP_TEXT(text));
     gb_http_add_field(response, "Content-Range", range);
     gb_http_add_field(response, "Content-Type", "text/plain; charset=utf-8");
@@ -44,8 +44,9 @@ static enum gb_http_outcome respond_unsatisfiable(struct gb_http_conn *conn)
  * and sets *result, if they led to a 304 or 412 response. */
 static bool respond_to_conditions(struct gb_http_conn *conn, enum gb_http_outcome *result)
 {
-    const struct gb_http_object *object = &conn->request.look.object;
-    switch (object->status < 300 ? gb_http_judge(conn, object, true) : GB_HTTP_PROCEED) {
+    const struct gb_http_object *object = &conn->request.lookup.object;
+    switch (object->status < 300 ? gb_http_evaluate_conditions(conn, object, true)
+                                 : GB_HTTP_PROCEED) {
     case GB_HTTP_PROCEED:
     case GB_HTTP_BAD_CONDITION:
         return false;
@@ -87,11 +88,11 @@ static void get_content_type(const struct gb_http_object *object, char *type, si
 enum gb_http_outcome gb_http_get_select(struct gb_http_conn *conn, struct gb_http_ranges *ranges)
 {
     struct gb_http_request *request = &conn->request;
-    const struct gb_http_object *object = &request->look.object;
+    const struct gb_http_object *object = &request->lookup.object;
     enum gb_http_range_answer selection = GB_HTTP_RANGE_WHOLE;
     enum gb_http_outcome outcome = GB_HTTP_PENDING;
     ranges->count = 0;
-    request->tier = request->look.from_disk ? GB_METRICS_TIER_disk : GB_METRICS_TIER_ram;
+    request->tier = request->lookup.from_disk ? GB_METRICS_TIER_disk : GB_METRICS_TIER_ram;
     if (respond_to_conditions(conn, &outcome)) {
         return outcome;
     }
@@ -125,7 +126,7 @@ static enum gb_http_outcome prepare_body(struct gb_http_conn *conn)
     }
     type[0] = '\0';
     if (ranges.count > 1) {
-        get_content_type(&conn->request.look.object, type, sizeof(type));
+        get_content_type(&conn->request.lookup.object, type, sizeof(type));
     }
     if (gb_http_body_init(conn, ranges.at, ranges.count, type) < 0) {
         return gb_http_respond_error(conn, -ENOMEM);
@@ -133,14 +134,14 @@ static enum gb_http_outcome prepare_body(struct gb_http_conn *conn)
     return GB_HTTP_PENDING;
 }
 
-void gb_http_get_describe(struct gb_http_conn *conn, struct gb_http_response *response,
-                          const struct gb_http_range *range)
+void gb_http_get_add_headers(struct gb_http_conn *conn, struct gb_http_response *response,
+                             const struct gb_http_range *range)
 {
     char text[96];
-    gb_http_add_object(conn, response, &conn->request.look.object, "");
+    gb_http_add_object(conn, response, &conn->request.lookup.object, "");
     if (conn->request.status == 206) {
         (void)snprintf(text, sizeof(text), "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64, range->first,
-                       range->first + range->len - 1, conn->request.look.object.info.size);
+                       range->first + range->len - 1, conn->request.lookup.object.info.size);
         gb_http_add_field(response, "Content-Range", text);
     }
 }
@@ -152,9 +153,9 @@ static void add_body_headers(struct gb_http_conn *conn, struct gb_http_response 
     char text[96];
     if (body->multipart) {
         (void)snprintf(text, sizeof(text), "multipart/byteranges; boundary=%s", body->boundary);
-        gb_http_add_object(conn, response, &conn->request.look.object, text);
+        gb_http_add_object(conn, response, &conn->request.lookup.object, text);
     } else {
-        gb_http_get_describe(conn, response, &body->ranges[0]);
+        gb_http_get_add_headers(conn, response, &body->ranges[0]);
     }
 }
 
@@ -176,8 +177,8 @@ static enum gb_http_outcome respond_with_body(struct gb_http_conn *conn)
 static bool reset_for_restart(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
-    if (request->body.fault != -ESTALE || ++request->body.tries >= ATTEMPTS_MAX ||
-        request->look.reading) {
+    if (request->body.error != -ESTALE || ++request->body.restarts >= ATTEMPTS_MAX ||
+        request->lookup.reading) {
         return false;
     }
     struct gb_loop *loop = conn->http->loop;
@@ -185,10 +186,10 @@ static bool reset_for_restart(struct gb_http_conn *conn)
      * what happened, so continue as a miss instead of repeating the lookup. */
     bool unreadable = loop->context->mode == GOBLIN_MODE_CACHE &&
                       gb_backend_has_version(loop, request->body.key, request->body.version);
-    gb_http_body_drop(conn);
-    gb_http_object_clear(&request->look.object);
-    request->look.result = GOBLIN_MISS;
-    request->look.begun = request->look.over = unreadable;
+    gb_http_body_reset(conn);
+    gb_http_object_clear(&request->lookup.object);
+    request->lookup.result = GOBLIN_MISS;
+    request->lookup.begun = request->lookup.done = unreadable;
     return true;
 }
 
@@ -204,16 +205,16 @@ static enum gb_http_outcome advance_get(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_body *body = &request->body;
-    if (!gb_http_look(conn, gb_http_wants_body(conn))) {
+    if (!gb_http_lookup(conn, gb_http_wants_body(conn))) {
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
     }
-    if (request->look.object.record.id != 0) { /* only a proxy can serve a paged object */
-        request->look.result = GOBLIN_MISS;
+    if (request->lookup.object.record.id != 0) { /* only a proxy can serve a paged object */
+        request->lookup.result = GOBLIN_MISS;
     }
-    if (request->look.result != GOBLIN_OK) {
+    if (request->lookup.result != GOBLIN_OK) {
         request->tier = GB_METRICS_TIER_miss;
-        return gb_http_respond_read_error(conn, request->look.result);
+        return gb_http_respond_read_error(conn, request->lookup.result);
     }
     if (body->range_count == 0 && prepare_body(conn) == GB_HTTP_RESPONDED) {
         return GB_HTTP_RESPONDED;
@@ -223,10 +224,10 @@ static enum gb_http_outcome advance_get(struct gb_http_conn *conn)
     if (body->count > 0 || body->ranges[0].len == 0) {
         return respond_with_body(conn);
     }
-    if (body->fault != 0) {
+    if (body->error != 0) {
         if (!reset_for_restart(conn)) {
-            return body->fault == -ESTALE ? gb_http_respond_error(conn, body->fault)
-                                          : gb_http_respond_read_error(conn, body->fault);
+            return body->error == -ESTALE ? gb_http_respond_error(conn, body->error)
+                                          : gb_http_respond_read_error(conn, body->error);
         }
         return request->origin != NULL ? conn->http->hooks->repeat_lookup(conn) : advance_get(conn);
     }

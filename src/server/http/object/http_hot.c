@@ -187,7 +187,7 @@ struct gb_http_hot_slot *gb_http_hot_acquire(struct gb_http_hot *hot,
                                              const struct gb_http_hot_value *value)
 {
     struct gb_http_hot_slot *slot =
-        value->size <= GB_HTTP_HOT_MOST_BYTES ? count_hit(hot, value) : NULL;
+        value->size <= GB_HTTP_HOT_MAX_BYTES ? count_hit(hot, value) : NULL;
     if (slot == NULL || (slot->key == NULL && slot->hits < GB_HTTP_HOT_HITS)) {
         return NULL;
     }

@@ -9,11 +9,11 @@
 
 #include "server/loop/loop.h"
 
-#define GB_HTTP_HOT_SLOTS       64u
-#define GB_HTTP_HOT_HITS        8u /* requests per period to get and keep a copy */
-#define GB_HTTP_HOT_PERIOD_MS   1000
-#define GB_HTTP_HOT_LEAST_BYTES (64u << 10) /* for less, the extra system calls cost more */
-#define GB_HTTP_HOT_MOST_BYTES  (8u << 20)  /* making a copy blocks the loop */
+#define GB_HTTP_HOT_SLOTS     64u
+#define GB_HTTP_HOT_HITS      8u /* requests per period to get and keep a copy */
+#define GB_HTTP_HOT_PERIOD_MS 1000
+#define GB_HTTP_HOT_MIN_BYTES (64u << 10) /* for less, the extra system calls cost more */
+#define GB_HTTP_HOT_MAX_BYTES (8u << 20)  /* making a copy blocks the loop */
 
 /* Identifies one value of a key. */
 struct gb_http_hot_value {

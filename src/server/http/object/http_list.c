@@ -160,7 +160,7 @@ static bool submit_job(struct gb_http_list *list)
     uint64_t charge = sizeof(*list) + list->page_bytes + ENTRY_BYTES;
     if (!gb_limits_take(loop->limits, charge)) {
         gb_metrics_add(loop->metrics, GB_METRICS_waits_bytes, 1);
-        gb_loop_wait(&loop->bytes_line, &list->waiter);
+        gb_loop_wait(&loop->memory_queue, &list->waiter);
         return false;
     }
     list->charge = charge;
@@ -186,7 +186,7 @@ void gb_http_list_clean(struct gb_http_conn *conn)
     if (list == NULL || list->running) {
         return;
     }
-    gb_loop_leave(&loop->bytes_line, &list->waiter);
+    gb_loop_leave(&loop->memory_queue, &list->waiter);
     gb_loop_give_bytes(loop, list->charge);
     free(list->text);
     free(list);

@@ -35,7 +35,7 @@ int64_t gb_http_route_key(struct gb_http_conn *conn, struct gb_http_text host,
  * after false, suspend and call again. If `with_body` is set, the same read also fetches the value,
  * and request.body has its first chunk when the lookup completes (unless the value had to be
  * verified). */
-bool gb_http_look(struct gb_http_conn *conn, bool with_body);
+bool gb_http_lookup(struct gb_http_conn *conn, bool with_body);
 /* Replaces *object with the description of a stored object. Copies `meta`. */
 void gb_http_object_fill(struct gb_http_object *object, const struct goblin_info *info,
                          struct goblin_slice meta);
@@ -45,8 +45,8 @@ void gb_http_object_clear(struct gb_http_object *object);
 void gb_http_etag(char *etag, uint64_t version, uint64_t size);
 /* Evaluates the request's preconditions against `object`, which is NULL if none exists. `reading`
  * is true for GET and HEAD. */
-enum gb_http_verdict gb_http_judge(struct gb_http_conn *conn, const struct gb_http_object *object,
-                                   bool reading);
+enum gb_http_verdict gb_http_evaluate_conditions(struct gb_http_conn *conn,
+                                                 const struct gb_http_object *object, bool reading);
 /* Returns whether the request has a precondition header other than If-Range. */
 bool gb_http_has_conditions(const struct gb_http_conn *conn);
 /* Adds the headers that describe an object: its validators, age, expiry and stored fields. `type`
@@ -58,14 +58,14 @@ void gb_http_add_object(struct gb_http_conn *conn, struct gb_http_response *resp
 /* ---- http_get.c, http_put.c, http_list.c, http_dav.c ---------------------------------------- */
 
 /* Returns the size limit of a PUT's value. */
-uint64_t gb_http_value_bytes(const struct gb_http_conn *conn);
+uint64_t gb_http_max_value_bytes(const struct gb_http_conn *conn);
 enum gb_http_outcome gb_http_get(struct gb_http_conn *conn, struct gb_http_input *input);
 /* Evaluates the preconditions and ranges for lookup.object, and responds if none of its bytes are
  * needed. Otherwise sets the request's status and `ranges`, and returns GB_HTTP_PENDING. */
 enum gb_http_outcome gb_http_get_select(struct gb_http_conn *conn, struct gb_http_ranges *ranges);
 /* Adds the object's headers and, if the status is 206, the Content-Range of the single `range`. */
-void gb_http_get_describe(struct gb_http_conn *conn, struct gb_http_response *response,
-                          const struct gb_http_range *range);
+void gb_http_get_add_headers(struct gb_http_conn *conn, struct gb_http_response *response,
+                             const struct gb_http_range *range);
 /* Returns whether the lookup should also read the value: true for a GET without ranges or
  * preconditions. */
 bool gb_http_wants_body(const struct gb_http_conn *conn);
@@ -76,7 +76,7 @@ enum gb_http_outcome gb_http_list(struct gb_http_conn *conn, struct gb_http_inpu
 void gb_http_list_clean(struct gb_http_conn *conn);
 /* Sets the step of a PROPFIND or MKCOL request whose key is known, or responds with an error. */
 enum gb_http_outcome gb_http_dav_begin(struct gb_http_conn *conn);
-enum gb_http_outcome gb_http_dav_find(struct gb_http_conn *conn, struct gb_http_input *input);
+enum gb_http_outcome gb_http_dav_propfind(struct gb_http_conn *conn, struct gb_http_input *input);
 
 /* ---- http_backup.c ------------------------------------------------------------------------- */
 

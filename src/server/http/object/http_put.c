@@ -13,7 +13,7 @@
 #include "server/http/object/http_object.h"
 #include "server/http/object/http_upload.h"
 
-uint64_t gb_http_value_bytes(const struct gb_http_conn *conn)
+uint64_t gb_http_max_value_bytes(const struct gb_http_conn *conn)
 {
     uint64_t bytes = conn->http->options->value_bytes;
     return bytes != 0 ? bytes : GB_GIB;
@@ -121,7 +121,7 @@ static int read_length(struct gb_http_conn *conn)
         return 411;
     }
     (void)gb_http_text_number(fields->content_length, &upload->length);
-    return upload->length > gb_http_value_bytes(conn) ? 413 : 0;
+    return upload->length > gb_http_max_value_bytes(conn) ? 413 : 0;
 }
 
 /* Returns the response text for a status with which the headers of a PUT or DELETE are refused. */
@@ -170,8 +170,8 @@ static void describe_from_index(struct gb_http_conn *conn)
     struct goblin_info info;
     if (request->fields.conditions.if_unmodified_since.at == NULL &&
         gb_backend_stat(conn->http->loop, key, &info) == GOBLIN_OK) {
-        gb_http_object_fill(&request->look.object, &info, (struct goblin_slice){NULL, 0});
-        request->look.result = GOBLIN_OK;
+        gb_http_object_fill(&request->lookup.object, &info, (struct goblin_slice){NULL, 0});
+        request->lookup.result = GOBLIN_OK;
     }
 }
 
@@ -182,18 +182,18 @@ static enum gb_http_outcome check_preconditions(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     struct goblin_put_options *options = &request->upload.options;
-    if (request->look.result == GOBLIN_MISS ||
-        gb_backend_classify_read(request->look.result) != GB_READ_FAILURE_OTHER) {
+    if (request->lookup.result == GOBLIN_MISS ||
+        gb_backend_classify_read(request->lookup.result) != GB_READ_FAILURE_OTHER) {
         describe_from_index(conn);
     }
-    if (request->look.result < 0) {
-        return gb_http_respond_read_error(conn, request->look.result);
+    if (request->lookup.result < 0) {
+        return gb_http_respond_read_error(conn, request->lookup.result);
     }
-    bool exists = request->look.result == GOBLIN_OK;
+    bool exists = request->lookup.result == GOBLIN_OK;
     if (!exists && request->method == GB_HTTP_DELETE) {
         return gb_http_respond_error(conn, GOBLIN_MISS); /* 404, whatever the preconditions */
     }
-    switch (gb_http_judge(conn, exists ? &request->look.object : NULL, false)) {
+    switch (gb_http_evaluate_conditions(conn, exists ? &request->lookup.object : NULL, false)) {
     case GB_HTTP_PRECONDITION_FAILED:
         return gb_http_respond_text(conn, 412, "precondition failed");
     case GB_HTTP_BAD_CONDITION:
@@ -203,7 +203,7 @@ static enum gb_http_outcome check_preconditions(struct gb_http_conn *conn)
         break;
     }
     options->condition = exists ? GOBLIN_IF_VERSION : GOBLIN_IF_ABSENT;
-    options->if_version = exists ? request->look.object.info.version : 0;
+    options->if_version = exists ? request->lookup.object.info.version : 0;
     return GB_HTTP_PENDING;
 }
 
@@ -214,15 +214,15 @@ static bool conditions_hold(struct gb_http_conn *conn, enum gb_http_outcome *res
 {
     struct gb_http_upload *upload = &conn->request.upload;
     *result = GB_HTTP_PENDING;
-    if (upload->judged || !gb_http_has_conditions(conn)) {
+    if (upload->conditions_checked || !gb_http_has_conditions(conn)) {
         return true;
     }
-    if (!gb_http_look(conn, false)) {
+    if (!gb_http_lookup(conn, false)) {
         gb_http_suspend(conn);
         return false;
     }
     *result = check_preconditions(conn);
-    upload->judged = true;
+    upload->conditions_checked = true;
     return *result == GB_HTTP_PENDING;
 }
 
@@ -261,8 +261,9 @@ enum gb_http_outcome gb_http_put(struct gb_http_conn *conn, struct gb_http_input
     enum gb_http_outcome result = GB_HTTP_PENDING;
     if (upload->ready) {
         if (input->len > 0) {
-            gb_http_upload_take(conn, input);
-            return gb_http_upload_is_hopeless(conn) ? respond_to_put(conn) : GB_HTTP_PENDING;
+            gb_http_upload_consume(conn, input);
+            return gb_http_upload_should_respond_early(conn) ? respond_to_put(conn)
+                                                             : GB_HTTP_PENDING;
         }
         if (gb_http_upload_finish(conn)) {
             return respond_to_put(conn);
@@ -285,7 +286,7 @@ enum gb_http_outcome gb_http_put(struct gb_http_conn *conn, struct gb_http_input
         gb_http_suspend(conn); /* this also delays 100 Continue */
         return GB_HTTP_PENDING;
     }
-    if (upload->decided) {
+    if (upload->has_result) {
         return respond_to_put(conn);
     }
     upload->ready = true;
@@ -307,7 +308,7 @@ enum gb_http_outcome gb_http_delete(struct gb_http_conn *conn, struct gb_http_in
             return gb_http_respond_text(conn, 400, refusal_text(400));
         }
     }
-    if (!upload->decided && !upload->busy) {
+    if (!upload->has_result && !upload->busy) {
         if (!conditions_hold(conn, &result)) {
             return result;
         }

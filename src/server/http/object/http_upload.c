@@ -37,7 +37,7 @@ static struct gb_http_upload *upload_of(struct gb_http_conn *conn)
 
 static void set_result(struct gb_http_upload *upload, int result, uint64_t version)
 {
-    upload->decided = true;
+    upload->has_result = true;
     upload->result = result;
     upload->version = version;
 }
@@ -85,12 +85,12 @@ static void on_stream_done(struct gb_stream *stream)
         set_result(upload, result, stream->version);
     }
     if (finished) {
-        upload->state = GB_HTTP_STREAM_OVER;
+        upload->state = GB_HTTP_STREAM_FINISHED;
     }
     gb_feed_written(&upload->feed);
     end_backend_call(conn);
     /* The other buffer may have become due during this operation. */
-    if (!finished && !upload->decided && gb_feed_is_due(&upload->feed)) {
+    if (!finished && !upload->has_result && gb_feed_is_due(&upload->feed)) {
         write_filled(upload);
     }
     if (finished) {
@@ -127,7 +127,7 @@ static void begin_stream(struct gb_http_conn *conn)
 
 static void abort_stream(struct gb_http_upload *upload)
 {
-    upload->state = GB_HTTP_STREAM_OVER;
+    upload->state = GB_HTTP_STREAM_FINISHED;
     upload->busy = true;
     gb_backend_stream_abort(&upload->stream);
 }
@@ -157,7 +157,7 @@ static void on_buffer_due(struct gb_feed *feed)
 {
     struct gb_http_conn *conn =
         (void *)((char *)feed - offsetof(struct gb_http_conn, request.upload.feed));
-    if (!upload_of(conn)->decided) {
+    if (!upload_of(conn)->has_result) {
         (void)flush_if_due(conn);
     }
 }
@@ -186,14 +186,14 @@ void gb_http_upload_begin(struct gb_http_conn *conn)
 
 static bool failed_for_space(const struct gb_http_upload *upload)
 {
-    return upload->decided && (upload->result == -ENOSPC || upload->result == -EDQUOT);
+    return upload->has_result && (upload->result == -ENOSPC || upload->result == -EDQUOT);
 }
 
 bool gb_http_upload_can_never_fit(const struct gb_http_conn *conn)
 {
     const struct gb_http_upload *upload = &conn->request.upload;
     const struct gb_loop *loop = conn->http->loop;
-    uint64_t limit = gb_http_value_bytes(conn);
+    uint64_t limit = gb_http_max_value_bytes(conn);
     if (!gb_backend_is_replicated(loop->backend)) {
         limit = gb_min(limit, loop->context->value_limit_bytes - upload->options.meta.len);
     }
@@ -202,7 +202,7 @@ bool gb_http_upload_can_never_fit(const struct gb_http_conn *conn)
     return failed_for_space(upload) && len > limit;
 }
 
-bool gb_http_upload_is_hopeless(const struct gb_http_conn *conn)
+bool gb_http_upload_should_respond_early(const struct gb_http_conn *conn)
 {
     const struct gb_http_upload *upload = &conn->request.upload;
     bool chunked = upload->length == GOBLIN_SIZE_UNKNOWN;
@@ -210,27 +210,27 @@ bool gb_http_upload_is_hopeless(const struct gb_http_conn *conn)
         return false; /* read on: the final length decides between 507 and 413 */
     }
     uint64_t discard_bytes = chunked ? upload->discarded : upload->length - upload->received;
-    return upload->decided && (upload->result == -EMSGSIZE || discard_bytes > DISCARD_MAX);
+    return upload->has_result && (upload->result == -EMSGSIZE || discard_bytes > DISCARD_MAX);
 }
 
-void gb_http_upload_take(struct gb_http_conn *conn, struct gb_http_input *input)
+void gb_http_upload_consume(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     struct gb_http_upload *upload = upload_of(conn);
     while (input->len > 0) {
-        if (!upload->decided && input->len > gb_http_value_bytes(conn) - upload->received) {
+        if (!upload->has_result && input->len > gb_http_max_value_bytes(conn) - upload->received) {
             set_result(upload, -EMSGSIZE, 0);
         }
-        if (!upload->decided && !flush_if_due(conn)) {
+        if (!upload->has_result && !flush_if_due(conn)) {
             gb_http_suspend(conn);
             return;
         }
-        if (upload->decided) {
+        if (upload->has_result) {
             upload->discarded += input->len;
             input->len = 0;
             return;
         }
         unsigned char *to = NULL;
-        size_t space = gb_feed_room(&upload->feed, upload->length - upload->received, &to);
+        size_t space = gb_feed_space(&upload->feed, upload->length - upload->received, &to);
         if (space == 0) {
             set_result(upload, -ENOMEM, 0);
             continue;
@@ -281,7 +281,7 @@ bool gb_http_upload_finish(struct gb_http_conn *conn)
     struct gb_http_upload *upload = upload_of(conn);
     gb_feed_stop(&upload->feed);
     /* Put a buffered value in one call. For a stream, write the last buffer and then commit. */
-    while (!upload->busy && !upload->decided) {
+    while (!upload->busy && !upload->has_result) {
         if (upload->state == GB_HTTP_STREAM_NONE) {
             record_existence(conn);
             gb_http_upload_change(conn, GB_CHANGE_PUT);

@@ -11,10 +11,10 @@
 void gb_http_upload_begin(struct gb_http_conn *conn);
 /* Consumes body bytes from `input`. If both buffers are in use, leaves the rest there and suspends
  * the request. */
-void gb_http_upload_take(struct gb_http_conn *conn, struct gb_http_input *input);
+void gb_http_upload_consume(struct gb_http_conn *conn, struct gb_http_input *input);
 /* Returns whether the upload has failed and the response should not wait for the rest of the
  * body. */
-bool gb_http_upload_is_hopeless(const struct gb_http_conn *conn);
+bool gb_http_upload_should_respond_early(const struct gb_http_conn *conn);
 /* Returns whether the upload was refused for lack of space and is so large that freeing space would
  * not help. */
 bool gb_http_upload_can_never_fit(const struct gb_http_conn *conn);

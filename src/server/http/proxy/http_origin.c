@@ -68,9 +68,9 @@ enum gb_http_outcome gb_http_origin_begin(struct gb_http_conn *conn)
 
 /* ---- starting a fetch ----------------------------------------------------------------------- */
 
-bool gb_http_origin_forget(struct gb_http_conn *conn)
+bool gb_http_origin_discard_lookup(struct gb_http_conn *conn)
 {
-    struct gb_http_look *look = &conn->request.look;
+    struct gb_http_lookup *look = &conn->request.lookup;
     struct gb_http_body *body = &conn->request.body;
     if (look->reading) {
         goblin_cancel(conn->http->loop->reader, &look->request);
@@ -81,9 +81,9 @@ bool gb_http_origin_forget(struct gb_http_conn *conn)
         return false;
     }
     gb_http_origin_drop_head(conn->request.origin);
-    gb_http_body_drop(conn);
+    gb_http_body_reset(conn);
     gb_http_object_clear(&look->object);
-    look->begun = look->over = false;
+    look->begun = look->done = false;
     return true;
 }
 
@@ -96,7 +96,7 @@ static enum gb_http_outcome run_step(struct gb_http_conn *conn)
 /* Starts or joins a fill for a response that is missing or stale. */
 static enum gb_http_outcome begin_fetch(struct gb_http_conn *conn)
 {
-    if (conn->request.look.over && !gb_http_origin_forget(conn)) {
+    if (conn->request.lookup.done && !gb_http_origin_discard_lookup(conn)) {
         return GB_HTTP_PENDING;
     }
     struct gb_http_origin *origin = conn->request.origin;
@@ -110,19 +110,19 @@ static enum gb_http_outcome begin_fetch(struct gb_http_conn *conn)
     }
     /* A proxy forwards a HEAD unchanged, unless a GET can revalidate a stale response for it. */
     if (conn->request.method == GB_HTTP_HEAD && gb_origin_is_proxy(conn->http->origin) &&
-        (origin->stored.state != GB_HTTP_STORED_STALE || !gb_http_origin_may_widen(conn))) {
+        (origin->stored.state != GB_HTTP_STORED_STALE || !gb_http_origin_may_fetch_whole(conn))) {
         origin->stored.state = GB_HTTP_STORED_NONE;
         origin->scope = GB_HTTP_SCOPE_CLIENT;
         origin->use = GB_HTTP_CACHE_PASS;
     }
-    int rc = gb_http_origin_ask(conn);
+    int rc = gb_http_origin_start_fetch(conn);
     /* The fetch of a page waits for memory. When the request is resumed, it repeats its lookup. */
     if (rc == -EAGAIN) {
         origin->scope = GB_HTTP_SCOPE_CLIENT;
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
     }
-    return rc < 0 ? gb_http_origin_refuse(conn, rc) : run_step(conn);
+    return rc < 0 ? gb_http_origin_respond_error(conn, rc) : run_step(conn);
 }
 
 /* Fetches the response when the store has none that the request could use or revalidate. */
@@ -163,7 +163,7 @@ static int save_meta(struct gb_http_origin *origin, struct goblin_slice meta, in
 
 static int save_stale_meta(struct gb_http_conn *conn)
 {
-    const struct gb_http_object *object = &conn->request.look.object;
+    const struct gb_http_object *object = &conn->request.lookup.object;
     return save_meta(conn->request.origin,
                      (struct goblin_slice){object->meta, object->info.meta_len},
                      object->info.expires_ms);
@@ -174,8 +174,8 @@ static int save_stale_meta(struct gb_http_conn *conn)
 static enum gb_http_outcome serve_object(struct gb_http_conn *conn)
 {
     conn->request.origin->phase = GB_HTTP_ORIGIN_SERVE;
-    return conn->request.look.object.record.id != 0 ? gb_http_pages_serve(conn)
-                                                    : gb_http_get(conn, NULL);
+    return conn->request.lookup.object.record.id != 0 ? gb_http_pages_serve(conn)
+                                                      : gb_http_get(conn, NULL);
 }
 
 static enum gb_http_outcome serve_stale(struct gb_http_conn *conn)
@@ -193,13 +193,13 @@ static enum gb_http_outcome choose_variant(struct gb_http_conn *conn, struct gb_
     struct gb_http_request *request = &conn->request;
     struct gb_http_origin *origin = request->origin;
     bool old = marker != NULL && marker->is_old;
-    int rc = gb_http_origin_read_fields(conn);
+    int rc = gb_http_origin_build_headers(conn);
     if (rc < 0) {
         return gb_http_respond_error(conn, rc);
     }
     request->key_len = origin->base_len;
-    if (!gb_origin_select(vary, origin->headers.lines, old, &origin->variant)) {
-        gb_http_origin_restrict(origin, GB_HTTP_CACHE_ALONE);
+    if (!gb_origin_select_variant(vary, origin->headers.lines, old, &origin->variant)) {
+        gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSHARED);
         return handle_miss(conn);
     }
     request->key_len =
@@ -228,7 +228,7 @@ static enum gb_http_outcome check_freshness(struct gb_http_conn *conn,
     struct gb_http_origin *origin = conn->request.origin;
     int64_t now_s = conn->http->loop->wall_ms / 1000;
     /* The origin has already failed, and this version was chosen as the fallback. */
-    if (origin->stored.stand_in == origin->stored.version) {
+    if (origin->stored.fallback_version == origin->stored.version) {
         return serve_stale(conn);
     }
     switch (gb_cache_control_use(&kept->cache, &conn->request.fields.cache_control, now_s)) {
@@ -236,7 +236,7 @@ static enum gb_http_outcome check_freshness(struct gb_http_conn *conn,
         return serve_object(conn);
     /* Within stale-while-revalidate (RFC 5861). */
     case GB_CACHE_BEHIND:
-        if (!gb_http_origin_may_widen(conn)) {
+        if (!gb_http_origin_may_fetch_whole(conn)) {
             break;
         }
         if (save_stale_meta(conn) >= 0) {
@@ -265,7 +265,7 @@ static enum gb_http_outcome check_freshness(struct gb_http_conn *conn,
 static enum gb_http_outcome serve_validated(struct gb_http_conn *conn)
 {
     const struct gb_http_origin *origin = conn->request.origin;
-    struct gb_http_object *object = &conn->request.look.object;
+    struct gb_http_object *object = &conn->request.lookup.object;
     struct goblin_info info = object->info;
     info.expires_ms = (origin->stored.kept.birth_s + origin->stored.kept.kept_s) * 1000;
     gb_http_object_fill(object, &info,
@@ -277,15 +277,15 @@ static enum gb_http_outcome serve_validated(struct gb_http_conn *conn)
 static enum gb_http_outcome handle_lookup(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
-    const struct gb_http_object *object = &conn->request.look.object;
+    const struct gb_http_object *object = &conn->request.lookup.object;
     struct gb_origin_kept kept;
     /* A cache treats any failed lookup as a miss. Store mode reports a read error, since the store
      * may hold the only copy. */
-    if (gb_backend_classify_read(conn->request.look.result) != GB_READ_FAILURE_OTHER &&
+    if (gb_backend_classify_read(conn->request.lookup.result) != GB_READ_FAILURE_OTHER &&
         conn->http->loop->context->mode == GOBLIN_MODE_STORE) {
-        return gb_http_respond_read_error(conn, conn->request.look.result);
+        return gb_http_respond_read_error(conn, conn->request.lookup.result);
     }
-    if (conn->request.look.result != GOBLIN_OK) {
+    if (conn->request.lookup.result != GOBLIN_OK) {
         origin->stored.version = 0;
         return handle_miss(conn);
     }
@@ -297,8 +297,8 @@ static enum gb_http_outcome handle_lookup(struct gb_http_conn *conn)
     if (origin->stored.state == GB_HTTP_STORED_VALIDATED) {
         origin->stored.state = GB_HTTP_STORED_NONE;
     }
-    if (object->is_origins && (object->info.flags & GB_ORIGIN_HEAD_APART) != 0 &&
-        !gb_http_origin_fetch_head(conn)) {
+    if (object->from_origin && (object->info.flags & GB_ORIGIN_HEAD_APART) != 0 &&
+        !gb_http_origin_load_head(conn)) {
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
     }
@@ -327,7 +327,7 @@ static enum gb_http_outcome handle_lookup(struct gb_http_conn *conn)
         return handle_miss(conn);
     }
     /* The stored encoding cannot serve this request, but stays in the store for others. */
-    if (kept.record.id != 0 ? !gb_http_pages_suit(conn, kept.lines)
+    if (kept.record.id != 0 ? !gb_http_pages_accepts_encoding(conn, kept.lines)
                             : gb_http_origin_is_encoded_range(conn, kept.lines)) {
         gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSTORED);
         return handle_miss(conn);
@@ -348,15 +348,15 @@ static enum gb_http_outcome leave_and_resolve(struct gb_http_conn *conn)
 static enum gb_http_outcome fetch_unshared(struct gb_http_conn *conn)
 {
     gb_http_origin_leave(conn->request.origin);
-    gb_http_origin_restrict(conn->request.origin, GB_HTTP_CACHE_ALONE);
+    gb_http_origin_restrict(conn->request.origin, GB_HTTP_CACHE_UNSHARED);
     conn->request.origin->scope = GB_HTTP_SCOPE_CLIENT;
     return begin_fetch(conn);
 }
 
 static void count_restart(struct gb_http_origin *origin)
 {
-    if (++origin->tries >= RESTARTS_MAX) {
-        gb_http_origin_restrict(origin, GB_HTTP_CACHE_ALONE);
+    if (++origin->restarts >= RESTARTS_MAX) {
+        gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSHARED);
     }
 }
 
@@ -375,7 +375,7 @@ static enum gb_http_outcome start_over(struct gb_http_conn *conn)
  * step. */
 static enum gb_http_outcome reset_request(struct gb_http_conn *conn)
 {
-    GB_DEV_ASSERT(!conn->request.answered);
+    GB_DEV_ASSERT(!conn->request.responded);
     struct gb_http_origin *origin = conn->request.origin;
     origin->scope = GB_HTTP_SCOPE_CLIENT;
     origin->stored.state = GB_HTTP_STORED_NONE;
@@ -391,7 +391,7 @@ static enum gb_http_outcome reset_request(struct gb_http_conn *conn)
  * fallback, since another response may replace it before the next lookup. */
 static enum gb_http_outcome fall_back_to_stale(struct gb_http_conn *conn)
 {
-    conn->request.origin->stored.stand_in = conn->request.origin->stored.version;
+    conn->request.origin->stored.fallback_version = conn->request.origin->stored.version;
     return leave_and_resolve(conn);
 }
 
@@ -404,7 +404,7 @@ static bool is_server_error(int status)
  * revalidating it costs less than fetching it again. */
 static enum gb_http_outcome await_stored(struct gb_http_conn *conn)
 {
-    if (!gb_origin_is_over(conn->request.origin->follower)) {
+    if (!gb_origin_is_finished(conn->request.origin->follower)) {
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
     }
@@ -419,15 +419,16 @@ static enum gb_http_outcome serve_record(struct gb_http_conn *conn,
     struct gb_http_request *request = &conn->request;
     struct gb_http_origin *origin = request->origin;
     /* The record is not being stored, or this request cannot use its pages. */
-    if (!facts->keeps || !gb_http_pages_are_usable(conn) ||
-        (!facts->first && !gb_http_pages_suit(conn, gb_origin_head(origin->follower)->lines))) {
+    if (!facts->storing || !gb_http_pages_are_usable(conn) ||
+        (!facts->first &&
+         !gb_http_pages_accepts_encoding(conn, gb_origin_head(origin->follower)->lines))) {
         gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSTORED);
         origin->stored.state = GB_HTTP_STORED_NONE;
         return fetch_unshared(conn);
     }
     /* Wait until the record is stored, so that the client's next request finds it and a change of
      * the object can delete it. */
-    if (!gb_origin_is_over(origin->follower)) {
+    if (!gb_origin_is_finished(origin->follower)) {
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
     }
@@ -437,12 +438,12 @@ static enum gb_http_outcome serve_record(struct gb_http_conn *conn,
             : gb_origin_variant_key(request->key, origin->base_len, facts->variant.at);
     const struct goblin_info info = {.expires_ms = facts->expires_ms,
                                      .version = gb_origin_facts(origin->follower).version};
-    gb_http_object_fill(&request->look.object, &info, facts->meta);
+    gb_http_object_fill(&request->lookup.object, &info, facts->meta);
     origin->status.stored = true;
     origin->status.collapsed = !facts->first;
     gb_http_origin_leave(origin);
-    return request->look.object.meta != NULL ? serve_object(conn)
-                                             : gb_http_respond_error(conn, -ENOMEM);
+    return request->lookup.object.meta != NULL ? serve_object(conn)
+                                               : gb_http_respond_error(conn, -ENOMEM);
 }
 
 /* Returns whether the fill requested a range for paging (a page, or the first byte) and got a
@@ -460,11 +461,11 @@ static enum gb_http_outcome validate_shared(struct gb_http_conn *conn,
                                             const struct gb_origin_facts *facts)
 {
     struct gb_http_origin *origin = conn->request.origin;
-    if (facts->keeps && facts->whole) {
+    if (facts->storing && facts->complete) {
         return await_stored(conn);
     }
     if (!gb_http_reuse_may_confirm(conn, facts) ||
-        gb_http_origin_ask_again(conn, gb_origin_head(origin->follower)->etag) < 0) {
+        gb_http_origin_refetch(conn, gb_origin_head(origin->follower)->etag) < 0) {
         return fetch_unshared(conn);
     }
     origin->confirmation = GB_HTTP_CONFIRMING;
@@ -492,8 +493,8 @@ static struct gb_origin_follower *find_confirmed(struct gb_http_conn *conn,
     struct gb_http_origin *origin = conn->request.origin;
     /* If this response is not stored because another fill stores the key, follow that fill. */
     if (origin->confirmation != GB_HTTP_CONFIRMING) {
-        return facts->yielded && origin->tries++ < RESTARTS_MAX
-                   ? gb_origin_follow_rival(origin->follower)
+        return facts->yielded && origin->restarts++ < RESTARTS_MAX
+                   ? gb_origin_follow_duplicate(origin->follower)
                    : NULL;
     }
     /* The conditional request confirms the parked fill by a 304 or by an identical 200. */
@@ -517,8 +518,8 @@ static enum gb_http_outcome handle_response(struct gb_http_conn *conn)
         return fall_back_to_stale(conn);
     }
     /* The origin may have refused because orphans use up its connection limit: retry later. */
-    if (origin->tries + 1 < RESTARTS_MAX && gb_http_origin_make_room(conn)) {
-        gb_http_resume_after(conn, (int64_t)CLOSE_PAUSE_MS << 2 * origin->tries);
+    if (origin->restarts + 1 < RESTARTS_MAX && gb_http_origin_end_orphans(conn)) {
+        gb_http_resume_after(conn, (int64_t)CLOSE_PAUSE_MS << 2 * origin->restarts);
         return reset_request(conn);
     }
     /* The shared response is another variant. Stay in its fill meanwhile: facts.vary points into
@@ -561,7 +562,7 @@ static enum gb_http_outcome handle_response(struct gb_http_conn *conn)
     if (status == 206 || status == 304 || gb_origin_head(origin->follower)->partial) {
         gb_http_origin_prefetch_whole(conn, &facts);
     }
-    return gb_http_origin_answer(conn);
+    return gb_http_origin_respond(conn);
 }
 
 /* Handles a 304 for the stale response: saves the updated metadata and repeats the lookup, which
@@ -573,7 +574,7 @@ static enum gb_http_outcome handle_not_modified(struct gb_http_conn *conn)
     struct gb_origin_kept kept;
     gb_origin_kept_read(&kept, facts.meta.data, facts.meta.len, facts.expires_ms);
     if (kept.record.id != 0 &&
-        !(gb_http_pages_are_usable(conn) && gb_http_pages_suit(conn, kept.lines))) {
+        !(gb_http_pages_are_usable(conn) && gb_http_pages_accepts_encoding(conn, kept.lines))) {
         return start_over(conn);
     }
     /* A 304 to another client counts only if the updated response needs no validation for this
@@ -603,13 +604,14 @@ static enum gb_http_outcome handle_not_modified(struct gb_http_conn *conn)
 static enum gb_http_outcome handle_not_shared(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
-    if (gb_origin_has_left_record(origin->follower)) {
+    if (gb_origin_created_record(origin->follower)) {
         return start_over(conn);
     }
     if (!gb_origin_may_regroup(origin->follower, origin->client.has_cookie)) {
         return fetch_unshared(conn);
     }
-    origin->scope = gb_http_origin_may_widen(conn) ? GB_HTTP_SCOPE_WHOLE : GB_HTTP_SCOPE_CLIENT;
+    origin->scope =
+        gb_http_origin_may_fetch_whole(conn) ? GB_HTTP_SCOPE_WHOLE : GB_HTTP_SCOPE_CLIENT;
     return start_over(conn);
 }
 
@@ -618,19 +620,19 @@ static enum gb_http_outcome follow_fill(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     switch (gb_origin_state(origin->follower)) {
-    case GB_ORIGIN_ASKING:
+    case GB_ORIGIN_REQUESTING:
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
-    case GB_ORIGIN_ANSWERED:
+    case GB_ORIGIN_RESPONDED:
         return handle_response(conn);
     /* The stale response is unchanged but may no longer be stored: fetch it unconditionally. */
-    case GB_ORIGIN_GONE:
+    case GB_ORIGIN_DISCARDED:
         origin->stored.state = GB_HTTP_STORED_NONE;
         origin->stored.version = 0;
         return fetch_unshared(conn);
-    case GB_ORIGIN_REFUSED:
+    case GB_ORIGIN_NOT_SHARED:
         return handle_not_shared(conn);
-    case GB_ORIGIN_SAME:
+    case GB_ORIGIN_REVALIDATED:
         return handle_not_modified(conn);
     case GB_ORIGIN_FAILED:
         break;
@@ -638,7 +640,7 @@ static enum gb_http_outcome follow_fill(struct gb_http_conn *conn)
     if (gb_http_reuse_allows_stale(conn, true)) {
         return fall_back_to_stale(conn);
     }
-    return gb_http_origin_answer_failure(conn);
+    return gb_http_origin_respond_failure(conn);
 }
 
 /* Advances the request as far as it can go without waiting. This is the request's step. */
@@ -656,7 +658,7 @@ static enum gb_http_outcome origin_step(struct gb_http_conn *conn, struct gb_htt
         return GB_HTTP_PENDING;
     }
     if (origin->phase == GB_HTTP_ORIGIN_DISCARD) {
-        if (!gb_http_origin_forget(conn)) {
+        if (!gb_http_origin_discard_lookup(conn)) {
             return GB_HTTP_PENDING;
         }
         origin->phase = GB_HTTP_ORIGIN_RESOLVE;
@@ -667,18 +669,18 @@ static enum gb_http_outcome origin_step(struct gb_http_conn *conn, struct gb_htt
     if (origin->use >= GB_HTTP_CACHE_BYPASS || origin->phase == GB_HTTP_ORIGIN_UNLISTED) {
         return handle_miss(conn);
     }
-    if (!gb_http_look(conn, gb_http_wants_body(conn))) {
+    if (!gb_http_lookup(conn, gb_http_wants_body(conn))) {
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
     }
     return handle_lookup(conn);
 }
 
-enum gb_http_outcome gb_http_origin_again(struct gb_http_conn *conn)
+enum gb_http_outcome gb_http_origin_repeat_lookup(struct gb_http_conn *conn)
 {
     conn->request.origin->phase = GB_HTTP_ORIGIN_RESOLVE;
     gb_http_origin_drop_head(conn->request.origin);
-    return conn->request.s3 != NULL ? gb_http_s3_read_again(conn) : run_step(conn);
+    return conn->request.s3 != NULL ? gb_http_s3_read_repeat_lookup(conn) : run_step(conn);
 }
 
 enum gb_http_outcome gb_http_origin_forward(struct gb_http_conn *conn)

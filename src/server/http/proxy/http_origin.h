@@ -44,7 +44,7 @@
 
 /* Builds the request's `origin->headers`, unless that has been done. Errors: -ENOMEM; GOBLIN_EMETA
  * if the headers are too long. */
-int gb_http_origin_read_fields(struct gb_http_conn *conn);
+int gb_http_origin_build_headers(struct gb_http_conn *conn);
 /* Returns whether the client used https, to this server or to a trusted proxy in front of it. */
 bool gb_http_origin_is_secure(const struct gb_http_conn *conn);
 
@@ -52,20 +52,20 @@ bool gb_http_origin_is_secure(const struct gb_http_conn *conn);
 
 /* Appends the query to the request's key, and allocates space for a variant suffix. Errors:
  * -ENOMEM; -EINVAL for a malformed query. */
-int gb_http_origin_key(struct gb_http_conn *conn);
+int gb_http_origin_append_query(struct gb_http_conn *conn);
 /* Creates the request's `origin` state and decides how far the request may use the cache. The key
  * must be complete. Errors: -ENOMEM. */
 int gb_http_origin_create(struct gb_http_conn *conn);
 /* Returns whether the request may be replaced by a plain GET of the whole object. A signature that
  * covers the method, the range or the conditions can forbid that. */
-bool gb_http_origin_may_widen(const struct gb_http_conn *conn);
+bool gb_http_origin_may_fetch_whole(const struct gb_http_conn *conn);
 /* Returns whether the request is a proxied GET of a range, and the whole response, whose headers
  * are `lines`, has a Content-Encoding. Only the origin can serve such a range, because it may
  * compress each range separately or ignore ranges. */
 bool gb_http_origin_is_encoded_range(const struct gb_http_conn *conn, struct gb_http_text lines);
 /* Starts or joins a fill for the client's request, as `use`, `scope` and `stored` of its state
  * prescribe, and sets the request's follower. Errors: as gb_http_origin_fetch. */
-int gb_http_origin_ask(struct gb_http_conn *conn);
+int gb_http_origin_start_fetch(struct gb_http_conn *conn);
 /* Starts or joins the fill that `args` describes, after adding the client's path and headers to
  * `args`. The follower in *out resumes the connection when the fill makes progress.
  * Errors: those of gb_origin_follow and gb_http_origin_build_headers; -ELOOP if the request has
@@ -73,11 +73,11 @@ int gb_http_origin_ask(struct gb_http_conn *conn);
 int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args *args,
                          struct gb_origin_follower **out);
 /* Responds with the status for an error of gb_http_origin_fetch. */
-enum gb_http_outcome gb_http_origin_refuse(struct gb_http_conn *conn, int error);
+enum gb_http_outcome gb_http_origin_respond_error(struct gb_http_conn *conn, int error);
 /* Moves the request's follower to `parked`, and sends the client's request again, without its range
  * and conditions. The new fetch is neither shared nor stored. A non-empty `etag` is sent as
  * If-None-Match. Errors: as gb_http_origin_fetch. */
-int gb_http_origin_ask_again(struct gb_http_conn *conn, struct gb_http_text etag);
+int gb_http_origin_refetch(struct gb_http_conn *conn, struct gb_http_text etag);
 /* Fetches or revalidates the whole object for the store, unless the request forbids storing. The
  * client's own response is unaffected, and errors are ignored. */
 void gb_http_origin_fetch_in_background(struct gb_http_conn *conn);
@@ -91,7 +91,7 @@ bool gb_http_origin_matches_parked(const struct gb_http_conn *conn);
 /* Ends the object's orphans (fills without clients) if they may have made the origin refuse the
  * follower's request as one connection too many. Returns true if the request is worth repeating
  * after a pause. */
-bool gb_http_origin_make_room(struct gb_http_conn *conn);
+bool gb_http_origin_end_orphans(struct gb_http_conn *conn);
 /* Saves the Set-Cookie headers of the follower's response, so that the client gets them even if its
  * body is served from the store or from another fill. */
 void gb_http_origin_keep_cookies(struct gb_http_origin *origin);
@@ -111,10 +111,10 @@ enum gb_http_outcome gb_http_origin_begin(struct gb_http_conn *conn);
 /* Discards the result of the previous lookup, before a fetch or another lookup. Returns false if a
  * read from the store must end first. The request is then suspended until it has, and the caller
  * must call again. */
-bool gb_http_origin_forget(struct gb_http_conn *conn);
+bool gb_http_origin_discard_lookup(struct gb_http_conn *conn);
 /* Repeats the lookup after the object has changed between its lookup and its read. The caller has
  * already discarded the previous result. */
-enum gb_http_outcome gb_http_origin_again(struct gb_http_conn *conn);
+enum gb_http_outcome gb_http_origin_repeat_lookup(struct gb_http_conn *conn);
 /* Starts the request again after a paged object has changed and its record has been deleted. The
  * second time, it forwards the request instead. */
 enum gb_http_outcome gb_http_origin_restart(struct gb_http_conn *conn);
@@ -126,17 +126,17 @@ enum gb_http_outcome gb_http_origin_forward(struct gb_http_conn *conn);
 
 /* Responds with the follower's response. Applies the client's range and conditions if the origin
  * has not. */
-enum gb_http_outcome gb_http_origin_answer(struct gb_http_conn *conn);
+enum gb_http_outcome gb_http_origin_respond(struct gb_http_conn *conn);
 /* Responds with the follower's body, but with the headers and validators of the request's object,
  * which must describe the same bytes. */
-enum gb_http_outcome gb_http_origin_answer_object(struct gb_http_conn *conn);
+enum gb_http_outcome gb_http_origin_respond_object(struct gb_http_conn *conn);
 /* Writes a fill's bytes from *at up to `end` (UINT64_MAX: all) to the client, as far as they have
  * arrived and the client accepts them, and advances *at. Returns GB_ORIGIN_END after the last byte,
  * -EPIPE if the body ends before `end`, or a negative result of gb_origin_read. */
 ssize_t gb_http_origin_relay(struct gb_http_conn *conn, struct gb_origin_follower *follower,
                              uint64_t *at, uint64_t end);
 /* Responds with 502 or 504 for a follower whose fill has failed. */
-enum gb_http_outcome gb_http_origin_answer_failure(struct gb_http_conn *conn);
+enum gb_http_outcome gb_http_origin_respond_failure(struct gb_http_conn *conn);
 
 /* ---- http_origin_fields.c ------------------------------------------------------------------- */
 
@@ -160,7 +160,7 @@ void gb_http_origin_add_status(struct gb_http_conn *conn, struct gb_http_respons
 /* Replaces the metadata of the request's object by its separately stored headers. If those are
  * missing, the object counts as stale. Returns false while the read is pending; the caller then
  * suspends the request and calls again. */
-bool gb_http_origin_fetch_head(struct gb_http_conn *conn);
+bool gb_http_origin_load_head(struct gb_http_conn *conn);
 /* Abandons a pending read of gb_http_origin_load_head, and allows a new read. */
 void gb_http_origin_drop_head(struct gb_http_origin *origin);
 

@@ -25,7 +25,7 @@ static enum gb_edit_answer apply_headers(struct gb_edit *edit, const struct gobl
     if (apart->conn == NULL || info == NULL || value.data == NULL || meta.len != 8) {
         return GB_EDIT_LEAVE;
     }
-    struct gb_http_object *object = &apart->conn->request.look.object;
+    struct gb_http_object *object = &apart->conn->request.lookup.object;
     if (gb_load_le64(meta.data) == object->info.version) {
         struct goblin_info updated = object->info;
         updated.expires_ms = info->expires_ms;
@@ -38,9 +38,9 @@ static enum gb_edit_answer apply_headers(struct gb_edit *edit, const struct gobl
 static void finish_read(struct gb_http_origin_apart *apart)
 {
     if (apart->conn != NULL) {
-        GB_DEV_ASSERT(apart->conn->request.origin->joined.pending == apart);
-        apart->conn->request.origin->joined.pending = NULL;
-        apart->conn->request.origin->joined.state = GB_HTTP_APART_READ;
+        GB_DEV_ASSERT(apart->conn->request.origin->apart.pending == apart);
+        apart->conn->request.origin->apart.pending = NULL;
+        apart->conn->request.origin->apart.state = GB_HTTP_APART_READ;
     }
     free(apart);
 }
@@ -55,17 +55,17 @@ static void on_read_done(struct gb_edit *edit)
     }
 }
 
-bool gb_http_origin_fetch_head(struct gb_http_conn *conn)
+bool gb_http_origin_load_head(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_origin *origin = request->origin;
-    if (origin->joined.state == GB_HTTP_APART_READ || origin->joined.pending != NULL) {
-        return origin->joined.pending == NULL;
+    if (origin->apart.state == GB_HTTP_APART_READ || origin->apart.pending != NULL) {
+        return origin->apart.pending == NULL;
     }
     /* The object's own headers are out of date, so it counts as stale until the others are read. */
-    request->look.object.info.expires_ms = 0;
+    request->lookup.object.info.expires_ms = 0;
     struct gb_http_origin_apart *apart =
-        malloc(sizeof(*apart) + request->key_len + GB_ORIGIN_KEY_MORE);
+        malloc(sizeof(*apart) + request->key_len + GB_ORIGIN_SUFFIX_MAX);
     if (apart == NULL) {
         return true;
     }
@@ -79,18 +79,18 @@ bool gb_http_origin_fetch_head(struct gb_http_conn *conn)
         .done = on_read_done,
         .arg = apart,
     };
-    origin->joined.pending = apart;
+    origin->apart.pending = apart;
     if (gb_backend_edit(conn->http->loop, &apart->edit) != GB_PENDING) {
         finish_read(apart);
     }
-    return origin->joined.state == GB_HTTP_APART_READ;
+    return origin->apart.state == GB_HTTP_APART_READ;
 }
 
 void gb_http_origin_drop_head(struct gb_http_origin *origin)
 {
-    if (origin->joined.pending != NULL) {
-        origin->joined.pending->conn = NULL;
-        origin->joined.pending = NULL;
+    if (origin->apart.pending != NULL) {
+        origin->apart.pending->conn = NULL;
+        origin->apart.pending = NULL;
     }
-    origin->joined.state = GB_HTTP_APART_UNREAD;
+    origin->apart.state = GB_HTTP_APART_UNREAD;
 }

@@ -67,7 +67,7 @@ static bool add_location(struct gb_http_conn *conn, struct gb_http_response *res
     bool needs_dot = prefix[1] == '\0' && (begins_with(path, "/") || begins_with(path, "\\"));
     char *text = NULL;
     if (asprintf(&text, "%s%s%.*s", needs_dot ? "/." : "", prefix, (int)path.len, path.at) < 0) {
-        gb_http_cut(conn, GB_CONN_END_session);
+        gb_http_abort(conn, GB_CONN_END_session);
         return true;
     }
     gb_http_add_field(response, "Location", text);

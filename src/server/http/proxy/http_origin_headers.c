@@ -66,7 +66,7 @@ static bool writes_scheme(const struct gb_http_conn *conn)
 static bool reduces_encodings(const struct gb_http_conn *conn)
 {
     return conn->request.s3 == NULL &&
-           conn->request.origin->client.signs == GB_ORIGIN_SIGNED_NOTHING;
+           conn->request.origin->client.signed_parts == GB_ORIGIN_SIGNED_NOTHING;
 }
 
 /* Returns the block for a header of the client. ALL means that the header is not forwarded
@@ -98,7 +98,7 @@ static unsigned choose_block(const struct gb_http_conn *conn, struct gb_http_tex
         bool framed = is_name(name, "Content-Length") && origin->use == GB_HTTP_CACHE_PASS &&
                       conn->request.method != GB_HTTP_HEAD;
         /* A signature may cover these headers, so a signed request keeps them. */
-        return origin->client.signs >= GB_ORIGIN_SIGNED_FIELDS && !framed ? LINES : ALL;
+        return origin->client.signed_parts >= GB_ORIGIN_SIGNED_FIELDS && !framed ? LINES : ALL;
     }
     if (is_name(name, "Host") || is_name(name, "Via") || is_name(name, "X-Forwarded-For") ||
         (is_name(name, "X-Forwarded-Proto") && writes_scheme(conn)) ||
@@ -192,7 +192,7 @@ static void sort_fields(struct gb_http_conn *conn, struct block *blocks)
         if (target != ALL && (proxy || value.len > 0)) {
             add_line(&blocks[target], name, value);
         }
-        origin->headers.loops |=
+        origin->headers.has_loop |=
             is_name(name, "Via") && gb_origin_head_names(value, gb_http_text_of(own));
     }
     char via[64];
@@ -214,13 +214,13 @@ static void sort_fields(struct gb_http_conn *conn, struct block *blocks)
                  gb_http_s3_identity(conn->request.s3));
     }
     /* The range "bytes=0-" is the whole object. Drop it, so that the response can be stored. */
-    if (!proxy && origin->client.signs < GB_ORIGIN_SIGNED_FIELDS &&
+    if (!proxy && origin->client.signed_parts < GB_ORIGIN_SIGNED_FIELDS &&
         is_name(conn->request.fields.range, "bytes=0-")) {
         blocks[RANGE].len = 0;
     }
 }
 
-int gb_http_origin_read_fields(struct gb_http_conn *conn)
+int gb_http_origin_build_headers(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     if (origin->headers.memory != NULL) {

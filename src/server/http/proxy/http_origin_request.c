@@ -27,7 +27,8 @@ static void inspect_header(const struct gb_http_conn *conn, struct gb_http_text 
         return;
     }
     const enum gb_origin_signed signed_parts = gb_origin_client_signed_field(name, value);
-    client->signs = signed_parts > client->signs ? signed_parts : client->signs;
+    client->signed_parts =
+        signed_parts > client->signed_parts ? signed_parts : client->signed_parts;
     if (gb_http_text_same_name(name, GB_HTTP_TEXT("Cookie"))) {
         client->has_cookie = true;
         for (unsigned i = 0; i < options->bypass_cookie_count; i++) {
@@ -44,9 +45,9 @@ static bool has_range_or_condition(const struct gb_http_conn *conn)
     return fields->range.at != NULL || fields->if_range.at != NULL || gb_http_has_conditions(conn);
 }
 
-bool gb_http_origin_may_widen(const struct gb_http_conn *conn)
+bool gb_http_origin_may_fetch_whole(const struct gb_http_conn *conn)
 {
-    const enum gb_origin_signed signed_parts = conn->request.origin->client.signs;
+    const enum gb_origin_signed signed_parts = conn->request.origin->client.signed_parts;
     return (signed_parts < GB_ORIGIN_SIGNED_METHOD || conn->request.method == GB_HTTP_GET) &&
            (signed_parts < GB_ORIGIN_SIGNED_FIELDS || !has_range_or_condition(conn));
 }
@@ -71,7 +72,7 @@ static bool is_valid_query(struct gb_http_text query)
     return true;
 }
 
-int gb_http_origin_key(struct gb_http_conn *conn)
+int gb_http_origin_append_query(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     const struct gb_http_text query = request->parts.query;
@@ -79,7 +80,7 @@ int gb_http_origin_key(struct gb_http_conn *conn)
         return -EINVAL;
     }
     unsigned char *key =
-        realloc(request->key, request->key_len + 1 + query.len + GB_ORIGIN_KEY_MORE);
+        realloc(request->key, request->key_len + 1 + query.len + GB_ORIGIN_SUFFIX_MAX);
     if (key == NULL) {
         return -ENOMEM;
     }
@@ -114,7 +115,7 @@ int gb_http_origin_create(struct gb_http_conn *conn)
         /* If this server checks tokens itself, Authorization is not meant for the origin. */
         origin->client.authorized =
             request->fields.authorization.at != NULL && (proxy || conn->http->tokens == NULL);
-        origin->client.signs = gb_origin_client_signed_query(request->parts.query);
+        origin->client.signed_parts = gb_origin_client_signed_query(request->parts.query);
         for (size_t i = 0; i < request->head->count; i++) {
             inspect_header(conn, request->head->headers[i].name, request->head->headers[i].value);
         }
@@ -122,15 +123,16 @@ int gb_http_origin_create(struct gb_http_conn *conn)
     /* Bypass the cache if the key would be too long or ambiguous. With --origin the key is the
      * decoded path, which may look like a path with a query, or like a variant's key. */
     bool bypasses =
-        proxy ? request->key_len > GOBLIN_KEY_MAX || origin->client.bypasses
-              : memchr(request->key, '?', path_len(request)) != NULL ||
-                    gb_origin_is_own_key((struct goblin_slice){request->key, request->key_len});
+        proxy
+            ? request->key_len > GOBLIN_KEY_MAX || origin->client.bypasses
+            : memchr(request->key, '?', path_len(request)) != NULL ||
+                  gb_origin_is_internal_key((struct goblin_slice){request->key, request->key_len});
     if (bypasses) {
         origin->use = GB_HTTP_CACHE_BYPASS;
     } else if (request->fields.cache_control.no_store) {
         origin->use = GB_HTTP_CACHE_UNSTORED;
     } else if (origin->client.authorized) {
-        origin->use = GB_HTTP_CACHE_ALONE;
+        origin->use = GB_HTTP_CACHE_UNSHARED;
     }
     return GOBLIN_OK;
 }
@@ -213,12 +215,12 @@ int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args 
 {
     GB_DEV_ASSERT(*out == NULL);
     struct gb_http_origin *origin = conn->request.origin;
-    int rc = gb_http_origin_read_fields(conn);
+    int rc = gb_http_origin_build_headers(conn);
     origin->path = origin->path != NULL ? origin->path : make_path(conn);
     if (rc < 0) {
         return rc;
     }
-    if (origin->headers.loops) {
+    if (origin->headers.has_loop) {
         return -ELOOP;
     }
     if (origin->path == NULL) {
@@ -240,17 +242,17 @@ int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args 
     return rc;
 }
 
-int gb_http_origin_ask(struct gb_http_conn *conn)
+int gb_http_origin_start_fetch(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_origin *origin = request->origin;
     char range[GB_HTTP_PAGES_RANGE_MAX];
-    int rc = gb_http_origin_read_fields(conn);
+    int rc = gb_http_origin_build_headers(conn);
     if (rc < 0) {
         return rc;
     }
     const struct gb_http_text none = {NULL, 0};
-    const enum gb_origin_signed signed_parts = origin->client.signs;
+    const enum gb_origin_signed signed_parts = origin->client.signed_parts;
     /* A HEAD that uses the cache is sent as a GET, so that the response can be stored. */
     bool becomes_get = request->method != GB_HTTP_GET && origin->use != GB_HTTP_CACHE_PASS;
     struct gb_origin_fetch_args args = {
@@ -262,13 +264,14 @@ int gb_http_origin_ask(struct gb_http_conn *conn)
                  origin->stored.state == GB_HTTP_STORED_STALE ? origin->stored.meta_len : 0},
         .version = origin->stored.version,
         .control = request->fields.cache_control,
-        .alone = origin->use >= GB_HTTP_CACHE_ALONE,
+        .unshared = origin->use >= GB_HTTP_CACHE_UNSHARED,
         .unstored = origin->use >= GB_HTTP_CACHE_UNSTORED,
         .authorized = origin->client.authorized,
         .with_cookie = origin->client.has_cookie,
         /* Adding the cache's validators would break these signatures. */
-        .verbatim = signed_parts == GB_ORIGIN_SIGNED_ABSENCE ||
-                    (signed_parts == GB_ORIGIN_SIGNED_FIELDS && origin->headers.conditions.len > 0),
+        .no_validators =
+            signed_parts == GB_ORIGIN_SIGNED_ABSENCE ||
+            (signed_parts == GB_ORIGIN_SIGNED_FIELDS && origin->headers.conditions.len > 0),
     };
     if (origin->use == GB_HTTP_CACHE_PASS) {
         describe_forwarded(request, &args);
@@ -277,7 +280,7 @@ int gb_http_origin_ask(struct gb_http_conn *conn)
     return gb_http_origin_fetch(conn, &args, &origin->follower);
 }
 
-int gb_http_origin_ask_again(struct gb_http_conn *conn, struct gb_http_text etag)
+int gb_http_origin_refetch(struct gb_http_conn *conn, struct gb_http_text etag)
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_origin *origin = request->origin;
@@ -290,7 +293,7 @@ int gb_http_origin_ask_again(struct gb_http_conn *conn, struct gb_http_text etag
         .key = {request->key, request->key_len},
         .base = {request->key, origin->base_len},
         .conditions = gb_http_text_of(condition),
-        .alone = true,
+        .unshared = true,
         .unstored = true,
     };
     GB_DEV_ASSERT(origin->follower != NULL && origin->parked == NULL);
@@ -313,7 +316,7 @@ void gb_http_origin_fetch_in_background(struct gb_http_conn *conn)
     origin->follower = NULL;
     origin->scope = GB_HTTP_SCOPE_WHOLE;
     origin->use = GB_HTTP_CACHE_SHARED;
-    if (gb_http_origin_ask(conn) >= 0) {
+    if (gb_http_origin_start_fetch(conn) >= 0) {
         gb_origin_set_background(origin->follower);
         gb_http_origin_leave(origin);
     }
@@ -326,9 +329,9 @@ void gb_http_origin_prefetch_whole(struct gb_http_conn *conn, const struct gb_or
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_origin *origin = request->origin;
-    unsigned char key[GOBLIN_KEY_MAX + GB_ORIGIN_KEY_MORE];
+    unsigned char key[GOBLIN_KEY_MAX + GB_ORIGIN_SUFFIX_MAX];
     struct goblin_info info;
-    if (!gb_origin_would_keep(origin->follower) || !gb_http_origin_may_widen(conn)) {
+    if (!gb_origin_would_store_whole(origin->follower) || !gb_http_origin_may_fetch_whole(conn)) {
         return;
     }
     memcpy(key, request->key, request->key_len);
@@ -357,17 +360,17 @@ bool gb_http_origin_matches_parked(const struct gb_http_conn *conn)
         .request = origin->headers.lines,
     };
     return gb_origin_match(gb_origin_options(conn->http->origin), &whole,
-                           gb_origin_head(origin->follower)) == GB_ORIGIN_ANSWER_WHOLE;
+                           gb_origin_head(origin->follower)) == GB_ORIGIN_MATCH_WHOLE;
 }
 
-enum gb_http_outcome gb_http_origin_refuse(struct gb_http_conn *conn, int error)
+enum gb_http_outcome gb_http_origin_respond_error(struct gb_http_conn *conn, int error)
 {
     return error == -ELOOP ? gb_http_respond_text(conn, 508, "request loop detected")
                            : gb_http_respond_error(conn, error);
 }
 
 /* Does nothing with --s3, because S3 clients retry by themselves. */
-bool gb_http_origin_make_room(struct gb_http_conn *conn)
+bool gb_http_origin_end_orphans(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     if (conn->request.s3 != NULL || !gb_origin_may_be_limited(origin->follower)) {

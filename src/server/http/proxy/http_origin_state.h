@@ -9,7 +9,7 @@
 #include "proto/cache/origin_client.h"
 #include "server/http/message/http_conn.h"
 #include "server/http/proxy/http_pages.h"
-#include "server/http/proxy/http_rest.h"
+#include "server/http/proxy/http_remainder.h"
 #include "server/http/proxy/http_s3_read.h"
 #include "server/origin/origin_keys.h"
 
@@ -19,7 +19,7 @@ struct gb_http_origin_apart;
 struct gb_http_origin_client {
     /* The parts of the request that a signature covers, and that must reach the origin
      * unchanged. */
-    enum gb_origin_signed signs;
+    enum gb_origin_signed signed_parts;
     bool authorized; /* its Authorization header is meant for the origin */
     bool has_cookie;
     bool bypasses; /* it has a cookie named by --bypass-cookie */
@@ -32,13 +32,13 @@ struct gb_http_origin_headers {
     struct gb_http_text extra;
     struct gb_http_text range;
     struct gb_http_text conditions;
-    bool loops; /* Via names this server, so the request is in a forwarding loop */
+    bool has_loop; /* Via names this server, so the request is in a forwarding loop */
 };
 
 /* How far a request uses the cache. Each value includes the restrictions before it. */
 enum gb_http_cache_use {
     GB_HTTP_CACHE_SHARED,
-    GB_HTTP_CACHE_ALONE,    /* its fetch is not shared with other requests */
+    GB_HTTP_CACHE_UNSHARED, /* its fetch is not shared with other requests */
     GB_HTTP_CACHE_UNSTORED, /* its response is not stored */
     GB_HTTP_CACHE_BYPASS,   /* the store is not searched */
     GB_HTTP_CACHE_PASS,     /* it is forwarded unchanged, with its method and body */
@@ -72,12 +72,12 @@ struct gb_http_origin_stored {
     struct gb_origin_kept kept; /* parsed from `meta` */
     uint64_t version;           /* store version of the object at the key; 0: there is none */
     /* The store version that may be served stale because the origin has failed; 0: none. */
-    uint64_t stand_in;
+    uint64_t fallback_version;
     char *cookies; /* owned: see gb_http_origin_keep_cookies */
 };
 
 /* The progress of reading separately stored headers (http_origin_apart.c). */
-struct gb_http_origin_joined {
+struct gb_http_origin_apart_state {
     struct gb_http_origin_apart *pending; /* the read in progress; NULL: none */
     enum { GB_HTTP_APART_UNREAD, GB_HTTP_APART_READ } state;
 };
@@ -133,9 +133,9 @@ struct gb_http_origin {
     enum gb_http_origin_scope scope;
     enum gb_http_paging paging;
     enum gb_http_orphans orphans;
-    unsigned tries; /* how often the request has started over */
+    unsigned restarts; /* how often the request has started over */
     struct gb_http_origin_stored stored;
-    struct gb_http_origin_joined joined;
+    struct gb_http_origin_apart_state apart;
     /* The request's place in the fill that it reads or waits for; NULL: none. */
     struct gb_origin_follower *follower;
     /* An earlier follower, kept to compare its response with that of `follower`; NULL: none. */
@@ -144,7 +144,7 @@ struct gb_http_origin {
     /* Queues the request while a page fetch waits for memory. */
     struct gb_origin_ticket ticket;
     struct gb_http_relay relay;
-    struct gb_http_rest rest;
+    struct gb_http_remainder remainder;
     struct gb_http_pages *pages;     /* owned; NULL: no paged object is being served */
     struct gb_http_s3_read *s3_read; /* owned; NULL: not a cacheable S3 read */
     struct gb_http_cache_status status;

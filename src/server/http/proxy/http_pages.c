@@ -113,11 +113,11 @@ bool gb_http_pages_are_usable(const struct gb_http_conn *conn)
     return gb_origin_options(conn->http->origin)->page_bytes > 0 &&
            origin->paging != GB_HTTP_PAGING_OFF && origin->use < GB_HTTP_CACHE_UNSTORED &&
            !contains(request->fields.range, ",") &&
-           (origin->client.signs == GB_ORIGIN_SIGNED_NOTHING ||
-            (origin->client.signs == GB_ORIGIN_SIGNED_METHOD && has_short_range(conn)));
+           (origin->client.signed_parts == GB_ORIGIN_SIGNED_NOTHING ||
+            (origin->client.signed_parts == GB_ORIGIN_SIGNED_METHOD && has_short_range(conn)));
 }
 
-bool gb_http_pages_suit(const struct gb_http_conn *conn, struct gb_http_text lines)
+bool gb_http_pages_accepts_encoding(const struct gb_http_conn *conn, struct gb_http_text lines)
 {
     const struct gb_http_text header = GB_HTTP_TEXT("Accept-Encoding");
     const struct gb_http_text encoding = gb_origin_match_encoding(lines);
@@ -216,7 +216,7 @@ static int fetch_page(struct gb_http_pages *pages, uint64_t page, enum gb_origin
                       struct gb_origin_follower **follower)
 {
     const struct gb_http_request *request = &pages->conn->request;
-    const struct gb_http_object *object = &request->look.object;
+    const struct gb_http_object *object = &request->lookup.object;
     char key[GB_ORIGIN_PAGE_KEY_MAX];
     char range[GB_HTTP_PAGES_RANGE_MAX];
     char condition[GB_HTTP_ETAG_BYTES + sizeof("If-Match:\n")];
@@ -226,13 +226,13 @@ static int fetch_page(struct gb_http_pages *pages, uint64_t page, enum gb_origin
         .range = gb_http_pages_range(range, page_start(pages, page), page_start(pages, page + 1)),
         .conditions = gb_http_text_of(condition),
         .meta = {object->meta, object->info.meta_len},
-        .verbatim = true,
+        .no_validators = true,
         .authorized = request->origin->client.authorized,
         .role = GB_ORIGIN_ROLE_PAGE,
         .page = {.base = {request->key, request->origin->base_len}, .number = page, .need = need},
     };
     args.base = args.key;
-    args.alone = args.unstored = need == GB_ORIGIN_NEED_AGAIN && pages->store_failures > 1;
+    args.unshared = args.unstored = need == GB_ORIGIN_NEED_AGAIN && pages->store_failures > 1;
     return gb_http_origin_fetch(pages->conn, &args, follower);
 }
 
@@ -283,7 +283,7 @@ static enum source open_page(struct gb_http_pages *pages)
 {
     struct gb_http_origin *origin = pages->conn->request.origin;
     gb_http_origin_leave(origin);
-    gb_http_body_drop(pages->conn);
+    gb_http_body_reset(pages->conn);
     if (pages->store_failures == 0 && open_stored(pages) == SOURCE_STORE) {
         return SOURCE_STORE;
     }
@@ -317,7 +317,7 @@ static enum source schedule_retry(struct gb_http_pages *pages)
     const unsigned before = conn->request.s3 != NULL ? 0 : RETRIES_BEFORE;
     gb_http_origin_leave(conn->request.origin);
     pages->window = 1;
-    if (pages->origin_failures >= (conn->request.answered ? RETRIES_AFTER : before)) {
+    if (pages->origin_failures >= (conn->request.responded ? RETRIES_AFTER : before)) {
         return SOURCE_FAILED;
     }
     uint64_t pause_ms = (uint64_t)RETRY_PAUSE_MS << 2 * pages->origin_failures++;
@@ -353,11 +353,11 @@ static enum source discard_record(struct gb_http_pages *pages)
     }
     const struct gb_origin_purge purge = {
         .key = {conn->request.key, conn->request.key_len},
-        .version = conn->request.look.object.info.version,
+        .version = conn->request.lookup.object.info.version,
         .done = on_purged,
         .arg = pages,
     };
-    gb_origin_doubt_pages(conn->http->origin, base, purge.version, loop->now_ms);
+    gb_origin_count_mismatch(conn->http->origin, base, purge.version, loop->now_ms);
     return gb_origin_purge(conn->http->origin, loop, &purge) == GB_PENDING ? SOURCE_PURGE
                                                                            : SOURCE_CHANGED;
 }
@@ -372,20 +372,20 @@ static enum source discard_record(struct gb_http_pages *pages)
 static enum source handle_failed_fill(struct gb_http_pages *pages,
                                       const struct gb_origin_follower *follower)
 {
-    if (gb_http_origin_make_room(pages->conn)) {
+    if (gb_http_origin_end_orphans(pages->conn)) {
         return schedule_retry(pages);
     }
-    switch (gb_origin_page_answer(follower)) {
-    case GB_ORIGIN_ANSWER_OTHER_VERSION:
+    switch (gb_origin_page_result(follower)) {
+    case GB_ORIGIN_MATCH_OTHER_VERSION:
         return discard_record(pages);
-    case GB_ORIGIN_ANSWER_REFUSAL:
+    case GB_ORIGIN_MATCH_REFUSAL:
         if (!gb_origin_is_first(follower)) {
             return SOURCE_NONE;
         }
         /* Too late to forward once the response has begun. Retry then, since the origin may have
          * refused only a second connection. */
-        return pages->conn->request.answered ? schedule_retry(pages) : SOURCE_FAILED;
-    case GB_ORIGIN_ANSWER_WHOLE:
+        return pages->conn->request.responded ? schedule_retry(pages) : SOURCE_FAILED;
+    case GB_ORIGIN_MATCH_WHOLE:
         return gb_origin_is_first(follower) ? SOURCE_REMAINDER : SOURCE_NONE;
     default:
         return schedule_retry(pages);
@@ -397,13 +397,13 @@ static enum source handle_failed_fill(struct gb_http_pages *pages,
 static bool follow_fill(struct gb_http_pages *pages, enum gb_origin_state state)
 {
     /* The page may not be shared. Two failures make the next fetch an unshared one. */
-    if (state == GB_ORIGIN_REFUSED) {
+    if (state == GB_ORIGIN_NOT_SHARED) {
         pages->store_failures += 2;
         pages->source = SOURCE_NONE;
     } else if (state == GB_ORIGIN_FAILED) {
         pages->source = handle_failed_fill(pages, pages->conn->request.origin->follower);
     }
-    return state == GB_ORIGIN_ASKING || state == GB_ORIGIN_ANSWERED;
+    return state == GB_ORIGIN_REQUESTING || state == GB_ORIGIN_RESPONDED;
 }
 
 /* Tries sources for the current page until one can be read or the request has to wait. Returns true
@@ -422,18 +422,18 @@ static bool await_page(struct gb_http_pages *pages)
             read_ahead(pages);
         } else if (pages->source == SOURCE_STORE) {
             /* Before the response begins, wait until the first bytes have really been read. */
-            if (!request->answered) {
+            if (!request->responded) {
                 gb_http_body_read(pages->conn);
             }
-            if (request->body.count > 0 || request->body.fault == 0) {
-                return request->answered || request->body.count > 0;
+            if (request->body.count > 0 || request->body.error == 0) {
+                return request->responded || request->body.count > 0;
             }
             pages->store_failures++;
             pages->source = SOURCE_NONE;
         } else if (pages->source == SOURCE_FILL) {
             const enum gb_origin_state state = gb_origin_state(request->origin->follower);
             if (follow_fill(pages, state)) {
-                return state == GB_ORIGIN_ANSWERED;
+                return state == GB_ORIGIN_RESPONDED;
             }
         } else {
             return false;
@@ -449,8 +449,8 @@ static bool send_stored(struct gb_http_pages *pages)
 {
     const struct gb_http_body *body = &pages->conn->request.body;
     bool complete = gb_http_body_send(pages->conn);
-    pages->at = page_start(pages, pages->page) + body->gone;
-    return complete || (body->count == 0 && body->fault != 0);
+    pages->at = page_start(pages, pages->page) + body->send_offset;
+    return complete || (body->count == 0 && body->error != 0);
 }
 
 /* Sends bytes of the current page from its fill. Returns false if the request has to wait. */
@@ -468,7 +468,7 @@ static bool send_fetched(struct gb_http_pages *pages)
     if (rc == GB_ORIGIN_WAIT) {
         /* Move a slow client to the stored page, so that it does not hold the fill's window. */
         if (gb_conn_is_blocked(conn->socket) && pages->store_failures < 2 &&
-            gb_origin_is_over(follower) && open_stored(pages) == SOURCE_STORE) {
+            gb_origin_is_finished(follower) && open_stored(pages) == SOURCE_STORE) {
             pages->source = SOURCE_STORE;
         }
         return false;
@@ -487,7 +487,8 @@ static bool send_fetched(struct gb_http_pages *pages)
 static void advance_page(struct gb_http_pages *pages)
 {
     const struct gb_origin_follower *follower = pages->conn->request.origin->follower;
-    pages->whole_responses += pages->source == SOURCE_FILL && gb_origin_facts(follower).unranged;
+    pages->whole_responses +=
+        pages->source == SOURCE_FILL && gb_origin_facts(follower).range_ignored;
     pages->page++;
     pages->source = SOURCE_NONE;
     pages->origin_failures = pages->store_failures = 0;
@@ -515,10 +516,10 @@ static bool produce_body(struct gb_http_conn *conn)
         pages->source = SOURCE_REMAINDER;
     }
     if (pages->source == SOURCE_REMAINDER) {
-        gb_http_rest_send(conn, &conn->request.origin->rest, &pages->at, pages->end);
+        gb_http_remainder_send(conn, &conn->request.origin->remainder, &pages->at, pages->end);
     } else if (pages->source == SOURCE_CHANGED || pages->source == SOURCE_FAILED) {
-        gb_http_cut(conn,
-                    pages->source == SOURCE_CHANGED ? GB_CONN_END_changed : GB_CONN_END_broken);
+        gb_http_abort(conn,
+                      pages->source == SOURCE_CHANGED ? GB_CONN_END_changed : GB_CONN_END_broken);
     }
     GB_DEV_ASSERT(pages->at <= pages->end);
     return pages->at == pages->end;
@@ -595,16 +596,16 @@ static bool await_precheck(struct gb_http_pages *pages)
         return true;
     }
     const enum gb_origin_state state = gb_origin_state(follower);
-    if (state == GB_ORIGIN_ASKING) {
+    if (state == GB_ORIGIN_REQUESTING) {
         return false;
     }
-    const enum gb_origin_answer result =
-        state == GB_ORIGIN_FAILED ? gb_origin_page_answer(follower) : GB_ORIGIN_ANSWER_PART;
+    const enum gb_origin_match_result result =
+        state == GB_ORIGIN_FAILED ? gb_origin_page_result(follower) : GB_ORIGIN_MATCH_PART;
     bool fails = pages->conn->request.origin->status.forward == NULL &&
-                 (result == GB_ORIGIN_ANSWER_ERROR ||
-                  (result == GB_ORIGIN_ANSWER_REFUSAL && gb_origin_is_first(follower)));
+                 (result == GB_ORIGIN_MATCH_ERROR ||
+                  (result == GB_ORIGIN_MATCH_REFUSAL && gb_origin_is_first(follower)));
     end_precheck(pages);
-    if (result == GB_ORIGIN_ANSWER_OTHER_VERSION || fails) {
+    if (result == GB_ORIGIN_MATCH_OTHER_VERSION || fails) {
         pages->source = fails ? SOURCE_FAILED : discard_record(pages);
         return false;
     }
@@ -616,7 +617,7 @@ static bool await_precheck(struct gb_http_pages *pages)
 struct gb_http_text gb_http_pages_lines(struct gb_http_conn *conn)
 {
     struct gb_http_pages *pages = conn->request.origin->pages;
-    const struct gb_http_object *object = &conn->request.look.object;
+    const struct gb_http_object *object = &conn->request.lookup.object;
     const struct gb_http_text lines = conn->request.origin->headers.lines;
     const struct gb_http_text header = GB_HTTP_TEXT("Accept-Encoding");
     struct gb_origin_kept record;
@@ -645,7 +646,7 @@ struct gb_http_text gb_http_pages_lines(struct gb_http_conn *conn)
 static enum gb_http_outcome begin_paging(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
-    struct gb_http_object *object = &request->look.object;
+    struct gb_http_object *object = &request->lookup.object;
     const struct gb_http_text range = request->fields.range;
     struct gb_http_ranges ranges;
     object->info.size = object->record.size;
@@ -667,7 +668,7 @@ static enum gb_http_outcome begin_paging(struct gb_http_conn *conn)
         .page = ranges.at[0].first / object->record.page_bytes,
         .window = has_explicit_end ? gb_origin_options(conn->http->origin)->pages_ahead : 1,
     };
-    request->origin->rest.first = pages->at;
+    request->origin->remainder.first = pages->at;
     if (request->fields.cache_control.only_if_cached &&
         !gb_http_pages_are_stored(conn->http->loop, &pages->record, pages->at, pages->end)) {
         return gb_http_respond_text(conn, 504, "not in the cache");
@@ -685,7 +686,7 @@ static enum gb_http_outcome begin_paging(struct gb_http_conn *conn)
  * an origin that compresses on the fly counts ranges in the uncompressed bytes. */
 static bool is_beyond_encoded_size(const struct gb_http_conn *conn)
 {
-    const struct gb_http_object *object = &conn->request.look.object;
+    const struct gb_http_object *object = &conn->request.lookup.object;
     struct gb_http_ranges ranges;
     struct gb_origin_kept record;
     if (gb_http_range_resolve(conn->request.fields.range, object->record.size, &ranges) !=
@@ -715,7 +716,7 @@ enum gb_http_outcome gb_http_pages_serve(struct gb_http_conn *conn)
         } else {
             request->tier = request->body.from_disk ? GB_METRICS_TIER_disk : GB_METRICS_TIER_ram;
         }
-        gb_http_get_describe(conn, response, &range);
+        gb_http_get_add_headers(conn, response, &range);
         return gb_http_respond(conn, request->status, response);
     }
     /* Nothing has been sent yet, so the request can still restart or be forwarded. */

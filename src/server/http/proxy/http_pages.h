@@ -29,7 +29,7 @@ bool gb_http_pages_are_usable(const struct gb_http_conn *conn);
 /* Returns whether the client could fetch the pages of a record with these headers. If the record
  * has a Content-Encoding and does not vary by Accept-Encoding, the client must accept that
  * encoding: an origin that omits Vary may still send the encoded bytes only to such clients. */
-bool gb_http_pages_suit(const struct gb_http_conn *conn, struct gb_http_text lines);
+bool gb_http_pages_accepts_encoding(const struct gb_http_conn *conn, struct gb_http_text lines);
 
 /* Writes a Range header line for the bytes from `first` up to, but excluding, `end`. Returns it. */
 struct gb_http_text gb_http_pages_range(char text[GB_HTTP_PAGES_RANGE_MAX], uint64_t first,

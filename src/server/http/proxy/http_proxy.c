@@ -31,7 +31,7 @@ static enum gb_http_outcome forward_step(struct gb_http_conn *conn, struct gb_ht
                        (conn->request.fields.expect.at != NULL && gb_origin_refuses_body(follower));
     /* Signed chunks are verified and signed again on the way. That consumes all of the input. */
     if (gb_http_s3_has_chunks(conn->request.s3) && !gb_http_s3_send(conn, input)) {
-        return conn->request.answered ? GB_HTTP_RESPONDED : GB_HTTP_PENDING;
+        return conn->request.responded ? GB_HTTP_RESPONDED : GB_HTTP_PENDING;
     }
     if (!ended) {
         for (size_t taken = 1; taken > 0 && input->len > 0;) {
@@ -46,13 +46,13 @@ static enum gb_http_outcome forward_step(struct gb_http_conn *conn, struct gb_ht
     }
     gb_origin_send_end(follower);
     switch (gb_origin_state(follower)) {
-    case GB_ORIGIN_ASKING:
+    case GB_ORIGIN_REQUESTING:
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
-    case GB_ORIGIN_ANSWERED:
-        return gb_http_origin_answer(conn);
+    case GB_ORIGIN_RESPONDED:
+        return gb_http_origin_respond(conn);
     default:
-        return gb_http_origin_answer_failure(conn);
+        return gb_http_origin_respond_failure(conn);
     }
 }
 
@@ -63,10 +63,10 @@ static enum gb_http_outcome begin_forwarding(struct gb_http_conn *conn)
     if (rc >= 0) {
         request->origin->use = GB_HTTP_CACHE_PASS;
         request->origin->status.forward = request->method == GB_HTTP_GET ? "bypass" : "method";
-        rc = gb_http_origin_ask(conn);
+        rc = gb_http_origin_start_fetch(conn);
     }
     if (rc < 0) {
-        return gb_http_origin_refuse(conn, rc);
+        return gb_http_origin_respond_error(conn, rc);
     }
     request->step = forward_step;
     return GB_HTTP_PENDING;
@@ -104,14 +104,14 @@ static int make_key(struct gb_http_conn *conn)
         return -EINVAL;
     }
     request->key_len = (size_t)site_len + path.len;
-    request->key = malloc(request->key_len + 1 + request->parts.query.len + GB_ORIGIN_KEY_MORE);
+    request->key = malloc(request->key_len + 1 + request->parts.query.len + GB_ORIGIN_SUFFIX_MAX);
     if (request->key == NULL) {
         request->key_len = 0;
         return -ENOMEM;
     }
     memcpy(request->key, site, (size_t)site_len);
     memcpy(request->key + site_len, path.at, path.len);
-    return gb_http_origin_key(conn);
+    return gb_http_origin_append_query(conn);
 }
 
 enum gb_http_outcome gb_http_proxy_begin(struct gb_http_conn *conn)

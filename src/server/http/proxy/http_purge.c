@@ -135,7 +135,7 @@ static void on_collected(struct gb_job *job)
 /* Records the result of a delete, and counts the key unless it is an internal one. */
 static void record_result(struct gb_http_purge *purge, struct goblin_slice key, int result)
 {
-    bool is_internal = purge->conn->http->origin != NULL && gb_origin_is_own_key(key);
+    bool is_internal = purge->conn->http->origin != NULL && gb_origin_is_internal_key(key);
     purge->removed += result == GOBLIN_OK && !is_internal;
     purge->result = result;
 }

@@ -33,7 +33,7 @@ bool gb_http_reuse_allows_stale(const struct gb_http_conn *conn, bool offline)
     const struct gb_http_origin *origin = conn->request.origin;
     const struct gb_cache_control *request = &conn->request.fields.cache_control;
     int64_t now_s = conn->http->loop->wall_ms / 1000;
-    return origin->stored.state == GB_HTTP_STORED_STALE && origin->stored.stand_in == 0 &&
+    return origin->stored.state == GB_HTTP_STORED_STALE && origin->stored.fallback_version == 0 &&
            (gb_cache_control_use_on_error(&origin->stored.kept.cache, request, now_s) ||
             (offline && gb_origin_is_proxy(conn->http->origin) &&
              gb_cache_control_use_offline(&origin->stored.kept.cache, request, now_s)));
@@ -44,7 +44,7 @@ bool gb_http_reuse_matches_variant(const struct gb_http_origin *origin,
 {
     struct gb_origin_variant own;
     return facts->variant.len == 0 ||
-           (gb_origin_select(facts->vary, origin->headers.lines, false, &own) &&
+           (gb_origin_select_variant(facts->vary, origin->headers.lines, false, &own) &&
             gb_http_text_equal((struct gb_http_text){own.bytes, own.len}, facts->variant));
 }
 
@@ -71,14 +71,14 @@ bool gb_http_reuse_needs_own_range(const struct gb_http_conn *conn,
 {
     const struct gb_origin_head *head = gb_origin_head(conn->request.origin->follower);
     struct gb_http_ranges ranges;
-    if (head->cache.status == 200 && !facts->unranged &&
+    if (head->cache.status == 200 && !facts->range_ignored &&
         gb_http_origin_is_encoded_range(conn, head->lines)) {
         return true;
     }
     /* A second fetch gains nothing without a range, if the origin ignores ranges, if the whole body
      * has arrived, or if the range is the whole object. */
     if (conn->request.origin->headers.range.len == 0 || head->cache.status != 200 ||
-        facts->unranged || facts->whole ||
+        facts->range_ignored || facts->complete ||
         gb_http_text_same_name(conn->request.fields.range, GB_HTTP_TEXT("bytes=0-")) ||
         gb_http_text_same_name(gb_origin_head_find(head->lines, GB_HTTP_TEXT("Accept-Ranges")),
                                GB_HTTP_TEXT("none"))) {
@@ -88,15 +88,15 @@ bool gb_http_reuse_needs_own_range(const struct gb_http_conn *conn,
     return head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN ||
            (gb_http_range_resolve(conn->request.fields.range, head->length, &ranges) ==
                 GB_HTTP_RANGE_PART &&
-            (ranges.count > 1 || ranges.at[0].first > facts->come + NEAR_BYTES));
+            (ranges.count > 1 || ranges.at[0].first > facts->received + NEAR_BYTES));
 }
 
 bool gb_http_reuse_may_confirm(const struct gb_http_conn *conn, const struct gb_origin_facts *facts)
 {
     const struct gb_http_origin *origin = conn->request.origin;
     const struct gb_origin_head *head = gb_origin_head(origin->follower);
-    return facts->keeps && head->cache.status == 200 && head->etag.len > 0 &&
-           head->etag.at[0] == '"' && origin->client.signs == GB_ORIGIN_SIGNED_NOTHING &&
+    return facts->storing && head->cache.status == 200 && head->etag.len > 0 &&
+           head->etag.at[0] == '"' && origin->client.signed_parts == GB_ORIGIN_SIGNED_NOTHING &&
            !(origin->client.has_cookie && gb_cache_control_is_heuristic(&head->cache)) &&
            !gb_http_reuse_needs_own_range(conn, facts);
 }

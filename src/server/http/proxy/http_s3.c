@@ -63,8 +63,8 @@ static const char *code_of(int status)
     }
 }
 
-enum gb_http_outcome gb_http_s3_answer(struct gb_http_conn *conn, int status, const char *code,
-                                       const char *message)
+enum gb_http_outcome gb_http_s3_respond_error(struct gb_http_conn *conn, int status,
+                                              const char *code, const char *message)
 {
     char body[512];
     /* The message is cut before the first character that XML would need escaped. */
@@ -85,7 +85,7 @@ static struct gb_s3_error accept_request(struct gb_http_conn *conn,
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_s3 *s3 = request->s3 = calloc(1, sizeof(*s3));
-    request->key = malloc(3 * target->path.len + GB_ORIGIN_KEY_MORE);
+    request->key = malloc(3 * target->path.len + GB_ORIGIN_SUFFIX_MAX);
     if (s3 == NULL || request->key == NULL) {
         return GB_S3_BUSY;
     }
@@ -104,7 +104,7 @@ static struct gb_s3_error accept_request(struct gb_http_conn *conn,
                                                  conn->http->loop->wall_ms / 1000};
     struct gb_s3_error error =
         gb_s3_keyring_verify(conn->http->s3_keys, &s3->client, &signed_request, &s3->keys);
-    if (gb_http_has_body(conn) && gb_s3_chunks_apply(&s3->upload.chunks, s3->client.payload)) {
+    if (gb_http_has_body(conn) && gb_s3_chunks_detect(&s3->upload.chunks, s3->client.payload)) {
         s3->upload.state = UPLOAD_GATHERING;
         s3->upload.chunks.client = s3->client.signer;
     }
@@ -178,8 +178,9 @@ enum gb_http_outcome gb_http_s3_begin(struct gb_http_conn *conn)
         error = GB_S3_MISMATCH;
     }
     free(target.memory);
-    return error.status == 0 ? GB_HTTP_PENDING
-                             : gb_http_s3_answer(conn, error.status, error.code, error.message);
+    return error.status == 0
+               ? GB_HTTP_PENDING
+               : gb_http_s3_respond_error(conn, error.status, error.code, error.message);
 }
 
 bool gb_http_s3_map_location(const struct gb_http_s3 *s3, struct gb_http_text *path)
@@ -304,7 +305,7 @@ bool gb_http_s3_send(struct gb_http_conn *conn, struct gb_http_input *input)
         if (error.status != 0) {
             /* Abort the upload: the origin never gets the last chunk. */
             gb_http_origin_leave(conn->request.origin);
-            (void)gb_http_s3_answer(conn, error.status, error.code, error.message);
+            (void)gb_http_s3_respond_error(conn, error.status, error.code, error.message);
             return false;
         }
         while (upload->state != UPLOAD_GATHERING && upload->sent < upload->len) {

@@ -40,8 +40,8 @@ bool gb_http_s3_has_chunks(const struct gb_http_s3 *s3);
 bool gb_http_s3_send(struct gb_http_conn *conn, struct gb_http_input *input);
 
 /* Responds with an error in S3's XML format. If `code` is NULL, the status determines it. */
-enum gb_http_outcome gb_http_s3_answer(struct gb_http_conn *conn, int status, const char *code,
-                                       const char *message);
+enum gb_http_outcome gb_http_s3_respond_error(struct gb_http_conn *conn, int status,
+                                              const char *code, const char *message);
 
 void gb_http_s3_clean(struct gb_http_conn *conn);
 

@@ -37,10 +37,10 @@ bool gb_http_s3_copy_may_exist(struct gb_http_conn *conn, const struct gb_origin
 
 bool gb_http_s3_copy_matches(const struct gb_http_conn *conn, const struct gb_origin_grant *grant)
 {
-    const struct gb_http_object *object = &conn->request.look.object;
+    const struct gb_http_object *object = &conn->request.lookup.object;
     struct gb_origin_kept kept;
     struct gb_origin_variant version;
-    if (conn->request.look.result != GOBLIN_OK) {
+    if (conn->request.lookup.result != GOBLIN_OK) {
         return false;
     }
     gb_origin_kept_read(&kept, object->meta, object->info.meta_len, 0);
@@ -59,7 +59,7 @@ bool gb_http_s3_copy_matches(const struct gb_http_conn *conn, const struct gb_or
 
 bool gb_http_s3_copy_lacks_pages(const struct gb_http_conn *conn)
 {
-    const struct gb_origin_record *record = &conn->request.look.object.record;
+    const struct gb_origin_record *record = &conn->request.lookup.object.record;
     struct gb_http_ranges ranges;
     if (gb_http_range_resolve(conn->request.fields.range, record->size, &ranges) !=
         GB_HTTP_RANGE_PART) {
@@ -74,7 +74,7 @@ bool gb_http_s3_copy_apply_grant(struct gb_http_conn *conn, const struct gb_orig
                                  struct goblin_info info, const struct gb_origin_record *record)
 {
     unsigned char meta[GB_ORIGIN_KEPT_MAX + 128];
-    struct gb_http_object *object = &conn->request.look.object;
+    struct gb_http_object *object = &conn->request.lookup.object;
     struct gb_http_meta_writer writer;
     gb_http_meta_begin_copy(&writer, meta, sizeof(meta),
                             (struct gb_http_text){(const char *)grant->meta, grant->meta_len});

@@ -110,7 +110,7 @@ static enum gb_http_outcome request_grant(struct gb_http_s3_read *read, enum pha
     struct gb_http_origin *origin = conn->request.origin;
     char range[GB_HTTP_PAGES_RANGE_MAX];
     struct gb_origin_fetch_args args = {
-        .key = base_key(conn), .base = base_key(conn), .alone = true, .unstored = true};
+        .key = base_key(conn), .base = base_key(conn), .unshared = true, .unstored = true};
     if (conn->request.fields.cache_control.only_if_cached) {
         return gb_http_respond_text(conn, 504, "not in the cache");
     }
@@ -124,7 +124,7 @@ static enum gb_http_outcome request_grant(struct gb_http_s3_read *read, enum pha
     origin->status.forward = read->marker.version != 0 ? "stale" : "uri-miss";
     gb_http_origin_leave(origin);
     int rc = gb_http_origin_fetch(conn, &args, &origin->follower);
-    return rc < 0 ? gb_http_origin_refuse(conn, rc) : enter_phase(read, phase);
+    return rc < 0 ? gb_http_origin_respond_error(conn, rc) : enter_phase(read, phase);
 }
 
 static void on_stored(void *arg)
@@ -202,7 +202,7 @@ static enum gb_http_outcome handle_head_response(struct gb_http_s3_read *read)
     const struct gb_origin_head *head = gb_origin_head(conn->request.origin->follower);
     const bool is_get = conn->request.method == GB_HTTP_GET;
     if (!has_version(conn->request.origin->follower)) {
-        return is_get ? request_grant(read, PHASE_FIRST_BYTE) : gb_http_origin_answer(conn);
+        return is_get ? request_grant(read, PHASE_FIRST_BYTE) : gb_http_origin_respond(conn);
     }
     const bool suffices = gb_http_s3_rules_head_suffices(head->lines);
     if (!set_grant(read, GB_ORIGIN_GRANT_CHECKSUMS | (suffices ? GB_ORIGIN_GRANT_READ : 0))) {
@@ -225,7 +225,7 @@ static enum gb_http_outcome handle_first_byte(struct gb_http_s3_read *read)
     /* An error also applies to the client's request. A success or a 416 concerns only one byte. */
     if (!has_version(follower)) {
         return status < 300 || status == 416 ? gb_http_origin_forward(conn)
-                                             : gb_http_origin_answer(conn);
+                                             : gb_http_origin_respond(conn);
     }
     if (!gb_http_text_equal(read->grant.kept.variant, gb_origin_facts(follower).variant) &&
         !set_grant(read, 0)) {
@@ -240,13 +240,13 @@ static enum gb_http_outcome await_grant(struct gb_http_s3_read *read)
 {
     struct gb_http_origin *origin = read->conn->request.origin;
     switch (gb_origin_state(origin->follower)) {
-    case GB_ORIGIN_ASKING:
+    case GB_ORIGIN_REQUESTING:
         return suspend(read->conn);
-    case GB_ORIGIN_ANSWERED:
+    case GB_ORIGIN_RESPONDED:
         origin->status.forward_status = gb_origin_head(origin->follower)->cache.status;
         return read->phase == PHASE_HEAD ? handle_head_response(read) : handle_first_byte(read);
     default:
-        return gb_http_origin_answer_failure(read->conn);
+        return gb_http_origin_respond_failure(read->conn);
     }
 }
 
@@ -256,7 +256,7 @@ static enum gb_http_outcome await_grant(struct gb_http_s3_read *read)
 static enum gb_http_outcome start_read(struct gb_http_s3_read *read)
 {
     struct gb_http_conn *conn = read->conn;
-    if (!gb_http_origin_forget(conn)) {
+    if (!gb_http_origin_discard_lookup(conn)) {
         return GB_HTTP_PENDING;
     }
     gb_http_origin_leave(conn->request.origin);
@@ -293,14 +293,14 @@ static enum gb_http_outcome consult_origin(struct gb_http_s3_read *read)
 static enum gb_http_outcome find_marker(struct gb_http_s3_read *read)
 {
     struct gb_http_conn *conn = read->conn;
-    const struct gb_http_look *look = &conn->request.look;
-    if (!gb_http_look(conn, false)) {
+    const struct gb_http_lookup *look = &conn->request.lookup;
+    if (!gb_http_lookup(conn, false)) {
         return suspend(conn);
     }
     gb_origin_grant_read_marker(&read->marker,
                                 look->result == GOBLIN_OK ? &look->object.info : NULL,
                                 meta_of(&look->object));
-    if (!gb_http_origin_forget(conn)) {
+    if (!gb_http_origin_discard_lookup(conn)) {
         return GB_HTTP_PENDING;
     }
     if (read->marker.version == 0 || read->reader.len == 0 ||
@@ -331,15 +331,15 @@ static bool covers_request(const struct gb_http_s3_read *read)
 static enum gb_http_outcome find_grant(struct gb_http_s3_read *read)
 {
     struct gb_http_conn *conn = read->conn;
-    if (!gb_http_look(conn, false)) {
+    if (!gb_http_lookup(conn, false)) {
         return suspend(conn);
     }
     const struct gb_origin_grant_owner owner = {reader_of(read), read->marker.version};
-    bool found = conn->request.look.result == GOBLIN_OK &&
+    bool found = conn->request.lookup.result == GOBLIN_OK &&
                  gb_origin_grant_from_store(&read->grant, conn->http->origin,
-                                            meta_of(&conn->request.look.object), owner) &&
+                                            meta_of(&conn->request.lookup.object), owner) &&
                  covers_request(read);
-    if (!gb_http_origin_forget(conn)) {
+    if (!gb_http_origin_discard_lookup(conn)) {
         return GB_HTTP_PENDING;
     }
     if (!found) {
@@ -359,9 +359,9 @@ static bool would_mix_versions(const struct gb_http_s3_read *read)
 /* Records that the reader has received the grant's version (http_s3_versions.h). */
 static void track_download(const struct gb_http_s3_read *read)
 {
-    gb_http_s3_versions_note(read->conn, read->grant.kept.variant, read->grant.size,
-                             read->source == GRANT_STORED ? GB_ORIGIN_DOWNLOAD_REMEMBERED
-                                                          : GB_ORIGIN_DOWNLOAD_ASKED);
+    gb_http_s3_versions_track(read->conn, read->grant.kept.variant, read->grant.size,
+                              read->source == GRANT_STORED ? GB_ORIGIN_DOWNLOAD_FROM_STORE
+                                                           : GB_ORIGIN_DOWNLOAD_FROM_ORIGIN);
 }
 
 /* Responds from the grant alone if the response needs no bytes, as for a HEAD, a 304 or a 412.
@@ -395,7 +395,8 @@ static bool contradicts_grant(struct gb_http_s3_read *read)
                GB_HTTP_RANGE_NONE ||
            (gb_http_has_conditions(conn) &&
             gb_http_s3_copy_apply_grant(conn, &read->grant, (struct goblin_info){0}, NULL) &&
-            gb_http_judge(conn, &conn->request.look.object, true) == GB_HTTP_PRECONDITION_FAILED);
+            gb_http_evaluate_conditions(conn, &conn->request.lookup.object, true) ==
+                GB_HTTP_PRECONDITION_FAILED);
 }
 
 /* Evaluates the request against its grant. Responds if no bytes are needed, and otherwise continues
@@ -435,7 +436,7 @@ static enum gb_http_outcome respond_head_if_complete(struct gb_http_s3_read *rea
     if (found && !gb_http_s3_copy_lacks_pages(conn)) {
         return respond_without_copy(read);
     }
-    return gb_http_origin_forget(conn) ? request_grant(read, PHASE_HEAD) : GB_HTTP_PENDING;
+    return gb_http_origin_discard_lookup(conn) ? request_grant(read, PHASE_HEAD) : GB_HTTP_PENDING;
 }
 
 /*
@@ -449,26 +450,27 @@ static enum gb_http_outcome find_copy(struct gb_http_s3_read *read)
 {
     GB_DEV_ASSERT(read->source != GRANT_NONE);
     struct gb_http_conn *conn = read->conn;
-    const struct gb_http_object *object = &conn->request.look.object;
+    const struct gb_http_object *object = &conn->request.lookup.object;
     const size_t tried = read->old_copies_tried;
     const size_t old_copies = read->marker.has_old_ids ? read->marker.count : 0;
     const char *id = tried == 0 ? read->grant.kept.variant.at
                                 : read->marker.ids[(tried - 1) % read->marker.count];
     conn->request.key_len = gb_origin_variant_key(conn->request.key, base_key(conn).len, id);
-    if (!gb_http_look(conn, gb_http_wants_body(conn))) {
+    if (!gb_http_lookup(conn, gb_http_wants_body(conn))) {
         return suspend(conn);
     }
     const bool found = gb_http_s3_copy_matches(conn, &read->grant) &&
                        !(tried > 0 && tried <= old_copies && gb_http_s3_copy_lacks_pages(conn));
     if (!found && tried < 2 * old_copies) {
-        read->old_copies_tried += gb_http_origin_forget(conn);
+        read->old_copies_tried += gb_http_origin_discard_lookup(conn);
         return GB_HTTP_PENDING;
     }
     if (conn->request.method == GB_HTTP_HEAD) {
         return respond_head_if_complete(read, found);
     }
     if (!found) {
-        return gb_http_origin_forget(conn) ? enter_phase(read, PHASE_FETCH) : GB_HTTP_PENDING;
+        return gb_http_origin_discard_lookup(conn) ? enter_phase(read, PHASE_FETCH)
+                                                   : GB_HTTP_PENDING;
     }
     const struct gb_origin_record record = object->record;
     gb_metrics_add(conn->http->loop->metrics, GB_METRICS_origin_revalidated,
@@ -484,7 +486,7 @@ static enum gb_http_outcome serve_copy(struct gb_http_s3_read *read)
     GB_DEV_ASSERT(read->source != GRANT_NONE && (read->grant.scope & GB_ORIGIN_GRANT_READ) != 0);
     struct gb_http_conn *conn = read->conn;
     conn->request.origin->phase = GB_HTTP_ORIGIN_SERVE;
-    enum gb_http_outcome outcome = conn->request.look.object.record.id != 0
+    enum gb_http_outcome outcome = conn->request.lookup.object.record.id != 0
                                        ? gb_http_pages_serve(conn)
                                        : gb_http_get(conn, NULL);
     if (outcome == GB_HTTP_RESPONDED && conn->request.origin->use < GB_HTTP_CACHE_BYPASS) {
@@ -509,7 +511,7 @@ static int begin_fetch(struct gb_http_s3_read *read)
     char range[GB_HTTP_PAGES_RANGE_MAX];
     struct gb_http_ranges ranges;
     struct gb_origin_fetch_args args = {.base = base_key(conn),
-                                        .alone = ++read->fetches == FETCHES_MAX};
+                                        .unshared = ++read->fetches == FETCHES_MAX};
     /* Fills are found by key, so a read of a versionId adds a hash of the query to its key. */
     request->key_len = names_version(conn)
                            ? gb_origin_variant_key(request->key, args.base.len, &version)
@@ -543,7 +545,7 @@ static enum gb_http_outcome handle_own_fetch(struct gb_http_s3_read *read)
         return gb_http_origin_forward(conn);
     }
     if (!has_version(origin->follower)) {
-        return gb_http_origin_answer(conn);
+        return gb_http_origin_respond(conn);
     }
     bool is_whole = facts.role == GB_ORIGIN_ROLE_GET || facts.role == GB_ORIGIN_ROLE_UNPAGED ||
                     conn->request.fields.range.at == NULL;
@@ -552,7 +554,7 @@ static enum gb_http_outcome handle_own_fetch(struct gb_http_s3_read *read)
     }
     /* If another fill is already storing the same bytes, read them from that fill. */
     struct gb_origin_follower *duplicate =
-        facts.yielded ? gb_origin_follow_rival(origin->follower) : NULL;
+        facts.yielded ? gb_origin_follow_duplicate(origin->follower) : NULL;
     if (duplicate != NULL) {
         gb_http_origin_leave(origin);
         origin->follower = duplicate;
@@ -567,17 +569,17 @@ static enum gb_http_outcome await_fetch(struct gb_http_s3_read *read)
     struct gb_http_origin *origin = read->conn->request.origin;
     struct gb_origin_follower *follower = origin->follower;
     const enum gb_origin_state state = gb_origin_state(follower);
-    if (state == GB_ORIGIN_ASKING) {
+    if (state == GB_ORIGIN_REQUESTING) {
         return suspend(read->conn);
     }
     if (gb_origin_is_first(follower)) {
-        if (state != GB_ORIGIN_ANSWERED) {
-            return gb_http_origin_answer_failure(read->conn);
+        if (state != GB_ORIGIN_RESPONDED) {
+            return gb_http_origin_respond_failure(read->conn);
         }
         origin->status.forward_status = gb_origin_head(follower)->cache.status;
         return handle_own_fetch(read);
     }
-    if (state == GB_ORIGIN_ANSWERED && gb_origin_head(follower)->cache.status == 200 &&
+    if (state == GB_ORIGIN_RESPONDED && gb_origin_head(follower)->cache.status == 200 &&
         gb_http_text_equal(gb_origin_facts(follower).variant, read->grant.kept.variant)) {
         return enter_phase(read, PHASE_FETCHED);
     }
@@ -614,7 +616,7 @@ static enum gb_http_outcome fetch_bytes(struct gb_http_s3_read *read)
         return suspend(conn);
     }
     if (rc < 0) {
-        return gb_http_origin_refuse(conn, rc);
+        return gb_http_origin_respond_error(conn, rc);
     }
     /* Another reader's fill grants this reader nothing. */
     bool needs_grant = !gb_origin_is_first(origin->follower) && read->source == GRANT_NONE;
@@ -626,10 +628,10 @@ static uint64_t far_range_len(const struct gb_http_s3_read *read,
                               const struct gb_origin_facts *facts)
 {
     struct gb_http_ranges ranges;
-    bool is_far = facts->role != GB_ORIGIN_ROLE_RECORD && !facts->unranged && facts->keeps &&
+    bool is_far = facts->role != GB_ORIGIN_ROLE_RECORD && !facts->range_ignored && facts->storing &&
                   gb_http_range_resolve(read->conn->request.fields.range, read->grant.size,
                                         &ranges) == GB_HTTP_RANGE_PART &&
-                  ranges.at[0].first > facts->come + NEAR_BYTES;
+                  ranges.at[0].first > facts->received + NEAR_BYTES;
     return is_far ? ranges.at[0].len : 0;
 }
 
@@ -646,7 +648,7 @@ static enum gb_http_outcome use_fetch(struct gb_http_s3_read *read)
         return gb_http_s3_versions_refuse(conn);
     }
     const uint64_t far_len = far_range_len(read, &facts);
-    if ((is_record && !facts.keeps) ||
+    if ((is_record && !facts.storing) ||
         (far_len > 0 && (far_len <= NEAR_BYTES || read->waited_ms >= WAIT_MS))) {
         return gb_http_origin_forward(conn);
     }
@@ -659,10 +661,10 @@ static enum gb_http_outcome use_fetch(struct gb_http_s3_read *read)
         return suspend(conn);
     }
     /* Wait until the record is stored, so that the client's next request finds it. */
-    if (is_record && !gb_origin_is_over(origin->follower)) {
+    if (is_record && !gb_origin_is_finished(origin->follower)) {
         return suspend(conn);
     }
-    origin->status.stored = facts.keeps;
+    origin->status.stored = facts.storing;
     origin->status.collapsed = !facts.first;
     if (!gb_http_s3_copy_apply_grant(conn, &read->grant,
                                      (struct goblin_info){.size = read->grant.size},
@@ -670,7 +672,7 @@ static enum gb_http_outcome use_fetch(struct gb_http_s3_read *read)
         return gb_http_respond_error(conn, -ENOMEM);
     }
     if (!is_record) {
-        return gb_http_origin_answer_object(conn);
+        return gb_http_origin_respond_object(conn);
     }
     gb_http_origin_leave(origin);
     return enter_phase(read, PHASE_SERVE);
@@ -713,7 +715,7 @@ enum gb_http_outcome gb_http_s3_read_begin(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     struct gb_http_s3_read *read = origin->s3_read = calloc(1, sizeof(*read));
-    int rc = read == NULL ? -ENOMEM : gb_http_origin_read_fields(conn);
+    int rc = read == NULL ? -ENOMEM : gb_http_origin_build_headers(conn);
     if (rc < 0) {
         return gb_http_respond_error(conn, rc);
     }
@@ -721,8 +723,8 @@ enum gb_http_outcome gb_http_s3_read_begin(struct gb_http_conn *conn)
     gb_http_s3_rules_quote(&conn->request.fields.conditions.if_match, read->if_match);
     gb_http_s3_rules_quote(&conn->request.fields.conditions.if_none_match, read->if_none_match);
     if (gb_origin_options(conn->http->origin)->s3_ttl_ms > 0 &&
-        !gb_http_s3_rules_reader(origin->headers.lines, gb_http_s3_query(conn->request.s3),
-                                 &read->reader)) {
+        !gb_http_s3_rules_digest_reader(origin->headers.lines, gb_http_s3_query(conn->request.s3),
+                                        &read->reader)) {
         return gb_http_respond_error(conn, -ENOMEM);
     }
     origin->scope = GB_HTTP_SCOPE_WHOLE; /* the origin never sees the client's conditions */
@@ -730,7 +732,7 @@ enum gb_http_outcome gb_http_s3_read_begin(struct gb_http_conn *conn)
     return GB_HTTP_PENDING;
 }
 
-enum gb_http_outcome gb_http_s3_read_again(struct gb_http_conn *conn)
+enum gb_http_outcome gb_http_s3_read_repeat_lookup(struct gb_http_conn *conn)
 {
     conn->request.status = 0;
     return enter_phase(conn->request.origin->s3_read, PHASE_COPY);

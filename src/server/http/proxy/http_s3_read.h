@@ -29,7 +29,7 @@ struct gb_http_s3_read;
 /* Sets the step of a cacheable request that has its `origin` state, or responds with an error. */
 enum gb_http_outcome gb_http_s3_read_begin(struct gb_http_conn *conn);
 /* Looks up the copy again, after it has changed between its lookup and its read. */
-enum gb_http_outcome gb_http_s3_read_again(struct gb_http_conn *conn);
+enum gb_http_outcome gb_http_s3_read_repeat_lookup(struct gb_http_conn *conn);
 /* Starts again without the grant, after a page has shown that its version is no longer current. */
 enum gb_http_outcome gb_http_s3_read_restart(struct gb_http_conn *conn);
 void gb_http_s3_read_clean(struct gb_http_conn *conn);

@@ -127,11 +127,11 @@ bool gb_http_s3_rules_are_met(const struct gb_http_conn *conn, const struct gb_s
            is_plain_query(target->query);
 }
 
-bool gb_http_s3_rules_reader(struct gb_http_text lines, struct gb_http_text query,
-                             struct gb_origin_variant *out)
+bool gb_http_s3_rules_digest_reader(struct gb_http_text lines, struct gb_http_text query,
+                                    struct gb_origin_variant *out)
 {
     struct gb_origin_variant headers;
-    if (!gb_origin_select(GB_HTTP_TEXT(READER_HEADERS), lines, false, &headers)) {
+    if (!gb_origin_select_variant(GB_HTTP_TEXT(READER_HEADERS), lines, false, &headers)) {
         return false;
     }
     const struct gb_http_text texts[] = {{headers.bytes, headers.len}, query};

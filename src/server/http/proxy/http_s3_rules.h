@@ -28,8 +28,8 @@ void gb_http_s3_rules_quote(struct gb_http_text *tags, char buffer[GB_HTTP_ETAG_
 /* Computes the digest that identifies a reader. It covers everything on which the origin's decision
  * and headers may depend: the access key, the other headers in `lines` that a policy can test, and
  * the query. Returns false if memory is short. */
-bool gb_http_s3_rules_reader(struct gb_http_text lines, struct gb_http_text query,
-                             struct gb_origin_variant *out);
+bool gb_http_s3_rules_digest_reader(struct gb_http_text lines, struct gb_http_text query,
+                                    struct gb_origin_variant *out);
 
 /* Returns whether the response to a read with this query shows the object's current version. */
 bool gb_http_s3_rules_show_current(struct gb_http_text query);

@@ -52,8 +52,8 @@ static bool is_unchecked_range(const struct gb_http_request *request)
            fields->conditions.if_match.at == NULL && fields->if_range.at == NULL;
 }
 
-void gb_http_s3_versions_note(const struct gb_http_conn *conn, struct gb_http_text version,
-                              uint64_t size, enum gb_origin_download_source source)
+void gb_http_s3_versions_track(const struct gb_http_conn *conn, struct gb_http_text version,
+                               uint64_t size, enum gb_origin_download_source source)
 {
     const struct gb_http_request *request = &conn->request;
     const bool is_part = request->method == GB_HTTP_HEAD
@@ -69,7 +69,7 @@ void gb_http_s3_versions_note(const struct gb_http_conn *conn, struct gb_http_te
                    GB_HTTP_RANGE_PART) {
             part.delivered = ranges.at[0].len;
         }
-        gb_origin_downloads_note(conn->http->origin, &part);
+        gb_origin_downloads_add(conn->http->origin, &part);
     }
 }
 

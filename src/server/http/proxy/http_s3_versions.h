@@ -16,8 +16,8 @@
 
 /* Records a served request that may be part of a download: a HEAD, or a range that does not check
  * the version. `size` is the size of the object. */
-void gb_http_s3_versions_note(const struct gb_http_conn *conn, struct gb_http_text version,
-                              uint64_t size, enum gb_origin_download_source source);
+void gb_http_s3_versions_track(const struct gb_http_conn *conn, struct gb_http_text version,
+                               uint64_t size, enum gb_origin_download_source source);
 
 /* Returns whether serving `version` would continue a download of another version. The request must
  * then be refused. */

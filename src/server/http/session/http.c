@@ -25,13 +25,13 @@ _Static_assert(sizeof(BUSY_TEXT) - 1 == 30, "BUSY_LEN is its length");
 static const struct gb_http_hooks hooks = {
     .clean = gb_http_clean,
     .is_cluster_route = gb_http_cluster_is_route,
-    .answer_s3_error = gb_http_s3_answer,
+    .respond_s3_error = gb_http_s3_respond_error,
     .add_cache_status = gb_http_origin_add_status,
     .add_origin_headers = gb_http_origin_add_object,
     .add_origin_age = gb_http_origin_add_age,
     .may_use_pages = gb_http_pages_are_usable,
-    .repeat_lookup = gb_http_origin_again,
-    .fetch_rest = gb_http_rest_take_over,
+    .repeat_lookup = gb_http_origin_repeat_lookup,
+    .fetch_remainder = gb_http_remainder_take_over,
     .purge_variants = gb_http_origin_purge,
 };
 
@@ -72,7 +72,7 @@ static void stop_protocol(struct gb_loop *loop, void *state)
     for (struct gb_conn *conn = gb_conn_next(loop, NULL); conn != NULL; conn = next) {
         next = gb_conn_next(loop, conn);
         if (gb_conn_listener(conn)->protocol == &gb_http_protocol) {
-            gb_conn_cut(conn, GB_CONN_END_drained);
+            gb_conn_abort(conn, GB_CONN_END_drained);
         }
     }
     if (http->origin != NULL) {

@@ -109,7 +109,7 @@ static void record_field(struct gb_http_conn *conn, struct gb_http_text name,
         if (known[i].repetition == LIST) {
             append_to_list(fields, field, value);
         } else if (field->at != NULL) {
-            fields->bad |= known[i].repetition == ONCE || !gb_http_is_proxied(conn);
+            fields->malformed |= known[i].repetition == ONCE || !gb_http_is_proxied(conn);
         } else {
             *field = value;
         }
@@ -207,7 +207,7 @@ static enum gb_http_outcome validate_and_route(struct gb_http_conn *conn)
     if (fields->no_memory) {
         return gb_http_respond_error(conn, -ENOMEM);
     }
-    if (fields->bad || (!is_1_0 && fields->host.at == NULL)) {
+    if (fields->malformed || (!is_1_0 && fields->host.at == NULL)) {
         return refuse_head(conn, 400);
     }
     if (status != 0) {
@@ -242,7 +242,7 @@ static bool reads_store(const struct gb_http_conn *conn)
     const struct gb_http_request *request = &conn->request;
     return request->step == gb_http_get || request->step == gb_http_list ||
            request->step == gb_http_put || request->step == gb_http_purge ||
-           request->step == gb_http_dav_find ||
+           request->step == gb_http_dav_propfind ||
            (request->step == gb_http_delete && gb_http_has_conditions(conn));
 }
 
@@ -335,7 +335,7 @@ void gb_http_clean(struct gb_http_conn *conn)
         return;
     }
     /* Each part frees its state, unless a pending operation still uses it. */
-    gb_loop_leave(&conn->http->loop->request_line, &request->look.waiter);
+    gb_loop_leave(&conn->http->loop->reader_queue, &request->lookup.waiter);
     gb_http_body_clean(conn);
     gb_http_upload_clean(conn);
     gb_http_list_clean(conn);
@@ -344,13 +344,13 @@ void gb_http_clean(struct gb_http_conn *conn)
     gb_http_origin_clean(conn);
     gb_http_s3_clean(conn);
     gb_http_fence_clean(conn);
-    if (request->look.reading || request->body.active != NULL || request->upload.busy ||
+    if (request->lookup.reading || request->body.active != NULL || request->upload.busy ||
         request->list != NULL || request->backup != NULL || request->cluster != NULL ||
         request->purge != NULL) {
         request->abandoned = true; /* the pending operation calls this function again */
         return;
     }
-    gb_http_object_clear(&request->look.object);
+    gb_http_object_clear(&request->lookup.object);
     free_joined(&request->fields);
     free(request->body.ranges);
     gb_loop_give_bytes(conn->http->loop,

@@ -21,7 +21,7 @@
  * example, it would take a listing for an empty bucket. */
 static enum gb_http_outcome refuse_s3(struct gb_http_conn *conn)
 {
-    return gb_http_s3_answer(conn, 501, NULL, "Goblin does not implement the S3 API.");
+    return gb_http_s3_respond_error(conn, 501, NULL, "Goblin does not implement the S3 API.");
 }
 
 /* Returns whether the request carries an AWS signature. */
@@ -98,7 +98,7 @@ static enum gb_http_outcome require_role(struct gb_http_conn *conn, enum gb_role
     if (tokens == NULL || (endpoint != NULL && endpoint->is_public)) {
         return GB_HTTP_PENDING;
     }
-    switch (gb_tokens_judge(tokens, conn->request.fields.authorization, role)) {
+    switch (gb_tokens_check(tokens, conn->request.fields.authorization, role)) {
     case GB_TOKENS_ALLOWED:
         return GB_HTTP_PENDING;
     case GB_TOKENS_FORBIDDEN:
@@ -192,7 +192,7 @@ static enum gb_http_outcome route_store(struct gb_http_conn *conn)
     if (len < 0) {
         return gb_http_respond_text(conn, 400, "malformed path");
     }
-    int rc = len > 0 && conn->http->origin != NULL ? gb_http_origin_key(conn) : GOBLIN_OK;
+    int rc = len > 0 && conn->http->origin != NULL ? gb_http_origin_append_query(conn) : GOBLIN_OK;
     if (rc < 0) {
         return rc == -ENOMEM ? gb_http_respond_error(conn, rc)
                              : gb_http_respond_text(conn, 400, "malformed query string");

@@ -49,7 +49,7 @@ static bool extend_partial_head(struct gb_http_conn *conn, struct gb_http_text t
     size_t capacity = gb_align_up(partial->len + text.len, PARTIAL_STEP_BYTES);
     if (capacity > partial->capacity) {
         size_t more = capacity - partial->capacity;
-        if (capacity <= GB_LIMITS_LEAST_BYTES / 4) {
+        if (capacity <= GB_LIMITS_BUFFER_MIN_BYTES / 4) {
             gb_limits_take_anyway(loop->limits, more);
         } else if (!gb_loop_take_or_borrow(loop, more)) {
             return false;
@@ -133,7 +133,7 @@ static size_t consume_head(struct gb_http_conn *conn, struct gb_http_text text)
 
 static bool can_run_step(const struct gb_http_conn *conn)
 {
-    return !conn->session.suspended && !conn->request.answered && !gb_conn_is_closed(conn->socket);
+    return !conn->session.suspended && !conn->request.responded && !gb_conn_is_closed(conn->socket);
 }
 
 /* Calls the request's step with the given input, and returns how many bytes it consumed. */
@@ -169,7 +169,7 @@ static size_t consume_chunked(struct gb_http_conn *conn, struct gb_http_text tex
     uint64_t left = gb_http_parse_chunks_left(unread->chunks);
     if (left > 0) {
         text.len = run_step(conn, text.at, gb_min(text.len, left));
-        gb_http_parse_chunks_take(unread->chunks, text);
+        gb_http_parse_chunks_consume(unread->chunks, text);
         return text.len;
     }
     ssize_t skipped = gb_http_parse_chunks_skip(unread->chunks, text);
@@ -238,7 +238,7 @@ static void run_prepare_phase(struct gb_http_conn *conn)
 static bool advance_phase(struct gb_http_conn *conn)
 {
     struct gb_http_session *session = &conn->session;
-    if (session->phase < GB_HTTP_PHASE_RESPOND && conn->request.answered) {
+    if (session->phase < GB_HTTP_PHASE_RESPOND && conn->request.responded) {
         session->phase = GB_HTTP_PHASE_RESPOND;
     }
     if (session->phase < GB_HTTP_PHASE_RESPOND && session->suspended) {
@@ -339,7 +339,7 @@ static void on_hangup_timeout(struct gb_deadline *deadline)
         (void *)((char *)deadline - offsetof(struct gb_http_conn, session.hangup.deadline));
     if (conn->request.bytes_out == conn->session.hangup.bytes_out &&
         !gb_conn_is_blocked(conn->socket) && conn->request.origin->follower != NULL) {
-        gb_conn_cut(conn->socket, GB_CONN_END_client);
+        gb_conn_abort(conn->socket, GB_CONN_END_client);
     }
 }
 
@@ -354,7 +354,7 @@ static void on_hangup(struct gb_conn *socket)
     if (conn->request.origin == NULL) {
         return;
     }
-    if (!conn->request.answered) {
+    if (!conn->request.responded) {
         gb_http_response_probe(conn);
         return;
     }
@@ -384,7 +384,7 @@ static void on_free(struct gb_conn *socket)
 
 const struct gb_conn_ops gb_http_session_ops = {
     .state_bytes = sizeof(struct gb_http_conn),
-    .turn_commands = 4, /* few, because each request may write megabytes */
+    .iteration_commands = 4, /* few, because each request may write megabytes */
     .evictable = true,
     .lingers = true,
     .on_open = on_open,

@@ -20,7 +20,7 @@ static void expect_bytes(const char *text, size_t len, const char *wanted)
     int result;
     gb_csv_init(&csv, file, "f");
     while ((result = gb_csv_next(&csv, &error)) > 0) {
-        gb_csv_settle(&csv);
+        gb_csv_begin_table(&csv);
         fprintf(out, "%d:", (int)csv.line);
         for (int i = 0; i < csv.used; i++) {
             fprintf(out, "[%s]", csv.fields[i]);
@@ -72,7 +72,7 @@ static void csv_whole__refuses_what_is_ambiguous(void **state)
         .fields = {"12", "12.0", "1.000", "1,000", "1e3", "", "-1", "1 2", "18446744073709551616"}};
     for (int i = 0; csv.fields[i] != NULL; i++) {
         uint64_t value = 0;
-        assert_int_equal(gb_csv_whole(&csv, i, "n", &value, NULL), i < 2 ? 0 : -EINVAL);
+        assert_int_equal(gb_csv_parse_uint(&csv, i, "n", &value, NULL), i < 2 ? 0 : -EINVAL);
         assert_true(i >= 2 || value == 12);
     }
 }

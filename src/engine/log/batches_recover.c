@@ -1,0 +1,298 @@
+/*
+ * Decides during recovery which unsettled batches are complete.
+ *
+ * The replay applies members as it finds them, and collects all members and VOID records.
+ * Afterwards gb_batches_verify counts the members of each batch and lists the batches to reject. If
+ * that list differs from the one the replay used, recovery starts again with the new list.
+ */
+#include <errno.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "engine/core/store.h"
+#include "engine/disk/drive.h"
+#include "engine/disk/drive_files.h"
+#include "engine/disk/drive_read.h"
+#include "engine/log/batches.h"
+#include "engine/log/batches_internal.h"
+
+void gb_batches_free_replay_state(struct gb_batches *batches)
+{
+    free(batches->seen);
+    batches->seen = NULL;
+    batches->seen_count = batches->seen_capacity = 0;
+    free(batches->voided.list);
+    batches->voided = (struct gb_rejects){.list = NULL};
+}
+
+/* ---- the file BATCHES ----------------------------------------------------------------------- */
+
+/* Reads both blocks of a drive's BATCHES file, and raises *settled to the highest valid number.
+ * Returns 1 if a block is valid; 0 if the file is absent or was never completely written;
+ * GOBLIN_ECORRUPT if both copies are damaged or in bad blocks; or another error, which fails the
+ * open. */
+static int read_batches_file(struct goblin *store, const struct gb_drive *drive, uint64_t *settled)
+{
+    struct gb_io *io = store->io;
+    char path[PATH_MAX];
+    struct gb_file *file = NULL;
+    int rc = gb_batches_path(drive, path, sizeof(path));
+    rc = rc == 0 ? gb_drive_open_file(drive, path, GB_OPEN_READ_ONLY, &file) : rc;
+    if (rc < 0) {
+        return rc == -ENOENT ? 0 : rc;
+    }
+    (void)io->ops->file_advise_away(file); /* the page cache may hold data whose sync failed */
+    /* After the loop: whether the second block is empty. It is written only once the first is
+     * durable, so an invalid first block then means a crash during the very first write, not
+     * damage. */
+    bool never_completed = true;
+    for (unsigned copy = 0; copy < 2; copy++) {
+        unsigned char block[GB_BLOCK] = {0};
+        struct gb_settled contents;
+        bool bad_block = false;
+        int64_t got =
+            gb_drive_read(drive, file, block, sizeof(block), copy * (uint64_t)GB_BLOCK, &bad_block);
+        if (got < 0 && !bad_block) {
+            io->ops->file_close(file);
+            return (int)got;
+        }
+        gb_store_count_read(store, got > 0 ? (uint64_t)got : 0);
+        never_completed = got >= 0 && memcmp(block, (unsigned char[8]){0}, 8) == 0;
+        if (got >= 0 && gb_settled_decode(&contents, block) == 0 &&
+            memcmp(contents.store_id, store->segments.store_id, sizeof(contents.store_id)) == 0) {
+            *settled = gb_max(*settled, contents.settled);
+            rc = 1;
+        }
+    }
+    io->ops->file_close(file);
+    if (rc == 1) {
+        return 1;
+    }
+    return never_completed ? 0 : GOBLIN_ECORRUPT;
+}
+
+int gb_batches_load(struct goblin *store)
+{
+    struct gb_batches *batches = &store->batches;
+    uint64_t settled = 0;
+    bool found_valid = false;
+    int error = 0;
+    for (unsigned i = 0; i < store->drive_count; i++) {
+        int rc =
+            store->drives[i].missing ? 0 : read_batches_file(store, &store->drives[i], &settled);
+        if (rc < 0 && rc != GOBLIN_ECORRUPT) {
+            return rc;
+        }
+        found_valid |= rc == 1;
+        error = rc < 0 ? rc : error;
+    }
+    if (error < 0 && !found_valid) {
+        /* Choose the smaller harm. This may apply a part of an interrupted batch, whereas counting
+         * members would discard old batches whose records have since been freed. */
+        gb_store_log(
+            store, GOBLIN_LOG_WARN,
+            "the record of completed batches cannot be read (%s): all batches are assumed complete",
+            goblin_strerror(error));
+        batches->known = UINT64_MAX;
+        return 0;
+    }
+    atomic_store(&batches->settled, settled);
+    batches->known = settled;
+    atomic_store(&batches->last, settled);
+    return 0;
+}
+
+void gb_batches_load_checkpoint(struct goblin *store, uint64_t settled)
+{
+    struct gb_batches *batches = &store->batches;
+    batches->known = gb_max(batches->known, settled);
+    atomic_store(&batches->last, gb_max(atomic_load(&batches->last), settled));
+}
+
+/* ---- replaying the log ---------------------------------------------------------------------- */
+
+static int remember_member(struct gb_batches *batches, const struct gb_record *record,
+                           unsigned lane)
+{
+    if (batches->seen_count == batches->seen_capacity) {
+        size_t capacity = 2 * batches->seen_capacity + 64;
+        struct gb_seen *seen = realloc(batches->seen, capacity * sizeof(*seen));
+        if (seen == NULL) {
+            return -ENOMEM;
+        }
+        batches->seen = seen;
+        batches->seen_capacity = capacity;
+    }
+    batches->seen[batches->seen_count++] =
+        (struct gb_seen){record->link, record->members, record->member, lane};
+    return 0;
+}
+
+static int remember_void(struct gb_batches *batches, uint64_t batch)
+{
+    int rc = gb_rejects_reserve(&batches->voided);
+    if (rc == 0) {
+        batches->voided.list[batches->voided.count++] = (struct gb_reject){.batch = batch};
+    }
+    return rc;
+}
+
+int gb_batches_replay(struct goblin *store, const struct gb_record *record, unsigned lane)
+{
+    struct gb_batches *batches = &store->batches;
+    if (record->type == GB_RECORD_VOID) {
+        return remember_void(batches, record->link);
+    }
+    if (!gb_record_is_member(record)) {
+        return GB_VERDICT_COUNTS;
+    }
+    atomic_store(&batches->last, gb_max(atomic_load(&batches->last), record->link));
+    int rc = remember_member(batches, record, lane);
+    if (rc < 0) {
+        return rc;
+    }
+    const struct gb_reject *reject = gb_rejects_find(&batches->rejects, record->link);
+    if (reject == NULL) {
+        return GB_VERDICT_COUNTS;
+    }
+    return reject->drops ? GB_VERDICT_DROPS : GB_VERDICT_VOID;
+}
+
+/* ---- counting members ----------------------------------------------------------------------- */
+
+static int compare_members(const void *a, const void *b)
+{
+    const struct gb_seen *x = a;
+    const struct gb_seen *y = b;
+    if (x->batch != y->batch) {
+        return x->batch > y->batch ? 1 : -1;
+    }
+    return (x->member > y->member) - (x->member < y->member);
+}
+
+static int compare_rejects(const void *a, const void *b)
+{
+    const struct gb_reject *x = a;
+    const struct gb_reject *y = b;
+    return (x->batch > y->batch) - (x->batch < y->batch);
+}
+
+/* The members of one batch that the replay found. */
+struct batch_count {
+    uint64_t batch;
+    /* The number that a complete batch has. */
+    uint32_t members;
+    /* The number of distinct members found. */
+    uint32_t found;
+    /* A bit for each lane with a member. */
+    uint32_t lanes;
+};
+
+/* Counts the members of the batch that starts at seen[at], in the sorted list. A member that was
+ * appended twice counts once. Returns the index at which the next batch starts. */
+static size_t count_members(const struct gb_batches *batches, size_t at,
+                            struct batch_count *batch_count)
+{
+    GB_DEV_ASSERT(at < batches->seen_count);
+    const struct gb_seen *seen = batches->seen;
+    *batch_count = (struct batch_count){.batch = seen[at].batch, .members = seen[at].members};
+    size_t i = at;
+    for (; i < batches->seen_count && seen[i].batch == batch_count->batch; i++) {
+        batch_count->found += i == at || seen[i].member != seen[i - 1].member;
+        batch_count->lanes |= 1u << seen[i].lane;
+    }
+    return i;
+}
+
+/* Returns whether a batch must be rejected: it has a VOID, or it is unsettled and lacks members.
+ * With `lossy`, the missing members may have been on a lost drive. Store mode then keeps the
+ * members that remain. A cache keeps only certain data, so it rejects the batch and sets *drops to
+ * delete its keys. */
+static bool is_rejected(struct goblin *store, const struct batch_count *batch_count, bool lossy,
+                        bool *drops)
+{
+    const struct gb_batches *batches = &store->batches;
+    *drops = false;
+    if (gb_rejects_find(&batches->voided, batch_count->batch) != NULL) {
+        return true;
+    }
+    if (batch_count->found == batch_count->members || batch_count->batch <= batches->known) {
+        return false;
+    }
+    *drops = lossy;
+    return !lossy || store->options.mode == GOBLIN_MODE_CACHE;
+}
+
+/* Adds the batches that must be rejected to `rejects`, in ascending order, and queues their VOID
+ * records. Counts the unsettled members of the others. Returns 0 or -ENOMEM. */
+static int collect_rejects(struct goblin *store, bool lossy, struct gb_rejects *rejects)
+{
+    struct gb_batches *batches = &store->batches;
+    int rc = 0;
+    for (size_t at = 0; rc == 0 && at < batches->seen_count;) {
+        struct batch_count batch_count;
+        at = count_members(batches, at, &batch_count);
+        bool drops = false;
+        if (!is_rejected(store, &batch_count, lossy, &drops)) {
+            batches->unsettled_members +=
+                batch_count.batch > atomic_load(&batches->settled) ? batch_count.found : 0;
+            continue;
+        }
+        GB_DEV_ASSERT(rejects->count == 0 ||
+                      rejects->list[rejects->count - 1].batch < batch_count.batch);
+        rc = gb_rejects_reserve(rejects);
+        if (rc == 0) {
+            rejects->list[rejects->count++] = (struct gb_reject){batch_count.batch, drops};
+        }
+        /* Queue the VOID records even if one was found: the other lanes may have had no space for
+         * theirs. */
+        if (rc == 0 && !drops && batch_count.batch > batches->known) {
+            rc = gb_batches_queue_void(batches, batch_count.batch, batch_count.lanes);
+        }
+    }
+    return rc;
+}
+
+static bool rejects_equal(const struct gb_rejects *a, const struct gb_rejects *b)
+{
+    bool same = a->count == b->count;
+    for (size_t i = 0; same && i < a->count; i++) {
+        same = a->list[i].batch == b->list[i].batch && a->list[i].drops == b->list[i].drops;
+    }
+    return same;
+}
+
+static void sort(void *list, size_t count, size_t size, int (*compare)(const void *, const void *))
+{
+    if (count > 0) {
+        qsort(list, count, size, compare);
+    }
+}
+
+int gb_batches_verify(struct goblin *store, bool exact)
+{
+    struct gb_batches *batches = &store->batches;
+    bool lossy = !exact && gb_drives_have_new_loss(store->drives, store->drive_count);
+    struct gb_rejects rejects = {.list = NULL};
+    sort(batches->seen, batches->seen_count, sizeof(*batches->seen), compare_members);
+    sort(batches->voided.list, batches->voided.count, sizeof(*batches->voided.list),
+         compare_rejects);
+    int rc = collect_rejects(store, lossy, &rejects);
+    if (rc < 0) {
+        free(rejects.list);
+        return rc;
+    }
+    bool must_replay = !rejects_equal(&rejects, &batches->rejects);
+    if (must_replay) {
+        gb_store_log(
+            store, GOBLIN_LOG_INFO,
+            "%zu batches were incomplete or rolled back: reading the log again without them",
+            rejects.count);
+    }
+    free(batches->rejects.list);
+    batches->rejects = rejects;
+    gb_batches_free_replay_state(batches);
+    return must_replay;
+}

@@ -1,0 +1,250 @@
+/*
+ * Finds space for appends: decides when a lane switches to another segment, protects the reserve of
+ * free segments, and waits for the cleaner.
+ *
+ * The last free segments are a reserve for the cleaner and for deletes, which both need space in
+ * order to free space (docs/adr/0016-room-for-deletes.md). An append's claim (enum gb_claim)
+ * determines how much of the reserve it may use.
+ */
+#include <errno.h>
+
+#include "base/assert.h"
+#include "engine/core/store.h"
+#include "engine/log/lane_internal.h"
+#include "engine/util/error_kinds.h"
+
+#define TEMPORARY_ROUNDS_MAX 250u /* failed rounds of the cleaner, 20 ms or more each */
+/* Consecutive waits while no drive accepts writes, before the write error is returned. */
+#define FUTILE_WAITS_MAX     8u
+/* Consecutive failed header writes, after which more free segments would not help. */
+#define HEADER_FAILURES_MAX  3u
+#define DELETE_RESERVE_SHARE 32u /* puts leave one part in this many of a segment to deletes */
+
+uint32_t gb_lane_reserved_segments(const struct goblin *store, enum gb_claim claim)
+{
+    if (claim == GB_CLAIM_MOVE) {
+        return 0;
+    }
+    if (claim == GB_CLAIM_DELETE || store->options.mode == GOBLIN_MODE_CACHE) {
+        return 1;
+    }
+    /* One segment for the cleaner and one for each lane's deletes, but no more than an eighth of
+     * all segments, and at least two. */
+    return (uint32_t)gb_min(gb_max(2, store->segments.count / 8), store->lane_count + 1);
+}
+
+uint64_t gb_lane_summary_space(const struct gb_lane *lane)
+{
+    return lane->summary_len + gb_units(lane->summary_len) * GB_SUM_SIZE;
+}
+
+/* Unlocks the lane, waits until more segments are free than `claim` must leave, and locks the lane
+ * again. Returns 0, the error that stops the cleaner, or -ENOSPC once several rounds of the cleaner
+ * have freed nothing. */
+static int wait_for_free_segment(struct gb_lane *lane, enum gb_claim claim)
+{
+    GB_ASSERT_LOCKED(&lane->lock);
+    GB_DEV_ASSERT(claim != GB_CLAIM_MOVE);
+    struct goblin *store = lane->store;
+    struct gb_segments *segments = &store->segments;
+    if (lane->refused_headers >= HEADER_FAILURES_MAX) {
+        return -ENOSPC;
+    }
+    gb_lane_unlock(lane);
+    uint32_t failures = atomic_load(&store->cleaning.failures);
+    bool cache = store->options.mode == GOBLIN_MODE_CACHE;
+    uint32_t reserve = gb_lane_reserved_segments(store, claim);
+    int rc = -ENOSPC;
+    atomic_fetch_add(&store->cleaning.waiting, 1);
+    while (!atomic_load(&store->stopping)) {
+        /* Read the counts in this order, so that a segment freed in between is seen as either
+         * draining or free. */
+        uint32_t failed = atomic_load(&store->cleaning.failures) - failures;
+        bool draining = gb_segments_draining_count(segments) > 0;
+        if (gb_segments_free_count(segments) > reserve) {
+            rc = 0;
+            break;
+        }
+        int error = failed > 2 ? gb_device_cleaning_error(store, reserve) : 0;
+        if (error < 0) {
+            rc = error;
+            break;
+        }
+        /* Wait much longer if the shortage is temporary. The streams and readers that hold old
+         * segments will finish, so a cache is never full for long, nor is a store with draining
+         * segments. */
+        bool temporary = store->cleaner.running && (cache || draining);
+        if (failed > (temporary ? TEMPORARY_ROUNDS_MAX : 2)) {
+            break;
+        }
+        if (gb_store_request_cleaning(store)) {
+            gb_segments_wait(segments, reserve, 20000000);
+        }
+    }
+    atomic_fetch_sub(&store->cleaning.waiting, 1);
+    gb_lane_lock(lane);
+    return rc;
+}
+
+int gb_lane_wait_for_space(struct gb_lane *lane, enum gb_claim claim)
+{
+    int rc = wait_for_free_segment(lane, claim);
+    bool cache = lane->store->options.mode == GOBLIN_MODE_CACHE;
+    if (rc == -ENOSPC && cache && lane->segment != NULL && lane->reserved_for == GB_CLAIM_PLAIN &&
+        atomic_load(&lane->segment->pending) == 0) {
+        /* The cleaner found nothing to evict, so the open segment is the only candidate. Close
+         * it. */
+        rc = gb_lane_seal(lane);
+        rc = rc < 0 ? rc : wait_for_free_segment(lane, claim);
+        /* If the cleaner has opened a segment for the records it kept, that one will serve too. */
+        rc = rc == -ENOSPC && lane->segment != NULL ? 0 : rc;
+    }
+    /* Give up if no drive accepts writes. Segments whose writes fail are freed again at once, so
+     * the caller would otherwise retry forever. */
+    lane->futile_waits = gb_device_can_write(lane->store) ? 0 : lane->futile_waits + 1;
+    int error = lane->futile_waits > FUTILE_WAITS_MAX ? gb_device_write_error(lane->store, 0) : 0;
+    return rc == 0 ? error : rc;
+}
+
+bool gb_lane_resume(struct gb_lane *lane, struct gb_segment *segment, uint64_t position)
+{
+    gb_lane_lock(lane);
+    if (lane->footer.generation > segment->generation) {
+        gb_lane_unlock(lane);
+        return false;
+    }
+    segment->second_header_failed = segment->both_headers_failed = false;
+    segment->replacements_synced = false;
+    lane->summary_len = lane->summary_count = 0;
+    lane->segment = segment;
+    lane->position = position;
+    lane->reserved_for = GB_CLAIM_MOVE;
+    lane->footer = (struct gb_segment_footer){.generation = segment->generation};
+    lane->summary_failed = true;
+    gb_lane_update_written(lane, segment);
+    gb_lane_unlock(lane);
+    return true;
+}
+
+/* While no other segment is available, a segment with live data stays open for the small records
+ * that still fit, such as deletes. */
+bool gb_lane_may_switch(struct gb_lane *lane, enum gb_claim claim)
+{
+    GB_ASSERT_LOCKED(&lane->lock);
+    struct gb_segments *segments = &lane->store->segments;
+    uint32_t reserve = gb_lane_reserved_segments(lane->store, claim);
+    if (lane->segment == NULL || atomic_load(&lane->segment->failing)) {
+        return true; /* no append can continue in it, whatever its claim */
+    }
+    if (claim < lane->reserved_for) {
+        return false;
+    }
+    return atomic_load(&lane->segment->live_bytes) == 0 ||
+           gb_segments_free_count(segments) > reserve;
+}
+
+/* Returns whether this claim may append to the open segment. A segment taken from the reserve is
+ * restricted to the claim that took it, and opens to lower claims as the reserve refills. The
+ * cleaner's moves fit into the last segment and deletes into those before it; if other appends
+ * filled them, no space could ever be freed. */
+static bool may_fill(struct gb_lane *lane, enum gb_claim claim)
+{
+    while (claim < lane->reserved_for &&
+           gb_segments_free_count(&lane->store->segments) >=
+               gb_lane_reserved_segments(lane->store, lane->reserved_for - 1)) {
+        lane->reserved_for--;
+    }
+    return claim >= lane->reserved_for;
+}
+
+uint64_t gb_lane_delete_reserve(const struct gb_lane *lane, enum gb_claim claim)
+{
+    const struct goblin *store = lane->store;
+    bool applies = claim == GB_CLAIM_PLAIN && store->options.mode == GOBLIN_MODE_STORE &&
+                   gb_lane_reserved_segments(store, claim) <= store->lane_count;
+    return applies ? store->segments.segment_bytes / DELETE_RESERVE_SHARE : 0;
+}
+
+bool gb_lane_has_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
+{
+    GB_ASSERT_LOCKED(&lane->lock);
+    return lane->segment != NULL && !atomic_load(&lane->segment->failing) &&
+           may_fill(lane, claim) &&
+           lane->position + need + gb_lane_summary_space(lane) +
+                   gb_lane_delete_reserve(lane, claim) <=
+               lane->store->segments.segment_bytes &&
+           lane->footer.piece_count + 2 < GB_PIECES_MAX;
+}
+
+int gb_lane_ensure_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
+{
+    struct goblin *store = lane->store;
+    for (;;) {
+        if (gb_lane_has_space(lane, need, claim)) {
+            return 0;
+        }
+        int rc = -ENOSPC;
+        if (gb_lane_may_switch(lane, claim)) {
+            rc = gb_lane_seal(lane);
+            rc = rc < 0 ? rc : gb_lane_open_segment(lane, claim, false);
+        }
+        /* If no drive accepts writes, return their error. Only the next health probe can help, and
+         * -ENOSPC would hide the cause. */
+        bool stopped = rc == -ENOSPC && !gb_device_can_write(store);
+        int error = stopped ? gb_device_write_error(store, 0) : 0;
+        if (error < 0 && !gb_error_is_resource(error)) {
+            return error;
+        }
+        if (rc == -ENOSPC && claim == GB_CLAIM_PLAIN) {
+            rc = gb_lane_wait_for_space(lane, claim);
+            /* The cleaner may have switched the lane to a segment with space, without freeing
+             * one. */
+            rc = rc == -ENOSPC && gb_lane_has_space(lane, need, claim) ? 0 : rc;
+        }
+        if (rc < 0) {
+            return rc;
+        }
+    }
+}
+
+/* ---- space for several records -------------------------------------------------------------- */
+
+void gb_load_add(struct gb_load *load, const struct gb_record *record)
+{
+    load->record_bytes += gb_lane_padded_span(record->key_len, gb_record_inline_len(record));
+    load->entry_bytes += record->key_len + GB_LANE_ENTRY_BYTES;
+}
+
+/* Returns an upper bound on the SUMMARY records that the load and the gathered entries produce. */
+static uint64_t count_pieces(const struct gb_lane *lane, const struct gb_load *load)
+{
+    return (load->entry_bytes + lane->summary_len) / lane->piece_bytes + 1;
+}
+
+/* Returns an upper bound on the segment space that the load needs. It allows for padding at both
+ * ends of each SUMMARY record, of each write block, and of the segment's last block. */
+static uint64_t load_space_needed(const struct gb_lane *lane, const struct gb_load *load)
+{
+    uint64_t pieces = count_pieces(lane, load);
+    uint64_t bytes = load->record_bytes + load->entry_bytes +
+                     gb_units(load->entry_bytes) * GB_SUM_SIZE + pieces * 2 * GB_BLOCK;
+    uint64_t blocks = bytes / lane->store->options.write_block_bytes + 2;
+    return bytes + (blocks + 4) * GB_BLOCK + GB_SEGMENT_TRAILER;
+}
+
+bool gb_lane_load_fits(struct gb_lane *lane, const struct gb_load *load, enum gb_claim claim)
+{
+    return gb_lane_has_space(lane, load_space_needed(lane, load), claim) &&
+           lane->footer.piece_count + 2 + count_pieces(lane, load) < GB_PIECES_MAX;
+}
+
+int gb_lane_make_space(struct gb_lane *lane, const struct gb_load *load, enum gb_claim claim)
+{
+    GB_ASSERT_LOCKED(&lane->lock);
+    (void)gb_lane_rescue(lane);
+    int rc = 0;
+    if (lane->footer.piece_count + 2 + count_pieces(lane, load) >= GB_PIECES_MAX) {
+        rc = gb_lane_seal(lane);
+    }
+    return rc < 0 ? rc : gb_lane_ensure_space(lane, load_space_needed(lane, load), claim);
+}

@@ -1,0 +1,194 @@
+/*
+ * Frees capacity for new connections, by closing idle ones and by borrowing memory from the store
+ * (docs/adr/0024).
+ *
+ * Connections that have been idle for a second are closed first, oldest first, on whichever loop
+ * they are. Next, the network budget grows by a loan from the store. Connections that have only
+ * just become idle are closed last.
+ *
+ * Idle times use libuv's clock, which all loops share and tests do not change.
+ */
+#include "base/assert.h"
+#include "server/loop/loop_internal.h"
+
+#define LONG_IDLE_MS  1000
+#define SHORT_IDLE_MS 50   /* below this, the next request is probably in transit */
+#define EVICT_SHARE   128u /* for another loop, close 1/128 of all connections at once */
+/* The maximum loan is borrowed and returned in this number of equal steps. */
+#define LOAN_STEPS    48u
+
+/* ---- idle connections ---------------------------------------------------------------------- */
+
+/* Publishes when this loop's oldest idle connection became idle, for other loops to read. */
+static void publish_oldest(struct gb_loop_internal *internal)
+{
+    const struct gb_idle_entry *first = internal->idle_list.next;
+    atomic_store_explicit(&internal->oldest_idle_ms,
+                          first != &internal->idle_list ? first->since_ms : INT64_MAX,
+                          memory_order_relaxed);
+}
+
+static int64_t oldest_idle_since(const struct gb_loop *loop)
+{
+    return atomic_load_explicit(&loop->internal->oldest_idle_ms, memory_order_relaxed);
+}
+
+void gb_loop_idle_end(struct gb_loop *loop, struct gb_idle_entry *entry)
+{
+    if (entry->next != NULL) {
+        entry->prev->next = entry->next;
+        entry->next->prev = entry->prev;
+        entry->next = entry->prev = NULL;
+        publish_oldest(loop->internal);
+    }
+}
+
+void gb_loop_idle_begin(struct gb_loop *loop, struct gb_idle_entry *entry)
+{
+    struct gb_idle_entry *head = &loop->internal->idle_list;
+    gb_loop_idle_end(loop, entry);
+    entry->since_ms = (int64_t)uv_now(&loop->uv);
+    entry->next = head;
+    entry->prev = head->prev;
+    head->prev->next = entry;
+    head->prev = entry;
+    publish_oldest(loop->internal);
+}
+
+/* Closes up to `count` of this loop's connections that have been idle for at least `age_ms`. */
+static void evict_idle(struct gb_loop *loop, int64_t age_ms, unsigned count)
+{
+    int64_t before_ms = (int64_t)uv_now(&loop->uv) - age_ms;
+    while (count > 0 && oldest_idle_since(loop) <= before_ms) {
+        struct gb_idle_entry *entry = loop->internal->idle_list.next;
+        GB_DEV_ASSERT(entry != &loop->internal->idle_list);
+        gb_loop_idle_end(loop, entry);
+        count -= entry->close(entry) ? 1 : 0;
+    }
+}
+
+/* Closes idle connections at another loop's request. Closes several at once, because that loop
+ * accepts no clients meanwhile. */
+static void on_evict_post(struct gb_post *post)
+{
+    struct gb_loop_internal *internal =
+        (void *)((char *)post - offsetof(struct gb_loop_internal, evict_post));
+    struct gb_loop *loop = internal->async.data;
+    unsigned open = atomic_load_explicit(&loop->limits->connections, memory_order_relaxed);
+    evict_idle(loop, atomic_load_explicit(&internal->evict_age_ms, memory_order_acquire),
+               1 + open / EVICT_SHARE);
+    atomic_store_explicit(&internal->evict_age_ms, 0, memory_order_release);
+}
+
+/* Closes an idle connection at once if `owner` is this loop. Otherwise posts a request to `owner`,
+ * unless one is already pending. */
+static enum gb_capacity evict_from(struct gb_loop *loop, struct gb_loop *owner, int64_t age_ms)
+{
+    int64_t none = 0;
+    if (owner == loop) {
+        evict_idle(loop, age_ms, 1);
+        return GB_CAPACITY_FREED;
+    }
+    if (atomic_compare_exchange_strong(&owner->internal->evict_age_ms, &none, age_ms)) {
+        gb_loop_post(owner, &owner->internal->evict_post);
+    }
+    return GB_CAPACITY_PENDING;
+}
+
+void gb_loop_capacity_init(struct gb_loop *loop)
+{
+    struct gb_loop_internal *internal = loop->internal;
+    internal->idle_list.next = internal->idle_list.prev = &internal->idle_list;
+    internal->evict_post.run = on_evict_post;
+    publish_oldest(internal);
+}
+
+/* ---- loans --------------------------------------------------------------------------------- */
+
+static uint64_t loan_step(const struct gb_limits *limits)
+{
+    return limits->set.loan_bytes / LOAN_STEPS;
+}
+
+/* Borrows one step of memory from the store and adds it to the budget. Returns false if the loan is
+ * at its maximum or the store refuses. If another loop has changed the budget meanwhile, returns
+ * the step to the store but still returns true, so that the caller checks again. */
+static bool borrow_step(struct gb_loop *loop)
+{
+    struct gb_limits *limits = loop->limits;
+    uint64_t step = loan_step(limits);
+    uint64_t budget = gb_limits_budget(limits);
+    if (step == 0 || budget + step > limits->set.network_bytes + limits->set.loan_bytes ||
+        goblin_borrow_memory(loop->store, step) < 0) {
+        return false;
+    }
+    if (!atomic_compare_exchange_strong(&limits->budget_bytes, &budget, budget + step)) {
+        goblin_return_memory(loop->store, step);
+    }
+    return true;
+}
+
+bool gb_loop_take_or_borrow(struct gb_loop *loop, uint64_t bytes)
+{
+    /* The retries are bounded, because other loops return borrowed memory that is not yet in
+     * use. */
+    for (unsigned i = 0; i < LOAN_STEPS * LOAN_STEPS; i++) {
+        if (gb_limits_take_spare(loop->limits, bytes, GB_LIMITS_FOR_LINE)) {
+            return true;
+        }
+        if (!borrow_step(loop)) {
+            break;
+        }
+    }
+    return false;
+}
+
+void gb_loop_balance_loan(struct gb_loop *loop)
+{
+    struct gb_limits *limits = loop->limits;
+    uint64_t step = loan_step(limits);
+    uint64_t budget = gb_limits_budget(limits);
+    /* Borrow if usage is well above the connections' share, or leaves too little for reading. The
+     * margin keeps a steady load from borrowing and returning alternately. */
+    if (!gb_limits_fits(limits, 0, budget + 2 * step) || !gb_limits_may_read(limits, 0)) {
+        if (borrow_step(loop)) {
+            atomic_store(&loop->internal->wake_bytes, true);
+        }
+        return;
+    }
+    /* Return steps as long as a spare step would remain. */
+    while (budget > limits->set.network_bytes && gb_limits_fits(limits, step, budget - step) &&
+           atomic_compare_exchange_strong(&limits->budget_bytes, &budget, budget - step)) {
+        goblin_return_memory(loop->store, step);
+        budget -= step;
+        GB_DEV_ASSERT(budget >= limits->set.network_bytes);
+    }
+}
+
+/* ---- choosing between closing and borrowing ------------------------------------------------- */
+
+enum gb_capacity gb_loop_free_capacity(struct gb_loop *loop, enum gb_limits_kind limit)
+{
+    const struct gb_context *context = loop->context;
+    struct gb_loop *owner = loop;
+    int64_t oldest_ms = oldest_idle_since(loop);
+    /* Find the loop with the oldest idle connection. */
+    for (unsigned i = 0; i < context->loop_count; i++) {
+        int64_t since_ms = oldest_idle_since(context->loops[i]);
+        if (since_ms < oldest_ms) {
+            owner = context->loops[i];
+            oldest_ms = since_ms;
+        }
+    }
+    int64_t now_ms = (int64_t)uv_now(&loop->uv);
+    if (oldest_ms <= now_ms - LONG_IDLE_MS) {
+        return evict_from(loop, owner, LONG_IDLE_MS);
+    }
+    if (limit == GB_LIMITS_MEMORY && borrow_step(loop)) {
+        return GB_CAPACITY_FREED;
+    }
+    if (oldest_ms <= now_ms - SHORT_IDLE_MS) {
+        return evict_from(loop, owner, SHORT_IDLE_MS);
+    }
+    return oldest_ms != INT64_MAX ? GB_CAPACITY_AGING : GB_CAPACITY_NONE;
+}
