@@ -30,8 +30,8 @@ struct gb_cluster_init_options {
     uint64_t join;
     /* For a new cluster with one member: the path of a backup to start from, or NULL. */
     const char *backup;
-    uint64_t
-        *missing_objects; /* receives the number of objects missing from the backup; may be NULL */
+    /* Receives the number of objects missing from the backup; may be NULL. */
+    uint64_t *missing_objects;
 
     bool if_absent; /* if `dir` already holds this node, leave it and return GOBLIN_EXISTS */
     bool await_all; /* the node founds its cluster only after every member has responded */

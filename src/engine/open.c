@@ -486,8 +486,8 @@ int goblin_close(struct goblin *store)
         gb_keeper_recover(store);
         gb_catch_up_finish(store);
         gb_admission_round(store);
-        (void)gb_batches_prepare_settle(
-            store); /* so that the checkpoint has no records to append */
+        /* So that the checkpoint has no records to append. */
+        (void)gb_batches_prepare_settle(store);
         /* Seal every open segment, then write a clean checkpoint. Report the first error. */
         for (unsigned i = 0; i < store->lane_count; i++) {
             int rolled = gb_lane_roll(&store->lanes[i]);

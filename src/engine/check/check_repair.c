@@ -117,8 +117,8 @@ static int repair_segment(struct goblin *store, const struct gb_finding *finding
         return rewrite_record(segment, finding);
     case GB_PROBLEM_DISCARDED:
     case GB_PROBLEM_TORN:
-        return patch_segment(segment, finding->offset, (const unsigned char[8]){0},
-                             8); /* erase its magic */
+        /* Erase its magic. */
+        return patch_segment(segment, finding->offset, (const unsigned char[8]){0}, 8);
     case GB_PROBLEM_DRIVE_MISSING:
     case GB_PROBLEM_DRIVE_STALE:
     case GB_PROBLEM_COPIED:

@@ -49,8 +49,8 @@ struct gb_cleaning {
     uint64_t expire_cursor;    /* position of the scan for expired objects in the index */
     _Atomic uint32_t failures; /* counts the rounds that found nothing to reclaim */
     _Atomic uint32_t waiting;  /* writers that are waiting for a free segment */
-    uint64_t
-        checkpoint_objects; /* number of objects at the last estimate of the checkpoint's size */
+    /* Number of objects at the last estimate of the checkpoint's size. */
+    uint64_t checkpoint_objects;
     uint64_t checkpoint_estimate_bytes; /* the result of that estimate */
     bool prefer_tombstones; /* alternates: prefer lanes with many tombstones (gc/victim.c) */
 };

@@ -105,16 +105,16 @@ struct gb_segment {
     bool replacements_synced;
     /* Found empty at open, although a checkpoint or the file list shows that it was in use. */
     bool contents_lost;
-    bool
-        second_header_failed; /* its second header could not be written; guarded by its lane's lock */
-    bool
-        both_headers_failed; /* the first header failed too, so recovery cannot find its records; same lock */
+    /* Its second header could not be written; guarded by its lane's lock. */
+    bool second_header_failed;
+    /* The first header failed too, so recovery cannot find its records; same lock. */
+    bool both_headers_failed;
     bool block_written; /* a block of records has been written to it; same lock */
     bool set_aside;     /* LOST, but known to be empty: its headers were wiped or never written */
     uint32_t failed_in_period; /* the drive's `reinstatements` when the segment failed */
     uint32_t missing_objects;  /* during open: objects that should be in it but were not found */
-    uint8_t
-        headers_to_repair; /* during open: a bit for each header that must be rewritten or wiped */
+    /* During open: a bit for each header that must be rewritten or wiped. */
+    uint8_t headers_to_repair;
     struct gb_segment_cleaning cleaning;
     pthread_mutex_t sync_lock; /* serializes its syncs; taken before gb_segments.lock */
     int header_error; /* negative: neither header was usable at open, so its contents are unknown */

@@ -299,8 +299,8 @@ static void pace_cleaner(struct reclaim *reclaim)
     int64_t reserve = gb_lane_reserved_segments(store, GB_CLAIM_PLAIN);
     GB_DEV_ASSERT(reclaim->target > reserve);
     int64_t spare = (int64_t)gb_segments_free_count(&store->segments) - reserve;
-    int64_t slack =
-        spare * gb_throttle_percent_left(store) / (reclaim->target - reserve); /* percent */
+    /* percent. */
+    int64_t slack = spare * gb_throttle_percent_left(store) / (reclaim->target - reserve);
     int64_t busy_ns = gb_now_ns() - reclaim->resumed_ns;
     reclaim->mover.ahead.gentle =
         gb_drive_cache_has_readers(&gb_store_drive(store, reclaim->victim.segment)->cache);

@@ -38,8 +38,8 @@ struct thread_queue {
     struct slot_list prepared;
 
     pthread_mutex_t lock; /* guards all members below; a leaf lock */
-    pthread_cond_t
-        work_available;       /* wakes workers: an operation was submitted, or `stopping` set */
+    /* Wakes workers: an operation was submitted, or `stopping` set. */
+    pthread_cond_t work_available;
     pthread_cond_t work_done; /* wakes the owner: an operation is done */
     struct slot_list submitted;
     struct slot_list done;

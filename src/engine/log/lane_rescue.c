@@ -158,8 +158,8 @@ static int append_if_current(struct gb_lane *lane, const struct gb_record *recor
     if (rc < 0) {
         return rc;
     }
-    enum outcome outcome =
-        APPENDED; /* a CLEAR keeps its sequence, so that it clears nothing newer */
+    /* A CLEAR keeps its sequence, so that it clears nothing newer. */
+    enum outcome outcome = APPENDED;
     if (record->key_len > 0) {
         struct gb_locked locked;
         gb_index_lock(lane->store->index, gb_index_hash(lane->store->index, key, record->key_len),

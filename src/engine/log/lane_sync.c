@@ -77,8 +77,8 @@ int gb_lane_reap(struct gb_lane *lane, int timeout_ms)
         /* A failed second header needs no rescue. A block of records does if its write failed, or
          * if its segment has no header by which recovery could find it. */
         if (block == lane->header) {
-            segment->second_header_failed =
-                events[i].result < 0; /* the first header has the same contents */
+            /* The first header has the same contents. */
+            segment->second_header_failed = events[i].result < 0;
         } else if (events[i].result < 0 || segment->both_headers_failed) {
             gb_lane_detach(lane, block);
         } else {

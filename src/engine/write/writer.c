@@ -376,8 +376,8 @@ static int commit_writer(struct goblin_writer *writer, uint64_t *version)
         rc = finish_extents(writer);
     }
     if (rc == 0) {
-        uint64_t key_version =
-            0; /* set once the condition has been checked, which rules out a retry */
+        /* Set once the condition has been checked, which rules out a retry. */
+        uint64_t key_version = 0;
         rc = publish_value(writer, extents, &key_version);
         rc = key_version == 0 && gb_put_purge_for_retry(writer->store, rc)
                  ? publish_value(writer, extents, &key_version)

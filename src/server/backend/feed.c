@@ -58,8 +58,8 @@ static void on_stall_timer(struct gb_deadline *deadline)
         return;
     }
     if (feed->filled < GB_LIMITS_BUFFER_MIN_BYTES) {
-        (void)replace_buffer(feed,
-                             GB_LIMITS_BUFFER_MIN_BYTES); /* on failure the large buffer stays */
+        /* On failure the large buffer stays. */
+        (void)replace_buffer(feed, GB_LIMITS_BUFFER_MIN_BYTES);
         return;
     }
     feed->slow = true;

@@ -4,9 +4,9 @@
  *
  * The buffer size adapts to the client's speed. A buffer that fills within limits.hold_ms is
  * followed by a larger one, if the network budget can spare it. When the client stalls, the buffer
- * shrinks to GB_LIMITS_BUFFER_MIN_BYTES; if it already holds too much for that, it becomes *due*, which
- * means that the owner must write it. A waiting upload therefore holds no more than
- * GB_LIMITS_BUFFER_MIN_BYTES.
+ * shrinks to GB_LIMITS_BUFFER_MIN_BYTES; if it already holds too much for that, it becomes *due*,
+ * which means that the owner must write it. A waiting upload therefore holds no more than that
+ * minimum.
  *
  * Threads: the thread of the feed's loop.
  */

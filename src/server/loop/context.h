@@ -55,8 +55,8 @@ struct gb_context {
     int64_t started_ms;
     /* Shared, so that any loop can resume a TLS session. */
     unsigned char ticket_key[GB_TLS_TICKET_KEY_BYTES];
-    _Atomic bool
-        ready; /* the store is open, all listeners accept, and the server is not draining */
+    /* The store is open, all listeners accept, and the server is not draining. */
+    _Atomic bool ready;
     _Atomic bool leaving; /* shutdown has been announced; the server may still accept for a while */
     struct gb_suspects *suspects;
 

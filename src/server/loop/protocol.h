@@ -36,9 +36,10 @@ struct gb_protocol {
     int (*start)(struct gb_loop *loop, const void *options, void **state,
                  struct goblin_error *error);
 
-    /* Serves a connected socket, which is non-blocking, close-on-exec and already counted against
-     * the limits.
-     * Owns: takes fd, also on failure. gb_limits_end_connection must be called once fd is closed. */
+    /* Serves a connected socket, which is non-blocking, close-on-exec and already counted
+     * against the limits.
+     * Owns: takes fd, also on failure. gb_limits_end_connection must be called once fd is
+     * closed. */
     void (*accept)(struct gb_loop *loop, void *state, const struct gb_listener *listener, int fd);
 
     /* Offers the protocol a socket that exceeds the limits and is not counted against them. Returns

@@ -140,8 +140,8 @@ static void deliver_batch(struct gb_mc_loop *mc_loop, const struct gb_mc_watch_b
  * serving memcached meanwhile. */
 static void on_batch_posted(struct gb_post *post)
 {
-    struct gb_mc_watch_batch *batch =
-        (struct gb_mc_watch_batch *)post; /* `post` is the first member */
+    /* `post` is the first member. */
+    struct gb_mc_watch_batch *batch = (struct gb_mc_watch_batch *)post;
     struct gb_memcache *memcache = batch->memcache;
     struct gb_mc_loop *mc_loop = gb_memcache_find_loop(memcache, batch->to);
     if (mc_loop != NULL) {

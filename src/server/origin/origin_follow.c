@@ -149,8 +149,8 @@ void gb_origin_leave(struct gb_origin_follower *follower)
     struct gb_origin_backlog *backlog = follower->backlog;
     if (fill->window.mode == GB_ORIGIN_MODE_PASS || gb_origin_is_doomed(fill) ||
         (fill->audience.followers == NULL && fill->window.flow != GB_ORIGIN_FLOW_COMPLETE)) {
-        gb_origin_fill_wake_home_locked(
-            fill); /* it may have been the slowest follower, or the last */
+        /* It may have been the slowest follower, or the last. */
+        gb_origin_fill_wake_home_locked(fill);
     }
     (void)pthread_mutex_unlock(&fill->lock);
     gb_origin_free_backlog(loop, backlog);

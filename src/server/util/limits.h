@@ -90,8 +90,8 @@ struct gb_limits {
     /* Waiters for memory in all loops' queues. Giving bytes back wakes the loops only if there are
      * any. */
     _Atomic unsigned waiters;
-    _Atomic unsigned
-        stopped_sockets; /* listening sockets whose latest client could not be admitted */
+    /* Listening sockets whose latest client could not be admitted. */
+    _Atomic unsigned stopped_sockets;
     /* No shortage of that kind is logged before this time. */
     _Atomic int64_t quiet_until_ms[GB_LIMITS_KINDS];
 };

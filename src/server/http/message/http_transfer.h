@@ -67,9 +67,9 @@ struct gb_http_body {
     /* The error that ended reading, or 0; -ESTALE: the object changed or vanished. */
     int error;
     unsigned restarts; /* how often a GET has started over after -ESTALE */
-    bool
-        cancelled; /* `active` was stopped on purpose: ignore its result, and read the rest later */
-    bool waiting;  /* `waiter` is queued */
+    /* `active` was stopped on purpose: ignore its result, and read the rest later. */
+    bool cancelled;
+    bool waiting;   /* `waiter` is queued */
     bool rereading; /* `request` counts against the limit of gb_loop_begin_reread */
     bool from_disk;
     /* The whole body is one resident chunk. It is held until it has been sent, even for a slow
