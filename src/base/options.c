@@ -9,6 +9,7 @@
 #include <strings.h>
 
 #include "base/assert.h"
+#include "base/macros.h"
 #include "base/units.h"
 
 /* getopt_long returns LONG_BASE plus the row's index for a long option, which is outside the range
@@ -107,7 +108,7 @@ static bool store_real(const struct gb_option_rejection *value, double *out)
 static bool store_flag(const struct gb_option_rejection *value, bool *out)
 {
     static const char *const words[] = {"no", "yes", "false", "true", "off", "on", "0", "1"};
-    for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(words); i++) {
         if (strcasecmp(value->text, words[i]) == 0) {
             *out = i % 2 == 1;
             return true;

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/explain.h"
+#include "base/macros.h"
 
 #define BYTE_ORDER_MARK "\xef\xbb\xbf"
 
@@ -154,7 +155,7 @@ char *gb_textfile_next(struct gb_textfile *file)
     file->line++;
     line[len] = '\0';
     /* A concatenation of files can have byte-order marks on later lines too. */
-    while (strncmp(line, BYTE_ORDER_MARK, strlen(BYTE_ORDER_MARK)) == 0) {
+    while (gb_has_prefix(line, BYTE_ORDER_MARK)) {
         line += strlen(BYTE_ORDER_MARK);
     }
     return line;

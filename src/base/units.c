@@ -14,6 +14,7 @@
 #include <strings.h>
 
 #include "base/bits.h"
+#include "base/macros.h"
 #include "base/words.h"
 
 #define MEGA UINT64_C(1000000)
@@ -272,7 +273,7 @@ const char *gb_units_format_size(char *text, size_t text_bytes, uint64_t size_by
     static const char *const names[] = {"B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"};
     size_t step = 0;
     double value = (double)size_bytes;
-    while (value >= 1023.5 && step + 1 < sizeof(names) / sizeof(names[0])) {
+    while (value >= 1023.5 && step + 1 < GB_ARRAY_LEN(names)) {
         value /= 1024;
         step++;
     }
@@ -284,8 +285,7 @@ const char *gb_units_format_size_exact(char *text, size_t text_bytes, uint64_t s
 {
     static const char *const names[] = {"", "K", "M", "G", "T", "P"};
     size_t step = 0;
-    while (size_bytes != 0 && size_bytes % 1024 == 0 &&
-           step + 1 < sizeof(names) / sizeof(names[0])) {
+    while (size_bytes != 0 && size_bytes % 1024 == 0 && step + 1 < GB_ARRAY_LEN(names)) {
         size_bytes /= 1024;
         step++;
     }
@@ -298,7 +298,7 @@ const char *gb_units_format_rate(char *text, size_t text_bytes, uint64_t bits_pe
     static const char *const names[] = {"bit/s", "kbit/s", "Mbit/s", "Gbit/s", "Tbit/s"};
     size_t step = 0;
     double value = (double)bits_per_second;
-    while (value >= 999.5 && step + 1 < sizeof(names) / sizeof(names[0])) {
+    while (value >= 999.5 && step + 1 < GB_ARRAY_LEN(names)) {
         value /= 1000;
         step++;
     }

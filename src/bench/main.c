@@ -15,6 +15,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/macros.h"
+
 struct command {
     const char *name;
     const char *help;
@@ -36,7 +38,7 @@ static const struct command commands[] = {
 static void print_help(FILE *out)
 {
     fprintf(out, "Usage: goblin-bench COMMAND [flags]\n\nCommands:\n");
-    for (size_t i = 0; i < sizeof(commands) / sizeof(commands[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(commands); i++) {
         fprintf(out, "  %-11s %s\n", commands[i].name, commands[i].help);
     }
     fprintf(out, "\nRun goblin-bench COMMAND --help for details.\nExit codes: 0 success, 1 error, "
@@ -64,7 +66,7 @@ int main(int argc, char **argv)
         print_help(stdout);
         return 0;
     }
-    for (size_t i = 0; i < sizeof(commands) / sizeof(commands[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(commands); i++) {
         if (strcmp(argv[1], commands[i].name) == 0) {
             return commands[i].run(argc - 1, argv + 1);
         }

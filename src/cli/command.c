@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/macros.h"
 #include "cli/access/verbs.h"
 #include "cli/config/config.h"
 #include "cli/memcached/memcached.h"
@@ -19,7 +20,7 @@ static const struct gb_verb *const verbs[] = {
     &gb_verbs_backup, &gb_verbs_restore, &gb_verbs_check,   &gb_verbs_clear, &gb_verbs_resize,
     &gb_verbs_serve,  &gb_verbs_top,     &gb_verbs_cluster, &gb_verbs_watch, &gb_verbs_lock,
 };
-enum { VERB_COUNT = sizeof(verbs) / sizeof(verbs[0]) };
+enum { VERB_COUNT = GB_ARRAY_LEN(verbs) };
 
 const struct gb_option gb_verbs_no_options[] = {{0}};
 
@@ -218,7 +219,7 @@ static enum gb_exit run_verb(const struct gb_verb *verb, struct gb_session_setti
         {"", verb->configurable ? gb_config_options : gb_verbs_no_options, &config},
         {"", verb->supports_remote ? gb_remote_options : gb_verbs_no_options, &remote},
     };
-    const size_t count = sizeof(groups) / sizeof(groups[0]);
+    const size_t count = GB_ARRAY_LEN(groups);
     struct goblin_error error;
     int first = gb_options_parse(groups, count, argc, argv, false, &error);
     if (first >= 0 && verb->configurable && !common.help && !common.version) {

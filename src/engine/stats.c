@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/macros.h"
 #include "engine/core/store.h"
 #include "engine/gc/victim.h"
 #include "engine/log/lane_internal.h"
@@ -23,7 +24,7 @@ static const struct goblin_stats_field fields[] = {
 
 const struct goblin_stats_field *gb_native_stats_fields(size_t *count)
 {
-    *count = sizeof(fields) / sizeof(fields[0]);
+    *count = GB_ARRAY_LEN(fields);
     return fields;
 }
 

@@ -15,6 +15,7 @@
 #include "base/bits.h"
 #include "base/clock.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "base/publish.h"
 #include "base/units.h"
 #include "server/backend/replicated.h"
@@ -110,7 +111,7 @@ bool gb_server_is_exposed(const struct gb_listener *listener)
 {
     static const char *const loopback[] = {"127.", "[::1]", "[::ffff:127."};
     bool local = listener->is_unix;
-    for (size_t i = 0; i < sizeof(loopback) / sizeof(loopback[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(loopback); i++) {
         local = local || strncmp(listener->address, loopback[i], strlen(loopback[i])) == 0;
     }
     return !local;

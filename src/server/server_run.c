@@ -18,6 +18,7 @@
 
 #include "base/bits.h"
 #include "base/clock.h"
+#include "base/macros.h"
 #include "base/units.h"
 #include <goblin/stats.h>
 
@@ -54,16 +55,16 @@ static void print_example(const struct gb_listener *listener)
 {
     const char *colon = strrchr(listener->address, ':');
     for (const char *at = listener->protocol->example; *at != '\0';) {
-        if (strncmp(at, "ADDRESS", 7) == 0) {
+        if (gb_has_prefix(at, "ADDRESS")) {
             (void)fputs(listener->address, stdout);
             at += 7;
-        } else if (strncmp(at, "HOST", 4) == 0) {
+        } else if (gb_has_prefix(at, "HOST")) {
             size_t len = colon == NULL ? 0 : (size_t)(colon - listener->address);
             bool bracketed = listener->address[0] == '[';
             (void)printf("%.*s", (int)(bracketed ? len - 2 : len),
                          listener->address + (bracketed ? 1 : 0));
             at += 4;
-        } else if (strncmp(at, "PORT", 4) == 0) {
+        } else if (gb_has_prefix(at, "PORT")) {
             (void)fputs(colon == NULL ? "" : colon + 1, stdout);
             at += 4;
         } else {

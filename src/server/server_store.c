@@ -14,6 +14,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "server/server_internal.h"
 
 #define OBJECT_BYTES    88u /* RAM per object with a 20-byte key and no resident bytes */
@@ -198,7 +199,7 @@ static int check_store(const struct gb_server_options *options, struct goblin_er
  * may be running. */
 static int check_address(const char *address, struct goblin_error *error)
 {
-    const char *path = strncmp(address, "unix:", 5) == 0 ? address + 5 : address;
+    const char *path = gb_has_prefix(address, "unix:") ? address + 5 : address;
     if (path != address || path[0] == '/') {
         return check_writable(path, false, error);
     }
@@ -216,7 +217,7 @@ int gb_server_check_files(const struct gb_server_options *options, struct goblin
     const char *const files[] = {options->pid_file, options->port_file, options->log.file,
                                  options->log.access_file, options->log.slow_file};
     int rc = check_store(options, error);
-    for (size_t i = 0; rc >= 0 && i < sizeof(files) / sizeof(files[0]); i++) {
+    for (size_t i = 0; rc >= 0 && i < GB_ARRAY_LEN(files); i++) {
         struct stat status;
         if (files[i] == NULL || strcmp(files[i], "-") == 0) {
             continue;

@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "base/units.h"
 
 #define MEMORY_DEFAULT (256 * GB_MIB)
@@ -100,7 +101,7 @@ static void plan_loops(struct gb_sizing *sizing, const struct gb_server_options 
     };
     const char *reason = NULL;
     sizing->loops = options->threads != 0 ? options->threads : host->cpus;
-    for (size_t i = 0; i < sizeof(bounds) / sizeof(bounds[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(bounds); i++) {
         uint64_t max_loops = gb_max(bounds[i].loops, 1);
         if (max_loops < sizing->loops) {
             sizing->loops = (unsigned)max_loops;

@@ -7,6 +7,7 @@
 #include "base/bits.h"
 #include "base/explain.h"
 #include "base/json.h"
+#include "base/macros.h"
 #include "base/units.h"
 #include "bench/report/report_parts.h"
 
@@ -384,7 +385,7 @@ static int write_markdown(const struct gb_churn_report *report, struct goblin_er
     markdown_amplification(file, report);
     markdown_notes(file, report);
     print_headlines(report, file);
-    for (size_t i = 0; i < sizeof(plots) / sizeof(plots[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(plots); i++) {
         char path[PATH_MAX];
         snprintf(path, sizeof(path), "%s/%s.svg", report->options->out, plots[i][0]);
         if (access(path, R_OK) == 0) {

@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "bench/cluster/cluster.h"
 
 /* The timeout of each send and receive. */
@@ -54,7 +55,7 @@ int gb_cbench_http(unsigned id, const char *request, struct goblin_slice body,
         (void)close(fd);
     }
     response[len > 0 ? len : 0] = '\0';
-    if (strncmp(response, version, strlen(version)) != 0) {
+    if (!gb_has_prefix(response, version)) {
         return gb_explain_fail(error, -EIO, "%s at node %u: %s", request, id, why);
     }
     return (uint16_t)strtoul(response + strlen(version), NULL, 10);

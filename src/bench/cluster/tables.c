@@ -2,6 +2,7 @@
  * Prints the results as Markdown tables: the steady-load cases of Goblin and etcd, the figures that
  * eBay published for its Goblin, and the cases that run on clusters of their own.
  */
+#include "base/macros.h"
 #include "bench/cluster/cluster.h"
 
 #define SATURATED 0.95 /* the fraction of the best throughput that counts as saturation */
@@ -51,7 +52,7 @@ static const struct line {
      {"25 k / 39 / 25.3", "225 / 26 / 16", "317 / 20.7 / 8"}},
 };
 
-#define LINE_COUNT (sizeof(lines) / sizeof(lines[0]))
+#define LINE_COUNT GB_ARRAY_LEN(lines)
 
 /* The steady-load table of one system, with a column for each selected topology and pressure. */
 struct table {

@@ -1,6 +1,8 @@
 /* A peer's handicaps as text and JSON: see peer.h. */
 #include "bench/engines/peer.h"
 
+#include "base/macros.h"
+
 static const struct {
     enum gb_peer_handicap handicap;
     const char *name;
@@ -13,7 +15,7 @@ static const struct {
     {GB_PEER_NO_CACHE, "no_cache", "no block cache"},
 };
 
-enum { HANDICAPS = sizeof(handicaps) / sizeof(handicaps[0]) };
+enum { HANDICAPS = GB_ARRAY_LEN(handicaps) };
 
 void gb_peer_print(const struct gb_peer *peer, const char *name, FILE *out)
 {

@@ -5,14 +5,13 @@
 #include "bench/net/net.h"
 
 #include "base/bits.h"
+#include "base/macros.h"
 #include "bench/net/net_tls.h"
 #include "bench/util/scratch.h"
 
 #include <fcntl.h>
 #include <stdio.h>
 #include <unistd.h>
-
-#define COUNT_OF(array) (sizeof(array) / sizeof((array)[0]))
 
 enum {
     PROXY_CONNECTIONS = 32,
@@ -109,7 +108,7 @@ static int run_proxy_rounds(struct gb_net_fixture *fixture, struct goblin_error 
     int rc = gb_net_fixture_run_each(fixture, &fetch, error);
     fetch.http.tls = true; /* the scheme may be part of a cache's key */
     rc = rc < 0 ? rc : gb_net_fixture_run_each(fixture, &fetch, error);
-    for (size_t i = 0; i < COUNT_OF(proxy_workloads) && rc == 0; i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(proxy_workloads) && rc == 0; i++) {
         const struct gb_net_workload workload = {
             .name = proxy_workloads[i].name,
             .connections = PROXY_CONNECTIONS,
@@ -140,7 +139,7 @@ int gb_net_case_proxy(struct gb_net *net, struct goblin_error *error)
     int rc = gb_net_fixture_open(&fixture, net, "proxy", peers, error);
     snprintf(certificate, sizeof(certificate), "%.*s/tls.pem", PATH_MAX - 64, fixture.dir);
     rc = rc < 0 ? rc : gb_net_tls_certificate(certificate, error);
-    rc = rc < 0 ? rc : make_set(&fixture, proxy_sizes, COUNT_OF(proxy_sizes), error);
+    rc = rc < 0 ? rc : make_set(&fixture, proxy_sizes, GB_ARRAY_LEN(proxy_sizes), error);
     rc = rc < 0 ? rc : start_origin_and_proxies(&fixture, plan, error);
     rc = rc < 0 ? rc : run_proxy_rounds(&fixture, error);
     gb_net_fixture_close(&fixture);

@@ -5,6 +5,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/macros.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -21,8 +22,6 @@ enum {
     MIXED_MIN_BYTES = 256 << 10,
     MIXED_MAX_BYTES = 8 << 20,
 };
-
-#define COUNT_OF(array) (sizeof(array) / sizeof((array)[0]))
 
 /* Returns `value` multiplied by --scale, but at least `min`. */
 static uint64_t scaled(const struct gb_net *net, uint64_t value, uint64_t min)
@@ -104,7 +103,7 @@ static int run_small_workloads(struct gb_net_fixture *fixture, struct goblin_err
         {.name = "set, pipelined", .depth = depth, .set_share = 1},
         {.name = "get of 16 keys", .keys = MANY_KEYS},
     };
-    int rc = gb_net_fixture_run_rounds(fixture, closed, COUNT_OF(closed), error);
+    int rc = gb_net_fixture_run_rounds(fixture, closed, GB_ARRAY_LEN(closed), error);
     const struct gb_net_workload open = {.name = "get, open loop",
                                          .rate_per_s = common_rate(fixture)};
     return rc < 0 ? rc : gb_net_fixture_run_rounds(fixture, &open, 1, error);
@@ -123,7 +122,7 @@ static int run_binary_workloads(struct gb_net_fixture *fixture, struct goblin_er
         {.name = "set, pipelined", .depth = depth, .set_share = 1},
         {.name = "set, pipelined, binary", .depth = depth, .set_share = 1, .binary = true},
     };
-    return gb_net_fixture_run_rounds(fixture, workloads, COUNT_OF(workloads), error);
+    return gb_net_fixture_run_rounds(fixture, workloads, GB_ARRAY_LEN(workloads), error);
 }
 
 /* Runs a case with small values: starts and fills the servers, calls `workloads`, then checks for
@@ -219,7 +218,7 @@ static int run_mixed_rounds(struct gb_net_fixture *fixture, struct goblin_error 
          * values that it prefers. Real clients would store the missing values again. */
         {.name = "get, misses set", .refills = true},
     };
-    return gb_net_fixture_run_rounds(fixture, workloads, COUNT_OF(workloads), error);
+    return gb_net_fixture_run_rounds(fixture, workloads, GB_ARRAY_LEN(workloads), error);
 }
 
 /* Measures large values that all fit in memcached's RAM. Goblin gets an eighth of that RAM, and the
@@ -330,6 +329,6 @@ static const struct gb_net_case cases[] = {
 
 const struct gb_net_case *gb_net_cases(size_t *count)
 {
-    *count = COUNT_OF(cases);
+    *count = GB_ARRAY_LEN(cases);
     return cases;
 }

@@ -5,6 +5,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "bench/util/scratch.h"
 
 #include <errno.h>
@@ -147,8 +148,7 @@ int gb_net_case_static(struct gb_net *net, struct goblin_error *error)
         rc = gb_net_fixture_run(&fixture, &fixture.instances[i], &warm, error);
     }
     rc = rc < 0 ? rc
-                : gb_net_fixture_run_rounds(&fixture, workloads,
-                                            sizeof(workloads) / sizeof(workloads[0]), error);
+                : gb_net_fixture_run_rounds(&fixture, workloads, GB_ARRAY_LEN(workloads), error);
     gb_net_server_stop(&origin);
     gb_net_fixture_close(&fixture);
     return rc;

@@ -2,6 +2,7 @@
 #include "bench/net/net_fio.h"
 
 #include "base/explain.h"
+#include "base/macros.h"
 #include "bench/util/net_server.h"
 
 #include <errno.h>
@@ -28,7 +29,7 @@ static void make_command(const struct gb_net_fio *fio, struct gb_net_argv *argv)
         "--gtod_reduce=1",       "--time_based",      "--thread",
     };
     gb_net_argv_add(argv, "%s", fio->program);
-    for (size_t i = 0; i < sizeof(fixed) / sizeof(fixed[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(fixed); i++) {
         gb_net_argv_add(argv, "%s", fixed[i]);
     }
     gb_net_argv_add(argv, "--filename=reads");
@@ -79,7 +80,7 @@ static void find_line(const char *log, const char *start, char line[LINE_BYTES])
     FILE *file = fopen(log, "re");
     bool found = false;
     while (file && !found && fgets(line, LINE_BYTES, file)) {
-        found = strncmp(line, start, strlen(start)) == 0;
+        found = gb_has_prefix(line, start);
     }
     line[found ? strcspn(line, "\n") : 0] = '\0';
     if (file) {

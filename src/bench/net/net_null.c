@@ -3,6 +3,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "bench/net/net.h"
 #include "bench/net/net_engine.h"
 #include "bench/net/net_socket.h"
@@ -50,7 +51,7 @@ static bool split_header(struct gb_net_null *null, char *text)
 {
     static const char name[] = "\r\nContent-Length:";
     char *found = strcasestr(text, name);
-    if (!found || strncmp(text, "HTTP/1.1 200", 12) != 0) {
+    if (!found || !gb_has_prefix(text, "HTTP/1.1 200")) {
         return false;
     }
     char *number = found + sizeof(name) - 1;
@@ -177,7 +178,7 @@ static bool handle_request(void *arg, int fd, const char *request)
     struct table *table = arg;
     static const char missing[] = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n";
     struct entry wanted = {.object = 0};
-    if (strncmp(request, "GET /", 5) == 0) {
+    if (gb_has_prefix(request, "GET /")) {
         size_t len = strcspn(request + 5, " ");
         snprintf(wanted.key, sizeof(wanted.key), "%.*s", (int)len, request + 5);
     }

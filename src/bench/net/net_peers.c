@@ -3,6 +3,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "bench/net/net_null.h"
 #include "bench/util/scratch.h"
 
@@ -163,7 +164,7 @@ static void write_nginx_config(FILE *file, const struct gb_net_plan *plan,
             "  open_file_cache max=10000 inactive=1h;\n  open_file_cache_valid 1h;\n",
             geteuid() == 0 ? "user root;\n" : "", plan->threads, server->dir, server->dir,
             plan->tcp_nopush ? "on" : "off");
-    for (size_t i = 0; i < sizeof(temporary) / sizeof(temporary[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(temporary); i++) {
         fprintf(file, "  %s_temp_path %s/%s;\n", temporary[i], server->dir, temporary[i]);
     }
     if (plan->proxied_port) {
@@ -248,7 +249,7 @@ bool gb_net_peer_is_goblin(const struct gb_net_peer *peer)
 
 const struct gb_net_peer *gb_net_peer_find(const char *name)
 {
-    for (size_t i = 0; i < sizeof(peers) / sizeof(peers[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(peers); i++) {
         if (strcmp(peers[i].name, name) == 0) {
             return &peers[i];
         }

@@ -4,6 +4,7 @@
 #include "base/bits.h"
 #include "base/explain.h"
 #include "base/json.h"
+#include "base/macros.h"
 #include "base/units.h"
 #include "bench/report/report_parts.h"
 
@@ -238,7 +239,7 @@ static void markdown_counts(FILE *file, const struct gb_net *net, const char *na
             counters->wrong,  counters->unanswered, counters->broken,  counters->late,
         };
         fprintf(file, "| %s | %s ", row->workload, row->peer);
-        for (size_t c = 0; c < sizeof(counts) / sizeof(counts[0]); c++) {
+        for (size_t c = 0; c < GB_ARRAY_LEN(counts); c++) {
             fprintf(file, "| %llu ", (unsigned long long)counts[c]);
         }
         fprintf(file, "| %s | %s |\n", lost, ram);

@@ -2,6 +2,7 @@
 #include "bench/net/net_wire.h"
 
 #include "base/explain.h"
+#include "base/macros.h"
 #include "bench/util/net_server.h"
 
 #include <errno.h>
@@ -127,7 +128,7 @@ void gb_net_wire_close(struct gb_net_wire *wire)
         perror("goblin-bench net: back from the wire");
     }
     int *const ends[] = {&wire->original, &wire->client, &wire->server};
-    for (size_t i = 0; i < sizeof(ends) / sizeof(ends[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(ends); i++) {
         if (*ends[i] >= 0) {
             close(*ends[i]);
             *ends[i] = -1;

@@ -9,6 +9,7 @@
 #include "bench/relative/relative.h"
 
 #include "base/explain.h"
+#include "base/macros.h"
 
 #include <errno.h>
 #include <math.h>
@@ -54,7 +55,7 @@ static void translate_test_name(char *step, const char *name, size_t len, bool r
         {"multireadrandom", "multiread", NULL},
         {"overwriteandwait", "overwrite", NULL},
     };
-    for (size_t i = 0; i < sizeof(known) / sizeof(known[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(known); i++) {
         if (strlen(known[i].name) == len && memcmp(known[i].name, name, len) == 0) {
             const char *kv_name = reverse && known[i].reverse ? known[i].reverse : known[i].step;
             copy_word(step, kv_name, strlen(kv_name));
@@ -68,7 +69,7 @@ static void translate_test_name(char *step, const char *name, size_t len, bool r
 static bool is_default(const char *parameter, size_t len)
 {
     static const char *const defaults[] = {".t1", ".s0", ".v400", ".wal_disabled"};
-    for (size_t i = 0; i < sizeof(defaults) / sizeof(defaults[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(defaults); i++) {
         if (strlen(defaults[i]) == len && memcmp(defaults[i], parameter, len) == 0) {
             return true;
         }
@@ -129,7 +130,7 @@ static void parse_version(struct parser *parser, const char *line)
         const char *engine;
     } labels[] = {{"RocksDB:", "rocksdb"}, {"LevelDB:", "leveldb"}};
     static const char word[] = "version";
-    for (size_t i = 0; i < sizeof(labels) / sizeof(labels[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(labels); i++) {
         const char *at = strstr(line, word);
         if (strncmp(line, labels[i].label, strlen(labels[i].label)) == 0 && at) {
             at += strlen(word);

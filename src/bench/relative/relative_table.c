@@ -5,6 +5,7 @@
 #include "bench/relative/relative.h"
 
 #include "base/explain.h"
+#include "base/macros.h"
 #include "bench/util/median.h"
 
 #include <errno.h>
@@ -209,8 +210,7 @@ static int choose_base(struct gb_relative_table *table, const char *base,
                        struct goblin_error *error)
 {
     for (size_t i = 0; i < table->column_count; i++) {
-        if (base ? strncmp(table->columns[i].label, base, strlen(base)) == 0
-                 : table->columns[i].source == 0) {
+        if (base ? gb_has_prefix(table->columns[i].label, base) : table->columns[i].source == 0) {
             table->base = i;
             return 0;
         }

@@ -15,6 +15,7 @@
 #include "base/assert.h"
 #include "base/explain.h"
 #include "base/fd.h"
+#include "base/macros.h"
 #include "bench/util/csv.h"
 
 static const char header[] = "engine,slice,index,object,bytes,first_ns,last_ns,source,chunks";
@@ -393,7 +394,7 @@ static int parse_source(struct gb_reads_reader *reader, struct gb_read *out,
                    ? 0
                    : gb_csv_fail(&reader->csv, error, "status is not ok or missing");
     }
-    for (unsigned i = 0; i < sizeof(source_names) / sizeof(source_names[0]); i++) {
+    for (unsigned i = 0; i < GB_ARRAY_LEN(source_names); i++) {
         if (strcasecmp(text, source_names[i]) == 0) {
             out->source = (enum gb_read_source)i;
             return 0;

@@ -17,6 +17,7 @@
 #include "base/bits.h"
 #include "base/explain.h"
 #include "base/json.h"
+#include "base/macros.h"
 #include "bench/report/report_parts.h"
 
 void gb_report_latency(const struct gb_histogram *histogram_ns, struct gb_latency *out)
@@ -150,7 +151,7 @@ static void read_cpu_model(char *model, size_t model_bytes)
     char line[512];
     while (file != NULL && fgets(line, sizeof(line), file) != NULL) {
         char *value = strchr(line, ':');
-        if (strncmp(line, "model name", 10) == 0 && value != NULL) {
+        if (gb_has_prefix(line, "model name") && value != NULL) {
             value[strcspn(value, "\n")] = '\0';
             (void)snprintf(model, model_bytes, "%s", value + (value[1] == ' ' ? 2 : 1));
             break;

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/bits.h"
+#include "base/macros.h"
 #include "base/units.h"
 #include "bench/report/report_parts.h"
 
@@ -177,7 +178,7 @@ static void write_plots(FILE *file, const struct gb_report *report)
         {"link", "Idealised link over rates"},
     };
     bool has_title = false;
-    for (size_t i = 0; i < sizeof(plots) / sizeof(plots[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(plots); i++) {
         char path[PATH_MAX];
         (void)snprintf(path, sizeof(path), "%s/%s.svg", report->directory, plots[i][0]);
         if (access(path, R_OK) == 0) {

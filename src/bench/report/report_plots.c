@@ -9,6 +9,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "bench/report/report_parts.h"
 #include "bench/report/simulate.h"
 #include "bench/util/gnuplot.h"
@@ -64,7 +65,7 @@ static int draw_reads(const struct gb_report *report, size_t engines, struct gob
          "lines linewidth 1.5", engines - 1},
     };
     int result = draw_latencies(report, engines, error);
-    for (size_t i = 0; i < sizeof(plots) / sizeof(plots[0]) && result > 0; i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(plots) && result > 0; i++) {
         result = draw(report, &plots[i], error);
     }
     return result;

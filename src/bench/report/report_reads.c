@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/explain.h"
+#include "base/macros.h"
 #include "base/rng.h"
 #include "bench/report/reads_csv.h"
 #include "bench/report/report_parts.h"
@@ -185,7 +186,7 @@ static int write_data(const struct gb_report *report, const struct digests *dige
         {"first_last.dat", "first byte us, last byte us (a sample)", write_samples},
         {"throughput.dat", "seconds of storage time, MiB/s", write_spans},
     };
-    for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(files); i++) {
         FILE *file = gb_report_create(report, files[i].name, error);
         if (file == NULL) {
             return -EIO;

@@ -2,6 +2,7 @@
 #include "bench/report/versus.h"
 
 #include "base/assert.h"
+#include "base/macros.h"
 
 #include <string.h>
 
@@ -46,8 +47,7 @@ static bool is_measured_in_family(const struct gb_versus *versus,
                                   const struct gb_versus_measure *measure, size_t engine,
                                   const char *family)
 {
-    return measure->values[engine] > 0 &&
-           strncmp(versus->engines[engine], family, strlen(family)) == 0;
+    return measure->values[engine] > 0 && gb_has_prefix(versus->engines[engine], family);
 }
 
 /* Returns how many times better engine `one` did than engine `other`. */

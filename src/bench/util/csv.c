@@ -2,6 +2,7 @@
 #include "bench/util/csv.h"
 
 #include "base/explain.h"
+#include "base/macros.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -248,7 +249,7 @@ static int split_row(struct gb_csv *csv, size_t from, struct goblin_error *error
 static bool is_comment(const char *line)
 {
     static const char *const errors[] = {"#DIV/0!", "#N/A", "#NAME?", "#NUM!", "#REF!", "#VALUE!"};
-    for (size_t i = 0; line[0] == '#' && i < sizeof(errors) / sizeof(errors[0]); i++) {
+    for (size_t i = 0; line[0] == '#' && i < GB_ARRAY_LEN(errors); i++) {
         if (strncmp(line, errors[i], strlen(errors[i])) == 0) {
             return false;
         }

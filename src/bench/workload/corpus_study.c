@@ -22,6 +22,7 @@
 #include <string.h>
 
 #include "base/bits.h"
+#include "base/macros.h"
 #include "base/rng.h"
 #include "bench/workload/corpus_build.h"
 #include "bench/workload/popularity.h"
@@ -51,7 +52,7 @@ static const struct size_class classes[] = {
 };
 
 enum {
-    CLASSES = sizeof(classes) / sizeof(classes[0]),
+    CLASSES = GB_ARRAY_LEN(classes),
     FIT_STEPS = 50,
     BIAS_STEPS = 12,
     SWAP_TRIES = 200000,

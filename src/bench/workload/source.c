@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/explain.h"
+#include "base/macros.h"
 #include "bench/workload/corpus_build.h"
 
 static const struct {
@@ -23,7 +24,7 @@ static const struct {
 static const char *find_decompressor(const char *path)
 {
     size_t len = strlen(path);
-    for (size_t i = 0; i < sizeof(decompressors) / sizeof(decompressors[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(decompressors); i++) {
         size_t ending = strlen(decompressors[i].ending);
         if (len > ending && strcmp(path + len - ending, decompressors[i].ending) == 0) {
             return decompressors[i].tool;

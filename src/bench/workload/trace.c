@@ -11,6 +11,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "bench/workload/source.h"
 #include "bench/workload/trace_columns.h"
 
@@ -136,7 +137,7 @@ static int read_lines(struct trace_reader *trace_reader, enum gb_trace_format fo
 static bool parse_format_name(const char *name, enum gb_trace_format *format)
 {
     static const char *const names[] = {"oracle", "csv", "twitter", "wiki"};
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(names); i++) {
         if (strcmp(names[i], name) == 0) {
             *format = (enum gb_trace_format)i;
             return true;

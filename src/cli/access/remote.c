@@ -9,6 +9,7 @@
 
 #include "base/explain.h"
 #include "base/fd.h"
+#include "base/macros.h"
 #include "cli/util/sink.h"
 #include "cli/util/stream.h"
 
@@ -470,7 +471,7 @@ enum gb_exit gb_remote_stat(const struct gb_client_server *remote, struct goblin
         code = report_status(exchange, status);
     } else if (status == 200) {
         (void)printf("key       %s\n", gb_text_format_key(text, key, false));
-        for (size_t i = 0; i < sizeof(fields) / sizeof(fields[0]); i++) {
+        for (size_t i = 0; i < GB_ARRAY_LEN(fields); i++) {
             const char *value = gb_client_header(&exchange->client, fields[i].name);
             value = value != NULL ? value : fields[i].fallback;
             if (value != NULL) {

@@ -14,6 +14,7 @@
 #include "base/clear_note.h"
 #include "base/clock.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "cli/util/text.h"
 
 const struct gb_option gb_session_options[] = {
@@ -238,12 +239,12 @@ struct goblin_error gb_session_field_to_flag(int rc, const struct goblin_error *
     };
     struct goblin_error named = *error;
     const char *text = error->text;
-    if (strncmp(text, open_prefix, strlen(open_prefix)) == 0) {
+    if (gb_has_prefix(text, open_prefix)) {
         text += strlen(open_prefix);
     }
     /* The library's message about a rejected option begins with the name of the field. */
     size_t len = strcspn(text, " :");
-    for (size_t i = 0; rc == GOBLIN_EOPTION && i < sizeof(names) / sizeof(names[0]); i++) {
+    for (size_t i = 0; rc == GOBLIN_EOPTION && i < GB_ARRAY_LEN(names); i++) {
         if (strlen(names[i].field) == len && strncmp(text, names[i].field, len) == 0) {
             gb_explain_set(&named, "%s%s", names[i].flag, text + len);
         }

@@ -11,6 +11,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "base/units.h"
 #include "cli/serve/cluster_support.h"
 #include "cluster/cluster.h"
@@ -19,8 +20,7 @@
  * all nodes and clients run on one host. */
 static void warn_of_wildcard(const char *address)
 {
-    if (strncmp(address, "0.0.0.0:", strlen("0.0.0.0:")) == 0 ||
-        strncmp(address, "[::]:", strlen("[::]:")) == 0) {
+    if (gb_has_prefix(address, "0.0.0.0:") || gb_has_prefix(address, "[::]:")) {
         (void)gb_print_error(
             GB_EXIT_OK,
             "warning: %s is a wildcard address, at which other hosts cannot reach the "
@@ -66,7 +66,7 @@ static void replace_handlers(void (*from)(int), void (*to)(int))
 {
     static const int signals[] = {SIGINT, SIGTERM, SIGHUP};
     const struct sigaction once = {.sa_handler = to, .sa_flags = (int)(SA_RESETHAND | SA_RESTART)};
-    for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(signals); i++) {
         struct sigaction before;
         if (sigaction(signals[i], NULL, &before) == 0 && before.sa_handler == from) {
             (void)sigaction(signals[i], &once, NULL);

@@ -15,6 +15,7 @@
 #include "base/bits.h"
 #include "base/clock.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "base/publish.h"
 #include "cli/cluster/cluster.h"
 #include "cli/cluster/cluster_layout.h"
@@ -254,7 +255,7 @@ static void block_signals(struct dev *dev)
     static const int awaited[] = {SIGTERM, SIGINT, SIGHUP, SIGCHLD};
     (void)signal(SIGCHLD, SIG_DFL); /* if SIGCHLD were ignored, waitpid would report no exits */
     (void)sigemptyset(&dev->signals);
-    for (size_t i = 0; i < sizeof(awaited) / sizeof(awaited[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(awaited); i++) {
         (void)sigaddset(&dev->signals, awaited[i]);
     }
     (void)sigprocmask(SIG_BLOCK, &dev->signals, &dev->mask_before);

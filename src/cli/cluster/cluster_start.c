@@ -15,6 +15,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "cli/cluster/cluster.h"
 #include "cli/cluster/cluster_hosts.h"
 #include "cli/serve/serve_cluster.h"
@@ -273,7 +274,7 @@ static enum gb_exit run_start(const struct gb_verb_call *call)
                         http,
                         (char[]){"--peer-listen"},
                         start.self.peer};
-    return run_serve_with_defaults(call, defaults, sizeof(defaults) / sizeof(defaults[0]), &start);
+    return run_serve_with_defaults(call, defaults, GB_ARRAY_LEN(defaults), &start);
 }
 
 const struct gb_verb gb_cluster_start_verb = {

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/macros.h"
 #include "base/units.h"
 
 #define BAR_CELLS    24
@@ -110,7 +111,7 @@ static void print_usage(const struct view *view)
     print_bar(view, "network", gb_topview_value(now, "goblin_server_network_bytes"),
               gb_topview_value(now, "goblin_server_network_budget_bytes"));
     (void)fputs("memory by component:", view->out);
-    for (size_t i = 0; i < sizeof(components) / sizeof(components[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(components); i++) {
         char series[SERIES_BYTES];
         char text[GB_UNITS_TEXT];
         (void)snprintf(series, sizeof(series), "goblin_memory_%s_bytes", components[i]);

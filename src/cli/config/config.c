@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/explain.h"
+#include "base/macros.h"
 #include "base/units.h"
 #include "cli/config/config_ini.h"
 #include "cli/config/config_value.h"
@@ -129,7 +130,7 @@ static void warn_if_misspelt(const struct loader *loader, const char *setting)
     char name[NAME_BYTES];
     char variable[NAME_BYTES];
     size_t len = strcspn(setting, "=");
-    if (strncmp(setting, PREFIX, strlen(PREFIX)) != 0 || len >= NAME_BYTES) {
+    if (!gb_has_prefix(setting, PREFIX) || len >= NAME_BYTES) {
         return;
     }
     (void)snprintf(name, sizeof(name), "%s", setting + strlen(PREFIX));

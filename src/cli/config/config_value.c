@@ -22,6 +22,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "base/words.h"
 
 /* How many bytes of an item are searched for its mark. This bounds the time to parse a line. */
@@ -58,7 +59,7 @@ static const struct shape *shape_of(const struct gb_option *row)
     };
     static const struct shape single = {.split = SPLIT_NEVER};
     static const struct shape list = {.split = SPLIT_COMMAS};
-    for (size_t i = 0; row->value != NULL && i < sizeof(shapes) / sizeof(shapes[0]); i++) {
+    for (size_t i = 0; row->value != NULL && i < GB_ARRAY_LEN(shapes); i++) {
         if (strcmp(shapes[i].value, row->value) == 0) {
             return &shapes[i];
         }
@@ -104,7 +105,7 @@ static int write_part(FILE *out, const struct shape *shape, const char *path,
 static int write_item(FILE *out, const struct shape *shape, char *text, bool quoted,
                       struct goblin_error *error)
 {
-    bool is_socket = shape->split == SPLIT_ADDRESSES && strncmp(text, "unix:", 5) == 0;
+    bool is_socket = shape->split == SPLIT_ADDRESSES && gb_has_prefix(text, "unix:");
     int mark = shape->mark != 0 ? shape->mark : shape->joiner;
     if (is_socket) {
         mark = ':';
@@ -170,7 +171,7 @@ static size_t separator_len(const char *text)
 
 static bool is_socket_path(const char *text)
 {
-    return text[0] == '/' || text[0] == '~' || strncmp(text, "unix:", 5) == 0;
+    return text[0] == '/' || text[0] == '~' || gb_has_prefix(text, "unix:");
 }
 
 /* Returns whether the item at `text` contains `mark` before the next comma. Unless the item follows

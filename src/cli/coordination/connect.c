@@ -13,6 +13,7 @@
 
 #include "base/clock.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "cli/access/remote_cluster.h"
 
 #define SERVERS_MAX      16u /* passed to the client, which discovers any others */
@@ -131,7 +132,7 @@ static void set_tls(struct goblin_client_options *options,
 {
     const char *address = settings->server.address;
     options->tls = settings->tls == GB_CONNECT_TLS_YES ||
-                   (address != NULL && strncmp(address, "https://", strlen("https://")) == 0);
+                   (address != NULL && gb_has_prefix(address, "https://"));
     options->ca_file = settings->server.ca_file;
     options->cert_file = settings->cert_file;
     options->key_file = settings->key_file;

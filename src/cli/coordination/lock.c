@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "base/bits.h"
+#include "base/macros.h"
 #include "cli/access/verbs.h"
 #include "cli/coordination/connect.h"
 #include "cli/coordination/guard.h"
@@ -155,7 +156,7 @@ static struct hold_result hold_lock(struct goblin_client_lock *lock, const struc
     sigset_t signals;
     struct hold_result hold = {.status = 0};
     (void)sigemptyset(&signals);
-    for (size_t i = 0; i < sizeof(awaited) / sizeof(awaited[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(awaited); i++) {
         (void)sigaddset(&signals, awaited[i]);
     }
     (void)pthread_sigmask(SIG_BLOCK, &signals, NULL);

@@ -5,6 +5,8 @@
 #include <stddef.h>
 #include <unistd.h>
 
+#include "base/macros.h"
+
 static void end_by_signal(int number)
 {
     _exit(128 + number);
@@ -16,7 +18,7 @@ void gb_process_one_prepare(void)
     if (getpid() != 1) {
         return;
     }
-    for (size_t i = 0; i < sizeof(fatal) / sizeof(fatal[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(fatal); i++) {
         /* A signal that was ignored stays ignored. */
         if (signal(fatal[i], end_by_signal) == SIG_IGN) {
             (void)signal(fatal[i], SIG_IGN);

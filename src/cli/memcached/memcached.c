@@ -10,6 +10,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "base/units.h"
 #include "cli/memcached/memcached_parse.h"
 
@@ -122,7 +123,7 @@ static const struct row rows[] = {
     {'D', "delimiter", "char", EFFECT_IGNORED, 0, "there are no per-prefix statistics"},
     {'N', "napi-ids", "num", EFFECT_NAPI, 0, "connections are balanced by count"},
 };
-enum { ROWS = sizeof(rows) / sizeof(rows[0]) };
+enum { ROWS = GB_ARRAY_LEN(rows) };
 
 /* ---- values -------------------------------------------------------------------------------- */
 

@@ -7,6 +7,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "base/units.h"
 #include "cli/memcached/memcached_parse.h"
 
@@ -256,12 +257,12 @@ static const struct {
 
 static int apply_suboption(const struct item *item)
 {
-    for (size_t i = 0; i < sizeof(handlers) / sizeof(handlers[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(handlers); i++) {
         if (find_word(handlers[i].names, item->name) >= 0) {
             return handlers[i].apply(item);
         }
     }
-    for (size_t i = 0; i < sizeof(ignored) / sizeof(ignored[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(ignored); i++) {
         if (find_word(ignored[i].names, item->name) >= 0) {
             gb_memcached_warn(item->settings, "-o %s is ignored: %s", item->name, ignored[i].why);
             return GOBLIN_OK;

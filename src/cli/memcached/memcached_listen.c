@@ -7,6 +7,7 @@
 #include <sysexits.h>
 
 #include "base/explain.h"
+#include "base/macros.h"
 #include "cli/memcached/memcached_parse.h"
 
 /* ---- parsing -------------------------------------------------------------------------------- */
@@ -24,18 +25,13 @@ static const struct {
     {"proto[binary]:", .binding = GB_MEMCACHE_BINARY},
 };
 
-static bool begins_with(const char *text, const char *prefix)
-{
-    return strncmp(text, prefix, strlen(prefix)) == 0;
-}
-
 /* Applies one prefix of listen->text and advances the text past it. Returns false if there is no
  * prefix. */
 static bool consume_prefix(const struct gb_memcached_settings *settings,
                            struct gb_memcached_listen *listen)
 {
-    for (size_t i = 0; i < sizeof(prefixes) / sizeof(prefixes[0]); i++) {
-        if (!begins_with(listen->text, prefixes[i].text)) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(prefixes); i++) {
+        if (!gb_has_prefix(listen->text, prefixes[i].text)) {
             continue;
         }
         if (prefixes[i].tls != GB_MEMCACHED_TLS_UNSET) {
@@ -47,7 +43,7 @@ static bool consume_prefix(const struct gb_memcached_settings *settings,
         listen->text += strlen(prefixes[i].text);
         return true;
     }
-    const char *end = begins_with(listen->text, "tag[") ? strstr(listen->text, "]:") : NULL;
+    const char *end = gb_has_prefix(listen->text, "tag[") ? strstr(listen->text, "]:") : NULL;
     if (end != NULL) {
         gb_memcached_warn(settings, "-l %.*s is ignored: only memcached's proxy uses tags",
                           (int)(end + 1 - listen->text), listen->text);
@@ -67,7 +63,7 @@ int gb_memcached_listen_parse(struct gb_memcached_settings *settings, char *text
         while (consume_prefix(settings, &listen)) {
         }
         settings->exit_code = EX_OSERR;
-        if (listen.text[0] == '\0' || begins_with(listen.text, "proto[")) {
+        if (listen.text[0] == '\0' || gb_has_prefix(listen.text, "proto[")) {
             return gb_explain_option(
                 error, "-l %s: expected an address, after any of %s", item,
                 "notls: btls: mtls: tag[NAME]: proto[ascii|binary|negotiating]:");
@@ -92,7 +88,8 @@ static bool format_address(struct gb_memcached_listen *listen, int default_port)
     bool bare_ipv6 = text[0] != '[' && strchr(text, ':') != colon;
     bool has_port = colon != NULL && (text[0] == '[' ? colon[-1] == ']' : !bare_ipv6);
     int host_len = (int)(has_port ? (size_t)(colon - text) : strlen(text));
-    if ((host_len == 1 && text[0] == '*') || (host_len == 10 && begins_with(text, "INADDR_ANY"))) {
+    if ((host_len == 1 && text[0] == '*') ||
+        (host_len == 10 && gb_has_prefix(text, "INADDR_ANY"))) {
         host_len = 0;
     }
     char number[16];

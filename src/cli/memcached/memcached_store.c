@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "base/bits.h"
+#include "base/macros.h"
 #include "base/units.h"
 #include "cli/util/diagnostics.h"
 
@@ -121,7 +122,7 @@ static uint64_t make_scratch(struct gb_scratch *scratch, uint64_t memory_bytes)
 {
     const char *const parents[] = {getenv("TMPDIR"), "/var/tmp", "/tmp", "/dev/shm"};
     uint64_t bytes = 0;
-    for (size_t i = 0; bytes == 0 && i < sizeof(parents) / sizeof(parents[0]); i++) {
+    for (size_t i = 0; bytes == 0 && i < GB_ARRAY_LEN(parents); i++) {
         if (parents[i] != NULL && parents[i][0] != '\0') {
             bytes = try_scratch(scratch, parents[i], memory_bytes);
         }

@@ -16,6 +16,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/macros.h"
+
 #define PREFIX   "goblin-memcached-scratch-"
 #define TEMPLATE PREFIX "XXXXXX"
 #define ATTEMPTS 8
@@ -64,8 +66,7 @@ void gb_scratch_sweep(const char *parent)
     }
     for (const struct dirent *entry = NULL; (entry = readdir(dir)) != NULL;) {
         char path[PATH_MAX];
-        if (strlen(entry->d_name) != strlen(TEMPLATE) ||
-            strncmp(entry->d_name, PREFIX, strlen(PREFIX)) != 0 ||
+        if (strlen(entry->d_name) != strlen(TEMPLATE) || !gb_has_prefix(entry->d_name, PREFIX) ||
             snprintf(path, sizeof(path), "%s/%s", parent, entry->d_name) >= (int)sizeof(path)) {
             continue;
         }

@@ -6,13 +6,14 @@
 #include <string.h>
 
 #include "base/explain.h"
+#include "base/macros.h"
 
 /* Returns the message without the prefix that the server puts before a path or an address. */
 static const char *subject_of(const char *message)
 {
     static const char *const prefixes[] = {"listen at ",
                                            "authentication file: ", "open store: ", "log "};
-    for (size_t i = 0; i < sizeof(prefixes) / sizeof(prefixes[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(prefixes); i++) {
         if (strncmp(message, prefixes[i], strlen(prefixes[i])) == 0) {
             return message + strlen(prefixes[i]);
         }

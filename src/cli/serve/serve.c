@@ -9,6 +9,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "cli/access/verbs.h"
 #include "cli/serve/blame.h"
 #include "cli/serve/serve_cluster.h"
@@ -563,7 +564,7 @@ static int add_services(struct gb_server_options *out, const struct serve_settin
          .admin = true},
     };
     int result = GOBLIN_OK;
-    for (size_t i = 0; result >= 0 && i < sizeof(services) / sizeof(services[0]); i++) {
+    for (size_t i = 0; result >= 0 && i < GB_ARRAY_LEN(services); i++) {
         result = add_service(out, &services[i], error);
     }
     return result;
@@ -708,7 +709,7 @@ static int reject_standalone_options(const struct serve_settings *settings,
         {"s3", settings->origin.s3 != NULL, "a cluster is not a cache"},
         {"test-clock", settings->test_clock, "the leader keeps a cluster's time"},
     };
-    for (size_t i = 0; i < sizeof(options) / sizeof(options[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(options); i++) {
         if (options[i].given) {
             return gb_explain_option(error, "--%s cannot be used with --cluster: %s",
                                      options[i].name, options[i].why);

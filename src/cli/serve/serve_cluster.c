@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/explain.h"
+#include "base/macros.h"
 #include "cli/serve/cluster_support.h"
 #include "server/loop/listen.h"
 #include "server/server.h"
@@ -15,7 +16,7 @@
  * reduce a port above 65535 modulo 65536. */
 static bool is_tcp_address(const char *address)
 {
-    return address[0] != '/' && strncmp(address, "unix:", 5) != 0 &&
+    return address[0] != '/' && !gb_has_prefix(address, "unix:") &&
            gb_listen_check(address, NULL) == GOBLIN_OK;
 }
 
@@ -51,7 +52,7 @@ int gb_serve_cluster_check(const struct gb_serve_cluster_settings *settings,
     if (node->dir != NULL) {
         return gb_cluster_support_check(error);
     }
-    for (size_t i = 0; i < sizeof(options) / sizeof(options[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(options); i++) {
         if (options[i].given) {
             return gb_explain_option(error, "--%s needs --cluster DIR", options[i].name);
         }

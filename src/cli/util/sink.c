@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "base/fd.h"
+#include "base/macros.h"
 #include "cli/util/diagnostics.h"
 
 #define LINKS_MAX 40u
@@ -107,7 +108,7 @@ static bool belongs_to_store(const char *path)
                                            "PENDING", "ORIGIN",     "[0-9]*.seg"};
     const char *slash = strrchr(path, '/');
     bool matches = false;
-    for (size_t i = 0; i < sizeof(patterns) / sizeof(patterns[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(patterns); i++) {
         matches |= fnmatch(patterns[i], slash != NULL ? slash + 1 : path, 0) == 0;
     }
     char *superblock = matches ? sibling_path(path, "GOBLIN") : NULL;

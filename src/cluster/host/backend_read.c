@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "base/bits.h"
+#include "base/macros.h"
 #include "cluster/host/run.h"
 
 /* The longest interval between two checks of a read's progress. */
@@ -49,7 +50,7 @@ static void arm_check(struct filter *filter)
  * has timed out; until then, has the stall monitor probe the same bytes. */
 static void check_progress(struct gb_deadline *deadline)
 {
-    struct filter *filter = (void *)((char *)deadline - offsetof(struct filter, check));
+    struct filter *filter = GB_CONTAINER_OF(deadline, struct filter, check);
     struct gb_loop *loop = filter->loop;
     struct gb_stall *stall = &gb_run_cluster_of(loop->backend)->stall;
     /* After its first chunk, a read may only be waiting for a slow client. It is then cancelled

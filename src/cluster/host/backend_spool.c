@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/clock.h"
+#include "base/macros.h"
 #include "cluster/host/run.h"
 
 /* The longest value that is spooled in memory. */
@@ -60,7 +61,7 @@ static void complete_operation(struct gb_stream *stream)
 
 static void on_completion_posted(struct gb_post *post)
 {
-    complete_operation((void *)((char *)post - offsetof(struct gb_stream, job.post)));
+    complete_operation(GB_CONTAINER_OF(post, struct gb_stream, job.post));
 }
 
 /* Completes the current operation with `result` from a post to the loop, because `done` must not

@@ -12,6 +12,7 @@
 #include <goblin/scan.h>
 
 #include "base/assert.h"
+#include "base/macros.h"
 #include "cluster/host/run.h"
 #include "server/loop/work.h"
 
@@ -240,7 +241,7 @@ static void on_read_done(void *arg, int result, const struct goblin_info *info)
 /* Submits the read, or waits until the loop's reader has a free request. */
 static void submit_read(struct gb_waiter *waiter)
 {
-    struct get *get = (void *)((char *)waiter - offsetof(struct get, waiter));
+    struct get *get = GB_CONTAINER_OF(waiter, struct get, waiter);
     struct gb_loop *loop = get->local_call->loop;
     int rc = gb_backend_read(loop, &get->request);
     if (rc == -EAGAIN) {

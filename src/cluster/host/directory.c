@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "base/explain.h"
+#include "base/macros.h"
 
 #define UNFINISHED   GB_LAYOUT_SIZE ".unfinished"
 #define DIR_FLAGS    (O_RDONLY | O_DIRECTORY | O_CLOEXEC)
@@ -83,7 +84,7 @@ static bool is_store_file(const char *name)
     static const char *const names[] = {"GOBLIN",  "STATE",      "PENDING",
                                         "BATCHES", "CHECKPOINT", "CHECKPOINT.new"};
     bool known = strspn(name, "0123456789") == 8 && strcmp(name + 8, ".seg") == 0;
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(names); i++) {
         known |= strcmp(name, names[i]) == 0;
     }
     return known;

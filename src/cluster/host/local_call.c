@@ -17,6 +17,7 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "base/macros.h"
 #include "cluster/host/run.h"
 
 #define GRACE_MS 500 /* extra time for the node's own timeout response, which is more precise */
@@ -74,8 +75,7 @@ static bool remove_if_queued(struct gb_local_call *local_call)
 /* Fails a call whose deadline on the loop has passed. */
 static void on_timeout(struct gb_deadline *deadline)
 {
-    struct gb_local_call *local_call =
-        (void *)((char *)deadline - offsetof(struct gb_local_call, deadline));
+    struct gb_local_call *local_call = GB_CONTAINER_OF(deadline, struct gb_local_call, deadline);
     GB_DEV_ASSERT(local_call->state != GB_LOCAL_CALL_ABANDONED);
     if (remove_if_queued(local_call)) {
         fail_call(local_call, GB_KV_EUNAVAILABLE);
@@ -138,8 +138,7 @@ int gb_local_call_send(struct gb_local_call *local_call)
  * stalled by now, because a stalled node serves no reads. */
 static void on_response_posted(struct gb_post *post)
 {
-    struct gb_local_call *local_call =
-        (void *)((char *)post - offsetof(struct gb_local_call, post));
+    struct gb_local_call *local_call = GB_CONTAINER_OF(post, struct gb_local_call, post);
     GB_DEV_ASSERT(local_call->state == GB_LOCAL_CALL_COMPLETE);
     gb_wheel_drop(&local_call->loop->wheel, &local_call->deadline);
     if (gb_call_only_reads(local_call->kind) && gb_stall_is_active(&local_call->cluster->stall) &&

@@ -13,6 +13,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/fd.h"
+#include "base/macros.h"
 #include "cluster/host/run.h"
 
 #define FILES_MAX   128u
@@ -104,8 +105,7 @@ static void close_file(struct gb_job *job)
 /* Handles the first or the second deadline of the running job. */
 static void on_deadline(struct gb_deadline *deadline)
 {
-    struct gb_spool_file *file =
-        (void *)((char *)deadline - offsetof(struct gb_spool_file, deadline));
+    struct gb_spool_file *file = GB_CONTAINER_OF(deadline, struct gb_spool_file, deadline);
     GB_DEV_ASSERT(file->state == FILE_WORKING || file->state == FILE_OVERDUE);
     if (file->state == FILE_WORKING) {
         file->state = FILE_OVERDUE;

@@ -14,6 +14,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/macros.h"
 
 #define FRAME_HEADER 12u
 #define READ_BYTES   (256 * GB_KIB)
@@ -172,8 +173,7 @@ static const struct cert_problem {
 static const char *explain_tls(gnutls_session_t session, int error)
 {
     for (const struct cert_problem *cert_problem = cert_problems;
-         cert_problem < cert_problems + sizeof(cert_problems) / sizeof(cert_problems[0]);
-         cert_problem++) {
+         cert_problem < cert_problems + GB_ARRAY_LEN(cert_problems); cert_problem++) {
         if (error == GNUTLS_E_CERTIFICATE_VERIFICATION_ERROR &&
             (gnutls_session_get_verify_cert_status(session) & cert_problem->status) != 0) {
             (void)gnutls_alert_send(session, GNUTLS_AL_FATAL, cert_problem->alert);

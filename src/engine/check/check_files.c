@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/macros.h"
 #include "engine/check/check_internal.h"
 #include "engine/disk/drive_files.h"
 #include "engine/disk/drive_read.h"
@@ -57,7 +58,7 @@ static int visit_name(void *arg, const char *name)
                                       "ORIGIN",      "lost+found"};
     const struct listing *listing = arg;
     struct gb_finding finding = {.problem = GB_PROBLEM_FOREIGN_FILE};
-    for (size_t i = 0; i < sizeof(own) / sizeof(own[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(own); i++) {
         if (strcmp(name, own[i]) == 0) {
             return 0;
         }

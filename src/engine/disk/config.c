@@ -9,6 +9,7 @@
 #include "base/bits.h"
 #include "base/clock.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "base/units.h"
 #include "engine/util/native.h"
 
@@ -90,7 +91,7 @@ static int check_enums(const struct goblin_options *options, struct goblin_error
         {"caching", (unsigned)options->caching, GOBLIN_CACHING_BUFFERED},
         {"ordered", (unsigned)options->ordered, GOBLIN_ORDERED_OFF},
     };
-    for (size_t i = 0; i < sizeof(enums) / sizeof(enums[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(enums); i++) {
         if (enums[i].value > enums[i].max) {
             gb_explain_set(error, "%s is %u: the largest value is %u", enums[i].name,
                            enums[i].value, enums[i].max);
@@ -153,7 +154,7 @@ int gb_native_options_check(const struct goblin_options *options, struct goblin_
         {"write_block_bytes", options->write_block_bytes, 64 * GB_KIB, 8 * GB_MIB, 0},
         {"write_budget_day_bytes", options->write_budget_day_bytes, GB_MIB, WRITE_BUDGET_MAX, 1},
     };
-    for (size_t i = 0; i < sizeof(ranges) / sizeof(ranges[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(ranges); i++) {
         int rc = check_range(&ranges[i], error);
         if (rc < 0) {
             return rc;

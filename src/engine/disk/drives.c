@@ -27,6 +27,7 @@
 #include "base/bits.h"
 #include "base/clock.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive_internal.h"
 #include "engine/disk/drive_read.h"
@@ -132,7 +133,7 @@ static int create_store(struct drive_set *set)
 static bool is_fatal(int rc)
 {
     static const int fatal_errors[] = {-EBUSY, GOBLIN_ENOTSTORE, GOBLIN_EFORMAT, -EINVAL};
-    for (size_t i = 0; i < sizeof(fatal_errors) / sizeof(fatal_errors[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(fatal_errors); i++) {
         if (fatal_errors[i] == rc) {
             return true;
         }

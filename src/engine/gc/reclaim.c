@@ -25,6 +25,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "base/macros.h"
 #include "engine/core/evict.h"
 #include "engine/gc/health_probe.h"
 #include "engine/gc/lost_changes.h"
@@ -587,7 +588,7 @@ static int reclaim_victim(struct goblin *store, const struct gb_victim *victim,
     struct gb_segment *segment = victim->segment;
     GB_DEV_ASSERT(gb_segments_status(&store->segments, segment) == GB_SEGMENT_RECLAIMING);
     GB_DEV_ASSERT(!victim->evict || !victim->streaming);
-    GB_DEV_ASSERT(group->count < sizeof(group->entries) / sizeof(group->entries[0]));
+    GB_DEV_ASSERT(group->count < GB_ARRAY_LEN(group->entries));
     struct reclaim reclaim = {
         .store = store,
         .victim = *victim,

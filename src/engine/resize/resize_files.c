@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/macros.h"
 #include "engine/format/format_pending.h"
 #include "engine/format/format_state.h"
 #include "engine/resize/resize.h"
@@ -149,7 +150,7 @@ static bool is_store_file(const char *name)
                                         GB_PENDING_NAME,    GB_BATCHES_NAME,
                                         GB_CHECKPOINT_NAME, (GB_CHECKPOINT_NAME GB_CHECKPOINT_NEW)};
     bool known = strspn(name, "0123456789") == 8 && strcmp(name + 8, ".seg") == 0;
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(names); i++) {
         known |= strcmp(name, names[i]) == 0;
     }
     return known;

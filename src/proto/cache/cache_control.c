@@ -7,6 +7,7 @@
 #include <errno.h>
 
 #include "base/bits.h"
+#include "base/macros.h"
 
 void gb_cache_control_init(struct gb_cache_control *control)
 {
@@ -70,12 +71,12 @@ static void add_directive(struct gb_cache_control *control, struct gb_http_text 
         {GB_HTTP_TEXT("stale-if-error"), &control->stale_if_error_s},
         {GB_HTTP_TEXT("stale-while-revalidate"), &control->stale_while_revalidate_s},
     };
-    for (size_t i = 0; i < sizeof(flags) / sizeof(flags[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(flags); i++) {
         if (gb_http_text_same_name(name, flags[i].name)) {
             *flags[i].flag = true;
         }
     }
-    for (size_t i = 0; i < sizeof(ages) / sizeof(ages[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(ages); i++) {
         if (gb_http_text_same_name(name, ages[i].name)) {
             /* max-stale without a value accepts any staleness. */
             bool unlimited = value.at == NULL && ages[i].field == &control->max_stale_s;
@@ -131,7 +132,7 @@ int64_t gb_cache_control_age_field(struct gb_http_text field)
 static bool is_cacheable_by_default(int status)
 {
     static const int statuses[] = {200, 203, 204, 300, 301, 308, 404, 405, 410, 414, 501};
-    for (size_t i = 0; i < sizeof(statuses) / sizeof(statuses[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(statuses); i++) {
         if (statuses[i] == status) {
             return true;
         }

@@ -5,6 +5,7 @@
  * Each parse_ function consumes its element from the front of `rest` and checks its syntax. The
  * meaning of a directive is left to gb_cache_control_add.
  */
+#include "base/macros.h"
 #include "proto/cache/cache_control.h"
 
 #define DIGITS "0123456789"
@@ -137,7 +138,7 @@ static bool apply_directive(struct gb_cache_control *control, struct gb_http_tex
                             parsed.stale_while_revalidate_s};
     int64_t *const to[] = {&control->max_age_s, &control->s_maxage_s, &control->stale_if_error_s,
                            &control->stale_while_revalidate_s};
-    for (size_t i = 0; i < sizeof(to) / sizeof(to[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(to); i++) {
         if (from[i] != GB_CACHE_CONTROL_ABSENT) {
             *to[i] = from[i];
             return type == TYPE_INTEGER;

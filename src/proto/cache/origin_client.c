@@ -4,12 +4,6 @@
 #include "proto/http/http_auth.h"
 #include "proto/http/http_path.h"
 
-static bool begins_with(struct gb_http_text text, struct gb_http_text prefix)
-{
-    return text.len >= prefix.len &&
-           gb_http_text_same_name((struct gb_http_text){text.at, prefix.len}, prefix);
-}
-
 static bool ends_with(struct gb_http_text text, struct gb_http_text end)
 {
     return text.len >= end.len &&
@@ -24,7 +18,8 @@ enum gb_origin_signed gb_origin_client_signed_field(struct gb_http_text name,
         return ends_with(name, GB_HTTP_TEXT("Signature")) ? GB_ORIGIN_SIGNED_FIELDS
                                                           : GB_ORIGIN_SIGNED_NOTHING;
     }
-    if (begins_with(value, GB_HTTP_TEXT("Basic ")) || begins_with(value, GB_HTTP_TEXT("Bearer "))) {
+    if (gb_http_text_has_prefix(value, GB_HTTP_TEXT("Basic ")) ||
+        gb_http_text_has_prefix(value, GB_HTTP_TEXT("Bearer "))) {
         return GB_ORIGIN_SIGNED_NOTHING;
     }
     /* An AWS signature covers only fields that are present. Any other scheme may cover more. */

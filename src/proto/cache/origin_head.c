@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/bits.h"
+#include "base/macros.h"
 #include "proto/http/http_conditional.h"
 #include "proto/http/http_date.h"
 
@@ -268,17 +269,11 @@ uint64_t gb_origin_head_whole_length(const struct gb_origin_head *head)
     return gb_http_text_number(digits, &length) == 0 ? length : GB_ORIGIN_HEAD_LENGTH_UNKNOWN;
 }
 
-static bool begins_with(struct gb_http_text text, struct gb_http_text prefix)
-{
-    return text.len >= prefix.len &&
-           gb_http_text_same_name((struct gb_http_text){text.at, prefix.len}, prefix);
-}
-
 bool gb_origin_head_has_range(struct gb_http_text lines)
 {
     const struct gb_http_text range = gb_origin_head_find(lines, GB_HTTP_TEXT("Content-Range"));
-    return range.len > 0 &&
-           (begins_with(range, GB_HTTP_TEXT("bytes")) || memchr(range.at, '/', range.len) != NULL);
+    return range.len > 0 && (gb_http_text_has_prefix(range, GB_HTTP_TEXT("bytes")) ||
+                             memchr(range.at, '/', range.len) != NULL);
 }
 
 bool gb_origin_head_spans_whole(const struct gb_origin_head *head)
@@ -298,7 +293,7 @@ bool gb_origin_head_is_checksum(struct gb_http_text name)
 {
     return equals_nocase(name, "Content-Digest") || equals_nocase(name, "Content-MD5") ||
            equals_nocase(name, "x-goog-hash") || equals_nocase(name, "x-ms-content-crc64") ||
-           begins_with(name, GB_HTTP_TEXT("x-amz-checksum-"));
+           gb_http_text_has_prefix(name, GB_HTTP_TEXT("x-amz-checksum-"));
 }
 
 /* ---- storing responses ---------------------------------------------------------------------- */
@@ -386,7 +381,7 @@ static bool may_update_field(struct gb_http_text update, struct gb_http_text nam
 {
     static const char *const fixed[] = {"Content-Encoding", "Content-Range", "Content-MD5",
                                         "Content-Digest", "ETag"};
-    for (size_t i = 0; i < sizeof(fixed) / sizeof(fixed[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(fixed); i++) {
         if (equals_nocase(name, fixed[i])) {
             return false;
         }
@@ -429,7 +424,7 @@ bool gb_origin_head_asks(struct gb_http_text name)
 {
     static const char *const names[] = {"Accept", "Accept-Charset", "Accept-Encoding",
                                         "Accept-Language", "User-Agent"};
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(names); i++) {
         if (equals_nocase(name, names[i])) {
             return true;
         }

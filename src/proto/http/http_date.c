@@ -3,6 +3,8 @@
 
 #include <errno.h>
 
+#include "base/macros.h"
+
 #define DAY_S INT64_C(86400)
 
 static const char day_names[] = "SunMonTueWedThuFriSat";
@@ -174,7 +176,7 @@ static void parse_asctime_date(struct cursor *cursor, struct date *date)
 /* Consumes a prefix such as "Sunday, " and returns true, or leaves the cursor unchanged. */
 static bool skip_long_day_name(struct cursor *cursor)
 {
-    for (size_t i = 0; i < sizeof(long_day_names) / sizeof(long_day_names[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(long_day_names); i++) {
         struct cursor copy = *cursor;
         expect(&copy, long_day_names[i]);
         expect(&copy, ", ");

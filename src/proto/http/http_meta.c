@@ -2,6 +2,7 @@
 #include "proto/http/http_meta.h"
 
 #include "base/bits.h"
+#include "base/macros.h"
 
 #define HEADER_BYTES       2u
 #define ENTRY_HEADER_BYTES 3u
@@ -101,7 +102,7 @@ bool gb_http_meta_field(struct gb_http_meta_writer *writer, struct gb_http_text 
                         struct gb_http_text value)
 {
     /* Vary is excluded: that kind belongs to the marker that lists an origin's variants. */
-    for (size_t i = 0; i < sizeof(header_kinds) / sizeof(header_kinds[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(header_kinds); i++) {
         if (header_kinds[i].kind != GB_HTTP_META_VARY &&
             gb_http_text_same_name(name, header_kinds[i].name)) {
             append_entry_header(writer, header_kinds[i].kind, value.len);
@@ -167,7 +168,7 @@ static bool decode_entry(struct gb_http_meta_entry *entry, struct gb_http_text b
         entry->value = (struct gb_http_text){bytes.at + 1 + name_len, bytes.len - 1 - name_len};
         return is_stored_by_name(entry->name) && is_safe_value(entry->value);
     }
-    for (size_t i = 0; i < sizeof(header_kinds) / sizeof(header_kinds[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(header_kinds); i++) {
         if (header_kinds[i].kind == entry->kind) {
             entry->name = header_kinds[i].name;
             return is_safe_value(entry->value);

@@ -10,12 +10,6 @@ static size_t position_of(struct gb_http_text text, char c)
     return found == NULL ? text.len : (size_t)(found - text.at);
 }
 
-static bool begins_with(struct gb_http_text text, struct gb_http_text prefix)
-{
-    return text.len >= prefix.len &&
-           gb_http_text_same_name((struct gb_http_text){text.at, prefix.len}, prefix);
-}
-
 static struct gb_http_text skip_bytes(struct gb_http_text text, size_t count)
 {
     return (struct gb_http_text){text.at + count, text.len - count};
@@ -27,10 +21,10 @@ static int split_authority(struct gb_http_text *text, struct gb_http_text *autho
 {
     const struct gb_http_text plain = GB_HTTP_TEXT("http://");
     const struct gb_http_text secure = GB_HTTP_TEXT("https://");
-    if (!begins_with(*text, plain) && !begins_with(*text, secure)) {
+    if (!gb_http_text_has_prefix(*text, plain) && !gb_http_text_has_prefix(*text, secure)) {
         return -EINVAL;
     }
-    *text = skip_bytes(*text, begins_with(*text, plain) ? plain.len : secure.len);
+    *text = skip_bytes(*text, gb_http_text_has_prefix(*text, plain) ? plain.len : secure.len);
     size_t slash = position_of(*text, '/');
     size_t question_mark = position_of(*text, '?');
     *authority = (struct gb_http_text){text->at, slash < question_mark ? slash : question_mark};

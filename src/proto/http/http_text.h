@@ -48,6 +48,12 @@ static inline bool gb_http_text_same_name(struct gb_http_text a, struct gb_http_
     return a.len == b.len && gb_http_text_equal_nocase(a.at, b.at, a.len);
 }
 
+/* Returns whether `text` begins with `prefix`, ignoring the case of ASCII letters. */
+static inline bool gb_http_text_has_prefix(struct gb_http_text text, struct gb_http_text prefix)
+{
+    return text.len >= prefix.len && gb_http_text_equal_nocase(text.at, prefix.at, prefix.len);
+}
+
 /* Returns the text without leading or trailing spaces and tabs. */
 struct gb_http_text gb_http_text_trim(struct gb_http_text text);
 

@@ -6,6 +6,8 @@
 
 #include <errno.h>
 
+#include "base/macros.h"
+
 /* memcached's slab class ids are below CLASSES. Goblin reports every object as being in class 1. */
 #define CLASSES       64
 #define MEGABYTES_MIN 8
@@ -120,7 +122,7 @@ static struct gb_mc_text tuning_response(const struct gb_mc_request *request)
     };
     struct gb_mc_text rest = request->rest;
     struct gb_mc_text name = gb_mc_next_word(&rest);
-    for (size_t i = 0; i < sizeof(known) / sizeof(known[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(known); i++) {
         if (known[i].verb == request->verb && request->word_count >= known[i].words &&
             gb_mc_is(name, known[i].name)) {
             return GB_MC_LITERAL("OK");
@@ -264,7 +266,7 @@ void gb_mc_admin_stats(const struct gb_mc_request *request, struct gb_mc_stats_r
     if (word.len == 0) {
         return;
     }
-    for (size_t i = 0; i < sizeof(plain) / sizeof(plain[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(plain); i++) {
         if (gb_mc_is(word, plain[i].word)) {
             stats->what = plain[i].what;
             return;
@@ -302,7 +304,7 @@ int gb_mc_admin_topics(const struct gb_mc_request *request, unsigned *topics)
         {"proxyevents", 0},
         {"proxyuser", 0},
     };
-    enum { KNOWN = sizeof(known) / sizeof(known[0]) };
+    enum { KNOWN = GB_ARRAY_LEN(known) };
     struct gb_mc_text rest = request->rest;
     *topics = request->word_count == 1 ? GB_MC_WATCH_FETCHERS : 0;
     for (unsigned word_at = 1; word_at < request->word_count; word_at++) {

@@ -4,6 +4,7 @@
 #include <endian.h>
 #include <string.h>
 
+#include "base/macros.h"
 #include "proto/memcache/mc_write.h"
 
 enum { RESPONSE_MAGIC = 0x81 };
@@ -66,7 +67,7 @@ static const struct opcode opcodes[] = {
     [0x24] = {GB_MC_GAT, 4, KNOWN | KEY | ECHO_KEY | QUIET},
 };
 
-enum { OPCODES = sizeof(opcodes) / sizeof(opcodes[0]) };
+enum { OPCODES = GB_ARRAY_LEN(opcodes) };
 
 struct gb_mc_text gb_mc_binary_status_text(enum gb_mc_status status)
 {

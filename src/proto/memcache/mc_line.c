@@ -7,6 +7,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/macros.h"
+
 typedef void parse_fn(const struct gb_mc_line *line, struct gb_mc_event *event);
 
 struct command {
@@ -23,7 +25,7 @@ static const struct command commands[] = {
 #undef GB_X
 };
 
-enum { COMMANDS = sizeof(commands) / sizeof(commands[0]) };
+enum { COMMANDS = GB_ARRAY_LEN(commands) };
 
 void gb_mc_line_split(struct gb_mc_line *line, const char *data, size_t len)
 {

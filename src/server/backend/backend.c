@@ -14,6 +14,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/clear_note.h"
+#include "base/macros.h"
 #include "server/backend/backend_local.h"
 #include "server/backend/replicated.h"
 #include "server/util/metrics.h"
@@ -57,7 +58,7 @@ static int apply_change(struct goblin *store, struct gb_change *change, bool now
 
 static struct gb_change *change_of(struct gb_job *job)
 {
-    return (struct gb_change *)(void *)((char *)job - offsetof(struct gb_change, job));
+    return GB_CONTAINER_OF(job, struct gb_change, job);
 }
 
 /* Applies a change on a worker thread, where it may block. */
@@ -74,8 +75,7 @@ static void run_change(struct gb_job *job)
 /* Completes a change that was made on the loop, once it is on the change list. */
 static void on_change_listed(struct gb_waiter *waiter)
 {
-    struct gb_change *change =
-        (struct gb_change *)(void *)((char *)waiter - offsetof(struct gb_change, listing_waiter));
+    struct gb_change *change = GB_CONTAINER_OF(waiter, struct gb_change, listing_waiter);
     change->done(change);
 }
 

@@ -26,6 +26,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/macros.h"
 #include "server/backend/backend_local.h"
 #include "server/util/metrics.h"
 
@@ -143,7 +144,7 @@ static void restart_edit(struct gb_edit_work *work)
 
 static struct gb_edit_work *work_of(struct gb_waiter *waiter)
 {
-    return (struct gb_edit_work *)(void *)((char *)waiter - offsetof(struct gb_edit_work, waiter));
+    return GB_CONTAINER_OF(waiter, struct gb_edit_work, waiter);
 }
 
 static void reserve_buffer(struct gb_edit_work *work, size_t bytes);

@@ -21,6 +21,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/macros.h"
 #include "server/backend/backend_local.h"
 #include "server/util/metrics.h"
 
@@ -53,7 +54,7 @@ enum stream_state {
 
 static struct gb_stream *stream_of(struct gb_job *job)
 {
-    return (struct gb_stream *)(void *)((char *)job - offsetof(struct gb_stream, job));
+    return GB_CONTAINER_OF(job, struct gb_stream, job);
 }
 
 static struct gb_local *local_of(const struct gb_stream *stream)

@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/macros.h"
 
 /* The factor by which the next buffer grows when one has filled quickly. */
 #define GROWTH 4u
@@ -49,7 +50,7 @@ static void arm_stall_timer(struct gb_feed *feed)
  * buffer: by moving its contents to a small one if they fit, else by having the owner write it. */
 static void on_stall_timer(struct gb_deadline *deadline)
 {
-    struct gb_feed *feed = (void *)((char *)deadline - offsetof(struct gb_feed, stall_timer));
+    struct gb_feed *feed = GB_CONTAINER_OF(deadline, struct gb_feed, stall_timer);
     if (feed->filled == feed->size) {
         return; /* the upload is waiting for the store, not for the client */
     }

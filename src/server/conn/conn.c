@@ -21,6 +21,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/macros.h"
 #include "server/loop/loop_internal.h"
 #include "server/util/metrics.h"
 
@@ -572,7 +573,7 @@ static bool linger(struct gb_conn *conn)
  * has closed the handle. */
 static bool evict_idle(struct gb_idle_entry *entry)
 {
-    struct gb_conn *conn = (void *)((char *)entry - offsetof(struct gb_conn, idle_entry));
+    struct gb_conn *conn = GB_CONTAINER_OF(entry, struct gb_conn, idle_entry);
     GB_DEV_ASSERT(!conn->closed && conn->slot == GB_CONN_SLOT_ADMITTED);
     char byte = 0;
     if (gb_conn_tls_has_more(conn) || recv(conn->fd, &byte, 1, MSG_PEEK) > 0) {

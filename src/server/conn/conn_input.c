@@ -25,6 +25,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/macros.h"
 #include "server/conn/conn_internal.h"
 #include "server/util/metrics.h"
 
@@ -155,7 +156,7 @@ static void arm_buffer_deadline(struct gb_conn *conn);
  * session stream the value instead. */
 static void on_buffer_deadline(struct gb_deadline *deadline)
 {
-    struct gb_conn *conn = (void *)((char *)deadline - offsetof(struct gb_conn, buffer_deadline));
+    struct gb_conn *conn = GB_CONTAINER_OF(deadline, struct gb_conn, buffer_deadline);
     if (conn->want <= conn->len + 1 || conn->should_stream) {
         return;
     }
@@ -289,8 +290,7 @@ static void save_input(struct gb_conn *conn)
 /* Retries the allocation of a connection that was waiting in the memory_queue. */
 static void on_memory_available(struct gb_waiter *waiter)
 {
-    struct gb_conn *conn =
-        (struct gb_conn *)(void *)((char *)waiter - offsetof(struct gb_conn, memory_waiter));
+    struct gb_conn *conn = GB_CONTAINER_OF(waiter, struct gb_conn, memory_waiter);
     GB_DEV_ASSERT(conn->awaits_memory && !conn->closed);
     conn->awaits_memory = false;
     gb_conn_ref(conn);

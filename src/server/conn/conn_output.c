@@ -15,6 +15,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/macros.h"
 #include "server/conn/conn_internal.h"
 #include "server/util/metrics.h"
 
@@ -488,8 +489,7 @@ static struct gb_piece_out *copy_if_short(struct gb_conn *conn, const struct gb_
  * hold_ms. */
 void gb_conn_hold_fired(struct gb_deadline *deadline)
 {
-    struct gb_conn *conn =
-        (struct gb_conn *)(void *)((char *)deadline - offsetof(struct gb_conn, hold_deadline));
+    struct gb_conn *conn = GB_CONTAINER_OF(deadline, struct gb_conn, hold_deadline);
     if (!conn->blocked && !gb_conn_is_awaiting_listing(conn)) {
         return;
     }
@@ -540,8 +540,7 @@ void gb_conn_release_holds(struct gb_conn *conn)
 /* Sends the output that was waiting for the change list. */
 static void on_changes_listed(struct gb_waiter *waiter)
 {
-    struct gb_conn *conn =
-        (struct gb_conn *)(void *)((char *)waiter - offsetof(struct gb_conn, listing_waiter));
+    struct gb_conn *conn = GB_CONTAINER_OF(waiter, struct gb_conn, listing_waiter);
     gb_conn_ref(conn);
     gb_conn_flush(conn);
     gb_conn_update_state(conn);

@@ -25,6 +25,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/macros.h"
 #include "server/conn/conn_internal.h"
 #include "server/loop/context.h"
 #include "server/util/metrics.h"
@@ -163,8 +164,7 @@ static bool submit_read(struct gb_send *send)
 /* Retries the read of a send that was waiting in the reader_queue or reread_queue. */
 static void on_reader_available(struct gb_waiter *waiter)
 {
-    struct gb_send *send =
-        (struct gb_send *)(void *)((char *)waiter - offsetof(struct gb_send, waiter));
+    struct gb_send *send = GB_CONTAINER_OF(waiter, struct gb_send, waiter);
     struct gb_conn *conn = send->conn;
     gb_conn_ref(conn);
     if (submit_read(send)) {

@@ -10,6 +10,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/macros.h"
 #include "server/backend/feed.h"
 #include "server/conn/conn_internal.h"
 #include "server/util/metrics.h"
@@ -69,7 +70,7 @@ static bool advance_upload(struct gb_upload *upload)
 /* Called by the feed when a slow client's partly filled buffer should be written. */
 static void on_feed_due(struct gb_feed *feed)
 {
-    struct gb_upload *upload = (void *)((char *)feed - offsetof(struct gb_upload, feed));
+    struct gb_upload *upload = GB_CONTAINER_OF(feed, struct gb_upload, feed);
     struct gb_conn *conn = upload->conn;
     (void)advance_upload(upload);
     gb_conn_update_state(conn);

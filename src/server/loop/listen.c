@@ -15,6 +15,7 @@
 #include "base/address.h"
 #include "base/assert.h"
 #include "base/explain.h"
+#include "base/macros.h"
 
 #define PORT_TEXT 8
 
@@ -41,7 +42,7 @@ static int parse_port(struct parsed *out, const char *text)
 static int parse_address(struct parsed *out, const char *address, struct goblin_error *error)
 {
     *out = (struct parsed){0};
-    const char *path = strncmp(address, "unix:", 5) == 0 ? address + 5 : address;
+    const char *path = gb_has_prefix(address, "unix:") ? address + 5 : address;
     if (path != address || path[0] == '/') {
         out->is_unix = true;
         if (path[0] == '\0' || strlen(path) >= sizeof(((struct sockaddr_un *)0)->sun_path)) {

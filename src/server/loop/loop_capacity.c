@@ -9,6 +9,7 @@
  * Idle times use libuv's clock, which all loops share and tests do not change.
  */
 #include "base/assert.h"
+#include "base/macros.h"
 #include "server/loop/loop_internal.h"
 
 #define LONG_IDLE_MS  1000
@@ -71,8 +72,7 @@ static void evict_idle(struct gb_loop *loop, int64_t age_ms, unsigned count)
  * accepts no clients meanwhile. */
 static void on_evict_post(struct gb_post *post)
 {
-    struct gb_loop_internal *internal =
-        (void *)((char *)post - offsetof(struct gb_loop_internal, evict_post));
+    struct gb_loop_internal *internal = GB_CONTAINER_OF(post, struct gb_loop_internal, evict_post);
     struct gb_loop *loop = internal->async.data;
     unsigned open = atomic_load_explicit(&loop->limits->connections, memory_order_relaxed);
     evict_idle(loop, atomic_load_explicit(&internal->evict_age_ms, memory_order_acquire),

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "base/macros.h"
 #include "base/thread.h"
 #include "server/loop/loop_internal.h"
 
@@ -25,7 +26,7 @@ struct gb_work {
 
 static struct gb_job *job_of(struct gb_post *post)
 {
-    return (struct gb_job *)(void *)((char *)post - offsetof(struct gb_job, post));
+    return GB_CONTAINER_OF(post, struct gb_job, post);
 }
 
 /* Completes a job on the loop that submitted it. */

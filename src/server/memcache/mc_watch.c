@@ -9,6 +9,8 @@
 
 #include <goblin/eviction.h>
 
+#include "base/macros.h"
+
 enum {
     LINE_BYTES = 3 * GB_MC_KEY_MAX + 256,
     EVICTION_BATCH_BYTES = 64 * 1024, /* of eviction lines waiting for one loop */
@@ -292,7 +294,7 @@ static const char *status_of(const char *status)
         {"STORED", "stored"}, {"WON", "stored"},          {"NOT_STORED", "not_stored"},
         {"EXISTS", "exists"}, {"NOT_FOUND", "not_found"}, {"TOO_LARGE", "too_large"},
     };
-    for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(words); i++) {
         if (strcmp(words[i][0], status) == 0) {
             return words[i][1];
         }

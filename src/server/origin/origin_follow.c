@@ -11,6 +11,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/macros.h"
 #include "server/origin/origin_internal.h"
 
 /* ---- waking -------------------------------------------------------------------------------- */
@@ -19,9 +20,7 @@
  * queued. */
 static void on_wake(struct gb_post *post)
 {
-    struct gb_origin_follower *follower =
-        (struct gb_origin_follower *)(void *)((char *)post -
-                                              offsetof(struct gb_origin_follower, post));
+    struct gb_origin_follower *follower = GB_CONTAINER_OF(post, struct gb_origin_follower, post);
     struct gb_origin_fill *fill = follower->fill;
     struct gb_loop *loop = follower->loop;
     (void)pthread_mutex_lock(&fill->lock);

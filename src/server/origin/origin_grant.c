@@ -9,6 +9,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/macros.h"
 #include "server/origin/origin_internal.h"
 
 /* Byte offsets in the metadata entry GB_HTTP_META_GRANT. Numbers are little-endian. */
@@ -37,7 +38,7 @@ bool gb_origin_grant_version(const struct gb_origin_representation *object,
     out->len = 0;
     return object->etag.len > 0 && object->etag.at[0] == '"' &&
            object->size != GB_ORIGIN_HEAD_LENGTH_UNKNOWN &&
-           gb_origin_digest(texts, sizeof(texts) / sizeof(texts[0]), out);
+           gb_origin_digest(texts, GB_ARRAY_LEN(texts), out);
 }
 
 void gb_origin_grant_read_marker(struct gb_origin_marker *marker, const struct goblin_info *info,

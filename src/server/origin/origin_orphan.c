@@ -2,6 +2,7 @@
 #include "server/origin/origin_orphan.h"
 
 #include "base/assert.h"
+#include "base/macros.h"
 #include "server/origin/origin_internal.h"
 
 /* Aborts the fill unless a follower has joined it meanwhile. Joining needs the table's lock, so
@@ -27,7 +28,7 @@ static void abort_unless_followed(struct gb_origin_fill *fill)
 static void on_deadline(struct gb_deadline *deadline)
 {
     struct gb_origin_fill *fill =
-        (void *)((char *)deadline - offsetof(struct gb_origin_fill, transfer.orphan.deadline));
+        GB_CONTAINER_OF(deadline, struct gb_origin_fill, transfer.orphan.deadline);
     bool has_length =
         gb_origin_has_head(fill) && fill->head.length != GB_ORIGIN_HEAD_LENGTH_UNKNOWN;
     bool waits = gb_origin_has_head(fill) ? fill->window.flow == GB_ORIGIN_FLOW_PAUSED

@@ -2,6 +2,7 @@
 #include "server/origin/origin_pace.h"
 
 #include "base/assert.h"
+#include "base/macros.h"
 #include "server/origin/origin_internal.h"
 
 /* Stops waiting for the followers that are more than half a window behind, but only if another
@@ -26,7 +27,7 @@ static void drop_slow_locked(struct gb_origin_fill *fill)
 static void on_deadline(struct gb_deadline *deadline)
 {
     struct gb_origin_fill *fill =
-        (void *)((char *)deadline - offsetof(struct gb_origin_fill, transfer.pace_deadline));
+        GB_CONTAINER_OF(deadline, struct gb_origin_fill, transfer.pace_deadline);
     if (fill->window.flow != GB_ORIGIN_FLOW_PAUSED) {
         return;
     }

@@ -20,6 +20,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/macros.h"
 #include "server/origin/origin_internal.h"
 
 /* How long read-ahead pauses after the store did not take a page. */
@@ -257,9 +258,7 @@ static uint64_t choose_id(const struct gb_origin_fill *fill, struct gb_origin_re
         gb_origin_match_encoding(object.lines),
     };
     struct gb_origin_variant digest;
-    return gb_origin_digest(texts, sizeof(texts) / sizeof(texts[0]), &digest)
-               ? gb_load_le64(digest.bytes)
-               : 0;
+    return gb_origin_digest(texts, GB_ARRAY_LEN(texts), &digest) ? gb_load_le64(digest.bytes) : 0;
 }
 
 /* Returns the record for the response, with an id of 0 if the object cannot be paged. An unchanged

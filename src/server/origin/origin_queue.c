@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/macros.h"
 
 /* Guaranteed slots: the total that the loops divide, and the minimum for each loop. */
 #define GUARANTEED_TOTAL    8u
@@ -50,7 +51,7 @@ static void wake_waiters(struct gb_origin_queue *queue)
 /* Drops the reservations that woken tickets have not used, and wakes further tickets. */
 static void on_tick(struct gb_deadline *tick)
 {
-    struct gb_origin_queue *queue = (void *)((char *)tick - offsetof(struct gb_origin_queue, tick));
+    struct gb_origin_queue *queue = GB_CONTAINER_OF(tick, struct gb_origin_queue, tick);
     queue->woken = 0;
     wake_waiters(queue);
 }

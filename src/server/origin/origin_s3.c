@@ -10,6 +10,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/macros.h"
 #include "proto/http/http_path.h"
 #include "server/origin/origin_internal.h"
 #include "server/s3/s3_form.h"
@@ -50,7 +51,7 @@ void gb_origin_s3_limit(const struct gb_origin_options *options, struct gb_cache
 
 static _Atomic int64_t *unsettled_until(struct gb_origin *origin, const char *key, size_t len)
 {
-    const size_t count = sizeof(origin->unsettled.until_ms) / sizeof(origin->unsettled.until_ms[0]);
+    const size_t count = GB_ARRAY_LEN(origin->unsettled.until_ms);
     return &origin->unsettled.until_ms[gb_origin_hash((struct goblin_slice){key, len}) % count];
 }
 
@@ -129,8 +130,7 @@ static enum gb_origin_s3_scope find_scope(const struct gb_origin_fill *fill,
     if (query[0] == '\0' && strcmp(args->method, "POST") == 0) {
         return GB_ORIGIN_S3_FORM;
     }
-    return strncmp(query, "?delete=", strlen("?delete=")) == 0 &&
-                   args->body_bytes <= GB_S3_BATCH_BODY_MAX
+    return gb_has_prefix(query, "?delete=") && args->body_bytes <= GB_S3_BATCH_BODY_MAX
                ? GB_ORIGIN_S3_BATCH
                : GB_ORIGIN_S3_BUCKET;
 }
@@ -320,7 +320,7 @@ static bool purge_keys_in_body(struct gb_origin_fill *fill)
 
 static struct gb_origin_fill *fill_of(struct gb_job *job)
 {
-    return (void *)((char *)job - offsetof(struct gb_origin_fill, s3.job));
+    return GB_CONTAINER_OF(job, struct gb_origin_fill, s3.job);
 }
 
 static int delete_key(void *store, struct goblin_slice key, const struct goblin_info *info)

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/bits.h"
+#include "base/macros.h"
 #include "server/origin/origin_internal.h"
 
 #define NAME       "ORIGIN"
@@ -32,8 +33,8 @@ static int hash_url(const char *text, uint64_t *out)
                                       CURLUPART_PORT, CURLUPART_PATH};
     CURLU *url = curl_url();
     bool good = url != NULL && curl_url_set(url, CURLUPART_URL, text, 0) == CURLUE_OK;
-    uint64_t hashes[sizeof(parts) / sizeof(parts[0])] = {0};
-    for (size_t i = 0; good && i < sizeof(parts) / sizeof(parts[0]); i++) {
+    uint64_t hashes[GB_ARRAY_LEN(parts)] = {0};
+    for (size_t i = 0; good && i < GB_ARRAY_LEN(parts); i++) {
         char *part = NULL;
         good = curl_url_get(url, parts[i], &part, CURLU_DEFAULT_PORT) != CURLUE_OUT_OF_MEMORY;
         size_t len = part != NULL ? strlen(part) : 0;

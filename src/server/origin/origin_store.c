@@ -14,6 +14,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/macros.h"
 #include "server/origin/origin_internal.h"
 
 /* How long a fill with a full window, and so its followers, wait for the store to open a stream. */
@@ -199,9 +200,7 @@ static void on_stream_done(struct gb_stream *stream)
  * because other streams can last as long as their clients or origins like. */
 static void on_open_timeout(struct gb_deadline *deadline)
 {
-    struct gb_origin_fill *fill =
-        (struct gb_origin_fill *)(void *)((char *)deadline -
-                                          offsetof(struct gb_origin_fill, stream.deadline));
+    struct gb_origin_fill *fill = GB_CONTAINER_OF(deadline, struct gb_origin_fill, stream.deadline);
     if (fill->stream.state != GB_ORIGIN_STREAM_OPENING ||
         fill->window.mode != GB_ORIGIN_MODE_STREAM) {
         return;

@@ -9,6 +9,7 @@
 
 #include "base/assert.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "base/textfile.h"
 
 /* A reference-counted set of keys. Their strings point into `file` or the environment. */
@@ -125,7 +126,7 @@ static int add_profile(struct gb_s3_keys *keys, const struct profile *profile,
         summary->file_key_count++;
         return add_key(keys, &key, error);
     }
-    if (summary->skipped_count < sizeof(summary->skipped) / sizeof(summary->skipped[0])) {
+    if (summary->skipped_count < GB_ARRAY_LEN(summary->skipped)) {
         summary->skipped[summary->skipped_count].line = profile->line;
         summary->skipped[summary->skipped_count++].reason = problem;
     }
@@ -181,7 +182,7 @@ static int begin_profile(struct reader *reader, const char *heading, unsigned li
                          struct goblin_error *error)
 {
     reader->last.value = NULL;
-    if (strncmp(heading, "[DEFAULT]", strlen("[DEFAULT]")) == 0) {
+    if (gb_has_prefix(heading, "[DEFAULT]")) {
         reader->current = &reader->defaults;
         return GOBLIN_OK;
     }
@@ -280,7 +281,7 @@ void gb_s3_keys_path(char path[PATH_MAX])
 {
     const char *named = variable("AWS_SHARED_CREDENTIALS_FILE");
     const char *file = named[0] != '\0' ? named : "~/.aws/credentials";
-    bool at_home = strncmp(file, "~/", 2) == 0;
+    bool at_home = gb_has_prefix(file, "~/");
     (void)snprintf(path, PATH_MAX, "%s%s", at_home ? variable("HOME") : "", file + at_home);
 }
 

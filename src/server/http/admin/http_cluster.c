@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "base/json.h"
+#include "base/macros.h"
 #include "proto/kv/kv_verdict.h"
 #include "server/http/admin/http_admin.h"
 #include "server/http/object/http_fence.h"
@@ -117,7 +118,7 @@ void gb_http_cluster_write_metrics(FILE *out, struct gb_backend *backend)
     struct gb_kv_status status;
     backend->ops->replicated->status(backend, &status);
     write_metric_header(out, "role", "1 for the role that this node has", "gauge");
-    for (unsigned i = 0; i < sizeof(role_names) / sizeof(role_names[0]); i++) {
+    for (unsigned i = 0; i < GB_ARRAY_LEN(role_names); i++) {
         (void)fprintf(out, "goblin_cluster_role{role=\"%s\"} %d\n", role_names[i],
                       (unsigned)status.role == i);
     }
@@ -245,7 +246,7 @@ static bool find_action(struct gb_http_text path, enum gb_kv_admin_kind *kind)
         [GB_KV_ADMIN_BACKUP] = ROUTE "/backup",
         [GB_KV_ADMIN_READDRESS] = ROUTE "/readdress",
     };
-    for (unsigned i = 0; i < sizeof(paths) / sizeof(paths[0]); i++) {
+    for (unsigned i = 0; i < GB_ARRAY_LEN(paths); i++) {
         if (paths[i] != NULL && gb_http_text_equal(path, gb_http_text_of(paths[i]))) {
             *kind = (enum gb_kv_admin_kind)i;
             return true;

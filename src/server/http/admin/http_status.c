@@ -6,6 +6,7 @@
 
 #include <goblin/stats.h>
 
+#include "base/macros.h"
 #include "server/conn/conn.h"
 #include "server/http/admin/http_admin.h"
 #include "server/loop/context.h"
@@ -120,7 +121,7 @@ static void write_counters(FILE *out, const struct gb_metrics_snapshot *snapshot
     }
     write_metric_header(out, "goblin_server_", "closed_total", "connections closed, by reason",
                         "counter");
-    for (size_t i = 0; i < sizeof(ends) / sizeof(ends[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(ends); i++) {
         (void)fprintf(out, "goblin_server_closed_total{why=\"%s\"} %" PRIu64 "\n", ends[i],
                       snapshot->ends[i]);
     }

@@ -1,6 +1,8 @@
 /* Suspends, resumes and aborts the request of an HTTP connection. See http_conn.h. */
 #include "server/http/message/http_conn.h"
 
+#include "base/macros.h"
+
 void gb_http_ref(struct gb_http_conn *conn)
 {
     gb_conn_ref(conn->socket);
@@ -27,7 +29,7 @@ void gb_http_resume(struct gb_http_conn *conn)
 
 static void on_pause_expired(struct gb_deadline *deadline)
 {
-    gb_http_resume((void *)((char *)deadline - offsetof(struct gb_http_conn, session.pause)));
+    gb_http_resume(GB_CONTAINER_OF(deadline, struct gb_http_conn, session.pause));
 }
 
 void gb_http_resume_after(struct gb_http_conn *conn, int64_t ms)

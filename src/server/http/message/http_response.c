@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/bits.h"
+#include "base/macros.h"
 #include "server/http/message/http_conn.h"
 
 /* The most decimal digits in a uint64_t. */
@@ -74,7 +75,7 @@ static const struct {
 
 static struct gb_http_text reason_phrase(int status)
 {
-    for (size_t i = 0; i < sizeof(reasons) / sizeof(reasons[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(reasons); i++) {
         if (reasons[i].status == status) {
             return gb_http_text_of(reasons[i].text);
         }
@@ -205,7 +206,7 @@ static void queue_head(struct gb_http_conn *conn, int status,
     const struct gb_http_text parts[] = {format_number((unsigned)status, digits), GB_HTTP_TEXT(" "),
                                          reason_phrase(status), GB_HTTP_TEXT("\r\n")};
     size_t len = strlen(line);
-    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(parts); i++) {
         memcpy(line + len, parts[i].at, parts[i].len);
         len += parts[i].len;
     }

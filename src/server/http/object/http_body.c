@@ -27,6 +27,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/clock.h"
+#include "base/macros.h"
 #include "base/rng.h"
 #include "proto/http/http_meta.h"
 #include "server/conn/conn.h"
@@ -40,10 +41,8 @@
 
 static struct gb_http_conn *conn_of(struct gb_http_body *body)
 {
-    struct gb_http_request *request =
-        (struct gb_http_request *)(void *)((char *)body - offsetof(struct gb_http_request, body));
-    return (struct gb_http_conn *)(void *)((char *)request -
-                                           offsetof(struct gb_http_conn, request));
+    struct gb_http_request *request = GB_CONTAINER_OF(body, struct gb_http_request, body);
+    return GB_CONTAINER_OF(request, struct gb_http_conn, request);
 }
 
 static uint64_t range_end(const struct gb_http_body *body)
@@ -231,9 +230,7 @@ static bool client_keeps_up(struct gb_http_conn *conn)
 /* Checks on a client whose chunks have been held for hold_ms, and parks its body if it is slow. */
 static void on_hold_timer(struct gb_deadline *deadline)
 {
-    struct gb_http_body *body =
-        (struct gb_http_body *)(void *)((char *)deadline -
-                                        offsetof(struct gb_http_body, hold_timer));
+    struct gb_http_body *body = GB_CONTAINER_OF(deadline, struct gb_http_body, hold_timer);
     struct gb_http_conn *conn = conn_of(body);
     struct gb_loop *loop = conn->http->loop;
     if (body->single_resident) {
@@ -387,8 +384,7 @@ static void submit_read(struct gb_http_conn *conn)
 /* Retries a read that waited in one of the loop's queues. */
 static void on_woken(struct gb_waiter *waiter)
 {
-    struct gb_http_body *body =
-        (struct gb_http_body *)(void *)((char *)waiter - offsetof(struct gb_http_body, waiter));
+    struct gb_http_body *body = GB_CONTAINER_OF(waiter, struct gb_http_body, waiter);
     struct gb_http_conn *conn = conn_of(body);
     body->waiting = false;
     submit_read(conn);

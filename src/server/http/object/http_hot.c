@@ -23,6 +23,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/macros.h"
 #include "base/rng.h"
 #include "server/util/metrics.h"
 
@@ -129,7 +130,7 @@ static void begin_period(struct gb_http_hot *hot);
  * only while copies remain. */
 static void end_period(struct gb_deadline *deadline)
 {
-    struct gb_http_hot *hot = (void *)((char *)deadline - offsetof(struct gb_http_hot, period));
+    struct gb_http_hot *hot = GB_CONTAINER_OF(deadline, struct gb_http_hot, period);
     for (unsigned i = 0; i < GB_HTTP_HOT_SLOTS; i++) {
         struct gb_http_hot_slot *slot = &hot->slots[i];
         if (slot->hits < GB_HTTP_HOT_HITS && slot->users == 0) {

@@ -15,6 +15,7 @@
 
 #include "base/bits.h"
 #include "base/json.h"
+#include "base/macros.h"
 #include "server/http/object/http_object.h"
 #include "server/loop/work.h"
 
@@ -174,8 +175,7 @@ static bool submit_job(struct gb_http_list *list)
 
 static void on_woken(struct gb_waiter *waiter)
 {
-    struct gb_http_list *list =
-        (struct gb_http_list *)(void *)((char *)waiter - offsetof(struct gb_http_list, waiter));
+    struct gb_http_list *list = GB_CONTAINER_OF(waiter, struct gb_http_list, waiter);
     (void)submit_job(list);
 }
 

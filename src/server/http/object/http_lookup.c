@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "base/bits.h"
+#include "base/macros.h"
 #include "proto/http/http_meta.h"
 #include "server/http/object/http_object.h"
 #include "server/loop/context.h"
@@ -205,8 +206,7 @@ static void submit_lookup(struct gb_http_conn *conn)
 
 static void on_woken(struct gb_waiter *waiter)
 {
-    struct gb_http_lookup *lookup =
-        (struct gb_http_lookup *)(void *)((char *)waiter - offsetof(struct gb_http_lookup, waiter));
+    struct gb_http_lookup *lookup = GB_CONTAINER_OF(waiter, struct gb_http_lookup, waiter);
     struct gb_http_conn *conn = lookup->request.arg;
     submit_lookup(conn);
     if (lookup->done) {

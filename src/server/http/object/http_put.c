@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/bits.h"
+#include "base/macros.h"
 #include "base/units.h"
 #include "proto/http/http_meta.h"
 #include "server/http/object/http_object.h"
@@ -76,7 +77,7 @@ static int read_durability(struct gb_http_conn *conn, enum goblin_durability *du
     if (field.at == NULL) {
         return 0;
     }
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(names); i++) {
         if (gb_http_text_same_name(field, names[i].name)) {
             *durability = names[i].durability;
             return 0;

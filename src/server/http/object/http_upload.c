@@ -20,6 +20,7 @@
 #include <string.h>
 
 #include "base/bits.h"
+#include "base/macros.h"
 #include "server/conn/conn.h"
 #include "server/http/object/http_object.h"
 #include "server/http/object/http_upload.h"
@@ -155,8 +156,7 @@ static bool flush_if_due(struct gb_http_conn *conn)
 /* Handles a buffer that has become due through the passing of time, because the client is slow. */
 static void on_buffer_due(struct gb_feed *feed)
 {
-    struct gb_http_conn *conn =
-        (void *)((char *)feed - offsetof(struct gb_http_conn, request.upload.feed));
+    struct gb_http_conn *conn = GB_CONTAINER_OF(feed, struct gb_http_conn, request.upload.feed);
     if (!upload_of(conn)->has_result) {
         (void)flush_if_due(conn);
     }

@@ -9,6 +9,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/macros.h"
 #include "proto/cache/origin_site.h"
 #include "server/http/proxy/http_origin.h"
 
@@ -187,7 +188,7 @@ static bool is_safe(const char *method)
 {
     static const char *const safe[] = {"GET",      "HEAD",   "OPTIONS", "TRACE",
                                        "PROPFIND", "REPORT", "SEARCH",  "QUERY"};
-    for (size_t i = 0; i < sizeof(safe) / sizeof(safe[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(safe); i++) {
         if (strcmp(method, safe[i]) == 0) {
             return true;
         }

@@ -31,6 +31,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/macros.h"
 #include "proto/http/http_encoding.h"
 #include "server/http/proxy/http_origin.h"
 #include "server/origin/origin_grant.h"
@@ -537,7 +538,7 @@ static void end_precheck(struct gb_http_pages *pages)
 static void on_precheck_timeout(struct gb_deadline *deadline)
 {
     struct gb_http_pages *pages =
-        (void *)((char *)deadline - offsetof(struct gb_http_pages, precheck.deadline));
+        GB_CONTAINER_OF(deadline, struct gb_http_pages, precheck.deadline);
     end_precheck(pages);
     gb_http_resume(pages->conn);
 }

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "base/macros.h"
 #include "server/origin/origin_s3.h"
 #include "server/s3/s3_auth.h"
 
@@ -135,7 +136,7 @@ bool gb_http_s3_rules_digest_reader(struct gb_http_text lines, struct gb_http_te
         return false;
     }
     const struct gb_http_text texts[] = {{headers.bytes, headers.len}, query};
-    return gb_origin_digest(texts, sizeof(texts) / sizeof(texts[0]), out);
+    return gb_origin_digest(texts, GB_ARRAY_LEN(texts), out);
 }
 
 bool gb_http_s3_rules_show_current(struct gb_http_text query)

@@ -9,6 +9,7 @@
 
 #include "base/bits.h"
 #include "base/clock.h"
+#include "base/macros.h"
 #include "server/conn/conn.h"
 #include "server/http/object/http_fence.h"
 #include "server/http/object/http_upload.h"
@@ -101,7 +102,7 @@ static void record_field(struct gb_http_conn *conn, struct gb_http_text name,
         {FIELD("Goblin-TTL", ttl), ONCE_UNLESS_PROXIED},
         {FIELD("Goblin-Durability", durability), ONCE_UNLESS_PROXIED},
     };
-    for (size_t i = 0; i < sizeof(known) / sizeof(known[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(known); i++) {
         if (!gb_http_text_same_name(name, known[i].name)) {
             continue;
         }
@@ -151,7 +152,7 @@ static enum gb_http_method parse_method(const char *name)
     /* In the order of enum gb_http_method. */
     static const char *const names[] = {"GET",     "HEAD",     "PUT",  "DELETE",
                                         "OPTIONS", "PROPFIND", "MKCOL"};
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(names); i++) {
         if (strcmp(name, names[i]) == 0) {
             return (enum gb_http_method)i;
         }

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/macros.h"
 #include "proto/http/http_auth.h"
 #include "server/http/admin/http_admin.h"
 #include "server/http/proxy/http_origin.h"
@@ -35,7 +36,7 @@ static enum gb_http_outcome refuse_method(struct gb_http_conn *conn)
 {
     static const char *const known[] = {"POST", "PATCH", "TRACE", "CONNECT"};
     bool is_known = conn->request.method != GB_HTTP_OTHER;
-    for (size_t i = 0; i < sizeof(known) / sizeof(known[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(known); i++) {
         is_known = is_known || strcmp(conn->request.method_name, known[i]) == 0;
     }
     return is_known ? gb_http_respond_text(conn, 405, "method not allowed; see the Allow header")
@@ -68,7 +69,7 @@ static const struct endpoint {
 
 static const struct endpoint *find_endpoint(const struct gb_http_request *request)
 {
-    for (size_t i = 0; i < sizeof(endpoints) / sizeof(endpoints[0]); i++) {
+    for (size_t i = 0; i < GB_ARRAY_LEN(endpoints); i++) {
         if (path_is(request, endpoints[i].path)) {
             return &endpoints[i];
         }

@@ -19,6 +19,7 @@
 #include <stdlib.h>
 
 #include "base/bits.h"
+#include "base/macros.h"
 #include "server/http/proxy/http_origin.h"
 
 /* An incomplete head is buffered in increments of this size. */
@@ -336,7 +337,7 @@ static ptrdiff_t on_bytes(struct gb_conn *socket, const unsigned char *data, siz
 static void on_hangup_timeout(struct gb_deadline *deadline)
 {
     struct gb_http_conn *conn =
-        (void *)((char *)deadline - offsetof(struct gb_http_conn, session.hangup.deadline));
+        GB_CONTAINER_OF(deadline, struct gb_http_conn, session.hangup.deadline);
     if (conn->request.bytes_out == conn->session.hangup.bytes_out &&
         !gb_conn_is_blocked(conn->socket) && conn->request.origin->follower != NULL) {
         gb_conn_abort(conn->socket, GB_CONN_END_client);
