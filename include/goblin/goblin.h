@@ -59,6 +59,7 @@
 
 #include <goblin/error.h>
 #include <goblin/options.h>
+#include <goblin/slice.h>
 
 #ifdef __cplusplus
 extern "C" {
@@ -74,11 +75,6 @@ extern "C" {
 #endif
 
 struct goblin;
-
-struct goblin_slice {
-    const void *data;
-    size_t len;
-};
 
 /* A string literal as a slice, without its terminator. Never pass a pointer: the length would be
  * that of the pointer. */

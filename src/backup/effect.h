@@ -6,7 +6,7 @@
 #ifndef GB_BACKUP_EFFECT_H
 #define GB_BACKUP_EFFECT_H
 
-#include "backup/codec.h"
+#include "base/codec.h"
 #include "proto/kv/kv.h"
 
 #define GB_CLUSTER_FORMAT 1u

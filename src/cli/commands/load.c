@@ -14,8 +14,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "backup/codec.h"
 #include "base/clock.h"
+#include "base/codec.h"
 #include "base/explain.h"
 #include "base/json.h"
 #include "base/units.h"

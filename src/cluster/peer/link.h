@@ -11,7 +11,7 @@
 
 #include <gnutls/gnutls.h>
 
-#include "backup/codec.h"
+#include "base/codec.h"
 
 /* Reference-counted TLS credentials: this node's certificate and key, and the authority that must
  * have signed the certificates of peers. */

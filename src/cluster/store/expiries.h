@@ -7,7 +7,7 @@
 #ifndef GB_CLUSTER_EXPIRIES_H
 #define GB_CLUSTER_EXPIRIES_H
 
-#include "backup/codec.h"
+#include "base/codec.h"
 #include "cluster/store/key_table.h"
 
 #define GB_EXPIRY_BYTES 96u /* charged for each key, in addition to its length */

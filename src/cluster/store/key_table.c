@@ -5,9 +5,9 @@
 
 #include <xxhash.h>
 
-#include "backup/codec.h"
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/codec.h"
 
 #define FIRST_BUCKETS 16u
 

@@ -12,9 +12,9 @@
 
 #include <xxhash.h>
 
-#include "backup/codec.h"
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/codec.h"
 
 struct gb_overlay_record {
     uint64_t older; /* the number of the next record in the hash chain */

@@ -7,9 +7,9 @@
 #include <errno.h>
 #include <string.h>
 
-#include "backup/codec.h"
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/codec.h"
 #include "proto/kv/kv.h"
 
 #define HEADER_BYTES 4u

@@ -4,7 +4,7 @@
 
 #include <goblin/backup.h>
 
-#include "backup/codec.h"
+#include "base/codec.h"
 #include "lib/fixture.h"
 
 #define LARGE (6 * GB_MIB + 5)

@@ -1,5 +1,5 @@
 /* Writes and reads little-endian fields in byte buffers. See codec.h. */
-#include "backup/codec.h"
+#include "base/codec.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -2,10 +2,13 @@
  * Writes and reads little-endian fields in byte buffers. Errors are sticky, so the caller checks
  * `failed` once after a series of calls.
  */
-#ifndef GB_BACKUP_CODEC_H
-#define GB_BACKUP_CODEC_H
+#ifndef GB_BASE_CODEC_H
+#define GB_BASE_CODEC_H
 
-#include <goblin/goblin.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+#include <goblin/slice.h>
 
 /* An output buffer that grows as needed. Zero it before use. */
 struct gb_outbuf {
