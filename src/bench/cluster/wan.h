@@ -19,7 +19,6 @@
 #include "bench/util/histogram.h"
 
 #define GB_WAN_NODES_MAX 7u
-#define GB_WAN_CLIENT    0u /* the client's endpoint number; nodes are 1 and up */
 #define GB_WAN_HOST_TEXT 16u
 
 struct gb_wan {

@@ -98,7 +98,7 @@ int gb_format_seal_check(const unsigned char *block, const char *magic, uint64_t
 
 bool gb_format_seal_is_zero(const unsigned char *block, uint32_t from)
 {
-    GB_DEV_ASSERT(from >= GB_SEAL_BODY_AT && from <= GB_SEAL_SUM_AT);
+    GB_DEV_ASSERT(from <= GB_SEAL_SUM_AT);
     unsigned char any = 0;
     for (uint32_t i = from; i < GB_SEAL_SUM_AT; i++) {
         any |= block[i];

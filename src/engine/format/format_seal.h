@@ -15,7 +15,6 @@
 #include "engine/format/format.h"
 
 #define GB_SEAL_VERSION_AT 8u
-#define GB_SEAL_BODY_AT    12u /* start of the fields specific to the kind of block */
 #define GB_SEAL_SUM_AT     (GB_BLOCK - 8u)
 
 /* Zeroes the block, then writes magic (8 bytes) and version. */

@@ -23,7 +23,6 @@ struct certificate {
 };
 
 struct gb_certs {
-    unsigned refs; /* not atomic: only the loop's thread uses it */
     size_t count;
     struct certificate list[];
 };
@@ -140,7 +139,6 @@ int gb_certs_load(struct gb_certs **out, const struct gb_certs_files *files, siz
     if (certs == NULL) {
         return -ENOMEM;
     }
-    certs->refs = 1;
     certs->count = count;
     int rc = 0;
     for (size_t i = 0; i < count && rc >= 0; i++) {
@@ -153,7 +151,7 @@ int gb_certs_load(struct gb_certs **out, const struct gb_certs_files *files, siz
         }
     }
     if (rc < 0) {
-        gb_certs_unref(certs);
+        gb_certs_destroy(certs);
         return rc;
     }
     *out = certs;
@@ -169,17 +167,9 @@ uint64_t gb_certs_expiry_s(const struct gb_certs *certs)
     return earliest > 0 ? (uint64_t)earliest : 0;
 }
 
-/* ---- reference counting --------------------------------------------------------------------- */
-
-struct gb_certs *gb_certs_ref(struct gb_certs *certs)
+void gb_certs_destroy(struct gb_certs *certs)
 {
-    certs->refs++;
-    return certs;
-}
-
-void gb_certs_unref(struct gb_certs *certs)
-{
-    if (certs == NULL || --certs->refs > 0) {
+    if (certs == NULL) {
         return;
     }
     for (size_t i = 0; i < certs->count; i++) {

@@ -41,8 +41,7 @@ struct gb_certs;
  */
 int gb_certs_load(struct gb_certs **out, const struct gb_certs_files *files, size_t count,
                   struct goblin_error *error);
-struct gb_certs *gb_certs_ref(struct gb_certs *certs);
-void gb_certs_unref(struct gb_certs *certs); /* accepts NULL */
+void gb_certs_destroy(struct gb_certs *certs); /* accepts NULL */
 
 /* Returns the earliest expiry of any certificate in any chain, in seconds since 1970. Returns 0 for
  * NULL. */

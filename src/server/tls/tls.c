@@ -142,7 +142,7 @@ void gb_tls_unref(struct gb_tls *tls)
     if (tls == NULL || --tls->refs > 0) {
         return;
     }
-    gb_certs_unref(tls->certs);
+    gb_certs_destroy(tls->certs);
     if (tls->priorities != NULL) {
         gnutls_priority_deinit(tls->priorities);
     }
