@@ -22,7 +22,7 @@
 #define GB_WAN_HOST_TEXT 16u
 
 struct gb_wan {
-    unsigned endpoints;
+    unsigned endpoints; /* 0 is the client; the nodes are 1 and up */
     int64_t delay_ns; /* one-way delay between data centres */
     /* The next three arrays are indexed by endpoint. The first two hold file descriptors. */
     int namespaces[GB_WAN_NODES_MAX + 1];

@@ -2,8 +2,8 @@
  * A set of server certificates, from which each handshake selects one by the host name that the
  * client requests (SNI).
  *
- * The set is loaded at startup and again on SIGHUP. It is reference-counted: GnuTLS only borrows
- * the certificates, so a connection keeps the set of its handshake until it closes.
+ * The set is loaded at startup and again on SIGHUP. GnuTLS only borrows the certificates, so an old
+ * set lives until the last connection that used it closes (tls.c).
  *
  * Threads: a set belongs to one event loop.
  */
@@ -34,7 +34,7 @@ struct gb_certs_files {
 struct gb_certs;
 
 /*
- * Loads `count` certificates into a set with one reference. The first is the default, for clients
+ * Loads `count` certificates into a new set. The first is the default, for clients
  * that request no name or one that no certificate matches.
  *
  * Errors: -ENOENT or -EINVAL, with a text in `error`; -ENOMEM.
