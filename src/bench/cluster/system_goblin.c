@@ -3,11 +3,8 @@
  * libgoblin-client.
  */
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
-#include <spawn.h>
 #include <stdlib.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <goblin-client.h>
@@ -15,6 +12,7 @@
 #include "base/bits.h"
 #include "base/explain.h"
 #include "bench/cluster/cluster.h"
+#include "bench/util/process.h"
 #include "generated/goblin_coordination.pb-c.h"
 #include "rpc/message.h"
 
@@ -22,19 +20,8 @@
  * reports its own errors on standard error. */
 static bool run_quietly(const struct gb_net_argv *argv)
 {
-    posix_spawn_file_actions_t actions;
-    pid_t pid = 0;
-    int status = -1;
-    if (posix_spawn_file_actions_init(&actions) != 0) {
-        return false;
-    }
-    if (posix_spawn_file_actions_addopen(&actions, STDOUT_FILENO, "/dev/null", O_WRONLY, 0) == 0 &&
-        posix_spawn(&pid, argv->words[0], &actions, NULL, argv->words, environ) == 0) {
-        while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-        }
-    }
-    (void)posix_spawn_file_actions_destroy(&actions);
-    return status == 0;
+    const struct gb_process process = {.arguments = argv->words, .out = GB_PROCESS_DEV_NULL};
+    return gb_process_run(&process) == 0;
 }
 
 /* Runs `goblin cluster init` for node `id`, and appends the arguments of `goblin serve` to

@@ -4,6 +4,7 @@
 #include "base/explain.h"
 #include "base/macros.h"
 #include "bench/util/net_server.h"
+#include "bench/util/process.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -11,7 +12,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 /* BURST_BYTES is two Ethernet frames, each of 1,500 bytes and a header. */
@@ -69,10 +69,7 @@ static int run_tool(int netns, const char *text, struct goblin_error *error)
         }
         _exit(127);
     }
-    int status = 0;
-    while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-    }
-    if (status != 0) {
+    if (gb_process_wait(pid) != 0) {
         gb_explain_set(error, "refused: %s", text);
         return -EIO;
     }

@@ -2,16 +2,13 @@
 #include "bench/util/gnuplot.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <limits.h>
-#include <spawn.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/wait.h>
-#include <unistd.h>
 
 #include "base/explain.h"
+#include "bench/util/process.h"
 
 static const char preamble[] = "set terminal svg size 900,540 font 'sans,13' background 'white'\n"
                                "set output '%s.svg'\n"
@@ -45,33 +42,12 @@ static int run_script(const char *directory, const char *name)
     char script[NAME_MAX];
     (void)snprintf(script, sizeof(script), "%s.gp", name);
     char *arguments[] = {program, script, NULL};
-    posix_spawn_file_actions_t actions;
-    int rc = posix_spawn_file_actions_init(&actions);
-    if (rc != 0) {
-        return -rc;
+    int rc = gb_process_run(
+        &(struct gb_process){.arguments = arguments, .dir = directory, .in = GB_PROCESS_DEV_NULL});
+    if (rc < 0) {
+        return rc == -ENOENT ? 0 : rc;
     }
-    pid_t pid = 0;
-    rc = posix_spawn_file_actions_addchdir_np(&actions, directory);
-    if (rc == 0) {
-        rc = posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
-    }
-    if (rc == 0) {
-        rc = posix_spawnp(&pid, program, &actions, NULL, arguments, environ);
-    }
-    (void)posix_spawn_file_actions_destroy(&actions);
-    if (rc == ENOENT) {
-        return 0;
-    }
-    if (rc != 0) {
-        return -rc;
-    }
-    int status;
-    while (waitpid(pid, &status, 0) < 0) {
-        if (errno != EINTR) {
-            return -errno;
-        }
-    }
-    return WIFEXITED(status) && WEXITSTATUS(status) == 0 ? 1 : -EIO;
+    return rc == 0 ? 1 : -EIO;
 }
 
 int gb_gnuplot_draw(const char *directory, const char *name, const char *commands,

@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "base/explain.h"
+#include "bench/util/process.h"
 #include "bench/util/procfs.h"
 #include "bench/worker/churn_store.h"
 
@@ -332,8 +333,7 @@ void gb_worker_stop(struct gb_worker *worker)
 {
     if (worker->pid > 0) {
         kill(worker->pid, SIGKILL);
-        while (waitpid(worker->pid, NULL, 0) < 0 && errno == EINTR) {
-        }
+        (void)gb_process_wait(worker->pid);
         worker->pid = 0;
         close(worker->fd);
         worker->fd = -1;

@@ -3,14 +3,13 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <spawn.h>
 #include <stdbool.h>
 #include <string.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/explain.h"
 #include "base/macros.h"
+#include "bench/util/process.h"
 #include "bench/workload/corpus_build.h"
 
 static const struct {
@@ -40,29 +39,13 @@ static int start_tool(const char *tool, int input, pid_t *pid, int *out_fd)
     if (pipe2(pipe_fds, O_CLOEXEC) != 0) {
         return -errno;
     }
-    posix_spawn_file_actions_t actions;
-    int err = posix_spawn_file_actions_init(&actions);
-    if (err != 0) {
-        goto close_pipe;
-    }
-    err = posix_spawn_file_actions_adddup2(&actions, input, STDIN_FILENO);
-    if (err == 0) {
-        err = posix_spawn_file_actions_adddup2(&actions, pipe_fds[1], STDOUT_FILENO);
-    }
-    if (err == 0) {
-        char name[16];
-        char option[] = "-dc";
-        (void)snprintf(name, sizeof(name), "%s", tool);
-        char *arguments[] = {name, option, NULL};
-        err = posix_spawnp(pid, tool, &actions, NULL, arguments, environ);
-    }
-    (void)posix_spawn_file_actions_destroy(&actions);
-
-close_pipe:
+    char *const arguments[] = {(char *)tool, (char *)"-dc", NULL};
+    int result = gb_process_start(
+        &(struct gb_process){.arguments = arguments, .in = input, .out = pipe_fds[1]}, pid);
     (void)close(pipe_fds[1]);
-    if (err != 0) {
+    if (result < 0) {
         (void)close(pipe_fds[0]);
-        return -err;
+        return result;
     }
     *out_fd = pipe_fds[0];
     return 0;
@@ -72,15 +55,9 @@ close_pipe:
  * already closed the pipe from it. */
 static bool wait_for_tool(struct gb_source *source)
 {
-    int status = 0;
-    pid_t ended = 0;
-    if (source->tool_pid != 0) {
-        do {
-            ended = waitpid(source->tool_pid, &status, 0);
-        } while (ended < 0 && errno == EINTR);
-        source->tool_pid = 0;
-    }
-    return ended >= 0 && WIFEXITED(status) && WEXITSTATUS(status) == 0;
+    pid_t pid = source->tool_pid;
+    source->tool_pid = 0;
+    return pid == 0 || gb_process_wait(pid) == 0;
 }
 
 int gb_source_open(struct gb_source *source, const char *path, struct goblin_error *error)
