@@ -1,23 +1,18 @@
 /* Runs fio and parses its results: see net_fio.h. */
 #include "bench/net/net_fio.h"
 
+#include "base/bits.h"
 #include "base/explain.h"
 #include "base/macros.h"
+#include "bench/util/fio.h"
 #include "bench/util/net_server.h"
 
 #include <errno.h>
-#include <fcntl.h>
-#include <spawn.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/wait.h>
-#include <unistd.h>
 
-enum { READ_BYTES = 4096, BATCH = 32, LINE_BYTES = 8192 };
-
-/* Field numbers in version 3 of fio's terse output, counted from 1 as in fio(1). */
-enum { FIELD_READ_KIB = 6, FIELD_READ_MS = 9, FIELD_USER_PERCENT = 88, FIELD_SYSTEM_PERCENT = 89 };
+enum { READ_BYTES = 4096, BATCH = 32, MESSAGE_BYTES = 160 };
 
 /* Builds fio's command line. Reads are submitted and collected in batches, which costs the least
  * CPU time. */
@@ -45,82 +40,44 @@ static void make_command(const struct gb_net_fio *fio, struct gb_net_argv *argv)
     }
 }
 
-/* Runs fio in fio->dir, with its output in the file `log`. Returns 0, 1 if fio failed, or a
- * negative errno if it could not be run. */
-static int spawn_and_wait(const struct gb_net_fio *fio, const char *log)
+/* Runs fio in fio->dir, and keeps its output in fio.log there. Returns as gb_fio_capture does. */
+static int run_fio(const struct gb_net_fio *fio, char output[GB_FIO_OUTPUT_TEXT])
 {
     struct gb_net_argv argv = {.count = 0};
-    posix_spawn_file_actions_t actions;
     char program[PATH_MAX];
-    pid_t pid = 0;
-    int status = 0;
-    make_command(fio, &argv);
+    char log[PATH_MAX + 16];
     if (!realpath(fio->program, program)) {
         return -errno;
     }
-    int rc = posix_spawn_file_actions_init(&actions);
-    if (rc != 0) {
-        return -rc;
-    }
-    rc = posix_spawn_file_actions_addopen(&actions, STDOUT_FILENO, log,
-                                          O_WRONLY | O_CREAT | O_TRUNC, 0644);
-    rc = rc ? rc : posix_spawn_file_actions_adddup2(&actions, STDOUT_FILENO, STDERR_FILENO);
-    rc = rc ? rc : posix_spawn_file_actions_addchdir_np(&actions, fio->dir);
-    rc = rc ? rc : posix_spawn(&pid, program, &actions, NULL, argv.words, environ);
-    posix_spawn_file_actions_destroy(&actions);
-    while (rc == 0 && waitpid(pid, &status, 0) < 0) {
-        rc = errno == EINTR ? 0 : errno;
-    }
-    return rc != 0 ? -rc : status != 0;
-}
-
-/* Copies into `line` the first line of the log that begins with `start`, or "" if there is none. */
-static void find_line(const char *log, const char *start, char line[LINE_BYTES])
-{
-    FILE *file = fopen(log, "re");
-    bool found = false;
-    while (file && !found && fgets(line, LINE_BYTES, file)) {
-        found = gb_has_prefix(line, start);
-    }
-    line[found ? strcspn(line, "\n") : 0] = '\0';
-    if (file) {
-        fclose(file);
-    }
-}
-
-/* Returns field `number` of a terse line, or 0 if the line has no such field. */
-static double terse_field(const char *line, unsigned number)
-{
-    for (unsigned i = 1; i < number && line; i++) {
-        line = strchr(line, ';');
-        line = line ? line + 1 : NULL;
-    }
-    return line ? strtod(line, NULL) : 0;
+    make_command(fio, &argv);
+    snprintf(log, sizeof(log), "%s/fio.log", fio->dir);
+    const struct gb_process process = {
+        .arguments = argv.words, .program = program, .dir = fio->dir};
+    return gb_fio_capture(process, log, output);
 }
 
 int gb_net_fio_run(const struct gb_net_fio *fio, struct gb_net_tally *counters, double *cpu_s,
                    struct goblin_error *error)
 {
-    char log[PATH_MAX + 16];
-    char line[LINE_BYTES];
-    snprintf(log, sizeof(log), "%s/fio.log", fio->dir);
-    int rc = spawn_and_wait(fio, log);
+    char output[GB_FIO_OUTPUT_TEXT] = "";
+    int rc = run_fio(fio, output);
     if (rc < 0) {
-        gb_explain_set(error, "%s", strerror(-rc));
-        return rc;
+        return gb_explain_fail(error, rc, "%s", strerror(-rc));
     }
-    /* A result line begins with the terse version, and an error message with "fio:". */
-    find_line(log, rc == 0 ? "3;" : "fio:", line);
-    if (rc != 0 || terse_field(line, FIELD_READ_MS) <= 0) {
-        gb_explain_set(error, "%.160s", rc != 0 && line[0] ? line : "it gave no figures");
-        return -ECHILD;
+    const char *message = rc != 0 ? gb_fio_find_line(output, "fio:") : NULL;
+    if (message) {
+        int len = (int)gb_min(strcspn(message, "\n"), MESSAGE_BYTES);
+        return gb_explain_fail(error, -ECHILD, "%.*s", len, message);
+    }
+    if (rc != 0 || gb_fio_parse_field(output, GB_FIO_READ_MS) <= 0) {
+        return gb_explain_fail(error, -ECHILD, "it gave no figures");
     }
     gb_net_tally_init(counters);
-    counters->got_bytes = (uint64_t)terse_field(line, FIELD_READ_KIB) * 1024;
+    counters->got_bytes = (uint64_t)gb_fio_parse_field(output, GB_FIO_READ_KIB) * 1024;
     counters->requests = counters->asked = counters->hits = counters->got_bytes / READ_BYTES;
-    counters->seconds = terse_field(line, FIELD_READ_MS) / 1000;
-    double percent =
-        terse_field(line, FIELD_USER_PERCENT) + terse_field(line, FIELD_SYSTEM_PERCENT);
+    counters->seconds = gb_fio_parse_field(output, GB_FIO_READ_MS) / 1000;
+    double percent = gb_fio_parse_field(output, GB_FIO_USER_PERCENT) +
+                     gb_fio_parse_field(output, GB_FIO_SYSTEM_PERCENT);
     *cpu_s = counters->seconds * percent / 100;
     return 0;
 }

@@ -2,75 +2,57 @@
 #include "bench/util/fio.h"
 
 #include "base/explain.h"
+#include "base/macros.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <spawn.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/wait.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
-enum {
-    OUTPUT_TEXT = 8192,
-    ARGUMENTS_MAX = 20,
-    /* Field numbers in version 3 of the terse format, in the order of fio's manual but counted from
-     * 0. */
-    FIELD_READ_KIB_S = 6,
-    FIELD_READ_LATENCY_US = 39,
-    FIELD_WRITE_KIB_S = 47,
-};
+enum { ARGUMENTS_MAX = 20 };
 
-/* Runs a program and stores the start of its standard output in `output`, a buffer of OUTPUT_TEXT
- * bytes. The rest is read and discarded. Returns -EIO if the program fails, or the errno of
- * starting it. */
-static int run_and_capture(char *const arguments[], char *output, struct goblin_error *error)
+int gb_fio_capture(struct gb_process process, const char *log, char output[GB_FIO_OUTPUT_TEXT])
 {
-    int ends[2];
-    pid_t pid = 0;
-    if (pipe2(ends, O_CLOEXEC) < 0) {
+    output[0] = '\0';
+    int fd = log ? open(log, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0644)
+                 : memfd_create("fio", MFD_CLOEXEC);
+    if (fd < 0) {
         return -errno;
     }
-    posix_spawn_file_actions_t actions;
-    posix_spawn_file_actions_init(&actions);
-    posix_spawn_file_actions_adddup2(&actions, ends[1], STDOUT_FILENO);
-    posix_spawn_file_actions_addopen(&actions, STDERR_FILENO, "/dev/null", O_WRONLY, 0);
-    int rc = -posix_spawnp(&pid, arguments[0], &actions, NULL, arguments, environ);
-    posix_spawn_file_actions_destroy(&actions);
-    close(ends[1]);
-    size_t used = 0;
-    while (rc == 0) {
-        char discard[512];
-        size_t space = OUTPUT_TEXT - 1 - used;
-        ssize_t got =
-            space ? read(ends[0], output + used, space) : read(ends[0], discard, sizeof(discard));
-        if (got < 0 && errno == EINTR) {
-            continue;
-        }
-        if (got <= 0) {
-            break;
-        }
-        used += space ? (size_t)got : 0;
-    }
-    output[used] = '\0';
-    close(ends[0]);
-    int status = 0;
-    if (rc == 0 && (waitpid(pid, &status, 0) < 0 || status != 0)) {
-        gb_explain_set(error, "fio failed: %.200s", output);
-        rc = -EIO;
-    }
+    process.out = fd;
+    process.err = log ? fd : GB_PROCESS_DEV_NULL;
+    int rc = gb_process_run(&process);
+    ssize_t len = pread(fd, output, GB_FIO_OUTPUT_TEXT - 1, 0);
+    output[len > 0 ? len : 0] = '\0';
+    close(fd);
     return rc;
 }
 
-/* Returns field `number` of the first result line, or 0 if there is no such field. */
-static double terse_field(const char *output, int number)
+/* Returns the text after the first `separator` in `text`, or NULL if there is none. */
+static const char *skip_past(const char *text, char separator)
 {
-    const char *at = strstr(output, "3;");
-    for (int i = 0; at && i < number; i++) {
-        at = strchr(at, ';');
-        at = at ? at + 1 : NULL;
+    const char *at = strchr(text, separator);
+    return at ? at + 1 : NULL;
+}
+
+const char *gb_fio_find_line(const char *output, const char *start)
+{
+    const char *line = output;
+    while (line && !gb_has_prefix(line, start)) {
+        line = skip_past(line, '\n');
+    }
+    return line;
+}
+
+double gb_fio_parse_field(const char *output, enum gb_fio_field field)
+{
+    const char *at = gb_fio_find_line(output, "3;"); /* the first field is the terse version */
+    for (unsigned i = 1; at && i < field; i++) {
+        at = skip_past(at, ';');
     }
     return at ? strtod(at, NULL) : 0;
 }
@@ -94,7 +76,8 @@ static int run_job(const char *file, const char *const *settings, char *output,
         arguments[count++] = (char *)settings[i];
     }
     arguments[count] = NULL;
-    return run_and_capture(arguments, output, error);
+    int rc = gb_fio_capture((struct gb_process){.arguments = arguments}, NULL, output);
+    return rc > 0 ? gb_explain_fail(error, -EIO, "fio failed: %.200s", output) : rc;
 }
 
 static int run_all_jobs(struct gb_fio *fio, const char *file, uint64_t bytes, char *output,
@@ -109,14 +92,14 @@ static int run_all_jobs(struct gb_fio *fio, const char *file, uint64_t bytes, ch
     const char *const large[] = {"--rw=randread", "--bs=256k", "--iodepth=4", "--time_based",
                                  "--runtime=3",   size,        NULL};
     int rc = run_job(file, write, output, error);
-    fio->write_mib_s = rc == 0 ? terse_field(output, FIELD_WRITE_KIB_S) / 1024 : 0;
+    fio->write_mib_s = rc == 0 ? gb_fio_parse_field(output, GB_FIO_WRITE_KIB_S) / 1024 : 0;
     if (rc == 0) {
         rc = run_job(file, small, output, error);
-        fio->read_4k_us = rc == 0 ? terse_field(output, FIELD_READ_LATENCY_US) : 0;
+        fio->read_4k_us = rc == 0 ? gb_fio_parse_field(output, GB_FIO_READ_LATENCY_US) : 0;
     }
     if (rc == 0) {
         rc = run_job(file, large, output, error);
-        fio->read_256k_mib_s = rc == 0 ? terse_field(output, FIELD_READ_KIB_S) / 1024 : 0;
+        fio->read_256k_mib_s = rc == 0 ? gb_fio_parse_field(output, GB_FIO_READ_KIB_S) / 1024 : 0;
     }
     return rc;
 }
@@ -125,15 +108,10 @@ int gb_fio_run(struct gb_fio *fio, const char *dir, uint64_t bytes, struct gobli
 {
     enum { MIN_BYTES = 4 << 20, UNIT_BYTES = 1 << 20 };
     char file[PATH_MAX];
+    char output[GB_FIO_OUTPUT_TEXT];
     memset(fio, 0, sizeof(*fio));
-    char *output = malloc(OUTPUT_TEXT);
-    if (!output) {
-        return -ENOMEM;
-    }
     char *const version[] = {(char *)"fio", (char *)"--version", NULL};
-    if (run_and_capture(version, output, error) < 0) {
-        free(output);
-        error->text[0] = '\0';
+    if (gb_fio_capture((struct gb_process){.arguments = version}, NULL, output) != 0) {
         return 0;
     }
     snprintf(fio->version, sizeof(fio->version), "%.*s", (int)strcspn(output, "\n"), output);
@@ -141,6 +119,5 @@ int gb_fio_run(struct gb_fio *fio, const char *dir, uint64_t bytes, struct gobli
     bytes = bytes < MIN_BYTES ? MIN_BYTES : bytes / UNIT_BYTES * UNIT_BYTES;
     int rc = run_all_jobs(fio, file, bytes, output, error);
     unlink(file);
-    free(output);
     return rc;
 }
