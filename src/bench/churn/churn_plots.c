@@ -27,8 +27,7 @@ static void write_time_row(FILE *file, const struct gb_churn_store *store, uint6
  * phase, the p99 and maximum read latency in ms, and the MiB written. */
 static int write_time_data(const struct gb_churn_report *report, struct goblin_error *error)
 {
-    struct gb_report files = {.directory = report->options->out};
-    FILE *file = gb_report_create(&files, "churn_time.dat", error);
+    FILE *file = gb_report_create(report->options->out, "churn_time.dat", error);
     if (!file) {
         return -EIO;
     }
@@ -44,7 +43,7 @@ static int write_time_data(const struct gb_churn_report *report, struct goblin_e
         }
         fprintf(file, "\n\n");
     }
-    return gb_report_finish(&files, file, "churn_time.dat", error);
+    return gb_report_finish(report->options->out, file, "churn_time.dat", error);
 }
 
 static void write_cdf_block(FILE *file, const struct gb_churn_result *result, int phase,
@@ -65,8 +64,7 @@ static void write_cdf_block(FILE *file, const struct gb_churn_result *result, in
  * took longer. */
 static int write_cdf_data(const struct gb_churn_report *report, struct goblin_error *error)
 {
-    struct gb_report files = {.directory = report->options->out};
-    FILE *file = gb_report_create(&files, "churn_cdf.dat", error);
+    FILE *file = gb_report_create(report->options->out, "churn_cdf.dat", error);
     if (!file) {
         return -EIO;
     }
@@ -74,7 +72,7 @@ static int write_cdf_data(const struct gb_churn_report *report, struct goblin_er
         write_cdf_block(file, &report->results[i], GB_CHURN_IDLE, ", idle");
         write_cdf_block(file, &report->results[i], GB_CHURN_BUSY, "");
     }
-    return gb_report_finish(&files, file, "churn_cdf.dat", error);
+    return gb_report_finish(report->options->out, file, "churn_cdf.dat", error);
 }
 
 /* Draws read latency above write rate, on the same time axis. The phases need no marks, because the

@@ -19,12 +19,6 @@
 
 static const char *const phase_names[GB_CHURN_PHASES] = {"idle", "busy", "after"};
 
-/* Returns a gb_report for gb_report_create and gb_report_finish, which need only its directory. */
-static struct gb_report output_directory(const struct gb_churn_report *report)
-{
-    return (struct gb_report){.directory = report->options->out};
-}
-
 /* Collects the metrics by which the reports compare Goblin with the other engines (versus.h). */
 static void fill_versus(const struct gb_churn_report *report, struct gb_versus *versus)
 {
@@ -196,8 +190,7 @@ static void json_engine(struct gb_json *json, const struct gb_churn_result *resu
 
 static int write_json(const struct gb_churn_report *report, struct goblin_error *error)
 {
-    struct gb_report files = output_directory(report);
-    FILE *file = gb_report_create(&files, "churn.json", error);
+    FILE *file = gb_report_create(report->options->out, "churn.json", error);
     if (!file) {
         return -EIO;
     }
@@ -217,7 +210,7 @@ static int write_json(const struct gb_churn_report *report, struct goblin_error 
     gb_versus_json(&versus, &json);
     gb_json_end(&json);
     (void)gb_json_finish(&json);
-    return gb_report_finish(&files, file, "churn.json", error);
+    return gb_report_finish(report->options->out, file, "churn.json", error);
 }
 
 /* ---- churn.md ------------------------------------------------------------------------------ */
@@ -374,8 +367,7 @@ static int write_markdown(const struct gb_churn_report *report, struct goblin_er
     static const char *const plots[][2] = {
         {"churn_time", "Reads during overwrites, over time"},
         {"churn_cdf", "Read latencies, idle and during overwrites"}};
-    struct gb_report files = output_directory(report);
-    FILE *file = gb_report_create(&files, "churn.md", error);
+    FILE *file = gb_report_create(report->options->out, "churn.md", error);
     if (!file) {
         return -EIO;
     }
@@ -392,7 +384,7 @@ static int write_markdown(const struct gb_churn_report *report, struct goblin_er
             fprintf(file, "\n![%s](%s.svg)\n", plots[i][1], plots[i][0]);
         }
     }
-    return gb_report_finish(&files, file, "churn.md", error);
+    return gb_report_finish(report->options->out, file, "churn.md", error);
 }
 
 /* ---- entry points --------------------------------------------------------------------------- */

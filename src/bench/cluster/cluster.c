@@ -237,16 +237,15 @@ static int write_json(const struct bench *bench, struct goblin_error *error)
 /* Prints the tables, and writes cluster.md, the plots and the optional JSON file. */
 static int write_reports(const struct bench *bench, struct goblin_error *error)
 {
-    const struct gb_report files = {.directory = bench->options.out};
     gb_cbench_print_tables(stdout, &bench->options, &bench->rows);
     int rc = bench->options.json != NULL ? write_json(bench, error) : 0;
-    FILE *file = rc < 0 ? NULL : gb_report_create(&files, "cluster.md", error);
+    FILE *file = rc < 0 ? NULL : gb_report_create(bench->options.out, "cluster.md", error);
     if (file == NULL) {
         return -EIO;
     }
     gb_cbench_print_tables(file, &bench->options, &bench->rows);
-    rc = gb_report_finish(&files, file, "cluster.md", error);
-    return rc < 0 ? rc : gb_cbench_draw_plots(files.directory, &bench->rows, error);
+    rc = gb_report_finish(bench->options.out, file, "cluster.md", error);
+    return rc < 0 ? rc : gb_cbench_draw_plots(bench->options.out, &bench->rows, error);
 }
 
 /* Returns whether `rc` is a success. Prints the error otherwise. */

@@ -64,10 +64,9 @@ static int write_bars_data(const struct gb_net *net, const char *case_name,
                            const struct names *workloads, const struct names *peers,
                            struct goblin_error *error)
 {
-    const struct gb_report files = {.directory = net->options.out};
     char name[64];
     snprintf(name, sizeof(name), "net_%s.dat", case_name);
-    FILE *file = gb_report_create(&files, name, error);
+    FILE *file = gb_report_create(net->options.out, name, error);
     if (!file) {
         return -EIO;
     }
@@ -89,7 +88,7 @@ static int write_bars_data(const struct gb_net *net, const char *case_name,
         }
         fputc('\n', file);
     }
-    return gb_report_finish(&files, file, name, error);
+    return gb_report_finish(net->options.out, file, name, error);
 }
 
 /* Writes one row's latency distribution as a gnuplot data block: that of its gets or, if it has
@@ -131,10 +130,9 @@ static int write_ccdf_data(const struct gb_net *net, const char *case_name,
                            const struct gb_net_row *const *rows, size_t count,
                            struct goblin_error *error)
 {
-    const struct gb_report files = {.directory = net->options.out};
     char name[64];
     snprintf(name, sizeof(name), "net_%s_latency.dat", case_name);
-    FILE *file = gb_report_create(&files, name, error);
+    FILE *file = gb_report_create(net->options.out, name, error);
     if (!file) {
         return -EIO;
     }
@@ -142,7 +140,7 @@ static int write_ccdf_data(const struct gb_net *net, const char *case_name,
     for (size_t i = 0; i < count; i++) {
         write_ccdf_block(file, rows[i]);
     }
-    return gb_report_finish(&files, file, name, error);
+    return gb_report_finish(net->options.out, file, name, error);
 }
 
 static int draw_bars(const struct gb_net *net, const char *case_name, size_t peers,

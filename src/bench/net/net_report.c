@@ -292,8 +292,7 @@ static void markdown_case(FILE *file, const struct gb_net *net, const struct gb_
 int gb_net_report_markdown(const struct gb_net *net, struct goblin_error *error)
 {
     const struct gb_net_options *options = &net->options;
-    const struct gb_report files = {.directory = options->out};
-    FILE *file = gb_report_create(&files, "net.md", error);
+    FILE *file = gb_report_create(options->out, "net.md", error);
     if (!file) {
         return -EIO;
     }
@@ -315,7 +314,7 @@ int gb_net_report_markdown(const struct gb_net *net, struct goblin_error *error)
     for (size_t i = 0; i < options->case_count; i++) {
         markdown_case(file, net, options->cases[i]);
     }
-    return gb_report_finish(&files, file, "net.md", error);
+    return gb_report_finish(options->out, file, "net.md", error);
 }
 
 /* ---- terminal ------------------------------------------------------------------------------- */

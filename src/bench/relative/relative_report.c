@@ -2,6 +2,7 @@
 #include "bench/relative/relative.h"
 
 #include "base/explain.h"
+#include "bench/report/report_parts.h"
 #include "bench/util/gnuplot.h"
 #include "bench/util/scratch.h"
 
@@ -135,29 +136,6 @@ void gb_relative_print_markdown(const struct gb_relative_table *table, FILE *out
 
 /* ---- plots ---------------------------------------------------------------------------------- */
 
-static FILE *create_file(const char *directory, const char *name, struct goblin_error *error)
-{
-    char path[PATH_MAX];
-    FILE *file = NULL;
-    if ((size_t)snprintf(path, sizeof(path), "%s/%s", directory, name) < sizeof(path)) {
-        file = fopen(path, "we");
-    }
-    if (!file) {
-        gb_explain_set(error, "%s/%s: %s", directory, name, strerror(errno));
-    }
-    return file;
-}
-
-static int close_file(FILE *file, const char *name, struct goblin_error *error)
-{
-    bool is_bad = ferror(file) != 0;
-    if (fclose(file) != 0 || is_bad) {
-        gb_explain_set(error, "%s: it could not be written whole", name);
-        return -EIO;
-    }
-    return 0;
-}
-
 /* Builds the base name of a workload's plot files, replacing unsafe characters with '_'. */
 static void format_plot_name(const char *workload, char *name, size_t name_len)
 {
@@ -178,7 +156,7 @@ static int write_plot_data(const struct gb_relative_table *table, size_t first,
 {
     char file_name[GB_RELATIVE_NAME * 3];
     snprintf(file_name, sizeof(file_name), "%s.dat", name);
-    FILE *file = create_file(directory, file_name, error);
+    FILE *file = gb_report_create(directory, file_name, error);
     if (!file) {
         return -EIO;
     }
@@ -195,7 +173,7 @@ static int write_plot_data(const struct gb_relative_table *table, size_t first,
         }
         fprintf(file, "\n");
     }
-    return close_file(file, file_name, error);
+    return gb_report_finish(directory, file, file_name, error);
 }
 
 /* Draws a bar chart of the workload that begins at line `first`. Returns 1 if it was drawn, 0 if
@@ -239,7 +217,7 @@ int gb_relative_write(const struct gb_relative_table *table, const char *directo
                       struct goblin_error *error)
 {
     int rc = gb_scratch_make(directory, error);
-    FILE *file = rc < 0 ? NULL : create_file(directory, "relative.md", error);
+    FILE *file = rc < 0 ? NULL : gb_report_create(directory, "relative.md", error);
     if (!file) {
         return rc < 0 ? rc : -EIO;
     }
@@ -254,6 +232,6 @@ int gb_relative_write(const struct gb_relative_table *table, const char *directo
             fprintf(file, "\n![%s](%s.svg)\n", table->lines[line].workload, name);
         }
     }
-    int finished = close_file(file, "relative.md", error);
+    int finished = gb_report_finish(directory, file, "relative.md", error);
     return rc < 0 ? rc : finished;
 }

@@ -50,23 +50,26 @@ void gb_report_versus(const struct gb_report *report, struct gb_versus *versus)
     }
 }
 
-FILE *gb_report_create(const struct gb_report *report, const char *name, struct goblin_error *error)
+FILE *gb_report_create(const char *directory, const char *name, struct goblin_error *error)
 {
     char path[PATH_MAX];
-    (void)snprintf(path, sizeof(path), "%s/%s", report->directory, name);
-    FILE *file = fopen(path, "we");
+    FILE *file = NULL;
+    errno = ENAMETOOLONG;
+    if ((size_t)snprintf(path, sizeof(path), "%s/%s", directory, name) < sizeof(path)) {
+        file = fopen(path, "we");
+    }
     if (file == NULL) {
-        gb_explain_set(error, "%s: %s", path, strerror(errno));
+        gb_explain_set(error, "%s/%s: %s", directory, name, strerror(errno));
     }
     return file;
 }
 
-int gb_report_finish(const struct gb_report *report, FILE *file, const char *name,
+int gb_report_finish(const char *directory, FILE *file, const char *name,
                      struct goblin_error *error)
 {
     bool is_bad = ferror(file) != 0;
     if (fclose(file) != 0 || is_bad) {
-        gb_explain_set(error, "%s/%s: not written in full", report->directory, name);
+        gb_explain_set(error, "%s/%s: not written in full", directory, name);
         return -EIO;
     }
     return 0;
@@ -126,7 +129,7 @@ static void write_engine(struct gb_json *json, const struct gb_engine_result *en
 
 int gb_report_write_summary(const struct gb_report *report, struct goblin_error *error)
 {
-    FILE *file = gb_report_create(report, "summary.json", error);
+    FILE *file = gb_report_create(report->directory, "summary.json", error);
     if (file == NULL) {
         return -EIO;
     }
@@ -140,7 +143,7 @@ int gb_report_write_summary(const struct gb_report *report, struct goblin_error 
     gb_json_end(&json);
     gb_json_end(&json);
     (void)gb_json_finish(&json);
-    return gb_report_finish(report, file, "summary.json", error);
+    return gb_report_finish(report->directory, file, "summary.json", error);
 }
 
 /* Stores the first "model name" of /proc/cpuinfo in `model`, or "unknown". */
@@ -265,7 +268,7 @@ static void write_extras(struct gb_json *json, const struct gb_report *report)
 int gb_report_write_metadata(const struct gb_report *report, const char *const *versions,
                              struct goblin_error *error)
 {
-    FILE *file = gb_report_create(report, "metadata.json", error);
+    FILE *file = gb_report_create(report->directory, "metadata.json", error);
     if (file == NULL) {
         return -EIO;
     }
@@ -281,7 +284,7 @@ int gb_report_write_metadata(const struct gb_report *report, const char *const *
     gb_versus_json(&versus, &json);
     gb_json_end(&json);
     (void)gb_json_finish(&json);
-    return gb_report_finish(report, file, "metadata.json", error);
+    return gb_report_finish(report->directory, file, "metadata.json", error);
 }
 
 int gb_report_write(const struct gb_report *report, const char *const *versions,

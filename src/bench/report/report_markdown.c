@@ -191,7 +191,7 @@ static void write_plots(FILE *file, const struct gb_report *report)
 
 int gb_report_write_markdown(const struct gb_report *report, struct goblin_error *error)
 {
-    FILE *file = gb_report_create(report, "report.md", error);
+    FILE *file = gb_report_create(report->directory, "report.md", error);
     if (file == NULL) {
         return -EIO;
     }
@@ -211,5 +211,5 @@ int gb_report_write_markdown(const struct gb_report *report, struct goblin_error
         (void)fprintf(file, "- %s\n", report->notes[i]);
     }
     write_plots(file, report);
-    return gb_report_finish(report, file, "report.md", error);
+    return gb_report_finish(report->directory, file, "report.md", error);
 }

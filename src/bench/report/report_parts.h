@@ -14,11 +14,10 @@
 #define GB_REPORT_REPLAY_MEASURE "replay, MiB/s"
 
 /* Creates <directory>/<name> for writing. Returns NULL, with a message in `error`, on failure. */
-FILE *gb_report_create(const struct gb_report *report, const char *name,
-                       struct goblin_error *error);
+FILE *gb_report_create(const char *directory, const char *name, struct goblin_error *error);
 
 /* Closes a file from gb_report_create. Errors: -EIO, with a message, if any write failed. */
-int gb_report_finish(const struct gb_report *report, FILE *file, const char *name,
+int gb_report_finish(const char *directory, FILE *file, const char *name,
                      struct goblin_error *error);
 
 /* Writes the JSON member "machine": kernel, processors, memory and the file system of

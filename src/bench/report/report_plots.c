@@ -75,7 +75,7 @@ static int draw_reads(const struct gb_report *report, size_t engines, struct gob
  * dashed line. Returns 0 without drawing if there are no samples. */
 static int plot_rss(const struct gb_report *report, struct goblin_error *error)
 {
-    FILE *file = gb_report_create(report, "rss.dat", error);
+    FILE *file = gb_report_create(report->directory, "rss.dat", error);
     if (file == NULL) {
         return -EIO;
     }
@@ -96,7 +96,7 @@ static int plot_rss(const struct gb_report *report, struct goblin_error *error)
         }
         (void)fprintf(file, "\n\n");
     }
-    int result = gb_report_finish(report, file, "rss.dat", error);
+    int result = gb_report_finish(report->directory, file, "rss.dat", error);
     if (result < 0 || blocks == 0) {
         return result;
     }

@@ -187,7 +187,7 @@ static int write_data(const struct gb_report *report, const struct digests *dige
         {"throughput.dat", "seconds of storage time, MiB/s", write_spans},
     };
     for (size_t i = 0; i < GB_ARRAY_LEN(files); i++) {
-        FILE *file = gb_report_create(report, files[i].name, error);
+        FILE *file = gb_report_create(report->directory, files[i].name, error);
         if (file == NULL) {
             return -EIO;
         }
@@ -195,7 +195,7 @@ static int write_data(const struct gb_report *report, const struct digests *dige
         for (size_t e = 0; e < digests->count; e++) {
             files[i].write(file, digests->items[e]);
         }
-        int result = gb_report_finish(report, file, files[i].name, error);
+        int result = gb_report_finish(report->directory, file, files[i].name, error);
         if (result < 0) {
             return result;
         }

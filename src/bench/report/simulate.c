@@ -2,7 +2,6 @@
 #include "bench/report/simulate.h"
 
 #include <errno.h>
-#include <limits.h>
 #include <math.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -10,6 +9,7 @@
 #include <strings.h>
 
 #include "base/explain.h"
+#include "bench/report/report_parts.h"
 #include "bench/util/gnuplot.h"
 
 size_t gb_simulate_plot_rates(uint64_t *rates_bps, size_t capacity)
@@ -71,12 +71,13 @@ int gb_simulate_run(struct gb_simulation *simulation, const char *reads_path,
 }
 
 /* Writes link.dat: a block of throughput against rate for each engine, then a block for the link's
- * own limit. Returns 0 or a negative errno. */
-static int write_data(const struct gb_simulation *simulation, const char *path)
+ * own limit. */
+static int write_data(const struct gb_simulation *simulation, const char *directory,
+                      struct goblin_error *error)
 {
-    FILE *file = fopen(path, "we");
+    FILE *file = gb_report_create(directory, "link.dat", error);
     if (file == NULL) {
-        return -errno;
+        return -EIO;
     }
     (void)fprintf(file, "# Mbit/s and MiB/s; one block per engine, then the wire itself\n");
     for (size_t e = 0; e <= simulation->engine_count; e++) {
@@ -89,8 +90,7 @@ static int write_data(const struct gb_simulation *simulation, const char *path)
         }
         (void)fprintf(file, "\n\n");
     }
-    bool is_bad = ferror(file) != 0;
-    return fclose(file) != 0 || is_bad ? -EIO : 0;
+    return gb_report_finish(directory, file, "link.dat", error);
 }
 
 int gb_simulate_plot(const struct gb_simulation *simulation, const char *directory,
@@ -100,11 +100,8 @@ int gb_simulate_plot(const struct gb_simulation *simulation, const char *directo
         gb_explain_set(error, "nothing to plot: no requests");
         return -EINVAL;
     }
-    char path[PATH_MAX];
-    (void)snprintf(path, sizeof(path), "%s/link.dat", directory);
-    int result = write_data(simulation, path);
+    int result = write_data(simulation, directory, error);
     if (result < 0) {
-        gb_explain_set(error, "%s: %s", path, strerror(-result));
         return result;
     }
     char commands[512];
