@@ -11,8 +11,6 @@
 #include <errno.h>
 #include <stdio.h>
 
-enum { COMMANDS_MAX = 2048 };
-
 /* Writes the measurements of `second` as a row for the time `x`. */
 static void write_time_row(FILE *file, const struct gb_churn_store *store, uint64_t x,
                            uint64_t second)
@@ -49,14 +47,8 @@ static int write_time_data(const struct gb_churn_report *report, struct goblin_e
 static void write_cdf_block(FILE *file, const struct gb_churn_result *result, int phase,
                             const char *suffix)
 {
-    uint32_t cursor = 0;
-    double value = 0;
-    double share = 0;
     fprintf(file, "\"%s%s\"\n", result->name, suffix);
-    while (gb_histogram_next(&result->store->reads[phase].disk, &cursor, &value, &share)) {
-        fprintf(file, "%.3f %.8f\n", value / 1e3, 1 - share);
-    }
-    fprintf(file, "\n\n");
+    gb_gnuplot_write_ccdf(file, &result->store->reads[phase].disk);
 }
 
 /* Writes churn_cdf.dat. Data blocks 2i and 2i + 1 belong to engine i, when idle and during
@@ -79,37 +71,35 @@ static int write_cdf_data(const struct gb_churn_report *report, struct goblin_er
  * write rate shows them. */
 static int draw_time(const struct gb_churn_report *report, struct goblin_error *error)
 {
-    char commands[COMMANDS_MAX];
     unsigned last = (unsigned)report->count - 1;
-    snprintf(commands, sizeof(commands),
-             "set multiplot layout 2,1\nset lmargin 12\n"
-             "set key above\n"
-             "set logscale y\nset format y '%%g'\nset ylabel 'read p99 of a second, ms'\n"
-             "plot for [i=0:%u] 'churn_time.dat' index i using 1:($3 > 0 ? $3 : NaN) with steps "
-             "linewidth 2 title columnheader(1)\n"
-             "unset logscale y\nunset key\nset yrange [0:*]\n"
-             "set xlabel 'seconds measured'\nset ylabel 'overwritten, MiB/s'\n"
-             "plot for [i=0:%u] 'churn_time.dat' index i using 1:5 with steps linewidth 2 "
-             "title columnheader(1)\n"
-             "unset multiplot\n",
-             last, last);
-    return gb_gnuplot_draw(report->options->out, "churn_time", commands, error);
+    return gb_gnuplot_draw(
+        report->options->out, "churn_time", error,
+        "set multiplot layout 2,1\nset lmargin 12\n"
+        "set key above\n"
+        "set logscale y\nset format y '%%g'\nset ylabel 'read p99 of a second, ms'\n"
+        "plot for [i=0:%u] 'churn_time.dat' index i using 1:($3 > 0 ? $3 : NaN) with steps "
+        "linewidth 2 title columnheader(1)\n"
+        "unset logscale y\nunset key\nset yrange [0:*]\n"
+        "set xlabel 'seconds measured'\nset ylabel 'overwritten, MiB/s'\n"
+        "plot for [i=0:%u] 'churn_time.dat' index i using 1:5 with steps linewidth 2 "
+        "title columnheader(1)\n"
+        "unset multiplot\n",
+        last, last);
 }
 
 static int draw_cdf(const struct gb_churn_report *report, struct goblin_error *error)
 {
-    char commands[COMMANDS_MAX];
     unsigned last = (unsigned)report->count - 1;
-    snprintf(commands, sizeof(commands),
-             "set title 'Reads from the device: idle (dashed) and beside overwrites'\n"
-             "set logscale xy\nset format xy '%%g'\nset xlabel 'microseconds'\n"
-             "set ylabel 'share of reads that took longer'\nset yrange [1e-5:1]\n"
-             "plot for [i=0:%u] 'churn_cdf.dat' index 2*i using 1:2 with lines linewidth 2 "
-             "dashtype 2 linecolor i+1 title columnheader(1), "
-             "for [i=0:%u] 'churn_cdf.dat' index 2*i+1 using 1:2 with lines linewidth 2 "
-             "linecolor i+1 title columnheader(1)\n",
-             last, last);
-    return gb_gnuplot_draw(report->options->out, "churn_cdf", commands, error);
+    return gb_gnuplot_draw(
+        report->options->out, "churn_cdf", error,
+        "set title 'Reads from the device: idle (dashed) and beside overwrites'\n"
+        "set logscale xy\nset format xy '%%g'\nset xlabel 'microseconds'\n"
+        "set ylabel 'share of reads that took longer'\nset yrange [1e-5:1]\n"
+        "plot for [i=0:%u] 'churn_cdf.dat' index 2*i using 1:2 with lines linewidth 2 "
+        "dashtype 2 linecolor i+1 title columnheader(1), "
+        "for [i=0:%u] 'churn_cdf.dat' index 2*i+1 using 1:2 with lines linewidth 2 "
+        "linecolor i+1 title columnheader(1)\n",
+        last, last);
 }
 
 int gb_churn_plots(const struct gb_churn_report *report, struct goblin_error *error)

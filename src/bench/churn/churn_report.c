@@ -7,15 +7,13 @@
 #include "base/bits.h"
 #include "base/explain.h"
 #include "base/json.h"
-#include "base/macros.h"
 #include "base/units.h"
 #include "bench/report/report_parts.h"
+#include "bench/util/gnuplot.h"
 
 #include <errno.h>
-#include <limits.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 static const char *const phase_names[GB_CHURN_PHASES] = {"idle", "busy", "after"};
 
@@ -364,9 +362,6 @@ static void markdown_notes(FILE *file, const struct gb_churn_report *report)
 
 static int write_markdown(const struct gb_churn_report *report, struct goblin_error *error)
 {
-    static const char *const plots[][2] = {
-        {"churn_time", "Reads during overwrites, over time"},
-        {"churn_cdf", "Read latencies, idle and during overwrites"}};
     FILE *file = gb_report_create(report->options->out, "churn.md", error);
     if (!file) {
         return -EIO;
@@ -377,13 +372,10 @@ static int write_markdown(const struct gb_churn_report *report, struct goblin_er
     markdown_amplification(file, report);
     markdown_notes(file, report);
     print_headlines(report, file);
-    for (size_t i = 0; i < GB_ARRAY_LEN(plots); i++) {
-        char path[PATH_MAX];
-        snprintf(path, sizeof(path), "%s/%s.svg", report->options->out, plots[i][0]);
-        if (access(path, R_OK) == 0) {
-            fprintf(file, "\n![%s](%s.svg)\n", plots[i][1], plots[i][0]);
-        }
-    }
+    gb_gnuplot_write_link(file, report->options->out, "churn_time",
+                          "Reads during overwrites, over time");
+    gb_gnuplot_write_link(file, report->options->out, "churn_cdf",
+                          "Read latencies, idle and during overwrites");
     return gb_report_finish(report->options->out, file, "churn.md", error);
 }
 

@@ -97,14 +97,8 @@ static void write_ccdf_block(FILE *file, const struct gb_net_row *row)
 {
     const struct gb_histogram *times =
         row->tally.get_ns.count > 0 ? &row->tally.get_ns : &row->tally.set_ns;
-    uint32_t cursor = 0;
-    double value = 0;
-    double share = 0;
     fprintf(file, "\"%s, %s\"\n", row->workload, row->peer);
-    while (gb_histogram_next(times, &cursor, &value, &share)) {
-        fprintf(file, "%.3f %.8f\n", value / 1e3, 1 - share);
-    }
-    fprintf(file, "\n\n");
+    gb_gnuplot_write_ccdf(file, times);
 }
 
 /* Selects the rows for the latency plot and returns their number. Rows of setup workloads are
@@ -146,16 +140,15 @@ static int write_ccdf_data(const struct gb_net *net, const char *case_name,
 static int draw_bars(const struct gb_net *net, const char *case_name, size_t peers,
                      struct goblin_error *error)
 {
-    char commands[COMMANDS_MAX];
     char name[64];
     snprintf(name, sizeof(name), "net_%s", case_name);
-    snprintf(commands, sizeof(commands),
-             "set title '%s: values moved'\nset style data histogram\n"
-             "set style fill solid 0.8 border -1\nset boxwidth 0.9\nset datafile missing '-'\n"
-             "set ylabel 'MiB/s'\nset yrange [0:*]\nset xtics rotate by -20\n"
-             "plot for [i=2:%zu] '%s.dat' using i:xtic(1) title columnheader(i)\n",
-             case_name, peers + 1, name);
-    return gb_gnuplot_draw(net->options.out, name, commands, error);
+    return gb_gnuplot_draw(
+        net->options.out, name, error,
+        "set title '%s: values moved'\nset style data histogram\n"
+        "set style fill solid 0.8 border -1\nset boxwidth 0.9\nset datafile missing '-'\n"
+        "set ylabel 'MiB/s'\nset yrange [0:*]\nset xtics rotate by -20\n"
+        "plot for [i=2:%zu] '%s.dat' using i:xtic(1) title columnheader(i)\n",
+        case_name, peers + 1, name);
 }
 
 static size_t index_of(const struct names *names, const char *name)
@@ -196,7 +189,7 @@ static int draw_ccdf(const struct gb_net *net, const char *case_name, const stru
                         index_of(&workloads, rows[i]->workload) + 1, i + 1 < count ? ", " : "\n");
     }
     GB_ASSERT(len < COMMANDS_MAX);
-    return gb_gnuplot_draw(net->options.out, name, commands, error);
+    return gb_gnuplot_draw(net->options.out, name, error, "%s", commands);
 }
 
 static int plot_case(const struct gb_net *net, const char *case_name, struct goblin_error *error)

@@ -7,11 +7,11 @@
 #include "base/macros.h"
 #include "base/units.h"
 #include "bench/report/report_parts.h"
+#include "bench/util/gnuplot.h"
 
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 static double us(double ns)
 {
@@ -265,16 +265,6 @@ static void markdown_bytes(FILE *file, const struct gb_net *net, const char *nam
     }
 }
 
-/* Writes a link to the plot `name`, if it was drawn. */
-static void markdown_plot(FILE *file, const char *out, const char *title, const char *name)
-{
-    char path[PATH_MAX];
-    snprintf(path, sizeof(path), "%s/%s.svg", out, name);
-    if (access(path, R_OK) == 0) {
-        fprintf(file, "\n![%s](%s.svg)\n", title, name);
-    }
-}
-
 static void markdown_case(FILE *file, const struct gb_net *net, const struct gb_net_case *net_case)
 {
     char name[64];
@@ -284,9 +274,9 @@ static void markdown_case(FILE *file, const struct gb_net *net, const struct gb_
     markdown_counts(file, net, net_case->name);
     markdown_bytes(file, net, net_case->name);
     snprintf(name, sizeof(name), "net_%s", net_case->name);
-    markdown_plot(file, net->options.out, "Throughput", name);
+    gb_gnuplot_write_link(file, net->options.out, name, "Throughput");
     snprintf(name, sizeof(name), "net_%s_latency", net_case->name);
-    markdown_plot(file, net->options.out, "Latency", name);
+    gb_gnuplot_write_link(file, net->options.out, name, "Latency");
 }
 
 int gb_net_report_markdown(const struct gb_net *net, struct goblin_error *error)

@@ -210,7 +210,7 @@ static int draw_plot(const struct gb_relative_table *table, size_t first, const 
     }
     commands[len] = '\n';
     commands[len + 1] = '\0';
-    return gb_gnuplot_draw(directory, name, commands, error);
+    return gb_gnuplot_draw(directory, name, error, "%s", commands);
 }
 
 int gb_relative_write(const struct gb_relative_table *table, const char *directory,

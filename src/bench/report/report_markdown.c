@@ -1,14 +1,13 @@
 /* Writes report.md: tables of the results, followed by the plots. */
 #include <errno.h>
-#include <limits.h>
 #include <stdbool.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/bits.h"
 #include "base/macros.h"
 #include "base/units.h"
 #include "bench/report/report_parts.h"
+#include "bench/util/gnuplot.h"
 
 static double mib(uint64_t bytes)
 {
@@ -179,9 +178,7 @@ static void write_plots(FILE *file, const struct gb_report *report)
     };
     bool has_title = false;
     for (size_t i = 0; i < GB_ARRAY_LEN(plots); i++) {
-        char path[PATH_MAX];
-        (void)snprintf(path, sizeof(path), "%s/%s.svg", report->directory, plots[i][0]);
-        if (access(path, R_OK) == 0) {
+        if (gb_gnuplot_is_drawn(report->directory, plots[i][0])) {
             (void)fprintf(file, "%s![%s](%s.svg)\n\n", has_title ? "" : "\n## Plots\n\n",
                           plots[i][1], plots[i][0]);
             has_title = true;

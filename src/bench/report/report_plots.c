@@ -14,7 +14,7 @@
 #include "bench/report/simulate.h"
 #include "bench/util/gnuplot.h"
 
-enum { COMMANDS_MAX = 1024 };
+enum { SETTINGS_MAX = 512 };
 
 /* A plot with one curve for each of the data blocks 0 to `last` of <name>.dat. */
 struct plot {
@@ -26,12 +26,10 @@ struct plot {
 
 static int draw(const struct gb_report *report, const struct plot *plot, struct goblin_error *error)
 {
-    char commands[COMMANDS_MAX];
-    (void)snprintf(commands, sizeof(commands),
-                   "%splot for [i=0:%zu] '%s.dat' index i using 1:2 with %s title "
-                   "columnheader(1)\n",
-                   plot->settings, plot->last, plot->name, plot->style);
-    return gb_gnuplot_draw(report->directory, plot->name, commands, error);
+    return gb_gnuplot_draw(report->directory, plot->name, error,
+                           "%splot for [i=0:%zu] '%s.dat' index i using 1:2 with %s title "
+                           "columnheader(1)\n",
+                           plot->settings, plot->last, plot->name, plot->style);
 }
 
 /* Draws the latency distributions. Each engine has two data blocks: the even one holds the times to
@@ -39,17 +37,15 @@ static int draw(const struct gb_report *report, const struct plot *plot, struct 
 static int draw_latencies(const struct gb_report *report, size_t engines,
                           struct goblin_error *error)
 {
-    char commands[COMMANDS_MAX];
-    (void)snprintf(commands, sizeof(commands),
-                   "set title 'Time to first byte (dashed) and to last byte'\n"
-                   "set logscale x\nset xlabel 'microseconds'\n"
-                   "set ylabel 'share of requests'\nset yrange [0:1]\n"
-                   "plot for [i=0:%zu:2] 'latency_cdf.dat' index i using 1:2 with lines "
-                   "linewidth 2 dashtype 2 linecolor i/2+1 title columnheader(1), "
-                   "for [i=1:%zu:2] 'latency_cdf.dat' index i using 1:2 with lines "
-                   "linewidth 2 linecolor i/2+1 title columnheader(1)\n",
-                   2 * engines - 1, 2 * engines - 1);
-    return gb_gnuplot_draw(report->directory, "latency_cdf", commands, error);
+    return gb_gnuplot_draw(report->directory, "latency_cdf", error,
+                           "set title 'Time to first byte (dashed) and to last byte'\n"
+                           "set logscale x\nset xlabel 'microseconds'\n"
+                           "set ylabel 'share of requests'\nset yrange [0:1]\n"
+                           "plot for [i=0:%zu:2] 'latency_cdf.dat' index i using 1:2 with lines "
+                           "linewidth 2 dashtype 2 linecolor i/2+1 title columnheader(1), "
+                           "for [i=1:%zu:2] 'latency_cdf.dat' index i using 1:2 with lines "
+                           "linewidth 2 linecolor i/2+1 title columnheader(1)\n",
+                           2 * engines - 1, 2 * engines - 1);
 }
 
 static int draw_reads(const struct gb_report *report, size_t engines, struct goblin_error *error)
@@ -100,7 +96,7 @@ static int plot_rss(const struct gb_report *report, struct goblin_error *error)
     if (result < 0 || blocks == 0) {
         return result;
     }
-    char settings[COMMANDS_MAX / 2];
+    char settings[SETTINGS_MAX];
     (void)snprintf(settings, sizeof(settings),
                    "set title 'Resident memory against the budget (%.0f MiB, dashed)'\n"
                    "set xlabel 'seconds'\nset ylabel 'MiB'\nset yrange [0:*]\n"

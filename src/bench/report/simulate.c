@@ -104,15 +104,14 @@ int gb_simulate_plot(const struct gb_simulation *simulation, const char *directo
     if (result < 0) {
         return result;
     }
-    char commands[512];
-    (void)snprintf(commands, sizeof(commands),
-                   "set title 'Idealised link: what arrives'\n"
-                   "set logscale xy\n"
-                   "set xlabel 'link rate, Mbit/s'\n"
-                   "set ylabel 'delivered, MiB/s'\n"
-                   "plot for [i=0:%zu] 'link.dat' index i using 1:2 with lines linewidth 2 "
-                   "title columnheader(1), 'link.dat' index %zu using 1:2 with lines dashtype 2 "
-                   "linecolor rgb '#888888' title 'the wire'\n",
-                   simulation->engine_count - 1, simulation->engine_count);
-    return gb_gnuplot_draw(directory, "link", commands, error);
+    return gb_gnuplot_draw(
+        directory, "link", error,
+        "set title 'Idealised link: what arrives'\n"
+        "set logscale xy\n"
+        "set xlabel 'link rate, Mbit/s'\n"
+        "set ylabel 'delivered, MiB/s'\n"
+        "plot for [i=0:%zu] 'link.dat' index i using 1:2 with lines linewidth 2 "
+        "title columnheader(1), 'link.dat' index %zu using 1:2 with lines dashtype 2 "
+        "linecolor rgb '#888888' title 'the wire'\n",
+        simulation->engine_count - 1, simulation->engine_count);
 }

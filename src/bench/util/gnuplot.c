@@ -3,9 +3,9 @@
 
 #include <errno.h>
 #include <limits.h>
-#include <stdbool.h>
-#include <stdio.h>
+#include <stdarg.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/explain.h"
 #include "bench/util/process.h"
@@ -17,7 +17,9 @@ static const char preamble[] = "set terminal svg size 900,540 font 'sans,13' bac
                                "set border 3\n"
                                "set tics nomirror\n";
 
-static int write_script(const char *directory, const char *name, const char *commands)
+__attribute__((format(printf, 3, 0))) static int write_script(const char *directory,
+                                                              const char *name, const char *format,
+                                                              va_list arguments)
 {
     char path[PATH_MAX];
     int len = snprintf(path, sizeof(path), "%s/%s.gp", directory, name);
@@ -29,7 +31,7 @@ static int write_script(const char *directory, const char *name, const char *com
         return -errno;
     }
     (void)fprintf(file, preamble, name);
-    (void)fputs(commands, file);
+    (void)vfprintf(file, format, arguments);
     bool is_bad = ferror(file) != 0;
     return fclose(file) != 0 || is_bad ? -EIO : 0;
 }
@@ -50,10 +52,13 @@ static int run_script(const char *directory, const char *name)
     return rc == 0 ? 1 : -EIO;
 }
 
-int gb_gnuplot_draw(const char *directory, const char *name, const char *commands,
-                    struct goblin_error *error)
+int gb_gnuplot_draw(const char *directory, const char *name, struct goblin_error *error,
+                    const char *format, ...)
 {
-    int result = write_script(directory, name, commands);
+    va_list arguments;
+    va_start(arguments, format);
+    int result = write_script(directory, name, format, arguments);
+    va_end(arguments);
     if (result == 0) {
         result = run_script(directory, name);
     }
@@ -61,4 +66,29 @@ int gb_gnuplot_draw(const char *directory, const char *name, const char *command
         gb_explain_set(error, "plot %s/%s: %s", directory, name, strerror(-result));
     }
     return result;
+}
+
+void gb_gnuplot_write_ccdf(FILE *file, const struct gb_histogram *times_ns)
+{
+    uint32_t cursor = 0;
+    double value = 0;
+    double share = 0;
+    while (gb_histogram_next(times_ns, &cursor, &value, &share)) {
+        (void)fprintf(file, "%.3f %.8f\n", value / 1e3, 1 - share);
+    }
+    (void)fprintf(file, "\n\n");
+}
+
+bool gb_gnuplot_is_drawn(const char *directory, const char *name)
+{
+    char path[PATH_MAX];
+    (void)snprintf(path, sizeof(path), "%s/%s.svg", directory, name);
+    return access(path, R_OK) == 0;
+}
+
+void gb_gnuplot_write_link(FILE *file, const char *directory, const char *name, const char *title)
+{
+    if (gb_gnuplot_is_drawn(directory, name)) {
+        (void)fprintf(file, "\n![%s](%s.svg)\n", title, name);
+    }
 }
