@@ -10,6 +10,7 @@
 #include "base/units.h"
 #include "bench/report/report_parts.h"
 #include "bench/util/gnuplot.h"
+#include "bench/util/markdown.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -244,10 +245,9 @@ static void markdown_introduction(FILE *file, const struct gb_churn_report *repo
 
 static void markdown_reads(FILE *file, const struct gb_churn_report *report)
 {
-    fprintf(file, "### Latency of reads from disk, µs\n\n"
-                  "| engine | phase | reads | from disk | p50 | p99 | p99.9 | max | "
-                  "p99 / idle | longest gap ms | CPU s |\n"
-                  "|---|---|---|---|---|---|---|---|---|---|---|\n");
+    gb_markdown_header(file, "### Latency of reads from disk, µs\n\n"
+                             "| engine | phase | reads | from disk | p50 | p99 | p99.9 | max | "
+                             "p99 / idle | longest gap ms | CPU s |");
     for (size_t i = 0; i < report->count; i++) {
         const struct gb_churn_result *result = &report->results[i];
         for (int phase = 0; phase < GB_CHURN_PHASES; phase++) {
@@ -268,11 +268,10 @@ static void markdown_reads(FILE *file, const struct gb_churn_report *report)
 
 static void markdown_writes(FILE *file, const struct gb_churn_report *report)
 {
-    fprintf(file,
-            "\n### Writes\n\n"
-            "| engine | target MiB/s | written MiB/s | refused | put p50 µs | p99 µs | longest "
-            "put ms | longest gap ms | fill s | ageing MiB/s | settling s |\n"
-            "|---|---|---|---|---|---|---|---|---|---|---|\n");
+    gb_markdown_header(
+        file, "\n### Writes\n\n"
+              "| engine | target MiB/s | written MiB/s | refused | put p50 µs | p99 µs | longest "
+              "put ms | longest gap ms | fill s | ageing MiB/s | settling s |");
     for (size_t i = 0; i < report->count; i++) {
         const struct gb_churn_result *result = &report->results[i];
         const struct gb_churn_outcome *outcome = result->outcome;
@@ -299,13 +298,13 @@ static void format_percent(char *text, size_t len, double deviation)
 
 static void markdown_amplification(FILE *file, const struct gb_churn_report *report)
 {
-    fprintf(file,
-            "\n### Write and space amplification\n\n"
-            "| engine | write amplification: process | engine | deviation | device%s | deviation | "
-            "peak disk MiB | of the size | space amplification: peak | settled | engine | "
-            "deviation of its files | peak RSS MiB |\n"
-            "|---|---|---|---|---|---|---|---|---|---|---|---|---|\n",
-            report->device_shared ? " (shared)" : "");
+    gb_markdown_header(
+        file,
+        "\n### Write and space amplification\n\n"
+        "| engine | write amplification: process | engine | deviation | device%s | deviation | "
+        "peak disk MiB | of the size | space amplification: peak | settled | engine | "
+        "deviation of its files | peak RSS MiB |",
+        report->device_shared ? " (shared)" : "");
     for (size_t i = 0; i < report->count; i++) {
         const struct gb_churn_result *result = &report->results[i];
         const struct gb_churn_outcome *outcome = result->outcome;

@@ -4,6 +4,7 @@
  */
 #include "base/macros.h"
 #include "bench/cluster/cluster.h"
+#include "bench/util/markdown.h"
 
 #define SATURATED 0.95 /* the fraction of the best throughput that counts as saturation */
 
@@ -139,11 +140,7 @@ static void print_measured(FILE *out, const struct table *table)
         fprintf(out, " %s, %s |", gb_cbench_topology_names[table->columns[i].topology],
                 gb_cbench_pressure_names[table->columns[i].pressure]);
     }
-    fprintf(out, "\n|---|");
-    for (size_t i = 0; i < table->column_count; i++) {
-        fprintf(out, "---|");
-    }
-    fputc('\n', out);
+    gb_markdown_end_header(out, 1 + table->column_count);
     for (size_t i = 0; i < LINE_COUNT; i++) {
         print_line(out, table, &lines[i]);
     }
@@ -168,8 +165,9 @@ static void print_steady(FILE *out, const struct gb_cbench_options *options,
             print_measured(out, &table);
         }
     }
-    fprintf(out, "| eBay's Goblin, as published: 5 nodes of 15 CPUs | cross-dc, extreme | "
-                 "cross-dc, low | same-dc, low |\n|---|---|---|---|\n");
+    gb_markdown_header(out,
+                       "| eBay's Goblin, as published: 5 nodes of 15 CPUs | cross-dc, extreme | "
+                       "cross-dc, low | same-dc, low |");
     for (size_t i = 0; i < LINE_COUNT; i++) {
         const char *const *cells = lines[i].published;
         if (cells[0] != NULL) {
@@ -181,11 +179,11 @@ static void print_steady(FILE *out, const struct gb_cbench_options *options,
 static void print_events(FILE *out, const struct gb_cbench_options *options,
                          const struct gb_cbench_rows *rows)
 {
-    fprintf(out,
-            "%u nodes; Goblin's have --memory %.0f MiB.\n\n"
-            "| event | system | topology | wait for a write, p50 ms | longest, ms | "
-            "peak RSS, MiB |\n|---|---|---|---|---|---|\n",
-            (unsigned)options->nodes, (double)options->memory_bytes / (1 << 20));
+    gb_markdown_header(out,
+                       "%u nodes; Goblin's have --memory %.0f MiB.\n\n"
+                       "| event | system | topology | wait for a write, p50 ms | longest, ms | "
+                       "peak RSS, MiB |",
+                       (unsigned)options->nodes, (double)options->memory_bytes / (1 << 20));
     for (size_t i = 0; i < rows->count; i++) {
         const struct gb_cbench_row *row = &rows->list[i];
         if (row->event != GB_CBENCH_NO_EVENT) {
@@ -200,12 +198,13 @@ static void print_events(FILE *out, const struct gb_cbench_options *options,
 static void print_watchers(FILE *out, const struct gb_cbench_options *options,
                            const struct gb_cbench_rows *rows)
 {
-    fprintf(out,
-            "Prefix watches, on Goblin only (etcd is not measured): %u nodes, %u writers.\n\n"
-            "| topology | watchers | other watches | writes/s | events/s | put to event, p50 ms | "
-            "p99 ms | leader CPU, us/write | client CPU, us/write | establish, ms | "
-            "RSS growth, MiB |\n|---|---|---|---|---|---|---|---|---|---|---|\n",
-            (unsigned)options->nodes, options->clients[0]);
+    gb_markdown_header(
+        out,
+        "Prefix watches, on Goblin only (etcd is not measured): %u nodes, %u writers.\n\n"
+        "| topology | watchers | other watches | writes/s | events/s | put to event, p50 ms | "
+        "p99 ms | leader CPU, us/write | client CPU, us/write | establish, ms | "
+        "RSS growth, MiB |",
+        (unsigned)options->nodes, options->clients[0]);
     for (size_t i = 0; i < rows->count; i++) {
         const struct gb_cbench_row *row = &rows->list[i];
         const struct gb_cbench_watches *watches = &row->watches;
@@ -223,13 +222,13 @@ static void print_watchers(FILE *out, const struct gb_cbench_options *options,
 static void print_overload(FILE *out, const struct gb_cbench_options *options,
                            const struct gb_cbench_rows *rows)
 {
-    fprintf(out,
-            "Overload: %u nodes, %u writers, %u range readers and %u prefix watchers.\n\n"
-            "| system | topology | elections | writes/s | p50 ms | p99 ms | failed writes | "
-            "range entries/s | failed pages | events/s | ended watches | peak RSS, MiB |\n"
-            "|---|---|---|---|---|---|---|---|---|---|---|---|\n",
-            (unsigned)options->nodes, options->clients[0], GB_CBENCH_RANGE_READERS,
-            GB_CBENCH_PREFIX_WATCHES);
+    gb_markdown_header(
+        out,
+        "Overload: %u nodes, %u writers, %u range readers and %u prefix watchers.\n\n"
+        "| system | topology | elections | writes/s | p50 ms | p99 ms | failed writes | "
+        "range entries/s | failed pages | events/s | ended watches | peak RSS, MiB |",
+        (unsigned)options->nodes, options->clients[0], GB_CBENCH_RANGE_READERS,
+        GB_CBENCH_PREFIX_WATCHES);
     for (size_t i = 0; i < rows->count; i++) {
         const struct gb_cbench_row *row = &rows->list[i];
         const struct gb_cbench_overload *figures = &row->overload;

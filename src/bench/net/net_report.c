@@ -8,6 +8,7 @@
 #include "base/units.h"
 #include "bench/report/report_parts.h"
 #include "bench/util/gnuplot.h"
+#include "bench/util/markdown.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -169,10 +170,9 @@ int gb_net_report_json(const struct gb_net *net, const char *path, struct goblin
 
 static void markdown_throughput(FILE *file, const struct gb_net *net, const char *name)
 {
-    fputs("| work | peer | per second | range over rounds | MiB/s | Goblin / peer | "
-          "server CPU µs each | server CPU % | client CPU % | RSS MiB |\n"
-          "|---|---|---|---|---|---|---|---|---|---|\n",
-          file);
+    gb_markdown_header(file,
+                       "| work | peer | per second | range over rounds | MiB/s | Goblin / peer | "
+                       "server CPU µs each | server CPU %% | client CPU %% | RSS MiB |");
     for (size_t i = 0; i < net->row_count; i++) {
         const struct gb_net_row *row = net->rows[i];
         char ratio[32] = "";
@@ -192,10 +192,10 @@ static void markdown_throughput(FILE *file, const struct gb_net *net, const char
 
 static void markdown_latency(FILE *file, const struct gb_net *net, const char *name)
 {
-    fprintf(file, "\nMicroseconds from when a request was due:\n\n"
-                  "| work | peer | first byte: mean | p50 | p99 | get: p50 | p99 | p99.9 | max | "
-                  "set: p50 | p99 | p99.9 | max | from sending: p99 |\n"
-                  "|---|---|---|---|---|---|---|---|---|---|---|---|---|---|\n");
+    gb_markdown_header(
+        file, "\nMicroseconds from when a request was due:\n\n"
+              "| work | peer | first byte: mean | p50 | p99 | get: p50 | p99 | p99.9 | max | "
+              "set: p50 | p99 | p99.9 | max | from sending: p99 |");
     for (size_t i = 0; i < net->row_count; i++) {
         const struct gb_net_row *row = net->rows[i];
         const struct gb_net_tally *counters = &row->tally;
@@ -215,10 +215,10 @@ static void markdown_latency(FILE *file, const struct gb_net *net, const char *n
 
 static void markdown_counts(FILE *file, const struct gb_net *net, const char *name)
 {
-    fprintf(file, "\n| work | peer | keys requested | hits | misses | sets | stored | set again | "
-                  "refused | "
-                  "errors | wrong | unanswered | broken | late | lost | RAM per object |\n"
-                  "|---|---|---|---|---|---|---|---|---|---|---|---|---|---|---|---|\n");
+    gb_markdown_header(
+        file, "\n| work | peer | keys requested | hits | misses | sets | stored | set again | "
+              "refused | "
+              "errors | wrong | unanswered | broken | late | lost | RAM per object |");
     for (size_t i = 0; i < net->row_count; i++) {
         const struct gb_net_row *row = net->rows[i];
         const struct gb_net_tally *counters = &row->tally;
@@ -248,9 +248,9 @@ static void markdown_counts(FILE *file, const struct gb_net *net, const char *na
 
 static void markdown_bytes(FILE *file, const struct gb_net *net, const char *name)
 {
-    fputs("\n| work | peer | MiB received | from the origin | read from disk | written to disk |\n"
-          "|---|---|---|---|---|---|\n",
-          file);
+    gb_markdown_header(
+        file,
+        "\n| work | peer | MiB received | from the origin | read from disk | written to disk |");
     for (size_t i = 0; i < net->row_count; i++) {
         const struct gb_net_row *row = net->rows[i];
         char origin[32] = "";

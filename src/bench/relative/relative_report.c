@@ -4,6 +4,7 @@
 #include "base/explain.h"
 #include "bench/report/report_parts.h"
 #include "bench/util/gnuplot.h"
+#include "bench/util/markdown.h"
 #include "bench/util/scratch.h"
 
 #include <errno.h>
@@ -114,11 +115,7 @@ void gb_relative_print_markdown(const struct gb_relative_table *table, FILE *out
             for (size_t column = 0; column < table->column_count; column++) {
                 fprintf(out, " %s |", table->columns[column].label);
             }
-            fprintf(out, "\n|---|---|");
-            for (size_t column = 0; column < table->column_count; column++) {
-                fprintf(out, "---|");
-            }
-            fprintf(out, "\n");
+            gb_markdown_end_header(out, 2 + table->column_count);
         }
         fprintf(out, "| %s | %.0f |", table->lines[line].step,
                 table->cells[line][table->base].median);

@@ -8,6 +8,7 @@
 #include "base/units.h"
 #include "bench/report/report_parts.h"
 #include "bench/util/gnuplot.h"
+#include "bench/util/markdown.h"
 
 static double mib(uint64_t bytes)
 {
@@ -60,11 +61,11 @@ static const struct gb_engine_result *find_reference_engine(const struct gb_repo
 static void write_throughput(FILE *file, const struct gb_report *report)
 {
     const struct gb_engine_result *reference = find_reference_engine(report);
-    (void)fprintf(file,
-                  "\n## Loading and replay\n\n"
-                  "| engine | populate MiB/s | seconds | of which flushing | replay MiB/s | "
-                  "seconds | second half | against %s |\n|---|---|---|---|---|---|---|---|\n",
-                  reference->name);
+    gb_markdown_header(file,
+                       "\n## Loading and replay\n\n"
+                       "| engine | populate MiB/s | seconds | of which flushing | replay MiB/s | "
+                       "seconds | second half | against %s |",
+                       reference->name);
     double base = gb_report_mib_s(reference->replay_bytes, reference->replay_seconds);
     for (size_t i = 0; i < report->engine_count; i++) {
         const struct gb_engine_result *engine = &report->engines[i];
@@ -79,10 +80,10 @@ static void write_throughput(FILE *file, const struct gb_report *report)
 
 static void write_latencies(FILE *file, const struct gb_report *report)
 {
-    (void)fprintf(file, "\n## Time to first and to last byte, µs\n\n"
-                        "| engine | first: mean | p50 | p99 | last: mean | p50 | p99 | p99.9 | "
-                        "from disk, first: mean | last: mean | p50 | p99 | share from disk |\n"
-                        "|---|---|---|---|---|---|---|---|---|---|---|---|---|\n");
+    gb_markdown_header(file,
+                       "\n## Time to first and to last byte, µs\n\n"
+                       "| engine | first: mean | p50 | p99 | last: mean | p50 | p99 | p99.9 | "
+                       "from disk, first: mean | last: mean | p50 | p99 | share from disk |");
     for (size_t i = 0; i < report->engine_count; i++) {
         const struct gb_engine_result *engine = &report->engines[i];
         double share = engine->requests > 0
@@ -100,10 +101,10 @@ static void write_latencies(FILE *file, const struct gb_report *report)
 
 static void write_resources(FILE *file, const struct gb_report *report)
 {
-    (void)fprintf(file, "\n## Memory and device\n\n"
-                        "| engine | budget MiB | peak RSS MiB | device reads | read MiB | written "
-                        "MiB | written / user bytes | misses | wrong bytes |\n"
-                        "|---|---|---|---|---|---|---|---|---|\n");
+    gb_markdown_header(file,
+                       "\n## Memory and device\n\n"
+                       "| engine | budget MiB | peak RSS MiB | device reads | read MiB | written "
+                       "MiB | written / user bytes | misses | wrong bytes |");
     for (size_t i = 0; i < report->engine_count; i++) {
         const struct gb_engine_result *engine = &report->engines[i];
         char reads[GB_UNITS_TEXT];
@@ -126,12 +127,12 @@ static void write_link(FILE *file, const struct gb_report *report)
     if (first->rate_bps == 0) {
         return;
     }
-    (void)fprintf(file,
-                  "\n## Behind an idealised link of %s (limit %.2f MiB/s)\n\n"
-                  "| engine | storage s | wire s | overlap s | total s | MiB/s | of the "
-                  "limit |\n|---|---|---|---|---|---|---|\n",
-                  gb_units_format_rate(rate, sizeof(rate), first->rate_bps),
-                  gb_link_wire_mib_s(first));
+    gb_markdown_header(file,
+                       "\n## Behind an idealised link of %s (limit %.2f MiB/s)\n\n"
+                       "| engine | storage s | wire s | overlap s | total s | MiB/s | of the "
+                       "limit |",
+                       gb_units_format_rate(rate, sizeof(rate), first->rate_bps),
+                       gb_link_wire_mib_s(first));
     for (size_t i = 0; i < report->engine_count; i++) {
         const struct gb_link *link = &report->engines[i].link;
         (void)fprintf(file, "| %s | %.3f | %.3f | %.3f | %.3f | %.2f | %.2f %% |\n",
@@ -152,7 +153,7 @@ static void write_row(FILE *file, const char *label, double value, const char *u
 
 static void write_baselines(FILE *file, const struct gb_baselines *baselines)
 {
-    (void)fprintf(file, "\n## Baselines\n\n| baseline | figure |\n|---|---|\n");
+    gb_markdown_header(file, "\n## Baselines\n\n| baseline | figure |");
     write_row(file, "the harness alone, populating", baselines->null_populate_mib_s, "MiB/s");
     write_row(file, "the harness alone, per request", baselines->null_request_us, "µs");
     write_row(file, "fio, direct sequential writes", baselines->fio_write_mib_s, "MiB/s");

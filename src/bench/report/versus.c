@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/macros.h"
+#include "bench/util/markdown.h"
 
 #include <string.h>
 
@@ -108,14 +109,16 @@ static bool next_comparison(const struct gb_versus *versus, size_t *cursor, stru
 
 void gb_versus_print(const struct gb_versus *versus, FILE *out)
 {
-    const char *heading = "\n## Against the best RocksDB configuration of this run\n\n"
-                          "Above 1, Goblin did better.\n\n"
-                          "| measure | engine | result | best RocksDB | result | ratio |\n"
-                          "|---|---|---|---|---|---|\n";
     struct comparison row;
-    for (size_t cursor = 0; next_comparison(versus, &cursor, &row); heading = "") {
-        (void)fprintf(out, "%s| %s | %s | %.2f | %s | %.2f | %.2f × |\n", heading, row.measure,
-                      row.engine, row.value, row.rocksdb, row.rocksdb_value, row.ratio);
+    for (size_t cursor = 0, rows = 0; next_comparison(versus, &cursor, &row); rows++) {
+        if (rows == 0) {
+            gb_markdown_header(out,
+                               "\n## Against the best RocksDB configuration of this run\n\n"
+                               "Above 1, Goblin did better.\n\n"
+                               "| measure | engine | result | best RocksDB | result | ratio |");
+        }
+        (void)fprintf(out, "| %s | %s | %.2f | %s | %.2f | %.2f × |\n", row.measure, row.engine,
+                      row.value, row.rocksdb, row.rocksdb_value, row.ratio);
     }
 }
 
