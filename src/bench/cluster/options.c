@@ -84,11 +84,7 @@ static int parse_clients(void *target, const char *text, struct goblin_error *er
     return 0;
 }
 
-#define LIST(name_, parse_, help_)                                                                 \
-    {                                                                                              \
-        .name = (name_), .kind = GB_OPTION_CUSTOM, .value = "A,B,...", .take = (parse_),           \
-        .help = (help_)                                                                            \
-    }
+#define LIST(name, parse, help) GB_FLAG_CUSTOM(name, parse, "A,B,...", help)
 
 static const struct gb_option flags[] = {
     GB_OPTION_ROW(NAME, "dir", gb_cbench_options, dir, "SCRATCH",

@@ -164,30 +164,18 @@ static int parse_rocksdb_lib(void *target, const char *text, struct goblin_error
     GB_OPTION_LIMITED(kind, name, gb_kv_options, field, min, max, value, help)
 
 static const struct gb_option kv_flags[] = {
-    ROW(NAME, "dir", dir, "SCRATCH", "scratch location; a temporary directory is created in it"),
+    GB_FLAG_DIR(gb_kv_options),
     ROW(NAME, "json", json, "FILE", "write the results as JSON, for goblin-bench relative"),
-    {.name = "engines",
-     .kind = GB_OPTION_CUSTOM,
-     .value = "A,B,...",
-     .take = parse_engines,
-     .help = "engines to measure (default: goblin,rocksdb)"},
-    {.name = "workload",
-     .kind = GB_OPTION_CUSTOM,
-     .value = "A,B,...",
-     .take = parse_workloads,
-     .help = "any of byrx, iobuf and iodir (default: all)"},
-    {.name = "steps",
-     .kind = GB_OPTION_CUSTOM,
-     .value = "A,B,...",
-     .take = parse_steps,
-     .help =
-         "steps, in order (default: fillseq,overwritesome,revrangeww,fwdrangeww,readww,overwrite)"},
-    {.name = "rocksdb-lib",
-     .kind = GB_OPTION_CUSTOM,
-     .value = "[LABEL=]PATH",
-     .take = parse_rocksdb_lib,
-     .help = "RocksDB library; repeat to compare builds (default: librocksdb.so.7.8, then "
-             "librocksdb.so)"},
+    GB_FLAG_CUSTOM("engines", parse_engines, "A,B,...",
+                   "engines to measure (default: goblin,rocksdb)"),
+    GB_FLAG_CUSTOM("workload", parse_workloads, "A,B,...",
+                   "any of byrx, iobuf and iodir (default: all)"),
+    GB_FLAG_CUSTOM(
+        "steps", parse_steps, "A,B,...",
+        "steps, in order (default: fillseq,overwritesome,revrangeww,fwdrangeww,readww,overwrite)"),
+    GB_FLAG_CUSTOM("rocksdb-lib", parse_rocksdb_lib, "[LABEL=]PATH",
+                   "RocksDB library; repeat to compare builds (default: librocksdb.so.7.8, then "
+                   "librocksdb.so)"),
     ROW(NAME, "rocksdb-options", rocksdb_options, "TEXT",
         "RocksDB options for rocksdb-tuned, as \"name=value;...\""),
     ROW(NAME, "leveldb-lib", leveldb_lib.path, "PATH",
@@ -235,8 +223,8 @@ static const struct gb_option kv_flags[] = {
             "LSM background jobs (default: 3)"),
     LIMITED(REAL, "bloom-bits", bloom_bits, 1, 100, "X",
             "LSM Bloom filter bits per key (default: 10)"),
-    ROW(COUNT, "seed", seed, "N", "random seed (default: 1)"),
-    ROW(FLAG, "keep", keep, NULL, "keep the scratch directory"),
+    GB_FLAG_SEED(gb_kv_options, seed),
+    GB_FLAG_KEEP(gb_kv_options),
     {.name = NULL},
 };
 
@@ -265,7 +253,7 @@ static int check_options(const struct gb_kv_options *options, struct goblin_erro
 {
     const char *text = NULL;
     if (!options->dir) {
-        text = "--dir is missing: name a directory on the drive to measure";
+        text = GB_FLAG_DIR_MISSING;
     } else if (options->steps[0]->kind != GB_KV_FILL) {
         text = "--steps: the first one must fill the engines: fillseq or fillrandom";
     } else if (options->threads > options->keys) {

@@ -10,6 +10,31 @@
 
 #include "base/options.h"
 
+/* Defines a flag whose value is parsed and stored by the function `parse_`. */
+#define GB_FLAG_CUSTOM(name_, parse_, value_, help_)                                               \
+    {                                                                                              \
+        .name = (name_), .kind = GB_OPTION_CUSTOM, .value = (value_), .take = (parse_),            \
+        .help = (help_)                                                                            \
+    }
+
+/* Flags that several commands share. Each writes a member of struct `type_`. */
+#define GB_FLAG_DIR(type_)                                                                         \
+    GB_OPTION_ROW(NAME, "dir", type_, dir, "SCRATCH",                                              \
+                  "scratch location; a temporary directory is created in it")
+#define GB_FLAG_KEEP(type_)                                                                        \
+    GB_OPTION_ROW(FLAG, "keep", type_, keep, NULL, "keep the scratch directory")
+#define GB_FLAG_SEED(type_, field_)                                                                \
+    GB_OPTION_ROW(COUNT, "seed", type_, field_, "N", "random seed (default: 1)")
+#define GB_FLAG_ROCKSDB_LIB(type_)                                                                 \
+    GB_OPTION_ROW(NAME, "rocksdb-lib", type_, rocksdb_lib, "PATH",                                 \
+                  "RocksDB library (default: librocksdb.so.7.8, then librocksdb.so)")
+#define GB_FLAG_ROCKSDB_OPTIONS(type_)                                                             \
+    GB_OPTION_ROW(NAME, "rocksdb-options", type_, rocksdb_options, "TEXT",                         \
+                  "RocksDB options for the tuned engines, as \"name=value;...\"")
+
+#define GB_FLAG_DIR_MISSING "--dir is missing: name a directory on the drive to measure"
+#define GB_FLAG_OUT_MISSING "--out is missing: name a directory for the results"
+
 /* Parses argv[1...] into `target`. `flags` ends with a NULL name. Positional arguments are
  * rejected. Returns 0, 1 for --help (without printing the help), or -EINVAL; `error` then names the
  * flag, its limit and the remedy. */
