@@ -209,6 +209,7 @@ static int control_barrier(void *engine, struct goblin_error *error)
     int rc = posix_fallocate(control->fd, 0, (off_t)control->file_bytes);
     rc = rc > 0 ? -rc : 0;
     uint64_t offset = 0;
+    uint64_t written = 0;
     unsigned in_flight = 0;
     while (rc == 0 && (offset < control->file_bytes || in_flight > 0)) {
         /* The first writes take the unused buffers in order. Later ones reuse the buffer of a write
@@ -217,6 +218,7 @@ static int control_barrier(void *engine, struct goblin_error *error)
         if (in_flight == WRITE_DEPTH || offset >= control->file_bytes) {
             unsigned len = 0;
             rc = control_wait_completion(control, &buffer, &len);
+            written += len;
             in_flight--;
         }
         if (rc == 0 && offset < control->file_bytes) {
@@ -224,6 +226,9 @@ static int control_barrier(void *engine, struct goblin_error *error)
             offset += WRITE_BYTES;
             in_flight++;
         }
+    }
+    if (rc == 0 && written != control->file_bytes) {
+        return gb_explain_fail(error, -EIO, "control: a write was incomplete");
     }
     if (rc == 0 && fdatasync(control->fd) < 0) {
         rc = -errno;
