@@ -308,6 +308,8 @@ static int rocksdb_get(void *engine, const struct gb_engine_get *get)
         return gb_rocksdb_db_report(&rocksdb->base, text);
     }
     if (!slice) {
+        /* A miss can read from the device too, which must not be charged to the next hit. */
+        rocksdb->read_bytes = rocksdb_thread_read_bytes(rocksdb);
         return GB_ENGINE_MISS;
     }
     size_t len = 0;
