@@ -298,6 +298,8 @@ static int reap_dead_worker(struct gb_worker *worker, struct goblin_error *error
     int status = 0;
     waitpid(worker->pid, &status, 0);
     worker->pid = 0;
+    close(worker->fd);
+    worker->fd = -1;
     if (WIFSIGNALED(status)) {
         gb_explain_set(
             error, "%s: its process was ended by signal %d%s", worker->ops->name, WTERMSIG(status),
