@@ -298,13 +298,13 @@ static int kv_scan(void *arg, const struct gb_kv_range *range, gb_kv_entry_fn en
     struct lmdb_value value;
     int found = 0;
     int code = calls->txn_renew(session->txn);
-    if (code == 0) {
-        code = calls->cursor_renew(session->txn, session->cursor);
-    }
     if (code != 0) {
         return report_error(session->lmdb, "range", code);
     }
-    code = seek_range_start(session, range, &key, &value);
+    code = calls->cursor_renew(session->txn, session->cursor);
+    if (code == 0) {
+        code = seek_range_start(session, range, &key, &value);
+    }
     while (code == 0) {
         entry(entry_arg, (struct gb_kv_bytes){key.data, key.len},
               (struct gb_kv_bytes){value.data, value.len});
