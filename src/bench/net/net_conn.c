@@ -516,9 +516,7 @@ static void count_request(struct gb_net_thread *thread, const struct gb_net_requ
     struct gb_net_tally *counters = thread->counters;
     uint64_t bytes = request_bytes(thread, request);
     counters->requests++;
-    counters->wrong += request->is_wrong;
     counters->refused += status == GB_NET_REFUSED;
-    counters->errors += status == GB_NET_ERROR;
     if (request->is_refill) {
         counters->refilled += status == GB_NET_DONE;
         return;
@@ -543,6 +541,9 @@ static void on_reply(struct gb_net_conn *conn, struct gb_net_request *request,
 {
     struct gb_net_thread *thread = conn->thread;
     end_value(conn, request);
+    /* Wrong values and errors invalidate the result, so they count during the warm-up too. */
+    thread->counters->wrong += request->is_wrong;
+    thread->counters->errors += status == GB_NET_ERROR;
     if (now_ns >= thread->count_from_ns) {
         count_request(thread, request, status);
         if (status == GB_NET_DONE) {
