@@ -107,7 +107,6 @@ void gb_net_conn_close(struct gb_net_conn *conn)
 int gb_net_conn_reconnect(struct gb_net_conn *conn)
 {
     struct gb_net_thread *thread = conn->thread;
-    thread->counters->unanswered += conn->in_flight;
     thread->in_flight -= conn->in_flight;
     conn->head = 0;
     conn->in_flight = 0;

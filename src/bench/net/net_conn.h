@@ -130,7 +130,7 @@ int gb_net_conn_flush(struct gb_net_conn *conn);
  * or a negative errno if the connection is no longer usable. */
 int gb_net_conn_receive(struct gb_net_conn *conn);
 
-/* Counts the requests in flight as unanswered, closes the socket and connects again. */
+/* Drops the requests in flight, closes the socket and connects again. */
 int gb_net_conn_reconnect(struct gb_net_conn *conn);
 
 /* Returns the object requested at `position`. */

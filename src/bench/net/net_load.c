@@ -96,7 +96,11 @@ static bool should_stop_sending(const struct gb_net_thread *thread, uint64_t now
 /* Replaces a failed connection. If reconnecting fails too, the error ends the run. */
 static int replace_connection(struct gb_net_conn *conn)
 {
-    conn->thread->counters->broken += conn->in_flight > 0;
+    struct gb_net_thread *thread = conn->thread;
+    if (gb_clock_ns() >= thread->count_from_ns) {
+        thread->counters->broken += conn->in_flight > 0;
+        thread->counters->unanswered += conn->in_flight;
+    }
     return gb_net_conn_reconnect(conn);
 }
 
@@ -161,7 +165,7 @@ static int send_due_requests(struct gb_net_thread *thread, uint64_t now_ns)
             return rc;
         }
         thread->pace.taken += thread->load->threads;
-        thread->counters->late += due_ns <= thread->full_ns;
+        thread->counters->late += now_ns >= thread->count_from_ns && due_ns <= thread->full_ns;
         if (gb_net_conn_flush(conn) < 0) {
             rc = replace_connection(conn);
             if (rc < 0) {

@@ -88,7 +88,7 @@ struct gb_net_load {
 };
 
 /* The counters and latency histograms ("tally") of one or more runs; about 230 KiB. Latencies are
- * in nanoseconds since the request was due. `errors` and `wrong` include the warm-up. */
+ * in nanoseconds since the request was due. Only `errors` and `wrong` include the warm-up. */
 struct gb_net_tally {
     uint64_t requests; /* requests with a complete reply */
     uint64_t asked;    /* keys requested by gets */
