@@ -57,6 +57,17 @@ bool gb_kv_row_is_void(const struct gb_kv_row *row)
 
 /* ---- setup ---------------------------------------------------------------------------------- */
 
+/* Returns the number of keys that an engine may hold after all steps. */
+static uint64_t max_keys(const struct gb_kv_options *options)
+{
+    for (size_t i = 0; i < options->step_count; i++) {
+        if (options->steps[i]->mix.insert > 0) {
+            return options->keys * CAPACITY_FACTOR;
+        }
+    }
+    return options->keys;
+}
+
 static int add_column(struct kv *kv, const struct gb_kv_ops *ops,
                       const struct gb_kv_library *library, struct goblin_error *error)
 {
@@ -111,7 +122,7 @@ static int add_columns(struct kv *kv, struct goblin_error *error)
 static int prepare(struct kv *kv, struct goblin_error *error)
 {
     const struct gb_kv_options *options = &kv->options;
-    uint64_t live = options->keys * (options->key_bytes + options->value_bytes);
+    uint64_t live = max_keys(options) * (options->key_bytes + options->value_bytes);
     int rc = gb_scratch_make(options->dir, error);
     rc = rc < 0 ? rc
                 : gb_scratch_check(options->dir, live * DISK_FACTOR * options->engine_count, error);
@@ -149,7 +160,7 @@ static struct gb_kv_config make_config(const struct kv *kv, const struct column 
             workload == GB_KV_IODIR || (workload == GB_KV_BYRX && column->ops == &gb_kv_goblin),
         .compress = workload != GB_KV_BYRX,
         .memory_bytes = gb_kv_options_memory(options, workload),
-        .keys_most = options->keys,
+        .keys_most = max_keys(options),
         .key_bytes = options->key_bytes,
         .value_bytes = options->value_bytes,
         .threads = (unsigned)options->threads,
