@@ -91,6 +91,12 @@ static int add_column(struct kv *kv, const struct gb_kv_ops *ops,
     return 0;
 }
 
+/* Returns the number of builds of an engine that --rocksdb-lib names. */
+static size_t count_given_builds(const struct gb_kv_options *options, const struct gb_kv_ops *ops)
+{
+    return ops == &gb_kv_rocksdb || ops == &gb_kv_rocksdb_tuned ? options->rocksdb_lib_count : 0;
+}
+
 /* Adds a column for each selected engine, and for RocksDB one per build given with
  * --rocksdb-lib. */
 static int add_columns(struct kv *kv, struct goblin_error *error)
@@ -105,8 +111,7 @@ static int add_columns(struct kv *kv, struct goblin_error *error)
             library = &options->leveldb_lib;
         } else if (ops == &gb_kv_lmdb) {
             library = &options->lmdb_lib;
-        } else if ((ops == &gb_kv_rocksdb || ops == &gb_kv_rocksdb_tuned) &&
-                   options->rocksdb_lib_count > 0) {
+        } else if (count_given_builds(options, ops) > 0) {
             library = options->rocksdb_libs;
             builds = options->rocksdb_lib_count;
         }
@@ -123,9 +128,12 @@ static int prepare(struct kv *kv, struct goblin_error *error)
 {
     const struct gb_kv_options *options = &kv->options;
     uint64_t live = max_keys(options) * (options->key_bytes + options->value_bytes);
+    uint64_t columns = 0;
+    for (size_t i = 0; i < options->engine_count; i++) {
+        columns += gb_max(count_given_builds(options, options->engines[i]), 1);
+    }
     int rc = gb_scratch_make(options->dir, error);
-    rc = rc < 0 ? rc
-                : gb_scratch_check(options->dir, live * DISK_FACTOR * options->engine_count, error);
+    rc = rc < 0 ? rc : gb_scratch_check(options->dir, live * DISK_FACTOR * columns, error);
     if (rc < 0) {
         return rc;
     }
