@@ -23,13 +23,14 @@ static void format_cell(const struct gb_relative_table *table, size_t line, size
         snprintf(text, CELL_MAX, "-");
         return;
     }
-    int len = snprintf(text, CELL_MAX, "%.2f", ratio.median);
+    snprintf(text, CELL_MAX, "%.2f", ratio.median);
     if (table->cells[line][column].count > 1) {
-        len +=
-            snprintf(text + len, CELL_MAX - (size_t)len, " (%.2f..%.2f)", ratio.least, ratio.most);
+        size_t len = strlen(text);
+        snprintf(text + len, CELL_MAX - len, " (%.2f..%.2f)", ratio.least, ratio.most);
     }
     if (ratio.regressed) {
-        snprintf(text + len, CELL_MAX - (size_t)len, "%s", ratio.unclear ? " !?" : " !");
+        size_t len = strlen(text);
+        snprintf(text + len, CELL_MAX - len, "%s", ratio.unclear ? " !?" : " !");
     }
 }
 
