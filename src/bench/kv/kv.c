@@ -57,17 +57,6 @@ bool gb_kv_row_is_void(const struct gb_kv_row *row)
 
 /* ---- setup ---------------------------------------------------------------------------------- */
 
-/* Returns the number of keys that an engine may hold after all steps. */
-static uint64_t max_keys(const struct gb_kv_options *options)
-{
-    for (size_t i = 0; i < options->step_count; i++) {
-        if (options->steps[i]->mix.insert > 0) {
-            return options->keys * CAPACITY_FACTOR;
-        }
-    }
-    return options->keys;
-}
-
 static int add_column(struct kv *kv, const struct gb_kv_ops *ops,
                       const struct gb_kv_library *library, struct goblin_error *error)
 {
@@ -127,7 +116,7 @@ static int add_columns(struct kv *kv, struct goblin_error *error)
 static int prepare(struct kv *kv, struct goblin_error *error)
 {
     const struct gb_kv_options *options = &kv->options;
-    uint64_t live = max_keys(options) * (options->key_bytes + options->value_bytes);
+    uint64_t live = options->keys * (options->key_bytes + options->value_bytes);
     uint64_t columns = 0;
     for (size_t i = 0; i < options->engine_count; i++) {
         columns += gb_max(count_given_builds(options, options->engines[i]), 1);
@@ -168,7 +157,7 @@ static struct gb_kv_config make_config(const struct kv *kv, const struct column 
             workload == GB_KV_IODIR || (workload == GB_KV_BYRX && column->ops == &gb_kv_goblin),
         .compress = workload != GB_KV_BYRX,
         .memory_bytes = gb_kv_options_memory(options, workload),
-        .keys_most = max_keys(options),
+        .keys_most = options->keys,
         .key_bytes = options->key_bytes,
         .value_bytes = options->value_bytes,
         .threads = (unsigned)options->threads,
