@@ -2,9 +2,9 @@
 
 GOBLIN_SEED picks each client's requests, GOBLIN_ROUNDS how many rounds they make. In a round all
 clients begin on the same few paths, so that they meet in the same fetches. Only the paths below
-/flaky/ may fail, and a response from pages may be cut once its object has changed. The test runs
-without pages, where that excuse does not hold, and with them. Whatever arrives whole must be a
-response that the origin could have given to that request.
+/flaky/ may fail, and a response from pages may be cut once its object has changed. The argument
+is the page size; with 0 there are no pages, and that excuse does not hold. Whatever arrives whole
+must be a response that the origin could have given to that request.
 """
 import collections
 import gzip
@@ -52,11 +52,12 @@ class Connection:
     def take(self, size, pause_s=0.0):
         parts = []
         while size > 0:
-            parts.append(self.file.read(min(size, 100_000)))
+            parts.append(self.file.read(min(size, 100_000) if pause_s else size))
             if not parts[-1]:
                 raise Cut
             size -= len(parts[-1])
-            time.sleep(pause_s)
+            if pause_s:
+                time.sleep(pause_s)
         return b"".join(parts)
 
     def line(self):
@@ -80,9 +81,11 @@ class Connection:
         if method == "HEAD" or status in (204, 304):
             pass
         elif "transfer-encoding" in headers:
+            chunks = []
             while size := int(self.line(), 16):
-                body += self.take(size + 2, pause_s)[:-2]
+                chunks.append(memoryview(self.take(size + 2, pause_s))[:-2])
             self.line()
+            body = b"".join(chunks)
         else:
             body = self.take(int(headers["content-length"]), pause_s)
         return Response(status, headers, body)
@@ -286,4 +289,4 @@ def main(page):
     return server.returncode
 
 
-sys.exit(main("0") or main("128K"))
+sys.exit(main(sys.argv[1]))

@@ -1,5 +1,6 @@
 """The origin of traffic.py. Each body follows from its path, version, user and language."""
 import collections
+import functools
 import gzip
 import itertools
 import random
@@ -65,11 +66,12 @@ def etag_of(page):
     return f'"{signature_of(page._replace(user="") if kind_of(page.path) == "member" else page)}"'
 
 
+@functools.lru_cache(maxsize=256)
 def body_of(page):
     signature = signature_of(page).encode()
     size = SIZES[int(page.path.split("/")[2]) % len(SIZES)]
     start = zlib.crc32(signature) % (len(POOL) - size)
-    return (signature + POOL[start:start + size])[:size]
+    return signature[:size] + memoryview(POOL)[start:start + max(0, size - len(signature))]
 
 
 class SigningOrigin(Origin):
@@ -156,7 +158,7 @@ class SigningOrigin(Origin):
         elif kind_of(path) != "heuristic" and etag in (headers["If-None-Match"] or ""):
             request.head(304, None, *lines)
         else:
-            self.send(request, body_of(page), lines, headers["If-Range"] in (None, *[etag] * (kind_of(path) != "heuristic")))
+            self.send(request, memoryview(body_of(page)), lines, headers["If-Range"] in (None, *[etag] * (kind_of(path) != "heuristic")))
 
     def send(self, request, body, lines, may_cut):
         status, kind = 200, kind_of(request.target)
