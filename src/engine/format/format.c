@@ -4,7 +4,6 @@
  */
 #include "engine/format/format.h"
 
-#define XXH_INLINE_ALL
 #include <xxhash.h>
 
 #include <goblin/error.h>
@@ -99,11 +98,8 @@ int gb_format_seal_check(const unsigned char *block, const char *magic, uint64_t
 bool gb_format_seal_is_zero(const unsigned char *block, uint32_t from)
 {
     GB_DEV_ASSERT(from <= GB_SEAL_SUM_AT);
-    unsigned char any = 0;
-    for (uint32_t i = from; i < GB_SEAL_SUM_AT; i++) {
-        any |= block[i];
-    }
-    return any == 0;
+    static const unsigned char zeros[GB_BLOCK];
+    return memcmp(block + from, zeros, GB_SEAL_SUM_AT - from) == 0;
 }
 
 uint64_t gb_format_seal_hash(const void *bytes, size_t len, uint64_t seed)
