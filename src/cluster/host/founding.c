@@ -141,9 +141,9 @@ int gb_founding_on_dial_result(struct gb_founding *founding, uint64_t id,
     return 0;
 }
 
-/* Returns whether a roster shows that node `id`, its receiver, was removed. The roster's `hint` is
- * nonzero if the receiver is not a member now, and an entry's `since` is nonzero if that id was
- * removed at some time. */
+/* Returns whether a roster shows that node `id`, its receiver, was removed. In a roster message,
+ * the general-purpose field `hint` is nonzero if the receiver is not a member now. An entry's
+ * `removed_index` is nonzero if that id was removed at some time. */
 static bool reports_removal(const struct gb_message *roster, uint64_t id)
 {
     bool removed = roster->hint != 0;

@@ -154,9 +154,9 @@ void gb_route_expire(struct gb_node *node, int64_t now_ms)
 }
 
 /* A call has been written if the committed entry at its index has its term (Log Matching Property;
- * Raft paper, section 5.3). It will never be written if that entry, or an earlier committed one,
- * has a later term; it can then be retried. A damaged node applies nothing, so it responds at the
- * commit. */
+ * Raft paper, section 5.3). It will never be written if that entry has any other term, or if an
+ * earlier committed entry has a later term; it can then be retried. A damaged node applies nothing,
+ * so it responds at the commit. */
 void gb_route_complete_writes(struct gb_node *node)
 {
     uint64_t final_index = node->damaged ? node->commit : node->applied.index;

@@ -32,8 +32,10 @@ static int rewrite_if_changed(void *arg, const struct gb_entry *entry)
         gb_item_fill_record(item, &update.record);
     }
     gb_index_unlock(&locked);
-    /* The call appends a tombstone for an absent key, and nothing if the value has been
-     * replaced. */
+    /* gb_relocate_delete_or_meta decides what to append, and looks the key up again to do so:
+     * - a tombstone, if the key is absent or its value is in RAM only;
+     * - the META record, if the linked PUT is still the key's value;
+     * - nothing, if a newer value on disk has replaced that PUT. */
     bool differs = item == NULL || !same_metadata(record, &update.record);
     return differs ? gb_relocate_delete_or_meta(mover, &update) : 0;
 }
