@@ -46,6 +46,8 @@ int gb_range_decode(struct goblin_client_page **out, struct gb_client_response *
 void goblin_client_page_free(struct goblin_client_page *page)
 {
     if (page != NULL) {
+        /* `answer` is the public part of the response. Freeing it frees the whole response, with
+         * the page. */
         goblin_client_answer_free(&((struct page *)page)->response->answer);
     }
 }

@@ -1,6 +1,6 @@
 /*
  * The case `overload`: measures writes at a leader that also serves many range readers and prefix
- * watchers. The same code generates this background load for both systems, through plain gRPC
+ * watchers. The same code generates this background load for Goblin and etcd, through plain gRPC
  * channels.
  */
 #include <errno.h>
@@ -28,6 +28,7 @@ struct client {
     struct background *background;
     enum role role;
     int64_t start_ns; /* earliest start of the next call */
+    /* The watch is established: it has received the initial contents of its prefix. */
     bool synced;
     bool failed;
     unsigned char request[GB_CBENCH_PREFIX_REQUEST];
@@ -165,6 +166,7 @@ static double write_for(const struct gb_cbench_nodes *nodes, struct background *
 {
     groups[0] = (struct gb_cbench_group){
         .verb = GB_CBENCH_PUT, .clients = nodes->options->clients[0], .keys = nodes->options->keys};
+    /* gb_cbench_load runs two groups of clients, and this case needs only one. */
     groups[1].clients = 0;
     gb_histogram_init(&groups[0].latency_ns);
     for (unsigned role = 0; role < ROLES; role++) {

@@ -63,6 +63,7 @@ static int prepare(const struct gb_cbench_nodes *nodes, unsigned id, struct gb_n
     if (network_bytes > 0) {
         gb_net_argv_add(argv, "--network-memory=%" PRIu64, network_bytes);
     } else if (nodes->event_case >= GB_CBENCH_OVERLOAD) {
+        /* These cases query the node over HTTP, as get_term does. */
         char http[GB_CBENCH_ADDRESS_TEXT];
         gb_net_argv_add(argv, "--http=%s", gb_cbench_address(http, id, GB_CBENCH_HTTP_PORT));
     }
@@ -141,6 +142,8 @@ static int count_entries(struct goblin_slice bytes, bool *synced)
     return count;
 }
 
+/* Returns the number of events in a watch response, or -1 for an error. Sets *synced if one of them
+ * marks the end of the initial contents. */
 static int count_events(struct goblin_slice bytes, bool *synced)
 {
     struct gb_rpc_arena arena;

@@ -1,6 +1,6 @@
 /*
- * Maintains the result rows, one for each case, workload and peer, and derives rates and ratios
- * from them.
+ * Maintains the result rows, one for each case, workload and peer (a server under test), and
+ * derives rates and ratios from them.
  */
 #include "bench/net/net.h"
 
@@ -116,13 +116,16 @@ double gb_net_row_ratio(const struct gb_net *net, const struct gb_net_row *row)
     return other > 0 ? mine / other : 0;
 }
 
+/* Returns whether the results are invalid. A miss invalidates them only for a proxy, which has an
+ * origin and so must deliver every value. Objects that were acknowledged and then lost invalidate
+ * them only for Goblin. */
 bool gb_net_is_void(const struct gb_net *net)
 {
     for (size_t i = 0; i < net->row_count; i++) {
         const struct gb_net_row *row = net->rows[i];
         bool is_ours = strcmp(row->peer, "goblin") == 0;
-        bool has_failed = row->tally.hits < row->tally.asked + row->tally.unanswered;
-        if ((row->has_origin && has_failed) || row->tally.wrong > 0 || row->tally.errors > 0 ||
+        bool has_misses = row->tally.hits < row->tally.asked + row->tally.unanswered;
+        if ((row->has_origin && has_misses) || row->tally.wrong > 0 || row->tally.errors > 0 ||
             (is_ours && row->lost > 0)) {
             return true;
         }

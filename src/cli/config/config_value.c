@@ -25,7 +25,8 @@
 #include "base/macros.h"
 #include "base/words.h"
 
-/* How many bytes of an item are searched for its mark. This bounds the time to parse a line. */
+/* How many bytes of a pair are searched for the delimiter between its halves. This bounds the time
+ * to parse a line. */
 enum { LOOKAHEAD_BYTES = PATH_MAX };
 
 /* Where an unquoted item ends. Paths and keys may contain commas and blanks. */
@@ -34,16 +35,16 @@ enum split {
     SPLIT_COMMAS,
     SPLIT_WORDS,     /* at commas and blanks */
     SPLIT_ADDRESSES, /* like SPLIT_WORDS, but a socket path ends only before another address */
-    SPLIT_PAIRS,     /* like SPLIT_WORDS, but only between two items that both contain the mark */
+    SPLIT_PAIRS,     /* like SPLIT_WORDS, but only between two items that both have the delimiter */
 };
 
 /* The syntax of one kind of value. */
 struct shape {
     const char *value; /* the placeholder in the help text, as in struct gb_option */
     enum split split;
-    char mark;    /* separates the halves of a pair; 0: items are not pairs */
-    char joiner;  /* joins the items of an option that is not a list; 0: it has one item */
-    bool is_path; /* may start with ~ */
+    char delimiter; /* separates the halves of a pair; 0: items are not pairs */
+    char joiner;    /* joins the items of an option that is not a list; 0: it has one item */
+    bool is_path;   /* may start with ~ */
 };
 
 static const struct shape *shape_of(const struct gb_option *row)
@@ -53,8 +54,8 @@ static const struct shape *shape_of(const struct gb_option *row)
         {"DIR", SPLIT_NEVER, .is_path = true},
         {"DIR[,DIR]", SPLIT_COMMAS, .joiner = ',', .is_path = true},
         {"ADDRESS", SPLIT_ADDRESSES, .is_path = true},
-        {"CHAIN:KEY", SPLIT_PAIRS, .mark = ':', .is_path = true},
-        {"[HOST]/PATH=KEY", SPLIT_PAIRS, .mark = '='},
+        {"CHAIN:KEY", SPLIT_PAIRS, .delimiter = ':', .is_path = true},
+        {"[HOST]/PATH=KEY", SPLIT_PAIRS, .delimiter = '='},
         {"ORIGINS", SPLIT_WORDS, .joiner = ' '},
     };
     static const struct shape single = {.split = SPLIT_NEVER};
@@ -106,13 +107,13 @@ static int write_item(FILE *out, const struct shape *shape, char *text, bool quo
                       struct goblin_error *error)
 {
     bool is_socket = shape->split == SPLIT_ADDRESSES && gb_has_prefix(text, "unix:");
-    int mark = shape->mark != 0 ? shape->mark : shape->joiner;
+    int delimiter = shape->delimiter != 0 ? shape->delimiter : shape->joiner;
     if (is_socket) {
-        mark = ':';
+        delimiter = ':';
     }
     for (;;) {
-        /* A pair is split only at its first mark, but directories are split at every comma. */
-        char *end = mark == 0 ? NULL : strchr(text, mark);
+        /* A pair is split only at its first delimiter, but directories are split at every comma. */
+        char *end = delimiter == 0 ? NULL : strchr(text, delimiter);
         if (end != NULL) {
             *end = '\0';
         }
@@ -121,8 +122,8 @@ static int write_item(FILE *out, const struct shape *shape, char *text, bool quo
         if (result < 0 || end == NULL) {
             return result;
         }
-        (void)fputc(mark, out);
-        mark = (unsigned char)shape->joiner;
+        (void)fputc(delimiter, out);
+        delimiter = (unsigned char)shape->joiner;
         text = end + 1;
     }
 }
@@ -174,12 +175,12 @@ static bool is_socket_path(const char *text)
     return text[0] == '/' || text[0] == '~' || gb_has_prefix(text, "unix:");
 }
 
-/* Returns whether the item at `text` contains `mark` before the next comma. Unless the item follows
- * a comma, the mark must be in its first word or start its second. */
-static bool has_mark(const char *text, char mark, bool after_comma)
+/* Returns whether the item at `text` contains `delimiter` before the next comma. Unless the item
+ * follows a comma, the delimiter must be in its first word or start its second. */
+static bool has_delimiter(const char *text, char delimiter, bool after_comma)
 {
     size_t len = strnlen(text, LOOKAHEAD_BYTES);
-    const char *found = memchr(text, mark, len);
+    const char *found = memchr(text, delimiter, len);
     if (found == NULL || memchr(text, ',', (size_t)(found - text)) != NULL) {
         return false;
     }
@@ -187,12 +188,23 @@ static bool has_mark(const char *text, char mark, bool after_comma)
     return found <= end + gb_words_blanks_len(end);
 }
 
-/* Returns whether the separator from `at` to `next` ends the item that starts at `item`. */
+/*
+ * Returns whether the separator from `at` to `next` ends the item that starts at `item`. Examples,
+ * with | between the resulting items:
+ *
+ *     ADDRESS          /tmp/my sock        /tmp/my sock
+ *     ADDRESS          /tmp/s host:80      /tmp/s | host:80
+ *     CHAIN:KEY        a:b c d:e           a:b c | d:e
+ *     CHAIN:KEY        a:b, c d:e          a:b | c d:e
+ *     CHAIN:KEY        a:b,                a:b
+ *     [HOST]/PATH=KEY  /p=key,             /p=key,
+ */
 static bool ends_item(const struct shape *shape, const char *item, const char *at, const char *next)
 {
     bool has_comma = memchr(at, ',', (size_t)(next - at)) != NULL;
-    /* The separator is a trailing comma: only a comment may follow. */
-    bool is_last = has_comma && (*next == '\0' || (next[-1] != ',' && gb_words_at_end(next)));
+    /* A comma is trailing if at most a comment follows it. A comment starts only after a blank, so
+     * the comma in ",#x" is not trailing. */
+    bool is_trailing = has_comma && (*next == '\0' || (next[-1] != ',' && gb_words_at_end(next)));
     switch (shape->split) {
     case SPLIT_NEVER:
         return false;
@@ -201,11 +213,13 @@ static bool ends_item(const struct shape *shape, const char *item, const char *a
     case SPLIT_WORDS:
         return true;
     case SPLIT_ADDRESSES:
-        return !is_socket_path(item) || is_last || is_socket_path(next) ||
-               has_mark(next, ':', has_comma);
+        return !is_socket_path(item) || is_trailing || is_socket_path(next) ||
+               has_delimiter(next, ':', has_comma);
     case SPLIT_PAIRS:
-        return memchr(item, shape->mark, gb_min((size_t)(at - item), LOOKAHEAD_BYTES)) != NULL &&
-               (has_mark(next, shape->mark, has_comma) || (is_last && shape->is_path));
+        return memchr(item, shape->delimiter, gb_min((size_t)(at - item), LOOKAHEAD_BYTES)) !=
+                   NULL &&
+               (has_delimiter(next, shape->delimiter, has_comma) ||
+                (is_trailing && shape->is_path));
     }
     return false;
 }
@@ -273,6 +287,7 @@ static int add_quoted(struct gb_config_items *items, const struct gb_option *row
         return gb_explain_option(error, "text follows the closing quote; give one value");
     }
     *rest += separator_len(*rest);
+    /* If only a comment remains, skip it. */
     *rest += gb_words_at_end(*rest) ? strlen(*rest) : 0;
     return add_item(items, shape_of(row), item, true, error);
 }
@@ -293,7 +308,9 @@ static int add_items(struct gb_config_items *items, const struct gb_option *row,
         } else if (allows_many_items(row) && rest[0] == '[' && gb_words_quote_len(rest + 1) != 0) {
             return gb_explain_option(error, "write the list without brackets");
         } else if (!comment_dropped) {
-            /* At the first unquoted text, remove the comment, then examine that text again. */
+            /* At the first unquoted text, remove the comment, then examine that text again. If
+             * only a comment remains, pass the blanks before it too, without which it is not
+             * recognized. */
             comment_dropped = true;
             result = drop_comment(&shape, gb_words_at_end(rest) ? text : rest, error);
             continue;
@@ -330,6 +347,7 @@ static bool exists_as_written(const struct gb_option *row, const char *text)
 int gb_config_value_from_line(struct gb_config_items *items, const struct gb_option *row,
                               char *text, struct goblin_error *error)
 {
+    /* First try the text as a literal path. Only a ; ends it, because a # may be part of a name. */
     char *end = find_comment(text, ";");
     char *start = text + strspn(text, " \t");
     char *literal = strndup(start, end > start ? (size_t)(end - start) : 0);

@@ -22,7 +22,7 @@ static const char *subject_of(const char *message)
 }
 
 /* Returns whether `subject` starts with the first `len` bytes of `text`, followed by a colon. */
-static bool starts_with(const char *subject, const char *text, size_t len)
+static bool starts_with_label(const char *subject, const char *text, size_t len)
 {
     return len > 0 && strncmp(subject, text, len) == 0 && subject[len] == ':';
 }
@@ -32,7 +32,7 @@ static bool starts_with(const char *subject, const char *text, size_t len)
 static bool blame_value(const struct gb_option *row, const char *text, struct goblin_error *error)
 {
     const char *subject = subject_of(error->text);
-    if (starts_with(subject, text, strlen(text))) {
+    if (starts_with_label(subject, text, strlen(text))) {
         gb_explain_set(error, "--%s %s", row->name, subject);
         return true;
     }
@@ -40,7 +40,7 @@ static bool blame_value(const struct gb_option *row, const char *text, struct go
     const char *part = text;
     do {
         size_t len = strcspn(part, strcmp(row->value, "CHAIN:KEY") == 0 ? ":" : ",");
-        if (starts_with(subject, part, len)) {
+        if (starts_with_label(subject, part, len)) {
             gb_explain_set(error, "--%s %.200s: %s", row->name, text, subject);
             return true;
         }

@@ -23,7 +23,8 @@ struct filter {
     /* A copy of the request with the caller's callbacks. */
     struct goblin_request original;
     struct gb_view *view;
-    /* The node's readiness and the cluster time when the read began. */
+    /* The node's readiness and the cluster time when the read began. The data read is valid only if
+     * gb_view_mark_is_valid accepts this afterwards. */
     struct gb_view_mark mark;
     bool internal;
     int verdict; /* if `has_verdict`: GOBLIN_OK to pass the object on, or else the read's result */
@@ -113,7 +114,9 @@ static int translate_read_error(struct filter *filter, int error)
     const struct goblin_slice key = {filter->key, filter->key_len};
     int status = gb_repair_queue_report(&filter->view->repairs, key, error);
     struct goblin_info info;
-    /* The error does not concern the stored value. */
+    /* The queue translates GOBLIN_ECORRUPT (unless the value is lost) and every errno except
+     * -ECANCELED, whether or not it starts a repair. Any other error does not concern the stored
+     * value, and is returned unchanged. */
     if (status == error && error != GOBLIN_ECORRUPT) {
         return error;
     }

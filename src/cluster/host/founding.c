@@ -97,7 +97,8 @@ static const struct gb_founding_peer *find_reply(const struct gb_founding *found
     return NULL;
 }
 
-/* Returns whether the greeting comes from a node of another cluster that may have the same name. */
+/* Returns whether the greeting, with which a peer introduces itself on a connection, comes from a
+ * node of another cluster that may have the same name. An unknown name matches every name. */
 static bool is_other_cluster(const struct gb_founding *founding, const struct gb_greeting *greeting)
 {
     return greeting != NULL && greeting->phase != GB_PHASE_BLANK &&
@@ -133,7 +134,8 @@ int gb_founding_on_dial_result(struct gb_founding *founding, uint64_t id,
         (peer->reply == GB_FOUNDING_OTHER_CLUSTER && greeting == NULL)) {
         return 0;
     }
-    if (accepted && greeting != NULL) { /* a peer of format 1 sends no roster */
+    /* A peer that uses message format 1 sends no roster, so do not wait for one. */
+    if (accepted && greeting != NULL) {
         peer->reply = greeting->sender.format == 1 ? GB_FOUNDING_SAME_CLUSTER : GB_FOUNDING_PENDING;
     } else {
         peer->reply = GB_FOUNDING_UNREACHED;
@@ -179,9 +181,9 @@ bool gb_founding_admits(const struct gb_founding *founding, struct goblin_slice 
     if (find_reply(founding, GB_FOUNDING_OTHER_CLUSTER) != NULL) {
         return false;
     }
-    /* Only the messages of a first election are held back. A message from a leader, or from a
-     * candidate whose log goes beyond index 1, shows that the other members have founded the
-     * cluster. */
+    /* Only the messages of a first election are held back: vote requests (GB_MESSAGE_VOTE) and
+     * their responses (GB_MESSAGE_VOTED). A message from a leader, or from a candidate whose log
+     * goes beyond index 1, shows that the other members have founded the cluster. */
     bool is_first_election =
         message.type == GB_MESSAGE_VOTED || (message.type == GB_MESSAGE_VOTE && message.index <= 1);
     return !is_first_election || (find_reply(founding, GB_FOUNDING_PENDING) == NULL &&

@@ -61,6 +61,8 @@ void gb_route_enqueue(struct gb_node *node, struct gb_call *call)
 /* Sends the response to the node that forwarded the call, and frees the call. */
 static void respond_to_peer(struct gb_node *node, struct gb_call *call)
 {
+    /* GB_MESSAGE_FORWARDED is the response to GB_MESSAGE_FORWARD. The sender finds its call by the
+     * id. */
     const struct gb_message message = {
         .type = GB_MESSAGE_FORWARDED, .id = call->ticket, .body = gb_codec_slice(&call->response)};
     if (!call->response.failed) {
@@ -137,7 +139,9 @@ void gb_route_expire(struct gb_node *node, int64_t now_ms)
             call->deadline_ms = host->can_send(host->arg, call->to) ? soon_ms : node->now_ms;
         }
     }
-    /* The read cache belongs to the first long call, and must not outlive it. */
+    /* A long call is one that needs several time slices for its disk reads (slice.c). The values
+     * that the first long call has read are cached for its next attempt, and must not outlive
+     * it. */
     const struct gb_call *long_call = node->slices.long_calls.first;
     if (long_call != NULL && long_call->deadline_ms <= now_ms) {
         gb_slice_clear_cache(node);
@@ -278,6 +282,8 @@ bool gb_route_tick(struct gb_node *node)
     gb_slice_begin(node, GB_SLICE_US);
     while (can_evaluate(node, node->waiting.first)) {
         struct gb_call *call = gb_route_pop(&node->waiting);
+        /* gb_parts_admit puts the first part of an upload here, behind the writes that were
+         * waiting. */
         if (call->kind == GB_CALL_PART) {
             gb_parts_call(node, call);
         } else {

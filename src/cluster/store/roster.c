@@ -1,5 +1,6 @@
 /*
- * Loads and saves the roster, which is stored in two copies in the journal's store: see roster.h.
+ * Loads and saves the roster, a node's record of its own and the other members' incarnations. It is
+ * stored in two copies in the journal's store: see roster.h.
  */
 #include "cluster/store/roster.h"
 

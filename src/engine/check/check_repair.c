@@ -1,7 +1,8 @@
 /*
- * Repairs the findings of a check. The store is open for writing and has no background threads.
- * Tombstones for damaged objects are written first, so that no older value reappears, whichever
- * records a later scan finds. The files are repaired afterwards.
+ * Repairs the findings of a check; check_internal.h describes each kind of problem. The store is
+ * open for writing and has no background threads. Tombstones for damaged objects are written first,
+ * so that no older value reappears, whichever records a later scan finds. The files are repaired
+ * afterwards.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -112,6 +113,7 @@ static int repair_segment(struct goblin *store, const struct gb_finding *finding
         return gb_headers_wipe(store, segment);
     case GB_PROBLEM_FOOTER:
     case GB_PROBLEM_SUMMARY:
+        /* Without a footer, the segment's records are found by scanning it. */
         return wipe_block(segment, store->segments.segment_bytes - GB_SEGMENT_FOOTER);
     case GB_PROBLEM_RECORD:
         return rewrite_record(segment, finding);
@@ -155,7 +157,8 @@ static int remove_object(struct goblin *store, const struct gb_finding *finding)
 static bool has_remedy(const struct gb_check *check, const struct gb_finding *finding)
 {
     switch (finding->problem) {
-    case GB_PROBLEM_DRIVE_STALE: /* the open has added the drive again, if that was confirmed */
+    /* The open has added the drive again, if the caller confirmed that with readd_drives. */
+    case GB_PROBLEM_DRIVE_STALE:
         return !check->store->drives[finding->slot].missing;
     case GB_PROBLEM_DRIVE_MISSING:
     case GB_PROBLEM_FOREIGN_FILE:
@@ -163,12 +166,15 @@ static bool has_remedy(const struct gb_check *check, const struct gb_finding *fi
     case GB_PROBLEM_BAD_BLOCK:
     case GB_PROBLEM_OBJECT_UNREADABLE:
         return false;
-    /* Opening and closing repair these. The new epochs rewrite both superblock copies, and the
-     * close writes a new checkpoint, which passes through the name of the unfinished one. */
+    /* Opening and closing the store repair the next four. The open begins a new epoch, which
+     * rewrites both superblock copies. The close writes a new checkpoint, under the same temporary
+     * name as the unfinished one. */
     case GB_PROBLEM_SUPERBLOCK:
     case GB_PROBLEM_CHECKPOINT:
     case GB_PROBLEM_CHECKPOINT_PARTIAL:
     case GB_PROBLEM_CHECKPOINT_LOST:
+    /* repair_finding repairs the rest, except GB_PROBLEM_EMPTIED, which opening and closing
+     * repair. */
     case GB_PROBLEM_SHORT:
     case GB_PROBLEM_SHORT_FREE:
     case GB_PROBLEM_LONG:
@@ -210,6 +216,7 @@ static void repair_finding(struct gb_check *check, const struct gb_finding *find
         rc = remove_checkpoint(store, finding);
     } else if (finding->problem == GB_PROBLEM_COPIED) {
         store->state.copied = false;
+        /* Keep the store marked as open, and sync the write. */
         rc = gb_state_write(store->drives, store->drive_count, &store->state, true, true);
     } else if (finding->problem == GB_PROBLEM_RESTORING) {
         rc = goblin_mark_restoring(store, false);

@@ -152,6 +152,7 @@ static void shrink_arena_or_drop(struct goblin *store)
     uint64_t live = 0;
     uint64_t resident = 0;
     gb_arena_count(arena, &live, &resident);
+    /* The live bytes that are not resident values are the items' headers and keys. */
     if (live - resident > allowed / 4 * 3) {
         (void)change_state(&store->ordered, GB_ORDERED_BUILDING, GB_ORDERED_DROPPED);
     } else {
@@ -209,7 +210,8 @@ void gb_ordered_maintain(struct goblin *store)
     if (state == GB_ORDERED_DROPPED || (always && state != GB_ORDERED_COMPLETE)) {
         (void)pthread_mutex_lock(&ordered->building);
         if (always) {
-            /* A set that does not fit has been logged, and a later round tries again. */
+            /* Ignore an error: a set that does not fit has caused a warning already, and a later
+             * round tries again. */
             more = build_slice(store) == 0;
         } else if (state_of(ordered) == GB_ORDERED_DROPPED) {
             free_dropped_tree(store);

@@ -18,6 +18,8 @@ void gb_slabs_fini(struct gb_slabs *slabs)
     (void)pthread_mutex_destroy(&slabs->lock);
 }
 
+/* Maps memory and charges it to the write budget without a limit, which shrinks the arena by as
+ * much. Returns NULL if the mapping fails. */
 static unsigned char *map_and_charge(struct goblin *store, size_t bytes)
 {
     unsigned char *memory = gb_iomem_map(bytes);
@@ -46,6 +48,7 @@ static unsigned char *take_locked(struct gb_slabs *slabs, size_t block_bytes)
 {
     GB_ASSERT_LOCKED(&slabs->lock);
     for (struct gb_slab *slab = slabs->at; slab < slabs->at + GB_SLABS_MAX; slab++) {
+        /* A block has at least 64 KiB, so a slab never uses all 64 bits, and ~taken is not 0. */
         unsigned number = (unsigned)__builtin_ctzll(~slab->taken);
         if (slab->base != NULL && number < GB_HUGE_PAGE / block_bytes) {
             slab->taken |= UINT64_C(1) << number;

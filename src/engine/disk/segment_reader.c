@@ -98,8 +98,9 @@ void gb_segment_reader_invalidate(struct gb_segment_reader *reader)
     reader->window_len = 0;
 }
 
-/* Fills the window one block at a time, with zeros for each bad block that `losses` gives up.
- * Returns `len` or an error. */
+/* Fills the window one block at a time, after a read has hit a bad block. The caller's `losses`
+ * callbacks decide about each bad block: `probe` checks that other reads of the drive work, and
+ * `give_up` accepts the loss, after which the block reads as zeros. Returns `len` or an error. */
 static int64_t read_around_bad_blocks(struct gb_segment_reader *reader, uint64_t from, uint64_t len)
 {
     GB_DEV_ASSERT(from % GB_BLOCK == 0 && len % GB_BLOCK == 0);
@@ -172,7 +173,9 @@ int gb_segment_reader_at(struct gb_segment_reader *reader, uint64_t offset, uint
 }
 
 /* Compares `count` computed checksums with the stored ones, starting at unit `first` of the
- * payload. Returns 0, GOBLIN_ECORRUPT or a read error. */
+ * payload. A *marked* checksum is the complement of the right one, which garbage collection stores
+ * when it moves a damaged unit; it shows that the unit was written completely. Returns 0,
+ * GOBLIN_ECORRUPT or a read error. */
 static int compare_checksums(struct gb_segment_reader *reader, const struct gb_part *part,
                              uint64_t first, const uint64_t *checksums, uint32_t count)
 {
@@ -360,6 +363,7 @@ static int visit_summaries(struct gb_segment_reader *reader, const struct gb_seg
     uint64_t *lens = calloc(count + 1, sizeof(*lens));
     int rc = pieces != NULL && lens != NULL ? 0 : -ENOMEM;
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
+        /* The footer stores offsets in units of 8 bytes. */
         rc = load_piece(reader, (uint64_t)footer->pieces[i] << 3, &pieces[i], &lens[i]);
     }
     bool usable = rc == 0;
@@ -436,8 +440,9 @@ static bool is_in_one_block(uint64_t offset, uint64_t end)
 }
 
 /* Returns whether an interrupted write can explain a record with a valid header and an invalid
- * payload. A killed process loses whole write blocks: either the record's end with its checksums,
- * or several units of its middle. */
+ * payload. A killed process loses whole write blocks, the lane's buffers of at least 64 KiB: either
+ * the record's end with its checksums, or several units of its middle. The result only classifies a
+ * record that is discarded anyway; a unit that cannot be read counts as bad. */
 static bool may_be_torn(struct gb_segment_reader *reader, uint64_t offset,
                         const struct gb_layout *layout)
 {
@@ -447,8 +452,8 @@ static bool may_be_torn(struct gb_segment_reader *reader, uint64_t offset,
                                      gb_min(at + GB_UNIT, layout->payload_len), true};
         bad += gb_segment_reader_part(reader, &unit, NULL) < 0;
     }
-    /* A torn payload of several units has at least two bad ones. A record within one block cannot
-     * be torn. */
+    /* Either loss spoils at least two units of a payload that has several. A record within one
+     * device block (GB_BLOCK) cannot be torn. */
     if (layout->payload_len > GB_UNIT || is_in_one_block(offset, layout->end)) {
         return bad > 1;
     }
@@ -461,9 +466,10 @@ static bool may_be_torn(struct gb_segment_reader *reader, uint64_t offset,
            decode_header_at(reader, layout->end, &next, &next_layout, key) != 1;
 }
 
-/* Reports a discard if the bytes at `offset` look like a record header of this generation but
- * fail verification. Records left by earlier generations have lower sequence numbers, and are
- * ignored. */
+/* Reports a discard if the bytes at `offset` look like a record header of this generation but fail
+ * verification. A generation is the sequence number drawn when the segment was opened, so records
+ * left by earlier generations have lower sequence numbers, and are ignored. Bytes that cannot be
+ * read are not reported. */
 static int report_bad_header(struct gb_segment_reader *reader, uint64_t offset, void *arg)
 {
     const unsigned char *bytes = NULL;

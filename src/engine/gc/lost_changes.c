@@ -1,4 +1,9 @@
-/* Writes lost deletes and metadata updates again: see lost_changes.h. */
+/*
+ * Writes again the deletes and metadata updates that a drive has lost in a failed sync. The cleaner
+ * does this when the affected segment turns out to hold fewer records than were appended to it. The
+ * lost keys are unknown, so the lane's surviving records are compared with the index: see
+ * lost_changes.h.
+ */
 #include "engine/gc/lost_changes.h"
 
 #include "base/assert.h"

@@ -41,9 +41,10 @@ static int sync_lane(struct goblin *store, struct gb_lane *lane)
         (void)gb_segments_visit(segments, 0, note_if_dead, &list);
     }
     int rc = gb_segments_sync_streams(segments);
+    /* Write and sync every block that the lane has begun so far. */
     rc = rc < 0 ? rc : gb_lane_synced(lane, gb_lane_serial(lane));
     for (uint32_t i = 0; dead != NULL && rc >= 0 && i < segments->count; i++) {
-        if (dead[i]) { /* other segments may be in use by other threads */
+        if (dead[i]) { /* other threads may be using the other segments, so do not write to those */
             segments->table[i].replacements_synced = true;
         }
     }
@@ -94,7 +95,8 @@ static bool is_drained(struct gb_segments *segments, const struct gb_segment *se
 {
     return gb_segments_status(segments, segment) == GB_SEGMENT_DRAINING && !segment->stuck &&
            atomic_load(&segment->readers) == 0 &&
-           /* No rescued block is kept for it. */
+           /* If a write to it failed, `written` stays below `used_bytes` while the lane still keeps
+            * that block in RAM (lane_rescue.c). */
            atomic_load(&segment->written) >= segment->used_bytes;
 }
 
@@ -168,6 +170,7 @@ uint32_t gb_release_drained(struct goblin *store)
     struct gb_segments *segments = &store->segments;
     struct gb_segment *drained[GB_WIPES_MAX];
     unsigned ready = 0;
+    /* First free the segments that were wiped earlier but held for pins, if those pins are gone. */
     uint32_t freed = gb_segments_free_held(segments, false);
     uint32_t count = gb_segments_draining_count(segments) > 0 ? segments->count : 0;
     for (uint32_t i = 0; i < count; i++) {
@@ -190,10 +193,13 @@ static void begin_draining(struct goblin *store, struct gb_segment *segment)
     atomic_store(&segment->cleaning.error, 0);
     gb_segments_drain(&store->segments, segment);
     gb_lane_lock(lane);
-    gb_lane_mark_clean(lane, segment); /* another lane may take the segment next */
+    /* Take it off this lane's list of segments to sync, because another lane may use it next. */
+    gb_lane_mark_clean(lane, segment);
     gb_lane_unlock(lane);
 }
 
+/* A victim to which a stream still writes has been emptied, but cannot be freed yet, so it is only
+ * unclaimed. */
 int gb_release_group(struct goblin *store, struct gb_emptied_group *group)
 {
     GB_DEV_ASSERT(group->count > 0);

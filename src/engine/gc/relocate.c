@@ -211,7 +211,8 @@ static void release_source(struct gb_mover *mover, struct source *source)
     gb_damaged_units_fini(&source->damaged);
 }
 
-/* Gives a new record the batch membership of the record being collected. */
+/* Gives a new record the batch membership of the record being collected: the batch's number
+ * (`link`), its number of members, and the record's index among them (log/batches.h). */
 static void copy_membership(struct gb_mover *mover, struct gb_record *record)
 {
     record->link = mover->member.link;
@@ -221,10 +222,10 @@ static void copy_membership(struct gb_mover *mover, struct gb_record *record)
 
 static void count_moved(struct gb_mover *mover, uint32_t key_len, uint64_t payload_len)
 {
-    uint64_t span = gb_span(key_len, payload_len);
+    uint64_t record_bytes = gb_span(key_len, payload_len);
     mover->cost_bytes += gb_throttle_cost(key_len, payload_len);
-    mover->moved_bytes += span;
-    gb_tally_add_shared(&mover->store->tally, GB_COUNT_reinserted_bytes, span);
+    mover->moved_bytes += record_bytes;
+    gb_tally_add_shared(&mover->store->tally, GB_COUNT_reinserted_bytes, record_bytes);
 }
 
 /* ---- objects in one record ------------------------------------------------------------------ */
@@ -346,7 +347,8 @@ static int move_direct(struct gb_mover *mover, struct source *source)
 /* The largest payload in a group, so that a whole group fits in the buffer. */
 #define SMALL_BYTES (PART_BYTES / GB_SEGMENT_READER_PREVIEW)
 
-/* The small live objects among the entries of one preview. */
+/* The small live objects among the summary entries that the segment reader passes to one call of
+ * its `preview` callback. */
 struct small_group {
     struct small {
         struct source source; /* not pinned: the resident bytes are copied at once */
@@ -508,7 +510,7 @@ static int copy_extent(struct gb_mover *mover, const struct source *source,
 static int publish_extents(struct gb_mover *mover, const struct source *source,
                            const struct list *list)
 {
-    static const struct goblin_put_options always;
+    static const struct goblin_put_options unconditional;
     size_t list_bytes = (size_t)list->count * GB_EXTENT_SIZE;
     if (list_bytes > gb_lane_inline_max(mover->store)) {
         return GOBLIN_ETOOBIG;
@@ -526,7 +528,7 @@ static int publish_extents(struct gb_mover *mover, const struct source *source,
                    .part_len = {list_bytes},
                    .extents = list->bytes,
                    .claim = GB_CLAIM_MOVE},
-        .options = &always,
+        .options = &unconditional,
         .form = GB_FORM_EXTENTS,
         .object_size = source->size,
         .resident_parts = {source->resident},
@@ -600,6 +602,7 @@ static int move_extents(struct gb_mover *mover, const struct source *source)
         runs++;
     }
     rc = rc == 0 ? publish_extents(mover, source, &list) : rc;
+    /* Close the writers. After a successful publication, the new list keeps their extents live. */
     for (uint32_t i = 0; i < runs; i++) {
         goblin_writer_abort(writers[i]);
     }
@@ -610,9 +613,9 @@ static int move_extents(struct gb_mover *mover, const struct source *source)
 
 #define MOVE_ATTEMPTS 4u
 
-/* An object in extents is looked up again after each move. If a write fails during the move, the
- * lane may append the object's list again under a new sequence. The copy is then refused as
- * outdated, although the extents are still in the victim. */
+/* An object in extents is looked up again after each move. If one of the lane's block writes fails
+ * during the move, the lane may rescue the object's list by appending it again under a new
+ * sequence. The copy is then refused as outdated, although the extents are still in the victim. */
 int gb_relocate_object(struct gb_mover *mover, struct goblin_slice key)
 {
     mover->read_error = 0;
@@ -641,6 +644,8 @@ int gb_relocate_delete_or_meta(struct gb_mover *mover, const struct gb_entry *en
     uint64_t hash = gb_index_hash(store->index, entry->key, entry->record.key_len);
     struct gb_lane *lane = gb_store_lane(store, entry->key, entry->record.key_len);
     struct gb_append append = {.record = entry->record, .key = entry->key, .claim = GB_CLAIM_MOVE};
+    /* The record stays a member of its batch only while that batch is neither settled nor
+     * rejected. */
     gb_batches_strip_membership(store, &append.record);
     gb_lane_lock(lane);
     int rc = gb_lane_begin(lane, &append);
@@ -677,6 +682,8 @@ int gb_relocate_write_tombstone(struct gb_mover *mover, struct goblin_slice key)
 
 /* ---- records without a key ------------------------------------------------------------------ */
 
+/* A CLEAR removes all older objects, a VOID cancels a failed batch, and a STANDIN takes the place
+ * of a dropped batch member, so that recovery still finds the batch complete. */
 int gb_relocate_keyless(struct gb_mover *mover, const struct gb_record *record)
 {
     GB_DEV_ASSERT(record->type == GB_RECORD_CLEAR || record->type == GB_RECORD_VOID ||

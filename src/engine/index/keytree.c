@@ -27,7 +27,8 @@
 #include "engine/index/keytree_internal.h"
 
 /* A leaf with less than UNDERFULL_BYTES is merged with a neighbour if together they take at most
- * MERGED_BYTES_MAX, which leaves space for more keys. */
+ * MERGED_BYTES_MAX, which leaves space for more keys. The result fits in either leaf, because nodes
+ * are allocated in units of GB_KEYTREE_NODE bytes (512). */
 #define UNDERFULL_BYTES  (GB_KEYTREE_NODE / 4)
 #define MERGED_BYTES_MAX (GB_KEYTREE_NODE / 4 * 3)
 
@@ -208,9 +209,14 @@ struct insertion {
     uint32_t depth; /* of the target node; 0 is the root */
 };
 
-/* Returns the maximum bytes that a node with this run may hold before it is split. A long first key
+/*
+ * Returns the maximum bytes that a node with this run may hold before it is split. A long first key
  * raises the limit, so that other keys still fit. The empty first separator of an inner node does
- * not count as that key. */
+ * not count as that key.
+ *
+ * Here and below, `payload > 0` identifies an inner node: a run's `payload` is the number of bytes
+ * that follow each key, which is a child's number in an inner node and nothing in a leaf.
+ */
 static uint32_t max_node_bytes(const struct gb_keyrun *run)
 {
     uint32_t first = gb_keyrun_entry(run, 0).next;
@@ -226,14 +232,14 @@ static uint32_t max_node_bytes(const struct gb_keyrun *run)
  * there. Each half gets at least one key, or two children. */
 static uint32_t choose_split(const struct gb_keyrun *run, uint32_t count, bool at_end)
 {
-    uint32_t min_entries = run->payload > 0 ? 2 : 1;
+    uint32_t min_per_half = run->payload > 0 ? 2 : 1;
     if (!at_end) {
-        return gb_keyrun_middle(run, count, min_entries);
+        return gb_keyrun_middle(run, count, min_per_half);
     }
     uint32_t split_at = run->used;
     uint32_t at = 0;
     for (uint32_t i = 0; i < count; i++) {
-        split_at = i == count - min_entries ? at : split_at;
+        split_at = i == count - min_per_half ? at : split_at;
         at = gb_keyrun_entry(run, at).next;
     }
     return split_at;
@@ -316,8 +322,8 @@ static int grow_or_split(struct gb_keytree *tree, struct gb_keypath *path,
     bool at_end = position->at == whole.used;
     gb_keyrun_insert(&whole, position, insertion->key, insertion->child);
     uint32_t count = node->count + 1u;
-    uint32_t min_entries = node->level > 0 ? 4 : 2;
-    if (count < min_entries || whole.used <= max_node_bytes(&whole)) {
+    uint32_t min_to_split = node->level > 0 ? 4 : 2;
+    if (count < min_to_split || whole.used <= max_node_bytes(&whole)) {
         return rewrite_node(tree, path, insertion->depth, &whole, count);
     }
     uint32_t split_at = choose_split(&whole, count, at_end);

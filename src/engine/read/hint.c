@@ -13,6 +13,7 @@ static void prefetch_group(const struct goblin *store, const struct goblin_slice
         bool valid = gb_check_key(keys[i]) == 0;
         hash[i] = valid ? gb_index_hash(store->index, keys[i].data, keys[i].len) : 0;
     }
+    /* `true` prefetches the items as well as the buckets. */
     gb_index_prefetch_many(store->index, hash, count, true);
 }
 

@@ -1,6 +1,8 @@
 /*
  * Readers: their creation, their chunk buffers, and the public calls that submit, poll and wait for
- * requests. reader_internal.h introduces the terms.
+ * requests. Each request in progress occupies a *get* (struct gb_get), which has two *windows*,
+ * buffers for the checksums of the value. reader_internal.h introduces the other terms. A
+ * gb_native_ function implements the goblin_ call of the same name (util/native.h).
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -39,7 +41,8 @@ static int make_queue(struct goblin_reader *reader, unsigned threads)
 }
 
 /* Returns the size of the mapping for `bytes` of buffers. Rounding up to huge pages can double a
- * reader's memory, so only the first readers get them. */
+ * reader's memory, so only the first readers get them. The others pass a budget of 0, which allows
+ * gb_iomem_size no waste. */
 static size_t mapping_bytes(struct goblin *store, size_t bytes)
 {
     bool within_share = atomic_load(&store->budget.read) < store->budget.total / HUGE_PAGES_SHARE;
@@ -277,9 +280,9 @@ int gb_native_submit_pinned(struct goblin_reader *reader, struct goblin_request 
     return GOBLIN_OK;
 }
 
-/* Advances every active get once, except dormant ones. Callbacks can change the list. If the next
- * get has been recycled, the loop restarts at the head and uses `pass` to skip the gets that it has
- * visited. */
+/* Advances every active get once, except dormant ones, which wait for one of their own reads to
+ * complete. Callbacks can change the list. If the next get has been recycled, the loop restarts at
+ * the head and uses `pass` to skip the gets that it has visited. */
 static void advance_each(struct goblin_reader *reader)
 {
     uint32_t pass = ++reader->pass;
@@ -314,9 +317,11 @@ int goblin_poll(struct goblin_reader *reader, int timeout_ms)
     }
     const struct gb_io_ops *ops = reader->queue->io->ops;
     struct gb_event events[EVENT_BATCH];
-    /* This delivers pieces that were copied from write blocks, plans the reads of deferred gets,
-     * and uses buffers that the caller has released. */
+    /* This delivers pieces that were copied from write blocks, plans the reads of deferred gets
+     * (GOBLIN_GET_LATER), and uses buffers that the caller has released. */
     advance_until_stable(reader);
+    /* Submit the reads of those gets before promoting their objects, so that the work overlaps the
+     * I/O. */
     if (reader->has_deferred) {
         (void)ops->queue_submit(reader->queue); /* on failure, queue_reap submits again */
         gb_get_promote_deferred(reader);

@@ -1,6 +1,7 @@
 /*
  * Admission (see admission.h): the write budget, the decision at a put, and the later write of
- * RAM-only objects that have been read.
+ * RAM-only objects that have been read. This file refills and tests the budget; the code that
+ * writes to a device charges it, with gb_admission_charge.
  */
 #include "engine/write/admission.h"
 
@@ -14,7 +15,7 @@
 #include "engine/write/put.h"
 
 #define DAY_MS      86400000.0
-#define BURST_MS    INT64_C(600000) /* the bucket holds the budget of this much time */
+#define BURST_MS    INT64_C(600000) /* the token bucket holds the budget of this much time */
 #define REFILL_MS   1000            /* minimum time between two refills */
 /* Size of the queue of keys to write. There are two: gets fill one while the cleaner empties the
  * other. */
@@ -199,6 +200,7 @@ static int copy_out(struct goblin *store, uint64_t hash, struct goblin_slice key
             .meta_len = (uint16_t)gb_meta_len_of(packed),
             .size = size,
         };
+        /* One more byte, because malloc(0) may return NULL. */
         copy->payload = malloc(size + 1);
         rc = copy->payload != NULL ? 1 : -ENOMEM;
         if (rc == 1) {
@@ -213,10 +215,11 @@ static int copy_out(struct goblin *store, uint64_t hash, struct goblin_slice key
     return rc;
 }
 
-/* Writes the key's object to the log if it is still RAM-only. Returns 0 or an error. */
+/* Writes the key's object to the log if it is still RAM-only. `claim` is the priority of the
+ * append: how many of the last free segments it may use. Returns 0 or an error. */
 static int write_object(struct goblin *store, struct goblin_slice key, enum gb_claim claim)
 {
-    static const struct goblin_put_options always;
+    static const struct goblin_put_options unconditional;
     uint64_t hash = gb_index_hash(store->index, key.data, key.len);
     struct copy copy;
     int rc = copy_out(store, hash, key, &copy);
@@ -233,7 +236,7 @@ static int write_object(struct goblin *store, struct goblin_slice key, enum gb_c
                    .parts = {copy.payload},
                    .part_len = {copy.record.size},
                    .claim = claim},
-        .options = &always,
+        .options = &unconditional,
         .form = GB_FORM_DIRECT,
         .object_size = copy.record.size,
         .resident_parts = {copy.payload},
@@ -296,8 +299,8 @@ void gb_admission_round(struct goblin *store)
         const struct goblin_slice key = {at + sizeof(len), len};
         admission->taken_at += sizeof(len) + len;
         GB_DEV_ASSERT(admission->taken_at <= admission->taken.len);
-        /* Use the claim of a delete: a plain append would wait for space, which only the cleaner
-         * itself can free. */
+        /* Append with the priority of a delete, which may use reserved segments. A plain append
+         * would wait for space, which only the cleaner itself can free. */
         if (write_object(store, key, GB_CLAIM_DELETE) < 0) {
             mark_unqueued(store, key);
             return;

@@ -8,7 +8,7 @@
 
 #include "engine/core/store.h"
 
-#define SPREAD (UINT64_C(1) << 40)
+#define OFFSET_LIMIT (UINT64_C(1) << 40)
 
 int goblin_skip_versions(struct goblin *store, uint64_t version)
 {
@@ -19,8 +19,9 @@ int goblin_skip_versions(struct goblin *store, uint64_t version)
         return -ERANGE;
     }
     /* Two stores that are restored from one backup must not assign the same versions afterwards.
-     * Each was opened at a random sequence number, which supplies an offset. */
-    version += store->epoch_start_sequence % SPREAD;
+     * The sequence at which this run began derives from the store's random id (recovery/epochs.h),
+     * so it supplies an offset that differs between stores. */
+    version += store->epoch_start_sequence % OFFSET_LIMIT;
     uint64_t now = atomic_load(&store->sequence);
     while (now < version && !atomic_compare_exchange_weak(&store->sequence, &now, version)) {
     }

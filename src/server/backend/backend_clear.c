@@ -117,7 +117,7 @@ static void end_tick(struct gb_job *job)
     gb_local_schedule_clear(local, loop);
 }
 
-/* Hands a tick to a worker, because clearing and writing the note block. */
+/* Hands a tick to a worker, because both a clear and a write of the note would block the loop. */
 static void on_timer(struct gb_deadline *deadline)
 {
     struct gb_local *local = local_of(deadline, offsetof(struct gb_local, clear.tick));

@@ -1,6 +1,7 @@
 /*
  * Parses and checks the headers of a gRPC request: its method, deadline, encoding, token and retry
- * identity. Headers arrive one at a time. Errors are collected in session->headers, and
+ * identity (the client id, slot and serial number by which a cluster recognizes a repeated write;
+ * see docs/grpc.md). Headers arrive one at a time. Errors are collected in session->headers, and
  * gb_grpc_headers_end reports the first in its order of precedence.
  */
 #include "server/grpc/grpc_session.h"
@@ -89,6 +90,7 @@ static const char *add_metadata(struct gb_grpc_call *call, struct gb_http_text n
         }
         call->session->headers.has_serial = true;
     } else if (IS(name, "goblin-any-node")) {
+        /* Lets a follower serve or forward the request, instead of responding NOT_LEADER. */
         call->any_node = IS(value, "1");
     }
     return NULL;
@@ -137,6 +139,8 @@ void gb_grpc_headers_end(struct gb_grpc_call *call)
         gb_grpc_finish(call, GB_RPC_INVALID_ARGUMENT,
                        "goblin-client-id and goblin-serial go together");
     } else {
+        /* The call is accepted. Limit the time that the client may take to send more of its
+         * request. */
         gb_grpc_call_set_stall_timeout(call, call->loop->limits->set.request_ms);
     }
 }

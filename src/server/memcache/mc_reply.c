@@ -1,6 +1,7 @@
 /*
  * Writes the responses that carry no object, in the text, meta or binary form that the command
- * requires, and translates backend errors into responses.
+ * requires, and translates backend errors into responses. The gb_mc_reply_write_ functions only
+ * format a response into the caller's buffer; the others append it to the connection's output.
  */
 #include "server/memcache/mc_session.h"
 
@@ -22,6 +23,7 @@ void gb_mc_reply_line(struct gb_mc_session *session, struct gb_mc_text text)
 void gb_mc_reply_meta(struct gb_mc_session *session, const char code[2],
                       const struct gb_mc_object *object, bool nominal)
 {
+    /* Quiet mode suppresses only a command's usual (nominal) outcome. */
     if (nominal && session->event.request.noreply) {
         return;
     }
@@ -117,6 +119,8 @@ char *gb_mc_reply_write_read_error(const struct gb_mc_session *session,
                                    char to[GB_MC_ERROR_MAX])
 {
     _Static_assert(GB_MC_BINARY_HEADER + GB_BACKEND_TEXT_MAX <= GB_MC_ERROR_MAX, "the text fits");
+    /* An error that is unrelated to the stored value, such as no quorum, gets the general
+     * wording. */
     if (gb_backend_classify_read(error) == GB_READ_FAILURE_OTHER) {
         return gb_mc_reply_write_error(session, request, error, to);
     }

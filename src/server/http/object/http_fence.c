@@ -1,4 +1,8 @@
-/* Delays a request's reads of a replicated store until a fence has passed. See http_fence.h. */
+/*
+ * Delays a request's reads of a replicated store until a fence has passed, after which the local
+ * store has every write that was acknowledged before the fence began. Administrative calls wait for
+ * the backend through the same state. See http_fence.h.
+ */
 #include <errno.h>
 #include <stdlib.h>
 
@@ -60,9 +64,12 @@ enum gb_http_outcome gb_http_fence_prepare(struct gb_http_conn *conn, bool reads
         request->cluster->next_step = request->step;
         request->step = await_fence;
     }
+    /* The request still needs a response, which its step will give. */
     return GB_HTTP_PENDING;
 }
 
+/* If the call is still pending, gb_http_end_operation cleans the abandoned request again when the
+ * call ends. */
 void gb_http_fence_clean(struct gb_http_conn *conn)
 {
     struct gb_http_cluster_call *call = conn->request.cluster;
