@@ -178,7 +178,7 @@ static bool is_unfinished(const unsigned char *blocks, int64_t len)
 }
 
 /* Reads both blocks of the superblock file, and stores the newer valid one in drive->identity.
- * Returns GB_CLAIM_BARE if one is valid. Otherwise returns GB_CLAIM_EMPTY if the file was never
+ * Returns GB_FOUND_BARE if one is valid. Otherwise returns GB_FOUND_EMPTY if the file was never
  * completed and the directory has no other files (`alone`), or else an error. */
 static int read_identity(struct gb_drive *drive, bool alone)
 {
@@ -205,9 +205,9 @@ static int read_identity(struct gb_drive *drive, bool alone)
     }
     if (found) {
         drive->one_block = results[0] < 0 || results[1] < 0;
-        return GB_CLAIM_BARE;
+        return GB_FOUND_BARE;
     }
-    return alone && is_unfinished(blocks, n) ? GB_CLAIM_EMPTY : results[0];
+    return alone && is_unfinished(blocks, n) ? GB_FOUND_EMPTY : results[0];
 }
 
 /* Locks the superblock file. Retries for a second, because a killed process keeps its lock until
@@ -246,7 +246,7 @@ int gb_drive_claim(struct gb_drive *drive, struct gb_io *io, const struct goblin
     flags |= drive->read_only ? GB_OPEN_READ_ONLY : 0u;
     rc = io->ops->file_open(io, path, flags, &drive->identity_file);
     if (rc == -ENOENT) {
-        return other_files > 0 ? GOBLIN_ENOTSTORE : GB_CLAIM_EMPTY;
+        return other_files > 0 ? GOBLIN_ENOTSTORE : GB_FOUND_EMPTY;
     }
     if (rc < 0) {
         return rc;
@@ -256,7 +256,7 @@ int gb_drive_claim(struct gb_drive *drive, struct gb_io *io, const struct goblin
         return rc;
     }
     rc = read_identity(drive, other_files == 0);
-    return rc == GB_CLAIM_BARE && other_files > 0 ? GB_CLAIM_STORE : rc;
+    return rc == GB_FOUND_BARE && other_files > 0 ? GB_FOUND_STORE : rc;
 }
 
 void gb_drive_release(struct gb_drive *drive)

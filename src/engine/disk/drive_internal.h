@@ -5,15 +5,15 @@
 #include "engine/disk/drive.h"
 
 /* The contents that gb_drive_claim found in a directory. */
-enum gb_claim {
-    GB_CLAIM_EMPTY, /* nothing, or only a first superblock that a crash left incomplete */
-    GB_CLAIM_BARE,  /* a valid superblock and no other files */
+enum gb_drive_contents {
+    GB_FOUND_EMPTY, /* nothing, or only a first superblock that a crash left incomplete */
+    GB_FOUND_BARE,  /* a valid superblock and no other files */
     /* A valid superblock and other files. */
-    GB_CLAIM_STORE,
+    GB_FOUND_STORE,
 };
 
 /* Opens, locks and reads the superblock file in drive->dir. With `create`, creates the directory
- * and the file if they are absent. Returns an enum gb_claim or a negative error; after
+ * and the file if they are absent. Returns an enum gb_drive_contents or an error; after
  * GOBLIN_EFORMAT, drive->identity.version is the version that was found. Owns: the drive keeps the
  * file until gb_drive_release, even after an error. */
 int gb_drive_claim(struct gb_drive *drive, struct gb_io *io, const struct goblin_options *options,

@@ -102,7 +102,7 @@ static int create_superblocks(struct drive_set *set)
  * `claim` is the result of gb_drive_claim. */
 static bool was_opened(const struct gb_drive *drive, int claim)
 {
-    return claim == GB_CLAIM_STORE || (claim == GB_CLAIM_BARE && drive->identity.epoch > 0);
+    return claim == GB_FOUND_STORE || (claim == GB_FOUND_BARE && drive->identity.epoch > 0);
 }
 
 /* Creates a store in directories that are empty, or hold only the remains of an interrupted
@@ -281,7 +281,7 @@ static int find_newest_superblock(struct drive_set *set, const int *claims)
     uint32_t strayed = 0;
     for (unsigned i = 0; i < set->count; i++) {
         const struct gb_drive *drive = &set->drives[i];
-        if (claims[i] < GB_CLAIM_BARE) {
+        if (claims[i] < GB_FOUND_BARE) {
             continue;
         }
         first = first == NULL ? drive : first;
@@ -306,12 +306,12 @@ static int evaluate_drive(struct drive_set *set, struct gb_drive *drive, int cla
 {
     const struct gb_identity *newest = &set->newest;
     bool known_lost = gb_identity_absent(newest, (unsigned)(drive - set->drives));
-    bool stale = claim >= GB_CLAIM_BARE && drive->identity.epoch + 1 < newest->epoch;
+    bool stale = claim >= GB_FOUND_BARE && drive->identity.epoch + 1 < newest->epoch;
     int rc = 0;
-    drive->newly_lost = (claim < GB_CLAIM_BARE || stale) && !known_lost;
+    drive->newly_lost = (claim < GB_FOUND_BARE || stale) && !known_lost;
     if (claim < 0) {
         rc = continue_without(set, drive, goblin_strerror(claim), "restore or replace it");
-    } else if (claim == GB_CLAIM_EMPTY) {
+    } else if (claim == GB_FOUND_EMPTY) {
         rc = use_replacement_drive(set, drive);
     } else if (stale || known_lost) {
         rc = reuse_stale_drive(set, drive);
@@ -330,7 +330,7 @@ static int retry_failed_claims(struct drive_set *set, int *claims)
 {
     const struct gb_drive *control = NULL;
     for (unsigned i = 0; i < set->count; i++) {
-        control = claims[i] >= GB_CLAIM_BARE ? &set->drives[i] : control;
+        control = claims[i] >= GB_FOUND_BARE ? &set->drives[i] : control;
     }
     for (unsigned i = 0; control != NULL && i < set->count; i++) {
         struct gb_drive *drive = &set->drives[i];
@@ -372,7 +372,7 @@ static int open_all(struct drive_set *set)
             return claims[i];
         }
         failed = claims[i] < 0 && claims[i] != -ENOENT ? i : failed;
-        present_count += claims[i] >= GB_CLAIM_BARE;
+        present_count += claims[i] >= GB_FOUND_BARE;
         opened |= was_opened(drive, claims[i]);
     }
     /* Do not create a store if a drive could not be read, because that drive may hold one. */
