@@ -292,7 +292,8 @@ static int fetch_keys(struct gb_data *data, struct gb_walk *walk)
     gb_codec_reset(&walk->keys);
     walk->keys_at = 0;
     int rc = goblin_iterate(data->store, &walk->cursor, WALK_OBJECTS, collect_key, &walk->keys);
-    walk->has_last_keys = walk->cursor == 0;
+    /* The cursor is also 0 if the first bucket has failed. */
+    walk->has_last_keys = rc >= 0 && walk->cursor == 0;
     return walk->keys.failed ? -ENOMEM : rc;
 }
 
