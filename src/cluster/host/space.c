@@ -172,12 +172,12 @@ int gb_space_allocate(const struct gb_layout_plan *plan, struct goblin_error *er
 {
     int rc = allocate_store(&plan->journal, error);
     rc = rc < 0 ? rc : allocate_store(&plan->data, error);
-    for (unsigned i = 0; rc == GOBLIN_OK && i < 2; i++) {
+    for (unsigned i = 0; rc >= 0 && i < 2; i++) {
         rc = visit_segments(plan->dirs[i], O_RDWR, fill_holes, NULL);
         if (rc < 0) {
             gb_explain_set(error, "%s: %s", plan->dirs[i], strerror(-rc));
+            return rc == -ENOSPC || rc == -EDQUOT ? GB_SPACE_SPARSE : rc;
         }
-        rc = rc == -ENOSPC || rc == -EDQUOT ? GB_SPACE_SPARSE : rc;
     }
-    return rc;
+    return rc < 0 ? rc : GOBLIN_OK;
 }

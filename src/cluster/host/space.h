@@ -18,9 +18,9 @@ int gb_space_check(const struct gb_layout_plan *plan, const char *dir, struct go
  * do not change. */
 void gb_space_release(const struct gb_layout_plan *plan);
 /* Allocates all space of the stores that exist, which must already have the sizes in `plan`.
- * Returns GB_SPACE_SPARSE, with a message in `error`, if some released space could not be allocated
- * again; the node can still start. */
-#define GB_SPACE_SPARSE 1
+ * Returns GOBLIN_OK, or GB_SPACE_SPARSE with a message in `error` if some released space could not
+ * be allocated again; the node can still start. */
+#define GB_SPACE_SPARSE (GOBLIN_OK + 1)
 int gb_space_allocate(const struct gb_layout_plan *plan, struct goblin_error *error);
 
 #endif

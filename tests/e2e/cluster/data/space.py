@@ -58,6 +58,13 @@ def the_same_size_needs_no_space():
     expect(files(), before)
 
 
+def going_back_allocates_the_released_space():
+    with open(f'{node.dir}/size.resizing', 'w', encoding='ascii'):
+        pass
+    program.run(*RESIZE, '128M')
+    assert allocated_bytes() > created_bytes - MIB
+
+
 def an_unfinished_resize_goes_back_on_a_full_disk():
     program.run('resize', f'{node.dir}/data', '--size', '1G')
     with open(f'{node.dir}/size.resizing', 'w', encoding='ascii'):
@@ -108,6 +115,7 @@ node.end(signal.SIGTERM)
 created_bytes = allocated_bytes()
 too_large_a_size_changes_nothing()
 the_same_size_needs_no_space()
+going_back_allocates_the_released_space()
 an_unfinished_resize_goes_back_on_a_full_disk()
 released_space_that_was_taken_must_be_freed()
 a_node_that_is_larger_than_its_disk_goes_back()
