@@ -15,11 +15,13 @@
 #include <unistd.h>
 
 #include <goblin/resize.h>
+#include <goblin/stats.h>
 
 #include "backup/backup_parser.h"
 #include "base/bits.h"
 #include "base/explain.h"
 #include "base/fd.h"
+#include "base/units.h"
 #include "cli/access/remote_backup.h"
 #include "cli/access/verbs.h"
 #include "cli/commands/backup.h"
@@ -191,6 +193,37 @@ static enum gb_exit check_mode(struct gb_session *session, const struct restore_
                                            name, session->name, name));
 }
 
+/* Estimates the memory for the keys of a backup, and for `other_keys` of the same mean length. */
+static uint64_t estimate_memory(const struct gb_totals *totals, uint64_t other_keys)
+{
+    uint64_t other_key_bytes = other_keys * (totals->key_bytes / gb_max(1, totals->keys));
+    return gb_align_up(
+        160 * (totals->keys + other_keys) + 2 * (totals->key_bytes + other_key_bytes), GB_MIB);
+}
+
+/* Without --memory, reopens a store in store mode with a higher memory limit, if its present limit
+ * may not hold both its own keys and the backup's. */
+static enum gb_exit raise_memory(const struct restoring *restoring, struct gb_session *session,
+                                 const struct goblin_options *options)
+{
+    struct gb_session_settings store = *restoring->call->store;
+    const char *name = session->name;
+    struct goblin_stats stats;
+    goblin_stats(session->store, &stats);
+    uint64_t needed_bytes = estimate_memory(&restoring->totals, stats.objects);
+    bool will_be_refused = stats.objects > 0 && !restoring->settings->overwrite;
+    if (store.memory_bytes != 0 || stats.store_mode == 0 || will_be_refused ||
+        needed_bytes <= stats.memory_budget_bytes) {
+        return GB_EXIT_OK;
+    }
+    char size[GB_UNITS_TEXT];
+    (void)gb_print_error(GB_EXIT_OK, "%s: raising the memory limit to %s for the backup's keys",
+                         name, gb_units_format_size(size, sizeof(size), needed_bytes));
+    store.memory_bytes = needed_bytes;
+    enum gb_exit code = gb_session_close(session, GB_EXIT_OK);
+    return code != GB_EXIT_OK ? code : gb_session_open(session, name, &store, options);
+}
+
 /* Opens the store `name`. If there is none, creates one that is large enough for the backup. */
 static enum gb_exit open_store(struct restoring *restoring, struct gb_session *session,
                                const char *name)
@@ -203,12 +236,14 @@ static enum gb_exit open_store(struct restoring *restoring, struct gb_session *s
     struct goblin_options options = {.keep_expired = true, .size_bytes = settings->size_bytes};
     int rc = gb_session_try_open(session, name, &store, &options, &error);
     if (rc != -ENOENT) {
-        return rc < 0 ? gb_session_print_open_error(rc, &error) : check_mode(session, settings);
+        enum gb_exit code =
+            rc < 0 ? gb_session_print_open_error(rc, &error) : check_mode(session, settings);
+        return code != GB_EXIT_OK ? code : raise_memory(restoring, session, &options);
     }
     /* Without --memory, raise the default of 256 MiB if the estimated index needs more. */
-    uint64_t index_bytes = 160 * totals->keys + 2 * totals->key_bytes;
+    uint64_t index_bytes = estimate_memory(totals, 0);
     if (store.memory_bytes == 0 && index_bytes > 256 * GB_MIB) {
-        store.memory_bytes = gb_align_up(index_bytes, GB_MIB);
+        store.memory_bytes = index_bytes;
     }
     options.create = true;
     options.mode = mode_of(settings);

@@ -67,6 +67,16 @@ run 0 'restored 8' restore saved cached --mode cache --size 64M
 run 0 'restored 8' restore - piped --size 48M < <("$GOBLIN" backup first /dev/stdout)
 holds_tree piped
 run 3 'No space left' backup first /dev/full
+# 2,000 keys of 4,000 bytes do not fit the memory that the store last had.
+long=$(printf '%03995d' 0)
+mkdir names
+(cd names && seq 10000 11999 | xargs touch)
+run 0 '' init long-keys --size 64M --mode store
+run 0 '' load long-keys names --prefix "$long"
+run 0 'saved 2000' backup long-keys long-keys.saved
+run 0 'restored 8' restore saved merged --size 128M --memory 8M
+run 0 'restored 2000' restore long-keys.saved merged --overwrite
+is "$("$GOBLIN" ls merged | wc -l)" 2008
 run 3 'nothing was restored' restore saved small --size 8M
 
 head -c 4000000 saved >truncated
