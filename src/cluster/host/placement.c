@@ -4,13 +4,16 @@
  */
 #include "cluster/host/placement.h"
 
+#include <arpa/inet.h>
 #include <netinet/in.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "cluster/host/run.h"
+#include "server/grpc/grpc.h"
 #include "server/server.h"
+#include "server/tls/certs.h"
 
 /* The interval between two lookups of an address, in election timeouts. */
 #define RECHECK_ELECTIONS 3
@@ -76,6 +79,45 @@ static bool listens_at(const struct sockaddr_storage *listener, const struct add
     return false;
 }
 
+static bool is_ip_address(const char *host)
+{
+    struct in6_addr number;
+    return inet_pton(AF_INET, host, &number) == 1 || inet_pton(AF_INET6, host, &number) == 1;
+}
+
+/* Returns whether the address leads each client to the client's own host: it is a wildcard or
+ * loopback address. A name that resolves to loopback here may resolve differently elsewhere. */
+static bool means_own_host(const struct gb_lookup_result *lookup)
+{
+    const struct sockaddr *address = lookup->addresses->ai_addr;
+    const struct endpoint endpoint = endpoint_of(address);
+    return IN6_IS_ADDR_UNSPECIFIED(&endpoint.host) ||
+           (is_ip_address(lookup->host) && gb_lookup_is_loopback(address));
+}
+
+/* ---- the server's listeners ---------------------------------------------------------------- */
+
+/* Errors are not logged, because the server reads the same files and logs its own. */
+static void load_certificates(struct gb_placement *placement)
+{
+    const struct gb_grpc_options *options = placement->tls_options;
+    struct gb_certs *certs = NULL;
+    struct goblin_error error;
+    if (options != NULL && gb_certs_load(&certs, options->tls.certificates,
+                                         options->tls.certificate_count, &error) >= 0) {
+        gb_certs_destroy(placement->certs);
+        placement->certs = certs;
+    }
+}
+
+void gb_placement_reload(struct gb_placement *placement)
+{
+    if (placement->has_server) {
+        load_certificates(placement);
+        placement->grpc.due_ms = 0;
+    }
+}
+
 void gb_placement_set_server(void *arg, struct gb_server *server)
 {
     struct gb_placement *placement = arg;
@@ -88,11 +130,14 @@ void gb_placement_set_server(void *arg, struct gb_server *server)
         }
         gb_lookup_resolve(&numeric, listener->address);
         if (numeric.error == 0) {
-            memcpy(&placement->grpc_listeners[placement->grpc_count++], numeric.addresses->ai_addr,
-                   numeric.addresses->ai_addrlen);
+            struct gb_placement_listener *own = &placement->grpc_listeners[placement->grpc_count++];
+            memcpy(&own->address, numeric.addresses->ai_addr, numeric.addresses->ai_addrlen);
+            own->tls = listener->tls;
+            placement->tls_options = listener->tls ? listener->options : placement->tls_options;
             freeaddrinfo(numeric.addresses);
         }
     }
+    load_certificates(placement);
     placement->has_server = true;
 }
 
@@ -143,17 +188,25 @@ static void warn_misplaced(const struct gb_cluster *cluster, struct gb_placement
     }
 }
 
-/* Returns the best result that any gRPC listener achieves for `addresses`. */
+/* Returns the best result that any gRPC listener achieves for the resolved address. */
 static enum gb_placement_result match_grpc(const struct gb_placement *placement,
-                                           const struct addrinfo *addresses)
+                                           const struct gb_lookup_result *lookup)
 {
     enum gb_placement_result result = GB_PLACEMENT_WRONG;
     for (unsigned i = 0; i < placement->grpc_count && result != GB_PLACEMENT_RIGHT; i++) {
-        const struct sockaddr_storage *listener = &placement->grpc_listeners[i];
-        if (listens_at(listener, addresses)) {
-            result = gb_lookup_is_loopback((const void *)listener) ? GB_PLACEMENT_LOOPBACK
-                                                                   : GB_PLACEMENT_RIGHT;
+        const struct gb_placement_listener *listener = &placement->grpc_listeners[i];
+        if (!listens_at(&listener->address, lookup->addresses)) {
+            continue;
         }
+        enum gb_placement_result own = GB_PLACEMENT_RIGHT;
+        if (listener->tls && placement->certs != NULL &&
+            !gb_certs_cover_host(placement->certs, lookup->host, is_ip_address(lookup->host))) {
+            own = GB_PLACEMENT_UNCERTIFIED;
+        } else if (gb_lookup_is_loopback((const void *)&listener->address) ||
+                   means_own_host(lookup)) {
+            own = GB_PLACEMENT_LOOPBACK;
+        }
+        result = own > result ? own : result;
     }
     return result;
 }
@@ -166,36 +219,51 @@ static bool is_forwarded(const struct gb_cluster *cluster, const char *grpc_addr
     return forwarded != NULL && strcmp(forwarded, grpc_address) == 0;
 }
 
-/* Returns whether clients can reach this node at its recorded gRPC address. A member without such
- * an address passes. Otherwise the result is false until the first check has finished. */
+/* Returns whether this node, which has no recorded gRPC address, needs one: it serves gRPC, and
+ * clients follow the addresses of other members. They would not find it when it leads. */
+static bool needs_grpc_address(const struct gb_cluster *cluster)
+{
+    bool any_recorded = false;
+    for (unsigned i = 0; i < cluster->members.count; i++) {
+        any_recorded |= cluster->members.list[i].grpc[0] != '\0';
+    }
+    return any_recorded && cluster->placement.has_server && cluster->placement.grpc_count > 0;
+}
+
+/* Returns whether clients can reach this node at its recorded gRPC address, or it needs none. For
+ * an address, the result is false until the first check has finished. */
 static bool serves_grpc(struct gb_cluster *cluster, const char *address)
 {
     struct gb_placement *placement = &cluster->placement;
     struct gb_placement_check *check = &placement->grpc;
     if (address[0] == '\0' || !placement->has_server) {
-        return address[0] == '\0';
+        return address[0] == '\0' && !needs_grpc_address(cluster);
     }
     if (is_forwarded(cluster, address) && placement->grpc_count > 0) {
         return true;
     }
     const struct gb_lookup_result *lookup = poll_lookup(cluster, check, address);
     if (lookup != NULL) {
-        check->result =
-            lookup->error == 0 ? match_grpc(placement, lookup->addresses) : GB_PLACEMENT_WRONG;
+        check->result = lookup->error == 0 ? match_grpc(placement, lookup) : GB_PLACEMENT_WRONG;
         if (check->result == GB_PLACEMENT_WRONG) {
             warn_misplaced(cluster, check, "serve gRPC",
                            lookup->error != 0
                                ? gai_strerror(lookup->error)
                                : "change --grpc or --grpc-tls, readdress the member, or "
                                  "give --grpc-forwarded if that address leads here");
+        } else if (check->result == GB_PLACEMENT_UNCERTIFIED) {
+            warn_misplaced(cluster, check, "serve gRPC",
+                           "its --certificate does not name that host; replace the certificate, "
+                           "or readdress the member");
         }
         end_lookup(check);
     }
-    /* A loopback listener suffices only while all members are on this host. */
+    /* A loopback listener or address suffices only while all members are on this host. */
     if (check->result == GB_PLACEMENT_LOOPBACK && gb_peers_any_remote(cluster->peers)) {
         warn_misplaced(cluster, check, "serve gRPC",
-                       "it listens only on loopback, but other members are on other hosts; correct "
-                       "/etc/hosts, or give --grpc or --grpc-tls an address that they reach");
+                       "it listens only on loopback, or that is a wildcard or loopback address, "
+                       "but other members are on other hosts; correct /etc/hosts, readdress the "
+                       "member, or give --grpc or --grpc-tls an address that they reach");
         return false;
     }
     return check->result >= GB_PLACEMENT_LOOPBACK;
@@ -268,4 +336,6 @@ void gb_placement_fini(struct gb_placement *placement)
 {
     end_lookup(&placement->peer);
     end_lookup(&placement->grpc);
+    gb_certs_destroy(placement->certs);
+    placement->certs = NULL;
 }

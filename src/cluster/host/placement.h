@@ -16,14 +16,17 @@
 
 #define GB_PLACEMENT_LISTENERS_MAX 32u
 
+struct gb_certs;
 struct gb_cluster;
+struct gb_grpc_options;
 struct gb_server;
 
 /* Whether the node listens at a recorded address. The code compares these values by order. */
 enum gb_placement_result {
     GB_PLACEMENT_UNCHECKED,
     GB_PLACEMENT_WRONG,
-    GB_PLACEMENT_LOOPBACK, /* it does, but only clients on this host can connect */
+    GB_PLACEMENT_UNCERTIFIED, /* it does, but its certificate does not name the host */
+    GB_PLACEMENT_LOOPBACK,    /* it does, but only clients on this host can connect */
     GB_PLACEMENT_RIGHT,
 };
 
@@ -41,14 +44,21 @@ struct gb_placement_check {
 struct gb_placement {
     struct gb_placement_check peer;
     struct gb_placement_check grpc;
-    _Atomic bool has_server; /* set after the next two fields are written */
+    _Atomic bool has_server; /* set after the following fields are written */
     unsigned grpc_count;
-    struct sockaddr_storage grpc_listeners[GB_PLACEMENT_LISTENERS_MAX];
+    struct gb_placement_listener {
+        struct sockaddr_storage address;
+        bool tls;
+    } grpc_listeners[GB_PLACEMENT_LISTENERS_MAX];
+    const struct gb_grpc_options *tls_options; /* NULL: no gRPC listener uses TLS */
+    struct gb_certs *certs; /* a copy of those listeners' certificates; may be NULL */
 };
 
 /* Records the addresses of the server's gRPC listeners. This is the `on_ready` callback of
  * gb_server_options, and `arg` is the struct gb_placement. */
 void gb_placement_set_server(void *arg, struct gb_server *server);
+/* Reads the gRPC certificates again, as the server does. After an error, the old ones remain. */
+void gb_placement_reload(struct gb_placement *placement);
 /* Advances the checks without blocking. Reports to the node which of its own addresses are wrong,
  * and which members it cannot reach. */
 void gb_placement_tick(struct gb_cluster *cluster);

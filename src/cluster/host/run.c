@@ -276,6 +276,7 @@ static void deliver_events(struct gb_cluster *cluster, bool last)
     }
     if (cluster->reload && atomic_exchange(&cluster->reload, false)) {
         gb_peers_reload(cluster->peers);
+        gb_placement_reload(&cluster->placement);
     }
 }
 

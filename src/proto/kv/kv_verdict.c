@@ -86,7 +86,11 @@ static bool add_address_reasons(struct gb_kv_verdict *verdict, const struct gb_k
     uint64_t id = status->members.list[i].id;
     bool has_problem = status->member_status[i].health == GB_KV_HEALTH_MISADDRESSED;
     char text[96];
-    if (has_problem) {
+    if (has_problem && reach->misplaced == GB_KV_MISPLACED_GRPC &&
+        status->members.list[i].grpc[0] == '\0') {
+        (void)snprintf(text, sizeof(text), "node %" PRIu64 " has no recorded gRPC address", id);
+        add_reason(verdict, text);
+    } else if (has_problem) {
         (void)snprintf(text, sizeof(text), "node %" PRIu64 " does not listen at its recorded %s",
                        id, misplaced_name(reach->misplaced));
         add_reason(verdict, text);

@@ -207,6 +207,16 @@ static struct certificate *find_by_server_name(struct gb_certs *certs, gnutls_se
     return &certs->list[0];
 }
 
+bool gb_certs_cover_host(const struct gb_certs *certs, const char *host, bool is_ip_address)
+{
+    for (size_t i = 0; i < (is_ip_address ? 1 : certs->count); i++) {
+        if (gnutls_x509_crt_check_hostname(certs->list[i].leaf, host) != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void gb_certs_choose(struct gb_certs *certs, gnutls_session_t session, gnutls_pcert_st **chain,
                      unsigned *chain_len, gnutls_privkey_t *key)
 {

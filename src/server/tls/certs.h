@@ -10,6 +10,7 @@
 #ifndef GB_SERVER_CERTS_H
 #define GB_SERVER_CERTS_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -46,6 +47,10 @@ void gb_certs_destroy(struct gb_certs *certs); /* accepts NULL */
 /* Returns the earliest expiry of any certificate in any chain, in seconds since 1970. Returns 0 for
  * NULL. */
 uint64_t gb_certs_expiry_s(const struct gb_certs *certs);
+
+/* Returns whether a client that connects to `host` gets a certificate that names it. A client
+ * requests no name for an IP address, so it gets the default certificate. */
+bool gb_certs_cover_host(const struct gb_certs *certs, const char *host, bool is_ip_address);
 
 /* Selects the chain and key for a handshake, and sets the output arguments of a
  * gnutls_certificate_retrieve_function2. */

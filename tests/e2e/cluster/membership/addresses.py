@@ -125,12 +125,49 @@ def loopback_serves_no_other_host():
         set_option(node, 'peer-listen', peers[node.id])
         node.init('--size=128M', *(f'--member={n.id}={peers[n.id]},{n.at("grpc")}' for n in nodes))
         node.start()
-    await_verdict(nodes, 'node 1 does not listen at its recorded gRPC address')
+    wrong = 'node 1 does not listen at its recorded gRPC address'
+    await_verdict(nodes, wrong)
     await_line(nodes[0], 'listens only on loopback')
     restart(nodes[0], grpc=f':{nodes[0].ports["grpc"]}')
-    await_verdict(nodes)
+    for host, reason in ((near, ''), ('0.0.0.0', wrong), (near, ''), ('127.0.0.1', wrong)):
+        program.insist('cluster', 'readdress', f'1={peers[1]},{host}:{nodes[0].ports["grpc"]}',
+                       '--server', nodes[0].at('http'))
+        await_verdict(nodes, reason)
     for node in nodes:
         node.end(signal.SIGTERM)
+
+
+def a_member_that_serves_grpc_needs_an_address():
+    first, second = nodes = [Node(program, i, f'{work}/bare-{i}').configure(ports, 'grpc')
+                             for i in (1, 2)]
+    for node in nodes:
+        node.init('--size=128M', f'--member=1={first.at("peer-listen")},{first.at("grpc")}',
+                  f'--member=2={second.at("peer-listen")}')
+        node.start()
+    await_verdict(nodes, 'node 2 has no recorded gRPC address')
+    for node in nodes:
+        node.end(signal.SIGTERM)
+
+
+def the_certificate_must_name_the_grpc_address():
+    certificate, key, grpc = f'{work}/node.pem', f'{work}/node.key', f'127.0.0.1:{next(ports)}'
+
+    def certify(host):
+        subprocess.run(['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt',
+                        'ec_paramgen_curve:P-256', '-nodes', '-subj', '/CN=node', '-addext',
+                        f'subjectAltName=IP:{host}', '-keyout', key, '-out', certificate],
+                       check=True, capture_output=True)
+    certify('127.0.0.2')
+    node = Node(program, 1, f'{work}/tls').configure(ports, grpc_tls=grpc,
+                                                     certificate=f'{certificate}:{key}')
+    node.init('--size=128M', f'--member=1={node.at("peer-listen")},{grpc}')
+    node.start()
+    await_line(node, 'its --certificate does not name that host')
+    await_verdict([node], 'node 1 does not listen at its recorded gRPC address')
+    certify('127.0.0.1')
+    node.send(signal.SIGHUP)
+    await_verdict([node])
+    node.end(signal.SIGTERM)
 
 
 def an_only_member_may_be_behind_nat():
@@ -172,6 +209,8 @@ for each in cluster:
     each.end(signal.SIGTERM)
 if ISOLATED:
     loopback_serves_no_other_host()
+a_member_that_serves_grpc_needs_an_address()
+the_certificate_must_name_the_grpc_address()
 an_only_member_may_be_behind_nat()
 for each in a_cut_between_followers_shows_at_the_leader():
     each.end(signal.SIGTERM)
