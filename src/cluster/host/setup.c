@@ -213,10 +213,22 @@ static int create_node_dir(struct gb_layout_plan *plan, struct gb_journal_head *
     return gb_directory_commit(&directory, plan, error);
 }
 
+/* Returns whether some member has the same id and peer address in both lists. */
+static bool share_a_member(const struct gb_kv_members *a, const struct gb_kv_members *b)
+{
+    for (unsigned i = 0; i < a->count; i++) {
+        const struct gb_kv_member *other = gb_effect_find_member(b, a->list[i].id);
+        if (other != NULL && strcmp(other->peer, a->list[i].peer) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Returns whether the existing node in `summary` belongs to the cluster that `head` describes. A
  * cluster's id is derived from its first addresses and sizes, which may have changed since. So for
- * a founding member an equal name also counts, or an equal peer address if the node has no recorded
- * name. */
+ * a founding member an equal name also counts. If the node has no recorded name, an equal peer
+ * address counts: its own, or that of another member, because the node itself may have moved. */
 static bool is_same_cluster(const struct gb_layout_plan *plan, const struct gb_summary *summary,
                             const struct gb_journal_head *head, uint64_t name_hash)
 {
@@ -224,8 +236,11 @@ static bool is_same_cluster(const struct gb_layout_plan *plan, const struct gb_s
     if (summary->cluster_id == head->cluster_id || self == NULL) {
         return summary->cluster_id == head->cluster_id;
     }
-    return plan->record.name_hash != 0 ? plan->record.name_hash == name_hash
-                                       : strcmp(self->peer, summary->peer) == 0;
+    if (plan->record.name_hash != 0) {
+        return plan->record.name_hash == name_hash;
+    }
+    return strcmp(self->peer, summary->peer) == 0 ||
+           share_a_member(&summary->members, &head->snapshot.members);
 }
 
 /* Returns GOBLIN_EXISTS if `dir` holds the node that `head` describes, and stores that node's

@@ -72,6 +72,7 @@ int gb_summary_from_journal(struct gb_summary *summary, struct gb_journal *journ
     summary->cluster_id = journal->head.cluster_id;
     const struct gb_kv_member *self = gb_effect_find_member(&snapshot.members, journal->head.id);
     summary->quota = snapshot.quota;
+    summary->members = snapshot.members;
     (void)snprintf(summary->peer, sizeof(summary->peer), "%s", self != NULL ? self->peer : "");
     return rc;
 }

@@ -21,6 +21,7 @@ struct gb_summary {
     uint64_t cluster_id;
     struct gb_quota quota;
     char peer[GB_KV_ADDRESS_MAX]; /* the node's own peer address; empty if it is not a member */
+    struct gb_kv_members members; /* only from the journal; the summary file has none */
 };
 
 /* Opens the journal's store. If the journal is lost, the error message explains how to replace the

@@ -136,6 +136,15 @@ def only_the_same_node_is_accepted():
     program.refuses(FAULT, 'holds other data', 'cluster', 'init', f'{work}/foreign', '--if-absent', '--id', 1, *members)
 
 
+def a_node_without_a_name_may_have_moved():
+    words = 'cluster', 'init', f'{work}/nameless', '--size=128M', '--id=1', '--if-absent'
+    program.run(*words, '--member=1=old:1', '--member=2=other:1')
+    with open(f'{work}/nameless/size', 'w', encoding='ascii') as file:
+        file.write(f'{128 << 20}\n')  # as release 0.2 wrote it; a restore records no name either
+    program.run(*words, '--member=1=new:1', '--member=2=other:1')
+    program.refuses(FAULT, 'that --name', *words, '--member=1=new:1', '--member=3=other:1')
+
+
 def every_node_gives_a_verdict():
     def says(number, start_of_it):
         text = program.run('cluster', 'status', *server(number))
@@ -174,5 +183,6 @@ def the_script_serves_tls():
 the_script_founds_and_grows_a_cluster()
 members_move()
 only_the_same_node_is_accepted()
+a_node_without_a_name_may_have_moved()
 every_node_gives_a_verdict()
 the_script_serves_tls()
