@@ -69,6 +69,7 @@ int gb_cluster_attach(struct gb_cluster **out, const struct gb_cluster_options *
     cluster->backend.ops = &gb_backend_cluster_ops;
     cluster->options = *options;
     cluster->wake_fd = -1;
+    cluster->presence_fd = -1;
     (void)pthread_mutex_init(&cluster->lock, NULL);
     (void)pthread_mutex_init(&cluster->watch_lock, NULL);
     TAILQ_INIT(&cluster->local_calls);

@@ -5,6 +5,7 @@
 #include "cluster/host/placement.h"
 
 #include <arpa/inet.h>
+#include <errno.h>
 #include <netinet/in.h>
 #include <stdio.h>
 #include <string.h>
@@ -17,6 +18,7 @@
 
 /* The interval between two lookups of an address, in election timeouts. */
 #define RECHECK_ELECTIONS 3
+#define CONFLICTS_MAX     4u /* checks that find the peer port in use, until the node exits */
 #define LINE_BYTES        1024u
 
 /* ---- socket addresses ---------------------------------------------------------------------- */
@@ -269,6 +271,19 @@ static bool serves_grpc(struct gb_cluster *cluster, const char *address)
     return check->result >= GB_PLACEMENT_LOOPBACK;
 }
 
+/* Counts the checks in which a node without a listener finds its peer port in use, and ends the
+ * process after several. Until then, the node may learn that it was readdressed. The count restarts
+ * while the node is catching up with a leader, because the new address may be yet to come. */
+static void count_conflict(struct gb_cluster *cluster, bool is_conflict, const char *why)
+{
+    struct gb_placement_check *check = &cluster->placement.peer;
+    bool is_catching_up = cluster->status.leader != 0 && !cluster->status.ready;
+    check->conflicts = is_conflict && !is_catching_up ? check->conflicts + 1 : 0;
+    if (check->conflicts == CONFLICTS_MAX) {
+        gb_run_fail(cluster, why);
+    }
+}
+
 /* Moves the peer listener to the resolved address, unless it is there already or --peer-listen
  * fixes it. Returns whether the node listens at that address afterwards. */
 static bool move_peer_listener(struct gb_cluster *cluster, const struct gb_lookup_result *lookup)
@@ -286,7 +301,9 @@ static bool move_peer_listener(struct gb_cluster *cluster, const struct gb_looku
         }
         return false;
     }
-    if (gb_peers_listen(cluster->peers, check->address, lookup, &error) < 0) {
+    int rc = gb_peers_listen(cluster->peers, check->address, lookup, &error);
+    count_conflict(cluster, rc == -EADDRINUSE && listener.ss_family == AF_UNSPEC, error.text);
+    if (rc < 0) {
         warn_misplaced(cluster, check, "accept peers", error.text);
         return false;
     }

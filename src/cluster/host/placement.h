@@ -37,6 +37,7 @@ struct gb_placement_check {
     struct gb_lookup *lookup; /* NULL: no lookup is in progress */
     /* When the next lookup may start. */
     int64_t due_ms;
+    unsigned conflicts; /* consecutive checks that count towards exiting: see count_conflict */
     struct gb_warning warning;
 };
 

@@ -5,10 +5,13 @@
 #include "cluster/host/run.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
 #include <sys/random.h>
+#include <sys/socket.h>
+#include <sys/un.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -40,6 +43,12 @@ void gb_run_log(const struct gb_cluster *cluster, enum goblin_log_level level, c
     if (gb_log_wants(cluster->log, level == GOBLIN_LOG_INFO ? GOBLIN_LOG_WARN : level)) {
         gb_log_always(cluster->log, level, "cluster", field, 1);
     }
+}
+
+_Noreturn void gb_run_fail(const struct gb_cluster *cluster, const char *text)
+{
+    gb_run_log(cluster, GOBLIN_LOG_ERROR, text);
+    _exit(EXIT_FAILED);
 }
 
 void gb_run_status(struct gb_cluster *cluster, struct gb_kv_status *status)
@@ -357,6 +366,22 @@ static int create_node(struct gb_cluster *cluster, struct goblin_error *error)
     return gb_node_create(&cluster->node, &options, error);
 }
 
+/* Binds an abstract Unix socket that is named after this node, and accepts no connections. Like a
+ * port, the name is unique on the host and ends with the process. Returns the socket, or -1 if that
+ * fails, as it does while another copy of the node runs. */
+static int announce_presence(const struct gb_summary *node)
+{
+    struct sockaddr_un name = {.sun_family = AF_UNIX};
+    (void)snprintf(name.sun_path + 1, sizeof(name.sun_path) - 1, "goblin-%016llx-%llu",
+                   (unsigned long long)node->cluster_id, (unsigned long long)node->id);
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (fd >= 0 && bind(fd, (const void *)&name, sizeof(name)) != 0) {
+        (void)close(fd);
+        return -1;
+    }
+    return fd;
+}
+
 /* Sets up the founding rules, opens the peer listener and names the members to dial. */
 static int create_peers(struct gb_cluster *cluster, struct goblin_error *error)
 {
@@ -364,12 +389,14 @@ static int create_peers(struct gb_cluster *cluster, struct goblin_error *error)
     struct gb_greeting own;
     fill_greeting(cluster, &own);
     gb_founding_init(&cluster->founding, cluster->options.dir, &own, &cluster->members);
+    cluster->presence_fd = announce_presence(&summary);
     /* An established member may start on a host that lacks its recorded address, because the other
      * members can give it a new address. */
     struct gb_peers_options options = {
         .settings = &cluster->options,
         .may_have_moved = cluster->options.peer_listen == NULL && own.phase == GB_PHASE_MEMBER &&
                           cluster->members.count > 1,
+        .is_only_copy = cluster->presence_fd >= 0,
         .cluster_id = cluster->status.cluster_id,
         .id = cluster->status.id,
         .arg = cluster,
@@ -435,6 +462,10 @@ void gb_run_stop(struct gb_cluster *cluster)
     gb_placement_fini(&cluster->placement);
     gb_peers_destroy(cluster->peers);
     cluster->peers = NULL;
+    if (cluster->presence_fd >= 0) {
+        (void)close(cluster->presence_fd);
+        cluster->presence_fd = -1;
+    }
     /* An error is harmless: all that matters was synced earlier. */
     (void)goblin_close(cluster->journal);
     cluster->journal = NULL;

@@ -90,6 +90,7 @@ struct gb_cluster {
     _Atomic bool stop;
     /* An eventfd that wakes the node's thread. */
     int wake_fd;
+    int presence_fd; /* shows other processes on this host that this node runs; -1: none */
 
     pthread_mutex_t lock; /* guards the next four fields; a leaf lock */
     TAILQ_HEAD(gb_local_call_queue, gb_local_call) local_calls;
@@ -141,6 +142,9 @@ void gb_run_wake(struct gb_cluster *cluster);
 /* Logs a cluster message. Such messages are rare and explain outages, so those of level INFO are
  * shown at the default level too. */
 void gb_run_log(const struct gb_cluster *cluster, enum goblin_log_level level, const char *text);
+/* Logs an error and exits the process. Everything that the node has acknowledged is in its
+ * journal. */
+_Noreturn void gb_run_fail(const struct gb_cluster *cluster, const char *text);
 /* Copies the node's latest status. A stalled node is reported as a follower that is not ready and
  * knows no leader. */
 void gb_run_status(struct gb_cluster *cluster, struct gb_kv_status *status);

@@ -269,7 +269,9 @@ static int open_listener(struct gb_peers *peers, struct goblin_error *error)
         freeaddrinfo(lookup.addresses);
     }
     bool is_elsewhere = lookup.error != 0 || rc == -EADDRNOTAVAIL;
-    return is_elsewhere && peers->options.may_have_moved ? GOBLIN_OK : rc;
+    /* If a copy of this node may hold the port, this one must not reach the other members. */
+    bool is_taken_by_other = rc == -EADDRINUSE && peers->options.is_only_copy;
+    return (is_elsewhere || is_taken_by_other) && peers->options.may_have_moved ? GOBLIN_OK : rc;
 }
 
 /* ---- connections --------------------------------------------------------------------------- */

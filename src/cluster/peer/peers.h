@@ -33,6 +33,9 @@ struct gb_peers_options {
     /* Start without a listener if `listen` does not resolve or is not an address of this host. The
      * node may learn its new address from the members that it dials. */
     bool may_have_moved;
+    /* No other copy of this node runs on this host, so `may_have_moved` also covers a port that is
+     * in use. */
+    bool is_only_copy;
     uint64_t cluster_id; /* 0: every peer is refused after its greeting */
     uint64_t id;
     void *arg;

@@ -2,14 +2,15 @@
 
 With --isolated it has a network namespace of its own.
 """
+import shutil
 import signal
 import socket
 import subprocess
 import sys
 
 from network import Network
-from nodes import Node, Program, expect, free_ports, settle, until
-from observe import await_line
+from nodes import PATIENCE_S, Node, Program, expect, free_ports, settle, until
+from observe import await_line, log_lines
 
 program, work = Program(sys.argv[1]), sys.argv[2]
 ISOLATED = '--isolated' in sys.argv
@@ -96,6 +97,25 @@ def a_node_follows_its_peer_address(nodes):
         address = '127.0.0.1:%d' % squatter.getsockname()[1]
         readdress(nodes, address)
         await_line(node, f' warning .*does not accept peers at its recorded address {address}')
+    await_verdict(nodes)
+
+
+def a_node_leaves_a_port_that_was_taken(nodes):
+    node, copy = nodes[2], Node(program, 3, f'{work}/copy').configure(ports)
+    set_option(copy, 'peer-listen', None)
+    host, port = node.status()['members'][2]['peer'].split(':')
+    node.end(signal.SIGTERM)
+    shutil.copytree(node.dir, copy.dir)
+    with socket.create_server((host, int(port))):
+        node.start('--election-timeout=100ms')
+        expect(node.process.wait(PATIENCE_S), 3)
+        assert log_lines(node, f' error .*peer address {host}:{port}: Address already in use')
+        readdress(nodes, f'127.0.0.1:{next(ports)}')
+        node.start('--election-timeout=2s')  # it has ten of these to learn the new address
+        await_verdict(nodes)
+        program.refuses(3, f'serve: peer address {host}:{port}: Address already in use', 'serve',
+                        '--config', copy.dir + '.ini')
+    restart(node)
     await_verdict(nodes)
 
 
@@ -203,6 +223,7 @@ cluster, _ = found('plain')
 a_wrong_grpc_address_shows(cluster)
 a_wrong_peer_address_shows(cluster)
 a_node_follows_its_peer_address(cluster)
+a_node_leaves_a_port_that_was_taken(cluster)
 if ISOLATED:
     a_node_starts_without_its_old_address(cluster)
 for each in cluster:
