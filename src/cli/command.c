@@ -197,6 +197,16 @@ static void print_warning(const char *text)
 
 static enum gb_exit delegate(const struct gb_verb *verb, int argc, char **argv, void *context);
 
+static int set_presets(const struct gb_verb *verb, const struct gb_option_group *group,
+                       struct goblin_error *error)
+{
+    int result = GOBLIN_OK;
+    for (const char *const *at = verb->presets; result >= 0 && at != NULL && *at != NULL; at += 2) {
+        result = gb_options_set(group, 1, at[0], at[1], GB_SOURCE_DEFAULT, error);
+    }
+    return result;
+}
+
 /* Parses the options of `verb` and runs it. argv[0] is the verb's name. `store` holds the store
  * options that preceded the verb on the command line. */
 static enum gb_exit run_verb(const struct gb_verb *verb, struct gb_session_settings *store,
@@ -221,7 +231,8 @@ static enum gb_exit run_verb(const struct gb_verb *verb, struct gb_session_setti
     };
     const size_t count = GB_ARRAY_LEN(groups);
     struct goblin_error error;
-    int first = gb_options_parse(groups, count, argc, argv, false, &error);
+    int first = set_presets(verb, &groups[1], &error);
+    first = first < 0 ? first : gb_options_parse(groups, count, argc, argv, false, &error);
     if (first >= 0 && verb->configurable && !common.help && !common.version) {
         /* Load the verb's and the store's options from the configuration file and the environment.
          * Then parse the command line again, because it takes precedence. */

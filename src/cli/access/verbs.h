@@ -41,6 +41,9 @@ struct gb_verb {
     const struct gb_option *options;
     size_t settings_bytes; /* size of the verb's settings struct, which is zeroed before parsing */
     void (*set_defaults)(void *settings); /* called after the zeroing; may be NULL */
+    /* Option names and values in turn, up to a NULL. They are set after `set_defaults`, so every
+     * other source overrides them. May be NULL. */
+    const char *const *presets;
     int operands_min;
     int operands_max;     /* -1: any number */
     bool opens_store;     /* also accepts gb_session_options */

@@ -204,42 +204,27 @@ static enum gb_exit prepare_and_serve(const struct gb_verb_call *call)
 
 /* ---- the verb ------------------------------------------------------------------------------ */
 
-/* Returns whether `option` is among the SERVE_OPTIONS that the operator gave after DIR. */
-static bool is_passed(const struct gb_verb_call *call, const char *option)
+/* Runs `serve` with the node's directory and memory, followed by the operator's options. Those, a
+ * configuration file and the environment override the `listeners`, as gb_verb.presets. */
+static enum gb_exit run_serve(const struct gb_verb_call *call, const char *const *listeners,
+                              struct start *start)
 {
-    size_t len = strlen(option);
-    for (int i = 1; i < call->operand_count; i++) {
-        const char *word = call->operands[i];
-        if (strncmp(word, option, len) == 0 && (word[len] == '\0' || word[len] == '=')) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Runs `serve` with the operator's options and with the `defaults` that these do not override.
- * `defaults` alternates between option names and values. */
-static enum gb_exit run_serve_with_defaults(const struct gb_verb_call *call, char *const defaults[],
-                                            size_t defaults_count, struct start *start)
-{
+    char memory[24];
+    (void)snprintf(memory, sizeof(memory), "%" PRIu64, start->init.memory_bytes);
+    char *own[] = {(char[]){"serve"}, (char[]){"--cluster"}, call->operands[0],
+                   (char[]){"--memory"}, memory};
     size_t passed_count = (size_t)call->operand_count - 1;
-    char **words = calloc(1 + defaults_count + passed_count + 1, sizeof(*words));
+    size_t count = GB_ARRAY_LEN(own) + passed_count;
+    char **words = calloc(count + 1, sizeof(*words));
     if (words == NULL) {
         return gb_print_error(GB_EXIT_ERROR, "cluster start: %s", strerror(ENOMEM));
     }
-    char name[] = "serve";
-    size_t count = 0;
-    words[count++] = name;
-    for (size_t i = 0; i < defaults_count; i += 2) {
-        if (!is_passed(call, defaults[i])) {
-            words[count++] = defaults[i];
-            words[count++] = defaults[i + 1];
-        }
-    }
-    memcpy(words + count, call->operands + 1, passed_count * sizeof(*words));
+    memcpy(words, own, sizeof(own));
+    memcpy(words + GB_ARRAY_LEN(own), call->operands + 1, passed_count * sizeof(*words));
     struct gb_verb serve = gb_verbs_serve;
+    serve.presets = listeners;
     serve.run = prepare_and_serve;
-    enum gb_exit code = call->delegate(&serve, (int)(count + passed_count), words, start);
+    enum gb_exit code = call->delegate(&serve, (int)count, words, start);
     free(words);
     return code;
 }
@@ -253,28 +238,15 @@ static enum gb_exit run_start(const struct gb_verb_call *call)
     if (result < 0) {
         return gb_cluster_print_error("start", result, &error);
     }
-    char memory[24];
     char http[GB_KV_ADDRESS_MAX + 8];
     int host_len = (int)(strlen(start.self.peer) - strlen(settings->peer_port));
-    (void)snprintf(memory, sizeof(memory), "%" PRIu64, settings->memory_bytes);
     (void)snprintf(http, sizeof(http), "%.*s%s", host_len, start.self.peer, settings->http_port);
-    /* Without --tls, shorten these two names to --grpc and --http. */
-    char grpc_option[] = "--grpc-tls";
-    char http_option[] = "--https";
-    if (!settings->tls) {
-        grpc_option[strlen("--grpc")] = http_option[strlen("--http")] = '\0';
-    }
-    char *defaults[] = {(char[]){"--cluster"},
-                        call->operands[0],
-                        (char[]){"--memory"},
-                        memory,
-                        grpc_option,
-                        start.self.grpc,
-                        http_option,
-                        http,
-                        (char[]){"--peer-listen"},
-                        start.self.peer};
-    return run_serve_with_defaults(call, defaults, GB_ARRAY_LEN(defaults), &start);
+    const char *grpc_option = settings->tls ? "grpc-tls" : "grpc";
+    const char *http_option = settings->tls ? "https" : "http";
+    const char *const listeners[] = {
+        grpc_option, start.self.grpc, http_option, http, "peer-listen", start.self.peer, NULL,
+    };
+    return run_serve(call, listeners, &start);
 }
 
 const struct gb_verb gb_cluster_start_verb = {

@@ -230,6 +230,20 @@ def an_unfinished_founding_says_how_to_start_over():
     site.finish()
 
 
+def a_file_replaces_the_listeners():
+    site = Site(program, f'{work}/file', SCRIPT)
+    host, elsewhere = site.list_hosts(1)[0], site.new_address()
+    ports = {'http': 8080, 'grpc': 50055, 'peer-listen': 5254}
+    with open(f'{site.work}/node.ini', 'w', encoding='utf-8') as file:
+        file.writelines(f'{name} = {elsewhere}:{port}\n' for name, port in ports.items())
+    host.start(options=['--config', f'{site.work}/node.ini'])
+    for port in ports.values():
+        until(f'port {port}', lambda port=port:
+              socket.create_connection((elsewhere, port)).close() is None)
+        socket.create_server((host.address, port)).close()
+    site.finish()
+
+
 def mistakes_create_nothing():
     words = 'cluster', 'start', f'{work}/none', '--size=128M', '--memory=64M', '--id=1'
     for message, *options in (('are required',),
@@ -251,4 +265,5 @@ a_lost_volume_needs_a_new_id(an_old_list_founds_nothing(more_hosts_join_the_clus
 founding_takes_every_host_and_the_same_options()
 a_late_founder_joins_under_its_id()
 an_unfinished_founding_says_how_to_start_over()
+a_file_replaces_the_listeners()
 mistakes_create_nothing()
