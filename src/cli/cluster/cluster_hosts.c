@@ -48,7 +48,13 @@ int gb_cluster_hosts_parse(struct gb_kv_members *members, const char *text, cons
         const struct gb_kv_member *member = &members->list[members->count];
         const char *conflict = gb_kv_member_conflict(member, members);
         for (unsigned i = 0; i < members->count; i++) {
-            conflict = members->list[i].id == member->id ? "another host has this id" : conflict;
+            if (members->list[i].id == member->id) {
+                return gb_explain_option(error,
+                                         "--hosts: %.*s: another host has this id, %llu. An entry "
+                                         "without ID= has its position as its id; list the new "
+                                         "host as ID=HOST, with an id that was never used",
+                                         len, text, (unsigned long long)member->id);
+            }
         }
         if (conflict != NULL) {
             return gb_explain_option(error, "--hosts: %.*s: %s", len, text, conflict);

@@ -250,6 +250,7 @@ def mistakes_create_nothing():
                               ('lists no host', '--hosts= '),
                               ('without a port', '--hosts=127.0.0.1:5254'),
                               ('another host has this id', '--hosts=127.0.0.1 1=127.0.0.2'),
+                              ('list the new host as ID=HOST', '--hosts=2=127.0.0.1 127.0.0.2'),
                               ('this peer address', '--hosts=127.0.0.1,127.0.0.1'),
                               ('no entry with the id 1', '--hosts=2=127.0.0.1'),
                               ('expected :PORT', '--hosts=127.0.0.1', '--peer=:65536'),
