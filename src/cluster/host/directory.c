@@ -119,6 +119,7 @@ static int remove_unfinished(int dir_fd)
     if (!has_file(dir_fd, UNFINISHED)) {
         return 0;
     }
+    (void)unlinkat(dir_fd, GB_LAYOUT_AWAIT_ALL, 0);
     int journal = remove_store(dir_fd, GB_LAYOUT_JOURNAL);
     int data = remove_store(dir_fd, GB_LAYOUT_DATA);
     if (journal < 0 || data < 0) {
@@ -207,6 +208,7 @@ static int create_marker_and_dirs(int dir_fd)
     }
     copy_owner(dir_fd, ".", fd);
     (void)close(fd);
+    (void)unlinkat(dir_fd, GB_LAYOUT_AWAIT_ALL, 0); /* an earlier node may have left it */
     int rc = fsync(dir_fd) == 0 ? make_directory(dir_fd, GB_LAYOUT_DATA) : -errno;
     return rc < 0 ? rc : make_directory(dir_fd, GB_LAYOUT_JOURNAL);
 }

@@ -13,13 +13,11 @@
 #include "base/assert.h"
 #include "cluster/host/directory.h"
 
-#define AWAIT_ALL "await-all"
-
 /* ---- the file `await-all` ------------------------------------------------------------------- */
 
 static const char *await_all_path(char path[PATH_MAX], const char *dir)
 {
-    (void)snprintf(path, PATH_MAX, "%s/" AWAIT_ALL, dir);
+    (void)snprintf(path, PATH_MAX, "%s/" GB_LAYOUT_AWAIT_ALL, dir);
     return path;
 }
 
@@ -29,7 +27,7 @@ int gb_founding_require_all(const char *dir)
     if (dir_fd < 0) {
         return -errno;
     }
-    int fd = openat(dir_fd, AWAIT_ALL, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0640);
+    int fd = openat(dir_fd, GB_LAYOUT_AWAIT_ALL, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0640);
     int rc = fd >= 0 && fsync(dir_fd) == 0 ? 0 : -errno;
     if (fd >= 0) {
         gb_directory_set_owner(dir, fd);

@@ -10,10 +10,11 @@
 #include "cluster/wire/effect.h"
 
 /* Names in a node's directory. The size file is written last, so it marks the node as complete. */
-#define GB_LAYOUT_JOURNAL  "journal"
-#define GB_LAYOUT_DATA     "data"
-#define GB_LAYOUT_SIZE     "size"
-#define GB_LAYOUT_RESIZING "size.resizing" /* the next size file, while a resize is unfinished */
+#define GB_LAYOUT_JOURNAL   "journal"
+#define GB_LAYOUT_DATA      "data"
+#define GB_LAYOUT_SIZE      "size"
+#define GB_LAYOUT_RESIZING  "size.resizing" /* the next size file, while a resize is unfinished */
+#define GB_LAYOUT_AWAIT_ALL "await-all"     /* see host/founding.h */
 
 /* The advice in error messages about a member whose journal is lost. */
 #define GB_LAYOUT_NEW_ID                                                                           \

@@ -244,6 +244,17 @@ def a_file_replaces_the_listeners():
     site.finish()
 
 
+def a_new_node_inherits_no_rule():
+    for number, left in enumerate((['await-all'], ['await-all', 'size.unfinished'])):
+        directory = f'{work}/left-{number}'
+        os.mkdir(directory)
+        for name in left:
+            with open(f'{directory}/{name}', 'w', encoding='ascii'):
+                pass
+        program.run('cluster', 'init', directory, '--id=1', '--size=128M', '--member=1=127.0.0.1:1')
+        assert not os.path.exists(f'{directory}/await-all')
+
+
 def mistakes_create_nothing():
     words = 'cluster', 'start', f'{work}/none', '--size=128M', '--memory=64M', '--id=1'
     for message, *options in (('are required',),
@@ -267,4 +278,5 @@ founding_takes_every_host_and_the_same_options()
 a_late_founder_joins_under_its_id()
 an_unfinished_founding_says_how_to_start_over()
 a_file_replaces_the_listeners()
+a_new_node_inherits_no_rule()
 mistakes_create_nothing()
