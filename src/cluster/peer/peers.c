@@ -196,9 +196,9 @@ static void set_option(int fd, int level, int name, int value)
 static int bind_address(const struct gb_cluster_options *settings, const char *address,
                         const struct gb_lookup_result *lookup, struct goblin_error *error)
 {
-    if (lookup->error != 0) {
-        return gb_explain_option(error, "peer address %s: %s", address,
-                                 gai_strerror(lookup->error));
+    if (lookup->error != 0) { /* not an error of the option: the name may resolve later */
+        return gb_explain_fail(error, -EADDRNOTAVAIL, "peer address %s: %s", address,
+                               gai_strerror(lookup->error));
     }
     if (!is_allowed(settings, lookup->addresses)) {
         return gb_explain_option(error, "peer address %s: %s", address, needs_tls);
@@ -268,7 +268,7 @@ static int open_listener(struct gb_peers *peers, struct goblin_error *error)
     if (lookup.error == 0) {
         freeaddrinfo(lookup.addresses);
     }
-    bool is_elsewhere = lookup.error != 0 || rc == -EADDRNOTAVAIL;
+    bool is_elsewhere = rc == -EADDRNOTAVAIL;
     /* If a copy of this node may hold the port, this one must not reach the other members. */
     bool is_taken_by_other = rc == -EADDRINUSE && peers->options.is_only_copy;
     return (is_elsewhere || is_taken_by_other) && peers->options.may_have_moved ? GOBLIN_OK : rc;

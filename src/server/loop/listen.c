@@ -206,8 +206,8 @@ static int open_tcp(struct gb_listen_place *places, const char *address,
     struct addrinfo *list = NULL;
     int rc =
         getaddrinfo(parsed->host[0] == '\0' ? NULL : parsed->host, parsed->port, &hints, &list);
-    if (rc != 0) {
-        return gb_explain_fail(error, GOBLIN_EOPTION, "listen at %s: %s", address,
+    if (rc != 0) { /* not an error of the option: the name may resolve later */
+        return gb_explain_fail(error, -EADDRNOTAVAIL, "listen at %s: %s", address,
                                gai_strerror(rc));
     }
     int count = 0;

@@ -190,6 +190,13 @@ def the_certificate_must_name_the_grpc_address():
     node.end(signal.SIGTERM)
 
 
+def an_unknown_name_is_a_passing_error():
+    words = ('cluster', 'start', f'{work}/unnamed', '--id=1', '--hosts=goblin.invalid',
+             '--size=128M', '--memory=64M', '--', '--election-timeout=100ms')
+    program.refuses(3, 'peer address goblin.invalid', *words)
+    program.refuses(3, '--http goblin.invalid', *words, f'--peer-listen=127.0.0.1:{next(ports)}')
+
+
 def an_only_member_may_be_behind_nat():
     node = Node(program, 1, f'{work}/nat').configure(ports, 'grpc')
     peer, grpc = (f'127.0.0.1:{next(ports)}' for _ in range(2))
@@ -230,6 +237,7 @@ for each in cluster:
     each.end(signal.SIGTERM)
 if ISOLATED:
     loopback_serves_no_other_host()
+    an_unknown_name_is_a_passing_error()
 a_member_that_serves_grpc_needs_an_address()
 the_certificate_must_name_the_grpc_address()
 an_only_member_may_be_behind_nat()
