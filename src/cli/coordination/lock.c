@@ -55,9 +55,9 @@ static void on_event(void *arg, const struct goblin_client_event *event)
 }
 
 /* Waits until the key's state differs from `state`, and returns the new state: GOBLIN_EXISTS,
- * GOBLIN_MISS or an error. Returns `state` itself at `until_ms`. Each call uses a new watch,
- * because an older watch would not report a holder that acquired and released the lock during a
- * failover. */
+ * GOBLIN_MISS or an error. At `until_ms` it returns `state` itself, unless the cluster is not
+ * responding. Each call uses a new watch, because an older watch would not report a holder that
+ * acquired and released the lock during a failover. */
 static int await_change(struct goblin_client *client, struct goblin_slice key, int state,
                         int64_t until_ms)
 {
@@ -70,6 +70,12 @@ static int await_change(struct goblin_client *client, struct goblin_slice key, i
         gb_connect_report_outage(&outage, watch, "lock");
         (void)goblin_client_poll(client, (int)gb_min((uint64_t)left_ms, 1000));
         left_ms = until_ms - gb_guard_now_ms();
+    }
+    /* Without a connection, a lock that was taken may be free by now. If the watch may only have
+     * had too little time, report the key as missing, so that one more attempt decides. */
+    if (result >= 0 && state == GOBLIN_EXISTS && latest == state &&
+        !goblin_client_watch_is_connected(watch)) {
+        latest = outage.reported ? GOBLIN_CLIENT_EUNAVAILABLE : GOBLIN_MISS;
     }
     goblin_client_unwatch(watch);
     return result < 0 ? result : latest;

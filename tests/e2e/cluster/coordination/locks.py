@@ -42,12 +42,13 @@ def child_of(pid):
 
 
 class Relay:
-    """Forwards connections. The first request that holds `trigger` begins an outage."""
+    """Forwards connections. A request that holds `trigger` begins an outage, once `spared` such
+    messages have passed."""
 
-    def __init__(self, trigger):
+    def __init__(self, trigger, spared=0):
         self.listener = socket.create_server(('127.0.0.1', 0))
         self.address = '%s:%d' % self.listener.getsockname()
-        self.trigger, self.is_down = trigger, False
+        self.trigger, self.spared, self.is_down = trigger, spared, False
 
     def carry(self, source, sink):
         with contextlib.suppress(OSError):
@@ -55,7 +56,9 @@ class Relay:
                 if self.is_down:
                     continue
                 if self.trigger is not None and self.trigger in data:
-                    self.trigger, self.is_down = None, True
+                    self.spared -= 1
+                    if self.spared < 0:
+                        self.trigger, self.is_down = None, True
                 sink.sendall(data)
 
     def serve(self, port):
@@ -74,6 +77,15 @@ def a_lost_answer_is_recognized(relay, node):
     relay.is_down = False
     expect_end(waiter, 0)
     expect(node.request('GET', '/nightly')[0], 404)
+
+
+def a_wait_that_ends_in_an_outage_says_so():
+    follower.put('occupied', b'another holder')
+    relay = Relay(b'occupied', spared=1)  # the attempt is answered, but the watch is not
+    threading.Thread(target=relay.serve, args=(follower.ports['grpc'],), daemon=True).start()
+    done = program.attempt('lock', '--grpc', relay.address, '--balanced', '--wait', '5s',
+                           'occupied', 'true')
+    assert done.returncode == 3 or not relay.is_down, done  # a slow attempt leaves no time to watch
 
 
 def a_port_that_leads_to_a_follower_is_enough():
@@ -220,6 +232,7 @@ with contextlib.ExitStack() as cleanup:
     server = ('--grpc', follower.at('grpc'), '--balanced')
     pool = ThreadPoolExecutor()  # these mostly wait for timeouts
     slow = [pool.submit(a_lost_answer_is_recognized, lossy, lone),
+            pool.submit(a_wait_that_ends_in_an_outage_says_so),
             pool.submit(a_rotated_token_is_named, secure),
             pool.submit(a_loss_after_the_end_keeps_the_exit_code)]
     program.refuses(2, '--balanced needs --grpc', 'watch', '--server', '127.0.0.1:1', '--balanced',
