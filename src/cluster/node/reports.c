@@ -92,7 +92,8 @@ void gb_node_set_reach(struct gb_node *node, const struct gb_kv_reach *reach)
     }
     if (own->members_index != node->applied.members_index ||
         memcmp(&own->found, &found, sizeof(found)) != 0) {
-        *own = (struct gb_message_reach){node->applied.members_index, found};
+        own->members_index = node->applied.members_index;
+        own->found = found;
         node->reports.send_at_ms = 0;
     }
 }
@@ -106,6 +107,7 @@ void gb_reports_tick(struct gb_node *node)
     }
     reports->send_at_ms = node->now_ms + node->options.election_ms / REPORTS_PER_ELECTION;
     reports->sent_ready = ready;
+    reports->own_reach.election_ms = node->options.election_ms;
     gb_codec_reset(&node->body);
     gb_message_put_reach(&node->body, &reports->own_reach);
     struct gb_message message = {.type = GB_MESSAGE_REPORT,
@@ -128,10 +130,13 @@ void gb_reports_tick(struct gb_node *node)
 const struct gb_report *gb_reports_current(const struct gb_node *node, uint64_t id)
 {
     int at = find_report(node, id);
-    bool current = at >= 0 && is_connected(node, id) &&
-                   node->now_ms - node->reports.list[at].heard_ms <
-                       CURRENT_ELECTIONS * (int64_t)node->options.election_ms;
-    return current ? &node->reports.list[at] : NULL;
+    if (at < 0 || !is_connected(node, id)) {
+        return NULL;
+    }
+    /* A member with a longer election timeout than this node's reports less often. */
+    const struct gb_report *report = &node->reports.list[at];
+    int64_t election_ms = (int64_t)gb_max(node->options.election_ms, report->reach.election_ms);
+    return node->now_ms - report->heard_ms < CURRENT_ELECTIONS * election_ms ? report : NULL;
 }
 
 /* ---- the status ---------------------------------------------------------------------------- */

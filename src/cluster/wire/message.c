@@ -64,6 +64,7 @@ void gb_message_put_reach(struct gb_outbuf *out, const struct gb_message_reach *
     for (unsigned i = 0; i < reach->found.unreached_count; i++) {
         gb_codec_put(out, reach->found.unreached[i], 4);
     }
+    gb_codec_put(out, reach->election_ms, 4);
 }
 
 void gb_message_get_reach(struct gb_inbuf *in, struct gb_message_reach *reach)
@@ -80,6 +81,7 @@ void gb_message_get_reach(struct gb_inbuf *in, struct gb_message_reach *reach)
     for (unsigned i = 0; i < found->unreached_count && !in->failed; i++) {
         found->unreached[i] = (uint32_t)gb_codec_get_bounded(in, 4, INT32_MAX);
     }
+    reach->election_ms = (uint32_t)gb_codec_get(in, 4);
 }
 
 /* Validates the entries of an APPEND, and sets in->failed if one is invalid. Terms never decrease

@@ -155,6 +155,7 @@ struct gb_message_reach {
     /* Log index of the member list that was checked; 0: no check was made. */
     uint64_t members_index;
     struct gb_kv_reach found;
+    uint32_t election_ms; /* the sender's election timeout, which paces its reports; 0: unknown */
 };
 
 void gb_message_put_reach(struct gb_outbuf *out, const struct gb_message_reach *reach);

@@ -7,9 +7,10 @@ import signal
 import socket
 import subprocess
 import sys
+import time
 
 from network import Network
-from nodes import PATIENCE_S, Node, Program, expect, free_ports, settle, until
+from nodes import ELECTION, PATIENCE_S, Node, Program, expect, free_ports, settle, until
 from observe import await_line, log_lines
 
 program, work = Program(sys.argv[1]), sys.argv[2]
@@ -116,6 +117,21 @@ def a_node_leaves_a_port_that_was_taken(nodes):
         program.refuses(3, f'serve: peer address {host}:{port}: Address already in use', 'serve',
                         '--config', copy.dir + '.ini')
     restart(node)
+    await_verdict(nodes)
+
+
+def a_longer_election_timeout_keeps_the_verdict(nodes):
+    """Node 3 reports every 4 s, and the others' own timeout would expire that after 0.6 s."""
+    restart(nodes[2], election_timeout='8s')
+
+    def stays_healthy():  # a slow machine only causes further attempts
+        for _ in range(15):
+            if nodes[0].status()['verdict'] != 'healthy':
+                return False
+            time.sleep(0.1)
+        return True
+    until('a steady verdict', stays_healthy)
+    restart(nodes[2], election_timeout=ELECTION)
     await_verdict(nodes)
 
 
@@ -230,6 +246,7 @@ cluster, _ = found('plain')
 a_wrong_grpc_address_shows(cluster)
 a_wrong_peer_address_shows(cluster)
 a_node_follows_its_peer_address(cluster)
+a_longer_election_timeout_keeps_the_verdict(cluster)
 a_node_leaves_a_port_that_was_taken(cluster)
 if ISOLATED:
     a_node_starts_without_its_old_address(cluster)
