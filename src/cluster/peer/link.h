@@ -11,6 +11,8 @@
 
 #include <gnutls/gnutls.h>
 
+#include <goblin/error.h>
+
 #include "base/codec.h"
 
 /* Reference-counted TLS credentials: this node's certificate and key, and the authority that must
