@@ -204,6 +204,7 @@ static bool overdraw(struct gb_conn *conn, size_t need)
  * scratch buffer, unless the connection was aborted. */
 static bool try_reserve_buffer(struct gb_conn *conn)
 {
+    GB_DEV_ASSERT(conn->pauses == 0);
     struct gb_limits *limits = conn->loop->limits;
     size_t need = (size_t)gb_align_up(gb_max(conn->want, conn->len), MIN_BUFFER_BYTES);
     /* The connection's own buffer is large enough; compact it if necessary. */
@@ -295,7 +296,7 @@ static void on_memory_available(struct gb_waiter *waiter)
     conn->awaits_memory = false;
     gb_conn_ref(conn);
     if (conn->len > 0) {
-        reserve_buffer_or_wait(conn);
+        save_input(conn); /* if the session has paused, the iteration after the pause retries */
     } else if (gb_limits_is_exhausted(conn->loop->limits, conn->listener->number)) {
         wait_for_memory(conn);
     }
