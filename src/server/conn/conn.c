@@ -395,6 +395,7 @@ static void on_handle_closed(uv_handle_t *handle)
     struct gb_loop *loop = conn->loop;
     GB_DEV_ASSERT(conn->closed && !conn->handle_closed && loop->internal->handles > 0);
     conn->handle_closed = true;
+    gb_conn_send_free_closed(conn);
     loop->internal->handles--;
     atomic_fetch_sub_explicit(&loop->internal->load, 1, memory_order_relaxed);
     if (loop->conns == NULL) {

@@ -103,7 +103,8 @@ struct gb_conn {
     struct gb_pieces main;
     struct gb_send *sends;
     struct gb_send *sends_last;
-    struct gb_send *awaited; /* commands wait until this send has finished; may be NULL */
+    struct gb_send *closed_sends; /* cancelled by gb_conn_abort, and not yet freed */
+    struct gb_send *awaited;      /* commands wait until this send has finished; may be NULL */
     unsigned send_count;
     size_t unsent; /* total bytes in `main` and in the lists of all sends */
     bool blocked;  /* the socket is full; wait for UV_WRITABLE */
@@ -258,5 +259,8 @@ void gb_conn_send_advance(struct gb_conn *conn);
 /* Returns whether `main` should wait for the first send's object, so that both share one write. */
 bool gb_conn_send_should_coalesce(const struct gb_conn *conn);
 void gb_conn_send_close(struct gb_conn *conn);
+
+/* Frees the sends that gb_conn_send_close has cancelled. No callback of theirs may be running. */
+void gb_conn_send_free_closed(struct gb_conn *conn);
 
 #endif

@@ -67,7 +67,7 @@ struct gb_send {
     bool head_called; /* on_head has been called */
     bool body_called; /* on_body has been called */
     bool released;    /* the chunk in the current on_chunk call has already been freed */
-    /* submit_read is on the stack, and frees the send if the connection closes. */
+    /* submit_read is on the stack, and cancels the read if the connection closes. */
     bool submitting;
     bool rereading; /* counted by gb_loop_begin_reread */
     bool reading;   /* `request` has been submitted and has not ended */

@@ -17,7 +17,8 @@
  *
  * Invariants: All held pieces are in `main` and belong to the first send. Only bytes of the same
  * value follow them, so `main` can be truncated at any held piece. on_body is called once, however
- * often the value is reread.
+ * often the value is reread. Any callback may close the connection, so the sends of a closed
+ * connection are freed only after the stack has unwound to the event loop.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -57,13 +58,19 @@ static void end_reread(struct gb_send *send)
     }
 }
 
+static void leave_queues(struct gb_send *send)
+{
+    gb_loop_leave(&send->conn->loop->reader_queue, &send->waiter);
+    gb_loop_leave(&send->conn->loop->reread_queue, &send->waiter);
+}
+
 /* Frees or pools a send that is no longer in its connection's list, and drops its reference. */
 static void free_send(struct gb_send *send)
 {
     struct gb_conn *conn = send->conn;
     struct gb_conn_pools *pools = conn->loop->pools;
-    gb_loop_leave(&conn->loop->reader_queue, &send->waiter);
-    gb_loop_leave(&conn->loop->reread_queue, &send->waiter);
+    GB_DEV_ASSERT(!send->reading && !send->submitting);
+    leave_queues(send);
     free(send->key);
     goblin_unpin(conn->loop->reader, send->pin);
     if (pools->send_count < pools->sends_max) {
@@ -126,7 +133,7 @@ static void on_reader_available(struct gb_waiter *waiter);
 
 /* Submits the send's read, or queues the send if the reader is full or too many rereads are in
  * progress. The reader's callbacks may run during this call. Returns false if the connection has
- * closed; the send has then been freed. */
+ * closed. */
 static bool submit_read(struct gb_send *send)
 {
     GB_DEV_ASSERT(!send->reading && !send->submitting);
@@ -154,11 +161,10 @@ static bool submit_read(struct gb_send *send)
         gb_loop_schedule_poll(loop); /* reads the tail later, after the head has been sent */
     }
     send->submitting = false;
-    if (send->conn->closed) {
-        free_send(send); /* gb_conn_send_close skips a send that is submitting */
-        return false;
+    if (send->conn->closed && send->reading) {
+        goblin_cancel(loop->reader, &send->request); /* gb_conn_send_close has skipped it */
     }
-    return true;
+    return !send->conn->closed;
 }
 
 /* Retries the read of a send that was waiting in the reader_queue or reread_queue. */
@@ -365,7 +371,7 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
     gb_loop_request_ended(conn->loop);
     end_reread(send);
     if (conn->closed) {
-        return; /* gb_conn_send_close or submit_read frees the send */
+        return;
     }
     gb_conn_ref(conn);
     if (!send->head_called) {
@@ -487,26 +493,30 @@ void gb_conn_send_dropped(struct gb_conn *conn, uint64_t offset)
     gb_conn_mark_dirty(conn);
 }
 
-/* Cancels and frees all sends of a closed connection, and drops their output. */
+/* Cancels all sends of a closed connection, and drops their output. */
 void gb_conn_send_close(struct gb_conn *conn)
 {
-    struct gb_send *send = conn->sends;
+    conn->closed_sends = conn->sends;
     (void)gb_conn_drop_pieces(conn, &conn->main); /* first: held pieces refer to conn->sends */
     conn->sends = conn->sends_last = conn->awaited = NULL;
     conn->send_count = 0;
-    while (send != NULL) {
-        struct gb_send *next = send->next;
+    for (struct gb_send *send = conn->closed_sends; send != NULL; send = send->next) {
         (void)gb_conn_drop_pieces(conn, &send->own);
         (void)gb_conn_drop_pieces(conn, &send->trailer);
         (void)gb_conn_drop_pieces(conn, &send->after);
-        gb_loop_leave(&conn->loop->reader_queue, &send->waiter);
+        leave_queues(send);
         if (send->reading && !send->submitting) {
             goblin_cancel(conn->loop->reader, &send->request);
         }
-        if (!send->submitting) {
-            free_send(send);
-        }
-        send = next;
+    }
+}
+
+void gb_conn_send_free_closed(struct gb_conn *conn)
+{
+    while (conn->closed_sends != NULL) {
+        struct gb_send *send = conn->closed_sends;
+        conn->closed_sends = send->next;
+        free_send(send);
     }
 }
 
