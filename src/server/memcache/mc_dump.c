@@ -17,7 +17,7 @@ struct gb_mc_dump {
     struct gb_job job;
     struct gb_mc_session *session;
     enum gb_mc_dump_form form;
-    bool working; /* a slice has been submitted and has not returned */
+    bool working; /* from submit_slice to the end of on_slice_done */
     bool finished;
     uint64_t cursor; /* for goblin_iterate; 0 again after the last slice */
     uint64_t left;   /* how many more objects may be listed */
@@ -101,16 +101,13 @@ static void on_slice_done(struct gb_job *job)
 {
     struct gb_mc_dump *dump = (struct gb_mc_dump *)job;
     struct gb_conn *conn = dump->session->conn;
-    dump->working = false;
+    /* Any output may close the connection. While `working` is set, that does not free the dump. */
+    if (!gb_conn_is_closed(conn)) {
+        gb_conn_append(conn, dump->text, dump->len);
+    }
     if (gb_conn_is_closed(conn)) {
         end_dump(dump);
-        return;
-    }
-    gb_conn_append(conn, dump->text, dump->len);
-    if (gb_conn_is_closed(conn)) {
-        return; /* gb_mc_dump_close has freed the dump */
-    }
-    if (dump->result < 0 || dump->cursor == 0 || dump->left == 0) {
+    } else if (dump->result < 0 || dump->cursor == 0 || dump->left == 0) {
         dump->session->event.request.noreply = false;
         if (dump->result < 0) {
             gb_mc_reply_error(dump->session, dump->result);
@@ -120,7 +117,9 @@ static void on_slice_done(struct gb_job *job)
         }
         gb_mc_session_done(dump->session, GB_METRICS_OP_other, "DUMPED");
         end_dump(dump);
-    } else if (!gb_conn_full(conn)) {
+    } else if (gb_conn_full(conn)) {
+        dump->working = false;
+    } else {
         submit_slice(dump);
     }
 }
@@ -132,7 +131,7 @@ void gb_mc_dump_drained(struct gb_mc_session *session)
     }
 }
 
-/* If a worker has the dump, on_slice_done ends it instead. */
+/* If a slice is in progress, on_slice_done ends it instead. */
 void gb_mc_dump_close(struct gb_mc_session *session)
 {
     if (session->dump != NULL && !session->dump->working) {
