@@ -132,7 +132,8 @@ static void on_join_done(struct gb_mc_session *session, int result)
     gb_mc_session_count(session, GB_MC_COUNT_cmd_set);
     if (result < 0) {
         gb_mc_reply_error(session, result);
-        gb_mc_session_done(session, GB_METRICS_OP_edit, "FAILED");
+        gb_mc_session_done(session, GB_METRICS_OP_edit,
+                           result == GOBLIN_ETOOBIG ? "TOO_LARGE" : "FAILED");
         return;
     }
     bool stored = session->outcome == OUTCOME_STORED || session->outcome == OUTCOME_CREATED;

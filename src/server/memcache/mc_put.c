@@ -141,7 +141,8 @@ static void finish_failed_put(struct gb_mc_session *session, int result)
 {
     (void)result; /* the client gets the put's error, not the result of the delete */
     gb_mc_reply_error(session, session->put_error);
-    gb_mc_session_done(session, GB_METRICS_OP_put, "FAILED");
+    gb_mc_session_done(session, GB_METRICS_OP_put,
+                       session->put_error == GOBLIN_ETOOBIG ? "TOO_LARGE" : "FAILED");
     gb_mc_put_free(session);
 }
 
