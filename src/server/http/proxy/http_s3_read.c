@@ -262,6 +262,7 @@ static enum gb_http_outcome start_read(struct gb_http_s3_read *read)
     gb_http_origin_leave(conn->request.origin);
     gb_origin_grant_clear(&read->grant);
     read->source = GRANT_NONE;
+    read->old_copies_tried = 0; /* it refers to the previous marker */
     read->epoch = gb_origin_epoch(conn->http->origin, base_key(conn));
     conn->request.key_len = conn->request.origin->base_len;
     return enter_phase(read, PHASE_MARKER);
@@ -453,6 +454,7 @@ static enum gb_http_outcome find_copy(struct gb_http_s3_read *read)
     const struct gb_http_object *object = &conn->request.lookup.object;
     const size_t tried = read->old_copies_tried;
     const size_t old_copies = read->marker.has_old_ids ? read->marker.count : 0;
+    GB_DEV_ASSERT(tried <= 2 * old_copies);
     const char *id = tried == 0 ? read->grant.kept.variant.at
                                 : read->marker.ids[(tried - 1) % read->marker.count];
     conn->request.key_len = gb_origin_variant_key(conn->request.key, base_key(conn).len, id);
