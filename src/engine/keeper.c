@@ -70,10 +70,18 @@ static bool has_garbage(struct goblin *store)
     return gb_segments_live_bytes(segments) < used * segments->segment_bytes / 4 * 3;
 }
 
+/* If there is no segment to move records into, reopens those that an error closed early. Returns
+ * whether it has reopened any. */
+static bool resume_if_none_free(struct goblin *store)
+{
+    return atomic_load(&store->segments.failing_count) > 0 &&
+           gb_segments_free_soon_count(&store->segments) == 0 && gb_resume_after_errors(store);
+}
+
 /* The second attempt to free a segment, which may also evict. A segment cannot be collected before
  * it has its footer, so pending footers are written first. Waiting for the device to finish all of
  * them is worthwhile before a cache evicts despite having garbage, and before a store is declared
- * full. Returns the result of gb_reclaim_some. */
+ * full. Returns the result of gb_reclaim_some, or 1 if a cache has reopened a segment instead. */
 static int seal_and_reclaim(struct goblin *store)
 {
     bool all = store->options.mode == GOBLIN_MODE_STORE || has_garbage(store);
@@ -87,6 +95,10 @@ static int seal_and_reclaim(struct goblin *store)
      * this round's rewrites. */
     if (atomic_load(&store->segments.failing_count) > 0) {
         gb_rewrite_round(store);
+    }
+    /* Without a segment to move records into, a cache would evict however much garbage it has. */
+    if (store->options.mode == GOBLIN_MODE_CACHE && resume_if_none_free(store)) {
+        return 1;
     }
     return gb_reclaim_some(store, GB_EFFORT_ANY);
 }
@@ -142,12 +154,7 @@ static void collect_garbage(struct goblin *store)
         rc = rc != 0 ? rc : gb_reclaim_some(store, GB_EFFORT_MOVE);
         rc = rc != 0 ? rc : seal_and_reclaim(store);
         rc = rc != 0 ? rc : free_pinned_segment(store, true);
-        /* There is no segment to move records into: reopen one that an error closed early. */
-        if (rc <= 0 && atomic_load(&store->segments.failing_count) > 0 &&
-            gb_segments_free_soon_count(&store->segments) == 0) {
-            rc = gb_resume_after_errors(store);
-        }
-        found = rc > 0;
+        found = rc > 0 || resume_if_none_free(store);
         freed += found;
     }
     /* Report failure if the loop gave up, or if segments are short and none was freed. */

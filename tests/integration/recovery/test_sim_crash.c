@@ -167,6 +167,8 @@ static const uint64_t defect_seeds[] = {
     1102740436886,
     /* A power cut ended a read outage, and its write errors were taken for a repeated line. */
     1102740443160,
+    /* A failed write closed the cleaner's last segment, and a nearly empty cache evicted. */
+    3778196145,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)
