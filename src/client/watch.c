@@ -11,7 +11,8 @@
  *
  * Invariants: A read and the stream can overtake each other. A read is dropped if a change of its
  * key arrived first, and a change is dropped if a read has already reported that version or a later
- * one. No event follows an error or goblin_client_unwatch.
+ * one. A change that may be older than a read of an absent key is dropped too, and the key is read
+ * again. No event follows an error or goblin_client_unwatch.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -40,6 +41,9 @@ struct key {
     ProtobufCBinaryData key;
     struct gb_reported reported;
     enum key_state state;
+    /* If the reported state is from a Get that found the key absent: the latest version in its
+     * response. Otherwise 0. */
+    uint64_t absent_version;
 };
 
 enum watch_state {
@@ -107,7 +111,7 @@ static void read_next_key(struct goblin_client_watch *watch);
 
 /* Reports the result of a Get, unless that state has been reported already. */
 static void report_read(struct goblin_client_watch *watch, struct key *key,
-                        const Goblin__Proto__Read__Result *result)
+                        const Goblin__Proto__Read__Result *result, uint64_t latest_version)
 {
     bool exists = result->code == GOBLIN__PROTO__RESPONSE_CODE__OK;
     const struct goblin_client_event event = {
@@ -118,6 +122,7 @@ static void report_read(struct goblin_client_watch *watch, struct key *key,
         .size = result->value.len,
     };
     key->state = KEY_READ;
+    key->absent_version = exists ? 0 : latest_version;
     if (gb_reported_update(&key->reported, &event)) {
         watch->on_event(watch->arg, &event);
     }
@@ -135,7 +140,7 @@ static void on_read_done(struct gb_client_call *call, int status,
     /* The result is outdated if a change or a new stream has altered the key's state meanwhile. */
     if (is_reporting(watch) && key->state == KEY_READING) {
         if (message != NULL && message->result != NULL) {
-            report_read(watch, key, message->result);
+            report_read(watch, key, message->result, response->answer.latest_version);
         } else if (status == GOBLIN_CLIENT_EUNAVAILABLE) {
             key->state = KEY_UNREAD;
         } else {
@@ -193,13 +198,28 @@ static void read_all_keys(struct goblin_client_watch *watch)
 
 /* Returns whether a read has already reported this change or a later version. A delete carries the
  * version that it removed, so it is newer than a read of that same version. A read that found the
- * key absent has version 0 and outdates nothing. */
+ * key absent is left to may_predate_absence. */
 static bool is_outdated_change(const struct key *key, const Goblin__Proto__Watch__Change *change)
 {
     bool deletes = change->eventtype == GOBLIN__PROTO__WATCH__EVENT_TYPE__DELETED;
     uint64_t read_version = key->reported.version;
     return key->state == KEY_READ &&
            (deletes ? change->version < read_version : change->version <= read_version);
+}
+
+/* Returns whether the change may be older than a read that found the key absent. Only another read
+ * can tell: a node takes the latest version for its response after it has read the key. */
+static bool may_predate_absence(const struct key *key, const Goblin__Proto__Watch__Change *change)
+{
+    return key->absent_version != 0 && change->version <= key->absent_version;
+}
+
+/* Reads the key once more. The result of a pending read of it is dropped. */
+static void read_key_again(struct goblin_client_watch *watch, struct key *key)
+{
+    key->state = KEY_UNREAD;
+    watch->next_unread = 0;
+    read_next_key(watch);
 }
 
 /* ---- the stream ---------------------------------------------------------------------------- */
@@ -230,7 +250,12 @@ static void on_response(struct gb_client_call *call, const void *arg)
         if (key == NULL || is_outdated_change(key, change)) {
             continue;
         }
+        if (may_predate_absence(key, change)) {
+            read_key_again(watch, key);
+            continue;
+        }
         key->state = KEY_STREAMED;
+        key->absent_version = 0;
         /* An initial state or a delete is reported only if it is new, an overwrite always. */
         if (gb_reported_update(&key->reported, &event) || is_change) {
             watch->on_event(watch->arg, &event);
@@ -286,8 +311,10 @@ static int copy_keys(struct goblin_client_watch *watch, const struct goblin_slic
         if (watch->arena.exhausted) {
             return -ENOMEM;
         }
-        watch->keys[i] = (struct key){
-            {keys[i].len, memcpy(bytes, keys[i].data, keys[i].len)}, {UNREPORTED, 0}, KEY_STREAMED};
+        watch->keys[i] = (struct key){{keys[i].len, memcpy(bytes, keys[i].data, keys[i].len)},
+                                      {UNREPORTED, 0},
+                                      KEY_STREAMED,
+                                      0};
     }
     qsort(watch->keys, count, sizeof(*watch->keys), compare_keys);
     for (size_t i = 0; i < count; i++) {
