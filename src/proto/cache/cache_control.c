@@ -42,8 +42,8 @@ static void set_seconds(int64_t *field, struct gb_http_text value)
     }
 }
 
-static void add_directive(struct gb_cache_control *control, struct gb_http_text name,
-                          struct gb_http_text value)
+void gb_cache_control_set_flag(struct gb_cache_control *control, struct gb_http_text name,
+                               bool value)
 {
     const struct {
         struct gb_http_text name;
@@ -60,6 +60,16 @@ static void add_directive(struct gb_cache_control *control, struct gb_http_text 
         {GB_HTTP_TEXT("public"), &control->is_public},
         {GB_HTTP_TEXT("immutable"), &control->immutable},
     };
+    for (size_t i = 0; i < GB_ARRAY_LEN(flags); i++) {
+        if (gb_http_text_same_name(name, flags[i].name)) {
+            *flags[i].flag = value;
+        }
+    }
+}
+
+static void add_directive(struct gb_cache_control *control, struct gb_http_text name,
+                          struct gb_http_text value)
+{
     const struct {
         struct gb_http_text name;
         int64_t *field;
@@ -71,11 +81,7 @@ static void add_directive(struct gb_cache_control *control, struct gb_http_text 
         {GB_HTTP_TEXT("stale-if-error"), &control->stale_if_error_s},
         {GB_HTTP_TEXT("stale-while-revalidate"), &control->stale_while_revalidate_s},
     };
-    for (size_t i = 0; i < GB_ARRAY_LEN(flags); i++) {
-        if (gb_http_text_same_name(name, flags[i].name)) {
-            *flags[i].flag = true;
-        }
-    }
+    gb_cache_control_set_flag(control, name, true);
     for (size_t i = 0; i < GB_ARRAY_LEN(ages); i++) {
         if (gb_http_text_same_name(name, ages[i].name)) {
             /* max-stale without a value accepts any staleness. */

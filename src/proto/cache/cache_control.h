@@ -50,6 +50,10 @@ struct gb_cache_control {
 
 void gb_cache_control_init(struct gb_cache_control *control);
 
+/* Sets or clears the flag of the directive `name`. Does nothing if that directive is not a flag. */
+void gb_cache_control_set_flag(struct gb_cache_control *control, struct gb_http_text name,
+                               bool value);
+
 /* Adds the directives of one Cache-Control line. Unknown directives are ignored. */
 void gb_cache_control_add(struct gb_cache_control *control, struct gb_http_text field);
 

@@ -125,9 +125,8 @@ static enum type parse_value(struct gb_http_text *rest)
     return TYPE_OTHER;
 }
 
-/* Applies one directive, given as "key" or "key=value". If a numeric directive appears twice, the
- * last counts here; a flag that is set stays set. Returns false if a numeric directive's value is
- * not an Integer. */
+/* Applies one directive, given as "key" or "key=value". If a directive appears twice, the last
+ * counts here. Returns false if a numeric directive's value is not an Integer. */
 static bool apply_directive(struct gb_cache_control *control, struct gb_http_text member,
                             enum type type)
 {
@@ -144,7 +143,10 @@ static bool apply_directive(struct gb_cache_control *control, struct gb_http_tex
             return type == TYPE_INTEGER;
         }
     }
-    if (type != TYPE_FALSE) {
+    if (type == TYPE_FALSE) {
+        const struct gb_http_text name = {member.at, member.len - (sizeof("=?0") - 1)};
+        gb_cache_control_set_flag(control, name, false);
+    } else {
         gb_cache_control_add(control, member);
     }
     return true;

@@ -353,6 +353,8 @@ static void cdn_cache_control__counts_only_if_all_of_it_is_valid(void **state)
     assert_int_equal(gateway_lifetime("max-age=5,max-age=7;a=\"b,\\\"\", x=(1 :YQ==: a/b), y=?1"),
                      7);
     assert_int_equal(gateway_lifetime("no-store=?0, max-age=7"), 7);
+    assert_int_equal(gateway_lifetime("no-store, max-age=7, no-store=?0;a"), 7);
+    assert_int_equal(gateway_lifetime("no-store=?0, max-age=7, no-store"), -1);
     assert_int_equal(gateway_lifetime("no-store"), -1);
     assert_int_equal(gateway_lifetime("unknown"), 0);
     const char *const invalid[] = {"",          "max-age=\"7\"", "max-age=7.5",  "max-age =7",
