@@ -11,7 +11,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     uint64_t object = gb_load_le64(data);
     const struct gb_http_text field = {(const char *)data + 8, size - 8};
-    (void)gb_http_range_if(field, GB_HTTP_TEXT("\"a\""), 784111777, 784111778);
+    (void)gb_http_range_if(field, GB_HTTP_TEXT("\"a\""), 784111777000, 784111778);
     enum gb_http_range_answer answer = gb_http_range_resolve(field, object, &ranges);
     GB_ASSERT(ranges.count <= GB_HTTP_RANGES_MAX);
     GB_ASSERT((answer == GB_HTTP_RANGE_PART) == (ranges.count > 0));

@@ -125,7 +125,7 @@ enum gb_http_range_answer gb_http_range_resolve(struct gb_http_text field, uint6
     return specs == 0 || has_empty_suffix ? GB_HTTP_RANGE_WHOLE : GB_HTTP_RANGE_NONE;
 }
 
-bool gb_http_range_if(struct gb_http_text field, struct gb_http_text etag, int64_t modified_s,
+bool gb_http_range_if(struct gb_http_text field, struct gb_http_text etag, int64_t modified_ms,
                       int64_t now_s)
 {
     if (field.at == NULL) {
@@ -141,6 +141,6 @@ bool gb_http_range_if(struct gb_http_text field, struct gb_http_text etag, int64
         }
     }
     int64_t date_s = 0;
-    return gb_http_date_parse(field, now_s, &date_s) == 0 && date_s == modified_s &&
-           modified_s < now_s;
+    return modified_ms >= 0 && gb_http_date_parse(field, now_s, &date_s) == 0 &&
+           date_s == modified_ms / 1000 && date_s < now_s;
 }

@@ -41,8 +41,9 @@ enum gb_http_range_answer gb_http_range_resolve(struct gb_http_text field, uint6
 
 /* Returns whether If-Range is absent or matches an object with this quoted entity tag and
  * modification time. If not, Range must be ignored. A date matches only if it equals the
- * modification time and is at least one second old, because only then is it a strong validator. */
-bool gb_http_range_if(struct gb_http_text field, struct gb_http_text etag, int64_t modified_s,
+ * modification time and is at least one second old, because only then is it a strong validator.
+ * A negative `modified_ms` means that the time is unknown, and matches no date. */
+bool gb_http_range_if(struct gb_http_text field, struct gb_http_text etag, int64_t modified_ms,
                       int64_t now_s);
 
 #endif

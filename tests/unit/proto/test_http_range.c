@@ -192,7 +192,7 @@ static const char etag[] = "\"abc\"";
 
 static bool holds(const char *field)
 {
-    return gb_http_range_if(gb_http_text_of(field), gb_http_text_of(etag), 784111777, 784111778);
+    return gb_http_range_if(gb_http_text_of(field), gb_http_text_of(etag), 784111777000, 784111778);
 }
 
 static void if_range__compares_tags_strongly(void **state)
@@ -208,6 +208,10 @@ static void if_range__compares_tags_strongly(void **state)
     assert_false(holds(""));
     assert_false(holds("\"abc\", \"abd\""));
     assert_false(gb_http_range_if(GB_HTTP_TEXT("W/\"abc\""), GB_HTTP_TEXT("W/\"abc\""), 0, 10));
+    /* An object without a date is not one from 1970. */
+    const struct gb_http_text epoch = GB_HTTP_TEXT("Thu, 01 Jan 1970 00:00:00 GMT");
+    assert_true(gb_http_range_if(epoch, GB_HTTP_TEXT(""), 999, 10));
+    assert_false(gb_http_range_if(epoch, GB_HTTP_TEXT(""), -1, 10));
 }
 
 static void if_range__holds_for_the_very_date(void **state)
@@ -224,7 +228,7 @@ static void a_date_of_this_second__is_no_strong_validator(void **state)
 {
     (void)state;
     assert_false(gb_http_range_if(GB_HTTP_TEXT("Sun, 06 Nov 1994 08:49:37 GMT"),
-                                  gb_http_text_of(etag), 784111777, 784111777));
+                                  gb_http_text_of(etag), 784111777000, 784111777));
 }
 
 int main(void)

@@ -102,7 +102,7 @@ enum gb_http_outcome gb_http_get_select(struct gb_http_conn *conn, struct gb_htt
     /* Range applies only to a 200 response, and only if any If-Range matches. */
     if (object->status == 200 &&
         gb_http_range_if(request->fields.if_range, gb_http_text_of(object->etag),
-                         object->modified_ms / 1000, conn->http->loop->wall_ms / 1000)) {
+                         object->modified_ms, conn->http->loop->wall_ms / 1000)) {
         selection = gb_http_range_resolve(request->fields.range, object->info.size, ranges);
     }
     if (selection == GB_HTTP_RANGE_NONE) {

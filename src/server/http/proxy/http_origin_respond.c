@@ -147,7 +147,7 @@ static int choose_range(struct gb_http_conn *conn)
         head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN || request->method != GB_HTTP_GET ||
         origin->use == GB_HTTP_CACHE_PASS || gb_http_origin_is_encoded_range(conn, head->lines) ||
         !gb_http_range_if(request->fields.if_range, gb_http_text_of(object->etag),
-                          object->modified_ms / 1000, conn->http->loop->wall_ms / 1000)) {
+                          object->modified_ms, conn->http->loop->wall_ms / 1000)) {
         return head->cache.status;
     }
     switch (gb_http_range_resolve(request->fields.range, head->length, &ranges)) {
