@@ -301,6 +301,7 @@ void gb_http_body_done(void *arg, int result, const struct goblin_info *info)
 {
     struct gb_http_conn *conn = arg;
     struct gb_http_body *body = &conn->request.body;
+    const struct goblin_request *read = body->active;
     (void)info;
     body->active = NULL;
     if (body->cancelled) {
@@ -309,8 +310,7 @@ void gb_http_body_done(void *arg, int result, const struct goblin_info *info)
         body->error = result == GOBLIN_MISS ? -ESTALE : result;
         /* Make the next GET verify this part of the value before it responds (suspects.h). */
         if (gb_backend_classify_read(result) != GB_READ_FAILURE_OTHER) {
-            const struct goblin_slice key = {conn->request.key, conn->request.key_len};
-            gb_suspects_add(conn->http->loop->context->suspects, key, body->read_offset);
+            gb_suspects_add(conn->http->loop->context->suspects, read->key, body->read_offset);
         }
     }
 }
