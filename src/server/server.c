@@ -118,7 +118,7 @@ bool gb_server_is_exposed(const struct gb_listener *listener)
 }
 
 /* Opens the sockets for one configured address, and adds a listener for each address that it
- * resolves to. Addresses beyond GB_LOOP_LISTENERS_MAX are closed again. */
+ * resolves to. Fails if that makes more than GB_LOOP_LISTENERS_MAX. */
 static int add_listener(struct gb_server *server, const struct gb_server_listen *listen,
                         struct goblin_error *error)
 {
@@ -132,11 +132,18 @@ static int add_listener(struct gb_server *server, const struct gb_server_listen 
     if (count < 0) {
         return count;
     }
-    for (int i = 0; i < count; i++) {
-        if (server->listener_count == GB_LOOP_LISTENERS_MAX) {
+    if (server->listener_count + (unsigned)count > GB_LOOP_LISTENERS_MAX) {
+        for (int i = 0; i < count; i++) {
+            if (places[i].is_unix) {
+                gb_listen_remove(places[i].address);
+            }
             gb_listen_close(&places[i]);
-            continue;
         }
+        return gb_explain_fail(error, -EINVAL,
+                               "%s: a server can listen on at most %u resolved addresses",
+                               listen->address, GB_LOOP_LISTENERS_MAX);
+    }
+    for (int i = 0; i < count; i++) {
         unsigned number = server->listener_count++;
         struct gb_listener *listener = &server->listeners[number];
         *listener = (struct gb_listener){
