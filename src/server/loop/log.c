@@ -152,16 +152,18 @@ static void end_line(struct line *line)
 
 /* ---- files --------------------------------------------------------------------------------- */
 
-static void count_lost(struct log_file *file, const char *bytes, size_t len)
+/* Counts the unwritten lines in `bytes`. The `reported` lines that they were to report count
+ * again. */
+static void count_lost(struct log_file *file, const char *bytes, size_t len, uint64_t reported)
 {
-    uint64_t lines = 0;
+    uint64_t lines = len > 0 ? reported : 0;
     for (size_t i = 0; i < len; i++) {
         lines += bytes[i] == '\n';
     }
     atomic_fetch_add_explicit(&file->lost, lines, memory_order_relaxed);
 }
 
-static void write_now(void *arg, const char *bytes, size_t len)
+static void write_now(void *arg, const char *bytes, size_t len, uint64_t reported)
 {
     struct log_file *file = arg;
     ssize_t n = 0;
@@ -169,7 +171,7 @@ static void write_now(void *arg, const char *bytes, size_t len)
         n = write(file->fd, bytes, len);
     } while (n < 0 && errno == EINTR);
     size_t written = n > 0 ? (size_t)n : 0;
-    count_lost(file, bytes + written, len - written);
+    count_lost(file, bytes + written, len - written, reported);
 }
 
 void gb_log_never_wait(void)
@@ -178,15 +180,15 @@ void gb_log_never_wait(void)
 }
 
 /* Writes whole lines, or queues them if the calling thread must not block. */
-static void write_or_queue(struct log_file *file, const char *bytes, size_t len)
+static void write_or_queue(struct log_file *file, const char *bytes, size_t len, uint64_t reported)
 {
     if (file->fd < 0) {
         return;
     }
     if (!never_waits) {
-        write_now(file, bytes, len);
-    } else if (!gb_log_queue_add(&file->queue, file, bytes, len)) {
-        count_lost(file, bytes, len);
+        write_now(file, bytes, len, reported);
+    } else if (!gb_log_queue_add(&file->queue, file, bytes, len, reported)) {
+        count_lost(file, bytes, len, reported);
     }
 }
 
@@ -329,7 +331,7 @@ void gb_log_always(struct gb_log *log, enum goblin_log_level level, const char *
         put_field(&line, &(struct gb_log_field)GB_LOG_NUMBER("lines_lost", lost));
     }
     end_line(&line);
-    write_or_queue(&log->events, line.bytes, line.len);
+    write_or_queue(&log->events, line.bytes, line.len, lost);
 }
 
 void gb_log_engine(void *arg, enum goblin_log_level level, const char *text)
@@ -384,7 +386,7 @@ void gb_log_access(struct gb_loop *loop, const struct gb_log_access *access)
     if (is_slow(log, access->duration_ns)) {
         gb_metrics_add(loop->metrics, GB_METRICS_slow_requests, 1);
         format_access(&line, json, "slow", access);
-        write_or_queue(log->slow.fd >= 0 ? &log->slow : &log->events, line.bytes, line.len);
+        write_or_queue(log->slow.fd >= 0 ? &log->slow : &log->events, line.bytes, line.len, 0);
     }
     if (log->access.fd < 0) {
         return;
@@ -396,7 +398,7 @@ void gb_log_access(struct gb_loop *loop, const struct gb_log_access *access)
         if (buffer->bytes != NULL) {
             gb_limits_take_anyway(loop->limits, BUFFER_BYTES);
         } else {
-            write_or_queue(&log->access, line.bytes, line.len);
+            write_or_queue(&log->access, line.bytes, line.len, 0);
             return;
         }
     }
@@ -411,7 +413,7 @@ void gb_log_flush(struct gb_loop *loop)
 {
     struct gb_log_buffer *buffer = &loop->access_lines;
     if (buffer->len > 0) {
-        write_or_queue(&loop->log->access, buffer->bytes, buffer->len);
+        write_or_queue(&loop->log->access, buffer->bytes, buffer->len, 0);
         buffer->len = 0;
     }
 }

@@ -13,6 +13,7 @@
 struct gb_log_chunk {
     struct gb_log_chunk *next;
     void *file;
+    uint64_t reported;
     size_t len;
     char bytes[];
 };
@@ -40,7 +41,7 @@ static void *write_chunks(void *arg)
         GB_DEV_ASSERT(queue->bytes >= chunk->len);
         queue->bytes -= chunk->len;
         (void)pthread_mutex_unlock(&queue->lock);
-        queue->write(chunk->file, chunk->bytes, chunk->len);
+        queue->write(chunk->file, chunk->bytes, chunk->len, chunk->reported);
         free(chunk);
         (void)pthread_mutex_lock(&queue->lock);
     }
@@ -63,13 +64,14 @@ void gb_log_queue_fini(struct gb_log_queue *queue)
     (void)pthread_mutex_destroy(&queue->lock);
 }
 
-bool gb_log_queue_add(struct gb_log_queue *queue, void *file, const char *bytes, size_t len)
+bool gb_log_queue_add(struct gb_log_queue *queue, void *file, const char *bytes, size_t len,
+                      uint64_t reported)
 {
     struct gb_log_chunk *chunk = malloc(sizeof(*chunk) + len);
     if (chunk == NULL) {
         return false;
     }
-    *chunk = (struct gb_log_chunk){.file = file, .len = len};
+    *chunk = (struct gb_log_chunk){.file = file, .reported = reported, .len = len};
     memcpy(chunk->bytes, bytes, len);
     (void)pthread_mutex_lock(&queue->lock);
     if (queue->state == GB_LOG_QUEUE_UNUSED &&

@@ -10,10 +10,12 @@
 #include <pthread.h>
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 struct gb_log_chunk;
 
-typedef void (*gb_log_write_fn)(void *file, const char *bytes, size_t len);
+/* `reported` is the number of lost lines that the bytes report. */
+typedef void (*gb_log_write_fn)(void *file, const char *bytes, size_t len, uint64_t reported);
 
 enum gb_log_queue_state { GB_LOG_QUEUE_UNUSED, GB_LOG_QUEUE_RUNNING, GB_LOG_QUEUE_ENDING };
 
@@ -35,6 +37,7 @@ void gb_log_queue_fini(struct gb_log_queue *queue);
 
 /* Queues a copy of the bytes. Returns false, and drops them, if the queue is full or memory is
  * short. */
-bool gb_log_queue_add(struct gb_log_queue *queue, void *file, const char *bytes, size_t len);
+bool gb_log_queue_add(struct gb_log_queue *queue, void *file, const char *bytes, size_t len,
+                      uint64_t reported);
 
 #endif

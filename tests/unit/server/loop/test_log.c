@@ -184,6 +184,21 @@ static void a_file_that_cannot_be_opened__is_named(void **state)
     fixture->log = NULL;
 }
 
+static void lost_lines__are_counted_until_a_report_is_written(void **state)
+{
+    struct fixture *fixture = *state;
+    assert_int_equal(unlink(fixture->file), 0);
+    assert_int_equal(symlink("/dev/full", fixture->file), 0);
+    open_log(fixture);
+    for (int i = 0; i < 3; i++) {
+        gb_log_event(fixture->log, GOBLIN_LOG_INFO, "lost", NULL, 0);
+    }
+    assert_int_equal(unlink(fixture->file), 0);
+    gb_log_reopen(fixture->log);
+    gb_log_event(fixture->log, GOBLIN_LOG_INFO, "written", NULL, 0);
+    assert_non_null(strstr(contents(fixture->file), " lines_lost=3\n"));
+}
+
 int main(void)
 {
 #define WITH_LOG(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
@@ -194,6 +209,7 @@ int main(void)
         WITH_LOG(a_long_field__is_cut_and_the_line_ends),
         WITH_LOG(reopen__goes_on_in_a_new_file),
         WITH_LOG(accesses__are_gathered_and_slow_ones_told),
+        WITH_LOG(lost_lines__are_counted_until_a_report_is_written),
         WITH_LOG(a_file_that_cannot_be_opened__is_named),
     };
     return cmocka_run_group_tests_name("log", tests, NULL, NULL);
