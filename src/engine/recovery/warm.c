@@ -344,11 +344,15 @@ static int warm_batch(struct warming *warming)
     return rc < 0 ? rc : 0;
 }
 
-/* Waits until all gets in flight have completed. */
-static void wait_for_all_gets(struct warming *warming)
+/* Waits until all gets in flight have completed. Returns 0, or an error that ends warming: some
+ * gets may then still be in flight. */
+static int wait_for_all_gets(struct warming *warming)
 {
-    while (goblin_poll(warming->reader, -1) > 0) {
-    }
+    int rc = 0;
+    do {
+        rc = goblin_poll(warming->reader, -1);
+    } while (rc > 0);
+    return rc;
 }
 
 /* Scans the whole index once, and warms the objects in the pass's range one batch at a time. */
@@ -363,7 +367,8 @@ static int run_pass(struct warming *warming)
             gb_index_scan_bucket(warming->store->index, &cursor, collect_item, warming);
         } while (cursor != 0 && batch_space_left(warming) > BATCH_BYTES_MIN / 2);
         rc = warm_batch(warming);
-        wait_for_all_gets(warming); /* the gets point to keys in the batch */
+        int waited = wait_for_all_gets(warming); /* the gets point to keys in the batch */
+        rc = rc < 0 ? rc : waited;
     } while (rc == 0 && cursor != 0);
     return rc;
 }
