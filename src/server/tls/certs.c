@@ -35,9 +35,9 @@ static int read_file(const char *file, gnutls_datum_t *out, struct goblin_error 
 {
     int rc = gnutls_load_file(file, out);
     if (rc < 0) {
-        gb_explain_set(error, "%s: %s", file,
-                       access(file, R_OK) != 0 ? strerror(errno) : gnutls_strerror(rc));
-        return errno == ENOENT ? -ENOENT : -EINVAL;
+        int reason = access(file, R_OK) != 0 ? errno : 0;
+        gb_explain_set(error, "%s: %s", file, reason != 0 ? strerror(reason) : gnutls_strerror(rc));
+        return reason == ENOENT ? -ENOENT : -EINVAL;
     }
     if (out->size > FILE_MAX_BYTES) {
         gnutls_free(out->data);
