@@ -200,7 +200,6 @@ struct gb_stream {
     uint8_t resume_state;
     bool begun;
     bool aborted;
-    bool counted;
 };
 
 /* Begins a stream. Result: GOBLIN_OK, or an error, which ends the stream as a commit does. */

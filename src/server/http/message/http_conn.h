@@ -94,7 +94,6 @@ struct gb_http_fields {
     struct gb_http_text ttl;
     struct gb_http_text durability;
     struct gb_cache_control cache_control;
-    unsigned hosts;
     bool malformed; /* a header that is allowed only once was repeated */
     char *joined;   /* chain of allocations for list headers that were joined from several lines */
     bool no_memory; /* such an allocation failed */
