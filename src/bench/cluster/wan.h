@@ -23,7 +23,7 @@
 
 struct gb_wan {
     unsigned endpoints; /* 0 is the client; the nodes are 1 and up */
-    int64_t delay_ns; /* one-way delay between data centres */
+    int64_t delay_ns;   /* one-way delay between data centres */
     /* The next three arrays are indexed by endpoint. The first two hold file descriptors. */
     int namespaces[GB_WAN_NODES_MAX + 1];
     int devices[GB_WAN_NODES_MAX + 1];
