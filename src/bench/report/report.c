@@ -244,7 +244,7 @@ static void write_extras(struct gb_json *json, const struct gb_report *report)
         gb_json_end(json);
     }
     gb_json_end(json);
-    const struct gb_baselines *baselines = &report->baselines;
+    const struct gb_baselines *baselines = &report->yardsticks;
     gb_json_object(json, "yardsticks");
     gb_json_rounded(json, "null_populate_mib_s", baselines->null_populate_mib_s, 3);
     gb_json_rounded(json, "null_request_us", baselines->null_request_us, 3);

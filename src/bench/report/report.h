@@ -100,7 +100,7 @@ struct gb_report {
     const struct gb_engine_result *engines;
     size_t engine_count;
     /* The baselines, named after their member in metadata.json. */
-    struct gb_baselines baselines;
+    struct gb_baselines yardsticks;
     const char *const *notes; /* sentences for the end of report.md (caps, fallbacks, versions) */
     size_t note_count;
 };

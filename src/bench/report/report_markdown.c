@@ -201,7 +201,7 @@ int gb_report_write_markdown(const struct gb_report *report, struct goblin_error
         write_resources(file, report);
         write_link(file, report);
     }
-    write_baselines(file, &report->baselines);
+    write_baselines(file, &report->yardsticks);
     if (report->note_count > 0) {
         (void)fprintf(file, "\n## Notes\n\n");
     }

@@ -251,7 +251,7 @@ static int write_reports(const struct gb_study *study, const struct gb_engine_re
         .request_bytes = study->schedule.total_bytes,
         .engines = results,
         .engine_count = study->finished,
-        .baselines = baselines,
+        .yardsticks = baselines,
         .notes = notes->lines,
         .note_count = notes->count,
     };
