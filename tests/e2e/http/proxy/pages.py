@@ -124,7 +124,9 @@ class Pages(Paged):
 
     def test_a_crowd_shares_a_page(self):
         before = self.metric("server_origin_collapsed_total")
-        self.intercept = lambda *_: self.until(lambda: self.metric("server_origin_collapsed_total") >= before + 15)
+        def await_crowd(*_):
+            self.until(lambda: self.metric("server_origin_collapsed_total") >= before + 15)
+        self.intercept = await_crowd
         with ThreadPoolExecutor(16) as pool:
             list(pool.map(lambda i: self.read(MIB + 1000 * i, 999), range(16)))
         self.assertEqual(self.fetched(), [1])
