@@ -2,6 +2,7 @@
 import os
 import socket
 import threading
+import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
@@ -125,6 +126,23 @@ class Shared:
         self.assertIn("collapsed", eager.getheader("Cache-Status"))
         self.assertTrue(eager.read() == LARGE * 3)
         self.assertTrue(stalled.read() == LARGE * 3)
+
+    def test_a_client_that_stalls_keeps_a_compressed_response_that_cannot_be_resumed(self):
+        go = threading.Event()
+        def answer(o):
+            o.head(200, None, "Cache-Control: max-age=600", 'ETag: "a"', "Content-Encoding: gzip",
+                   "Transfer-Encoding: chunked")
+            go.wait(60)
+            for piece in LARGE, LARGE, LARGE, b"":
+                o.wfile.write(b"%x\r\n%s\r\n" % (len(piece), piece))
+        self.script(answer)
+        stalled, eager = self.begin("/stalled-gzip"), self.begin("/stalled-gzip")
+        go.set()
+        with ThreadPoolExecutor() as pool:
+            body = pool.submit(eager.read)
+            time.sleep(3)  # longer than a client may hold up another if it can resume
+            self.assertTrue(stalled.read() == LARGE * 3)
+            self.assertTrue(body.result() == LARGE * 3)
 
     def fetched(self):
         return self.metric(r"\w*origin_\w*bytes\w*")
