@@ -169,6 +169,8 @@ static const uint64_t defect_seeds[] = {
     1102740443160,
     /* A failed write closed the cleaner's last segment, and a nearly empty cache evicted. */
     3778196145,
+    /* An error stopped preallocation just before others filled the file system. */
+    1101666792046,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)

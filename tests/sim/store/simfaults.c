@@ -8,6 +8,7 @@
 
 #include "base/bits.h"
 #include "engine/keeper.h"
+#include "engine/log/lane_internal.h"
 #include "sim/store/simrun_internal.h"
 
 #define MARK UINT64_C(0x6661756c74730000) /* tells the generator from the run's own */
@@ -41,6 +42,7 @@ void simfaults_begin(struct simrun *run)
     faults->told = 0;
     faults->was_full = false;
     faults->lacked_files = false;
+    faults->lost_reserve = false;
     faults->has_refused = false;
 }
 
@@ -56,6 +58,13 @@ static void fail_next(struct simrun *run)
     }
 }
 
+/* Returns whether an injected error, not a lack of space, keeps the reserve without its files. */
+static bool preallocation_is_failing(struct goblin *store)
+{
+    return gb_segments_creation_error(&store->segments,
+                                      gb_lane_reserved_segments(store, GB_CLAIM_PLAIN)) < 0;
+}
+
 static void set_full(struct simrun *run, bool full)
 {
     struct simfaults *faults = &run->faults;
@@ -64,6 +73,7 @@ static void set_full(struct simrun *run, bool full)
     run->result->times_full += full;
     if (full) {
         gb_keeper_round(run->store); /* its threads have made files by then */
+        faults->lost_reserve |= preallocation_is_failing(run->store);
         uint64_t left = chance(faults, 50) ? 0 : gb_rng_below(&faults->rng, 3 * GB_MIB);
         simdisk_fill(run->disk, left);
         simrun_trace(run, "others fill the file system but for %llu bytes",
@@ -121,7 +131,8 @@ bool simfaults_deletes_fit(struct simrun *run)
     /* A cache makes room from its own, but not from under a stream. */
     bool held = run->options.mode == GOBLIN_MODE_CACHE && run->store->streaming_bytes > 0;
     /* Errors may have kept the reserve from being made or freed before the file system filled. */
-    bool two_faults = run->faults.was_full && (run->outage.errors != 0 || run->outage.refused);
+    bool two_faults = run->faults.was_full &&
+                      (run->outage.errors != 0 || run->outage.refused || run->faults.lost_reserve);
     return segments / 8 > run->options.lanes && !held && !run->space.no_free_left && !two_faults;
 }
 

@@ -74,6 +74,7 @@ struct simfaults {
     bool full;         /* now */
     bool was_full;     /* in this life */
     bool lacked_files; /* in this life, an outage kept files from being created */
+    bool lost_reserve; /* in this life, it was filled right after preallocation had failed */
     bool refuses;      /* one of its drives takes no writes now and then */
     bool refusing;     /* now */
     bool has_refused;  /* in this life */
