@@ -89,6 +89,10 @@ void gb_get_recycle(struct gb_get *get)
     }
     free(get->meta);
     get->meta = NULL;
+    if (get->abandoned != NULL) {
+        free(get->abandoned);
+        get->abandoned = NULL;
+    }
     get->item = NULL;
     /* A held chunk may point into `clone` or `small`. The get then only leaves the active list;
      * gb_get_release_hold calls this function again to free it. */

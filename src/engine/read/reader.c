@@ -407,9 +407,16 @@ static int run_blocking(struct goblin_reader *reader, struct goblin_request *req
     }
     /* A request that failed may still have reads in flight into the caller's buffer. Wait for them
      * before the caller gets the buffer back. */
-    const struct gb_get *get = load != NULL ? request->internal : NULL;
-    while (rc >= 0 && get != NULL && get->load == load && get->in_flight > 0) {
-        rc = goblin_poll(reader, -1);
+    struct gb_get *get = load != NULL ? request->internal : NULL;
+    while (get != NULL && get->load == load && get->in_flight > 0) {
+        if (rc >= 0) {
+            rc = goblin_poll(reader, -1);
+            continue;
+        }
+        /* The ring cannot be waited for, so the get keeps the memory and the caller has none. */
+        get->abandoned = load->data;
+        get->load = NULL;
+        *load = (struct goblin_buffer){0};
     }
     return rc < 0 ? rc : result;
 }

@@ -82,6 +82,7 @@ struct gb_get {
     struct goblin_request *request; /* NULL: ended, but reads may still be in flight */
     int *result;                    /* a blocking call's result; NULL if submitted */
     struct goblin_buffer *load;     /* goblin_load's buffer, for tail reads; else NULL */
+    unsigned char *abandoned;       /* memory of a failed load, freed when its reads are done */
     struct goblin_info info;
     struct goblin_slice key; /* points into `item` */
 
