@@ -192,6 +192,15 @@ static bool is_unavailable(int rc)
     return rc == -EAFNOSUPPORT || rc == -EADDRNOTAVAIL;
 }
 
+static unsigned count_addresses(const struct addrinfo *list)
+{
+    unsigned count = 0;
+    for (const struct addrinfo *at = list; at != NULL; at = at->ai_next) {
+        count++;
+    }
+    return count;
+}
+
 /* Resolves the address and opens a place for each result. Returns the number of places, or an error
  * after closing them all. */
 static int open_tcp(struct gb_listen_place *places, const char *address,
@@ -210,11 +219,16 @@ static int open_tcp(struct gb_listen_place *places, const char *address,
         return gb_explain_fail(error, -EADDRNOTAVAIL, "listen at %s: %s", address,
                                gai_strerror(rc));
     }
+    if (count_addresses(list) > GB_LISTEN_PLACES_MAX) {
+        freeaddrinfo(list);
+        return gb_explain_fail(error, -EINVAL,
+                               "%s: a server can listen on at most %u resolved addresses", address,
+                               GB_LISTEN_PLACES_MAX);
+    }
     int count = 0;
     int unavailable_rc = 0;
     rc = 0;
-    for (const struct addrinfo *at = list; at != NULL && count < (int)GB_LISTEN_PLACES_MAX;
-         at = at->ai_next) {
+    for (const struct addrinfo *at = list; at != NULL; at = at->ai_next) {
         places[count] = (struct gb_listen_place){0};
         rc = open_tcp_place(&places[count], at, options);
         if (rc == 0) {

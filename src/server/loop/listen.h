@@ -20,7 +20,7 @@
 
 #include "server/loop/loop.h"
 
-#define GB_LISTEN_PLACES_MAX 8u /* places per address text */
+#define GB_LISTEN_PLACES_MAX GB_LOOP_LISTENERS_MAX /* places per address text */
 
 struct gb_listen_options {
     unsigned sockets; /* sockets per TCP place */
