@@ -3,9 +3,9 @@
  * that has the fewest.
  *
  * At a limit (connections, network memory, descriptors) the acceptor first tries to free capacity
- * (loop_capacity.c). If that fails, the client gets its protocol's refusal. If the protocol has
- * none, the acceptor stops polling for a moment, and the client waits in the kernel's backlog. Both
- * outcomes are logged.
+ * (loop_capacity.c), and waits briefly if capacity is likely to return. If that fails, the client
+ * gets its protocol's refusal. If the protocol has none, the acceptor stops polling for a moment,
+ * and the client waits in the kernel's backlog. Both outcomes are logged.
  *
  * A connection is counted only after accept() has returned it: a slot reserved for an accept() that
  * finds no client would stop another loop below the limit. Two loops may therefore accept for the
@@ -28,6 +28,7 @@
 #define RETRY_MS              32
 #define RETRY_SOON_MS         1
 #define CAPACITY_WAIT_MS      64     /* longest wait for connections to age or close */
+#define PEAK_WAIT_MS          1000   /* longest wait for requests to return their memory */
 #define NEW_CONN_BYTES        49152u /* budget that must be free to admit a connection */
 #define HANDOFF_BYTES         81920u /* reserved during a handoff; no connection costs more */
 
@@ -182,20 +183,35 @@ static bool can_refuse(const struct gb_acceptor *acceptor)
            (protocol->refuse != NULL || !acceptor->loop->limits->set.excess_waits);
 }
 
+/* Returns how long new clients wait for capacity that could not be freed at once. */
+static int64_t capacity_wait_ms(const struct gb_acceptor *acceptor, enum gb_limits_kind limit,
+                                enum gb_capacity capacity)
+{
+    /* A burst of requests can fill the budget for a moment, although the connections fit. */
+    const struct gb_limits *limits = acceptor->loop->limits;
+    if (limit == GB_LIMITS_MEMORY && can_refuse(acceptor) &&
+        gb_limits_fixed_fits(limits, NEW_CONN_BYTES, gb_limits_budget(limits))) {
+        return PEAK_WAIT_MS;
+    }
+    /* Wait for idle connections to age. Also wait before refusing an HTTP client, so that the loops
+     * can notice clients that have disconnected. */
+    bool is_http = acceptor->listener->protocol->refuse != NULL;
+    return capacity == GB_CAPACITY_AGING || is_http ? CAPACITY_WAIT_MS : 0;
+}
+
 /* Tries to free capacity for a waiting client. Returns GB_CAPACITY_FREED, GB_CAPACITY_NONE, or
  * GB_CAPACITY_PENDING, in which case the acceptor has paused and will retry shortly. */
 static enum gb_capacity try_free_capacity(struct gb_acceptor *acceptor, enum gb_limits_kind limit)
 {
     int64_t now_ms = (int64_t)uv_now(&acceptor->loop->uv);
     enum gb_capacity capacity = gb_loop_free_capacity(acceptor->loop, limit);
-    /* Wait up to CAPACITY_WAIT_MS for idle connections to age. Also wait before refusing an HTTP
-     * client, so that the loops can notice clients that have disconnected. */
-    if (capacity == GB_CAPACITY_AGING ||
-        (capacity == GB_CAPACITY_NONE && acceptor->listener->protocol->refuse != NULL)) {
+    if (capacity == GB_CAPACITY_AGING || capacity == GB_CAPACITY_NONE) {
+        /* The clients in the backlog share one wait; it restarts when the backlog is empty. */
         acceptor->limit_since_ms =
             acceptor->limit_since_ms != 0 ? acceptor->limit_since_ms : now_ms;
-        capacity = now_ms - acceptor->limit_since_ms < CAPACITY_WAIT_MS ? GB_CAPACITY_PENDING
-                                                                        : GB_CAPACITY_NONE;
+        int64_t wait_ms = capacity_wait_ms(acceptor, limit, capacity);
+        capacity =
+            now_ms - acceptor->limit_since_ms < wait_ms ? GB_CAPACITY_PENDING : GB_CAPACITY_NONE;
     }
     if (capacity == GB_CAPACITY_PENDING) {
         pause_for(acceptor, RETRY_SOON_MS);

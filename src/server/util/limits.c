@@ -198,10 +198,15 @@ bool gb_limits_is_exhausted(const struct gb_limits *limits, unsigned listener)
     return used_bytes(limits) > (beyond_reserve ? budget / 16 * 15 : budget);
 }
 
-bool gb_limits_fits(const struct gb_limits *limits, uint64_t bytes, uint64_t budget_bytes)
+bool gb_limits_fixed_fits(const struct gb_limits *limits, uint64_t bytes, uint64_t budget_bytes)
 {
     uint64_t fixed = atomic_load_explicit(&limits->fixed_bytes, memory_order_relaxed);
-    return fixed + bytes <= budget_bytes / 8 * 5 &&
+    return fixed + bytes <= budget_bytes / 8 * 5;
+}
+
+bool gb_limits_fits(const struct gb_limits *limits, uint64_t bytes, uint64_t budget_bytes)
+{
+    return gb_limits_fixed_fits(limits, bytes, budget_bytes) &&
            used_bytes(limits) + bytes <= budget_bytes / 8 * 7;
 }
 

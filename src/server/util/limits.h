@@ -147,6 +147,8 @@ bool gb_limits_may_read(const struct gb_limits *limits, uint64_t bytes);
 bool gb_limits_is_exhausted(const struct gb_limits *limits, unsigned listener);
 /* Returns whether a budget of `budget_bytes` would admit a connection that costs `bytes`. */
 bool gb_limits_fits(const struct gb_limits *limits, uint64_t bytes, uint64_t budget_bytes);
+/* The same, but counts only the fixed bytes, not the memory of requests in progress. */
+bool gb_limits_fixed_fits(const struct gb_limits *limits, uint64_t bytes, uint64_t budget_bytes);
 
 /* Returns whether a new connection would be served now, based on the latest attempts to accept. */
 bool gb_limits_accepting(const struct gb_limits *limits);

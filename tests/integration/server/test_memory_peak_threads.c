@@ -1,0 +1,92 @@
+/* New clients while requests in progress hold the network memory: they wait for a short peak to
+ * pass, and are refused if it lasts. */
+#include <unistd.h>
+
+#include "lib/serve.h"
+#include "server/http/http.h"
+#include "server/memcache/memcache.h"
+#include "server/server_internal.h"
+
+static struct gb_memcache *memcache;
+
+static int tear_down(void **state)
+{
+    int result = gb_serve_teardown(state);
+    gb_memcache_destroy(memcache);
+    memcache = NULL;
+    return result;
+}
+
+/* Starts a server and charges its budget as a burst of requests would. Returns the charge. */
+static uint64_t start_at_peak(struct gb_serve *serve, const struct gb_protocol *protocol,
+                              const void *options)
+{
+    serve->options.listen[0].protocol = protocol;
+    serve->options.listen[0].options = options;
+    serve->options.limits.network_bytes = 16 * GB_MIB;
+    gb_serve_start(serve);
+    uint64_t bytes = serve->options.limits.network_bytes / 8 * 7;
+    gb_limits_take_anyway(&serve->server->limits, bytes);
+    return bytes;
+}
+
+static uint64_t start_memcache_at_peak(struct gb_serve *serve)
+{
+    struct goblin_error error;
+    assert_int_equal(gb_memcache_create(&memcache, &(struct gb_memcache_options){0}, &error),
+                     GOBLIN_OK);
+    return start_at_peak(serve, &gb_memcache_protocol, memcache);
+}
+
+/* Sends a request, ends the peak of `bytes` a little later, and expects the response. */
+static void expect_service_after_peak(struct gb_serve *serve, uint64_t bytes, const char *request,
+                                      const char *response)
+{
+    int fd = gb_client_open(serve);
+    gb_client_say(fd, request);
+    (void)usleep(100 * 1000);
+    gb_limits_give(&serve->server->limits, bytes);
+    gb_client_expect(fd, response);
+    assert_int_equal(gb_serve_counter(serve, GB_METRICS_rejected), 0);
+    (void)close(fd);
+}
+
+static void a_memcached_client__waits_for_a_short_peak(void **state)
+{
+    expect_service_after_peak(*state, start_memcache_at_peak(*state), "get k\r\n", "END\r\n");
+}
+
+static void an_http_client__waits_for_a_short_peak(void **state)
+{
+    static const struct gb_http_options http = {0};
+    expect_service_after_peak(*state, start_at_peak(*state, &gb_http_protocol, &http),
+                              "GET /k HTTP/1.1\r\nHost: a\r\n\r\n", "HTTP/1.1 404");
+}
+
+static void clients__are_refused_if_the_peak_lasts(void **state)
+{
+    struct gb_serve *serve = *state;
+    uint64_t bytes = start_memcache_at_peak(serve);
+    enum { CLIENTS = 100 };
+    int fds[CLIENTS];
+    for (int i = 0; i < CLIENTS; i++) {
+        fds[i] = gb_client_open(serve);
+    }
+    /* They share one wait. With a wait for each, the last client's read would time out. */
+    for (int i = CLIENTS - 1; i >= 0; i--) {
+        gb_client_expect(fds[i], "ERROR Too many open connections\r\n");
+        (void)close(fds[i]);
+    }
+    gb_limits_give(&serve->server->limits, bytes);
+}
+
+int main(void)
+{
+#define ON_SERVER(test) cmocka_unit_test_setup_teardown(test, gb_serve_setup, tear_down)
+    const struct CMUnitTest tests[] = {
+        ON_SERVER(a_memcached_client__waits_for_a_short_peak),
+        ON_SERVER(an_http_client__waits_for_a_short_peak),
+        ON_SERVER(clients__are_refused_if_the_peak_lasts),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
