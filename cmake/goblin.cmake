@@ -19,6 +19,10 @@ if(GOBLIN_SANITIZE)
     # Reports need only line tables, and clang compiles a quarter faster without the rest.
     add_compile_options(-fsanitize=${GOBLIN_SANITIZE} -fno-sanitize-recover=all -g1)
     add_link_options(-fsanitize=${GOBLIN_SANITIZE})
+    # Relocating the sanitizers' tables takes a quarter of a short run, and tests make thousands.
+    if(GOBLIN_SANITIZE MATCHES "address")
+        string(APPEND CMAKE_EXE_LINKER_FLAGS " -no-pie")
+    endif()
 endif()
 if(GOBLIN_TESTS)
     # Each test is a program: lld, where it is, links them in half of the default linker's time.
