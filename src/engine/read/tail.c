@@ -213,8 +213,9 @@ static uint64_t choose_end(const struct gb_get *get, const struct extent_view *v
     const struct goblin_options *options = &get->reader->store->options;
     uint64_t limit = gb_min(view->start + view->len, gb_align_up(get->end, GB_UNIT));
     uint64_t chunk = get->first_planned ? options->chunk_bytes : options->first_chunk_bytes;
-    /* Include a remainder of up to half a chunk, which is not worth another read. */
-    if (limit - from <= gb_min(chunk + chunk / 2, options->chunk_bytes)) {
+    /* Include a remainder of up to half a chunk, which is not worth another read, if a buffer holds
+     * it. The first chunk may be the larger of the two. */
+    if (limit - from <= gb_min(chunk + chunk / 2, gb_max(chunk, options->chunk_bytes))) {
         return limit;
     }
     return gb_align_down(from + chunk, GB_UNIT);
