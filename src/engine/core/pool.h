@@ -22,6 +22,7 @@ struct gb_pool {
     void *spare[GB_POOL_SPARE_MAX];
     unsigned count;
     unsigned min_count; /* lowest `count` since the last trim: this many blocks were never needed */
+    _Atomic unsigned puts; /* calls of goblin_put that hold blocks */
 };
 
 void gb_pool_init(struct gb_pool *pool);

@@ -63,6 +63,20 @@ static bool take_buffers(struct goblin *store, struct buffers *buffers)
     return true;
 }
 
+/* Like take_buffers, but exceeds that share. Returns false if the system is out of memory. */
+static bool take_buffers_anyway(struct goblin *store, struct buffers *buffers)
+{
+    (void)gb_store_take_memory(store, &store->budget.write, store->options.head_bytes, UINT64_MAX);
+    for (unsigned i = 0; i < 2; i++) {
+        buffers->blocks[i] = gb_pool_take_unlimited(store);
+    }
+    if (buffers->blocks[0] == NULL || buffers->blocks[1] == NULL) {
+        give_buffers(store, buffers);
+        return false;
+    }
+    return true;
+}
+
 static void free_writer(struct goblin_writer *writer)
 {
     struct goblin *store = writer->store;
@@ -96,13 +110,11 @@ static int create_writer(struct goblin_writer **out, struct goblin *store,
     writer->head_capacity = store->options.head_bytes;
     writer->blocks[0].data = buffers->blocks[0];
     writer->blocks[1].data = buffers->blocks[1];
-    writer->block_bytes = store->options.write_block_bytes;
-    if (size != GOBLIN_SIZE_UNKNOWN && size > gb_lane_inline_max(store)) {
-        /* Limit the block size: an extent holds whole blocks, so up to one block is wasted at the
-         * end of each segment. */
-        writer->block_bytes =
-            (uint32_t)gb_min(writer->block_bytes, store->segments.segment_bytes / 8);
-    }
+    /* Limit the block size: an extent holds whole blocks, so up to one block is wasted at the end of
+     * each segment. A value that may fit in one record needs a block of that record's size. */
+    bool is_large = size != GOBLIN_SIZE_UNKNOWN && size > gb_lane_inline_max(store);
+    writer->block_bytes = (uint32_t)gb_min(store->options.write_block_bytes,
+                                           store->segments.segment_bytes / (is_large ? 8 : 4));
     writer->store = store;
     writer->hash = gb_index_hash(store->index, key.data, key.len);
     writer->lane = gb_store_lane(store, key.data, key.len);
@@ -408,14 +420,9 @@ int gb_writer_begin_move(struct goblin_writer **out, struct goblin *store, struc
                          uint64_t len)
 {
     static const struct goblin_put_options none;
-    struct buffers buffers = {.blocks = {NULL}};
-    (void)gb_store_take_memory(store, &store->budget.write, store->options.head_bytes, UINT64_MAX);
-    for (unsigned i = 0; i < 2; i++) {
-        /* Exceed the pool's limit: writers that wait for disk space may hold all its blocks. */
-        buffers.blocks[i] = gb_pool_take_unlimited(store);
-    }
-    if (buffers.blocks[0] == NULL || buffers.blocks[1] == NULL) {
-        give_buffers(store, &buffers);
+    /* Exceed the pool's limit: writers that wait for disk space may hold all its blocks. */
+    struct buffers buffers;
+    if (!take_buffers_anyway(store, &buffers)) {
         return -ENOMEM;
     }
     int rc = create_writer(out, store, &buffers, key, len, &none);
@@ -438,27 +445,42 @@ int gb_writer_finish_move(struct goblin_writer *writer, const unsigned char **ex
 
 /* ---- large puts ---------------------------------------------------------------------------- */
 
+/* Takes the buffers for a put, and counts it in pool.puts whatever the result. A put waits only for
+ * other puts, which finish by themselves. Open writers may belong to its own thread, so one put at a
+ * time exceeds the pool's limit. Returns false if the system is out of memory. */
+static bool take_buffers_for_put(struct goblin *store, struct buffers *buffers)
+{
+    while (!take_buffers(store, buffers)) {
+        unsigned none = 0;
+        if (atomic_compare_exchange_strong(&store->pool.puts, &none, 1)) {
+            return take_buffers_anyway(store, buffers);
+        }
+        const struct timespec pause = {.tv_nsec = 500000};
+        (void)nanosleep(&pause, NULL);
+    }
+    atomic_fetch_add(&store->pool.puts, 1);
+    return true;
+}
+
 static int put_streamed_once(struct goblin *store, struct goblin_slice key,
                              struct goblin_slice value, const struct goblin_put_options *options,
                              uint64_t *version)
 {
-    /* Unlike goblin_writer_begin, a put waits for buffers instead of failing. */
     struct buffers buffers;
-    while (!take_buffers(store, &buffers)) {
-        const struct timespec pause = {.tv_nsec = 500000};
-        (void)nanosleep(&pause, NULL);
-    }
     struct goblin_writer *writer = NULL;
-    int rc = create_writer(&writer, store, &buffers, key, value.len, options);
-    if (rc < 0) {
-        return rc;
+    int rc = take_buffers_for_put(store, &buffers)
+                 ? create_writer(&writer, store, &buffers, key, value.len, options)
+                 : -ENOMEM;
+    if (rc >= 0) {
+        rc = goblin_writer_write(writer, value.data, value.len);
+        if (rc < 0) {
+            end_writer(writer);
+        } else {
+            rc = commit_writer(writer, version);
+        }
     }
-    rc = goblin_writer_write(writer, value.data, value.len);
-    if (rc < 0) {
-        end_writer(writer);
-        return rc;
-    }
-    return commit_writer(writer, version);
+    atomic_fetch_sub(&store->pool.puts, 1);
+    return rc;
 }
 
 int gb_put_streamed(struct goblin *store, struct goblin_slice key, struct goblin_slice value,
