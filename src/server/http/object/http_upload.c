@@ -162,6 +162,17 @@ static void on_buffer_due(struct gb_feed *feed)
     }
 }
 
+/* Returns the size of the largest value that the store could take from this request. */
+static uint64_t value_limit(const struct gb_http_conn *conn)
+{
+    const struct gb_loop *loop = conn->http->loop;
+    uint64_t limit = gb_http_max_value_bytes(conn);
+    return gb_backend_is_replicated(loop->backend)
+               ? limit
+               : gb_min(limit,
+                        loop->context->value_limit_bytes - conn->request.upload.options.meta.len);
+}
+
 void gb_http_upload_begin(struct gb_http_conn *conn)
 {
     struct gb_http_upload *upload = upload_of(conn);
@@ -176,8 +187,10 @@ void gb_http_upload_begin(struct gb_http_conn *conn)
         .wanted = (size_t)(is_short ? upload->length : (set->upload_bytes + 1) / 2),
         .on_due = on_buffer_due,
     };
-    /* A value that is known to be long opens its stream now, before the body arrives. */
-    if (!is_short && upload->length != GOBLIN_SIZE_UNKNOWN) {
+    /* A value that is known to be long is refused or opens its stream before the body arrives. */
+    if (upload->length != GOBLIN_SIZE_UNKNOWN && upload->length > value_limit(conn)) {
+        set_result(upload, GOBLIN_ETOOBIG, 0);
+    } else if (!is_short && upload->length != GOBLIN_SIZE_UNKNOWN) {
         begin_stream(conn);
     }
 }
@@ -192,14 +205,9 @@ static bool failed_for_space(const struct gb_http_upload *upload)
 bool gb_http_upload_can_never_fit(const struct gb_http_conn *conn)
 {
     const struct gb_http_upload *upload = &conn->request.upload;
-    const struct gb_loop *loop = conn->http->loop;
-    uint64_t limit = gb_http_max_value_bytes(conn);
-    if (!gb_backend_is_replicated(loop->backend)) {
-        limit = gb_min(limit, loop->context->value_limit_bytes - upload->options.meta.len);
-    }
     uint64_t len = upload->length != GOBLIN_SIZE_UNKNOWN ? upload->length
                                                          : upload->received + upload->discarded;
-    return failed_for_space(upload) && len > limit;
+    return failed_for_space(upload) && len > value_limit(conn);
 }
 
 bool gb_http_upload_should_respond_early(const struct gb_http_conn *conn)

@@ -139,6 +139,13 @@ class Store(Servers):
         data = put(b"Content-Length: 8000000", body=bytes(8000000))
         self.assertEqual(statuses(exchange(port, data)), [413])
 
+    def test_a_value_that_can_never_fit_gets_no_100_continue(self):
+        port = self.serve("store", "--http", "127.0.0.1:0", "--store-size", "64M").ports["http"]
+        for mib, status in (24, 100), (33, 413), (40, 413), (70, 413):
+            with self.subTest(mib), connect(port) as client:
+                client.sendall(put(b"Content-Length: %d" % (mib << 20), b"Expect: 100-continue", body=b""))
+                self.assertEqual(statuses(client.recv(4096)), [status])
+
     def test_a_refusal_in_the_middle_of_a_long_body_is_sent_at_once(self):
         piece = b"100000\r\n" + bytes(0x100000) + b"\r\n"
         for limit, status, pieces in ("1M", 413, 2), ("1G", 413, 160):
