@@ -110,8 +110,8 @@ static int create_writer(struct goblin_writer **out, struct goblin *store,
     writer->head_capacity = store->options.head_bytes;
     writer->blocks[0].data = buffers->blocks[0];
     writer->blocks[1].data = buffers->blocks[1];
-    /* Limit the block size: an extent holds whole blocks, so up to one block is wasted at the end of
-     * each segment. A value that may fit in one record needs a block of that record's size. */
+    /* Limit the block size: an extent holds whole blocks, so up to one block is wasted at the end
+     * of each segment. A value that may fit in one record needs a block of that record's size. */
     bool is_large = size != GOBLIN_SIZE_UNKNOWN && size > gb_lane_inline_max(store);
     writer->block_bytes = (uint32_t)gb_min(store->options.write_block_bytes,
                                            store->segments.segment_bytes / (is_large ? 8 : 4));
@@ -446,8 +446,8 @@ int gb_writer_finish_move(struct goblin_writer *writer, const unsigned char **ex
 /* ---- large puts ---------------------------------------------------------------------------- */
 
 /* Takes the buffers for a put, and counts it in pool.puts whatever the result. A put waits only for
- * other puts, which finish by themselves. Open writers may belong to its own thread, so one put at a
- * time exceeds the pool's limit. Returns false if the system is out of memory. */
+ * other puts, which finish by themselves. Open writers may belong to its own thread, so one put at
+ * a time exceeds the pool's limit. Returns false if the system is out of memory. */
 static bool take_buffers_for_put(struct goblin *store, struct buffers *buffers)
 {
     while (!take_buffers(store, buffers)) {
