@@ -8,7 +8,7 @@ import socket
 import subprocess
 import sys
 
-from nodes import PATIENCE_S, Program, expect
+from nodes import PATIENCE_S, Program, expect, until
 from setups import TOKENS, dev_cluster, secure_node
 
 
@@ -92,7 +92,7 @@ with dev_cluster(program, work) as nodes:
     watch = start('watch', *server, '--json', 'k')
     expect(json.loads(watch.stdout.readline())['value_hex'], 'ff')
     expect(json.loads(watch.stdout.readline())['event'], 'synced')
-    nodes[1].request('DELETE', '/k')
+    until('the delete', lambda: nodes[1].request('DELETE', '/k')[0] != 503)
     expect(json.loads(watch.stdout.readline())['event'], 'delete')
     watch.stdout.close()
     expect(watch.wait(PATIENCE_S), 0)

@@ -194,8 +194,8 @@ def bad_object_on_every_node(cluster):
     cluster.leader()
     for node, value in values.items():
         until('the repair', lambda n=node, v=value: n.request('GET', f'/bad-{n.id}')[1] == v)
-        counters = node.status()['counters']
-        assert counters['repairs'] >= 1 and counters['copies'] == 0, counters
+        until('its count', lambda n=node: n.status()['counters']['repairs'] >= 1)
+        expect(node.status()['counters']['copies'], 0)
 
 
 def counter(cluster):

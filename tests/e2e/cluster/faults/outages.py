@@ -44,6 +44,13 @@ def stop_with_floors():
         node.end(signal.SIGTERM)
 
 
+def append(node, key):
+    """The answer, or None if it was lost with a leader that was replaced."""
+    with node.memcache() as client:
+        line = client.ask(b'append %s 0 0 1\r\nx' % key.encode())
+    return None if b'outcome of the write is unknown' in line else line
+
+
 def read_outage():
     """Requests get errors while it lasts. Afterwards all is there, without a repair or a copy."""
     with open(SWITCH, 'wb'):
@@ -52,9 +59,8 @@ def read_outage():
         for key in values:
             status, body = get_tail(node, key)
             assert status == 503 and b'failed a read' in body, (status, body[:100])
-        with node.memcache() as client:
-            line = client.ask(b'append k0 0 0 1\r\nx')
-            assert line.startswith(b'SERVER_ERROR') and b'failed a read' in line, line
+        line = until('an answer to the append', lambda n=node: append(n, 'k0'))
+        assert line.startswith(b'SERVER_ERROR') and b'failed a read' in line, line
         until('the metrics to show it', lambda n=node: metric(n, 'goblin_reads_failing'))
         expect(node.request('GET', '/readyz')[0], 503)
     os.remove(SWITCH)
@@ -69,9 +75,13 @@ def expect_lost(node, key):
     def final_status():
         status = get_tail(node, key)[0]
         return status != 503 and status
+
+    def put_if_absent():
+        status, body, _ = node.request('PUT', '/' + key, b'x', {'If-None-Match': '*'})
+        return b'outcome of the write is unknown' not in body and status
     expect(until(f'the end of the repair of {key}', final_status), 500)
-    expect(node.request('PUT', '/' + key, b'x', {'If-None-Match': '*'})[0], 412)
-    assert node.is_ready()
+    expect(until('an answer to the put', put_if_absent), 412)
+    until('readiness', node.is_ready)
 
 
 def damage_everywhere():

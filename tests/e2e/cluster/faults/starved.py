@@ -4,7 +4,7 @@ import random
 import signal
 import sys
 
-from nodes import Node, Program, free_ports, settle
+from nodes import Node, Program, free_ports, settle, until
 
 program, work, library = Program(sys.argv[1]), sys.argv[2], sys.argv[3]
 ports = free_ports()
@@ -33,6 +33,14 @@ def write_until_refused(leader):
     raise AssertionError('the stores never ran out of space')
 
 
+def get(node, key):
+    """Repeats the read until it is answered: a ready node may still be catching up."""
+    def attempt():
+        response = node.request('GET', '/' + key)
+        return response[0] != 503 and response
+    return until(f'a read at node {node.id}', attempt)
+
+
 def starve(store):
     options = os.environ.get('ASAN_OPTIONS', '') + ':verify_asan_link_order=0'
     for node in nodes:
@@ -46,7 +54,7 @@ def starve(store):
     settle(nodes).put('after', b'x')  # no node has ended
     for node in nodes:
         for key, numbers in allowed.items():
-            status, body, _ = node.request('GET', '/' + key)
+            status, body, _ = get(node, key)
             number = int.from_bytes(body[:4], 'big') if status == 200 else None
             assert number in numbers and (status == 404 or body == value(number)), (key, status)
         assert node.status()['counters']['copies'] == 0
