@@ -94,6 +94,15 @@ def memcache_set(front, key, value, flags=0, ttl=0):
         return client.ask(request) == b'STORED'
 
 
+def memcache_answer(front, request):
+    """The first line of the answer. Repeats the request while the cluster fails over."""
+    def attempt():
+        with front.memcache() as client:
+            line = client.ask(request)
+        return None if line.startswith(b'SERVER_ERROR') else line
+    return until(request, attempt)
+
+
 def spellings_agree(front, stored):
     for stem, number in itertools.product((b'a/b', b'a+b', b'\xc3\xa9', b'%41', b'a?b'), range(6)):
         key = stem + b'%d' % number
@@ -171,8 +180,7 @@ def check(front, clusters, stored):
     expect({key: value for key, (value, _) in front.read_all(names).items()},
            {name: name.encode() for name in names})
     expect(answer(front, 'GET', '/typed')[2]['Content-Type'], 'text/x-kept')
-    with front.memcache() as client:
-        expect(client.ask(b'get flagged'), b'VALUE flagged 77 1')
+    expect(memcache_answer(front, b'get flagged'), b'VALUE flagged 77 1')
     keys = {}
     for number, cluster in enumerate(clusters):
         share = listed(cluster[0])

@@ -61,7 +61,7 @@ def a_wrong_grpc_address_shows(nodes):
     for wrong in (f'127.0.0.1:{next(ports)}', None, f'127.0.0.2:{port}'):
         restart(node, grpc=wrong)
         await_verdict(nodes, reason)
-        expect(nodes[0].status()['members'][2]['health'], 'misaddressed')
+        until('misaddressed', lambda: nodes[0].status()['members'][2]['health'] == 'misaddressed')
     await_line(node, f' warning .*does not serve gRPC at its recorded address {recorded}')
     restart(node, grpc_forwarded=recorded)
     await_verdict(nodes)
@@ -77,7 +77,8 @@ def a_wrong_peer_address_shows(nodes):
     readdress(nodes, f'127.0.0.1:{next(ports)}')
     await_verdict(nodes, '; '.join(f'node {i} does not reach node 3 at its peer address'
                                    for i in (1, 2)))
-    expect([member['unreached'] for member in nodes[2].status()['members']], [[3], [3], []])
+    until('the unreached members', lambda:
+          [member['unreached'] for member in nodes[2].status()['members']] == [[3], [3], []])
 
 
 def a_node_follows_its_peer_address(nodes):

@@ -50,6 +50,19 @@ def member(number):
     return f'{number}={hosts[number]}:5254,{hosts[number]}:50055'
 
 
+def answer(*words):
+    """Repeats a command only while an election or a stall leaves it without an answer."""
+    def attempt():
+        done = program.attempt(*words)
+        return not re.search('is unavailable|write is unknown|returned 503', done.stderr) and done
+    return until(words, attempt)
+
+
+def is_refused(message, *words):
+    done = answer('cluster', *words, *server(1))
+    assert done.returncode == FAULT and message in done.stderr, f'{words}: {done}'
+
+
 def the_script_founds_and_grows_a_cluster():
     with open(f'{work}/start', 'w', encoding='utf-8') as script:
         script.write(documented_script(sys.argv[3]))
@@ -58,7 +71,7 @@ def the_script_founds_and_grows_a_cluster():
     for number in hosts:
         start(number, '128M')
     await_health()
-    program.run('put', *server(1), 'script', f'{work}/start')
+    program.insist('put', *server(1), 'script', f'{work}/start')
     first = status(1)
     for number in hosts:
         stop(number)
@@ -93,27 +106,28 @@ def members_move():
     for number in hosts:
         start(number, '160M')
     await_health()
-    leader = status(1)['leader']
-    program.run('cluster', 'readdress', member(leader).split(',')[0], *server(leader))
+    leader = until('a leader', lambda: status(1)['leader'])
+    program.insist('cluster', 'readdress', member(leader).split(',')[0], *server(leader))
     expect([(each['peer'], each['grpc'], each['voter']) for each in status(2)['members']],
            [(f'{host}:5254', f'{host}:50055', True) for host in hosts.values()])
-    assert 'cluster start' in program.run('get', *server(3), 'script')
-    program.refuses(FAULT, 'no member has this id', 'cluster', 'readdress', '7=127.0.0.1:1', *server(1))
-    program.refuses(FAULT, 'another member has', 'cluster', 'readdress', f'1={hosts[2]}:5254', *server(1))
+    done = answer('get', *server(3), 'script')
+    assert done.returncode == 0 and 'cluster start' in done.stdout, done
+    is_refused('no member has this id', 'readdress', '7=127.0.0.1:1')
+    is_refused('another member has', 'readdress', f'1={hosts[2]}:5254')
     for message, addresses in (('this peer address', f'{hosts[2]}:50055'),
                                ('this gRPC address', f'{hosts[1]}:5254,{hosts[2]}:50055'),
                                ('this gRPC address', f'{hosts[1]}:5254,{hosts[2]}:5254'),
                                ('must differ', f'{hosts[1]}:1,{hosts[1]}:1'),
                                ('must differ', f'{hosts[1]}:50055'),
                                ('swapped', f'{hosts[1]}:50055,{hosts[1]}:5254')):
-        program.refuses(FAULT, message, 'cluster', 'readdress', f'1={addresses}', *server(1))
+        is_refused(message, 'readdress', f'1={addresses}')
     for message, addresses in (('peer address', f'{hosts[2]}:5254'),
                                ('this peer address', f'{hosts[2]}:50055'),
                                ('this peer address', f'{hosts[2]}:05254'),
                                ('this gRPC address', f'{NET}.9:5254,{hosts[2]}:50055'),
                                ('this gRPC address', f'{NET}.9:5254,{hosts[2]}:5254'),
                                ('must differ', f'{NET}.9:1,{NET}.9:1')):
-        program.refuses(FAULT, message, 'cluster', 'add', f'4={addresses}', *server(1))
+        is_refused(message, 'add', f'4={addresses}')
     program.refuses(USAGE, 'this gRPC address', 'cluster', 'init', f'{work}/twice', '--id', 1,
                     '--member=1=a:1,db:2', '--member=2=b:1,DB:2')
 

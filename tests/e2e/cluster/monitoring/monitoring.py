@@ -14,7 +14,7 @@ from pathlib import Path
 
 goblin, work, shipped = sys.argv[1], Path(sys.argv[2]), Path(sys.argv[3]).resolve()
 http = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-children = []
+children, failures = [], []
 # What Grafana fills in.
 VARIABLES = {'$job': '.*', '$instance': '.*', '$__rate_interval': '1m'}
 SELECTOR = re.compile(r'\b(?:goblin_\w+|up\b)(?:\{[^}]*\})?')
@@ -144,6 +144,14 @@ def scraped_under_load():
     return len(rates) == 4 * len(JOBS) and len(query('up == 1')) == 4
 
 
+def passes_checks():
+    """A slow scrape or an election hides series, and makes alerts pending, until a later scrape."""
+    if not scraped_under_load():
+        return False
+    failures[:] = check_alerts() + check_dashboard()
+    return not failures
+
+
 try:
     start('server', goblin, 'serve', '--store=store', '--store-size=64M', '--memory=64M',
           '--http=127.0.0.1:0', '--port-file=server.ports')
@@ -154,11 +162,11 @@ try:
     prometheus = start_prometheus(JOBS)
     wait_for('two scrapes of every server', scraped_under_load)
     check_the_check()
-    failures = check_alerts() + check_dashboard()
+    wait_for('the alerts and the dashboard', passes_checks)
 finally:
+    for failure in failures:
+        print('FAILED:', failure)
     for child in reversed(children):
         child.terminate()
         child.wait()
-for failure in failures:
-    print('FAILED:', failure)
-sys.exit(bool(failures) or any(child.returncode for child in children))
+sys.exit(any(child.returncode for child in children))

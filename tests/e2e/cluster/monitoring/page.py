@@ -20,18 +20,28 @@ def overview(node):
         capture_output=True, text=True, timeout=PATIENCE_S, check=True).stdout
     assert 'undefined' not in re.search(r'<main.*</main>', dom, re.S)[0]
     card = re.search(r'<section id="overview".*?</section>', dom, re.S)[0]
-    return re.sub(r'(\s*<[^>]*>\s*)+', ' ', card).strip()
+    text = re.sub(r'(\s*<[^>]*>\s*)+', ' ', card).strip()
+    print(text, flush=True)
+    return text
+
+
+def degraded_overview():
+    """The browser's load can stall a node, or cause an election that moves the leader."""
+    program.insist('cluster', 'transfer', leader.id, '--server', follower.at('http'))
+    until('the verdict', lambda: follower.status()['reason'] == f'node {other.id} is unreachable')
+    text = overview(follower)
+    return (text.startswith(f'degraded : node {other.id} is unreachable Member Role Health Lag') and
+            f' {leader.id} leader healthy ' in text and
+            f' {follower.id} (this node) voter healthy ' in text and text)
 
 
 with dev_cluster(program, work, election='1s') as (leader, follower, other):
     other.end(signal.SIGKILL)
-    until('the verdict', lambda: follower.status()['reason'] == f'node {other.id} is unreachable')
-    text = overview(follower)
-    assert text.startswith(f'degraded : node {other.id} is unreachable Member Role Health Lag'), text
+    text = until('the degraded page', degraded_overview)
     assert re.search(rf' {other.id} voter unreachable \S+ 127.0.0.1:\d+ {other.at("grpc")} ', text), text
-    assert f' {leader.id} leader healthy ' in text and f' {follower.id} (this node) voter healthy ' in text, text
     assert re.search(r'Quota of bytes: 0 B of \d+ MiB Quota of keys: 0 of .* '
                      r'Quota of key bytes: 0 B of', text), text
     leader.end(signal.SIGKILL)
     until('the verdict', lambda: follower.status()['verdict'] == 'no quorum')
-    assert overview(follower).startswith('no quorum : this node reaches no leader')
+    until('the page without a quorum', lambda:
+          overview(follower).startswith('no quorum : this node reaches no leader'))
