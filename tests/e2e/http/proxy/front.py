@@ -22,6 +22,9 @@ class Front(Rig):
         response.body = response.read()
         return response
 
+    def await_stored(self, target, *lines, **how):
+        self.until(lambda: self.send(target, *lines, ("Cache-Control", "only-if-cached"), **how).status != 504)
+
     def echo(self, name, *lines):
         self.script(lambda o: o.reply("|".join(o.headers.get_all(name, ["none"])).encode(), *lines))
 
@@ -37,6 +40,7 @@ class Trusted(Front):
                 ("127.0.0.2", ["http", "https"], b"https")):
             lines = [("X-Forwarded-Proto", value) for value in values]
             self.assertEqual(self.send("/scheme", *lines, source=source).body, expected)
+            self.await_stored("/scheme", *lines, source=source)
         self.assertEqual(len(self.seen), 2)
 
     def test_mistakes_are_refused(self):
@@ -92,6 +96,8 @@ class Headers(Front):
             for values in requests:
                 lines = [("Accept-Encoding", value) for value in values]
                 self.assertEqual(self.send("/coded", *lines).body.decode(), expected, values)
+                if len(requests) > 1:
+                    self.await_stored("/coded", *lines)
         self.assertEqual(len(self.seen), len(classes))
 
     def test_a_signed_request_keeps_its_accept_encoding(self):

@@ -251,12 +251,16 @@ class Answers(Paged):
             self.lines = [*public, f"Last-Modified: {email.utils.formatdate(usegmt=True)}"]
         self.intercept = set_date
         self.read(0, self.size, "/clock")
+        begun = threading.Event()
         def change(_, page):
             if page == 3 and self.version == 1:
+                begun.wait(60)
                 set_date(None, page)
                 self.version = 2
         self.etag, self.intercept = '"constant"', change
-        self.assertRaises(http.client.IncompleteRead, self.read, 0, self.size, "/changed")
+        response = self.begin(self.path + "/changed", {"Range": f"bytes=0-{self.size - 1}"})
+        begun.set()
+        self.assertRaises(http.client.IncompleteRead, response.read)
 
     def test_a_stale_record_is_revalidated_in_the_background_without_head(self):
         self.lines[0] = "Cache-Control: max-age=1, stale-while-revalidate=86400"

@@ -201,11 +201,13 @@ class Pages(Paged):
             self.read(0, MIB)
             def change(_, page):
                 if page == 2 and self.version == old:
-                    time.sleep(0.3)  # page 1 has its version by then
+                    begun.wait(60)  # the response begins once page 1 has its version
                     self.version += 1
-            old, self.intercept = self.version, change
+            old, begun, self.intercept = self.version, threading.Event(), change
+            response = self.begin(self.path, {"Range": f"bytes=0-{3 * MIB - 1}"})
+            begun.set()
             with self.assertRaises(http.client.IncompleteRead) as cut:
-                self.read(0, 3 * MIB)
+                response.read()
             self.assertTrue(content(old, 0, 2 * MIB).startswith(cut.exception.partial))
             self.read(0, 2 * MIB)
             self.version += 1

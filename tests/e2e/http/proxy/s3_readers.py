@@ -7,6 +7,7 @@ import pathlib
 import random
 import re
 import tempfile
+import threading
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -33,6 +34,11 @@ class Versioned:
     def __init__(self):
         self.versions, self.lines, self.sent, self.pause_s = [], [], 0, 0
         self.allows = lambda o, user: True
+        self.counting, self.hurry = threading.Lock(), threading.Event()
+
+    def count(self, piece):
+        with self.counting:
+            self.sent += len(piece)
 
     def answer(self, o):
         claim = re.search(r"Credential=(\w+)/", o.headers["Authorization"] or "")
@@ -62,11 +68,13 @@ class Versioned:
             lines.append("x-amz-checksum-crc32: AAAA")
         if o.headers["x-amz-te"] and o.command == "GET":
             data += hashlib.md5(data).digest()
+        body = data if o.command == "GET" else b""
+        self.count(body[:MIB])  # first, because the cache may respond as soon as it has the headers
         o.head(206 if o.headers["Range"] else 200, len(data), *lines)
-        for at in range(0, len(data) if o.command == "GET" else 0, MIB):
-            self.sent += len(data[at:at + MIB])
-            o.wfile.write(data[at:at + MIB])
-            time.sleep(self.pause_s)
+        for at in range(0, len(body), MIB):
+            o.wfile.write(body[at:at + MIB])
+            self.hurry.wait(self.pause_s)
+            self.count(body[at + MIB:at + 2 * MIB])
         return None
 
 
@@ -203,7 +211,10 @@ class Common:
         with ThreadPoolExecutor(1) as pool:
             pool.submit(self.request, "ann")
             self.until(lambda: self.bucket.sent > MIB)
-            self.assertEqual(self.request("bob", {"Range": "bytes=-8"}).body, blob(2, 8 * MIB)[-8:])
+            self.bucket.pause_s = 60  # keeps the fetch far from the footer
+            footer = self.request("bob", {"Range": "bytes=-8"})
+            self.bucket.hurry.set()
+        self.assertEqual(footer.body, blob(2, 8 * MIB)[-8:])
         self.assertIn("bytes=-8", [fields["Range"] for _, _, fields in self.seen])
 
     def test_a_delete_marker_leaves_the_copies_of_older_versions(self):
@@ -257,9 +268,10 @@ class WithTtl(Common, Readers):
         self.warm()
         self.methods()
         time.sleep(2.1)
+        asked = time.time()
         for response in self.request("ann"), self.request("ann", method="HEAD"), self.part("ann", 5):
             date = email.utils.parsedate_to_datetime(response.getheader("Date"))
-            self.assertLess(time.time() - date.timestamp(), 2)
+            self.assertLess(asked - date.timestamp(), 2)
         self.assertEqual(self.methods(), [])
         for expected in ["HEAD"], []:
             self.request("bob")

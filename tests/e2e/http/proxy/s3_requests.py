@@ -210,17 +210,17 @@ class Requests(S3):
     def test_a_form_that_is_throttled_before_its_body_purges_nothing(self):
         self.cache("/t/k")
         self.script(lambda o: o.reply(b"SlowDown", "Connection: close", status=503))
+        before = self.metric("server_origin_bytes_total")
 
         def late_body():
-            self.until(lambda: self.seen)
-            time.sleep(0.2)
+            self.until(lambda: self.metric("server_origin_bytes_total") >= before + len(b"SlowDown"))
             yield b"-"
         self.assertEqual(self.ask("/t", {"Content-Length": "1"}, "POST", late_body()).status, 503)
         self.assertTrue(self.is_cached("/t/k"))
 
 
 class Impatient(S3):
-    more = *S3.more, "--origin-timeout", "500ms"
+    more = *S3.more, "--origin-timeout", "2s"
 
     def test_a_write_without_a_response_may_take_effect_later(self):
         over = threading.Event()
