@@ -22,7 +22,9 @@ def stored_answers_are_hidden(node):
 
 
 program, work, binaries = Program(sys.argv[1]), sys.argv[2], sys.argv[3]
-with dev_cluster(program, work) as nodes, secure_node(program, work) as secure:
+# Under the thread sanitizer, a node takes longer for the test's 3 MiB value than the usual election
+# timeout, so every attempt would depose the leader.
+with dev_cluster(program, work, election='1500ms') as nodes, secure_node(program, work) as secure:
     for count in (1, 2):
         expect(subprocess.check_output([f'{binaries}/cluster_client_example', nodes[1].at('grpc')],
                                        text=True, timeout=PATIENCE_S), f'counter: {count}\n')
