@@ -54,6 +54,13 @@ enum goblin_ordered {
     GOBLIN_ORDERED_OFF = 2,    /* never; scans are refused */
 };
 
+/* How a store keeps its keys in RAM. The files on disk are the same for both. */
+enum goblin_index {
+    GOBLIN_INDEX_DEFAULT = 0, /* what the store last had; hashed for a new store */
+    GOBLIN_INDEX_HASHED = 1,  /* the fastest: a hash table, and a header for each object */
+    GOBLIN_INDEX_PACKED = 2,  /* more objects in the same memory: a tree of compressed keys */
+};
+
 enum goblin_admit {
     GOBLIN_ADMIT_ALL = 0,    /* every value is written to disk */
     GOBLIN_ADMIT_SECOND = 1, /* a new value stays in RAM only until it is read */
@@ -184,6 +191,12 @@ struct goblin_options {
      * residency then prefers heads that keep such a link busy for the drive's measured latency to
      * whole objects, at the price of more device reads. Fixed residency ignores it. 0: no link. */
     uint64_t link_rate_bps;
+
+    /* Since 0.4. */
+    /* Any open may choose either index, and a writable one records its choice. The packed index
+     * always has its keys in order, so `ordered` only decides whether scans are allowed. */
+    enum goblin_index index;
+    uint8_t spare[4];
 };
 
 #ifdef __cplusplus

@@ -90,6 +90,7 @@ static int check_enums(const struct goblin_options *options, struct goblin_error
         {"io", (unsigned)options->io, GOBLIN_IO_SYNC},
         {"caching", (unsigned)options->caching, GOBLIN_CACHING_BUFFERED},
         {"ordered", (unsigned)options->ordered, GOBLIN_ORDERED_OFF},
+        {"index", (unsigned)options->index, GOBLIN_INDEX_PACKED},
     };
     for (size_t i = 0; i < GB_ARRAY_LEN(enums); i++) {
         if (enums[i].value > enums[i].max) {
