@@ -1,4 +1,4 @@
-/* A first-fit bitmap allocator for the nodes of the ordered set; see keypages.h. */
+/* A first-fit bitmap allocator for the nodes of a key tree; see keypages.h. */
 #include "engine/index/keypages.h"
 
 #include <errno.h>
@@ -48,6 +48,7 @@ void gb_keypages_fini(struct gb_keypages *pages)
     pages->base = NULL;
     pages->used = NULL;
     atomic_store(&pages->bytes, 0);
+    atomic_store(&pages->units, 0);
     atomic_store(&pages->words_used, 0);
 }
 
@@ -108,6 +109,7 @@ uint32_t gb_keypages_alloc(struct gb_keypages *pages, uint32_t units)
         return GB_KEYPAGES_NONE;
     }
     pages->used[word] |= run_mask(bit, units);
+    atomic_fetch_add_explicit(&pages->units, units, memory_order_relaxed);
     atomic_store_explicit(&pages->bytes, bytes, memory_order_relaxed);
     if (word >= atomic_load_explicit(&pages->words_used, memory_order_relaxed)) {
         atomic_store_explicit(&pages->words_used, word + 1, memory_order_relaxed);
@@ -122,6 +124,7 @@ void gb_keypages_free(struct gb_keypages *pages, uint32_t first, uint32_t units)
     uint64_t mask = run_mask(bit, units);
     GB_ASSERT((pages->used[word] & mask) == mask);
     pages->used[word] &= ~mask;
+    atomic_fetch_sub_explicit(&pages->units, units, memory_order_relaxed);
     for (uint32_t i = 1; i <= GB_KEYPAGES_RUN_MAX; i++) {
         pages->search[i] = (uint32_t)gb_min(pages->search[i], word);
     }

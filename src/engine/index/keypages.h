@@ -1,15 +1,16 @@
 /*
- * The allocator for the nodes of the ordered set (keytree.h). It divides a reserved address range
+ * The allocator for the nodes of a key tree (keytree.h). It divides a reserved address range
  * into 512-byte units with 32-bit numbers, and allocates short runs of consecutive units. A memory
  * page is returned to the system as soon as all its units are free, so the bytes counted are the
  * bytes that the process really holds.
  *
- * Threads: the caller serializes all calls except gb_keypages_bytes. Blocks: never.
+ * Threads: the caller serializes all calls except those that return bytes. Blocks: never.
  */
 #ifndef GB_ENGINE_KEYPAGES_H
 #define GB_ENGINE_KEYPAGES_H
 
 #include <stdatomic.h>
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -29,6 +30,7 @@ struct gb_keypages {
     uint32_t search[GB_KEYPAGES_RUN_MAX + 1];
     uint64_t max_bytes;
     _Atomic uint64_t bytes;      /* bytes of the pages that contain allocated units */
+    _Atomic uint32_t units;      /* allocated units */
     _Atomic uint32_t words_used; /* leading words of `used` that have ever been written */
 };
 
@@ -50,5 +52,18 @@ static inline void *gb_keypages_at(const struct gb_keypages *pages, uint32_t uni
 
 /* Returns the memory in use, including the bitmap. Threads: any. */
 uint64_t gb_keypages_bytes(const struct gb_keypages *pages);
+
+/* Returns the bytes of the allocated units, without the free units in their pages. Threads: any. */
+static inline uint64_t gb_keypages_allocated_bytes(const struct gb_keypages *pages)
+{
+    return (uint64_t)atomic_load_explicit(&pages->units, memory_order_relaxed) * GB_KEYPAGES_UNIT;
+}
+
+/* Returns false if an allocation of `units` would not be noticeably lower than `number`. */
+static inline bool gb_keypages_may_have_lower(const struct gb_keypages *pages, uint32_t number,
+                                              uint32_t units)
+{
+    return pages->search[units] < number / GB_KEYPAGES_RUN_MAX;
+}
 
 #endif

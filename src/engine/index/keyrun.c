@@ -32,17 +32,6 @@ static unsigned char *put_header(unsigned char *to, uint32_t shared, uint32_t re
     return put_length(put_length(to, shared), rest);
 }
 
-static inline uint32_t common_prefix_len(const unsigned char *a, uint32_t a_len,
-                                         const unsigned char *b, uint32_t b_len)
-{
-    uint32_t n = a_len < b_len ? a_len : b_len;
-    uint32_t i = 0;
-    while (i < n && a[i] == b[i]) {
-        i++;
-    }
-    return i;
-}
-
 /* Scans the run from its start without reconstructing any key. All entries passed so far are less
  * than `key`, and position.shared is the length of the prefix that `key` shares with the last of
  * them. The next entry's `shared` then often decides the comparison:
@@ -64,8 +53,8 @@ struct gb_keyrun_position gb_keyrun_seek(const struct gb_keyrun *run, struct gob
         }
         if (entry.shared == position.shared) {
             const unsigned char *rest = run->bytes + entry.key;
-            uint32_t n =
-                common_prefix_len(rest, entry.rest, bytes + position.shared, len - position.shared);
+            uint32_t n = gb_keyrun_common_prefix(rest, entry.rest, bytes + position.shared,
+                                                 len - position.shared);
             uint32_t matched = position.shared + n;
             /* The entry is greater if the key is a proper prefix of it, or has the smaller byte
              * where they first differ. */
@@ -127,26 +116,27 @@ static struct successor_change plan_successor_change(const struct gb_keyrun *run
     };
 }
 
-static uint32_t entry_size(const struct gb_keyrun *run, uint32_t shared, uint32_t key_len)
+static uint32_t key_size(uint32_t shared, uint32_t key_len)
 {
-    uint32_t rest = key_len - shared;
-    return header_size(shared, rest) + rest + run->payload;
+    return header_size(shared, key_len - shared) + key_len - shared;
 }
 
 uint32_t gb_keyrun_growth(const struct gb_keyrun *run, const struct gb_keyrun_position *position,
                           uint32_t key_len)
 {
     struct successor_change next = plan_successor_change(run, position);
-    return entry_size(run, position->shared, key_len) + next.header - next.removed;
+    uint32_t payload = run->payload == GB_KEYRUN_VALUES ? 0 : run->payload;
+    return key_size(position->shared, key_len) + payload + next.header - next.removed;
 }
 
-void gb_keyrun_insert(struct gb_keyrun *run, const struct gb_keyrun_position *position,
-                      struct goblin_slice key, uint32_t child)
+/* Inserts the key with space for `payload_len` bytes after it, and returns that space. */
+static unsigned char *insert_key(struct gb_keyrun *run, const struct gb_keyrun_position *position,
+                                 struct goblin_slice key, uint32_t payload_len)
 {
     GB_ASSERT(!position->found);
     GB_DEV_ASSERT(position->at <= run->used && position->shared <= key.len);
     struct successor_change next = plan_successor_change(run, position);
-    uint32_t size = entry_size(run, position->shared, (uint32_t)key.len);
+    uint32_t size = key_size(position->shared, (uint32_t)key.len) + payload_len;
     unsigned char *to = run->bytes + position->at;
     memmove(to + size + next.header, to + next.removed, run->used - position->at - next.removed);
     if (next.header > 0) {
@@ -155,10 +145,32 @@ void gb_keyrun_insert(struct gb_keyrun *run, const struct gb_keyrun_position *po
     uint32_t rest = (uint32_t)key.len - position->shared;
     to = put_header(to, position->shared, rest);
     memcpy(to, (const unsigned char *)key.data + position->shared, rest);
-    if (run->payload > 0) {
-        gb_store_le32(to + rest, child);
-    }
     run->used += size + next.header - next.removed;
+    return to + rest;
+}
+
+void gb_keyrun_insert(struct gb_keyrun *run, const struct gb_keyrun_position *position,
+                      struct goblin_slice key, uint32_t child)
+{
+    GB_DEV_ASSERT(run->payload != GB_KEYRUN_VALUES);
+    unsigned char *payload = insert_key(run, position, key, run->payload);
+    if (run->payload > 0) {
+        gb_store_le32(payload, child);
+    }
+}
+
+void gb_keyrun_put_value(struct gb_keyrun *run, const struct gb_keyrun_position *position,
+                         struct goblin_slice key, const unsigned char *value)
+{
+    GB_DEV_ASSERT(run->payload == GB_KEYRUN_VALUES && value[0] > 0);
+    unsigned char *to = position->found ? gb_keyrun_value(run, position->at)
+                                        : insert_key(run, position, key, value[0]);
+    if (position->found && to[0] != value[0]) {
+        uint32_t old_len = to[0];
+        memmove(to + value[0], to + old_len, run->used - (uint32_t)(to - run->bytes) - old_len);
+        run->used += value[0] - old_len;
+    }
+    memcpy(to, value, value[0]);
 }
 
 void gb_keyrun_remove(struct gb_keyrun *run, uint32_t at)
@@ -240,7 +252,7 @@ void gb_keyrun_append(struct gb_keyrun *to, const struct gb_keyrun *from, uint32
         return;
     }
     uint32_t len = gb_keyrun_key(from, at, first);
-    uint32_t shared = common_prefix_len(last, last_len, first, len);
+    uint32_t shared = gb_keyrun_common_prefix(last, last_len, first, len);
     struct gb_keyrun_entry entry = gb_keyrun_entry(from, at);
     unsigned char *out = put_header(to->bytes + to->used, shared, len - shared);
     memcpy(out, first + shared, len - shared);

@@ -8,8 +8,8 @@
  *
  * `shared` is the exact length of the common prefix, 0 for the first key. `rest` is the number of
  * key bytes after that prefix. Each takes one byte if it is below 128. Otherwise it takes two: the
- * low seven bits with the top bit set, then the remaining bits. The payload is empty in a leaf, and
- * a 4-byte child number in an inner node.
+ * low seven bits with the top bit set, then the remaining bits. The payload is a 4-byte child
+ * number in an inner node. In a leaf it is empty, or a *value*, whose first byte is its length.
  *
  * Keys are compared as unsigned bytes, and a prefix sorts before the keys that begin with it. The
  * first key may be empty. Entries are identified by their byte offset from the start of the run.
@@ -29,10 +29,13 @@
 /* The maximum growth of a run by one entry, including a change of the next entry's header. */
 #define GB_KEYRUN_ENTRY_MAX (GOBLIN_KEY_MAX + 12u)
 
+/* The `payload` of a run whose entries have values. */
+#define GB_KEYRUN_VALUES 255u
+
 struct gb_keyrun {
     unsigned char *bytes;
     uint32_t used;
-    uint32_t payload; /* bytes per entry: 0 or 4 */
+    uint32_t payload; /* bytes per entry, 0 or 4; or GB_KEYRUN_VALUES */
 };
 
 /* One entry, decoded. */
@@ -70,8 +73,28 @@ static inline struct gb_keyrun_entry gb_keyrun_entry(const struct gb_keyrun *run
     const unsigned char *from = gb_keyrun_decode_length(run->bytes + at, &entry.shared);
     from = gb_keyrun_decode_length(from, &entry.rest);
     entry.key = (uint32_t)(from - run->bytes);
-    entry.next = entry.key + entry.rest + run->payload;
+    entry.next = entry.key + entry.rest;
+    entry.next += run->payload == GB_KEYRUN_VALUES ? run->bytes[entry.next] : run->payload;
     return entry;
+}
+
+/* Returns the value of the entry at `at`. */
+static inline unsigned char *gb_keyrun_value(const struct gb_keyrun *run, uint32_t at)
+{
+    struct gb_keyrun_entry entry = gb_keyrun_entry(run, at);
+    return run->bytes + entry.key + entry.rest;
+}
+
+/* Returns the length of the common prefix of two keys. */
+static inline uint32_t gb_keyrun_common_prefix(const unsigned char *a, uint32_t a_len,
+                                               const unsigned char *b, uint32_t b_len)
+{
+    uint32_t n = a_len < b_len ? a_len : b_len;
+    uint32_t i = 0;
+    while (i < n && a[i] == b[i]) {
+        i++;
+    }
+    return i;
 }
 
 /* Returns the position of `key` in the run. */
@@ -81,13 +104,18 @@ struct gb_keyrun_position gb_keyrun_seek(const struct gb_keyrun *run, struct gob
 uint32_t gb_keyrun_child(const struct gb_keyrun *run, uint32_t at);
 void gb_keyrun_set_child(struct gb_keyrun *run, uint32_t at, uint32_t child);
 
-/* Returns the bytes by which the run grows if a key that is not in it is inserted at `position`. */
+/* Returns the bytes by which the run grows if a key that is not in it is inserted at `position`.
+ * A value is not included. */
 uint32_t gb_keyrun_growth(const struct gb_keyrun *run, const struct gb_keyrun_position *position,
                           uint32_t key_len);
 /* Inserts the key at `position`. The buffer must have space for the growth. `child` is ignored if
  * the run has no payloads. */
 void gb_keyrun_insert(struct gb_keyrun *run, const struct gb_keyrun_position *position,
                       struct goblin_slice key, uint32_t child);
+/* Stores `value` for the key at `position`, and inserts the key if it was not found. The buffer
+ * must have space for the growth. */
+void gb_keyrun_put_value(struct gb_keyrun *run, const struct gb_keyrun_position *position,
+                         struct goblin_slice key, const unsigned char *value);
 /* Removes the entry at `at`. This never makes the run longer. */
 void gb_keyrun_remove(struct gb_keyrun *run, uint32_t at);
 

@@ -53,6 +53,7 @@ struct gb_keytree_scratch {
 int gb_keytree_init(struct gb_keytree *tree, uint64_t max_bytes)
 {
     tree->root = GB_KEYPAGES_NONE;
+    tree->leaf_bytes = GB_KEYTREE_NODE;
     tree->last_leaf = GB_KEYPAGES_NONE;
     tree->scratch = malloc(sizeof(*tree->scratch));
     if (tree->scratch == NULL) {
@@ -98,37 +99,32 @@ static void add_to_count(struct gb_keytree *tree, uint64_t change)
 
 /* ---- nodes --------------------------------------------------------------------------------- */
 
-static uint32_t capacity(const struct gb_keynode *node)
+static uint32_t units_for(const struct gb_keyrun *run)
 {
-    return node->units * GB_KEYPAGES_UNIT - (uint32_t)sizeof(*node);
+    uint64_t bytes = gb_align_up(run->used + sizeof(struct gb_keynode), GB_KEYPAGES_UNIT);
+    bytes = run->payload == GB_KEYRUN_VALUES ? gb_max(bytes, GB_KEYTREE_VALUE_LEAF) : bytes;
+    return (uint32_t)(bytes / GB_KEYPAGES_UNIT);
 }
 
-static uint32_t units_for(uint32_t used)
-{
-    return (uint32_t)(gb_align_up(used + sizeof(struct gb_keynode), GB_KEYPAGES_UNIT) /
-                      GB_KEYPAGES_UNIT);
-}
-
-/* Allocates a node and copies the run into it. Returns its number, or GB_KEYPAGES_NONE if memory
- * has run out. */
-static uint32_t make_node(struct gb_keytree *tree, const struct gb_keyrun *run, uint32_t count,
-                          uint32_t level)
+uint32_t gb_keytree_make_node(struct gb_keytree *tree, const struct gb_keyrun *run, uint32_t count,
+                              uint32_t level)
 {
     GB_DEV_ASSERT(count > 0);
-    uint32_t units = units_for(run->used);
+    uint32_t units = units_for(run);
     uint32_t number = gb_keypages_alloc(&tree->pages, units);
     if (number != GB_KEYPAGES_NONE) {
         struct gb_keynode *node = gb_keypages_at(&tree->pages, number);
         *node = (struct gb_keynode){.used = (uint16_t)run->used,
                                     .count = (uint16_t)count,
                                     .units = (uint8_t)units,
-                                    .level = (uint8_t)level};
+                                    .level = (uint8_t)level,
+                                    .payload = (uint8_t)run->payload};
         memcpy(node->bytes, run->bytes, run->used);
     }
     return number;
 }
 
-static void free_node(struct gb_keytree *tree, uint32_t number)
+void gb_keytree_free_node(struct gb_keytree *tree, uint32_t number)
 {
     gb_keypages_free(&tree->pages, number, gb_keytree_node(tree, number)->units);
 }
@@ -146,24 +142,22 @@ static void relink_node(struct gb_keytree *tree, const struct gb_keypath *path, 
     gb_keyrun_set_child(&parent, step->at, number);
 }
 
-/* Replaces the contents of the path's node at `depth` by `run`. If that needs a different number of
- * units, the node is reallocated, and the path and the parent are updated. Returns 0 or -ENOMEM. */
-static int rewrite_node(struct gb_keytree *tree, struct gb_keypath *path, uint32_t depth,
-                        const struct gb_keyrun *run, uint32_t count)
+int gb_keytree_rewrite_node(struct gb_keytree *tree, struct gb_keypath *path, uint32_t depth,
+                            const struct gb_keyrun *run, uint32_t count)
 {
     uint32_t old = path->steps[depth].number;
     struct gb_keynode *node = gb_keytree_node(tree, old);
-    if (units_for(run->used) == node->units) {
+    if (units_for(run) == node->units) {
         memcpy(node->bytes, run->bytes, run->used);
         node->used = (uint16_t)run->used;
         node->count = (uint16_t)count;
         return 0;
     }
-    uint32_t number = make_node(tree, run, count, node->level);
+    uint32_t number = gb_keytree_make_node(tree, run, count, node->level);
     if (number == GB_KEYPAGES_NONE) {
         return -ENOMEM;
     }
-    free_node(tree, old);
+    gb_keytree_free_node(tree, old);
     path->steps[depth].number = number;
     relink_node(tree, path, depth, number);
     return 0;
@@ -177,6 +171,15 @@ static uint32_t find_covering_entry(const struct gb_keyrun *run, struct goblin_s
     struct gb_keyrun_position position = gb_keyrun_seek(run, key);
     GB_DEV_ASSERT(position.found || position.before != GB_KEYRUN_NONE);
     return position.found ? position.at : position.before;
+}
+
+/* Prefetches the first `bytes` of a node. A search reads them in order and each step depends on the
+ * last, so the cache misses would not overlap otherwise. */
+static void prefetch_node(const struct gb_keynode *node, uint32_t bytes)
+{
+    for (uint32_t at = 0; at < bytes; at += 64) {
+        __builtin_prefetch((const char *)node + at);
+    }
 }
 
 struct gb_keynode *gb_keytree_descend(const struct gb_keytree *tree, struct goblin_slice key,
@@ -195,6 +198,8 @@ struct gb_keynode *gb_keytree_descend(const struct gb_keytree *tree, struct gobl
         struct gb_keyrun run = gb_keytree_run(node);
         step->at = find_covering_entry(&run, key);
         number = gb_keyrun_child(&run, step->at);
+        prefetch_node(gb_keytree_node(tree, number),
+                      node->level == 1 ? tree->leaf_bytes : GB_KEYTREE_NODE);
         path->depth++;
     }
 }
@@ -215,7 +220,8 @@ struct insertion {
  * not count as that key.
  *
  * Here and below, `payload > 0` identifies an inner node: a run's `payload` is the number of bytes
- * that follow each key, which is a child's number in an inner node and nothing in a leaf.
+ * that follow each key, which is a child's number in an inner node and nothing in a leaf. Leaves
+ * with values never get here: keymap_leaves.c splits them.
  */
 static uint32_t max_node_bytes(const struct gb_keyrun *run)
 {
@@ -278,9 +284,9 @@ static int split_node(struct gb_keytree *tree, struct gb_keypath *path, struct g
     }
     whole->used = split_at;
     uint32_t level = gb_keytree_node(tree, path->steps[insertion->depth].number)->level;
-    uint32_t number = make_node(tree, &right, count_entries(&right), level);
+    uint32_t number = gb_keytree_make_node(tree, &right, count_entries(&right), level);
     if (number == GB_KEYPAGES_NONE ||
-        rewrite_node(tree, path, insertion->depth, whole, count_entries(whole)) < 0) {
+        gb_keytree_rewrite_node(tree, path, insertion->depth, whole, count_entries(whole)) < 0) {
         return -ENOMEM;
     }
     memcpy(scratch->separator, scratch->next_separator, len);
@@ -298,7 +304,7 @@ static int raise_root(struct gb_keytree *tree, const struct insertion *insertion
     struct gb_keyrun_position position = gb_keyrun_seek(&run, insertion->key);
     gb_keyrun_insert(&run, &position, insertion->key, insertion->child);
     uint32_t level = gb_keytree_node(tree, tree->root)->level + 1u;
-    uint32_t number = make_node(tree, &run, 2, level);
+    uint32_t number = gb_keytree_make_node(tree, &run, 2, level);
     if (number == GB_KEYPAGES_NONE) {
         return -ENOMEM;
     }
@@ -316,7 +322,7 @@ static int grow_or_split(struct gb_keytree *tree, struct gb_keypath *path,
     struct gb_keyrun whole = {
         .bytes = tree->scratch->whole,
         .used = node->used,
-        .payload = node->level > 0 ? GB_KEYTREE_CHILD : 0,
+        .payload = node->payload,
     };
     memcpy(whole.bytes, node->bytes, node->used);
     bool at_end = position->at == whole.used;
@@ -324,7 +330,7 @@ static int grow_or_split(struct gb_keytree *tree, struct gb_keypath *path,
     uint32_t count = node->count + 1u;
     uint32_t min_to_split = node->level > 0 ? 4 : 2;
     if (count < min_to_split || whole.used <= max_node_bytes(&whole)) {
-        return rewrite_node(tree, path, insertion->depth, &whole, count);
+        return gb_keytree_rewrite_node(tree, path, insertion->depth, &whole, count);
     }
     uint32_t split_at = choose_split(&whole, count, at_end);
     int rc = split_node(tree, path, &whole, split_at, insertion);
@@ -340,7 +346,7 @@ static int insert_entry(struct gb_keytree *tree, struct gb_keypath *path,
         struct gb_keynode *node = gb_keytree_node(tree, path->steps[insertion->depth].number);
         struct gb_keyrun run = gb_keytree_run(node);
         uint32_t growth = gb_keyrun_growth(&run, &position, (uint32_t)insertion->key.len);
-        if (node->used + growth <= capacity(node)) {
+        if (node->used + growth <= gb_keytree_capacity(node)) {
             gb_keyrun_insert(&run, &position, insertion->key, insertion->child);
             node->used = (uint16_t)run.used;
             node->count++;
@@ -360,17 +366,45 @@ static int insert_entry(struct gb_keytree *tree, struct gb_keypath *path,
     }
 }
 
+int gb_keytree_add_leaf(struct gb_keytree *tree, struct gb_keypath *path,
+                        struct goblin_slice separator, uint32_t number)
+{
+    struct insertion insertion = {.key = separator, .child = number};
+    int rc = 0;
+    if (path->depth == 0) {
+        rc = raise_root(tree, &insertion);
+    } else {
+        insertion.depth = path->depth - 1;
+        struct gb_keystep *step = &path->steps[insertion.depth];
+        struct gb_keynode *parent = gb_keytree_node(tree, step->number);
+        struct gb_keyrun run = gb_keytree_run(parent);
+        struct gb_keyrun_position position = gb_keyrun_seek(&run, separator);
+        bool fits = run.used + gb_keyrun_growth(&run, &position, (uint32_t)separator.len) <=
+                    gb_keytree_capacity(parent);
+        rc = insert_entry(tree, path, position, &insertion);
+        if (fits) {
+            step->at = position.at;
+            path->steps[path->depth].number = number;
+            return rc;
+        }
+    }
+    if (rc == 0) {
+        (void)gb_keytree_descend(tree, separator, path);
+    }
+    return rc;
+}
+
 /* Creates the root leaf of an empty tree, with one key. Returns 0 or -ENOMEM. */
 static int create_root(struct gb_keytree *tree, struct goblin_slice key)
 {
     struct gb_keyrun run = {.bytes = tree->scratch->whole};
     const struct gb_keyrun_position first = {.before = GB_KEYRUN_NONE};
     gb_keyrun_insert(&run, &first, key, 0);
-    tree->root = make_node(tree, &run, 1, 0);
+    tree->root = gb_keytree_make_node(tree, &run, 1, 0);
     return tree->root != GB_KEYPAGES_NONE ? 0 : -ENOMEM;
 }
 
-static bool is_last_leaf(const struct gb_keytree *tree, const struct gb_keypath *path)
+bool gb_keytree_is_last_leaf(const struct gb_keytree *tree, const struct gb_keypath *path)
 {
     for (uint32_t i = 0; i < path->depth; i++) {
         struct gb_keyrun run = gb_keytree_run(gb_keytree_node(tree, path->steps[i].number));
@@ -402,19 +436,16 @@ static bool try_append(struct gb_keytree *tree, struct goblin_slice key)
         return false;
     }
     const unsigned char *bytes = key.data;
-    uint32_t shared = 0;
-    while (shared < scratch->last_len && shared < key.len &&
-           scratch->last[shared] == bytes[shared]) {
-        shared++;
-    }
+    uint32_t shared =
+        gb_keyrun_common_prefix(scratch->last, scratch->last_len, bytes, (uint32_t)key.len);
     bool is_greatest =
         shared < key.len && (shared == scratch->last_len || bytes[shared] > scratch->last[shared]);
     struct gb_keynode *leaf = gb_keytree_node(tree, tree->last_leaf);
     struct gb_keyrun run = gb_keytree_run(leaf);
     const struct gb_keyrun_position position = {
         .at = run.used, .before = scratch->last_at, .shared = shared};
-    if (!is_greatest ||
-        run.used + gb_keyrun_growth(&run, &position, (uint32_t)key.len) > capacity(leaf)) {
+    if (!is_greatest || run.used + gb_keyrun_growth(&run, &position, (uint32_t)key.len) >
+                            gb_keytree_capacity(leaf)) {
         return false;
     }
     gb_keyrun_insert(&run, &position, key, 0);
@@ -437,7 +468,7 @@ static int insert_by_descent(struct gb_keytree *tree, struct goblin_slice key)
         return 0;
     }
     tree->last_leaf = GB_KEYPAGES_NONE;
-    bool last = position.at == run.used && is_last_leaf(tree, &path);
+    bool last = position.at == run.used && gb_keytree_is_last_leaf(tree, &path);
     struct insertion insertion = {.key = key, .depth = path.depth};
     int rc = insert_entry(tree, &path, position, &insertion);
     if (rc < 0) {
@@ -476,7 +507,7 @@ static void remove_child(struct gb_keytree *tree, const struct gb_keypath *path,
     struct gb_keynode *node = gb_keytree_node(tree, number);
     GB_DEV_ASSERT(node->level > 0 && at < node->used);
     if (node->count == 1) {
-        free_node(tree, number);
+        gb_keytree_free_node(tree, number);
         if (depth == 0) {
             tree->root = GB_KEYPAGES_NONE;
         } else {
@@ -496,8 +527,17 @@ static void remove_child(struct gb_keytree *tree, const struct gb_keypath *path,
     node->count--;
 }
 
-/* Replaces the root by its child as long as it has only one. */
-static void lower_root(struct gb_keytree *tree)
+void gb_keytree_remove_leaf(struct gb_keytree *tree, const struct gb_keypath *path)
+{
+    gb_keytree_free_node(tree, path->steps[path->depth].number);
+    if (path->depth == 0) {
+        tree->root = GB_KEYPAGES_NONE;
+    } else {
+        remove_child(tree, path, path->depth - 1, path->steps[path->depth - 1].at);
+    }
+}
+
+void gb_keytree_lower_root(struct gb_keytree *tree)
 {
     while (tree->root != GB_KEYPAGES_NONE) {
         struct gb_keynode *root = gb_keytree_node(tree, tree->root);
@@ -506,14 +546,12 @@ static void lower_root(struct gb_keytree *tree)
         }
         struct gb_keyrun run = gb_keytree_run(root);
         uint32_t child = gb_keyrun_child(&run, 0);
-        free_node(tree, tree->root);
+        gb_keytree_free_node(tree, tree->root);
         tree->root = child;
     }
 }
 
-/* Moves the parent's child at `at` to the lowest free units, if they are lower than its present
- * ones. A shrinking tree thus frees whole pages. */
-static void move_to_lower_units(struct gb_keytree *tree, struct gb_keyrun *parent, uint32_t at)
+void gb_keytree_move_lower(struct gb_keytree *tree, struct gb_keyrun *parent, uint32_t at)
 {
     uint32_t old = gb_keyrun_child(parent, at);
     const struct gb_keynode *node = gb_keytree_node(tree, old);
@@ -527,7 +565,7 @@ static void move_to_lower_units(struct gb_keytree *tree, struct gb_keyrun *paren
     }
     memcpy(gb_keytree_node(tree, number), node, sizeof(*node) + node->used);
     gb_keyrun_set_child(parent, at, number);
-    free_node(tree, old);
+    gb_keytree_free_node(tree, old);
 }
 
 /* Merges two adjacent leaves, the children of the entries `left` and `right` in the parent of the
@@ -547,11 +585,11 @@ static bool merge_leaves(struct gb_keytree *tree, const struct gb_keypath *path,
     struct gb_keyrun to_run = gb_keytree_run(to);
     struct gb_keyrun from_run = gb_keytree_run(from);
     gb_keyrun_append(&to_run, &from_run, 0);
-    GB_DEV_ASSERT(to_run.used <= capacity(to));
+    GB_DEV_ASSERT(to_run.used <= gb_keytree_capacity(to));
     to->used = (uint16_t)to_run.used;
     to->count = (uint16_t)(to->count + from->count);
-    free_node(tree, from_number);
-    move_to_lower_units(tree, &parent, left);
+    gb_keytree_free_node(tree, from_number);
+    gb_keytree_move_lower(tree, &parent, left);
     remove_child(tree, path, depth, right);
     return true;
 }
@@ -582,13 +620,7 @@ bool gb_keytree_remove(struct gb_keytree *tree, struct goblin_slice key)
     add_to_count(tree, UINT64_MAX);
     tree->last_leaf = GB_KEYPAGES_NONE;
     if (leaf->count == 1) {
-        /* The leaf becomes empty. Free it, and any ancestors that have no other child. */
-        free_node(tree, path.steps[path.depth].number);
-        if (path.depth == 0) {
-            tree->root = GB_KEYPAGES_NONE;
-        } else {
-            remove_child(tree, &path, path.depth - 1, path.steps[path.depth - 1].at);
-        }
+        gb_keytree_remove_leaf(tree, &path);
     } else {
         gb_keyrun_remove(&run, position.at);
         leaf->used = (uint16_t)run.used;
@@ -597,6 +629,6 @@ bool gb_keytree_remove(struct gb_keytree *tree, struct goblin_slice key)
             merge_with_neighbour(tree, &path);
         }
     }
-    lower_root(tree);
+    gb_keytree_lower_root(tree);
     return true;
 }

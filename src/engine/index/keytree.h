@@ -1,6 +1,6 @@
 /*
  * The B+tree behind the ordered set. It stores only keys: distinct strings of 1 to 4096 arbitrary
- * bytes. The top of keytree.c describes the method.
+ * bytes. The top of keytree.c describes the method. keymap.h builds on it to store values too.
  *
  * Threads: the caller holds one lock for all calls, and may hold it shared for those that take a
  * const tree. gb_keytree_count and gb_keytree_bytes need no lock. Blocks: never.
@@ -11,6 +11,7 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
+#include <string.h>
 
 #include <goblin/goblin.h>
 
@@ -23,6 +24,7 @@ struct gb_keytree {
     struct gb_keytree_scratch *scratch; /* buffers for splitting nodes, and the greatest key */
     uint32_t root;                      /* GB_KEYPAGES_NONE: the tree is empty */
     uint32_t last_leaf;                 /* leaf with the greatest key; GB_KEYPAGES_NONE: unknown */
+    uint32_t leaf_bytes;                /* of a usual leaf, for prefetching */
     _Atomic uint64_t count;
     _Atomic uint64_t scratch_bytes;
 };
@@ -42,6 +44,23 @@ bool gb_keytree_remove(struct gb_keytree *tree, struct goblin_slice key);
 uint64_t gb_keytree_count(const struct gb_keytree *tree);
 /* Returns the memory in use. */
 uint64_t gb_keytree_bytes(const struct gb_keytree *tree);
+
+/* A key that has been copied out of the tree. */
+struct gb_keybuf {
+    uint32_t len;
+    unsigned char bytes[GOBLIN_KEY_MAX];
+};
+
+static inline struct goblin_slice gb_keybuf_key(const struct gb_keybuf *buffer)
+{
+    return (struct goblin_slice){buffer->bytes, buffer->len};
+}
+
+static inline void gb_keybuf_set(struct gb_keybuf *buffer, struct goblin_slice key)
+{
+    buffer->len = (uint32_t)key.len;
+    memcpy(buffer->bytes, key.data, key.len);
+}
 
 /* ---- copying keys out ---------------------------------------------------------------------- */
 

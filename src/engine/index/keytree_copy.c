@@ -30,8 +30,7 @@ static struct gb_keynode *descend_to_edge(const struct gb_keytree *tree, struct 
     }
 }
 
-/* Moves the path to the next leaf and returns it, or returns NULL at the end of the tree. */
-static struct gb_keynode *next_leaf(const struct gb_keytree *tree, struct gb_keypath *path)
+struct gb_keynode *gb_keytree_next_leaf(const struct gb_keytree *tree, struct gb_keypath *path)
 {
     for (uint32_t depth = path->depth; depth-- > 0;) {
         struct gb_keystep *step = &path->steps[depth];
@@ -130,20 +129,22 @@ void gb_keytree_forward(const struct gb_keytree *tree, struct goblin_slice from,
     struct gb_keypath path;
     from.data = from.len > 0 ? from.data : "";
     struct gb_keynode *leaf = gb_keytree_descend(tree, from, &path);
-    struct gb_keyrun run = gb_keytree_run(leaf);
+    struct gb_keyrun run = gb_keytree_lock_leaf(leaf);
     uint32_t begin = 0;
     if (from.len > 0) {
         struct gb_keyrun_position position = gb_keyrun_seek(&run, from);
         begin = position.found && exclusive ? gb_keyrun_entry(&run, position.at).next : position.at;
     }
     while (copy_entries(batch, &run, begin, run.used, max_keys)) {
-        leaf = next_leaf(tree, &path);
+        gb_keytree_unlock_leaf(leaf);
+        leaf = gb_keytree_next_leaf(tree, &path);
         if (leaf == NULL) {
             return;
         }
-        run = gb_keytree_run(leaf);
+        run = gb_keytree_lock_leaf(leaf);
         begin = 0;
     }
+    gb_keytree_unlock_leaf(leaf);
 }
 
 /* Returns the offset at which the last `max_keys` entries before `end` begin. */
@@ -184,14 +185,15 @@ void gb_keytree_backward(const struct gb_keytree *tree, struct goblin_slice to, 
     struct gb_keypath path;
     struct gb_keynode *leaf =
         to.len > 0 ? gb_keytree_descend(tree, to, &path) : last_leaf(tree, &path);
-    struct gb_keyrun run = gb_keytree_run(leaf);
+    struct gb_keyrun run = gb_keytree_lock_leaf(leaf);
     uint32_t end = to.len > 0 ? gb_keyrun_seek(&run, to).at : run.used;
     if (end == 0) {
+        gb_keytree_unlock_leaf(leaf);
         leaf = previous_leaf(tree, &path);
         if (leaf == NULL) {
             return;
         }
-        run = gb_keytree_run(leaf);
+        run = gb_keytree_lock_leaf(leaf);
         end = run.used;
     }
     /* A run can only be decoded forwards, so copy its last keys in ascending order and then reverse
@@ -203,5 +205,6 @@ void gb_keytree_backward(const struct gb_keytree *tree, struct goblin_slice to, 
         batch->count = 0;
         batch->len = 0;
     }
+    gb_keytree_unlock_leaf(leaf);
     reverse_batch(batch);
 }

@@ -1,0 +1,63 @@
+/* The state of a key map, and the calls from keymap.c to keymap_leaves.c. */
+#ifndef GB_ENGINE_KEYMAP_INTERNAL_H
+#define GB_ENGINE_KEYMAP_INTERNAL_H
+
+#include <stdalign.h>
+
+#include "engine/index/keymap.h"
+#include "engine/index/keytree_internal.h"
+
+#define GB_KEYMAP_SLOTS 8u
+
+#define GB_KEYMAP_ENTRY_MAX    (GB_KEYRUN_ENTRY_MAX + GB_KEYMAP_VALUE_MAX)
+/* The largest leaf, which holds two of the longest entries. */
+#define GB_KEYMAP_LEAF_MAX     (17u * GB_KEYPAGES_UNIT)
+/* The most that is repacked at once: at least three leaves and a new entry. */
+#define GB_KEYMAP_WINDOW_BYTES (40u * 1024)
+
+_Static_assert(GB_KEYMAP_WINDOW_BYTES >= 3 * GB_KEYMAP_LEAF_MAX + GB_KEYMAP_ENTRY_MAX, "they fit");
+
+/* What the threads on one CPU write, in a cache line of its own. The two totals are this slot's
+ * part of the map's, and may wrap around. */
+struct gb_keymap_slot {
+    alignas(64) _Atomic uint32_t sharers; /* threads that hold the map's lock shared */
+    _Atomic uint64_t recent;              /* the leaf used last; see keymap.c. 0: none */
+    _Atomic uint64_t count;
+    _Atomic uint64_t entry_bytes;
+};
+
+struct gb_keymap {
+    struct gb_keytree tree; /* its `count` is not used */
+    struct gb_keymap_slot slots[GB_KEYMAP_SLOTS];
+    alignas(64) _Atomic bool exclusive; /* a thread holds the lock exclusively, or waits for it */
+    _Atomic uint32_t blocked;           /* threads that wait to share the lock */
+
+    /* Work buffers for the holder of the exclusive lock. */
+    alignas(64) unsigned char window[GB_KEYMAP_WINDOW_BYTES];
+    unsigned char leaf[GB_KEYMAP_LEAF_MAX + GB_KEYMAP_ENTRY_MAX];
+    struct gb_keybuf key;
+};
+
+/* These three need the exclusive lock, and otherwise do what the calls of keymap.h do. */
+bool gb_keymap_put_locked(struct gb_keymap *map, struct goblin_slice key,
+                          const unsigned char *value, unsigned char old[GB_KEYMAP_VALUE_MAX]);
+bool gb_keymap_remove_locked(struct gb_keymap *map, struct goblin_slice key);
+enum gb_keymap_progress gb_keymap_compact_locked(struct gb_keymap *map, struct gb_keybuf *cursor,
+                                                 struct goblin_slice bound, uint32_t fill);
+
+/* Merges the leaf that covers `key` with its neighbours, if they fit in fewer leaves. Needs the
+ * exclusive lock. */
+void gb_keymap_merge_locked(struct gb_keymap *map, struct goblin_slice key);
+
+/* Adds to the map's totals. The amounts may be negative. */
+static inline void gb_keymap_account(struct gb_keymap_slot *slot, int64_t keys, int64_t bytes)
+{
+    if (keys != 0) {
+        atomic_fetch_add_explicit(&slot->count, (uint64_t)keys, memory_order_relaxed);
+    }
+    if (bytes != 0) {
+        atomic_fetch_add_explicit(&slot->entry_bytes, (uint64_t)bytes, memory_order_relaxed);
+    }
+}
+
+#endif

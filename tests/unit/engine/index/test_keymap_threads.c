@@ -1,0 +1,383 @@
+/*
+ * The key map against a sorted array, with keys of several shapes and values of all lengths: from
+ * one thread, and from several that own interleaved keys. GOBLIN_SEED replays a run.
+ */
+#include <pthread.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "base/assert.h"
+#include "base/bits.h"
+#include "engine/index/keymap_internal.h"
+#include "lib/seed.h"
+
+#define THREADS 3u
+
+static uint64_t test_seed;
+
+struct member {
+    struct goblin_slice key;
+    unsigned char value[GB_KEYMAP_VALUE_MAX]; /* value[0] is 0 while the key is absent */
+};
+
+struct model {
+    struct gb_rng rng;
+    struct gb_keymap *map;
+    struct member *members; /* in the order of their keys, each key once */
+    uint32_t count;
+    uint32_t visited; /* the next member that a walk expects */
+    uint32_t left;    /* entries until the walk refuses one */
+};
+
+enum shape { SHAPE_SHORT, SHAPE_DIGITS, SHAPE_COMMON, SHAPE_ANY_LENGTH, SHAPE_MIXED };
+
+static size_t draw_key(struct gb_rng *rng, enum shape shape, unsigned char *key)
+{
+    static const size_t prefixes[] = {100, 126, 1000, 4090};
+    shape = shape == SHAPE_MIXED ? (enum shape)gb_rng_below(rng, SHAPE_MIXED) : shape;
+    if (shape == SHAPE_DIGITS) {
+        return (size_t)snprintf((char *)key, 32, "user%016u",
+                                (unsigned)gb_rng_below(rng, 1u << 30));
+    }
+    size_t prefix = shape == SHAPE_COMMON ? prefixes[gb_rng_below(rng, 4)] : 0;
+    size_t len = prefix + 1 + gb_rng_below(rng, shape == SHAPE_SHORT ? 12 : 6);
+    if (shape == SHAPE_ANY_LENGTH) {
+        len = gb_rng_below(rng, 8) == 0 ? GOBLIN_KEY_MAX : 1 + gb_rng_below(rng, GOBLIN_KEY_MAX);
+        prefix = gb_rng_below(rng, 2) * gb_rng_below(rng, len);
+    }
+    memset(key, 'p', prefix);
+    for (size_t i = prefix; i < len; i++) {
+        key[i] = (unsigned char)gb_rng_below(rng, shape == SHAPE_SHORT ? 3 : 256);
+    }
+    return len;
+}
+
+static int compare_keys(struct goblin_slice a, struct goblin_slice b)
+{
+    int order = memcmp(a.data, b.data, gb_min(a.len, b.len));
+    return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
+}
+
+static int compare_members(const void *a, const void *b)
+{
+    return compare_keys(((const struct member *)a)->key, ((const struct member *)b)->key);
+}
+
+static void free_key(const struct member *member)
+{
+    free((void *)(uintptr_t)member->key.data);
+}
+
+static void model_init(struct model *model, enum shape shape, uint32_t count)
+{
+    *model = (struct model){.members = calloc(count, sizeof(struct member))};
+    GB_ASSERT(model->members != NULL);
+    gb_rng_init(&model->rng, test_seed + shape);
+    assert_int_equal(gb_keymap_create(&model->map, 64 * GB_MIB), 0);
+    for (uint32_t i = 0; i < count; i++) {
+        unsigned char key[GOBLIN_KEY_MAX];
+        size_t len = draw_key(&model->rng, shape, key);
+        void *copy = malloc(len);
+        GB_ASSERT(copy != NULL);
+        model->members[i].key = (struct goblin_slice){memcpy(copy, key, len), len};
+    }
+    qsort(model->members, count, sizeof(struct member), compare_members);
+    for (uint32_t i = 0; i < count; i++) {
+        if (i > 0 && compare_members(&model->members[model->count - 1], &model->members[i]) == 0) {
+            free_key(&model->members[i]);
+        } else {
+            model->members[model->count++] = model->members[i];
+        }
+    }
+}
+
+static void model_fini(struct model *model)
+{
+    for (uint32_t i = 0; i < model->count; i++) {
+        free_key(&model->members[i]);
+    }
+    free(model->members);
+    gb_keymap_destroy(model->map);
+}
+
+/* Gives the member a value of `len` bytes, or with 0 removes it, and checks the map's answers. It
+ * runs on several threads, where cmocka's assertions cannot be used. */
+static void change(struct gb_keymap *map, struct member *member, uint64_t len, uint64_t filler)
+{
+    unsigned char value[GB_KEYMAP_VALUE_MAX];
+    unsigned char old[GB_KEYMAP_VALUE_MAX];
+    bool present = member->value[0] > 0;
+    GB_ASSERT(gb_keymap_get(map, member->key, old) == present);
+    GB_ASSERT(memcmp(old, member->value, member->value[0]) == 0);
+    memset(value, (int)(filler & 0xff), sizeof(value));
+    value[0] = (unsigned char)len;
+    if (len == 0) {
+        GB_ASSERT(gb_keymap_remove(map, member->key) == present);
+    } else {
+        memset(old, 0, sizeof(old));
+        GB_ASSERT(gb_keymap_put(map, member->key, value, old) == present);
+        GB_ASSERT(memcmp(old, member->value, member->value[0]) == 0);
+    }
+    if (len > 1 && filler % 4 == 0) {
+        gb_keymap_set_byte(map, member->key, 1, ++value[1]);
+    }
+    memcpy(member->value, value, sizeof(value));
+}
+
+static void change_at_random(struct gb_keymap *map, struct member *member, struct gb_rng *rng,
+                             unsigned put_percent)
+{
+    bool puts = gb_rng_below(rng, 100) < put_percent;
+    change(map, member, puts ? 1 + gb_rng_below(rng, GB_KEYMAP_VALUE_MAX) : 0, gb_rng_next(rng));
+}
+
+/* ---- checking the whole map ------------------------------------------------------------------ */
+
+struct census {
+    uint64_t keys;
+    uint64_t entry_bytes;
+    uint64_t units;
+};
+
+static void count_node(const struct gb_keytree *tree, uint32_t number, struct census *census)
+{
+    struct gb_keynode *node = gb_keytree_node(tree, number);
+    struct gb_keyrun run = gb_keytree_run(node);
+    assert_in_range(node->used, 1, gb_keytree_capacity(node));
+    assert_in_range(node->units, 1, 28); /* gb_keymap_create relies on this */
+    census->units += node->units;
+    census->keys += node->level == 0 ? node->count : 0;
+    census->entry_bytes += node->level == 0 ? node->used : 0;
+    uint32_t count = 0;
+    for (uint32_t at = 0; at < run.used; at = gb_keyrun_entry(&run, at).next, count++) {
+        if (node->level > 0) {
+            uint32_t child = gb_keyrun_child(&run, at);
+            assert_int_equal(gb_keytree_node(tree, child)->level, node->level - 1);
+            count_node(tree, child, census);
+        }
+    }
+    assert_int_equal(count, node->count);
+}
+
+static const struct member *next_present(struct model *model)
+{
+    while (model->visited < model->count && model->members[model->visited].value[0] == 0) {
+        model->visited++;
+    }
+    return model->visited < model->count ? &model->members[model->visited++] : NULL;
+}
+
+static bool expect_next(void *arg, struct goblin_slice key, const unsigned char *value)
+{
+    struct model *model = arg;
+    if (model->left-- == 0) {
+        return false;
+    }
+    const struct member *member = next_present(model);
+    GB_ASSERT(member != NULL && compare_keys(member->key, key) == 0);
+    GB_ASSERT(memcmp(member->value, value, member->value[0]) == 0);
+    return true;
+}
+
+static void check_map(struct model *model)
+{
+    struct gb_keybuf cursor = {.len = 0};
+    model->visited = 0;
+    do {
+        model->left = 1 + (uint32_t)gb_rng_below(&model->rng, 200);
+    } while (gb_keymap_visit(model->map, &cursor, expect_next, model));
+    assert_null(next_present(model));
+    const struct gb_keytree *tree = &model->map->tree;
+    struct census census = {0};
+    if (tree->root != GB_KEYPAGES_NONE) {
+        count_node(tree, tree->root, &census);
+    }
+    assert_int_equal(gb_keymap_count(model->map), census.keys);
+    assert_int_equal(gb_keymap_entry_bytes(model->map), census.entry_bytes);
+    assert_int_equal(gb_keypages_allocated_bytes(&tree->pages), census.units * GB_KEYPAGES_UNIT);
+}
+
+static void compact(struct gb_keymap *map, uint32_t fill)
+{
+    struct gb_keybuf cursor = {.len = 0};
+    while (gb_keymap_compact(map, &cursor, (struct goblin_slice){"", 0}, fill) == GB_KEYMAP_MORE) {
+    }
+}
+
+/* Returns the entries' share of the memory that the nodes hold. */
+static uint64_t fill_percent(const struct gb_keymap *map)
+{
+    return 100 * gb_keymap_entry_bytes(map) / gb_keypages_bytes(&map->tree.pages);
+}
+
+/* ---- the tests ------------------------------------------------------------------------------- */
+
+static void keymap__holds_what_the_array_holds(void **state)
+{
+    (void)state;
+    static const unsigned put_percents[] = {95, 50, 10, 80, 0};
+    for (enum shape shape = SHAPE_SHORT; shape <= SHAPE_MIXED; shape++) {
+        struct model model;
+        model_init(&model, shape, shape <= SHAPE_DIGITS ? 5000 : 700);
+        for (size_t round = 0; round < 5; round++) {
+            for (uint32_t i = 0; i < 2 * model.count; i++) {
+                struct member *member = &model.members[gb_rng_below(&model.rng, model.count)];
+                change_at_random(model.map, member, &model.rng, put_percents[round]);
+            }
+            check_map(&model);
+            compact(model.map, GB_KEYMAP_FULL - 2 * (uint32_t)(round % 2));
+            check_map(&model);
+        }
+        for (uint32_t i = 0; i < 2 * model.count; i++) { /* fill it in order, then empty it */
+            change_at_random(model.map, &model.members[i % model.count], &model.rng,
+                             i < model.count ? 100 : 0);
+            if (i + 1 == model.count) {
+                check_map(&model);
+            }
+        }
+        check_map(&model);
+        assert_int_equal(gb_keypages_allocated_bytes(&model.map->tree.pages), 0);
+        model_fini(&model);
+    }
+}
+
+static void leaves__stay_well_filled(void **state)
+{
+    (void)state;
+    struct model model;
+    model_init(&model, SHAPE_DIGITS, 30000);
+    for (uint32_t i = 0; i < model.count; i += 2) {
+        change(model.map, &model.members[i], 20, 1);
+    }
+    assert_in_range(fill_percent(model.map), 94, 100);
+    for (uint32_t i = 0; i < 3 * model.count; i++) { /* churn, at the same number of keys */
+        struct member *member = &model.members[gb_rng_below(&model.rng, model.count)];
+        change(model.map, member, member->value[0] > 0 ? 0 : 20, 1);
+    }
+    assert_in_range(fill_percent(model.map), 75, 100);
+    for (uint32_t i = 0; i < model.count; i += 3) {
+        change(model.map, &model.members[i], 0, 1);
+    }
+    compact(model.map, GB_KEYMAP_FULL);
+    compact(model.map, GB_KEYMAP_FULL); /* moves nodes into the space that the first has freed */
+    assert_in_range(fill_percent(model.map), 88, 100);
+    check_map(&model);
+    model_fini(&model);
+}
+
+static void compaction__stops_before_its_bound(void **state)
+{
+    (void)state;
+    struct model model;
+    model_init(&model, SHAPE_DIGITS, 10000);
+    for (uint32_t i = 0; i < model.count; i++) {
+        change(model.map, &model.members[i], 20, 1);
+    }
+    struct gb_keybuf cursor = {.len = 0};
+    const struct goblin_slice bound = model.members[model.count / 2].key;
+    enum gb_keymap_progress progress = GB_KEYMAP_MORE;
+    while (progress == GB_KEYMAP_MORE) {
+        progress = gb_keymap_compact(model.map, &cursor, bound, GB_KEYMAP_FULL);
+    }
+    assert_int_equal(progress, GB_KEYMAP_AT_BOUND);
+    assert_true(compare_keys(gb_keybuf_key(&cursor), bound) <= 0);
+    assert_true(compare_keys(gb_keybuf_key(&cursor), model.members[model.count / 4].key) > 0);
+    model_fini(&model);
+}
+
+/* Long keys have many more leaves than their number suggests, which the weights must make up for. */
+static void samples__represent_the_keys_by_their_weights(void **state)
+{
+    (void)state;
+    struct model model;
+    model_init(&model, SHAPE_MIXED, 2000);
+    double mean_len = 0;
+    for (uint32_t i = 0; i < model.count; i++) {
+        change(model.map, &model.members[i], 20, 1);
+        mean_len += (double)model.members[i].key.len / model.count;
+    }
+    double weights = 0;
+    double lengths = 0;
+    for (unsigned i = 0; i < 40000; i++) {
+        struct gb_keybuf key;
+        double weight = gb_keymap_sample(model.map, &model.rng, &key);
+        weights += weight;
+        lengths += weight * key.len;
+    }
+    assert_in_range((uint64_t)(100 * lengths / weights / mean_len), 70, 140);
+    model_fini(&model);
+}
+
+struct owner {
+    struct model *model;
+    pthread_t thread;
+    uint32_t number;
+    struct gb_keybatch batch;
+};
+
+static void check_order(const struct gb_keybatch *batch, int sign)
+{
+    for (uint32_t i = 1; i < batch->count; i++) {
+        GB_ASSERT(sign * compare_keys(gb_keybatch_key(batch, i - 1), gb_keybatch_key(batch, i)) <
+                  0);
+    }
+}
+
+static void *run_owner(void *arg)
+{
+    struct owner *owner = arg;
+    struct model *model = owner->model;
+    struct gb_keybuf cursor = {.len = 0};
+    struct gb_keybuf sampled;
+    struct gb_rng rng;
+    gb_rng_init(&rng, test_seed + owner->number);
+    for (unsigned i = 0; i < 15000; i++) {
+        uint64_t at = gb_rng_below(&rng, model->count / THREADS) * THREADS + owner->number;
+        change_at_random(model->map, &model->members[at], &rng, i / 3000 % 2 == 0 ? 85 : 15);
+        if (i % 64 == 0) {
+            gb_keymap_forward(model->map, model->members[at].key, false, 60, &owner->batch);
+            check_order(&owner->batch, 1);
+            gb_keymap_backward(model->map, model->members[at].key, 60, &owner->batch);
+            check_order(&owner->batch, -1);
+            (void)gb_keymap_sample(model->map, &rng, &sampled);
+            (void)gb_keymap_compact(model->map, &cursor, (struct goblin_slice){"", 0}, 14);
+        }
+    }
+    return NULL;
+}
+
+static void keymap__keeps_the_changes_of_several_threads(void **state)
+{
+    (void)state;
+    static struct owner owners[THREADS];
+    struct model model;
+    model_init(&model, SHAPE_DIGITS, 3000);
+    for (uint32_t i = 0; i < THREADS; i++) {
+        owners[i].model = &model;
+        owners[i].number = i;
+        assert_int_equal(pthread_create(&owners[i].thread, NULL, run_owner, &owners[i]), 0);
+    }
+    for (uint32_t i = 0; i < THREADS; i++) {
+        assert_int_equal(pthread_join(owners[i].thread, NULL), 0);
+    }
+    check_map(&model);
+    model_fini(&model);
+}
+
+int main(void)
+{
+    test_seed = gb_seed_get();
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(keymap__holds_what_the_array_holds),
+        cmocka_unit_test(leaves__stay_well_filled),
+        cmocka_unit_test(compaction__stops_before_its_bound),
+        cmocka_unit_test(samples__represent_the_keys_by_their_weights),
+        cmocka_unit_test(keymap__keeps_the_changes_of_several_threads),
+    };
+    return cmocka_run_group_tests_name("keymap", tests, NULL, NULL);
+}
