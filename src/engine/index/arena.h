@@ -111,6 +111,11 @@ static inline uint64_t gb_arena_place(const struct gb_arena *arena, const struct
     return (uint64_t)((const unsigned char *)item - arena->base);
 }
 
+static inline bool gb_arena_contains(const struct gb_arena *arena, const struct gb_item *item)
+{
+    return (uintptr_t)item - (uintptr_t)arena->base < arena->reserved_bytes;
+}
+
 static inline struct gb_block *gb_arena_block(struct gb_arena *arena, uint64_t place)
 {
     return &arena->blocks[place >> arena->block_shift];

@@ -347,6 +347,14 @@ bool gb_index_find_place_locked(struct gb_locked *locked, uint64_t place)
     return false;
 }
 
+struct gb_item *gb_index_item_locked(const struct gb_locked *locked)
+{
+    if (locked->slot == NULL) {
+        return NULL;
+    }
+    return gb_index_item(locked->index, atomic_load_explicit(locked->slot, memory_order_relaxed));
+}
+
 /* The end of a chain: its last bucket, the preceding bucket (NULL: none), and the number of used
  * slots in the last bucket. */
 struct chain_end {

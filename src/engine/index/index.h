@@ -102,6 +102,8 @@ void gb_index_unlock_many(struct gb_locked **locked, size_t count);
 struct gb_item *gb_index_find_locked(struct gb_locked *locked, const void *key, size_t len);
 /* Finds and records the slot that holds exactly `place`. Returns false if there is none. */
 bool gb_index_find_place_locked(struct gb_locked *locked, uint64_t place);
+/* Returns the item in the recorded slot, or NULL if the last find has failed. */
+struct gb_item *gb_index_item_locked(const struct gb_locked *locked);
 /* Adds an entry, after a find that failed. Returns 0, or -ENOMEM with nothing changed if the
  * reserved range is full. */
 int gb_index_insert_locked(struct gb_locked *locked, uint64_t place);
