@@ -32,7 +32,8 @@ extern "C" {
     COUNTER(misses_cleared, "first misses of keys that had recently been cleared")                 \
     GAUGE(reads_failing, "1 while a drive fails reads; it is probed until it recovers")            \
     GAUGE(writes_failing, "1 while errors prevent writes or syncs; 0 if the store is just full")   \
-    COUNTER(expired_at_open, "objects that had expired when the store was opened")
+    COUNTER(expired_at_open, "objects that had expired when the store was opened")                 \
+    GAUGE(packed_index, "1 with the packed index, 0 with the hashed one")
 
 /* Those of one kind, as X(name, help). */
 #define GOBLIN_COUNTERS(X) GOBLIN_STATS(X, GOBLIN_STATS_SKIP)

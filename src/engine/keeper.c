@@ -50,7 +50,7 @@ static void maintain_lanes(struct goblin *store)
 /* Brings the arena within its limit, and frees blocks for future puts and for the claim. */
 static void maintain_memory(struct goblin *store)
 {
-    gb_ordered_maintain(store);
+    gb_catalog_maintain(store);
     gb_store_rebudget(store);
     if (atomic_load(&store->budget.lent) > 0) {
         gb_residency_shrink(store); /* goblin_borrow_memory does not free the memory itself */
@@ -408,7 +408,7 @@ int gb_keeper_start(struct goblin *store)
     if (rc == 0 && store->options.checkpoint_s != UINT32_MAX) {
         rc = start_worker(&store->checkpointer, store, run_checkpointer, "goblin-checkpt");
     }
-    if (rc == 0 && gb_index_count(store->index) > 0) {
+    if (rc == 0 && gb_catalog_count(store) > 0) {
         atomic_store(&store->warming, true); /* the warmer clears this when it has finished */
         rc = start_worker(&store->warmer, store, run_warmer, "goblin-warmer");
     }

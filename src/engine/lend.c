@@ -11,10 +11,7 @@
  * the budget. */
 static bool can_spare(struct goblin *store, uint64_t bytes)
 {
-    uint64_t live = 0;
-    uint64_t resident = 0;
-    gb_arena_count(&store->arena, &live, &resident);
-    uint64_t headers = live > resident ? live - resident : 0;
+    uint64_t headers = gb_catalog_fixed_arena_bytes(store);
     uint64_t capacity = (uint64_t)atomic_load(&store->arena.allowed) * store->arena.block_bytes;
     uint64_t min_bytes = store->budget.total / 4;
     /* Store mode cannot evict, so it also keeps space for the keys that arrive during the loan. */

@@ -42,12 +42,14 @@
 /* Returns the size of an arena block. A block should be large, so that the waste at its end is
  * negligible and large objects fit. It should also be small, so that the few blocks that must stay
  * free are negligible. Only hot objects can have more than one block in RAM, so the size is at
- * least 2 MiB as soon as the memory holds 64 such blocks. */
+ * least 2 MiB as soon as the memory holds 64 such blocks. That does not apply to the packed index,
+ * whose arena must work in an eighth of the memory. */
 static uint32_t arena_block_bytes(const struct goblin_options *options)
 {
     bool fixed = options->residency == GOBLIN_RESIDENCY_FIXED;
     uint64_t memory = options->memory_bytes;
-    uint64_t wanted = gb_max(memory / 256, memory >= 64 * LARGE_BLOCK ? LARGE_BLOCK : 0);
+    bool large = memory >= 64 * LARGE_BLOCK && options->index != GOBLIN_INDEX_PACKED;
+    uint64_t wanted = gb_max(memory / 256, large ? LARGE_BLOCK : 0);
     uint64_t block = 128 * GB_KIB;
     while (block * 2 <= wanted && block < (fixed ? GB_MIB : 8 * GB_MIB)) {
         block *= 2;
@@ -96,6 +98,12 @@ static int build_segments(struct goblin *store, struct goblin_error *error)
                      store->segments.count, gb_descriptors_share());
     }
     return 0;
+}
+
+static int build_catalog(struct goblin *store, struct goblin_error *error)
+{
+    int rc = gb_catalog_open(store);
+    return rc < 0 ? gb_explain_fail(error, rc, "the index: %s", goblin_strerror(rc)) : 0;
 }
 
 static int build_lanes(struct goblin *store, struct goblin_error *error)
@@ -158,6 +166,7 @@ static void destroy_store(struct goblin *store)
     if (store->index != NULL) {
         gb_index_destroy(store->index);
     }
+    gb_catalog_close(store);
     gb_ordered_fini(&store->ordered);
     gb_arena_fini(&store->arena);
     gb_pool_fini(store);
@@ -319,12 +328,9 @@ static int build_store(struct goblin *store, const struct goblin_options *option
     store->options.heads_dir = NULL;
     warn_of_buffering(store);
     rc = build_memory(store, error);
-    if (rc == 0) {
-        rc = build_segments(store, error);
-    }
-    if (rc == 0) {
-        rc = build_lanes(store, error);
-    }
+    rc = rc == 0 ? build_segments(store, error) : rc;
+    rc = rc == 0 ? build_catalog(store, error) : rc;
+    rc = rc == 0 ? build_lanes(store, error) : rc;
     if (rc == GOBLIN_EOPTION) {
         gb_drives_undo_create(store->drives, store->drive_count);
     }
@@ -433,10 +439,7 @@ int gb_store_open(struct goblin **out, const struct goblin_options *options, str
     }
     gb_explain_set(error, "%s", "");
     gb_run_state_begin(*out);
-    if ((*out)->options.ordered == GOBLIN_ORDERED_ALWAYS) {
-        /* Only start the build; the maintenance thread and scans continue it. */
-        (void)gb_ordered_build(*out);
-    }
+    gb_catalog_end_recovery(*out);
     return GOBLIN_OK;
 }
 

@@ -157,7 +157,7 @@ static struct memory read_memory(struct goblin *store)
     return (struct memory){
         .arena = (uint64_t)atomic_load(&store->arena.used) * store->arena.block_bytes,
         .index = gb_index_bytes(store->index),
-        .ordered = gb_ordered_bytes(&store->ordered),
+        .ordered = gb_catalog_ordered_bytes(store),
         .write = atomic_load(&store->budget.write),
         .read = atomic_load(&store->budget.read),
         .other = atomic_load(&store->budget.other),
@@ -211,12 +211,13 @@ void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
     stats->writes_failing =
         gb_device_write_error(store, gb_lane_reserved_segments(store, GB_CLAIM_PLAIN)) < 0;
     stats->store_mode = store->options.mode == GOBLIN_MODE_STORE;
+    stats->packed_index = store->options.index == GOBLIN_INDEX_PACKED;
     stats->write_amplification_permille =
         permille(stats->device_write_bytes, stats->put_bytes + stats->put_key_bytes);
     stats->space_amplification_permille = permille(stats->disk_used_bytes, stats->live_user_bytes);
     struct gb_arena *arena = &store->arena;
-    stats->objects = gb_index_count(store->index);
-    stats->ordered_keys = gb_ordered_count(&store->ordered);
+    stats->objects = gb_catalog_count(store);
+    stats->ordered_keys = gb_catalog_ordered_count(store);
     stats->ram_only_objects = atomic_load(&store->admission.objects);
     stats->write_budget_left_bytes = gb_admission_budget_left(&store->admission);
     count_memory(store, stats);

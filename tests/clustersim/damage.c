@@ -22,16 +22,15 @@ static struct goblin_slice key_of(char text[16], unsigned key)
 /* 0: the key is absent. */
 static uint64_t find_payload(struct goblin *store, struct goblin_slice key)
 {
-    struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(store->index, key.data, key.len), &locked);
-    const struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
+    struct gb_lookup lookup;
+    const struct gb_item *item = gb_catalog_lock(store, key.data, key.len, &lookup);
     uint64_t place = item != NULL ? atomic_load(&item->place) : 0;
     if (item != NULL && gb_item_form(item) == GB_FORM_EXTENTS) {
         struct gb_extent extent;
         GB_ASSERT(gb_extent_decode(&extent, gb_item_side(item) + GB_EXTENTS_HEADER) == 0);
         place = extent.place;
     }
-    gb_index_unlock(&locked);
+    gb_catalog_unlock(&lookup);
     return place;
 }
 

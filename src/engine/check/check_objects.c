@@ -51,13 +51,12 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 static uint64_t place_of(struct goblin *store, const struct object_read *object)
 {
     uint64_t place = 0;
-    struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(store->index, object->key, object->key_len), &locked);
-    const struct gb_item *item = gb_index_find_locked(&locked, object->key, object->key_len);
+    struct gb_lookup lookup;
+    const struct gb_item *item = gb_catalog_lock(store, object->key, object->key_len, &lookup);
     if (item != NULL) {
         place = atomic_load_explicit(&item->place, memory_order_relaxed);
     }
-    gb_index_unlock(&locked);
+    gb_catalog_unlock(&lookup);
     return place;
 }
 

@@ -5,7 +5,7 @@
 #include <stdatomic.h>
 #include <stdint.h>
 
-/* The memory budget and its uses, in bytes. The index and the ordered set count their own memory,
+/* The memory budget and its uses, in bytes. The catalog counts its own memory,
  * and the arena gets the remainder. */
 struct gb_budget {
     uint64_t total;

@@ -64,6 +64,11 @@ static void notify_application(struct goblin *store, const struct goblin_evictio
     (void)pthread_mutex_unlock(&evictions->lock);
 }
 
+bool gb_evict_is_enabled(const struct goblin *store)
+{
+    return store->options.mode == GOBLIN_MODE_CACHE && !store->keeps_keys;
+}
+
 static int compare_sequences(const void *a, const void *b)
 {
     uint64_t x = *(const uint64_t *)a;

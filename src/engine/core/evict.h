@@ -26,10 +26,14 @@ struct gb_evictions {
     void *arg;
     size_t info_size;                  /* size of struct goblin_info in the application's build */
     struct gb_miss_causes miss_causes; /* needs no lock */
+    _Atomic bool warned;               /* gb_catalog_warn_full has logged its warning */
 };
 
 void gb_evict_init(struct gb_evictions *evictions);
 void gb_evict_fini(struct gb_evictions *evictions);
+
+/* Returns whether the store may evict objects for lack of RAM. */
+bool gb_evict_is_enabled(const struct goblin *store);
 
 /* Returns the sequence number to which the horizon (pending_file.h) should be raised before the
  * clock hand evicts from `block`, the arena block that it has begun to walk. */

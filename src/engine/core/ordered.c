@@ -112,9 +112,9 @@ static void free_dropped_tree(struct goblin *store)
     ordered->failed_count = gb_index_count(store->index);
     gb_store_log(store, GOBLIN_LOG_WARN,
                  "memory of %llu bytes is too small to keep %llu keys in order: scans are refused "
-                 "until there are fewer; increase the memory limit",
-                 (unsigned long long)store->budget.total,
-                 (unsigned long long)ordered->failed_count);
+                 "until there are fewer; increase the memory limit%s",
+                 (unsigned long long)store->budget.total, (unsigned long long)ordered->failed_count,
+                 gb_catalog_memory_advice(store));
     gb_keytree_fini(&ordered->tree);
     gb_store_rebudget(store);
 }

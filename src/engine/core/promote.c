@@ -209,6 +209,14 @@ static uint64_t place_in_span(struct goblin *store, const struct candidate *cand
     return place;
 }
 
+/* Gives the cursor a new block if `reserve` blocks stay free. Checks the budget first, because
+ * promotions may have enlarged the hash table. */
+static bool renew_cursor(struct goblin *store, struct gb_cursor *cursor, uint32_t reserve)
+{
+    gb_store_tighten(store);
+    return gb_cursor_renew(&store->arena, cursor, reserve);
+}
+
 /* Allocates the candidate's copy in a hot block, and counts a filler for that block. A new block is
  * opened only if `reserve` blocks stay free. May shorten the candidate to fit the rest of the
  * current block, if it still gains bytes. Returns the place, or 0. */
@@ -223,8 +231,7 @@ static uint64_t allocate_promotion(struct goblin *store, struct candidate *candi
         candidate->shape = shortened;
     }
     uint32_t bytes = gb_shape_footprint(&candidate->shape);
-    if (!gb_cursor_fits(&store->arena, cursor, bytes) &&
-        !gb_cursor_renew(&store->arena, cursor, reserve)) {
+    if (!gb_cursor_fits(&store->arena, cursor, bytes) && !renew_cursor(store, cursor, reserve)) {
         gb_store_wake(store, GB_MAINTENANCE);
         return 0;
     }
@@ -337,7 +344,6 @@ bool gb_residency_admit(struct goblin *store, const struct gb_item *item, unsign
     /* Copy the header, the key and the resident bytes. The caller fills in the rest. */
     gb_item_copy_header(gb_arena_item(&store->arena, promotion->place), item, &candidate.shape);
     promotion->sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
-    promotion->hash = candidate.hash;
     promotion->resident = candidate.shape.resident;
     promotion->filled = old_resident;
     memcpy(gb_promotion_bytes(store, promotion), gb_item_bytes(item), old_resident);
@@ -371,7 +377,7 @@ static int allocate_restored(struct goblin *store, const struct gb_item *item, u
             return 0; /* smaller objects may still fit */
         }
     } else if (gb_cursor_fits(&store->arena, cursor, bytes) ||
-               gb_cursor_renew(&store->arena, cursor, reserve)) {
+               renew_cursor(store, cursor, reserve)) {
         promotion->place = gb_cursor_alloc(&store->arena, cursor, bytes);
         atomic_fetch_add(&gb_arena_block(&store->arena, promotion->place)->fillers, 1);
     } else {
@@ -389,14 +395,13 @@ static int try_restore(struct goblin *store, struct goblin_slice key, uint32_t r
 {
     int rc = 0;
     (void)pthread_mutex_lock(&store->residency.lock);
-    struct gb_locked locked;
-    gb_index_lock(store->index, promotion->hash, &locked);
-    const struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
+    struct gb_lookup lookup;
+    const struct gb_item *item = gb_catalog_lock(store, key.data, key.len, &lookup);
     if (item != NULL && resident <= gb_item_size(item) && gb_item_resident(item) < resident &&
         atomic_load_explicit(&item->sequence, memory_order_relaxed) == promotion->sequence) {
         rc = allocate_restored(store, item, resident, promotion);
     }
-    gb_index_unlock(&locked);
+    gb_catalog_unlock(&lookup);
     (void)pthread_mutex_unlock(&store->residency.lock);
     return rc;
 }
@@ -404,8 +409,7 @@ static int try_restore(struct goblin *store, struct goblin_slice key, uint32_t r
 int gb_residency_restore(struct goblin *store, struct goblin_slice key, uint64_t sequence,
                          uint32_t resident, struct gb_promotion *promotion)
 {
-    *promotion = (struct gb_promotion){.sequence = sequence,
-                                       .hash = gb_index_hash(store->index, key.data, key.len)};
+    *promotion = (struct gb_promotion){.sequence = sequence};
     int rc = try_restore(store, key, resident, promotion);
     /* Each restored object leaves its old item dead. If memory is full, compact those blocks and
      * retry. Stop after several walks without a gain: blocks with one large item each can be walked
@@ -441,10 +445,9 @@ void gb_residency_drop(struct goblin *store, struct gb_promotion *promotion)
 void gb_residency_finish(struct goblin *store, struct gb_promotion *promotion)
 {
     struct gb_item *copy = gb_arena_item(&store->arena, promotion->place);
-    struct gb_locked locked;
-    gb_index_lock(store->index, promotion->hash, &locked);
+    struct gb_lookup lookup;
     struct gb_item *current =
-        gb_index_find_locked(&locked, gb_item_key(copy), gb_item_key_len(copy));
+        gb_catalog_lock(store, gb_item_key(copy), gb_item_key_len(copy), &lookup);
     bool same = current != NULL && atomic_load_explicit(&current->sequence, memory_order_relaxed) ==
                                        promotion->sequence;
     /* A metadata update may have changed the item since it was copied. Carry that over, or discard
@@ -459,11 +462,9 @@ void gb_residency_finish(struct goblin *store, struct gb_promotion *promotion)
         atomic_store_explicit(&copy->accesses,
                               atomic_load_explicit(&current->accesses, memory_order_relaxed),
                               memory_order_relaxed);
-        gb_arena_add_live(&store->arena, copy);
-        gb_index_replace_locked(&locked, promotion->place);
-        gb_arena_remove_live(&store->arena, current);
-        gb_tally_add_shared(&store->tally, GB_COUNT_promotions, 1);
+        bool replaced = gb_catalog_replace_item_locked(store, &lookup.locked, current, copy);
+        gb_tally_add_shared(&store->tally, GB_COUNT_promotions, replaced);
     }
-    gb_index_unlock(&locked);
+    gb_catalog_unlock(&lookup);
     gb_residency_drop(store, promotion);
 }

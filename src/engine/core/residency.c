@@ -7,7 +7,8 @@
  *
  * Method: The hand takes a sealed block, a sparsely filled one if there is any and otherwise the
  * oldest, and visits each item. It skips dead items. It copies a live item to another block, either
- * complete or *cut* to its cover or minimum head, or under pressure to its header and key. The
+ * complete or *cut* to its cover or minimum head, or under pressure to its header and key. With
+ * the packed index it drops the item instead of that last cut, and the object keeps its stub. The
  * worth of the item's bytes and the threshold of a struct gb_demand decide how much is kept. Access
  * counts have four bits and halve about once per six requests per object. Surviving minimum heads
  * and headers go to *cold* blocks, which are walked mainly when much in them is dead; other
@@ -109,7 +110,7 @@ void gb_residency_tick(struct goblin *store, uint64_t requests)
     uint64_t now =
         atomic_fetch_add_explicit(&residency->epoch_requests, requests, memory_order_relaxed) +
         requests;
-    uint64_t period = gb_max(1024, EPOCH_REQUESTS * gb_index_count(store->index));
+    uint64_t period = gb_max(1024, EPOCH_REQUESTS * gb_catalog_count(store));
     if (now >= period && atomic_compare_exchange_strong(&residency->epoch_requests, &now, 0)) {
         atomic_fetch_add_explicit(&residency->epoch, 1, memory_order_relaxed);
     }
@@ -354,10 +355,22 @@ static uint32_t bytes_to_keep(const struct goblin *store, const struct gb_item *
     return worth > demand->threshold ? min_head : 0;
 }
 
-/* Returns whether the store may evict objects for lack of RAM. */
-static bool may_evict(const struct goblin *store)
+/* Replaces a live item by a copy with about `keep` payload bytes, and returns its footprint. */
+static uint32_t move_item(struct goblin *store, struct gb_locked *locked,
+                          const struct gb_item *item, uint32_t keep)
 {
-    return store->options.mode == GOBLIN_MODE_CACHE && !store->keeps_keys;
+    /* A span that keeps all its bytes is not copied. */
+    if (gb_arena_is_span(&store->arena, store->residency.block) && keep == gb_item_resident(item)) {
+        return gb_item_footprint(item);
+    }
+    struct gb_shape shape = gb_shape_of(item, keep);
+    uint64_t place = allocate_copy(store, item, &shape);
+    GB_ASSERT(place != 0); /* gb_store_rebudget leaves extra address space for the hand */
+    struct gb_item *copy = gb_arena_item(&store->arena, place);
+    gb_item_copy(copy, item, &shape);
+    (void)gb_catalog_replace_item_locked(store, locked, item, copy);
+    gb_tally_add_shared(&store->tally, GB_COUNT_arena_moved_bytes, gb_item_footprint(copy));
+    return gb_item_footprint(copy);
 }
 
 /* Removes a live item, or replaces it by a copy with about `keep` payload bytes. The item's bucket
@@ -385,12 +398,18 @@ static uint32_t move_or_remove_item(struct goblin *store, struct gb_locked *lock
         gb_evict_locked(store, locked, item, GOBLIN_EVICTION_ADMISSION);
         return 0;
     }
+    const struct gb_shape shape = gb_shape_of(item, keep);
+    if (!gb_catalog_needs_item(store, &shape) && !gb_item_ram_only(item)) {
+        gb_catalog_drop_item_locked(store, locked, item);
+        return 0;
+    }
     /* A tiny item's value is smaller than the header and key that would remain, so cutting it gains
      * little. A cache keeps it complete if it has been read, and otherwise evicts it if keys fill
      * the memory. */
     uint32_t resident = gb_item_resident(item);
-    bool tiny = resident <= gb_item_footprint(item) / 2;
-    if (may_evict(store) && tiny && (residency->evicting || keep < resident)) {
+    const struct gb_shape bare = gb_shape_of(item, 0);
+    bool tiny = resident <= gb_item_footprint(item) / 2 && gb_catalog_needs_item(store, &bare);
+    if (gb_evict_is_enabled(store) && tiny && (residency->evicting || keep < resident)) {
         if (gb_evict_spare(store, item)) {
             keep = resident;
         } else if (residency->evicting && gb_evict_is_allowed(store, item)) {
@@ -399,20 +418,7 @@ static uint32_t move_or_remove_item(struct goblin *store, struct gb_locked *lock
             return 0;
         }
     }
-    /* A span that keeps all its bytes is not copied. */
-    if (gb_arena_is_span(&store->arena, residency->block) && keep == gb_item_resident(item)) {
-        return gb_item_footprint(item);
-    }
-    struct gb_shape shape = gb_shape_of(item, keep);
-    uint64_t place = allocate_copy(store, item, &shape);
-    GB_ASSERT(place != 0); /* gb_store_rebudget leaves extra address space for the hand */
-    struct gb_item *copy = gb_arena_item(&store->arena, place);
-    gb_item_copy(copy, item, &shape);
-    gb_arena_add_live(&store->arena, copy);
-    gb_index_replace_locked(locked, place);
-    gb_arena_remove_live(&store->arena, item);
-    gb_tally_add_shared(&store->tally, GB_COUNT_arena_moved_bytes, gb_item_footprint(copy));
-    return gb_item_footprint(copy);
+    return move_item(store, locked, item, keep);
 }
 
 /* Hashes the keys of the next items in the block and prefetches their buckets, so that the cache
@@ -502,12 +508,9 @@ enum gb_step gb_residency_step(struct goblin *store, const struct gb_demand *dem
 
 bool gb_residency_is_crowded(struct goblin *store)
 {
-    uint64_t live = 0;
-    uint64_t resident = 0;
-    gb_arena_count(&store->arena, &live, &resident);
     uint64_t capacity = (uint64_t)atomic_load(&store->arena.allowed) * store->arena.block_bytes;
     uint64_t max_bytes = store->options.mode == GOBLIN_MODE_CACHE ? capacity / 2 : capacity / 4 * 3;
-    return live > resident && live - resident > max_bytes;
+    return gb_catalog_fixed_arena_bytes(store) > max_bytes;
 }
 
 /* Returns whether payload is less than a third of the live bytes, so that cutting values would free
@@ -537,16 +540,10 @@ static void adjust_threshold(struct goblin *store)
     /* Evict only if headers and keys crowd the whole arena. A single block of mere headers frees
      * little, but does not mean that memory is short while other blocks hold payload. */
     bool stuck = kept > KEPT_MUCH && residency->threshold >= THRESHOLD_MAX;
-    bool continues = residency->evicting && may_evict(store) && holds_few_values(store);
+    bool continues = residency->evicting && gb_evict_is_enabled(store) && holds_few_values(store);
     bool evict = (stuck || continues) && gb_residency_is_crowded(store);
-    if (evict && !residency->eviction_logged) {
-        residency->eviction_logged = true; /* log once: `evicting` may change with every block */
-        gb_store_log(store, GOBLIN_LOG_WARN,
-                     "memory of %llu bytes is too small for the keys of this store: %s; increase "
-                     "the memory limit or store fewer objects",
-                     (unsigned long long)store->budget.total,
-                     may_evict(store) ? "objects are being evicted"
-                                      : "new keys will soon be refused");
+    if (evict) {
+        gb_catalog_warn_full(store);
     }
     residency->evicting = evict;
 }
@@ -558,7 +555,7 @@ static void prepare_eviction(struct goblin *store)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
     struct gb_residency *residency = &store->residency;
-    if (!may_evict(store) || !residency->evicting || residency->block != GB_NO_BLOCK ||
+    if (!gb_evict_is_enabled(store) || !residency->evicting || residency->block != GB_NO_BLOCK ||
         !begin_walk(store, AIM_BYTES) || residency->block != residency->oldest_cold) {
         return;
     }
@@ -705,7 +702,7 @@ bool gb_residency_try_renew(struct goblin *store, struct gb_cursor *cursor)
 {
     struct gb_residency *residency = &store->residency;
     atomic_fetch_add_explicit(&residency->renewals, 1, memory_order_relaxed);
-    /* The index and the ordered set may have grown since the last block, at the arena's expense.
+    /* The catalog may have grown since the last block, at the arena's expense.
      * Lower the limit here, so that the budget holds even if the maintenance thread gets no CPU
      * time. */
     gb_store_tighten(store);
@@ -735,7 +732,7 @@ static bool walk_and_renew(struct goblin *store, struct gb_cursor *cursor)
         pinned = atomic_load(&store->arena.limbo);
         if (pinned > 0) {
             (void)nanosleep(&pause, NULL);
-        } else if (!gained && !may_evict(store) && gb_residency_is_crowded(store)) {
+        } else if (!gained && !gb_evict_is_enabled(store) && gb_residency_is_crowded(store)) {
             return false; /* keys fill the memory, and another walk would change nothing */
         }
     }

@@ -74,7 +74,6 @@ struct gb_residency {
     int64_t credit;          /* bytes that walks for candidates have freed, not yet spent */
     double threshold;        /* the worth up to which bytes are cut for new objects */
     bool evicting;           /* headers and keys alone fill memory: a cache evicts cold objects */
-    bool eviction_logged;    /* the warning about `evicting` has been logged */
     uint32_t walked_live;    /* live bytes of `block` when its walk began */
     uint32_t walked_kept;    /* bytes of `block` that have survived so far */
     uint32_t last_kept;      /* bytes kept of the last live item that the hand met */
@@ -98,7 +97,7 @@ struct gb_residency {
 void gb_residency_init(struct gb_residency *residency);
 void gb_residency_fini(struct gb_residency *residency);
 
-/* Returns whether headers and keys alone take more than half of the arena's limit. In store mode,
+/* Returns whether the headers and keys that must stay in the arena take more than half of the arena's limit. In store mode,
  * where this only causes a warning, the bound is three quarters. */
 bool gb_residency_is_crowded(struct goblin *store);
 
@@ -200,14 +199,13 @@ struct gb_promotion {
     uint64_t place; /* location of the copy in the arena; 0: none */
     /* The original item's sequence number, which reveals a change of the object. */
     uint64_t sequence;
-    uint64_t hash;
     /* Payload bytes that the copy will hold, and those that it holds so far. */
     uint32_t resident;
     uint32_t filled;
 };
 
 /* Attempts to promote `item`, completely if it fits in a block or a span. `count` is its access
- * count, including this access. The caller must have pinned the item's block. If this returns true,
+ * count, including this access. The item must be pinned or a private copy. If this returns true,
  * the caller must fill and finish *promotion, or drop it. */
 bool gb_residency_admit(struct goblin *store, const struct gb_item *item, unsigned count,
                         struct gb_promotion *promotion);

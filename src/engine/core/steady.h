@@ -27,6 +27,7 @@
 
 #include <goblin/options.h>
 
+#include "engine/core/catalog.h"
 #include "engine/format/format_state.h"
 
 enum gb_steady_phase {
@@ -37,12 +38,13 @@ enum gb_steady_phase {
 };
 
 struct gb_steady {
-    pthread_mutex_t lock;      /* held while the atomics are changed; a leaf */
-    _Atomic int64_t boot_ms;   /* store time when CLOCK_BOOTTIME was zero; relaxed */
-    _Atomic int64_t skew_ms;   /* store time minus the clock; relaxed, it orders no other data */
-    _Atomic int phase;         /* enum gb_steady_phase; stored after boot_ms and owed_ms */
-    int64_t owed_ms;           /* the downtime, once it is known */
-    uint64_t cursor;           /* position of the cleaner's walk that shortens older expiries */
+    pthread_mutex_t lock;    /* held while the atomics are changed; a leaf */
+    _Atomic int64_t boot_ms; /* store time when CLOCK_BOOTTIME was zero; relaxed */
+    _Atomic int64_t skew_ms; /* store time minus the clock; relaxed, it orders no other data */
+    _Atomic int phase;       /* enum gb_steady_phase; stored after boot_ms and owed_ms */
+    int64_t owed_ms;         /* the downtime, once it is known */
+    struct gb_catalog_cursor
+        cursor;                /* position of the cleaner's walk that shortens older expiries */
     int64_t set_back_ms;       /* how far the clock was behind at the open */
     int64_t corrected_skew_ms; /* the skew once the clock has made up set_back_ms */
     int64_t recorded_ms;       /* the clock as last written to STATE; under the state_lock */

@@ -66,16 +66,6 @@ bool gb_store_request_cleaning(struct goblin *store)
     return store->cleaner.running;
 }
 
-/* Returns the memory to reserve for the index and the ordered set. That is their present size plus
- * their expected growth until each lane has filled its current arena block, because no thread may
- * check the budget before then. */
-static uint64_t index_reserve_bytes(const struct goblin *store)
-{
-    uint64_t bytes = gb_index_bytes(store->index) + gb_ordered_bytes(&store->ordered);
-    uint64_t used = gb_max(1, atomic_load(&store->arena.used));
-    return bytes + bytes * gb_min(store->lane_count, used) / used;
-}
-
 /* Returns the number of blocks that the arena may use, given the current accounts. */
 static uint32_t arena_share(const struct goblin *store)
 {
@@ -83,7 +73,7 @@ static uint32_t arena_share(const struct goblin *store)
     /* Read this first: its bytes move to another account, and must not be missed in both. */
     uint64_t spent = atomic_load(&budget->incoming);
     spent += atomic_load(&budget->write) + atomic_load(&budget->read) +
-             atomic_load(&budget->other) + index_reserve_bytes(store);
+             atomic_load(&budget->other) + gb_catalog_reserved_bytes(store);
     uint64_t left = budget->total > spent ? budget->total - spent : 0;
     uint64_t blocks = left / store->arena.block_bytes;
     blocks -= gb_min(blocks, GB_RESIDENCY_HAND + GB_RESIDENCY_MARGIN);
@@ -187,6 +177,7 @@ void gb_store_move_locked(struct goblin *store, struct gb_item *item, uint64_t p
     atomic_store_explicit(&item->place, place, memory_order_relaxed);
     atomic_store_explicit(&item->sequence, record->sequence, memory_order_relaxed);
     gb_store_disk_add_live(store, item);
+    gb_catalog_update_locked(store, item);
 }
 
 bool gb_store_amend_locked(struct goblin *store, struct gb_locked *locked, struct gb_item *item,
@@ -196,6 +187,7 @@ bool gb_store_amend_locked(struct goblin *store, struct gb_locked *locked, struc
     gb_store_note_expiry(store, record->expires_ms);
     if (gb_item_can_hold(item, record)) {
         gb_item_amend(item, record);
+        gb_catalog_update_locked(store, item);
         return true;
     }
     /* The item has the short header. Replace it by a copy with the long one. */
@@ -208,9 +200,8 @@ bool gb_store_amend_locked(struct goblin *store, struct gb_locked *locked, struc
     struct gb_item *wide = gb_arena_item(arena, place);
     gb_item_copy(wide, item, &shape);
     gb_item_amend(wide, record);
-    gb_arena_add_live(arena, wide);
-    gb_index_replace_locked(locked, place);
-    gb_arena_remove_live(arena, item);
+    (void)gb_catalog_replace_item_locked(store, locked, item, wide); /* unpacked items are wide */
+    gb_catalog_update_locked(store, wide);
     return true;
 }
 
@@ -238,11 +229,5 @@ void gb_store_forget_locked(struct goblin *store, struct gb_locked *locked,
         uint64_t hash = gb_index_hash(store->index, gb_item_key(item), gb_item_key_len(item));
         gb_miss_causes_record(&store->evictions.miss_causes, hash, GB_MISS_CAUSE_EXPIRED);
     }
-    gb_index_remove_locked(locked);
-    if (gb_ordered_is_active(&store->ordered)) {
-        gb_ordered_remove(&store->ordered,
-                          (struct goblin_slice){gb_item_key(item), gb_item_key_len(item)});
-    }
-    gb_store_disk_remove_live(store, item);
-    gb_arena_remove_live(&store->arena, item);
+    gb_catalog_remove_locked(store, locked, item);
 }

@@ -17,10 +17,10 @@
 #include "engine/core/admission_state.h"
 #include "engine/core/batches_state.h"
 #include "engine/core/budget_state.h"
+#include "engine/core/catalog.h"
 #include "engine/core/device.h"
 #include "engine/core/evict.h"
 #include "engine/core/lane_state.h"
-#include "engine/core/ordered.h"
 #include "engine/core/pending_file.h"
 #include "engine/core/pool.h"
 #include "engine/core/residency.h"
@@ -29,12 +29,11 @@
 #include "engine/core/workers_state.h"
 #include "engine/disk/segment.h"
 #include "engine/disk/state.h"
-#include "engine/index/arena.h"
-#include "engine/index/index.h"
 #include "engine/io/forks.h"
 #include "engine/util/counters.h"
 #include "engine/util/native.h"
 
+struct gb_packed;
 struct goblin_reader;
 struct gb_unwritten;
 
@@ -64,6 +63,7 @@ struct goblin {
     struct gb_arena arena;
     struct gb_index *index;
     unsigned forks; /* gb_forks_depth at open; next to `index` because every call reads both */
+    struct gb_packed *packed; /* NULL with the hashed index; only the catalog uses it */
     struct gb_ordered ordered;
     struct gb_segments segments;
     struct gb_residency residency;
@@ -254,7 +254,7 @@ static inline void gb_store_report_loss(const struct goblin *store, const void *
     }
 }
 
-/* Removes the item from the index, the ordered set and all accounts, without writing a record. The
+/* Removes the object from the catalog and all accounts, without writing a record. The
  * bucket must be locked, and `locked` must have found the item. */
 void gb_store_forget_locked(struct goblin *store, struct gb_locked *locked,
                             const struct gb_item *item);
@@ -282,7 +282,7 @@ void gb_store_disk_add_live(struct goblin *store, const struct gb_item *item);
 void gb_store_disk_remove_live(struct goblin *store, const struct gb_item *item);
 
 /* Points the item to `place`, where its record was appended again. Fills `record` with a new
- * sequence number and the item's current metadata. The bucket must be locked. */
+ * sequence number and the item's current metadata. The item must be found (catalog.h). */
 void gb_store_move_locked(struct goblin *store, struct gb_item *item, uint64_t place,
                           struct gb_record *record);
 /* Gives the item the record's version, expiry, flags and marks. If its header is too short for

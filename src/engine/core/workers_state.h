@@ -10,6 +10,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "engine/core/catalog.h"
 #include "engine/io/io.h"
 #include "engine/util/backoff.h"
 
@@ -46,7 +47,8 @@ struct gb_cleaning {
     struct gb_backoff prepare; /* after creating a segment file failed */
     struct gb_backoff records; /* after recording expiries, batches or the file list failed */
     int64_t skipped_ms;        /* added to the back-off clock by a close, to skip pauses */
-    uint64_t expire_cursor;    /* position of the scan for expired objects in the index */
+    struct gb_catalog_cursor
+        expire_cursor;         /* position of the scan for expired objects in the index */
     _Atomic uint32_t failures; /* counts the rounds that found nothing to reclaim */
     _Atomic uint32_t waiting;  /* writers that are waiting for a free segment */
     /* Number of objects at the last estimate of the checkpoint's size. */

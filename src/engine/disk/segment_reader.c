@@ -288,6 +288,11 @@ static int check_entries(const struct gb_segment_reader *reader, const unsigned 
             gb_record_inline_len(&entry.record) > reader->segment_bytes - entry.place) {
             return GOBLIN_ECORRUPT;
         }
+        struct gb_layout layout;
+        gb_record_layout(&entry.record, entry.place, &layout);
+        if (layout.payload_offset >= reader->segment_bytes) {
+            return GOBLIN_ECORRUPT;
+        }
         at += (uint64_t)n;
     }
     return 0;

@@ -81,6 +81,7 @@ static int merge_drive_state(const struct gb_drive *drive, struct gb_state_info 
     bool same_file = found.inode == fingerprint.inode &&
                      (!have_birth_times || found.birth_ns == fingerprint.born_ns);
     state->copied |= found.copied || (found.open && !same_file);
+    state->packed |= found.packed;
     state->restoring = state->restoring || found.restoring;
     state->memory_bytes = gb_max(state->memory_bytes, found.memory_bytes);
     state->running_ms = (int64_t)gb_max((uint64_t)state->running_ms, found.running_ms);
@@ -131,6 +132,7 @@ int gb_state_write(const struct gb_drive *drives, unsigned count, const struct g
     struct gb_state_block block = {
         .open = open,
         .copied = state->copied,
+        .packed = state->packed,
         .restoring = state->restoring,
         .skews = state->skews,
         .clock = state->clock,

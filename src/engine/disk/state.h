@@ -19,6 +19,7 @@ struct gb_state_info {
     uint64_t memory_bytes; /* the store's last memory limit; 0: unknown */
     int64_t running_ms;    /* when a cache was last known to run; 0: unknown */
     bool copied; /* the store was copied while open; stays set until a repair accepts that */
+    bool packed; /* the store last had the packed index */
     _Atomic bool restoring; /* see goblin_mark_restoring; does not order other accesses */
     struct gb_state_skews skews;
     struct gb_state_clock clock;

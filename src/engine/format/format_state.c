@@ -15,6 +15,7 @@
 #define FLAG_OPEN      1u
 #define FLAG_COPIED    2u
 #define FLAG_RESTORING 4u
+#define FLAG_PACKED    8u
 #define MEMORY_MAX     (UINT64_C(1) << 40)
 
 /* Byte offsets of the fields of both blocks; see docs/internals/format.md. */
@@ -87,9 +88,9 @@ static uint64_t clamp_clock(int64_t ms)
 void gb_state_block_encode(const struct gb_state_block *state, unsigned char *block)
 {
     gb_format_seal_begin(block, MAGIC, GB_FORMAT_VERSION);
-    gb_store_le32(block + STATE_FLAGS, (state->open ? FLAG_OPEN : 0) |
-                                           (state->copied ? FLAG_COPIED : 0) |
-                                           (state->restoring ? FLAG_RESTORING : 0));
+    gb_store_le32(block + STATE_FLAGS,
+                  (state->open ? FLAG_OPEN : 0) | (state->copied ? FLAG_COPIED : 0) |
+                      (state->restoring ? FLAG_RESTORING : 0) | (state->packed ? FLAG_PACKED : 0));
     memcpy(block + STATE_STORE_ID, state->store_id, sizeof(state->store_id));
     gb_store_le64(block + STATE_MEMORY, state->memory_bytes);
     gb_store_le64(block + STATE_INODE, state->inode);
@@ -112,13 +113,14 @@ int gb_state_block_decode(struct gb_state_block *state, const unsigned char *blo
         .open = (flags & FLAG_OPEN) != 0,
         .copied = (flags & FLAG_COPIED) != 0,
         .restoring = (flags & FLAG_RESTORING) != 0,
+        .packed = (flags & FLAG_PACKED) != 0,
         .memory_bytes = gb_load_le64(block + STATE_MEMORY),
         .inode = gb_load_le64(block + STATE_INODE),
         .birth_ns = gb_load_le64(block + STATE_BIRTH),
         .running_ms = gb_load_le64(block + STATE_RUNNING),
     };
     memcpy(state->store_id, block + STATE_STORE_ID, sizeof(state->store_id));
-    bool valid = flags <= (FLAG_OPEN | FLAG_COPIED | FLAG_RESTORING) &&
+    bool valid = flags <= (FLAG_OPEN | FLAG_COPIED | FLAG_RESTORING | FLAG_PACKED) &&
                  state->memory_bytes <= MEMORY_MAX &&
                  (state->memory_bytes == 0 || state->memory_bytes >= 8 * GB_MIB) &&
                  state->running_ms <= GB_STATE_TIME_MAX && decode_skews(&state->skews, block) &&

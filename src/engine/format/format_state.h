@@ -38,6 +38,7 @@ struct gb_state_block {
     bool open;             /* a process may be writing to the store */
     bool copied;           /* the directory was copied while the store was open */
     bool restoring;        /* a restore has begun and not finished */
+    bool packed;           /* the store last had the packed index */
     uint64_t memory_bytes; /* the store's last memory limit; 0: unknown */
     /* Inode number and birth time (0: unknown) of the superblock's file. They reveal a copy. */
     uint64_t inode;

@@ -6,17 +6,18 @@
 #include "engine/index/item_make.h"
 #include "engine/write/put.h"
 
-#define ROUND_STEPS 20000u /* per round; a step passes one bucket or updates one object */
+#define ROUND_STEPS 20000u /* per round; a step passes a few objects or updates one object */
 
 static void make_even(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
-    (void)arg;
     (void)locked;
+    struct goblin *store = arg;
     struct gb_record record = {0};
     gb_item_fill_record(item, &record);
     if (record.expires_ms % 2 != 0) {
         record.expires_ms = gb_steady_shift(record.expires_ms, -1);
         gb_item_amend(item, &record);
+        gb_catalog_update_locked(store, item);
     }
 }
 
@@ -25,10 +26,7 @@ void gb_catch_up_prepare(struct goblin *store)
     if (atomic_load(&store->uptime.steady.phase) != GB_STEADY_BEHIND) {
         return;
     }
-    uint64_t cursor = 0;
-    do {
-        gb_index_scan_bucket(store->index, &cursor, make_even, NULL);
-    } while (cursor != 0);
+    gb_catalog_walk(store, make_even, store);
 }
 
 struct found_key {
@@ -51,25 +49,26 @@ static void find_old_expiry(void *arg, struct gb_locked *locked, struct gb_item 
     }
 }
 
-/* Shortens old expiries for up to `steps` steps. The cursor stays on a bucket until no old expiry
- * is left in it, so after an error the next call resumes with the same object. */
+/* Shortens old expiries for up to `steps` steps. The cursor moves on only when its objects have no
+ * old expiry left, so after an error the next call resumes with the same object. */
 static void shorten_old_expiries(struct goblin *store, uint64_t steps, bool nowait)
 {
     struct gb_steady *steady = &store->uptime.steady;
     int rc = 0;
     for (; rc >= 0 && steps > 0 && atomic_load(&steady->phase) == GB_STEADY_OWING; steps--) {
         struct found_key key;
-        uint64_t next = steady->cursor;
+        struct gb_catalog_cursor next;
+        gb_catalog_cursor_copy(&next, &steady->cursor);
         key.store = store;
         key.len = 0;
-        gb_index_scan_bucket(store->index, &next, find_old_expiry, &key);
+        bool more = gb_catalog_step(store, &next, find_old_expiry, &key);
         if (key.len > 0) {
             rc = gb_amend_shorten(store, (struct goblin_slice){key.bytes, key.len}, steady->owed_ms,
                                   nowait);
             continue;
         }
-        steady->cursor = next;
-        if (next == 0) {
+        gb_catalog_cursor_copy(&steady->cursor, &next);
+        if (!more) {
             atomic_store(&steady->phase, GB_STEADY_SETTLED);
         }
     }

@@ -1,5 +1,5 @@
 /*
- * Removes expired objects. Each round first copies their keys out of some buckets of the index, and
+ * Removes expired objects. Each round first copies their keys out of a part of the index, and
  * then removes them one by one: a tombstone needs the lane's lock, which comes before a bucket's.
  */
 #include "engine/gc/expire.h"
@@ -11,10 +11,10 @@
 #include "engine/log/batches.h"
 #include "engine/log/lane.h"
 
-#define ROUND_BUCKETS 512u
-#define RESCANS_MAX   4u /* repeated scans of the same buckets in gb_expire_all */
-/* Buffer for a round's keys; exceeds one bucket's longest keys. */
-#define ROUND_BYTES   (32 * GB_KIB)
+#define ROUND_STEPS 512u
+#define RESCANS_MAX 4u /* repeated scans of the same objects in gb_expire_all */
+/* Buffer for a round's keys; exceeds the longest keys of one step. */
+#define ROUND_BYTES (32 * GB_KIB)
 
 /* The expired keys found in one round. `bytes` holds each as a uint32_t length followed by the
  * key. */
@@ -66,7 +66,6 @@ static void collect_expired_key(void *arg, struct gb_locked *locked, struct gb_i
  * Returns 0 or the error of the append. */
 static int expire_with_tombstone(struct goblin *store, const unsigned char *key, uint32_t key_len)
 {
-    uint64_t hash = gb_index_hash(store->index, key, key_len);
     struct gb_lane *lane = gb_store_lane(store, key, key_len);
     struct gb_append append = {
         .record = {.type = GB_RECORD_DELETE, .key_len = (uint16_t)key_len},
@@ -76,17 +75,16 @@ static int expire_with_tombstone(struct goblin *store, const unsigned char *key,
     gb_lane_lock(lane);
     int rc = gb_lane_begin(lane, &append);
     if (rc == 0) {
-        struct gb_locked locked;
-        gb_index_lock(store->index, hash, &locked);
-        struct gb_item *item = gb_index_find_locked(&locked, key, key_len);
+        struct gb_lookup lookup;
+        struct gb_item *item = gb_catalog_lock(store, key, key_len, &lookup);
         bool expired = item != NULL && is_expired(store, item) && !must_wait_for_batch(store, item);
         uint64_t sequence = 0;
         if (expired) {
             sequence = gb_store_next_sequence(store);
             append.record.version = atomic_load_explicit(&item->version, memory_order_relaxed);
-            gb_store_forget_locked(store, &locked, item);
+            gb_store_forget_locked(store, &lookup.locked, item);
         }
-        gb_index_unlock(&locked);
+        gb_catalog_unlock(&lookup);
         if (expired) {
             (void)gb_lane_commit(lane, &append, sequence);
             gb_tally_add(&lane->tally, GB_COUNT_left_expired, 1);
@@ -103,30 +101,29 @@ static int expire_with_tombstone(struct goblin *store, const unsigned char *key,
 static void expire_without_record(struct goblin *store, const unsigned char *key, uint32_t key_len)
 {
     GB_DEV_ASSERT(store->options.mode == GOBLIN_MODE_CACHE);
-    struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(store->index, key, key_len), &locked);
-    const struct gb_item *item = gb_index_find_locked(&locked, key, key_len);
+    struct gb_lookup lookup;
+    const struct gb_item *item = gb_catalog_lock(store, key, key_len, &lookup);
     if (item != NULL && is_expired(store, item)) {
         gb_store_note_unindexed(store, item);
-        gb_store_forget_locked(store, &locked, item);
+        gb_store_forget_locked(store, &lookup.locked, item);
         gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, 1);
     }
-    gb_index_unlock(&locked);
+    gb_catalog_unlock(&lookup);
 }
 
-/* Removes the expired objects of the buckets from *cursor on, and advances the cursor. Returns 0; 1
- * if it skipped objects that another scan of these buckets may remove; or a negative error. */
-static int expire_from(struct goblin *store, uint64_t *cursor)
+/* Removes the expired objects of some steps from the cursor on, and advances it. Returns 0; 1
+ * if it skipped objects that another scan of these steps may remove; or a negative error. */
+static int expire_from(struct goblin *store, struct gb_catalog_cursor *cursor)
 {
     struct expired_keys found = {.store = store, .bytes = malloc(ROUND_BYTES)};
     if (found.bytes == NULL) {
         return -ENOMEM;
     }
-    uint32_t buckets = 0;
-    do {
-        gb_index_scan_bucket(store->index, cursor, collect_expired_key, &found);
-        buckets++;
-    } while (*cursor != 0 && buckets < ROUND_BUCKETS && found.len < ROUND_BYTES / 2);
+    int64_t now_ms = gb_store_expiry_now_ms(store);
+    uint32_t steps = 0;
+    while (gb_catalog_step_expired(store, cursor, now_ms, collect_expired_key, &found) &&
+           ++steps < ROUND_STEPS && found.len < ROUND_BYTES / 2) {
+    }
     int rc = 0;
     for (size_t at = 0; rc == 0 && at < found.len;) {
         uint32_t key_len = 0;
@@ -169,10 +166,9 @@ void gb_expire_count_at_open(struct goblin *store)
         .now_ms = gb_store_now_ms(store),
         .objects = gb_tally_get(&store->tally, GB_COUNT_left_expired), /* removed during recovery */
     };
-    uint64_t cursor = 0;
-    do {
-        gb_index_scan_bucket(store->index, &cursor, count_if_expired, &count);
-    } while (cursor != 0);
+    struct gb_catalog_cursor cursor = {0};
+    while (gb_catalog_step_expired(store, &cursor, count.now_ms, count_if_expired, &count)) {
+    }
     gb_tally_add_shared(&store->tally, GB_COUNT_expired_at_open, count.objects);
 }
 
@@ -190,14 +186,14 @@ int gb_expire_some(struct goblin *store)
 
 void gb_expire_all(struct goblin *store)
 {
-    uint64_t cursor = 0;
+    struct gb_catalog_cursor cursor = {0};
     int rc = 0;
     do {
-        uint64_t start = cursor;
+        const struct gb_catalog_cursor start = cursor;
         rc = expire_from(store, &cursor);
         for (unsigned i = 0; rc == 1 && i < RESCANS_MAX; i++) {
             cursor = start;
             rc = expire_from(store, &cursor);
         }
-    } while (rc >= 0 && cursor != 0);
+    } while (rc >= 0 && !gb_catalog_cursor_is_at_start(&cursor));
 }

@@ -18,7 +18,6 @@ static bool same_metadata(const struct gb_record *a, const struct gb_record *b)
 static int rewrite_if_changed(void *arg, const struct gb_entry *entry)
 {
     struct gb_mover *mover = arg;
-    struct gb_index *index = mover->store->index;
     const struct gb_record *record = &entry->record;
     if (record->type != GB_RECORD_PUT && record->type != GB_RECORD_META) {
         return 0;
@@ -30,13 +29,13 @@ static int rewrite_if_changed(void *arg, const struct gb_entry *entry)
                    .link = record->type == GB_RECORD_PUT ? record->sequence : record->link},
         .key = entry->key,
     };
-    struct gb_locked locked;
-    gb_index_lock(index, gb_index_hash(index, entry->key, record->key_len), &locked);
-    const struct gb_item *item = gb_index_find_locked(&locked, entry->key, record->key_len);
+    struct gb_lookup lookup;
+    const struct gb_item *item =
+        gb_catalog_lock(mover->store, entry->key, record->key_len, &lookup);
     if (item != NULL) {
         gb_item_fill_record(item, &update.record);
     }
-    gb_index_unlock(&locked);
+    gb_catalog_unlock(&lookup);
     /* gb_relocate_delete_or_meta decides what to append, and looks the key up again to do so:
      * - a tombstone, if the key is absent or its value is in RAM only;
      * - the META record, if the linked PUT is still the key's value;

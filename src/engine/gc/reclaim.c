@@ -106,7 +106,8 @@ static void raise_horizon(struct reclaim *reclaim, struct goblin_slice key)
     uint64_t sequence = 0;
     gb_rcu_read_lock();
     struct gb_glimpse lookup;
-    const struct gb_item *item = gb_index_find(store->index, hash, key.data, key.len, &lookup);
+    struct gb_unpacked unpacked;
+    const struct gb_item *item = gb_catalog_find(store, hash, key, &lookup, &unpacked);
     if (item != NULL && gb_relocate_is_in(item, segment->slot)) {
         sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
     }
@@ -129,9 +130,8 @@ static enum fate decide_fate(struct reclaim *reclaim, const struct gb_entry *ent
     struct goblin *store = reclaim->store;
     const struct gb_record *record = &entry->record;
     uint32_t slot = reclaim->victim.segment->slot;
-    struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(store->index, entry->key, record->key_len), &locked);
-    const struct gb_item *item = gb_index_find_locked(&locked, entry->key, record->key_len);
+    struct gb_lookup lookup;
+    const struct gb_item *item = gb_catalog_lock(store, entry->key, record->key_len, &lookup);
     enum fate fate = item == NULL ? FATE_ABSENT : FATE_REPLACED;
     bool extents = item != NULL && gb_item_form(item) == GB_FORM_EXTENTS;
     /* A PUT is live if the item has its sequence, an EXTENT if the item has any extent here. */
@@ -150,11 +150,11 @@ static enum fate decide_fate(struct reclaim *reclaim, const struct gb_entry *ent
                       gb_span(record->key_len, gb_item_size(item)) <= reclaim->budget;
         fate = !expired && (!reclaim->victim.evict || spared) ? FATE_MOVE : FATE_DROPPED;
         if (fate == FATE_DROPPED) {
-            drop_item_locked(store, &locked, item,
+            drop_item_locked(store, &lookup.locked, item,
                              expired ? GB_COUNT_left_expired : GB_COUNT_left_disk);
         }
     }
-    gb_index_unlock(&locked);
+    gb_catalog_unlock(&lookup);
     return fate;
 }
 
@@ -165,14 +165,13 @@ static bool drop_if_in_victim(struct reclaim *reclaim, struct goblin_slice key,
 {
     struct goblin *store = reclaim->store;
     uint32_t slot = reclaim->victim.segment->slot;
-    struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(store->index, key.data, key.len), &locked);
-    const struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
+    struct gb_lookup lookup;
+    const struct gb_item *item = gb_catalog_lock(store, key.data, key.len, &lookup);
     bool here = item != NULL && gb_relocate_is_in(item, slot);
     if (here) {
-        drop_item_locked(store, &locked, item, reason);
+        drop_item_locked(store, &lookup.locked, item, reason);
     }
-    gb_index_unlock(&locked);
+    gb_catalog_unlock(&lookup);
     return here;
 }
 
@@ -402,11 +401,10 @@ static int on_live_record(void *arg, const struct gb_entry *entry)
     if (record->type != GB_RECORD_PUT && record->type != GB_RECORD_EXTENT) {
         return 0;
     }
-    struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(store->index, entry->key, record->key_len), &locked);
-    const struct gb_item *item = gb_index_find_locked(&locked, entry->key, record->key_len);
+    struct gb_lookup lookup;
+    const struct gb_item *item = gb_catalog_lock(store, entry->key, record->key_len, &lookup);
     bool live = item != NULL && gb_relocate_is_in(item, reclaim->victim.segment->slot);
-    gb_index_unlock(&locked);
+    gb_catalog_unlock(&lookup);
     return live ? on_record(arg, entry) : 0;
 }
 
@@ -467,16 +465,17 @@ static int move_unlisted_objects(struct reclaim *reclaim)
 {
     struct goblin *store = reclaim->store;
     struct unlisted unlisted = {.reclaim = reclaim};
-    uint64_t cursor = 0;
+    struct gb_catalog_cursor cursor = {0};
+    bool more = true;
     uint64_t count = 0;
     int rc = 0;
     do {
         unlisted.len = 0;
         do {
-            gb_index_scan_bucket(store->index, &cursor, collect_unlisted_key, &unlisted);
-        } while (cursor != 0 && unlisted.len < UNLISTED_BYTES);
+            more = gb_catalog_step(store, &cursor, collect_unlisted_key, &unlisted);
+        } while (more && unlisted.len < UNLISTED_BYTES);
         rc = unlisted.error < 0 ? unlisted.error : move_unlisted_keys(reclaim, &unlisted, &count);
-    } while (rc == 0 && cursor != 0);
+    } while (rc == 0 && more);
     free(unlisted.bytes);
     gb_store_log(store, GOBLIN_LOG_WARN, "segment %u: %llu objects were missing from its summary",
                  reclaim->victim.segment->slot, (unsigned long long)count);

@@ -180,9 +180,8 @@ static int find_source(struct gb_mover *mover, struct goblin_slice key, struct s
 {
     struct goblin *store = mover->store;
     *source = (struct source){.key = key, .hash = gb_index_hash(store->index, key.data, key.len)};
-    struct gb_locked locked;
-    gb_index_lock(store->index, source->hash, &locked);
-    const struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
+    struct gb_lookup lookup;
+    const struct gb_item *item = gb_catalog_lock(store, key.data, key.len, &lookup);
     int rc = item != NULL && gb_relocate_is_in(item, mover->segment->slot);
     if (rc == 1) {
         describe_item(item, source);
@@ -190,15 +189,15 @@ static int find_source(struct gb_mover *mover, struct goblin_slice key, struct s
          * limit. Those move as extents. */
         bool whole = source->form == GB_FORM_DIRECT && source->size <= gb_lane_inline_max(store);
         int copied = whole ? 0 : copy_extents(store, item, source);
-        uint64_t place = gb_arena_place(&store->arena, item);
-        if (copied == 0 && gb_item_resident(item) > 0 && gb_arena_pin(&store->arena, place)) {
-            source->pinned = place;
+        if (copied == 0 && gb_item_resident(item) > 0 &&
+            gb_arena_pin(&store->arena, gb_arena_place(&store->arena, item))) {
+            source->pinned = gb_arena_place(&store->arena, item);
             source->resident = gb_item_bytes(item);
             source->resident_len = gb_item_resident(item);
         }
         rc = copied < 0 ? copied : 1;
     }
-    gb_index_unlock(&locked);
+    gb_catalog_unlock(&lookup);
     return rc;
 }
 
@@ -238,16 +237,15 @@ static bool repoint_item(struct gb_mover *mover, const struct source *source, st
     GB_ASSERT_LOCKED(&lane->lock);
     GB_DEV_ASSERT(lane->segment != mover->segment);
     struct goblin *store = mover->store;
-    struct gb_locked locked;
-    gb_index_lock(store->index, source->hash, &locked);
-    struct gb_item *item = gb_index_find_locked(&locked, source->key.data, source->key.len);
+    struct gb_lookup lookup;
+    struct gb_item *item = gb_catalog_lock(store, source->key.data, source->key.len, &lookup);
     bool same = item != NULL &&
                 atomic_load_explicit(&item->sequence, memory_order_relaxed) == source->sequence;
     if (same) {
         uint64_t place = gb_place(lane->segment->slot, append->layout.payload_offset);
         gb_store_move_locked(store, item, place, &append->record);
     }
-    gb_index_unlock(&locked);
+    gb_catalog_unlock(&lookup);
     return same;
 }
 
@@ -359,6 +357,7 @@ struct small_group {
     unsigned char *free; /* the unused part of the cleaner's buffer; NULL: add no more objects */
     /* A bit for each entry that is finished; an object's `bit` is that of its entry. */
     uint32_t done;
+    struct gb_unpacked unpacked; /* for each lookup in turn; its items have no resident bytes */
 };
 
 /* Marks the entry as done if its object has been replaced, or adds a small live object to the
@@ -371,9 +370,9 @@ static void classify_entry(struct goblin *store, const struct gb_entry *entry, u
     if (record->type != GB_RECORD_PUT || gb_batches_needs_member(store, record)) {
         return;
     }
+    const struct goblin_slice key = {entry->key, record->key_len};
     struct gb_glimpse lookup;
-    const struct gb_item *item =
-        gb_index_find(store->index, hash, entry->key, record->key_len, &lookup);
+    const struct gb_item *item = gb_catalog_find(store, hash, key, &lookup, &group->unpacked);
     if (item == NULL) {
         return;
     }
@@ -388,7 +387,7 @@ static void classify_entry(struct goblin *store, const struct gb_entry *entry, u
         group->done |= bit;
     } else if (group->free != NULL && source->form == GB_FORM_DIRECT &&
                source->size <= SMALL_BYTES && !gb_store_expired(store, gb_expiry_of(expiry))) {
-        source->key = (struct goblin_slice){entry->key, record->key_len};
+        source->key = key;
         source->hash = hash;
         source->resident = gb_item_bytes(item);
         source->resident_len = gb_item_resident(item);
@@ -641,7 +640,6 @@ int gb_relocate_delete_or_meta(struct gb_mover *mover, const struct gb_entry *en
 {
     GB_DEV_ASSERT(entry->record.type == GB_RECORD_DELETE || entry->record.type == GB_RECORD_META);
     struct goblin *store = mover->store;
-    uint64_t hash = gb_index_hash(store->index, entry->key, entry->record.key_len);
     struct gb_lane *lane = gb_store_lane(store, entry->key, entry->record.key_len);
     struct gb_append append = {.record = entry->record, .key = entry->key, .claim = GB_CLAIM_MOVE};
     /* The record stays a member of its batch only while that batch is neither settled nor
@@ -650,14 +648,13 @@ int gb_relocate_delete_or_meta(struct gb_mover *mover, const struct gb_entry *en
     gb_lane_lock(lane);
     int rc = gb_lane_begin(lane, &append);
     if (rc == 0) {
-        struct gb_locked locked;
-        gb_index_lock(store->index, hash, &locked);
+        struct gb_lookup lookup;
         const struct gb_item *item =
-            gb_index_find_locked(&locked, entry->key, entry->record.key_len);
+            gb_catalog_lock(store, entry->key, entry->record.key_len, &lookup);
         /* Bring the record up to date with the item, and find out whether it is still needed. */
         bool needed = gb_refresh_record(&append.record, item);
         uint64_t sequence = needed ? gb_store_next_sequence(store) : 0;
-        gb_index_unlock(&locked);
+        gb_catalog_unlock(&lookup);
         if (needed) {
             (void)gb_lane_commit(lane, &append, sequence);
             mover->member_written |= gb_record_is_member(&append.record);

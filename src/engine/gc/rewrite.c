@@ -54,10 +54,9 @@ struct verification {
 static uint64_t extent_len_at(struct goblin *store, const struct gb_entry *entry, uint64_t place)
 {
     uint64_t len = 0;
-    struct gb_locked locked;
     uint32_t key_len = entry->record.key_len;
-    gb_index_lock(store->index, gb_index_hash(store->index, entry->key, key_len), &locked);
-    const struct gb_item *item = gb_index_find_locked(&locked, entry->key, key_len);
+    struct gb_lookup lookup;
+    const struct gb_item *item = gb_catalog_lock(store, entry->key, key_len, &lookup);
     uint32_t end = item != NULL ? gb_item_side_len(item) : 0;
     for (uint32_t at = GB_EXTENTS_HEADER; at < end; at += GB_EXTENT_SIZE) {
         struct gb_extent extent;
@@ -65,7 +64,7 @@ static uint64_t extent_len_at(struct goblin *store, const struct gb_entry *entry
             len = extent.len;
         }
     }
-    gb_index_unlock(&locked);
+    gb_catalog_unlock(&lookup);
     return len;
 }
 

@@ -161,16 +161,14 @@ static int append_if_current(struct gb_lane *lane, const struct gb_record *recor
     /* A CLEAR keeps its sequence, so that it clears nothing newer. */
     enum outcome outcome = APPENDED;
     if (record->key_len > 0) {
-        struct gb_locked locked;
-        gb_index_lock(lane->store->index, gb_index_hash(lane->store->index, key, record->key_len),
-                      &locked);
-        struct gb_item *item = gb_index_find_locked(&locked, key, record->key_len);
+        struct gb_lookup lookup;
+        struct gb_item *item = gb_catalog_lock(lane->store, key, record->key_len, &lookup);
         bool current =
             refresh_record(lane, &append, item) || may_become_current(lane->store, record, item);
         if (!current) {
             outcome = item != NULL ? OUTDATED : NOT_INDEXED;
         }
-        gb_index_unlock(&locked);
+        gb_catalog_unlock(&lookup);
     }
     if (outcome == APPENDED) {
         (void)gb_lane_commit(lane, &append, append.record.sequence);

@@ -235,16 +235,15 @@ static bool ensure_one_chunk(struct gb_get *get)
 static void drop_damaged(struct gb_get *get)
 {
     struct goblin *store = get->reader->store;
-    struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(store->index, get->key.data, get->key.len), &locked);
-    const struct gb_item *item = gb_index_find_locked(&locked, get->key.data, get->key.len);
+    struct gb_lookup lookup;
+    const struct gb_item *item = gb_catalog_lock(store, get->key.data, get->key.len, &lookup);
     if (item != NULL &&
         atomic_load_explicit(&item->sequence, memory_order_relaxed) == get->sequence) {
-        gb_store_forget_locked(store, &locked, item);
+        gb_store_forget_locked(store, &lookup.locked, item);
         atomic_store_explicit(&store->log_has_unindexed, true, memory_order_relaxed);
         gb_tally_add_shared(&store->tally, GB_COUNT_left_bad, 1);
     }
-    gb_index_unlock(&locked);
+    gb_catalog_unlock(&lookup);
 }
 
 /* Ends the request because the value is damaged (`reason` is GOBLIN_ECORRUPT) or could not be read
@@ -399,7 +398,8 @@ static int hold_item(struct gb_get *get, const struct gb_item *item,
 {
     bool all_resident =
         get->end <= get->resident && (!get->want_meta || get->meta_len <= get->resident);
-    uint64_t place = gb_arena_place(&get->reader->store->arena, item);
+    struct gb_arena *arena = &get->reader->store->arena;
+    bool in_arena = gb_arena_contains(arena, item);
     get->item = item;
     get->extent_count = 1;
     if (get->place > GB_PLACE_RAM_READ) {
@@ -409,11 +409,13 @@ static int hold_item(struct gb_get *get, const struct gb_item *item,
         get->extent_count = (uint32_t)gb_load_le64(gb_item_side(item));
     }
     int rc = 0;
-    if (gb_arena_pin(&get->reader->store->arena, place)) {
-        get->pinned = place;
+    if (in_arena && gb_arena_pin(arena, gb_arena_place(arena, item))) {
+        get->pinned = gb_arena_place(arena, item);
+        get->source = GB_SOURCE_ARENA;
     } else {
         rc = clone_item(get, item);
         all_resident = gb_item_ram_only(item);
+        get->source = in_arena ? GB_SOURCE_COPY : GB_SOURCE_STUB;
     }
     get->key = (struct goblin_slice){gb_item_key(get->item), gb_item_key_len(item)};
     if (rc == 0 && !all_resident && (request->flags & GOBLIN_GET_RESIDENT) == 0) {
@@ -454,7 +456,8 @@ static int look_up(struct gb_get *get, const struct goblin_request *request, uin
     gb_rcu_read_lock();
     for (;;) {
         struct gb_glimpse lookup;
-        const struct gb_item *item = gb_index_find(store->index, hash, key.data, key.len, &lookup);
+        struct gb_unpacked unpacked;
+        const struct gb_item *item = gb_catalog_find(store, hash, key, &lookup, &unpacked);
         if (item == NULL) {
             count_miss_cause(get, hash, match == NULL, false);
             break;
@@ -477,8 +480,7 @@ static int look_up(struct gb_get *get, const struct goblin_request *request, uin
         get->resident = gb_item_resident(item);
         set_range(get, request);
         if ((request->flags & GOBLIN_GET_QUIET) == 0) {
-            uint32_t epoch = atomic_load_explicit(&store->residency.epoch, memory_order_relaxed);
-            get->accesses = gb_heat_touch((struct gb_item *)(uintptr_t)item, epoch);
+            get->accesses = gb_catalog_touch(store, item);
             if (gb_item_ram_only(item)) {
                 gb_admission_queue_write(store, (struct gb_item *)(uintptr_t)item);
             }
@@ -518,11 +520,11 @@ static bool deliver_head(struct gb_get *get)
 }
 
 /* Offers the object for promotion, if the request reads the whole value, counts as an access, and
- * has the item pinned. */
+ * has all resident bytes. */
 static void try_promote(struct gb_get *get, const struct goblin_request *request)
 {
     bool all = request->offset == 0 && get->end == get->size;
-    if (all && get->request != NULL && get->pinned != 0 &&
+    if (all && get->request != NULL && get->source != GB_SOURCE_COPY &&
         (request->flags & GOBLIN_GET_QUIET) == 0) {
         (void)gb_residency_admit(get->reader->store, get->item, get->accesses, &get->promotion);
     }
@@ -671,6 +673,7 @@ void gb_get_start(struct goblin_reader *reader, struct goblin_request *request, 
 static int hold_pinned_value(struct gb_get *get, const struct goblin_request *request,
                              const struct goblin_pin *pin)
 {
+    get->source = GB_SOURCE_COPY;
     get->info = pin->info;
     get->place = pin->place;
     get->sequence = pin->sequence;

@@ -1,6 +1,6 @@
 /*
- * The two operations that walk the whole index: goblin_iterate, which visits every object in hash
- * order, and goblin_clear, which deletes every object.
+ * The two operations that walk the whole index: goblin_iterate, which visits every object, and
+ * goblin_clear, which deletes every object.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -15,16 +15,16 @@
 
 #define CLEAR_RETRIES 50u /* retries of a clear that finds no disk space, 20 ms apart */
 
-/* One copied object. Its key is at `key_offset` in the `keys` of struct bucket_copy. */
+/* One copied object. Its key is at `key_offset` in the `keys` of struct step_copy. */
 struct entry {
     struct goblin_info info;
-    uint64_t position; /* see gb_index_scan_position */
+    uint64_t position; /* see gb_catalog_position */
     size_t key_offset;
     uint32_t key_len;
 };
 
-/* The objects of one bucket, copied so that the callbacks can run without the bucket's lock. */
-struct bucket_copy {
+/* The objects of one step of a walk, copied so that the callbacks can run without a lock. */
+struct step_copy {
     struct goblin *store;
     uint64_t from;         /* objects before this position were visited earlier */
     struct entry *entries; /* ordered by position */
@@ -34,6 +34,7 @@ struct bucket_copy {
     size_t keys_len;
     size_t keys_capacity;
     int error;
+    bool ended; /* the last object has been visited */
 };
 
 /* Grows `memory` to at least `bytes` and returns it. On failure returns NULL, and `memory` stays
@@ -49,7 +50,7 @@ static void *grow_array(void *memory, size_t *capacity, size_t bytes)
 }
 
 /* Adds an entry and its key to the copy, keeping the entries sorted. Returns 0 or -ENOMEM. */
-static int add_entry(struct bucket_copy *copy, const struct entry *entry, const void *key)
+static int add_entry(struct step_copy *copy, const struct entry *entry, const void *key)
 {
     struct entry *entries = grow_array(copy->entries, &copy->entries_capacity_bytes,
                                        (copy->count + 1) * sizeof(*entry));
@@ -73,13 +74,14 @@ static int add_entry(struct bucket_copy *copy, const struct entry *entry, const 
     return 0;
 }
 
-/* Copies an item of the locked bucket, unless it has expired or was visited earlier. */
+/* Copies an item, unless it has expired or was visited earlier. */
 static void copy_item(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)locked;
-    struct bucket_copy *copy = arg;
+    struct step_copy *copy = arg;
     struct entry entry = {.key_offset = copy->keys_len, .key_len = gb_item_key_len(item)};
-    entry.position = gb_index_scan_position(copy->store->index, gb_item_key(item), entry.key_len);
+    entry.position =
+        gb_catalog_position(copy->store, (struct goblin_slice){gb_item_key(item), entry.key_len});
     gb_item_describe(item, &entry.info);
     if (copy->error < 0 || entry.position < copy->from ||
         gb_expired(entry.info.expires_ms, gb_store_expiry_now_ms(copy->store))) {
@@ -89,26 +91,36 @@ static void copy_item(void *arg, struct gb_locked *locked, struct gb_item *item)
     copy->error = add_entry(copy, &entry, gb_item_key(item));
 }
 
-/* Visits the objects of the cursor's bucket, from the cursor on, and moves the cursor to the first
- * object not visited. Returns 0, -ENOMEM, or the callback's nonzero result. */
-static int visit_bucket(struct bucket_copy *copy, uint64_t *cursor, goblin_iterate_fn visit,
-                        void *arg)
+static struct goblin_slice key_of(const struct step_copy *copy, size_t i)
 {
-    uint64_t next_bucket = *cursor;
-    copy->from = *cursor;
+    return (struct goblin_slice){copy->keys + copy->entries[i].key_offset,
+                                 copy->entries[i].key_len};
+}
+
+/* Visits the objects of one step, and moves the cursor to the first object not visited. Returns 0,
+ * -ENOMEM, or the callback's nonzero result. */
+static int visit_step(struct step_copy *copy, struct gb_catalog_cursor *cursor,
+                      goblin_iterate_fn visit, void *arg)
+{
+    struct gb_catalog_cursor next;
+    gb_catalog_cursor_copy(&next, cursor);
+    copy->from = cursor->position;
     copy->count = copy->keys_len = 0;
-    gb_index_scan_bucket(copy->store->index, &next_bucket, copy_item, copy);
+    bool more = gb_catalog_step(copy->store, &next, copy_item, copy);
     if (copy->error < 0) {
         return copy->error;
     }
     int rc = 0;
     size_t i = 0;
     for (; rc == 0 && i < copy->count; i++) {
-        const struct entry *entry = &copy->entries[i];
-        const struct goblin_slice key = {copy->keys + entry->key_offset, entry->key_len};
-        rc = visit(arg, key, &entry->info);
+        rc = visit(arg, key_of(copy, i), &copy->entries[i].info);
     }
-    *cursor = i < copy->count ? copy->entries[i].position : next_bucket;
+    if (i < copy->count) {
+        gb_catalog_seek(copy->store, cursor, key_of(copy, i));
+    } else {
+        gb_catalog_cursor_copy(cursor, &next);
+        copy->ended = !more;
+    }
     return rc;
 }
 
@@ -118,15 +130,19 @@ int goblin_iterate(struct goblin *store, uint64_t *cursor, size_t limit, goblin_
     if (gb_store_is_inherited(store)) {
         return GOBLIN_EFORKED;
     }
-    struct bucket_copy copy = {.store = store};
+    struct step_copy copy = {.store = store};
+    struct gb_catalog_cursor position;
+    gb_catalog_load_cursor(store, *cursor, &position);
     size_t count = 0;
     int rc = 0;
     do {
-        rc = visit_bucket(&copy, cursor, visit, arg);
+        rc = visit_step(&copy, &position, visit, arg);
         count += copy.count;
-    } while (rc == 0 && *cursor != 0 && (limit == 0 || count < limit));
+    } while (rc == 0 && !copy.ended && (limit == 0 || count < limit));
     free(copy.entries);
     free(copy.keys);
+    int saved = gb_catalog_save_cursor(store, &position, cursor);
+    rc = saved < 0 ? saved : rc;
     return rc != 0 ? rc : GOBLIN_OK;
 }
 
@@ -247,10 +263,7 @@ int goblin_clear(struct goblin *store)
     }
     if (rc == 0) {
         sweep.before = gb_store_next_sequence(store);
-        uint64_t cursor = 0;
-        do {
-            gb_index_scan_bucket(store->index, &cursor, sweep_item, &sweep);
-        } while (cursor != 0);
+        gb_catalog_walk(store, sweep_item, &sweep);
         gb_tally_add_shared(&store->tally, GB_COUNT_left_cleared, sweep.count);
     }
     unlock_lanes(store);

@@ -72,6 +72,13 @@ struct gb_piece {
     bool trusted; /* copied from write blocks; needs no further check */
 };
 
+/* Where a get's item comes from. */
+enum gb_source {
+    GB_SOURCE_ARENA, /* it is pinned there */
+    GB_SOURCE_STUB,  /* it is a clone of an unpacked item (catalog.h) */
+    GB_SOURCE_COPY,  /* it is a clone of an item that could not be pinned, or of a pin's item */
+};
+
 struct gb_get {
     struct gb_get *next;  /* in the reader's active list or free list */
     struct gb_get **link; /* the active list's pointer to this get, or NULL */
@@ -88,8 +95,9 @@ struct gb_get {
 
     const struct gb_item *item; /* the pinned item in the arena, or `clone` */
     uint64_t pinned;            /* arena place of the pinned item; 0: not pinned */
-    struct gb_item *clone;      /* heap copy of the item, if it could not be pinned */
-    uint64_t place;             /* on disk; read consistently with `sequence` */
+    struct gb_item *clone;      /* heap copy of the item, if it is not pinned */
+    enum gb_source source;
+    uint64_t place; /* on disk; read consistently with `sequence` */
     uint64_t sequence;
     uint64_t generation; /* of the segment at `place` */
     uint64_t size;       /* payload bytes */

@@ -1,5 +1,5 @@
 /*
- * Scans of a key range in the ordered set. A scan copies a batch of keys out of the set, looks up
+ * Scans of a key range. A scan copies a batch of keys out of the catalog, looks up
  * and visits each without holding a lock, and then continues after the batch's last key.
  */
 #include <goblin/scan.h>
@@ -135,12 +135,9 @@ int gb_scan_next(struct gb_scan *scan, struct gb_keybatch *batch, size_t max_key
     if (query.max_keys == 0 || scan->ended) {
         return 0;
     }
-    /* The copy fails if the ordered set has not been built yet, or has been dropped. */
-    while (!gb_ordered_copy(&scan->store->ordered, &query)) {
-        int rc = gb_ordered_build(scan->store);
-        if (rc < 0) {
-            return rc;
-        }
+    int rc = gb_catalog_copy_keys(scan->store, &query);
+    if (rc < 0) {
+        return rc;
     }
     uint32_t count = batch->count;
     if (count == 0) {

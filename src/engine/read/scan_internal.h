@@ -1,7 +1,7 @@
 /*
  * A cursor over a key range, shared by goblin_scan (scan.c) and the scan of values (scan_values.c).
- * It yields batches of keys, each copied out of the ordered set under the set's lock. The caller
- * then looks the keys up in the index, without that lock.
+ * It yields batches of keys, each copied out of the catalog's tree under that tree's lock. The
+ * caller then looks the keys up without that lock.
  *
  * Threads: one at a time per scan.
  */
@@ -26,11 +26,11 @@ struct gb_scan {
 };
 
 /* Starts a scan of `range`, which is copied. There is nothing to free afterwards. Returns 0,
- * GOBLIN_EUNORDERED if the store keeps no ordered set, or GOBLIN_EKEY for an invalid bound. */
+ * GOBLIN_EUNORDERED if the options forbid scans, or GOBLIN_EKEY for an invalid bound. */
 int gb_scan_init(struct gb_scan *scan, struct goblin *store, const struct goblin_range *range);
 
 /* Fills `batch` with up to `max_keys` next keys. Returns their number, which is 0 at the end of the
- * range or if `max_keys` is 0, or an error of gb_ordered_build.
+ * range or if `max_keys` is 0, or an error of gb_catalog_copy_keys.
  * Blocks: while the ordered set is being built. */
 int gb_scan_next(struct gb_scan *scan, struct gb_keybatch *batch, size_t max_keys);
 

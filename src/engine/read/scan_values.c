@@ -213,9 +213,10 @@ static void predict_read(struct gb_value_scan *scan, struct entry *entry)
 {
     struct goblin *store = scan->reader->store;
     struct gb_glimpse lookup;
+    struct gb_unpacked unpacked;
     gb_rcu_read_lock();
     const struct gb_item *item =
-        gb_index_find(store->index, entry->hash, entry->key.data, entry->key.len, &lookup);
+        gb_catalog_find(store, entry->hash, entry->key, &lookup, &unpacked);
     if (item != NULL && !gb_item_ram_only(item)) {
         uint64_t place = atomic_load_explicit(&item->place, memory_order_relaxed);
         uint64_t size = gb_item_size(item);

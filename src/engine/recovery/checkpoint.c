@@ -5,8 +5,8 @@
  * Problem: Rebuilding the index from the log means reading the summaries of every segment. After
  * the loss of a drive, the log also no longer shows which objects are current.
  *
- * Method: The writer lists the sealed segments that the checkpoint covers, and then scans the index
- * one bucket at a time while the store keeps running. Both lists go into checksummed chunks, in a
+ * Method: The writer lists the sealed segments that the checkpoint covers, and then walks the index
+ * in small steps while the store keeps running. Both lists go into checksummed chunks, in a
  * copy on each of up to two drives. The loader verifies the copies and loads the newest complete
  * one. It takes only objects in covered segments; replay supplies the others. A clean close can
  * also save the resident bytes, hottest first (heads.h).
@@ -266,12 +266,12 @@ static int write_file(struct output *output, bool clean, bool heads)
     }
     write_segments(output);
     output->kind = GB_CHUNK_OBJECTS;
-    uint64_t cursor = 0;
-    do {
-        gb_index_scan_bucket(store->index, &cursor, add_item, output);
-        /* Write only between buckets, when no bucket is locked. */
+    struct gb_catalog_cursor cursor = {0};
+    for (bool more = true; more && output->error == 0;) {
+        more = gb_catalog_step(store, &cursor, add_item, output);
+        /* Write only between steps, when no bucket is locked. */
         flush_chunk_if_full(output);
-    } while (cursor != 0 && output->error == 0);
+    }
     flush_chunk(output);
     output->kind = GB_CHUNK_END;
     if (output->error == 0 && reserve_in_chunk(output, 8) != NULL) {
@@ -563,7 +563,8 @@ static int load_objects(struct input *input, const struct gb_chunk_header *heade
         at += (size_t)n;
         size_t list_bytes = (size_t)entry.record.extent_count * GB_EXTENT_SIZE;
         if (entry.record.type != GB_RECORD_PUT || list_bytes > header->len - at ||
-            gb_place_slot(entry.place) >= input->store->segments.count) {
+            gb_place_slot(entry.place) >= input->store->segments.count ||
+            gb_place_offset(entry.place) >= input->store->segments.segment_bytes) {
             return GOBLIN_ECORRUPT;
         }
         const unsigned char *extents = list_bytes > 0 ? input->body + at : NULL;
@@ -710,7 +711,7 @@ static const struct gb_drive *find_newest(struct input *input, int *rc)
 int gb_checkpoint_load(struct goblin *store, bool *covered, bool *exact, int *unusable)
 {
     /* The horizons are loaded later: they must not filter the objects of a checkpoint. */
-    GB_DEV_ASSERT(gb_index_count(store->index) == 0 && store->unwritten == NULL);
+    GB_DEV_ASSERT(gb_catalog_count(store) == 0 && store->unwritten == NULL);
     struct input input = {.store = store, .covered = covered};
     int rc = 0;
     const struct gb_drive *drive = find_newest(&input, &rc);

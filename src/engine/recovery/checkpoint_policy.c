@@ -8,21 +8,20 @@
 #include "engine/recovery/recover.h"
 
 #define LOG_GROWTH_FACTOR                                                                          \
-    10u /* the log must have grown by this multiple of the checkpoint's size */
-#define SAMPLE_OBJECTS 256u
-#define CHEAP_DIVISOR  32u /* always reserve for two checkpoints if they fit in 1/32 of a drive */
+    10u                   /* the log must have grown by this multiple of the checkpoint's size */
+#define CHEAP_DIVISOR 32u /* always reserve for two checkpoints if they fit in 1/32 of a drive */
 
+/* Weighted sums over the sampled objects. */
 struct sample {
-    uint64_t objects;
-    uint64_t bytes;
+    double objects;
+    double bytes;
 };
 
-static void sample_item(void *arg, struct gb_locked *locked, struct gb_item *item)
+static void sample_item(void *arg, const struct gb_item *item, double weight)
 {
-    (void)locked;
     struct sample *sample = arg;
-    sample->objects++;
-    sample->bytes += gb_item_ram_only(item) ? 0 : gb_checkpoint_entry_bytes(item);
+    sample->objects += weight;
+    sample->bytes += gb_item_ram_only(item) ? 0 : weight * (double)gb_checkpoint_entry_bytes(item);
 }
 
 /* Estimates the size of one copy of a checkpoint from a sample of the index, with a margin of one
@@ -30,12 +29,9 @@ static void sample_item(void *arg, struct gb_locked *locked, struct gb_item *ite
 static uint64_t estimate_bytes(struct goblin *store)
 {
     struct sample sample = {.objects = 0};
-    uint64_t cursor = 0;
-    unsigned buckets = 0;
-    do {
-        gb_index_scan_bucket(store->index, &cursor, sample_item, &sample);
-    } while (cursor != 0 && sample.objects < SAMPLE_OBJECTS && ++buckets < 16 * SAMPLE_OBJECTS);
-    uint64_t entries = sample.bytes * gb_index_count(store->index) / gb_max(sample.objects, 1);
+    gb_catalog_sample(store, sample_item, &sample);
+    double mean_bytes = sample.objects > 0 ? sample.bytes / sample.objects : 0;
+    uint64_t entries = (uint64_t)(mean_bytes * (double)gb_catalog_count(store));
     return GB_BLOCK + (uint64_t)store->segments.count * GB_SEGMENT_STATE_SIZE + entries / 16 * 17;
 }
 
@@ -98,7 +94,7 @@ uint64_t gb_checkpoint_last_slots(const struct goblin *store)
 void gb_checkpoint_reserve_space(struct goblin *store)
 {
     struct gb_segments *segments = &store->segments;
-    uint64_t objects = gb_index_count(store->index);
+    uint64_t objects = gb_catalog_count(store);
     uint64_t counted = store->cleaning.checkpoint_objects;
     if (!is_bounded(store)) {
         return;

@@ -36,10 +36,9 @@ bool gb_discards_reverts_value(struct goblin *store, const struct gb_discard *di
     if (record->type == GB_RECORD_SUMMARY || record->type == GB_RECORD_EXTENT) {
         return false;
     }
-    struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(store->index, discard->entry.key, record->key_len),
-                  &locked);
-    const struct gb_item *item = gb_index_find_locked(&locked, discard->entry.key, record->key_len);
+    struct gb_lookup lookup;
+    const struct gb_item *item =
+        gb_catalog_lock(store, discard->entry.key, record->key_len, &lookup);
     /* If the key is absent, the record matters only if damage may have changed its key. If the key
      * has an older object, the record matters unless it is a copy of that object made by the
      * cleaner, which has the version of its original. */
@@ -47,7 +46,7 @@ bool gb_discards_reverts_value(struct goblin *store, const struct gb_discard *di
                                 : atomic_load(&item->sequence) < record->sequence &&
                                       (record->type != GB_RECORD_PUT ||
                                        atomic_load(&item->version) != record->version);
-    gb_index_unlock(&locked);
+    gb_catalog_unlock(&lookup);
     return reverts;
 }
 

@@ -175,10 +175,9 @@ static int dump_all(struct dump *dump)
     dump->position = GB_BLOCK;
     for (unsigned i = 0; rc == 0 && i < 2; i++) {
         dump->hot = i == 0;
-        uint64_t cursor = 0;
-        do {
-            gb_index_scan_bucket(dump->store->index, &cursor, dump_item, dump);
-        } while (cursor != 0 && dump->error == 0);
+        struct gb_catalog_cursor cursor = {0};
+        while (gb_catalog_step(dump->store, &cursor, dump_item, dump) && dump->error == 0) {
+        }
         rc = dump->error;
     }
     if (rc == 0 && dump->stream.len > 0) {

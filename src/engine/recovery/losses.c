@@ -157,10 +157,7 @@ void gb_losses_drop_outdated(struct goblin *store, bool exact)
                      "to it may have reverted to older values");
         return;
     }
-    uint64_t cursor = 0;
-    do {
-        gb_index_scan_bucket(store->index, &cursor, drop_if_lane_affected, &scan);
-    } while (cursor != 0);
+    gb_catalog_walk(store, drop_if_lane_affected, &scan);
     gb_tally_add_shared(&store->tally, GB_COUNT_left_drive, scan.count);
     gb_store_log(store, GOBLIN_LOG_WARN,
                  "a drive or segment was lost after an unclean shutdown: %llu other objects are "

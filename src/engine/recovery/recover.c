@@ -58,26 +58,39 @@ static bool extents_exist(struct goblin *store, const unsigned char *list, uint3
     return true;
 }
 
-/* Allocates and fills an item that has no resident bytes, without adding it to the index. Returns
+/* Returns space for an item: in the arena if it must be there, and otherwise in `unpacked`. Returns
  * NULL if the arena has no space. */
-static struct gb_item *alloc_bare_item(struct goblin *store, const struct gb_entry *entry,
-                                       const unsigned char *extents)
+static struct gb_item *alloc_item(struct goblin *store, const struct gb_shape *shape,
+                                  struct gb_unpacked *unpacked)
+{
+    if (!gb_catalog_needs_item(store, shape)) {
+        return gb_unpacked_item(unpacked);
+    }
+    struct gb_cursor *cursor = &store->residency.cold; /* bare items go into cold blocks */
+    uint32_t bytes = gb_shape_footprint(shape);
+    if (bytes > gb_arena_item_max(&store->arena) ||
+        (!gb_cursor_fits(&store->arena, cursor, bytes) && !gb_residency_renew(store, cursor))) {
+        return NULL;
+    }
+    return gb_arena_item(&store->arena, gb_cursor_alloc(&store->arena, cursor, bytes));
+}
+
+/* Makes an item that has no resident bytes, without adding it to the index. Returns NULL if the
+ * arena has no space. */
+static struct gb_item *make_bare_item(struct goblin *store, const struct gb_entry *entry,
+                                      const unsigned char *extents, struct gb_unpacked *unpacked)
 {
     const struct gb_record *record = &entry->record;
-    struct gb_cursor *cursor = &store->residency.cold; /* bare items go into cold blocks */
     uint32_t side = extents != NULL ? GB_EXTENTS_HEADER + record->extent_count * GB_EXTENT_SIZE : 0;
     const struct gb_shape shape = {.size = record->size,
                                    .key_len = record->key_len,
                                    .side_len = side,
                                    .warm = (uint32_t)gb_min(entry->resident, record->size),
                                    .plain = gb_record_is_plain(record)};
-    uint32_t bytes = gb_shape_footprint(&shape);
-    if (bytes > gb_arena_item_max(&store->arena) ||
-        (!gb_cursor_fits(&store->arena, cursor, bytes) && !gb_residency_renew(store, cursor))) {
+    struct gb_item *item = alloc_item(store, &shape, unpacked);
+    if (item == NULL) {
         return NULL;
     }
-    struct gb_item *item =
-        gb_arena_item(&store->arena, gb_cursor_alloc(&store->arena, cursor, bytes));
     gb_item_init_shape(item, &shape);
     atomic_init(&item->place, entry->place);
     atomic_init(&item->sequence, record->sequence);
@@ -104,41 +117,33 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
     }
     if (extents != NULL && !extents_exist(store, extents, record->extent_count)) {
         /* The value is gone, but its record still supersedes any older object of the key. */
-        struct gb_locked locked;
-        gb_index_lock(store->index, gb_index_hash(store->index, entry->key, record->key_len),
-                      &locked);
-        struct gb_item *old = gb_index_find_locked(&locked, entry->key, record->key_len);
+        struct gb_lookup lookup;
+        struct gb_item *old = gb_catalog_lock(store, entry->key, record->key_len, &lookup);
         if (old != NULL && atomic_load(&old->sequence) < record->sequence) {
-            gb_store_forget_locked(store, &locked, old);
+            gb_store_forget_locked(store, &lookup.locked, old);
         }
-        gb_index_unlock(&locked);
+        gb_catalog_unlock(&lookup);
         return 0;
     }
     /* Allocate before locking the bucket, and undo the allocation if the item is not used. */
-    struct gb_item *item = alloc_bare_item(store, entry, extents);
+    int room = gb_catalog_make_room(store, 1, record->key_len, false);
+    struct gb_unpacked unpacked;
+    struct gb_item *item = make_bare_item(store, entry, extents, &unpacked);
     if (item == NULL) {
         return GB_RECOVER_KEYS_DO_NOT_FIT;
     }
-    struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(store->index, entry->key, record->key_len), &locked);
-    struct gb_item *old = gb_index_find_locked(&locked, entry->key, record->key_len);
-    int rc = 0;
+    struct gb_lookup lookup;
+    const struct gb_item *old = gb_catalog_lock(store, entry->key, record->key_len, &lookup);
     bool newer = old == NULL || atomic_load(&old->sequence) < record->sequence;
-    if (newer && old != NULL) {
-        gb_index_replace_locked(&locked, gb_arena_place(&store->arena, item));
-        gb_store_disk_remove_live(store, old);
-        gb_arena_remove_live(&store->arena, old);
-    } else if (newer) {
-        rc = gb_index_insert_locked(&locked, gb_arena_place(&store->arena, item));
-    }
+    int rc = newer && room < 0 && gb_catalog_would_grow(store, old, record) ? room : 0;
     if (newer && rc == 0) {
-        gb_arena_add_live(&store->arena, item);
-        gb_store_disk_add_live(store, item);
-    } else {
+        rc = gb_catalog_set_locked(store, &lookup.locked, item);
+    }
+    if ((!newer || rc < 0) && gb_arena_contains(&store->arena, item)) {
         gb_cursor_undo_alloc(&store->residency.cold, gb_item_footprint(item));
     }
-    gb_index_unlock(&locked);
-    return rc == -ENOMEM ? GB_RECOVER_KEYS_DO_NOT_FIT : rc;
+    gb_catalog_unlock(&lookup);
+    return rc < 0 ? GB_RECOVER_KEYS_DO_NOT_FIT : 0;
 }
 
 /* ---- replay -------------------------------------------------------------------------------- */
@@ -205,13 +210,12 @@ static int verify_extents(struct replay *replay, const unsigned char *list, uint
 static void replay_delete(struct goblin *store, const struct gb_entry *entry)
 {
     const struct gb_record *record = &entry->record;
-    struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(store->index, entry->key, record->key_len), &locked);
-    struct gb_item *item = gb_index_find_locked(&locked, entry->key, record->key_len);
+    struct gb_lookup lookup;
+    struct gb_item *item = gb_catalog_lock(store, entry->key, record->key_len, &lookup);
     if (item != NULL && atomic_load(&item->sequence) < record->sequence) {
-        gb_store_forget_locked(store, &locked, item);
+        gb_store_forget_locked(store, &lookup.locked, item);
     }
-    gb_index_unlock(&locked);
+    gb_catalog_unlock(&lookup);
 }
 
 /* Checks the record against the rejected batches. Returns GB_VERDICT_COUNTS if the caller must
@@ -309,19 +313,20 @@ static int replay_meta(struct goblin *store, const struct gb_entry *entry)
 {
     const struct gb_record *record = &entry->record;
     struct gb_cursor *cursor = &store->residency.cold;
-    uint64_t hash = gb_index_hash(store->index, entry->key, record->key_len);
+    if (gb_catalog_make_room(store, 1, 0, false) < 0) {
+        return GB_RECOVER_KEYS_DO_NOT_FIT;
+    }
     bool done = false;
     do {
-        struct gb_locked locked;
-        gb_index_lock(store->index, hash, &locked);
-        struct gb_item *item = gb_index_find_locked(&locked, entry->key, record->key_len);
+        struct gb_lookup lookup;
+        struct gb_item *item = gb_catalog_lock(store, entry->key, record->key_len, &lookup);
         bool applies = item != NULL && atomic_load(&item->sequence) == record->link;
         /* Updates are replayed in order, so the last one wins. */
-        done = !applies || gb_store_amend_locked(store, &locked, item, record, cursor);
+        done = !applies || gb_store_amend_locked(store, &lookup.locked, item, record, cursor);
         if (applies && done) {
             gb_unwritten_on_amend(store, record, entry->key);
         }
-        gb_index_unlock(&locked);
+        gb_catalog_unlock(&lookup);
     } while (!done && gb_residency_renew(store, cursor));
     return done ? 0 : GB_RECOVER_KEYS_DO_NOT_FIT;
 }
@@ -350,10 +355,7 @@ static void replay_clear(struct replay *replay, const struct gb_entry *entry)
         .lane = &replay->store->lanes[replay->segment->lane],
         .before = entry->record.sequence,
     };
-    uint64_t cursor = 0;
-    do {
-        gb_index_scan_bucket(replay->store->index, &cursor, clear_item, &clear);
-    } while (cursor != 0);
+    gb_catalog_walk(replay->store, clear_item, &clear);
 }
 
 /* Replays one record, after correcting its expiry for steps of the clock. Returns 0 or an error. */
@@ -627,7 +629,7 @@ static uint32_t count_free_segments(const struct gb_segments *segments)
 
 int gb_recover(struct goblin *store, struct goblin_error *error)
 {
-    GB_DEV_ASSERT(gb_index_count(store->index) == 0 && !store->cleaner.running);
+    GB_DEV_ASSERT(gb_catalog_count(store) == 0 && !store->cleaner.running);
     bool *covered = calloc(store->segments.count, sizeof(*covered));
     gb_explain_set(error, "%s", "");
     int rc = covered != NULL ? recover_all(store, covered, error) : -ENOMEM;
@@ -635,12 +637,13 @@ int gb_recover(struct goblin *store, struct goblin_error *error)
         rc = -ENOMEM;
         gb_explain_set(error,
                        "memory of %llu bytes is too small for the %llu keys found so far: increase "
-                       "the memory limit%s",
+                       "the memory limit%s%s",
                        (unsigned long long)store->budget.total,
-                       (unsigned long long)gb_index_count(store->index),
+                       (unsigned long long)gb_catalog_count(store),
                        store->state.memory_bytes > store->budget.total
                            ? ", or omit it to use what the store last had"
-                           : "");
+                           : "",
+                       gb_catalog_memory_advice(store));
     } else if (rc < 0 && error != NULL && error->text[0] == '\0') {
         gb_explain_set(error, "%s", goblin_strerror(rc));
     }

@@ -1,5 +1,5 @@
 /*
- * Maintains the run state: the store's usual memory limit, the mark that it is open, the steps of
+ * Maintains the run state: the store's usual memory limit and index, the mark that it is open, the steps of
  * the clock, and the time at which it last ran. See run_state.h.
  *
  * A run's *skew* is how far the store's own time is ahead of the clock (core/steady.h). The state
@@ -108,10 +108,13 @@ int gb_run_state_load(struct goblin *store, struct goblin_options *options,
         bool use_last = options->maintenance && last != 0;
         options->memory_bytes = use_last ? last : gb_max(last, GB_MEMORY_DEFAULT);
     }
+    enum goblin_index last_index = store->state.packed ? GOBLIN_INDEX_PACKED : GOBLIN_INDEX_HASHED;
+    options->index = options->index != GOBLIN_INDEX_DEFAULT ? options->index : last_index;
     bool fresh = gb_drives_epoch(store->drives, store->drive_count) == 0;
-    /* A maintenance tool that may have less memory than the usual program must not evict keys for
-     * lack of RAM (docs/adr/0030). */
-    store->keeps_keys = options->maintenance && (last == 0 ? !fresh : options->memory_bytes < last);
+    /* A maintenance tool that may have less memory than the usual program, or has another index,
+     * must not evict keys for lack of RAM (docs/adr/0030). */
+    bool may_hold_less = options->memory_bytes < last || options->index != last_index;
+    store->keeps_keys = options->maintenance && (last == 0 ? !fresh : may_hold_less);
     return 0;
 }
 
@@ -121,7 +124,8 @@ int gb_run_state_load(struct goblin *store, struct goblin_options *options,
 static uint64_t memory_to_record(struct goblin *store)
 {
     uint64_t last = store->state.memory_bytes;
-    bool keep_last = store->keeps_keys && (last != 0 || gb_residency_is_crowded(store));
+    bool keep_last = store->keeps_keys && (last != 0 ? store->options.memory_bytes < last
+                                                     : gb_residency_is_crowded(store));
     return keep_last ? last : store->options.memory_bytes;
 }
 
@@ -147,11 +151,14 @@ void gb_run_state_begin(struct goblin *store)
     }
     gb_file_list_begin(&store->segments);
     uint64_t memory_bytes = memory_to_record(store);
-    bool must_sync = memory_bytes != store->state.memory_bytes || store->state.copied;
+    bool packed = store->options.index == GOBLIN_INDEX_PACKED;
+    bool must_sync = memory_bytes != store->state.memory_bytes || packed != store->state.packed ||
+                     store->state.copied;
     must_sync |= end_last_run(store);
     must_sync |= update_clock_at_open(store);
     store->state.memory_bytes = memory_bytes;
-    if (gb_index_count(store->index) == 0) {
+    store->state.packed = packed;
+    if (gb_catalog_count(store) == 0) {
         store->state.running_ms =
             /* An empty store has no object that could be stale, so its downtime restarts. */
             gb_store_clock_ms(store);
@@ -170,6 +177,7 @@ void gb_run_state_inherit(struct goblin *store, const struct goblin *old)
     GB_DEV_ASSERT(!store->sealer.running);
     store->state = old->state;
     store->state.skews.count = 0; /* the copied objects already have their expiries by the clock */
+    store->state.packed = store->options.index == GOBLIN_INDEX_PACKED;
     store->keeps_keys = old->keeps_keys;
     (void)gb_state_write(store->drives, store->drive_count, &store->state, true, true);
 }

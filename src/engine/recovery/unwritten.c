@@ -306,11 +306,8 @@ int gb_unwritten_drop(struct goblin *store)
     }
     bool overdue = store->options.mode == GOBLIN_MODE_CACHE && gb_run_state_check_downtime(store);
     list->all |= overdue;
-    uint64_t cursor = 0;
     if (list->all || (list->found && !store->closed_cleanly)) {
-        do {
-            gb_index_scan_bucket(store->index, &cursor, drop_if_outdated, store);
-        } while (cursor != 0);
+        gb_catalog_walk(store, drop_if_outdated, store);
     }
     gb_tally_add_shared(&store->tally, overdue ? GB_COUNT_downtime_dropped : GB_COUNT_crash_dropped,
                         list->dropped);

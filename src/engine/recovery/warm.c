@@ -230,10 +230,10 @@ static bool hold_segment(struct warming *warming, const struct candidate *candid
         release_segment(warming);
         /* A segment may be held only while the index still points into it. */
         struct gb_glimpse lookup;
+        struct gb_unpacked unpacked;
+        uint64_t hash = gb_index_hash(store->index, key.data, key.len);
         gb_rcu_read_lock();
-        const struct gb_item *item =
-            gb_index_find(store->index, gb_index_hash(store->index, key.data, key.len), key.data,
-                          key.len, &lookup);
+        const struct gb_item *item = gb_catalog_find(store, hash, key, &lookup, &unpacked);
         bool unmoved =
             item != NULL &&
             atomic_load_explicit(&item->place, memory_order_relaxed) == candidate->place &&
@@ -358,18 +358,20 @@ static int wait_for_all_gets(struct warming *warming)
 /* Scans the whole index once, and warms the objects in the pass's range one batch at a time. */
 static int run_pass(struct warming *warming)
 {
-    uint64_t cursor = 0;
+    struct gb_catalog_cursor cursor = {0};
+    bool more = true;
     int rc = 0;
     do {
         warming->count = 0;
         warming->keys_at = warming->capacity;
         do {
-            gb_index_scan_bucket(warming->store->index, &cursor, collect_item, warming);
-        } while (cursor != 0 && batch_space_left(warming) > BATCH_BYTES_MIN / 2);
+            more = gb_catalog_step(warming->store, &cursor, collect_item, warming) &&
+                   !atomic_load(&warming->store->stopping);
+        } while (more && batch_space_left(warming) > BATCH_BYTES_MIN / 2);
         rc = warm_batch(warming);
         int waited = wait_for_all_gets(warming); /* the gets point to keys in the batch */
         rc = rc < 0 ? rc : waited;
-    } while (rc == 0 && cursor != 0);
+    } while (rc == 0 && more);
     return rc;
 }
 

@@ -52,6 +52,7 @@ struct goblin_options gb_resize_base_options(const struct goblin_options *option
     return (struct goblin_options){
         .memory_bytes = options->memory_bytes,
         .ordered = GOBLIN_ORDERED_OFF,
+        .index = options->index,
         .checkpoint_s = UINT32_MAX,
         .caching = options->caching,
         .log = options->log,
@@ -100,10 +101,11 @@ static int open_new(struct job *job)
     /* Both stores are open at once. The new one gets the memory that the old one leaves, but at
      * least 1.5 times as much as the old one uses, up to the limit. */
     uint64_t used = ((uint64_t)atomic_load(&old->arena.used) << old->arena.block_shift) +
-                    gb_index_bytes(old->index);
+                    gb_index_bytes(old->index) + gb_catalog_ordered_bytes(old);
     uint64_t total = old->options.memory_bytes;
     options.memory_bytes =
         gb_min(total, gb_max(used / 2 * 3 + WORKING_MEMORY, total - gb_min(total, used)));
+    options.index = old->options.index;
     if (!resumes) {
         options.create = true;
         options.size_bytes = job->target.size_bytes;

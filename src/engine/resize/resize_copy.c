@@ -171,15 +171,14 @@ static int handle_copy_result(struct copying *copying, const struct goblin_info 
 
 /* Returns the key's item or NULL, and with `remove` takes it out of the index. Only this thread
  * uses the old store, so the item stays valid after its bucket is unlocked. */
-static struct gb_item *find_item(struct goblin *store, struct goblin_slice key, bool remove)
+static struct gb_item *find_item(struct goblin *store, struct goblin_slice key, bool remove,
+                                 struct gb_lookup *lookup)
 {
-    struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(store->index, key.data, key.len), &locked);
-    struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
+    struct gb_item *item = gb_catalog_lock(store, key.data, key.len, lookup);
     if (item != NULL && remove) {
-        gb_store_forget_locked(store, &locked, item);
+        gb_store_forget_locked(store, &lookup->locked, item);
     }
-    gb_index_unlock(&locked);
+    gb_catalog_unlock(lookup);
     return item;
 }
 
@@ -197,7 +196,8 @@ static int copy_value(struct copying *copying, const struct gb_item *item,
 static int copy_object(struct copying *copying, struct goblin_slice key)
 {
     struct goblin *from = copying->copy->from;
-    const struct gb_item *item = find_item(from, key, false);
+    struct gb_lookup lookup;
+    const struct gb_item *item = find_item(from, key, false, &lookup);
     if (item == NULL || !gb_relocate_is_in(item, copying->segment->slot)) {
         return 0;
     }
@@ -215,7 +215,7 @@ static int copy_object(struct copying *copying, struct goblin_slice key)
         rc = handle_copy_result(copying, &info, rc, drive_works && rc == -EIO);
     }
     if (rc == 0) {
-        (void)find_item(from, key, true);
+        (void)find_item(from, key, true, &lookup);
     }
     return rc;
 }
@@ -251,21 +251,25 @@ static void find_unlisted(void *arg, struct gb_locked *locked, struct gb_item *i
 
 /* Copies the objects that the segment's own list of records missed because it is damaged. Finds
  * them by scanning the index. The scan holds a bucket's lock, so it only notes one key; that object
- * is copied afterwards, and the same bucket is scanned again. */
+ * is copied afterwards, and the same step is taken again. */
 static int copy_unlisted(struct copying *copying)
 {
     struct unlisted unlisted = {.slot = copying->segment->slot};
-    uint64_t cursor = 0;
+    struct gb_catalog_cursor cursor = {0};
+    bool more = true;
     int rc = 0;
-    do {
-        uint64_t next = cursor;
+    while (rc == 0 && more) {
+        struct gb_catalog_cursor next;
+        gb_catalog_cursor_copy(&next, &cursor);
         unlisted.len = 0;
-        gb_index_scan_bucket(copying->copy->from->index, &next, find_unlisted, &unlisted);
-        rc = unlisted.len > 0
-                 ? copy_object(copying, (struct goblin_slice){unlisted.key, unlisted.len})
-                 : 0;
-        cursor = unlisted.len > 0 ? cursor : next;
-    } while (rc == 0 && (cursor != 0 || unlisted.len > 0));
+        more = gb_catalog_step(copying->copy->from, &next, find_unlisted, &unlisted);
+        if (unlisted.len > 0) {
+            rc = copy_object(copying, (struct goblin_slice){unlisted.key, unlisted.len});
+            more = true;
+        } else {
+            gb_catalog_cursor_copy(&cursor, &next);
+        }
+    }
     return rc;
 }
 
@@ -353,7 +357,7 @@ static int copy_in_order(struct copying *copying, struct gb_segment **order)
         }
         rc = copy_segment(copying, order[i]);
     }
-    GB_DEV_ASSERT(rc != 0 || gb_index_count(copy->from->index) == 0);
+    GB_DEV_ASSERT(rc != 0 || gb_catalog_count(copy->from) == 0);
     return rc;
 }
 

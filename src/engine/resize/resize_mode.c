@@ -33,11 +33,10 @@ static int stop_at_absent_key(void *arg, const struct gb_entry *entry)
     if (record->type != GB_RECORD_PUT && record->type != GB_RECORD_EXTENT) {
         return 0;
     }
-    struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(store->index, entry->key, record->key_len), &locked);
-    bool absent = gb_index_find_locked(&locked, entry->key, record->key_len) == NULL;
-    gb_index_unlock(&locked);
-    return absent ? -ECANCELED : 0;
+    struct gb_lookup lookup;
+    const struct gb_item *item = gb_catalog_lock(store, entry->key, record->key_len, &lookup);
+    gb_catalog_unlock(&lookup);
+    return item == NULL ? -ECANCELED : 0;
 }
 
 /* Returns whether the segment must be collected because it may hold a dropped key. That includes a

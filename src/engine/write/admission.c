@@ -111,7 +111,9 @@ static bool is_known(struct goblin *store, uint64_t hash, const void *key, size_
 {
     gb_rcu_read_lock();
     struct gb_glimpse lookup;
-    const struct gb_item *item = gb_index_find(store->index, hash, key, len, &lookup);
+    struct gb_unpacked unpacked;
+    const struct gb_item *item =
+        gb_catalog_find(store, hash, (struct goblin_slice){key, len}, &lookup, &unpacked);
     bool known =
         item != NULL && atomic_load_explicit(&item->place, memory_order_relaxed) != GB_PLACE_RAM;
     gb_rcu_read_unlock();
@@ -189,7 +191,8 @@ static int copy_out(struct goblin *store, uint64_t hash, struct goblin_slice key
     int rc = 0;
     gb_rcu_read_lock();
     struct gb_glimpse lookup;
-    const struct gb_item *item = gb_index_find(store->index, hash, key.data, key.len, &lookup);
+    struct gb_unpacked unpacked;
+    const struct gb_item *item = gb_catalog_find(store, hash, key, &lookup, &unpacked);
     if (item != NULL && gb_item_ram_only(item)) {
         uint64_t packed = gb_item_expiry_meta(item);
         uint64_t size = gb_item_size(item);
@@ -260,13 +263,12 @@ int gb_admission_write(struct goblin *store, struct goblin_slice key)
 /* Marks an object that could not be written as not queued, so that the next get queues it again. */
 static void mark_unqueued(struct goblin *store, struct goblin_slice key)
 {
-    struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(store->index, key.data, key.len), &locked);
-    struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
+    struct gb_lookup lookup;
+    struct gb_item *item = gb_catalog_lock(store, key.data, key.len, &lookup);
     if (item != NULL && gb_item_ram_only(item)) {
         atomic_store_explicit(&item->place, GB_PLACE_RAM, memory_order_relaxed);
     }
-    gb_index_unlock(&locked);
+    gb_catalog_unlock(&lookup);
 }
 
 /* Swaps the queue that gets have filled with the cleaner's finished one. */

@@ -4,6 +4,7 @@
  * the bucket's lock the item then decides whether it is committed or cancelled.
  */
 #include <errno.h>
+#include <limits.h>
 
 #include "base/assert.h"
 #include "engine/log/batches.h"
@@ -14,6 +15,9 @@
 
 static const struct goblin_put_options no_options;
 
+/* An internal result: the lane's cursor needs a new arena block for an item with a wider header. */
+#define NEEDS_BLOCK INT_MIN
+
 /* One delete or metadata update. */
 struct change {
     const struct goblin_put_options *options; /* condition, if_version, durability, nowait */
@@ -21,6 +25,7 @@ struct change {
     int64_t shorten_ms;                       /* see gb_amend_shorten; 0: none */
     struct goblin_info *before;               /* out, if not NULL: the object before the change */
     struct gb_cursor *cursor; /* the lane's arena cursor, for an item that needs a wider header */
+    int room;                 /* the result of gb_catalog_make_room */
     struct gb_append append;
     uint64_t sequence; /* out: of the record; 0: cancel the record */
 };
@@ -48,8 +53,7 @@ static bool differs(const struct gb_record *a, const struct gb_record *b)
 }
 
 /* Applies the metadata update to the item, and stores the new metadata in the record that is being
- * appended. Returns GOBLIN_OK, or -ENOMEM if the item needs a wider header and the lane's arena
- * block has no space for it. */
+ * appended. Returns GOBLIN_OK, NEEDS_BLOCK, or an error if the index has no room. */
 static int apply_update(struct goblin *store, struct gb_locked *locked, struct gb_item *item,
                         struct change *change)
 {
@@ -74,6 +78,9 @@ static int apply_update(struct goblin *store, struct gb_locked *locked, struct g
     if (!differs(record, &was)) {
         return GOBLIN_OK;
     }
+    if (change->room < 0 && gb_catalog_would_grow(store, item, record)) {
+        return change->room;
+    }
     uint64_t sequence = gb_store_next_sequence(store);
     /* A requested version of 0 lets the store choose: it uses the sequence number. */
     bool numbered = (amendment->what & GOBLIN_AMEND_VERSION) != 0 && amendment->version == 0;
@@ -81,18 +88,20 @@ static int apply_update(struct goblin *store, struct gb_locked *locked, struct g
     record->link = atomic_load_explicit(&item->sequence, memory_order_relaxed);
     bool ram_only = gb_item_ram_only(item);
     if (!gb_store_amend_locked(store, locked, item, record, change->cursor)) {
-        return -ENOMEM;
+        return NEEDS_BLOCK;
     }
     change->sequence = ram_only ? 0 : sequence;
     return GOBLIN_OK;
 }
 
 /* Checks the condition and performs the change; the key's bucket is locked. An expired object is
- * removed and counts as a miss. Returns an enum goblin_answer, or -ENOMEM as apply_update does. */
+ * removed and counts as a miss. Returns an enum goblin_answer, or another result of apply_update. */
 static int change_locked(struct goblin *store, struct gb_locked *locked, struct change *change)
 {
     const struct gb_append *append = &change->append;
-    struct gb_item *item = gb_index_find_locked(locked, append->key, append->record.key_len);
+    const struct goblin_slice key = {append->key, append->record.key_len};
+    struct gb_unpacked unpacked;
+    struct gb_item *item = gb_catalog_find_locked(store, locked, key, &unpacked);
     bool erase = change->amendment == NULL;
     if (item == NULL) {
         /* The log may hold an object that the index has dropped; a delete must cover that too. */
@@ -156,18 +165,17 @@ static bool renew_cursor(struct goblin *store, struct gb_lane *lane, const struc
 
 /* Removes the object from the index although an error has kept its tombstone from being written. A
  * miss is better than the value that the caller wants deleted. */
-static void forget_unrecorded(struct goblin *store, uint64_t hash, const struct change *change)
+static void forget_unrecorded(struct goblin *store, const struct change *change)
 {
-    struct gb_locked locked;
-    gb_index_lock(store->index, hash, &locked);
+    struct gb_lookup lookup;
     const struct gb_item *item =
-        gb_index_find_locked(&locked, change->append.key, change->append.record.key_len);
+        gb_catalog_lock(store, change->append.key, change->append.record.key_len, &lookup);
     if (item != NULL && gb_check_condition(change->options, item) == GOBLIN_OK) {
         gb_store_note_unindexed(store, item);
-        gb_store_forget_locked(store, &locked, item);
+        gb_store_forget_locked(store, &lookup.locked, item);
         gb_tally_add_shared(&store->tally, GB_COUNT_left_deleted, 1);
     }
-    gb_index_unlock(&locked);
+    gb_catalog_unlock(&lookup);
 }
 
 /* Begins the record, performs the change, and commits or cancels the record; the lane is locked.
@@ -181,7 +189,7 @@ static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t ha
     int rc = begin_append(lane, append);
     if (rc < 0 && rc != -EAGAIN && erase && gb_pending_is_enabled(store) &&
         (rc != -ENOSPC || !gb_device_can_write(store))) {
-        forget_unrecorded(store, hash, change);
+        forget_unrecorded(store, change);
     }
     if (rc < 0) {
         return rc;
@@ -193,8 +201,10 @@ static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t ha
         gb_index_lock(store->index, hash, &locked);
         result = change_locked(store, &locked, change);
         gb_index_unlock(&locked);
-    } while (result == -ENOMEM && renew_cursor(store, lane, change));
-    result = result == -ENOMEM && append->nowait ? -EAGAIN : result;
+    } while (result == NEEDS_BLOCK && renew_cursor(store, lane, change));
+    if (result == NEEDS_BLOCK) {
+        result = append->nowait ? -EAGAIN : -ENOMEM;
+    }
     GB_DEV_ASSERT(result >= 0 || change->sequence == 0);
     if (change->sequence != 0) {
         *serial = gb_lane_commit(lane, append, change->sequence);
@@ -225,6 +235,7 @@ static int execute_change(struct goblin *store, struct goblin_slice key, struct 
     change->append.key = key.data;
     change->append.record.key_len = (uint16_t)key.len;
     change->append.nowait = change->options->nowait;
+    change->room = erase ? 0 : gb_catalog_make_room(store, 1, 0, change->append.nowait);
     uint64_t serial = 0;
     if (!change->append.nowait) {
         gb_lane_lock(lane);

@@ -46,7 +46,7 @@ struct member {
     struct gb_record record;
     /* Location of the payload on disk. */
     uint64_t place;
-    /* The key was absent, and insert_new_keys has added it to the index. */
+    /* The key had no item, and insert_new_keys has added it to the hash table. */
     bool inserted;
 };
 
@@ -67,6 +67,9 @@ struct batch {
     /* RAM that the new items need: for their resident bytes, and for headers and keys. */
     uint64_t resident_bytes;
     uint64_t bare_bytes;
+    uint32_t puts;
+    uint64_t put_key_bytes;
+    int room; /* the result of gb_catalog_make_room for the puts */
     /* For each lane: the space that its records need, and the write block to wait for. */
     struct gb_load loads[GB_LANES_MAX];
     uint64_t serials[GB_LANES_MAX];
@@ -204,6 +207,8 @@ static int measure_batch(struct batch *batch)
             batch->claim = GB_CLAIM_PLAIN;
             batch->bare_bytes += gb_align_up(GB_HEADER_WIDE_BYTES + key_len(member), 8);
             batch->resident_bytes += resident;
+            batch->puts++;
+            batch->put_key_bytes += key_len(member);
         }
     }
     return space > goblin_batch_room(store) ? GOBLIN_ETOOBIG : 0;
@@ -286,6 +291,10 @@ static struct gb_lane *lock_lanes(struct batch *batch)
     struct goblin *store = batch->store;
     struct gb_lane *full_lane = NULL;
     (void)pthread_mutex_lock(&store->batches.lock);
+    /* Under that lock, so that two batches cannot count on the same room. */
+    if (batch->puts > 0) {
+        batch->room = gb_catalog_make_room(store, batch->puts, batch->put_key_bytes, false);
+    }
     for (unsigned i = 0; i < store->lane_count; i++) {
         if (has_lane(batch, i)) {
             struct gb_lane *lane = &store->lanes[i];
@@ -318,15 +327,14 @@ static int wait_for_space(struct batch *batch, struct gb_lane *lane)
 static int evaluate(struct goblin *store, const struct goblin_change *change, uint64_t *version)
 {
     const struct goblin_slice key = change->key;
-    struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(store->index, key.data, key.len), &locked);
-    const struct gb_item *old = gb_index_find_locked(&locked, key.data, key.len);
+    struct gb_lookup lookup;
+    const struct gb_item *old = gb_catalog_lock(store, key.data, key.len, &lookup);
     *version = old != NULL ? atomic_load_explicit(&old->version, memory_order_relaxed) : 0;
     if (old != NULL && gb_store_expired(store, gb_item_expiry(old))) {
         old = NULL;
     }
     int result = gb_check_condition(options_of(change), old);
-    gb_index_unlock(&locked);
+    gb_catalog_unlock(&lookup);
     return result;
 }
 
@@ -347,6 +355,22 @@ static int check_conditions(struct batch *batch)
         }
     }
     return GOBLIN_OK;
+}
+
+/* Returns 0 if the index has room for the batch or needs no more, and otherwise the error. */
+static int check_room(const struct batch *batch)
+{
+    bool grows = false;
+    for (uint32_t i = 0; batch->room < 0 && !grows && i < batch->count; i++) {
+        const struct member *member = &batch->members[i];
+        struct gb_lookup lookup;
+        const struct gb_item *old =
+            gb_catalog_lock(batch->store, member->change->key.data, key_len(member), &lookup);
+        grows =
+            !member->change->remove && gb_catalog_would_grow(batch->store, old, &member->record);
+        gb_catalog_unlock(&lookup);
+    }
+    return grows ? batch->room : 0;
 }
 
 /* Resets the records for a new attempt. A tombstone gets the version of the object that it
@@ -499,6 +523,7 @@ static int append_records(struct batch *batch, uint64_t *first)
 
 /* ---- publishing ------------------------------------------------------------------------------ */
 
+/* Returns the item that the member's key has in the hash table, or NULL. */
 static struct gb_item *find_item(struct member *member)
 {
     const struct goblin_slice key = member->change->key;
@@ -510,7 +535,7 @@ static uint64_t place_in_ram(const struct batch *batch, const struct member *mem
     return gb_arena_place(&batch->store->arena, member->item);
 }
 
-/* Inserts the keys that are not in the index yet, and removes them again on an error. This comes
+/* Inserts the keys that are not in the hash table yet, and removes them again on an error. This comes
  * first because it is the only step of publishing that can fail. No reader sees the keys before the
  * buckets are unlocked. */
 static int insert_new_keys(struct batch *batch)
@@ -550,21 +575,16 @@ static void publish_put(struct batch *batch, struct member *member)
     struct goblin *store = batch->store;
     struct gb_item *item = member->item;
     struct gb_tally *tally = &member->lane->tally;
-    gb_arena_add_live(&store->arena, item);
     gb_miss_causes_forget(&store->evictions.miss_causes, member->locked.hash);
+    int replaced = 0;
     if (member->inserted) {
-        gb_store_disk_add_live(store, item);
-        if (gb_ordered_is_active(&store->ordered)) {
-            gb_ordered_add(&store->ordered, member->change->key);
-        }
+        replaced = gb_catalog_adopt_locked(store, item);
     } else {
-        const struct gb_item *old = find_item(member);
-        GB_ASSERT(old != NULL);
-        gb_index_replace_locked(&member->locked, place_in_ram(batch, member));
-        gb_store_disk_replace_live(store, old, item);
-        gb_arena_remove_live(&store->arena, old);
-        gb_tally_add(tally, GB_COUNT_left_overwritten, 1);
+        (void)find_item(member); /* other members may have moved its slot */
+        replaced = gb_catalog_set_locked(store, &member->locked, item);
+        GB_ASSERT(replaced == 1);
     }
+    gb_tally_add(tally, GB_COUNT_left_overwritten, replaced > 0);
     member->change->version = member->record.version;
     gb_tally_add(tally, GB_COUNT_puts, 1);
     gb_tally_add(tally, GB_COUNT_put_bytes, payload_len(member));
@@ -573,7 +593,9 @@ static void publish_put(struct batch *batch, struct member *member)
 
 static void publish_delete(struct batch *batch, struct member *member)
 {
-    const struct gb_item *old = find_item(member);
+    struct gb_unpacked unpacked;
+    const struct gb_item *old =
+        gb_catalog_find_locked(batch->store, &member->locked, member->change->key, &unpacked);
     if (old != NULL) {
         gb_store_forget_locked(batch->store, &member->locked, old);
         gb_tally_add(&member->lane->tally, GB_COUNT_deletes, 1);
@@ -621,7 +643,8 @@ static int commit_locked(struct batch *batch)
         return result;
     }
     prepare_records(batch);
-    int rc = alloc_items(batch);
+    int rc = check_room(batch);
+    rc = rc < 0 ? rc : alloc_items(batch);
     if (rc < 0) {
         return rc;
     }

@@ -126,7 +126,7 @@ struct gb_item *gb_publish_alloc_item(struct goblin *store, struct gb_publicatio
 
 /* Returns GOBLIN_OK if the publication may replace `old`, the key's current item or NULL. A
  * relocation requires the object that it copied. For a put's condition, an expired object counts as
- * absent. */
+ * absent. Returns an error if the index has no room for the object. */
 static int check_publication(struct goblin *store, const struct gb_publication *publication,
                              const struct gb_item *old)
 {
@@ -135,42 +135,27 @@ static int check_publication(struct goblin *store, const struct gb_publication *
                                        publication->source_sequence;
         return same ? GOBLIN_OK : GOBLIN_CHANGED;
     }
-    if (old != NULL && gb_store_expired(store, gb_item_expiry(old))) {
-        old = NULL;
+    bool expired = old != NULL && gb_store_expired(store, gb_item_expiry(old));
+    int result = gb_check_condition(publication->options, expired ? NULL : old);
+    if (result == GOBLIN_OK && publication->room < 0 &&
+        gb_catalog_would_grow(store, old, &publication->append.record)) {
+        return publication->room;
     }
-    return gb_check_condition(publication->options, old);
-}
-
-/* Puts `item` in the place of `old` in the index, and updates the live bytes of the arena and the
- * segments. The bucket is locked. */
-static void replace_old(struct goblin *store, const struct gb_publication *publication,
-                        struct gb_locked *locked, const struct gb_item *old, struct gb_item *item)
-{
-    struct gb_tally *tally = &publication->lane->tally;
-    gb_arena_add_live(&store->arena, item);
-    gb_miss_causes_forget(&store->evictions.miss_causes, publication->hash);
-    if (old == NULL) {
-        gb_store_disk_add_live(store, item); /* the caller has inserted it into the index */
-        return;
-    }
-    gb_index_replace_locked(locked, gb_arena_place(&store->arena, item));
-    gb_store_disk_replace_live(store, old, item);
-    gb_arena_remove_live(&store->arena, old);
-    if (publication->source_sequence == 0) {
-        gb_tally_add(tally, GB_COUNT_left_overwritten, 1);
-    }
+    return result;
 }
 
 /* Locks the key's bucket and checks the condition. If it holds, draws *sequence, completes the item
- * and points the index at it, which makes the value visible. Returns an enum goblin_answer, or the
- * error of inserting a new key. */
+ * and points the index at it, which makes the value visible. Returns an enum goblin_answer, or an
+ * error if the index has no room. */
 static int update_index(struct goblin *store, struct gb_publication *publication,
                         struct gb_item *item, uint64_t *sequence)
 {
     struct gb_append *append = &publication->append;
+    const struct goblin_slice key = {append->key, append->record.key_len};
     struct gb_locked locked;
+    struct gb_unpacked unpacked;
     gb_index_lock(store->index, publication->hash, &locked);
-    struct gb_item *old = gb_index_find_locked(&locked, append->key, append->record.key_len);
+    const struct gb_item *old = gb_catalog_find_locked(store, &locked, key, &unpacked);
     int result = check_publication(store, publication, old);
     publication->version =
         old != NULL ? atomic_load_explicit(&old->version, memory_order_relaxed) : 0;
@@ -197,17 +182,13 @@ static int update_index(struct goblin *store, struct gb_publication *publication
         gb_store_note_expiry(store, append->record.expires_ms);
         atomic_init(&item->accesses, access_count);
         publication->version = append->record.version;
-        if (old == NULL) {
-            result = gb_index_insert_locked(&locked, gb_arena_place(&store->arena, item));
-            result = result == 0 ? GOBLIN_OK : result;
-            if (result == GOBLIN_OK && gb_ordered_is_active(&store->ordered)) {
-                gb_ordered_add(&store->ordered,
-                               (struct goblin_slice){append->key, append->record.key_len});
-            }
-        }
-        if (result == GOBLIN_OK) {
-            replace_old(store, publication, &locked, old, item);
-        }
+        int replaced = gb_catalog_set_locked(store, &locked, item);
+        result = replaced < 0 ? replaced : GOBLIN_OK;
+    }
+    if (result == GOBLIN_OK) {
+        gb_miss_causes_forget(&store->evictions.miss_causes, publication->hash);
+        gb_tally_add(&publication->lane->tally, GB_COUNT_left_overwritten,
+                     old != NULL && publication->source_sequence == 0);
     }
     gb_index_unlock(&locked);
     return result;
@@ -300,6 +281,7 @@ static int put_inline(struct goblin *store, struct gb_publication *publication, 
     bool nowait = publication->options->nowait;
     uint64_t size = publication->object_size;
     uint64_t cost = gb_throttle_cost(record->key_len, size);
+    publication->room = gb_catalog_make_room(store, 1, record->key_len, nowait);
     if (!enter_lane(store, lane, cost, nowait)) {
         return gb_would_wait(store);
     }
@@ -384,7 +366,8 @@ int gb_native_stat(struct goblin *store, struct goblin_slice key, struct goblin_
     int result = GOBLIN_MISS;
     gb_rcu_read_lock();
     struct gb_glimpse lookup;
-    const struct gb_item *item = gb_index_find(store->index, hash, key.data, key.len, &lookup);
+    struct gb_unpacked unpacked;
+    const struct gb_item *item = gb_catalog_find(store, hash, key, &lookup, &unpacked);
     if (item != NULL) {
         gb_item_describe(item, info);
         result = gb_expired(info->expires_ms, now) ? GOBLIN_MISS : GOBLIN_OK;

@@ -58,10 +58,9 @@ static void damage_key(struct simrun *run, unsigned key)
     struct simdamage *damage = &run->damage;
     struct goblin *store = run->store;
     const struct goblin_slice name = simrun_name(run, key);
-    struct gb_locked locked;
-    gb_index_lock(store->index, gb_index_hash(store->index, name.data, name.len), &locked);
-    const struct gb_item *item = gb_index_find_locked(&locked, name.data, name.len);
-    gb_index_unlock(&locked); /* the store has no other thread */
+    struct gb_lookup lookup;
+    const struct gb_item *item = gb_catalog_lock(store, name.data, name.len, &lookup);
+    gb_catalog_unlock(&lookup); /* the store has no other thread */
     if (item == NULL || gb_item_size(item) == 0) {
         return;
     }

@@ -1,0 +1,264 @@
+/* The catalog's calls for the whole store and for one object. catalog_walk.c has the walks. */
+#include "engine/core/catalog.h"
+
+#include "base/assert.h"
+#include "engine/core/packed.h"
+#include "engine/core/store.h"
+
+static struct goblin_slice key_of(const struct gb_item *item)
+{
+    return (struct goblin_slice){gb_item_key(item), gb_item_key_len(item)};
+}
+
+int gb_catalog_open(struct goblin *store)
+{
+    return store->options.index == GOBLIN_INDEX_PACKED ? gb_packed_create(store) : 0;
+}
+
+void gb_catalog_end_recovery(struct goblin *store)
+{
+    if (store->packed != NULL) {
+        gb_packed_end_recovery(store);
+    } else if (store->options.ordered == GOBLIN_ORDERED_ALWAYS) {
+        /* Only start the build; the maintenance thread and scans continue it. */
+        (void)gb_ordered_build(store);
+    }
+}
+
+void gb_catalog_close(struct goblin *store)
+{
+    gb_packed_destroy(store->packed);
+    store->packed = NULL;
+}
+
+void gb_catalog_maintain(struct goblin *store)
+{
+    if (store->packed != NULL) {
+        gb_packed_maintain(store);
+    } else {
+        gb_ordered_maintain(store);
+    }
+}
+
+uint64_t gb_catalog_count(const struct goblin *store)
+{
+    return store->packed != NULL ? gb_keymap_count(store->packed->tree)
+                                 : gb_index_count(store->index);
+}
+
+uint64_t gb_catalog_ordered_count(const struct goblin *store)
+{
+    return store->packed != NULL ? gb_keymap_count(store->packed->tree)
+                                 : gb_ordered_count(&store->ordered);
+}
+
+uint64_t gb_catalog_ordered_bytes(const struct goblin *store)
+{
+    return store->packed != NULL ? gb_keymap_bytes(store->packed->tree)
+                                 : gb_ordered_bytes(&store->ordered);
+}
+
+/* ---- finding an object ----------------------------------------------------------------------- */
+
+const struct gb_item *gb_catalog_find(const struct goblin *store, uint64_t hash,
+                                      struct goblin_slice key, struct gb_glimpse *lookup,
+                                      struct gb_unpacked *unpacked)
+{
+    for (;;) {
+        const struct gb_item *item = gb_index_find(store->index, hash, key.data, key.len, lookup);
+        if (item != NULL || store->packed == NULL) {
+            return item;
+        }
+        /* A writer that has locked the bucket meanwhile may have given the object an item, or may
+         * be halfway through a batch. */
+        item = gb_packed_find(store->packed, key, unpacked);
+        if (gb_index_unchanged(lookup)) {
+            return item;
+        }
+    }
+}
+
+struct gb_item *gb_catalog_find_locked(const struct goblin *store, struct gb_locked *locked,
+                                       struct goblin_slice key, struct gb_unpacked *unpacked)
+{
+    struct gb_item *item = gb_index_find_locked(locked, key.data, key.len);
+    return item != NULL || store->packed == NULL ? item
+                                                 : gb_packed_find(store->packed, key, unpacked);
+}
+
+struct gb_item *gb_catalog_lock(const struct goblin *store, const void *key, size_t key_len,
+                                struct gb_lookup *lookup)
+{
+    gb_index_lock(store->index, gb_index_hash(store->index, key, key_len), &lookup->locked);
+    return gb_catalog_find_locked(store, &lookup->locked, (struct goblin_slice){key, key_len},
+                                  &lookup->unpacked);
+}
+
+unsigned gb_catalog_touch(struct goblin *store, const struct gb_item *item)
+{
+    uint32_t epoch = atomic_load_explicit(&store->residency.epoch, memory_order_relaxed);
+    unsigned count = gb_heat_touch((struct gb_item *)(uintptr_t)item, epoch);
+    if (!gb_arena_contains(&store->arena, item)) {
+        gb_packed_save_heat(store->packed, item);
+    }
+    return count;
+}
+
+/* ---- memory for keys ------------------------------------------------------------------------- */
+
+int gb_catalog_make_room(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait)
+{
+    /* The hashed index keeps its keys in the arena, where allocating the item makes room. */
+    return store->packed != NULL ? gb_packed_make_room(store, keys, key_bytes, nowait) : 0;
+}
+
+bool gb_catalog_would_grow(const struct goblin *store, const struct gb_item *old,
+                           const struct gb_record *record)
+{
+    return old == NULL || (store->packed != NULL && gb_packed_would_grow(store, old, record));
+}
+
+uint64_t gb_catalog_reserved_bytes(const struct goblin *store)
+{
+    /* No thread may check the budget until each lane has filled its current arena block. The hash
+     * table and the ordered set grow in proportion to the arena. */
+    uint64_t bytes = gb_index_bytes(store->index) + gb_ordered_bytes(&store->ordered);
+    uint64_t used = gb_max(1, atomic_load(&store->arena.used));
+    bytes += bytes * gb_min(store->lane_count, used) / used;
+    return store->packed != NULL ? bytes + gb_packed_reserved_bytes(store->packed) : bytes;
+}
+
+uint64_t gb_catalog_fixed_arena_bytes(const struct goblin *store)
+{
+    if (store->packed != NULL) {
+        return atomic_load_explicit(&store->packed->extent_item_bytes, memory_order_relaxed);
+    }
+    uint64_t live = 0;
+    uint64_t resident = 0;
+    gb_arena_count(&store->arena, &live, &resident);
+    return live - gb_min(live, resident);
+}
+
+const char *gb_catalog_memory_advice(const struct goblin *store)
+{
+    return store->packed != NULL ? "" : "; the packed index (--index packed) needs less memory";
+}
+
+void gb_catalog_warn_full(struct goblin *store)
+{
+    if (!atomic_exchange(&store->evictions.warned, true)) {
+        gb_store_log(store, GOBLIN_LOG_WARN,
+                     "memory of %llu bytes is too small for the keys of this store: %s; increase "
+                     "the memory limit or store fewer objects%s",
+                     (unsigned long long)store->budget.total,
+                     gb_evict_is_enabled(store) ? "objects are being evicted"
+                                                : "new keys will soon be refused",
+                     gb_catalog_memory_advice(store));
+    }
+}
+
+/* ---- changing an object ---------------------------------------------------------------------- */
+
+bool gb_catalog_needs_item(const struct goblin *store, const struct gb_shape *shape)
+{
+    return store->packed == NULL || shape->resident > 0 || shape->side_len > 0;
+}
+
+/* Updates the tree and the accounts, once the hash table has `item` instead of `old_item`. That is
+ * NULL if the key had no item in the arena. Returns whether the key had an object. */
+static bool record_new_item(struct goblin *store, const struct gb_item *old_item,
+                            const struct gb_item *item)
+{
+    struct gb_unpacked unpacked;
+    const struct gb_item *old = old_item;
+    if (store->packed != NULL) {
+        old = gb_packed_replace(store->packed, old_item, item, &unpacked);
+    } else if (old == NULL && gb_ordered_is_active(&store->ordered)) {
+        gb_ordered_add(&store->ordered, key_of(item));
+    }
+    if (gb_arena_contains(&store->arena, item)) {
+        gb_arena_add_live(&store->arena, item);
+    }
+    if (old != NULL) {
+        gb_store_disk_replace_live(store, old, item);
+    } else {
+        gb_store_disk_add_live(store, item);
+    }
+    if (old_item != NULL) {
+        gb_arena_remove_live(&store->arena, old_item);
+    }
+    return old != NULL;
+}
+
+int gb_catalog_set_locked(struct goblin *store, struct gb_locked *locked,
+                          const struct gb_item *item)
+{
+    const struct gb_item *old_item = gb_index_item_locked(locked);
+    bool in_arena = gb_arena_contains(&store->arena, item);
+    GB_DEV_ASSERT(in_arena || store->packed != NULL);
+    int rc = 0;
+    if (in_arena && old_item != NULL) {
+        gb_index_replace_locked(locked, gb_arena_place(&store->arena, item));
+    } else if (in_arena) {
+        rc = gb_index_insert_locked(locked, gb_arena_place(&store->arena, item));
+    } else if (old_item != NULL) {
+        gb_index_remove_locked(locked);
+    }
+    return rc < 0 ? rc : record_new_item(store, old_item, item);
+}
+
+bool gb_catalog_adopt_locked(struct goblin *store, const struct gb_item *item)
+{
+    return record_new_item(store, NULL, item);
+}
+
+void gb_catalog_remove_locked(struct goblin *store, struct gb_locked *locked,
+                              const struct gb_item *item)
+{
+    if (store->packed != NULL) {
+        gb_packed_remove(store->packed, item);
+    } else if (gb_ordered_is_active(&store->ordered)) {
+        gb_ordered_remove(&store->ordered, key_of(item));
+    }
+    gb_store_disk_remove_live(store, item);
+    if (gb_arena_contains(&store->arena, item)) {
+        gb_index_remove_locked(locked);
+        gb_arena_remove_live(&store->arena, item);
+    }
+}
+
+void gb_catalog_update_locked(struct goblin *store, const struct gb_item *item)
+{
+    if (store->packed != NULL) {
+        gb_packed_update(store->packed, item);
+    }
+}
+
+bool gb_catalog_replace_item_locked(struct goblin *store, struct gb_locked *locked,
+                                    const struct gb_item *item, const struct gb_item *copy)
+{
+    uint64_t place = gb_arena_place(&store->arena, copy);
+    bool in_arena = gb_arena_contains(&store->arena, item);
+    if (!in_arena && gb_index_insert_locked(locked, place) < 0) {
+        return false;
+    }
+    gb_arena_add_live(&store->arena, copy);
+    if (in_arena) {
+        gb_index_replace_locked(locked, place);
+        gb_arena_remove_live(&store->arena, item);
+    }
+    return true;
+}
+
+void gb_catalog_drop_item_locked(struct goblin *store, struct gb_locked *locked,
+                                 const struct gb_item *item)
+{
+    GB_ASSERT(store->packed != NULL && gb_item_form(item) == GB_FORM_DIRECT &&
+              !gb_item_ram_only(item));
+    /* Most items are dropped unread. Their stubs are right as they are, which saves a descent. */
+    if (atomic_load_explicit(&item->accesses, memory_order_relaxed) != 0) {
+        gb_packed_save_heat(store->packed, item);
+    }
+    gb_index_remove_locked(locked);
+    gb_arena_remove_live(&store->arena, item);
+}

@@ -1,0 +1,188 @@
+/*
+ * The catalog: the one interface through which the engine finds, changes and walks its objects. It
+ * hides which of the two indexes the store uses (ADR 49).
+ *
+ * - With the *hashed index*, every object has an item in the arena and a slot in the hash table
+ *   (index/index.h). Scans use a separate ordered set (ordered.h).
+ * - With the *packed index* (packed.h), every object has a stub in a tree. Only objects with
+ *   resident bytes or extents need an item and a slot as well.
+ *
+ * Callers always see an item. For an object that has only a stub, that is an *unpacked* item: a
+ * private copy in the caller's struct gb_unpacked. It has no resident bytes and cannot be pinned.
+ *
+ * With both indexes, the lock of a key's bucket guards all its state. "Found" below means that the
+ * bucket is locked, and that the item is the result of the last lookup with `locked`.
+ */
+#ifndef GB_ENGINE_CATALOG_H
+#define GB_ENGINE_CATALOG_H
+
+#include <goblin/goblin.h>
+
+#include "engine/core/ordered.h"
+#include "engine/index/arena.h"
+#include "engine/index/index.h"
+#include "engine/index/stub.h"
+
+/* Sets up the index that the options select. The arena, the hash table and the table of segments
+ * must exist. Returns 0 or -ENOMEM. */
+int gb_catalog_open(struct goblin *store);
+/* Call this once recovery has added the last object. */
+void gb_catalog_end_recovery(struct goblin *store);
+void gb_catalog_close(struct goblin *store);
+
+/* Does a short slice of background work. Threads: the maintenance thread, once per round. */
+void gb_catalog_maintain(struct goblin *store);
+
+uint64_t gb_catalog_count(const struct goblin *store);
+/* These return the number of keys that are kept in order, and the memory of their tree. */
+uint64_t gb_catalog_ordered_count(const struct goblin *store);
+uint64_t gb_catalog_ordered_bytes(const struct goblin *store);
+
+/* ---- finding an object ----------------------------------------------------------------------- */
+
+/* Returns the key's item, or NULL, without a lock. As with gb_index_find, the caller must be in an
+ * RCU read-side section, and must check `lookup` after reading mutable fields. */
+const struct gb_item *gb_catalog_find(const struct goblin *store, uint64_t hash,
+                                      struct goblin_slice key, struct gb_glimpse *lookup,
+                                      struct gb_unpacked *unpacked);
+
+/* Returns the key's item, or NULL. The key's bucket must be locked. */
+struct gb_item *gb_catalog_find_locked(const struct goblin *store, struct gb_locked *locked,
+                                       struct goblin_slice key, struct gb_unpacked *unpacked);
+
+/* A locked bucket, and space for the item of one key in it. */
+struct gb_lookup {
+    struct gb_locked locked;
+    struct gb_unpacked unpacked;
+};
+
+/* Locks the key's bucket and returns the key's item, or NULL. Unlock it in both cases. */
+struct gb_item *gb_catalog_lock(const struct goblin *store, const void *key, size_t key_len,
+                                struct gb_lookup *lookup);
+
+static inline void gb_catalog_unlock(struct gb_lookup *lookup)
+{
+    gb_index_unlock(&lookup->locked);
+}
+
+/* Counts an access to an item from gb_catalog_find, and returns the new count. */
+unsigned gb_catalog_touch(struct goblin *store, const struct gb_item *item);
+
+/* ---- memory for keys ------------------------------------------------------------------------- */
+
+/* Ensures memory for `keys` new keys of `key_bytes` in all; a cache evicts if necessary. Returns 0,
+ * -ENOMEM, or with `nowait` -EAGAIN. After an error, the caller may still make the changes for which
+ * gb_catalog_would_grow is false. Deletes and relocations need neither call.
+ * Blocks: may wait for an RCU grace period and the file system. Hold no lane or bucket. */
+int gb_catalog_make_room(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait);
+
+/* Returns whether the index needs more memory if `old`, which is NULL for a new key, is replaced by
+ * the object of a PUT record or updated by a META record. */
+bool gb_catalog_would_grow(const struct goblin *store, const struct gb_item *old,
+                           const struct gb_record *record);
+
+/* Returns the memory to set aside for the hash table and the tree, including their growth until the
+ * budget is next checked. */
+uint64_t gb_catalog_reserved_bytes(const struct goblin *store);
+
+/* Returns the bytes in the arena that only evicting or deleting objects would free. */
+uint64_t gb_catalog_fixed_arena_bytes(const struct goblin *store);
+
+/* Returns the end of a message about too little memory for keys: further advice, or "". */
+const char *gb_catalog_memory_advice(const struct goblin *store);
+
+/* Logs that keys fill the memory, on the first call only. */
+void gb_catalog_warn_full(struct goblin *store);
+
+/* ---- changing an object ---------------------------------------------------------------------- */
+
+/* Returns whether an object of this shape must have an item in the arena. */
+bool gb_catalog_needs_item(const struct goblin *store, const struct gb_shape *shape);
+
+/* Makes `item` the object of its key, after a lookup with `locked`, and updates the live bytes of
+ * the arena and the segments. The item may be outside the arena if it needs none there. Returns 1 if
+ * it replaced an object, 0 if the key is new, or -ENOMEM with nothing changed. */
+int gb_catalog_set_locked(struct goblin *store, struct gb_locked *locked,
+                          const struct gb_item *item);
+
+/* Like gb_catalog_set_locked, for an item that the caller has already inserted into the hash table.
+ * That is the only step that can fail. Returns whether the item replaced an object. */
+bool gb_catalog_adopt_locked(struct goblin *store, const struct gb_item *item);
+
+/* Removes a found object, and updates the live bytes of the arena and the segments. */
+void gb_catalog_remove_locked(struct goblin *store, struct gb_locked *locked,
+                              const struct gb_item *item);
+
+/* Saves the changes that the caller has made to the header of a found item. */
+void gb_catalog_update_locked(struct goblin *store, const struct gb_item *item);
+
+/* Replaces a found item by `copy`, an item of the same object in the arena. Returns false, with
+ * nothing changed, if the item is unpacked and the hash table is full. */
+bool gb_catalog_replace_item_locked(struct goblin *store, struct gb_locked *locked,
+                                    const struct gb_item *item, const struct gb_item *copy);
+
+/* Takes a found item out of the arena, and keeps its object. gb_catalog_needs_item must be false
+ * for the object without resident bytes. */
+void gb_catalog_drop_item_locked(struct goblin *store, struct gb_locked *locked,
+                                 const struct gb_item *item);
+
+/* ---- walking all objects --------------------------------------------------------------------- */
+
+/* The position of a walk, which stays valid through any changes. All zero is the start. */
+struct gb_catalog_cursor {
+    uint64_t position;    /* in the hash table */
+    struct gb_keybuf key; /* the next key in the tree */
+};
+
+static inline bool gb_catalog_cursor_is_at_start(const struct gb_catalog_cursor *cursor)
+{
+    return cursor->position == 0 && cursor->key.len == 0;
+}
+
+/* Copies a cursor faster than an assignment does. */
+static inline void gb_catalog_cursor_copy(struct gb_catalog_cursor *to,
+                                          const struct gb_catalog_cursor *from)
+{
+    to->position = from->position;
+    gb_keybuf_set(&to->key, gb_keybuf_key(&from->key));
+}
+
+/* Visits the next few objects, at most about eight, and advances the cursor. Returns false after the
+ * last object; the cursor is then at the start again. `visit` gets a found item. It may change or
+ * remove that object, but must not lock another bucket. An object that exists throughout a walk is
+ * visited at least once. */
+bool gb_catalog_step(struct goblin *store, struct gb_catalog_cursor *cursor,
+                     gb_index_visit_fn visit, void *arg);
+
+/* Like gb_catalog_step, but may skip objects that have not expired at `now_ms`. */
+bool gb_catalog_step_expired(struct goblin *store, struct gb_catalog_cursor *cursor, int64_t now_ms,
+                             gb_index_visit_fn visit, void *arg);
+
+/* Takes all steps of a walk. */
+void gb_catalog_walk(struct goblin *store, gb_index_visit_fn visit, void *arg);
+
+/* Returns the key's `position` in a walk. A step covers an interval of positions, and visits objects
+ * of equal position in the order of the walk. */
+uint64_t gb_catalog_position(const struct goblin *store, struct goblin_slice key);
+/* Sets the cursor so that the walk continues with `key`. */
+void gb_catalog_seek(const struct goblin *store, struct gb_catalog_cursor *cursor,
+                     struct goblin_slice key);
+
+/* Convert between a cursor and the number that goblin_iterate gives out, which is 0 at the start.
+ * gb_catalog_save_cursor replaces the walk's earlier number, and returns 0 or -ENOMEM. */
+void gb_catalog_load_cursor(struct goblin *store, uint64_t number,
+                            struct gb_catalog_cursor *cursor);
+int gb_catalog_save_cursor(struct goblin *store, const struct gb_catalog_cursor *cursor,
+                           uint64_t *number);
+
+/* Visits about GB_CATALOG_SAMPLES found items, which together represent all objects. Each stands for
+ * a share of the objects that is proportional to its weight. */
+#define GB_CATALOG_SAMPLES 256u
+typedef void (*gb_catalog_sample_fn)(void *arg, const struct gb_item *item, double weight);
+void gb_catalog_sample(struct goblin *store, gb_catalog_sample_fn visit, void *arg);
+
+/* Copies one batch of keys in order. Returns 0 or an error of gb_ordered_build.
+ * Blocks: while the ordered set is being built. */
+int gb_catalog_copy_keys(struct goblin *store, const struct gb_ordered_request *request);
+
+#endif

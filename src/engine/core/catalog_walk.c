@@ -1,0 +1,123 @@
+/*
+ * The catalog's calls for many objects: walks, samples and keys in order. The hashed index is walked
+ * one bucket at a time, and the packed index a few keys at a time.
+ */
+#include "engine/core/catalog.h"
+
+#include "engine/core/packed.h"
+#include "engine/core/store.h"
+
+#define STEP_OBJECTS       8u  /* about as many as a bucket has */
+#define STEP_EXPIRED_STUBS 32u /* skipping a stub is much faster than visiting an object */
+
+bool gb_catalog_step(struct goblin *store, struct gb_catalog_cursor *cursor,
+                     gb_index_visit_fn visit, void *arg)
+{
+    if (store->packed != NULL) {
+        const struct gb_packed_step step = {.max_stubs = STEP_OBJECTS, .visit = visit, .arg = arg};
+        return gb_packed_step(store, &cursor->key, &step);
+    }
+    gb_index_scan_bucket(store->index, &cursor->position, visit, arg);
+    return cursor->position != 0;
+}
+
+bool gb_catalog_step_expired(struct goblin *store, struct gb_catalog_cursor *cursor, int64_t now_ms,
+                             gb_index_visit_fn visit, void *arg)
+{
+    if (store->packed == NULL) {
+        return gb_catalog_step(store, cursor, visit, arg);
+    }
+    const struct gb_packed_step step = {.max_stubs = STEP_EXPIRED_STUBS,
+                                        .filter = &(struct gb_packed_filter){.now_ms = now_ms},
+                                        .visit = visit,
+                                        .arg = arg};
+    return gb_packed_step(store, &cursor->key, &step);
+}
+
+void gb_catalog_walk(struct goblin *store, gb_index_visit_fn visit, void *arg)
+{
+    struct gb_catalog_cursor cursor = {0};
+    while (gb_catalog_step(store, &cursor, visit, arg)) {
+    }
+}
+
+uint64_t gb_catalog_position(const struct goblin *store, struct goblin_slice key)
+{
+    return store->packed != NULL ? 0 : gb_index_scan_position(store->index, key.data, key.len);
+}
+
+void gb_catalog_seek(const struct goblin *store, struct gb_catalog_cursor *cursor,
+                     struct goblin_slice key)
+{
+    cursor->position = gb_catalog_position(store, key);
+    gb_keybuf_set(&cursor->key, key);
+}
+
+void gb_catalog_load_cursor(struct goblin *store, uint64_t number, struct gb_catalog_cursor *cursor)
+{
+    cursor->position = store->packed != NULL ? 0 : number;
+    cursor->key.len = 0;
+    if (store->packed != NULL) {
+        gb_saved_keys_load(&store->packed->cursors, number, &cursor->key);
+    }
+}
+
+int gb_catalog_save_cursor(struct goblin *store, const struct gb_catalog_cursor *cursor,
+                           uint64_t *number)
+{
+    if (store->packed != NULL) {
+        return gb_saved_keys_replace(&store->packed->cursors, number, gb_keybuf_key(&cursor->key));
+    }
+    *number = cursor->position;
+    return 0;
+}
+
+/* ---- samples --------------------------------------------------------------------------------- */
+
+struct sampling {
+    gb_catalog_sample_fn visit;
+    void *arg;
+    uint32_t count;
+};
+
+static void visit_unweighted(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    (void)locked;
+    struct sampling *sampling = arg;
+    sampling->count++;
+    sampling->visit(sampling->arg, item, 1);
+}
+
+void gb_catalog_sample(struct goblin *store, gb_catalog_sample_fn visit, void *arg)
+{
+    if (store->packed != NULL && gb_catalog_count(store) > GB_CATALOG_SAMPLES) {
+        gb_packed_sample(store, visit, arg);
+        return;
+    }
+    /* The hash table is in random order, so its first objects are a fair sample. */
+    struct sampling sampling = {.visit = visit, .arg = arg};
+    struct gb_catalog_cursor cursor = {0};
+    unsigned steps = 0;
+    while (gb_catalog_step(store, &cursor, visit_unweighted, &sampling) &&
+           sampling.count < GB_CATALOG_SAMPLES && ++steps < 16 * GB_CATALOG_SAMPLES) {
+    }
+}
+
+/* ---- keys in order --------------------------------------------------------------------------- */
+
+int gb_catalog_copy_keys(struct goblin *store, const struct gb_ordered_request *request)
+{
+    int rc = 0;
+    if (store->packed != NULL && request->reverse) {
+        gb_keymap_backward(store->packed->tree, request->bound, request->max_keys, request->batch);
+    } else if (store->packed != NULL) {
+        gb_keymap_forward(store->packed->tree, request->bound, request->exclusive,
+                          request->max_keys, request->batch);
+    } else {
+        /* The copy fails if the ordered set has not been built yet, or has been dropped. */
+        while (rc >= 0 && !gb_ordered_copy(&store->ordered, request)) {
+            rc = gb_ordered_build(store);
+        }
+    }
+    return rc < 0 ? rc : 0;
+}
