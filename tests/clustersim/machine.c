@@ -6,6 +6,7 @@
 #include "clustersim/world.h"
 #include "engine/gc/health_probe.h"
 #include "engine/log/lane.h"
+#include "lib/stubs.h"
 #include "sim/store/simshell.h"
 
 #define TURNS_MAX 4u /* in a millisecond */
@@ -19,8 +20,11 @@ static int64_t store_clock_ms(void *world)
 int machine_open(struct machine *machine, enum gb_node_store store)
 {
     const char *dir = store == GB_NODE_JOURNAL ? "/journal" : "/data";
+    bool packed = store == GB_NODE_DATA && machine->world->mixes_indexes &&
+                  gb_rng_mix(machine->id + (uint64_t)machine->world->now_ms) % 4 != 0;
     const struct goblin_options options = {
         .dirs = &dir,
+        .index = packed ? GOBLIN_INDEX_PACKED : GOBLIN_INDEX_HASHED,
         .dir_count = 1,
         .create = true,
         .size_bytes = 16 * GB_MIB,
@@ -305,6 +309,9 @@ void machine_turn(struct machine *machine)
         machine->longest_turn_us =
             gb_max(machine->longest_turn_us, (uint64_t)(now_us(machine) - began_us));
         machine->turned_ms = world->now_ms;
+    }
+    if (world->now_ms % 64 == 0) {
+        gb_stubs_drop_items(machine->stores[GB_NODE_DATA]);
     }
     if (world->rough && world_one_in(world, 100)) { /* one lane gets ahead of the other */
         (void)gb_lane_flush(&machine->stores[GB_NODE_DATA]->lanes[world_below(world, 2)], 0);

@@ -49,6 +49,7 @@ void crash_draw_setting(struct crash_setting *setting, const char *root, uint64_
     /* In turn, so that few stores meet every pair. */
     options->io = number % 2 == 0 ? GOBLIN_IO_URING : GOBLIN_IO_SYNC;
     options->mode = number / 2 % 2 == 0 ? GOBLIN_MODE_STORE : GOBLIN_MODE_CACHE;
+    options->index = gb_rng_mix(seed + number) % 2 == 0 ? GOBLIN_INDEX_PACKED : GOBLIN_INDEX_HASHED;
     options->residency = chance(&rng, 30) ? GOBLIN_RESIDENCY_FIXED : GOBLIN_RESIDENCY_ADAPTIVE;
     options->caching = chance(&rng, 15) ? GOBLIN_CACHING_BUFFERED : GOBLIN_CACHING_DIRECT;
     options->durability = chance(&rng, 60) ? GOBLIN_DURABILITY_DEFAULT

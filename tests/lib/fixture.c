@@ -11,6 +11,7 @@
 
 #include "engine/io/io.h"
 #include "lib/pattern.h"
+#include "lib/stubs.h"
 
 #define START_MS INT64_C(1700000000000)
 
@@ -102,6 +103,46 @@ int gb_fixture_setup_sync(void **state)
     return setup(state, GOBLIN_IO_SYNC);
 }
 
+int gb_fixture_setup_packed(void **state)
+{
+    int rc = setup(state, GOBLIN_IO_AUTO);
+    if (rc == 0) {
+        struct gb_fixture *fixture = *state;
+        fixture->options.index = GOBLIN_INDEX_PACKED;
+        fixture->dropper.state = GB_DROPPER_STOPPED;
+    }
+    return rc;
+}
+
+static void *run_dropper(void *arg)
+{
+    struct gb_fixture *fixture = arg;
+    const struct timespec pause = {.tv_nsec = 2000000};
+    while (!atomic_load(&fixture->dropper.stopping)) {
+        gb_stubs_drop_items(fixture->store);
+        (void)nanosleep(&pause, NULL);
+    }
+    return NULL;
+}
+
+static void start_dropper(struct gb_fixture *fixture)
+{
+    if (fixture->dropper.state == GB_DROPPER_STOPPED) {
+        atomic_store(&fixture->dropper.stopping, false);
+        assert_int_equal(pthread_create(&fixture->dropper.thread, NULL, run_dropper, fixture), 0);
+        fixture->dropper.state = GB_DROPPER_RUNNING;
+    }
+}
+
+static void stop_dropper(struct gb_fixture *fixture)
+{
+    if (fixture->dropper.state == GB_DROPPER_RUNNING) {
+        atomic_store(&fixture->dropper.stopping, true);
+        (void)pthread_join(fixture->dropper.thread, NULL);
+        fixture->dropper.state = GB_DROPPER_STOPPED;
+    }
+}
+
 static int remove_one(const char *path, const struct stat *status, int kind, struct FTW *place)
 {
     (void)status;
@@ -113,6 +154,7 @@ static int remove_one(const char *path, const struct stat *status, int kind, str
 int gb_fixture_teardown(void **state)
 {
     struct gb_fixture *fixture = *state;
+    stop_dropper(fixture);
     goblin_reader_destroy(fixture->reader);
     (void)goblin_close(fixture->store);
     int rc = nftw(fixture->root, remove_one, 16, FTW_DEPTH | FTW_PHYS);
@@ -135,10 +177,12 @@ void gb_fixture_open(struct gb_fixture *fixture)
     }
     fixture->options.create = false;
     assert_int_equal(goblin_reader_create(&fixture->reader, fixture->store, NULL), GOBLIN_OK);
+    start_dropper(fixture);
 }
 
 void gb_fixture_close(struct gb_fixture *fixture)
 {
+    stop_dropper(fixture);
     goblin_reader_destroy(fixture->reader);
     fixture->reader = NULL;
     struct goblin *store = fixture->store;

@@ -35,6 +35,12 @@ struct gb_fixture {
     pthread_mutex_t log_lock;
     char log[16384];
     size_t log_len;
+    /* With GB_WITH_PACKED_INDEX: a thread that keeps reducing the open store's objects to stubs. */
+    struct {
+        enum { GB_DROPPER_UNUSED, GB_DROPPER_STOPPED, GB_DROPPER_RUNNING } state;
+        _Atomic bool stopping;
+        pthread_t thread;
+    } dropper;
 };
 
 /* The same test twice, on io_uring and on the synchronous path. */
@@ -44,6 +50,12 @@ struct gb_fixture {
 #test " (sync)", test, gb_fixture_setup_sync, gb_fixture_teardown, NULL                    \
     }
 
+/* The test with the packed index. It must close the store through the fixture. */
+#define GB_WITH_PACKED_INDEX(test)                                                                 \
+    {                                                                                              \
+#test " (packed)", test, gb_fixture_setup_packed, gb_fixture_teardown, NULL                \
+    }
+
 /* Runs a group; where the kernel has no rings it says so and leaves the ring half out. */
 #define gb_fixture_run(name, tests)                                                                \
     (gb_fixture_begin(), cmocka_run_group_tests_name(name, tests, NULL, NULL))
@@ -51,6 +63,7 @@ struct gb_fixture {
 void gb_fixture_begin(void);
 int gb_fixture_setup_uring(void **state);
 int gb_fixture_setup_sync(void **state);
+int gb_fixture_setup_packed(void **state);
 int gb_fixture_teardown(void **state);
 
 /* Opens with fixture->options, without a reader; the answer is the test's to judge. */

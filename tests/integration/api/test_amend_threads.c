@@ -114,7 +114,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_BOTH_PATHS(mark__is_found_clear_by_exactly_one),
+        GB_WITH_PACKED_INDEX(mark__is_found_clear_by_exactly_one),
         GB_ON_BOTH_PATHS(flags__are_never_older_than_the_version_beside_them),
+        GB_WITH_PACKED_INDEX(flags__are_never_older_than_the_version_beside_them),
     };
     return gb_fixture_run("amend_threads", tests);
 }

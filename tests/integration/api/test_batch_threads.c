@@ -238,6 +238,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_BOTH_PATHS(batches__are_seen_whole),
+        GB_WITH_PACKED_INDEX(batches__are_seen_whole),
     };
     return gb_fixture_run("batch_threads", tests);
 }

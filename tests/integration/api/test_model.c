@@ -777,7 +777,9 @@ int main(void)
     const struct CMUnitTest tests[] = {
         GB_ON_BOTH_PATHS(store_with_fixed_heads__holds_what_the_model_holds),
         GB_ON_BOTH_PATHS(store_with_adaptive_heads__holds_what_the_model_holds),
+        GB_WITH_PACKED_INDEX(store_with_adaptive_heads__holds_what_the_model_holds),
         GB_ON_BOTH_PATHS(cache_with_fixed_heads__holds_what_the_model_holds_or_nothing),
+        GB_WITH_PACKED_INDEX(cache_with_fixed_heads__holds_what_the_model_holds_or_nothing),
         GB_ON_BOTH_PATHS(cache_with_adaptive_heads__holds_what_the_model_holds_or_nothing),
     };
     return gb_fixture_run("model", tests);

@@ -485,12 +485,17 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_BOTH_PATHS(readers__never_see_a_mixture),
+        GB_WITH_PACKED_INDEX(readers__never_see_a_mixture),
         GB_ON_BOTH_PATHS(readers__never_see_a_mixture_in_little_memory),
         GB_ON_BOTH_PATHS(readers__never_see_a_mixture_with_fixed_heads),
         GB_ON_BOTH_PATHS(versions__let_each_step_count_once),
+        GB_WITH_PACKED_INDEX(versions__let_each_step_count_once),
         GB_ON_BOTH_PATHS(iterate__visits_all_that_stays),
+        GB_WITH_PACKED_INDEX(iterate__visits_all_that_stays),
         GB_ON_BOTH_PATHS(iterate__stops_when_told),
+        GB_WITH_PACKED_INDEX(iterate__stops_when_told),
         GB_ON_BOTH_PATHS(clear__falls_on_one_side_of_every_put),
+        GB_WITH_PACKED_INDEX(clear__falls_on_one_side_of_every_put),
     };
     return gb_fixture_run("overwrite_concurrent", tests);
 }

@@ -301,10 +301,12 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_BOTH_PATHS(scan__sees_every_key_that_stays),
+        GB_WITH_PACKED_INDEX(scan__sees_every_key_that_stays),
         GB_ON_BOTH_PATHS(scan__sees_every_key_that_stays_if_kept_from_open),
         GB_ON_BOTH_PATHS(scan__keeps_order_beside_clear),
         GB_ON_BOTH_PATHS(scan__keeps_order_while_disk_evicts),
         GB_ON_BOTH_PATHS(scan__gives_right_values_beside_compaction),
+        GB_WITH_PACKED_INDEX(scan__gives_right_values_beside_compaction),
         GB_ON_BOTH_PATHS(scan__keeps_order_while_memory_evicts),
     };
     return gb_fixture_run("scan_threads", tests);

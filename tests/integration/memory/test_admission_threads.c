@@ -185,6 +185,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_BOTH_PATHS(second__holds_with_threads),
+        GB_WITH_PACKED_INDEX(second__holds_with_threads),
         GB_ON_BOTH_PATHS(budget__holds_with_threads),
     };
     return gb_fixture_run("admission_threads", tests);

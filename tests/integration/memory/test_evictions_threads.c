@@ -217,8 +217,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_BOTH_PATHS(a_full_disk__is_told_of_key_by_key),
+        GB_WITH_PACKED_INDEX(a_full_disk__is_told_of_key_by_key),
         GB_ON_BOTH_PATHS(what_is_not_admitted__is_told_of_key_by_key),
         GB_ON_BOTH_PATHS(too_many_keys__are_told_of_key_by_key),
+        GB_WITH_PACKED_INDEX(too_many_keys__are_told_of_key_by_key),
         GB_ON_BOTH_PATHS(who_has_left__is_told_nothing),
     };
     return gb_fixture_run("evictions", tests);

@@ -370,11 +370,13 @@ int main(void)
         GB_ON_BOTH_PATHS(memory__holds_with_middling_objects),
         GB_ON_BOTH_PATHS(memory__holds_with_large_objects),
         GB_ON_BOTH_PATHS(memory__holds_where_it_is_least),
+        GB_WITH_PACKED_INDEX(memory__holds_where_it_is_least),
         GB_ON_BOTH_PATHS(memory__holds_with_fixed_heads),
         GB_ON_BOTH_PATHS(memory__holds_with_keys_in_order),
         GB_ON_BOTH_PATHS(memory__holds_while_readers_hold_many_blocks),
         GB_ON_BOTH_PATHS(memory__is_exceeded_only_by_a_block_held_while_it_is_emptied),
         GB_ON_BOTH_PATHS(memory__lets_objects_go_where_keys_fill_it),
+        GB_WITH_PACKED_INDEX(memory__lets_objects_go_where_keys_fill_it),
         GB_ON_BOTH_PATHS(open__refuses_memory_that_cannot_work),
     };
     return gb_fixture_run("memory_threads", tests);

@@ -191,6 +191,16 @@ static void store__keeps_its_promises_through_fresh_crashes(void **state)
     run_seeds(SIMRUN_WITH_BATCHES + first, FRESH_SEEDS, &sum);
 }
 
+static void store__keeps_its_promises_with_the_packed_index(void **state)
+{
+    (void)state;
+    uint32_t first = (uint32_t)gb_seed_get();
+    struct simrun_result sum = {0};
+    run_seeds(SIMRUN_PACKED + first, FRESH_SEEDS, &sum);
+    run_seeds(SIMRUN_PACKED + SIMRUN_WITH_BATCHES + first, FRESH_SEEDS, &sum);
+    assert_true(sum.reclaimed > 0);
+}
+
 /* ---- the checker itself -------------------------------------------------------------------- */
 
 static void write_state(struct simkey *key, uint32_t write, enum goblin_durability acknowledged)
@@ -316,6 +326,7 @@ int main(void)
         cmocka_unit_test(store__keeps_its_promises_of_batches_through_fixed_crashes),
         cmocka_unit_test(store__keeps_its_promises_through_crashes_that_broke_them),
         cmocka_unit_test(store__keeps_its_promises_through_fresh_crashes),
+        cmocka_unit_test(store__keeps_its_promises_with_the_packed_index),
         cmocka_unit_test(checker__knows_what_each_crash_may_leave),
         cmocka_unit_test(checker__remembers_what_a_kill_left_and_a_power_cut_may_undo),
         cmocka_unit_test(checker__lets_nothing_durably_deleted_come_back),

@@ -111,7 +111,7 @@ static void add(struct simrun_result *sum, const struct simrun_result *one)
     sum->batches_gone += one->batches_gone;
 }
 
-/* `both`: every second one with batches. */
+/* `both`: every second one with batches, and every second pair with the packed index. */
 static int run_many(uint64_t first, uint64_t count, bool both)
 {
     struct simrun_result sum = {0};
@@ -119,6 +119,7 @@ static int run_many(uint64_t first, uint64_t count, bool both)
     for (uint64_t i = 0; i < count; i++) {
         struct simrun_result one;
         uint64_t seed = (first + i) | (both && i % 2 == 1 ? SIMRUN_WITH_BATCHES : 0);
+        seed |= both && i / 2 % 2 == 1 ? SIMRUN_PACKED : 0;
         if (!run_seed(seed, false, &one)) {
             (void)printf("seed %" PRIu64 ": %s\n", seed, one.why);
             (void)fflush(stdout);

@@ -220,6 +220,8 @@ static void power_up(struct simrun *run)
 
 static int open_once(struct simrun *run, struct goblin_error *error)
 {
+    bool packed = run->packed && gb_rng_mix(run->seed + run->result->operations) % 8 != 0;
+    run->options.index = packed ? GOBLIN_INDEX_PACKED : GOBLIN_INDEX_HASHED;
     simdrives_note(run, false);
     int rc = gb_store_open(&run->store, &run->options, simshell_create(run->disk), error);
     if (rc == GOBLIN_OK) {
@@ -407,7 +409,9 @@ bool simrun(uint64_t seed, bool trace, struct simrun_result *result)
 {
     *result = (struct simrun_result){0};
     struct simrun *run = sim_alloc(sizeof(*run));
-    *run = (struct simrun){.seed = seed, .trace = trace, .result = result};
+    bool packed = (seed & SIMRUN_PACKED) != 0;
+    seed &= ~SIMRUN_PACKED;
+    *run = (struct simrun){.seed = seed, .packed = packed, .trace = trace, .result = result};
     gb_rng_init(&run->rng, seed);
     run->batching = seed >= SIMRUN_WITH_BATCHES;
     run->disk = simdisk_create(gb_rng_next(&run->rng));

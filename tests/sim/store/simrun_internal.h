@@ -85,6 +85,7 @@ struct simfaults {
 
 struct simrun {
     uint64_t seed;
+    bool packed;
     bool trace;
     struct simrun_result *result;
     struct gb_rng rng;

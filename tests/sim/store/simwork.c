@@ -6,6 +6,7 @@
 #include "engine/keeper.h"
 #include "engine/log/lane.h"
 #include "lib/pattern.h"
+#include "lib/stubs.h"
 #include "sim/store/simrun_internal.h"
 
 /* ---- drawing ------------------------------------------------------------------------------- */
@@ -508,6 +509,7 @@ static bool step_checkpoint(struct simrun *run)
 
 static bool step_background(struct simrun *run)
 {
+    gb_stubs_drop_items(run->store);
     switch (simrun_below(run, 4)) {
     case 0:
         gb_keeper_round(run->store);

@@ -1,0 +1,372 @@
+/*
+ * What is particular to the packed index: its capacity, its behaviour at the memory limit, switching
+ * between the indexes, and the cursors of goblin_iterate. The simulators and the tests that use
+ * GB_WITH_PACKED_INDEX cover what both indexes have in common.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <goblin/backup.h>
+#include <goblin/batch.h>
+#include <goblin/resize.h>
+
+#include "base/rng.h"
+#include "engine/keeper.h"
+#include "lib/simstore.h"
+#include "lib/stubs.h"
+
+#define MEMORY (8 * GB_MIB)
+
+/* Keys of 100 bytes, so that few objects fill the memory. Neighbours share only a short prefix. */
+struct long_key {
+    char text[101];
+};
+
+static struct goblin_slice key_at(struct long_key *key, uint64_t number, bool in_order)
+{
+    uint64_t first = in_order ? number : gb_rng_mix(number);
+    (void)snprintf(key->text, sizeof(key->text), "%016llx%084d", (unsigned long long)first, 0);
+    return (struct goblin_slice){key->text, 100};
+}
+
+static int put(struct goblin *store, uint64_t number, bool in_order)
+{
+    struct long_key key;
+    const struct goblin_slice value = {&number, sizeof(number)};
+    return goblin_put(store, key_at(&key, number, in_order), value, NULL, NULL);
+}
+
+/* Returns whether the object exists, and if so checks its value. */
+static bool get(struct goblin_reader *reader, uint64_t number, bool in_order)
+{
+    struct long_key key;
+    struct goblin_buffer value = {.data = NULL};
+    int rc = goblin_load(reader, key_at(&key, number, in_order), &value, NULL, NULL);
+    assert_true(rc == GOBLIN_OK || rc == GOBLIN_MISS);
+    if (rc == GOBLIN_OK) {
+        assert_int_equal(value.len, sizeof(number));
+        assert_memory_equal(value.data, &number, sizeof(number));
+    }
+    goblin_buffer_free(&value);
+    return rc == GOBLIN_OK;
+}
+
+static void open_small(struct gb_simstore *sim, enum goblin_mode mode, enum goblin_index index)
+{
+    sim->options.mode = mode;
+    sim->options.index = index;
+    sim->options.memory_bytes = MEMORY;
+    sim->options.size_bytes = 48 * GB_MIB;
+    sim->options.chunk_bytes = sim->options.first_chunk_bytes = 16 * GB_KIB;
+    gb_simstore_open(sim);
+}
+
+/* Puts new keys from `first` on until one is refused. Returns the number of that key. */
+static uint64_t fill(struct gb_simstore *sim, uint64_t first, bool in_order)
+{
+    uint64_t number = first;
+    int rc = GOBLIN_OK;
+    while ((rc = put(sim->store, number, in_order)) == GOBLIN_OK) {
+        if (++number % 512 == 0) {
+            assert_in_range(gb_simstore_stats(sim).memory_used_bytes, 0, MEMORY);
+        }
+    }
+    assert_int_equal(rc, -ENOMEM);
+    return number;
+}
+
+/* ---- store mode at the limit ----------------------------------------------------------------- */
+
+static void expect_refusals_to_change_nothing(struct gb_simstore *sim, uint64_t count)
+{
+    struct long_key keys[2];
+    struct goblin_info info;
+    const struct goblin_slice present = key_at(&keys[0], 1, false);
+    const struct goblin_slice absent = key_at(&keys[1], count, false);
+    const struct goblin_slice value = GOBLIN_LITERAL("new");
+    const struct goblin_put_options expiring = {.expires_ms = sim->now_ms + 1000};
+    struct goblin_change changes[] = {{.key = present, .remove = true},
+                                      {.key = absent, .value = value}};
+    struct goblin_writer *writer = NULL;
+    assert_int_equal(goblin_put(sim->store, present, value, &expiring, NULL), -ENOMEM);
+    assert_int_equal(goblin_touch(sim->store, present, expiring.expires_ms, 0), -ENOMEM);
+    assert_int_equal(goblin_batch_commit(sim->store, changes, 2, 0, NULL), -ENOMEM);
+    assert_int_equal(
+        goblin_put(sim->store, absent, value, &(struct goblin_put_options){.nowait = true}, NULL),
+        -EAGAIN);
+    assert_int_equal(goblin_writer_begin(&writer, sim->store, absent, 0, NULL), GOBLIN_OK);
+    assert_int_equal(goblin_writer_commit(writer, NULL), -ENOMEM);
+    assert_int_equal(goblin_stat(sim->store, absent, &info), GOBLIN_MISS);
+    assert_int_equal(goblin_stat(sim->store, present, &info), GOBLIN_OK);
+    assert_int_equal(info.expires_ms, 0);
+    assert_true(get(sim->reader, 1, false));
+    assert_int_equal(gb_simstore_stats(sim).objects, count);
+}
+
+static void full_store__refuses_only_what_needs_memory(void **state)
+{
+    struct gb_simstore *sim = *state;
+    open_small(sim, GOBLIN_MODE_STORE, GOBLIN_INDEX_PACKED);
+    uint64_t count = fill(sim, 0, false);
+    assert_in_range(count, MEMORY / 2 / 120, MEMORY / 120);
+    expect_refusals_to_change_nothing(sim, count);
+    /* Overwrites work, alone and in a batch, and so does the cleaner that they need. */
+    for (uint64_t i = 0; gb_simstore_stats(sim).reinserted_bytes == 0; i += 1000) {
+        for (uint64_t j = i; j < i + 1000; j++) {
+            assert_int_equal(put(sim->store, gb_rng_mix(j) % count, false), GOBLIN_OK);
+        }
+    }
+    struct long_key key;
+    const uint64_t number = 2;
+    struct goblin_change change = {.key = key_at(&key, 2, false), .value = {&number, 8}};
+    assert_int_equal(goblin_batch_commit(sim->store, &change, 1, 0, NULL), GOBLIN_OK);
+    for (uint64_t i = 0; i < count; i += 97) {
+        assert_true(get(sim->reader, i, false));
+    }
+    /* Deleting a tenth of the keys, from all leaves, makes room for most of them again. */
+    for (uint64_t i = 0; i < count / 10; i++) {
+        assert_int_equal(goblin_delete(sim->store, key_at(&key, i, false), NULL), GOBLIN_OK);
+    }
+    assert_in_range(fill(sim, count, false) - count, count / 25, count / 5);
+}
+
+/* Keys that arrive in order fill the leaves completely, but recovery replays them lane by lane. */
+static void full_store__opens_again_in_the_same_memory(void **state)
+{
+    struct gb_simstore *sim = *state;
+    open_small(sim, GOBLIN_MODE_STORE, GOBLIN_INDEX_PACKED);
+    uint64_t count = fill(sim, 0, true);
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    gb_simstore_crash(sim);
+    assert_int_equal(gb_simstore_stats(sim).objects, count);
+    for (uint64_t i = 0; i < count; i += 7) {
+        assert_int_equal(put(sim->store, i, true), GOBLIN_OK);
+    }
+    assert_in_range(gb_simstore_stats(sim).memory_used_bytes, 0, MEMORY);
+    gb_simstore_close(sim);
+    /* The hashed index cannot hold them, and says what can. */
+    struct goblin_error error;
+    sim->options.index = GOBLIN_INDEX_HASHED;
+    assert_int_equal(gb_simstore_try_open(sim, &error), -ENOMEM);
+    assert_non_null(strstr(error.text, "--index packed"));
+    open_small(sim, GOBLIN_MODE_STORE, GOBLIN_INDEX_PACKED);
+    assert_int_equal(gb_simstore_stats(sim).objects, count);
+    assert_true(get(sim->reader, count - 1, true));
+}
+
+/* A restore can move the sequence beyond the 48 bits that stubs usually have for it. */
+static void sequences__may_outgrow_the_stubs(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.index = GOBLIN_INDEX_PACKED;
+    sim->options.mode = GOBLIN_MODE_STORE;
+    gb_simstore_open(sim);
+    for (uint64_t i = 0; i < 2000; i++) {
+        gb_simstore_put(sim, i, 4000);
+    }
+    assert_int_equal(goblin_skip_versions(sim->store, UINT64_C(1) << 61), GOBLIN_OK);
+    for (uint64_t i = 0; gb_simstore_stats(sim).reinserted_bytes < GB_MIB; i++) {
+        gb_simstore_put(sim, gb_rng_mix(i) % 1000 * 2, 4000);
+        if (i % 64 == 0) {
+            gb_stubs_drop_items(sim->store);
+        }
+    }
+    gb_stubs_drop_items(sim->store);
+    for (uint64_t i = 0; i < 2000; i++) {
+        gb_simstore_expect(sim, i, 4000, i);
+    }
+}
+
+/* ---- a cache at the limit -------------------------------------------------------------------- */
+
+static void full_cache__evicts_the_oldest_unread_objects(void **state)
+{
+    struct gb_simstore *sim = *state;
+    const uint64_t count = 90000;
+    const uint64_t hot = 50;
+    open_small(sim, GOBLIN_MODE_CACHE, GOBLIN_INDEX_PACKED);
+    for (uint64_t i = 0; i < count; i++) {
+        assert_int_equal(put(sim->store, i, false), GOBLIN_OK);
+        if (i >= hot && i % 16 == 0) {
+            assert_true(get(sim->reader, i / 16 % hot, false));
+        }
+        if (i % 512 == 0) {
+            assert_in_range(gb_simstore_stats(sim).memory_used_bytes, 0, MEMORY);
+        }
+        if (i % 4096 == 0) {
+            gb_keeper_round(sim->store);
+        }
+    }
+    struct goblin_stats stats = gb_simstore_stats(sim);
+    assert_in_range(stats.objects, MEMORY / 3 / 120, count / 2);
+    assert_int_equal(stats.objects + stats.left_ram, count);
+    assert_int_equal(stats.ordered_keys, stats.objects);
+    for (uint64_t i = hot; i < count; i += 61) {
+        bool newer = i >= count - stats.objects + 2 * hot;
+        assert_true(!newer || get(sim->reader, i, false));
+        assert_true(i > count - stats.objects / 4 * 5 || !get(sim->reader, i, false));
+    }
+}
+
+static void full_cache__drops_expired_objects_before_older_ones(void **state)
+{
+    struct gb_simstore *sim = *state;
+    struct long_key key;
+    const struct goblin_put_options expiring = {.expires_ms = sim->now_ms + 1000};
+    open_small(sim, GOBLIN_MODE_CACHE, GOBLIN_INDEX_PACKED);
+    for (uint64_t i = 0; i < 45000; i++) {
+        if (i >= 5000 && i < 25000) {
+            assert_int_equal(goblin_put(sim->store, key_at(&key, i, false), GOBLIN_LITERAL("v"),
+                                        &expiring, NULL),
+                             GOBLIN_OK);
+        } else {
+            sim->now_ms += i == 25000 ? 2000 : 0;
+            assert_int_equal(put(sim->store, i, false), GOBLIN_OK);
+        }
+    }
+    assert_int_equal(gb_simstore_stats(sim).left_ram, 0);
+    assert_true(gb_simstore_stats(sim).left_expired > 0);
+    assert_true(get(sim->reader, 0, false));
+}
+
+static void reads__bring_an_object_back_into_ram(void **state)
+{
+    struct gb_simstore *sim = *state;
+    struct gb_key key;
+    struct goblin_info info;
+    open_small(sim, GOBLIN_MODE_STORE, GOBLIN_INDEX_PACKED);
+    gb_simstore_put(sim, 1, 1000);
+    gb_simstore_expect(sim, 1, 1000, 1);
+    gb_stubs_drop_items(sim->store);
+    assert_int_equal(gb_simstore_stats(sim).arena_live_bytes, 0);
+    assert_int_equal(goblin_stat(sim->store, gb_key_at(&key, 1), &info), GOBLIN_OK);
+    assert_int_equal(info.resident, 0);
+    assert_int_equal(info.accesses, 1);
+    gb_simstore_expect(sim, 1, 1000, 1);
+    assert_int_equal(goblin_stat(sim->store, gb_key_at(&key, 1), &info), GOBLIN_OK);
+    assert_int_equal(info.resident, 1000);
+    assert_int_equal(info.accesses, 2);
+}
+
+/* ---- cursors --------------------------------------------------------------------------------- */
+
+static int count_visit(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    (void)key;
+    (void)info;
+    ++*(uint64_t *)arg;
+    return 0;
+}
+
+static uint64_t visit_rest(struct goblin *store, uint64_t cursor)
+{
+    uint64_t visited = 0;
+    assert_int_equal(goblin_iterate(store, &cursor, 0, count_visit, &visited), GOBLIN_OK);
+    assert_int_equal(cursor, 0);
+    return visited;
+}
+
+static void iterate__keeps_the_cursors_of_the_last_1024_iterations(void **state)
+{
+    struct gb_simstore *sim = *state;
+    uint64_t cursors[1025] = {0};
+    uint64_t first_part = 0;
+    open_small(sim, GOBLIN_MODE_STORE, GOBLIN_INDEX_PACKED);
+    for (uint64_t i = 0; i < 100; i++) {
+        assert_int_equal(put(sim->store, i, false), GOBLIN_OK);
+    }
+    for (unsigned i = 0; i < 1025; i++) {
+        first_part = 0;
+        for (unsigned call = 0; call < 3; call++) { /* an iteration needs one saved key */
+            assert_int_equal(goblin_iterate(sim->store, &cursors[i], 1, count_visit, &first_part),
+                             GOBLIN_OK);
+        }
+    }
+    assert_in_range(first_part, 3, 50);
+    assert_int_equal(visit_rest(sim->store, cursors[1]), 100 - first_part);
+    assert_int_equal(visit_rest(sim->store, cursors[1024]), 100 - first_part);
+    /* A cursor that is too old, or has been used already, starts again. */
+    assert_int_equal(visit_rest(sim->store, cursors[0]), 100);
+    assert_int_equal(visit_rest(sim->store, cursors[1]), 100);
+}
+
+/* ---- switching ------------------------------------------------------------------------------- */
+
+static void expect_index(struct gb_fixture *fixture, enum goblin_index option, bool packed)
+{
+    fixture->options.index = option;
+    gb_fixture_open(fixture);
+    assert_int_equal(gb_fixture_stats(fixture).packed_index, packed);
+    assert_int_equal(gb_fixture_stats(fixture).objects, 2);
+    gb_fixture_expect(fixture, 1, 100, 1);
+    gb_fixture_expect(fixture, 2, 3 * GB_MIB, 2);
+    gb_fixture_close(fixture);
+}
+
+static void store__keeps_its_index_until_another_is_chosen(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    gb_fixture_open(fixture);
+    assert_int_equal(gb_fixture_put(fixture, 1, 100, 1), GOBLIN_OK);
+    assert_int_equal(gb_fixture_put(fixture, 2, 3 * GB_MIB, 2), GOBLIN_OK);
+    gb_fixture_close(fixture);
+    fixture->options.read_only = true;
+    expect_index(fixture, GOBLIN_INDEX_PACKED, true);
+    fixture->options.read_only = false;
+    expect_index(fixture, GOBLIN_INDEX_DEFAULT, false);
+    expect_index(fixture, GOBLIN_INDEX_PACKED, true);
+    expect_index(fixture, GOBLIN_INDEX_DEFAULT, true);
+    struct goblin_error error;
+    fixture->options.size_bytes *= 2;
+    const struct goblin_resize_options resize = {.store = &fixture->options};
+    assert_int_equal(goblin_resize(&resize, &error), GOBLIN_OK);
+    expect_index(fixture, GOBLIN_INDEX_DEFAULT, true);
+    expect_index(fixture, GOBLIN_INDEX_HASHED, false);
+    expect_index(fixture, GOBLIN_INDEX_DEFAULT, false);
+    fixture->options.index = (enum goblin_index)3;
+    assert_int_equal(gb_fixture_try_open(fixture, &error), GOBLIN_EOPTION);
+}
+
+static void tool__does_not_evict_for_another_index(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    struct goblin_error error;
+    fixture->options.mode = GOBLIN_MODE_CACHE;
+    fixture->options.memory_bytes = MEMORY;
+    fixture->options.index = GOBLIN_INDEX_PACKED;
+    assert_int_equal(gb_fixture_try_open(fixture, &error), GOBLIN_OK);
+    for (uint64_t i = 0; i < 50000; i++) { /* with a long common prefix */
+        char key[201];
+        (void)snprintf(key, sizeof(key), "%0200llu", (unsigned long long)i);
+        assert_int_equal(goblin_put(fixture->store, (struct goblin_slice){key, 200},
+                                    GOBLIN_LITERAL("v"), NULL, NULL),
+                         GOBLIN_OK);
+    }
+    gb_fixture_close(fixture);
+    fixture->options.maintenance = true;
+    fixture->options.index = GOBLIN_INDEX_HASHED;
+    assert_int_equal(gb_fixture_try_open(fixture, &error), -ENOMEM);
+    fixture->options.index = GOBLIN_INDEX_DEFAULT;
+    gb_fixture_open(fixture);
+    assert_int_equal(gb_fixture_stats(fixture).objects, 50000);
+}
+
+#define ON_A_REAL_DISK(test)                                                                       \
+    cmocka_unit_test_setup_teardown(test, gb_fixture_setup_sync, gb_fixture_teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        GB_ON_A_SIMULATED_DISK(full_store__refuses_only_what_needs_memory),
+        GB_ON_A_SIMULATED_DISK(full_store__opens_again_in_the_same_memory),
+        GB_ON_A_SIMULATED_DISK(sequences__may_outgrow_the_stubs),
+        GB_ON_A_SIMULATED_DISK(full_cache__evicts_the_oldest_unread_objects),
+        GB_ON_A_SIMULATED_DISK(full_cache__drops_expired_objects_before_older_ones),
+        GB_ON_A_SIMULATED_DISK(reads__bring_an_object_back_into_ram),
+        GB_ON_A_SIMULATED_DISK(iterate__keeps_the_cursors_of_the_last_1024_iterations),
+        ON_A_REAL_DISK(store__keeps_its_index_until_another_is_chosen),
+        ON_A_REAL_DISK(tool__does_not_evict_for_another_index),
+    };
+    return gb_fixture_run("packed", tests);
+}
