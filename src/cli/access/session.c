@@ -45,6 +45,11 @@ const struct gb_option gb_session_options[] = {
      .value = "adaptive|fixed",
      .help =
          "keep the most useful bytes in RAM, or equal heads of all objects (default: adaptive)"},
+    {.name = "index",
+     .kind = GB_OPTION_CHOICE,
+     .offset = offsetof(struct gb_session_settings, index),
+     .value = "hashed|packed",
+     .help = "faster, or more objects in RAM (default: what the store last had, at first hashed)"},
     {.name = "link-rate",
      .kind = GB_OPTION_RATE,
      .offset = offsetof(struct gb_session_settings, link_rate_bps),
@@ -77,7 +82,16 @@ const struct gb_option gb_session_options[] = {
 
 const struct gb_session_settings gb_session_defaults = {
     .log = GOBLIN_LOG_WARN,
+    .index = -1,
 };
+
+enum goblin_index gb_session_index(const struct gb_session_settings *settings)
+{
+    if (settings->index < 0) {
+        return GOBLIN_INDEX_DEFAULT;
+    }
+    return settings->index == 0 ? GOBLIN_INDEX_HASHED : GOBLIN_INDEX_PACKED;
+}
 
 static void print_log(void *arg, enum goblin_log_level level, const char *line)
 {
@@ -134,6 +148,7 @@ int gb_session_prepare(struct gb_session *session, const char *name,
     options->io = (enum goblin_io)settings->io;
     options->caching = (enum goblin_caching)settings->caching;
     options->residency = (enum goblin_residency)settings->residency;
+    options->index = gb_session_index(settings);
     options->admit = (enum goblin_admit)settings->admit;
     options->write_budget_day_bytes = settings->write_budget_day_bytes;
     options->link_rate_bps = settings->link_rate_bps;

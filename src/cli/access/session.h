@@ -23,12 +23,16 @@ struct gb_session_settings {
     int residency; /* enum goblin_residency */
     int log;       /* enum goblin_log_level */
     int admit;     /* enum goblin_admit */
+    int index;     /* position in "hashed|packed"; -1: not given */
     uint64_t write_budget_day_bytes;
     uint64_t link_rate_bps;
 };
 
 extern const struct gb_option gb_session_options[];
 extern const struct gb_session_settings gb_session_defaults;
+
+/* Returns the index that --index selects, or GOBLIN_INDEX_DEFAULT if it was not given. */
+enum goblin_index gb_session_index(const struct gb_session_settings *settings);
 
 struct gb_session {
     struct goblin *store;

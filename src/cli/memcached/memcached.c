@@ -104,6 +104,8 @@ static const struct row rows[] = {
      "    no_create              fail if there is no store at ext_path\n"
      "    durability=<level>     acknowledge at once (none, the default), after the write\n"
      "                           (written) or after fdatasync (synced)\n"
+     "    index=<kind>           hashed (faster) or packed (more items in the same RAM)\n"
+     "                           (default: what the store last had, at first hashed)\n"
      "    max_downtime=<sec>     start empty after a longer downtime; 0: always\n"
      "                           (default: no limit)\n"
      "    maxconns_fast          close connections beyond -c instead of letting them wait\n"

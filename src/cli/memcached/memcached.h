@@ -78,6 +78,7 @@ struct gb_memcached_settings {
     uint64_t store_bytes;    /* the sum of their sizes */
     const char *memory_file; /* -e; NULL: not given */
     enum goblin_durability durability;
+    enum goblin_index index;
     bool no_create;
     int64_t max_downtime_ms; /* as in struct goblin_options */
     unsigned verbose;

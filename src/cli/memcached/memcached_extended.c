@@ -97,6 +97,16 @@ static int apply_durability(const struct item *item)
     return GOBLIN_OK;
 }
 
+static int apply_index(const struct item *item)
+{
+    int position = find_word("hashed packed", item->value);
+    if (position < 0) {
+        return reject_value(item, "hashed or packed");
+    }
+    item->settings->index = position == 0 ? GOBLIN_INDEX_HASHED : GOBLIN_INDEX_PACKED;
+    return GOBLIN_OK;
+}
+
 /* Applies max_downtime. Unlike memcached's own numbers, it is parsed strictly: reading "5m" as 5
  * seconds would empty caches. */
 static int apply_max_downtime(const struct item *item)
@@ -212,6 +222,7 @@ static const struct {
     {"ext_path", apply_ext_path},
     {"no_create", apply_no_create},
     {"durability", apply_durability},
+    {"index", apply_index},
     {"max_downtime", apply_max_downtime},
     {"idle_timeout", apply_idle_timeout},
     {"maxconns_fast no_maxconns_fast", apply_maxconns_fast},

@@ -126,6 +126,7 @@ static void fill_store(struct program *program)
     store->mode = settings->no_evict ? GOBLIN_MODE_STORE : GOBLIN_MODE_CACHE;
     store->never_stale = true;
     store->durability = settings->durability;
+    store->index = settings->index;
     store->max_downtime_ms = settings->max_downtime_ms;
     if (settings->test_clock) {
         store->clock = gb_testclock_read;

@@ -726,6 +726,7 @@ static enum gb_exit run_node(const struct gb_verb_call *call)
         .store = {.io = (enum goblin_io)call->store->io,
                   .caching = (enum goblin_caching)call->store->caching,
                   .residency = (enum goblin_residency)call->store->residency,
+                  .index = gb_session_index(call->store),
                   .link_rate_bps = call->store->link_rate_bps,
                   .checkpoint_s = (uint32_t)(settings->storage.checkpoint_ms / 1000)},
         .config_file = call->config->path,

@@ -35,7 +35,7 @@ static int create_backend(struct gb_backend **out, void *arg, struct goblin *sto
 }
 
 /* Points the server's options at the node's data store and backend. The operator's options for
- * reads and for the device are kept, and the journal inherits the I/O and caching modes. */
+ * reads, the index and the device are kept; the journal inherits only the I/O and caching modes. */
 static void configure_server(struct gb_cluster *cluster, struct gb_server_options *server)
 {
     const struct goblin_options *data = &cluster->plan.data;

@@ -58,6 +58,7 @@ expect 2 'get: too many operands' goblin get store key more
 expect 2 '--memory 1M: must be at least 8M' goblin get store key --memory 1M
 expect 2 '--io fast: give one of auto|uring|sync' goblin get store key --io fast
 expect 2 '--caching none: give one of direct|buffered' goblin get store key --caching none
+expect 2 '--index tree: give one of hashed|packed' goblin get store key --index tree
 expect 2 '--admit never: give one of all|second' goblin get store key --admit never
 expect 2 '--link-rate 1kbit: must be' goblin get store key --link-rate 1kbit
 expect 2 '--write-budget 10K: must be at least 1M' goblin get store key --write-budget 10K

@@ -188,6 +188,7 @@ refuse 1 'not a valid value for --napi-ids' -N 0
 refuse 1 '1 (PEM) or 2 (DER)' -o ssl_keyformat=x
 refuse 1 'not a proxy' -o proxy_config=routes.lua
 refuse 1 'none, written or synced' -o durability=always
+refuse 1 'hashed or packed' -o index=tree
 refuse 1 'a number of seconds' -o max_downtime=soon
 refuse 64 'needs -o ssl_chain_cert' -Z
 refuse 64 'none: ' -Z -o ssl_chain_cert=none

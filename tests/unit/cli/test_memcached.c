@@ -87,6 +87,19 @@ static void memcached__reads_the_downtime_strictly(void **state)
     assert_int_equal(parse("-M|-o|max_downtime=0"), 64);
 }
 
+static void memcached__selects_an_index_only_if_asked(void **state)
+{
+    (void)state;
+    assert_int_equal(parse("-M"), 0);
+    assert_int_equal(got.index, GOBLIN_INDEX_DEFAULT);
+    assert_int_equal(parse("-o|index=packed"), 0);
+    assert_int_equal(got.index, GOBLIN_INDEX_PACKED);
+    assert_int_equal(parse("-o|index=hashed"), 0);
+    assert_int_equal(got.index, GOBLIN_INDEX_HASHED);
+    assert_int_equal(parse("-o|index=tree"), 1);
+    assert_int_equal(parse("-o|index"), 1);
+}
+
 static void memcached__completes_addresses_and_drops_repeats(void **state)
 {
     (void)state;
@@ -143,6 +156,7 @@ int main(void)
         cmocka_unit_test(memcached__warns_about_what_follows_a_number),
         cmocka_unit_test(memcached__reads_paths_with_sizes_and_buckets),
         cmocka_unit_test(memcached__reads_the_downtime_strictly),
+        cmocka_unit_test(memcached__selects_an_index_only_if_asked),
         cmocka_unit_test(memcached__completes_addresses_and_drops_repeats),
         cmocka_unit_test(memcached__never_checks_clients_less_than_an_address_asks),
         cmocka_unit_test(memcached__settles_one_choice_of_protocols),
