@@ -77,7 +77,8 @@ static int kv_close(void *engine)
     return rc;
 }
 
-static int kv_open(void **engine, const struct gb_kv_config *config, struct goblin_error *error)
+static int open_with_index(void **engine, const struct gb_kv_config *config,
+                           enum goblin_index index, struct goblin_error *error)
 {
     struct goblin_kv *goblin = calloc(1, sizeof(*goblin));
     if (!goblin) {
@@ -94,6 +95,7 @@ static int kv_open(void **engine, const struct gb_kv_config *config, struct gobl
     options.lanes = config->create && config->threads < LANES_DEFAULT ? config->threads : 0;
     options.mode = GOBLIN_MODE_STORE;
     options.memory_bytes = config->memory_bytes;
+    options.index = index;
     options.ordered = GOBLIN_ORDERED_ALWAYS;
     options.caching = config->direct ? GOBLIN_CACHING_DIRECT : GOBLIN_CACHING_BUFFERED;
     if (config->value_bytes <= SMALL_CHUNK_BYTES / 2) {
@@ -111,6 +113,18 @@ static int kv_open(void **engine, const struct gb_kv_config *config, struct gobl
     gb_goblin_db_warm(goblin->store);
     *engine = goblin;
     return 0;
+}
+
+static int kv_open_hashed(void **engine, const struct gb_kv_config *config,
+                          struct goblin_error *error)
+{
+    return open_with_index(engine, config, GOBLIN_INDEX_HASHED, error);
+}
+
+static int kv_open_packed(void **engine, const struct gb_kv_config *config,
+                          struct goblin_error *error)
+{
+    return open_with_index(engine, config, GOBLIN_INDEX_PACKED, error);
 }
 
 static void kv_detach(void *arg)
@@ -367,7 +381,23 @@ const struct gb_kv_ops gb_kv_goblin = {
     .name = "goblin",
     .describe = "libgoblin as a store: every key and header in RAM, values as far as they fit",
     .direct = true,
-    .open = kv_open,
+    .open = kv_open_hashed,
+    .close = kv_close,
+    .attach = kv_attach,
+    .detach = kv_detach,
+    .put = kv_put,
+    .get = kv_get,
+    .multiget = kv_multiget,
+    .scan = kv_scan,
+    .settle = kv_settle,
+    .version = kv_version,
+};
+
+const struct gb_kv_ops gb_kv_goblin_packed = {
+    .name = "goblin-packed",
+    .describe = "the same with the packed index, which needs less RAM for each key",
+    .direct = true,
+    .open = kv_open_packed,
     .close = kv_close,
     .attach = kv_attach,
     .detach = kv_detach,

@@ -147,14 +147,14 @@ static struct gb_kv_config make_config(const struct kv *kv, const struct column 
                                        enum gb_kv_workload workload, const struct gb_kv_step *step)
 {
     const struct gb_kv_options *options = &kv->options;
+    bool is_goblin = column->ops == &gb_kv_goblin || column->ops == &gb_kv_goblin_packed;
     return (struct gb_kv_config){
         .dir = column->dir,
         .library = column->library ? column->library->path : NULL,
         .rocksdb_options = options->rocksdb_options,
         .create = step->kind == GB_KV_FILL,
         .loading = step->kind == GB_KV_FILL && !step->random_order,
-        .direct =
-            workload == GB_KV_IODIR || (workload == GB_KV_BYRX && column->ops == &gb_kv_goblin),
+        .direct = workload == GB_KV_IODIR || (workload == GB_KV_BYRX && is_goblin),
         .compress = workload != GB_KV_BYRX,
         .memory_bytes = gb_kv_options_memory(options, workload),
         .keys_most = options->keys,

@@ -67,6 +67,9 @@ grep -q '^| iodir readww.*| goblin .*| rocksdb-tuned ' out || fail 'there is no 
 holds out 'is handicapped: an old release'
 holds kv.json '"old_release"'
 
+kv --workload iodir --steps fillseq,fwdrangeww --engines goblin-packed >out 2>err || fail "$(cat err)"
+[ "$(rows goblin-packed)" -eq 2 ] || fail "goblin-packed has $(rows goblin-packed) rows, not 2"
+
 # ---- every step ----------------------------------------------------------------------------------
 steps=fillrandom,$("$GOBLIN_BENCH" kv --help | sed -n '/^Steps:/,/^$/s/^  \([a-z]*\) .*/\1/p' |
     grep -v '^fill' | paste -sd,)
