@@ -39,7 +39,7 @@ endif()
 
 goblin_program(goblin cli goblin_server goblin_client PkgConfig::JANSSON
     $<TARGET_NAME_IF_EXISTS:goblin_cluster>)
-goblin_program(goblin-bench bench goblin_engine goblin_client goblin_proto PkgConfig::JANSSON
+goblin_program(goblin-bench bench goblin_backup goblin_client goblin_proto PkgConfig::JANSSON
     PkgConfig::GNUTLS ${CMAKE_DL_LIBS} m)
 goblin_protos(goblin_bench ${PROJECT_SOURCE_DIR}/src/bench/cluster/etcd.proto)
 

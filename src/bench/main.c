@@ -33,6 +33,7 @@ static const struct command commands[] = {
     {"simulate", "replay recorded requests through an ideal network link", gb_cmd_simulate},
     {"micro", "the cost of single calls, and RAM per object", gb_cmd_micro},
     {"checkpoint", "puts beside a checkpoint, and the time to close and open", gb_cmd_checkpoint},
+    {"density", "capacity and speed of the hashed and the packed index", gb_cmd_density},
 };
 
 static void print_help(FILE *out)

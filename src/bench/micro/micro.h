@@ -6,6 +6,7 @@
  *     micro_store.c       creates, loads and measures a temporary store
  *     micro_open.c        the time from opening a store to its first result
  *     micro_checkpoint.c  the separate command `goblin-bench checkpoint`
+ *     micro_density.c     the separate command `goblin-bench density`
  */
 #ifndef GB_BENCH_MICRO_H
 #define GB_BENCH_MICRO_H
@@ -42,6 +43,9 @@ struct gb_micro_store {
     uint64_t size_bytes; /* disk size; 0: large enough for all puts */
     uint32_t checkpoint_s;
     size_t value_bytes; /* 0: GB_MICRO_VALUE_BYTES; at most GB_MICRO_LARGE_BYTES */
+    enum goblin_mode mode;
+    enum goblin_index index;
+    enum goblin_ordered ordered;
 };
 
 /*
@@ -104,5 +108,8 @@ int gb_cmd_micro(int argc, char **argv);
 
 /* Runs `goblin-bench checkpoint`; argv[0] is "checkpoint". Returns the exit code. */
 int gb_cmd_checkpoint(int argc, char **argv);
+
+/* Runs `goblin-bench density`; argv[0] is "density". Returns the exit code. */
+int gb_cmd_density(int argc, char **argv);
 
 #endif

@@ -63,6 +63,9 @@ void gb_micro_store_options(const struct gb_micro_store *store, const char **dir
     out->size_bytes = store->size_bytes;
     out->memory_bytes = store->memory_bytes;
     out->checkpoint_s = store->checkpoint_s;
+    out->mode = store->mode;
+    out->index = store->index;
+    out->ordered = store->ordered;
     out->durability = GOBLIN_DURABILITY_NONE;
 }
 
