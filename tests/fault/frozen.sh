@@ -6,5 +6,6 @@ here=$(cd "$(dirname "$0")" && pwd)
 need mkfs.ext4 fsfreeze python3
 
 mounted_file "$work/disk" 512M '' mkfs.ext4 -q -m 0 || { fail "no file system"; finish; }
-pass env PYTHONPATH="$here/../e2e/memcache/dropin" DISK="$work/disk" python3 -B "$here/frozen.py"
+pass env PYTHONPATH="$here/../e2e/memcache/dropin" DISK="$work/disk" \
+    /usr/bin/python3 -B "$here/frozen.py"
 finish

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Prints all that a store holds, one object a line: describe.py GOBLIN DIR[,DIR...]"""
 import hashlib
 import json

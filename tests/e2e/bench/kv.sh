@@ -43,7 +43,7 @@ for step in fillseq revrangeww overwrite; do
 done
 grep -q '"version": "[0-9.]*"' kv.json || fail 'RocksDB does not tell its version'
 grep -q '"ops": 0,' kv.json && fail 'a step did nothing'
-python3 -c '
+/usr/bin/python3 -c '
 import json
 rows = json.load(open("kv.json"))
 for row in rows:

@@ -74,7 +74,7 @@ done
 nothing_left
 
 # ---- a compressed trace, one engine at a time ----------------------------------------------------
-python3 -c '
+/usr/bin/python3 -c '
 import gzip, struct
 with gzip.open("t.oracleGeneral.bin.gz", "wb") as file:
     for i in range(30):

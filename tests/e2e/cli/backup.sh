@@ -280,7 +280,7 @@ done
 
 # An older file survives a backup that fails or is killed, whether or not it can be replaced.
 attribute() { # file, new value
-    python3 -c 'import os, sys
+    /usr/bin/python3 -c 'import os, sys
 if sys.argv[2:]: os.setxattr(sys.argv[1], "user.note", sys.argv[2].encode())
 print(os.getxattr(sys.argv[1], "user.note").decode())' "$@"
 }

@@ -27,7 +27,8 @@ head -c 70001 /dev/urandom >small
 serve --access-log access.log
 
 free_port() {
-    python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])'
+    /usr/bin/python3 -c \
+        'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])'
 }
 answers() { # port
     for _ in $(seq 200); do

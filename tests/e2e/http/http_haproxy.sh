@@ -5,4 +5,4 @@ set -euo pipefail
 . "$(dirname "$0")/../../lib/skip.sh"
 PATH=$PATH:/usr/sbin
 command -v haproxy >/dev/null || skip 'haproxy is not installed'
-exec python3 -B "$(dirname "$0")/proxy/haproxy.py"
+exec /usr/bin/python3 -B "$(dirname "$0")/proxy/haproxy.py"

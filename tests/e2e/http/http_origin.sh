@@ -21,7 +21,7 @@ trap 'end_server; end_origin; rm -rf "$work"' EXIT
 start_origin() { # certificate and key, if it is to speak TLS
     end_origin
     rm -f port
-    python3 "$lib/origin.py" port "$@" >origin.log 2>&1 &
+    /usr/bin/python3 "$lib/origin.py" port "$@" >origin.log 2>&1 &
     origin=$!
     for _ in $(seq 200); do
         [ -s port ] && break

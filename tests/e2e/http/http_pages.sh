@@ -1,3 +1,3 @@
 #!/usr/bin/env bash
 # Objects that a proxy caches in pages.
-exec python3 -B "$(dirname "$0")/proxy/pages.py"
+exec /usr/bin/python3 -B "$(dirname "$0")/proxy/pages.py"

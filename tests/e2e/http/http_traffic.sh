@@ -1,3 +1,3 @@
 #!/usr/bin/env bash
 # --proxy without pages under seeded concurrent traffic; GOBLIN_SEED and GOBLIN_ROUNDS vary it.
-exec python3 -B "$(dirname "$0")/proxy/traffic.py" 0
+exec /usr/bin/python3 -B "$(dirname "$0")/proxy/traffic.py" 0

@@ -1,3 +1,3 @@
 #!/usr/bin/env bash
 # Three nodes behind twemproxy, HAProxy and nginx, with one killed.
-exec python3 -B "$(dirname "$0")/dropin/fleet.py"
+exec /usr/bin/python3 -B "$(dirname "$0")/dropin/fleet.py"

@@ -8,5 +8,5 @@ need_goblin
 version=$(memcached -V) || skip 'memcached is not installed'
 [ "$version" = 'memcached 1.6.18' ] || skip "the answers are those of 1.6.18, not of $version"
 scratch differences
-python3 -B "$(dirname "$0")/differ.py" "$GOBLIN" "$work" "${GOBLIN_SEED:-1}" \
+/usr/bin/python3 -B "$(dirname "$0")/differ.py" "$GOBLIN" "$work" "${GOBLIN_SEED:-1}" \
     "${GOBLIN_DIFFER_SEEDS:-16}"

@@ -5,4 +5,4 @@ set -uo pipefail
 . "$(dirname "$0")/../../lib/script.sh"
 need_goblin
 scratch sessions
-python3 -B "$(dirname "$0")/sessions.py" "$GOBLIN" "$work"
+/usr/bin/python3 -B "$(dirname "$0")/sessions.py" "$GOBLIN" "$work"
