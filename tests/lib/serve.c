@@ -25,15 +25,13 @@
 
 #define PATIENCE_S 60
 
-#ifdef __SANITIZE_THREAD__
-/* libuv closes its descriptors by bare system calls, which the sanitizer does not see: it takes the
- * next use of their numbers for a race with their first. */
+/* libuv closes its descriptors by bare system calls, which the thread sanitizer does not see: it
+ * takes the next use of their numbers for a race with their first. Other builds never call this. */
 const char *__tsan_default_suppressions(void);
 const char *__tsan_default_suppressions(void)
 {
     return "called_from_lib:libuv.so.1\n";
 }
-#endif
 
 static int64_t read_clock(void *arg)
 {
