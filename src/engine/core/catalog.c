@@ -60,6 +60,14 @@ uint64_t gb_catalog_ordered_bytes(const struct goblin *store)
 
 /* ---- finding an object ----------------------------------------------------------------------- */
 
+void gb_catalog_prefetch(const struct goblin *store, uint64_t hash, struct goblin_slice key)
+{
+    gb_index_prefetch(store->index, hash);
+    if (store->packed != NULL) {
+        gb_keymap_prefetch(store->packed->tree, key);
+    }
+}
+
 const struct gb_item *gb_catalog_find(const struct goblin *store, uint64_t hash,
                                       struct goblin_slice key, struct gb_glimpse *lookup,
                                       struct gb_unpacked *unpacked)

@@ -40,6 +40,9 @@ uint64_t gb_catalog_ordered_bytes(const struct goblin *store);
 
 /* ---- finding an object ----------------------------------------------------------------------- */
 
+/* Starts to load what a change of the key needs. Call it before taking the lane's lock. */
+void gb_catalog_prefetch(const struct goblin *store, uint64_t hash, struct goblin_slice key);
+
 /* Returns the key's item, or NULL, without a lock. As with gb_index_find, the caller must be in an
  * RCU read-side section, and must check `lookup` after reading mutable fields. */
 const struct gb_item *gb_catalog_find(const struct goblin *store, uint64_t hash,

@@ -27,7 +27,8 @@
 /* A slot's `recent` holds a leaf's number above these bits. */
 #define RECENT_VALID 1u
 #define RECENT_LAST  2u /* it is the last leaf, so it also covers all greater keys */
-#define RECENT_SHIFT 2
+#define RECENT_TWICE 4u /* two descents in a row have reached it: keys probably come in order */
+#define RECENT_SHIFT 3
 
 /* A leaf that is less than two thirds full tries to merge each time it has lost this many bytes. */
 #define MERGE_STEP_BYTES 128u
@@ -193,7 +194,10 @@ static bool search_recent_leaf(struct gb_keymap *map, struct location *location,
 static void remember_leaf(struct gb_keymap *map, struct gb_keymap_slot *slot,
                           const struct gb_keypath *path)
 {
-    uint64_t recent = (uint64_t)path->steps[path->depth].number << RECENT_SHIFT | RECENT_VALID |
+    uint64_t number = path->steps[path->depth].number;
+    bool twice =
+        atomic_load_explicit(&slot->recent, memory_order_relaxed) >> RECENT_SHIFT == number;
+    uint64_t recent = number << RECENT_SHIFT | RECENT_VALID | (twice ? RECENT_TWICE : 0) |
                       (gb_keytree_is_last_leaf(&map->tree, path) ? RECENT_LAST : 0);
     atomic_store_explicit(&slot->recent, recent, memory_order_relaxed);
 }
@@ -225,6 +229,20 @@ static void unlock_key(struct location *location)
 }
 
 /* ---- one key --------------------------------------------------------------------------------- */
+
+void gb_keymap_prefetch(struct gb_keymap *map, struct goblin_slice key)
+{
+    struct location location = {.slot = lock_shared(map)};
+    uint64_t recent = atomic_load_explicit(&location.slot->recent, memory_order_relaxed);
+    if ((recent & RECENT_TWICE) != 0 && search_recent_leaf(map, &location, key)) {
+        gb_keytree_unlock_leaf(location.leaf);
+    } else if (map->tree.root != GB_KEYPAGES_NONE) {
+        struct gb_keypath path;
+        (void)gb_keytree_descend(&map->tree, key, &path);
+        remember_leaf(map, location.slot, &path);
+    }
+    unlock_shared(location.slot);
+}
 
 bool gb_keymap_get(struct gb_keymap *map, struct goblin_slice key,
                    unsigned char value[GB_KEYMAP_VALUE_MAX])

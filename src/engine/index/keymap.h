@@ -36,6 +36,9 @@ uint64_t gb_keymap_entry_bytes(const struct gb_keymap *map);
 
 /* ---- one key -------------------------------------------------------------------------------- */
 
+/* Finds the key's leaf and prefetches it, so that the thread's next call for the key is faster. */
+void gb_keymap_prefetch(struct gb_keymap *map, struct goblin_slice key);
+
 /* Copies the key's value. Returns false if the key is absent. */
 bool gb_keymap_get(struct gb_keymap *map, struct goblin_slice key,
                    unsigned char value[GB_KEYMAP_VALUE_MAX]);

@@ -33,46 +33,53 @@ static unsigned char *put_header(unsigned char *to, uint32_t shared, uint32_t re
 }
 
 /* Scans the run from its start without reconstructing any key. All entries passed so far are less
- * than `key`, and position.shared is the length of the prefix that `key` shares with the last of
+ * than `key`, and `matched` is the length of the prefix that `key` shares with the last of
  * them. The next entry's `shared` then often decides the comparison:
  * - If it is larger, the entry has the same smaller byte where its predecessor differs from `key`,
  *   so the entry is less than `key` too.
  * - If it is smaller, the entry exceeds its predecessor at a byte where `key` still equals the
  *   predecessor, so the entry is greater than `key`.
  * - Only if the two are equal must the remaining bytes be compared. */
+static inline __attribute__((always_inline)) struct gb_keyrun_position seek(
+    const struct gb_keyrun run, const unsigned char *key, uint32_t len)
+{
+    uint32_t at = 0;
+    uint32_t before = GB_KEYRUN_NONE;
+    uint32_t matched = 0;
+    while (at < run.used) {
+        struct gb_keyrun_entry entry = gb_keyrun_entry(&run, at);
+        const unsigned char *rest = run.bytes + entry.key;
+        /* Most entries are skipped by `shared`, or by their first byte. */
+        bool skips = entry.shared > matched || (entry.shared == matched && entry.rest > 0 &&
+                                                matched < len && rest[0] < key[matched]);
+        if (!skips && entry.shared < matched) {
+            return (struct gb_keyrun_position){at, before, matched, entry.shared, false};
+        }
+        if (!skips) {
+            uint32_t n = gb_keyrun_common_prefix(rest, entry.rest, key + matched, len - matched);
+            /* The entry is not less if the key is a prefix of it, or has the smaller byte where they
+             * first differ. */
+            if (matched + n == len || (n < entry.rest && rest[n] > key[matched + n])) {
+                return (struct gb_keyrun_position){at, before, matched, matched + n,
+                                                   n == entry.rest};
+            }
+            matched += n;
+        }
+        before = at;
+        at = entry.next;
+    }
+    return (struct gb_keyrun_position){at, before, matched, 0, false};
+}
+
 struct gb_keyrun_position gb_keyrun_seek(const struct gb_keyrun *run, struct goblin_slice key)
 {
-    const unsigned char *bytes = key.data;
-    uint32_t len = (uint32_t)key.len;
-    struct gb_keyrun_position position = {.before = GB_KEYRUN_NONE};
-    while (position.at < run->used) {
-        struct gb_keyrun_entry entry = gb_keyrun_entry(run, position.at);
-        if (entry.shared < position.shared) {
-            position.next_shared = entry.shared; /* the entry is greater than the key */
-            return position;
-        }
-        if (entry.shared == position.shared) {
-            const unsigned char *rest = run->bytes + entry.key;
-            uint32_t n = gb_keyrun_common_prefix(rest, entry.rest, bytes + position.shared,
-                                                 len - position.shared);
-            uint32_t matched = position.shared + n;
-            /* The entry is greater if the key is a proper prefix of it, or has the smaller byte
-             * where they first differ. */
-            if (n < entry.rest && (matched == len || rest[n] > bytes[matched])) {
-                position.next_shared = matched;
-                return position;
-            }
-            if (n == entry.rest && matched == len) {
-                position.next_shared = len;
-                position.found = true;
-                return position;
-            }
-            position.shared = matched;
-        }
-        position.before = position.at;
-        position.at = entry.next;
+    /* Each branch gets a loop of its own, without the test of the payload. */
+    if (run->payload == GB_KEYRUN_VALUES) {
+        return seek((struct gb_keyrun){run->bytes, run->used, GB_KEYRUN_VALUES}, key.data,
+                    (uint32_t)key.len);
     }
-    return position;
+    return seek((struct gb_keyrun){run->bytes, run->used, run->payload & 4}, key.data,
+                (uint32_t)key.len);
 }
 
 uint32_t gb_keyrun_child(const struct gb_keyrun *run, uint32_t at)

@@ -24,6 +24,8 @@
 
 #include <goblin/goblin.h>
 
+#include "base/bits.h"
+
 #define GB_KEYRUN_NONE UINT32_MAX
 
 /* The maximum growth of a run by one entry, including a change of the next entry's header. */
@@ -70,9 +72,13 @@ static inline const unsigned char *gb_keyrun_decode_length(const unsigned char *
 static inline struct gb_keyrun_entry gb_keyrun_entry(const struct gb_keyrun *run, uint32_t at)
 {
     struct gb_keyrun_entry entry;
-    const unsigned char *from = gb_keyrun_decode_length(run->bytes + at, &entry.shared);
-    from = gb_keyrun_decode_length(from, &entry.rest);
-    entry.key = (uint32_t)(from - run->bytes);
+    const unsigned char *from = run->bytes + at;
+    if (__builtin_expect((from[0] | from[1]) < 0x80, 1)) {
+        entry = (struct gb_keyrun_entry){.shared = from[0], .rest = from[1], .key = at + 2};
+    } else {
+        from = gb_keyrun_decode_length(gb_keyrun_decode_length(from, &entry.shared), &entry.rest);
+        entry.key = (uint32_t)(from - run->bytes);
+    }
     entry.next = entry.key + entry.rest;
     entry.next += run->payload == GB_KEYRUN_VALUES ? run->bytes[entry.next] : run->payload;
     return entry;
@@ -91,6 +97,12 @@ static inline uint32_t gb_keyrun_common_prefix(const unsigned char *a, uint32_t 
 {
     uint32_t n = a_len < b_len ? a_len : b_len;
     uint32_t i = 0;
+    for (; i + 8 <= n; i += 8) {
+        uint64_t differs = gb_load_le64(a + i) ^ gb_load_le64(b + i);
+        if (differs != 0) {
+            return i + (uint32_t)__builtin_ctzll(differs) / 8;
+        }
+    }
     while (i < n && a[i] == b[i]) {
         i++;
     }

@@ -187,19 +187,19 @@ struct gb_keynode *gb_keytree_descend(const struct gb_keytree *tree, struct gobl
 {
     path->depth = 0;
     uint32_t number = tree->root;
-    for (;;) {
+    for (uint32_t level = gb_keytree_node(tree, number)->level;; level--) {
         GB_ASSERT(path->depth < GB_KEYTREE_DEPTH);
         struct gb_keynode *node = gb_keytree_node(tree, number);
         struct gb_keystep *step = &path->steps[path->depth];
         *step = (struct gb_keystep){.number = number};
-        if (node->level == 0) {
+        if (level == 0) { /* known without waiting for the leaf's memory */
             return node;
         }
         struct gb_keyrun run = gb_keytree_run(node);
         step->at = find_covering_entry(&run, key);
         number = gb_keyrun_child(&run, step->at);
         prefetch_node(gb_keytree_node(tree, number),
-                      node->level == 1 ? tree->leaf_bytes : GB_KEYTREE_NODE);
+                      level == 1 ? tree->leaf_bytes : GB_KEYTREE_NODE);
         path->depth++;
     }
 }

@@ -319,7 +319,7 @@ int gb_native_put(struct goblin *store, struct goblin_slice key, struct goblin_s
                                : gb_put_streamed(store, key, value, options, version);
     }
     uint64_t hash = gb_index_hash(store->index, key.data, key.len);
-    gb_index_prefetch(store->index, hash);
+    gb_catalog_prefetch(store, hash, key);
     struct gb_publication publication = {
         .lane = gb_store_lane(store, key.data, key.len),
         .hash = hash,
