@@ -119,12 +119,15 @@ static size_t make_key(const struct key_set *set, uint64_t number, char key[KEY_
                             (number + 1) * UINT64_C(0x9e3779b97f4a7c15));
 }
 
-static double structure_bytes(struct goblin *store)
+/* Returns the RAM that an object takes while none of its value is resident. With the packed index,
+ * the hash table and the arena hold only resident objects. */
+static double structure_bytes(const struct goblin_stats *stats)
 {
-    struct goblin_stats stats;
-    goblin_stats(store, &stats);
-    uint64_t bytes = stats.memory_index_bytes + stats.memory_ordered_bytes + stats.arena_live_bytes;
-    return ((double)bytes - (double)stats.resident_bytes) / (double)gb_max(stats.objects, 1);
+    uint64_t bytes = stats->memory_ordered_bytes;
+    if (!stats->packed_index) {
+        bytes += stats->memory_index_bytes + stats->arena_live_bytes - stats->resident_bytes;
+    }
+    return (double)bytes / (double)gb_max(stats->objects, 1);
 }
 
 /* Puts new keys until the store refuses one, and prints a row. */
@@ -147,7 +150,7 @@ static int fill_to_capacity(struct gb_micro_store *store, const struct key_set *
             struct goblin_stats stats;
             goblin_stats(store->goblin, &stats);
             with_scans = stats.ordered_keys == count ? count : with_scans;
-            samples[count / step] = structure_bytes(store->goblin);
+            samples[count / step] = structure_bytes(&stats);
         }
         size_t len = make_key(set, set->numbers[count], key);
         rc = goblin_put(store->goblin, (struct goblin_slice){key, len},
@@ -186,8 +189,8 @@ static int measure_capacity(const struct settings *settings, struct goblin_error
     }
     printf("Capacity: new keys with 400-byte values are put in shuffled order until the store\n"
            "refuses one, so it holds a random part of the key set. URLs have a TTL.\n"
-           "Figures are bytes of RAM per object. \"Structures\" is\n"
-           "index + ordered keys + live arena - resident values, at 60 %% of the capacity.\n"
+           "Figures are bytes of RAM per object. \"Structures\" is what an object without\n"
+           "resident bytes takes, at 60 %% of the capacity.\n"
            "%-6s %-7s %-5s %9s %10s %14s %11s\n",
            "keys", "index", "scans", "key bytes", "objects", "limit/objects", "structures");
     for (set.kind = KEYS_STUDY; rc == 0 && set.kind <= KEYS_URLS; set.kind++) {
