@@ -18,16 +18,16 @@
 
 #define MEMORY (8 * GB_MIB)
 
-/* Keys of 100 bytes, so that few objects fill the memory. Neighbours share only a short prefix. */
+/* Long keys, so that few objects fill the memory. They share the first half of their 200 bytes. */
 struct long_key {
-    char text[101];
+    char text[201];
 };
 
 static struct goblin_slice key_at(struct long_key *key, uint64_t number, bool in_order)
 {
     uint64_t first = in_order ? number : gb_rng_mix(number);
-    (void)snprintf(key->text, sizeof(key->text), "%016llx%084d", (unsigned long long)first, 0);
-    return (struct goblin_slice){key->text, 100};
+    (void)snprintf(key->text, sizeof(key->text), "%0116llx%084d", (unsigned long long)first, 0);
+    return (struct goblin_slice){key->text, 200};
 }
 
 static int put(struct goblin *store, uint64_t number, bool in_order)
@@ -109,7 +109,7 @@ static void full_store__refuses_only_what_needs_memory(void **state)
     struct gb_simstore *sim = *state;
     open_small(sim, GOBLIN_MODE_STORE, GOBLIN_INDEX_PACKED);
     uint64_t count = fill(sim, 0, false);
-    assert_in_range(count, MEMORY / 2 / 120, MEMORY / 120);
+    assert_in_range(count, MEMORY / 3 / 120, MEMORY / 120);
     expect_refusals_to_change_nothing(sim, count);
     /* Overwrites work, alone and in a batch, and so does the cleaner that they need. */
     for (uint64_t i = 0; gb_simstore_stats(sim).reinserted_bytes == 0; i += 1000) {
@@ -124,11 +124,11 @@ static void full_store__refuses_only_what_needs_memory(void **state)
     for (uint64_t i = 0; i < count; i += 97) {
         assert_true(get(sim->reader, i, false));
     }
-    /* Deleting a tenth of the keys, from all leaves, makes room for most of them again. */
-    for (uint64_t i = 0; i < count / 10; i++) {
+    /* Deleting keys from all leaves makes room again, less what the cleaner has taken meanwhile. */
+    for (uint64_t i = 0; i < count / 3; i++) {
         assert_int_equal(goblin_delete(sim->store, key_at(&key, i, false), NULL), GOBLIN_OK);
     }
-    assert_in_range(fill(sim, count, false) - count, count / 25, count / 5);
+    assert_in_range(fill(sim, count, false) - count, count / 10, count / 2);
 }
 
 /* Keys that arrive in order fill the leaves completely, but recovery replays them lane by lane. */
@@ -203,7 +203,7 @@ static void full_cache__evicts_the_oldest_unread_objects(void **state)
     assert_int_equal(stats.objects + stats.left_ram, count);
     assert_int_equal(stats.ordered_keys, stats.objects);
     for (uint64_t i = hot; i < count; i += 61) {
-        bool newer = i >= count - stats.objects + 2 * hot;
+        bool newer = i >= count - stats.objects / 5 * 4; /* a sweep may be half done */
         assert_true(!newer || get(sim->reader, i, false));
         assert_true(i > count - stats.objects / 4 * 5 || !get(sim->reader, i, false));
     }
