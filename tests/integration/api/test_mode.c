@@ -24,12 +24,12 @@ static bool is_evicted(uint64_t number)
 static void evict(struct goblin *store, uint64_t number)
 {
     struct gb_key buffer;
-    struct gb_locked locked;
+    struct gb_lookup lookup;
     const struct goblin_slice key = gb_key_at(&buffer, number);
-    gb_index_lock(store->index, gb_index_hash(store->index, key.data, key.len), &locked);
     atomic_store(&store->log_has_unindexed, true);
-    gb_store_forget_locked(store, &locked, gb_index_find_locked(&locked, key.data, key.len));
-    gb_index_unlock(&locked);
+    gb_store_forget_locked(store, &lookup.locked,
+                           gb_catalog_lock(store, key.data, key.len, &lookup));
+    gb_catalog_unlock(&lookup);
 }
 
 /* Every key has an older value in the log. */

@@ -260,10 +260,9 @@ static void store_mode__keeps_a_damaged_key_without_room_for_a_second_copy(void 
     gb_simstore_open(sim);
     struct gb_key name;
     const struct goblin_slice key = gb_key_at(&name, OBJECTS - 2);
-    struct gb_locked locked;
-    gb_index_lock(sim->store->index, gb_index_hash(sim->store->index, key.data, key.len), &locked);
-    uint64_t place = atomic_load(&gb_index_find_locked(&locked, key.data, key.len)->place);
-    gb_index_unlock(&locked);
+    struct gb_lookup lookup;
+    uint64_t place = atomic_load(&gb_catalog_lock(sim->store, key.data, key.len, &lookup)->place);
+    gb_catalog_unlock(&lookup);
     char path[64];
     assert_int_equal(
         gb_segment_path(&sim->store->segments, gb_place_slot(place), path, sizeof(path)), 0);

@@ -41,9 +41,8 @@ static struct gb_segment *find_payload(struct gb_simstore *sim, uint64_t number,
 {
     struct gb_key text;
     struct goblin_slice key = gb_key_at(&text, number);
-    struct gb_locked locked;
-    gb_index_lock(sim->store->index, gb_index_hash(sim->store->index, key.data, key.len), &locked);
-    const struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
+    struct gb_lookup lookup;
+    const struct gb_item *item = gb_catalog_lock(sim->store, key.data, key.len, &lookup);
     assert_non_null(item);
     uint64_t place = atomic_load(&item->place);
     if (gb_item_form(item) == GB_FORM_EXTENTS) {
@@ -53,7 +52,7 @@ static struct gb_segment *find_payload(struct gb_simstore *sim, uint64_t number,
         assert_true(at < extent.len);
         place = extent.place;
     }
-    gb_index_unlock(&locked);
+    gb_catalog_unlock(&lookup);
     *offset = gb_place_offset(place) + at;
     assert_int_equal(gb_segment_path(&sim->store->segments, gb_place_slot(place), path, 256), 0);
     return gb_segment_at(&sim->store->segments, place);

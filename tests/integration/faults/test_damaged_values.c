@@ -22,10 +22,9 @@ static const struct gb_item *item_of(struct gb_simstore *sim, uint64_t number)
 {
     struct gb_key text;
     struct goblin_slice key = gb_key_at(&text, number);
-    struct gb_locked locked;
-    gb_index_lock(sim->store->index, gb_index_hash(sim->store->index, key.data, key.len), &locked);
-    const struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
-    gb_index_unlock(&locked);
+    struct gb_lookup lookup;
+    const struct gb_item *item = gb_catalog_lock(sim->store, key.data, key.len, &lookup);
+    gb_catalog_unlock(&lookup);
     assert_non_null(item);
     return item;
 }

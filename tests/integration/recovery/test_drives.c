@@ -132,11 +132,10 @@ static uint64_t count_on_drive(struct gb_fixture *fixture, unsigned drive)
     for (uint64_t i = 0; i < OBJECTS; i++) {
         struct gb_key text;
         struct goblin_slice key = gb_key_at(&text, i);
-        struct gb_locked locked;
-        gb_index_lock(store->index, gb_index_hash(store->index, key.data, key.len), &locked);
-        const struct gb_item *item = gb_index_find_locked(&locked, key.data, key.len);
+        struct gb_lookup lookup;
+        const struct gb_item *item = gb_catalog_lock(store, key.data, key.len, &lookup);
         count += item != NULL && lies_on(store, item, drive);
-        gb_index_unlock(&locked);
+        gb_catalog_unlock(&lookup);
     }
     gb_fixture_close(fixture);
     fixture->options.read_only = false;
