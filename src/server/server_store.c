@@ -17,7 +17,9 @@
 #include "base/macros.h"
 #include "server/server_internal.h"
 
-#define OBJECT_BYTES    88u /* RAM per object with a 20-byte key and no resident bytes */
+/* RAM per object with a 20-byte key, a TTL and no resident bytes, for each index. */
+#define HASHED_BYTES    88u
+#define PACKED_BYTES    52u
 /* The store's memory that can index objects; the rest is buffers and free blocks. */
 #define INDEXED_PERCENT 85u
 
@@ -61,9 +63,10 @@ static void log_start(struct gb_server *server, const struct goblin_stats *stats
 static void log_capacity(struct gb_server *server, const struct goblin_stats *stats,
                          uint64_t memory_bytes)
 {
+    uint64_t object_bytes = stats->packed_index ? PACKED_BYTES : HASHED_BYTES;
     const struct gb_log_field fields[] = {
         GB_LOG_NUMBER("objects", stats->objects),
-        GB_LOG_NUMBER("memory_indexes_about", memory_bytes / 100 * INDEXED_PERCENT / OBJECT_BYTES),
+        GB_LOG_NUMBER("memory_indexes_about", memory_bytes / 100 * INDEXED_PERCENT / object_bytes),
     };
     gb_log_event(server->log, GOBLIN_LOG_INFO, "capacity", fields, 2);
 }

@@ -194,11 +194,12 @@ static enum gb_exit check_mode(struct gb_session *session, const struct restore_
 }
 
 /* Estimates the memory for the keys of a backup, and for `other_keys` of the same mean length. */
-static uint64_t estimate_memory(const struct gb_totals *totals, uint64_t other_keys)
+static uint64_t estimate_memory(const struct gb_totals *totals, uint64_t other_keys, bool packed)
 {
-    uint64_t other_key_bytes = other_keys * (totals->key_bytes / gb_max(1, totals->keys));
-    return gb_align_up(
-        160 * (totals->keys + other_keys) + 2 * (totals->key_bytes + other_key_bytes), GB_MIB);
+    uint64_t keys = totals->keys + other_keys;
+    uint64_t key_bytes =
+        totals->key_bytes + other_keys * (totals->key_bytes / gb_max(1, totals->keys));
+    return gb_align_up(packed ? 64 * keys + key_bytes / 2 * 3 : 160 * keys + 2 * key_bytes, GB_MIB);
 }
 
 /* Without --memory, reopens a store in store mode with a higher memory limit, if its present limit
@@ -210,7 +211,7 @@ static enum gb_exit raise_memory(const struct restoring *restoring, struct gb_se
     const char *name = session->name;
     struct goblin_stats stats;
     goblin_stats(session->store, &stats);
-    uint64_t needed_bytes = estimate_memory(&restoring->totals, stats.objects);
+    uint64_t needed_bytes = estimate_memory(&restoring->totals, stats.objects, stats.packed_index);
     bool will_be_refused = stats.objects > 0 && !restoring->settings->overwrite;
     if (store.memory_bytes != 0 || stats.store_mode == 0 || will_be_refused ||
         needed_bytes <= stats.memory_budget_bytes) {
@@ -241,7 +242,7 @@ static enum gb_exit open_store(struct restoring *restoring, struct gb_session *s
         return code != GB_EXIT_OK ? code : raise_memory(restoring, session, &options);
     }
     /* Without --memory, raise the default of 256 MiB if the estimated index needs more. */
-    uint64_t index_bytes = estimate_memory(totals, 0);
+    uint64_t index_bytes = estimate_memory(totals, 0, store.index == GOBLIN_INDEX_PACKED);
     if (store.memory_bytes == 0 && index_bytes > 256 * GB_MIB) {
         store.memory_bytes = index_bytes;
     }
