@@ -439,7 +439,6 @@ int gb_store_open(struct goblin **out, const struct goblin_options *options, str
     }
     gb_explain_set(error, "%s", "");
     gb_run_state_begin(*out);
-    gb_catalog_end_recovery(*out);
     return GOBLIN_OK;
 }
 

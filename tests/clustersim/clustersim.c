@@ -124,8 +124,8 @@ bool clustersim_run(const struct clustersim_options *options, struct clustersim_
     uint64_t random = gb_rng_mix(options->seed);
     drawn.quota_keys = random % 8 == 0 ? 14 : 0;
     drawn.old_founders = random / 8 % 8 == 0;
+    drawn.packed = options->seed % 2 == 0;
     struct world *world = world_create(&drawn, result, 3 + (unsigned)(options->seed % 3));
-    world->mixes_indexes = options->seed % 2 == 0;
     faults_draw_world(world);
     world->read_us = random / 64 % 2 == 0 ? GB_SLICE_US : 0;
     world->rough = true;

@@ -20,7 +20,7 @@ static int64_t store_clock_ms(void *world)
 int machine_open(struct machine *machine, enum gb_node_store store)
 {
     const char *dir = store == GB_NODE_JOURNAL ? "/journal" : "/data";
-    bool packed = store == GB_NODE_DATA && machine->world->mixes_indexes &&
+    bool packed = store == GB_NODE_DATA && machine->world->options.packed &&
                   gb_rng_mix(machine->id + (uint64_t)machine->world->now_ms) % 4 != 0;
     const struct goblin_options options = {
         .dirs = &dir,

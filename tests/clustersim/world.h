@@ -134,11 +134,10 @@ struct world {
     struct machine *wrong; /* the one whose clock is far off */
     enum clocks clocks;
     bool wipes;
-    bool mixes_indexes; /* most opens of a data store choose the packed index */
-    bool cold;          /* no value stays in RAM, so reads meet outages and damage */
-    int64_t read_us;    /* that a read of a disk counts for in a node's time slices */
-    unsigned mistakes;  /* nodes that were wiped or rolled back */
-    bool upgrades;      /* some founders are of format 1 until a restart */
+    bool cold;         /* no value stays in RAM, so reads meet outages and damage */
+    int64_t read_us;   /* that a read of a disk counts for in a node's time slices */
+    unsigned mistakes; /* nodes that were wiped or rolled back */
+    bool upgrades;     /* some founders are of format 1 until a restart */
     struct gb_snapshot birth;
     struct gb_node_options node; /* what all have in common */
     unsigned least_voters;

@@ -15,14 +15,16 @@ int gb_catalog_open(struct goblin *store)
     return store->options.index == GOBLIN_INDEX_PACKED ? gb_packed_create(store) : 0;
 }
 
-void gb_catalog_end_recovery(struct goblin *store)
+int gb_catalog_end_recovery(struct goblin *store)
 {
     if (store->packed != NULL) {
-        gb_packed_end_recovery(store);
-    } else if (store->options.ordered == GOBLIN_ORDERED_ALWAYS) {
+        return gb_packed_end_recovery(store);
+    }
+    if (store->options.ordered == GOBLIN_ORDERED_ALWAYS) {
         /* Only start the build; the maintenance thread and scans continue it. */
         (void)gb_ordered_build(store);
     }
+    return 0;
 }
 
 void gb_catalog_close(struct goblin *store)
@@ -120,6 +122,13 @@ int gb_catalog_make_room(struct goblin *store, uint32_t keys, uint64_t key_bytes
     return store->packed != NULL ? gb_packed_make_room(store, keys, key_bytes, nowait) : 0;
 }
 
+void gb_catalog_shrink(struct goblin *store)
+{
+    if (store->packed != NULL) {
+        gb_packed_shrink(store);
+    }
+}
+
 bool gb_catalog_would_grow(const struct goblin *store, const struct gb_item *old,
                            const struct gb_record *record)
 {
@@ -149,7 +158,7 @@ uint64_t gb_catalog_fixed_arena_bytes(const struct goblin *store)
 
 const char *gb_catalog_memory_advice(const struct goblin *store)
 {
-    return store->packed != NULL ? "" : "; the packed index (--index packed) needs less memory";
+    return store->packed != NULL ? "" : ", or try the packed index (--index packed)";
 }
 
 void gb_catalog_warn_full(struct goblin *store)

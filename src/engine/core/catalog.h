@@ -26,8 +26,8 @@
 /* Sets up the index that the options select. The arena, the hash table and the table of segments
  * must exist. Returns 0 or -ENOMEM. */
 int gb_catalog_open(struct goblin *store);
-/* Call this once recovery has added the last object. */
-void gb_catalog_end_recovery(struct goblin *store);
+/* Call this once recovery has added the last object. Returns -ENOMEM if the keys do not fit. */
+int gb_catalog_end_recovery(struct goblin *store);
 void gb_catalog_close(struct goblin *store);
 
 /* Does a short slice of background work. Threads: the maintenance thread, once per round. */
@@ -74,10 +74,14 @@ unsigned gb_catalog_touch(struct goblin *store, const struct gb_item *item);
 /* ---- memory for keys ------------------------------------------------------------------------- */
 
 /* Ensures memory for `keys` new keys of `key_bytes` in all; a cache evicts if necessary. Returns 0,
- * -ENOMEM, or with `nowait` -EAGAIN. After an error, the caller may still make the changes for which
- * gb_catalog_would_grow is false. Deletes and relocations need neither call.
+ * -ENOMEM, or with `nowait` -EAGAIN. After an error, the caller may still make the changes for
+ * which gb_catalog_would_grow is false. Deletes and relocations need neither call.
  * Blocks: may wait for an RCU grace period and the file system. Hold no lane or bucket. */
 int gb_catalog_make_room(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait);
+
+/* Frees memory for another account, if the arena alone cannot; a cache evicts if necessary.
+ * Blocks: as gb_catalog_make_room. Hold no bucket. */
+void gb_catalog_shrink(struct goblin *store);
 
 /* Returns whether the index needs more memory if `old`, which is NULL for a new key, is replaced by
  * the object of a PUT record or updated by a META record. */
@@ -103,8 +107,8 @@ void gb_catalog_warn_full(struct goblin *store);
 bool gb_catalog_needs_item(const struct goblin *store, const struct gb_shape *shape);
 
 /* Makes `item` the object of its key, after a lookup with `locked`, and updates the live bytes of
- * the arena and the segments. The item may be outside the arena if it needs none there. Returns 1 if
- * it replaced an object, 0 if the key is new, or -ENOMEM with nothing changed. */
+ * the arena and the segments. The item may be outside the arena if it needs none there. Returns 1
+ * if it replaced an object, 0 if the key is new, or -ENOMEM with nothing changed. */
 int gb_catalog_set_locked(struct goblin *store, struct gb_locked *locked,
                           const struct gb_item *item);
 
@@ -150,10 +154,10 @@ static inline void gb_catalog_cursor_copy(struct gb_catalog_cursor *to,
     gb_keybuf_set(&to->key, gb_keybuf_key(&from->key));
 }
 
-/* Visits the next few objects, at most about eight, and advances the cursor. Returns false after the
- * last object; the cursor is then at the start again. `visit` gets a found item. It may change or
- * remove that object, but must not lock another bucket. An object that exists throughout a walk is
- * visited at least once. */
+/* Visits the next few objects, at most about eight, and advances the cursor. Returns false after
+ * the last object; the cursor is then at the start again. `visit` gets a found item. It may change
+ * or remove that object, but must not lock another bucket. An object that exists throughout a walk
+ * is visited at least once. */
 bool gb_catalog_step(struct goblin *store, struct gb_catalog_cursor *cursor,
                      gb_index_visit_fn visit, void *arg);
 
@@ -164,8 +168,8 @@ bool gb_catalog_step_expired(struct goblin *store, struct gb_catalog_cursor *cur
 /* Takes all steps of a walk. */
 void gb_catalog_walk(struct goblin *store, gb_index_visit_fn visit, void *arg);
 
-/* Returns the key's `position` in a walk. A step covers an interval of positions, and visits objects
- * of equal position in the order of the walk. */
+/* Returns the key's `position` in a walk. A step covers an interval of positions, and visits
+ * objects of equal position in the order of the walk. */
 uint64_t gb_catalog_position(const struct goblin *store, struct goblin_slice key);
 /* Sets the cursor so that the walk continues with `key`. */
 void gb_catalog_seek(const struct goblin *store, struct gb_catalog_cursor *cursor,
@@ -178,8 +182,8 @@ void gb_catalog_load_cursor(struct goblin *store, uint64_t number,
 int gb_catalog_save_cursor(struct goblin *store, const struct gb_catalog_cursor *cursor,
                            uint64_t *number);
 
-/* Visits about GB_CATALOG_SAMPLES found items, which together represent all objects. Each stands for
- * a share of the objects that is proportional to its weight. */
+/* Visits about GB_CATALOG_SAMPLES found items, which together represent all objects. Each stands
+ * for a share of the objects that is proportional to its weight. */
 #define GB_CATALOG_SAMPLES 256u
 typedef void (*gb_catalog_sample_fn)(void *arg, const struct gb_item *item, double weight);
 void gb_catalog_sample(struct goblin *store, gb_catalog_sample_fn visit, void *arg);

@@ -1,6 +1,6 @@
 /*
- * The catalog's calls for many objects: walks, samples and keys in order. The hashed index is walked
- * one bucket at a time, and the packed index a few keys at a time.
+ * The catalog's calls for many objects: walks, samples and keys in order. The hashed index is
+ * walked one bucket at a time, and the packed index a few keys at a time.
  */
 #include "engine/core/catalog.h"
 

@@ -1,6 +1,6 @@
 /*
- * The ordered set: a sorted copy of all keys in the index, for scans with the hashed index. It changes
- * only when a key is added or removed.
+ * The ordered set: a sorted copy of all keys in the index, for scans with the hashed index. It
+ * changes only when a key is added or removed.
  *
  * Problem: The index is a hash table and has no order. The sorted copy must be built while writers
  * continue, and its memory must never make a put fail.

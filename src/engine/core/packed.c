@@ -18,12 +18,21 @@ static struct goblin_slice key_of(const struct gb_item *item)
 int gb_packed_create(struct goblin *store)
 {
     struct gb_packed *packed = calloc(1, sizeof(*packed));
-    if (packed == NULL || gb_keymap_create(&packed->tree, store->budget.total) < 0) {
-        free(packed);
+    if (packed == NULL) {
         return -ENOMEM;
     }
+    /* Recovery may need more than the budget (packed_memory.c), if the address space allows. */
+    packed->max_bytes = store->budget.total * store->options.lanes;
+    int rc = gb_keymap_create(&packed->tree, packed->max_bytes);
+    if (rc < 0) {
+        packed->max_bytes = store->budget.total;
+        rc = gb_keymap_create(&packed->tree, packed->max_bytes);
+    }
+    if (rc < 0) {
+        free(packed);
+        return rc;
+    }
     packed->layout = gb_stub_layout(store->segments.count, store->segments.segment_bytes);
-    packed->recovering = true;
     gb_packed_sweep_init(&packed->sweep);
     gb_saved_keys_init(&packed->cursors, &store->budget.other);
     atomic_fetch_add(&store->budget.other, sizeof(*packed));
@@ -120,7 +129,8 @@ bool gb_packed_would_grow(const struct goblin *store, const struct gb_item *old,
     const struct gb_stub before = gb_stub_of_item(old);
     struct gb_stub after = before;
     uint32_t meta_len = gb_meta_len_of(before.expiry_meta);
-    /* A sequence that has outgrown 48 bits is left out: relocations lengthen stubs by that anyway. */
+    /* A sequence that has outgrown 48 bits is left out: relocations lengthen stubs by that
+     * anyway. */
     if (record->type == GB_RECORD_PUT) {
         after.size = record->size;
         after.warm = 0;

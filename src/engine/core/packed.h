@@ -31,8 +31,14 @@ struct gb_sweep {
     pthread_mutex_t lock;
     enum gb_sweep_phase phase;
     const struct gb_sweep_policy *policy;
-    double overhead;  /* the expected size of the compacted tree, per byte of its entries */
+    /* The size of the tree per byte of its entries, when compaction last proved futile. It holds
+     * until the store's sequence reaches `overhead_until`: by then the keys may be quite
+     * different. */
+    double overhead;
+    uint64_t overhead_until;
     uint64_t horizon; /* unread objects up to this sequence are evicted; 0: none */
+    bool ages;        /* the access counts of the other objects below the horizon are halved */
+    uint64_t serial;  /* counts the sweeps that evict */
     uint64_t evicted;
     uint64_t freed_bytes; /* by compaction */
     unsigned futile;      /* consecutive sweeps that evicted too little */
@@ -40,10 +46,17 @@ struct gb_sweep {
     struct gb_keybuf compact_cursor;
 };
 
+enum gb_packed_stage {
+    GB_PACKED_RECOVERING,
+    GB_PACKED_OVERDRAWN, /* still recovering, and the tree has exceeded its limit */
+    GB_PACKED_SERVING,
+};
+
 struct gb_packed {
     struct gb_keymap *tree;
     struct gb_stub_layout layout;
-    bool recovering; /* changes only while the store has one thread */
+    enum gb_packed_stage stage; /* changes only while the store has one thread */
+    uint64_t max_bytes;         /* for which the tree has address space */
     /* Memory that the arena has given up for the tree, which includes room to grow. */
     _Atomic uint64_t granted_bytes;
     /* The footprints of the items that have extents, without their resident bytes. */
@@ -104,7 +117,8 @@ uint64_t gb_packed_reserved_bytes(const struct gb_packed *packed);
 
 /* These implement the catalog's calls of the same names. */
 int gb_packed_make_room(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait);
-void gb_packed_end_recovery(struct goblin *store);
+void gb_packed_shrink(struct goblin *store);
+int gb_packed_end_recovery(struct goblin *store);
 void gb_packed_maintain(struct goblin *store);
 
 #endif

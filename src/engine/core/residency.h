@@ -97,8 +97,8 @@ struct gb_residency {
 void gb_residency_init(struct gb_residency *residency);
 void gb_residency_fini(struct gb_residency *residency);
 
-/* Returns whether the headers and keys that must stay in the arena take more than half of the arena's limit. In store mode,
- * where this only causes a warning, the bound is three quarters. */
+/* Returns whether the headers and keys that must stay in the arena take more than half of the
+ * arena's limit. In store mode, where this only causes a warning, the bound is three quarters. */
 bool gb_residency_is_crowded(struct goblin *store);
 
 /* Blocks that promotions leave free, in addition to spare_target. While it walks a block, the hand

@@ -105,6 +105,7 @@ bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint6
     }
     /* Shrink the arena before charging the account, so that the total never exceeds the budget. */
     atomic_fetch_add(&store->budget.incoming, bytes);
+    gb_catalog_shrink(store);
     gb_store_rebudget(store);
     gb_residency_shrink(store);
     uint64_t taken = atomic_load(account);

@@ -5,11 +5,11 @@
  * Problem: Every put changes the tree, and a descent takes a good part of a put's time. One lock
  * for the tree would serialize the writers, and most callers look a key up twice.
  *
- * Method: The map's lock guards the shape of the tree: the inner nodes, and which leaves exist. Most
- * calls share it, and lock only their leaf. A change that does not fit its leaf is repeated with the
- * lock held exclusively. Sharers count themselves in the slot of their CPU, so that they write to no
- * common cache line. The slot also remembers the leaf that was used last. That leaf is tried before
- * a descent, which serves repeated lookups and keys that come in order.
+ * Method: The map's lock guards the shape of the tree: the inner nodes, and which leaves exist.
+ * Most calls share it, and lock only their leaf. A change that does not fit its leaf is repeated
+ * with the lock held exclusively. Sharers count themselves in the slot of their CPU, so that they
+ * write to no common cache line. The slot also remembers the leaf that was used last. That leaf is
+ * tried before a descent, which serves repeated lookups and keys that come in order.
  *
  * Invariants: A leaf is locked only by a sharer, and a sharer locks one leaf at a time. Taking the
  * exclusive lock clears the remembered leaves, so they always exist.

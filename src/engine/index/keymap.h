@@ -29,7 +29,8 @@ void gb_keymap_destroy(struct gb_keymap *map);
 uint64_t gb_keymap_count(const struct gb_keymap *map);
 /* Returns the memory in use. */
 uint64_t gb_keymap_bytes(const struct gb_keymap *map);
-/* Returns gb_keymap_bytes without the free nodes in partly used pages, which new nodes take first. */
+/* Returns gb_keymap_bytes without the free nodes in partly used pages, which new nodes take
+ * first. */
 uint64_t gb_keymap_allocated_bytes(const struct gb_keymap *map);
 /* Returns the bytes of all entries, which is what full leaves would take. */
 uint64_t gb_keymap_entry_bytes(const struct gb_keymap *map);

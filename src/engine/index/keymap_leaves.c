@@ -8,8 +8,8 @@
  * Method: One operation, *repacking*, joins the entries of a *window* of sibling leaves and cuts
  * them into new leaves. A leaf that overflows is repacked with its two neighbours, so three leaves
  * become four only when all are nearly full. Three leaves that fit in two are repacked too.
- * Compaction repacks a larger window into as few leaves as possible. A key after the last one starts
- * a new leaf instead, so keys that arrive in order leave full leaves.
+ * Compaction repacks a larger window into as few leaves as possible. A key after the last one
+ * starts a new leaf instead, so keys that arrive in order leave full leaves.
  *
  * Invariants: Those of keytree.c. A leaf with several entries is at most GB_KEYMAP_LEAF_MAX bytes.
  */
@@ -374,8 +374,8 @@ static void move_child_lower(struct gb_keytree *tree, struct gb_keyrun *parent, 
     }
 }
 
-/* Moves the window's leaves and their ancestors into free space at lower addresses. Compaction frees
- * nodes all over the tree, but only whole pages can be returned to the system. */
+/* Moves the window's leaves and their ancestors into free space at lower addresses. Compaction
+ * frees nodes all over the tree, but only whole pages can be returned to the system. */
 static void move_window_lower(struct gb_keymap *map, const struct gb_keypath *path,
                               const struct window *window)
 {

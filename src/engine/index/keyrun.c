@@ -57,8 +57,8 @@ static inline __attribute__((always_inline)) struct gb_keyrun_position seek(
         }
         if (!skips) {
             uint32_t n = gb_keyrun_common_prefix(rest, entry.rest, key + matched, len - matched);
-            /* The entry is not less if the key is a prefix of it, or has the smaller byte where they
-             * first differ. */
+            /* The entry is not less if the key is a prefix of it, or has the smaller byte where
+             * they first differ. */
             if (matched + n == len || (n < entry.rest && rest[n] > key[matched + n])) {
                 return (struct gb_keyrun_position){at, before, matched, matched + n,
                                                    n == entry.rest};

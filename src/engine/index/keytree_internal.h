@@ -92,7 +92,7 @@ struct gb_keynode *gb_keytree_descend(const struct gb_keytree *tree, struct gobl
 struct gb_keynode *gb_keytree_next_leaf(const struct gb_keytree *tree, struct gb_keypath *path);
 bool gb_keytree_is_last_leaf(const struct gb_keytree *tree, const struct gb_keypath *path);
 
-/* ---- changing the shape of the tree ----------------------------------------------------------- */
+/* ---- changing the shape of the tree ---------------------------------------------------------- */
 
 /* Allocates a node and copies the run into it. Returns its number, or GB_KEYPAGES_NONE if memory
  * has run out. */

@@ -633,7 +633,7 @@ int gb_recover(struct goblin *store, struct goblin_error *error)
     bool *covered = calloc(store->segments.count, sizeof(*covered));
     gb_explain_set(error, "%s", "");
     int rc = covered != NULL ? recover_all(store, covered, error) : -ENOMEM;
-    if (rc == GB_RECOVER_KEYS_DO_NOT_FIT) {
+    if (rc == GB_RECOVER_KEYS_DO_NOT_FIT || (rc == 0 && gb_catalog_end_recovery(store) < 0)) {
         rc = -ENOMEM;
         gb_explain_set(error,
                        "memory of %llu bytes is too small for the %llu keys found so far: increase "

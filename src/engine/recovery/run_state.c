@@ -1,6 +1,6 @@
 /*
- * Maintains the run state: the store's usual memory limit and index, the mark that it is open, the steps of
- * the clock, and the time at which it last ran. See run_state.h.
+ * Maintains the run state: the store's usual memory limit and index, the mark that it is open, the
+ * steps of the clock, and the time at which it last ran. See run_state.h.
  *
  * A run's *skew* is how far the store's own time is ahead of the clock (core/steady.h). The state
  * lists the skew of recent runs, each with the last sequence that the run may have drawn.

@@ -1,7 +1,7 @@
 /*
  * The run state: information that one run of a store passes to the next in the file STATE
- * (disk/state.h). It has the memory limit, the index, a mark that the store is open, the steps of the clock,
- * and the time at which a cache last ran.
+ * (disk/state.h). It has the memory limit, the index, a mark that the store is open, the steps of
+ * the clock, and the time at which a cache last ran.
  */
 #ifndef GB_ENGINE_RUN_STATE_H
 #define GB_ENGINE_RUN_STATE_H
@@ -9,8 +9,8 @@
 #include "engine/core/store.h"
 
 /* Reads the state, once the drives are open. `options` must not be resolved yet; if they have no
- * memory limit, they get a default based on the last run's limit, and likewise for the index. Returns 0 or the error of a
- * read. */
+ * memory limit, they get a default based on the last run's limit, and likewise for the index.
+ * Returns 0 or the error of a read. */
 int gb_run_state_load(struct goblin *store, struct goblin_options *options,
                       struct goblin_error *error);
 

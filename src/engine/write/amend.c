@@ -95,7 +95,8 @@ static int apply_update(struct goblin *store, struct gb_locked *locked, struct g
 }
 
 /* Checks the condition and performs the change; the key's bucket is locked. An expired object is
- * removed and counts as a miss. Returns an enum goblin_answer, or another result of apply_update. */
+ * removed and counts as a miss. Returns an enum goblin_answer, or another result of
+ * apply_update. */
 static int change_locked(struct goblin *store, struct gb_locked *locked, struct change *change)
 {
     const struct gb_append *append = &change->append;

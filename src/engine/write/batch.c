@@ -67,9 +67,14 @@ struct batch {
     /* RAM that the new items need: for their resident bytes, and for headers and keys. */
     uint64_t resident_bytes;
     uint64_t bare_bytes;
-    uint32_t puts;
-    uint64_t put_key_bytes;
-    int room; /* the result of gb_catalog_make_room for the puts */
+    /* The room that its puts take in the index. None is made before the conditions have held, so
+     * that a cache evicts nothing for a batch that fails. */
+    struct {
+        uint32_t keys;
+        uint64_t key_bytes;
+        bool needed; /* an attempt has failed for lack of it */
+        int result;  /* of gb_catalog_make_room */
+    } room;
     /* For each lane: the space that its records need, and the write block to wait for. */
     struct gb_load loads[GB_LANES_MAX];
     uint64_t serials[GB_LANES_MAX];
@@ -207,8 +212,8 @@ static int measure_batch(struct batch *batch)
             batch->claim = GB_CLAIM_PLAIN;
             batch->bare_bytes += gb_align_up(GB_HEADER_WIDE_BYTES + key_len(member), 8);
             batch->resident_bytes += resident;
-            batch->puts++;
-            batch->put_key_bytes += key_len(member);
+            batch->room.keys++;
+            batch->room.key_bytes += key_len(member);
         }
     }
     return space > goblin_batch_room(store) ? GOBLIN_ETOOBIG : 0;
@@ -292,8 +297,9 @@ static struct gb_lane *lock_lanes(struct batch *batch)
     struct gb_lane *full_lane = NULL;
     (void)pthread_mutex_lock(&store->batches.lock);
     /* Under that lock, so that two batches cannot count on the same room. */
-    if (batch->puts > 0) {
-        batch->room = gb_catalog_make_room(store, batch->puts, batch->put_key_bytes, false);
+    if (batch->room.keys > 0) {
+        batch->room.result = gb_catalog_make_room(store, batch->room.keys, batch->room.key_bytes,
+                                                  !batch->room.needed);
     }
     for (unsigned i = 0; i < store->lane_count; i++) {
         if (has_lane(batch, i)) {
@@ -358,10 +364,10 @@ static int check_conditions(struct batch *batch)
 }
 
 /* Returns 0 if the index has room for the batch or needs no more, and otherwise the error. */
-static int check_room(const struct batch *batch)
+static int check_room(struct batch *batch)
 {
     bool grows = false;
-    for (uint32_t i = 0; batch->room < 0 && !grows && i < batch->count; i++) {
+    for (uint32_t i = 0; batch->room.result < 0 && !grows && i < batch->count; i++) {
         const struct member *member = &batch->members[i];
         struct gb_lookup lookup;
         const struct gb_item *old =
@@ -370,7 +376,8 @@ static int check_room(const struct batch *batch)
             !member->change->remove && gb_catalog_would_grow(batch->store, old, &member->record);
         gb_catalog_unlock(&lookup);
     }
-    return grows ? batch->room : 0;
+    batch->room.needed |= grows;
+    return grows ? batch->room.result : 0;
 }
 
 /* Resets the records for a new attempt. A tombstone gets the version of the object that it
@@ -434,14 +441,17 @@ static struct gb_item *alloc_item(struct goblin *store, const struct member *mem
 }
 
 /* Allocates and holds the items of all puts, without resident bytes if those would exceed the
- * batch's share of RAM. Returns -ENOMEM if any item does not fit; the items allocated so far are
- * then dead, and the clock hand frees them. */
+ * batch's share of RAM. Allocates none if they do not fit and the index can do without them.
+ * Otherwise returns -ENOMEM if any item does not fit; the items allocated so far are then dead, and
+ * the clock hand frees them. */
 static int alloc_items(struct batch *batch)
 {
     struct goblin *store = batch->store;
     bool bare = batch->bare_bytes + batch->resident_bytes > share_of_ram(store);
-    if (bare && batch->bare_bytes > share_of_ram(store)) {
-        return -ENOMEM;
+    int without_items =
+        gb_catalog_needs_item(store, &(struct gb_shape){.resident = 0}) ? -ENOMEM : 0;
+    if (bare && (without_items == 0 || batch->bare_bytes > share_of_ram(store))) {
+        return without_items;
     }
     for (uint32_t i = 0; i < batch->count; i++) {
         struct member *member = &batch->members[i];
@@ -455,7 +465,7 @@ static int alloc_items(struct batch *batch)
         }
         if (member->item == NULL) {
             release_items(batch);
-            return -ENOMEM;
+            return without_items;
         }
         hold_block(store, member->item, 1);
     }
@@ -535,9 +545,9 @@ static uint64_t place_in_ram(const struct batch *batch, const struct member *mem
     return gb_arena_place(&batch->store->arena, member->item);
 }
 
-/* Inserts the keys that are not in the hash table yet, and removes them again on an error. This comes
- * first because it is the only step of publishing that can fail. No reader sees the keys before the
- * buckets are unlocked. */
+/* Inserts the keys that are not in the hash table yet, and removes them again on an error. This
+ * comes first because it is the only step of publishing that can fail. No reader sees the keys
+ * before the buckets are unlocked. */
 static int insert_new_keys(struct batch *batch)
 {
     int rc = 0;
@@ -560,13 +570,13 @@ static int insert_new_keys(struct batch *batch)
     return rc;
 }
 
-static void init_item(const struct batch *batch, const struct member *member)
+static void init_item(const struct batch *batch, const struct member *member, struct gb_item *item)
 {
     const struct gb_record *record = &member->record;
-    atomic_init(&member->item->place, member->place);
-    atomic_init(&member->item->sequence, record->sequence);
-    atomic_init(&member->item->accesses, 0);
-    gb_item_init_state(member->item, record);
+    atomic_init(&item->place, member->place);
+    atomic_init(&item->sequence, record->sequence);
+    atomic_init(&item->accesses, 0);
+    gb_item_init_state(item, record);
     gb_store_note_expiry(batch->store, record->expires_ms);
 }
 
@@ -575,6 +585,12 @@ static void publish_put(struct batch *batch, struct member *member)
     struct goblin *store = batch->store;
     struct gb_item *item = member->item;
     struct gb_tally *tally = &member->lane->tally;
+    struct gb_unpacked unpacked;
+    if (item == NULL) {
+        item = gb_stub_unpack(&(struct gb_stub){.size = member->record.size}, member->change->key,
+                              &unpacked);
+        init_item(batch, member, item);
+    }
     gb_miss_causes_forget(&store->evictions.miss_causes, member->locked.hash);
     int replaced = 0;
     if (member->inserted) {
@@ -582,7 +598,7 @@ static void publish_put(struct batch *batch, struct member *member)
     } else {
         (void)find_item(member); /* other members may have moved its slot */
         replaced = gb_catalog_set_locked(store, &member->locked, item);
-        GB_ASSERT(replaced == 1);
+        GB_ASSERT(replaced >= 0); /* it inserts nothing into the hash table */
     }
     gb_tally_add(tally, GB_COUNT_left_overwritten, replaced > 0);
     member->change->version = member->record.version;
@@ -609,11 +625,11 @@ static int publish_batch(struct batch *batch)
     struct gb_index *index = batch->store->index;
     for (uint32_t i = 0; i < batch->count; i++) {
         struct member *member = &batch->members[i];
-        GB_DEV_ASSERT(member->change->remove == (member->item == NULL));
+        GB_DEV_ASSERT(!member->change->remove || member->item == NULL);
         batch->locks[i] = &member->locked;
         gb_index_prefetch_item(index, member->locked.hash);
         if (member->item != NULL) {
-            init_item(batch, member);
+            init_item(batch, member, member->item);
         }
     }
     gb_index_lock_many(index, batch->locks, batch->count);
@@ -633,7 +649,7 @@ static int publish_batch(struct batch *batch)
 /* ---- commit ---------------------------------------------------------------------------------- */
 
 /* Makes one attempt; the lanes are locked and have space. Returns an enum goblin_answer or an
- * error, which is -EAGAIN if a device failed meanwhile. */
+ * error, which is -EAGAIN if a device failed meanwhile or the index must make room first. */
 static int commit_locked(struct batch *batch)
 {
     struct goblin *store = batch->store;

@@ -1,7 +1,7 @@
 /*
- * What is particular to the packed index: its capacity, its behaviour at the memory limit, switching
- * between the indexes, and the cursors of goblin_iterate. The simulators and the tests that use
- * GB_WITH_PACKED_INDEX cover what both indexes have in common.
+ * What is particular to the packed index: its capacity, its behaviour at the memory limit,
+ * switching between the indexes, and the cursors of goblin_iterate. The simulators and the tests
+ * that use GB_WITH_PACKED_INDEX cover what both indexes have in common.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -52,14 +52,20 @@ static bool get(struct goblin_reader *reader, uint64_t number, bool in_order)
     return rc == GOBLIN_OK;
 }
 
-static void open_small(struct gb_simstore *sim, enum goblin_mode mode, enum goblin_index index)
+static void open_sized(struct gb_simstore *sim, enum goblin_mode mode, enum goblin_index index,
+                       uint64_t size_bytes)
 {
     sim->options.mode = mode;
     sim->options.index = index;
     sim->options.memory_bytes = MEMORY;
-    sim->options.size_bytes = 48 * GB_MIB;
+    sim->options.size_bytes = size_bytes;
     sim->options.chunk_bytes = sim->options.first_chunk_bytes = 16 * GB_KIB;
     gb_simstore_open(sim);
+}
+
+static void open_small(struct gb_simstore *sim, enum goblin_mode mode, enum goblin_index index)
+{
+    open_sized(sim, mode, index, 48 * GB_MIB);
 }
 
 /* Puts new keys from `first` on until one is refused. Returns the number of that key. */
@@ -155,6 +161,63 @@ static void full_store__opens_again_in_the_same_memory(void **state)
     assert_true(get(sim->reader, count - 1, true));
 }
 
+/* Groups of four keys with a long common prefix, which the lanes divide among them. */
+static struct goblin_slice grouped_key(char text[1024], uint64_t number)
+{
+    int len = snprintf(text, 1024, "%016llx%0900d/%u", (unsigned long long)gb_rng_mix(number / 4),
+                       0, (unsigned)(number % 4));
+    return (struct goblin_slice){text, (size_t)len};
+}
+
+/* Replay takes one lane's segment at a time. It then holds that lane's new keys beside the other
+ * lane's old ones, and pays for the prefixes of both. */
+static void full_store__opens_again_after_its_keys_were_replaced(void **state)
+{
+    struct gb_simstore *sim = *state;
+    char text[1024];
+    sim->options.segment_bytes = 32 * GB_MIB;
+    sim->options.dir_count = 1;
+    open_sized(sim, GOBLIN_MODE_STORE, GOBLIN_INDEX_PACKED, 256 * GB_MIB);
+    goblin_reader_destroy(sim->reader); /* its memory would be spare during recovery */
+    sim->reader = NULL;
+    uint64_t count = 0;
+    while (goblin_put(sim->store, grouped_key(text, count), GOBLIN_LITERAL(""), NULL, NULL) > 0) {
+        count++;
+    }
+    uint64_t first = count / 16;
+    for (uint64_t i = 0; i < count / 4 * 3; i++) {
+        assert_int_equal(goblin_delete(sim->store, grouped_key(text, i), NULL), GOBLIN_OK);
+        if (i >= first) {
+            assert_int_equal(goblin_put(sim->store, grouped_key(text, count + i),
+                                        GOBLIN_LITERAL(""), NULL, NULL),
+                             GOBLIN_OK);
+        }
+    }
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    gb_simstore_crash(sim);
+    goblin_reader_destroy(sim->reader);
+    sim->reader = NULL;
+    assert_int_equal(gb_simstore_stats(sim).objects, count - first);
+    assert_in_range(gb_simstore_stats(sim).memory_used_bytes, 0, MEMORY);
+}
+
+/* Long keys leave gaps that compaction cannot close. That must not stop it for later keys. */
+static void full_store__holds_as_much_after_other_keys(void **state)
+{
+    struct gb_simstore *sim = *state;
+    unsigned char key[1100] = {0};
+    open_small(sim, GOBLIN_MODE_STORE, GOBLIN_INDEX_PACKED);
+    int rc = GOBLIN_OK;
+    for (uint64_t i = 0; rc == GOBLIN_OK; i++) {
+        gb_store_le64(key, gb_rng_mix(i));
+        rc = goblin_put(sim->store, (struct goblin_slice){key, i % 2 ? sizeof(key) : 100},
+                        GOBLIN_LITERAL(""), NULL, NULL);
+    }
+    assert_int_equal(goblin_clear(sim->store), GOBLIN_OK);
+    uint64_t count = fill(sim, 0, false);
+    assert_in_range(gb_simstore_stats(sim).memory_ordered_bytes / count, 120, 149);
+}
+
 /* A restore can move the sequence beyond the 48 bits that stubs usually have for it. */
 static void sequences__may_outgrow_the_stubs(void **state)
 {
@@ -207,6 +270,55 @@ static void full_cache__evicts_the_oldest_unread_objects(void **state)
         assert_true(!newer || get(sim->reader, i, false));
         assert_true(i > count - stats.objects / 4 * 5 || !get(sim->reader, i, false));
     }
+}
+
+/* A third of the objects is read twice while the cache turns over once, which is many sweeps. */
+static void full_cache__keeps_objects_that_are_read_now_and_then(void **state)
+{
+    struct gb_simstore *sim = *state;
+    const uint64_t hot = 9000;
+    uint64_t misses = 0;
+    open_small(sim, GOBLIN_MODE_CACHE, GOBLIN_INDEX_PACKED);
+    for (uint64_t i = 0; i < 8 * hot; i++) {
+        assert_int_equal(put(sim->store, i, false), GOBLIN_OK);
+        misses += i >= hot && !get(sim->reader, i % hot, false);
+    }
+    assert_true(gb_simstore_stats(sim).left_ram > 3 * hot);
+    assert_in_range(misses, 0, hot / 10);
+}
+
+static void full_cache__makes_room_for_batches_and_readers(void **state)
+{
+    enum { CHANGES = 1000 };
+    static struct long_key keys[CHANGES];
+    static struct goblin_change changes[CHANGES];
+    struct gb_simstore *sim = *state;
+    sim->options.segment_bytes = 4 * GB_MIB;
+    open_sized(sim, GOBLIN_MODE_CACHE, GOBLIN_INDEX_PACKED, 96 * GB_MIB);
+    uint64_t next = 0;
+    while (gb_simstore_stats(sim).left_ram == 0) {
+        for (unsigned i = 0; i < 100; i++) {
+            assert_int_equal(put(sim->store, next++, false), GOBLIN_OK);
+        }
+    }
+    for (unsigned i = 0; i < CHANGES; i++) {
+        changes[i] = (struct goblin_change){.key = key_at(&keys[i], next + i, false),
+                                            .value = {&next, sizeof(next)}};
+    }
+    uint64_t evicted = gb_simstore_stats(sim).left_ram;
+    changes[0].options = &(struct goblin_put_options){.condition = GOBLIN_IF_PRESENT};
+    assert_int_equal(goblin_batch_commit(sim->store, changes, CHANGES, 0, NULL), GOBLIN_MISS);
+    assert_int_equal(gb_simstore_stats(sim).left_ram, evicted);
+    changes[0].options = NULL;
+    assert_int_equal(goblin_batch_commit(sim->store, changes, CHANGES, 0, NULL), GOBLIN_OK);
+    assert_true(get(sim->reader, next, false));
+    assert_in_range(gb_simstore_stats(sim).memory_used_bytes, 0, MEMORY);
+    struct goblin_reader *reader = NULL;
+    const struct goblin_reader_options large = {.buffers = 60};
+    assert_int_equal(goblin_reader_create(&reader, sim->store, &large), GOBLIN_OK);
+    uint64_t used = gb_simstore_stats(sim).memory_used_bytes;
+    goblin_reader_destroy(reader);
+    assert_in_range(used, 0, MEMORY);
 }
 
 static void full_cache__drops_expired_objects_before_older_ones(void **state)
@@ -360,8 +472,12 @@ int main(void)
     const struct CMUnitTest tests[] = {
         GB_ON_A_SIMULATED_DISK(full_store__refuses_only_what_needs_memory),
         GB_ON_A_SIMULATED_DISK(full_store__opens_again_in_the_same_memory),
+        GB_ON_A_SIMULATED_DISK(full_store__opens_again_after_its_keys_were_replaced),
+        GB_ON_A_SIMULATED_DISK(full_store__holds_as_much_after_other_keys),
         GB_ON_A_SIMULATED_DISK(sequences__may_outgrow_the_stubs),
         GB_ON_A_SIMULATED_DISK(full_cache__evicts_the_oldest_unread_objects),
+        GB_ON_A_SIMULATED_DISK(full_cache__keeps_objects_that_are_read_now_and_then),
+        GB_ON_A_SIMULATED_DISK(full_cache__makes_room_for_batches_and_readers),
         GB_ON_A_SIMULATED_DISK(full_cache__drops_expired_objects_before_older_ones),
         GB_ON_A_SIMULATED_DISK(reads__bring_an_object_back_into_ram),
         GB_ON_A_SIMULATED_DISK(iterate__keeps_the_cursors_of_the_last_1024_iterations),

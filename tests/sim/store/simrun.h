@@ -38,8 +38,8 @@ struct simrun_result {
 
 /* Seeds from here on draw batches, too. */
 #define SIMRUN_WITH_BATCHES (UINT64_C(1) << 40)
-/* With this bit, a seed gives the same life with the packed index. One open in eight switches to the
- * hashed one. */
+/* With this bit, a seed gives the same life with the packed index. One open in eight switches to
+ * the hashed one. */
 #define SIMRUN_PACKED       (UINT64_C(1) << 48)
 
 /* Returns whether all promises were kept. `trace`: prints every step. */

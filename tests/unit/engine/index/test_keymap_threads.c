@@ -290,7 +290,8 @@ static void compaction__stops_before_its_bound(void **state)
     model_fini(&model);
 }
 
-/* Long keys have many more leaves than their number suggests, which the weights must make up for. */
+/* Long keys have many more leaves than their number suggests, which the weights must make up
+ * for. */
 static void samples__represent_the_keys_by_their_weights(void **state)
 {
     (void)state;
