@@ -239,8 +239,11 @@ typedef int (*goblin_iterate_fn)(void *arg, struct goblin_slice key,
 
 /* Visits objects in no particular order. Set *cursor to 0 to begin. The call advances it, and sets
  * it to 0 after the last object. It stops after `limit` objects (0: no limit), or a few more,
- * because it finishes each index bucket. A cursor stays valid through any changes, until the store
- * is closed. After the callback has ended an iteration, the cursor continues with the next object.
+ * because it works in small groups. A cursor stays valid through any changes, until the store is
+ * closed. After the callback has ended an iteration, the cursor continues with the next object.
+ *
+ * With the packed index, the store remembers only the latest cursor of each of the last 1,024
+ * iterations. Any other cursor starts from the beginning, which repeats objects but skips none.
  *
  * An object that exists throughout an iteration is visited at least once, however the store moves
  * it, and exactly once if no key is added or deleted meanwhile. One that is added or removed

@@ -3,7 +3,8 @@
  *
  * Keys are compared as unsigned bytes, and a key sorts before every longer key that starts with it.
  * By default a store keeps its keys in order from the first scan on (goblin_options.ordered). That
- * scan first reads the whole index. Afterwards, adding or removing a key costs a little more.
+ * scan first reads the whole index. Afterwards, adding or removing a key costs a little more. The
+ * packed index always has its keys in order.
  */
 #ifndef GOBLIN_SCAN_H
 #define GOBLIN_SCAN_H
