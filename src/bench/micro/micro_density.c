@@ -137,7 +137,7 @@ static int fill_to_capacity(struct gb_micro_store *store, const struct key_set *
     static const char *const names[] = {"", "study", "paths", "urls"};
     static const unsigned char value[GB_MICRO_VALUE_BYTES];
     const struct goblin_put_options put = {
-        .expires_ms = set->kind == KEYS_URLS ? gb_wall_ms() + 24 * 3600 * 1000 : 0};
+        .expires_ms = set->kind == KEYS_URLS ? gb_wall_ms() + INT64_C(24) * 3600 * 1000 : 0};
     const size_t step = set->count / SAMPLES + 1;
     double samples[SAMPLES];
     size_t count = 0;

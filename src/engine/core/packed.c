@@ -8,7 +8,7 @@
 #include "base/assert.h"
 #include "engine/core/store.h"
 
-#define STEP_KEY_BYTES (2 * GOBLIN_KEY_MAX) /* for the keys that one step copies out */
+#define STEP_KEY_BYTES ((size_t)2 * GOBLIN_KEY_MAX) /* for the keys that one step copies out */
 
 static struct goblin_slice key_of(const struct gb_item *item)
 {

@@ -10,8 +10,8 @@
 #define GB_KEYMAP_SLOTS 8u
 
 #define GB_KEYMAP_ENTRY_MAX    (GB_KEYRUN_ENTRY_MAX + GB_KEYMAP_VALUE_MAX)
-/* The largest leaf, which holds two of the longest entries. */
-#define GB_KEYMAP_LEAF_MAX     (17u * GB_KEYPAGES_UNIT)
+/* The largest leaf: 17 units, which hold two of the longest entries. */
+#define GB_KEYMAP_LEAF_MAX     8704u
 /* The most that is repacked at once: at least three leaves and a new entry. */
 #define GB_KEYMAP_WINDOW_BYTES (40u * 1024)
 

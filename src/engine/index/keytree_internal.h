@@ -20,9 +20,9 @@
 #include "engine/index/keyrun.h"
 #include "engine/index/keytree.h"
 
-#define GB_KEYTREE_NODE       GB_KEYPAGES_UNIT       /* bytes of an ordinary node */
-#define GB_KEYTREE_VALUE_LEAF (2 * GB_KEYPAGES_UNIT) /* the smallest leaf with values */
-#define GB_KEYTREE_CHILD      4u                     /* payload bytes of an inner node's entry */
+#define GB_KEYTREE_NODE       GB_KEYPAGES_UNIT /* bytes of an ordinary node */
+#define GB_KEYTREE_VALUE_LEAF 1024u            /* the smallest leaf with values */
+#define GB_KEYTREE_CHILD      4u               /* payload bytes of an inner node's entry */
 /* A bound on the depth: every inner node is created with at least two children, and node numbers
  * have 32 bits. */
 #define GB_KEYTREE_DEPTH      40u

@@ -215,7 +215,7 @@ static void full_store__holds_as_much_after_other_keys(void **state)
     }
     assert_int_equal(goblin_clear(sim->store), GOBLIN_OK);
     uint64_t count = fill(sim, 0, false);
-    assert_in_range(gb_simstore_stats(sim).memory_ordered_bytes / count, 120, 149);
+    assert_in_range(gb_simstore_stats(sim).memory_ordered_bytes, 120 * count, 150 * count);
 }
 
 /* A restore can move the sequence beyond the 48 bits that stubs usually have for it. */
