@@ -243,7 +243,8 @@ typedef int (*goblin_iterate_fn)(void *arg, struct goblin_slice key,
  * closed. After the callback has ended an iteration, the cursor continues with the next object.
  *
  * With the packed index, the store remembers only the latest cursor of each of the last 1,024
- * iterations. Any other cursor starts from the beginning, which repeats objects but skips none.
+ * iterations, as far as their keys fit in 1/32 of the memory. Any other cursor starts from the
+ * beginning, which repeats objects but skips none.
  *
  * An object that exists throughout an iteration is visited at least once, however the store moves
  * it, and exactly once if no key is added or deleted meanwhile. One that is added or removed

@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "engine/core/store.h"
 
+#define CURSOR_SHARE   32u /* the keys of cursors may take 1/32 of the memory */
 #define STEP_KEY_BYTES ((size_t)2 * GOBLIN_KEY_MAX) /* for the keys that one step copies out */
 
 static struct goblin_slice key_of(const struct gb_item *item)
@@ -34,7 +35,7 @@ int gb_packed_create(struct goblin *store)
     }
     packed->layout = gb_stub_layout(store->segments.count, store->segments.segment_bytes);
     gb_packed_sweep_init(&packed->sweep);
-    gb_saved_keys_init(&packed->cursors, &store->budget.other);
+    gb_saved_keys_init(&packed->cursors, store->budget.total / CURSOR_SHARE, &store->budget.other);
     atomic_fetch_add(&store->budget.other, sizeof(*packed));
     store->packed = packed;
     return 0;

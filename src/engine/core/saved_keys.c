@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/bits.h"
 
 struct gb_saved_key {
     uint64_t number;
@@ -13,16 +14,19 @@ struct gb_saved_key {
     unsigned char bytes[];
 };
 
-void gb_saved_keys_init(struct gb_saved_keys *saved, _Atomic uint64_t *account)
+void gb_saved_keys_init(struct gb_saved_keys *saved, uint64_t max_bytes, _Atomic uint64_t *account)
 {
-    *saved = (struct gb_saved_keys){.account = account};
+    GB_ASSERT(max_bytes >= sizeof(struct gb_saved_key) + GOBLIN_KEY_MAX);
+    *saved = (struct gb_saved_keys){.max_bytes = max_bytes, .account = account};
     (void)pthread_mutex_init(&saved->lock, NULL);
 }
 
 static void clear_slot(struct gb_saved_keys *saved, uint64_t slot)
 {
     if (saved->slots[slot] != NULL) {
-        atomic_fetch_sub(saved->account, sizeof(struct gb_saved_key) + saved->slots[slot]->len);
+        uint64_t bytes = sizeof(struct gb_saved_key) + saved->slots[slot]->len;
+        saved->bytes -= bytes;
+        atomic_fetch_sub(saved->account, bytes);
         free(saved->slots[slot]);
         saved->slots[slot] = NULL;
     }
@@ -54,18 +58,21 @@ void gb_saved_keys_load(struct gb_saved_keys *saved, uint64_t number, struct gb_
     (void)pthread_mutex_unlock(&saved->lock);
 }
 
-/* Returns the first empty slot, or else the one that was saved longest ago. */
-static uint32_t choose_slot_locked(struct gb_saved_keys *saved)
+/* Returns an empty slot. Forgets the oldest keys until there is one and `bytes` more fit. */
+static uint32_t free_slot_locked(struct gb_saved_keys *saved, uint64_t bytes)
 {
     GB_ASSERT_LOCKED(&saved->lock);
-    uint32_t oldest = 0;
-    for (uint32_t i = 0; i < GB_SAVED_KEYS; i++) {
-        if (saved->slots[i] == NULL) {
-            return i;
+    for (;;) {
+        bool fits = saved->bytes + bytes <= saved->max_bytes;
+        uint64_t oldest = UINT64_MAX;
+        for (uint32_t i = 0; i < GB_SAVED_KEYS; i++) {
+            if (saved->slots[i] == NULL && fits) {
+                return i;
+            }
+            oldest = saved->slots[i] != NULL ? gb_min(oldest, saved->slots[i]->number) : oldest;
         }
-        oldest = saved->slots[i]->number < saved->slots[oldest]->number ? i : oldest;
+        clear_slot(saved, oldest % GB_SAVED_KEYS);
     }
-    return oldest;
 }
 
 int gb_saved_keys_replace(struct gb_saved_keys *saved, uint64_t *number, struct goblin_slice key)
@@ -80,12 +87,12 @@ int gb_saved_keys_replace(struct gb_saved_keys *saved, uint64_t *number, struct 
     }
     *number = 0;
     if (entry != NULL) {
-        uint32_t slot = choose_slot_locked(saved);
-        clear_slot(saved, slot);
+        uint32_t slot = free_slot_locked(saved, sizeof(*entry) + key.len);
         *number = entry->number = ++saved->saves * GB_SAVED_KEYS + slot;
         entry->len = key.len;
         memcpy(entry->bytes, key.data, key.len);
         saved->slots[slot] = entry;
+        saved->bytes += sizeof(*entry) + key.len;
         atomic_fetch_add(saved->account, sizeof(*entry) + key.len);
     }
     (void)pthread_mutex_unlock(&saved->lock);

@@ -1,6 +1,7 @@
 /*
  * Gives numbers to keys, so that the 64-bit cursor of goblin_iterate can name a position in the
- * packed index. Only the GB_SAVED_KEYS most recently saved keys are kept.
+ * packed index. Only the most recently saved keys are kept: GB_SAVED_KEYS, or as many as fit in
+ * `max_bytes`.
  *
  * Threads: any. The lock is a leaf.
  */
@@ -18,13 +19,15 @@
 struct gb_saved_key;
 
 struct gb_saved_keys {
-    pthread_mutex_t lock; /* guards the next two fields */
+    pthread_mutex_t lock; /* guards the next three fields */
     uint64_t saves;       /* so far; makes each number unique */
+    uint64_t bytes;
     struct gb_saved_key *slots[GB_SAVED_KEYS];
+    uint64_t max_bytes;
     _Atomic uint64_t *account; /* is charged for the keys' memory */
 };
 
-void gb_saved_keys_init(struct gb_saved_keys *saved, _Atomic uint64_t *account);
+void gb_saved_keys_init(struct gb_saved_keys *saved, uint64_t max_bytes, _Atomic uint64_t *account);
 void gb_saved_keys_fini(struct gb_saved_keys *saved);
 
 /* Copies the key that has this number. If there is none, sets `key` to the empty key. */

@@ -403,6 +403,27 @@ static void iterate__keeps_the_cursors_of_the_last_1024_iterations(void **state)
     assert_int_equal(visit_rest(sim->store, cursors[1]), 100);
 }
 
+static void iterate__keeps_fewer_cursors_if_their_keys_are_long(void **state)
+{
+    struct gb_simstore *sim = *state;
+    static unsigned char key[GOBLIN_KEY_MAX];
+    uint64_t visited = 0;
+    uint64_t cursor = 0;
+    open_small(sim, GOBLIN_MODE_STORE, GOBLIN_INDEX_PACKED);
+    for (key[0] = 0; key[0] < 10; key[0]++) {
+        assert_int_equal(goblin_put(sim->store, (struct goblin_slice){key, sizeof(key)},
+                                    GOBLIN_LITERAL(""), NULL, NULL),
+                         GOBLIN_OK);
+    }
+    uint64_t before = gb_simstore_stats(sim).memory_other_bytes;
+    for (unsigned i = 0; i < 1024; i++) {
+        cursor = visited = 0;
+        assert_int_equal(goblin_iterate(sim->store, &cursor, 1, count_visit, &visited), GOBLIN_OK);
+    }
+    assert_in_range(gb_simstore_stats(sim).memory_other_bytes - before, 1, MEMORY / 32);
+    assert_int_equal(visit_rest(sim->store, cursor), 10 - visited);
+}
+
 /* ---- switching ------------------------------------------------------------------------------- */
 
 static void expect_index(struct gb_fixture *fixture, enum goblin_index option, bool packed)
@@ -481,6 +502,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(full_cache__drops_expired_objects_before_older_ones),
         GB_ON_A_SIMULATED_DISK(reads__bring_an_object_back_into_ram),
         GB_ON_A_SIMULATED_DISK(iterate__keeps_the_cursors_of_the_last_1024_iterations),
+        GB_ON_A_SIMULATED_DISK(iterate__keeps_fewer_cursors_if_their_keys_are_long),
         ON_A_REAL_DISK(store__keeps_its_index_until_another_is_chosen),
         ON_A_REAL_DISK(tool__does_not_evict_for_another_index),
     };
