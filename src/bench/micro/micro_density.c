@@ -31,7 +31,7 @@
 enum {
     ROUNDS_MAX = 100,
     SAMPLES = 512,
-    OBJECT_LEAST_BYTES = 24, /* no object takes less RAM, which bounds the number of keys */
+    OBJECT_MIN_BYTES = 24, /* no object takes less RAM, which bounds the number of keys */
     PATHS_MAX = 1 << 19,
     PATH_BYTES = 230,
     KEY_BYTES = 256,
@@ -177,7 +177,7 @@ static int fill_to_capacity(struct gb_micro_store *store, const struct key_set *
 
 static int measure_capacity(const struct settings *settings, struct goblin_error *error)
 {
-    struct key_set set = {.count = settings->memory_bytes / OBJECT_LEAST_BYTES};
+    struct key_set set = {.count = settings->memory_bytes / OBJECT_MIN_BYTES};
     struct gb_rng rng;
     gb_rng_init(&rng, 1);
     set.numbers = calloc(set.count, sizeof(*set.numbers));
@@ -228,7 +228,7 @@ struct job {
 };
 
 /* The count also seeds the keys, so it differs from that of the main thread. */
-static void *overwrite_beside(void *arg)
+static void *overwrite_in_thread(void *arg)
 {
     struct job *job = arg;
     double seconds;
@@ -262,7 +262,7 @@ static int measure_rates(const struct settings *settings, enum goblin_index inde
         }
     }
     const uint64_t started_ns = gb_clock_ns();
-    rc = rc < 0 ? rc : gb_thread_start(&thread, "overwrite", overwrite_beside, &job);
+    rc = rc < 0 ? rc : gb_thread_start(&thread, "overwrite", overwrite_in_thread, &job);
     if (rc >= 0) {
         rc = gb_micro_store_overwrite(&store, store.objects / 2, &seconds, error);
         pthread_join(thread, NULL);

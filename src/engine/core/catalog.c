@@ -116,10 +116,10 @@ unsigned gb_catalog_touch(struct goblin *store, const struct gb_item *item)
 
 /* ---- memory for keys ------------------------------------------------------------------------- */
 
-int gb_catalog_make_room(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait)
+int gb_catalog_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait)
 {
-    /* The hashed index keeps its keys in the arena, where allocating the item makes room. */
-    return store->packed != NULL ? gb_packed_make_room(store, keys, key_bytes, nowait) : 0;
+    /* The hashed index keeps its keys in the arena, where allocating the item frees memory. */
+    return store->packed != NULL ? gb_packed_ensure_memory(store, keys, key_bytes, nowait) : 0;
 }
 
 void gb_catalog_shrink(struct goblin *store)

@@ -77,10 +77,10 @@ unsigned gb_catalog_touch(struct goblin *store, const struct gb_item *item);
  * -ENOMEM, or with `nowait` -EAGAIN. After an error, the caller may still make the changes for
  * which gb_catalog_would_grow is false. Deletes and relocations need neither call.
  * Blocks: may wait for an RCU grace period and the file system. Hold no lane or bucket. */
-int gb_catalog_make_room(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait);
+int gb_catalog_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait);
 
 /* Frees memory for another account, if the arena alone cannot; a cache evicts if necessary.
- * Blocks: as gb_catalog_make_room. Hold no bucket. */
+ * Blocks: as gb_catalog_ensure_memory. Hold no bucket. */
 void gb_catalog_shrink(struct goblin *store);
 
 /* Returns whether the index needs more memory if `old`, which is NULL for a new key, is replaced by

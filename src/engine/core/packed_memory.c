@@ -5,13 +5,13 @@
  * changed when memory runs out. It takes its memory from the arena, which needs some to work at
  * all.
  *
- * Method: Writers ask for room before they change anything; the changes themselves cannot fail. The
- * tree may grow up to its *limit*, which leaves the arena and the hash table an eighth of the
+ * Method: Writers ask for memory before they change anything; the changes themselves cannot fail.
+ * The tree may grow up to its *limit*, which leaves the arena and the hash table an eighth of the
  * memory. The arena gives that memory up in *grants*, a little ahead of the growth. Near the limit,
  * the maintenance thread *sweeps* the tree in key order, in short steps. A sweep compacts the
  * leaves. If that would gain too little, a cache's sweep also evicts. It samples the objects,
  * raises the horizon (pending_file.h) over the oldest sixteenth, and evicts those below it that
- * have not been read. A writer that finds no room takes steps of the sweep until there is some.
+ * have not been read. A writer that finds no memory takes steps of the sweep until there is some.
  *
  * Invariants: The sweep's lock comes after the lanes, and before the buckets and the horizons.
  * An object is evicted only after the horizon has reached it.
@@ -34,8 +34,8 @@
 #define NODE_OVERHEAD    1.04 /* for headers and inner nodes */
 #define LEAF_BYTES       1024u
 
-/* Blocks that the arena needs beside two for each lane: four for the cursors of the clock hand, the
- * reserves of residency.h, two for puts and two for the grant. */
+/* Blocks that the arena needs in addition to two for each lane: four for the cursors of the clock
+ * hand, the reserves of residency.h, two for puts and two for the grant. */
 #define WORKING_BLOCKS  (4 + GB_RESIDENCY_RESERVE + GB_RESIDENCY_HAND + GB_RESIDENCY_MARGIN + 4)
 #define RECOVERY_BLOCKS 8u /* the same during recovery, which hardly uses the arena */
 /* The arena's minimum (store.c) with its reserves, and the grant. */
@@ -70,7 +70,7 @@ void gb_packed_sweep_init(struct gb_sweep *sweep)
 /* ---- the limit and the grant ----------------------------------------------------------------- */
 
 /* Returns the memory that is left for the tree if the arena and the hash table keep `arena_blocks`
- * beside the table, and at least `min_bytes` together. */
+ * in addition to the table, and at least `min_bytes` together. */
 static uint64_t memory_left(const struct goblin *store, uint32_t arena_blocks, uint64_t min_bytes)
 {
     const struct gb_budget *budget = &store->budget;
@@ -342,7 +342,7 @@ static bool sweep_step(struct goblin *store, uint64_t bytes)
     return sweeping;
 }
 
-static bool has_room(const struct goblin *store, uint64_t bytes)
+static bool fits_in_limit(const struct goblin *store, uint64_t bytes)
 {
     return tree_size(store) + bytes <= tree_limit(store);
 }
@@ -367,7 +367,7 @@ static bool may_overdraw(struct goblin *store, uint64_t bytes)
     return true;
 }
 
-int gb_packed_make_room(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait)
+int gb_packed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait)
 {
     /* New keys that fall into full leaves also cause a split each. That memory is granted too, but
      * not held against the limit. */
@@ -376,12 +376,12 @@ int gb_packed_make_room(struct goblin *store, uint32_t keys, uint64_t key_bytes,
     if (bytes > tree_limit(store) / 2) {
         return -ENOMEM;
     }
-    while (!has_room(store, bytes)) {
+    while (!fits_in_limit(store, bytes)) {
         if (nowait) {
             gb_store_wake(store, GB_MAINTENANCE);
             return -EAGAIN;
         }
-        if (sweep_step(store, bytes) || has_room(store, bytes)) {
+        if (sweep_step(store, bytes) || fits_in_limit(store, bytes)) {
             continue;
         }
         if (store->packed->stage != GB_PACKED_SERVING) {
@@ -415,7 +415,7 @@ int gb_packed_end_recovery(struct goblin *store)
 {
     struct gb_packed *packed = store->packed;
     compact_after_recovery(store);
-    if (packed->stage == GB_PACKED_OVERDRAWN && !has_room(store, 0)) {
+    if (packed->stage == GB_PACKED_OVERDRAWN && !fits_in_limit(store, 0)) {
         return -ENOMEM;
     }
     packed->stage = GB_PACKED_SERVING; /* which lowers the limit */

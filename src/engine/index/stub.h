@@ -1,5 +1,5 @@
 /*
- * A stub: what the packed index stores of an object beside its key. It is a value of a key map
+ * A stub: what the packed index stores of an object apart from its key. It is a value of a key map
  * (keymap.h), and has all fields of an item (item.h) except the resident bytes and the extent list.
  *
  *     +--------+------+----------+---------+------+-------+  +---------+-----------------+
@@ -7,7 +7,7 @@
  *     +--------+------+----------+---------+------+-------+  +---------+-----------------+
  *         1       1        6          6       2     3 to 7        1
  *
- * Numbers are little-endian. The top bit of `size` says that the whole payload was resident before
+ * Numbers are little-endian. The top bit of `size` means that the whole payload was resident before
  * the last close. `place` is the segment's slot followed by the offset in the segment, in as few
  * bytes as the store needs. An optional field is omitted if it is 0, and `present` has a bit for
  * each of the others; it is omitted too if there are none. stub.c lists the fields.

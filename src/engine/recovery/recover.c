@@ -126,7 +126,7 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
         return 0;
     }
     /* Allocate before locking the bucket, and undo the allocation if the item is not used. */
-    int room = gb_catalog_make_room(store, 1, record->key_len, false);
+    int memory = gb_catalog_ensure_memory(store, 1, record->key_len, false);
     struct gb_unpacked unpacked;
     struct gb_item *item = make_bare_item(store, entry, extents, &unpacked);
     if (item == NULL) {
@@ -135,7 +135,7 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
     struct gb_lookup lookup;
     const struct gb_item *old = gb_catalog_lock(store, entry->key, record->key_len, &lookup);
     bool newer = old == NULL || atomic_load(&old->sequence) < record->sequence;
-    int rc = newer && room < 0 && gb_catalog_would_grow(store, old, record) ? room : 0;
+    int rc = newer && memory < 0 && gb_catalog_would_grow(store, old, record) ? memory : 0;
     if (newer && rc == 0) {
         rc = gb_catalog_set_locked(store, &lookup.locked, item);
     }
@@ -313,7 +313,7 @@ static int replay_meta(struct goblin *store, const struct gb_entry *entry)
 {
     const struct gb_record *record = &entry->record;
     struct gb_cursor *cursor = &store->residency.cold;
-    if (gb_catalog_make_room(store, 1, 0, false) < 0) {
+    if (gb_catalog_ensure_memory(store, 1, 0, false) < 0) {
         return GB_RECOVER_KEYS_DO_NOT_FIT;
     }
     bool done = false;

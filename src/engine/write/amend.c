@@ -25,7 +25,7 @@ struct change {
     int64_t shorten_ms;                       /* see gb_amend_shorten; 0: none */
     struct goblin_info *before;               /* out, if not NULL: the object before the change */
     struct gb_cursor *cursor; /* the lane's arena cursor, for an item that needs a wider header */
-    int room;                 /* the result of gb_catalog_make_room */
+    int index_memory;         /* the result of gb_catalog_ensure_memory */
     struct gb_append append;
     uint64_t sequence; /* out: of the record; 0: cancel the record */
 };
@@ -53,7 +53,7 @@ static bool differs(const struct gb_record *a, const struct gb_record *b)
 }
 
 /* Applies the metadata update to the item, and stores the new metadata in the record that is being
- * appended. Returns GOBLIN_OK, NEEDS_BLOCK, or an error if the index has no room. */
+ * appended. Returns GOBLIN_OK, NEEDS_BLOCK, or an error if the index has no memory. */
 static int apply_update(struct goblin *store, struct gb_locked *locked, struct gb_item *item,
                         struct change *change)
 {
@@ -78,8 +78,8 @@ static int apply_update(struct goblin *store, struct gb_locked *locked, struct g
     if (!differs(record, &was)) {
         return GOBLIN_OK;
     }
-    if (change->room < 0 && gb_catalog_would_grow(store, item, record)) {
-        return change->room;
+    if (change->index_memory < 0 && gb_catalog_would_grow(store, item, record)) {
+        return change->index_memory;
     }
     uint64_t sequence = gb_store_next_sequence(store);
     /* A requested version of 0 lets the store choose: it uses the sequence number. */
@@ -236,7 +236,7 @@ static int execute_change(struct goblin *store, struct goblin_slice key, struct 
     change->append.key = key.data;
     change->append.record.key_len = (uint16_t)key.len;
     change->append.nowait = change->options->nowait;
-    change->room = erase ? 0 : gb_catalog_make_room(store, 1, 0, change->append.nowait);
+    change->index_memory = erase ? 0 : gb_catalog_ensure_memory(store, 1, 0, change->append.nowait);
     uint64_t serial = 0;
     if (!change->append.nowait) {
         gb_lane_lock(lane);

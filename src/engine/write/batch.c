@@ -67,14 +67,14 @@ struct batch {
     /* RAM that the new items need: for their resident bytes, and for headers and keys. */
     uint64_t resident_bytes;
     uint64_t bare_bytes;
-    /* The room that its puts take in the index. None is made before the conditions have held, so
+    /* The memory that its puts take in the index. None is freed before the conditions have held, so
      * that a cache evicts nothing for a batch that fails. */
     struct {
         uint32_t keys;
         uint64_t key_bytes;
         bool needed; /* an attempt has failed for lack of it */
-        int result;  /* of gb_catalog_make_room */
-    } room;
+        int result;  /* of gb_catalog_ensure_memory */
+    } index_memory;
     /* For each lane: the space that its records need, and the write block to wait for. */
     struct gb_load loads[GB_LANES_MAX];
     uint64_t serials[GB_LANES_MAX];
@@ -212,8 +212,8 @@ static int measure_batch(struct batch *batch)
             batch->claim = GB_CLAIM_PLAIN;
             batch->bare_bytes += gb_align_up(GB_HEADER_WIDE_BYTES + key_len(member), 8);
             batch->resident_bytes += resident;
-            batch->room.keys++;
-            batch->room.key_bytes += key_len(member);
+            batch->index_memory.keys++;
+            batch->index_memory.key_bytes += key_len(member);
         }
     }
     return space > goblin_batch_room(store) ? GOBLIN_ETOOBIG : 0;
@@ -296,10 +296,11 @@ static struct gb_lane *lock_lanes(struct batch *batch)
     struct goblin *store = batch->store;
     struct gb_lane *full_lane = NULL;
     (void)pthread_mutex_lock(&store->batches.lock);
-    /* Under that lock, so that two batches cannot count on the same room. */
-    if (batch->room.keys > 0) {
-        batch->room.result = gb_catalog_make_room(store, batch->room.keys, batch->room.key_bytes,
-                                                  !batch->room.needed);
+    /* Under that lock, so that two batches cannot count on the same memory. */
+    if (batch->index_memory.keys > 0) {
+        batch->index_memory.result =
+            gb_catalog_ensure_memory(store, batch->index_memory.keys, batch->index_memory.key_bytes,
+                                     !batch->index_memory.needed);
     }
     for (unsigned i = 0; i < store->lane_count; i++) {
         if (has_lane(batch, i)) {
@@ -363,11 +364,11 @@ static int check_conditions(struct batch *batch)
     return GOBLIN_OK;
 }
 
-/* Returns 0 if the index has room for the batch or needs no more, and otherwise the error. */
-static int check_room(struct batch *batch)
+/* Returns 0 if the index has memory for the batch or needs no more, and otherwise the error. */
+static int check_index_memory(struct batch *batch)
 {
     bool grows = false;
-    for (uint32_t i = 0; batch->room.result < 0 && !grows && i < batch->count; i++) {
+    for (uint32_t i = 0; batch->index_memory.result < 0 && !grows && i < batch->count; i++) {
         const struct member *member = &batch->members[i];
         struct gb_lookup lookup;
         const struct gb_item *old =
@@ -376,8 +377,8 @@ static int check_room(struct batch *batch)
             !member->change->remove && gb_catalog_would_grow(batch->store, old, &member->record);
         gb_catalog_unlock(&lookup);
     }
-    batch->room.needed |= grows;
-    return grows ? batch->room.result : 0;
+    batch->index_memory.needed |= grows;
+    return grows ? batch->index_memory.result : 0;
 }
 
 /* Resets the records for a new attempt. A tombstone gets the version of the object that it
@@ -649,7 +650,7 @@ static int publish_batch(struct batch *batch)
 /* ---- commit ---------------------------------------------------------------------------------- */
 
 /* Makes one attempt; the lanes are locked and have space. Returns an enum goblin_answer or an
- * error, which is -EAGAIN if a device failed meanwhile or the index must make room first. */
+ * error, which is -EAGAIN if a device failed meanwhile or the index must free memory first. */
 static int commit_locked(struct batch *batch)
 {
     struct goblin *store = batch->store;
@@ -659,7 +660,7 @@ static int commit_locked(struct batch *batch)
         return result;
     }
     prepare_records(batch);
-    int rc = check_room(batch);
+    int rc = check_index_memory(batch);
     rc = rc < 0 ? rc : alloc_items(batch);
     if (rc < 0) {
         return rc;

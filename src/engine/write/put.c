@@ -126,7 +126,7 @@ struct gb_item *gb_publish_alloc_item(struct goblin *store, struct gb_publicatio
 
 /* Returns GOBLIN_OK if the publication may replace `old`, the key's current item or NULL. A
  * relocation requires the object that it copied. For a put's condition, an expired object counts as
- * absent. Returns an error if the index has no room for the object. */
+ * absent. Returns an error if the index has no memory for the object. */
 static int check_publication(struct goblin *store, const struct gb_publication *publication,
                              const struct gb_item *old)
 {
@@ -137,16 +137,16 @@ static int check_publication(struct goblin *store, const struct gb_publication *
     }
     bool expired = old != NULL && gb_store_expired(store, gb_item_expiry(old));
     int result = gb_check_condition(publication->options, expired ? NULL : old);
-    if (result == GOBLIN_OK && publication->room < 0 &&
+    if (result == GOBLIN_OK && publication->index_memory < 0 &&
         gb_catalog_would_grow(store, old, &publication->append.record)) {
-        return publication->room;
+        return publication->index_memory;
     }
     return result;
 }
 
 /* Locks the key's bucket and checks the condition. If it holds, draws *sequence, completes the item
  * and points the index at it, which makes the value visible. Returns an enum goblin_answer, or an
- * error if the index has no room. */
+ * error if the index has no memory. */
 static int update_index(struct goblin *store, struct gb_publication *publication,
                         struct gb_item *item, uint64_t *sequence)
 {
@@ -281,7 +281,7 @@ static int put_inline(struct goblin *store, struct gb_publication *publication, 
     bool nowait = publication->options->nowait;
     uint64_t size = publication->object_size;
     uint64_t cost = gb_throttle_cost(record->key_len, size);
-    publication->room = gb_catalog_make_room(store, 1, record->key_len, nowait);
+    publication->index_memory = gb_catalog_ensure_memory(store, 1, record->key_len, nowait);
     if (!enter_lane(store, lane, cost, nowait)) {
         return gb_would_wait(store);
     }

@@ -24,7 +24,7 @@ struct gb_publication {
     /* Not 0: this is a relocation, a new record for an existing object. It is published only if the
      * key's item still has this sequence, and takes over that item's metadata. */
     uint64_t source_sequence;
-    int room; /* the result of gb_catalog_make_room; 0 for a relocation */
+    int index_memory; /* the result of gb_catalog_ensure_memory; 0 for a relocation */
     /* Write no PUT record (admission.h). `resident_parts` must hold the whole payload. */
     bool ram_only;
     bool needs_tombstone; /* internal: the log may hold an older value of the key */

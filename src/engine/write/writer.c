@@ -313,7 +313,7 @@ static int publish_value(struct goblin_writer *writer, bool extents, uint64_t *v
                 .damaged = extents ? NULL : &writer->damaged,
             },
         .options = &writer->options,
-        .room = gb_catalog_make_room(store, 1, writer->key_len, false),
+        .index_memory = gb_catalog_ensure_memory(store, 1, writer->key_len, false),
         .form = extents ? GB_FORM_EXTENTS : GB_FORM_DIRECT,
         .object_size = writer->payload_len,
         .resident_parts = {extents ? writer->head : inline_data},

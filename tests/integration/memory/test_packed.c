@@ -130,7 +130,7 @@ static void full_store__refuses_only_what_needs_memory(void **state)
     for (uint64_t i = 0; i < count; i += 97) {
         assert_true(get(sim->reader, i, false));
     }
-    /* Deleting keys from all leaves makes room again, less what the cleaner has taken meanwhile. */
+    /* Deleting keys from all leaves frees memory, less what the cleaner has taken meanwhile. */
     for (uint64_t i = 0; i < count / 3; i++) {
         assert_int_equal(goblin_delete(sim->store, key_at(&key, i, false), NULL), GOBLIN_OK);
     }
@@ -169,8 +169,8 @@ static struct goblin_slice grouped_key(char text[1024], uint64_t number)
     return (struct goblin_slice){text, (size_t)len};
 }
 
-/* Replay takes one lane's segment at a time. It then holds that lane's new keys beside the other
- * lane's old ones, and pays for the prefixes of both. */
+/* Replay takes one lane's segment at a time. It then holds that lane's new keys together with the
+ * other lane's old ones, and pays for the prefixes of both. */
 static void full_store__opens_again_after_its_keys_were_replaced(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -287,7 +287,7 @@ static void full_cache__keeps_objects_that_are_read_now_and_then(void **state)
     assert_in_range(misses, 0, hot / 10);
 }
 
-static void full_cache__makes_room_for_batches_and_readers(void **state)
+static void full_cache__frees_memory_for_batches_and_readers(void **state)
 {
     enum { CHANGES = 1000 };
     static struct long_key keys[CHANGES];
@@ -498,7 +498,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(sequences__may_outgrow_the_stubs),
         GB_ON_A_SIMULATED_DISK(full_cache__evicts_the_oldest_unread_objects),
         GB_ON_A_SIMULATED_DISK(full_cache__keeps_objects_that_are_read_now_and_then),
-        GB_ON_A_SIMULATED_DISK(full_cache__makes_room_for_batches_and_readers),
+        GB_ON_A_SIMULATED_DISK(full_cache__frees_memory_for_batches_and_readers),
         GB_ON_A_SIMULATED_DISK(full_cache__drops_expired_objects_before_older_ones),
         GB_ON_A_SIMULATED_DISK(reads__bring_an_object_back_into_ram),
         GB_ON_A_SIMULATED_DISK(iterate__keeps_the_cursors_of_the_last_1024_iterations),
