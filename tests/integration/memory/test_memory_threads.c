@@ -338,7 +338,8 @@ static void memory__lets_objects_go_where_keys_fill_it(void **state)
     fixture->options.size_bytes = 256 * GB_MIB;
     fixture->options.memory_bytes = 8 * GB_MIB;
     gb_fixture_open(fixture);
-    const uint64_t count = GB_SANITIZED ? 100000 : 250000;
+    bool holds_more = fixture->options.index == GOBLIN_INDEX_PACKED;
+    const uint64_t count = !GB_SANITIZED ? 250000 : holds_more ? 200000 : 100000;
     for (uint64_t i = 0; i < count; i++) {
         assert_int_equal(gb_fixture_put(fixture, i, 16, i), GOBLIN_OK);
     }
