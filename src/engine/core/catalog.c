@@ -2,13 +2,9 @@
 #include "engine/core/catalog.h"
 
 #include "base/assert.h"
+#include "engine/core/catalog_inline.h"
 #include "engine/core/packed.h"
 #include "engine/core/store.h"
-
-static struct goblin_slice key_of(const struct gb_item *item)
-{
-    return (struct goblin_slice){gb_item_key(item), gb_item_key_len(item)};
-}
 
 int gb_catalog_open(struct goblin *store)
 {
@@ -62,40 +58,6 @@ uint64_t gb_catalog_ordered_bytes(const struct goblin *store)
 
 /* ---- finding an object ----------------------------------------------------------------------- */
 
-void gb_catalog_prefetch(const struct goblin *store, uint64_t hash, struct goblin_slice key)
-{
-    gb_index_prefetch(store->index, hash);
-    if (store->packed != NULL) {
-        gb_keymap_prefetch(store->packed->tree, key);
-    }
-}
-
-const struct gb_item *gb_catalog_find(const struct goblin *store, uint64_t hash,
-                                      struct goblin_slice key, struct gb_glimpse *lookup,
-                                      struct gb_unpacked *unpacked)
-{
-    for (;;) {
-        const struct gb_item *item = gb_index_find(store->index, hash, key.data, key.len, lookup);
-        if (item != NULL || store->packed == NULL) {
-            return item;
-        }
-        /* A writer that has locked the bucket meanwhile may have given the object an item, or may
-         * be halfway through a batch. */
-        item = gb_packed_find(store->packed, key, unpacked);
-        if (gb_index_unchanged(lookup)) {
-            return item;
-        }
-    }
-}
-
-struct gb_item *gb_catalog_find_locked(const struct goblin *store, struct gb_locked *locked,
-                                       struct goblin_slice key, struct gb_unpacked *unpacked)
-{
-    struct gb_item *item = gb_index_find_locked(locked, key.data, key.len);
-    return item != NULL || store->packed == NULL ? item
-                                                 : gb_packed_find(store->packed, key, unpacked);
-}
-
 struct gb_item *gb_catalog_lock(const struct goblin *store, const void *key, size_t key_len,
                                 struct gb_lookup *lookup)
 {
@@ -104,23 +66,7 @@ struct gb_item *gb_catalog_lock(const struct goblin *store, const void *key, siz
                                   &lookup->unpacked);
 }
 
-unsigned gb_catalog_touch(struct goblin *store, const struct gb_item *item)
-{
-    uint32_t epoch = atomic_load_explicit(&store->residency.epoch, memory_order_relaxed);
-    unsigned count = gb_heat_touch((struct gb_item *)(uintptr_t)item, epoch);
-    if (!gb_arena_contains(&store->arena, item)) {
-        gb_packed_save_heat(store->packed, item);
-    }
-    return count;
-}
-
 /* ---- memory for keys ------------------------------------------------------------------------- */
-
-int gb_catalog_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait)
-{
-    /* The hashed index keeps its keys in the arena, where allocating the item frees memory. */
-    return store->packed != NULL ? gb_packed_ensure_memory(store, keys, key_bytes, nowait) : 0;
-}
 
 void gb_catalog_shrink(struct goblin *store)
 {
@@ -191,7 +137,7 @@ static bool record_new_item(struct goblin *store, const struct gb_item *old_item
     if (store->packed != NULL) {
         old = gb_packed_replace(store->packed, old_item, item, &unpacked);
     } else if (old == NULL && gb_ordered_is_active(&store->ordered)) {
-        gb_ordered_add(&store->ordered, key_of(item));
+        gb_ordered_add(&store->ordered, gb_item_key_slice(item));
     }
     if (gb_arena_contains(&store->arena, item)) {
         gb_arena_add_live(&store->arena, item);
@@ -235,7 +181,7 @@ void gb_catalog_remove_locked(struct goblin *store, struct gb_locked *locked,
     if (store->packed != NULL) {
         gb_packed_remove(store->packed, item);
     } else if (gb_ordered_is_active(&store->ordered)) {
-        gb_ordered_remove(&store->ordered, key_of(item));
+        gb_ordered_remove(&store->ordered, gb_item_key_slice(item));
     }
     gb_store_disk_remove_live(store, item);
     if (gb_arena_contains(&store->arena, item)) {

@@ -1,6 +1,7 @@
 /*
  * The catalog: the one interface through which the engine finds, changes and walks its objects. It
- * hides which of the two indexes the store uses (ADR 49).
+ * hides which of the two indexes the store uses (ADR 49). catalog_inline.h has the calls that every
+ * get and put makes.
  *
  * - With the *hashed index*, every object has an item in the arena and a slot in the hash table
  *   (index/index.h). Scans use a separate ordered set (ordered.h).
@@ -40,19 +41,6 @@ uint64_t gb_catalog_ordered_bytes(const struct goblin *store);
 
 /* ---- finding an object ----------------------------------------------------------------------- */
 
-/* Starts to load what a change of the key needs. Call it before taking the lane's lock. */
-void gb_catalog_prefetch(const struct goblin *store, uint64_t hash, struct goblin_slice key);
-
-/* Returns the key's item, or NULL, without a lock. As with gb_index_find, the caller must be in an
- * RCU read-side section, and must check `lookup` after reading mutable fields. */
-const struct gb_item *gb_catalog_find(const struct goblin *store, uint64_t hash,
-                                      struct goblin_slice key, struct gb_glimpse *lookup,
-                                      struct gb_unpacked *unpacked);
-
-/* Returns the key's item, or NULL. The key's bucket must be locked. */
-struct gb_item *gb_catalog_find_locked(const struct goblin *store, struct gb_locked *locked,
-                                       struct goblin_slice key, struct gb_unpacked *unpacked);
-
 /* A locked bucket, and space for the item of one key in it. */
 struct gb_lookup {
     struct gb_locked locked;
@@ -68,16 +56,7 @@ static inline void gb_catalog_unlock(struct gb_lookup *lookup)
     gb_index_unlock(&lookup->locked);
 }
 
-/* Counts an access to an item from gb_catalog_find, and returns the new count. */
-unsigned gb_catalog_touch(struct goblin *store, const struct gb_item *item);
-
 /* ---- memory for keys ------------------------------------------------------------------------- */
-
-/* Ensures memory for `keys` new keys of `key_bytes` in all; a cache evicts if necessary. Returns 0,
- * -ENOMEM, or with `nowait` -EAGAIN. After an error, the caller may still make the changes for
- * which gb_catalog_would_grow is false. Deletes and relocations need neither call.
- * Blocks: may wait for an RCU grace period and the file system. Hold no lane or bucket. */
-int gb_catalog_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait);
 
 /* Frees memory for another account, if the arena alone cannot; a cache evicts if necessary.
  * Blocks: as gb_catalog_ensure_memory. Hold no bucket. */

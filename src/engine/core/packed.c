@@ -11,11 +11,6 @@
 #define CURSOR_SHARE   32u /* the keys of cursors may take 1/32 of the memory */
 #define STEP_KEY_BYTES ((size_t)2 * GOBLIN_KEY_MAX) /* for the keys that one step copies out */
 
-static struct goblin_slice key_of(const struct gb_item *item)
-{
-    return (struct goblin_slice){gb_item_key(item), gb_item_key_len(item)};
-}
-
 int gb_packed_create(struct goblin *store)
 {
     struct gb_packed *packed = calloc(1, sizeof(*packed));
@@ -75,7 +70,7 @@ static bool put_stub(struct gb_packed *packed, const struct gb_item *item,
     unsigned char value[GB_KEYMAP_VALUE_MAX];
     const struct gb_stub stub = gb_stub_of_item(item);
     (void)gb_stub_encode(&packed->layout, &stub, value);
-    return gb_keymap_put(packed->tree, key_of(item), value, old);
+    return gb_keymap_put(packed->tree, gb_item_key_slice(item), value, old);
 }
 
 /* Adds the item to `extent_item_bytes` if it has extents. `sign` is 1, or -1 to subtract it. */
@@ -100,7 +95,7 @@ const struct gb_item *gb_packed_replace(struct gb_packed *packed, const struct g
         count_extent_item(packed, old_item, -1);
         return old_item;
     }
-    return replaced ? unpack_value(packed, key_of(item), old, unpacked) : NULL;
+    return replaced ? unpack_value(packed, gb_item_key_slice(item), old, unpacked) : NULL;
 }
 
 void gb_packed_update(struct gb_packed *packed, const struct gb_item *item)
@@ -112,13 +107,13 @@ void gb_packed_update(struct gb_packed *packed, const struct gb_item *item)
 
 void gb_packed_save_heat(struct gb_packed *packed, const struct gb_item *item)
 {
-    gb_keymap_set_byte(packed->tree, key_of(item), GB_STUB_HEAT_AT,
+    gb_keymap_set_byte(packed->tree, gb_item_key_slice(item), GB_STUB_HEAT_AT,
                        atomic_load_explicit(&item->accesses, memory_order_relaxed));
 }
 
 void gb_packed_remove(struct gb_packed *packed, const struct gb_item *item)
 {
-    bool removed = gb_keymap_remove(packed->tree, key_of(item));
+    bool removed = gb_keymap_remove(packed->tree, gb_item_key_slice(item));
     GB_ASSERT(removed);
     count_extent_item(packed, item, -1);
 }

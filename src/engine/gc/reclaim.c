@@ -26,6 +26,7 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/macros.h"
+#include "engine/core/catalog_inline.h"
 #include "engine/core/evict.h"
 #include "engine/gc/health_probe.h"
 #include "engine/gc/lost_changes.h"

@@ -10,6 +10,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "engine/core/catalog_inline.h"
 #include "engine/gc/damaged.h"
 #include "engine/io/iomem.h"
 #include "engine/log/batches.h"

@@ -217,6 +217,11 @@ static inline unsigned char *gb_item_side(const struct gb_item *item)
     return gb_item_key(item) + gb_item_key_len(item);
 }
 
+static inline struct goblin_slice gb_item_key_slice(const struct gb_item *item)
+{
+    return (struct goblin_slice){gb_item_key(item), gb_item_key_len(item)};
+}
+
 /* Returns the length of the side data, between the key and the resident bytes. */
 static inline uint32_t gb_item_side_len(const struct gb_item *item)
 {

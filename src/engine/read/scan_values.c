@@ -20,6 +20,7 @@
 #include <goblin/scan.h>
 
 #include "base/assert.h"
+#include "engine/core/catalog_inline.h"
 #include "engine/read/reader_internal.h"
 #include "engine/read/scan_internal.h"
 #include "engine/util/rcu.h"

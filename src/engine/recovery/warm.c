@@ -19,6 +19,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "engine/core/catalog_inline.h"
 #include "engine/disk/segment_reader.h"
 #include "engine/index/span.h"
 #include "engine/read/reader_internal.h"

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "engine/core/catalog_inline.h"
 #include "engine/log/lane_internal.h"
 #include "engine/util/rcu.h"
 #include "engine/write/put.h"

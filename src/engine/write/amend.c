@@ -7,6 +7,7 @@
 #include <limits.h>
 
 #include "base/assert.h"
+#include "engine/core/catalog_inline.h"
 #include "engine/log/batches.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"

@@ -22,6 +22,8 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "engine/core/catalog_inline.h"
+#include "engine/disk/config.h"
 #include "engine/log/batches.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "engine/core/catalog_inline.h"
 #include "engine/log/pending.h"
 #include "engine/log/throttle.h"
 #include "engine/util/rcu.h"

@@ -21,6 +21,8 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "engine/core/catalog_inline.h"
+#include "engine/disk/config.h"
 #include "engine/write/admission.h"
 #include "engine/write/put.h"
 #include "engine/write/writer_internal.h"

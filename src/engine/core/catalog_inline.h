@@ -1,0 +1,73 @@
+/* The calls of the catalog (catalog.h) that every get and put makes. They are inline, so that the
+ * hashed index pays only a comparison for the choice of index. */
+#ifndef GB_ENGINE_CATALOG_INLINE_H
+#define GB_ENGINE_CATALOG_INLINE_H
+
+#include "engine/core/packed.h"
+#include "engine/core/store.h"
+
+/* Starts to load what a change of the key needs. Call it before taking the lane's lock. */
+static inline void gb_catalog_prefetch(const struct goblin *store, uint64_t hash,
+                                       struct goblin_slice key)
+{
+    gb_index_prefetch(store->index, hash);
+    if (store->packed != NULL) {
+        gb_keymap_prefetch(store->packed->tree, key);
+    }
+}
+
+/* Returns the key's item, or NULL, without a lock. As with gb_index_find, the caller must be in an
+ * RCU read-side section, and must check `lookup` after reading mutable fields. */
+static inline const struct gb_item *gb_catalog_find(const struct goblin *store, uint64_t hash,
+                                                    struct goblin_slice key,
+                                                    struct gb_glimpse *lookup,
+                                                    struct gb_unpacked *unpacked)
+{
+    for (;;) {
+        const struct gb_item *item = gb_index_find(store->index, hash, key.data, key.len, lookup);
+        if (item != NULL || store->packed == NULL) {
+            return item;
+        }
+        /* A writer that has locked the bucket meanwhile may have given the object an item, or may
+         * be halfway through a batch. */
+        item = gb_packed_find(store->packed, key, unpacked);
+        if (gb_index_unchanged(lookup)) {
+            return item;
+        }
+    }
+}
+
+/* Returns the key's item, or NULL. The key's bucket must be locked. */
+static inline struct gb_item *gb_catalog_find_locked(const struct goblin *store,
+                                                     struct gb_locked *locked,
+                                                     struct goblin_slice key,
+                                                     struct gb_unpacked *unpacked)
+{
+    struct gb_item *item = gb_index_find_locked(locked, key.data, key.len);
+    return item != NULL || store->packed == NULL ? item
+                                                 : gb_packed_find(store->packed, key, unpacked);
+}
+
+/* Counts an access to an item from gb_catalog_find, and returns the new count. */
+static inline unsigned gb_catalog_touch(struct goblin *store, const struct gb_item *item)
+{
+    uint32_t epoch = atomic_load_explicit(&store->residency.epoch, memory_order_relaxed);
+    unsigned count = gb_heat_touch((struct gb_item *)(uintptr_t)item, epoch);
+    if (!gb_arena_contains(&store->arena, item)) {
+        gb_packed_save_heat(store->packed, item);
+    }
+    return count;
+}
+
+/* Ensures memory for `keys` new keys of `key_bytes` in all; a cache evicts if necessary. Returns 0,
+ * -ENOMEM, or with `nowait` -EAGAIN. After an error, the caller may still make the changes for
+ * which gb_catalog_would_grow is false. Deletes and relocations need neither call.
+ * Blocks: may wait for an RCU grace period and the file system. Hold no lane or bucket. */
+static inline int gb_catalog_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes,
+                                           bool nowait)
+{
+    /* The hashed index keeps its keys in the arena, where allocating the item frees memory. */
+    return store->packed != NULL ? gb_packed_ensure_memory(store, keys, key_bytes, nowait) : 0;
+}
+
+#endif
