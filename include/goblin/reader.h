@@ -88,7 +88,15 @@ enum goblin_get_flags {
                                       requests with one system call. The eventfd does not announce
                                       that poll */
     GOBLIN_GET_PIN = 1u << 4,      /* allow goblin_pin however small the result is */
+    /* Since 0.4. */
+    GOBLIN_GET_ADAPTIVE = 1u << 5,  /* exceed `ahead`, up to GOBLIN_AHEAD_MAX, while the consumer
+                                       keeps up and half of the reader's buffers are free */
+    GOBLIN_GET_CONTINUES = 1u << 6, /* the request continues a transfer that is running at full
+                                       speed: it begins with full chunks and full read-ahead, and
+                                       brings only a popular object into RAM */
 };
+
+#define GOBLIN_AHEAD_MAX 12u
 
 struct goblin_request {
     struct goblin_slice key; /* borrowed until goblin_submit returns */

@@ -29,8 +29,8 @@
 #include "base/clock.h"
 #include "base/rng.h"
 
-#define AHEAD         4u /* chunks of a large object that are read ahead */
-#define HOLDS_MAX     (2 * AHEAD)
+#define AHEAD         4u /* chunks of a large object that are read ahead at first */
+#define HOLDS_MAX     (2 * GOBLIN_AHEAD_MAX)
 #define SMALL_BYTES   (8 * GB_KIB)
 #define SMALL_AT_ONCE 16u
 #define KEYS_AT_ONCE  64u
@@ -205,12 +205,13 @@ static int begin_object(struct gb_dump *dump, struct goblin_slice key)
     release_holds(dump);
     dump->meta.len = 0;
     dump->value.len = 0;
-    dump->reading = (struct reading){.request = {.key = key,
-                                                 .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET,
-                                                 .ahead = AHEAD,
-                                                 .on_chunk = on_chunk,
-                                                 .on_done = on_done,
-                                                 .arg = dump}};
+    dump->reading = (struct reading){
+        .request = {.key = key,
+                    .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET | GOBLIN_GET_ADAPTIVE,
+                    .ahead = AHEAD,
+                    .on_chunk = on_chunk,
+                    .on_done = on_done,
+                    .arg = dump}};
     int rc = goblin_submit(dump->reader, &dump->reading.request);
     dump->reading.active = rc >= 0;
     return rc;

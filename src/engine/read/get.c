@@ -28,6 +28,8 @@
 #include "engine/util/rcu.h"
 #include "engine/write/admission.h"
 
+#define POPULAR_ACCESSES 4u
+
 /* ---- ending a request ----------------------------------------------------------------------- */
 
 /* Adds `delta` to the reader count of each segment that holds the object, from first_extent on. A
@@ -306,12 +308,14 @@ static bool deliver_piece(struct gb_get *get)
     const unsigned char *bytes = piece->data + piece->skew;
     struct goblin_chunk chunk = {.hold = gb_hold_token(GB_HOLD_BUFFER, buffer)};
     uint64_t before = get->deliver_at;
+    unsigned held_before = get->held_buffers;
     bool continues = deliver_range(get, piece->from, bytes, piece->to - piece->from, &chunk);
     bool held = get->deliver_at != before && chunk.hold != UINT64_MAX;
     if (continues) {
         fill_promotion(get, piece, bytes);
     }
     gb_tail_release(get, piece, held);
+    gb_ahead_adapt(&get->ahead, held_before, get->held_buffers);
     get->tail_delivered = true;
     return continues;
 }
@@ -330,8 +334,19 @@ static bool is_piece_ready(const struct gb_get *get)
     return piece->state == GB_PIECE_READY && (piece->window == NULL || !piece->window->reading);
 }
 
+/* Starts the next reads of a fast transfer that has none in flight, so that the drive works while
+ * the completed ones are verified. An error recurs when the reads are planned again. */
+static void keep_drive_busy(struct gb_get *get)
+{
+    if (gb_ahead_has_grown(&get->ahead) && get->in_flight == 0 && get->request != NULL &&
+        !get->in_callback && is_piece_ready(get) && gb_tail_plan(get) == 0 && get->in_flight > 0) {
+        (void)get->reader->queue->io->ops->queue_submit(get->reader->queue);
+    }
+}
+
 bool gb_get_advance(struct gb_get *get)
 {
+    keep_drive_busy(get);
     /* Loop because a newly planned piece may have been copied from a write block. It is then ready
      * at once, and no completion event will announce it. */
     do {
@@ -521,11 +536,13 @@ static bool deliver_head(struct gb_get *get)
 }
 
 /* Offers the object for promotion, if the request reads the whole value, counts as an access, and
- * has all resident bytes. */
+ * has all resident bytes. Read-ahead hides the drive from a transfer that continues, so its object
+ * must have proved popular. */
 static void try_promote(struct gb_get *get, const struct goblin_request *request)
 {
     bool all = request->offset == 0 && get->end == get->size;
-    if (all && get->request != NULL && get->source != GB_SOURCE_COPY &&
+    bool gains = (request->flags & GOBLIN_GET_CONTINUES) == 0 || get->accesses >= POPULAR_ACCESSES;
+    if (all && gains && get->request != NULL && get->source != GB_SOURCE_COPY &&
         (request->flags & GOBLIN_GET_QUIET) == 0) {
         (void)gb_residency_admit(get->reader->store, get->item, get->accesses, &get->promotion);
     }
@@ -632,7 +649,7 @@ static struct gb_get *activate_get(struct goblin_reader *reader, struct goblin_r
     get->plan_at = 0;
     get->accesses = 0;
     get->promotion.place = 0;
-    get->ahead = request->ahead;
+    get->ahead = gb_ahead_of(request);
     get->dormant = false;
     get->link = &reader->active;
     get->next = reader->active;

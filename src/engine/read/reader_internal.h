@@ -14,6 +14,7 @@
 #include <goblin/reader.h>
 
 #include "engine/core/store.h"
+#include "engine/read/ahead.h"
 #include "engine/read/shared_read.h"
 
 #define GB_SMALL_MAX    2048u /* resident payloads up to this are copied rather than pinned */
@@ -126,8 +127,8 @@ struct gb_get {
     unsigned piece_head;
     unsigned piece_count;
     unsigned in_flight;    /* its own device reads, including windows */
-    unsigned ahead;        /* the request's `ahead`; 0: no limit */
     unsigned held_buffers; /* whole chunk buffers that the caller holds */
+    struct gb_ahead ahead;
     bool first_planned;
     bool tail_delivered; /* the first piece has been delivered */
     struct gb_window windows[2];
