@@ -196,7 +196,11 @@ struct goblin_options {
     /* Any open may choose either index, and a writable one records its choice. The packed index
      * always has its keys in order, so `ordered` only decides whether scans are allowed. */
     enum goblin_index index;
-    uint8_t spare[4];
+    /* The size of the large values that the program puts most often. If write_block_bytes is 0, the
+     * lanes get blocks in which such a value is one record, as long as those take at most a tenth
+     * of the memory and a segment holds 16 such values. Such a put then allows `nowait`. 0:
+     * none. */
+    uint32_t record_bytes;
 };
 
 #ifdef __cplusplus

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "engine/core/store.h"
+#include "engine/disk/config.h"
 #include "engine/io/iomem.h"
 
 void gb_pool_init(struct gb_pool *pool)
@@ -13,7 +14,7 @@ void gb_pool_init(struct gb_pool *pool)
 
 static void unmap_block(struct goblin *store, void *block)
 {
-    uint32_t bytes = store->options.write_block_bytes;
+    uint32_t bytes = gb_config_stream_block_bytes(&store->options);
     gb_iomem_unmap(block, bytes);
     atomic_fetch_sub(&store->budget.write, bytes);
 }
@@ -29,7 +30,7 @@ static void *take_block(struct goblin *store, uint64_t max_bytes)
         pool->min_count = pool->count < pool->min_count ? pool->count : pool->min_count;
     }
     (void)pthread_mutex_unlock(&pool->lock);
-    uint32_t bytes = store->options.write_block_bytes;
+    uint32_t bytes = gb_config_stream_block_bytes(&store->options);
     if (block != NULL || !gb_store_take_memory(store, &store->budget.write, bytes, max_bytes)) {
         return block;
     }
@@ -47,7 +48,8 @@ bool gb_pool_can_supply(struct goblin *store, unsigned count, uint64_t more_byte
     (void)pthread_mutex_lock(&pool->lock);
     unsigned spare = pool->count < count ? pool->count : count;
     (void)pthread_mutex_unlock(&pool->lock);
-    uint64_t bytes = (uint64_t)(count - spare) * store->options.write_block_bytes + more_bytes;
+    uint64_t bytes =
+        (uint64_t)(count - spare) * gb_config_stream_block_bytes(&store->options) + more_bytes;
     return atomic_load(&store->budget.write) + bytes <= store->budget.total / 4;
 }
 

@@ -1,5 +1,5 @@
 /*
- * A pool of write buffers for streams, each of write_block_bytes. Every block is a mapping of its
+ * A pool of write buffers for streams, all of one size. Every block is a mapping of its
  * own, so that surplus blocks really return to the kernel. Free blocks are kept for a while,
  * because a new mapping costs page faults. A block counts as write memory for as long as it is
  * mapped, whether or not it is in use.

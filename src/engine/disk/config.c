@@ -13,14 +13,16 @@
 #include "base/units.h"
 #include "engine/util/native.h"
 
-#define MEMORY_MIN       (8 * GB_MIB)
-#define MEMORY_MAX       (UINT64_C(1) << 40) /* so that arena locations fit in an index entry */
-#define SEGMENTS_MIN     8u
-#define SLOTS_FEW        32u
-#define LANE_MEMORY      (32 * GB_MIB) /* memory needed per lane, for more than four lanes */
+#define MEMORY_MIN        (8 * GB_MIB)
+#define MEMORY_MAX        (UINT64_C(1) << 40) /* so that arena locations fit in an index entry */
+#define SEGMENTS_MIN      8u
+#define SLOTS_FEW         32u
+#define LANE_MEMORY       (32 * GB_MIB) /* memory needed per lane, for more than four lanes */
 /* Slots needed per lane, for more than four lanes. */
-#define LANE_SLOTS       30u
-#define WRITE_BUDGET_MAX (UINT64_C(1) << 45)
+#define LANE_SLOTS        30u
+#define STORE_SEGMENT_MIN (8 * GB_MIB)
+#define BATCH_BYTES_MAX   (16 * GB_MIB)
+#define WRITE_BUDGET_MAX  (UINT64_C(1) << 45)
 
 /* One numeric option to validate. Its value must be 0 (the default) or within [min, max]. */
 struct range {
@@ -224,7 +226,10 @@ unsigned gb_config_lanes(const struct goblin_options *options, unsigned cpus)
     uint64_t slots = per_drive * o->dir_count;
     /* Each lane holds write blocks and arena blocks, and needs one free and one partly filled
      * segment. Memory and slots therefore limit the number of lanes. */
-    uint64_t affordable = gb_min(o->memory_bytes / LANE_MEMORY, slots / LANE_SLOTS);
+    uint64_t lane_slots = o->mode == GOBLIN_MODE_STORE && o->segment_bytes >= STORE_SEGMENT_MIN
+                              ? 2 * LANE_SLOTS
+                              : LANE_SLOTS;
+    uint64_t affordable = gb_min(o->memory_bytes / LANE_MEMORY, slots / lane_slots);
     uint64_t lanes = clamp(power_of_two_below(gb_min(cpus, affordable)), 4, GB_LANES_MAX);
     if (o->memory_bytes < 32 * GB_MIB || slots < 32) {
         lanes = 2;
@@ -241,19 +246,63 @@ unsigned gb_config_lanes(const struct goblin_options *options, unsigned cpus)
     return (unsigned)(rounded <= GB_LANES_MAX ? rounded : lanes);
 }
 
+/* Aims at 256 segments per drive: each is then a small part of the store, and a large store does
+ * not run out of descriptors. */
+static uint64_t usual_segment_bytes(const struct goblin_options *options)
+{
+    uint64_t wanted = power_of_two_below(options->size_bytes / options->dir_count / 256);
+    return options->size_bytes > 256 * GB_GIB ? GB_GIB : clamp(wanted, GB_MIB, 256 * GB_MIB);
+}
+
+/* Store mode gets twice as many segments, if it has fewer than 512 per drive. About a dozen are
+ * always free or unfilled, and their space is missing from garbage collection. Below
+ * STORE_SEGMENT_MIN, the unused end of each segment would take what that gains. */
+static uint64_t choose_segment_bytes(const struct goblin_options *options)
+{
+    uint64_t usual = usual_segment_bytes(options);
+    bool halves = options->mode == GOBLIN_MODE_STORE && usual / 2 >= STORE_SEGMENT_MIN &&
+                  options->size_bytes / options->dir_count / usual < 512;
+    return halves ? usual / 2 : usual;
+}
+
+uint64_t gb_config_batch_bytes(const struct goblin_options *options)
+{
+    bool is_small = options->mode == GOBLIN_MODE_STORE &&
+                    options->segment_bytes >= STORE_SEGMENT_MIN &&
+                    options->segment_bytes < usual_segment_bytes(options);
+    return gb_min(options->segment_bytes / (is_small ? 2 : 4), BATCH_BYTES_MAX);
+}
+
+/* Returns the size of a write block that suits the memory. */
+static uint64_t usual_block_bytes(const struct goblin_options *options)
+{
+    return clamp(power_of_two_below(options->memory_bytes / 256), 64 * GB_KIB, 2 * GB_MIB);
+}
+
+/* Returns the size of a write block that holds a value of record_bytes, or 0 if the store cannot
+ * afford it. A lane needs two blocks, and up to one record is lost at the end of each segment. */
+static uint64_t block_for_records(const struct goblin_options *options)
+{
+    uint64_t record = options->record_bytes;
+    uint64_t block = 2 * power_of_two_below(record + UINT64_C(3) * GB_BLOCK - 1);
+    bool affordable = block <= 8 * GB_MIB && 16 * record <= options->segment_bytes &&
+                      2 * block * options->lanes <= options->memory_bytes / 10;
+    return affordable ? block : 0;
+}
+
+uint32_t gb_config_stream_block_bytes(const struct goblin_options *options)
+{
+    return (uint32_t)gb_min(options->write_block_bytes,
+                            options->record_bytes != 0 ? usual_block_bytes(options) : UINT32_MAX);
+}
+
 void gb_config_resolve(struct goblin_options *options)
 {
     struct goblin_options *o = options;
     bool fixed = o->residency == GOBLIN_RESIDENCY_FIXED;
     o->memory_bytes = o->memory_bytes != 0 ? o->memory_bytes : GB_MEMORY_DEFAULT;
     if (o->segment_bytes == 0 && o->size_bytes != 0) {
-        /* Aim at a few hundred segments per drive: each is then a small part of the store, and a
-         * large store does not run out of descriptors. */
-        uint64_t wanted = power_of_two_below(o->size_bytes / o->dir_count / 256);
-        o->segment_bytes = clamp(wanted, GB_MIB, 256 * GB_MIB);
-        if (o->size_bytes > 256 * GB_GIB) {
-            o->segment_bytes = GB_GIB;
-        }
+        o->segment_bytes = choose_segment_bytes(o);
     }
     o->lanes = o->lanes != 0 ? o->lanes : gb_config_lanes(o, usable_cpus());
     if (o->head_bytes == 0) {
@@ -264,8 +313,7 @@ void gb_config_resolve(struct goblin_options *options)
         o->first_chunk_bytes != 0 ? o->first_chunk_bytes : (uint32_t)(64 * GB_KIB);
     o->depth = o->depth != 0 ? o->depth : 4;
     if (o->write_block_bytes == 0) {
-        uint64_t block = power_of_two_below(o->memory_bytes / 256);
-        o->write_block_bytes = (uint32_t)clamp(block, 64 * GB_KIB, 2 * GB_MIB);
+        o->write_block_bytes = (uint32_t)gb_max(usual_block_bytes(o), block_for_records(o));
         if (o->segment_bytes != 0) {
             o->write_block_bytes = (uint32_t)gb_min(o->write_block_bytes, o->segment_bytes / 4);
         }

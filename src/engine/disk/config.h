@@ -16,6 +16,14 @@
  * options. The options must have passed gb_native_options_check. */
 void gb_config_resolve(struct goblin_options *options);
 
+/* Returns the size limit of a batch for resolved options. A lane's part of it fits in one segment,
+ * and the smaller segments of store mode do not lower it. */
+uint64_t gb_config_batch_bytes(const struct goblin_options *options);
+
+/* Returns the size of a stream's blocks for resolved options. It does not grow with record_bytes,
+ * which would leave memory for fewer streams. */
+uint32_t gb_config_stream_block_bytes(const struct goblin_options *options);
+
 /* Returns the default number of lanes for a new store. memory_bytes and segment_bytes must already
  * be resolved. */
 unsigned gb_config_lanes(const struct goblin_options *options, unsigned cpus);

@@ -46,6 +46,7 @@
 #define REST_MAX_NS    INT64_C(20000000)
 #define REINSERT_SHARE 4u  /* an eviction moves at most 1/4 of a segment's bytes */
 #define SPARE_SHARE    20u /* at most 1/20 of the space without live data is kept free */
+#define TIGHT_SHARE    6u  /* a store is nearly full if less than 1/6 is without live data */
 /* Limit for a group of several victims that are freed together. */
 #define GROUP_BYTES    (12 * GB_MIB)
 
@@ -630,8 +631,12 @@ uint32_t gb_reclaim_target(const struct goblin *store)
     uint64_t whole = segments->count * segments->segment_bytes;
     uint64_t spare = whole - gb_min(whole, gb_segments_live_bytes(segments));
     uint64_t ahead = gb_min(spare / SPARE_SHARE, 2 * GROUP_BYTES) / segments->segment_bytes;
-    return gb_lane_reserved_segments(store, GB_CLAIM_PLAIN) +
-           (uint32_t)gb_max(store->lane_count + more, ahead);
+    /* In a nearly full store, most writes are moves, and the lanes no longer fill up together. */
+    uint32_t lanes = store->lane_count;
+    if (!cache && spare < whole / TIGHT_SHARE) {
+        lanes = (uint32_t)gb_min(lanes, lanes / 2 + 1);
+    }
+    return gb_lane_reserved_segments(store, GB_CLAIM_PLAIN) + (uint32_t)gb_max(lanes + more, ahead);
 }
 
 /* Returns whether to add another victim to the group. Small segments are grouped to share their

@@ -30,11 +30,9 @@
 #include "engine/log/throttle.h"
 #include "engine/write/put.h"
 
-#define BATCH_BYTES_MAX (16 * GB_MIB)
-#define SEGMENT_SHARE   4u   /* at most 1/4 of a segment, so that a lane's part fits in one */
-#define FIXED_BYTES     512u /* overhead of each change, counted against that limit */
-#define TRIES           16u  /* attempts, if other writers take the space or a device fails */
-#define NO_CHANGE       SIZE_MAX
+#define FIXED_BYTES 512u /* overhead of each change, counted against that limit */
+#define TRIES       16u  /* attempts, if other writers take the space or a device fails */
+#define NO_CHANGE   SIZE_MAX
 
 static const struct goblin_put_options no_options;
 
@@ -145,7 +143,7 @@ static int check_arguments(const struct goblin *store, const struct goblin_chang
 
 uint64_t goblin_batch_room(const struct goblin *store)
 {
-    return gb_min(store->segments.segment_bytes / SEGMENT_SHARE, BATCH_BYTES_MAX);
+    return gb_config_batch_bytes(&store->options);
 }
 
 static bool same_key(const struct member *a, const struct member *b)

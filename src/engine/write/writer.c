@@ -115,7 +115,7 @@ static int create_writer(struct goblin_writer **out, struct goblin *store,
     /* Limit the block size: an extent holds whole blocks, so up to one block is wasted at the end
      * of each segment. A value that may fit in one record needs a block of that record's size. */
     bool is_large = size != GOBLIN_SIZE_UNKNOWN && size > gb_lane_inline_max(store);
-    writer->block_bytes = (uint32_t)gb_min(store->options.write_block_bytes,
+    writer->block_bytes = (uint32_t)gb_min(gb_config_stream_block_bytes(&store->options),
                                            store->segments.segment_bytes / (is_large ? 8 : 4));
     writer->store = store;
     writer->hash = gb_index_hash(store->index, key.data, key.len);
