@@ -446,6 +446,11 @@ void gb_origin_unref(struct gb_origin_fill *fill, struct gb_loop *loop)
         GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_FINISHED && fill->purges == 0);
         GB_DEV_ASSERT(fill->entry.listing == GB_ORIGIN_UNLISTED &&
                       fill->audience.followers == NULL);
+        struct gb_origin_loop *here = fill->origin->loops[loop->number];
+        if (here != NULL &&
+            gb_origin_windows_keep(&here->windows, fill->window.bytes, fill->window.size)) {
+            fill->window = (struct gb_origin_window){.bytes = NULL};
+        }
         uint64_t bytes = fill->window.size + fill->transfer.body.capacity + fill->s3.body_capacity;
         goblin_unpin(loop->reader, fill->object.pin);
         gb_origin_fill_free(fill);

@@ -223,6 +223,8 @@ struct gb_origin_facts {
 struct gb_origin_facts gb_origin_facts(const struct gb_origin_follower *follower);
 /* Returns whether the fill will store nothing more. After false, `wake` will be called. */
 bool gb_origin_is_finished(struct gb_origin_follower *follower);
+/* Returns whether the follower may read a body that has begun to arrive and has not failed. */
+bool gb_origin_is_delivering(const struct gb_origin_follower *follower);
 /* For a response to a range or a condition: returns whether the whole object would be stored. */
 bool gb_origin_would_store_whole(const struct gb_origin_follower *follower);
 /* In GB_ORIGIN_NOT_SHARED: returns whether the only obstacle was the first client's range,
@@ -244,6 +246,9 @@ int gb_origin_failure_status(const struct gb_origin_follower *follower);
  * one of the values above, or the error that ended the transfer. */
 ssize_t gb_origin_read(struct gb_origin_follower *follower, uint64_t position, void *to,
                        size_t max_bytes);
+/* Returns the body bytes from `position` on without copying them, or none if the caller must use
+ * gb_origin_read. They stay valid until the follower leaves or its loop runs another callback. */
+struct goblin_slice gb_origin_peek(struct gb_origin_follower *follower, uint64_t position);
 /* After GB_ORIGIN_STORED: sets the object's key (valid until the follower leaves) and `info`.
  * Returns a pin of the object, which the caller must release, or NULL. */
 struct goblin_pin *gb_origin_stored(struct gb_origin_follower *follower, struct goblin_slice *key,

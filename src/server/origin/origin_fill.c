@@ -619,6 +619,11 @@ void gb_origin_fill_finish(struct gb_origin_fill *fill)
     if (fill->next != NULL) {
         fill->next->prev = fill->prev;
     }
+    /* Followers may keep the fill alive for long. If clients wait for memory, free the window
+     * now: it must not change once the mailbox is closed (gb_origin_peek). */
+    if (atomic_load(&fill->loop->limits->waiters) > 0) {
+        gb_origin_release_window(fill, fill->loop);
+    }
     (void)pthread_mutex_lock(&fill->lock);
     fill->audience.mailbox = GB_ORIGIN_MAILBOX_CLOSED;
     if (fill->window.result == GB_ORIGIN_STORE_PENDING) {
@@ -626,11 +631,6 @@ void gb_origin_fill_finish(struct gb_origin_fill *fill)
     }
     gb_origin_wake_followers_locked(fill);
     (void)pthread_mutex_unlock(&fill->lock);
-    /* Followers may keep the fill alive for long. If clients wait for memory, free the window
-     * now. */
-    if (atomic_load(&fill->loop->limits->waiters) > 0) {
-        gb_origin_release_window(fill, fill->loop);
-    }
     gb_origin_unref(fill, fill->loop);
     gb_origin_loop_unref(home);
 }

@@ -220,6 +220,16 @@ bool gb_origin_is_finished(struct gb_origin_follower *follower)
     return finished;
 }
 
+bool gb_origin_is_delivering(const struct gb_origin_follower *follower)
+{
+    struct gb_origin_fill *fill = follower->fill;
+    (void)pthread_mutex_lock(&fill->lock);
+    bool delivering = !follower->excluded && fill->audience.state == GB_ORIGIN_RESPONDED &&
+                      fill->window.error == 0;
+    (void)pthread_mutex_unlock(&fill->lock);
+    return delivering;
+}
+
 /* Returns whether the response to a request without range or conditions would be stored, as far as
  * the fill's response shows. */
 static bool would_store_whole(const struct gb_origin_fill *fill, bool with_cookie)
@@ -432,6 +442,24 @@ ssize_t gb_origin_read(struct gb_origin_follower *follower, uint64_t position, v
     (void)pthread_mutex_unlock(&fill->lock);
     gb_origin_free_backlog(follower->loop, consumed);
     return result;
+}
+
+/* Only the home loop overwrites or frees the window. So a follower on another loop may look into it
+ * only once the fill has finished. */
+struct goblin_slice gb_origin_peek(struct gb_origin_follower *follower, uint64_t position)
+{
+    struct gb_origin_fill *fill = follower->fill;
+    const struct gb_origin_window *window = &fill->window;
+    struct goblin_slice bytes = {NULL, 0};
+    (void)pthread_mutex_lock(&fill->lock);
+    bool is_stable =
+        follower->loop == fill->loop || fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED;
+    if (is_stable && fill->head.length <= window->size && window->received <= window->size &&
+        position < window->received && !gb_origin_s3_is_pending(fill)) {
+        bytes = (struct goblin_slice){window->bytes + position, window->received - position};
+    }
+    (void)pthread_mutex_unlock(&fill->lock);
+    return bytes;
 }
 
 struct pin_request {

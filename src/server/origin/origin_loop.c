@@ -400,6 +400,7 @@ int gb_origin_start(struct gb_origin *origin, struct gb_loop *loop)
     home->timer.data = home;
     home->refs = 1;
     gb_origin_queue_init(&home->queue, loop, origin->loop_count);
+    gb_origin_windows_init(&home->windows, loop, origin->options.page_bytes);
     origin->loops[loop->number] = home;
     return GOBLIN_OK;
 }
@@ -436,6 +437,7 @@ void gb_origin_stop(struct gb_origin *origin, struct gb_loop *loop)
         gb_origin_loop_destroy_handle(home->spare.handles[--home->spare.count]);
     }
     gb_origin_queue_fini(&home->queue);
+    gb_origin_windows_fini(&home->windows);
     (void)uv_timer_stop(&home->timer);
     (void)curl_multi_cleanup(home->multi);
     uv_close((uv_handle_t *)&home->timer, on_timer_closed);

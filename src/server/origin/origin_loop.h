@@ -18,6 +18,7 @@
 #include <curl/curl.h>
 
 #include "server/origin/origin_queue.h"
+#include "server/origin/origin_windows.h"
 
 struct gb_origin_sockets {
     struct gb_origin_socket **by_fd; /* owned; `count` entries, indexed by libcurl's descriptor */
@@ -58,6 +59,7 @@ struct gb_origin_loop {
     struct gb_origin_sockets sockets;
     struct gb_origin_spare_handles spare;
     struct gb_origin_queue queue;
+    struct gb_origin_windows windows; /* for whole pages */
     /* The list of unfinished fills whose home is this loop. */
     struct gb_origin_fill *fills;
     unsigned refs; /* one for the timer, and one per fill or pending purge */

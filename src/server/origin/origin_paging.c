@@ -82,9 +82,11 @@ static uint64_t page_len(const struct gb_origin_paging *paging)
     return gb_min(record->page_bytes, record->size - paging->page * record->page_bytes);
 }
 
-static bool can_spare(const struct gb_limits *limits, uint64_t bytes)
+static bool can_spare(const struct gb_origin_fill *fill, uint64_t bytes)
 {
-    return gb_limits_spare(limits, GB_LIMITS_FOR_COPY) >=
+    const struct gb_limits *limits = fill->loop->limits;
+    const struct gb_origin_windows *kept = &fill->home->windows;
+    return gb_limits_spare(limits, GB_LIMITS_FOR_COPY) + (uint64_t)kept->count * kept->size >=
            bytes + gb_limits_budget(limits) / WINDOW_MARGIN;
 }
 
@@ -93,7 +95,12 @@ static bool can_spare(const struct gb_limits *limits, uint64_t bytes)
 static bool reserve_window(struct gb_origin_fill *fill)
 {
     size_t bytes = page_len(&fill->paging);
-    return can_spare(fill->loop->limits, bytes) &&
+    fill->window.bytes = gb_origin_windows_take(&fill->home->windows, bytes);
+    if (fill->window.bytes != NULL) {
+        fill->window.size = bytes;
+        return true;
+    }
+    return can_spare(fill, bytes) &&
            gb_limits_take_spare(fill->loop->limits, bytes, GB_LIMITS_FOR_COPY) &&
            gb_origin_fill_allocate_window(fill, bytes);
 }
@@ -113,9 +120,8 @@ int gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_fe
         return GOBLIN_OK;
     }
     fill->transfer.orphan.background = is_ahead;
-    if (is_ahead &&
-        (fill->loop->now_ms < atomic_load(&fill->origin->ahead_from_ms) ||
-         !can_spare(fill->loop->limits, page_len(paging) + GB_ORIGIN_QUEUE_FETCH_BYTES))) {
+    if (is_ahead && (fill->loop->now_ms < atomic_load(&fill->origin->ahead_from_ms) ||
+                     !can_spare(fill, page_len(paging) + GB_ORIGIN_QUEUE_FETCH_BYTES))) {
         return -EAGAIN;
     }
     if (!gb_origin_queue_enter(&fill->home->queue, is_ahead ? NULL : args->page.ticket)) {

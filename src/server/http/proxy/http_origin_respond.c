@@ -88,11 +88,28 @@ static bool check_refetch(struct gb_http_conn *conn)
     }
 }
 
+/* Writes bytes straight from the fill's window, if enough have arrived there. Returns how many the
+ * socket accepted. */
+static size_t relay_in_place(struct gb_http_conn *conn, struct gb_origin_follower *follower,
+                             uint64_t at, uint64_t end)
+{
+    const struct goblin_slice bytes = gb_origin_peek(follower, at);
+    const struct iovec part = {(void *)(uintptr_t)bytes.data, gb_min(bytes.len, end - at)};
+    if (part.iov_len <= GB_HTTP_COPY_BYTES ||
+        conn->request.output.framing == GB_HTTP_FRAMING_CHUNKS) {
+        return 0;
+    }
+    size_t written = gb_conn_write(conn->socket, &part, 1);
+    conn->request.bytes_out += written;
+    return written;
+}
+
 ssize_t gb_http_origin_relay(struct gb_http_conn *conn, struct gb_origin_follower *follower,
                              uint64_t *at, uint64_t end)
 {
     GB_DEV_ASSERT(*at <= end);
     char block[BLOCK_BYTES];
+    *at += relay_in_place(conn, follower, *at, end);
     while (*at < end) {
         size_t max_len = gb_http_response_space(conn, gb_min(sizeof(block), end - *at));
         ssize_t len = max_len > 0 ? gb_origin_read(follower, *at, block, max_len) : GB_ORIGIN_WAIT;
