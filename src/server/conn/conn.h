@@ -225,7 +225,7 @@ void gb_conn_commit(struct gb_conn *conn, size_t len);
  * Returns how many bytes of the buffers the socket accepted. After a short write the connection is
  * closed, or blocked until on_flush. Call from on_bytes or on_flush, and only in sessions that do
  * not use gb_conn_send. */
-#define GB_CONN_WRITE_PARTS 8u
+#define GB_CONN_WRITE_PARTS 20u
 size_t gb_conn_write(struct gb_conn *conn, const struct iovec *parts, size_t count);
 /* Like gb_conn_write, but sends part of a file with sendfile. Not for TLS connections. */
 size_t gb_conn_write_file(struct gb_conn *conn, int file, uint64_t offset, size_t len);

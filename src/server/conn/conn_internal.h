@@ -16,7 +16,6 @@
 #define GB_CONN_SCRATCH_MAX    65536u
 #define GB_CONN_BLOCK_BYTES    8192u /* size of an output block */
 #define GB_CONN_COPY_BYTES     4096u /* chunks up to this size are copied rather than held */
-#define GB_CONN_AHEAD          3u /* tail chunks that one send may have in the reader's buffers */
 /* Size of the first reread for a slow client; then it doubles. */
 #define GB_CONN_WINDOW_BYTES   65536u
 #define GB_CONN_WINDOW_MAX     8388608u

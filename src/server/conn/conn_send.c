@@ -114,8 +114,6 @@ static void fill_request(struct gb_send *send)
         .offset = params->offset,
         .length = params->length,
         .flags = params->flags | GOBLIN_GET_LATER,
-        .ahead =
-            !send->head_called && gb_loop_has_slow_clients(send->conn->loop) ? 1 : GB_CONN_AHEAD,
         .on_chunk = on_chunk,
         .on_done = on_done,
         .arg = send,
@@ -127,6 +125,7 @@ static void fill_request(struct gb_send *send)
         send->request.flags =
             (params->flags & ~(unsigned)GOBLIN_GET_META) | GOBLIN_GET_QUIET | GOBLIN_GET_LATER;
     }
+    gb_loop_set_read_ahead(send->conn->loop, &send->request, !send->head_called);
 }
 
 static void on_reader_available(struct gb_waiter *waiter);

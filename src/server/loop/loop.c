@@ -29,6 +29,7 @@
 #define FLUSH_ROUNDS_MAX 4
 #define REREADS_MAX      4u
 #define SLOW_CLIENTS_MS  1000
+#define READ_AHEAD       3u /* tail chunks that any client may have in the reader's buffers */
 
 void gb_loop_update_time(struct gb_loop *loop)
 {
@@ -169,6 +170,14 @@ void gb_loop_report_slow_client(struct gb_loop *loop)
 bool gb_loop_has_slow_clients(const struct gb_loop *loop)
 {
     return loop->now_ms < loop->internal->slow_until_ms;
+}
+
+void gb_loop_set_read_ahead(const struct gb_loop *loop, struct goblin_request *request,
+                            bool is_new_client)
+{
+    bool is_crowded = gb_loop_has_slow_clients(loop);
+    request->ahead = is_crowded && is_new_client ? 1 : READ_AHEAD;
+    request->flags |= is_crowded ? 0 : (unsigned)GOBLIN_GET_ADAPTIVE;
 }
 
 bool gb_loop_begin_reread(struct gb_loop *loop, struct gb_waiter *waiter)

@@ -167,6 +167,10 @@ void gb_loop_idle_end(struct gb_loop *loop, struct gb_idle_entry *entry);
  * reader's buffers at once instead of after hold_ms. */
 void gb_loop_report_slow_client(struct gb_loop *loop);
 bool gb_loop_has_slow_clients(const struct gb_loop *loop);
+/* Sets the read-ahead of a request that reads a value for a client. It adapts to the client, unless
+ * the loop has slow clients: then it is fixed, and smallest if nothing is known of this one. */
+void gb_loop_set_read_ahead(const struct gb_loop *loop, struct goblin_request *request,
+                            bool is_new_client);
 
 /* Limits concurrent rereads while the loop has slow clients, so that new requests do not queue
  * behind many of them. Returns true if the read may start; call gb_loop_end_reread when it ends.

@@ -17,9 +17,10 @@
 #define GB_HTTP_ETAG_BYTES  208u   /* an origin's entity tags may be long */
 #define GB_HTTP_BLOCK_BYTES 65536u /* a client is slow if it receives less within hold_ms */
 #define GB_HTTP_COPY_BYTES  4096u  /* data up to this size is copied rather than held */
-#define GB_HTTP_READ_AHEAD  3u     /* tail chunks of one body in the reader's buffers at once */
-#define GB_HTTP_HELD_MAX    6u     /* chunks of one body that may wait to be sent */
+/* Chunks of one body that may wait to be sent: the read-ahead, and some that do not count in it. */
+#define GB_HTTP_HELD_MAX    (GOBLIN_AHEAD_MAX + 4u)
 
+struct gb_http_conn;
 struct gb_http_hot_slot;
 
 /* A piece of a value that has been read but not yet sent. Its bytes are either held in the reader's
@@ -27,21 +28,36 @@ struct gb_http_hot_slot;
 struct gb_http_chunk {
     const unsigned char *data;
     size_t len;
-    uint64_t offset;
     uint64_t hold; /* the handle for goblin_release, if `copy` is NULL */
     unsigned char *copy;
     size_t charge; /* the bytes that `copy` takes from the network budget */
 };
 
+/* A stored value that holds the bytes of a body's object from `start` to `end`. It is the whole
+ * object, or one of its pages. */
+struct gb_http_source {
+    struct goblin_slice key;
+    uint64_t version; /* reading any other version is an error */
+    uint64_t start;
+    uint64_t end;
+};
+
+/* Finds the stored page with the object's byte at `offset`. Returns false, and leaves `source`
+ * unchanged, if there is none. */
+typedef bool (*gb_http_locate_fn)(struct gb_http_conn *conn, uint64_t offset,
+                                  struct gb_http_source *source);
+
+#define GB_HTTP_NO_PAGE 1 /* the error of a body whose `locate` has returned false */
+
 /* A response body that is read from the store and sent, one range after another. */
 struct gb_http_body {
-    struct goblin_slice key;      /* the request's key, or that of a page */
+    struct gb_http_source source; /* of the latest read */
+    gb_http_locate_fn locate;     /* NULL: `source` is the whole object */
     struct gb_http_range *ranges; /* owned */
     size_t range_count;
     size_t range;         /* index of the range that is being sent */
-    uint64_t read_offset; /* offset in the value of the next byte to read */
-    uint64_t send_offset; /* offset in the value of the next byte to send */
-    uint64_t version;     /* of the object; reading any other version ends the response */
+    uint64_t read_offset; /* offset in the object of the next byte to read */
+    uint64_t send_offset; /* offset in the object of the next byte to send */
     uint64_t size;
     uint64_t window; /* length limit of the next read, once the client was slow; 0: none */
     bool multipart;  /* there are several ranges, which are sent as multipart/byteranges */
@@ -56,7 +72,7 @@ struct gb_http_body {
     size_t count;
     struct goblin_request request;
     struct goblin_request *active; /* the pending read: `request`, lookup.request or NULL */
-    struct goblin_pin *pin;  /* keeps the value readable, from its first chunk on; may be NULL */
+    struct goblin_pin *pin;  /* keeps `source` readable, from its first chunk on; may be NULL */
     struct gb_waiter waiter; /* for the loop's reader_queue or reread_queue */
     /* Fires every hold_ms while chunks are held, to check that the client keeps up. */
     struct gb_deadline hold_timer;
@@ -64,7 +80,8 @@ struct gb_http_body {
     int64_t seen_acked;        /* the last result of gb_conn_delivered */
 
     struct gb_http_hot_slot *hot; /* the memory file that is being sent; NULL: none */
-    /* The error that ended reading, or 0; -ESTALE: the object changed or vanished. */
+    /* The error that ended reading, or 0. -ESTALE: the object changed or vanished. It can also
+     * be GB_HTTP_NO_PAGE. */
     int error;
     unsigned restarts; /* how often a GET has started over after -ESTALE */
     /* `active` was stopped on purpose: ignore its result, and read the rest later. */

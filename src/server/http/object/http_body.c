@@ -13,6 +13,9 @@
  * double. A pin keeps the value readable for those reads, whatever happens to its key. A hot object
  * bypasses all this, and is sent from a memory file (http_hot.h).
  *
+ * An object in pages is read page by page, each with a pin of its own. While the client keeps up,
+ * the next page is requested before the chunks of the last one are sent.
+ *
  * Invariants: The ring holds the bytes from send_offset to read_offset, in order. At most one read
  * is pending. All bytes of a response come from one version of the object. If that version can no
  * longer be read, even through the pin, the connection is closed unless the origin can supply the
@@ -107,7 +110,7 @@ uint64_t gb_http_body_length(struct gb_http_conn *conn)
 /* Generates a random multipart boundary. */
 static void generate_boundary(struct gb_http_conn *conn)
 {
-    uint64_t state = gb_clock_ns() ^ conn->request.body.version;
+    uint64_t state = gb_clock_ns() ^ conn->request.body.source.version;
     uint64_t a = gb_rng_split(&state) ^ (uintptr_t)conn;
     uint64_t b = gb_rng_split(&state);
     (void)snprintf(conn->request.body.boundary, sizeof(conn->request.body.boundary),
@@ -143,8 +146,7 @@ static void drop_first(struct gb_http_conn *conn)
 static struct gb_http_chunk *add_chunk(struct gb_http_body *body, const struct goblin_chunk *chunk)
 {
     struct gb_http_chunk *entry = &body->chunks[(body->first + body->count) % GB_HTTP_HELD_MAX];
-    *entry = (struct gb_http_chunk){
-        .data = chunk->data, .len = chunk->len, .offset = chunk->offset, .hold = chunk->hold};
+    *entry = (struct gb_http_chunk){.data = chunk->data, .len = chunk->len, .hold = chunk->hold};
     body->count++;
     return entry;
 }
@@ -244,7 +246,10 @@ static void on_hold_timer(struct gb_deadline *deadline)
     } else if (client_keeps_up(conn)) {
         gb_loop_arm(loop, &body->hold_timer, loop->now_ms + loop->limits->set.hold_ms);
     } else {
-        gb_loop_report_slow_client(loop);
+        /* Before the response has begun, the delay is the origin's. */
+        if (conn->request.responded) {
+            gb_loop_report_slow_client(loop);
+        }
         park_body(conn);
     }
 }
@@ -259,13 +264,15 @@ int gb_http_body_chunk(void *arg, const struct goblin_chunk *chunk)
     if (conn->request.abandoned || body->cancelled) {
         return GOBLIN_CHUNK_STOP;
     }
-    if (chunk->info->version != body->version) {
+    if (chunk->info->version != body->source.version) {
         body->error = -ESTALE;
         return GOBLIN_CHUNK_STOP;
     }
     /* Pin the value unless no reread can be needed. That is so if this chunk ends the body and will
      * be either held until it is sent or copied. */
-    bool ends_body = chunk->last && !body->multipart;
+    uint64_t chunk_end = body->source.start + chunk->offset + chunk->len;
+    bool ends_body =
+        chunk->last && !body->multipart && (body->locate == NULL || chunk_end == range_end(body));
     body->single_resident = ends_body && chunk->resident && body->pin == NULL && body->count == 0;
     bool never_reread = body->single_resident || (ends_body && chunk->len <= GB_HTTP_COPY_BYTES);
     if (body->pin == NULL && !never_reread &&
@@ -276,7 +283,7 @@ int gb_http_body_chunk(void *arg, const struct goblin_chunk *chunk)
         body->cancelled = true; /* the ring is full: read again once it is empty */
         return GOBLIN_CHUNK_STOP;
     }
-    body->read_offset = chunk->offset + chunk->len;
+    body->read_offset = chunk_end;
     body->from_disk = body->from_disk || !chunk->resident;
     gb_http_resume(conn);
     if (chunk->len == 0) {
@@ -310,7 +317,8 @@ void gb_http_body_done(void *arg, int result, const struct goblin_info *info)
         body->error = result == GOBLIN_MISS ? -ESTALE : result;
         /* Make the next GET verify this part of the value before it responds (suspects.h). */
         if (gb_backend_classify_read(result) != GB_READ_FAILURE_OTHER) {
-            gb_suspects_add(conn->http->loop->context->suspects, read->key, body->read_offset);
+            gb_suspects_add(conn->http->loop->context->suspects, read->key,
+                            body->read_offset - body->source.start);
         }
     }
 }
@@ -332,13 +340,42 @@ static void on_read_done(void *arg, int result, const struct goblin_info *info)
     gb_http_end_operation(conn);
 }
 
-/* Starts a read from read_offset to the end of the current range, or queues the body to retry. Sets
- * body->error on failure. */
+/* Makes `source` the page that holds the byte at read_offset. Returns false, and sets body->error,
+ * if that page is not stored. */
+static bool switch_source(struct gb_http_conn *conn)
+{
+    struct gb_http_body *body = &conn->request.body;
+    if (body->locate == NULL ||
+        (body->source.start <= body->read_offset && body->read_offset < body->source.end)) {
+        return true;
+    }
+    goblin_unpin(conn->http->loop->reader, body->pin);
+    body->pin = NULL;
+    body->error = body->locate(conn, body->read_offset, &body->source) ? 0 : GB_HTTP_NO_PAGE;
+    return body->error == 0;
+}
+
+/* Returns whether the next page may be read already, while the chunks of earlier ones are sent. */
+static bool may_continue(const struct gb_http_conn *conn)
+{
+    const struct gb_http_body *body = &conn->request.body;
+    return body->locate != NULL && body->read_offset == body->source.end &&
+           body->count <= GB_HTTP_HELD_MAX / 2 && conn->request.responded &&
+           (body->window == 0 || body->window == WINDOW_MAX) && !gb_conn_is_blocked(conn->socket) &&
+           !gb_loop_has_slow_clients(conn->http->loop);
+}
+
+/* Starts a read from read_offset to the end of the current range or page, or queues the body to
+ * retry. Sets body->error on failure. */
 static void submit_read(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
     struct gb_loop *loop = conn->http->loop;
-    uint64_t len = range_end(body) - body->read_offset;
+    bool continues = may_continue(conn);
+    if (!switch_source(conn)) {
+        return;
+    }
+    uint64_t len = gb_min(range_end(body), body->source.end) - body->read_offset;
     /* For a client that was slow, reread one window, subject to the loop's limit on rereads. */
     if (body->window > 0) {
         body->rereading = gb_loop_begin_reread(loop, &body->waiter);
@@ -351,15 +388,20 @@ static void submit_read(struct gb_http_conn *conn)
         body->window = gb_min(body->window * 2, WINDOW_MAX);
     }
     body->request = (struct goblin_request){
-        .key = body->key,
-        .offset = body->read_offset,
+        .key = body->source.key,
+        .offset = body->read_offset - body->source.start,
         .length = len,
         .flags = GOBLIN_GET_LATER | (body->multipart ? (unsigned)GOBLIN_GET_PIN : 0),
-        .ahead = GB_HTTP_READ_AHEAD,
         .on_chunk = gb_http_body_chunk,
         .on_done = on_read_done,
         .arg = conn,
     };
+    gb_loop_set_read_ahead(loop, &body->request, false);
+    /* The chunks of the previous page count against what every client is guaranteed. */
+    if (continues) {
+        body->request.flags = GOBLIN_GET_ADAPTIVE | GOBLIN_GET_CONTINUES;
+        body->request.ahead -= (unsigned)gb_min(body->count, body->request.ahead - 1);
+    }
     body->active = &body->request;
     gb_http_ref(conn);
     int rc = body->pin != NULL ? goblin_submit_pinned(loop->reader, &body->request, body->pin)
@@ -396,8 +438,9 @@ static void on_woken(struct gb_waiter *waiter)
 void gb_http_body_read(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
-    if (body->active == NULL && !body->waiting && body->count == 0 && body->error == 0 &&
-        body->range < body->range_count && body->read_offset < range_end(body)) {
+    if (body->active == NULL && !body->waiting && body->error == 0 &&
+        body->range < body->range_count && body->read_offset < range_end(body) &&
+        (body->count == 0 || may_continue(conn))) {
         submit_read(conn);
     }
 }
@@ -412,9 +455,12 @@ int gb_http_body_init(struct gb_http_conn *conn, const struct gb_http_range *ran
         return -ENOMEM;
     }
     memcpy(body->ranges, ranges, count * sizeof(*ranges));
-    body->key = (struct goblin_slice){conn->request.key, conn->request.key_len};
+    body->source = (struct gb_http_source){
+        .key = {conn->request.key, conn->request.key_len},
+        .version = object->info.version,
+        .end = object->info.size,
+    };
     body->range_count = count;
-    body->version = object->info.version;
     body->size = object->info.size;
     body->waiter.wake = on_woken;
     body->multipart = count > 1;
@@ -434,8 +480,8 @@ void gb_http_body_use_hot_copy(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
     const struct gb_http_hot_value value = {
-        .key = body->key,
-        .version = body->version,
+        .key = body->source.key,
+        .version = body->source.version,
         .size = body->size,
     };
     if (body->single_resident && !conn->listener->tls &&
@@ -571,6 +617,7 @@ void gb_http_body_reset(struct gb_http_conn *conn)
     body->pin = NULL;
     free(body->ranges);
     body->ranges = NULL;
+    body->locate = NULL;
     body->range_count = body->range = 0;
     body->read_offset = body->send_offset = 0;
     body->error = 0;

@@ -14,8 +14,8 @@ int gb_http_body_init(struct gb_http_conn *conn, const struct gb_http_range *ran
                       const char *type);
 /* Returns the body's total length, including multipart framing. Call before sending begins. */
 uint64_t gb_http_body_length(struct gb_http_conn *conn);
-/* Starts reading the rest of the current range. Does nothing if a read is pending or queued, unsent
- * chunks remain, or a read has failed. */
+/* Starts reading the rest of the current range. Does nothing if a read is pending or queued, or
+ * has failed. Only the read of another page starts while unsent chunks remain. */
 void gb_http_body_read(struct gb_http_conn *conn);
 /* The reader's on_chunk and on_done callbacks for the body. A lookup that also reads the value
  * calls them too. `arg` is the struct gb_http_conn. */

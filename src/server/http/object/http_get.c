@@ -184,8 +184,9 @@ static bool reset_for_restart(struct gb_http_conn *conn)
     struct gb_loop *loop = conn->http->loop;
     /* A cache reports a value that it cannot read as a miss. If the version still exists, that is
      * what happened, so continue as a miss instead of repeating the lookup. */
-    bool unreadable = loop->context->mode == GOBLIN_MODE_CACHE &&
-                      gb_backend_has_version(loop, request->body.key, request->body.version);
+    bool unreadable =
+        loop->context->mode == GOBLIN_MODE_CACHE &&
+        gb_backend_has_version(loop, request->body.source.key, request->body.source.version);
     gb_http_body_reset(conn);
     gb_http_object_clear(&request->lookup.object);
     request->lookup.result = GOBLIN_MISS;

@@ -111,7 +111,8 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
     lookup->done = true;
     lookup->from_disk = !chunk->resident;
     if (lookup->with_body) {
-        conn->request.body.version = chunk->info->version;
+        conn->request.body.source =
+            (struct gb_http_source){.version = chunk->info->version, .end = chunk->info->size};
         return gb_http_body_chunk(conn, chunk);
     }
     gb_http_resume(conn);
@@ -169,11 +170,11 @@ static void submit_lookup(struct gb_http_conn *conn)
         .offset = lookup->with_body ? 0 : UINT64_MAX,
         .flags = GOBLIN_GET_META | GOBLIN_GET_LATER |
                  (counts_as_access ? 0 : (unsigned)GOBLIN_GET_QUIET),
-        .ahead = gb_loop_has_slow_clients(loop) ? 1 : GB_HTTP_READ_AHEAD,
         .on_chunk = on_chunk,
         .on_done = on_done,
         .arg = conn,
     };
+    gb_loop_set_read_ahead(loop, &lookup->request, true);
     /* For a suspect value, verify the part that failed instead. The body is read separately. */
     if (conn->request.method == GB_HTTP_GET && conn->request.fields.range.at == NULL &&
         gb_suspects_find(loop->context->suspects, lookup->request.key, &lookup->request.offset)) {

@@ -19,7 +19,8 @@
  * pages in between are stored.
  *
  * Invariants: a response never mixes two versions, since every page has matched the record. `at`
- * never exceeds `end`. While pages are being sent, `at` is within the current page or at its end.
+ * never exceeds `end`. A page is current until `at` has passed it; stored pages that follow each
+ * other are sent as one body, so `at` may pass several at once.
  */
 #include "server/http/proxy/http_pages.h"
 
@@ -34,6 +35,7 @@
 #include "base/macros.h"
 #include "proto/http/http_encoding.h"
 #include "server/http/proxy/http_origin.h"
+#include "server/http/proxy/http_pages_ahead.h"
 #include "server/origin/origin_grant.h"
 
 #define RETRY_PAUSE_MS      100 /* quadruples with each retry */
@@ -84,6 +86,7 @@ struct gb_http_pages {
     /* Pages that came as part of a 200, because the origin ignored the range. */
     unsigned whole_responses;
     struct precheck precheck;
+    struct gb_http_ahead ahead;
     char *lines; /* owned: see gb_http_pages_lines; NULL: the request's own lines */
     char key[GB_ORIGIN_PAGE_KEY_MAX];
 };
@@ -237,9 +240,8 @@ static int fetch_page(struct gb_http_pages *pages, uint64_t page, enum gb_origin
     return gb_http_origin_fetch(pages->conn, &args, follower);
 }
 
-/* Starts the fills of the missing pages within the window, and leaves them at once: they run on and
- * store their pages. Stops at the first fill that cannot start, and does nothing once the origin
- * has ignored a range. */
+/* Starts the fills of the missing pages within the window. Stops at the first fill that cannot
+ * start, and does nothing once the origin has ignored a range. */
 static void read_ahead(struct gb_http_pages *pages)
 {
     pages->next_ahead = gb_max(pages->next_ahead, pages->page + 1);
@@ -251,40 +253,61 @@ static void read_ahead(struct gb_http_pages *pages)
         int rc = is_stored(pages->conn->http->loop, &pages->record, pages->next_ahead, &info)
                      ? -EEXIST
                      : fetch_page(pages, pages->next_ahead, GB_ORIGIN_NEED_LATER, &follower);
-        gb_origin_leave(follower);
+        gb_http_ahead_add(&pages->ahead, pages->next_ahead, follower);
         if (rc < 0 && rc != -EEXIST) {
             return;
         }
     }
 }
 
-/* Prepares the request's body to read the current page from the store, from `at` on. Returns
- * SOURCE_STORE, or SOURCE_NONE if the page is missing or memory is short. */
+/* A gb_http_locate_fn. A page that is still in the window of its fill is sent from there. */
+static bool locate_page(struct gb_http_conn *conn, uint64_t offset, struct gb_http_source *source)
+{
+    struct gb_http_pages *pages = conn->request.origin->pages;
+    const uint64_t page = offset / pages->record.page_bytes;
+    struct goblin_info info;
+    if (gb_http_ahead_has(&pages->ahead, page) ||
+        !is_stored(conn->http->loop, &pages->record, page, &info)) {
+        return false;
+    }
+    *source = (struct gb_http_source){
+        .key = gb_origin_page_key(pages->key, &pages->record, page),
+        .version = info.version,
+        .start = page_start(pages, page),
+        .end = page_start(pages, page + 1),
+    };
+    return true;
+}
+
+/* Prepares the request's body to read from the store, from `at` on and for as long as the pages are
+ * stored. Returns SOURCE_STORE, or SOURCE_NONE if the current page is missing or memory is
+ * short. */
 static enum source open_stored(struct gb_http_pages *pages)
 {
     struct gb_http_request *request = &pages->conn->request;
-    struct goblin_info info;
-    if (!is_stored(pages->conn->http->loop, &pages->record, pages->page, &info)) {
+    const struct gb_http_range rest = {pages->at, pages->end - pages->at};
+    struct gb_http_source source;
+    if (!locate_page(pages->conn, pages->at, &source) ||
+        gb_http_body_init(pages->conn, &rest, 1, "") < 0) {
         return SOURCE_NONE;
     }
-    const struct gb_http_range part = {pages->at - page_start(pages, pages->page),
-                                       gb_min(pages->end, page_start(pages, pages->page + 1)) -
-                                           pages->at};
-    if (gb_http_body_init(pages->conn, &part, 1, "") < 0) {
-        return SOURCE_NONE;
-    }
-    request->body.key = gb_origin_page_key(pages->key, &pages->record, pages->page);
-    request->body.version = info.version;
+    request->body.source = source;
+    request->body.locate = locate_page;
     gb_http_origin_leave(request->origin);
     return SOURCE_STORE;
 }
 
-/* Chooses the source of the current page: the store if possible, and otherwise a fill. */
+/* Chooses the source of the current page: the fill that fetched it ahead, the store, or a new
+ * fill. */
 static enum source open_page(struct gb_http_pages *pages)
 {
     struct gb_http_origin *origin = pages->conn->request.origin;
     gb_http_origin_leave(origin);
     gb_http_body_reset(pages->conn);
+    origin->follower = gb_http_ahead_take(&pages->ahead, pages->page);
+    if (origin->follower != NULL) {
+        return SOURCE_FILL;
+    }
     if (pages->store_failures == 0 && open_stored(pages) == SOURCE_STORE) {
         return SOURCE_STORE;
     }
@@ -317,6 +340,7 @@ static enum source schedule_retry(struct gb_http_pages *pages)
     struct gb_http_conn *conn = pages->conn;
     const unsigned before = conn->request.s3 != NULL ? 0 : RETRIES_BEFORE;
     gb_http_origin_leave(conn->request.origin);
+    gb_http_ahead_leave(&pages->ahead);
     pages->window = 1;
     if (pages->origin_failures >= (conn->request.responded ? RETRIES_AFTER : before)) {
         return SOURCE_FAILED;
@@ -429,7 +453,7 @@ static bool await_page(struct gb_http_pages *pages)
             if (request->body.count > 0 || request->body.error == 0) {
                 return request->responded || request->body.count > 0;
             }
-            pages->store_failures++;
+            pages->store_failures += request->body.error != GB_HTTP_NO_PAGE;
             pages->source = SOURCE_NONE;
         } else if (pages->source == SOURCE_FILL) {
             const enum gb_origin_state state = gb_origin_state(request->origin->follower);
@@ -444,13 +468,13 @@ static bool await_page(struct gb_http_pages *pages)
 
 /* ---- sending ------------------------------------------------------------------------------- */
 
-/* Sends bytes of the current page from the store. Returns false if the request has to wait, and
- * true at the end of the page or after a read error. */
+/* Sends bytes from the store. Returns false if the request has to wait, and true at the end of the
+ * stored pages or after a read error. */
 static bool send_stored(struct gb_http_pages *pages)
 {
     const struct gb_http_body *body = &pages->conn->request.body;
     bool complete = gb_http_body_send(pages->conn);
-    pages->at = page_start(pages, pages->page) + body->send_offset;
+    pages->at = body->send_offset;
     return complete || (body->count == 0 && body->error != 0);
 }
 
@@ -491,10 +515,22 @@ static void advance_page(struct gb_http_pages *pages)
     pages->whole_responses +=
         pages->source == SOURCE_FILL && gb_origin_facts(follower).range_ignored;
     pages->page++;
-    pages->source = SOURCE_NONE;
+    pages->source = pages->source == SOURCE_STORE ? SOURCE_STORE : SOURCE_NONE;
     pages->origin_failures = pages->store_failures = 0;
     pages->window = (unsigned)gb_min(UINT64_C(2) * pages->window,
                                      gb_origin_options(pages->conn->http->origin)->pages_ahead);
+}
+
+/* Makes the page that holds `at` the current one. */
+static void catch_up(struct gb_http_pages *pages)
+{
+    const uint64_t before = pages->page;
+    while (pages->at >= page_start(pages, pages->page + 1)) {
+        advance_page(pages);
+    }
+    if (pages->page != before && pages->source == SOURCE_STORE) {
+        read_ahead(pages);
+    }
 }
 
 /* Writes as much of the body as possible. Returns true when the body is complete. */
@@ -503,13 +539,14 @@ static bool produce_body(struct gb_http_conn *conn)
     struct gb_http_pages *pages = conn->request.origin->pages;
     while (pages->at < pages->end && !gb_conn_is_closed(conn->socket) &&
            pages->source != SOURCE_REMAINDER) {
-        if (pages->at == page_start(pages, pages->page + 1)) {
-            advance_page(pages);
-        }
+        catch_up(pages);
         if (!await_page(pages) ||
             !(pages->source == SOURCE_STORE ? send_stored(pages) : send_fetched(pages))) {
             break;
         }
+    }
+    if (gb_conn_is_blocked(conn->socket)) {
+        gb_http_ahead_leave(&pages->ahead);
     }
     /* Another replica may still have the old version, so try to fetch the remainder. All S3 servers
      * have the same version, so there the old one is gone. */
@@ -668,6 +705,7 @@ static enum gb_http_outcome begin_paging(struct gb_http_conn *conn)
         .end = ranges.at[0].first + ranges.at[0].len,
         .page = ranges.at[0].first / object->record.page_bytes,
         .window = has_explicit_end ? gb_origin_options(conn->http->origin)->pages_ahead : 1,
+        .ahead.loop = conn->http->loop,
     };
     request->origin->remainder.first = pages->at;
     if (request->fields.cache_control.only_if_cached &&
@@ -740,6 +778,8 @@ void gb_http_pages_clean(struct gb_http_conn *conn)
         return;
     }
     end_precheck(pages);
+    gb_http_ahead_leave(&pages->ahead);
+    conn->request.body.locate = NULL;
     free(pages->lines);
     conn->request.origin->pages = NULL;
     pages->conn = NULL;

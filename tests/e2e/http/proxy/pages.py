@@ -270,6 +270,64 @@ class Pages(Paged):
         self.assertEqual(self.fetched(), [0, "bytes=1-2", "bytes=0-1,500-501"])
 
 
+class Runs(Paged):
+    """Responses of many pages. Small pages and a large store allow one record for each page."""
+    page = 256 << 10
+    size_option, more = "2G", ("--admin", "0", "--network-memory", "16M", "--origin-page", "256K", "--memory", "96M")
+
+    def pages_fetched(self):
+        return sorted(int(text[6:].partition("-")[0]) // self.page if isinstance(text, str) else text * 4
+                      for text in self.fetched())
+
+    def cold_cost(self, suffix, *names):
+        self.read(0, 1, suffix)
+        before = [self.metric(name) for name in names]
+        self.read(self.page, 6 * self.page, suffix)
+        return [self.metric(name) - count for name, count in zip(names, before)]
+
+    def test_pages_fetched_ahead_are_sent_from_their_windows_and_stored_by_the_loop(self):
+        def delay_the_first(o, _):
+            if o.headers["Range"].startswith(f"bytes={self.page}-"):
+                time.sleep(0.05)
+        self.intercept = delay_the_first
+        # A pause of the machine may rightly cost a window or a write block, so the best try counts.
+        tries = (self.cold_cost(str(i), "get_bytes_total", "server_to_workers_total") for i in range(20))
+        self.assertTrue(any(read == 0 and workers < 3 for read, workers in tries))
+
+    def test_stored_runs_and_holes_alternate(self):
+        stored = [0, 1, 2, 5, 7, 8, 20, 21, 22, 23, 39]
+        for page in stored:
+            self.read(page * self.page + 9, 1)
+        self.assertEqual(self.pages_fetched(), stored)
+        self.read(77, 40 * self.page - 78)
+        self.assertEqual(self.pages_fetched(), [page for page in range(40) if page not in stored])
+        for first, length in (self.page - 1, 2), (self.page, 30 * self.page + 1), (0, 40 * self.page):
+            self.read(first, length)
+        self.assertEqual(self.pages_fetched(), [])
+
+    def test_a_client_that_pauses_gets_every_byte_and_holds_no_window(self):
+        size = 160 * self.page
+        for expected in list(range(160)), []:
+            response = self.begin(self.path, {"Range": f"bytes=0-{size - 1}"})
+            body = b""
+            for length in 1, 9 * MIB + 1, 11 * MIB:
+                body += response.read(length)
+                self.until(lambda: self.metric("server_network_bytes") < 2 * self.page)
+                time.sleep(0.15)  # long enough for the server to find the client slow
+            self.assertTrue(body + response.read() == content(1, 0, size))
+            self.assertEqual(self.pages_fetched(), expected)
+
+    def test_a_page_that_stalls_holds_no_later_windows(self):
+        release = threading.Event()
+        self.addCleanup(release.set)
+        self.intercept = lambda o, _: o.headers["Range"].startswith(f"bytes={2 * self.page}-") and not release.wait(60)
+        response = self.begin(self.path, {"Range": f"bytes=0-{10 * self.page - 1}"})
+        body = response.read(2 * self.page)
+        self.until(lambda: len(self.seen) == 10 and self.metric("server_network_bytes") < 3 * self.page)
+        release.set()
+        self.assertTrue(body + response.read() == content(1, 0, 10 * self.page))
+
+
 class Limited(Paged):
     more = "--origin-object", "2M"
 
