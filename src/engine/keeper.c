@@ -55,7 +55,9 @@ static void maintain_memory(struct goblin *store)
     if (atomic_load(&store->budget.lent) > 0) {
         gb_residency_shrink(store); /* goblin_borrow_memory does not free the memory itself */
     }
-    (void)gb_residency_reclaim(store, gb_residency_update_spare_target(store));
+    uint32_t spare = gb_residency_update_spare_target(store);
+    (void)gb_residency_reclaim(store, spare);
+    gb_residency_recycle(store, spare);
     gb_residency_release(store);
     gb_residency_serve_claim(store);
     gb_arena_trim(&store->arena, GB_RESIDENCY_HAND);

@@ -48,6 +48,7 @@
 #define SPARE_CALM_ROUNDS   16u  /* rounds with a surplus until the target falls by one */
 /* The hot share is 1/4 of the arena; see gb_residency_within_hot_share. */
 #define HOT_SHARE           4u
+#define DEAD_BYTES_MIN      (8 * GB_MIB) /* less is not worth recycling */
 #define SHRINK_TRIES        16u
 #define RENEW_TRIES         32u
 #define PINNED_NS           100000 /* pause while readers pin the walked blocks */
@@ -647,7 +648,9 @@ void gb_residency_shrink(struct goblin *store)
     }
 }
 
-bool gb_residency_compact(struct goblin *store)
+/* Walks a sparse block, and cuts the items that are worth `threshold` or less. Returns false if
+ * there is no such block. */
+static bool compact_block(struct goblin *store, double threshold)
 {
     struct gb_residency *residency = &store->residency;
     (void)pthread_mutex_lock(&residency->lock);
@@ -655,10 +658,38 @@ bool gb_residency_compact(struct goblin *store)
     enum gb_step step = walks ? GB_STEP_DEAD : GB_STEP_NOTHING;
     while (step != GB_STEP_BLOCK && step != GB_STEP_NOTHING) {
         uint32_t freed = 0;
-        step = gb_residency_step(store, &(struct gb_demand){0}, &freed);
+        step = gb_residency_step(store, &(struct gb_demand){.threshold = threshold}, &freed);
     }
     (void)pthread_mutex_unlock(&residency->lock);
     return walks;
+}
+
+bool gb_residency_compact(struct goblin *store)
+{
+    return compact_block(store, 0);
+}
+
+/* Returns whether the used blocks, other than those being released, are mostly dead. */
+static bool is_mostly_dead(struct goblin *store)
+{
+    const struct gb_arena *arena = &store->arena;
+    uint64_t live = 0;
+    uint64_t resident = 0;
+    gb_arena_count(arena, &live, &resident);
+    uint64_t open = store->lane_count + GB_RESIDENCY_HAND + atomic_load(&arena->limbo);
+    return (uint64_t)atomic_load(&arena->used) * arena->block_bytes >
+           2 * live + open * arena->block_bytes + DEAD_BYTES_MIN;
+}
+
+void gb_residency_recycle(struct goblin *store, uint32_t blocks)
+{
+    struct gb_arena *arena = &store->arena;
+    for (uint32_t i = 0; i < 2 * blocks; i++) {
+        if (gb_arena_reusable(arena) + atomic_load(&arena->limbo) >= blocks ||
+            !is_mostly_dead(store) || !compact_block(store, -1)) {
+            return;
+        }
+    }
 }
 
 void gb_residency_release(struct goblin *store)
@@ -710,7 +741,9 @@ bool gb_residency_try_renew(struct goblin *store, struct gb_cursor *cursor)
     if (!renewed) {
         atomic_store_explicit(&residency->starved, true, memory_order_relaxed);
     }
-    if (!renewed || gb_arena_available(&store->arena) < atomic_load(&residency->spare_target)) {
+    uint32_t ready =
+        (uint32_t)gb_min(gb_arena_available(&store->arena), gb_arena_reusable(&store->arena));
+    if (!renewed || ready < atomic_load(&residency->spare_target)) {
         gb_store_wake(store, GB_MAINTENANCE);
     }
     return renewed;

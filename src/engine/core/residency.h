@@ -184,6 +184,11 @@ void gb_residency_serve_claim(struct goblin *store);
  * there is no such block. */
 bool gb_residency_compact(struct goblin *store);
 
+/* While more than half of the used memory is dead, compacts it until `blocks` blocks are ready for
+ * reuse. Overwrites would otherwise take new memory up to the limit, and the kernel can take
+ * milliseconds to provide a huge page. Cuts no item. */
+void gb_residency_recycle(struct goblin *store, uint32_t blocks);
+
 /* Frees the blocks above the arena's limit after that limit was lowered, except for blocks that
  * readers have pinned. Blocks: may wait for an RCU grace period. */
 void gb_residency_shrink(struct goblin *store);

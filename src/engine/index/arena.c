@@ -398,6 +398,14 @@ uint32_t gb_arena_available(struct gb_arena *arena)
     return used < allowed ? allowed - used : 0;
 }
 
+uint32_t gb_arena_reusable(struct gb_arena *arena)
+{
+    (void)pthread_mutex_lock(&arena->lock);
+    uint32_t count = arena->free_huge.count + arena->free_loose.count;
+    (void)pthread_mutex_unlock(&arena->lock);
+    return count;
+}
+
 /* Returns the next block to prefault and counts it as prefaulted, or returns GB_NO_BLOCK. The block
  * is among the first `blocks` unused ones, and only as many qualify as the budget allows in
  * addition to the free lists. */

@@ -225,6 +225,8 @@ uint32_t gb_arena_release(struct gb_arena *arena, uint64_t before);
 
 /* Returns how many more blocks may be opened within `allowed`. */
 uint32_t gb_arena_available(struct gb_arena *arena);
+/* Returns the number of free blocks that have been used before. */
+uint32_t gb_arena_reusable(struct gb_arena *arena);
 
 /* Populates the memory of up to `blocks` blocks that have never been used, within `allowed`, so
  * that the first items written there do not wait for page faults. The maintenance thread calls
