@@ -256,11 +256,13 @@ static uint64_t usual_segment_bytes(const struct goblin_options *options)
 
 /* Store mode gets twice as many segments, if it has fewer than 512 per drive. About a dozen are
  * always free or unfilled, and their space is missing from garbage collection. Below
- * STORE_SEGMENT_MIN, the unused end of each segment would take what that gains. */
+ * STORE_SEGMENT_MIN, the unused end of each segment would take what that gains. Below four write
+ * blocks, the largest record would shrink. */
 static uint64_t choose_segment_bytes(const struct goblin_options *options)
 {
     uint64_t usual = usual_segment_bytes(options);
-    bool halves = options->mode == GOBLIN_MODE_STORE && usual / 2 >= STORE_SEGMENT_MIN &&
+    uint64_t min_bytes = gb_max(STORE_SEGMENT_MIN, UINT64_C(4) * options->write_block_bytes);
+    bool halves = options->mode == GOBLIN_MODE_STORE && usual / 2 >= min_bytes &&
                   options->size_bytes / options->dir_count / usual < 512;
     return halves ? usual / 2 : usual;
 }

@@ -65,6 +65,12 @@ static void segments__are_smaller_in_store_mode_but_batches_are_not(void **state
         assert_int_equal(gb_config_batch_bytes(&store), gb_config_batch_bytes(&cache));
         assert_int_equal(store.write_block_bytes, cache.write_block_bytes);
     }
+    struct goblin_options large_blocks = {.size_bytes = 4 * GB_GIB,
+                                          .dir_count = 1,
+                                          .mode = GOBLIN_MODE_STORE,
+                                          .write_block_bytes = 4 * GB_MIB};
+    gb_config_resolve(&large_blocks);
+    assert_int_equal(large_blocks.segment_bytes, 16 * GB_MIB);
 }
 
 static void write_blocks__hold_a_record_if_the_store_can_afford_it(void **state)
