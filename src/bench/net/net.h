@@ -5,7 +5,7 @@
  *   objects in each, measures them one at a time, and stops them.
  * - A *peer* is a kind of server, such as nginx. An *instance* is a peer started for a case.
  * - A *workload* is a pattern of requests. A *run* applies one workload to one instance, and a
- *   *round* has a run for each such pair. A *row* sums a pair's runs.
+ *   *round* has a run for each such pair. A *row* holds a pair's runs and their sum.
  * - "The study" is the published comparison in docs/benchmarks/study-benchmarks.md.
  *
  * The files:
@@ -32,6 +32,7 @@
 #include "bench/net/net_load.h"
 #include "bench/net/net_null.h"
 #include "bench/net/net_origin.h"
+#include "bench/net/net_row.h"
 #include "bench/net/net_set.h"
 #include "bench/net/net_wire.h"
 #include "bench/util/net_server.h"
@@ -98,32 +99,6 @@ struct gb_net_options {
 int gb_net_options_parse(struct gb_net_options *options, int argc, char **argv,
                          struct goblin_error *error);
 
-/* ---- rows ---------------------------------------------------------------------------------- */
-
-/* The results of one workload on one peer, summed over all `turns` runs. */
-struct gb_net_row {
-    const char *case_name;
-    char workload[48];
-    const char *peer;
-    struct gb_net_tally tally;
-    uint64_t turns;
-    double ops_least; /* operations per second of the slowest and the fastest run */
-    double ops_most;
-    double server_cpu_s;
-    uint64_t device_read_bytes; /* by the server */
-    uint64_t device_write_bytes;
-    uint64_t origin_bytes;   /* body bytes that the origin sent */
-    bool has_origin;         /* the server is a proxy, so every request must get its value */
-    bool is_throttled;       /* the drive was limited to the study's IOPS */
-    uint64_t rss_bytes;      /* the server's largest RSS at the end of a run */
-    double per_object_bytes; /* growth of the RSS per object; 0: not measured */
-    uint64_t objects;        /* the objects in the checked set; 0: not checked */
-    uint64_t lost;           /* objects that were acknowledged, but missing in the check */
-    bool is_checked;         /* `lost` was counted */
-    bool is_capped;          /* the server ran in a memory cgroup */
-    bool is_setup;           /* see struct gb_net_workload */
-};
-
 /* The state of one invocation of the command. */
 struct gb_net {
     struct gb_net_options options;
@@ -135,24 +110,6 @@ struct gb_net {
 
 /* Records and prints that a peer or case cannot be measured on this machine. Ignores repeats. */
 void gb_net_record_skipped(struct gb_net *net, const char *what, const char *why);
-
-/* Returns the matching row, adding it if necessary; NULL if memory or the table is full. */
-struct gb_net_row *gb_net_row(struct gb_net *net, const char *case_name, const char *workload,
-                              const char *peer);
-
-/* Adds the results of one run to the row. */
-void gb_net_row_add(struct gb_net_row *row, const struct gb_net_tally *counters,
-                    double server_cpu_s, uint64_t rss_bytes);
-
-/* Returns the keys requested or set per second over all runs, or 0 if no time was measured. */
-double gb_net_row_ops(const struct gb_net_row *row);
-double gb_net_row_values(const struct gb_net_row *row); /* the same without misses and refusals */
-double gb_net_row_mib_s(const struct gb_net_row *row);  /* value bytes received and stored */
-double gb_net_row_cpu_us(const struct gb_net_row *row); /* server CPU time per operation */
-
-/* Returns goblin's throughput in the same workload divided by this row's, or 0 if there is nothing
- * to compare. Counts values received and stored, not misses; large values count by their bytes. */
-double gb_net_row_ratio(const struct gb_net *net, const struct gb_net_row *row);
 
 /* ---- peers --------------------------------------------------------------------------------- */
 

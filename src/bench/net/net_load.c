@@ -72,6 +72,11 @@ void gb_net_tally_merge(struct gb_net_tally *into, const struct gb_net_tally *fr
     into->next = from->next;
 }
 
+const struct gb_histogram *gb_net_tally_latencies(const struct gb_net_tally *counters)
+{
+    return counters->get_ns.count > 0 ? &counters->get_ns : &counters->set_ns;
+}
+
 /* ---- one thread ---------------------------------------------------------------------------- */
 
 static double thread_cpu_s(void)

@@ -118,6 +118,8 @@ void gb_net_tally_init(struct gb_net_tally *counters);
 /* Adds `from` to `into`. `seconds` is summed too, so the two must be from consecutive runs, not
  * from concurrent threads. */
 void gb_net_tally_merge(struct gb_net_tally *into, const struct gb_net_tally *from);
+/* Returns the times to the last byte of the gets or, if there are none, those of the sets. */
+const struct gb_histogram *gb_net_tally_latencies(const struct gb_net_tally *counters);
 
 /*
  * Runs the load and overwrites *counters with the results.

@@ -33,19 +33,6 @@ static void names_add(struct names *names, const char *name)
     }
 }
 
-static const struct gb_net_row *find_row(const struct gb_net *net, const char *case_name,
-                                         const char *workload, const char *peer)
-{
-    for (size_t i = 0; i < net->row_count; i++) {
-        const struct gb_net_row *row = net->rows[i];
-        if (strcmp(row->case_name, case_name) == 0 && strcmp(row->workload, workload) == 0 &&
-            strcmp(row->peer, peer) == 0) {
-            return row;
-        }
-    }
-    return NULL;
-}
-
 static void collect_names(const struct gb_net *net, const char *case_name, struct names *workloads,
                           struct names *peers)
 {
@@ -79,7 +66,7 @@ static int write_bars_data(const struct gb_net *net, const char *case_name,
         fprintf(file, "\"%s\"", workloads->items[w]);
         for (size_t p = 0; p < peers->count; p++) {
             const struct gb_net_row *row =
-                find_row(net, case_name, workloads->items[w], peers->items[p]);
+                gb_net_row_find(net, case_name, workloads->items[w], peers->items[p]);
             if (row) {
                 fprintf(file, " %.2f", gb_net_row_mib_s(row));
             } else {
@@ -95,10 +82,8 @@ static int write_bars_data(const struct gb_net *net, const char *case_name,
  * none, of its sets. */
 static void write_ccdf_block(FILE *file, const struct gb_net_row *row)
 {
-    const struct gb_histogram *times =
-        row->tally.get_ns.count > 0 ? &row->tally.get_ns : &row->tally.set_ns;
     fprintf(file, "\"%s, %s\"\n", row->workload, row->peer);
-    gb_gnuplot_write_ccdf(file, times);
+    gb_gnuplot_write_ccdf(file, gb_net_tally_latencies(&row->tally));
 }
 
 /* Selects the rows for the latency plot and returns their number. Rows of setup workloads are

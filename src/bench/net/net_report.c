@@ -42,6 +42,40 @@ static double server_percent(const struct gb_net_row *row)
     return counters->seconds > 0 ? 100 * row->server_cpu_s / counters->seconds : 0;
 }
 
+enum { RANGE_TEXT = 64 };
+
+/* The cells of a row in the table of medians. */
+struct summary_text {
+    char ops_s[RANGE_TEXT];
+    char mib_s[RANGE_TEXT];
+    char rate_ratio[RANGE_TEXT];
+    char p99_us[RANGE_TEXT];
+    char p99_ratio[RANGE_TEXT];
+    char cpu_ratio[RANGE_TEXT];
+};
+
+static void format_range(char text[RANGE_TEXT], struct gb_median_range range, int digits)
+{
+    text[0] = '\0';
+    if (range.count > 0) {
+        snprintf(text, RANGE_TEXT, "%.*f (%.*f to %.*f)", digits, range.median, digits, range.min,
+                 digits, range.max);
+    }
+}
+
+static struct summary_text format_summary(const struct gb_net *net, const struct gb_net_row *row)
+{
+    const struct gb_net_summary summary = gb_net_row_summarize(net, row);
+    struct summary_text text;
+    format_range(text.ops_s, summary.ops_s, summary.ops_s.median < 100 ? 1 : 0);
+    format_range(text.mib_s, summary.mib_s, summary.mib_s.median < 100 ? 1 : 0);
+    format_range(text.rate_ratio, summary.rate_ratio, 2);
+    format_range(text.p99_us, summary.p99_us, 0);
+    format_range(text.p99_ratio, summary.p99_ratio, 2);
+    format_range(text.cpu_ratio, summary.cpu_ratio, 2);
+    return text;
+}
+
 /* ---- JSON ---------------------------------------------------------------------------------- */
 
 static void json_times(struct gb_json *json, const char *name, const struct gb_histogram *times)
@@ -77,6 +111,46 @@ static void json_counts(struct gb_json *json, const struct gb_net_tally *counter
     gb_json_unsigned(json, "late", counters->late);
     gb_json_unsigned(json, "got_bytes", counters->got_bytes);
     gb_json_unsigned(json, "set_bytes", counters->set_bytes);
+}
+
+static void json_range(struct gb_json *json, const char *name, struct gb_median_range range)
+{
+    if (range.count == 0) {
+        return;
+    }
+    gb_json_object(json, name);
+    gb_json_rounded(json, "median", range.median, 3);
+    gb_json_rounded(json, "min", range.min, 3);
+    gb_json_rounded(json, "max", range.max, 3);
+    gb_json_end(json);
+}
+
+static void json_rounds(struct gb_json *json, const struct gb_net *net,
+                        const struct gb_net_row *row)
+{
+    const struct gb_net_summary summary = gb_net_row_summarize(net, row);
+    gb_json_object(json, "over_rounds");
+    json_range(json, "ops_s", summary.ops_s);
+    json_range(json, "mib_s", summary.mib_s);
+    json_range(json, "p99_us", summary.p99_us);
+    json_range(json, "goblin_over_this", summary.rate_ratio);
+    json_range(json, "goblin_p99_over_this", summary.p99_ratio);
+    json_range(json, "this_cpu_over_goblin", summary.cpu_ratio);
+    gb_json_end(json);
+    gb_json_array(json, "runs");
+    for (uint64_t i = 0; i < row->turns; i++) {
+        const struct gb_net_run *run = &row->runs[i];
+        gb_json_object(json, NULL);
+        gb_json_rounded(json, "ops_s", run->ops_s, 3);
+        gb_json_rounded(json, "values_s", run->values_s, 3);
+        gb_json_rounded(json, "mib_s", run->mib_s, 3);
+        if (run->p99_us > 0) {
+            gb_json_rounded(json, "p99_us", run->p99_us, 3);
+        }
+        gb_json_rounded(json, "server_cpu_share", run->cpu_share, 3);
+        gb_json_end(json);
+    }
+    gb_json_end(json);
 }
 
 static void json_row(struct gb_json *json, const struct gb_net *net, const struct gb_net_row *row)
@@ -119,6 +193,7 @@ static void json_row(struct gb_json *json, const struct gb_net *net, const struc
     json_times(json, "get_us", &row->tally.get_ns);
     json_times(json, "set_us", &row->tally.set_ns);
     json_times(json, "from_sending_us", &row->tally.sent_ns);
+    json_rounds(json, net, row);
     gb_json_end(json);
 }
 
@@ -168,9 +243,26 @@ int gb_net_report_json(const struct gb_net *net, const char *path, struct goblin
 
 /* ---- Markdown ------------------------------------------------------------------------------ */
 
+static void markdown_medians(FILE *file, const struct gb_net *net, const char *name)
+{
+    gb_markdown_header(file, "Median and range over rounds:\n\n"
+                             "| work | peer | per second | MiB/s | Goblin / peer | p99 µs | "
+                             "p99: Goblin / peer | CPU time: peer / Goblin |");
+    for (size_t i = 0; i < net->row_count; i++) {
+        const struct gb_net_row *row = net->rows[i];
+        if (strcmp(row->case_name, name) == 0) {
+            const struct summary_text text = format_summary(net, row);
+            fprintf(file, "| %s | %s | %s | %s | %s | %s | %s | %s |\n", row->workload, row->peer,
+                    text.ops_s, text.mib_s, text.rate_ratio, text.p99_us, text.p99_ratio,
+                    text.cpu_ratio);
+        }
+    }
+}
+
 static void markdown_throughput(FILE *file, const struct gb_net *net, const char *name)
 {
     gb_markdown_header(file,
+                       "\nAll rounds together:\n\n"
                        "| work | peer | per second | range over rounds | MiB/s | Goblin / peer | "
                        "server CPU µs each | server CPU %% | client CPU %% | RSS MiB |");
     for (size_t i = 0; i < net->row_count; i++) {
@@ -269,6 +361,7 @@ static void markdown_case(FILE *file, const struct gb_net *net, const struct gb_
 {
     char name[64];
     fprintf(file, "\n## %s: %s\n\n", net_case->name, net_case->help);
+    markdown_medians(file, net, net_case->name);
     markdown_throughput(file, net, net_case->name);
     markdown_latency(file, net, net_case->name);
     markdown_counts(file, net, net_case->name);
@@ -312,14 +405,13 @@ int gb_net_report_markdown(const struct gb_net *net, struct goblin_error *error)
 static void print_row(const struct gb_net *net, const struct gb_net_row *row, FILE *out)
 {
     const struct gb_net_tally *counters = &row->tally;
-    const struct gb_histogram *last =
-        counters->get_ns.count > 0 ? &counters->get_ns : &counters->set_ns;
+    const struct gb_histogram *last = gb_net_tally_latencies(counters);
     double ratio = gb_net_row_ratio(net, row);
     char text[32] = "";
     if (ratio > 0) {
         snprintf(text, sizeof(text), "%.2f", ratio);
     }
-    fprintf(out, "%-10s %-20s %-10s %9.0f %8.1f %6s %8.0f %8.0f %8.0f %8.0f", row->case_name,
+    fprintf(out, "%-10s %-24s %-12s %9.0f %8.1f %6s %8.0f %8.0f %8.0f %8.0f", row->case_name,
             row->workload, row->peer, gb_net_row_ops(row), gb_net_row_mib_s(row), text,
             us(gb_histogram_mean(&counters->first_ns)), quantile_us(&counters->first_ns, 0.99),
             quantile_us(last, 0.5), quantile_us(last, 0.99));
@@ -339,12 +431,29 @@ static void print_row(const struct gb_net *net, const struct gb_net_row *row, FI
     fputc('\n', out);
 }
 
+static void print_medians(const struct gb_net *net, FILE *out)
+{
+    static const char format[] = "%-10s %-24s %-12s %26s %21s %20s %26s %20s %20s\n";
+    fputs("\nMedian and range over rounds:\n", out);
+    fprintf(out, format, "case", "work", "peer", "op/s", "MiB/s", "goblin / peer", "p99 us",
+            "p99: goblin / peer", "CPU: peer / goblin");
+    for (size_t i = 0; i < net->row_count; i++) {
+        const struct gb_net_row *row = net->rows[i];
+        if (!row->is_setup) {
+            const struct summary_text text = format_summary(net, row);
+            fprintf(out, format, row->case_name, row->workload, row->peer, text.ops_s, text.mib_s,
+                    text.rate_ratio, text.p99_us, text.p99_ratio, text.cpu_ratio);
+        }
+    }
+}
+
 void gb_net_report_print(const struct gb_net *net, FILE *out)
 {
-    fprintf(out, "%-10s %-20s %-10s %9s %8s %6s %8s %8s %8s %8s %8s %7s %7s %7s %5s\n", "case",
+    fprintf(out, "%-10s %-24s %-12s %9s %8s %6s %8s %8s %8s %8s %8s %7s %7s %7s %5s\n", "case",
             "work", "peer", "op/s", "MiB/s", "goblin", "first us", "p99", "last p50", "p99",
             "CPU us", "RSS MiB", "misses", "refused", "wrong");
     for (size_t i = 0; i < net->row_count; i++) {
         print_row(net, net->rows[i], out);
     }
+    print_medians(net, out);
 }

@@ -2,9 +2,11 @@
  * Maintains the result rows, one for each case, workload and peer (a server under test), and
  * derives rates and ratios from them.
  */
-#include "bench/net/net.h"
+#include "bench/net/net_row.h"
 
+#include "base/assert.h"
 #include "base/bits.h"
+#include "bench/net/net.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,7 +15,7 @@
 /* From this mean value size on, throughput is compared in bytes instead of values per second. */
 enum { LARGE_BYTES = 64 << 10 };
 
-static struct gb_net_row *find_row(const struct gb_net *net, const char *case_name,
+struct gb_net_row *gb_net_row_find(const struct gb_net *net, const char *case_name,
                                    const char *workload, const char *peer)
 {
     for (size_t i = 0; i < net->row_count; i++) {
@@ -29,7 +31,7 @@ static struct gb_net_row *find_row(const struct gb_net *net, const char *case_na
 struct gb_net_row *gb_net_row(struct gb_net *net, const char *case_name, const char *workload,
                               const char *peer)
 {
-    struct gb_net_row *row = find_row(net, case_name, workload, peer);
+    struct gb_net_row *row = gb_net_row_find(net, case_name, workload, peer);
     if (row || net->row_count == GB_NET_ROWS_MAX) {
         return row;
     }
@@ -45,22 +47,47 @@ struct gb_net_row *gb_net_row(struct gb_net *net, const char *case_name, const c
     return row;
 }
 
-static double ops_per_second(const struct gb_net_tally *counters)
+static double divide(double dividend, double divisor)
 {
-    return counters->seconds > 0 ? (double)(counters->asked + counters->sets) / counters->seconds
-                                 : 0;
+    return divisor > 0 ? dividend / divisor : 0;
 }
 
-void gb_net_row_add(struct gb_net_row *row, const struct gb_net_tally *counters,
-                    double server_cpu_s, uint64_t rss_bytes)
+static double ops_per_second(const struct gb_net_tally *counters)
 {
+    return divide((double)(counters->asked + counters->sets), counters->seconds);
+}
+
+static double values_per_second(const struct gb_net_tally *counters)
+{
+    return divide((double)(counters->hits + counters->stored), counters->seconds);
+}
+
+static double mib_per_second(const struct gb_net_tally *counters)
+{
+    uint64_t bytes = counters->got_bytes + counters->set_bytes;
+    return divide((double)bytes / (double)GB_MIB, counters->seconds);
+}
+
+struct gb_net_run *gb_net_row_add(struct gb_net_row *row, const struct gb_net_tally *counters,
+                                  double server_cpu_s, uint64_t rss_bytes)
+{
+    GB_ASSERT(row->turns < GB_NET_ROUNDS_MAX);
+    struct gb_net_run *run = &row->runs[row->turns];
     double ops = ops_per_second(counters);
+    *run = (struct gb_net_run){
+        .ops_s = ops,
+        .values_s = values_per_second(counters),
+        .mib_s = mib_per_second(counters),
+        .p99_us = gb_histogram_quantile(gb_net_tally_latencies(counters), 0.99) / 1e3,
+        .cpu_share = divide(server_cpu_s, counters->seconds),
+    };
     row->ops_least = row->turns == 0 || ops < row->ops_least ? ops : row->ops_least;
     row->ops_most = ops > row->ops_most ? ops : row->ops_most;
     row->turns++;
     row->server_cpu_s += server_cpu_s;
     row->rss_bytes = gb_max(row->rss_bytes, rss_bytes);
     gb_net_tally_merge(&row->tally, counters);
+    return run;
 }
 
 double gb_net_row_ops(const struct gb_net_row *row)
@@ -70,15 +97,12 @@ double gb_net_row_ops(const struct gb_net_row *row)
 
 double gb_net_row_values(const struct gb_net_row *row)
 {
-    const struct gb_net_tally *counters = &row->tally;
-    return counters->seconds > 0 ? (double)(counters->hits + counters->stored) / counters->seconds
-                                 : 0;
+    return values_per_second(&row->tally);
 }
 
 double gb_net_row_mib_s(const struct gb_net_row *row)
 {
-    uint64_t bytes = row->tally.got_bytes + row->tally.set_bytes;
-    return row->tally.seconds > 0 ? (double)bytes / (double)GB_MIB / row->tally.seconds : 0;
+    return mib_per_second(&row->tally);
 }
 
 double gb_net_row_cpu_us(const struct gb_net_row *row)
@@ -106,7 +130,7 @@ static bool is_large(const struct gb_net_row *row)
 
 double gb_net_row_ratio(const struct gb_net *net, const struct gb_net_row *row)
 {
-    const struct gb_net_row *ours = find_row(net, row->case_name, row->workload, "goblin");
+    const struct gb_net_row *ours = gb_net_row_find(net, row->case_name, row->workload, "goblin");
     if (!ours || ours == row) {
         return 0;
     }
@@ -115,6 +139,81 @@ double gb_net_row_ratio(const struct gb_net *net, const struct gb_net_row *row)
     double other = by_bytes ? gb_net_row_mib_s(row) : gb_net_row_values(row);
     return other > 0 ? mine / other : 0;
 }
+
+/* ---- medians over rounds -------------------------------------------------------------------- */
+
+/* The values of one figure, at most one for each round. */
+struct series {
+    double values[GB_NET_ROUNDS_MAX];
+    size_t count;
+};
+
+static void series_add(struct series *series, double value)
+{
+    series->values[series->count++] = value;
+}
+
+/* Adds a latency or CPU time, or a ratio of two. These are 0 only if they were not measured. */
+static void series_add_cost(struct series *series, double value)
+{
+    if (value > 0) {
+        series_add(series, value);
+    }
+}
+
+static struct gb_median_range series_summarize(struct series *series)
+{
+    return gb_median_with_range(series->values, series->count);
+}
+
+static void summarize_ratios(const struct gb_net_row *ours, const struct gb_net_row *row,
+                             struct gb_net_summary *summary)
+{
+    const bool by_bytes = is_large(ours);
+    struct series rate = {.count = 0};
+    struct series p99 = {.count = 0};
+    struct series cpu = {.count = 0};
+    for (uint64_t i = 0; i < gb_min(ours->turns, row->turns); i++) {
+        const struct gb_net_run *goblin = &ours->runs[i];
+        const struct gb_net_run *peer = &row->runs[i];
+        double goblin_rate = by_bytes ? goblin->mib_s : goblin->values_s;
+        double peer_rate = by_bytes ? peer->mib_s : peer->values_s;
+        double goblin_cpu = divide(goblin->cpu_share, by_bytes ? goblin->mib_s : goblin->ops_s);
+        double peer_cpu = divide(peer->cpu_share, by_bytes ? peer->mib_s : peer->ops_s);
+        if (peer_rate > 0) {
+            series_add(&rate, goblin_rate / peer_rate);
+        }
+        series_add_cost(&p99, divide(goblin->p99_us, peer->p99_us));
+        series_add_cost(&cpu, divide(peer_cpu, goblin_cpu));
+    }
+    summary->rate_ratio = series_summarize(&rate);
+    summary->p99_ratio = series_summarize(&p99);
+    summary->cpu_ratio = series_summarize(&cpu);
+}
+
+struct gb_net_summary gb_net_row_summarize(const struct gb_net *net, const struct gb_net_row *row)
+{
+    const struct gb_net_row *ours = gb_net_row_find(net, row->case_name, row->workload, "goblin");
+    struct series ops = {.count = 0};
+    struct series mib = {.count = 0};
+    struct series p99 = {.count = 0};
+    for (uint64_t i = 0; i < row->turns; i++) {
+        series_add(&ops, row->runs[i].ops_s);
+        series_add(&mib, row->runs[i].mib_s);
+        series_add_cost(&p99, row->runs[i].p99_us);
+    }
+    struct gb_net_summary summary = {
+        .ops_s = series_summarize(&ops),
+        .mib_s = series_summarize(&mib),
+        .p99_us = series_summarize(&p99),
+    };
+    if (ours && ours != row) {
+        summarize_ratios(ours, row, &summary);
+    }
+    return summary;
+}
+
+/* ---- validity ------------------------------------------------------------------------------- */
 
 /* Returns whether the results are invalid. A miss invalidates them only for a proxy, which has an
  * origin and so must deliver every value. Objects that were acknowledged and then lost invalidate

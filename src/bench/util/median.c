@@ -18,3 +18,14 @@ double gb_median_sort(double *values, size_t count)
     qsort(values, count, sizeof(*values), compare_doubles);
     return (values[(count - 1) / 2] + values[count / 2]) / 2;
 }
+
+struct gb_median_range gb_median_with_range(double *values, size_t count)
+{
+    struct gb_median_range range = {.count = count};
+    if (count > 0) {
+        range.median = gb_median_sort(values, count);
+        range.min = values[0];
+        range.max = values[count - 1];
+    }
+    return range;
+}

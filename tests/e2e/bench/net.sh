@@ -39,14 +39,26 @@ figures() {
     sed -n "s/^ *\"$1\": \([-0-9.e]*\),\{0,1\}\$/\1/p" net.json
 }
 
-# Of one row: case, work, peer, name.
+# Of one row: case, work, peer, name, and optionally the object in which the name is.
 figure() {
     awk -v case_name="\"case\": \"$1\"" -v work="\"work\": \"$2\"" -v peer="\"peer\": \"$3\"" \
-        -v name="\"$4\":" '
+        -v name="\"$4\":" -v object="${5:+\"$5\": {}" '
         /"case":/ { here = index($0, case_name) }
         /"work":/ { here = here && index($0, work) }
         /"peer":/ { here = here && index($0, peer) }
+        here && object != "" { if (index($0, object)) object = ""; next }
         here && $1 == name { sub(/,$/, "", $2); print $2; exit }' net.json
+}
+
+# Of one row's figures over rounds: case, work, peer, name, and median, min or max.
+over_rounds() {
+    figure "$1" "$2" "$3" "$5" "$4"
+}
+
+# Succeeds if an awk expression of the numbers a, b and c holds.
+numbers() { # expression, a, b, c
+    [[ "${*:2}" =~ ^[0-9.]+( [0-9.]+)*$ ]] &&
+        awk -v a="$2" -v b="${3:-}" -v c="${4:-}" "BEGIN { exit !($1) }"
 }
 
 all_zero() { # names: each is reported, and is 0 everywhere
@@ -72,6 +84,11 @@ for name in get set 'get, pipelined' 'set, pipelined' 'get of 16 keys' 'get, ope
     above small "$name" memcached requests 0
     holds results/net.md "| $name | memcached |"
 done
+numbers '(a - (b + c) / 2) ^ 2 < 0.01' "$(over_rounds small get memcached ops_s median)" \
+    "$(figure small get memcached ops_s_least)" "$(figure small get memcached ops_s_most)" ||
+    fail 'the median of two rounds is not their mean'
+holds out 'Median and range over rounds'
+holds results/net.md '| p99: Goblin / peer | CPU time: peer / Goblin |'
 above small get memcached mean 0
 above small get memcached rss_bytes 1000000
 above ram check memcached ram_per_object_bytes 1000

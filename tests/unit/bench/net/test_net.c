@@ -53,6 +53,7 @@ static void net_options__have_defaults_and_limits(void **state)
     assert_string_equal(options.peers, "goblin,extstore");
     assert_string_equal(options.command, "goblin-bench net --dir a --peers goblin,extstore");
     assert_int_equal(options.connections, 16);
+    assert_int_equal(options.rounds, 5);
     assert_int_equal(parse(&options, &error, "--dir a --cases ram,small"), 0);
     assert_int_equal(options.case_count, 2);
     assert_string_equal(options.cases[0]->name, "ram");
@@ -118,6 +119,68 @@ static void ratio__is_of_requests_where_values_are_small_and_of_bytes_where_not(
     turn("goblin", 1000, 1000 * GB_MIB, 1);
     other = turn("extstore", 2000, 500 * GB_MIB, 1);
     assert_true(gb_net_row_ratio(&net, other) == 2);
+    forget_rows();
+}
+
+static void assert_range(struct gb_median_range range, double median, double min, double max)
+{
+    assert_true(range.count > 0);
+    assert_float_equal(range.median, median, 1e-4);
+    assert_float_equal(range.min, min, 1e-4);
+    assert_float_equal(range.max, max, 1e-4);
+}
+
+/* Adds a run of one second with small values. Its p99 is `p99_ns`, which is exact below 256. */
+static struct gb_net_row *timed_run(const char *peer, uint64_t gets, uint64_t p99_ns, double cpu_s)
+{
+    struct gb_net_row *row = gb_net_row(&net, "some", "get", peer);
+    gb_net_tally_init(&tally);
+    tally.asked = tally.hits = gets;
+    tally.got_bytes = gets * GB_KIB;
+    tally.seconds = 1;
+    for (int i = 0; i < 1000; i++) {
+        gb_histogram_add(&tally.get_ns, i < 980 ? 1 : i < 995 ? p99_ns : 255);
+    }
+    gb_net_row_add(row, &tally, cpu_s, 0);
+    return row;
+}
+
+static void summary__pairs_the_runs_of_each_round(void **state)
+{
+    (void)state;
+    timed_run("goblin", 1024, 100, 0.5);
+    timed_run("goblin", 4096, 30, 1);
+    const struct gb_net_row *ours = timed_run("goblin", 2048, 200, 0.25);
+    timed_run("memcached", 2048, 50, 0.5);
+    timed_run("memcached", 1024, 60, 1);
+    const struct gb_net_row *other = timed_run("memcached", 4096, 20, 1);
+    struct gb_net_summary summary = gb_net_row_summarize(&net, other);
+    assert_range(summary.ops_s, 2048, 1024, 4096);
+    assert_range(summary.mib_s, 2, 1, 4);
+    assert_range(summary.p99_us, 0.05, 0.02, 0.06);
+    /* The ratio of the medians and that of the sums are both 1. */
+    assert_range(summary.rate_ratio, 0.5, 0.5, 4);
+    assert_range(summary.p99_ratio, 2, 0.5, 10);
+    assert_range(summary.cpu_ratio, 2, 0.5, 4);
+    summary = gb_net_row_summarize(&net, ours);
+    assert_range(summary.p99_us, 0.1, 0.03, 0.2);
+    assert_int_equal(summary.rate_ratio.count + summary.cpu_ratio.count, 0);
+    forget_rows();
+}
+
+static void summary__omits_what_was_not_measured_but_not_a_stall_of_goblin(void **state)
+{
+    (void)state;
+    turn("goblin", 0, 0, 1);
+    turn("goblin", 1, 300 * GB_MIB, 1);
+    turn("goblin", 1, 900 * GB_MIB, 1);
+    turn("fio", 100, 100 * GB_MIB, 1);
+    const struct gb_net_summary summary =
+        gb_net_row_summarize(&net, turn("fio", 600, 600 * GB_MIB, 1));
+    assert_range(summary.mib_s, 350, 100, 600);
+    assert_range(summary.rate_ratio, 0.25, 0, 0.5);
+    assert_range(summary.cpu_ratio, 0.5, 0.5, 0.5);
+    assert_int_equal(summary.p99_us.count + summary.p99_ratio.count, 0);
     forget_rows();
 }
 
@@ -409,6 +472,8 @@ int main(void)
         cmocka_unit_test(net_options__have_defaults_and_limits),
         cmocka_unit_test(row__sums_turns_and_keeps_their_extremes),
         cmocka_unit_test(ratio__is_of_requests_where_values_are_small_and_of_bytes_where_not),
+        cmocka_unit_test(summary__pairs_the_runs_of_each_round),
+        cmocka_unit_test(summary__omits_what_was_not_measured_but_not_a_stall_of_goblin),
         cmocka_unit_test(run__is_void_with_wrong_values_or_losses_of_ours),
         cmocka_unit_test(set__spreads_sizes_and_is_written_as_files),
         cmocka_unit_test(set__of_the_study_has_its_largest_value_in_one_piece),
