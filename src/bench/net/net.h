@@ -17,7 +17,8 @@
  *     net_peers.c              each server's command line, for util/net_server.c
  *     net_load.c, net_conn.c   the load generator, with net_reply.c and net_tls.c
  *     net_null.c, net_origin.c built-in servers, with net_socket.c and net_engine.c
- *     net_fio.c, net_wire.c    fio as a peer; an emulated network link
+ *     net_helper.c             runs by other programs, with net_fio.c
+ *     net_wire.c               an emulated network link
  *     net_row.c                result rows, for net_report.c and net_plots.c
  */
 #ifndef GB_BENCH_NET_H
@@ -29,6 +30,7 @@
 #include <stdint.h>
 #include <stdio.h>
 
+#include "bench/net/net_fio.h"
 #include "bench/net/net_load.h"
 #include "bench/net/net_null.h"
 #include "bench/net/net_origin.h"
@@ -98,6 +100,9 @@ struct gb_net_options {
  * flag, its limit and the remedy. */
 int gb_net_options_parse(struct gb_net_options *options, int argc, char **argv,
                          struct goblin_error *error);
+
+/* A timed run begins with a warm-up of its duration divided by this. */
+enum { GB_NET_WARM_UP_DIVISOR = 5 };
 
 /* The state of one invocation of the command. */
 struct gb_net {
@@ -173,6 +178,8 @@ struct gb_net_fixture {
     unsigned check_keys;            /* keys per get in gb_net_fixture_check; 0: 1 */
     const struct gb_net_wire *wire; /* the link to the servers; NULL: loopback */
     struct gb_net_origin origin;    /* used only by the proxy cases */
+    /* Helper programs, such as fio, that have failed and are not run again. */
+    bool has_failed[GB_NET_PROGRAM_COUNT];
 };
 
 /* A pattern of requests. Fields without a comment are as in struct gb_net_load. */
@@ -193,6 +200,7 @@ struct gb_net_workload {
     bool is_setup;
     struct gb_net_http http;
     uint64_t link_rate_bps;
+    struct gb_net_fio_job fio; /* the drive's limit, measured at the end of each round */
 };
 
 /* Creates the case's directory, and an instance for each of `peers` (NULL-terminated) that is
@@ -217,7 +225,12 @@ int gb_net_fixture_run(struct gb_net_fixture *fixture, struct gb_net_instance *i
 int gb_net_fixture_run_each(struct gb_net_fixture *fixture, const struct gb_net_workload *workload,
                             struct goblin_error *error);
 
-/* Runs --rounds rounds of all workloads. The order of the instances rotates with each round. */
+/* Runs the workload once on each instance, in an order that rotates with `round`, and then its fio
+ * job. If fio is missing or fails, it is recorded as skipped, which is not an error. */
+int gb_net_fixture_run_round(struct gb_net_fixture *fixture, const struct gb_net_workload *workload,
+                             uint64_t round, struct goblin_error *error);
+
+/* Runs --rounds rounds of all workloads. */
 int gb_net_fixture_run_rounds(struct gb_net_fixture *fixture,
                               const struct gb_net_workload *workloads, size_t count,
                               struct goblin_error *error);
@@ -228,6 +241,12 @@ int gb_net_fixture_fill(struct gb_net_fixture *fixture, struct gb_net_instance *
 /* Reads every object back, verifies all its bytes, and counts the objects lost since the fill. */
 int gb_net_fixture_check(struct gb_net_fixture *fixture, struct gb_net_instance *instance,
                          struct goblin_error *error);
+
+/* ---- helper programs ------------------------------------------------------------------------ */
+
+/* Runs the workload's fio job once, if it has one, and adds the result to the row of peer "fio". */
+int gb_net_helper_fio(struct gb_net_fixture *fixture, const struct gb_net_workload *workload,
+                      struct goblin_error *error);
 
 /* ---- reports ------------------------------------------------------------------------------- */
 

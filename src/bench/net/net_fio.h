@@ -1,6 +1,6 @@
 /*
- * Measures random direct reads of 4 KiB with one thread of fio. The result shows how many reads the
- * drive and the kernel can deliver to one core.
+ * Measures direct I/O with one thread of fio. The result shows what the drive and the kernel can
+ * deliver to one core, which is the limit for a server that depends on the drive.
  */
 #ifndef GB_BENCH_NET_FIO_H
 #define GB_BENCH_NET_FIO_H
@@ -11,19 +11,33 @@
 #include "bench/net/net_load.h"
 #include "goblin/error.h"
 
+enum gb_net_fio_pattern {
+    GB_NET_FIO_NONE,
+    GB_NET_FIO_RANDOM_4K,     /* random reads of 4 KiB, for a fixed time */
+    GB_NET_FIO_RANDOM_1M,     /* random reads of 1 MiB, for a fixed time */
+    GB_NET_FIO_SEQUENTIAL,    /* reads of 1 MiB through the file */
+    GB_NET_FIO_SYNCED_WRITES, /* sequential writes of 1 MiB to a new file, synced every 64 MiB */
+};
+
+struct gb_net_fio_job {
+    enum gb_net_fio_pattern pattern;
+    uint64_t file_bytes;
+    unsigned depth;  /* reads or writes in flight; 0: 4 */
+    unsigned passes; /* how often GB_NET_FIO_SEQUENTIAL reads the file; 0: once */
+};
+
 struct gb_net_fio {
     const char *program;
-    const char *dir; /* holds fio's data file, which the first run writes */
-    uint64_t file_bytes;
-    uint64_t warm_ms; /* a warm-up that is not counted */
-    uint64_t duration_ms;
-    unsigned depth; /* reads in flight */
-    bool pin;       /* pin fio to the first CPU, like a server */
+    const char *dir; /* holds the file to read, which the first run writes */
+    struct gb_net_fio_job job;
+    uint64_t warm_ms;     /* random reads: a warm-up that is not counted */
+    uint64_t duration_ms; /* random reads: the measured period */
+    bool pin;             /* pin fio to the first CPU, like a server */
 };
 
 /*
  * Runs fio once, overwrites *counters with its results, and sets *cpu_s to its CPU time. Each read
- * counts as one requested key and one hit. No latencies are recorded.
+ * or write counts as one requested key and one hit. No latencies are recorded.
  *
  * Blocks: until fio exits.
  *

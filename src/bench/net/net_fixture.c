@@ -15,8 +15,7 @@
 #include <string.h>
 #include <unistd.h>
 
-/* A timed run begins with a warm-up of 1 / WARM_UP_DIVISOR of its duration. */
-enum { CHECK_DEPTH = 4, WARM_UP_DIVISOR = 5 };
+enum { CHECK_DEPTH = 4 };
 
 /* ---- selecting and starting servers --------------------------------------------------------- */
 
@@ -215,7 +214,7 @@ static void configure_load(const struct gb_net_fixture *fixture,
         .refills = workload->refills,
         .first = instance->position,
         .requests = workload->requests,
-        .warm_ms = is_timed ? duration_ms / WARM_UP_DIVISOR : 0,
+        .warm_ms = is_timed ? duration_ms / GB_NET_WARM_UP_DIVISOR : 0,
         .duration_ms = is_timed ? duration_ms : 0,
         .seed = options->seed + instance->position,
         .first_core = options->pin ? (int)options->server_threads : -1,
@@ -287,6 +286,17 @@ int gb_net_fixture_run_each(struct gb_net_fixture *fixture, const struct gb_net_
     return rc;
 }
 
+int gb_net_fixture_run_round(struct gb_net_fixture *fixture, const struct gb_net_workload *workload,
+                             uint64_t round, struct goblin_error *error)
+{
+    int rc = 0;
+    for (size_t slot = 0; slot < fixture->count && rc == 0; slot++) {
+        size_t chosen = (size_t)(slot + round) % fixture->count;
+        rc = gb_net_fixture_run(fixture, &fixture->instances[chosen], workload, error);
+    }
+    return rc < 0 ? rc : gb_net_helper_fio(fixture, workload, error);
+}
+
 int gb_net_fixture_run_rounds(struct gb_net_fixture *fixture,
                               const struct gb_net_workload *workloads, size_t count,
                               struct goblin_error *error)
@@ -294,10 +304,7 @@ int gb_net_fixture_run_rounds(struct gb_net_fixture *fixture,
     int rc = 0;
     for (uint64_t round = 0; round < fixture->net->options.rounds; round++) {
         for (size_t i = 0; i < count && rc == 0; i++) {
-            for (size_t slot = 0; slot < fixture->count && rc == 0; slot++) {
-                size_t chosen = (size_t)(slot + round) % fixture->count;
-                rc = gb_net_fixture_run(fixture, &fixture->instances[chosen], &workloads[i], error);
-            }
+            rc = gb_net_fixture_run_round(fixture, &workloads[i], round, error);
         }
     }
     return rc;

@@ -18,7 +18,9 @@ enum gb_fio_field {
     GB_FIO_READ_KIB_S = 7,
     GB_FIO_READ_MS = 9,
     GB_FIO_READ_LATENCY_US = 40,
+    GB_FIO_WRITE_KIB = 47,
     GB_FIO_WRITE_KIB_S = 48,
+    GB_FIO_WRITE_MS = 50,
     GB_FIO_USER_PERCENT = 88,
     GB_FIO_SYSTEM_PERCENT = 89,
 };

@@ -4,6 +4,8 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <spawn.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -16,7 +18,29 @@ static int redirect(posix_spawn_file_actions_t *actions, int stream, int fd)
     return fd == 0 ? 0 : posix_spawn_file_actions_adddup2(actions, fd, stream);
 }
 
-int gb_process_start(const struct gb_process *process, pid_t *pid)
+/* Returns a copy of the environment in which `variable`, unless it is NULL, replaces any of the same
+ * name. Returns NULL if memory runs out. Owns: the caller frees the array, but not its strings. */
+static char **make_environment(const char *variable)
+{
+    size_t count = 0;
+    while (environ[count]) {
+        count++;
+    }
+    char **environment = (char **)calloc(count + 2, sizeof(*environment));
+    if (!environment) {
+        return NULL;
+    }
+    size_t kept = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (!variable || strncmp(environ[i], variable, strcspn(variable, "=") + 1) != 0) {
+            environment[kept++] = environ[i];
+        }
+    }
+    environment[kept] = (char *)variable;
+    return environment;
+}
+
+static int spawn(const struct gb_process *process, char *const *environment, pid_t *pid)
 {
     const char *program = process->program ? process->program : process->arguments[0];
     posix_spawn_file_actions_t actions;
@@ -30,9 +54,17 @@ int gb_process_start(const struct gb_process *process, pid_t *pid)
     if (rc == 0 && process->dir) {
         rc = posix_spawn_file_actions_addchdir_np(&actions, process->dir);
     }
-    rc = rc ? rc : posix_spawnp(pid, program, &actions, NULL, process->arguments, environ);
+    rc = rc ? rc : posix_spawnp(pid, program, &actions, NULL, process->arguments, environment);
     (void)posix_spawn_file_actions_destroy(&actions);
     return -rc;
+}
+
+int gb_process_start(const struct gb_process *process, pid_t *pid)
+{
+    char **environment = make_environment(process->variable);
+    int rc = environment ? spawn(process, environment, pid) : -ENOMEM;
+    free((void *)environment);
+    return rc;
 }
 
 int gb_process_wait(pid_t pid)

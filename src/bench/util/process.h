@@ -13,6 +13,7 @@ struct gb_process {
     char *const *arguments; /* NULL-terminated */
     const char *program;    /* NULL: arguments[0]; a name without a slash is searched in PATH */
     const char *dir;        /* the working directory; NULL: that of the caller */
+    const char *variable;   /* "NAME=value" to add to the environment; NULL: none */
     /* The standard streams. Each is a descriptor, GB_PROCESS_DEV_NULL, or 0 to inherit it. */
     int in;
     int out;
