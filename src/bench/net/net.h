@@ -126,15 +126,16 @@ struct gb_net_plan {
     uint64_t value_bytes; /* the size of the largest value */
     uint64_t cap_bytes;   /* the limit of a memory cgroup; 0: no cgroup */
     unsigned threads;
-    bool throttles;                 /* limit the drive to the study's IOPS; needs cap_bytes */
-    uint16_t proxied_port;          /* the origin's port, for a caching proxy; 0: not a proxy */
-    const char *certificate;        /* PEM file with key, for a second port with TLS; NULL: none */
-    bool slices;                    /* nginx: cache in slices of 1 MiB */
-    uint64_t link_rate_bps;         /* goblin: its --link-rate; 0: none */
-    bool many_small;                /* extstore: tune for many small values */
-    bool tcp_nopush;                /* nginx: turn tcp_nopush on */
-    const char *files;              /* nginx: the directory to serve */
-    uint16_t origin_port;           /* varnish: the port of its backend */
+    const char *advantage;   /* resources that goblin does not get, for the reports; NULL: none */
+    bool throttles;          /* limit the drive to the study's IOPS; needs cap_bytes */
+    uint16_t proxied_port;   /* the origin's port, for a caching proxy; 0: not a proxy */
+    const char *certificate; /* PEM file with key, for a second port with TLS; NULL: none */
+    bool slices;             /* nginx: cache in slices of 1 MiB */
+    uint64_t link_rate_bps;  /* goblin: its --link-rate; 0: none */
+    bool many_small;         /* extstore: tune for many small values */
+    bool tcp_nopush;         /* nginx: turn tcp_nopush on */
+    const char *files;       /* nginx: the directory to serve */
+    uint16_t origin_port;    /* varnish: the port of its backend */
     const struct gb_net_null *null; /* null and rocksdb: the server's configuration */
 };
 
@@ -216,6 +217,9 @@ int gb_net_fixture_start(struct gb_net_fixture *fixture, struct gb_net_instance 
                          struct goblin_error *error);
 int gb_net_fixture_start_all(struct gb_net_fixture *fixture, const struct gb_net_plan *plan,
                              struct goblin_error *error);
+
+/* Makes the next run of every instance begin at the start of the schedule. */
+void gb_net_fixture_rewind(struct gb_net_fixture *fixture);
 
 /* Runs the workload once on one instance, and adds the results to its row. */
 int gb_net_fixture_run(struct gb_net_fixture *fixture, struct gb_net_instance *instance,

@@ -115,9 +115,7 @@ static int run_proxy_rounds(struct gb_net_fixture *fixture, struct goblin_error 
             .http = proxy_workloads[i].http,
         };
         fixture->set.schedule.objects[0] = proxy_workloads[i].object;
-        for (size_t j = 0; j < fixture->count; j++) {
-            fixture->instances[j].position = 0;
-        }
+        gb_net_fixture_rewind(fixture);
         rc = gb_net_fixture_run_rounds(fixture, &workload, 1, error);
     }
     for (size_t i = 0; i < fixture->count && rc == 0; i++) {

@@ -238,6 +238,7 @@ static int case_mixed(struct gb_net *net, struct goblin_error *error)
             .store_bytes = gb_max(2 * memory, GB_GIB),
             .value_bytes = MIXED_MAX_BYTES,
             .threads = (unsigned)net->options.server_threads,
+            .advantage = is_ours ? NULL : "unequal: eight times the memory, all values in RAM",
         };
         rc = gb_net_fixture_start(&fixture, instance, error);
     }
@@ -316,13 +317,13 @@ static const struct gb_net_case cases[] = {
     {"hot", "one object of 1 MiB over HTTP and 32 connections, beside nginx", gb_net_case_hot},
     {"static", "the study's corpus over HTTP with RAM for 8 %, beside nginx and varnish",
      gb_net_case_static},
-    {"large", "the first byte of 512 MiB against that of 64 KiB", gb_net_case_large},
+    {"large", "a download of 512 MiB beside nginx and fio; its first byte and that of 64 KiB",
+     gb_net_case_large},
     {"link", "one client behind 937 Mbit/s, beside a server that answers from RAM alone",
      gb_net_case_link},
     {"link-model", "the same on the loopback, with arrival times passed through an ideal link",
      gb_net_case_link_model},
-    {"disk", "64 KiB from the drive over one connection, beside nginx's page cache",
-     gb_net_case_disk},
+    {"disk", "64 KiB from the drive over one connection, beside nginx", gb_net_case_disk},
     {"proxy", "hits, misses and uncacheable responses of a proxy, beside nginx", gb_net_case_proxy},
     {"ranges", "ranges of 8 GiB through a proxy, beside nginx's slices", gb_net_case_ranges},
 };

@@ -19,8 +19,9 @@ enum {
     SMALL_BYTES = 64 << 10,
     SMALL_REQUESTS = 1000,
     DISK_OBJECTS = 8192,
-    LARGE_REQUESTS = 20,
-    MIXED_REQUESTS = 40, /* alternating between the large and the small object */
+    DISK_DATA_PER_MEMORY = 4,
+    LARGE_REQUESTS = 4,
+    MIXED_REQUESTS = 8, /* alternating between the large and the small object */
 };
 
 /* Scales the study's objects and requests, to 1.3 GiB. */
@@ -28,6 +29,10 @@ static const double study_scale = 1.0 / 48;
 static const double memory_share = 0.08;        /* RAM, as a fraction of the corpus */
 static const uint64_t cap_min_bytes = 48 << 20; /* with less, some peers do not start */
 static const uint64_t large_bytes = 512 << 20;
+static const uint64_t large_cap_bytes = 128 << 20;
+
+/* The peers of the cases in which Goblin reads from the drive. */
+static const char *const drive_peers[] = {"goblin", "nginx", "nginx-cached", NULL};
 
 /* ---- static -------------------------------------------------------------------------------- */
 
@@ -76,11 +81,11 @@ static int load_corpus_into_all(struct gb_net_fixture *fixture, struct goblin_er
     return rc;
 }
 
-/* Writes the objects as files for nginx into a new directory, and stores its path in `files`. */
-static int write_files(const struct gb_net_fixture *fixture, char files[PATH_MAX],
-                       struct goblin_error *error)
+/* Writes the objects as files for nginx into a new directory named after `owner`, and stores its path in `files`. */
+static int write_files(const struct gb_net_fixture *fixture, const char *owner,
+                       char files[PATH_MAX], struct goblin_error *error)
 {
-    snprintf(files, PATH_MAX, "%.*s/files", PATH_MAX - 64, fixture->dir);
+    snprintf(files, PATH_MAX, "%.*s/%s-files", PATH_MAX - 64, fixture->dir, owner);
     int rc = gb_scratch_make(files, error);
     return rc < 0 ? rc : gb_net_set_write(&fixture->set, files, error);
 }
@@ -141,7 +146,7 @@ int gb_net_case_static(struct gb_net *net, struct goblin_error *error)
     rc = rc < 0 ? rc
                 : gb_net_set_study(&fixture.set, net->options.scale * study_scale,
                                    net->options.zipf, net->options.seed, error);
-    rc = rc < 0 ? rc : write_files(&fixture, files, error);
+    rc = rc < 0 ? rc : write_files(&fixture, "nginx", files, error);
     rc = rc < 0 ? rc : static_start_all(&fixture, &origin, files, error);
     for (size_t i = 0; i < fixture.count && rc == 0; i++) {
         static const struct gb_net_workload warm = {.name = "warm", .is_setup = true};
@@ -156,32 +161,35 @@ int gb_net_case_static(struct gb_net *net, struct goblin_error *error)
 
 /* ---- hot and disk -------------------------------------------------------------------------- */
 
-/* Compares Goblin with nginx on objects of one size, which nginx has in the page cache. `plan`
- * gives Goblin's memory and storage sizes. */
-static int compare_with_nginx(struct gb_net *net, const char *name,
-                              const struct gb_net_workload *workload,
-                              const struct gb_net_set_options *set, struct gb_net_plan plan,
-                              struct goblin_error *error)
+/* Starts all instances with `plan`, and loads the corpus into them. Each nginx gets files of its
+ * own, because a cached page is charged only to the cgroup that read it first. */
+static int start_and_load(struct gb_net_fixture *fixture, struct gb_net_plan plan,
+                          struct goblin_error *error)
 {
-    static const char *const peers[] = {"goblin", "nginx", NULL};
-    struct gb_net_fixture fixture;
-    char files[PATH_MAX];
-    plan.protocol = GB_NET_HTTP;
-    plan.value_bytes = set->most_bytes;
-    plan.threads = (unsigned)net->options.server_threads;
-    plan.files = files;
-    int rc = gb_net_fixture_open(&fixture, net, name, peers, error);
-    rc = rc < 0 ? rc : gb_net_set_init(&fixture.set, set, error);
-    rc = rc < 0 ? rc : write_files(&fixture, files, error);
-    rc = rc < 0 ? rc : gb_net_fixture_start_all(&fixture, &plan, error);
-    rc = rc < 0 ? rc : load_corpus_into_all(&fixture, error);
-    rc = rc < 0 ? rc : gb_net_fixture_run_rounds(&fixture, workload, 1, error);
-    gb_net_fixture_close(&fixture);
-    return rc;
+    int rc = 0;
+    plan.value_bytes = fixture->set.corpus.max_bytes;
+    plan.threads = (unsigned)fixture->net->options.server_threads;
+    for (size_t i = 0; i < fixture->count && rc == 0; i++) {
+        struct gb_net_instance *instance = &fixture->instances[i];
+        char files[PATH_MAX];
+        instance->plan = plan;
+        if (strcmp(instance->peer->name, "nginx-cached") == 0) {
+            instance->plan.cap_bytes = 0;
+            instance->plan.advantage = "unequal: no memory limit, all files in the page cache";
+        }
+        if (instance->peer->program == GB_NET_PROGRAM_nginx) {
+            instance->plan.files = files;
+            rc = write_files(fixture, instance->peer->name, files, error);
+        }
+        rc = rc < 0 ? rc : gb_net_fixture_start(fixture, instance, error);
+        instance->plan.files = NULL;
+    }
+    return rc < 0 ? rc : load_corpus_into_all(fixture, error);
 }
 
 int gb_net_case_hot(struct gb_net *net, struct goblin_error *error)
 {
+    static const char *const peers[] = {"goblin", "nginx", NULL};
     static const struct gb_net_workload get = {.name = "get", .connections = HOT_CONNECTIONS};
     const struct gb_net_set_options set = {
         .count = 1,
@@ -190,8 +198,18 @@ int gb_net_case_hot(struct gb_net *net, struct goblin_error *error)
         .requests = 1,
         .seed = net->options.seed,
     };
-    const struct gb_net_plan plan = {.memory_bytes = 256 * GB_MIB, .store_bytes = 256 * GB_MIB};
-    return compare_with_nginx(net, "hot", &get, &set, plan, error);
+    const struct gb_net_plan plan = {
+        .protocol = GB_NET_HTTP,
+        .memory_bytes = 256 * GB_MIB,
+        .store_bytes = 256 * GB_MIB,
+    };
+    struct gb_net_fixture fixture;
+    int rc = gb_net_fixture_open(&fixture, net, "hot", peers, error);
+    rc = rc < 0 ? rc : gb_net_set_init(&fixture.set, &set, error);
+    rc = rc < 0 ? rc : start_and_load(&fixture, plan, error);
+    rc = rc < 0 ? rc : gb_net_fixture_run_rounds(&fixture, &get, 1, error);
+    gb_net_fixture_close(&fixture);
+    return rc;
 }
 
 /* Measures reads from the drive: Goblin's memory holds little more than the objects' heads. */
@@ -204,11 +222,20 @@ int gb_net_case_disk(struct gb_net *net, struct goblin_error *error)
         .most_bytes = SMALL_BYTES,
         .seed = net->options.seed,
     };
+    const uint64_t cap = gb_max(set.count * SMALL_BYTES / DISK_DATA_PER_MEMORY, cap_min_bytes);
     const struct gb_net_plan plan = {
-        .memory_bytes = gb_max(set.count * SMALL_BYTES / 5, 16 * GB_MIB),
+        .protocol = GB_NET_HTTP,
+        .memory_bytes = gb_net_memory_within(cap),
+        .cap_bytes = cap,
         .store_bytes = gb_max(STORAGE_FACTOR * set.count * SMALL_BYTES, 256 * GB_MIB),
     };
-    return compare_with_nginx(net, "disk", &get, &set, plan, error);
+    struct gb_net_fixture fixture;
+    int rc = gb_net_fixture_open(&fixture, net, "disk", drive_peers, error);
+    rc = rc < 0 ? rc : gb_net_set_init(&fixture.set, &set, error);
+    rc = rc < 0 ? rc : start_and_load(&fixture, plan, error);
+    rc = rc < 0 ? rc : gb_net_fixture_run_rounds(&fixture, &get, 1, error);
+    gb_net_fixture_close(&fixture);
+    return rc;
 }
 
 /* ---- large --------------------------------------------------------------------------------- */
@@ -228,15 +255,17 @@ static int run_large_rounds(struct gb_net_fixture *fixture,
         for (size_t workload = 0; workload < LARGE_WORKLOADS && rc == 0; workload++) {
             memcpy(fixture->set.schedule.objects, large_schedules[workload],
                    sizeof(large_schedules[workload]));
-            for (size_t i = 0; i < fixture->count && rc == 0; i++) {
-                /* `time_every` counts from the start of the schedule */
-                fixture->instances[i].position = 0;
-                rc = gb_net_fixture_run(fixture, &fixture->instances[i], &workloads[workload],
-                                        error);
-            }
+            gb_net_fixture_rewind(fixture); /* `time_every` counts from the start of the schedule */
+            rc = gb_net_fixture_run_round(fixture, &workloads[workload], round, error);
         }
     }
     return rc;
+}
+
+static uint64_t large_object_bytes(const struct gb_net_options *options)
+{
+    uint64_t bytes = (uint64_t)((double)large_bytes * options->scale);
+    return gb_max(gb_min(bytes, large_bytes), GB_MIB);
 }
 
 /* Creates a small object, a large object and a schedule of two requests. */
@@ -252,8 +281,7 @@ static int make_large_set(struct gb_net_fixture *fixture, struct goblin_error *e
     };
     int rc = gb_net_set_init(&fixture->set, &set, error);
     if (rc == 0) {
-        uint64_t bytes = (uint64_t)((double)large_bytes * options->scale);
-        fixture->set.corpus.sizes[1] = gb_max(gb_min(bytes, large_bytes), GB_MIB);
+        fixture->set.corpus.sizes[1] = large_object_bytes(options);
         fixture->set.corpus.max_bytes = fixture->set.corpus.sizes[1];
         fixture->set.corpus.total_bytes = SMALL_BYTES + fixture->set.corpus.sizes[1];
     }
@@ -266,36 +294,33 @@ static int run_large_case(struct gb_net *net, const char *const *peers,
                           struct goblin_error *error)
 {
     struct gb_net_fixture fixture;
-    char files[PATH_MAX];
     int rc = gb_net_fixture_open(&fixture, net, "large", peers, error);
     rc = rc < 0 ? rc : make_large_set(&fixture, error);
-    rc = rc < 0 ? rc : write_files(&fixture, files, error);
-    if (rc == 0) {
-        const struct gb_net_plan plan = {
-            .protocol = protocol,
-            .memory_bytes = 128 * GB_MIB,
-            .store_bytes = gb_max(4 * fixture.set.corpus.total_bytes, 256 * GB_MIB),
-            .value_bytes = fixture.set.corpus.max_bytes,
-            .threads = (unsigned)net->options.server_threads,
-            .files = files,
-        };
-        rc = gb_net_fixture_start_all(&fixture, &plan, error);
-    }
-    rc = rc < 0 ? rc : load_corpus_into_all(&fixture, error);
+    const struct gb_net_plan plan = {
+        .protocol = protocol,
+        .memory_bytes = gb_net_memory_within(large_cap_bytes),
+        .cap_bytes = large_cap_bytes,
+        .store_bytes = gb_max(4 * fixture.set.corpus.total_bytes, 256 * GB_MIB),
+    };
+    rc = rc < 0 ? rc : start_and_load(&fixture, plan, error);
     rc = rc < 0 ? rc : run_large_rounds(&fixture, workloads, error);
     gb_net_fixture_close(&fixture);
     return rc;
 }
 
-/* Compares the time to the first byte of a large and a small object. Over memcached's protocol
+/* Measures the download of a large object, and the first byte of it and of a small one. Over memcached's protocol
  * goblin has no peer, because memcached accepts such values only if its memory holds several. */
 int gb_net_case_large(struct gb_net *net, struct goblin_error *error)
 {
-    static const char *const servers[] = {"goblin", "nginx", NULL};
     static const char *const ours[] = {"goblin", NULL};
-    static const struct gb_net_workload http[] = {
+    const struct gb_net_workload http[] = {
         {.name = "64 KiB", .connections = 1, .requests = SMALL_REQUESTS},
-        {.name = "large", .connections = 1, .requests = LARGE_REQUESTS},
+        {.name = "large",
+         .connections = 1,
+         .requests = LARGE_REQUESTS,
+         .fio = {.pattern = GB_NET_FIO_SEQUENTIAL,
+                 .file_bytes = large_object_bytes(&net->options),
+                 .passes = LARGE_REQUESTS}},
         {.name = "64 KiB after large",
          .connections = 1,
          .requests = MIXED_REQUESTS,
@@ -313,5 +338,5 @@ int gb_net_case_large(struct gb_net *net, struct goblin_error *error)
     if (gb_net_is_peer_selected(net, "goblin")) {
         rc = run_large_case(net, ours, GB_NET_MEMCACHE, memcache, error);
     }
-    return rc < 0 ? rc : run_large_case(net, servers, GB_NET_HTTP, http, error);
+    return rc < 0 ? rc : run_large_case(net, drive_peers, GB_NET_HTTP, http, error);
 }

@@ -229,10 +229,23 @@ static void print_progress(const struct gb_net_fixture *fixture,
                            const struct gb_net_tally *counters)
 {
     double seconds = counters->seconds > 0 ? counters->seconds : 1;
-    fprintf(stderr, "%-10s %-28s %-10s %10.0f/s %8.0f MiB/s %s\n", fixture->name, workload->name,
+    fprintf(stderr, "%-10s %-28s %-12s %10.0f/s %8.0f MiB/s %s\n", fixture->name, workload->name,
             instance->peer->name, (double)(counters->asked + counters->sets) / seconds,
             (double)(counters->got_bytes + counters->set_bytes) / (double)GB_MIB / seconds,
             counters->wrong > 0 ? "WRONG BYTES" : "");
+}
+
+void gb_net_fixture_rewind(struct gb_net_fixture *fixture)
+{
+    for (size_t i = 0; i < fixture->count; i++) {
+        fixture->instances[i].position = 0;
+    }
+}
+
+static const char *note_for(const struct gb_net_instance *instance)
+{
+    bool lacks_cgroup = instance->plan.cap_bytes > 0 && !instance->server.cgroup[0];
+    return lacks_cgroup ? "not in a memory cgroup" : instance->plan.advantage;
 }
 
 int gb_net_fixture_run(struct gb_net_fixture *fixture, struct gb_net_instance *instance,
@@ -269,6 +282,7 @@ int gb_net_fixture_run(struct gb_net_fixture *fixture, struct gb_net_instance *i
     } else {
         add_run_to_row(row, counters, &meter);
         row->is_setup = workload->is_setup;
+        row->note = note_for(instance);
         instance->position = workload->each_object_once ? instance->position : counters->next;
         print_progress(fixture, instance, workload, counters);
     }

@@ -54,6 +54,7 @@ int gb_net_helper_fio(struct gb_net_fixture *fixture, const struct gb_net_worklo
         rc = row ? 0 : -ENOMEM;
         if (row) {
             gb_net_row_add(row, counters, cpu_s, 0);
+            row->note = "limit: the drive alone";
         }
     }
     free(counters);

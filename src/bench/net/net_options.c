@@ -58,7 +58,7 @@ static int parse_peers(void *target, const char *text, struct goblin_error *erro
         if (!gb_net_peer_find(name)) {
             gb_explain_set(error,
                            "\"%s\" is not a valid peer: choose from goblin, goblin-ram, memcached, "
-                           "extstore, nginx, varnish, fio, rocksdb and null",
+                           "extstore, nginx, nginx-cached, varnish, fio, rocksdb and null",
                            name);
             return -EINVAL;
         }
@@ -77,10 +77,9 @@ static const struct gb_option net_flags[] = {
     ROW(NAME, "json", json, "FILE", "write the results as JSON"),
     GB_FLAG_CUSTOM("cases", parse_cases, "A,B,...", "cases to run (default: all)"),
     ROW(FLAG, "list", list, NULL, "list the cases and exit"),
-    GB_FLAG_CUSTOM(
-        "peers", parse_peers, "A,B,...",
-        "run only these servers: goblin, goblin-ram, memcached, extstore, nginx, varnish, "
-        "fio, rocksdb, null"),
+    GB_FLAG_CUSTOM("peers", parse_peers, "A,B,...",
+                   "run only these servers: goblin, goblin-ram, memcached, extstore, nginx, "
+                   "nginx-cached, varnish, fio, rocksdb, null"),
     LIMITED(REAL, "scale", scale, 0.001, 100, "X",
             "scales objects and memory; 1 needs 10 GiB of disk, 21 for ranges (default: 1)"),
     LIMITED(REAL, "zipf", zipf, 0, 3, "X", "Zipf exponent; 0 is uniform (default: 0.9)"),

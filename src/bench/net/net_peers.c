@@ -236,6 +236,7 @@ static const struct gb_net_peer peers[] = {
     {"memcached", GB_NET_PROGRAM_memcached, memcached_command, NULL},
     {"extstore", GB_NET_PROGRAM_memcached, extstore_command, NULL},
     {"nginx", GB_NET_PROGRAM_nginx, nginx_command, NULL},
+    {"nginx-cached", GB_NET_PROGRAM_nginx, nginx_command, NULL}, /* without a memory limit */
     {"varnish", GB_NET_PROGRAM_varnishd, varnish_command, NULL},
     {"fio", GB_NET_PROGRAM_fio, NULL, NULL}, /* not a server: see net_fio.h */
     {"rocksdb", GB_NET_PROGRAM_none, NULL, gb_net_null_serve},

@@ -160,6 +160,9 @@ static void json_row(struct gb_json *json, const struct gb_net *net, const struc
     gb_json_string(json, "case", row->case_name);
     gb_json_string(json, "work", row->workload);
     gb_json_string(json, "peer", row->peer);
+    if (row->note) {
+        gb_json_string(json, "note", row->note);
+    }
     gb_json_unsigned(json, "turns", row->turns);
     gb_json_rounded(json, "seconds", row->tally.seconds, 3);
     gb_json_rounded(json, "ops_s", gb_net_row_ops(row), 1);
@@ -247,14 +250,14 @@ static void markdown_medians(FILE *file, const struct gb_net *net, const char *n
 {
     gb_markdown_header(file, "Median and range over rounds:\n\n"
                              "| work | peer | per second | MiB/s | Goblin / peer | p99 µs | "
-                             "p99: Goblin / peer | CPU time: peer / Goblin |");
+                             "p99: Goblin / peer | CPU time: peer / Goblin | note |");
     for (size_t i = 0; i < net->row_count; i++) {
         const struct gb_net_row *row = net->rows[i];
         if (strcmp(row->case_name, name) == 0) {
             const struct summary_text text = format_summary(net, row);
-            fprintf(file, "| %s | %s | %s | %s | %s | %s | %s | %s |\n", row->workload, row->peer,
-                    text.ops_s, text.mib_s, text.rate_ratio, text.p99_us, text.p99_ratio,
-                    text.cpu_ratio);
+            fprintf(file, "| %s | %s | %s | %s | %s | %s | %s | %s | %s |\n", row->workload,
+                    row->peer, text.ops_s, text.mib_s, text.rate_ratio, text.p99_us, text.p99_ratio,
+                    text.cpu_ratio, row->note ? row->note : "");
         }
     }
 }
@@ -433,16 +436,17 @@ static void print_row(const struct gb_net *net, const struct gb_net_row *row, FI
 
 static void print_medians(const struct gb_net *net, FILE *out)
 {
-    static const char format[] = "%-10s %-24s %-12s %26s %21s %20s %26s %20s %20s\n";
+    static const char format[] = "%-10s %-24s %-12s %26s %21s %20s %26s %20s %20s  %s\n";
     fputs("\nMedian and range over rounds:\n", out);
     fprintf(out, format, "case", "work", "peer", "op/s", "MiB/s", "goblin / peer", "p99 us",
-            "p99: goblin / peer", "CPU: peer / goblin");
+            "p99: goblin / peer", "CPU: peer / goblin", "note");
     for (size_t i = 0; i < net->row_count; i++) {
         const struct gb_net_row *row = net->rows[i];
         if (!row->is_setup) {
             const struct summary_text text = format_summary(net, row);
             fprintf(out, format, row->case_name, row->workload, row->peer, text.ops_s, text.mib_s,
-                    text.rate_ratio, text.p99_us, text.p99_ratio, text.cpu_ratio);
+                    text.rate_ratio, text.p99_us, text.p99_ratio, text.cpu_ratio,
+                    row->note ? row->note : "");
         }
     }
 }

@@ -30,6 +30,7 @@ struct gb_net_row {
     const char *case_name;
     char workload[48];
     const char *peer;
+    const char *note; /* why the comparison is not one of equals; NULL: it is */
     struct gb_net_tally tally;
     uint64_t turns;
     struct gb_net_run runs[GB_NET_ROUNDS_MAX]; /* [turns], in the order of the rounds */

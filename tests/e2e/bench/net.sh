@@ -74,6 +74,18 @@ above() { # case, work, peer, name, least
         END { if (n != 1) exit 1 }' || fail "$1, $2, $3: $4 is '$(figure "$1" "$2" "$3" "$4")'"
 }
 
+fio_moved() { # case, work, bytes
+    if grep -q 'left out: fio' err; then
+        skip_part "$(grep 'left out: fio' err)"
+    elif [ "$(figure "$1" "$2" fio got_bytes)" != "$3" ]; then
+        fail "$1, $2: fio moved '$(figure "$1" "$2" fio got_bytes)' bytes, not $3"
+    fi
+}
+
+# A sanitizer's own memory does not fit into the cgroups.
+uncapped=()
+! grep -q __asan_init "$GOBLIN_BENCH" || uncapped=(--uncapped)
+
 # ---- memcached -----------------------------------------------------------------------------------
 net --cases small,ram,burst,mixed --peers memcached,extstore --rounds 2 --json net.json \
     --out results >out 2>err || fail "the run ended with $?: $(cat err)"
@@ -120,12 +132,21 @@ fi
 
 # ---- files ---------------------------------------------------------------------------------------
 if have nginx 'the HTTP peers'; then
-    net --cases static,large,hot --peers nginx,varnish --json net.json >out 2>err ||
+    net --cases static,large,hot --peers nginx,nginx-cached,varnish,fio --json net.json \
+        >out 2>err ||
         fail "the run over HTTP ended with $?: $(cat err)"
     nothing_left
     all_zero wrong errors unanswered
     above static get nginx got_bytes 0
-    above large large nginx hits 10
+    for peer in nginx nginx-cached; do
+        [ "$(figure large large $peer hits)" = 4 ] || fail "$peer did not send four downloads"
+    done
+    [ "$(figure large large nginx-cached capped)" = false ] || fail 'nginx-cached has a limit'
+    grep -q '^large  *large  *nginx-cached .*unequal: no memory limit' out ||
+        fail 'nginx-cached is not labelled'
+    grep -q 'it runs without' err || [ "$(figure large large nginx capped)" = true ] ||
+        fail 'nginx has no memory limit'
+    fio_moved large large $((4 * (10 << 20)))
     above hot get nginx got_bytes 0
     if have varnishd 'the varnish peer'; then
         above static get varnish got_bytes 0
@@ -158,21 +179,20 @@ if serves memcache && serves http; then
     # A sanitizer's own memory does not fit into the cgroup that `static` makes.
     static=static,
     ! grep -q __asan_init "$GOBLIN_BENCH" || static=
-    net --cases ${static}large,hot,link --peers goblin,null --json net.json >out 2>err ||
+    net --cases ${static}large,hot,link --peers goblin,null --json net.json "${uncapped[@]}" \
+        >out 2>err ||
         fail "goblin's run over HTTP ended with $?: $(cat err)"
     nothing_left
     all_zero wrong errors unanswered broken lost refused
     [ -z "$static" ] || above static get goblin got_bytes 0
-    above large large goblin hits 10
+    above large large goblin hits 3
     above hot get goblin got_bytes 0
-    above large "large, memcached's" goblin hits 10
+    above large "large, memcached's" goblin hits 3
 else
     fail 'goblin serve refuses --memcache or --http'
 fi
 
 # ---- the modelled link and the proxies -----------------------------------------------------------
-uncapped=()
-! grep -q __asan_init "$GOBLIN_BENCH" || uncapped=(--uncapped)
 net --cases link-model --json net.json "${uncapped[@]}" >out 2>err ||
     fail "the modelled link ended with $?: $(cat err)"
 nothing_left
