@@ -199,6 +199,7 @@ struct gb_net_workload {
     bool refills;
     /* Only prepares or checks; its latencies are plotted only if the case has no others. */
     bool is_setup;
+    bool syncs; /* sync the file system after the run, so that write-back disturbs no other */
     struct gb_net_http http;
     uint64_t link_rate_bps;
     struct gb_net_fio_job fio; /* the drive's limit, measured at the end of each round */

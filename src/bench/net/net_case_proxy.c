@@ -9,9 +9,7 @@
 #include "bench/net/net_tls.h"
 #include "bench/util/scratch.h"
 
-#include <fcntl.h>
 #include <stdio.h>
-#include <unistd.h>
 
 enum {
     PROXY_CONNECTIONS = 32,
@@ -19,6 +17,7 @@ enum {
     REPEAT_MAX = 1000,
     RANDOM_BYTES = 64 << 10,
     SEQUENTIAL_MAX = 16, /* ranges per sequential run */
+    COLD_RANGES = 8,     /* ranges per cold run on several connections, at scale 1 */
 };
 
 static const char *const peers[] = {"goblin", "nginx", NULL};
@@ -146,14 +145,36 @@ int gb_net_case_proxy(struct gb_net *net, struct goblin_error *error)
 
 /* ---- ranges -------------------------------------------------------------------------------- */
 
-/* Flushes nginx's cache files, so that their writeback does not disturb the following runs. */
-static void finish_writes(const struct gb_net_fixture *fixture)
+/* Measures a cold object that several connections read at once, under a new URL in each round. An
+ * unmeasured round comes first, because a server is faster while it has free memory. */
+static int run_cold_rounds(struct gb_net_fixture *fixture, uint64_t range_bytes,
+                           struct goblin_error *error)
 {
-    int fd = open(fixture->dir, O_RDONLY | O_CLOEXEC);
-    if (fd >= 0) {
-        (void)syncfs(fd);
-        close(fd);
+    const uint64_t size = fixture->set.corpus.max_bytes;
+    char query[32] = "?first";
+    const struct gb_net_workload first = {
+        .name = "fill the memory",
+        .connections = FETCH_CONNECTIONS,
+        .requests = size / range_bytes,
+        .http = {.query = query, .range_bytes = range_bytes},
+        .verify_all = true,
+        .is_setup = true,
+        .syncs = true,
+    };
+    const struct gb_net_workload cold = {
+        .name = "cold, four connections",
+        .connections = FETCH_CONNECTIONS,
+        .requests = first.requests,
+        .http = first.http,
+        .syncs = true,
+        .fio = {.pattern = GB_NET_FIO_SYNCED_WRITES, .file_bytes = size},
+    };
+    int rc = gb_net_fixture_run_each(fixture, &first, error);
+    for (uint64_t round = 0; round < fixture->net->options.rounds && rc == 0; round++) {
+        snprintf(query, sizeof(query), "?round=%llu", (unsigned long long)round);
+        rc = gb_net_fixture_run_round(fixture, &cold, round, error);
     }
+    return rc;
 }
 
 /* Measures cold ranges from the slow origin, each under a new URL. Then loads the whole object into
@@ -162,12 +183,14 @@ static int run_ranges_rounds(struct gb_net_fixture *fixture, uint64_t range_byte
                              struct goblin_error *error)
 {
     const uint64_t ranges = fixture->set.corpus.max_bytes / range_bytes;
+    const uint64_t sequential_ranges = gb_min(ranges, SEQUENTIAL_MAX);
     const struct gb_net_workload cold = {
         .name = "cold, sequential",
         .connections = 1,
         .requests = 1,
         .http = {.prefix = GB_NET_ORIGIN_SLOW, .unique = true, .range_bytes = range_bytes},
         .verify_all = true,
+        .syncs = true,
     };
     const struct gb_net_workload fetch = {
         .name = "fetch",
@@ -176,12 +199,14 @@ static int run_ranges_rounds(struct gb_net_fixture *fixture, uint64_t range_byte
         .http.range_bytes = range_bytes,
         .verify_all = true,
         .is_setup = true,
+        .syncs = true,
     };
     const struct gb_net_workload sequential = {
         .name = "warm, sequential",
         .connections = 1,
-        .requests = gb_min(ranges, SEQUENTIAL_MAX),
+        .requests = sequential_ranges,
         .http.range_bytes = range_bytes,
+        .fio = {.pattern = GB_NET_FIO_SEQUENTIAL, .file_bytes = sequential_ranges * range_bytes},
     };
     const struct gb_net_workload scattered = {
         .name = "warm, random 64 KiB",
@@ -189,31 +214,58 @@ static int run_ranges_rounds(struct gb_net_fixture *fixture, uint64_t range_byte
     };
     int rc = gb_net_fixture_run_rounds(fixture, &cold, 1, error);
     rc = rc < 0 ? rc : gb_net_fixture_run_each(fixture, &fetch, error);
-    finish_writes(fixture);
     rc = rc < 0 ? rc : gb_net_fixture_run_rounds(fixture, &sequential, 1, error);
     return rc < 0 ? rc : gb_net_fixture_run_rounds(fixture, &scattered, 1, error);
 }
 
-int gb_net_case_ranges(struct gb_net *net, struct goblin_error *error)
+/* One half of the case `ranges`, with servers of its own. */
+struct ranges_part {
+    uint64_t object_bytes; /* a whole number of ranges */
+    uint64_t range_bytes;
+    int (*run)(struct gb_net_fixture *fixture, uint64_t range_bytes, struct goblin_error *error);
+};
+
+/* Runs one part on servers that can each cache `stored_bytes`. */
+static int run_ranges_part(struct gb_net *net, const struct ranges_part *part,
+                           uint64_t stored_bytes, struct goblin_error *error)
 {
-    /* The object is a whole number of ranges. A cache must hold it, and one cold range per
-     * round. */
-    const uint64_t scaled_mib = gb_max((uint64_t)(net->options.scale * 8192), 8);
-    const uint64_t range_bytes = gb_min(scaled_mib / FETCH_CONNECTIONS, 64) * GB_MIB;
-    const uint64_t size = scaled_mib * GB_MIB / range_bytes * range_bytes;
-    const uint64_t stored_bytes = size + net->options.rounds * range_bytes;
     const struct gb_net_plan plan = {
         .memory_bytes = gb_net_memory_within(memory_bytes),
         .cap_bytes = memory_bytes,
         .store_bytes = stored_bytes + stored_bytes / 2 + 256 * GB_MIB,
         .slices = true,
     };
+    const uint64_t fio_bytes = gb_min(part->object_bytes, SEQUENTIAL_MAX * part->range_bytes);
     struct gb_net_fixture fixture;
     int rc = gb_net_fixture_open(&fixture, net, "ranges", peers, error);
-    rc = rc < 0 ? rc : gb_scratch_check(fixture.dir, plan.store_bytes + stored_bytes, error);
-    rc = rc < 0 ? rc : make_set(&fixture, &size, 1, error);
+    rc = rc < 0 ? rc
+                : gb_scratch_check(fixture.dir, plan.store_bytes + stored_bytes + fio_bytes, error);
+    rc = rc < 0 ? rc : make_set(&fixture, &part->object_bytes, 1, error);
     rc = rc < 0 ? rc : start_origin_and_proxies(&fixture, plan, error);
-    rc = rc < 0 ? rc : run_ranges_rounds(&fixture, range_bytes, error);
+    rc = rc < 0 ? rc : part->run(&fixture, part->range_bytes, error);
     gb_net_fixture_close(&fixture);
     return rc;
+}
+
+int gb_net_case_ranges(struct gb_net *net, struct goblin_error *error)
+{
+    const struct gb_net_options *options = &net->options;
+    const uint64_t scaled_mib = gb_max((uint64_t)(options->scale * 8192), 8);
+    const uint64_t range_bytes = gb_min(scaled_mib / FETCH_CONNECTIONS, 64) * GB_MIB;
+    const struct ranges_part cold = {
+        .object_bytes =
+            gb_max((uint64_t)(options->scale * COLD_RANGES), FETCH_CONNECTIONS) * range_bytes,
+        .range_bytes = range_bytes,
+        .run = run_cold_rounds,
+    };
+    const struct ranges_part rest = {
+        .object_bytes = scaled_mib * GB_MIB / range_bytes * range_bytes,
+        .range_bytes = range_bytes,
+        .run = run_ranges_rounds,
+    };
+    /* Both parts get one size of store, because with --keep the second reopens the first's. */
+    const uint64_t stored_bytes = gb_max((options->rounds + 1) * cold.object_bytes,
+                                         rest.object_bytes + options->rounds * range_bytes);
+    int rc = run_ranges_part(net, &cold, stored_bytes, error);
+    return rc < 0 ? rc : run_ranges_part(net, &rest, stored_bytes, error);
 }

@@ -325,7 +325,8 @@ static const struct gb_net_case cases[] = {
      gb_net_case_link_model},
     {"disk", "64 KiB from the drive over one connection, beside nginx", gb_net_case_disk},
     {"proxy", "hits, misses and uncacheable responses of a proxy, beside nginx", gb_net_case_proxy},
-    {"ranges", "ranges of 8 GiB through a proxy, beside nginx's slices", gb_net_case_ranges},
+    {"ranges", "ranges of 8 GiB through a proxy, beside nginx's slices and fio",
+     gb_net_case_ranges},
 };
 
 const struct gb_net_case *gb_net_cases(size_t *count)

@@ -223,6 +223,7 @@ static void append_http_get(struct gb_net_conn *conn, const struct gb_net_reques
     append_text(conn, "GET /");
     append_text(conn, load->http.prefix ? load->http.prefix : "");
     append_key(conn, object);
+    append_text(conn, load->http.query ? load->http.query : "");
     if (load->http.unique) {
         snprintf(text, sizeof(text), "?%" PRIu64, load->first + request->position);
         append_text(conn, text);

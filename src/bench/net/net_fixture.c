@@ -10,6 +10,7 @@
 #include "bench/util/scratch.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -242,6 +243,15 @@ void gb_net_fixture_rewind(struct gb_net_fixture *fixture)
     }
 }
 
+static void sync_file_system(const struct gb_net_fixture *fixture)
+{
+    int fd = open(fixture->dir, O_RDONLY | O_CLOEXEC);
+    if (fd >= 0) {
+        (void)syncfs(fd);
+        close(fd);
+    }
+}
+
 static const char *note_for(const struct gb_net_instance *instance)
 {
     bool lacks_cgroup = instance->plan.cap_bytes > 0 && !instance->server.cgroup[0];
@@ -287,6 +297,9 @@ int gb_net_fixture_run(struct gb_net_fixture *fixture, struct gb_net_instance *i
         print_progress(fixture, instance, workload, counters);
     }
     free(counters);
+    if (rc == 0 && workload->syncs) {
+        sync_file_system(fixture);
+    }
     return rc;
 }
 

@@ -49,6 +49,7 @@ enum {
 /* Options for gets over HTTP. */
 struct gb_net_http {
     const char *prefix;   /* put before the key in the path; NULL: none */
+    const char *query;    /* put after the key, with its "?"; NULL: none. Excludes `unique` */
     uint64_t range_bytes; /* request consecutive ranges of this length; 0: whole objects */
     bool random;          /* the ranges begin at random offsets instead */
     bool unique;          /* make each URL unique, with its position in the schedule as the query */

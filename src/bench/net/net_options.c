@@ -81,7 +81,7 @@ static const struct gb_option net_flags[] = {
                    "run only these servers: goblin, goblin-ram, memcached, extstore, nginx, "
                    "nginx-cached, varnish, fio, rocksdb, null"),
     LIMITED(REAL, "scale", scale, 0.001, 100, "X",
-            "scales objects and memory; 1 needs 10 GiB of disk, 21 for ranges (default: 1)"),
+            "scales objects and memory; 1 needs 10 GiB of disk, 23 for ranges (default: 1)"),
     LIMITED(REAL, "zipf", zipf, 0, 3, "X", "Zipf exponent; 0 is uniform (default: 0.9)"),
     LIMITED(COUNT, "rounds", rounds, 1, GB_NET_ROUNDS_MAX, "N", "interleaved rounds (default: 5)"),
     GB_OPTION_TIME(REAL, "duration", gb_net_options, duration_s, GB_OPTION_SECOND, 0.05, 3600,

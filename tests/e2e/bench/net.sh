@@ -207,11 +207,13 @@ done
 
 proxies=goblin
 ! have nginx 'the HTTP peers' || proxies+=,nginx
-net --cases disk,proxy,ranges --peers "$proxies" --scale 0.001 --json net.json --out results \
+net --cases disk,proxy,ranges --peers "$proxies,fio" --scale 0.001 --json net.json --out results \
     "${uncapped[@]}" >out 2>err || fail "the proxies' run ended with $?: $(cat err)"
 nothing_left
 all_zero wrong errors unanswered broken misses refused
 holds results/net.md '| from the origin |'
+fio_moved ranges 'cold, four connections' $((8 << 20))
+fio_moved ranges 'warm, sequential' $((8 << 20))
 for peer in ${proxies/,/ }; do
     above disk 'get, one connection' "$peer" hits 0
     for name in 'hit, '{{1,16,128}' KiB','1 MiB'} 'TLS hit, '{1,128}' KiB' \
@@ -221,6 +223,9 @@ for peer in ${proxies/,/ }; do
     [ "$(figure proxy 'hit, 1 MiB' "$peer" origin_bytes)" = 0 ] || fail "$peer fetched its hits"
     above proxy fetch "$peer" origin_bytes $(((1 + 16 + 128 + 1024) * 1024 - 1))
     above ranges 'cold, sequential' "$peer" origin_bytes $(((2 << 20) - 1))
+    above ranges 'cold, four connections' "$peer" origin_bytes $(((8 << 20) - 1))
+    [ "$(figure ranges 'cold, four connections' "$peer" got_bytes)" = $((8 << 20)) ] ||
+        fail "$peer did not send the cold object once"
     above ranges 'warm, random 64 KiB' "$peer" hits 0
     [ "$(figure ranges 'warm, sequential' "$peer" origin_bytes)" = 0 ] ||
         fail "$peer fetched warm pages"
