@@ -18,6 +18,7 @@
  *     net_load.c, net_conn.c   the load generator, with net_reply.c and net_tls.c
  *     net_null.c, net_origin.c built-in servers, with net_socket.c and net_engine.c
  *     net_helper.c             runs by other programs, with net_fio.c
+ *     net_wrk.c                wrk as the load generator
  *     net_wire.c               an emulated network link
  *     net_row.c                result rows, for net_report.c and net_plots.c
  */
@@ -42,8 +43,8 @@
 
 enum { GB_NET_CASES_MAX = 16, GB_NET_PEERS_MAX = 8, GB_NET_ROWS_MAX = 256 };
 
-/* The external programs that peers run, as an X macro. */
-#define GB_NET_PROGRAMS(X) X(goblin) X(baseline) X(memcached) X(nginx) X(varnishd) X(fio)
+/* The external programs that peers and helpers run, as an X macro. */
+#define GB_NET_PROGRAMS(X) X(goblin) X(baseline) X(memcached) X(nginx) X(varnishd) X(fio) X(wrk)
 
 enum gb_net_program {
 #define GB_X(name) GB_NET_PROGRAM_##name,
@@ -186,6 +187,7 @@ struct gb_net_fixture {
 /* A pattern of requests. Fields without a comment are as in struct gb_net_load. */
 struct gb_net_workload {
     const char *name;
+    const char *wrk;      /* the path of wrk, to apply the load; NULL: the built-in generator */
     unsigned depth;       /* requests in flight per connection; 0: 1 */
     unsigned keys;        /* keys per get; 0: 1 */
     unsigned connections; /* 0: --connections */
@@ -248,6 +250,11 @@ int gb_net_fixture_check(struct gb_net_fixture *fixture, struct gb_net_instance 
                          struct goblin_error *error);
 
 /* ---- helper programs ------------------------------------------------------------------------ */
+
+/* Stores a helper's location in `path` and returns true, if it can be run. If it is not installed,
+ * records `name` as skipped. */
+bool gb_net_helper_find(struct gb_net_fixture *fixture, enum gb_net_program program,
+                        const char *name, char path[PATH_MAX]);
 
 /* Runs the workload's fio job once, if it has one, and adds the result to the row of peer "fio". */
 int gb_net_helper_fio(struct gb_net_fixture *fixture, const struct gb_net_workload *workload,

@@ -65,21 +65,26 @@ static int start_origin_and_proxies(struct gb_net_fixture *fixture, struct gb_ne
 enum { KIB_1, KIB_16, KIB_128, MIB_1 };
 static const uint64_t proxy_sizes[] = {GB_KIB, 16 * GB_KIB, 128 * GB_KIB, GB_MIB};
 
+enum client { BUILT_IN, WRK };
+
 /* The workloads, each of which requests one object. Stored misses are last, because they may evict
  * the objects that the others hit. */
 static const struct {
     const char *name;
     uint32_t object;
+    enum client client;
     struct gb_net_http http;
 } proxy_workloads[] = {
-    {"hit, 1 KiB", KIB_1, {0}},
-    {"hit, 16 KiB", KIB_16, {0}},
-    {"hit, 128 KiB", KIB_128, {0}},
-    {"hit, 1 MiB", MIB_1, {0}},
-    {"TLS hit, 1 KiB", KIB_1, {.tls = true}},
-    {"TLS hit, 128 KiB", KIB_128, {.tls = true}},
-    {"uncacheable, 16 KiB", KIB_16, {.prefix = GB_NET_ORIGIN_PASS}},
-    {"stored miss, 16 KiB", KIB_16, {.unique = true}},
+    {"hit, 1 KiB", KIB_1, BUILT_IN, {0}},
+    {"hit, 16 KiB", KIB_16, BUILT_IN, {0}},
+    {"hit, 128 KiB", KIB_128, BUILT_IN, {0}},
+    {"hit, 1 MiB", MIB_1, BUILT_IN, {0}},
+    {"hit, 128 KiB, wrk", KIB_128, WRK, {0}},
+    {"hit, 1 MiB, wrk", MIB_1, WRK, {0}},
+    {"TLS hit, 1 KiB", KIB_1, BUILT_IN, {.tls = true}},
+    {"TLS hit, 128 KiB", KIB_128, BUILT_IN, {.tls = true}},
+    {"uncacheable, 16 KiB", KIB_16, BUILT_IN, {.prefix = GB_NET_ORIGIN_PASS}},
+    {"stored miss, 16 KiB", KIB_16, BUILT_IN, {.unique = true}},
 };
 
 /* Requests the most recent misses again. A unique URL contains its schedule position, so moving the
@@ -107,9 +112,15 @@ static int run_proxy_rounds(struct gb_net_fixture *fixture, struct goblin_error 
     int rc = gb_net_fixture_run_each(fixture, &fetch, error);
     fetch.http.tls = true; /* the scheme may be part of a cache's key */
     rc = rc < 0 ? rc : gb_net_fixture_run_each(fixture, &fetch, error);
+    char wrk[PATH_MAX];
+    const bool has_wrk = gb_net_helper_find(fixture, GB_NET_PROGRAM_wrk, "wrk", wrk);
     for (size_t i = 0; i < GB_ARRAY_LEN(proxy_workloads) && rc == 0; i++) {
+        if (proxy_workloads[i].client == WRK && !has_wrk) {
+            continue;
+        }
         const struct gb_net_workload workload = {
             .name = proxy_workloads[i].name,
+            .wrk = proxy_workloads[i].client == WRK ? wrk : NULL,
             .connections = PROXY_CONNECTIONS,
             .http = proxy_workloads[i].http,
         };

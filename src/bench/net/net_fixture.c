@@ -6,6 +6,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "bench/net/net_wrk.h"
 #include "bench/util/cgroup.h"
 #include "bench/util/scratch.h"
 
@@ -170,18 +171,21 @@ static void sample_usage(void *arg, bool begins)
     meter->origin_bytes = gb_net_origin_bytes(meter->origin) - meter->origin_bytes;
 }
 
-static void add_run_to_row(struct gb_net_row *row, const struct gb_net_tally *counters,
-                           const struct meter *meter)
+static struct gb_net_run *add_run_to_row(struct gb_net_row *row,
+                                         const struct gb_net_tally *counters,
+                                         const struct meter *meter)
 {
     const struct gb_net_usage *begun = &meter->begun;
     const struct gb_net_usage *ended = &meter->ended;
-    gb_net_row_add(row, counters, ended->cpu_s - begun->cpu_s, ended->rss_bytes);
+    struct gb_net_run *run =
+        gb_net_row_add(row, counters, ended->cpu_s - begun->cpu_s, ended->rss_bytes);
     row->device_read_bytes += ended->read_bytes - gb_min(begun->read_bytes, ended->read_bytes);
     row->device_write_bytes += ended->write_bytes - gb_min(begun->write_bytes, ended->write_bytes);
     row->origin_bytes += meter->origin_bytes;
     row->has_origin = meter->origin->server.pid > 0;
     row->is_capped = meter->server->cgroup[0] != '\0';
     row->is_throttled = meter->server->io_cgroup[0] != '\0';
+    return run;
 }
 
 /* Fills `load` from the workload, with defaults from the command line. A workload that has neither
@@ -273,7 +277,10 @@ int gb_net_fixture_run(struct gb_net_fixture *fixture, struct gb_net_instance *i
     }
     configure_load(fixture, instance, workload, &load);
     load.boundary_arg = &meter;
-    int rc = gb_net_load_run(&load, counters, error);
+    const struct gb_net_wrk wrk = {.program = workload->wrk, .dir = fixture->dir};
+    double wrk_p99_us = 0;
+    int rc = wrk.program ? gb_net_wrk_run(&wrk, &load, counters, &wrk_p99_us, error)
+                         : gb_net_load_run(&load, counters, error);
     char how[32];
     /* A server's exit is reported in preference to the connection error that it caused. */
     if (rc != -EINTR && gb_net_server_has_ended(&instance->server, how)) {
@@ -290,7 +297,8 @@ int gb_net_fixture_run(struct gb_net_fixture *fixture, struct gb_net_instance *i
         gb_explain_set(error, "%s: %s cannot be watched: %s", fixture->name, instance->peer->name,
                        strerror(-rc));
     } else {
-        add_run_to_row(row, counters, &meter);
+        struct gb_net_run *run = add_run_to_row(row, counters, &meter);
+        run->p99_us = wrk.program ? wrk_p99_us : run->p99_us;
         row->is_setup = workload->is_setup;
         row->note = note_for(instance);
         instance->position = workload->each_object_once ? instance->position : counters->next;

@@ -1,6 +1,6 @@
 /*
- * Runs that another program measures. Such a helper is optional: if it is missing or does not work
- * on this machine, its rows are left out and the reports say why. See net.h.
+ * The helper programs fio and wrk are optional: without one, its rows are left out and the reports
+ * say why. See net.h.
  */
 #include "bench/net/net.h"
 
@@ -10,8 +10,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-/* Stores the helper's location in `path` and returns true, if it can be run. */
-static bool find_helper(struct gb_net_fixture *fixture, enum gb_net_program program,
+bool gb_net_helper_find(struct gb_net_fixture *fixture, enum gb_net_program program,
                         const char *name, char path[PATH_MAX])
 {
     if (fixture->has_failed[program] || gb_interrupt_seen()) {
@@ -30,7 +29,7 @@ int gb_net_helper_fio(struct gb_net_fixture *fixture, const struct gb_net_worklo
     struct gb_net *net = fixture->net;
     char program[PATH_MAX];
     if (workload->fio.pattern == GB_NET_FIO_NONE || !gb_net_is_peer_selected(net, "fio") ||
-        !find_helper(fixture, GB_NET_PROGRAM_fio, "fio", program)) {
+        !gb_net_helper_find(fixture, GB_NET_PROGRAM_fio, "fio", program)) {
         return 0;
     }
     const uint64_t duration_ms = (uint64_t)(net->options.duration_s * 1000);

@@ -205,13 +205,27 @@ for peer in goblin null rocksdb; do
         fail "$peer is faster than the link"
 done
 
+# wrk cannot run for less than a second, so only its first run is real. The others report 1,000
+# responses in 2 s, with a p99 of 1,234 µs.
+cat >wrk <<'END'
+#!/bin/sh
+if command -v wrk >/dev/null && mkdir wrk-has-run 2>/dev/null; then
+    exec wrk "$@"
+fi
+echo 'figures: 2000000 1000 1100000000 0 0 1234'
+END
+chmod +x wrk
 proxies=goblin
 ! have nginx 'the HTTP peers' || proxies+=,nginx
 net --cases disk,proxy,ranges --peers "$proxies,fio" --scale 0.001 --json net.json --out results \
-    "${uncapped[@]}" >out 2>err || fail "the proxies' run ended with $?: $(cat err)"
+    --wrk ./wrk "${uncapped[@]}" >out 2>err || fail "the proxies' run ended with $?: $(cat err)"
 nothing_left
 all_zero wrong errors unanswered broken misses refused
 holds results/net.md '| from the origin |'
+if have wrk 'a run of wrk'; then
+    above proxy 'hit, 128 KiB, wrk' goblin hits 0
+    [ "$(figure proxy 'hit, 128 KiB, wrk' goblin origin_bytes)" = 0 ] || fail 'wrk did not hit'
+fi
 fio_moved ranges 'cold, four connections' $((8 << 20))
 fio_moved ranges 'warm, sequential' $((8 << 20))
 for peer in ${proxies/,/ }; do
@@ -221,6 +235,9 @@ for peer in ${proxies/,/ }; do
         above proxy "$name" "$peer" hits 0
     done
     [ "$(figure proxy 'hit, 1 MiB' "$peer" origin_bytes)" = 0 ] || fail "$peer fetched its hits"
+    numbers 'a == 500 && b == 1234' "$(over_rounds proxy 'hit, 1 MiB, wrk' "$peer" mib_s median)" \
+        "$(over_rounds proxy 'hit, 1 MiB, wrk' "$peer" p99_us max)" ||
+        fail "wrk's figures for $peer were misread"
     above proxy fetch "$peer" origin_bytes $(((1 + 16 + 128 + 1024) * 1024 - 1))
     above ranges 'cold, sequential' "$peer" origin_bytes $(((2 << 20) - 1))
     above ranges 'cold, four connections' "$peer" origin_bytes $(((8 << 20) - 1))
