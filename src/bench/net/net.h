@@ -63,6 +63,8 @@ struct gb_net_case {
 
 /* Returns the static table of all cases, and sets *count to its length. */
 const struct gb_net_case *gb_net_cases(size_t *count);
+int gb_net_case_mixed(struct gb_net *net, struct goblin_error *error);
+int gb_net_case_extstore(struct gb_net *net, struct goblin_error *error);
 int gb_net_case_flash(struct gb_net *net, struct goblin_error *error);
 int gb_net_case_hot(struct gb_net *net, struct goblin_error *error);
 int gb_net_case_static(struct gb_net *net, struct goblin_error *error);
@@ -133,7 +135,7 @@ struct gb_net_plan {
     const char *certificate; /* PEM file with key, for a second port with TLS; NULL: none */
     bool slices;             /* nginx: cache in slices of 1 MiB */
     uint64_t link_rate_bps;  /* goblin: its --link-rate; 0: none */
-    bool many_small;         /* extstore: tune for many small values */
+    const char *tuning;      /* extstore: more settings for its -o; NULL: none */
     bool tcp_nopush;         /* nginx: turn tcp_nopush on */
     const char *files;       /* nginx: the directory to serve */
     uint16_t origin_port;    /* varnish: the port of its backend */
@@ -178,6 +180,7 @@ struct gb_net_fixture {
     size_t count;
     char dir[PATH_MAX];
     unsigned check_keys;            /* keys per get in gb_net_fixture_check; 0: 1 */
+    unsigned check_connections;     /* in gb_net_fixture_check; 0: --connections */
     const struct gb_net_wire *wire; /* the link to the servers; NULL: loopback */
     struct gb_net_origin origin;    /* used only by the proxy cases */
     /* Helper programs, such as fio, that have failed and are not run again. */

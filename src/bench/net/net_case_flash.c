@@ -19,6 +19,9 @@ static const uint64_t memory_bytes = 256 * GB_MIB;
 static const uint64_t memory_min_bytes = 32 * GB_MIB;
 /* memcached's hash table and write buffers are not part of its -m. */
 static const uint64_t cap_extra_bytes = 64 * GB_MIB;
+/* By default extstore has one read in flight, and evicts most small values because it does not get
+ * slab pages for their headers in time. */
+static const char extstore_tuning[] = "ext_threads=8,ext_max_sleep=1000,slab_automove=2";
 
 struct flash {
     struct gb_net_fixture fixture;
@@ -54,7 +57,7 @@ static int start_and_fill(struct flash *flash, struct goblin_error *error)
         .value_bytes = VALUE_BYTES,
         .cap_bytes = memory + cap_extra_bytes,
         .threads = (unsigned)options->server_threads,
-        .many_small = true,
+        .tuning = extstore_tuning,
     };
     int rc = gb_net_fixture_start_all(fixture, &plan, error);
     for (size_t i = 0; i < fixture->count && rc == 0; i++) {

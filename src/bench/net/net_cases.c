@@ -1,5 +1,5 @@
 /*
- * The cases that use memcached's protocol (except `flash` and `large`), and the table of all cases.
+ * The cases `small`, `binary`, `ram` and `burst`, which use memcached's protocol, and the table of all cases.
  */
 #include "bench/net/net.h"
 
@@ -19,8 +19,6 @@ enum {
     FILL_DEPTH = 4,
     BURST_OBJECTS = 40 * 1000,
     BURST_BYTES = 16 << 10,
-    MIXED_MIN_BYTES = 256 << 10,
-    MIXED_MAX_BYTES = 8 << 20,
 };
 
 /* Returns `value` multiplied by --scale, but at least `min`. */
@@ -194,84 +192,6 @@ static int case_ram(struct gb_net *net, struct goblin_error *error)
     return rc;
 }
 
-/* ---- mixed and extstore -------------------------------------------------------------------- */
-
-static int make_mixed_set(struct gb_net_fixture *fixture, uint64_t total_bytes,
-                          struct goblin_error *error)
-{
-    const struct gb_net_set_options set = {
-        .total_bytes = total_bytes,
-        .least_bytes = MIXED_MIN_BYTES,
-        .most_bytes = MIXED_MAX_BYTES,
-        .zipf = fixture->net->options.zipf,
-        .seed = fixture->net->options.seed,
-    };
-    return gb_net_set_init(&fixture->set, &set, error);
-}
-
-static int run_mixed_rounds(struct gb_net_fixture *fixture, struct goblin_error *error)
-{
-    static const struct gb_net_workload workloads[] = {
-        {.name = "get"},
-        {.name = "get 9, set 1", .set_share = 0.1},
-        /* A peer that has dropped values responds to a miss at almost no cost, and keeps only the
-         * values that it prefers. Real clients would store the missing values again. */
-        {.name = "get, misses set", .refills = true},
-    };
-    return gb_net_fixture_run_rounds(fixture, workloads, GB_ARRAY_LEN(workloads), error);
-}
-
-/* Measures large values that all fit in memcached's RAM. Goblin gets an eighth of that RAM, and the
- * drive. */
-static int case_mixed(struct gb_net *net, struct goblin_error *error)
-{
-    static const char *const peers[] = {"goblin", "memcached", NULL};
-    const uint64_t memory = scaled(net, 2 * GB_GIB, 256 * GB_MIB);
-    struct gb_net_fixture fixture;
-    int rc = gb_net_fixture_open(&fixture, net, "mixed", peers, error);
-    rc = rc < 0 ? rc : make_mixed_set(&fixture, memory / 2, error);
-    for (size_t i = 0; i < fixture.count && rc == 0; i++) {
-        struct gb_net_instance *instance = &fixture.instances[i];
-        bool is_ours = gb_net_peer_is_goblin(instance->peer);
-        instance->plan = (struct gb_net_plan){
-            .memory_bytes = is_ours ? memory / 8 : memory,
-            .store_bytes = gb_max(2 * memory, GB_GIB),
-            .value_bytes = MIXED_MAX_BYTES,
-            .threads = (unsigned)net->options.server_threads,
-            .advantage = is_ours ? NULL : "unequal: eight times the memory, all values in RAM",
-        };
-        rc = gb_net_fixture_start(&fixture, instance, error);
-    }
-    rc = rc < 0 ? rc : fill_all(&fixture, error);
-    rc = rc < 0 ? rc : check_all(&fixture, error);
-    rc = rc < 0 ? rc : run_mixed_rounds(&fixture, error);
-    gb_net_fixture_close(&fixture);
-    return rc;
-}
-
-/* Measures large values that total six times the RAM of each server. */
-static int case_extstore(struct gb_net *net, struct goblin_error *error)
-{
-    static const char *const peers[] = {"goblin", "extstore", NULL};
-    const uint64_t data_per_memory = 6;
-    const uint64_t memory = scaled(net, 256 * GB_MIB, 64 * GB_MIB);
-    const struct gb_net_plan plan = {
-        .memory_bytes = memory,
-        .store_bytes = 3 * data_per_memory * memory,
-        .value_bytes = MIXED_MAX_BYTES,
-        .threads = (unsigned)net->options.server_threads,
-    };
-    struct gb_net_fixture fixture;
-    int rc = gb_net_fixture_open(&fixture, net, "extstore", peers, error);
-    rc = rc < 0 ? rc : make_mixed_set(&fixture, data_per_memory * memory, error);
-    rc = rc < 0 ? rc : gb_net_fixture_start_all(&fixture, &plan, error);
-    rc = rc < 0 ? rc : fill_all(&fixture, error);
-    rc = rc < 0 ? rc : check_all(&fixture, error);
-    rc = rc < 0 ? rc : run_mixed_rounds(&fixture, error);
-    gb_net_fixture_close(&fixture);
-    return rc;
-}
-
 /* ---- burst --------------------------------------------------------------------------------- */
 
 /* Stores values at full speed in one server at a time, and counts how many it loses. */
@@ -310,8 +230,10 @@ static const struct gb_net_case cases[] = {
     {"small", "values of 1 KiB in RAM: get, set, pipelined or not, open loop", case_small},
     {"binary", "the same values: memcached's binary protocol beside its text one", case_binary},
     {"ram", "what one object of 1 KiB takes of RAM", case_ram},
-    {"mixed", "256 KiB to 8 MiB that fit memcached's RAM; goblin has an eighth of it", case_mixed},
-    {"extstore", "the same values, six times the RAM, beside memcached's extstore", case_extstore},
+    {"mixed", "256 KiB to 8 MiB that fit memcached's RAM; goblin has an eighth of it",
+     gb_net_case_mixed},
+    {"extstore", "the same values, six times the RAM, beside memcached's extstore and fio",
+     gb_net_case_extstore},
     {"burst", "40,000 values of 16 KiB at full speed, then count what is there", case_burst},
     {"flash", "values of 1 KiB, four times the RAM, beside extstore and fio", gb_net_case_flash},
     {"hot", "one object of 1 MiB over HTTP and 32 connections, beside nginx", gb_net_case_hot},

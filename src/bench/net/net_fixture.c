@@ -179,7 +179,9 @@ static struct gb_net_run *add_run_to_row(struct gb_net_row *row,
     const struct gb_net_usage *ended = &meter->ended;
     struct gb_net_run *run =
         gb_net_row_add(row, counters, ended->cpu_s - begun->cpu_s, ended->rss_bytes);
-    row->device_read_bytes += ended->read_bytes - gb_min(begun->read_bytes, ended->read_bytes);
+    uint64_t read_bytes = ended->read_bytes - gb_min(begun->read_bytes, ended->read_bytes);
+    run->drive_share = counters->got_bytes ? (double)read_bytes / (double)counters->got_bytes : 0;
+    row->device_read_bytes += read_bytes;
     row->device_write_bytes += ended->write_bytes - gb_min(begun->write_bytes, ended->write_bytes);
     row->origin_bytes += meter->origin_bytes;
     row->has_origin = meter->origin->server.pid > 0;
@@ -367,6 +369,7 @@ int gb_net_fixture_check(struct gb_net_fixture *fixture, struct gb_net_instance 
         .name = "check",
         .depth = CHECK_DEPTH,
         .keys = fixture->check_keys,
+        .connections = fixture->check_connections,
         .each_object_once = true,
         .verify_all = true,
         .is_setup = true,

@@ -105,11 +105,9 @@ static int extstore_command(const struct gb_net_plan *plan, const struct gb_net_
     gb_net_argv_add(argv, "ext_path=%s/extstore:%lluM,ext_wbuf_size=%llu", server->dir,
                     (unsigned long long)(plan->store_bytes / GB_MIB),
                     (unsigned long long)buffer_mib);
-    /* By default extstore has one read in flight, and evicts most small values because it does not
-     * get slab pages for their headers in time. */
-    if (plan->many_small) {
+    if (plan->tuning) {
         gb_net_argv_add(argv, "-o");
-        gb_net_argv_add(argv, "ext_threads=8,ext_max_sleep=1000,slab_automove=2");
+        gb_net_argv_add(argv, "%s", plan->tuning);
     }
     return rc;
 }

@@ -52,6 +52,7 @@ struct summary_text {
     char p99_us[RANGE_TEXT];
     char p99_ratio[RANGE_TEXT];
     char cpu_ratio[RANGE_TEXT];
+    char hits[RANGE_TEXT]; /* the hit ratio of all rounds together */
 };
 
 static void format_range(char text[RANGE_TEXT], struct gb_median_range range, int digits)
@@ -66,13 +67,16 @@ static void format_range(char text[RANGE_TEXT], struct gb_median_range range, in
 static struct summary_text format_summary(const struct gb_net *net, const struct gb_net_row *row)
 {
     const struct gb_net_summary summary = gb_net_row_summarize(net, row);
-    struct summary_text text;
+    struct summary_text text = {.hits = ""};
     format_range(text.ops_s, summary.ops_s, summary.ops_s.median < 100 ? 1 : 0);
     format_range(text.mib_s, summary.mib_s, summary.mib_s.median < 100 ? 1 : 0);
     format_range(text.rate_ratio, summary.rate_ratio, 2);
     format_range(text.p99_us, summary.p99_us, 0);
     format_range(text.p99_ratio, summary.p99_ratio, 2);
     format_range(text.cpu_ratio, summary.cpu_ratio, 2);
+    if (row->tally.asked > 0) {
+        snprintf(text.hits, sizeof(text.hits), "%.1f %%", 100 * gb_net_row_hit_ratio(row));
+    }
     return text;
 }
 
@@ -148,6 +152,7 @@ static void json_rounds(struct gb_json *json, const struct gb_net *net,
             gb_json_rounded(json, "p99_us", run->p99_us, 3);
         }
         gb_json_rounded(json, "server_cpu_share", run->cpu_share, 3);
+        gb_json_rounded(json, "drive_share", run->drive_share, 3);
         gb_json_end(json);
     }
     gb_json_end(json);
@@ -185,6 +190,9 @@ static void json_row(struct gb_json *json, const struct gb_net *net, const struc
         gb_json_unsigned(json, "origin_bytes", row->origin_bytes);
     }
     json_counts(json, &row->tally);
+    if (row->tally.asked > 0) {
+        gb_json_rounded(json, "hit_ratio", gb_net_row_hit_ratio(row), 4);
+    }
     if (row->is_checked) {
         gb_json_unsigned(json, "objects", row->objects);
         gb_json_unsigned(json, "lost", row->lost);
@@ -250,14 +258,14 @@ static void markdown_medians(FILE *file, const struct gb_net *net, const char *n
 {
     gb_markdown_header(file, "Median and range over rounds:\n\n"
                              "| work | peer | per second | MiB/s | Goblin / peer | p99 µs | "
-                             "p99: Goblin / peer | CPU time: peer / Goblin | note |");
+                             "p99: Goblin / peer | CPU time: peer / Goblin | hits | note |");
     for (size_t i = 0; i < net->row_count; i++) {
         const struct gb_net_row *row = net->rows[i];
         if (strcmp(row->case_name, name) == 0) {
             const struct summary_text text = format_summary(net, row);
-            fprintf(file, "| %s | %s | %s | %s | %s | %s | %s | %s | %s |\n", row->workload,
+            fprintf(file, "| %s | %s | %s | %s | %s | %s | %s | %s | %s | %s |\n", row->workload,
                     row->peer, text.ops_s, text.mib_s, text.rate_ratio, text.p99_us, text.p99_ratio,
-                    text.cpu_ratio, row->note ? row->note : "");
+                    text.cpu_ratio, text.hits, row->note ? row->note : "");
         }
     }
 }
@@ -436,16 +444,16 @@ static void print_row(const struct gb_net *net, const struct gb_net_row *row, FI
 
 static void print_medians(const struct gb_net *net, FILE *out)
 {
-    static const char format[] = "%-10s %-24s %-12s %26s %21s %20s %26s %20s %20s  %s\n";
+    static const char format[] = "%-10s %-24s %-12s %26s %21s %20s %26s %20s %20s %7s  %s\n";
     fputs("\nMedian and range over rounds:\n", out);
     fprintf(out, format, "case", "work", "peer", "op/s", "MiB/s", "goblin / peer", "p99 us",
-            "p99: goblin / peer", "CPU: peer / goblin", "note");
+            "p99: goblin / peer", "CPU: peer / goblin", "hits", "note");
     for (size_t i = 0; i < net->row_count; i++) {
         const struct gb_net_row *row = net->rows[i];
         if (!row->is_setup) {
             const struct summary_text text = format_summary(net, row);
             fprintf(out, format, row->case_name, row->workload, row->peer, text.ops_s, text.mib_s,
-                    text.rate_ratio, text.p99_us, text.p99_ratio, text.cpu_ratio,
+                    text.rate_ratio, text.p99_us, text.p99_ratio, text.cpu_ratio, text.hits,
                     row->note ? row->note : "");
         }
     }

@@ -8,6 +8,7 @@
 #include "base/bits.h"
 #include "bench/net/net.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -111,6 +112,11 @@ double gb_net_row_cpu_us(const struct gb_net_row *row)
     return ops > 0 ? row->server_cpu_s * 1e6 / (double)ops : 0;
 }
 
+double gb_net_row_hit_ratio(const struct gb_net_row *row)
+{
+    return divide((double)row->tally.hits, (double)row->tally.asked);
+}
+
 void gb_net_record_skipped(struct gb_net *net, const char *what, const char *why)
 {
     char note[256];
@@ -138,6 +144,43 @@ double gb_net_row_ratio(const struct gb_net *net, const struct gb_net_row *row)
     double mine = by_bytes ? gb_net_row_mib_s(ours) : gb_net_row_values(ours);
     double other = by_bytes ? gb_net_row_mib_s(row) : gb_net_row_values(row);
     return other > 0 ? mine / other : 0;
+}
+
+static double limit_mib_s(const struct gb_net_run *goblin, const struct gb_net_run *in_ram,
+                          const struct gb_net_run *drive)
+{
+    bool is_drive_slower = drive->mib_s < in_ram->mib_s * goblin->drive_share;
+    return is_drive_slower ? drive->mib_s / goblin->drive_share : in_ram->mib_s;
+}
+
+int gb_net_row_derive_limit(struct gb_net *net, const char *case_name, const char *workload,
+                            const char *ram_peer)
+{
+    const struct gb_net_row *ours = gb_net_row_find(net, case_name, workload, "goblin");
+    const struct gb_net_row *in_ram = gb_net_row_find(net, case_name, workload, ram_peer);
+    const struct gb_net_row *drive = gb_net_row_find(net, case_name, workload, "fio");
+    if (!ours || !in_ram || !drive) {
+        return 0;
+    }
+    struct gb_net_row *limit = gb_net_row(net, case_name, workload, "limit");
+    struct gb_net_tally *counters = malloc(sizeof(*counters));
+    if (!limit || !counters) {
+        free(counters);
+        return -ENOMEM;
+    }
+    limit->note = "limit: computed from the rows of RAM and of the drive";
+    const double values_per_mib = divide(gb_net_row_values(ours), gb_net_row_mib_s(ours));
+    for (uint64_t i = 0; i < gb_min(ours->turns, gb_min(in_ram->turns, drive->turns)); i++) {
+        /* A run of one second at the limit. */
+        double mib = limit_mib_s(&ours->runs[i], &in_ram->runs[i], &drive->runs[i]);
+        gb_net_tally_init(counters);
+        counters->seconds = 1;
+        counters->got_bytes = (uint64_t)(mib * (double)GB_MIB);
+        counters->requests = counters->asked = counters->hits = (uint64_t)(mib * values_per_mib);
+        gb_net_row_add(limit, counters, 0, 0);
+    }
+    free(counters);
+    return 0;
 }
 
 /* ---- medians over rounds -------------------------------------------------------------------- */

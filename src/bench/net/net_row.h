@@ -21,8 +21,9 @@ struct gb_net_run {
     double ops_s;    /* keys requested or set per second */
     double values_s; /* the same without misses and refusals */
     double mib_s;
-    double p99_us;    /* of gb_net_tally_latencies; 0: not measured */
-    double cpu_share; /* the server's CPU time divided by the elapsed time */
+    double p99_us;      /* of gb_net_tally_latencies; 0: not measured */
+    double cpu_share;   /* the server's CPU time divided by the elapsed time */
+    double drive_share; /* bytes read from the drive divided by the value bytes received */
 };
 
 /* The results of one workload on one peer, summed over all `turns` runs. */
@@ -68,10 +69,21 @@ double gb_net_row_ops(const struct gb_net_row *row);
 double gb_net_row_values(const struct gb_net_row *row); /* the same without misses and refusals */
 double gb_net_row_mib_s(const struct gb_net_row *row);  /* value bytes received and stored */
 double gb_net_row_cpu_us(const struct gb_net_row *row); /* server CPU time per operation */
+double gb_net_row_hit_ratio(const struct gb_net_row *row); /* hits per key requested */
 
 /* Returns goblin's throughput in the same workload divided by this row's, or 0 if there is nothing
  * to compare. Counts values received and stored, not misses; large values count by their bytes. */
 double gb_net_row_ratio(const struct gb_net *net, const struct gb_net_row *row);
+
+/*
+ * Adds a row for the peer "limit": the fastest that goblin could be in each round. That is the rate
+ * of `ram_peer`, which has everything in RAM, or, if it is lower, fio's rate divided by the share of
+ * goblin's bytes that came from the drive. Does nothing unless all three rows exist.
+ *
+ * Errors: -ENOMEM.
+ */
+int gb_net_row_derive_limit(struct gb_net *net, const char *case_name, const char *workload,
+                            const char *ram_peer);
 
 /* The median and range of a row's figures over its rounds. The ratios pair each run with goblin's
  * run of the same round, and omit a round in which the divisor is 0 or a cost was not measured. */

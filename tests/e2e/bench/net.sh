@@ -6,7 +6,13 @@ set -uo pipefail
 . "$(dirname "$0")/../../lib/skip.sh"
 PATH=$PATH:/usr/sbin command -v memcached >/dev/null || skip 'memcached is not installed'
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-net-test.XXXXXX")
-trap 'rm -rf "$work"' EXIT
+aside=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-net-aside.XXXXXX")
+aside_pid=
+cleanup() {
+    [ -z "$aside_pid" ] || { kill "$aside_pid" && wait "$aside_pid"; }
+    rm -rf "$work" "$aside"
+}
+trap cleanup EXIT
 cd "$work" || exit 1
 failures=0
 
@@ -85,6 +91,12 @@ fio_moved() { # case, work, bytes
 # A sanitizer's own memory does not fit into the cgroups.
 uncapped=()
 ! grep -q __asan_init "$GOBLIN_BENCH" || uncapped=(--uncapped)
+
+# The case extstore mostly waits for its slow fill, so it goes on beside the others and is checked
+# below.
+(cd "$aside" && exec "$GOBLIN_BENCH" net --dir scratch --rounds 1 --duration 0.1 --scale 0.02 \
+    --cases extstore --connections 2 --json net.json "${uncapped[@]}" >out 2>err) &
+aside_pid=$!
 
 # ---- memcached -----------------------------------------------------------------------------------
 net --cases small,ram,burst,mixed --peers memcached,extstore --rounds 2 --json net.json \
@@ -269,6 +281,27 @@ for fio in ./nosuch "$(command -v false)"; do
         fail "the flash case with $fio ended with $?: $(cat err)"
     holds err 'left out: fio ('
 done
+
+# ---- extstore and its limits ---------------------------------------------------------------------
+wait "$aside_pid" || fail "the extstore case ended with $?: $(cat "$aside/err")"
+aside_pid=
+cp "$aside"/{net.json,out,err} .
+for peer in goblin memcached; do
+    [ "$(figure extstore get $peer hit_ratio)" = 1 ] || fail "$peer missed large values"
+done
+above extstore check extstore hit_ratio 0.5
+[ "$(figure extstore get extstore capped)" = "$(figure extstore get goblin capped)" ] ||
+    fail 'goblin and extstore are not limited alike'
+grep -q '^extstore  *get  *memcached .*all values in RAM' out || fail 'memcached is not labelled'
+if grep -q 'left out: fio' err; then
+    skip_part "$(grep 'left out: fio' err)"
+else
+    drive=$(awk -v rate="$(figure extstore get fio mib_s)" \
+        -v share="$(figure extstore get goblin drive_share)" \
+        'BEGIN { printf "%.2f", rate / (share + 1e-9) }')
+    numbers '(a / (b < c ? b : c) - 1) ^ 2 < 0.001' "$(figure extstore get limit mib_s)" "$drive" \
+        "$(figure extstore get memcached mib_s)" || fail 'the limit is not the lower of the two'
+fi
 
 # ---- what goes wrong is explained ----------------------------------------------------------------
 refuses() { # exit code, text, flags...

@@ -184,6 +184,40 @@ static void summary__omits_what_was_not_measured_but_not_a_stall_of_goblin(void 
     forget_rows();
 }
 
+static void limit__is_ram_or_the_drive_over_the_share_read_from_it(void **state)
+{
+    (void)state;
+    static const double drive_shares[] = {0.5, 0.125, 0};
+    for (size_t i = 0; i < 3; i++) {
+        turn("goblin", 600, 600 * GB_MIB, 1)->runs[i].drive_share = drive_shares[i];
+        turn("memcached", 1, (2000 + 500 * i) * GB_MIB, 1);
+    }
+    assert_int_equal(gb_net_row_derive_limit(&net, "some", "get", "memcached"), 0);
+    assert_null(gb_net_row_find(&net, "some", "get", "limit"));
+    for (size_t i = 0; i < 3; i++) {
+        turn("fio", 500, 500 * GB_MIB, 1);
+    }
+    assert_int_equal(gb_net_row_derive_limit(&net, "some", "get", "memcached"), 0);
+    const struct gb_net_summary summary =
+        gb_net_row_summarize(&net, gb_net_row_find(&net, "some", "get", "limit"));
+    assert_range(summary.mib_s, 2500, 1000, 3000);
+    assert_range(summary.rate_ratio, 0.24, 0.2, 0.6);
+    assert_int_equal(summary.cpu_ratio.count, 0);
+    assert_false(gb_net_is_void(&net));
+    forget_rows();
+}
+
+static void hit_ratio__counts_refused_gets_as_misses(void **state)
+{
+    (void)state;
+    struct gb_net_row *row = turn("extstore", 30, 30, 1);
+    row->tally.asked += 10;
+    row->tally.misses = 6;
+    row->tally.refused = 4;
+    assert_true(gb_net_row_hit_ratio(row) == 0.75);
+    forget_rows();
+}
+
 static void run__is_void_with_wrong_values_or_losses_of_ours(void **state)
 {
     (void)state;
@@ -474,6 +508,8 @@ int main(void)
         cmocka_unit_test(ratio__is_of_requests_where_values_are_small_and_of_bytes_where_not),
         cmocka_unit_test(summary__pairs_the_runs_of_each_round),
         cmocka_unit_test(summary__omits_what_was_not_measured_but_not_a_stall_of_goblin),
+        cmocka_unit_test(limit__is_ram_or_the_drive_over_the_share_read_from_it),
+        cmocka_unit_test(hit_ratio__counts_refused_gets_as_misses),
         cmocka_unit_test(run__is_void_with_wrong_values_or_losses_of_ours),
         cmocka_unit_test(set__spreads_sizes_and_is_written_as_files),
         cmocka_unit_test(set__of_the_study_has_its_largest_value_in_one_piece),
