@@ -7,7 +7,8 @@
  *    wait until the engine has stopped writing. Only one engine runs a round at a time.
  * 3. Verify every object and close the store.
  *
- * The reports are written last.
+ * With --equal-space, one more Goblin then takes the same steps alone, because its size is not known
+ * until RocksDB has finished. The reports are written last.
  */
 #include "bench/churn/churn.h"
 
@@ -75,6 +76,9 @@ static int churn_prepare(struct gb_churn *churn, struct goblin_error *error)
     if (rc < 0) {
         return rc;
     }
+    for (size_t i = 0; i < options->engine_count; i++) {
+        churn->outcomes[i].size_bytes = options->size_bytes;
+    }
     churn->shared = gb_worker_shared_create(1, 1);
     if (!churn->shared) {
         gb_explain_set(error, "out of memory");
@@ -115,7 +119,7 @@ static int churn_start_worker(struct gb_churn *churn, size_t i, struct goblin_er
         .objects = churn->corpus.count,
         .bytes = churn->corpus.total_bytes,
         .scale = (double)options->memory_bytes / (double)GB_STUDY_MEMORY_BYTES,
-        .disk_bytes = options->size_bytes,
+        .disk_bytes = churn->outcomes[i].size_bytes,
         .keeps_all = !options->evicts,
         .workers = FILL_WORKERS,
     };
@@ -217,6 +221,10 @@ static int churn_fill_and_age(struct gb_churn *churn, size_t i, struct goblin_er
     outcome->peer = reply.peer;
     order.verb = GB_WORKER_AGE;
     order.count = (uint64_t)(churn->options.age * (double)churn->corpus.total_bytes);
+    /* Until its free space is used up, a larger store collects no garbage and would look too good. */
+    if (outcome->size_bytes > churn->options.size_bytes) {
+        order.count += outcome->size_bytes;
+    }
     rc = rc < 0 ? rc : churn_run_order(churn, i, &order, "age", &reply, error);
     if (rc < 0) {
         return rc;
@@ -310,6 +318,40 @@ static int churn_wait_ready(struct gb_churn *churn, size_t i, struct goblin_erro
     return churn_wait(churn, i, &progress, &reply, error);
 }
 
+/* Returns the peak disk space of the RocksDB configuration that took least. */
+static uint64_t smallest_rocksdb_peak(const struct gb_churn *churn)
+{
+    uint64_t bytes = UINT64_MAX;
+    for (size_t i = 0; i < churn->options.engine_count; i++) {
+        if (gb_churn_is_rocksdb(churn->options.engines[i])) {
+            bytes = gb_min(bytes, churn->outcomes[i].disk_peak_bytes);
+        }
+    }
+    return bytes;
+}
+
+/* Appends the engine GB_CHURN_EQUAL_SPACE to those that have finished, and measures it. */
+static int churn_run_equal_space(struct gb_churn *churn, struct goblin_error *error)
+{
+    struct gb_churn_options *options = &churn->options;
+    const size_t i = options->engine_count;
+    churn->outcomes[i].size_bytes = smallest_rocksdb_peak(churn);
+    int rc = gb_scratch_check(options->dir, churn->outcomes[i].size_bytes, error);
+    if (rc < 0) {
+        return rc;
+    }
+    churn->equal_space_engine = gb_engine_goblin;
+    churn->equal_space_engine.name = GB_CHURN_EQUAL_SPACE;
+    options->engines[options->engine_count++] = &churn->equal_space_engine;
+    rc = churn_start_worker(churn, i, error);
+    rc = rc < 0 ? rc : churn_wait_ready(churn, i, error);
+    rc = rc < 0 ? rc : churn_fill_and_age(churn, i, error);
+    for (uint64_t round = 0; round < options->rounds && rc == 0; round++) {
+        rc = churn_run_round(churn, i, round, error);
+    }
+    return rc < 0 ? rc : churn_finish(churn, i, error);
+}
+
 /* Returns true if `dir` is on the root file system's device, or if that cannot be determined. Other
  * processes then write to the device too. */
 static bool is_on_root_device(const char *dir)
@@ -366,6 +408,9 @@ static int churn_run(struct gb_churn *churn, struct goblin_error *error)
     rc = rc < 0 ? rc : churn_for_each_engine(churn, churn_fill_and_age, error);
     rc = rc < 0 ? rc : churn_run_rounds(churn, error);
     rc = rc < 0 ? rc : churn_for_each_engine(churn, churn_finish, error);
+    if (rc == 0 && churn->options.equal_space) {
+        rc = churn_run_equal_space(churn, error);
+    }
     for (size_t i = 0; i < churn->options.engine_count; i++) {
         gb_worker_stop(&churn->workers[i]);
     }

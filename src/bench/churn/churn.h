@@ -27,6 +27,9 @@
 #include "bench/workload/corpus.h"
 #include "goblin/error.h"
 
+/* The name of a second Goblin, whose store is as large as RocksDB's files were at their peak. */
+#define GB_CHURN_EQUAL_SPACE "goblin-equal"
+
 struct gb_churn_options {
     const struct gb_engine_ops *engines[GB_ENGINES_MAX];
     size_t engine_count;
@@ -48,7 +51,8 @@ struct gb_churn_options {
     uint64_t rounds;
     double age; /* fraction of the live bytes to overwrite before the first round */
     uint64_t seed;
-    bool evicts; /* run Goblin in cache mode */
+    bool evicts;      /* run Goblin in cache mode */
+    bool equal_space; /* add the engine GB_CHURN_EQUAL_SPACE */
     /* Keep the scratch directory afterwards. */
     bool keep;
     char command[1024]; /* the command line, for the reports */
@@ -58,6 +62,9 @@ struct gb_churn_options {
  * names the flag, its limit and the remedy. */
 int gb_churn_options_parse(struct gb_churn_options *options, int argc, char **argv,
                            struct goblin_error *error);
+
+/* Returns true if the engine is a configuration of RocksDB. */
+bool gb_churn_is_rocksdb(const struct gb_engine_ops *engine);
 
 /*
  * Generates objects with log-uniform sizes in [least_bytes, most_bytes] until they fill the
@@ -77,6 +84,7 @@ uint64_t gb_churn_live_bytes(const struct gb_corpus *corpus);
 /* The measurements of one engine that the parent process collects, over the whole run. */
 struct gb_churn_outcome {
     struct gb_peer peer;
+    uint64_t size_bytes; /* the store size that the engine was given; RocksDB ignores it */
     double fill_seconds;
     double age_seconds;
     uint64_t age_bytes;
@@ -187,6 +195,7 @@ struct gb_churn {
     struct gb_worker_shared *shared;
     struct gb_worker workers[GB_ENGINES_MAX];
     struct gb_churn_outcome outcomes[GB_ENGINES_MAX];
+    struct gb_engine_ops equal_space_engine;
     char scratch[PATH_MAX];
 };
 

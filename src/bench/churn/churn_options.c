@@ -2,6 +2,7 @@
 #include "bench/churn/churn.h"
 
 #include "base/explain.h"
+#include "base/macros.h"
 #include "bench/util/flags.h"
 
 #include <errno.h>
@@ -55,6 +56,8 @@ static const struct gb_option churn_flags[] = {
             "fraction of the live bytes overwritten before the first round (default: 0.5)"),
     GB_FLAG_SEED(gb_churn_options, seed),
     ROW(FLAG, "cache", evicts, NULL, "run goblin in cache mode, and count misses"),
+    ROW(FLAG, "equal-space", equal_space, NULL,
+        "then run goblin with RocksDB's peak disk space, as " GB_CHURN_EQUAL_SPACE),
     GB_FLAG_ROCKSDB_LIB(gb_churn_options),
     GB_FLAG_ROCKSDB_OPTIONS(gb_churn_options),
     GB_FLAG_KEEP(gb_churn_options),
@@ -77,6 +80,21 @@ static void churn_help(void)
            "Exit codes: 0 success, 1 error or wrong data, 2 usage error.\n");
 }
 
+bool gb_churn_is_rocksdb(const struct gb_engine_ops *engine)
+{
+    return gb_has_prefix(engine->name, "rocksdb");
+}
+
+static bool has_rocksdb(const struct gb_churn_options *options)
+{
+    for (size_t i = 0; i < options->engine_count; i++) {
+        if (gb_churn_is_rocksdb(options->engines[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static int churn_check(const struct gb_churn_options *options, struct goblin_error *error)
 {
     const char *text = NULL;
@@ -84,6 +102,8 @@ static int churn_check(const struct gb_churn_options *options, struct goblin_err
         text = GB_FLAG_DIR_MISSING;
     } else if (!options->out) {
         text = GB_FLAG_OUT_MISSING;
+    } else if (options->equal_space && !has_rocksdb(options)) {
+        text = "--equal-space needs a RocksDB configuration in --engines";
     } else if (options->least_bytes > options->most_bytes) {
         text = "--least must not exceed --most";
     } else if (options->duration_s < options->rounds || options->idle_s < options->rounds) {

@@ -44,6 +44,13 @@ static void print_headlines(const struct gb_churn_report *report, FILE *out)
     for (size_t i = 0; i < report->count; i++) {
         gb_peer_print(&report->results[i].outcome->peer, report->results[i].name, out);
     }
+    if (report->options->equal_space) {
+        const struct gb_churn_result *last = &report->results[report->count - 1];
+        fprintf(out,
+                "\n%s is Goblin in %.0f MiB, the smallest peak of RocksDB's files. It ran after "
+                "the other engines.\n",
+                last->name, (double)last->outcome->size_bytes / (double)GB_MIB);
+    }
 }
 
 /* ---- churn.json ---------------------------------------------------------------------------- */
@@ -170,6 +177,7 @@ static void json_engine(struct gb_json *json, const struct gb_churn_result *resu
     gb_json_string(json, "name", result->name);
     gb_json_string(json, "version", outcome->peer.version);
     gb_peer_json(&outcome->peer, json);
+    gb_json_unsigned(json, "size_bytes", outcome->size_bytes);
     gb_json_rounded(json, "fill_seconds", outcome->fill_seconds, 3);
     gb_json_unsigned(json, "age_bytes", outcome->age_bytes);
     gb_json_rounded(json, "age_seconds", outcome->age_seconds, 3);

@@ -6,7 +6,9 @@ set -uo pipefail
 . "$(dirname "$0")/../../lib/skip.sh"
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-churn-test.XXXXXX")
 mounted=
+equal_pid=
 cleanup() {
+    [ -z "$equal_pid" ] || { kill "$equal_pid" && wait "$equal_pid"; }
     [ -z "$mounted" ] || umount "$mounted"
     rm -rf "$work"
 }
@@ -64,6 +66,11 @@ within() { # percent, figures' name: every one of them is at most so far from 0
         { n++; if ($1 > most || $1 < -most) exit 1 }
         END { if (n == 0) exit 1 }' || fail "$2 is not within $1 %: $(figures "$2" | tr '\n' ' ')"
 }
+
+# The run with equal space mostly waits, so it runs in the background and is checked below.
+"$GOBLIN_BENCH" churn --dir equal/scratch --out equal/results --size 64M --fill 0.7 --memory 16M \
+    --duration 1 --idle 1 --rounds 1 --engines rocksdb --equal-space >equal.out 2>equal.err &
+equal_pid=$!
 
 # ---- a whole run ---------------------------------------------------------------------------------
 churn_well 1000000 >out 2>err || fail "the churn ended with $?: $(cat err)"
@@ -129,6 +136,18 @@ else
     skip_part 'a block device of its own: no loop device can be mounted'
 fi
 
+# ---- the same space as RocksDB -------------------------------------------------------------------
+wait "$equal_pid" || fail "the run with equal space ended with $?: $(cat equal.err)"
+equal_pid=
+cp equal/results/* results
+holds equal.out 'goblin-equal is Goblin in'
+holds results/churn.md '| goblin-equal | busy |'
+all_zero wrong stale lost
+size=$(figures size_bytes | tail -n 1)
+[ "$size" = "$(figures peak_file_bytes | head -n 1)" ] || fail "'$size' is not RocksDB's peak"
+[ "$size" -le $((64 << 20)) ] || [ "$(figures age_bytes | tail -n 1)" -gt "$size" ] ||
+    fail 'the larger store was not aged until it collects garbage'
+
 # ---- what goes wrong is explained ----------------------------------------------------------------
 refuses() { # exit code, text, flags...
     local code=$1 text=$2 got
@@ -141,6 +160,7 @@ refuses() { # exit code, text, flags...
 }
 refuses 2 '--engines: "nosuch" is not a valid engine' --engines goblin,nosuch
 refuses 2 '"control" stores no values' --engines control
+refuses 2 '--equal-space needs a RocksDB' --engines goblin --equal-space
 refuses 2 'fewer --rounds' --rounds 2
 refuses 2 '--fill "2"' --fill 2
 refuses 1 '--rocksdb-lib' --rocksdb-lib ./nosuch.so --engines rocksdb
