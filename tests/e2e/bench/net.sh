@@ -92,7 +92,7 @@ fio_moved() { # case, work, bytes
 uncapped=()
 ! grep -q __asan_init "$GOBLIN_BENCH" || uncapped=(--uncapped)
 
-# The case extstore mostly waits for its slow fill, so it goes on beside the others and is checked
+# The case extstore mostly waits for its slow fill, so it runs in the background. It is checked
 # below.
 (cd "$aside" && exec "$GOBLIN_BENCH" net --dir scratch --rounds 1 --duration 0.1 --scale 0.02 \
     --cases extstore --connections 2 --json net.json "${uncapped[@]}" >out 2>err) &
