@@ -56,7 +56,15 @@ static void make_command(const char *program, const char *script_path,
     gb_net_argv_add(argv, "--script=%s", script_path);
     /* The built-in generator's Host, which may be part of a cache's key. */
     gb_net_argv_add(argv, "--header=Host: 127.0.0.1");
-    gb_net_argv_add(argv, "http://%s:%u/%.*s", load->host, load->port, (int)key_len, key);
+    gb_net_argv_add(argv, "http://%s:%u/%.*s", load->host ? load->host : "127.0.0.1", load->port,
+                    (int)key_len, key);
+}
+
+static void signal_boundary(const struct gb_net_load *load, bool begins)
+{
+    if (load->on_boundary) {
+        load->on_boundary(load->boundary_arg, begins);
+    }
 }
 
 /* Runs wrk on the generator's CPUs, which it inherits from this thread. Returns as gb_process_run
@@ -78,9 +86,9 @@ static int run_pinned(const struct gb_net_load *load, const struct gb_net_argv *
             return -errno;
         }
     }
-    load->on_boundary(load->boundary_arg, true);
+    signal_boundary(load, true);
     int rc = gb_fio_capture((struct gb_process){.arguments = argv->words}, log, output);
-    load->on_boundary(load->boundary_arg, false);
+    signal_boundary(load, false);
     return sched_setaffinity(0, sizeof(before), &before) < 0 ? -errno : rc;
 }
 

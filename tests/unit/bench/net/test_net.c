@@ -10,11 +10,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <cmocka.h>
 
 #include "base/bits.h"
+#include "bench/net/net_wrk.h"
 #include "bench/util/scratch.h"
 #include "lib/arguments.h"
 
@@ -370,6 +372,48 @@ static void server__that_does_not_start_leaves_its_last_words(void **state)
     gb_scratch_remove(dir);
 }
 
+/* Runs a script that prints `output` in place of wrk, for an object of 1,000 bytes. */
+static int run_fake_wrk(const char *output, struct goblin_error *error)
+{
+    char dir[] = "/tmp/goblin-net-XXXXXX";
+    char program[64];
+    struct gb_net_set set;
+    const struct gb_net_set_options options = {
+        .count = 1, .least_bytes = 1000, .most_bytes = 1000, .requests = 1};
+    assert_non_null(mkdtemp(dir));
+    snprintf(program, sizeof(program), "%s/wrk", dir);
+    FILE *file = fopen(program, "we");
+    assert_non_null(file);
+    fprintf(file, "#!/bin/sh\necho '%s'\n", output);
+    fclose(file);
+    assert_int_equal(chmod(program, 0700), 0);
+    assert_int_equal(gb_net_set_init(&set, &options, error), 0);
+    const struct gb_net_wrk wrk = {.program = program, .dir = dir};
+    const struct gb_net_load load = {.set = &set, .threads = 1, .connections = 1, .first_core = -1};
+    double p99_us = 0;
+    int rc = gb_net_wrk_run(&wrk, &load, &tally, &p99_us, error);
+    gb_net_set_fini(&set);
+    gb_scratch_remove(dir);
+    return rc;
+}
+
+static void wrk__failures_are_not_counted_as_hits(void **state)
+{
+    (void)state;
+    struct goblin_error error;
+    assert_int_equal(run_fake_wrk("figures: 1000000 10 7500 3 2 50", &error), 0);
+    assert_int_equal(tally.hits, 7);
+    assert_int_equal(tally.got_bytes, 7000);
+    assert_int_equal(tally.refused, 3);
+    assert_int_equal(tally.unanswered, 2);
+    assert_int_equal(tally.wrong, 0);
+    assert_int_equal(run_fake_wrk("figures: 1000000 10 9999 0 0 50", &error), 0);
+    assert_int_equal(tally.wrong, 1);
+    assert_int_equal(run_fake_wrk("figures: 1000000 10", &error), -ECHILD);
+    assert_int_equal(run_fake_wrk("unable to connect", &error), -ECHILD);
+    assert_string_equal(error.text, "wrk gave no figures: unable to connect");
+}
+
 /* ---- the null server and the wire ---------------------------------------------------------- */
 
 static void start_null(struct gb_net_server *server, const struct gb_net_null *null, char *dir)
@@ -517,6 +561,7 @@ int main(void)
         cmocka_unit_test(extstore__is_given_sizes_that_memcached_accepts),
         cmocka_unit_test(goblin_ram__has_hardly_anything_to_write),
         cmocka_unit_test(server__that_does_not_start_leaves_its_last_words),
+        cmocka_unit_test(wrk__failures_are_not_counted_as_hits),
         cmocka_unit_test(null_server__answers_every_key_with_the_headers_it_was_given),
         cmocka_unit_test(server__that_is_killed_is_found_out),
         cmocka_unit_test(wire__carries_no_more_than_its_rate_and_is_gone_when_closed),
