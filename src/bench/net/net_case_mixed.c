@@ -6,7 +6,6 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
-#include "base/macros.h"
 
 #include <errno.h>
 #include <string.h>
@@ -26,11 +25,13 @@ static const uint64_t cap_extra_bytes = 128 * GB_MIB;
  * evicts others to store or read one. Here it writes whatever has been idle for a second. */
 static const char extstore_tuning[] = "ext_threads=4,ext_max_sleep=1000,ext_item_age=1";
 
-static const struct gb_net_workload with_sets[] = {
-    {.name = "get 9, set 1", .set_share = 0.1, .syncs = true},
+enum { GET, GET_AND_SET, GET_AND_REFILL, WORKLOADS };
+static const struct gb_net_workload workloads[WORKLOADS] = {
+    [GET] = {.name = "get"},
+    [GET_AND_SET] = {.name = "get 9, set 1", .set_share = 0.1},
     /* A peer that has dropped values responds to a miss at almost no cost, and keeps only the
      * values that it prefers. Real clients would store the missing values again. */
-    {.name = "get, misses set", .refills = true, .syncs = true},
+    [GET_AND_REFILL] = {.name = "get, misses set", .refills = true},
 };
 
 static uint64_t scaled_memory(const struct gb_net *net, uint64_t bytes, uint64_t min_bytes)
@@ -98,14 +99,23 @@ static int start_and_fill(struct gb_net_fixture *fixture, struct gb_net_instance
     return rc < 0 ? rc : gb_net_fixture_check(fixture, instance, error);
 }
 
-/* Measures gets alone first, because sets make extstore drop values. */
-static int run_rounds(struct gb_net_fixture *fixture, struct gb_net_fio_job fio,
-                      struct goblin_error *error)
+/* Finishes the rounds of each workload before the next begins, because sets can make extstore drop
+ * values. */
+static int run_extstore_rounds(struct gb_net_fixture *fixture, struct goblin_error *error)
 {
-    const struct gb_net_workload get = {.name = "get", .syncs = true, .fio = fio};
-    int rc = gb_net_fixture_run_rounds(fixture, &get, 1, error);
-    return rc < 0 ? rc
-                  : gb_net_fixture_run_rounds(fixture, with_sets, GB_ARRAY_LEN(with_sets), error);
+    const struct gb_net_fio_job fio = {
+        .pattern = GB_NET_FIO_RANDOM_1M,
+        .file_bytes = fixture->set.corpus.total_bytes,
+        .depth = (unsigned)gb_min(fixture->net->options.connections, GB_NET_DEPTH_MAX),
+    };
+    int rc = 0;
+    for (size_t i = 0; i < WORKLOADS && rc == 0; i++) {
+        struct gb_net_workload workload = workloads[i];
+        workload.syncs = true;
+        workload.fio = i == GET ? fio : workload.fio;
+        rc = gb_net_fixture_run_rounds(fixture, &workload, 1, error);
+    }
+    return rc;
 }
 
 int gb_net_case_mixed(struct gb_net *net, struct goblin_error *error)
@@ -125,7 +135,7 @@ int gb_net_case_mixed(struct gb_net *net, struct goblin_error *error)
         };
         rc = start_and_fill(&fixture, instance, error);
     }
-    rc = rc < 0 ? rc : run_rounds(&fixture, (struct gb_net_fio_job){GB_NET_FIO_NONE}, error);
+    rc = rc < 0 ? rc : gb_net_fixture_run_rounds(&fixture, workloads, WORKLOADS, error);
     gb_net_fixture_close(&fixture);
     return rc;
 }
@@ -145,11 +155,6 @@ int gb_net_case_extstore(struct gb_net *net, struct goblin_error *error)
         .memory_bytes = 2 * data_bytes,
         .advantage = "limit: no memory limit, all values in RAM",
     };
-    const struct gb_net_fio_job fio = {
-        .pattern = GB_NET_FIO_RANDOM_1M,
-        .file_bytes = data_bytes,
-        .depth = (unsigned)gb_min(net->options.connections, GB_NET_DEPTH_MAX),
-    };
     struct gb_net_fixture fixture;
     int rc = gb_net_fixture_open(&fixture, net, "extstore", peers, error);
     fixture.check_connections = 1; /* extstore needs RAM for every read in flight */
@@ -159,8 +164,9 @@ int gb_net_case_extstore(struct gb_net *net, struct goblin_error *error)
         instance->plan = strcmp(instance->peer->name, "memcached") == 0 ? in_ram : on_drive;
         rc = start_and_fill(&fixture, instance, error);
     }
-    rc = rc < 0 ? rc : run_rounds(&fixture, fio, error);
-    if (rc == 0 && gb_net_row_derive_limit(net, fixture.name, "get", "memcached") < 0) {
+    rc = rc < 0 ? rc : run_extstore_rounds(&fixture, error);
+    if (rc == 0 &&
+        gb_net_row_derive_limit(net, fixture.name, workloads[GET].name, "memcached") < 0) {
         rc = gb_explain_fail(error, -ENOMEM, "no memory for figures");
     }
     gb_net_fixture_close(&fixture);
