@@ -7,8 +7,8 @@
  *    wait until the engine has stopped writing. Only one engine runs a round at a time.
  * 3. Verify every object and close the store.
  *
- * With --equal-space, one more Goblin then takes the same steps alone, because its size is not known
- * until RocksDB has finished. The reports are written last.
+ * With --equal-space, one more Goblin then takes the same steps alone, because its size is not
+ * known until RocksDB has finished. The reports are written last.
  */
 #include "bench/churn/churn.h"
 
@@ -221,7 +221,7 @@ static int churn_fill_and_age(struct gb_churn *churn, size_t i, struct goblin_er
     outcome->peer = reply.peer;
     order.verb = GB_WORKER_AGE;
     order.count = (uint64_t)(churn->options.age * (double)churn->corpus.total_bytes);
-    /* Until its free space is used up, a larger store collects no garbage and would look too good. */
+    /* Until its free space is used up, a larger store collects no garbage at all. */
     if (outcome->size_bytes > churn->options.size_bytes) {
         order.count += outcome->size_bytes;
     }

@@ -1,5 +1,6 @@
 /*
- * The cases `small`, `binary`, `ram` and `burst`, which use memcached's protocol, and the table of all cases.
+ * The cases `small`, `binary`, `ram` and `burst`, which use memcached's protocol, and the table
+ * of all cases.
  */
 #include "bench/net/net.h"
 

@@ -81,7 +81,8 @@ static int load_corpus_into_all(struct gb_net_fixture *fixture, struct goblin_er
     return rc;
 }
 
-/* Writes the objects as files for nginx into a new directory named after `owner`, and stores its path in `files`. */
+/* Writes the objects as files for nginx into a new directory named after `owner`, and stores its
+ * path in `files`. */
 static int write_files(const struct gb_net_fixture *fixture, const char *owner,
                        char files[PATH_MAX], struct goblin_error *error)
 {
@@ -308,8 +309,9 @@ static int run_large_case(struct gb_net *net, const char *const *peers,
     return rc;
 }
 
-/* Measures the download of a large object, and the first byte of it and of a small one. Over memcached's protocol
- * goblin has no peer, because memcached accepts such values only if its memory holds several. */
+/* Measures the download of a large object, and the first byte of it and of a small one. Over
+ * memcached's protocol goblin has no peer, because memcached accepts such values only if its memory
+ * holds several. */
 int gb_net_case_large(struct gb_net *net, struct goblin_error *error)
 {
     static const char *const ours[] = {"goblin", NULL};

@@ -77,8 +77,8 @@ double gb_net_row_ratio(const struct gb_net *net, const struct gb_net_row *row);
 
 /*
  * Adds a row for the peer "limit": the fastest that goblin could be in each round. That is the rate
- * of `ram_peer`, which has everything in RAM, or, if it is lower, fio's rate divided by the share of
- * goblin's bytes that came from the drive. Does nothing unless all three rows exist.
+ * of `ram_peer`, which has everything in RAM, or, if it is lower, fio's rate divided by the share
+ * of goblin's bytes that came from the drive. Does nothing unless all three rows exist.
  *
  * Errors: -ENOMEM.
  */

@@ -18,8 +18,8 @@ static int redirect(posix_spawn_file_actions_t *actions, int stream, int fd)
     return fd == 0 ? 0 : posix_spawn_file_actions_adddup2(actions, fd, stream);
 }
 
-/* Returns a copy of the environment in which `variable`, unless it is NULL, replaces any of the same
- * name. Returns NULL if memory runs out. Owns: the caller frees the array, but not its strings. */
+/* Returns a copy of the environment in which `variable`, unless it is NULL, replaces any of the
+ * same name. Returns NULL if memory runs out. Owns: the caller frees only the array. */
 static char **make_environment(const char *variable)
 {
     size_t count = 0;
