@@ -41,7 +41,7 @@
 #include "bench/util/net_server.h"
 #include "goblin/error.h"
 
-enum { GB_NET_CASES_MAX = 16, GB_NET_PEERS_MAX = 8, GB_NET_ROWS_MAX = 256 };
+enum { GB_NET_CASES_MAX = 16, GB_NET_PEERS_MAX = 8, GB_NET_ROWS_MAX = 512 };
 
 /* The external programs that peers and helpers run, as an X macro. */
 #define GB_NET_PROGRAMS(X) X(goblin) X(baseline) X(memcached) X(nginx) X(varnishd) X(fio) X(wrk)
