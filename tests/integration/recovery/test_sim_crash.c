@@ -171,6 +171,10 @@ static const uint64_t defect_seeds[] = {
     3778196145,
     /* An error stopped preallocation just before others filled the file system. */
     1101666792046,
+    /* A stream fails with the -ENOSPC of an earlier sync, during an outage of reads. */
+    281476564219437,
+    /* A cache evicts while two of its three drives refuse writes. */
+    282574488339543,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)

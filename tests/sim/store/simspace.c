@@ -26,12 +26,25 @@ void simspace_step(struct simrun *run)
     };
 }
 
-/* All but the segments that are lost, that the cleaner keeps free, and that the lanes have open. */
+/* While a drive refuses writes, a cache has only the space of the others. */
+static uint64_t segments_refusing_writes(const struct goblin *store)
+{
+    uint64_t count = 0;
+    for (unsigned i = 0; store->options.mode == GOBLIN_MODE_CACHE && i < store->drive_count; i++) {
+        const struct gb_drive *drive = &store->drives[i];
+        count += gb_outage_error(&drive->write_outage) < 0 ? drive->identity.slot_count : 0;
+    }
+    return count;
+}
+
+/* All but those segments, and those that are lost, that the cleaner keeps free, and that the lanes
+ * have open. */
 static uint64_t capacity(const struct simrun *run)
 {
     struct goblin_stats stats;
     goblin_stats(run->store, &stats);
-    uint64_t kept = stats.segments_lost + gb_reclaim_target(run->store) + run->options.lanes;
+    uint64_t kept = stats.segments_lost + gb_reclaim_target(run->store) + run->options.lanes +
+                    segments_refusing_writes(run->store);
     return (stats.segments - gb_min(stats.segments, kept)) * run->options.segment_bytes;
 }
 

@@ -435,7 +435,10 @@ static bool commit_stream(struct simrun *run, struct simstream *stream)
     if (rc == GOBLIN_OK) {
         commit.state.version = version;
     }
-    return settle(run, &commit, rc);
+    /* The same during a later outage. -ENOSPC is then the error of that sync, and says nothing
+     * about the space in the store. */
+    bool is_sync_error = rc == -ENOSPC && count_failures(run) > stream->failures;
+    return settle(run, &commit, is_sync_error ? -EIO : rc);
 }
 
 static bool step_stream(struct simrun *run, unsigned key)
