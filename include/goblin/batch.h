@@ -54,7 +54,7 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_batch_commit(struct goblin *store,
                                                       size_t *which);
 
 /* Returns the size limit of a batch in bytes: a quarter of a segment, or half of one in store mode
- * with the default segments from 4 GiB on; at most 16 MiB. Each change counts as twice its key,
+ * with segments that are smaller than a cache's; at most 16 MiB. Each change counts as twice its key,
  * plus its metadata and value, plus 512. One above 16 KiB adds 4096. */
 uint64_t goblin_batch_room(const struct goblin *store);
 

@@ -246,6 +246,12 @@ unsigned gb_config_lanes(const struct goblin_options *options, unsigned cpus)
     return (unsigned)(rounded <= GB_LANES_MAX ? rounded : lanes);
 }
 
+/* Returns the size of a write block that suits the memory. */
+static uint64_t usual_block_bytes(const struct goblin_options *options)
+{
+    return clamp(power_of_two_below(options->memory_bytes / 256), 64 * GB_KIB, 2 * GB_MIB);
+}
+
 /* Aims at 256 segments per drive: each is then a small part of the store, and a large store does
  * not run out of descriptors. */
 static uint64_t usual_segment_bytes(const struct goblin_options *options)
@@ -255,13 +261,13 @@ static uint64_t usual_segment_bytes(const struct goblin_options *options)
 }
 
 /* Store mode gets twice as many segments, if it has fewer than 512 per drive. About a dozen are
- * always free or unfilled, and their space is missing from garbage collection. Below
- * STORE_SEGMENT_MIN, the unused end of each segment would take what that gains. Below four write
- * blocks, the largest record would shrink. */
+ * always free or unfilled, and their space is missing from garbage collection. But each segment has
+ * an unused end, as long as a record at worst, so it keeps at least eight write blocks. */
 static uint64_t choose_segment_bytes(const struct goblin_options *options)
 {
     uint64_t usual = usual_segment_bytes(options);
-    uint64_t min_bytes = gb_max(STORE_SEGMENT_MIN, UINT64_C(4) * options->write_block_bytes);
+    uint64_t block = gb_max(options->write_block_bytes, usual_block_bytes(options));
+    uint64_t min_bytes = gb_max(STORE_SEGMENT_MIN, 8 * block);
     bool halves = options->mode == GOBLIN_MODE_STORE && usual / 2 >= min_bytes &&
                   options->size_bytes / options->dir_count / usual < 512;
     return halves ? usual / 2 : usual;
@@ -273,12 +279,6 @@ uint64_t gb_config_batch_bytes(const struct goblin_options *options)
                     options->segment_bytes >= STORE_SEGMENT_MIN &&
                     options->segment_bytes < usual_segment_bytes(options);
     return gb_min(options->segment_bytes / (is_small ? 2 : 4), BATCH_BYTES_MAX);
-}
-
-/* Returns the size of a write block that suits the memory. */
-static uint64_t usual_block_bytes(const struct goblin_options *options)
-{
-    return clamp(power_of_two_below(options->memory_bytes / 256), 64 * GB_KIB, 2 * GB_MIB);
 }
 
 /* Returns the size of a write block that holds a value of record_bytes, or 0 if the store cannot

@@ -52,7 +52,7 @@ static void segments__are_smaller_in_store_mode_but_batches_are_not(void **state
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         struct goblin_options cache = {.size_bytes = cases[i].size_gib * GB_GIB,
-                                       .memory_bytes = GB_GIB,
+                                       .memory_bytes = 256 * GB_MIB,
                                        .dir_count = cases[i].drives};
         struct goblin_options store = cache;
         store.mode = GOBLIN_MODE_STORE;
@@ -65,12 +65,16 @@ static void segments__are_smaller_in_store_mode_but_batches_are_not(void **state
         assert_int_equal(gb_config_batch_bytes(&store), gb_config_batch_bytes(&cache));
         assert_int_equal(store.write_block_bytes, cache.write_block_bytes);
     }
-    struct goblin_options large_blocks = {.size_bytes = 4 * GB_GIB,
-                                          .dir_count = 1,
-                                          .mode = GOBLIN_MODE_STORE,
-                                          .write_block_bytes = 4 * GB_MIB};
-    gb_config_resolve(&large_blocks);
-    assert_int_equal(large_blocks.segment_bytes, 16 * GB_MIB);
+    /* Records of up to 2 MiB would leave a fifth of a smaller segment unused. */
+    for (unsigned given = 0; given < 2; given++) {
+        struct goblin_options options = {.size_bytes = 4 * GB_GIB,
+                                         .dir_count = 1,
+                                         .mode = GOBLIN_MODE_STORE,
+                                         .memory_bytes = (given ? 256 : 512) * GB_MIB,
+                                         .write_block_bytes = given ? 2 * GB_MIB : 0};
+        gb_config_resolve(&options);
+        assert_int_equal(options.segment_bytes, 16 * GB_MIB);
+    }
 }
 
 static void write_blocks__hold_a_record_if_the_store_can_afford_it(void **state)
