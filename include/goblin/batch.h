@@ -53,9 +53,9 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_batch_commit(struct goblin *store,
                                                       enum goblin_durability durability,
                                                       size_t *which);
 
-/* Returns the size limit of a batch in bytes: a quarter of a segment, or half of one in store mode
- * with segments that are smaller than a cache's; at most 16 MiB. Each change counts as twice its key,
- * plus its metadata and value, plus 512. One above 16 KiB adds 4096. */
+/* Returns the size limit of a batch in bytes: a quarter of a segment, at most 16 MiB. It is half of
+ * a segment that has 8 MiB or more, and is smaller than the default of a cache. Each change counts
+ * as twice its key, plus its metadata and value, plus 512. One above 16 KiB adds 4096. */
 uint64_t goblin_batch_room(const struct goblin *store);
 
 /* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */

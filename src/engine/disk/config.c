@@ -275,8 +275,7 @@ static uint64_t choose_segment_bytes(const struct goblin_options *options)
 
 uint64_t gb_config_batch_bytes(const struct goblin_options *options)
 {
-    bool is_small = options->mode == GOBLIN_MODE_STORE &&
-                    options->segment_bytes >= STORE_SEGMENT_MIN &&
+    bool is_small = options->segment_bytes >= STORE_SEGMENT_MIN &&
                     options->segment_bytes < usual_segment_bytes(options);
     return gb_min(options->segment_bytes / (is_small ? 2 : 4), BATCH_BYTES_MAX);
 }

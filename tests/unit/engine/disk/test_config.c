@@ -64,6 +64,8 @@ static void segments__are_smaller_in_store_mode_but_batches_are_not(void **state
                          gb_min(cache.segment_bytes / 4, 16 * GB_MIB));
         assert_int_equal(gb_config_batch_bytes(&store), gb_config_batch_bytes(&cache));
         assert_int_equal(store.write_block_bytes, cache.write_block_bytes);
+        store.mode = GOBLIN_MODE_CACHE; /* a change of mode keeps the segments */
+        assert_int_equal(gb_config_batch_bytes(&store), gb_config_batch_bytes(&cache));
     }
     /* Records of up to 2 MiB would leave a fifth of a smaller segment unused. */
     for (unsigned given = 0; given < 2; given++) {
