@@ -111,6 +111,12 @@ static inline void gb_metrics_add(struct gb_metrics *metrics, enum gb_metrics_co
                           memory_order_relaxed);
 }
 
+static inline uint64_t gb_metrics_get(const struct gb_metrics *metrics,
+                                      enum gb_metrics_counter counter)
+{
+    return atomic_load_explicit(&metrics->counters[counter], memory_order_relaxed);
+}
+
 /* Records the duration of one operation. Threads: the loop that owns `metrics`. */
 void gb_metrics_time(struct gb_metrics *metrics, enum gb_metrics_op op, enum gb_metrics_tier tier,
                      uint64_t duration_ns);
