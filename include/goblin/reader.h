@@ -89,11 +89,12 @@ enum goblin_get_flags {
                                       that poll */
     GOBLIN_GET_PIN = 1u << 4,      /* allow goblin_pin however small the result is */
     /* Since 0.4. */
-    GOBLIN_GET_ADAPTIVE = 1u << 5,  /* exceed `ahead`, up to GOBLIN_AHEAD_MAX, while the consumer
+    GOBLIN_GET_ADAPTIVE = 1u << 5, /* exceed `ahead`, up to GOBLIN_AHEAD_MAX, while the consumer
                                        keeps up and half of the reader's buffers are free */
-    GOBLIN_GET_CONTINUES = 1u << 6, /* the request continues a transfer that is running at full
-                                       speed: it begins with full chunks and full read-ahead, and
-                                       brings only a popular object into RAM */
+    GOBLIN_GET_CONTINUES =
+        1u << 6, /* the request continues a transfer that runs at full speed. While
+                                       buffers are spare, it begins with full chunks and full
+                                       read-ahead. It brings only a popular object into RAM */
 };
 
 #define GOBLIN_AHEAD_MAX 12u

@@ -23,15 +23,24 @@ struct gb_ahead {
     unsigned guaranteed;
     unsigned limit;
     unsigned max;
+    bool is_running; /* the request began at full speed, without a short first chunk */
 };
 
-static inline struct gb_ahead gb_ahead_of(const struct goblin_request *request)
+static inline bool gb_ahead_has_spare(unsigned free, unsigned total)
+{
+    return free > total / 2;
+}
+
+/* Returns the initial state, while `free` of the reader's `total` buffers are unused. */
+static inline struct gb_ahead gb_ahead_of(const struct goblin_request *request, unsigned free,
+                                          unsigned total)
 {
     unsigned guaranteed = request->ahead != 0 ? request->ahead : UINT_MAX;
     bool adapts = (request->flags & GOBLIN_GET_ADAPTIVE) != 0 && guaranteed < GOBLIN_AHEAD_MAX;
     unsigned max = adapts ? GOBLIN_AHEAD_MAX : guaranteed;
-    bool continues = (request->flags & GOBLIN_GET_CONTINUES) != 0;
-    return (struct gb_ahead){guaranteed, continues ? max : guaranteed, max};
+    bool continues =
+        (request->flags & GOBLIN_GET_CONTINUES) != 0 && gb_ahead_has_spare(free, total);
+    return (struct gb_ahead){guaranteed, continues ? max : guaranteed, max, continues};
 }
 
 static inline bool gb_ahead_has_grown(const struct gb_ahead *ahead)
@@ -55,7 +64,7 @@ static inline void gb_ahead_adapt(struct gb_ahead *ahead, unsigned before, unsig
 static inline bool gb_ahead_allows(const struct gb_ahead *ahead, unsigned chunks, unsigned free,
                                    unsigned total)
 {
-    return chunks < ahead->guaranteed || (chunks < ahead->limit && free > total / 2);
+    return chunks < ahead->guaranteed || (chunks < ahead->limit && gb_ahead_has_spare(free, total));
 }
 
 #endif

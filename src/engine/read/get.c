@@ -649,7 +649,7 @@ static struct gb_get *activate_get(struct goblin_reader *reader, struct goblin_r
     get->plan_at = 0;
     get->accesses = 0;
     get->promotion.place = 0;
-    get->ahead = gb_ahead_of(request);
+    get->ahead = gb_ahead_of(request, reader->buffers_free, reader->buffer_count);
     get->dormant = false;
     get->link = &reader->active;
     get->next = reader->active;

@@ -206,20 +206,13 @@ static bool choose_destination(struct gb_get *get, struct gb_piece *piece, uint3
     return piece->data != NULL;
 }
 
-/* Returns whether the consumer is waiting for the first bytes of the tail, rather than still busy
- * with those of an earlier request. */
-static bool begins_transfer(const struct gb_get *get)
-{
-    return (get->request->flags & GOBLIN_GET_CONTINUES) == 0;
-}
-
 /* Returns the payload position at which the piece that begins at `from` ends. The piece stays
  * within the extent, and within the requested range rounded up to a whole unit. */
 static uint64_t choose_end(const struct gb_get *get, const struct extent_view *view, uint64_t from)
 {
     const struct goblin_options *options = &get->reader->store->options;
     uint64_t limit = gb_min(view->start + view->len, gb_align_up(get->end, GB_UNIT));
-    bool is_first = !get->first_planned && begins_transfer(get);
+    bool is_first = !get->first_planned && !get->ahead.is_running;
     uint64_t chunk = is_first ? options->first_chunk_bytes : options->chunk_bytes;
     /* Include a remainder of up to half a chunk, which is not worth another read, if a buffer holds
      * it. The first chunk may be the larger of the two. */
@@ -366,7 +359,7 @@ static int read_piece(struct gb_get *get, const struct extent_view *view, struct
     }
     if (rc == 0) {
         /* Time the first read of the tail: its latency determines the length of the cover. */
-        if (!get->first_planned && begins_transfer(get) &&
+        if (!get->first_planned && !get->ahead.is_running &&
             gb_cover_has_link(&reader->store->residency.cover)) {
             piece->queued_ns = gb_clock_ns();
         }
@@ -405,7 +398,7 @@ static int plan_piece(struct gb_get *get, const struct extent_view *view, struct
 static bool must_wait_for_first(const struct gb_get *get)
 {
     return get->first_planned && get->piece_count > 0 && !get->tail_delivered &&
-           get->end - get->plan_at > LONG_TAIL && begins_transfer(get);
+           get->end - get->plan_at > LONG_TAIL && !get->ahead.is_running;
 }
 
 /* Returns whether bytes remain to be read, and the reader's depth and the read-ahead limit allow
