@@ -31,6 +31,7 @@ struct gb_http_hot_slot {
     unsigned users;     /* responses that are being sent from the copy */
     unsigned char *key; /* owned; NULL: a candidate, without a copy or `fd` */
     size_t key_len;
+    size_t file_bytes; /* what the copy is charged */
     int fd;
 };
 
