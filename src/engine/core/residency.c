@@ -669,7 +669,8 @@ bool gb_residency_compact(struct goblin *store)
     return compact_block(store, 0);
 }
 
-/* Returns whether the used blocks, other than those being released, are mostly dead. */
+/* Returns whether the used blocks, other than those being released, are more than two thirds dead.
+ * With less, copying the live items would slow puts by a tenth. */
 static bool is_mostly_dead(struct goblin *store)
 {
     const struct gb_arena *arena = &store->arena;
@@ -678,7 +679,7 @@ static bool is_mostly_dead(struct goblin *store)
     gb_arena_count(arena, &live, &resident);
     uint64_t open = store->lane_count + GB_RESIDENCY_HAND + atomic_load(&arena->limbo);
     return (uint64_t)atomic_load(&arena->used) * arena->block_bytes >
-           2 * live + open * arena->block_bytes + DEAD_BYTES_MIN;
+           3 * live + open * arena->block_bytes + DEAD_BYTES_MIN;
 }
 
 void gb_residency_recycle(struct goblin *store, uint32_t blocks)

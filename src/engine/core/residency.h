@@ -97,7 +97,7 @@ struct gb_residency {
 void gb_residency_init(struct gb_residency *residency);
 void gb_residency_fini(struct gb_residency *residency);
 
-/* Returns whether the headers and keys that must stay in the arena take more than half of the
+/* Returns whether the headers and keys that must stay in the arena take over two thirds of the
  * arena's limit. In store mode, where this only causes a warning, the bound is three quarters. */
 bool gb_residency_is_crowded(struct goblin *store);
 

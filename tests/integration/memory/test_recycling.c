@@ -14,7 +14,7 @@ static void put(struct gb_simstore *sim, uint32_t number, uint32_t version)
                      GOBLIN_OK);
 }
 
-static void overwrites__keep_the_arena_near_twice_the_live_bytes(void **state)
+static void overwrites__keep_the_arena_near_three_times_the_live_bytes(void **state)
 {
     struct gb_simstore *sim = *state;
     struct goblin_buffer buffer = {0};
@@ -35,7 +35,7 @@ static void overwrites__keep_the_arena_near_twice_the_live_bytes(void **state)
     }
     goblin_stats(sim->store, &stats);
     assert_in_range(stats.memory_arena_bytes, stats.arena_live_bytes,
-                    2 * stats.arena_live_bytes + 24 * GB_MIB);
+                    3 * stats.arena_live_bytes + 24 * GB_MIB);
     uint64_t reads = stats.device_reads;
     for (uint32_t number = 0; number < OBJECTS; number++) {
         const struct goblin_slice key = {&number, sizeof(number)};
@@ -52,7 +52,7 @@ static void overwrites__keep_the_arena_near_twice_the_live_bytes(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        GB_ON_A_SIMULATED_DISK(overwrites__keep_the_arena_near_twice_the_live_bytes),
+        GB_ON_A_SIMULATED_DISK(overwrites__keep_the_arena_near_three_times_the_live_bytes),
     };
     return cmocka_run_group_tests_name("recycling", tests, NULL, NULL);
 }
