@@ -32,39 +32,6 @@
 
 /* ---- ending a request ----------------------------------------------------------------------- */
 
-/* Adds `delta` to the reader count of each segment that holds the object, from first_extent on. A
- * segment with readers is not reused. */
-static void add_segment_readers(const struct gb_get *get, uint32_t delta)
-{
-    struct gb_segments *segments = &get->reader->store->segments;
-    if (gb_item_form(get->item) != GB_FORM_EXTENTS) {
-        atomic_fetch_add(&gb_segment_at(segments, get->place)->readers, delta);
-        return;
-    }
-    const unsigned char *list = gb_item_side(get->item) + GB_EXTENTS_HEADER;
-    for (uint32_t i = get->first_extent; i < get->extent_count; i++) {
-        struct gb_extent extent;
-        int rc = gb_extent_decode(&extent, list + (size_t)i * GB_EXTENT_SIZE);
-        GB_ASSERT(rc == 0);
-        atomic_fetch_add(&gb_segment_at(segments, extent.place)->readers, delta);
-    }
-}
-
-static void hold_segments(struct gb_get *get)
-{
-    GB_DEV_ASSERT(!get->holds_segments);
-    get->holds_segments = true;
-    add_segment_readers(get, 1);
-}
-
-static void release_segments(struct gb_get *get)
-{
-    if (get->holds_segments) {
-        get->holds_segments = false;
-        add_segment_readers(get, UINT32_MAX); /* adds -1 */
-    }
-}
-
 void gb_get_recycle(struct gb_get *get)
 {
     if (get->request != NULL || get->in_flight > 0 || get->in_callback || get->free) {
@@ -85,7 +52,7 @@ void gb_get_recycle(struct gb_get *get)
         get->windows[i].used = false;
         get->windows[i].refs = 0;
     }
-    release_segments(get);
+    gb_tail_release_segments(get);
     if (get->pinned != 0) {
         gb_arena_unpin(&reader->store->arena, get->pinned);
         get->pinned = 0;
@@ -334,19 +301,11 @@ static bool is_piece_ready(const struct gb_get *get)
     return piece->state == GB_PIECE_READY && (piece->window == NULL || !piece->window->reading);
 }
 
-/* Starts the next reads of a fast transfer that has none in flight, so that the drive works while
- * the completed ones are verified. An error recurs when the reads are planned again. */
-static void keep_drive_busy(struct gb_get *get)
-{
-    if (gb_ahead_has_grown(&get->ahead) && get->in_flight == 0 && get->request != NULL &&
-        !get->in_callback && is_piece_ready(get) && gb_tail_plan(get) == 0 && get->in_flight > 0) {
-        (void)get->reader->queue->io->ops->queue_submit(get->reader->queue);
-    }
-}
-
 bool gb_get_advance(struct gb_get *get)
 {
-    keep_drive_busy(get);
+    if (get->request != NULL && !get->in_callback && is_piece_ready(get)) {
+        gb_tail_keep_drive_busy(get);
+    }
     /* Loop because a newly planned piece may have been copied from a write block. It is then ready
      * at once, and no completion event will announce it. */
     do {
@@ -435,7 +394,7 @@ static int hold_item(struct gb_get *get, const struct gb_item *item,
     }
     get->key = (struct goblin_slice){gb_item_key(get->item), gb_item_key_len(item)};
     if (rc == 0 && !all_resident && (request->flags & GOBLIN_GET_RESIDENT) == 0) {
-        hold_segments(get);
+        gb_tail_hold_segments(get);
     }
     return rc;
 }

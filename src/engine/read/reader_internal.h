@@ -186,6 +186,13 @@ struct goblin_reader {
  * the device. Returns 0, or an error with which the caller must end the request. */
 int gb_tail_plan(struct gb_get *get);
 
+/* Starts a fast transfer's next reads if none is in flight, before the last ones are verified. */
+void gb_tail_keep_drive_busy(struct gb_get *get);
+
+/* Keep the segments of the get's value from being reused, and release them if they are held. */
+void gb_tail_hold_segments(struct gb_get *get);
+void gb_tail_release_segments(struct gb_get *get);
+
 /* Verifies a completed piece. Returns 0, GOBLIN_ECORRUPT, or the error of a failed read. */
 int gb_tail_verify(const struct gb_get *get, const struct gb_piece *piece);
 

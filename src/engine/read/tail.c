@@ -75,6 +75,39 @@ static int find_extent(const struct gb_get *get, uint64_t position, struct exten
     return GOBLIN_ECORRUPT;
 }
 
+/* Adds `delta` to the reader count of each segment that holds the object, from first_extent on. A
+ * segment with readers is not reused. */
+static void add_segment_readers(const struct gb_get *get, uint32_t delta)
+{
+    struct gb_segments *segments = &get->reader->store->segments;
+    if (gb_item_form(get->item) != GB_FORM_EXTENTS) {
+        atomic_fetch_add(&gb_segment_at(segments, get->place)->readers, delta);
+        return;
+    }
+    const unsigned char *list = gb_item_side(get->item) + GB_EXTENTS_HEADER;
+    for (uint32_t i = get->first_extent; i < get->extent_count; i++) {
+        struct gb_extent extent;
+        int rc = gb_extent_decode(&extent, list + (size_t)i * GB_EXTENT_SIZE);
+        GB_ASSERT(rc == 0);
+        atomic_fetch_add(&gb_segment_at(segments, extent.place)->readers, delta);
+    }
+}
+
+void gb_tail_hold_segments(struct gb_get *get)
+{
+    GB_DEV_ASSERT(!get->holds_segments);
+    get->holds_segments = true;
+    add_segment_readers(get, 1);
+}
+
+void gb_tail_release_segments(struct gb_get *get)
+{
+    if (get->holds_segments) {
+        get->holds_segments = false;
+        add_segment_readers(get, UINT32_MAX); /* adds -1 */
+    }
+}
+
 /* ---- planning reads ------------------------------------------------------------------------- */
 
 static int queue_read(struct gb_get *get, const struct gb_operation *read)
@@ -449,6 +482,15 @@ int gb_tail_plan(struct gb_get *get)
         }
     }
     return 0;
+}
+
+/* An error recurs when the reads are planned again. */
+void gb_tail_keep_drive_busy(struct gb_get *get)
+{
+    if (gb_ahead_has_grown(&get->ahead) && get->in_flight == 0 && gb_tail_plan(get) == 0 &&
+        get->in_flight > 0) {
+        (void)get->reader->queue->io->ops->queue_submit(get->reader->queue);
+    }
 }
 
 /* ---- completed reads ------------------------------------------------------------------------ */

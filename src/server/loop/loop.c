@@ -28,7 +28,7 @@
 /* Maximum rounds of polling the reader and flushing output in one iteration. */
 #define FLUSH_ROUNDS_MAX 4
 /* No further round begins once an iteration has sent this much, so that new requests get a turn. */
-#define FLUSH_BYTES_MAX (UINT64_C(1) << 20)
+#define FLUSH_BYTES_MAX  (UINT64_C(1) << 20)
 #define REREADS_MAX      4u
 #define SLOW_CLIENTS_MS  1000
 #define READ_AHEAD       3u /* tail chunks that any client may have in the reader's buffers */
