@@ -59,10 +59,9 @@ static void *stream_many(void *arg)
     return NULL;
 }
 
-/* Two writes fail, early and late, so that the drive is not given up. */
-static void streams__go_on_in_many_threads(void **state)
+/* Two writes fail, early and late, so that the drive is not given up. Returns the rescues. */
+static uint64_t stream_through_two_errors(struct gb_simstore *sim)
 {
-    struct gb_simstore *sim = *state;
     sim->options.dir_count = 1;
     sim->options.size_bytes = 96 * GB_MIB;
     sim->options.mode = GOBLIN_MODE_STORE;
@@ -86,11 +85,21 @@ static void streams__go_on_in_many_threads(void **state)
     }
     struct goblin_stats stats = gb_simstore_stats(sim);
     assert_int_equal(stats.write_errors, 2);
-    assert_true(stats.streams_rescued + stats.blocks_rescued > 0);
     for (unsigned i = 0; i < THREADS * VALUES; i++) {
         gb_simstore_expect(sim, 9 * i, size_of(i % VALUES), 9 * i);
     }
     gb_keeper_stop(sim->store);
+    return stats.streams_rescued + stats.blocks_rescued;
+}
+
+/* The threads decide which writes fail. Both may be headers or footers, which need no rescue. */
+static void streams__go_on_in_many_threads(void **state)
+{
+    for (unsigned tries = 1; stream_through_two_errors(*state) == 0; tries++) {
+        assert_true(tries < 5);
+        assert_int_equal(gb_simstore_teardown(state), 0);
+        assert_int_equal(gb_simstore_setup(state), 0);
+    }
 }
 
 int main(void)
