@@ -43,7 +43,7 @@ test: need-test ## library, CLI and server end to end; about 5 minutes, no root
 	@scripts/run-steps quick
 
 test-all: need-test-all ## make test, then lint, disk faults (as root), other clients, sanitizers, fuzzing
-	@scripts/run-steps quick +sanitizer-builds +tidy check full asan wait tsan fuzz-brief
+	@scripts/run-steps +sanitizer-builds +tidy quick check full asan wait tsan fuzz-brief
 
 check: need-check ## format, sizes, includes, headers, words, shellcheck, pyflakes
 	scripts/check
