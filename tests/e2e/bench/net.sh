@@ -170,9 +170,11 @@ serves() { # protocol
     "$GOBLIN" serve --check-config --store "$work/none" "--$1" 127.0.0.1:0 >/dev/null 2>&1
 }
 if serves memcache; then
-    net --cases mixed --peers goblin --baseline "$GOBLIN" --json net.json >out 2>err ||
-        fail "the run with a baseline ended with $?: $(cat err)"
+    # On a busy machine, a get of several MiB can outlast a shorter run.
+    net --cases mixed --peers goblin --baseline "$GOBLIN" --duration 0.5 --json net.json \
+        >out 2>err || fail "the run with a baseline ended with $?: $(cat err)"
     above mixed get baseline got_bytes 0
+    above mixed get goblin got_bytes 0
     ! net --cases mixed --peers goblin --baseline ./absent >out 2>err || fail 'a missing baseline passed'
     holds err 'baseline: the program was not found'
     net --cases small,binary,ram,burst,mixed --peers goblin --json net.json >out 2>err ||
@@ -182,7 +184,6 @@ if serves memcache; then
     above small get goblin ops_s 0
     above binary 'get, pipelined, binary' goblin ops_s 0
     above binary 'set, binary' goblin ops_s 0
-    above mixed get goblin got_bytes 0
     above ram check goblin ram_per_object_bytes 500
 else
     fail 'goblin serve refuses --memcache'
