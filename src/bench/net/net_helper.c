@@ -1,6 +1,6 @@
 /*
  * The helper programs fio and wrk are optional: without one, its rows are left out and the reports
- * say why. See net.h.
+ * give the reason. See net.h.
  */
 #include "bench/net/net.h"
 

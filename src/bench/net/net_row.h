@@ -26,7 +26,7 @@ struct gb_net_run {
     double drive_share; /* bytes read from the drive divided by the value bytes received */
 };
 
-/* The results of one workload on one peer, summed over all `turns` runs. */
+/* The results of one workload on one peer, as totals over its runs. */
 struct gb_net_row {
     const char *case_name;
     char workload[48];
