@@ -14,9 +14,11 @@
 #include "cluster/node/consensus.h"
 
 /* A copy has stalled after this many election timeouts without progress. */
-#define STALL_ELECTIONS 5
+#define STALL_ELECTIONS    5
+/* A damaged leader tries to transfer leadership for this many election timeouts. */
+#define TRANSFER_ELECTIONS 3
 /* The store is synced after this many times batch_bytes, so that the final sync is short. */
-#define SYNC_BATCHES    256u
+#define SYNC_BATCHES       256u
 
 bool gb_copy_has_stalled(const struct gb_node *node, int64_t progress_ms)
 {
@@ -45,7 +47,23 @@ static bool needs_copy(const struct gb_node *node)
                              copy->offered_index > gb_max(copy->valid_through, node->commit));
 }
 
-/* Requests a copy from the leader if one is needed and none is making progress. The request is
+/* Returns the member to ask for a copy, or 0. That is the leader, unless this node leads and has
+ * found no successor: the voters with intact data may all be behind its journal. It then asks each
+ * member in turn, standbys too, for an election timeout. */
+static uint64_t choose_source(struct gb_node *node)
+{
+    if (!gb_node_leads(node)) {
+        return gb_route_reaches_leader(node) ? node->leader : 0;
+    }
+    const struct gb_leading *leading = &node->leading;
+    int64_t turn = (node->now_ms - node->copy_in.damaged_leader_ms) / node->options.election_ms;
+    if (turn < TRANSFER_ELECTIONS || leading->peer_count == 0) {
+        return 0;
+    }
+    return leading->peers[turn % leading->peer_count].id;
+}
+
+/* Requests a copy if one is needed and none is making progress. The request is
  * repeated once per heartbeat interval until the first chunk arrives. */
 static void request_copy(struct gb_node *node)
 {
@@ -61,16 +79,15 @@ static void request_copy(struct gb_node *node)
         copy->id = 0;
         copy->chunks = 0;
     }
-    if (!needs_copy(node) || !gb_route_reaches_leader(node) ||
-        node->now_ms - copy->progress_ms < gb_node_heartbeat_ms(node)) {
+    uint64_t source = needs_copy(node) ? choose_source(node) : 0;
+    if (source == 0 || node->now_ms - copy->progress_ms < gb_node_heartbeat_ms(node)) {
         return;
     }
     /* The source ignores repeated requests with the same id. If its first chunk was lost, only a
      * new id makes it start again. */
-    if (copy->id == 0 || copy->source != node->leader ||
-        gb_copy_has_stalled(node, copy->requested_ms)) {
+    if (copy->id == 0 || copy->source != source || gb_copy_has_stalled(node, copy->requested_ms)) {
         copy->id = node->next_id++;
-        copy->source = node->leader;
+        copy->source = source;
         copy->requested_ms = node->now_ms;
     }
     copy->progress_ms = node->now_ms;
@@ -193,6 +210,9 @@ void gb_copy_synced(struct gb_node *node)
 void gb_copy_receive_tick(struct gb_node *node)
 {
     struct gb_copy_in *copy = &node->copy_in;
+    if (!gb_node_leads(node) || !node->damaged) {
+        copy->damaged_leader_ms = node->now_ms;
+    }
     request_copy(node);
     bool due = copy->complete || copy->unsynced_bytes >= SYNC_BATCHES * node->options.batch_bytes;
     if (due && node->data_sync == GB_DATA_SYNC_NONE && !node->failed) {

@@ -1,5 +1,6 @@
 /*
- * Sends a full copy of the leader's data, to one node at a time.
+ * Sends a full copy of the data: from the leader to one member at a time, or from a member to a
+ * damaged leader. A leader has the whole log, so it needs no snapshot with its copy.
  *
  * Problem: A follower that the journal no longer reaches needs the whole state (InstallSnapshot;
  * Raft paper, section 7). But a snapshot here holds no objects, and writes must continue during the
@@ -32,22 +33,26 @@
 /* The number of entries by which the receiver may lag when the copy ends. */
 #define CAUGHT_UP       16u
 
-/* Returns whether this leader may send a copy to the member. Normally the leader must be ready. But
- * it becomes ready through a commit, which may depend on a voter that needs a copy first. So after
- * a while, such a voter gets the unverified store; both nodes check their totals when they can. */
+/* Returns whether this node may send a copy to the member. Normally it must be ready. But it
+ * becomes ready through a commit, which may depend on a voter that needs a copy first. So after a
+ * while, such a voter gets the unverified store; both nodes check their totals when they can. A
+ * leader that asks has waited already. */
 static bool can_send_copy(struct gb_node *node, uint64_t to)
 {
+    bool usable = !node->damaged && !gb_data_outage_blocks(node);
+    if (!gb_node_leads(node)) {
+        return to == node->leader && usable;
+    }
     const struct gb_kv_member *member = gb_effect_find_member(&node->members, to);
     if (gb_node_peer(node, to) == NULL || member == NULL) {
         return false;
     }
     bool stuck = node->now_ms - node->leading.since_ms >=
                  STUCK_ELECTIONS * (int64_t)node->options.election_ms;
-    return node->ready ||
-           (member->voter && stuck && !node->damaged && !gb_data_outage_blocks(node));
+    return node->ready || (member->voter && stuck && usable);
 }
 
-/* Starts a copy. The request is ignored if the leader has not applied up to the receiver's snapshot
+/* Starts a copy. The request is ignored if this node has not applied up to the receiver's snapshot
  * (`hint`), if a copy to another node is running, or if it repeats the current request. */
 static void begin_copy(struct gb_node *node, uint64_t to, const struct gb_message *request)
 {
@@ -98,7 +103,7 @@ void gb_copy_send_on_message(struct gb_node *node, uint64_t from, const struct g
 static bool lacks_snapshot(const struct gb_node *node)
 {
     const struct gb_copy_out *out = &node->copy_out;
-    return gb_consensus_match(node, out->to) < out->snapshot_index &&
+    return gb_node_leads(node) && gb_consensus_match(node, out->to) < out->snapshot_index &&
            node->journal.head.snapshot.index <= out->index;
 }
 
@@ -181,7 +186,7 @@ static int fill_chunk(struct gb_node *node)
  * receiver keeps waiting. Returns false if memory ran out. */
 static bool send_chunk(struct gb_node *node)
 {
-    GB_DEV_ASSERT(gb_node_leads(node) && !node->copy_out.walk.ended);
+    GB_DEV_ASSERT(!node->damaged && !node->copy_out.walk.ended);
     struct gb_copy_out *out = &node->copy_out;
     out->snapshot_index = node->journal.head.snapshot.index;
     /* The offer must precede the last chunk, so that the receiver waits for the snapshot. */
@@ -225,7 +230,8 @@ static const char *check_end(struct gb_node *node)
         out->match = match;
         out->progress_ms = node->now_ms;
     }
-    if (delivered && !lacks_snapshot(node) && match + CAUGHT_UP >= node->journal.last) {
+    bool caught_up = !gb_node_leads(node) || match + CAUGHT_UP >= node->journal.last;
+    if (delivered && !lacks_snapshot(node) && caught_up) {
         return "is complete";
     }
     if (!out->walk.ended && (out->with_log ? out->index + 1 < node->journal.first

@@ -19,8 +19,9 @@ struct gb_copy_in {
      * entry is applied to the copy. */
     uint64_t valid_through;
     int64_t requested_ms;
-    uint64_t offered_index;   /* an offered snapshot that the log does not reach */
-    int64_t offered_until_ms; /* until when that offer counts as current */
+    int64_t damaged_leader_ms; /* since when this node has been leading with a damaged store */
+    uint64_t offered_index;    /* an offered snapshot that the log does not reach */
+    int64_t offered_until_ms;  /* until when that offer counts as current */
 };
 
 /* The copy that this node sends. */

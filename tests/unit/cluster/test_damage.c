@@ -1,4 +1,4 @@
-/* Values that are damaged on one, several or all nodes. */
+/* Values and stores that are damaged on one, several or all nodes. */
 #include <stdio.h>
 #include <string.h>
 
@@ -193,6 +193,68 @@ static void copy__sends_no_damaged_object_to_an_earlier_release(void **state)
     assert_true(out->walk.ended);
 }
 
+/* Leaves the leader and a standby as the only members whose logs are current. The leader then
+ * loses a key. Returns the standby. */
+static struct machine *damage_the_only_current_voter(struct scene *scene)
+{
+    struct machine *standby = &scene->world->machines[scene->other->id % 4];
+    (void)expect_ok(scene, begin_admin(scene, scene->leader, GB_KV_ADMIN_DEMOTE, standby));
+    lose(scene, scene->other, ALL);
+    while (scene->leader->node->journal.first <= scene->other->node->journal.last + 1) {
+        (void)expect_ok(scene, begin_put(scene, scene->leader, NEW));
+    }
+    put_everywhere(scene, OTHER, OLD);
+    scene->leader->hurt = scene->follower->hurt = true;
+    gb_apply_mark_damaged(scene->follower->node, "the script says so");
+    assert_int_equal(goblin_delete(scene->leader->stores[GB_NODE_DATA], KEY, NULL), GOBLIN_OK);
+    gb_apply_mark_damaged(scene->leader->node, "the script says so");
+    lose(scene, scene->other, 0);
+    return standby;
+}
+
+static void expect_all_to_serve(struct scene *scene)
+{
+    pass_time(scene, 20 * WORLD_ELECTION_MS);
+    for (unsigned i = 0; i < 4; i++) {
+        expect_read(scene, begin_get(scene, &scene->world->machines[i]), NEW);
+    }
+    (void)expect_ok(scene, begin_put(scene, scene->other, OLD));
+}
+
+static void damaged_leader__takes_a_copy_from_a_standby(void **state)
+{
+    struct scene *scene = *state;
+    const struct machine *standby = damage_the_only_current_voter(scene);
+    expect_all_to_serve(scene);
+    assert_true(standby->node->counts.copy_sent_bytes > 0);
+    assert_int_equal(standby->node->counts.copies, 0);
+}
+
+/* Without the follower, nothing is committed until the third voter has a copy. */
+static void damaged_leader__takes_a_copy_from_a_standby_that_is_not_ready(void **state)
+{
+    struct scene *scene = *state;
+    struct machine *standby = damage_the_only_current_voter(scene);
+    lose(scene, scene->follower, ALL);
+    (void)expect_ok(scene, begin_admin(scene, standby, GB_KV_ADMIN_SNAPSHOT, standby));
+    restart(standby);
+    pass_time(scene, 20 * WORLD_ELECTION_MS);
+    expect_read(scene, begin_get(scene, scene->other), NEW);
+    lose(scene, scene->follower, 0);
+    expect_all_to_serve(scene);
+}
+
+static void damaged_leader__hands_over_if_it_can(void **state)
+{
+    struct scene *scene = *state;
+    pass_time(scene, 5 * WORLD_ELECTION_MS);
+    scene->leader->hurt = true;
+    gb_apply_mark_damaged(scene->leader->node, "the script says so");
+    pass_time(scene, WORLD_ELECTION_MS);
+    assert_false(gb_node_leads(scene->leader->node));
+    expect_read(scene, begin_get(scene, scene->leader), OLD);
+}
+
 /* ---- backups ------------------------------------------------------------------------------- */
 
 /* Restores it on a spare machine, which checks the totals. Returns its last page. */
@@ -251,6 +313,9 @@ int main(void)
         TEST(lost_value__stays_damaged_in_a_copy, of_three_cold),
         TEST(copy__gets_from_a_third_node_what_the_leader_cannot_read, of_three_cold),
         TEST(copy__sends_no_damaged_object_to_an_earlier_release, of_three_cold),
+        TEST(damaged_leader__takes_a_copy_from_a_standby, of_four),
+        TEST(damaged_leader__takes_a_copy_from_a_standby_that_is_not_ready, of_four),
+        TEST(damaged_leader__hands_over_if_it_can, of_three),
         TEST(backup__waits_for_a_repair, of_three_cold),
         TEST(backup__counts_a_lost_value_and_has_the_others, of_three_cold),
     };
