@@ -27,11 +27,13 @@
 #include "engine/format/damaged_units.h"
 #include "engine/util/error_kinds.h"
 
-#define WINDOW            (1 * GB_MIB)
-#define WINDOW_NARROW     (128 * GB_KIB)
+#define WINDOW             (1 * GB_MIB)
+#define WINDOW_NARROW      (128 * GB_KIB)
 /* Extra space, so that the largest request fits in the window at any alignment. */
-#define WINDOW_SLACK      (64 * GB_KIB + 2 * (uint64_t)GB_BLOCK)
-#define CHECKSUMS_AT_ONCE 256u /* units verified together: 4 MiB of payload */
+#define WINDOW_SLACK       (64 * GB_KIB + 2 * (uint64_t)GB_BLOCK)
+#define CHECKSUMS_AT_ONCE  256u /* units verified together: 4 MiB of payload */
+/* The summaries of tiny records fill much of a segment. Beyond this size, they are read twice. */
+#define KEPT_SUMMARY_BYTES (2 * GB_MIB)
 
 static void init(struct gb_segment_reader *reader, const struct gb_segments *segments,
                  const struct gb_segment *segment)
@@ -298,11 +300,17 @@ static int check_entries(const struct gb_segment_reader *reader, const unsigned 
     return 0;
 }
 
-/* Reads and verifies the payload of the SUMMARY record at `offset`. The caller frees *entries, even
- * after an error. */
-static int load_piece(struct gb_segment_reader *reader, uint64_t offset, unsigned char **entries,
-                      uint64_t *len)
+/* A SUMMARY record. `entries` is NULL while its payload is not in memory. */
+struct piece {
+    uint64_t offset;
+    unsigned char *entries;
+    uint64_t len;
+};
+
+/* Reads and verifies the piece's payload. The caller unloads the piece, even after an error. */
+static int load_piece(struct gb_segment_reader *reader, struct piece *piece)
 {
+    uint64_t offset = piece->offset;
     const unsigned char *bytes = NULL;
     int rc = gb_segment_reader_at(reader, offset, GB_RECORD_HEADER, &bytes);
     if (rc < 0) {
@@ -315,13 +323,13 @@ static int load_piece(struct gb_segment_reader *reader, uint64_t offset, unsigne
     }
     struct gb_layout layout;
     gb_record_layout(&record, offset, &layout);
-    *len = layout.payload_len;
-    *entries = malloc(layout.payload_len);
-    if (*entries == NULL) {
+    piece->len = layout.payload_len;
+    piece->entries = malloc(piece->len);
+    if (piece->entries == NULL) {
         return -ENOMEM;
     }
-    rc = gb_segment_reader_payload(reader, layout.payload_offset, layout.payload_len, *entries);
-    return rc < 0 ? rc : check_entries(reader, *entries, *len);
+    rc = gb_segment_reader_payload(reader, layout.payload_offset, piece->len, piece->entries);
+    return rc < 0 ? rc : check_entries(reader, piece->entries, piece->len);
 }
 
 /* Returns whether `rc` means that a footer or summary is corrupt or in a bad block, so that only a
@@ -358,29 +366,59 @@ int gb_segment_reader_has_footer(struct gb_segment_reader *reader)
     return rc < 0 ? rc : 1;
 }
 
-/* Visits the records that the footer's summaries list. Loads all pieces before the first visit, so
- * that the caller can still fall back to a scan if one is unusable (GOBLIN_ECORRUPT). */
+static void unload_piece(struct piece *piece)
+{
+    free(piece->entries);
+    piece->entries = NULL;
+}
+
+/* Verifies all pieces, and keeps the first KEPT_SUMMARY_BYTES of them in memory. Returns
+ * GOBLIN_ECORRUPT if one is unusable. */
+static int verify_pieces(struct gb_segment_reader *reader, struct piece *pieces, uint32_t count)
+{
+    int rc = 0;
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; rc == 0 && i < count; i++) {
+        rc = load_piece(reader, &pieces[i]);
+        bytes += pieces[i].len;
+        if (bytes > KEPT_SUMMARY_BYTES) {
+            unload_piece(&pieces[i]);
+        }
+    }
+    return is_unusable(reader, rc) ? GOBLIN_ECORRUPT : rc;
+}
+
+/* Loads a piece again that has been verified. It is too late for a scan if it has become unusable,
+ * so that counts as a failed read. The next attempt finds the damage in time. */
+static int reload_piece(struct gb_segment_reader *reader, struct piece *piece)
+{
+    int rc = load_piece(reader, piece);
+    rc = is_unusable(reader, rc) ? -EIO : rc;
+    reader->bad_block = false;
+    return rc;
+}
+
+/* Visits the records that the footer's summaries list. Verifies all pieces before the first visit,
+ * so that the caller can still fall back to a scan if one is unusable (GOBLIN_ECORRUPT). */
 static int visit_summaries(struct gb_segment_reader *reader, const struct gb_segment_footer *footer,
                            gb_segment_reader_fn visit, void *arg)
 {
     uint32_t count = footer->piece_count;
-    unsigned char **pieces = calloc(count + 1, sizeof(*pieces));
-    uint64_t *lens = calloc(count + 1, sizeof(*lens));
-    int rc = pieces != NULL && lens != NULL ? 0 : -ENOMEM;
-    for (uint32_t i = 0; rc == 0 && i < count; i++) {
-        /* The footer stores offsets in units of 8 bytes. */
-        rc = load_piece(reader, (uint64_t)footer->pieces[i] << 3, &pieces[i], &lens[i]);
+    struct piece *pieces = calloc(count + 1, sizeof(*pieces));
+    if (pieces == NULL) {
+        return -ENOMEM;
     }
-    bool usable = rc == 0;
-    for (uint32_t i = 0; rc == 0 && i < count; i++) {
-        rc = visit_piece(reader, pieces[i], lens[i], visit, arg);
+    for (uint32_t i = 0; i < count; i++) {
+        pieces[i].offset = (uint64_t)footer->pieces[i] << 3; /* stored in units of 8 bytes */
     }
-    for (uint32_t i = 0; pieces != NULL && i < count; i++) {
-        free(pieces[i]);
+    int rc = verify_pieces(reader, pieces, count);
+    for (uint32_t i = 0; i < count; i++) {
+        rc = rc == 0 && pieces[i].entries == NULL ? reload_piece(reader, &pieces[i]) : rc;
+        rc = rc == 0 ? visit_piece(reader, pieces[i].entries, pieces[i].len, visit, arg) : rc;
+        unload_piece(&pieces[i]);
     }
     free(pieces);
-    free(lens);
-    return !usable && is_unusable(reader, rc) ? GOBLIN_ECORRUPT : rc;
+    return rc;
 }
 
 /* ---- listing records by scanning ------------------------------------------------------------ */
