@@ -11,16 +11,14 @@ int gb_catalog_open(struct goblin *store)
     return store->options.index == GOBLIN_INDEX_PACKED ? gb_packed_create(store) : 0;
 }
 
-int gb_catalog_end_recovery(struct goblin *store)
+void gb_catalog_end_recovery(struct goblin *store)
 {
     if (store->packed != NULL) {
-        return gb_packed_end_recovery(store);
-    }
-    if (store->options.ordered == GOBLIN_ORDERED_ALWAYS) {
+        gb_packed_end_recovery(store);
+    } else if (store->options.ordered == GOBLIN_ORDERED_ALWAYS) {
         /* Only start the build; the maintenance thread and scans continue it. */
         (void)gb_ordered_build(store);
     }
-    return 0;
 }
 
 void gb_catalog_close(struct goblin *store)

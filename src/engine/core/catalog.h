@@ -27,8 +27,8 @@
 /* Sets up the index that the options select. The arena, the hash table and the table of segments
  * must exist. Returns 0 or -ENOMEM. */
 int gb_catalog_open(struct goblin *store);
-/* Call this once recovery has added the last object. Returns -ENOMEM if the keys do not fit. */
-int gb_catalog_end_recovery(struct goblin *store);
+/* Call this once recovery has added the last object. */
+void gb_catalog_end_recovery(struct goblin *store);
 void gb_catalog_close(struct goblin *store);
 
 /* Does a short slice of background work. Threads: the maintenance thread, once per round. */

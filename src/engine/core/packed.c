@@ -17,13 +17,7 @@ int gb_packed_create(struct goblin *store)
     if (packed == NULL) {
         return -ENOMEM;
     }
-    /* Recovery may need more than the budget (packed_memory.c), if the address space allows. */
-    packed->max_bytes = store->budget.total * store->options.lanes;
-    int rc = gb_keymap_create(&packed->tree, packed->max_bytes);
-    if (rc < 0) {
-        packed->max_bytes = store->budget.total;
-        rc = gb_keymap_create(&packed->tree, packed->max_bytes);
-    }
+    int rc = gb_keymap_create(&packed->tree, store->budget.total);
     if (rc < 0) {
         free(packed);
         return rc;

@@ -48,7 +48,6 @@ struct gb_sweep {
 
 enum gb_packed_stage {
     GB_PACKED_RECOVERING,
-    GB_PACKED_OVERDRAWN, /* still recovering, and the tree has exceeded its limit */
     GB_PACKED_SERVING,
 };
 
@@ -56,7 +55,6 @@ struct gb_packed {
     struct gb_keymap *tree;
     struct gb_stub_layout layout;
     enum gb_packed_stage stage; /* changes only while the store has one thread */
-    uint64_t max_bytes;         /* for which the tree has address space */
     /* Memory that the arena has given up for the tree, which includes memory to grow. */
     _Atomic uint64_t granted_bytes;
     /* The footprints of the items that have extents, without their resident bytes. */
@@ -118,7 +116,7 @@ uint64_t gb_packed_reserved_bytes(const struct gb_packed *packed);
 /* These implement the catalog's calls of the same names. */
 int gb_packed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait);
 void gb_packed_shrink(struct goblin *store);
-int gb_packed_end_recovery(struct goblin *store);
+void gb_packed_end_recovery(struct goblin *store);
 void gb_packed_maintain(struct goblin *store);
 
 #endif

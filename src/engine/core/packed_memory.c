@@ -347,26 +347,6 @@ static bool fits_in_limit(const struct goblin *store, uint64_t bytes)
     return tree_size(store) + bytes <= tree_limit(store);
 }
 
-/* Returns whether recovery may grow the tree by `bytes` although that exceeds its limit. Replay
- * takes one lane's segment at a time. For a while it can therefore hold one lane's new keys beside
- * the others' old ones, which share fewer prefixes than the store's keys ever did. That must not
- * keep a store from opening in the memory that it had. */
-static bool may_overdraw(struct goblin *store, uint64_t bytes)
-{
-    struct gb_packed *packed = store->packed;
-    if (store->state.memory_bytes > store->budget.total ||
-        gb_keymap_bytes(packed->tree) + bytes > packed->max_bytes) {
-        return false;
-    }
-    if (packed->stage == GB_PACKED_RECOVERING) {
-        packed->stage = GB_PACKED_OVERDRAWN;
-        gb_store_log(
-            store, GOBLIN_LOG_WARN,
-            "the keys fill the memory: recovery may exceed the memory limit until it ends");
-    }
-    return true;
-}
-
 int gb_packed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait)
 {
     /* New keys that fall into full leaves also cause a split each. That memory is granted too, but
@@ -384,10 +364,9 @@ int gb_packed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_by
         if (sweep_step(store, bytes) || fits_in_limit(store, bytes)) {
             continue;
         }
-        if (store->packed->stage != GB_PACKED_SERVING) {
-            return may_overdraw(store, bytes) ? 0 : -ENOMEM;
+        if (store->packed->stage == GB_PACKED_SERVING) {
+            gb_catalog_warn_full(store);
         }
-        gb_catalog_warn_full(store);
         return -ENOMEM;
     }
     return extend_grant(store, bytes + split_bytes, nowait);
@@ -411,20 +390,16 @@ static void compact_after_recovery(struct goblin *store)
     }
 }
 
-int gb_packed_end_recovery(struct goblin *store)
+void gb_packed_end_recovery(struct goblin *store)
 {
     struct gb_packed *packed = store->packed;
     compact_after_recovery(store);
-    if (packed->stage == GB_PACKED_OVERDRAWN && !fits_in_limit(store, 0)) {
-        return -ENOMEM;
-    }
     packed->stage = GB_PACKED_SERVING; /* which lowers the limit */
     compact_after_recovery(store);
     set_policy(&packed->sweep, gb_evict_is_enabled(store) ? &loose : &tight);
     atomic_store(&packed->granted_bytes, 0);
     adjust_grant(store);
     gb_store_rebudget(store);
-    return 0;
 }
 
 void gb_packed_maintain(struct goblin *store)

@@ -107,6 +107,8 @@ enum gb_verdict {
     GB_VERDICT_DROPS, /* apply it as a delete of its key */
 };
 
+enum gb_verdict gb_batches_verdict(const struct goblin *store, const struct gb_record *record);
+
 /* Called for each replayed record whose payload is complete. Remembers members and VOID records for
  * gb_batches_verify. Returns an enum gb_verdict or -ENOMEM. */
 int gb_batches_replay(struct goblin *store, const struct gb_record *record, unsigned lane);

@@ -139,6 +139,16 @@ static int remember_void(struct gb_batches *batches, uint64_t batch)
     return rc;
 }
 
+enum gb_verdict gb_batches_verdict(const struct goblin *store, const struct gb_record *record)
+{
+    const struct gb_reject *reject =
+        gb_record_is_member(record) ? gb_rejects_find(&store->batches.rejects, record->link) : NULL;
+    if (reject == NULL) {
+        return GB_VERDICT_COUNTS;
+    }
+    return reject->drops ? GB_VERDICT_DROPS : GB_VERDICT_VOID;
+}
+
 int gb_batches_replay(struct goblin *store, const struct gb_record *record, unsigned lane)
 {
     struct gb_batches *batches = &store->batches;
@@ -150,14 +160,7 @@ int gb_batches_replay(struct goblin *store, const struct gb_record *record, unsi
     }
     atomic_store(&batches->last, gb_max(atomic_load(&batches->last), record->link));
     int rc = remember_member(batches, record, lane);
-    if (rc < 0) {
-        return rc;
-    }
-    const struct gb_reject *reject = gb_rejects_find(&batches->rejects, record->link);
-    if (reject == NULL) {
-        return GB_VERDICT_COUNTS;
-    }
-    return reject->drops ? GB_VERDICT_DROPS : GB_VERDICT_VOID;
+    return rc < 0 ? rc : (int)gb_batches_verdict(store, record);
 }
 
 /* ---- counting members ----------------------------------------------------------------------- */

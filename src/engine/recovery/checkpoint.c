@@ -443,7 +443,7 @@ struct input {
     struct goblin *store;
     const struct gb_drive *drive;
     struct gb_file *file;
-    int outage; /* the error of a failed read, unless a bad block caused it; 0: none */
+    int fatal; /* an error that does not show the checkpoint to be unusable, as of an outage */
     uint64_t offset;
     struct gb_checkpoint_head head;
     bool *covered; /* see gb_checkpoint_load; NULL if the checkpoint is only verified */
@@ -458,7 +458,7 @@ static int read_exactly(struct input *input, void *to, size_t len)
     bool bad_block = false;
     int64_t n = gb_drive_read(input->drive, input->file, to, len, input->offset, &bad_block);
     if (n < 0) {
-        input->outage = bad_block ? input->outage : (int)n;
+        input->fatal = bad_block ? input->fatal : (int)n;
         return (int)n;
     }
     input->offset += len;
@@ -578,8 +578,10 @@ static int load_objects(struct input *input, const struct gb_chunk_header *heade
         count_packing(&input->store->segments, &entry, extents);
         entry.record.expires_ms =
             gb_run_state_adjust_expiry(input->store, input->head.sequence, entry.record.expires_ms);
-        int rc = gb_recover_object(input->store, &entry, extents);
+        const struct gb_remaining_log log = {input->covered, input->drive->identity.floor};
+        int rc = gb_recover_object(input->store, &entry, extents, log);
         if (rc < 0) {
+            input->fatal = rc;
             return rc;
         }
     }
@@ -624,7 +626,7 @@ static int open_input(struct input *input, const struct gb_drive *drive)
     if (rc == 0) {
         rc = gb_drive_open_file(drive, path, GB_OPEN_READ_ONLY, &input->file);
         if (rc < 0 && rc != -ENOENT && gb_drive_probe_read(drive) < 0) {
-            input->outage = rc;
+            input->fatal = rc;
         }
     }
     if (rc == 0) {
@@ -694,7 +696,7 @@ static const struct gb_drive *find_newest(struct input *input, int *rc)
     for (unsigned i = 0; i < store->drive_count; i++) {
         const struct gb_drive *drive = &store->drives[i];
         int found = drive->missing ? -ENOENT : verify_copy(input, drive, min_sequence);
-        if (gb_error_is_resource(found) || input->outage < 0) {
+        if (gb_error_is_resource(found) || input->fatal < 0) {
             *rc = found; /* stop: the checkpoint that could not be read may be the newest */
             return NULL;
         }
@@ -741,7 +743,7 @@ int gb_checkpoint_load(struct goblin *store, bool *covered, bool *exact, int *un
     free(input.body);
     /* An outage or a resource error ends the open. The checkpoint may be intact, and the log alone
      * may give less information. */
-    bool fatal = input.outage < 0 || gb_error_is_resource(rc);
+    bool fatal = input.fatal < 0 || gb_error_is_resource(rc);
     *unusable = fatal ? 0 : rc;
     return fatal ? rc : 0;
 }

@@ -107,25 +107,44 @@ static struct gb_item *make_bare_item(struct goblin *store, const struct gb_entr
     return item;
 }
 
-int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
+void gb_recover_delete(struct goblin *store, const struct gb_entry *entry)
+{
+    const struct gb_record *record = &entry->record;
+    struct gb_lookup lookup;
+    struct gb_item *item = gb_catalog_lock(store, entry->key, record->key_len, &lookup);
+    if (item != NULL && atomic_load(&item->sequence) < record->sequence) {
+        gb_store_forget_locked(store, &lookup.locked, item);
+    }
+    gb_catalog_unlock(&lookup);
+}
+
+struct clear {
+    struct goblin *store;
+    const struct gb_lane *lane;
+    uint64_t before;
+};
+
+static void clear_item(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    struct clear *clear = arg;
+    uint32_t key_len = gb_item_key_len(item);
+    if (gb_store_lane(clear->store, gb_item_key(item), key_len) == clear->lane &&
+        atomic_load(&item->sequence) < clear->before) {
+        gb_store_forget_locked(clear->store, locked, item);
+    }
+}
+
+void gb_recover_clear(struct goblin *store, unsigned lane, uint64_t before)
+{
+    struct clear clear = {.store = store, .lane = &store->lanes[lane], .before = before};
+    gb_catalog_walk(store, clear_item, &clear);
+}
+
+/* Adds the object, unless its key has a newer one. Returns 0 or GB_RECOVER_KEYS_DO_NOT_FIT. */
+static int add_object(struct goblin *store, const struct gb_entry *entry,
                       const unsigned char *extents)
 {
     const struct gb_record *record = &entry->record;
-    GB_DEV_ASSERT(record->type == GB_RECORD_PUT);
-    GB_DEV_ASSERT((extents != NULL) == (record->extent_count > 0));
-    if (gb_unwritten_may_be_evicted(store, entry->key, record->key_len, record->sequence)) {
-        return 0;
-    }
-    if (extents != NULL && !extents_exist(store, extents, record->extent_count)) {
-        /* The value is gone, but its record still supersedes any older object of the key. */
-        struct gb_lookup lookup;
-        struct gb_item *old = gb_catalog_lock(store, entry->key, record->key_len, &lookup);
-        if (old != NULL && atomic_load(&old->sequence) < record->sequence) {
-            gb_store_forget_locked(store, &lookup.locked, old);
-        }
-        gb_catalog_unlock(&lookup);
-        return 0;
-    }
     /* Allocate before locking the bucket, and undo the allocation if the item is not used. */
     int memory = gb_catalog_ensure_memory(store, 1, record->key_len, false);
     struct gb_unpacked unpacked;
@@ -147,6 +166,27 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
     return rc < 0 ? GB_RECOVER_KEYS_DO_NOT_FIT : 0;
 }
 
+int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
+                      const unsigned char *extents, struct gb_remaining_log log)
+{
+    const struct gb_record *record = &entry->record;
+    GB_DEV_ASSERT(record->type == GB_RECORD_PUT);
+    GB_DEV_ASSERT((extents != NULL) == (record->extent_count > 0));
+    if (gb_unwritten_may_be_evicted(store, entry->key, record->key_len, record->sequence)) {
+        return 0;
+    }
+    if (extents != NULL && !extents_exist(store, extents, record->extent_count)) {
+        /* The value is gone, but its record still supersedes any older object of the key. */
+        gb_recover_delete(store, entry);
+        return 0;
+    }
+    int rc = 0;
+    while (rc == 0 && add_object(store, entry, extents) < 0) {
+        rc = gb_early_deletes_apply(store, log);
+    }
+    return rc;
+}
+
 /* ---- replay -------------------------------------------------------------------------------- */
 
 /* State of the replay of one segment. */
@@ -154,6 +194,7 @@ struct replay {
     struct goblin *store;
     struct gb_segment_reader *reader;
     struct gb_segment *segment;
+    struct gb_remaining_log log; /* this segment and the later ones */
     struct gb_discards **discards;
     struct gb_bad_blocks *bad_blocks;
     uint64_t max_sequence;
@@ -207,25 +248,13 @@ static int verify_extents(struct replay *replay, const unsigned char *list, uint
     return rc == -ENODATA ? GOBLIN_ECORRUPT : rc;
 }
 
-/* Removes the key's object from the index if it is older than the entry. */
-static void replay_delete(struct goblin *store, const struct gb_entry *entry)
-{
-    const struct gb_record *record = &entry->record;
-    struct gb_lookup lookup;
-    struct gb_item *item = gb_catalog_lock(store, entry->key, record->key_len, &lookup);
-    if (item != NULL && atomic_load(&item->sequence) < record->sequence) {
-        gb_store_forget_locked(store, &lookup.locked, item);
-    }
-    gb_catalog_unlock(&lookup);
-}
-
 /* Checks the record against the rejected batches. Returns GB_VERDICT_COUNTS if the caller must
  * apply the record, another verdict if this function has handled it, or -ENOMEM. */
 static int check_batch(struct replay *replay, const struct gb_entry *entry)
 {
     int rc = gb_batches_replay(replay->store, &entry->record, replay->segment->lane);
     if (rc == GB_VERDICT_DROPS && entry->record.key_len > 0) {
-        replay_delete(replay->store, entry);
+        gb_recover_delete(replay->store, entry);
     }
     if (rc == GB_VERDICT_VOID &&
         gb_unwritten_on_void_member(replay->store, &entry->record, entry->key) < 0) {
@@ -245,7 +274,7 @@ static int replay_direct(struct replay *replay, const struct gb_entry *entry,
                          const struct gb_entry *object)
 {
     int rc = check_batch(replay, entry);
-    rc = rc == GB_VERDICT_COUNTS ? gb_recover_object(replay->store, object, NULL) : rc;
+    rc = rc == GB_VERDICT_COUNTS ? gb_recover_object(replay->store, object, NULL, replay->log) : rc;
     return rc < 0 ? rc : 0;
 }
 
@@ -293,14 +322,14 @@ static int replay_put(struct replay *replay, const struct gb_entry *entry)
     }
     rc = rc == 0 ? check_batch(replay, entry) : rc;
     if (rc == GB_VERDICT_COUNTS) {
-        rc = gb_recover_object(replay->store, &object, list);
+        rc = gb_recover_object(replay->store, &object, list, replay->log);
     }
     /* Any other verdict means that check_batch has handled the record. */
     rc = rc > 0 ? 0 : rc;
     free(list);
     if (rc == GOBLIN_ECORRUPT && !torn &&
         may_have_lost_extents_by_expiry(replay->store, &entry->record)) {
-        replay_delete(replay->store, entry);
+        gb_recover_delete(replay->store, entry);
         return 0;
     }
     return rc == GOBLIN_ECORRUPT ? on_discard(replay, &(struct gb_discard){*entry, true, true})
@@ -310,7 +339,7 @@ static int replay_put(struct replay *replay, const struct gb_entry *entry)
 /* Applies a metadata update if the key still has the PUT that the update names. An item whose
  * header is too short for the update is copied; if the copy does not fit, this gets a new arena
  * block and retries. */
-static int replay_meta(struct goblin *store, const struct gb_entry *entry)
+static int apply_meta(struct goblin *store, const struct gb_entry *entry)
 {
     const struct gb_record *record = &entry->record;
     struct gb_cursor *cursor = &store->residency.cold;
@@ -332,31 +361,13 @@ static int replay_meta(struct goblin *store, const struct gb_entry *entry)
     return done ? 0 : GB_RECOVER_KEYS_DO_NOT_FIT;
 }
 
-struct clear {
-    struct goblin *store;
-    const struct gb_lane *lane;
-    uint64_t before;
-};
-
-static void clear_item(void *arg, struct gb_locked *locked, struct gb_item *item)
+static int replay_meta(struct replay *replay, const struct gb_entry *entry)
 {
-    struct clear *clear = arg;
-    uint32_t key_len = gb_item_key_len(item);
-    if (gb_store_lane(clear->store, gb_item_key(item), key_len) == clear->lane &&
-        atomic_load(&item->sequence) < clear->before) {
-        gb_store_forget_locked(clear->store, locked, item);
+    int rc = 0;
+    while (rc == 0 && apply_meta(replay->store, entry) < 0) {
+        rc = gb_early_deletes_apply(replay->store, replay->log);
     }
-}
-
-/* Removes the objects of this lane that are older than the CLEAR record. */
-static void replay_clear(struct replay *replay, const struct gb_entry *entry)
-{
-    struct clear clear = {
-        .store = replay->store,
-        .lane = &replay->store->lanes[replay->segment->lane],
-        .before = entry->record.sequence,
-    };
-    gb_catalog_walk(replay->store, clear_item, &clear);
+    return rc;
 }
 
 /* Replays one record, after correcting its expiry for steps of the clock. Returns 0 or an error. */
@@ -376,13 +387,13 @@ static int replay_entry(void *arg, const struct gb_entry *written)
     case GB_RECORD_DELETE:
         rc = check_batch(replay, entry);
         if (rc == GB_VERDICT_COUNTS) {
-            replay_delete(replay->store, entry);
+            gb_recover_delete(replay->store, entry);
         }
         return rc < 0 ? rc : 0;
     case GB_RECORD_META:
-        return replay_meta(replay->store, entry);
+        return replay_meta(replay, entry);
     case GB_RECORD_CLEAR:
-        replay_clear(replay, entry);
+        gb_recover_clear(replay->store, replay->segment->lane, entry->record.sequence);
         return 0;
     case GB_RECORD_EXTENT:
         /* The PUT that lists the extent creates the object. Only avoid reusing the stream
@@ -408,7 +419,7 @@ static int sync_unsealed(struct goblin *store, struct gb_segment *segment)
 }
 
 /* Replays all records of a segment, and recomputes its space accounting from them. */
-static int replay_segment(struct goblin *store, struct gb_segment *segment,
+static int replay_segment(struct goblin *store, struct gb_segment *segment, const bool *covered,
                           struct gb_discards **discards, struct gb_bad_blocks *bad_blocks)
 {
     GB_DEV_ASSERT(segment->status == GB_SEGMENT_SEALED && segment->lane < store->lane_count);
@@ -420,6 +431,7 @@ static int replay_segment(struct goblin *store, struct gb_segment *segment,
     struct replay replay = {.store = store,
                             .reader = &reader,
                             .segment = segment,
+                            .log = {covered, segment->generation},
                             .discards = discards,
                             .bad_blocks = bad_blocks};
     gb_bad_blocks_attach(bad_blocks, &reader);
@@ -515,7 +527,7 @@ static int replay_uncovered(struct goblin *store, const bool *covered, uint64_t 
     int rc = 0;
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
         if (order[i]->generation >= first[order[i]->lane]) {
-            rc = replay_segment(store, order[i], discards, &bad_blocks);
+            rc = replay_segment(store, order[i], covered, discards, &bad_blocks);
         }
     }
     free(order);
@@ -634,7 +646,7 @@ int gb_recover(struct goblin *store, struct goblin_error *error)
     bool *covered = calloc(store->segments.count, sizeof(*covered));
     gb_explain_set(error, "%s", "");
     int rc = covered != NULL ? recover_all(store, covered, error) : -ENOMEM;
-    if (rc == GB_RECOVER_KEYS_DO_NOT_FIT || (rc == 0 && gb_catalog_end_recovery(store) < 0)) {
+    if (rc == GB_RECOVER_KEYS_DO_NOT_FIT) {
         rc = -ENOMEM;
         gb_explain_set(error,
                        "memory of %llu bytes is too small for the %llu keys found so far: increase "
@@ -651,6 +663,7 @@ int gb_recover(struct goblin *store, struct goblin_error *error)
     if (rc < 0) {
         gb_explain_wrap(error, "recovery");
     } else if (rc == 0) {
+        gb_catalog_end_recovery(store);
         GB_DEV_ASSERT(count_free_segments(&store->segments) == store->segments.free_count);
         atomic_store(&store->log_has_unindexed, log_may_have_unindexed(store));
     }

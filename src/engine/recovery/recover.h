@@ -13,6 +13,7 @@
 
 #include "engine/core/store.h"
 #include "engine/disk/segment_reader.h"
+#include "engine/recovery/early_deletes.h"
 
 /* Reads the segment headers, loads a usable checkpoint if there is one, and replays the part of the
  * log that it does not cover. Returns 0; 1 if the open must start again without some incomplete
@@ -26,10 +27,14 @@ int gb_recover(struct goblin *store, struct goblin_error *error);
 
 /* Adds an object to the index as a bare item, unless the key has a newer object or this one may
  * have been evicted. `entry->place` is the location of the payload, as in an item. `extents` is the
- * encoded extent list of a streamed object, or NULL. Returns 0, GB_RECOVER_KEYS_DO_NOT_FIT or
- * another error. */
+ * encoded extent list of a streamed object, or NULL. If memory is full, applies deletes from `log`.
+ * Returns 0, GB_RECOVER_KEYS_DO_NOT_FIT or another error. */
 int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
-                      const unsigned char *extents);
+                      const unsigned char *extents, struct gb_remaining_log log);
+/* Removes the key's object from the index if it is older than the entry. */
+void gb_recover_delete(struct goblin *store, const struct gb_entry *entry);
+/* Removes the lane's objects whose sequence is below `before`. */
+void gb_recover_clear(struct goblin *store, unsigned lane, uint64_t before);
 
 /* ---- checkpoint.c -------------------------------------------------------------------------- */
 

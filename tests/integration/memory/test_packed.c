@@ -75,7 +75,7 @@ static uint64_t fill(struct gb_simstore *sim, uint64_t first, bool in_order)
     int rc = GOBLIN_OK;
     while ((rc = put(sim->store, number, in_order)) == GOBLIN_OK) {
         if (++number % 512 == 0) {
-            assert_in_range(gb_simstore_stats(sim).memory_used_bytes, 0, MEMORY);
+            assert_in_range(gb_simstore_stats(sim).memory_used_bytes, 0, sim->options.memory_bytes);
         }
     }
     assert_int_equal(rc, -ENOMEM);
@@ -169,6 +169,16 @@ static struct goblin_slice grouped_key(char text[1024], uint64_t number)
     return (struct goblin_slice){text, (size_t)len};
 }
 
+static uint64_t fill_grouped(struct gb_simstore *sim, uint64_t first)
+{
+    char text[1024];
+    uint64_t next = first;
+    while (goblin_put(sim->store, grouped_key(text, next), GOBLIN_LITERAL(""), NULL, NULL) > 0) {
+        next++;
+    }
+    return next - first;
+}
+
 /* Replay takes one lane's segment at a time. It then holds that lane's new keys together with the
  * other lane's old ones, and pays for the prefixes of both. */
 static void full_store__opens_again_after_its_keys_were_replaced(void **state)
@@ -180,10 +190,7 @@ static void full_store__opens_again_after_its_keys_were_replaced(void **state)
     open_sized(sim, GOBLIN_MODE_STORE, GOBLIN_INDEX_PACKED, 256 * GB_MIB);
     goblin_reader_destroy(sim->reader); /* its memory would be spare during recovery */
     sim->reader = NULL;
-    uint64_t count = 0;
-    while (goblin_put(sim->store, grouped_key(text, count), GOBLIN_LITERAL(""), NULL, NULL) > 0) {
-        count++;
-    }
+    uint64_t count = fill_grouped(sim, 0);
     uint64_t first = count / 16;
     for (uint64_t i = 0; i < count / 4 * 3; i++) {
         assert_int_equal(goblin_delete(sim->store, grouped_key(text, i), NULL), GOBLIN_OK);
@@ -199,6 +206,57 @@ static void full_store__opens_again_after_its_keys_were_replaced(void **state)
     sim->reader = NULL;
     assert_int_equal(gb_simstore_stats(sim).objects, count - first);
     assert_in_range(gb_simstore_stats(sim).memory_used_bytes, 0, MEMORY);
+}
+
+static void full_store__opens_again_after_a_clear(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.segment_bytes = 32 * GB_MIB;
+    sim->options.dir_count = 1;
+    open_sized(sim, GOBLIN_MODE_STORE, GOBLIN_INDEX_PACKED, 256 * GB_MIB);
+    goblin_reader_destroy(sim->reader);
+    sim->reader = NULL;
+    uint64_t count = fill_grouped(sim, 0);
+    assert_int_equal(goblin_checkpoint(sim->store), GOBLIN_OK);
+    assert_int_equal(goblin_clear(sim->store), GOBLIN_OK);
+    count = fill_grouped(sim, 2 * count);
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    gb_simstore_crash(sim);
+    assert_int_equal(gb_simstore_stats(sim).objects, count);
+}
+
+/* The checkpoint has more keys than fit, but the log deletes most of them. */
+static void check_reopening_in_less_memory(struct gb_simstore *sim, enum goblin_index index)
+{
+    open_sized(sim, GOBLIN_MODE_STORE, index, 128 * GB_MIB);
+    uint64_t count = fill(sim, 0, false);
+    gb_simstore_close(sim);
+    sim->options.memory_bytes = 2 * MEMORY;
+    gb_simstore_open(sim);
+    uint64_t total = fill(sim, count, false);
+    assert_true(total > 2 * count);
+    assert_int_equal(goblin_checkpoint(sim->store), GOBLIN_OK);
+    for (uint64_t i = count / 2; i < total; i++) {
+        struct long_key key;
+        assert_int_equal(goblin_delete(sim->store, key_at(&key, i, false), NULL), GOBLIN_OK);
+    }
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    sim->options.memory_bytes = MEMORY;
+    gb_simstore_crash(sim);
+    assert_int_equal(gb_simstore_stats(sim).objects, count / 2);
+    for (uint64_t i = 0; i < total; i++) {
+        assert_int_equal(get(sim->reader, i, false), i < count / 2);
+    }
+}
+
+static void deleted_keys__need_no_memory_in_recovery(void **state)
+{
+    check_reopening_in_less_memory(*state, GOBLIN_INDEX_PACKED);
+}
+
+static void deleted_keys__need_no_memory_in_recovery_with_the_hashed_index(void **state)
+{
+    check_reopening_in_less_memory(*state, GOBLIN_INDEX_HASHED);
 }
 
 /* Long keys leave gaps that compaction cannot close. That must not stop it for later keys. */
@@ -494,6 +552,9 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(full_store__refuses_only_what_needs_memory),
         GB_ON_A_SIMULATED_DISK(full_store__opens_again_in_the_same_memory),
         GB_ON_A_SIMULATED_DISK(full_store__opens_again_after_its_keys_were_replaced),
+        GB_ON_A_SIMULATED_DISK(full_store__opens_again_after_a_clear),
+        GB_ON_A_SIMULATED_DISK(deleted_keys__need_no_memory_in_recovery),
+        GB_ON_A_SIMULATED_DISK(deleted_keys__need_no_memory_in_recovery_with_the_hashed_index),
         GB_ON_A_SIMULATED_DISK(full_store__holds_as_much_after_other_keys),
         GB_ON_A_SIMULATED_DISK(sequences__may_outgrow_the_stubs),
         GB_ON_A_SIMULATED_DISK(full_cache__evicts_the_oldest_unread_objects),

@@ -1,0 +1,89 @@
+/* Applies deletes ahead of the replay. early_deletes.h describes the method. */
+#include "engine/recovery/early_deletes.h"
+
+#include "engine/core/catalog.h"
+#include "engine/log/batches.h"
+#include "engine/recovery/recover.h"
+
+#define TARGET_SHARE   8u /* reading stops once 1/8 of the objects is gone */
+/* If the whole log frees less than 1/64 of the memory, the keys do not fit. Without this limit, an
+ * open that must fail could read the log once for every few keys. */
+#define MIN_GAIN_SHARE 64u
+#define OBJECT_BYTES   64u /* the estimated memory of an object, without its key */
+
+struct pass {
+    struct goblin *store;
+    unsigned lane; /* of the segment that is being read */
+    uint64_t freed_bytes;
+};
+
+static int apply_if_delete(void *arg, const struct gb_entry *entry)
+{
+    struct pass *pass = arg;
+    struct goblin *store = pass->store;
+    const struct gb_record *record = &entry->record;
+    uint64_t before = gb_catalog_count(store);
+    if (record->type == GB_RECORD_DELETE && gb_batches_verdict(store, record) != GB_VERDICT_VOID) {
+        gb_recover_delete(store, entry);
+        pass->freed_bytes += gb_catalog_count(store) < before ? record->key_len + OBJECT_BYTES : 0;
+    } else if (record->type == GB_RECORD_CLEAR) {
+        gb_recover_clear(store, pass->lane, record->sequence);
+        pass->freed_bytes += gb_catalog_count(store) < before ? store->budget.total : 0;
+    }
+    return 0;
+}
+
+static int read_segment(struct pass *pass, const struct gb_segment *segment)
+{
+    struct goblin *store = pass->store;
+    struct gb_segment_reader reader;
+    int rc = gb_segment_reader_open_narrow(&reader, &store->segments, segment);
+    if (rc < 0) {
+        return rc;
+    }
+    /* As in the replay, only records that are on the device count. */
+    (void)store->io->ops->file_advise_away(segment->file);
+    uint64_t used = 0;
+    bool sealed = false;
+    pass->lane = segment->lane;
+    rc = gb_segment_reader_records(&reader, apply_if_delete, pass, &used, &sealed);
+    /* The replay decides whether the store may open with a bad block. */
+    rc = reader.bad_block ? 0 : rc;
+    gb_segment_reader_close(&reader);
+    return rc;
+}
+
+/* Returns the oldest segment of the remaining log, or NULL if it has none. */
+static const struct gb_segment *find_oldest(const struct gb_segments *segments,
+                                            struct gb_remaining_log log)
+{
+    const struct gb_segment *oldest = NULL;
+    for (uint32_t i = 0; i < segments->count; i++) {
+        const struct gb_segment *segment = &segments->table[i];
+        if (segment->status == GB_SEGMENT_SEALED && !log.covered[i] &&
+            segment->generation >= log.generation &&
+            (oldest == NULL || segment->generation < oldest->generation)) {
+            oldest = segment;
+        }
+    }
+    return oldest;
+}
+
+int gb_early_deletes_apply(struct goblin *store, struct gb_remaining_log log)
+{
+    struct pass pass = {.store = store};
+    uint64_t count = gb_catalog_count(store);
+    while (gb_catalog_count(store) >= count - count / TARGET_SHARE) {
+        const struct gb_segment *segment = find_oldest(&store->segments, log);
+        if (segment == NULL) {
+            bool gained = pass.freed_bytes >= store->budget.total / MIN_GAIN_SHARE;
+            return gained ? 0 : GB_RECOVER_KEYS_DO_NOT_FIT;
+        }
+        int rc = read_segment(&pass, segment);
+        if (rc < 0) {
+            return rc;
+        }
+        log.generation = segment->generation + 1;
+    }
+    return 0;
+}
