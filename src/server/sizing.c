@@ -18,9 +18,8 @@
 #define BUFFERS_MAX   64u
 #define REQUESTS_MIN  32u
 #define REQUESTS_MAX  512u
-#define REQUEST_BYTES 9216u        /* the engine's approximate memory per request of a reader */
-#define HUGE_PAGE     (2 * GB_MIB) /* the engine may round a reader's buffers up to this */
-#define READ_THREADS  8u           /* per loop, where io_uring is unavailable */
+#define REQUEST_BYTES 9216u /* the engine's approximate memory per request of a reader */
+#define READ_THREADS  8u    /* per loop, where io_uring is unavailable */
 
 #define LOOP_FILES      12u /* 6 for libuv, 2 for the reader, 4 spare */
 #define ORIGIN_FILES    4u  /* per loop: libcurl's wake-up pair and connections */
@@ -88,7 +87,7 @@ static uint64_t files_per_loop(const struct gb_server_options *options)
 static void plan_loops(struct gb_sizing *sizing, const struct gb_server_options *options,
                        const struct gb_host *host, uint64_t memory_bytes)
 {
-    uint64_t smallest_reader = gb_align_up(BUFFERS_MIN * buffer_bytes(options), HUGE_PAGE) +
+    uint64_t smallest_reader = gb_align_up(BUFFERS_MIN * buffer_bytes(options), GB_HUGE_PAGE) +
                                (uint64_t)REQUESTS_MIN * REQUEST_BYTES;
     const struct {
         uint64_t loops;

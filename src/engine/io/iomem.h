@@ -10,8 +10,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define GB_HUGE_PAGE ((size_t)2 << 20)
-
 /* Returns the size to map for a buffer of `bytes`, given a memory budget of `budget` bytes. Rounds
  * up to whole huge pages if more than half of one is needed and the waste is a small part of the
  * budget; otherwise rounds up to whole pages. */

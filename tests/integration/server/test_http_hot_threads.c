@@ -7,6 +7,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "base/bits.h"
 #include "lib/pattern.h"
 #include "lib/serve.h"
 #include "server/http/http.h"
@@ -36,7 +37,7 @@ static int start(struct gb_serve *serve)
     serve->options.listen[0].protocol = &gb_http_protocol;
     serve->options.listen[0].options = &http;
     serve->options.threads = 1;
-    serve->options.memory_bytes = 128 * GB_MIB;
+    serve->options.memory_bytes = gb_max(serve->options.memory_bytes, 128 * GB_MIB);
     serve->options.limits.stall_ms = 600000;
     gb_serve_start(serve);
     return gb_client_open(serve);
@@ -193,6 +194,29 @@ static void many_slow_clients__share_one_copy(void **state)
     (void)close(fd);
 }
 
+/* Such a copy is rounded up to a huge page, which the response must not show. */
+static void a_large_copy__is_charged_in_huge_pages(void **state)
+{
+    enum { LARGE = SIZE + SIZE / 2 };
+    struct gb_serve *serve = *state;
+    serve->options.limits.network_bytes = 32 * GB_MIB;
+    serve->options.memory_bytes = 512 * GB_MIB;
+    int fd = start(serve);
+    gb_client_say(fd, "PUT /k HTTP/1.1\r\nHost: a\r\nContent-Length: 1500000\r\n\r\n");
+    for (size_t at = 0; at < LARGE; at += LARGE / 2) {
+        gb_pattern_fill(bytes, LARGE / 2, 1, at);
+        gb_client_send(fd, bytes, LARGE / 2);
+    }
+    assert_int_equal(read_head(fd), 201);
+    gb_await((ask(fd), expect_bytes(fd, SIZE, 1, 0), expect_bytes(fd, LARGE - SIZE, 1, SIZE),
+              gb_serve_counter(serve, GB_METRICS_hot_sends) > 1));
+    assert_in_range(gb_serve_gauges(serve).network_bytes, GB_HUGE_PAGE, GB_HUGE_PAGE + SIZE);
+    gb_client_say(fd, "GET /none HTTP/1.1\r\nHost: a\r\n\r\n");
+    assert_int_equal(read_head(fd), 404);
+    gb_await(bytes_after_a_period(serve) < SIZE);
+    (void)close(fd);
+}
+
 static bool has_hit_ram(struct gb_serve *serve)
 {
     static struct gb_metrics_snapshot metrics;
@@ -236,6 +260,7 @@ int main(void)
         ON_SERVER(a_slow_client__gets_the_value_that_it_asked_for),
         ON_SERVER(an_interrupted_send__goes_on),
         ON_SERVER(many_slow_clients__share_one_copy),
+        ON_SERVER(a_large_copy__is_charged_in_huge_pages),
         ON_SERVER(a_small_budget__makes_no_copy),
         ON_SERVER(few_descriptors__make_no_copy),
     };

@@ -28,7 +28,6 @@
 #include "base/rng.h"
 #include "server/util/metrics.h"
 
-#define HUGE_PAGE       (2 * GB_MIB)
 #define ADVICE_COLLAPSE 25 /* MADV_COLLAPSE, which older C libraries lack */
 
 /* ---- copies -------------------------------------------------------------------------------- */
@@ -37,16 +36,16 @@
  * sendfile then takes a quarter less time. The file must be mapped at a huge page boundary. */
 static void use_huge_pages(int fd, size_t bytes)
 {
-    void *range = mmap(NULL, bytes + HUGE_PAGE, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    void *range = mmap(NULL, bytes + GB_HUGE_PAGE, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (range == MAP_FAILED) {
         return;
     }
-    void *start = (void *)gb_align_up((uintptr_t)range, HUGE_PAGE);
+    void *start = (void *)gb_align_up((uintptr_t)range, GB_HUGE_PAGE);
     if (ftruncate(fd, (off_t)bytes) == 0 &&
         mmap(start, bytes, PROT_READ, MAP_SHARED | MAP_FIXED, fd, 0) != MAP_FAILED) {
         (void)madvise(start, bytes, ADVICE_COLLAPSE);
     }
-    (void)munmap(range, bytes + HUGE_PAGE);
+    (void)munmap(range, bytes + GB_HUGE_PAGE);
 }
 
 /* Returns the descriptor of a new memory file that begins with these bytes, or -1. It may take
@@ -62,7 +61,7 @@ static int make_file(const unsigned char *data, size_t size, size_t file_bytes)
         (void)close(fd);
         return -1;
     }
-    if (fd >= 0 && file_bytes % HUGE_PAGE == 0) {
+    if (fd >= 0 && file_bytes % GB_HUGE_PAGE == 0) {
         use_huge_pages(fd, file_bytes);
     }
     return fd;
@@ -122,7 +121,7 @@ static bool make_copy(struct gb_loop *loop, struct gb_http_hot_slot *slot,
                       const struct gb_http_hot_value *value)
 {
     /* Round up to huge pages if that at most doubles the copy, and the memory is spare. */
-    slot->file_bytes = gb_align_up(value->size, HUGE_PAGE);
+    slot->file_bytes = gb_align_up(value->size, GB_HUGE_PAGE);
     if (slot->file_bytes > 2 * value->size || !reserve_resources(loop->limits, slot->file_bytes)) {
         slot->file_bytes = value->size;
         if (!reserve_resources(loop->limits, slot->file_bytes)) {
