@@ -29,6 +29,8 @@ _Static_assert(GB_CONN_END_COUNT <= GB_METRICS_ENDS, "every way to end is counte
 
 /* Time to discard the rest of a request that already has its response. */
 #define UNREAD_LINGER_MS 5000
+/* A connection that has sent this much since its last input is in a long response. */
+#define BULK_BYTES       (256 * GB_KIB)
 
 /* ---- pools --------------------------------------------------------------------------------- */
 
@@ -145,7 +147,8 @@ static void run_ready(struct gb_loop *loop)
 
 static bool is_idle(const struct gb_loop *loop)
 {
-    return loop->pools->ready == NULL && loop->pools->dirty == NULL;
+    const struct gb_conn_pools *pools = loop->pools;
+    return pools->ready == NULL && pools->dirty.first == NULL && pools->bulk.first == NULL;
 }
 
 void gb_conn_mark_dirty(struct gb_conn *conn)
@@ -154,10 +157,13 @@ void gb_conn_mark_dirty(struct gb_conn *conn)
     if (conn->is_dirty || conn->closed) {
         return;
     }
+    bool is_bulk = conn->bytes_out - conn->input_bytes_out >= BULK_BYTES;
+    struct gb_conn_list *list = is_bulk ? &pools->bulk : &pools->dirty;
     conn->is_dirty = true;
+    conn->next_dirty = NULL;
     gb_conn_ref(conn);
-    conn->next_dirty = pools->dirty;
-    pools->dirty = conn;
+    *(list->first == NULL ? &list->first : &list->last->next_dirty) = conn;
+    list->last = conn;
 }
 
 void gb_conn_flush_soon(struct gb_conn *conn)
@@ -165,15 +171,17 @@ void gb_conn_flush_soon(struct gb_conn *conn)
     gb_conn_mark_dirty(conn);
 }
 
-/* Calls on_flush and writes the output of each dirty connection. Returns whether there was any. */
-static bool run_dirty(struct gb_loop *loop)
+/* Calls on_flush and writes the output of the list's connections, until `max_bytes` have been sent.
+ * A connection that becomes dirty again waits for the next call. */
+static void flush_list(struct gb_loop *loop, struct gb_conn_list *list, uint64_t max_bytes)
 {
-    struct gb_conn_pools *pools = loop->pools;
-    struct gb_conn *conn = pools->dirty;
-    bool had_dirty = conn != NULL;
-    pools->dirty = NULL;
-    while (conn != NULL) {
-        struct gb_conn *next = conn->next_dirty;
+    const struct gb_conn *last = list->last;
+    const uint64_t before = gb_metrics_get(loop->metrics, GB_METRICS_bytes_out);
+    bool more = list->first != NULL;
+    while (more && gb_metrics_get(loop->metrics, GB_METRICS_bytes_out) - before <= max_bytes) {
+        struct gb_conn *conn = list->first;
+        list->first = conn->next_dirty;
+        more = conn != last;
         GB_DEV_ASSERT(conn->is_dirty);
         if (!conn->closed && conn->ops->on_flush != NULL) {
             conn->ops->on_flush(conn);
@@ -189,8 +197,15 @@ static bool run_dirty(struct gb_loop *loop)
             gb_conn_update_state(conn);
         }
         gb_conn_unref(conn);
-        conn = next;
     }
+}
+
+static bool run_dirty(struct gb_loop *loop)
+{
+    struct gb_conn_pools *pools = loop->pools;
+    bool had_dirty = pools->dirty.first != NULL || pools->bulk.first != NULL;
+    flush_list(loop, &pools->dirty, UINT64_MAX);
+    flush_list(loop, &pools->bulk, GB_LOOP_FLUSH_BYTES);
     return had_dirty;
 }
 

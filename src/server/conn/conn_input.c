@@ -316,6 +316,7 @@ static size_t receive(struct gb_conn *conn, unsigned char *to, size_t space)
         conn->tls == NULL ? recv(conn->fd, to, space, 0) : gb_tls_receive(conn->tls, to, space);
     if (n > 0) {
         conn->bytes_in += (uint64_t)n;
+        conn->input_bytes_out = conn->bytes_out;
         gb_metrics_add(conn->loop->metrics, GB_METRICS_bytes_in, (uint64_t)n);
         return (size_t)n;
     }

@@ -51,7 +51,7 @@ struct gb_conn {
     struct gb_conn *next; /* in the list of all connections of the loop */
     struct gb_conn *prev;
     struct gb_conn *next_ready; /* in the loop's ready list */
-    struct gb_conn *next_dirty; /* in the loop's dirty list */
+    struct gb_conn *next_dirty; /* in the loop's `dirty` or `bulk` list */
     uint64_t charge;            /* fixed bytes charged to the budget for the connection itself */
     uv_poll_t poll;
     int fd;
@@ -125,10 +125,17 @@ struct gb_conn {
     int64_t stall_bytes;      /* gb_conn_delivered at stall_ms */
     uint64_t hold_bytes;      /* bytes_out when hold_deadline was armed */
 
+    uint64_t input_bytes_out; /* bytes_out when input last arrived */
     uint64_t bytes_in;
     uint64_t bytes_out;
     char peer[64];
     _Alignas(max_align_t) unsigned char state[];
+};
+
+/* Connections linked by next_dirty, oldest first. */
+struct gb_conn_list {
+    struct gb_conn *first;
+    struct gb_conn *last;
 };
 
 /* The buffers, free lists and work lists that the connections of one loop share. */
@@ -145,8 +152,10 @@ struct gb_conn_pools {
     /* Connections that need an iteration, oldest first. */
     struct gb_conn *ready;
     struct gb_conn *ready_last;
-    /* Connections that need a flush before the loop sleeps. */
-    struct gb_conn *dirty;
+    /* Connections that need a flush before the loop sleeps. Those in the middle of a long response
+     * are in `bulk`, and take turns so that they do not delay the others. */
+    struct gb_conn_list dirty;
+    struct gb_conn_list bulk;
 };
 
 /* ---- conn.c -------------------------------------------------------------------------------- */

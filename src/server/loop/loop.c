@@ -27,8 +27,6 @@
 #define TICK_TEST_MS     20 /* for a test's clock, which can jump at any time */
 /* Maximum rounds of polling the reader and flushing output in one iteration. */
 #define FLUSH_ROUNDS_MAX 4
-/* No further round begins once an iteration has sent this much, so that new requests get a turn. */
-#define FLUSH_BYTES_MAX  (UINT64_C(1) << 20)
 #define REREADS_MAX      4u
 #define SLOW_CLIENTS_MS  1000
 #define READ_AHEAD       3u /* tail chunks that any client may have in the reader's buffers */
@@ -346,11 +344,12 @@ static void finish_iteration(struct gb_loop *loop)
     uint64_t sent_before = gb_metrics_get(loop->metrics, GB_METRICS_bytes_out);
     bool more = internal->options.conns->run_dirty(loop);
     for (int i = 0; i < FLUSH_ROUNDS_MAX && (internal->poll_due || more); i++) {
-        if (gb_metrics_get(loop->metrics, GB_METRICS_bytes_out) - sent_before > FLUSH_BYTES_MAX) {
-            break;
-        }
         if (internal->poll_due) {
             poll_reader(loop);
+        }
+        if (gb_metrics_get(loop->metrics, GB_METRICS_bytes_out) - sent_before >
+            GB_LOOP_FLUSH_BYTES) {
+            break;
         }
         more = internal->options.conns->run_dirty(loop);
     }

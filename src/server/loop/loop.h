@@ -195,6 +195,10 @@ void gb_loop_leave_listing(struct gb_loop *loop, struct gb_waiter *waiter);
 
 /* ---- for the server ------------------------------------------------------------------------ */
 
+/* Long responses wait for the next iteration after this many bytes, so that new requests are read
+ * soon. */
+#define GB_LOOP_FLUSH_BYTES (UINT64_C(1) << 20)
+
 /* The functions through which a loop drives the connection layer above it. All run on the loop's
  * thread, except that `create` runs before the thread starts and `destroy` after it has ended. */
 struct gb_loop_conn_hooks {
