@@ -7,6 +7,8 @@
  * and drops a longer one, which conn_send.c reads again later.
  */
 #include <errno.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/sendfile.h>
@@ -401,6 +403,13 @@ void gb_conn_flush(struct gb_conn *conn)
 bool gb_conn_is_blocked(const struct gb_conn *conn)
 {
     return conn->closed || conn->blocked;
+}
+
+void gb_conn_limit_unsent(struct gb_conn *conn, int bytes)
+{
+    if (!conn->closed && !conn->listener->is_unix) {
+        (void)setsockopt(conn->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof(bytes));
+    }
 }
 
 /* Prepares a direct write: sets `part` to the appended output, after flushing it if it has several

@@ -108,6 +108,8 @@ struct gb_origin_page {
 /* How far a fetch reads into a 200 response to reach the range that it requested. */
 #define GB_ORIGIN_SKIP_MAX_BYTES (UINT64_C(64) << 20)
 
+/* Returns whether page fetches of this loop are waiting for memory. */
+bool gb_origin_is_congested(const struct gb_origin *origin, const struct gb_loop *loop);
 /* Returns whether paging is suspended for the key. */
 bool gb_origin_is_unpaged(struct gb_origin *origin, struct goblin_slice base, int64_t now_ms);
 /* Suspends paging for the key for ten minutes. */

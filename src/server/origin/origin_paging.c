@@ -73,6 +73,12 @@ void gb_origin_paging_note_unstored(struct gb_origin_fill *fill)
     }
 }
 
+bool gb_origin_is_congested(const struct gb_origin *origin, const struct gb_loop *loop)
+{
+    const struct gb_origin_loop *home = origin->loops[loop->number];
+    return home != NULL && !gb_origin_queue_is_empty(&home->queue);
+}
+
 /* ---- pages --------------------------------------------------------------------------------- */
 
 /* Returns the length of the fill's page. The last page of an object may be short. */

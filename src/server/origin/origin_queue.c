@@ -10,7 +10,7 @@
 #define GUARANTEED_LOOP_MIN 2u
 #define WAKE_VALID_MS       1000
 
-static bool is_empty(const struct gb_origin_queue *queue)
+bool gb_origin_queue_is_empty(const struct gb_origin_queue *queue)
 {
     return queue->waiters.next == &queue->waiters;
 }
@@ -30,7 +30,8 @@ static bool has_slot(const struct gb_origin_queue *queue)
 /* Schedules the next tick if tickets are waiting or slots are reserved. */
 static void arm_tick(struct gb_origin_queue *queue)
 {
-    if (!gb_wheel_is_armed(&queue->tick) && (!is_empty(queue) || queue->woken > 0)) {
+    if (!gb_wheel_is_armed(&queue->tick) &&
+        (!gb_origin_queue_is_empty(queue) || queue->woken > 0)) {
         gb_loop_arm(queue->loop, &queue->tick, queue->loop->now_ms + GB_WHEEL_TICK_MS);
     }
 }
@@ -38,7 +39,7 @@ static void arm_tick(struct gb_origin_queue *queue)
 /* Wakes tickets in order while slots are available, and reserves a slot for each. */
 static void wake_waiters(struct gb_origin_queue *queue)
 {
-    while (!is_empty(queue) && has_slot(queue)) {
+    while (!gb_origin_queue_is_empty(queue) && has_slot(queue)) {
         struct gb_origin_ticket *ticket = queue->waiters.next;
         gb_origin_queue_cancel(ticket);
         ticket->admit_until_ms = queue->loop->now_ms + WAKE_VALID_MS;
@@ -68,7 +69,7 @@ void gb_origin_queue_init(struct gb_origin_queue *queue, struct gb_loop *loop, u
 
 void gb_origin_queue_fini(struct gb_origin_queue *queue)
 {
-    GB_ASSERT(is_empty(queue));
+    GB_ASSERT(gb_origin_queue_is_empty(queue));
     GB_DEV_ASSERT(queue->running == 0);
     queue->woken = 0;
     gb_wheel_drop(&queue->loop->wheel, &queue->tick);
@@ -78,7 +79,7 @@ void gb_origin_queue_fini(struct gb_origin_queue *queue)
 static bool admit_or_enqueue(struct gb_origin_queue *queue, struct gb_origin_ticket *ticket)
 {
     if (ticket == NULL) {
-        return is_empty(queue) && has_spare_slot(queue);
+        return gb_origin_queue_is_empty(queue) && has_spare_slot(queue);
     }
     /* A ticket that was woken recently goes first, even if a tick has dropped its reservation. */
     if (queue->loop->now_ms < ticket->admit_until_ms) {
@@ -87,7 +88,7 @@ static bool admit_or_enqueue(struct gb_origin_queue *queue, struct gb_origin_tic
         queue->woken -= queue->woken > 0;
         return true;
     }
-    if (is_empty(queue) && has_slot(queue)) {
+    if (gb_origin_queue_is_empty(queue) && has_slot(queue)) {
         return true;
     }
     if (ticket->next == NULL) {

@@ -41,6 +41,8 @@ void gb_origin_queue_init(struct gb_origin_queue *queue, struct gb_loop *loop, u
 /* Stops the queue's timer. No ticket may be waiting. */
 void gb_origin_queue_fini(struct gb_origin_queue *queue);
 
+/* Returns whether no ticket is waiting. */
+bool gb_origin_queue_is_empty(const struct gb_origin_queue *queue);
 /* Takes a slot for a fetch. Returns false if there is none: the ticket then waits, and is woken to
  * try again. With a NULL ticket the caller does not wait, and gets a slot only if no ticket waits
  * and memory is spare. */

@@ -235,6 +235,9 @@ static int fetch_page(struct gb_http_pages *pages, uint64_t page, enum gb_origin
         .role = GB_ORIGIN_ROLE_PAGE,
         .page = {.base = {request->key, request->origin->base_len}, .number = page, .need = need},
     };
+    if (gb_origin_is_congested(pages->conn->http->origin, pages->conn->http->loop)) {
+        gb_http_ahead_limit(&pages->ahead, pages->conn->socket);
+    }
     args.base = args.key;
     args.unshared = args.unstored = need == GB_ORIGIN_NEED_AGAIN && pages->store_failures > 1;
     return gb_http_origin_fetch(pages->conn, &args, follower);
@@ -778,7 +781,7 @@ void gb_http_pages_clean(struct gb_http_conn *conn)
         return;
     }
     end_precheck(pages);
-    gb_http_ahead_leave(&pages->ahead);
+    gb_http_ahead_end(&pages->ahead);
     conn->request.body.locate = NULL;
     free(pages->lines);
     conn->request.origin->pages = NULL;

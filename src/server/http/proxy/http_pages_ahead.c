@@ -58,3 +58,19 @@ void gb_http_ahead_leave(struct gb_http_ahead *ahead)
         ahead->slots[i].follower = NULL;
     }
 }
+
+void gb_http_ahead_limit(struct gb_http_ahead *ahead, struct gb_conn *socket)
+{
+    if (ahead->limited == NULL) {
+        ahead->limited = socket;
+        gb_conn_limit_unsent(socket, GB_HTTP_AHEAD_UNSENT_BYTES);
+    }
+}
+
+void gb_http_ahead_end(struct gb_http_ahead *ahead)
+{
+    gb_http_ahead_leave(ahead);
+    if (ahead->limited != NULL) {
+        gb_conn_limit_unsent(ahead->limited, 0);
+    }
+}

@@ -397,5 +397,35 @@ class Crowd(Paged):
             self.assertLess(sizes["VmHWM"], (64 + 24) * MIB, "--memory, and the program itself")
 
 
+class StalledCrowd(Paged):
+    size_option, more = "1G", ("--admin", "0", "--threads", "1", "--memory", "64M")
+
+    def test_clients_that_do_not_read_cost_few_pages(self):
+        """The kernel would accept several pages for each, and their fetches would delay all other misses."""
+        count, arrived = 80, threading.Event()
+        self.addCleanup(arrived.set)
+        self.read(0, 1)
+        self.intercept = lambda *_: not arrived.wait(60)
+        clients = [socket.socket() for _ in range(count)]
+        for i, client in enumerate(clients):
+            self.addCleanup(client.close)
+            client.settimeout(300)
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 16384)
+            client.connect(("127.0.0.1", self.ports[0]))
+            client.sendall(f"GET {self.path} HTTP/1.0\r\nRange: bytes={(i + 1) << 30}-\r\n\r\n".encode())
+        self.until(lambda: self.metric("server_connections") > count)
+        arrived.set()
+        for client in clients:
+            client.recv(1, socket.MSG_PEEK)
+        for page in range(1, 6):  # each waits behind the crowd's next pages
+            self.read(page * MIB, 1)
+        self.assertLess(len(self.fetched()), 2 * count)
+        with clients[count // 2].makefile("rb") as file:
+            while file.readline() != b"\r\n":
+                pass
+            first = (count // 2 + 1) << 30
+            self.assertTrue(file.read(6 * MIB) == content(1, first, first + 6 * MIB))
+
+
 if __name__ == "__main__":
     unittest.main()
