@@ -13,7 +13,7 @@
 #include "server/http/http.h"
 #include "server/http/object/http_hot.h"
 
-enum { SIZE = 1000000, MANY = 3 * GB_HTTP_HOT_HITS };
+enum { SIZE = 1000000, SMALL = 200001, MANY = 3 * GB_HTTP_HOT_HITS };
 
 static unsigned char bytes[SIZE];
 static _Atomic unsigned interruptions;
@@ -217,6 +217,60 @@ static void a_large_copy__is_charged_in_huge_pages(void **state)
     (void)close(fd);
 }
 
+/* Gets value `n` from byte `first` on. Returns whether it came from a copy. */
+static bool get_small(struct gb_serve *serve, int fd, unsigned n, unsigned first)
+{
+    char text[100];
+    uint64_t before = gb_serve_counter(serve, GB_METRICS_hot_sends);
+    (void)snprintf(text, sizeof(text), "GET /%u HTTP/1.1\r\nHost: a\r\nRange: bytes=%u-\r\n\r\n", n,
+                   first);
+    gb_client_say(fd, text);
+    assert_int_equal(read_head(fd), 206);
+    expect_bytes(fd, SMALL - first, n, first);
+    return gb_serve_counter(serve, GB_METRICS_hot_sends) > before;
+}
+
+static void keep_hot(struct gb_serve *serve, int fd, unsigned n)
+{
+    for (unsigned i = 0; i < MANY; i++) {
+        (void)get_small(serve, fd, n, 0);
+    }
+}
+
+/* More of them than fit in one huge page. Some may share a slot, and so get no copy. */
+static void small_copies__share_a_file_until_the_last_one_cools(void **state)
+{
+    enum { VALUES = 20 };
+    struct gb_serve *serve = *state;
+    serve->options.limits.network_bytes = 64 * GB_MIB;
+    serve->options.memory_bytes = 512 * GB_MIB;
+    int fd = start(serve);
+    for (unsigned n = 0; n < VALUES; n++) {
+        char text[100];
+        (void)snprintf(text, sizeof(text),
+                       "PUT /%u HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n", n, SMALL);
+        gb_client_say(fd, text);
+        gb_pattern_fill(bytes, SMALL, n, 0);
+        gb_client_send(fd, bytes, SMALL);
+        assert_int_equal(read_head(fd), 201);
+    }
+    unsigned copied = 0;
+    gb_await(get_small(serve, fd, 0, 0));
+    for (unsigned n = 0; n < VALUES; n++) {
+        keep_hot(serve, fd, n);
+    }
+    for (unsigned n = 0; n < VALUES; n++) {
+        copied += get_small(serve, fd, n, n);
+    }
+    assert_in_range(copied, GB_HUGE_PAGE / SMALL + 1, VALUES);
+    assert_in_range(gb_serve_gauges(serve).network_bytes, 2 * GB_HUGE_PAGE, 3 * GB_HUGE_PAGE - 1);
+    bool one_file = false;
+    gb_await((one_file = bytes_after_a_period(serve) < 2 * GB_HUGE_PAGE, keep_hot(serve, fd, 0),
+              one_file));
+    gb_await(bytes_after_a_period(serve) < SIZE);
+    (void)close(fd);
+}
+
 static bool has_hit_ram(struct gb_serve *serve)
 {
     static struct gb_metrics_snapshot metrics;
@@ -261,6 +315,7 @@ int main(void)
         ON_SERVER(an_interrupted_send__goes_on),
         ON_SERVER(many_slow_clients__share_one_copy),
         ON_SERVER(a_large_copy__is_charged_in_huge_pages),
+        ON_SERVER(small_copies__share_a_file_until_the_last_one_cools),
         ON_SERVER(a_small_budget__makes_no_copy),
         ON_SERVER(few_descriptors__make_no_copy),
     };

@@ -497,8 +497,10 @@ void gb_http_body_use_hot_copy(struct gb_http_conn *conn)
 static bool send_hot_copy(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
-    size_t written = gb_conn_write_file(conn->socket, body->hot->fd, body->send_offset,
-                                        range_end(body) - body->send_offset);
+    const struct gb_http_copy *copy = &body->hot->copy;
+    size_t written =
+        gb_conn_write_file(conn->socket, copy->file->fd, copy->offset + body->send_offset,
+                           range_end(body) - body->send_offset);
     body->send_offset += written;
     conn->request.bytes_out += written;
     return body->send_offset == range_end(body);

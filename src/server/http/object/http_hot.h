@@ -7,6 +7,7 @@
 #ifndef GB_SERVER_HTTP_HOT_H
 #define GB_SERVER_HTTP_HOT_H
 
+#include "server/http/object/http_copies.h"
 #include "server/loop/loop.h"
 
 #define GB_HTTP_HOT_SLOTS     64u
@@ -29,16 +30,16 @@ struct gb_http_hot_slot {
     size_t size;
     unsigned hits;
     unsigned users;     /* responses that are being sent from the copy */
-    unsigned char *key; /* owned; NULL: a candidate, without a copy or `fd` */
+    unsigned char *key; /* owned; NULL: a candidate, without a copy */
     size_t key_len;
-    size_t file_bytes; /* what the copy is charged */
-    int fd;
+    struct gb_http_copy copy;
 };
 
 /* The table of one loop. `period` fires at the end of each counting period. */
 struct gb_http_hot {
     struct gb_loop *loop;
     struct gb_deadline period;
+    struct gb_http_copies copies;
     struct gb_http_hot_slot slots[GB_HTTP_HOT_SLOTS];
 };
 

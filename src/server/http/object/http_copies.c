@@ -1,0 +1,109 @@
+/* Stores copies of values in memory files. See http_copies.h. */
+#include "server/http/object/http_copies.h"
+
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "base/bits.h"
+
+#define ADVICE_COLLAPSE 25 /* MADV_COLLAPSE, which older C libraries lack */
+#define COPY_ALIGNMENT  4096u
+
+/* Moves a file's first `bytes` into huge pages, where the kernel can (Linux 6.1 and later).
+ * The file must be mapped at a huge page boundary. */
+static void use_huge_pages(int fd, size_t bytes)
+{
+    void *range = mmap(NULL, bytes + GB_HUGE_PAGE, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    if (range == MAP_FAILED) {
+        return;
+    }
+    void *start = (void *)gb_align_up((uintptr_t)range, GB_HUGE_PAGE);
+    if (ftruncate(fd, (off_t)bytes) == 0 &&
+        mmap(start, bytes, PROT_READ, MAP_SHARED | MAP_FIXED, fd, 0) != MAP_FAILED) {
+        (void)madvise(start, bytes, ADVICE_COLLAPSE);
+    }
+    (void)munmap(range, bytes + GB_HUGE_PAGE);
+}
+
+/* Reserves `size` bytes and a descriptor for a file, and returns whether it could. A file may take
+ * at most half of the spare memory, because the buffers of other responses come from there too. */
+static bool reserve_resources(struct gb_limits *limits, size_t size)
+{
+    if (size > gb_limits_spare(limits, GB_LIMITS_FOR_SPEED) / 2 ||
+        !gb_limits_take_descriptor(limits)) {
+        return false;
+    }
+    gb_limits_take_anyway(limits, size);
+    return true;
+}
+
+static void release_resources(struct gb_loop *loop, size_t size)
+{
+    gb_limits_give_descriptor(loop->limits);
+    gb_loop_give_bytes(loop, size);
+}
+
+/* Returns an empty file that may grow to `bytes`, or NULL. */
+static struct gb_http_copy_file *open_file(struct gb_loop *loop, size_t bytes)
+{
+    struct rlimit limit;
+    /* Writing beyond that limit would raise SIGXFSZ. */
+    if (getrlimit(RLIMIT_FSIZE, &limit) != 0 || limit.rlim_cur < bytes ||
+        !reserve_resources(loop->limits, bytes)) {
+        return NULL;
+    }
+    struct gb_http_copy_file *file = malloc(sizeof(*file));
+    int fd = file != NULL ? memfd_create("goblin-hot", MFD_CLOEXEC) : -1;
+    if (fd < 0) {
+        free(file);
+        release_resources(loop, bytes);
+        return NULL;
+    }
+    *file = (struct gb_http_copy_file){.fd = fd, .bytes = bytes};
+    return file;
+}
+
+static size_t space_in(const struct gb_http_copy_file *file)
+{
+    return file != NULL ? file->bytes - file->used : 0;
+}
+
+struct gb_http_copy gb_http_copies_add(struct gb_http_copies *copies, struct gb_loop *loop,
+                                       struct goblin_slice value)
+{
+    struct gb_http_copy_file *file = copies->open;
+    if (file == NULL || space_in(file) < value.len) {
+        file = open_file(loop, gb_align_up(value.len, GB_HUGE_PAGE));
+        file = file != NULL ? file : open_file(loop, value.len);
+    }
+    if (file == NULL) {
+        return (struct gb_http_copy){.file = NULL};
+    }
+    struct gb_http_copy copy = {file, file->used};
+    file->copies++;
+    if (pwrite(file->fd, value.data, value.len, (off_t)copy.offset) != (ssize_t)value.len) {
+        gb_http_copies_drop(copies, loop, &copy);
+        return copy;
+    }
+    if (copy.offset == 0 && file->bytes % GB_HUGE_PAGE == 0) {
+        use_huge_pages(file->fd, file->bytes);
+    }
+    file->used = gb_min(gb_align_up(copy.offset + value.len, COPY_ALIGNMENT), file->bytes);
+    copies->open = space_in(file) > space_in(copies->open) ? file : copies->open;
+    return copy;
+}
+
+void gb_http_copies_drop(struct gb_http_copies *copies, struct gb_loop *loop,
+                         struct gb_http_copy *copy)
+{
+    struct gb_http_copy_file *file = copy->file;
+    copy->file = NULL;
+    if (file != NULL && --file->copies == 0) {
+        copies->open = copies->open == file ? NULL : copies->open;
+        (void)close(file->fd);
+        release_resources(loop, file->bytes);
+        free(file);
+    }
+}
