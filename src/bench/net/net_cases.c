@@ -246,7 +246,7 @@ static const struct gb_net_case cases[] = {
      gb_net_case_link},
     {"link-model", "the same on the loopback, with arrival times passed through an ideal link",
      gb_net_case_link_model},
-    {"disk", "64 KiB from the drive over one connection, beside nginx", gb_net_case_disk},
+    {"disk", "64 KiB from the drive over one connection, beside nginx and fio", gb_net_case_disk},
     {"proxy", "hits, misses and uncacheable responses of a proxy, beside nginx", gb_net_case_proxy},
     {"ranges", "ranges of 8 GiB through a proxy, beside nginx's slices and fio",
      gb_net_case_ranges},

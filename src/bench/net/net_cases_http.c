@@ -91,6 +91,15 @@ static int write_files(const struct gb_net_fixture *fixture, const char *owner,
     return rc < 0 ? rc : gb_net_set_write(&fixture->set, files, error);
 }
 
+/* Removes the memory limit if the instance is the nginx that serves everything from RAM. */
+static void uncap_if_cached(struct gb_net_instance *instance)
+{
+    if (strcmp(instance->peer->name, "nginx-cached") == 0) {
+        instance->plan.cap_bytes = 0;
+        instance->plan.advantage = "unequal: no memory limit, all files in the page cache";
+    }
+}
+
 /* Starts one instance of `static` in a memory cgroup, and loads the corpus into it. */
 static int static_start(struct gb_net_fixture *fixture, struct gb_net_instance *instance,
                         const char *files, uint16_t origin_port, struct goblin_error *error)
@@ -108,7 +117,15 @@ static int static_start(struct gb_net_fixture *fixture, struct gb_net_instance *
         .files = files,
         .origin_port = origin_port,
     };
-    int rc = gb_net_fixture_start(fixture, instance, error);
+    uncap_if_cached(instance);
+    char own_files[PATH_MAX];
+    int rc = 0;
+    if (instance->plan.cap_bytes == 0) { /* its cached pages must not serve the other nginx */
+        instance->plan.files = own_files;
+        rc = write_files(fixture, instance->peer->name, own_files, error);
+    }
+    rc = rc < 0 ? rc : gb_net_fixture_start(fixture, instance, error);
+    instance->plan.files = NULL;
     return rc < 0 ? rc : load_corpus(fixture, instance, error);
 }
 
@@ -135,7 +152,7 @@ static int static_start_all(struct gb_net_fixture *fixture, struct gb_net_server
 
 int gb_net_case_static(struct gb_net *net, struct goblin_error *error)
 {
-    static const char *const peers[] = {"goblin", "nginx", "varnish", NULL};
+    static const char *const peers[] = {"goblin", "nginx", "nginx-cached", "varnish", NULL};
     static const struct gb_net_workload workloads[] = {
         {.name = "get"},
         {.name = "get, one connection", .connections = 1},
@@ -174,10 +191,7 @@ static int start_and_load(struct gb_net_fixture *fixture, struct gb_net_plan pla
         struct gb_net_instance *instance = &fixture->instances[i];
         char files[PATH_MAX];
         instance->plan = plan;
-        if (strcmp(instance->peer->name, "nginx-cached") == 0) {
-            instance->plan.cap_bytes = 0;
-            instance->plan.advantage = "unequal: no memory limit, all files in the page cache";
-        }
+        uncap_if_cached(instance);
         if (instance->peer->program == GB_NET_PROGRAM_nginx) {
             instance->plan.files = files;
             rc = write_files(fixture, instance->peer->name, files, error);
@@ -216,12 +230,18 @@ int gb_net_case_hot(struct gb_net *net, struct goblin_error *error)
 /* Measures reads from the drive: Goblin's memory holds little more than the objects' heads. */
 int gb_net_case_disk(struct gb_net *net, struct goblin_error *error)
 {
-    static const struct gb_net_workload get = {.name = "get, one connection", .connections = 1};
     const struct gb_net_set_options set = {
         .count = gb_max((uint64_t)(DISK_OBJECTS * net->options.scale), 1),
         .least_bytes = SMALL_BYTES,
         .most_bytes = SMALL_BYTES,
         .seed = net->options.seed,
+    };
+    const struct gb_net_workload get = {
+        .name = "get, one connection",
+        .connections = 1,
+        .fio = {.pattern = GB_NET_FIO_RANDOM_64K,
+                .file_bytes = set.count * SMALL_BYTES,
+                .depth = 1},
     };
     const uint64_t cap = gb_max(set.count * SMALL_BYTES / DISK_DATA_PER_MEMORY, cap_min_bytes);
     const struct gb_net_plan plan = {

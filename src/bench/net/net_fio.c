@@ -15,7 +15,10 @@ enum { BATCH = 32, DEFAULT_DEPTH = 4, MESSAGE_BYTES = 160 };
 
 static uint64_t block_bytes(const struct gb_net_fio_job *job)
 {
-    return job->pattern == GB_NET_FIO_RANDOM_4K ? 4 * GB_KIB : GB_MIB;
+    if (job->pattern == GB_NET_FIO_RANDOM_4K) {
+        return 4 * GB_KIB;
+    }
+    return job->pattern == GB_NET_FIO_RANDOM_64K ? 64 * GB_KIB : GB_MIB;
 }
 
 static void add_words(struct gb_net_argv *argv, const char *const *words)

@@ -14,6 +14,7 @@
 enum gb_net_fio_pattern {
     GB_NET_FIO_NONE,
     GB_NET_FIO_RANDOM_4K,     /* random reads of 4 KiB, for a fixed time */
+    GB_NET_FIO_RANDOM_64K,    /* random reads of 64 KiB, for a fixed time */
     GB_NET_FIO_RANDOM_1M,     /* random reads of 1 MiB, for a fixed time */
     GB_NET_FIO_SEQUENTIAL,    /* reads of 1 MiB through the file */
     GB_NET_FIO_SYNCED_WRITES, /* sequential writes of 1 MiB to a new file, synced every 64 MiB */

@@ -150,6 +150,7 @@ if have nginx 'the HTTP peers'; then
     nothing_left
     all_zero wrong errors unanswered
     above static get nginx got_bytes 0
+    above static get nginx-cached got_bytes 0
     for peer in nginx nginx-cached; do
         [ "$(figure large large $peer hits)" = 4 ] || fail "$peer did not send four downloads"
     done
