@@ -16,7 +16,7 @@
 struct gb_http_copy_file {
     int fd;
     unsigned copies;
-    size_t bytes; /* what the file is charged */
+    size_t bytes; /* charged to the network budget */
     size_t used;
 };
 
