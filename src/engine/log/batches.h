@@ -109,8 +109,8 @@ enum gb_verdict {
 
 enum gb_verdict gb_batches_verdict(const struct goblin *store, const struct gb_record *record);
 
-/* Called for each replayed record whose payload is complete. Remembers members and VOID records for
- * gb_batches_verify. Returns an enum gb_verdict or -ENOMEM. */
+/* Called for each replayed record whose payload is complete. Remembers unsettled members and VOID
+ * records for gb_batches_verify. Returns an enum gb_verdict or -ENOMEM. */
 int gb_batches_replay(struct goblin *store, const struct gb_record *record, unsigned lane);
 
 /* Checks, after the replay, which batches are complete. Returns 0 if the replay was right; 1 if it

@@ -1,7 +1,7 @@
 /*
  * Decides during recovery which unsettled batches are complete.
  *
- * The replay applies members as it finds them, and collects all members and VOID records.
+ * The replay applies members as it finds them, and collects unsettled members and VOID records.
  * Afterwards gb_batches_verify counts the members of each batch and lists the batches to reject. If
  * that list differs from the one the replay used, recovery starts again with the new list.
  */
@@ -153,13 +153,20 @@ int gb_batches_replay(struct goblin *store, const struct gb_record *record, unsi
 {
     struct gb_batches *batches = &store->batches;
     if (record->type == GB_RECORD_VOID) {
-        return remember_void(batches, record->link);
+        /* The members of a settled batch are not remembered, so its VOID stands for them. */
+        int rc = record->link <= batches->known ? remember_member(batches, record, lane) : 0;
+        return rc < 0 ? rc : remember_void(batches, record->link);
     }
     if (!gb_record_is_member(record)) {
         return GB_VERDICT_COUNTS;
     }
     atomic_store(&batches->last, gb_max(atomic_load(&batches->last), record->link));
-    int rc = remember_member(batches, record, lane);
+    int rc = 0;
+    if (record->link > batches->known) {
+        rc = remember_member(batches, record, lane);
+    } else if (record->link > atomic_load(&batches->settled)) {
+        batches->unsettled_members++; /* only the checkpoint has settled it */
+    }
     return rc < 0 ? rc : (int)gb_batches_verdict(store, record);
 }
 
