@@ -16,6 +16,8 @@
  */
 #include "engine/index/index_internal.h"
 
+#include <stdlib.h>
+
 #include "base/assert.h"
 
 /* At most one entry is added per unlock, so two splits per unlock always catch up. */
@@ -291,4 +293,47 @@ void gb_index_scan_bucket(struct gb_index *index, uint64_t *cursor, gb_index_vis
     uint64_t width = UINT64_C(1) << (64 - gb_index_level(buckets, home));
     *cursor = gb_align_down(*cursor, width) + width;
     gb_index_unlock(&locked);
+}
+
+/* ---- shrinking the table -------------------------------------------------------------------- */
+
+static void collect_item(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    struct gb_item ***next = arg;
+    (void)locked;
+    *(*next)++ = item;
+}
+
+bool gb_index_shrink(struct gb_index *index)
+{
+    uint64_t count = gb_index_count(index);
+    uint64_t needed = count * 16 / GB_INDEX_LOAD_SIXTEENTHS + GB_INDEX_FIRST_BUCKETS;
+    if (atomic_load(&index->buckets) < needed + needed / 16) {
+        return false;
+    }
+    struct gb_item **items = calloc(count + 1, sizeof(struct gb_item *));
+    if (items == NULL) {
+        return false;
+    }
+    struct gb_item **next = items;
+    uint64_t cursor = 0;
+    do {
+        gb_index_scan_bucket(index, &cursor, collect_item, &next);
+    } while (cursor != 0);
+    GB_ASSERT(next == items + count);
+    gb_index_reset(index);
+    /* Set the size first: the scan's order would crowd a table that is still growing. */
+    index->reserved = needed;
+    atomic_store(&index->buckets, needed);
+    for (uint64_t i = 0; i < count; i++) {
+        struct gb_locked locked;
+        gb_index_lock(index, gb_index_hash(index, gb_item_key(items[i]), gb_item_key_len(items[i])),
+                      &locked);
+        int rc =
+            gb_index_insert_locked(&locked, (uint64_t)((unsigned char *)items[i] - index->arena));
+        GB_ASSERT(rc == 0);
+        gb_index_bucket_unlock(locked.bucket);
+    }
+    free(items);
+    return true;
 }

@@ -76,7 +76,10 @@ int gb_early_deletes_apply(struct goblin *store, struct gb_remaining_log log)
     while (gb_catalog_count(store) >= count - count / TARGET_SHARE) {
         const struct gb_segment *segment = find_oldest(&store->segments, log);
         if (segment == NULL) {
-            bool gained = pass.freed_bytes >= store->budget.total / MIN_GAIN_SHARE;
+            /* The deleted keys may also have enlarged the hash table. */
+            bool gained = pass.freed_bytes >= store->budget.total / MIN_GAIN_SHARE ||
+                          gb_index_shrink(store->index);
+            gb_store_rebudget(store);
             return gained ? 0 : GB_RECOVER_KEYS_DO_NOT_FIT;
         }
         int rc = read_segment(&pass, segment);

@@ -7,7 +7,8 @@
  *
  * Method: When the keys fill the memory, read ahead in the log and apply only its DELETE and CLEAR
  * records. They remove only objects with a lower sequence, so the result of the replay is the same.
- * Once all of them are applied, the index holds only keys that it also holds at the end.
+ * Once all of them are applied, the index holds only keys that it also holds at the end. If that
+ * frees too little, a hash table that is too large for them is rebuilt.
  *
  * Threads: the one that opens the store.
  */

@@ -13,6 +13,7 @@
 
 #include "base/rng.h"
 #include "engine/keeper.h"
+#include "engine/log/batches.h"
 #include "lib/simstore.h"
 #include "lib/stubs.h"
 
@@ -257,6 +258,55 @@ static void deleted_keys__need_no_memory_in_recovery(void **state)
 static void deleted_keys__need_no_memory_in_recovery_with_the_hashed_index(void **state)
 {
     check_reopening_in_less_memory(*state, GOBLIN_INDEX_HASHED);
+}
+
+/* Recovery grows the hash table for short keys that are deleted before the long ones arrive. */
+static void deleted_keys__leave_no_large_table_in_recovery(void **state)
+{
+    const uint64_t short_keys = 160000;
+    struct gb_simstore *sim = *state;
+    open_sized(sim, GOBLIN_MODE_STORE, GOBLIN_INDEX_HASHED, 128 * GB_MIB);
+    uint64_t count = fill(sim, 0, false);
+    assert_int_equal(goblin_clear(sim->store), GOBLIN_OK);
+    gb_simstore_close(sim);
+    sim->options.memory_bytes = 2 * MEMORY;
+    gb_simstore_open(sim);
+    for (uint64_t i = 0; i < short_keys; i++) {
+        const struct goblin_slice key = {&i, sizeof(i)};
+        assert_int_equal(goblin_put(sim->store, key, GOBLIN_LITERAL(""), NULL, NULL), GOBLIN_OK);
+    }
+    assert_int_equal(goblin_checkpoint(sim->store), GOBLIN_OK);
+    assert_int_equal(goblin_clear(sim->store), GOBLIN_OK);
+    for (uint64_t i = 0; i < count; i++) {
+        assert_int_equal(put(sim->store, i, false), GOBLIN_OK);
+    }
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    sim->options.memory_bytes = MEMORY;
+    gb_simstore_crash(sim);
+    assert_int_equal(gb_simstore_stats(sim).objects, count);
+    for (uint64_t i = 0; i < count; i++) {
+        assert_true(get(sim->reader, i, false));
+    }
+}
+
+/* The log can hold far more members of settled batches than the memory can. */
+static void settled_batches__need_no_memory_in_recovery(void **state)
+{
+    struct gb_simstore *sim = *state;
+    struct goblin_change changes[] = {{.key = GOBLIN_LITERAL("a")}, {.key = GOBLIN_LITERAL("b")}};
+    open_small(sim, GOBLIN_MODE_STORE, GOBLIN_INDEX_PACKED);
+    assert_int_equal(goblin_batch_commit(sim->store, changes, 2, 0, NULL), GOBLIN_OK);
+    assert_int_equal(gb_batches_settle(sim->store), 0);
+    gb_simstore_crash(sim);
+    struct gb_batches *batches = &sim->store->batches;
+    struct gb_record member = {.type = GB_RECORD_PUT, .link = batches->known, .members = 2};
+    assert_true(gb_record_is_member(&member));
+    assert_int_equal(gb_batches_replay(sim->store, &member, 0), GB_VERDICT_COUNTS);
+    assert_int_equal(batches->seen_count, 0);
+    member.link++;
+    assert_int_equal(gb_batches_replay(sim->store, &member, 0), GB_VERDICT_COUNTS);
+    assert_int_equal(batches->seen_count, 1);
+    assert_int_equal(gb_batches_verify(sim->store, false), 1);
 }
 
 /* Long keys leave gaps that compaction cannot close. That must not stop it for later keys. */
@@ -554,6 +604,8 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(full_store__opens_again_after_its_keys_were_replaced),
         GB_ON_A_SIMULATED_DISK(full_store__opens_again_after_a_clear),
         GB_ON_A_SIMULATED_DISK(deleted_keys__need_no_memory_in_recovery),
+        GB_ON_A_SIMULATED_DISK(deleted_keys__leave_no_large_table_in_recovery),
+        GB_ON_A_SIMULATED_DISK(settled_batches__need_no_memory_in_recovery),
         GB_ON_A_SIMULATED_DISK(deleted_keys__need_no_memory_in_recovery_with_the_hashed_index),
         GB_ON_A_SIMULATED_DISK(full_store__holds_as_much_after_other_keys),
         GB_ON_A_SIMULATED_DISK(sequences__may_outgrow_the_stubs),
