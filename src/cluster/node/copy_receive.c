@@ -47,20 +47,42 @@ static bool needs_copy(const struct gb_node *node)
                              copy->offered_index > gb_max(copy->valid_through, node->commit));
 }
 
-/* Returns the member to ask for a copy, or 0. That is the leader, unless this node leads and has
- * found no successor: the voters with intact data may all be behind its journal. It then asks each
- * member in turn, standbys too, for an election timeout. */
+/* Returns the member that a damaged leader asks in this attempt, or 0 if there is none. The ready
+ * ones come first, and then the others whose logs reach the leader's snapshot. */
+static uint64_t find_member_to_ask(const struct gb_node *node, uint64_t attempt)
+{
+    const struct gb_leading *leading = &node->leading;
+    uint64_t ids[GB_KV_MEMBERS_MAX];
+    unsigned count = 0;
+    for (unsigned pass = 0; pass < 2; pass++) {
+        for (unsigned i = 0; i < leading->peer_count; i++) {
+            const struct gb_peer *peer = &leading->peers[i];
+            if (peer->ready == (pass == 0) &&
+                gb_consensus_match(node, peer->id) >= node->journal.head.snapshot.index) {
+                ids[count++] = peer->id;
+            }
+        }
+    }
+    return count > 0 ? ids[attempt % count] : 0;
+}
+
+/* Returns the source for a copy, or 0. That is the leader, unless this node leads and has found no
+ * successor: the voters with intact data may all be behind its journal. It then tries the other
+ * members, standbys too, each until its request has stalled. */
 static uint64_t choose_source(struct gb_node *node)
 {
     if (!gb_node_leads(node)) {
         return gb_route_reaches_leader(node) ? node->leader : 0;
     }
-    const struct gb_leading *leading = &node->leading;
-    int64_t turn = (node->now_ms - node->copy_in.damaged_leader_ms) / node->options.election_ms;
-    if (turn < TRANSFER_ELECTIONS || leading->peer_count == 0) {
+    const struct gb_copy_in *copy = &node->copy_in;
+    int64_t elections = (node->now_ms - copy->damaged_leader_ms) / node->options.election_ms;
+    if (elections < TRANSFER_ELECTIONS) {
         return 0;
     }
-    return leading->peers[turn % leading->peer_count].id;
+    if (copy->id != 0 && !gb_copy_has_stalled(node, copy->requested_ms)) {
+        return copy->source;
+    }
+    return find_member_to_ask(node, (uint64_t)(elections - TRANSFER_ELECTIONS) / STALL_ELECTIONS);
 }
 
 /* Requests a copy if one is needed and none is making progress. The request is

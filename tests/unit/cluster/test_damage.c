@@ -244,6 +244,25 @@ static void damaged_leader__takes_a_copy_from_a_standby_that_is_not_ready(void *
     expect_all_to_serve(scene);
 }
 
+/* On a slow link, the first chunk can take several election timeouts. */
+static void damaged_leader__waits_for_a_source_as_long_as_a_follower_does(void **state)
+{
+    struct scene *scene = *state;
+    const struct machine *standby = damage_the_only_current_voter(scene);
+    lose(scene, standby, ONLY(COPY));
+    pass_time(scene, 2 * WORLD_ELECTION_MS);
+    const struct gb_copy_in *copy = &world_leader(scene->world)->node->copy_in;
+    for (unsigned i = 0; i < 200 && copy->source != standby->id; i++) {
+        pass_time(scene, WORLD_ELECTION_MS / 10);
+    }
+    assert_int_equal(copy->source, standby->id);
+    uint64_t id = copy->id;
+    pass_time(scene, 3 * WORLD_ELECTION_MS);
+    assert_int_equal(copy->id, id);
+    lose(scene, standby, 0);
+    expect_all_to_serve(scene);
+}
+
 static void damaged_leader__hands_over_if_it_can(void **state)
 {
     struct scene *scene = *state;
@@ -315,6 +334,7 @@ int main(void)
         TEST(copy__sends_no_damaged_object_to_an_earlier_release, of_three_cold),
         TEST(damaged_leader__takes_a_copy_from_a_standby, of_four),
         TEST(damaged_leader__takes_a_copy_from_a_standby_that_is_not_ready, of_four),
+        TEST(damaged_leader__waits_for_a_source_as_long_as_a_follower_does, of_four),
         TEST(damaged_leader__hands_over_if_it_can, of_three),
         TEST(backup__waits_for_a_repair, of_three_cold),
         TEST(backup__counts_a_lost_value_and_has_the_others, of_three_cold),
