@@ -99,12 +99,14 @@ static int open_new(struct job *job)
     struct goblin_options options = options_for_drives(job, dirs, false);
     bool resumes = job->plan.phase == GB_RESIZE_CONSUMING;
     /* Both stores are open at once. The new one gets the memory that the old one leaves, but at
-     * least 1.5 times as much as the old one uses, up to the limit. */
+     * least 1.5 times as much as the old one uses. That may exceed the limit: the copy needs
+     * buffers that the old store did not, and must not fail once it cannot be undone. */
     uint64_t used = ((uint64_t)atomic_load(&old->arena.used) << old->arena.block_shift) +
                     gb_index_bytes(old->index) + gb_catalog_ordered_bytes(old);
     uint64_t total = old->options.memory_bytes;
-    options.memory_bytes =
-        gb_min(total, gb_max(used / 2 * 3 + WORKING_MEMORY, total - gb_min(total, used)));
+    /* If the copy continues, the old store has only some of the keys that the new one will hold. */
+    used = resumes && old->options.mode == GOBLIN_MODE_STORE ? gb_max(used, total) : used;
+    options.memory_bytes = gb_max(used / 2 * 3 + WORKING_MEMORY, total - gb_min(total, used));
     options.index = old->options.index;
     if (!resumes) {
         options.create = true;
@@ -270,6 +272,18 @@ static int prepare_to_consume(struct job *job)
 
 /* ---- steps --------------------------------------------------------------------------------- */
 
+/* Closes the new store. If the old one was consumed, the file system may have no space for a
+ * checkpoint until its last files are removed. A synced log is enough then. */
+static int close_new(struct job *job, int rc)
+{
+    if (rc < 0 || !job->copy.consumes) {
+        return close_store(&job->copy.to, rc);
+    }
+    int synced = goblin_sync(job->copy.to);
+    rc = close_store(&job->copy.to, synced);
+    return synced >= 0 && rc == -ENOSPC ? 0 : rc;
+}
+
 /* Opens both stores, copies the objects and closes the stores. Continues an interrupted copy if the
  * plan is already in the consuming phase. */
 static int copy_objects(struct job *job)
@@ -300,8 +314,7 @@ static int copy_objects(struct job *job)
             gb_explain_set(job->error, "an object is damaged: goblin check --repair removes it");
         }
     }
-    rc = close_store(&job->copy.to, rc);
-    return close_store(&job->copy.from, rc);
+    return close_store(&job->copy.from, close_new(job, rc));
 }
 
 /* Frees the job and returns GOBLIN_OK or the error `rc`. Gives the error a text if it has none, and

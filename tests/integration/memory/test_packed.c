@@ -14,6 +14,7 @@
 #include "base/rng.h"
 #include "engine/keeper.h"
 #include "engine/log/batches.h"
+#include "engine/resize/resize.h"
 #include "lib/simstore.h"
 #include "lib/stubs.h"
 
@@ -307,6 +308,44 @@ static void settled_batches__need_no_memory_in_recovery(void **state)
     assert_int_equal(gb_batches_replay(sim->store, &member, 0), GB_VERDICT_COUNTS);
     assert_int_equal(batches->seen_count, 1);
     assert_int_equal(gb_batches_verify(sim->store, false), 1);
+}
+
+static void fill_disk_halfway(void *disk, uint64_t done, uint64_t total)
+{
+    if (done > total / 2) {
+        simdisk_fill(disk, 0);
+    }
+}
+
+/* The old store's files are removed during the copy, which is interrupted. */
+static void full_store__can_be_resized_with_either_index(void **state)
+{
+    static const char *const dirs[] = {"/hashed", "/packed"};
+    struct gb_simstore *sim = *state;
+    for (unsigned i = 0; i < 2; i++) {
+        sim->options.dirs = &dirs[i];
+        sim->options.dir_count = 1;
+        open_small(sim, GOBLIN_MODE_STORE, i == 0 ? GOBLIN_INDEX_HASHED : GOBLIN_INDEX_PACKED);
+        goblin_reader_destroy(sim->reader); /* the copy needs memory that these keys have taken */
+        sim->reader = NULL;
+        uint64_t count = fill(sim, 0, false);
+        gb_simstore_close(sim);
+        sim->options.size_bytes = 400 * GB_MIB;
+        struct goblin_resize_options options = {
+            .store = &sim->options, .on_progress = fill_disk_halfway, .arg = sim->disk};
+        simdisk_fill(sim->disk, 16 * GB_MIB);
+        struct goblin_error error = {""};
+        assert_int_equal(gb_resize_on(sim->disk, &options, false, &error), -ENOSPC);
+        if (strstr(error.text, "unfinished") == NULL) {
+            fail_msg("%s", error.text);
+        }
+        simdisk_fill(sim->disk, GB_GIB);
+        options.on_progress = NULL;
+        assert_int_equal(gb_resize_on(sim->disk, &options, false, NULL), GOBLIN_EXISTS);
+        gb_simstore_open(sim);
+        assert_int_equal(gb_simstore_stats(sim).objects, count);
+        gb_simstore_close(sim);
+    }
 }
 
 /* Long keys leave gaps that compaction cannot close. That must not stop it for later keys. */
@@ -603,6 +642,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(full_store__opens_again_in_the_same_memory),
         GB_ON_A_SIMULATED_DISK(full_store__opens_again_after_its_keys_were_replaced),
         GB_ON_A_SIMULATED_DISK(full_store__opens_again_after_a_clear),
+        GB_ON_A_SIMULATED_DISK(full_store__can_be_resized_with_either_index),
         GB_ON_A_SIMULATED_DISK(deleted_keys__need_no_memory_in_recovery),
         GB_ON_A_SIMULATED_DISK(deleted_keys__leave_no_large_table_in_recovery),
         GB_ON_A_SIMULATED_DISK(settled_batches__need_no_memory_in_recovery),
