@@ -124,7 +124,7 @@ uint64_t gb_index_scan_position(const struct gb_index *index, const void *key, s
 
 /* Empties every bucket. No other thread may be using the index. */
 void gb_index_reset(struct gb_index *index);
-/* Rebuilds the table if it is at least a sixteenth larger than its entries need, and returns whether
+/* Rebuilds the table if it is a sixteenth or more larger than its entries need, and returns whether
  * it did. Meanwhile it takes 8 bytes for each entry. No other thread may be using the index. */
 bool gb_index_shrink(struct gb_index *index);
 

@@ -46,7 +46,6 @@ static int visit_full_segment(struct gb_simstore *sim, struct visit *visit)
     sim->options.segment_bytes = SEGMENT_BYTES;
     sim->options.size_bytes = 8 * SEGMENT_BYTES;
     gb_simstore_open(sim);
-    struct gb_segments *segments = &sim->store->segments;
     const struct goblin_slice name = {key, sizeof(key)};
     assert_int_equal(goblin_put(sim->store, name, GOBLIN_LITERAL(""), NULL, NULL), GOBLIN_OK);
     const struct gb_segment *segment = sim->store->lanes[0].segment;
@@ -63,7 +62,7 @@ static int visit_full_segment(struct gb_simstore *sim, struct visit *visit)
     uint64_t used = 0;
     bool sealed = false;
     visit->store = sim->store;
-    segments = &sim->store->segments;
+    struct gb_segments *segments = &sim->store->segments;
     assert_int_equal(gb_segment_reader_open(&visit->reader, segments, &segments->table[slot]), 0);
     size_t before = allocated_bytes();
     int rc = gb_segment_reader_records(&visit->reader, visit_record, visit, &used, &sealed);
