@@ -49,7 +49,7 @@ static bool needs_copy(const struct gb_node *node)
 
 /* Returns the member that a damaged leader asks in this attempt, or 0 if there is none. The ready
  * ones come first, and then the others whose logs reach the leader's snapshot. */
-static uint64_t find_member_to_ask(const struct gb_node *node, uint64_t attempt)
+static uint64_t choose_member(const struct gb_node *node, uint64_t attempt)
 {
     const struct gb_leading *leading = &node->leading;
     uint64_t ids[GB_KV_MEMBERS_MAX];
@@ -82,7 +82,7 @@ static uint64_t choose_source(struct gb_node *node)
     if (copy->id != 0 && !gb_copy_has_stalled(node, copy->requested_ms)) {
         return copy->source;
     }
-    return find_member_to_ask(node, (uint64_t)(elections - TRANSFER_ELECTIONS) / STALL_ELECTIONS);
+    return choose_member(node, (uint64_t)(elections - TRANSFER_ELECTIONS) / STALL_ELECTIONS);
 }
 
 /* Requests a copy if one is needed and none is making progress. The request is

@@ -27,7 +27,6 @@
 
 #include "base/assert.h"
 
-#define HUGE_PAGE_BYTES (2 * GB_MIB)
 /* A reserved range of at least this size uses huge pages. They give 4 to 7 % more lookups per
  * second in a table of 128 MiB, and none in a table of 32 MiB. Two huge pages may be only partly
  * used, and that waste must be small compared with the range. */
@@ -46,7 +45,7 @@ int gb_index_create(struct gb_index **out, const unsigned char *arena, uint64_t 
     memset(index, 0, sizeof(*index));
     bool huge = max_bytes >= HUGE_FROM_BYTES;
     uint64_t table_bytes = max_buckets * sizeof(struct gb_bucket);
-    index->range_bytes = table_bytes + (huge ? HUGE_PAGE_BYTES : 0);
+    index->range_bytes = table_bytes + (huge ? GB_HUGE_PAGE : 0);
     index->range = mmap(NULL, index->range_bytes, PROT_READ | PROT_WRITE,
                         MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
     if (index->range == MAP_FAILED) {
@@ -55,7 +54,7 @@ int gb_index_create(struct gb_index **out, const unsigned char *arena, uint64_t 
     }
     uintptr_t start = (uintptr_t)index->range;
     if (huge) {
-        start = gb_align_up(start, HUGE_PAGE_BYTES);
+        start = gb_align_up(start, GB_HUGE_PAGE);
         /* This is only advice: without huge pages the table works too, but more slowly. */
         (void)madvise((void *)start, table_bytes, MADV_HUGEPAGE);
     }
