@@ -273,8 +273,7 @@ void gb_origin_fill_resume(struct gb_origin_fill *fill)
     if (unwanted) {
         gb_origin_fill_abort(fill, -ECANCELED);
     } else if (resumes) {
-        gb_origin_fill_reset_timeout(fill);
-        (void)curl_easy_pause(fill->transfer.easy, CURLPAUSE_CONT);
+        gb_origin_request_unpause(fill);
     }
 }
 

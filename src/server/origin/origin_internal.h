@@ -165,6 +165,8 @@ void gb_origin_store_maybe_finish(struct gb_origin_fill *fill);
 
 /* Creates and configures transfer.easy. Errors: -ENOMEM. */
 int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args);
+/* Resumes a paused transfer, which may end at once. The caller holds a reference to the fill. */
+void gb_origin_request_unpause(struct gb_origin_fill *fill);
 /* Removes transfer.easy from libcurl, in any state, and sets it to NULL. */
 void gb_origin_request_close(struct gb_origin_fill *fill);
 /* Hands a running transfer over to a fill that has none. */

@@ -150,13 +150,23 @@ static int prepare_body(struct gb_origin_fill *fill, uint64_t length)
     return fill->transfer.body.bytes != NULL ? GOBLIN_OK : -ENOMEM;
 }
 
+void gb_origin_request_unpause(struct gb_origin_fill *fill)
+{
+    gb_origin_fill_reset_timeout(fill);
+    /* libcurl 7.88 delivers the held bytes during this call. If the callback then ends the
+     * transfer, this result is the only report of it. */
+    CURLcode code = curl_easy_pause(fill->transfer.easy, CURLPAUSE_CONT);
+    if (code != CURLE_OK && fill->transfer.easy != NULL) {
+        gb_origin_fill_transfer_done(fill, code);
+    }
+}
+
 /* Resumes an upload that was paused for lack of body bytes. */
 static void resume_upload(struct gb_origin_fill *fill)
 {
     if (fill->transfer.body.starved && fill->transfer.easy != NULL) {
         fill->transfer.body.starved = false;
-        gb_origin_fill_reset_timeout(fill);
-        (void)curl_easy_pause(fill->transfer.easy, CURLPAUSE_CONT);
+        gb_origin_request_unpause(fill);
     }
 }
 

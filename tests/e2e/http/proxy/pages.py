@@ -377,6 +377,19 @@ class Damage(Paged):
         self.assertEqual(self.fetched(), [0])
 
 
+class PagesLargerThanWindows(Paged):
+    more = "--network-memory", "4M", "--origin-object", "4M", "--origin-page", "4M", "--origin-timeout", "10m"
+
+    def test_a_page_cut_from_a_whole_response_is_stored_even_if_its_transfer_was_paused(self):
+        """The transfer is ended while it resumes in about every second fetch."""
+        for number in range(16):
+            response = self.begin(self.path + str(number))
+            self.assertTrue(response.read(4 * MIB + 10) == content(1, 0, 4 * MIB + 10))
+            response.close()
+            only = {"Range": "bytes=0-9", "Cache-Control": "only-if-cached"}
+            self.until(lambda: self.ask(self.path + str(number), only).status == 206, "page 0 to be stored")
+
+
 class Crowd(Paged):
     more = "--admin", "0", "--origin-timeout", "10m", "--stall-timeout", "10m", "--threads", "2"
 
