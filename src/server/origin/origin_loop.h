@@ -30,7 +30,7 @@ struct gb_origin_sockets {
 
 enum gb_origin_connection {
     GB_ORIGIN_CONNECTION_ANY,
-    GB_ORIGIN_CONNECTION_DEAD, /* libcurl chose a closed one; stopped before sending */
+    GB_ORIGIN_CONNECTION_DEAD, /* libcurl chose a closed or doubtful one; nothing was sent on it */
     GB_ORIGIN_CONNECTION_NEW,  /* the transfer has been restarted on a new one */
 };
 

@@ -205,14 +205,27 @@ void gb_origin_send_end(struct gb_origin_follower *follower)
 
 /* ---- options ------------------------------------------------------------------------------- */
 
+/* Returns whether libcurl is about to repeat an unanswered request on another idle connection. */
+static bool is_retry_on_idle_connection(const struct gb_origin_fill *fill)
+{
+    long new_connections = 0;
+    if (!fill->transfer.attempt.sent || fill->response.len > 0) { /* headers: it is a redirect */
+        return false;
+    }
+    (void)curl_easy_getinfo(fill->transfer.easy, CURLINFO_NUM_CONNECTS, &new_connections);
+    return new_connections == 0;
+}
+
 /*
  * Runs just before each attempt to send the request (CURLOPT_PREREQFUNCTION), and aborts the
- * attempt in two cases:
+ * attempt in three cases:
  *
  * - When a reused connection closes without a response, libcurl sends the request again, whatever
  *   its method, although the origin may have executed it. An unsafe request fails instead.
  * - libcurl 7.88 and 8.22 also pick idle connections that are already closed. The transfer is then
  *   stopped before it has sent anything, and the loop restarts it on a new connection.
+ * - libcurl repeats a request on the next idle connection, and gives up after five. But when the
+ *   origin's host has restarted, all of them are dead. So that transfer is restarted likewise.
  */
 /* NOLINTNEXTLINE(readability-non-const-parameter): the signature is libcurl's */
 static int before_sending(void *arg, char *peer, char *local, int peer_port, int local_port)
@@ -235,7 +248,8 @@ static int before_sending(void *arg, char *peer, char *local, int peer_port, int
     /* Restart only once, and not if an earlier attempt may have consumed part of the body. */
     bool may_restart = handle->connection == GB_ORIGIN_CONNECTION_ANY &&
                        (!attempt->sent || fill->transfer.body.bytes == NULL);
-    if (may_restart && gb_origin_loop_is_dead(fill->home, local_port)) {
+    if (may_restart &&
+        (is_retry_on_idle_connection(fill) || gb_origin_loop_is_dead(fill->home, local_port))) {
         handle->connection = GB_ORIGIN_CONNECTION_DEAD;
         attempt->reusable = false;
         return CURL_PREREQFUNC_ABORT;

@@ -9,6 +9,7 @@ import subprocess
 import threading
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 from rig import Rig
 from servers import Servers
@@ -356,6 +357,30 @@ class OneOriginConnection(Rig):
             self.leave(data, lambda: self.seen)
             self.assertEqual(self.ask("/next").status, 200)
             self.until(lambda: closed)
+
+
+class RebootedOrigin(Rig):
+    more = "--threads", "1"
+
+    def test_a_safe_request_is_repeated_once_on_a_new_connection(self):
+        """The origin's host has forgotten the idle connections, and resets each when it is used."""
+        forgotten, all_open = set(), threading.Barrier(20, timeout=60)
+        def answer(o):
+            if o in forgotten:
+                o.close_connection = True
+                o.connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                return socket.close(o.connection.detach())
+            if o.path.startswith("/before"):
+                forgotten.add(o)
+                all_open.wait()
+            return o.reply(b"x", control="no-store")
+        self.script(answer)
+        with ThreadPoolExecutor(20) as pool:
+            self.assertEqual(set(pool.map(lambda n: self.ask(f"/before{n}").body, range(20))), {b"x"})
+        for method in "GET", "HEAD", "OPTIONS":
+            self.script(answer)
+            self.assertEqual(self.ask("/after", method=method).status, 200)
+            self.assertLessEqual(len(self.seen), 2)
 
 
 class WithoutInterim(Rig):
