@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <malloc.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -140,6 +141,7 @@ int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
     options.steady_expiry = options.clock == NULL && !options.keep_expired;
     int existed = adapt_store(server, &options, error);
     int rc = existed < 0 ? existed : goblin_open(&server->store, &options, error);
+    (void)malloc_trim(0); /* the allocator would keep what a resize or a recovery has freed */
     if (existed == GOBLIN_MISS && rc == -ENOENT) {
         explain_missing_store(&server->options, error);
     }
