@@ -10,9 +10,14 @@
 #define GUARANTEED_LOOP_MIN 2u
 #define WAKE_VALID_MS       1000
 
+static bool is_line_empty(const struct gb_origin_queue *queue, enum gb_origin_line line)
+{
+    return queue->lines[line].next == &queue->lines[line];
+}
+
 bool gb_origin_queue_is_empty(const struct gb_origin_queue *queue)
 {
-    return queue->waiters.next == &queue->waiters;
+    return is_line_empty(queue, GB_ORIGIN_LINE_LONG) && is_line_empty(queue, GB_ORIGIN_LINE_SHORT);
 }
 
 /* Returns whether spare memory covers one more fetch, after those of the woken tickets. */
@@ -40,7 +45,10 @@ static void arm_tick(struct gb_origin_queue *queue)
 static void wake_waiters(struct gb_origin_queue *queue)
 {
     while (!gb_origin_queue_is_empty(queue) && has_slot(queue)) {
-        struct gb_origin_ticket *ticket = queue->waiters.next;
+        const enum gb_origin_line other =
+            queue->last_woken == GB_ORIGIN_LINE_LONG ? GB_ORIGIN_LINE_SHORT : GB_ORIGIN_LINE_LONG;
+        queue->last_woken = is_line_empty(queue, other) ? queue->last_woken : other;
+        struct gb_origin_ticket *ticket = queue->lines[queue->last_woken].next;
         gb_origin_queue_cancel(ticket);
         ticket->admit_until_ms = queue->loop->now_ms + WAKE_VALID_MS;
         queue->woken++;
@@ -61,10 +69,12 @@ void gb_origin_queue_init(struct gb_origin_queue *queue, struct gb_loop *loop, u
 {
     *queue = (struct gb_origin_queue){
         .loop = loop,
-        .waiters = {.next = &queue->waiters, .prev = &queue->waiters},
         .tick = {.fire = on_tick},
         .guaranteed = (unsigned)gb_max(GUARANTEED_LOOP_MIN, GUARANTEED_TOTAL / loops),
     };
+    for (unsigned i = 0; i < GB_ORIGIN_LINES; i++) {
+        queue->lines[i].next = queue->lines[i].prev = &queue->lines[i];
+    }
 }
 
 void gb_origin_queue_fini(struct gb_origin_queue *queue)
@@ -92,10 +102,10 @@ static bool admit_or_enqueue(struct gb_origin_queue *queue, struct gb_origin_tic
         return true;
     }
     if (ticket->next == NULL) {
-        ticket->next = &queue->waiters;
-        ticket->prev = queue->waiters.prev;
+        ticket->next = &queue->lines[ticket->line];
+        ticket->prev = ticket->next->prev;
         ticket->prev->next = ticket;
-        queue->waiters.prev = ticket;
+        ticket->next->prev = ticket;
         arm_tick(queue);
     }
     return false;

@@ -4,7 +4,8 @@
  * Each running fetch holds a *slot*, which costs GB_ORIGIN_QUEUE_FETCH_BYTES of the network budget.
  * Every loop has a few guaranteed slots, however short the budget is. Further fetches wait in the
  * order of their arrival, and a new fetch never passes a waiting one, so a stream of pages cannot
- * starve other clients.
+ * starve other clients. Requests for short ranges have a line of their own, which takes turns with
+ * the other: they would otherwise wait for a whole page of every download that began earlier.
  *
  * A waiting request is woken to try again, rather than given a slot: it may no longer need one, or
  * its client may have stopped reading. The slot is reserved for it until the next timer tick.
@@ -18,19 +19,28 @@
 
 #define GB_ORIGIN_QUEUE_FETCH_BYTES 131072u /* a fill with its headers, and libcurl's buffers */
 
-/* A request's position in the queue. The request embeds it, zeroed except for `wake` and `arg`. */
+enum gb_origin_line {
+    GB_ORIGIN_LINE_LONG,
+    GB_ORIGIN_LINE_SHORT, /* the request is for at most a page's worth of bytes */
+    GB_ORIGIN_LINES,
+};
+
+/* A request's position in the queue. The request embeds it, zeroed except for the last three
+ * fields. */
 struct gb_origin_ticket {
     struct gb_origin_ticket *next; /* NULL: the request is not waiting */
     struct gb_origin_ticket *prev;
-    int64_t admit_until_ms;  /* after a wake, it may bypass the queue until this time */
+    int64_t admit_until_ms; /* after a wake, it may bypass the queue until this time */
+    enum gb_origin_line line;
     void (*wake)(void *arg); /* must not call the queue's functions */
     void *arg;
 };
 
 struct gb_origin_queue {
     struct gb_loop *loop;
-    struct gb_origin_ticket waiters; /* the sentinel of a circular list */
-    struct gb_deadline tick;         /* polls for memory that other code has freed */
+    struct gb_origin_ticket lines[GB_ORIGIN_LINES]; /* the sentinels of circular lists */
+    enum gb_origin_line last_woken;
+    struct gb_deadline tick; /* polls for memory that other code has freed */
     /* How many slots are granted even without spare memory. */
     unsigned guaranteed;
     unsigned running;

@@ -211,6 +211,18 @@ static void describe_forwarded(const struct gb_http_request *request,
     }
 }
 
+/* Returns the line in which the request waits for the fetch of a page. */
+static enum gb_origin_line choose_line(const struct gb_http_conn *conn)
+{
+    struct gb_http_ranges ranges;
+    const struct gb_http_text field = conn->request.fields.range;
+    bool is_short = field.at != NULL &&
+                    gb_http_range_resolve(field, INT64_MAX, &ranges) == GB_HTTP_RANGE_PART &&
+                    ranges.count == 1 &&
+                    ranges.at[0].len <= gb_origin_options(conn->http->origin)->page_bytes;
+    return is_short ? GB_ORIGIN_LINE_SHORT : GB_ORIGIN_LINE_LONG;
+}
+
 int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args *args,
                          struct gb_origin_follower **out)
 {
@@ -227,6 +239,7 @@ int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args 
     if (origin->path == NULL) {
         return -ENOMEM;
     }
+    origin->ticket.line = choose_line(conn);
     origin->ticket.wake = wake;
     origin->ticket.arg = conn;
     args->page.ticket = &origin->ticket;

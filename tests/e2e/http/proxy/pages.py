@@ -431,7 +431,7 @@ class StalledCrowd(Paged):
         for client in clients:
             client.recv(1, socket.MSG_PEEK)
         for page in range(1, 6):  # each waits behind the crowd's next pages
-            self.read(page * MIB, 1)
+            self.read(page * MIB, MIB + 1)
         self.assertLess(len(self.fetched()), 2 * count)
         with clients[count // 2].makefile("rb") as file:
             while file.readline() != b"\r\n":
