@@ -40,6 +40,7 @@ static void resolve_options(struct gb_server *server, const struct gb_server_opt
     struct gb_server_options *set = &server->options;
     set->memory_bytes = server->sizing.memory_bytes;
     set->store.memory_bytes = server->sizing.store_memory_bytes;
+    set->origin.loan_bytes = set->memory_bytes / 4;
     set->threads = server->sizing.loops;
     set->unix_mode = set->unix_mode == 0 ? 0700 : set->unix_mode;
     set->backlog = set->backlog == 0 ? 1024 : set->backlog;

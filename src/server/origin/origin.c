@@ -6,6 +6,7 @@
 #include "server/origin/origin.h"
 
 #include <inttypes.h>
+#include <limits.h>
 #include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -162,7 +163,9 @@ static int apply_options(struct gb_origin *origin, const struct gb_origin_option
                                                ? S3_WRITE_TIMEOUT_MS
                                                : origin->options.timeout_ms;
     }
+    origin->connections_max = options->connections;
     if (options->connections == 0) {
+        origin->connections_max = UINT_MAX;
         origin->options.connections = options->proxy ? PROXY_CONNECTIONS : CONNECTIONS;
     }
     if (options->object_bytes == 0) {

@@ -28,6 +28,8 @@
 #include "base/bits.h"
 #include "server/origin/origin_internal.h"
 
+#define HEAD_MIN_BYTES 1024u
+
 /* Returns the fill that contains `member` at this offset. */
 static struct gb_origin_fill *fill_of(void *member, size_t offset)
 {
@@ -82,6 +84,22 @@ static int copy_request(struct gb_origin_request *request, const struct gb_origi
     return GOBLIN_OK;
 }
 
+bool gb_origin_fill_reserve_head(struct gb_origin_fill *fill, size_t len)
+{
+    struct gb_origin_response *response = &fill->response;
+    GB_DEV_ASSERT(!gb_origin_has_head(fill));
+    if (len < response->capacity || len >= GB_ORIGIN_HEAD_MAX) {
+        return len < response->capacity;
+    }
+    const size_t capacity = gb_min(gb_max(2 * len, HEAD_MIN_BYTES), GB_ORIGIN_HEAD_MAX);
+    char *bytes = realloc(response->bytes, capacity);
+    if (bytes != NULL) {
+        response->bytes = bytes;
+        response->capacity = capacity;
+    }
+    return bytes != NULL;
+}
+
 int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *home,
                           const struct gb_origin_fetch_args *args)
 {
@@ -97,8 +115,7 @@ int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *ho
     fill->storing = args->unstored ? GB_ORIGIN_STORING_FORBIDDEN : GB_ORIGIN_STORING_ALLOWED;
     fill->invalidation = args->unsafe ? GB_ORIGIN_INVALIDATION_DUE : GB_ORIGIN_INVALIDATION_NONE;
     atomic_init(&fill->refs, 1);
-    fill->response.bytes = malloc(GB_ORIGIN_HEAD_MAX);
-    int rc = fill->response.bytes == NULL ? -ENOMEM : copy_request(&fill->request, args);
+    int rc = gb_origin_fill_reserve_head(fill, 0) ? copy_request(&fill->request, args) : -ENOMEM;
     fill->transfer.orphan.object =
         gb_origin_hash(args->role == GB_ORIGIN_ROLE_PAGE ? args->page.base : args->base);
     fill->request.epoch = gb_origin_epoch(fill->origin, args->base);
@@ -226,6 +243,9 @@ static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
         len += skipped;
         gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_bytes, len);
         gb_origin_fill_reset_timeout(fill);
+        if (fill->window.received > gb_min(fill->window.size, GB_ORIGIN_WINDOW_BYTES)) {
+            gb_origin_transfers_mark(fill, GB_ORIGIN_STAGE_LONG);
+        }
         gb_origin_store_pump(fill);
         return len;
     case 0:
@@ -235,6 +255,7 @@ static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
             fill->head.cache.status >= 300) {
             gb_wheel_drop(&fill->loop->wheel, &fill->transfer.deadline);
         }
+        gb_origin_transfers_mark(fill, GB_ORIGIN_STAGE_LONG);
         gb_origin_pace_watch(fill);
         gb_origin_store_pump(fill);
         return CURL_WRITEFUNC_PAUSE;
@@ -531,7 +552,7 @@ static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
         return len;
     }
     if (!is_blank(bytes, len)) {
-        if (len + 1 > GB_ORIGIN_HEAD_MAX - fill->response.len) {
+        if (!gb_origin_fill_reserve_head(fill, fill->response.len + len)) {
             return 0;
         }
         while ((bytes[0] == ' ' || bytes[0] == '\t') && fill->response.len > 0 &&
@@ -584,8 +605,8 @@ int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_fet
     }
     fill->request.sent_s = loop->wall_ms / 1000;
     gb_metrics_add(loop->metrics, GB_METRICS_origin_requests, 1);
-    return curl_multi_add_handle(fill->home->multi, fill->transfer.easy) == CURLM_OK ? GOBLIN_OK
-                                                                                     : -ENOMEM;
+    gb_origin_transfers_add(fill->home, gb_origin_loop_handle(fill->transfer.easy));
+    return GOBLIN_OK;
 }
 
 /* ---- ending --------------------------------------------------------------------------------- */

@@ -92,6 +92,7 @@ struct gb_origin_transfer {
 struct gb_origin_response {
     char *bytes; /* owned: the header lines */
     size_t len;
+    size_t capacity;
     char *vary; /* owned: the names in Vary, as one list */
     size_t vary_len;
     struct gb_origin_variant variant;

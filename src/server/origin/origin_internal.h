@@ -15,6 +15,7 @@
  *     origin_paging.c     records and pages
  *     origin_match.c      whether a response may supply bytes of a record
  *     origin_queue.c      page fetches that wait for memory
+ *     origin_transfers.c  transfers that wait for a connection or for memory
  *     origin_s3.c         freshness and invalidation for S3
  *     origin_grant.c      the copies of S3 objects, and who may read them
  *     origin_downloads.c  S3 downloads that must not mix versions
@@ -57,6 +58,7 @@ struct gb_origin {
     /* By loop number; an entry is NULL while that loop is not started. */
     struct gb_origin_loop **loops;
     unsigned loop_count;
+    unsigned connections_max; /* options.connections, or no limit if that is the default */
     struct gb_origin_source source;
     struct gb_origin_reports reports;
     struct gb_cidr *trusted; /* owned: the parsed trusted_proxies */
@@ -132,6 +134,9 @@ void gb_origin_fill_treat_as_whole(struct gb_origin_fill *fill);
 /* Decides whether the response is shared, starts the purges that it calls for, and publishes it.
  * Call gb_origin_store_begin first. */
 void gb_origin_fill_publish_head(struct gb_origin_fill *fill);
+/* Grows response.bytes to more than `len` bytes. Returns false if that is too long for headers, or
+ * if out of memory. */
+bool gb_origin_fill_reserve_head(struct gb_origin_fill *fill, size_t len);
 /* Makes `outcome` the state that followers see, unless a purge is pending, and wakes them. */
 void gb_origin_fill_publish(struct gb_origin_fill *fill);
 /* Handles the end of the transfer, which libcurl has reported with `code`. */

@@ -68,6 +68,7 @@ static void run_curl(struct gb_origin_loop *home, curl_socket_t fd, int events)
     gb_loop_update_time(home->loop);
     (void)curl_multi_socket_action(home->multi, fd, events, &running);
     handle_finished_transfers(home);
+    gb_origin_transfers_advance(home); /* some may have become long */
 }
 
 static void on_timer(uv_timer_t *timer)
@@ -389,9 +390,7 @@ int gb_origin_start(struct gb_origin *origin, struct gb_loop *loop)
         free(home);
         return -ENOMEM;
     }
-    unsigned share = (origin->options.connections + origin->loop_count - 1) / origin->loop_count;
-    (void)curl_multi_setopt(home->multi, CURLMOPT_MAX_TOTAL_CONNECTIONS, (long)share);
-    (void)curl_multi_setopt(home->multi, CURLMOPT_MAXCONNECTS, (long)share);
+    gb_origin_transfers_init(home);
     (void)curl_multi_setopt(home->multi, CURLMOPT_SOCKETFUNCTION, watch_socket);
     (void)curl_multi_setopt(home->multi, CURLMOPT_SOCKETDATA, home);
     (void)curl_multi_setopt(home->multi, CURLMOPT_TIMERFUNCTION, set_timer);
@@ -436,6 +435,7 @@ void gb_origin_stop(struct gb_origin *origin, struct gb_loop *loop)
     while (home->spare.count > 0) {
         gb_origin_loop_destroy_handle(home->spare.handles[--home->spare.count]);
     }
+    GB_DEV_ASSERT(home->transfers.extra == 0 && home->transfers.loan_bytes == 0);
     gb_origin_queue_fini(&home->queue);
     gb_origin_windows_fini(&home->windows);
     (void)uv_timer_stop(&home->timer);

@@ -18,6 +18,7 @@
 #include <curl/curl.h>
 
 #include "server/origin/origin_queue.h"
+#include "server/origin/origin_transfers.h"
 #include "server/origin/origin_windows.h"
 
 struct gb_origin_sockets {
@@ -39,6 +40,7 @@ enum gb_origin_connection {
 struct gb_origin_handle {
     CURL *easy;
     struct gb_origin_fill *fill; /* NULL: the handle is spare */
+    struct gb_origin_place place;
     enum gb_origin_connection connection;
     int local_port;
     char error[CURL_ERROR_SIZE];
@@ -58,6 +60,7 @@ struct gb_origin_loop {
     uv_timer_t timer;
     struct gb_origin_sockets sockets;
     struct gb_origin_spare_handles spare;
+    struct gb_origin_transfers transfers;
     struct gb_origin_queue queue;
     struct gb_origin_windows windows; /* for whole pages */
     /* The list of unfinished fills whose home is this loop. */

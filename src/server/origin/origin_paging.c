@@ -303,6 +303,10 @@ static struct gb_origin_fill *clone_fill(const struct gb_origin_fill *from,
     if (gb_origin_fill_create(&fill, from->home, args) < 0) {
         return NULL;
     }
+    if (!gb_origin_fill_reserve_head(fill, from->response.len)) {
+        gb_origin_fill_abort(fill, -ENOMEM);
+        return NULL;
+    }
     fill->response.len = from->response.len;
     memcpy(fill->response.bytes, from->response.bytes, from->response.len);
     fill->request.sent_s = from->request.sent_s;

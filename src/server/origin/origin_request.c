@@ -112,6 +112,7 @@ static size_t on_read_body(char *to, size_t size, size_t count, void *arg)
     size_t len = gb_min(size * count, body->len - body->offset);
     if (len == 0 && !body->ended) {
         body->starved = true;
+        gb_origin_transfers_mark(fill, GB_ORIGIN_STAGE_LONG);
         /* The delay is due to the client, so stop the origin's timeout. */
         gb_wheel_drop(&fill->loop->wheel, &fill->transfer.deadline);
         return CURL_READFUNC_PAUSE;
@@ -166,6 +167,9 @@ static void resume_upload(struct gb_origin_fill *fill)
 {
     if (fill->transfer.body.starved && fill->transfer.easy != NULL) {
         fill->transfer.body.starved = false;
+        if (!gb_origin_has_head(fill)) {
+            gb_origin_transfers_mark(fill, GB_ORIGIN_STAGE_SHORT);
+        }
         gb_origin_request_unpause(fill);
     }
 }
@@ -382,7 +386,7 @@ void gb_origin_request_close(struct gb_origin_fill *fill)
     struct gb_origin_spare_handles *spare = &fill->home->spare;
     struct gb_origin_handle *handle = gb_origin_loop_handle(fill->transfer.easy);
     GB_DEV_ASSERT(handle->fill == fill);
-    (void)curl_multi_remove_handle(fill->home->multi, fill->transfer.easy);
+    gb_origin_transfers_remove(fill->home, handle);
     /* Reuse the handle only after a plain GET that completed. */
     if (fill->transfer.attempt.reusable && fill->window.flow == GB_ORIGIN_FLOW_COMPLETE &&
         spare->count < sizeof(spare->handles) / sizeof(struct gb_origin_handle *)) {

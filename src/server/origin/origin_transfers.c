@@ -1,0 +1,177 @@
+/* Runs as many transfers as connections and memory allow. See origin_transfers.h. */
+#include "server/origin/origin_transfers.h"
+
+#include <strings.h>
+
+#include "base/assert.h"
+#include "base/bits.h"
+#include "base/macros.h"
+#include "server/origin/origin_internal.h"
+
+#define GUARANTEED_TOTAL 64u
+#define LOAN_STEP_BYTES  (256 * GB_KIB)
+
+/* The receive buffer of a transfer that is not guaranteed. When it pauses, libcurl copies the
+ * buffer into one whose size is the next power of two. */
+#define SMALL_RECEIVE_BYTES 16000L
+
+#define WAITING_BYTES (16 * GB_KIB) /* a fill and its handle */
+#define RUNNING_BYTES (56 * GB_KIB) /* also a connection and those two buffers */
+#define TLS_BYTES     (48 * GB_KIB)
+/* A small window and a small backlog, which a transfer takes from the network budget even if that
+ * is exhausted. */
+#define BUDGET_BYTES  (GB_ORIGIN_WINDOW_MIN / 2 * 3)
+
+static unsigned count_running(const struct gb_origin_transfers *transfers)
+{
+    return transfers->count[GB_ORIGIN_STAGE_SHORT] + transfers->count[GB_ORIGIN_STAGE_LONG];
+}
+
+static void set_stage(struct gb_origin_transfers *transfers, struct gb_origin_place *place,
+                      enum gb_origin_stage stage)
+{
+    if (place->stage == GB_ORIGIN_STAGE_WAITING) {
+        place->prev->next = place->next;
+        place->next->prev = place->prev;
+    }
+    if (stage == GB_ORIGIN_STAGE_WAITING) {
+        place->next = &transfers->waiters;
+        place->prev = transfers->waiters.prev;
+        place->prev->next = place;
+        place->next->prev = place;
+    }
+    transfers->count[place->stage] -= place->stage != GB_ORIGIN_STAGE_UNUSED;
+    transfers->count[stage] += stage != GB_ORIGIN_STAGE_UNUSED;
+    place->stage = stage;
+}
+
+/* ---- memory and connections ---------------------------------------------------------------- */
+
+/* Borrows or returns memory until the loan covers these transfers. Returns false if it remains
+ * too small. */
+static bool adjust_loan(struct gb_origin_loop *home, unsigned running, unsigned waiting)
+{
+    struct gb_origin_transfers *transfers = &home->transfers;
+    const uint64_t borrowing = running - gb_min(running, transfers->guaranteed);
+    const uint64_t needed = borrowing * transfers->running_bytes + waiting * WAITING_BYTES;
+    while (transfers->loan_bytes >= needed + LOAN_STEP_BYTES) {
+        goblin_return_memory(home->loop->store, LOAN_STEP_BYTES);
+        transfers->loan_bytes -= LOAN_STEP_BYTES;
+    }
+    while (transfers->loan_bytes < gb_min(needed, transfers->loan_max_bytes) &&
+           goblin_borrow_memory(home->loop->store, LOAN_STEP_BYTES) >= 0) {
+        transfers->loan_bytes += LOAN_STEP_BYTES;
+    }
+    return transfers->loan_bytes >= needed;
+}
+
+static void set_connection_limit(struct gb_origin_loop *home)
+{
+    const long limit = (long)home->transfers.share + (long)home->transfers.extra;
+    (void)curl_multi_setopt(home->multi, CURLMOPT_MAX_TOTAL_CONNECTIONS, limit);
+    (void)curl_multi_setopt(home->multi, CURLMOPT_MAXCONNECTS, limit);
+}
+
+/* Allows one more connection, which needs two descriptors (origin_loop.h). */
+static bool add_extra(struct gb_origin_loop *home)
+{
+    struct gb_limits *limits = home->loop->limits;
+    if (home->transfers.extra == home->transfers.extra_max || !gb_limits_take_descriptor(limits)) {
+        return false;
+    }
+    if (!gb_limits_take_descriptor(limits)) {
+        gb_limits_give_descriptor(limits);
+        return false;
+    }
+    home->transfers.extra++;
+    set_connection_limit(home);
+    return true;
+}
+
+static void drop_unused_extras(struct gb_origin_loop *home)
+{
+    struct gb_origin_transfers *transfers = &home->transfers;
+    while (transfers->extra > 0 && count_running(transfers) < transfers->share + transfers->extra) {
+        gb_limits_give_descriptor(home->loop->limits);
+        gb_limits_give_descriptor(home->loop->limits);
+        transfers->extra--;
+        set_connection_limit(home);
+    }
+}
+
+/* Obtains the memory and the connection for the first waiting transfer. Returns false if there is
+ * no such transfer, or if it must keep waiting. */
+static bool admit_next(struct gb_origin_loop *home)
+{
+    const struct gb_origin_transfers *transfers = &home->transfers;
+    const unsigned running = count_running(transfers);
+    const unsigned waiting = transfers->count[GB_ORIGIN_STAGE_WAITING];
+    return !home->stopped && waiting > 0 &&
+           transfers->count[GB_ORIGIN_STAGE_SHORT] < transfers->share &&
+           (running < transfers->share + transfers->extra || add_extra(home)) &&
+           (running < transfers->guaranteed || adjust_loan(home, running + 1, waiting - 1));
+}
+
+/* ---- transfers ----------------------------------------------------------------------------- */
+
+void gb_origin_transfers_init(struct gb_origin_loop *home)
+{
+    const struct gb_origin_options *options = &home->origin->options;
+    const struct gb_limits_options *limits = &home->loop->limits->set;
+    const unsigned loops = home->origin->loop_count;
+    const unsigned share = (options->connections + loops - 1) / loops;
+    /* Long transfers leave half of the largest network budget to other uses. */
+    const uint64_t fitting = (limits->network_bytes + limits->loan_bytes) / 2 / BUDGET_BYTES;
+    const uint64_t running_max = gb_min(fitting, home->origin->connections_max) / loops;
+    const bool is_tls = strncasecmp(home->origin->base, "https:", 6) == 0;
+    struct gb_origin_transfers *transfers = &home->transfers;
+    *transfers = (struct gb_origin_transfers){
+        .waiters = {.next = &transfers->waiters, .prev = &transfers->waiters},
+        .guaranteed = (GUARANTEED_TOTAL + loops - 1) / loops,
+        .share = share,
+        .extra_max = (unsigned)(running_max - gb_min(running_max, share)),
+        .running_bytes = RUNNING_BYTES + (is_tls ? TLS_BYTES : 0),
+        .loan_max_bytes = options->loan_bytes / loops,
+    };
+    set_connection_limit(home);
+}
+
+void gb_origin_transfers_mark(struct gb_origin_fill *fill, enum gb_origin_stage stage)
+{
+    struct gb_origin_place *place = &gb_origin_loop_handle(fill->transfer.easy)->place;
+    GB_DEV_ASSERT(place->stage >= GB_ORIGIN_STAGE_SHORT && stage >= GB_ORIGIN_STAGE_SHORT);
+    set_stage(&fill->home->transfers, place, stage);
+}
+
+void gb_origin_transfers_advance(struct gb_origin_loop *home)
+{
+    struct gb_origin_transfers *transfers = &home->transfers;
+    while (admit_next(home)) {
+        struct gb_origin_handle *handle =
+            GB_CONTAINER_OF(transfers->waiters.next, struct gb_origin_handle, place);
+        if (count_running(transfers) >= transfers->guaranteed) {
+            (void)curl_easy_setopt(handle->easy, CURLOPT_BUFFERSIZE, SMALL_RECEIVE_BYTES);
+        }
+        set_stage(transfers, &handle->place, GB_ORIGIN_STAGE_SHORT);
+        /* This fails only if out of memory. The transfer then ends by its timeout. */
+        (void)curl_multi_add_handle(home->multi, handle->easy);
+    }
+    drop_unused_extras(home);
+    (void)adjust_loan(home, count_running(transfers), transfers->count[GB_ORIGIN_STAGE_WAITING]);
+}
+
+void gb_origin_transfers_add(struct gb_origin_loop *home, struct gb_origin_handle *handle)
+{
+    GB_DEV_ASSERT(handle->place.stage == GB_ORIGIN_STAGE_UNUSED);
+    set_stage(&home->transfers, &handle->place, GB_ORIGIN_STAGE_WAITING);
+    gb_origin_transfers_advance(home);
+}
+
+void gb_origin_transfers_remove(struct gb_origin_loop *home, struct gb_origin_handle *handle)
+{
+    if (handle->place.stage >= GB_ORIGIN_STAGE_SHORT) {
+        (void)curl_multi_remove_handle(home->multi, handle->easy);
+    }
+    set_stage(&home->transfers, &handle->place, GB_ORIGIN_STAGE_UNUSED);
+    gb_origin_transfers_advance(home);
+}
