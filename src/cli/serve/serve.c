@@ -319,7 +319,7 @@ static const struct gb_option serve_options[] = {
      .least = 1,
      .most = 65536,
      .help = "maximum connections to the origin; other requests wait (default: 64; 256 with "
-             "--proxy)"},
+             "--proxy; long transfers are extra)"},
     {.name = "origin-object",
      .kind = GB_OPTION_SIZE,
      .offset = AT(origin.object_bytes),
