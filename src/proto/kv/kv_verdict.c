@@ -39,7 +39,7 @@ static const char *own_problem(const struct gb_kv_status *status)
                                           : "this node reaches no leader with a working majority";
     }
     if (status->copying != 0) {
-        return "this node is receiving a copy of the data";
+        return "this node awaits or is receiving a copy of the data";
     }
     return status->ready ? NULL : "this node is catching up";
 }
