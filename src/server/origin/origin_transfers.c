@@ -8,10 +8,12 @@
 #include "base/macros.h"
 #include "server/origin/origin_internal.h"
 
-#define GUARANTEED_TOTAL 64u
+#define UNCHARGED_TOTAL  64u
+#define GUARANTEED_TOTAL 256u
+#define RETRY_MS         100
 #define LOAN_STEP_BYTES  (256 * GB_KIB)
 
-/* The receive buffer of a transfer that is not guaranteed. When it pauses, libcurl copies the
+/* The receive buffer of a transfer that borrows its memory. When it pauses, libcurl copies the
  * buffer into one whose size is the next power of two. */
 #define SMALL_RECEIVE_BYTES 16000L
 
@@ -48,12 +50,14 @@ static void set_stage(struct gb_origin_transfers *transfers, struct gb_origin_pl
 /* ---- memory and connections ---------------------------------------------------------------- */
 
 /* Borrows or returns memory until the loan covers these transfers. Returns false if it remains
- * too small. */
+ * too small for the running ones. A long queue can deny them only half of the largest loan. */
 static bool adjust_loan(struct gb_origin_loop *home, unsigned running, unsigned waiting)
 {
     struct gb_origin_transfers *transfers = &home->transfers;
-    const uint64_t borrowing = running - gb_min(running, transfers->guaranteed);
-    const uint64_t needed = borrowing * transfers->running_bytes + waiting * WAITING_BYTES;
+    const uint64_t borrowing = running - gb_min(running, transfers->uncharged);
+    const uint64_t for_running = borrowing * transfers->running_bytes;
+    const uint64_t for_waiting = waiting * WAITING_BYTES;
+    const uint64_t needed = for_running + for_waiting;
     while (transfers->loan_bytes >= needed + LOAN_STEP_BYTES) {
         goblin_return_memory(home->loop->store, LOAN_STEP_BYTES);
         transfers->loan_bytes -= LOAN_STEP_BYTES;
@@ -62,7 +66,8 @@ static bool adjust_loan(struct gb_origin_loop *home, unsigned running, unsigned 
            goblin_borrow_memory(home->loop->store, LOAN_STEP_BYTES) >= 0) {
         transfers->loan_bytes += LOAN_STEP_BYTES;
     }
-    return transfers->loan_bytes >= needed;
+    return transfers->loan_bytes >=
+           for_running + gb_min(for_waiting, transfers->loan_max_bytes / 2);
 }
 
 static void set_connection_limit(struct gb_origin_loop *home)
@@ -114,6 +119,11 @@ static bool admit_next(struct gb_origin_loop *home)
 
 /* ---- transfers ----------------------------------------------------------------------------- */
 
+static void on_retry(struct gb_deadline *retry)
+{
+    gb_origin_transfers_advance(GB_CONTAINER_OF(retry, struct gb_origin_loop, transfers.retry));
+}
+
 void gb_origin_transfers_init(struct gb_origin_loop *home)
 {
     const struct gb_origin_options *options = &home->origin->options;
@@ -127,6 +137,8 @@ void gb_origin_transfers_init(struct gb_origin_loop *home)
     struct gb_origin_transfers *transfers = &home->transfers;
     *transfers = (struct gb_origin_transfers){
         .waiters = {.next = &transfers->waiters, .prev = &transfers->waiters},
+        .retry = {.fire = on_retry},
+        .uncharged = (UNCHARGED_TOTAL + loops - 1) / loops,
         .guaranteed = (GUARANTEED_TOTAL + loops - 1) / loops,
         .share = share,
         .extra_max = (unsigned)(running_max - gb_min(running_max, share)),
@@ -149,7 +161,7 @@ void gb_origin_transfers_advance(struct gb_origin_loop *home)
     while (admit_next(home)) {
         struct gb_origin_handle *handle =
             GB_CONTAINER_OF(transfers->waiters.next, struct gb_origin_handle, place);
-        if (count_running(transfers) >= transfers->guaranteed) {
+        if (count_running(transfers) >= transfers->uncharged) {
             (void)curl_easy_setopt(handle->easy, CURLOPT_BUFFERSIZE, SMALL_RECEIVE_BYTES);
         }
         set_stage(transfers, &handle->place, GB_ORIGIN_STAGE_SHORT);
@@ -157,7 +169,13 @@ void gb_origin_transfers_advance(struct gb_origin_loop *home)
         (void)curl_multi_add_handle(home->multi, handle->easy);
     }
     drop_unused_extras(home);
-    (void)adjust_loan(home, count_running(transfers), transfers->count[GB_ORIGIN_STAGE_WAITING]);
+    const unsigned waiting = transfers->count[GB_ORIGIN_STAGE_WAITING];
+    (void)adjust_loan(home, count_running(transfers), waiting);
+    if (waiting == 0) {
+        gb_wheel_drop(&home->loop->wheel, &transfers->retry);
+    } else if (!gb_wheel_is_armed(&transfers->retry)) {
+        gb_loop_arm(home->loop, &transfers->retry, home->loop->now_ms + RETRY_MS);
+    }
 }
 
 void gb_origin_transfers_add(struct gb_origin_loop *home, struct gb_origin_handle *handle)

@@ -3,7 +3,7 @@
  * available. Further transfers wait in the order of their arrival. They wait here rather than in
  * libcurl, which would allocate a receive buffer for each.
  *
- * A few transfers can always run. The memory of the others, and of those that wait, is borrowed
+ * The memory of all but a few running transfers, and of those that wait, is borrowed
  * from the store. It is not taken from the network budget, because a transfer can last as long as
  * its client likes, and needs that budget to read the rest of its request.
  *
@@ -15,7 +15,7 @@
 #ifndef GB_SERVER_ORIGIN_TRANSFERS_H
 #define GB_SERVER_ORIGIN_TRANSFERS_H
 
-#include <stdint.h>
+#include "server/loop/loop.h"
 
 struct gb_origin_fill;
 struct gb_origin_handle;
@@ -39,9 +39,11 @@ struct gb_origin_place {
 struct gb_origin_transfers {
     struct gb_origin_place waiters;   /* the sentinel of a circular list */
     unsigned count[GB_ORIGIN_STAGES]; /* of transfers; unused handles are not counted */
-    unsigned guaranteed;              /* how many run without a loan */
-    unsigned share;                   /* the loop's share of options.connections */
-    unsigned extra;                   /* connections beyond the share, for long transfers */
+    struct gb_deadline retry; /* polls for memory and descriptors that other code has freed */
+    unsigned uncharged;       /* how many run without a loan */
+    unsigned guaranteed;      /* how many run even if the loan is refused */
+    unsigned share;           /* the loop's share of options.connections */
+    unsigned extra;           /* connections beyond the share, for long transfers */
     unsigned extra_max;
     uint64_t running_bytes; /* the memory of one running transfer */
     uint64_t loan_bytes;

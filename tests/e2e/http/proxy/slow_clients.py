@@ -106,6 +106,17 @@ class DefaultConnections(Crowd):
         self.assertEqual(len(self.seen), 256)
 
 
+class LongQueue(Crowd):
+    more = *PATIENT, "--threads", "1", "--memory", "32M", "--network-memory", "16M"
+
+    def test_the_default_number_of_transfers_runs_without_a_loan(self):
+        go = threading.Event()
+        self.addCleanup(go.set)
+        self.intercept = lambda *_: not go.wait(60)
+        self.downloads(600)
+        self.until(lambda: len(self.seen) == 256, "the transfers to start")
+
+
 class GivenConnections(Crowd):
     more = *PATIENT, "--threads", "1", "--origin-connections", "5"
 
