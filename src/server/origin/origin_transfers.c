@@ -22,7 +22,7 @@
 #define TLS_BYTES     (48 * GB_KIB)
 /* A small window and a small backlog, which a transfer takes from the network budget even if that
  * is exhausted. */
-#define BUDGET_BYTES  (GB_ORIGIN_WINDOW_MIN / 2 * 3)
+#define BUDGET_BYTES  ((uint64_t)GB_ORIGIN_WINDOW_MIN / 2 * 3)
 
 static unsigned count_running(const struct gb_origin_transfers *transfers)
 {
@@ -50,14 +50,14 @@ static void set_stage(struct gb_origin_transfers *transfers, struct gb_origin_pl
 /* ---- memory and connections ---------------------------------------------------------------- */
 
 /* Borrows or returns memory until the loan covers these transfers. Returns false if it remains
- * too small for the running ones. A long queue can deny them only half of the largest loan. */
+ * too small for the running ones. The waiting ones are no reason to refuse: only starting them
+ * shortens the queue. */
 static bool adjust_loan(struct gb_origin_loop *home, unsigned running, unsigned waiting)
 {
     struct gb_origin_transfers *transfers = &home->transfers;
     const uint64_t borrowing = running - gb_min(running, transfers->uncharged);
     const uint64_t for_running = borrowing * transfers->running_bytes;
-    const uint64_t for_waiting = waiting * WAITING_BYTES;
-    const uint64_t needed = for_running + for_waiting;
+    const uint64_t needed = for_running + waiting * WAITING_BYTES;
     while (transfers->loan_bytes >= needed + LOAN_STEP_BYTES) {
         goblin_return_memory(home->loop->store, LOAN_STEP_BYTES);
         transfers->loan_bytes -= LOAN_STEP_BYTES;
@@ -66,8 +66,7 @@ static bool adjust_loan(struct gb_origin_loop *home, unsigned running, unsigned 
            goblin_borrow_memory(home->loop->store, LOAN_STEP_BYTES) >= 0) {
         transfers->loan_bytes += LOAN_STEP_BYTES;
     }
-    return transfers->loan_bytes >=
-           for_running + gb_min(for_waiting, transfers->loan_max_bytes / 2);
+    return transfers->loan_bytes >= for_running;
 }
 
 static void set_connection_limit(struct gb_origin_loop *home)

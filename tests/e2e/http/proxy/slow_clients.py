@@ -117,6 +117,22 @@ class LongQueue(Crowd):
         self.until(lambda: len(self.seen) == 256, "the transfers to start")
 
 
+class QueueBesideDownloads(Crowd):
+    more = *PATIENT, "--threads", "1"
+
+    def test_a_queue_that_takes_the_rest_of_the_loan_still_drains(self):
+        self.downloads(270)
+        self.until(lambda: len(self.seen) == 270, "all downloads to reach the origin")
+        go = threading.Event()
+        self.addCleanup(go.set)
+        self.intercept = lambda o, _: "small" in o.path and go.wait(60) and [o.reply(b"x")]
+        before = self.metric("server_origin_requests_total")
+        self.crowd(600, lambda number: f"GET {self.path}small{number} HTTP/1.0\r\n\r\n")
+        self.until(lambda: self.metric("server_origin_requests_total") == before + 600)
+        go.set()
+        self.until(lambda: len(self.seen) == 870, "the queue to drain")
+
+
 class GivenConnections(Crowd):
     more = *PATIENT, "--threads", "1", "--origin-connections", "5"
 
