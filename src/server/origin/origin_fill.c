@@ -497,6 +497,9 @@ static bool on_head(struct gb_origin_fill *fill, int status)
     if (gb_origin_is_revalidated(fill)) {
         return true;
     }
+    if (head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN) { /* it may be an endless stream */
+        gb_origin_transfers_mark(fill, GB_ORIGIN_STAGE_LONG);
+    }
     if (!gb_origin_is_unstored(fill) && gb_origin_head_spans_whole(head) &&
         (head->partial ||
          (fill->head.cache.status == 206 && fill->request.range == GB_ORIGIN_RANGE_PLAIN))) {

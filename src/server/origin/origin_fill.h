@@ -72,7 +72,8 @@ struct gb_origin_body {
     size_t capacity;      /* charged to the network budget */
     size_t offset;
     size_t len;
-    bool starved; /* libcurl is paused until more bytes arrive */
+    uint64_t sent; /* bytes given to libcurl */
+    bool starved;  /* libcurl is paused until more bytes arrive */
     bool ended;
     bool expects; /* the request has Expect: 100-continue */
 };

@@ -119,6 +119,10 @@ static size_t on_read_body(char *to, size_t size, size_t count, void *arg)
     }
     memcpy(to, body->bytes + body->offset, len);
     body->offset += len;
+    body->sent += len;
+    if (body->sent > GB_ORIGIN_WINDOW_BYTES) {
+        gb_origin_transfers_mark(fill, GB_ORIGIN_STAGE_LONG);
+    }
     gb_origin_fill_reset_timeout(fill);
     /* The buffer is empty again: wake the client to refill it. */
     if (body->offset == body->len) {
@@ -167,7 +171,7 @@ static void resume_upload(struct gb_origin_fill *fill)
 {
     if (fill->transfer.body.starved && fill->transfer.easy != NULL) {
         fill->transfer.body.starved = false;
-        if (!gb_origin_has_head(fill)) {
+        if (!gb_origin_has_head(fill) && fill->transfer.body.sent <= GB_ORIGIN_WINDOW_BYTES) {
             gb_origin_transfers_mark(fill, GB_ORIGIN_STAGE_SHORT);
         }
         gb_origin_request_unpause(fill);

@@ -49,6 +49,20 @@ static void set_stage(struct gb_origin_transfers *transfers, struct gb_origin_pl
 
 /* ---- memory and connections ---------------------------------------------------------------- */
 
+/* Returns whether the store could still lend the network budget enough for new clients, and for the
+ * windows of the short transfers. Those come first, or hits would be refused. */
+static bool store_has_margin(const struct gb_origin_loop *home)
+{
+    const uint64_t windows = home->transfers.count[GB_ORIGIN_STAGE_SHORT] * BUDGET_BYTES;
+    const uint64_t bytes =
+        home->origin->options.loan_bytes / 4 + windows * home->origin->loop_count;
+    if (goblin_borrow_memory(home->loop->store, bytes) < 0) {
+        return false;
+    }
+    goblin_return_memory(home->loop->store, bytes);
+    return true;
+}
+
 /* Borrows or returns memory until the loan covers these transfers. Returns false if it remains
  * too small for the running ones. The waiting ones are no reason to refuse: only starting them
  * shortens the queue. */
@@ -63,6 +77,7 @@ static bool adjust_loan(struct gb_origin_loop *home, unsigned running, unsigned 
         transfers->loan_bytes -= LOAN_STEP_BYTES;
     }
     while (transfers->loan_bytes < gb_min(needed, transfers->loan_max_bytes) &&
+           store_has_margin(home) &&
            goblin_borrow_memory(home->loop->store, LOAN_STEP_BYTES) >= 0) {
         transfers->loan_bytes += LOAN_STEP_BYTES;
     }
@@ -92,10 +107,12 @@ static bool add_extra(struct gb_origin_loop *home)
     return true;
 }
 
+/* Keeps one for each long transfer, so that the short ones can leave idle connections for reuse. */
 static void drop_unused_extras(struct gb_origin_loop *home)
 {
     struct gb_origin_transfers *transfers = &home->transfers;
-    while (transfers->extra > 0 && count_running(transfers) < transfers->share + transfers->extra) {
+    while (transfers->extra > transfers->count[GB_ORIGIN_STAGE_LONG] &&
+           count_running(transfers) < transfers->share + transfers->extra) {
         gb_limits_give_descriptor(home->loop->limits);
         gb_limits_give_descriptor(home->loop->limits);
         transfers->extra--;
@@ -113,7 +130,8 @@ static bool admit_next(struct gb_origin_loop *home)
     return !home->stopped && waiting > 0 &&
            transfers->count[GB_ORIGIN_STAGE_SHORT] < transfers->share &&
            (running < transfers->share + transfers->extra || add_extra(home)) &&
-           (running < transfers->guaranteed || adjust_loan(home, running + 1, waiting - 1));
+           (running < transfers->guaranteed ||
+            (adjust_loan(home, running + 1, waiting - 1) && store_has_margin(home)));
 }
 
 /* ---- transfers ----------------------------------------------------------------------------- */
@@ -138,7 +156,7 @@ void gb_origin_transfers_init(struct gb_origin_loop *home)
         .waiters = {.next = &transfers->waiters, .prev = &transfers->waiters},
         .retry = {.fire = on_retry},
         .uncharged = (UNCHARGED_TOTAL + loops - 1) / loops,
-        .guaranteed = (GUARANTEED_TOTAL + loops - 1) / loops,
+        .guaranteed = (unsigned)gb_min((GUARANTEED_TOTAL + loops - 1) / loops, share),
         .share = share,
         .extra_max = (unsigned)(running_max - gb_min(running_max, share)),
         .running_bytes = RUNNING_BYTES + (is_tls ? TLS_BYTES : 0),

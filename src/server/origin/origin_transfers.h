@@ -7,7 +7,7 @@
  * from the store. It is not taken from the network budget, because a transfer can last as long as
  * its client likes, and needs that budget to read the rest of its request.
  *
- * A transfer is *long* once it has a large body or waits for its client. Long transfers do not
+ * A transfer is *long* once it has a large body or a response of unknown length, or waits for its client. Long transfers do not
  * count against the default number of connections, so that slow clients cannot occupy them all.
  *
  * Threads: each set of transfers belongs to one loop.
