@@ -3,12 +3,13 @@
  * available. Further transfers wait in the order of their arrival. They wait here rather than in
  * libcurl, which would allocate a receive buffer for each.
  *
- * The memory of all but a few running transfers, and of those that wait, is borrowed
- * from the store. It is not taken from the network budget, because a transfer can last as long as
- * its client likes, and needs that budget to read the rest of its request.
+ * The memory of all but a few running transfers, and of those that wait, is borrowed from the
+ * store. It is not taken from the network budget, because a transfer can last as long as its client
+ * likes, and needs that budget to read the rest of its request.
  *
- * A transfer is *long* once it has a large body or a response of unknown length, or waits for its client. Long transfers do not
- * count against the default number of connections, so that slow clients cannot occupy them all.
+ * A transfer is *long* once it has a large body or a response of unknown length, or waits for its
+ * client. Long transfers do not count against the default number of connections, so that slow
+ * clients cannot occupy them all.
  *
  * Threads: each set of transfers belongs to one loop.
  */
