@@ -89,13 +89,15 @@ static void poll_for(struct gb_origin_socket *socket, int events)
 
 /* Returns whether the socket may belong to a running transfer that is only paused. A transfer can
  * be paused before libcurl has identified its socket, so any paused fill without a known socket
- * counts. */
+ * counts. After a redirect, the known socket may be that of the earlier response. */
 static bool is_paused(const struct gb_origin_socket *socket)
 {
+    const bool follows_redirects = socket->at->origin->options.redirects > 0;
     for (const struct gb_origin_fill *fill = socket->at->fills; fill != NULL; fill = fill->next) {
-        if (fill->transfer.easy != NULL && (fill->transfer.attempt.socket == socket->fd ||
-                                            (fill->transfer.attempt.socket == CURL_SOCKET_BAD &&
-                                             fill->window.flow == GB_ORIGIN_FLOW_PAUSED))) {
+        if (fill->transfer.easy != NULL &&
+            (fill->transfer.attempt.socket == socket->fd ||
+             ((fill->transfer.attempt.socket == CURL_SOCKET_BAD || follows_redirects) &&
+              fill->window.flow == GB_ORIGIN_FLOW_PAUSED))) {
             return true;
         }
     }
