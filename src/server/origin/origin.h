@@ -38,7 +38,7 @@ struct gb_origin_options {
     int64_t timeout_ms;          /* longest silence of the origin (30 s) */
     int64_t write_timeout_ms;    /* the same for an unsafe request (timeout_ms; S3: 15 min) */
     unsigned connections;        /* total (64, or 256 for a proxy, besides long transfers) */
-    uint64_t loan_bytes;         /* what transfers may borrow from the store (nothing) */
+    uint64_t loan_bytes;         /* largest loan from the store for transfers (none) */
     uint64_t object_bytes;       /* largest object that is stored whole (1 GiB) */
     uint64_t page_bytes;         /* a proxy's page size for ranges and larger objects (no paging) */
     uint64_t paged_object_bytes; /* largest object that is paged (no limit) */
