@@ -7,10 +7,11 @@ import signal
 import subprocess
 import textwrap
 
-from nodes import ELECTION, NETWORK_ERRORS, PATIENCE_S, expect, until
+from nodes import ELECTION, NETWORK_ERRORS, PATIENCE_S, expect, reserve, until
 from observe import await_line
 
-NET = f'127.{1 + os.getpid() // 256 % 250}.{os.getpid() % 256}'
+NETS = (f'127.{1 + n // 256 % 250}.{n % 256}' for n in range(os.getpid(), os.getpid() + 1000))
+NET = next(net for net in NETS if reserve(f'net-{net}'))
 
 # As the documentation of release 0.3 has it.
 OLD_SCRIPT = '''set -eu

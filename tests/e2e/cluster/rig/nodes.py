@@ -1,4 +1,5 @@
 """Real node processes for the cluster tests, and small HTTP and memcached clients."""
+import errno
 import http.client
 import json
 import os
@@ -23,10 +24,27 @@ def until(what, attempt):
     return launch.until(attempt, what, PATIENCE_S, pause_s=0.02, ignore=NETWORK_ERRORS)
 
 
+def reserve(name):
+    """Takes a lock that all tests see, until this process ends. False if it is taken already."""
+    lock = socket.socket(socket.AF_UNIX)
+    try:
+        lock.bind(f'\0goblin-test-{name}')
+    except OSError as error:
+        lock.close()
+        if error.errno != errno.EADDRINUSE:
+            raise
+        return False
+    lock.detach()
+    return True
+
+
 def free_ports():
-    """Unused ports below the kernel's ephemeral range, which stay free while a node is down."""
+    """Unused ports that stay free while a node is down: they are reserved against other tests, and
+    below the ranges of the kernel and of `goblin cluster dev`."""
     for i in range(10000):
         port = 10000 + (os.getpid() * 64 + i) % 10000
+        if not reserve(f'port-{port}'):
+            continue
         with socket.socket() as probe:
             try:
                 probe.bind(('127.0.0.1', port))
