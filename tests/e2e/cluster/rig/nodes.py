@@ -13,6 +13,11 @@ import launch
 PATIENCE_S = 120  # only ends a test that hangs
 ELECTION = '300ms'
 NETWORK_ERRORS = (OSError, http.client.HTTPException)
+ATTEMPTS_MAX = 10  # of a step that elections interrupt
+
+# The temporary errors of docs/cluster.md. After those in NOT_APPLIED, nothing has been written.
+NOT_APPLIED = ('the cluster is unavailable', 'this node is overloaded')
+UNKNOWN_OUTCOME = 'the outcome of the write is unknown'
 
 
 def expect(got, wanted):
@@ -22,6 +27,11 @@ def expect(got, wanted):
 def until(what, attempt):
     """Returns the first true result of attempt(). Network errors count as false."""
     return launch.until(attempt, what, PATIENCE_S, pause_s=0.02, ignore=NETWORK_ERRORS)
+
+
+def is_temporary(text, errors=(*NOT_APPLIED, UNKNOWN_OUTCOME)):
+    """Whether a response or a message, as bytes or text, reports one of the temporary errors."""
+    return any((error.encode() if isinstance(text, bytes) else error) in text for error in errors)
 
 
 def reserve(name):
@@ -80,12 +90,24 @@ class Program:
         done = self.attempt(*words)
         assert done.returncode == code and message in done.stderr, f'{words}: {done}'
 
+    def served(self, *words):
+        """Like attempt, but repeated after a temporary error. The command may run twice."""
+        def attempt():
+            done = self.attempt(*words)
+            return (done.returncode == 0 or not is_temporary(done.stderr)) and done
+        return until(words, attempt)
+
     def insist(self, *words):
-        """Repeats a membership change that the cluster may refuse for a while."""
+        """Repeats a membership change that the cluster may refuse for a while, until it is made,
+        perhaps by an attempt whose outcome was unknown."""
+        made = {'add': 'has this id or peer address already', 'remove': 'no member has this id'}
         said = set()
 
         def attempt():
             done = self.attempt(*words)
+            if words[1] in made and made[words[1]] in done.stderr:
+                if any(UNKNOWN_OUTCOME in text for text in said):
+                    return True
             if done.returncode != 0 and done.stderr not in said:
                 said.add(done.stderr)
                 print('  retrying after:', done.stderr.strip(), flush=True)
@@ -189,6 +211,14 @@ class Node:
         finally:
             connection.close()
 
+    def served(self, method, path, body=None, headers=None):
+        """Like request, but repeated after a temporary error. A write may be applied twice, so it
+        can get 204 for 201, or 404 for 204."""
+        def attempt():
+            response = self.request(method, path, body, headers)
+            return not (response[0] == 503 and is_temporary(response[1])) and response
+        return until(f'{method} {path} at node {self.id}', attempt)
+
     def memcache(self, timeout=PATIENCE_S):
         return Memcache(self.ports['memcache'], timeout)
 
@@ -223,3 +253,25 @@ def settle(nodes):
         leaders = {node.status()['leader'] for node in nodes}
         return next((node for node in nodes if leaders == {node.id}), None)
     return until(f'a leader among nodes {[node.id for node in nodes]}', leader)
+
+
+def leader_and_term(nodes):
+    """Like settle, but also returns the term in which that node leads."""
+    def attempt():
+        leader = settle(nodes)
+        status = leader.status()
+        return status['leader'] == leader.id and (leader, status['term'])
+    return until('a leader and its term', attempt)
+
+
+def in_one_term(nodes, step):
+    """Returns step(leader), for a repeatable step whose checks hold only while that node leads. A
+    failure is raised unless the term has changed meanwhile; then the step is repeated."""
+    for attempts_left in reversed(range(ATTEMPTS_MAX)):
+        leader, term = leader_and_term(nodes)
+        try:
+            return step(leader)
+        except (AssertionError, *NETWORK_ERRORS) as error:
+            if attempts_left == 0 or leader_and_term(nodes)[1] == term:
+                raise
+            print(f'  repeating a step after an election: {error!r:.300}', flush=True)
