@@ -301,7 +301,8 @@ static void pace_cleaner(struct reclaim *reclaim)
     int64_t reserve = gb_lane_reserved_segments(store, GB_CLAIM_PLAIN);
     GB_DEV_ASSERT(reclaim->target > reserve);
     int64_t spare = (int64_t)gb_segments_free_count(&store->segments) - reserve;
-    /* percent. */
+    /* The slack is a percentage: the spare segments as a share of those that the target requires,
+     * multiplied by the share of the writers' advance credit that is still unused. */
     int64_t slack = spare * gb_throttle_percent_left(store) / (reclaim->target - reserve);
     int64_t busy_ns = gb_now_ns() - reclaim->resumed_ns;
     reclaim->mover.ahead.gentle =
@@ -350,8 +351,9 @@ static int collect_record(struct reclaim *reclaim, const struct gb_entry *entry)
     case GB_RECORD_META:
         return oldest ? 0 : gb_relocate_delete_or_meta(&reclaim->mover, entry);
     case GB_RECORD_CLEAR:
-        /* A CLEAR keeps its segment in the log as long as the older segments that it clears. It is
-         * moved only out of a failing segment. */
+        /* A CLEAR keeps its segment in the log as long as the older segments that it clears. A copy
+         * would keep its old sequence, out of order in the lane, and would hold a newer segment for
+         * even longer. So it moves only out of a failing segment, where it could be lost. */
         if (!oldest && atomic_load(&reclaim->victim.segment->failing)) {
             return gb_relocate_keyless(&reclaim->mover, &entry->record);
         }

@@ -30,7 +30,7 @@
 #include "engine/log/throttle.h"
 #include "engine/write/put.h"
 
-#define FIXED_BYTES 512u /* overhead of each change, counted against that limit */
+#define FIXED_BYTES 512u /* overhead of each change, counted against goblin_batch_room */
 #define TRIES       16u  /* attempts, if other writers take the space or a device fails */
 #define NO_CHANGE   SIZE_MAX
 
