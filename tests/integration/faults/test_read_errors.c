@@ -243,6 +243,7 @@ static void directory_replaced__gets_no_files_and_loses_nothing(void **state)
     while (stored < 200 && gb_fixture_put(fixture, stored, 100000, stored) == GOBLIN_OK) {
         stored++;
     }
+    assert_true(stored > 0);
     assert_int_equal(rmdir(dir), 0);
     assert_int_equal(rename(volume, dir), 0);
     gb_fixture_reopen(fixture);
