@@ -225,7 +225,8 @@ static const struct gb_option serve_options[] = {
      .value = "N",
      .least = 1,
      .most = 4096,
-     .help = "uploads written to the store at once; others are spooled (default: 64)"},
+     .help = "uploads written to the store at once (default: 64); up to half (16 at the default "
+             "memory) as they arrive, others after spooling"},
     {.name = "connections",
      .kind = GB_OPTION_COUNT,
      .offset = AT(connections),

@@ -47,7 +47,7 @@ struct gb_limits_options {
     /* Commands that a connection runs in one iteration, before it yields to others (64). */
     unsigned turn_commands;
     unsigned sends;     /* objects being sent at once, per connection (16) */
-    unsigned streams;   /* concurrent streaming uploads, over all loops (64) */
+    unsigned streams;   /* uploads that have a writer, over all loops (64) */
     unsigned workers;   /* maximum number of threads for blocking work (32) */
     int64_t idle_ms;    /* timeout between requests (10 minutes); negative: none */
     int64_t request_ms; /* timeout for a partly received request (60 s) */
