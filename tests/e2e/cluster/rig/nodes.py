@@ -12,6 +12,7 @@ import launch
 
 PATIENCE_S = 120  # only ends a test that hangs
 ELECTION = '300ms'
+STEADY = '10s'  # an election timeout that no stall of a busy machine reaches
 NETWORK_ERRORS = (OSError, http.client.HTTPException)
 ATTEMPTS_MAX = 10  # of a step that elections interrupt
 
@@ -88,6 +89,8 @@ class Program:
 
     def refuses(self, code, message, *words):
         done = self.attempt(*words)
+        if message not in done.stderr and is_temporary(done.stderr, NOT_APPLIED):
+            done = self.served(*words)
         assert done.returncode == code and message in done.stderr, f'{words}: {done}'
 
     def served(self, *words):
@@ -253,6 +256,34 @@ def settle(nodes):
         leaders = {node.status()['leader'] for node in nodes}
         return next((node for node in nodes if leaders == {node.id}), None)
     return until(f'a leader among nodes {[node.id for node in nodes]}', leader)
+
+
+def make_leader(nodes, wanted):
+    """Transfers leadership until all follow `wanted`."""
+    def attempt():
+        if settle(nodes) is wanted:
+            return True
+        wanted.program.insist('cluster', 'transfer', wanted.id, '--server', wanted.at('http'))
+        return False
+    until(f'node {wanted.id} to lead', attempt)
+
+
+def start_steady(nodes, environment=lambda node: None):
+    """Starts three or more voters with the timeout STEADY. The first of them leads.
+
+    The first election would take as long as the timeout. So the last node starts with a short one,
+    wins, hands over and is restarted.
+    """
+    def start(node, timeout):
+        node.start('--election-timeout', timeout, environment=environment(node))
+
+    for node in reversed(nodes):  # lower ids dial higher ones, and pause after a failure
+        start(node, ELECTION if node is nodes[-1] else STEADY)
+        until(f'the status of node {node.id}', node.status)
+    until('ready followers', lambda: all(m.get('ready') for m in settle(nodes).status()['members']))
+    nodes[-1].end(signal.SIGTERM)
+    start(nodes[-1], STEADY)
+    make_leader(nodes, nodes[0])
 
 
 def leader_and_term(nodes):

@@ -4,7 +4,7 @@ import signal
 import subprocess
 
 from launch import Process
-from nodes import ELECTION, PATIENCE_S, Node, expect, free_ports, settle
+from nodes import ELECTION, PATIENCE_S, STEADY, Node, expect, free_ports, settle, start_steady
 
 TOKENS = {role: f'{role}-0123456789abcdef' for role in ('read', 'write', 'admin')}
 
@@ -25,7 +25,7 @@ def start_dev(program, work, *options):
 
 @contextlib.contextmanager
 def dev_cluster(program, work, election=ELECTION):
-    """Three ready nodes of `goblin cluster dev`, the leader first."""
+    """Three ready nodes of `goblin cluster dev`, the present leader first."""
     dev, nodes = start_dev(program, work, '--election-timeout', election)
     leader = settle(nodes)
     yield sorted(nodes, key=lambda node: node is not leader)
@@ -34,9 +34,25 @@ def dev_cluster(program, work, election=ELECTION):
 
 
 @contextlib.contextmanager
+def steady_cluster(program, work, size='1G', recorded=lambda node: node.at('grpc')):
+    """Three ready nodes that hold no election, the leader first. recorded(node) is the gRPC address
+    that the cluster names for a node."""
+    ports = free_ports()
+    nodes = [Node(program, n, f'{work}/steady-{n}').configure(ports, 'grpc') for n in (1, 2, 3)]
+    members = [f'--member={node.id}={node.at("peer-listen")},{recorded(node)}' for node in nodes]
+    for node in nodes:
+        node.init(*members, '--size', size)
+    start_steady(nodes)
+    yield nodes
+    for node in nodes:  # a leader that ends last would wait for a successor
+        if node.pid is not None:
+            node.end(signal.SIGTERM)
+
+
+@contextlib.contextmanager
 def lone_node(program, work, recorded=None):
     """A cluster of one. `recorded` is the gRPC address that it names instead of its own."""
-    node = Node(program, 1, f'{work}/lone').configure(free_ports(), 'grpc')
+    node = Node(program, 1, f'{work}/lone').configure(free_ports(), 'grpc', election_timeout=STEADY)
     node.init('--member', f'1={node.at("peer-listen")},{recorded or node.at("grpc")}',
               '--size', '128M')
     node.start()
@@ -63,7 +79,7 @@ def secure_node(program, work):
     port = next(ports)
     node = Node(program, 1, f'{work}/secure').configure(
         ports, grpc_tls=f'127.0.0.1:{port}', certificate=f'{work}/node.pem:{work}/node.key',
-        grpc_client_ca=f'{work}/ca.pem', grpc_tokens=f'{work}/tokens')
+        grpc_client_ca=f'{work}/ca.pem', grpc_tokens=f'{work}/tokens', election_timeout=STEADY)
     node.ports['grpc'] = port
     node.init('--member', f'1={node.at("peer-listen")},{node.at("grpc")}', '--size', '128M')
     node.start()
