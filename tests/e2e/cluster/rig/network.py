@@ -8,9 +8,11 @@ import time
 
 def owner(port, to_port, nodes):
     """The id of the node that has the connection between these ports on loopback, or None."""
-    with open('/proc/net/tcp', encoding='ascii') as table:
-        ends = f':{port:04X} 0100007F:{to_port:04X} '
-        names = {f'socket:[{line.split()[9]}]' for line in table if ends in line}
+    ends = f':{port:04X} 0100007F:{to_port:04X} '
+    for _ in range(3):  # a read can skip a line while other connections open and close
+        with open('/proc/net/tcp', encoding='ascii') as table:
+            if names := {f'socket:[{line.split()[9]}]' for line in table if ends in line}:
+                break
     for node in nodes:
         try:
             paths = [entry.path for entry in os.scandir(f'/proc/{node.pid}/fd')]
