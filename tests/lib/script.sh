@@ -26,3 +26,12 @@ await_ports() { # process id
         sleep 0.02
     done
 }
+
+# Repeats a command until it succeeds. Fails after a minute, which only ends a hung test.
+eventually() { # command...
+    local deadline=$((SECONDS + 60))
+    until "$@"; do
+        [ "$SECONDS" -lt "$deadline" ] || return 1
+        sleep 0.02
+    done
+}

@@ -4,6 +4,7 @@ import math
 import os
 import pathlib
 import re
+import socket
 import subprocess
 import tempfile
 import time
@@ -26,6 +27,16 @@ def scratch(name):
     """A context that yields the path of a new directory, and then removes it."""
     return tempfile.TemporaryDirectory(prefix=f"goblin-{name}.",
                                        dir=os.environ.get("TMPDIR", "/var/tmp"))
+
+
+@contextlib.contextmanager
+def reserved_port():
+    """Yields a loopback port that the kernel gives to no other socket until the context ends. A
+    server that sets SO_REUSEADDR can listen on it; without one, connections are refused."""
+    with socket.socket() as holder:
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind(("127.0.0.1", 0))
+        yield holder.getsockname()[1]
 
 
 def metric_in(text, name):
