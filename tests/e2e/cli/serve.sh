@@ -2,6 +2,8 @@
 # goblin serve from the outside: where its options come from, what it says, where its store is, and
 # how it ends.
 set -uo pipefail
+# shellcheck source=tests/lib/script.sh
+. "$(dirname "$0")/../../lib/script.sh"
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-serve-test.XXXXXX")
 pid=
 cleanup() {
@@ -22,11 +24,7 @@ start() { # options...
     rm -f ports
     "$GOBLIN" serve --port-file ports "$@" >out 2>err &
     pid=$!
-    for _ in $(seq 400); do
-        [ -s ports ] && return
-        sleep 0.05
-    done
-    fail "serve $* did not start: $(cat err)"
+    await_ports "$pid" || fail "serve $* did not start: $(cat err)"
 }
 
 stop() {
@@ -83,11 +81,7 @@ grep -q '"event":"listening","protocol":"memcache","address":"127.0.0.1:' events
     fail "the events are: $(cat events)"
 mv events events.1
 kill -HUP "$pid"
-for _ in $(seq 400); do
-    [ -s events ] && break
-    sleep 0.05
-done
-grep -q '"event":"reloaded"' events || fail 'SIGHUP did not open the log anew'
+eventually grep -qs '"event":"reloaded"' events || fail 'SIGHUP did not open the log anew'
 refuse 3 'open in another process' --store "$work/cache" --memcache 127.0.0.1:0 --memory 64M
 stop
 [ ! -e nowhere ] || fail 'an option of the file that was overridden took effect'

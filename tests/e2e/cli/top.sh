@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # goblin top: one view, and the live one in a terminal of its own.
 set -uo pipefail
+# shellcheck source=tests/lib/script.sh
+. "$(dirname "$0")/../../lib/script.sh"
 # shellcheck source=tests/e2e/lib_http.sh
 . "$(dirname "$0")/../lib_http.sh"
 need curl
@@ -30,6 +32,10 @@ for _ in 1 2 3; do
 done
 expect 404 -H 'Authorization: Bearer a-token-that-may-read' "http://$http/two"
 
+has_latencies() { # a request's latency may be recorded after its response is sent
+    [ "$("$GOBLIN" top "$http" --once --token-file token | grep -cE '^(get +ram|put +none) ')" = 2 ]
+}
+eventually has_latencies || fail 'no latencies were recorded'
 for address in "$http" "http://$http" "$work/socket" "unix:$work/socket"; do
     "$GOBLIN" top "$address" --once --token-file token >once 2>&1 || fail "top $address: $(cat once)"
     shows once "^goblin at $address, up .*; 1 objects, "
