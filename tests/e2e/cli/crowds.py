@@ -21,6 +21,7 @@ from launch import FOREVER, Process, scratch, until
 
 MIB = 1 << 20
 IDLE, SLOW, LIMIT_MS = 5000, 1000, 100
+REFUSAL_S = 2  # the time that the server gives a refused client to send its request
 MEMORY = 256 * MIB
 PROGRAM = 24 * MIB  # code, libraries and stacks, which --memory does not cover
 VALUE = random.Random(1).randbytes(4 * MIB)
@@ -81,6 +82,7 @@ def serve(*options):
             [os.environ["GOBLIN"], "serve", "--quiet", "--store", d + "/store", "--store-size", "1G",
              "--memcache", any_port, "--http", any_port, "--https", any_port, "--certificate",
              f"{d}/pem:{d}/key", "--port-file", d + "/ports", "--drain-timeout", "1s",
+             "--request-timeout", "10m", "--stall-timeout", "10m",
              "--log-file", d + "/log", *options], d + "/ports", FOREVER)
         try:
             server = Server(process.pid, process.all_ports)
@@ -278,29 +280,48 @@ def fill_memcached_port(server, held, waits):
     assert not waits and answer == b"ERROR Too many open connections\r\n", answer
 
 
+def send_head(server, port, request):
+    """Returns a new connection and the start of its response. Tries again if the server has cut
+    off a client that was delayed for REFUSAL_S."""
+    for _ in range(5):
+        begun = time.monotonic()
+        s, answer = None, b""
+        with contextlib.suppress(ConnectionError, ssl.SSLError):
+            s = server.connect(port)
+            s.sendall(request)
+            answer = s.recv(1000)
+        if answer[:12] not in (b"", b"HTTP/1.1 408") or time.monotonic() - begun < REFUSAL_S:
+            break
+    return s, answer
+
+
+def check_refusal(answer):
+    assert answer.startswith(b"HTTP/1.1 503") and b"\r\nRetry-After: 1\r\n" in answer, answer
+
+
+def fill_http_port(server, port, held):
+    """Begins uploads until one is refused."""
+    while True:
+        request = head("PUT", f"/{len(held)}", 1)[:-2] + b"Expect: 100-continue\r\n\r\n"
+        s, answer = send_head(server, port, request)
+        if not answer.startswith(b"HTTP/1.1 100"):
+            check_refusal(answer)
+            return
+        held.append(s)
+
+
 def a_full_port_refuses_and_leaves_the_others(*limit):
     with serve(*limit) as server:
         held = []
-        while True:
-            held.append(server.connect(server.http))
-            held[-1].sendall(head("PUT", f"/{len(held)}", 1)[:-2] + b"Expect: 100-continue\r\n\r\n")
-            if held[-1].recv(12, socket.MSG_PEEK | socket.MSG_WAITALL) != b"HTTP/1.1 100":
-                break
+        fill_http_port(server, server.http, held)
         silent = [server.connect(server.http) for _ in range(20)]  # more than may await a refusal
-        for r in (response(held.pop()), server.ask("GET", "/object")):
-            assert r.status == 503 and r.getheader("Retry-After") == "1"
+        check_refusal(send_head(server, server.http, head("GET", "/object"))[1])
         for s in silent:
             s.close()
         server.command(b"set k 0 0 1\r\nv\r\n", b"STORED\r\n")
         assert server.ask("GET", "/object", port=server.https).body == VALUE[:MIB]
         fill_memcached_port(server, held, waits=limit[0] == "--connections")
-        while True:
-            held.append(server.connect(server.https))
-            held[-1].sendall(head("PUT", "/tls", 1)[:-2] + b"Expect: 100-continue\r\n\r\n")
-            answer = held[-1].recv(1000)
-            if not answer.startswith(b"HTTP/1.1 100"):
-                break
-        assert answer.startswith(b"HTTP/1.1 503") and b"Retry-After: 1" in answer, answer
+        fill_http_port(server, server.https, held)
         held[0].sendall(b"x")
         assert response(held[0]).status == 201
         for s in held:
