@@ -22,17 +22,23 @@ SPLIT 0 sends each run of > lines whole and waits for its answers; N sends piece
 sends everything that needs no number from an answer at once. Each transcript has a connection of
 its own, which begins with flush_all and ends with mn.
 """
+import os
 import re
 import socket
 import ssl
 import sys
 import time
 
-WAIT_S = 20
+WAIT_S = 60
+ATTEMPTS = 10
 
 
 class Failure(Exception):
     pass
+
+
+class Late(Failure):
+    """A difference that the real time since the start of the transcript can explain."""
 
 
 def unescape(text):
@@ -64,6 +70,8 @@ class Session:
         self.to_send = b""
         self.expected = ""
         self.received = b""
+        self.began = time.monotonic()
+        self.clock_moved = False
 
     def flush(self):
         step = self.split if self.split > 0 else max(len(self.to_send), 1)
@@ -118,14 +126,22 @@ class Session:
                            piece.startswith(self.received[at:]) and self.more()):
                         pass
                     if self.received[at:at + len(piece)] != piece:
-                        self.differ()
+                        same = len(os.path.commonprefix([self.received[at:], piece]))
+                        self.differ(Late if self.is_late(at + same) else Failure)
                     at += len(piece)
         self.received = self.received[at:]
         self.expected = ""
 
-    def differ(self):
-        raise Failure("expected\n%s\n--- got\n%s" %
-                      (self.expected[:3000], self.received.decode("latin1")[:3000]))
+    def is_late(self, at):
+        """Whether a second has passed, and the byte at `at` is in a TTL, or begins a miss after the
+        clock was moved close to an expiry."""
+        in_ttl = re.search(rb" t\d*\Z", self.received[:at])
+        missed = self.clock_moved and self.received.startswith(b"EN", at)
+        return time.monotonic() - self.began >= 1 and (in_ttl or missed)
+
+    def differ(self, kind=Failure):
+        raise kind("expected\n%s\n--- got\n%s" %
+                   (self.expected[:3000], self.received.decode("latin1")[:3000]))
 
     def closes(self):
         self.flush()
@@ -154,6 +170,7 @@ def play(address, who, split, path):
                 continue
             if mark == "+":
                 session.flush()
+                session.clock_moved = True
                 session.to_send += b"debugtime %s\r\n" % text.strip().encode()
                 session.expected += "OK\r\n"
                 session.flush()
@@ -189,19 +206,21 @@ def play(address, who, split, path):
             if session.received:
                 session.differ()
     except Failure as failure:
-        return "%s:%d (split %d): %s" % (path, number, split, failure)
+        return type(failure)("%s:%d (split %d): %s" % (path, number, split, failure))
     finally:
         session.socket.close()
     return None
 
 
 def plays_well(address, who, split, path):
-    """memcached's clock goes on by itself, so that of times left a second may be gone: it gets three
-    attempts."""
-    for _ in range(3 if who == "memcached" else 1):
+    """Both servers' clocks keep running. Goblin gets another attempt only if that explains the
+    difference. memcached always does, because its clock can step by a second at any moment."""
+    for _ in range(ATTEMPTS):
         difference = play(address, who, split, path)
         if difference is None:
             return True
+        if who != "memcached" and not isinstance(difference, Late):
+            break
     print(difference, file=sys.stderr)
     return False
 
