@@ -3,8 +3,8 @@
 # sockets; the same transcripts played to a real memcached, so that what they expect is what it
 # answers; libmemcached's own checker and load; memcached-tool.
 set -uo pipefail
-# shellcheck source=tests/lib/skip.sh
-. "$(dirname "$0")/../../lib/skip.sh"
+# shellcheck source=tests/lib/script.sh
+. "$(dirname "$0")/../../lib/script.sh"
 here=$(cd "$(dirname "$0")" && pwd)
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-memcache.XXXXXX")
 pids=()
@@ -34,11 +34,7 @@ play() { # address, who, split, transcript...
 }
 
 await() { # file, what
-    local i
-    for i in $(seq 400); do
-        [ -s "$1" ] && return
-        sleep 0.05
-    done
+    eventually test -s "$1" && return
     fail "$2 did not start"
     cat ./*.log
     exit 1
@@ -72,10 +68,8 @@ if have memcached 'the transcripts against memcached'; then
     mkdir theirs && chmod 777 theirs
     memcached "${user[@]}" -s "$work/theirs/socket" -a 0777 -m 64 -t 2 >memcached.log 2>&1 &
     pids+=($!)
-    for _ in $(seq 100); do
-        [ -S theirs/socket ] && break
-        sleep 0.05
-    done
+    eventually /usr/bin/python3 -c 'import socket; socket.socket(socket.AF_UNIX).connect("theirs/socket")' \
+        2>/dev/null || fail 'memcached did not start'
     version=$(memcached -V)
     if [[ $version == "memcached 1.6.18" ]]; then
         # Not -1: with commands in front of them it refuses to watch and dump, and loses answers.
@@ -88,7 +82,7 @@ fi
 
 # ---- clients of others ---------------------------------------------------------------------------
 if have memccapable "libmemcached's checker and load"; then
-    timeout 120 memccapable -h 127.0.0.1 -p "$port" >capable 2>&1
+    timeout 120 memccapable -t 60 -h 127.0.0.1 -p "$port" >capable 2>&1
     grep -q '^All tests passed$' capable && grep -q '^binary' capable &&
         ! grep -qi fail capable ||
         fail "memccapable: $(cat capable)"

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # goblin memcached: memcached's command line, as its service files and test suites use it.
 set -uo pipefail
-# shellcheck source=tests/lib/skip.sh
-. "$(dirname "$0")/../../lib/skip.sh"
+# shellcheck source=tests/lib/script.sh
+. "$(dirname "$0")/../../lib/script.sh"
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-memcached-test.XXXXXX")
 pids=()
 cleanup() {
@@ -24,12 +24,7 @@ fail() {
 me=(-u "$(id -un)")
 
 await() { # file
-    local i
-    for i in $(seq 400); do
-        [ -s "$1" ] && return
-        sleep 0.05
-    done
-    fail "$1 did not come"
+    eventually test -e "$1" || fail "$1 did not come"
 }
 
 start() { # options...: the server's number in $pid, its first port in $port
@@ -92,14 +87,14 @@ stop
 
 # The test's clock, by which nothing waits for an expiry.
 start -l 127.0.0.1:0 -m 16 --test-clock
-ask "$port" 'set k 0 100 1\r\nx\r\ndebugtime 99\r\nget k\r\ndebugtime 2\r\nget k\r\n' \
+ask "$port" 'set k 0 10000 1\r\nx\r\ndebugtime 9900\r\nget k\r\ndebugtime 101\r\nget k\r\n' \
     $'STORED\nOK\nVALUE k 0 1\nx\nEND\nOK\nEND'
 stop
 
 # libmemcached's checker and load, of which some end with 0 whatever they found.
 if have memccapable "libmemcached's checker and load"; then
     start -l 127.0.0.1:0 -m 64
-    timeout 120 memccapable -h 127.0.0.1 -p "$port" -a >capable 2>&1
+    timeout 120 memccapable -t 60 -h 127.0.0.1 -p "$port" -a >capable 2>&1
     grep -q '^All tests passed$' capable && ! grep -qi fail capable || fail "$(cat capable)"
     timeout 120 memcaslap -s "127.0.0.1:$port" -T 1 -c 8 -x 5000 -v 0.5 >slap 2>&1
     grep -q '^verify_failed: 0$' slap && grep -q '^cmd_get: [1-9]' slap || fail "$(cat slap)"
@@ -118,13 +113,11 @@ stop
 start -l 127.0.0.1,::1 -p -1 -m 16
 [ "$(grep -c '^TCP INET: ' ports)$(grep -c '^TCP INET6: ' ports)" = 11 ] || fail "$(cat ports)"
 stop
-"$GOBLIN" memcached "${me[@]}" -s "$work/socket" -a 770 -m 16 &
+rm -f ports
+MEMCACHED_PORT_FILENAME=$work/ports "$GOBLIN" memcached "${me[@]}" -s "$work/socket" -a 770 -m 16 &
 pid=$!
 pids+=("$pid")
-for _ in $(seq 400); do
-    [ -S socket ] && break
-    sleep 0.05
-done
+await ports
 [ "$(stat -c %a socket)" = 770 ] || fail "the socket has mode $(stat -c %a socket)"
 stop
 
@@ -135,11 +128,7 @@ MEMCACHED_PORT_FILENAME=$work/ports "$GOBLIN" memcached "${me[@]}" -d -l 127.0.0
 pid=$(cat pid)
 ask "$(sed -n 's/^TCP INET: //p' ports)" 'set k 0 0 1\r\nx\r\n' STORED
 kill "$pid"
-for _ in $(seq 400); do
-    [ -d "/proc/$pid" ] || break
-    sleep 0.05
-done
-[ ! -e pid ] && [ ! -d "/proc/$pid" ] || fail 'the daemon did not end'
+eventually test ! -d "/proc/$pid" && [ ! -e pid ] || fail 'the daemon did not end'
 "$GOBLIN" memcached "${me[@]}" -d -l 127.0.0.1:0 -m 16 -o "ext_path=/proc/none:64M" 2>said
 [ $? = 71 ] || fail 'a daemon without a store was started'
 start -l 127.0.0.1:0 -m 16 -P "$work/none/pid"
