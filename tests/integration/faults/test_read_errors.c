@@ -232,18 +232,21 @@ static void directory_replaced__gets_no_files_and_loses_nothing(void **state)
     fixture->options.mode = GOBLIN_MODE_STORE;
     fixture->options.size_bytes = 32 * GB_MIB;
     fixture->options.segment_bytes = GB_MIB;
+    fixture->options.lanes = 1;
     fixture->options.durability = GOBLIN_DURABILITY_SYNCED;
     gb_fixture_open(fixture);
+    /* This opens a segment, which takes further puts until the next one needs a new file. */
+    assert_int_equal(gb_fixture_put(fixture, 0, 100000, 0), GOBLIN_OK);
     const char *dir = fixture->options.dirs[0];
     char volume[600];
     (void)snprintf(volume, sizeof(volume), "%s.volume", dir);
     assert_int_equal(rename(dir, volume), 0);
     assert_int_equal(mkdir(dir, 0700), 0);
-    uint64_t stored = 0;
+    uint64_t stored = 1;
     while (stored < 200 && gb_fixture_put(fixture, stored, 100000, stored) == GOBLIN_OK) {
         stored++;
     }
-    assert_true(stored > 0);
+    assert_in_range(stored, 2, 199);
     assert_int_equal(rmdir(dir), 0);
     assert_int_equal(rename(volume, dir), 0);
     gb_fixture_reopen(fixture);
