@@ -1,5 +1,5 @@
-/* Writes a small store with every kind of record, using only the interface of release 0.1:
- * write_store cache|store closed|killed DIR... */
+/* Writes a small store with every kind of record:
+ * write_store hashed|packed cache|store closed|killed DIR... */
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -60,16 +60,17 @@ static void write_round(struct goblin *store, unsigned round)
 
 int main(int argc, char **argv)
 {
-    if (argc < 4) {
-        fputs("usage: write_store cache|store closed|killed DIR...\n", stderr);
+    if (argc < 5) {
+        fputs("usage: write_store hashed|packed cache|store closed|killed DIR...\n", stderr);
         return 2;
     }
     struct goblin_options options = GOBLIN_OPTIONS_INIT;
-    options.dirs = (const char *const *)argv + 3;
-    options.dir_count = (size_t)argc - 3;
+    options.dirs = (const char *const *)argv + 4;
+    options.dir_count = (size_t)argc - 4;
     options.create = true;
     options.size_bytes = 32 << 20;
-    options.mode = strcmp(argv[1], "store") == 0 ? GOBLIN_MODE_STORE : GOBLIN_MODE_CACHE;
+    options.index = strcmp(argv[1], "packed") == 0 ? GOBLIN_INDEX_PACKED : GOBLIN_INDEX_HASHED;
+    options.mode = strcmp(argv[2], "store") == 0 ? GOBLIN_MODE_STORE : GOBLIN_MODE_CACHE;
     struct goblin *store = NULL;
     must(goblin_open(&store, &options, NULL));
     must(goblin_put(store, GOBLIN_LITERAL("cleared"), value(1), NULL, NULL));
@@ -77,7 +78,7 @@ int main(int argc, char **argv)
     write_round(store, 1);
     must(goblin_checkpoint(store));
     write_round(store, 2);
-    if (strcmp(argv[2], "closed") == 0) {
+    if (strcmp(argv[3], "closed") == 0) {
         must(goblin_close(store));
         return 0;
     }

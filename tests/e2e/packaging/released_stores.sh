@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Every store in tests/releases, written by the release that its folder names, opens whole, passes
-# a check, and takes new objects without losing old ones. Every backup there restores whole.
+# a check, keeps its index, and takes new objects without losing old ones. Every backup there
+# restores whole.
 set -euo pipefail
 releases=$GOBLIN_SOURCE/tests/releases
 work=$(mktemp -d)
@@ -33,6 +34,10 @@ for archive in "$releases"/*/*.tar.xz; do
     [ "$(grep -c '^new-' found)" -eq 4 ]
     grep -v '^new-' found | diff "$expected" -
     is_sound "$dirs"
+    packed=0
+    [[ $name != packed-* ]] || packed=1
+    "$GOBLIN" stats "$dirs" >stats
+    grep -Eq "^packed_index +$packed\b" stats
     rm -rf "$name"
     echo "${archive#"$releases"/}: $(wc -l <"$expected") objects are whole"
 done

@@ -10,7 +10,7 @@ import signal
 import subprocess
 import sys
 
-from nodes import Node, Program, expect, free_ports, settle
+from nodes import Node, Program, expect, free_ports, is_temporary, settle, until
 
 PORTS = free_ports()
 
@@ -24,13 +24,24 @@ def make_node(program, number, base):
     return Node(program, number, base).configure(PORTS, peer_listen=peer_address(number))
 
 
+def read_flags(client, key):
+    line = client.ask(f'mg {key} f'.encode()).decode()
+    return not is_temporary(line) and line
+
+
+def read_headers(node, key):
+    status, _, headers = node.request('HEAD', '/' + key)
+    assert status in (200, 503), status
+    return status == 200 and headers
+
+
 def describe(node, keys):
     """{key: [digest, version, flags, content type]} of those that exist."""
     found = {}
     for key, (value, version) in node.read_all(keys).items():
         with node.memcache() as client:
-            flags = client.ask(f'mg {key} f'.encode()).decode()
-        headers = node.request('HEAD', '/' + key)[2]
+            flags = until(f'the flags of {key}', lambda: read_flags(client, key))
+        headers = until(f'the headers of {key}', lambda: read_headers(node, key))
         found[key] = [hashlib.sha256(value).hexdigest(), version, flags, headers['Content-Type']]
     return found
 
@@ -52,13 +63,14 @@ def write_round(leader, suffix):
 
 
 def record(program, work, out):
-    """Node 1 stops cleanly and misses the second round. The other two are killed after it."""
+    """Node 1 stops cleanly and misses the second round. The other two are killed after it.
+    Node 3 has the packed index."""
     os.mkdir(f'{work}/cluster')
     nodes = [make_node(program, n, f'{work}/cluster/{n}') for n in (1, 2, 3)]
     members = [word for n in (1, 2, 3) for word in ('--member', f'{n}={peer_address(n)}')]
     for node in nodes:
         node.init(*members)
-        node.start()
+        node.start('--index', 'packed' if node.id == 3 else 'hashed')
     keys = write_round(settle(nodes), '-1')
     nodes[0].read_all(keys)
     nodes[0].end(signal.SIGTERM)

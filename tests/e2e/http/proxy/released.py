@@ -1,8 +1,10 @@
 """Caches that a release filled. `released.py record FOLDER` writes them, with GOBLIN as that release."""
+import itertools
 import json
 import os
 import pathlib
 import random
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -11,7 +13,7 @@ import unittest
 from rig import Rig
 from s3_origin import KEYS, Bucket, client, isolate
 
-FIXTURES = pathlib.Path(__file__).parents[3] / "releases" / "0.3"
+RELEASES = pathlib.Path(__file__).parents[3] / "releases"
 FOREVER_S = 2_000_000_000
 DATA = random.Random(3).randbytes(1000) * 40
 RANGE = "bytes=0-39999"
@@ -35,10 +37,16 @@ class Cache(Rig):
         between()
         self.start(*self.more, *more)
 
-    def unpack(self, name, *more):
-        script = f"rm -r store && tar xf {FIXTURES / name}"
-        self.restart(lambda: subprocess.run(script, shell=True, cwd=self.work, check=True),
-                     "--origin-moved-from", NOWHERE, *more)
+    def archives(self, name):
+        found = sorted(RELEASES.glob(f"*/{name}"))
+        self.assertGreaterEqual(len(found), 2)
+        return found
+
+    def unpack(self, archive, *more):
+        def replace_store():
+            shutil.rmtree(self.work + "/store")
+            subprocess.run(["tar", "xf", archive], cwd=self.work, check=True)
+        self.restart(replace_store, "--origin-moved-from", NOWHERE, *more)
 
     def pack(self, name):
         """The origin's port differs in each run, so the store is first moved to a fixed one."""
@@ -58,12 +66,13 @@ class Proxy(Cache):
         self.until(lambda: self.ask("/paged", {"Cache-Control": "only-if-cached"}).status == 200)
         self.pack("proxy.txz")
 
-    def test_whole_responses_are_served_and_pages_are_fetched_again(self):
-        self.unpack("proxy.txz")
-        self.script(answer)
-        self.assertEqual((self.ask("/whole").body, self.seen), (DATA, []))
-        self.assertEqual(self.ask("/paged", {"Range": RANGE}).body, DATA)
-        self.assertEqual(len(self.seen), 3)
+    def test_all_is_served_from_the_store_but_the_pages_of_0_3(self):
+        for archive in self.archives("proxy.txz"):
+            self.unpack(archive)
+            self.script(answer)
+            self.assertEqual((self.ask("/whole").body, self.seen), (DATA, []))
+            self.assertEqual(self.ask("/paged", {"Range": RANGE}).body, DATA)
+            self.assertEqual(len(self.seen), 3 if archive.parent.name == "0.3" else 0)
 
 
 class S3(Cache):
@@ -92,15 +101,16 @@ class S3(Cache):
         self.pack("s3.txz")
 
     def test_its_objects_cost_no_bytes_for_any_reader(self):
-        for more in (), ("--s3-ttl", "10m"):
-            self.unpack("s3.txz", *more)
+        for archive, more in itertools.product(self.archives("s3.txz"), ((), ("--s3-ttl", "10m"))):
+            self.unpack(archive, *more)
             bucket = self.fill_bucket()
             ann, cy = (client(self.ports[0], KEYS[user]) for user in ("ann", "cy"))
             for s3 in ann, cy, ann:
                 self.assertEqual([get(s3, "whole"), get(s3, "paged"), get(s3, "paged", Range=RANGE)], [DATA] * 3)
             self.assertEqual(bucket.sent, 0)
             bucket.objects["changed"] = DATA[::-1]
-            self.assertEqual(get(ann, "changed"), DATA[::-1])
+            # With --s3-ttl, the store may still hold the origin's confirmation for ann.
+            self.assertEqual(get(cy, "changed"), DATA[::-1])
             self.ask("/purge?url=/bucket/whole", method="POST", port=1)
             self.assertEqual((get(ann, "whole"), bucket.sent), (DATA, 2))
 
