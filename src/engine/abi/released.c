@@ -1,5 +1,5 @@
 /*
- * Exports the public calls under their plain names, for existing binaries and for bindings (ADR
+ * Exports the released symbols of the public calls, for existing binaries and for bindings (ADR
  * 26). Each permanently uses the struct layouts of the release that introduced it.
  */
 #define GOBLIN_NO_INLINE
@@ -8,6 +8,7 @@
 #include <goblin/backup.h>
 #include <goblin/resize.h>
 
+#include "engine/abi/released.h"
 #include "engine/abi/sizes.h"
 
 void goblin_options_init(struct goblin_options *options)
@@ -149,4 +150,44 @@ int goblin_submit_pinned(struct goblin_reader *reader, struct goblin_request *re
                          const struct goblin_pin *pin)
 {
     return goblin_submit_pinned_sized(reader, request, pin, GB_FIRST_REQUEST_SIZE);
+}
+
+/* ---- the calls whose structs had grown by release 0.4 ---------------------------------------- */
+
+void goblin_options_init_v4(struct goblin_options *options)
+{
+    goblin_options_init_sized(options, GB_V4_OPTIONS_SIZE);
+}
+
+int goblin_options_check_v4(const struct goblin_options *options, struct goblin_error *error)
+{
+    return goblin_options_check_sized(options, error, GB_V4_OPTIONS_SIZE);
+}
+
+int goblin_open_v4(struct goblin **out, const struct goblin_options *options,
+                   struct goblin_error *error)
+{
+    return goblin_open_sized(out, options, error, GB_V4_OPTIONS_SIZE);
+}
+
+void goblin_stats_v4(struct goblin *store, struct goblin_stats *stats)
+{
+    goblin_stats_sized(store, stats, GB_V4_STATS_SIZE);
+}
+
+const struct goblin_stats_field *goblin_stats_fields_v4(size_t *count)
+{
+    return goblin_stats_fields_sized(count, GB_V4_STATS_SIZE);
+}
+
+int goblin_check_v4(const struct goblin_check_options *options, struct goblin_check_result *result,
+                    struct goblin_error *error)
+{
+    return goblin_check_sized(options, result, error, GB_FIRST_CHECK_OPTIONS_SIZE,
+                              GB_V4_OPTIONS_SIZE, GB_FIRST_CHECK_RESULT_SIZE);
+}
+
+int goblin_resize_v4(const struct goblin_resize_options *options, struct goblin_error *error)
+{
+    return goblin_resize_sized(options, error, GB_V4_RESIZE_OPTIONS_SIZE, GB_V4_OPTIONS_SIZE);
 }

@@ -1,4 +1,4 @@
-/* The sizes that the extensible structs had when their calls were first released. */
+/* The sizes that the extensible structs had when each symbol that takes them was released. */
 #ifndef GB_ENGINE_SIZES_H
 #define GB_ENGINE_SIZES_H
 
@@ -27,5 +27,10 @@
 #define GB_FIRST_RESTORE_OPTIONS_SIZE GB_SIZE_THROUGH(goblin_restore_options, reserved, uint64_t)
 #define GB_FIRST_BACKUP_RESULT_SIZE   GB_SIZE_THROUGH(goblin_backup_result, unreadable, uint64_t)
 #define GB_FIRST_RESIZE_OPTIONS_SIZE  GB_SIZE_THROUGH(goblin_resize_options, reserved, size_t)
+
+/* Sizes for the symbols that end in _v4. */
+#define GB_V4_OPTIONS_SIZE        GB_SIZE_THROUGH(goblin_options, record_bytes, uint64_t)
+#define GB_V4_STATS_SIZE          GB_SIZE_THROUGH(goblin_stats, packed_index, uint64_t)
+#define GB_V4_RESIZE_OPTIONS_SIZE GB_SIZE_THROUGH(goblin_resize_options, result, size_t)
 
 #endif

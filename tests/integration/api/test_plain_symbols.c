@@ -1,5 +1,5 @@
-/* Bindings call the plain symbols with the struct layouts of the release that introduced them. Each
- * struct here ends at an inaccessible page, so the library cannot touch a later field. */
+/* Bindings call each symbol with the struct layouts of the release that introduced it. Each struct
+ * here ends at an inaccessible page, so the library cannot touch a later field. */
 #define GOBLIN_NO_INLINE
 #define GOBLIN_SYMBOL(name)
 
@@ -11,6 +11,7 @@
 #include <goblin/backup.h>
 #include <goblin/resize.h>
 
+#include "engine/abi/released.h"
 #include "lib/fixture.h"
 
 /* The sizes in release 0.2, on 64-bit systems. */
@@ -20,6 +21,13 @@ enum {
     BACKUP_OPTIONS_BYTES = 32,
     RESTORE_OPTIONS_BYTES = 40,
     BACKUP_RESULT_BYTES = 24,
+};
+
+/* Those that had grown by release 0.4. */
+enum {
+    V4_OPTIONS_BYTES = 216,
+    V4_RESIZE_OPTIONS_BYTES = 64,
+    V4_STATS_BYTES = 728,
 };
 
 struct stream {
@@ -98,6 +106,39 @@ static void backup_and_restore__use_only_the_fields_of_their_release(void **stat
     assert_int_equal(restored->objects, 1);
 }
 
+static void v4_symbols__use_exactly_the_fields_of_their_release(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    struct goblin_options *options = copy_to_page_end(&fixture->options, V4_OPTIONS_BYTES);
+    options->record_bytes = 1;
+    goblin_options_init_v4(options);
+    assert_int_equal(options->record_bytes, 0);
+
+    memcpy(options, &fixture->options, V4_OPTIONS_BYTES);
+    options->index = GOBLIN_INDEX_PACKED;
+    assert_int_equal(goblin_options_check_v4(options, NULL), GOBLIN_OK);
+    assert_int_equal(goblin_open_v4(&fixture->store, options, NULL), GOBLIN_OK);
+    const struct goblin_stats none = {.gets = 0};
+    struct goblin_stats *stats = copy_to_page_end(&none, V4_STATS_BYTES);
+    goblin_stats_v4(fixture->store, stats);
+    assert_int_equal(stats->packed_index, 1);
+    size_t count = 0;
+    assert_non_null(goblin_stats_fields_v4(&count));
+    assert_int_equal(count, V4_STATS_BYTES / sizeof(uint64_t));
+    gb_fixture_close(fixture);
+
+    const struct goblin_check_options check = {.store = options};
+    struct goblin_check_result found;
+    assert_int_equal(goblin_check_v4(&check, &found, NULL), GOBLIN_OK);
+
+    options->size_bytes *= 2;
+    struct goblin_resize_result result = {.dropped = UINT64_MAX};
+    const struct goblin_resize_options resize = {.store = options, .result = &result};
+    assert_int_equal(goblin_resize_v4(copy_to_page_end(&resize, V4_RESIZE_OPTIONS_BYTES), NULL),
+                     GOBLIN_OK);
+    assert_int_equal(result.dropped, 0);
+}
+
 #define ON_A_STORE(test)                                                                           \
     cmocka_unit_test_setup_teardown(test, gb_fixture_setup_sync, gb_fixture_teardown)
 
@@ -106,6 +147,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         ON_A_STORE(resize__reads_only_the_fields_of_its_release),
         ON_A_STORE(backup_and_restore__use_only_the_fields_of_their_release),
+        ON_A_STORE(v4_symbols__use_exactly_the_fields_of_their_release),
     };
     return cmocka_run_group_tests_name("plain_symbols", tests, NULL, NULL);
 }
