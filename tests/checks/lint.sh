@@ -60,3 +60,27 @@ echo 'int base(void);' >"$tree/src/base/base.h"
 printf 'int good(void);\nint good(void)\n{\n    int *none = 0;\n    return *none;\n}\n' \
     >>"$tree/tests/lib/good.c"
 refuses 'a fault that only the static analyzer sees' NullDereference env CI=true "${tidy[@]}"
+
+# ---- --analyze-newest ----------------------------------------------------------------------------
+commit() { # file...
+    git -C "$tree" add "$@"
+    git -C "$tree" -c user.name=test -c user.email=test@example.org -c commit.gpgsign=false \
+        commit -q -m change
+}
+refuses 'that fault, without a history' NullDereference "${tidy[@]}" --analyze-newest 1
+git -C "$tree" init -q
+commit src tests
+echo 'int newer(void);' | tee "$tree/src/base/newer.c" >"$tree/src/base/gone.c"
+commit src
+echo 'not C' >"$tree/src/base/notes.txt"
+rm "$tree/src/base/gone.c"
+commit src
+passes 'that fault in an older file' "${tidy[@]}" --analyze-newest 1
+refuses 'that fault among the newest files' NullDereference "${tidy[@]}" --analyze-newest 3
+echo '/* A change. */' >>"$tree/tests/lib/good.c"
+refuses 'that fault in an edited file' NullDereference "${tidy[@]}" --analyze-newest 1
+no_braces old >>"$tree/tests/lib/good.c"
+commit tests
+echo 'int newest(void);' >"$tree/src/base/newest.c"
+refuses 'missing braces in an older file' braces "${tidy[@]}" --analyze-newest 1
+refuses 'a count that is not a number' 'takes a number' "${tidy[@]}" --analyze-newest all
