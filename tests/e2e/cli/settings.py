@@ -93,7 +93,11 @@ class Settings(Case):
         self.ask(address, "PUT", "stays", b"value")
         self.stop(server)
         write(f"{self.work}/value", "value")
-        self.goblin("put", "s", "expires", "value", "--ttl", "200ms")
+        for ttl_ms in (200, 2000, 20000):  # the object must outlive the command that stores it
+            begun = time.monotonic()
+            self.goblin("put", "s", "expires", "value", "--ttl", f"{ttl_ms}ms")
+            if time.monotonic() - begun < ttl_ms / 1000:
+                break
         wait_for(lambda: "expires" not in self.goblin("ls", "s").stdout, "the expiry")
         self.stop(self.serve("--store", "s")[0])
         self.assertIn("objects_kept=1 objects_dropped=1 objects_expired=1\n", self.log())
