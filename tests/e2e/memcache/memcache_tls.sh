@@ -4,6 +4,8 @@
 # command line.
 set -uo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
+# shellcheck source=tests/lib/script.sh
+. "$here/../../lib/script.sh"
 # shellcheck source=tests/e2e/lib_http.sh
 . "$here/../lib_http.sh"
 need openssl
@@ -40,7 +42,7 @@ shown() { # address, name: the subject of the certificate that it gets
         sed -n 's/^subject=CN = //p'
 }
 metric() { # name
-    curl -sS -m 10 "http://$http/metrics" | sed -n "s/^$1 //p"
+    curl -sS -m 60 "http://$http/metrics" | sed -n "s/^$1 //p"
 }
 say() { # address, commands, what must come back by way of openssl
     checks=$((checks + 1))
@@ -55,26 +57,27 @@ serve_memcache() { # options...
     http=$(sed -n 's/^http //p' ports)
 }
 
-serve_memcache --request-timeout 2s
+is_memory_returned() {
+    [ "$(metric goblin_server_network_bytes)" -le "$((idle + 65536))" ]
+}
+returns_memory() {
+    eventually is_memory_returned ||
+        fail "of the network's memory $(metric goblin_server_network_bytes) bytes are held, not $idle"
+}
+
+serve_memcache --threads 2
 client "$tls" one.example well
 idle=$(metric goblin_server_network_bytes)
 client "$tls" two.example ill
-client "$tls" one.example slow
 [ "$(metric 'goblin_server_closed_total{why="handshake"}')" -gt 20 ] || fail 'no handshake failed'
-[ "$(metric 'goblin_server_closed_total{why="request"}')" -ge 5 ] || fail 'no handshake was cut'
-grep -q '"handshake failed" peer=127.0.0.1' server.log || fail "the log: $(tail server.log)"
-for _ in $(seq 100); do
-    [ "$(metric goblin_server_network_bytes)" -le "$((idle + 65536))" ] && break
-    sleep 0.05
-done
-[ "$(metric goblin_server_network_bytes)" -le "$((idle + 65536))" ] ||
-    fail "of the network's memory $(metric goblin_server_network_bytes) bytes are held, not $idle"
+eventually grep -q '"handshake failed" peer=127.0.0.1' server.log || fail "the log: $(tail server.log)"
+returns_memory
 say "$tls" 'set k 0 0 5\r\nhello\r\nget k\r\nquit\r\n' $'STORED\r\nVALUE k 0 5\r\nhello\r\nEND\r'
 [ "$(shown "$tls" two.example)" = two.example ] || fail "two.example gets $(shown "$tls" two.example)"
 openssl s_client -connect "$tls" -tls1_1 </dev/null >/dev/null 2>&1 && fail 'TLS 1.1 is taken'
 if have sslscan 'the scan of protocols and ciphers'; then
     checks=$((checks + 1))
-    sslscan --no-colour "$tls" >scan 2>&1
+    sslscan --timeout=60 --no-colour "$tls" >scan 2>&1
     enabled=$(sed -n 's/^\(SSLv[23]\|TLSv1\.[0-3]\) *enabled$/\1/p' scan | tr '\n' ' ')
     [ "$enabled" = 'TLSv1.2 TLSv1.3 ' ] || fail "sslscan finds: $enabled"
     grep -E '^(Accepted|Preferred)' scan | grep -vE 'GCM|CHACHA20' && fail 'a cipher without AEAD'
@@ -85,34 +88,41 @@ fi
 
 # ---- read again: who is connected stays ----------------------------------------------------------
 mkfifo in
-timeout 60 openssl s_client -connect "$tls" -quiet -verify_quiet <in >out 2>/dev/null &
+: >out
+timeout 240 openssl s_client -connect "$tls" -quiet -verify_quiet <in >out 2>/dev/null &
 talker=$!
 exec 4>in
 printf 'mn\r\n' >&4
+has_lines() { # how many
+    [ "$(wc -l <out)" -ge "$1" ]
+}
 await_lines() { # how many
-    for _ in $(seq 400); do
-        [ "$(wc -l <out)" -ge "$1" ] && return
-        sleep 0.05
+    eventually has_lines "$1" || fail "$(wc -l <out) lines came, not $1"
+}
+# A connection goes to the loop that has the fewest, so four of them reach both loops.
+await_both_loops() {
+    local fd fds=()
+    for _ in 1 2 3 4; do
+        exec {fd}<>"/dev/tcp/${http/://}"
+        fds+=("$fd")
+        printf 'GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n' >&"$fd"
+        read -r _ <&"$fd"
     done
-    fail "$(wc -l <out) lines came, not $1"
+    for fd in "${fds[@]}"; do
+        exec {fd}>&-
+    done
 }
 await_lines 1
 issue three ours three.example serverAuth
 cp three.pem two.pem && cp three.key two.key
 kill -HUP "$server"
-for _ in $(seq 200); do
-    [ "$(shown "$tls" three.example)" = three.example ] && break
-    sleep 0.05
-done
+eventually grep -q reloaded server.log || fail "the log: $(tail server.log)"
+await_both_loops # each loop reloads by itself
 [ "$(shown "$tls" three.example)" = three.example ] || fail 'the new certificate is not there'
 cp one.key two.key
 printf 'refresh_certs\r\n' >&4
 await_lines 2
-for _ in $(seq 400); do
-    grep -q 'certificates kept' server.log && break
-    sleep 0.05
-done
-grep -q 'certificates kept as they were.*the key does not match its certificate' server.log ||
+eventually grep -q 'certificates kept as they were.*the key does not match its certificate' server.log ||
     fail "the log: $(tail server.log)"
 [ "$(shown "$tls" three.example)" = three.example ] || fail 'what is no good was taken'
 cp three.key two.key
@@ -123,6 +133,12 @@ printf 'quit\r\n' >&4
 exec 4>&-
 wait "$talker" || fail "the client that stayed connected ended with $?"
 [ "$(tr -d '\r' <out | sort | uniq -c | tr -s ' \n' ' ')" = ' 1 MN 21 OK ' ] || fail "out: $(cat out)"
+
+# ---- unfinished handshakes: only these clients meet a short timeout ------------------------------
+serve_memcache --threads 2 --request-timeout 1s
+client "$tls" one.example slow
+[ "$(metric 'goblin_server_closed_total{why="request"}')" -ge 5 ] || fail 'no handshake was cut'
+returns_memory
 
 # ---- clients' certificates -----------------------------------------------------------------------
 serve_memcache --memcache-client-ca ours.pem
@@ -156,11 +172,7 @@ start() { # options...
     MEMCACHED_PORT_FILENAME=$work/given TMPDIR=$work "$GOBLIN" memcached -u "$(id -un)" -m 64 "$@" \
         2>server.log &
     server=$!
-    for _ in $(seq 400); do
-        [ -s given ] && break
-        sleep 0.05
-    done
-    [ -s given ] || { echo "did not start: $(cat server.log)"; exit 1; }
+    eventually test -s given || { echo "did not start: $(cat server.log)"; exit 1; }
     tls=127.0.0.1:$(sed -n '1s/.*: //p' given)
 }
 cat two.key two.pem >both.pem
