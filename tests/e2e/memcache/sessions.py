@@ -3,7 +3,9 @@
     sessions.py GOBLIN DIRECTORY
 """
 import os
+import pathlib
 import random
+import re
 import shutil
 import struct
 import subprocess
@@ -117,6 +119,8 @@ def statistics_are_true_and_start_again():
         listed = binary.binary(wire.packet(wire.STAT))
         expect([r.key.decode() for r in listed], [*before, ''])
         expect(len(text.text(b'lru_crawler metadump all\r\n')), 3)
+        binary.close()  # its loop may count the bytes of a response after it has sent them
+        until(lambda: text.stats()['curr_connections'] == '1', 'the other connections to close')
         text.send(b'stats reset\r\n')
         expect(text.read(), b'RESET\r\n')
         after = text.stats()
@@ -185,16 +189,24 @@ def a_later_flush_all_replaces_a_delayed_one():
         assert has(server, b'old')
 
 
+def notes_on_disk():
+    """The places of the records in which the store keeps the time of a delayed flush_all."""
+    return {(path, found.start()) for path in pathlib.Path(STORE).glob('*.seg')
+            for found in re.finditer(b'gb/clear-at', path.read_bytes())}
+
+
 def a_delayed_flush_all_is_not_evicted():
     value = bytes(200000)
     with start('-m', '16', size='64M') as server:
         client = server.connect()
         expect(client.text(b'debugtime -2000\r\nflush_all 1000\r\n'), [b'OK', b'OK'])
         for round_ in range(6):
+            notes = notes_on_disk()
             for i in range(80):
                 expect(client.text(b'set %d-%d 0 0 200000\r\n%s\r\n' % (round_, i, value)),
                        [b'STORED'])
-            time.sleep(0.1)  # the note is looked after ten times a second
+            # The server writes the note again after an eighth of the disk; a round is a quarter.
+            until(lambda: notes_on_disk() - notes, 'a new copy of the note', pause_s=0.05)
         assert int(client.stats()['evictions']) > 0 and not has(server, b'0-0')
         fill(server)
     with start('-m', '16', size='64M') as server:
