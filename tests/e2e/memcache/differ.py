@@ -10,6 +10,7 @@ import collections
 import random
 import re
 import sys
+import time
 
 import commands
 import wire
@@ -20,6 +21,7 @@ COUNTERS = '''cmd_get cmd_set cmd_flush cmd_touch cmd_meta get_hits get_misses d
     touch_hits touch_misses store_too_large store_no_memory auth_cmds auth_errors total_items
     evictions'''.split()
 CLOCK_S = 2  # memcached's clock moves in whole seconds
+DELAY_S = 0.5  # after an exchange this long, the servers may disagree about a time
 
 
 class Difference(Exception):
@@ -52,6 +54,7 @@ class Pair:
         self.connections = {}
         self.versions = [{0: 0}, {0: 0}]  # each server's cas values, as the other calls them
         self.history = collections.deque(maxlen=30)
+        self.delayed = False
 
     def connect(self, protocol):
         if protocol not in self.connections:
@@ -99,8 +102,10 @@ class Pair:
 
     def exchange(self, protocol, batch):
         connections = self.connect(protocol)
+        begun = time.monotonic()
         answers = [getattr(connection, protocol)(b''.join(command(who) for command in batch))
                    for who, connection in enumerate(connections)]
+        self.delayed |= time.monotonic() - begun >= DELAY_S
         self.history.append((batch, answers))
         same = self.same_line if protocol == 'text' else self.same_response
         if len(answers[0]) != len(answers[1]) or not all(map(same, *answers)):
@@ -171,12 +176,15 @@ class Pair:
         self.compare_counters(COUNTERS)
 
 
-def run_seed(servers, seed, item_max):
+def run_seed(servers, seed, item_max, repeats=4):
     pair = Pair(servers, seed, item_max)
     try:
         pair.run()
         return True
     except (Difference, TimeoutError) as difference:
+        if pair.delayed and repeats > 0:
+            print(f'seed {seed} is repeated, because an exchange was delayed: {difference}')
+            return run_seed(servers, seed, item_max, repeats - 1)
         for batch, answers in pair.history:
             print('sent     ', *(short(command(0)) for command in batch))
             print('memcached', short(answers[0]))
