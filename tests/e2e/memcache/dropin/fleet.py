@@ -41,7 +41,8 @@ class Fleet(Case):
 
 class Twemproxy(Fleet):
     def node(self, number, *options):
-        return self.start("-t", "1", "-o", f"ext_path={self.work}/node{number}:64m", *options)
+        return self.start("-t", "1", "-p", str(self.ports[number]),
+                          "-o", f"ext_path={self.work}/node{number}:64m", *options)
 
     def held(self, node):
         with contextlib.closing(Client(node.port)) as client:
@@ -50,12 +51,12 @@ class Twemproxy(Fleet):
     def setUp(self):
         super().setUp()
         self.needs("nutcracker")
+        self.ports = [self.reserve_port() for _ in range(3)]
         self.nodes = [self.node(number) for number in range(3)]
         text = self.configure("yaml", self.nodes, f"{self.work}/front")
+        text = text.replace("timeout: 2000", "timeout: 60000")  # a delayed node is not ejected
         write(f"{self.work}/conf", text.replace("retry_timeout: 30000", "retry_timeout: 100"))
-        with socket.socket() as probe:
-            probe.bind(("127.0.0.1", 0))
-            stats_port = str(probe.getsockname()[1])
+        stats_port = str(self.reserve_port())
         self.route("nutcracker", "-c", f"{self.work}/conf", "-a", "127.0.0.1", "-s", stats_port,
                    "-o", f"{self.work}/router.log", "-p", f"{self.work}/pid")
         self.client = self.connect(f"{self.work}/front")
@@ -67,7 +68,7 @@ class Twemproxy(Fleet):
 
     def bring_back(self, *options):
         """Restarts the first node, and waits until the router sends it its keys again."""
-        node = self.nodes[0] = self.node(0, "-p", str(self.nodes[0].port), *options)
+        node = self.nodes[0] = self.node(0, *options)
         direct = self.connect(node.port)
         marker = self.share.pop()
         self.assertEqual(direct.set(marker, "back"), "STORED")
@@ -110,7 +111,7 @@ class Http(Fleet):
     def setUp(self):
         super().setUp()
         self.nodes = [Server(self, [GOBLIN, "serve", "--store", "store", "--store-size", "64M",
-                                    "--threads", "1", "--http", "127.0.0.1:0",
+                                    "--threads", "1", "--http", f"127.0.0.1:{self.reserve_port()}",
                                     "--max-downtime", "30s", "--port-file", "ports"])
                       for _ in range(3)]
 
@@ -143,6 +144,8 @@ class Http(Fleet):
     def test_haproxy_spreads_keys(self):
         self.needs("haproxy")
         text = self.configure("haproxy", self.nodes, f"{self.work}/front")
+        # Without `timeout check`, a node that is delayed for one interval fails its check.
+        text = text.replace("timeout connect 1s", "timeout connect 1m\n  timeout check 1m")
         write(f"{self.work}/conf", "global\n  maxconn 100\n" + text.replace("inter 1s", "inter 50ms"))
         self.route("haproxy", "-db", "-f", f"{self.work}/conf")
         self.check_spreads()

@@ -9,7 +9,7 @@ import sys
 import unittest
 
 sys.path.append(os.path.join(os.path.dirname(__file__), "../../lib"))
-from launch import Process, scratch, until
+from launch import Process, reserved_port, scratch, until
 
 GOBLIN = os.path.abspath(os.environ["GOBLIN"])
 OURS = [GOBLIN, "memcached"]
@@ -121,6 +121,9 @@ class Case(unittest.TestCase):
         if missing:
             print(f"\nSKIPPED: {self.id()}: needs {', '.join(missing)}", flush=True)
             self.skipTest("")
+
+    def reserve_port(self):
+        return self.enterContext(reserved_port())
 
     def launch(self, *options, program=OURS, **how):
         usual = ["-u", "root", "-l", "127.0.0.1", "-p", "-1"]

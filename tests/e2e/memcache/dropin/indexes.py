@@ -1,6 +1,5 @@
 """Every kind of server takes the choice of index, and its store keeps it until told otherwise."""
 import re
-import socket
 import subprocess
 import unittest
 import urllib.request
@@ -9,11 +8,6 @@ from harness import GOBLIN, Case, Server, wait_for
 
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 USAGE = 2
-
-
-def free_address():
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return f"127.0.0.1:{listener.getsockname()[1]}"
 
 
 class Indexes(Case):
@@ -40,7 +34,7 @@ class Indexes(Case):
             self.check_gauge(self.goblin("stats", store), gauge)
 
     def check_serve(self, store, *fixed):
-        http = free_address()
+        http = f"127.0.0.1:{self.reserve_port()}"
         command = [GOBLIN, "serve", "--memcache", "127.0.0.1:0", "--http", http, "--port-file", "ports"]
 
         def start(*options):
@@ -59,11 +53,11 @@ class Indexes(Case):
     def test_a_node_applies_it_to_its_data_store(self):
         if subprocess.run([GOBLIN, "cluster"], capture_output=True, check=False).returncode != USAGE:
             self.skipTest("this build has no cluster")
-        peer = free_address()
+        peer = f"127.0.0.1:{self.reserve_port()}"
         self.goblin("cluster", "init", "node", "--id", "1", "--size", "128M", "--memory", "64M",
                     "--member", f"1={peer}")
         self.check_serve("node/data", "--cluster", f"{self.work}/node", "--memory", "64M", "--peer-listen", peer,
-                         "--election-timeout", "100ms")
+                         "--election-timeout", "10s")  # a single member elects itself at once
 
 
 if __name__ == "__main__":
