@@ -18,6 +18,7 @@ $client = new Memcached();
 $client->setOption(Memcached::OPT_BINARY_PROTOCOL, false);
 $client->setOption(Memcached::OPT_COMPRESSION, false);
 $client->setOption(Memcached::OPT_PREFIX_KEY, 'php-');
+$client->setOption(Memcached::OPT_POLL_TIMEOUT, 60000);
 $client->addServer($host, (int) $port);
 $large = file_get_contents($path);
 

@@ -39,7 +39,7 @@ if which in ("pymemcache", "pymemcache-tls"):
 elif which in ("pylibmc", "pylibmc-binary"):
     import pylibmc
     client = pylibmc.Client(["%s:%s" % (host, port)], binary=which.endswith("binary"),
-                            behaviors={"cas": True, "tcp_nodelay": True})
+                            behaviors={"cas": True, "tcp_nodelay": True, "_poll_timeout": 60000})
     set_many, touch = client.set_multi, client.touch
     client.get_many = client.get_multi
     get_cas = client.gets

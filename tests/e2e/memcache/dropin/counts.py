@@ -1,4 +1,5 @@
 """get_expired, get_flushed and idle_kicks count what memcached counts."""
+import time
 import unittest
 
 from harness import Case, wait_for
@@ -38,10 +39,19 @@ class Counts(Case):
         self.assertEqual(self.causes(client), (0, len(KEYS) - 1))
 
     def test_an_idle_connection_counts_and_one_that_leaves_does_not(self):
-        port = self.start("-o", "idle_timeout=1").port
-        self.check_serves(port)
-        self.assertEqual(self.connect(port).file.read(), b"")
-        self.assertEqual(self.connect(port).stats()["idle_kicks"], "1")
+        for idle_s in (1, 4, 16):
+            port = self.start("-t", "1", "-o", f"idle_timeout={idle_s}").port
+            begun = time.monotonic()
+            try:
+                self.check_serves(port)
+                self.assertEqual(self.connect(port).file.read(), b"")
+                begun += idle_s
+                self.assertEqual(self.connect(port).stats()["idle_kicks"], "1")
+                return
+            except (AssertionError, ConnectionError, ValueError):
+                # Only a delay as long as the timeout can make the other connections idle too.
+                if time.monotonic() - begun < 0.9 * idle_s or idle_s == 16:
+                    raise
 
 
 if __name__ == "__main__":

@@ -219,6 +219,7 @@ class Limits(Case):
             self.assertEqual((client.line(), client.value()), ("STORED", f"{i:01000}"))
         self.assertNotIn("limit=connections", server.log())
 
+        begun = time.monotonic()
         late = self.connect(server.port)
         late.send("mn")
         wait_for(lambda: "limit=connections connections=4096" in server.log(), "the log")
@@ -229,7 +230,8 @@ class Limits(Case):
         clients.pop().close()
         self.assertEqual(late.line(), "MN")
         wait_for(lambda: late.stats()["accepting_conns"] == "1", "room")
-        self.assertEqual(server.log().count("limit=connections"), 1)
+        reports = server.log().count("limit=connections")
+        self.assertLessEqual(reports, 1 + (time.monotonic() - begun) // 10)  # one in ten seconds
 
     def test_maxconns_fast_turns_the_excess_away(self):
         server = self.start("-c", "2", "-o", "maxconns_fast")
