@@ -2,8 +2,8 @@
 # goblin-bench churn on a store of some MiB: every engine returns the right versions, the reports
 # hold what they promise, counts from inside and outside agree, and nothing is left behind.
 set -uo pipefail
-# shellcheck source=tests/lib/skip.sh
-. "$(dirname "$0")/../../lib/skip.sh"
+# shellcheck source=tests/lib/script.sh
+. "$(dirname "$0")/../../lib/script.sh"
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-churn-test.XXXXXX")
 mounted=
 equal_pid=
@@ -32,7 +32,7 @@ seconds=1
 churn_well() { # bytes at least, flags...
     local least=$1
     shift
-    for seconds in 1 5 20; do
+    for seconds in "${first_seconds:-1}" 5 20; do
         churn --duration "$seconds" "$@" || return
         figures user_bytes | awk -v least="$least" '$1 < least { exit 1 } END { if (!NR) exit 1 }' &&
             return
@@ -107,7 +107,7 @@ else
 fi
 
 # ---- a store that must make room -----------------------------------------------------------------
-churn_well 2000000 --size 256M --fill 0.8 --memory 32M --age 0.3 --engines goblin >out 2>err ||
+churn_well 8000000 --size 256M --fill 0.8 --memory 32M --age 0.3 --engines goblin >out 2>err ||
     fail "a full store ended with $?: $(cat err)"
 nothing_left
 for field in wrong stale lost; do
@@ -125,8 +125,8 @@ mount_device() {
 }
 if mount_device; then
     mounted=$work/own
-    "$GOBLIN_BENCH" churn --dir own --out results --size 128M --fill 0.3 --memory 16M --duration 2 \
-        --idle 1 --rounds 1 --engines goblin,rocksdb >out 2>err || fail "on a device: $(cat err)"
+    first_seconds=2 churn_well 8000000 --dir own --engines goblin,rocksdb >out 2>err ||
+        fail "on a device: $(cat err)"
     within 5 engine_off_percent
     within 5 device_off_percent
     holds results/churn.json '"device_shared": false'
@@ -169,10 +169,8 @@ refuses 1 'give less data' --size 900T
 # ---- ended from outside --------------------------------------------------------------------------
 "$GOBLIN_BENCH" churn --dir scratch --out results --size 128M --duration 100 >out 2>err &
 pid=$!
-for _ in $(seq 100); do
-    [ -z "$(ls scratch 2>/dev/null)" ] || break
-    sleep 0.05
-done
+has_begun() { [ -n "$(ls scratch 2>/dev/null)" ]; }
+eventually has_begun || fail 'no scratch directory appeared'
 kill -TERM "$pid"
 wait "$pid"
 [ $? -eq 1 ] || fail 'an interrupted churn does not end with 1'

@@ -2,8 +2,8 @@
 # goblin-bench kv with a few thousand keys: every engine that is there answers rightly in every step,
 # the figures are what they promise, and nothing is left behind.
 set -uo pipefail
-# shellcheck source=tests/lib/skip.sh
-. "$(dirname "$0")/../../lib/skip.sh"
+# shellcheck source=tests/lib/script.sh
+. "$(dirname "$0")/../../lib/script.sh"
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-kv-test.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 cd "$work" || exit 1
@@ -47,7 +47,8 @@ grep -q '"ops": 0,' kv.json && fail 'a step did nothing'
 import json
 rows = json.load(open("kv.json"))
 for row in rows:
-    assert abs(row["qps"] * row["seconds"] / row["ops"] - 1) < 0.1, row
+    rate = row["ops"] / row["seconds"]
+    assert abs(row["qps"] - rate) < 0.1 * rate + 0.05, row  # qps has one decimal
     assert (row["write_amp"] is None) == (row["puts"] == 0), row
     assert row["space_amp"] > 0.3, row
 ' || fail 'figures contradict each other'
@@ -112,10 +113,8 @@ done
 # ---- ended from outside --------------------------------------------------------------------------
 "$GOBLIN_BENCH" kv --dir scratch --keys 2000 --duration 1000 >out 2>err &
 pid=$!
-for _ in $(seq 200); do
-    [ -z "$(ls scratch 2>/dev/null)" ] || break
-    sleep 0.05
-done
+has_begun() { [ -n "$(ls scratch 2>/dev/null)" ]; }
+eventually has_begun || fail 'no scratch directory appeared'
 kill -TERM "$pid"
 wait "$pid"
 [ $? -eq 1 ] || fail 'an interrupted run does not end with 1'

@@ -2,8 +2,8 @@
 # goblin-bench net against the servers that are installed: values come back right, figures are there
 # and make sense, and neither data nor processes are left behind. Skipped without memcached.
 set -uo pipefail
-# shellcheck source=tests/lib/skip.sh
-. "$(dirname "$0")/../../lib/skip.sh"
+# shellcheck source=tests/lib/script.sh
+. "$(dirname "$0")/../../lib/script.sh"
 PATH=$PATH:/usr/sbin command -v memcached >/dev/null || skip 'memcached is not installed'
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-net-test.XXXXXX")
 aside=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-net-aside.XXXXXX")
@@ -23,6 +23,29 @@ fail() {
 
 net() {
     "$GOBLIN_BENCH" net --dir scratch --rounds 1 --duration 0.1 --scale 0.02 "$@"
+}
+
+# Succeeds if a delay has covered the measured period of some row. The load generator still counts
+# one reply, but not its bytes if it began during the warm-up; fio and wrk count nothing.
+missed_a_period() {
+    grep -q 'left out: fio (it gave no figures' err || awk '
+        $1 == "\"case\":" { split("", row) }
+        { row[$1] = $2 + 0 }
+        $1 == "\"peer\":" { derived = $2 ~ /limit/ }
+        $1 == "\"got_bytes\":" && !derived && $2 + 0 == 0 &&
+            (row["\"hits\":"] > 0 || row["\"requests\":"] == 0) { missed = 1 }
+        END { exit !missed }' net.json
+}
+
+# Writes net.json, out and err. Repeats the run with longer periods if it has missed one.
+measure() { # flags...
+    local seconds
+    for seconds in 0.1 1 3; do
+        rm -rf wrk-has-run
+        net --duration "$seconds" --json net.json "$@" >out 2>err || return
+        missed_a_period || return 0
+        echo "$*: a period of $seconds s was missed"
+    done
 }
 
 holds() { # file, fixed text
@@ -94,13 +117,14 @@ uncapped=()
 
 # The case extstore mostly waits for its slow fill, so it runs in the background. It is checked
 # below.
+extstore=(--cases extstore --connections 2 "${uncapped[@]}")
 (cd "$aside" && exec "$GOBLIN_BENCH" net --dir scratch --rounds 1 --duration 0.1 --scale 0.02 \
-    --cases extstore --connections 2 --json net.json "${uncapped[@]}" >out 2>err) &
+    --json net.json "${extstore[@]}" >out 2>err) &
 aside_pid=$!
 
 # ---- memcached -----------------------------------------------------------------------------------
-net --cases small,ram,burst,mixed --peers memcached,extstore --rounds 2 --json net.json \
-    --out results >out 2>err || fail "the run ended with $?: $(cat err)"
+measure --cases small,ram,burst,mixed --peers memcached,extstore --rounds 2 --out results ||
+    fail "the run ended with $?: $(cat err)"
 nothing_left
 all_zero wrong errors unanswered broken
 for name in get set 'get, pipelined' 'set, pipelined' 'get of 16 keys' 'get, open loop'; do
@@ -132,7 +156,7 @@ fi
 holds out 'lost 0 of 10000'
 
 # ---- a wire --------------------------------------------------------------------------------------
-net --cases link --peers rocksdb,null --json net.json >out 2>err || fail "the wire ended with $?: $(cat err)"
+measure --cases link --peers rocksdb,null || fail "the wire ended with $?: $(cat err)"
 nothing_left
 if grep -q 'left out: link' err; then
     skip_part "$(grep 'left out' err)"
@@ -144,8 +168,7 @@ fi
 
 # ---- files ---------------------------------------------------------------------------------------
 if have nginx 'the HTTP peers'; then
-    net --cases static,large,hot --peers nginx,nginx-cached,varnish,fio --json net.json \
-        >out 2>err ||
+    measure --cases static,large,hot --peers nginx,nginx-cached,varnish,fio ||
         fail "the run over HTTP ended with $?: $(cat err)"
     nothing_left
     all_zero wrong errors unanswered
@@ -171,9 +194,8 @@ serves() { # protocol
     "$GOBLIN" serve --check-config --store "$work/none" "--$1" 127.0.0.1:0 >/dev/null 2>&1
 }
 if serves memcache; then
-    # On a busy machine, a get of several MiB can outlast a shorter run.
-    net --cases mixed --peers goblin --baseline "$GOBLIN" --duration 0.5 --json net.json \
-        >out 2>err || fail "the run with a baseline ended with $?: $(cat err)"
+    measure --cases mixed --peers goblin --baseline "$GOBLIN" ||
+        fail "the run with a baseline ended with $?: $(cat err)"
     above mixed get baseline got_bytes 0
     above mixed get goblin got_bytes 0
     ! net --cases mixed --peers goblin --baseline ./absent >out 2>err || fail 'a missing baseline passed'
@@ -193,8 +215,7 @@ if serves memcache && serves http; then
     # A sanitizer's own memory does not fit into the cgroup that `static` makes.
     static=static,
     ! grep -q __asan_init "$GOBLIN_BENCH" || static=
-    net --cases ${static}large,hot,link --peers goblin,null --json net.json "${uncapped[@]}" \
-        >out 2>err ||
+    measure --cases ${static}large,hot,link --peers goblin,null "${uncapped[@]}" ||
         fail "goblin's run over HTTP ended with $?: $(cat err)"
     nothing_left
     all_zero wrong errors unanswered broken lost refused
@@ -231,8 +252,8 @@ END
 chmod +x wrk
 proxies=goblin
 ! have nginx 'the HTTP peers' || proxies+=,nginx
-net --cases disk,proxy,ranges --peers "$proxies,fio" --scale 0.001 --json net.json --out results \
-    --wrk ./wrk "${uncapped[@]}" >out 2>err || fail "the proxies' run ended with $?: $(cat err)"
+measure --cases disk,proxy,ranges --peers "$proxies,fio" --scale 0.001 --out results \
+    --wrk ./wrk "${uncapped[@]}" || fail "the proxies' run ended with $?: $(cat err)"
 nothing_left
 all_zero wrong errors unanswered broken misses refused
 holds results/net.md '| from the origin |'
@@ -266,7 +287,7 @@ done
 
 # ---- flash, which has a cgroup too ---------------------------------------------------------------
 if ! grep -q __asan_init "$GOBLIN_BENCH"; then
-    net --cases flash --scale 0.04 --json net.json >out 2>err ||
+    measure --cases flash --scale 0.04 ||
         fail "the flash case ended with $?: $(cat err)"
     nothing_left
     all_zero wrong errors unanswered broken
@@ -288,6 +309,7 @@ done
 wait "$aside_pid" || fail "the extstore case ended with $?: $(cat "$aside/err")"
 aside_pid=
 cp "$aside"/{net.json,out,err} .
+! missed_a_period || measure "${extstore[@]}" || fail "the extstore case ended with $?: $(cat err)"
 for peer in goblin memcached; do
     [ "$(figure extstore get $peer hit_ratio)" = 1 ] || fail "$peer missed large values"
 done
@@ -343,10 +365,7 @@ holds err '--dir is missing'
 "$GOBLIN_BENCH" net --dir scratch --scale 0.02 --cases small --peers memcached --duration 100 \
     >out 2>err &
 pid=$!
-for _ in $(seq 200); do
-    ! grep -q 'small *fill' err || break
-    sleep 0.05
-done
+eventually grep -q 'small *fill' err || fail "the run did not begin: $(cat err)"
 kill -TERM "$pid"
 wait "$pid"
 [ $? -eq 1 ] || fail 'an interrupted run does not end with 1'

@@ -2,6 +2,8 @@
 # goblin-bench study on a corpus of a few hundred objects: every engine answers rightly, the reports
 # hold what they promise, and nothing is left behind, whether it ends well or not.
 set -uo pipefail
+# shellcheck source=tests/lib/script.sh
+. "$(dirname "$0")/../../lib/script.sh"
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/goblin-study-test.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 cd "$work" || exit 1
@@ -111,12 +113,10 @@ refuses 1 '--rocksdb-lib' --rocksdb-lib ./nosuch.so --engines rocksdb
 
 # ---- ended from outside --------------------------------------------------------------------------
 "$GOBLIN_BENCH" study --dir scratch --out results --scale 0.01 --engines rocksdb --no-fio \
-    >out 2>err &
+    --requests 1000000 >out 2>err &
 pid=$!
-for _ in $(seq 100); do
-    [ -z "$(ls scratch 2>/dev/null)" ] || break
-    sleep 0.05
-done
+has_begun() { [ -n "$(ls scratch 2>/dev/null)" ]; }
+eventually has_begun || fail 'no scratch directory appeared'
 kill -TERM "$pid"
 wait "$pid"
 [ $? -eq 1 ] || fail 'an interrupted study does not end with 1'
