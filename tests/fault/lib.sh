@@ -4,8 +4,8 @@
 # A script runs in mount and process namespaces of its own: when it ends, however it ends, the kernel
 # kills what it started, takes its mounts away and with them the loop devices.
 set -uo pipefail
-# shellcheck source=tests/lib/skip.sh
-. "$(dirname "${BASH_SOURCE[0]}")/../lib/skip.sh"
+# shellcheck source=tests/lib/script.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/script.sh"
 
 need() { # tools
     local tool
@@ -182,11 +182,7 @@ mounted_file() { # dir, size, losetup options or '', mkfs...
 }
 
 await() { # command that will succeed soon
-    local i
-    for ((i = 0; i < 200; i++)); do
-        ! "$@" || return 0
-        sleep 0.05
-    done
+    ! eventually "$@" || return 0
     fail "waited for: $*"
     return 1
 }

@@ -12,13 +12,14 @@ drive_filters=() # of nbdkit's, in front of those above; with their settings
 drive_settings=()
 
 drive_up() {
-    rm -f drive.sock
-    nbdkit --foreground --unix "$work/drive.sock" "${drive_filters[@]}" --filter=error \
+    rm -f drive.sock drive.pid
+    nbdkit --foreground --unix "$work/drive.sock" --pidfile "$work/drive.pid" \
+        "${drive_filters[@]}" --filter=error \
         --filter=cache file drive.raw "${drive_settings[@]}" cache=writeback \
         error=EIO error-pread-rate=100% error-pread-file="$work/read.eio" \
         error-pwrite-rate="$write_rate" error-pwrite-file="$work/write.eio" >>nbd.said 2>&1 &
     nbdkit_pid=$!
-    await test -S drive.sock || return 1
+    await test -s drive.pid || return 1 # the socket exists before nbdkit listens on it
     mkdir -p fuse
     nbdfuse fuse --unix "$work/drive.sock" >>nbd.said 2>&1 &
     nbdfuse_pid=$!

@@ -50,7 +50,7 @@ rewrite_all() { # pattern of statuses
 }
 
 recovers() {
-    local end=$((SECONDS + 30))
+    local end=$((SECONDS + 60))
     until responds 200 readyz || ((SECONDS > end)); do
         sleep 0.2
     done

@@ -22,6 +22,10 @@ power_cut
 pass power_on
 pass cmp -s -n 1048576 mnt/witness /dev/zero
 
+has_grown() { # file, its earlier size
+    [ "$(stat -c %s "$1")" -gt "$2" ]
+}
+
 for io in uring sync; do
     echo "== $io"
     rm -f said log.$io
@@ -39,9 +43,10 @@ for io in uring sync; do
     tell put 300 60 8 100K none && whole
     tell delete 0 20 synced && whole
     for ((cut = 1; cut <= ${FAULT_CUTS:-3}; cut++)); do
+        before=$(stat -c %s log.$io)
         echo "churn 60 400 8 150K synced" >&7
+        await has_grown log.$io $((before + 20 * 40)) # 20 steps
         sleep "$((RANDOM % 2)).$((RANDOM % 10))"
-        sleep 0.3
         power_cut
         before=$(stat -c %s log.$io)
         power_on || { fail "no power: $(cat nbd.said)"; finish; }
