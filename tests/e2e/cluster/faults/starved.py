@@ -5,6 +5,7 @@ import signal
 import sys
 
 from nodes import Node, Program, free_ports, settle, until
+from observe import log_lines
 
 program, work, library = Program(sys.argv[1]), sys.argv[2], sys.argv[3]
 ports = free_ports()
@@ -20,16 +21,34 @@ def value(number):
     return number.to_bytes(4, 'big') * 25_000
 
 
-def write_until_refused(leader):
+def has_failed_reads(store):
+    return any(log_lines(node, f'/{store}: reads are failing') for node in nodes)
+
+
+def keep_pace(index, store):
+    """Waits until all nodes have this entry, or cannot read. A node that fell behind the journal
+    would take a copy. Returns the latest index."""
+    def latest():
+        indexes = [node.status()['last_index'] for node in nodes]
+        return (min(indexes) >= index or has_failed_reads(store)) and max(indexes)
+    return until(f'entry {index} at every node', latest)
+
+
+def write_until_refused(leader, store):
+    index = 0
     for i in range(2000):
+        if i % 5 == 0:
+            index = keep_pace(index, store)
         number = draw.getrandbits(32)
         key = f'k{number if i % 10 == 0 else number % KEYS}'  # every segment keeps a live value
         status = leader.request('PUT', '/' + key, value(number))[0]
-        if status not in (201, 204):
-            assert status in (503, 504), status
-            allowed.setdefault(key, {None}).add(number)
+        if status in (201, 204):
+            allowed[key] = {number}
+            continue
+        assert status in (503, 504), status
+        allowed.setdefault(key, {None}).add(number)
+        if has_failed_reads(store):  # otherwise an election has caused the error
             return
-        allowed[key] = {number}
     raise AssertionError('the stores never ran out of space')
 
 
@@ -49,7 +68,7 @@ def starve(store):
     leader = settle(nodes)
     with open(SWITCH, 'wb'):
         pass
-    write_until_refused(leader)
+    write_until_refused(leader, store)
     os.remove(SWITCH)
     settle(nodes).put('after', b'x')  # no node has ended
     for node in nodes:
