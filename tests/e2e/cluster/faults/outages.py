@@ -7,7 +7,7 @@ import signal
 import sys
 
 from disks import flip_a_bit
-from nodes import Node, Program, expect, free_ports, settle, until
+from nodes import UNKNOWN_OUTCOME, Node, Program, expect, free_ports, is_temporary, settle, until
 from observe import await_line, metric
 
 program, work, library = Program(sys.argv[1]), sys.argv[2], sys.argv[3]
@@ -26,7 +26,7 @@ def start(node):
 
 def get_tail(node, key):
     """Only bytes from the disk, so that an error comes before the response begins."""
-    return node.request('GET', '/' + key, headers={'Range': f'bytes={SIZE // 2}-'})[:2]
+    return node.served('GET', '/' + key, headers={'Range': f'bytes={SIZE // 2}-'})[:2]
 
 
 def expect_values(keys):
@@ -40,15 +40,32 @@ def stop_with_floors():
     index = leader.status()['last_index']
     while any(node.status()['floor_index'] < index for node in nodes):
         leader.put('filler', bytes(2 << 20))
+        for node in nodes:  # a read waits for the write, so no node falls behind and takes a copy
+            node.read_all(['absent'])
     for node in nodes:
         node.end(signal.SIGTERM)
 
 
 def append(node, key):
-    """The answer, or None if it was lost with a leader that was replaced."""
-    with node.memcache() as client:
-        line = client.ask(b'append %s 0 0 1\r\nx' % key.encode())
-    return None if b'outcome of the write is unknown' in line else line
+    """Returns the first response that is not a temporary error."""
+    def attempt():
+        with node.memcache() as client:
+            line = client.ask(b'append %s 0 0 1\r\nx' % key.encode())
+        return not is_temporary(line) and line
+    return until('a response to the append', attempt)
+
+
+def delete(node, key):
+    """The key must exist. Only an attempt with an unknown outcome explains a later miss."""
+    allowed = {204}
+
+    def attempt():
+        status, body, _ = node.request('DELETE', '/' + key)
+        if is_temporary(body, [UNKNOWN_OUTCOME]):
+            allowed.add(404)
+        return not is_temporary(body) and status
+    status = until('a response to the delete', attempt)
+    assert status in allowed, status
 
 
 def read_outage():
@@ -59,7 +76,7 @@ def read_outage():
         for key in values:
             status, body = get_tail(node, key)
             assert status == 503 and b'failed a read' in body, (status, body[:100])
-        line = until('an answer to the append', lambda n=node: append(n, 'k0'))
+        line = append(node, 'k0')
         assert line.startswith(b'SERVER_ERROR') and b'failed a read' in line, line
         until('the metrics to show it', lambda n=node: metric(n, 'goblin_reads_failing'))
         expect(node.request('GET', '/readyz')[0], 503)
@@ -75,12 +92,8 @@ def expect_lost(node, key):
     def final_status():
         status = get_tail(node, key)[0]
         return status != 503 and status
-
-    def put_if_absent():
-        status, body, _ = node.request('PUT', '/' + key, b'x', {'If-None-Match': '*'})
-        return b'outcome of the write is unknown' not in body and status
     expect(until(f'the end of the repair of {key}', final_status), 500)
-    expect(until('an answer to the put', put_if_absent), 412)
+    expect(node.served('PUT', '/' + key, b'x', {'If-None-Match': '*'})[0], 412)
     until('readiness', node.is_ready)
 
 
@@ -96,14 +109,14 @@ def damage_everywhere():
         until('the repair', lambda n=node: get_tail(n, 'k2') == (206, values['k2'][SIZE // 2:]))
         expect_lost(node, 'k0')
         await_line(node, "the value of 'k0' is damaged")
-    with leader.memcache() as client:
-        assert client.ask(b'append k0 0 0 1\r\nx').startswith(b'SERVER_ERROR')
+    assert append(leader, 'k0').startswith(b'SERVER_ERROR')
     program.refuses(3, 'damaged', 'watch', '--grpc', leader.at('grpc'), 'k0')
     expect_values(list(values)[2:])
 
 
 def backup_counts_the_loss():
-    program.refuses(1, 'lacks 2 objects', 'cluster', 'backup', f'{work}/backup', '--server', nodes[0].at('http'))
+    done = program.served('cluster', 'backup', f'{work}/backup', '--server', nodes[0].at('http'))
+    assert done.returncode == 1 and 'lacks 2 objects' in done.stderr, done
     saved, = glob.glob(f'{work}/backup*')
     program.refuses(1, 'lacks 2 objects', 'restore', saved, f'{work}/restored')
     expect(sorted(program.run('ls', f'{work}/restored').split()), ['filler', *list(values)[2:]])
@@ -128,11 +141,11 @@ def copy_keeps_the_damage():
 def writes_end_the_damage():
     values['k0'] = b'new'
     nodes[0].put('k0', values['k0'])
-    expect(nodes[1].request('DELETE', '/k1')[0], 204)
+    delete(nodes[1], 'k1')
     del values['k1']
     expect_values(values)
     for node in nodes:
-        expect(node.request('GET', '/k1')[0], 404)
+        expect(node.served('GET', '/k1')[0], 404)
         until('a complete node', lambda n=node: n.status()['complete'])
 
 
