@@ -24,6 +24,7 @@ ports = free_ports()
 pool = concurrent.futures.ThreadPoolExecutor(64)
 UNAVAILABLE = b'the cluster is unavailable'
 UNKNOWN = b'the outcome of the write is unknown'
+FREEZES_MAX = 3
 
 
 def run(*words):
@@ -84,14 +85,22 @@ class Grpc:
         return response.header.code == kv.OK
 
     def watch(self, key):
-        """A future that is done when the server has ended the watch."""
+        """A future that is done when the server has ended the watch. None if it cannot begin yet."""
         requests = queue.Queue()
         requests.put(kv.Watch.Request(createReq={'entries': [{'key': key}]}))
         call = self.channel.stream_stream('/goblin.proto.KVStore/Watch',
                                           kv.Watch.Request.SerializeToString,
                                           kv.Watch.Response.FromString)
         responses = call(iter(requests.get, None), timeout=PATIENCE_S)
-        expect(next(responses).header.code, kv.OK)
+        try:
+            code = next(responses).header.code
+        except grpc.RpcError as error:
+            expect(error.code(), grpc.StatusCode.UNAVAILABLE)
+            code = kv.GENERAL_ERROR
+        if code in (kv.NOT_LEADER, kv.GENERAL_ERROR):
+            requests.put(None)
+            return None
+        expect(code, kv.OK)
 
         def follow():
             try:
@@ -126,23 +135,23 @@ def recovers(nodes):
         node.end(signal.SIGTERM)
 
 
-def frozen_leader(nodes, members):
-    hung = nodes[0]
-    run('mount', '-o', 'loop', make_image(hung), hung.dir)
-    watchdog = Watchdog(hung)
-    for node in nodes:
-        node.init(*members)
-        node.start(environment=watchdog.environment if node is hung else {})
+def freeze_the_leader(nodes, watchdog, prefix):
+    """Returns whether the freeze caught a write in progress. An election or a stall just before
+    the writes can prevent that, but all other checks hold even then."""
+    hung, client = nodes[0], Grpc(nodes[0])
     settle(nodes)
-    program.insist('cluster', 'transfer', 1, '--server', hung.at('http'))
     hung.put('key', b'1')
-    client = Grpc(hung)
     until('a stale read', lambda: client.reads_stale(b'key'))
-    watch = client.watch(b'key')
     until('the watchdog', lambda: watchdog.feeds)
+
+    def watch_at_the_leader():
+        program.insist('cluster', 'transfer', 1, '--server', hung.at('http'))
+        begun = client.watch(b'key')
+        return hung.status()['role'] == 'leader' and begun
+    watch = until('a watch at the leader', watch_at_the_leader)
     with frozen(hung):
         # These overflow the journal's buffers, so the node's thread blocks with some in its hands.
-        writes = {f'early{i}': pool.submit(write, hung, f'early{i}', 200000) for i in range(12)}
+        writes = {f'{prefix}{i}': pool.submit(write, hung, f'{prefix}{i}', 200000) for i in range(12)}
         await_stall(hung)
         feeds = watchdog.feeds
         late = pool.submit(write, hung, 'late')
@@ -153,7 +162,6 @@ def frozen_leader(nodes, members):
         assert UNAVAILABLE in late.result()
         expect((read.result()[0], change.result()[0]), (503, 503))
         answers = {key: future.result() for key, future in writes.items()}
-        assert any(UNKNOWN in answer for answer in answers.values()), answers
         assert watchdog.feeds <= feeds + 1, 'the watchdog is still fed'
         nodes[1].put('key', b'2')
     until('the watchdog', lambda: watchdog.feeds > feeds + 1)
@@ -162,6 +170,19 @@ def frozen_leader(nodes, members):
     for key, answer in answers.items():
         assert UNKNOWN in answer or (key in found) == (answer == b'STORED'), (key, answer)
     assert all(member['voter'] for member in hung.status()['members'])
+    print('the writes during the freeze got', set(answers.values()), flush=True)
+    return any(UNKNOWN in answer for answer in answers.values())
+
+
+def frozen_leader(nodes, members):
+    hung = nodes[0]
+    run('mount', '-o', 'loop', make_image(hung), hung.dir)
+    watchdog = Watchdog(hung)
+    for node in nodes:
+        node.init(*members)
+        node.start(environment=watchdog.environment if node is hung else {})
+    assert any(freeze_the_leader(nodes, watchdog, f'early{i}-') for i in range(FREEZES_MAX)), \
+        'no write had an unknown outcome'
     recovers(nodes)
 
 
@@ -185,10 +206,11 @@ def on_nbd(node):
     image, fuse = make_image(node), node.dir + '.fuse'
     os.mkdir(fuse)
     with contextlib.ExitStack() as stack:
-        drive = subprocess.Popen(['nbdkit', '--foreground', '--unix', image + '.sock', 'file', image])
+        drive = subprocess.Popen(['nbdkit', '--foreground', '--pidfile', image + '.pid',
+                                  '--unix', image + '.sock', 'file', image])
         stack.callback(drive.wait)
         stack.callback(drive.kill)
-        until('nbdkit', lambda: os.path.exists(image + '.sock'))
+        until('nbdkit', lambda: os.path.exists(image + '.pid'))  # written once it listens
         bridge = subprocess.Popen(['nbdfuse', fuse, '--unix', image + '.sock'])
         stack.callback(bridge.wait)
         stack.callback(bridge.kill)
@@ -224,6 +246,7 @@ def hung_reads(nodes, members):
             node.put(f'filler{i}', value)
         drive.send_signal(signal.SIGSTOP)
         try:
+            os.waitid(os.P_PID, drive.pid, os.WSTOPPED)  # until then its threads still serve
             reads = [pool.submit(fetches, node, 'first'), pool.submit(Grpc(node).reads_stale, b'second')]
             await_stall(node)
             expect([read.result() for read in reads], [False, False])
