@@ -10,7 +10,7 @@ import sys
 import time
 
 from network import Network
-from nodes import ELECTION, PATIENCE_S, Node, Program, expect, free_ports, settle, until
+from nodes import ELECTION, PATIENCE_S, Node, Program, expect, free_ports, in_one_term, until
 from observe import await_line, log_lines
 
 program, work = Program(sys.argv[1]), sys.argv[2]
@@ -228,15 +228,20 @@ def an_only_member_may_be_behind_nat():
 def a_cut_between_followers_shows_at_the_leader():
     nodes, network = found('cut', relayed=True)
 
-    def leader_knows():
-        leader = settle(nodes)
+    def cut(leader):
         one, other = (node.id for node in nodes if node is not leader)
+
+        def leader_knows():
+            status = leader.status()
+            assert status['leader'] in (0, leader.id), 'another node leads'
+            return status['verdict'] == 'degraded' and \
+                f'node {one} does not reach node {other}' in status['reason']
         network.held = frozenset({(one, other), (other, one)})
-        status = leader.status()
-        return status['verdict'] == 'degraded' and \
-            f'node {one} does not reach node {other}' in status['reason']
-    until('the leader to know', leader_knows)
-    network.heal()
+        try:
+            until('the leader to know', leader_knows)
+        finally:
+            network.heal()  # if one of the two has become the leader, the other cannot follow it
+    in_one_term(nodes, cut)
     await_verdict(nodes)
     return nodes
 
