@@ -66,9 +66,8 @@ def removed_founders_do_not_found_again(site):
         host.stop()
         shutil.rmtree(host.dir)
     site.size_mib = 128  # the first size gives the cluster's own id
-    for host in others:
+    for host in others:  # one at a time: together they would take a stalled survivor to be down
         host.start(OLD_SCRIPT)
-    for host in others:
         host.says(f'not founding a cluster: it exists already, and has removed node {host.id}')
     stay_unfounded(others)
     site.check_values(survivor)
@@ -202,9 +201,8 @@ def a_late_founder_joins_under_its_id():
     for host in early:  # a majority comes back empty, with the cluster's own id
         host.stop()
         shutil.rmtree(host.dir)
-    for host in early:
+    for host in early:  # one at a time: together they would take a stalled member to be down
         host.start(OLD_SCRIPT)
-    for host in early:
         host.says('this node was created again')
     stay_unfounded(early)
     site.finish()
