@@ -53,6 +53,7 @@ def causes_are_logged():
     expect(len(log_lines(first, unreachable(late))), 1)  # of some thirty attempts
     late.start()
     await_line(first, f'node 2 at {late.at("peer-listen")} is reachable again')
+    until('their status', lambda: first.status() and late.status())  # they dial before they serve
     expect(metric(first, 'goblin_cluster_peer_certificate_expiry_seconds'), 0)
     expect(metric(first, 'goblin_server_certificate_expiry_seconds'), 0)
     finish([first, late, foreign])
