@@ -8,9 +8,10 @@ import sys
 import time
 
 from hosts import NET, documented_script
-from nodes import ELECTION, PATIENCE_S, Program, expect, until
+from nodes import ELECTION, PATIENCE_S, Program, expect, is_temporary, until
 
 USAGE, FAULT = 2, 3
+REFRESH_S = 5  # clients request the members at this interval
 program, work = Program(sys.argv[1]), sys.argv[2]
 hosts = {number: f'{NET}.{number}' for number in (1, 2, 3)}
 running = {}
@@ -54,7 +55,7 @@ def answer(*words):
     """Repeats a command only while an election or a stall leaves it without an answer."""
     def attempt():
         done = program.attempt(*words)
-        return not re.search('is unavailable|write is unknown|returned 503', done.stderr) and done
+        return not (is_temporary(done.stderr) or 'returned 503' in done.stderr) and done
     return until(words, attempt)
 
 
@@ -81,24 +82,44 @@ def the_script_founds_and_grows_a_cluster():
     expect(status(1)['cluster'], first['cluster'])
 
 
+def next_event(watch):
+    assert select.select([watch.stdout], [], [], PATIENCE_S)[0], 'the watch has lost the cluster'
+    return watch.stdout.readline().decode().split()
+
+
+def watch_sees_a_put(watch, value):
+    with open(f'{work}/value', 'w', encoding='ascii') as file:
+        file.write(value)
+    program.insist('put', *server(1), 'moved', f'{work}/value')
+    while (event := next_event(watch))[-1] != value:
+        expect(event[0], 'put')  # an earlier put that was repeated
+    expect(event[0], 'put')
+
+
+def await_refresh(watch):
+    """The watch has no output for a refresh. Once one is due, the watch requests it no later than
+    it reports the next event, and a further event follows the response."""
+    time.sleep(REFRESH_S)
+    for value in ('due', 'refreshed'):
+        watch_sees_a_put(watch, value)
+
+
 def members_move():
     program.insist('cluster', 'transfer', 3, *server(1))  # so that no failover disturbs the watch
-    watch = subprocess.Popen([program.path, 'watch', *server(3), 'moved'], stdout=subprocess.PIPE, text=True)
-    expect(watch.stdout.readline().split()[0], 'synced')
+    watch = subprocess.Popen([program.path, 'watch', *server(3), 'moved'], stdout=subprocess.PIPE, bufsize=0)
+    expect(next_event(watch)[0], 'synced')
     for number in hosts:  # the first is announced and then moves; the others have moved already
         old = server(number)
         hosts[number] = f'{NET}.{10 + number}'
         if number == 1:
             program.insist('cluster', 'readdress', member(number), *old)
         if number == 3:
-            time.sleep(6)  # clients ask for the members every 5 s
+            await_refresh(watch)
         stop(number)
         start(number, '160M')
         program.insist('cluster', 'readdress', member(number), *server(number % 3 + 1))
         await_health()
-    program.insist('put', *server(1), 'moved', '/dev/null')
-    assert select.select([watch.stdout], [], [], PATIENCE_S)[0], 'the watch has lost the cluster'
-    expect(watch.stdout.readline().split()[0], 'put')
+    watch_sees_a_put(watch, 'moved')
     watch.terminate()
     watch.wait()
     for number in hosts:  # now no node could reach another at its first address
