@@ -145,7 +145,7 @@ def scraped_under_load():
 
 
 def passes_checks():
-    """A slow scrape or an election hides series, and makes alerts pending, until a later scrape."""
+    """A slow scrape or a stall hides series, and makes alerts pending, until a later scrape."""
     if not scraped_under_load():
         return False
     failures[:] = check_alerts() + check_dashboard()
@@ -155,8 +155,9 @@ def passes_checks():
 try:
     start('server', goblin, 'serve', '--store=store', '--store-size=64M', '--memory=64M',
           '--http=127.0.0.1:0', '--port-file=server.ports')
+    # No stall may cause elections: they, and the requests that they fail, raise alerts for minutes.
     start('cluster', goblin, 'cluster', 'dev', '--nodes=3', '--size=128M', '--dir=cluster',
-          '--port-file=cluster.ports')
+          '--election-timeout=4s', '--port-file=cluster.ports')
     JOBS = {'goblin': find('server.ports', r'http (\S+)'),
             'goblin-cluster': find('cluster.ports', r'http (\S+)')}
     prometheus = start_prometheus(JOBS)
