@@ -30,9 +30,11 @@ start() { # a command that writes the file `ports` when it is ready
     await_ports "$pid" || die "$1: $(cat log)"
 }
 
-prints_hello() { # commands
-    local got
-    got=$(bash -eo pipefail -c "$1")
+prints_hello() { # commands, [retries after a 503, which an election can cause]
+    local got retries=${2:-0}
+    until got=$(bash -eo pipefail -c "$1" 2>errors); do
+        { grep -q 'returned 503' errors && ((retries-- > 0)); } || die "'$1': $(cat errors)"
+    done
     [ "$got" = hello ] || { echo "FAILED: '$1' printed '$got'" && exit 1; }
 }
 
@@ -42,5 +44,5 @@ prints_hello "$(example Server 2 | sed "s/127.0.0.1:8080/$(sed -n 's/^http //p' 
 stop
 
 start "$(example Cluster 1)"
-prints_hello "$(example Cluster 2)"
+prints_hello "$(example Cluster 2)" 10
 stop
