@@ -13,6 +13,32 @@ ends_with() { # exit code, part of the message, flags...
     echo "FAILED: $* ended with $code: $(<"$work/said")"
     exit 1
 }
+
+# The benchmark's errors when a stall has caused an election or used up a whole measurement.
+disturbed='the leader keeps changing|a watch was interrupted|answered with status 503'
+disturbed+='|: 0 answers were wrong|no node could serve the request in time|may or may not have been'
+disturbed+='|etcdserver: (leader changed|no leader|request timed out)'
+
+# Runs the benchmark into NAME.json and NAME.printed. A disturbed run is repeated at most twice, and
+# the last one is checked like any other.
+measure() { # name, a Python condition for a `row` that shows a disturbance, flags...
+    local out=$work/$1 condition=$2 retries code
+    shift 2
+    for retries in 2 1 0; do
+        code=0
+        "$GOBLIN_BENCH" cluster "$@" --json "$out.json" >"$out.printed" 2>"$work/said" || code=$?
+        cat "$work/said" "$out.printed"
+        if [ "$code" -ne 0 ]; then
+            [ "$retries" -gt 0 ] && grep -qE "^goblin-bench cluster: .*($disturbed)" "$work/said" &&
+                continue
+            die "$* ended with $code"
+        fi
+        /usr/bin/python3 -c "import json, sys
+sys.exit(any($condition for row in json.load(sys.stdin)))" <"$out.json" && break
+    done
+    return 0
+}
+
 ends_with 2 '--dir is missing'
 ends_with 2 '"moon" is unknown' --dir "$work" --topology cross-dc,moon
 ends_with 2 'rising numbers' --dir "$work" --clients 8,4
@@ -22,8 +48,8 @@ ends_with 1 'is not installed' --dir "$work" --etcd "$work/none"
 
 { [ -w /dev/net/tun ] && unshare -rn true; } || skip 'no network namespaces or TUN devices'
 small=(--dir "$work/scratch" --out "$work" --nodes 3 --keys 300 --size 256M --memory 128M)
-"$GOBLIN_BENCH" cluster "${small[@]}" --systems goblin --topology same-dc --cases watchers \
-    --watchers 20 --duration 0.05 --json "$work/watchers.json"
+measure watchers False "${small[@]}" --systems goblin --topology same-dc --cases watchers \
+    --watchers 20 --duration 0.05
 /usr/bin/python3 - "$work/watchers.json" <<'PYTHON'
 import json
 import sys
@@ -38,11 +64,10 @@ PYTHON
 
 command -v etcd >/dev/null || skip 'etcd is not installed'
 ends_with 1 'ended before it listened' "${small[@]}" --systems etcd --etcd /bin/false
-"$GOBLIN_BENCH" cluster "${small[@]}" --topology cross-dc --clients 16 --duration 0.05 \
-    --json "$work/rows.json" | tee "$work/printed"
+measure rows False "${small[@]}" --topology cross-dc --clients 16 --duration 0.05
 
-cmp "$work/printed" "$work/cluster.md"
-[ "$(grep -c '^|---' "$work/printed")" -eq 3 ]
+cmp "$work/rows.printed" "$work/cluster.md"
+[ "$(grep -c '^|---' "$work/rows.printed")" -eq 3 ]
 [ -z "$(ls -A "$work/scratch")" ]
 if have gnuplot 'the plots'; then
     grep -q 'etcd *p99' "$work/cluster_cross-dc_writes.svg"
@@ -64,8 +89,9 @@ for row in rows:
     assert row['round_trip_ms'] > 9.9, row  # the router cannot deliver early
 PYTHON
 
-"$GOBLIN_BENCH" cluster "${small[@]}" --topology same-dc --cases overload --duration 0.5 \
-    --json "$work/overload.json"
+# An election ends watches, and a stall can leave the half second without a page or an event.
+measure overload "row['elections'] or not (row['entries_per_s'] and row['events_per_s'])" \
+    "${small[@]}" --topology same-dc --cases overload --duration 0.5
 /usr/bin/python3 - "$work/overload.json" <<'PYTHON'
 import json
 import sys
@@ -79,12 +105,12 @@ for row in rows:
 PYTHON
 
 events=("${small[@]}" --topology same-dc --duration 0.05)
-"$GOBLIN_BENCH" cluster "${events[@]}" --cases failover,memory --kills 1 --overfill 0.05 \
-    --json "$work/events.json" | tee "$work/printed"
+# After an election just before the kill, the benchmark kills a follower.
+measure events "row['case'] == 'failover' and row['max_ms'] <= 300" \
+    "${events[@]}" --cases failover,memory --kills 1 --overfill 0.05
 # The smallest node that takes 64 MiB, and more keys than it would replay from its own journal.
-"$GOBLIN_BENCH" cluster "${events[@]}" --cases stall --size 1G --keys 40000 \
-    --json "$work/stalls.json" | tee -a "$work/printed"
-[ "$(grep -c '| same-dc |' "$work/printed")" -eq 5 ]
+measure stalls False "${events[@]}" --cases stall --size 1G --keys 40000
+[ "$(cat "$work"/{events,stalls}.printed | grep -c '| same-dc |')" -eq 5 ]
 [ -z "$(ls -A "$work/scratch")" ]
 /usr/bin/python3 - "$work"/{rows,events,stalls}.json <<'PYTHON'
 import json
