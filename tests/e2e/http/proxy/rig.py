@@ -1,4 +1,5 @@
 """An origin whose answers a test scripts, and a goblin in front of it."""
+import contextlib
 import http.client
 import http.server
 import os
@@ -8,6 +9,12 @@ import unittest
 
 sys.path.append(os.path.join(os.path.dirname(__file__), "../../lib"))
 from launch import FOREVER, Process, metric_in, scratch, until
+
+
+def attempts():
+    """Numbers the tries of a step. The caller tries again only if a stall has spoiled the step."""
+    yield from range(5)
+    raise AssertionError("every attempt was too slow")
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -107,11 +114,24 @@ class Rig(unittest.TestCase):
         response.body = response.read()
         return response
 
+    def poll(self, target, fields=None, method="GET", port=0):
+        """Like ask, but closes the connection, so that a long wait does not fill the server."""
+        connection = http.client.HTTPConnection("127.0.0.1", self.ports[port], timeout=60)
+        with contextlib.closing(connection):
+            connection.request(method, target, None, fields or {})
+            response = connection.getresponse()
+            response.body = response.read()
+        return response
+
     def metric(self, name):
-        return int(metric_in(self.ask("/metrics", port=1).body.decode(), "goblin_" + name))
+        return int(metric_in(self.poll("/metrics", port=1).body.decode(), "goblin_" + name))
 
     def stored(self, target, fields=None):
         """Waits until the fill of the target is over, and returns the hit."""
         only = {**(fields or {}), "Cache-Control": "only-if-cached"}
-        self.until(lambda: self.ask(target, only, "HEAD").status != 504)
+        self.until(lambda: self.poll(target, only, "HEAD").status != 504)
         return self.ask(target, fields)
+
+    def await_stale(self, target):
+        """Waits until a response that was stale on arrival is stored."""
+        self.until(lambda: b"is stale" in self.poll(target, {"Cache-Control": "only-if-cached"}).body)
