@@ -158,8 +158,7 @@ class Admin(Case):
 
 class Cluster(Case):
     def test_admin_and_tags_of_twin_clusters(self):
-        with socket.create_server(("127.0.0.1", 0)) as probe:
-            peer = f"127.0.0.1:{probe.getsockname()[1]}"
+        peer = f"127.0.0.1:{self.reserve_port()}"
         tags = set()
         for name in "one", "two":
             founded = subprocess.run(

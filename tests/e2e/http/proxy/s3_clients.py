@@ -50,8 +50,7 @@ class Relay(socketserver.BaseRequestHandler):
 
 class Clients(Servers):
     def start_minio(self):
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            port = free.getsockname()[1]
+        port = self.reserve_port()
         minio = subprocess.Popen(
             ["minio", "server", "--quiet", "--address", f"127.0.0.1:{port}", self.work + "/minio"],
             env={**os.environ, "MINIO_ROOT_USER": "ann", "MINIO_ROOT_PASSWORD": KEYS["ann"].secret_key,

@@ -1,6 +1,7 @@
 """Servers that a test starts and stops itself."""
 import http.client
 import os
+import socket
 import subprocess
 import sys
 import unittest
@@ -25,6 +26,14 @@ def ask(port, target, fields=None, method="GET", body=None):
 class Servers(unittest.TestCase):
     def setUp(self):
         self.work = self.enterContext(scratch("http"))
+
+    def reserve_port(self):
+        """Returns a port that the kernel gives to no other socket until the test ends. A server
+        that sets SO_REUSEADDR can listen on it."""
+        holder = self.enterContext(socket.socket())
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind(("127.0.0.1", 0))
+        return holder.getsockname()[1]
 
     def run_goblin(self, *words):
         subprocess.run([os.environ["GOBLIN"], *words], cwd=self.work, check=True,
