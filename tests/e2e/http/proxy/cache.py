@@ -65,6 +65,7 @@ class Shared:
                 o.reply(b"body", 'ETag: "a"', "X-A: old", "X-B: old", control="max-age=0")
         self.script(answer)
         self.ask("/update")
+        self.await_stale("/update")
         first, second = self.ask("/update"), self.ask("/update", {"Range": "bytes=1-2"})
         for response, cookie, body in (first, "s=1", b"body"), (second, None, b"od"):
             self.assertEqual([response.getheader(name) for name in ("X-A", "X-B", "Set-Cookie")],
@@ -79,6 +80,7 @@ class Shared:
             target = f"/replace{status}"
             self.script(lambda o: o.reply(b"old", 'ETag: "a"'))
             self.ask(target)
+            self.stored(target)
             self.script(lambda o: o.reply(b"", status=status if o.headers["If-None-Match"] else 200,
                                           control=control))
             self.ask(target, {"Cache-Control": "no-cache"})
@@ -290,6 +292,7 @@ class Proxy(Shared, Rig):
             target = f"/offline{status}"
             self.script(lambda o: o.reply(b"x", "Age: 100", control=control))
             self.ask(target)
+            self.await_stale(target)
             self.script(lambda o: setattr(o, "close_connection", True))
             self.assertEqual(self.ask(target).status, status)
 

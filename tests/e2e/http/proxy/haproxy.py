@@ -45,11 +45,13 @@ class Recipe(Rig):
                                "-w", " HTTP/%{http_version}", url, *more], check=True, stdout=subprocess.PIPE, text=True).stdout
 
     def test_each_scheme_is_cached_apart(self):
+        secure, plain = f"https://127.0.0.1:{self.secure}/page", f"http://127.0.0.1:{self.plain}/page"
         for _ in range(2):
-            self.assertEqual(self.curl(f"https://127.0.0.1:{self.secure}/page", "--http2"),
-                             "https://site.example cached=True HTTP/2")
-            self.assertEqual(self.curl(f"http://127.0.0.1:{self.plain}/page", "-H", "X-Forwarded-Proto: https"),
+            self.assertEqual(self.curl(secure, "--http2"), "https://site.example cached=True HTTP/2")
+            self.assertEqual(self.curl(plain, "-H", "X-Forwarded-Proto: https"),
                              "http://site.example cached=True HTTP/1.1")
+            self.until(lambda: all("cached=True" in self.curl(url, "-H", "Cache-Control: only-if-cached")
+                                   for url in (secure, plain)))
         self.assertEqual(len(self.seen), 2)
 
     def test_the_api_and_websocket_go_past_the_cache(self):

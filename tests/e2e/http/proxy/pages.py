@@ -65,6 +65,10 @@ class Paged(Rig):
         self.assertTrue(response.body == content(self.version, first, first + length), "wrong bytes")
         return response
 
+    def requests(self, suffix=""):
+        """The headers of the requests for one object. Read-ahead of an earlier test may arrive late."""
+        return [fields for _, path, fields in list(self.seen) if path == self.path + suffix]
+
     def fetched(self):
         """What the origin was asked since the last call: page numbers, other ranges and methods."""
         def name(method, text):
@@ -174,7 +178,7 @@ class Pages(Paged):
             return page == 1
         self.intercept = withhold_body
         self.begin(self.path, {"Range": "bytes=0-"}).read(MIB)
-        self.until(lambda: sum(path == self.path for _, path, _ in self.seen) >= 3)
+        self.until(lambda: len(self.requests()) >= 3)
         time.sleep(0.3)
         self.assertCountEqual(self.fetched(), [0, 1, 2])
 
@@ -323,7 +327,7 @@ class Runs(Paged):
         self.intercept = lambda o, _: o.headers["Range"].startswith(f"bytes={2 * self.page}-") and not release.wait(60)
         response = self.begin(self.path, {"Range": f"bytes=0-{10 * self.page - 1}"})
         body = response.read(2 * self.page)
-        self.until(lambda: len(self.seen) == 10 and self.metric("server_network_bytes") < 3 * self.page)
+        self.until(lambda: len(self.requests()) == 10 and self.metric("server_network_bytes") < 3 * self.page)
         release.set()
         self.assertTrue(body + response.read() == content(1, 0, 10 * self.page))
 
@@ -361,6 +365,7 @@ class SmallStore(Paged):
 class Damage(Paged):
     def test_a_damaged_page_is_fetched_again(self):
         self.read(0, 9)
+        self.until(lambda: self.metric("objects") == 2, "the record and the page to be stored")
         needle = content(1, MIB // 2, MIB // 2 + 64)
         def damage():
             for path in glob.glob(self.work + "/store/**/*[0-9]*", recursive=True):
@@ -371,6 +376,7 @@ class Damage(Paged):
             return False
         for page in range(1, 24):  # pushes it out of the write buffers
             self.read(page * MIB, 9)
+        self.until(lambda: self.metric("objects") == 25, "all pages to be stored")
         self.until(damage)
         self.fetched()
         self.read(0, MIB)

@@ -65,6 +65,7 @@ class Shared:
             o.reply(b"error", status=500, control=None)
         self.script(lambda o: o.reply(b"old", control="max-age=0, stale-if-error=600"))
         self.ask("/stand-in")
+        self.await_stale("/stand-in")
         self.script(answer)
         with ThreadPoolExecutor(1) as pool:
             failing = pool.submit(self.ask, "/stand-in")
@@ -140,7 +141,8 @@ class Shared:
         go.set()
         with ThreadPoolExecutor() as pool:
             body = pool.submit(eager.read)
-            time.sleep(3)  # longer than a client may hold up another if it can resume
+            self.until(lambda: self.fetched() >= 20 * MIB + self.start)
+            time.sleep(2.5)  # longer than a client may hold up another if it can resume
             self.assertTrue(stalled.read() == LARGE * 3)
             self.assertTrue(body.result() == LARGE * 3)
 
