@@ -1,5 +1,6 @@
 """A rolling restart behind an HAProxy that never retries loses no request."""
 import collections
+import csv
 import http.client
 import json
 import socket
@@ -24,15 +25,23 @@ listen goblin
     option forwardfor
     option httpchk GET /readyz
     http-response set-header Served-By %s
-    default-server check inter 50ms fall 1 rise 1
+    stats uri /stats
+    # `inter` also limits the time for a check to connect, so one failure may be a stall of HAProxy.
+    default-server check inter 50ms fall 5 rise 1
     server a 127.0.0.1:{a}
     server b 127.0.0.1:{b}
 """
 
 
+def is_removed(front, name):
+    """Whether HAProxy has taken the server out of service and has no request pending there."""
+    rows = csv.DictReader(ask(front, "/stats;csv").body.decode().splitlines())
+    return any((row["svname"], row["status"], row["scur"]) == (name, "DOWN", "0") for row in rows)
+
+
 class Rolling(Servers):
-    def start(self, name, port=0):
-        return self.serve(name, "--http", f"127.0.0.1:{port}", "--drain-delay", "1s",
+    def start(self, name, port, delay):
+        return self.serve(name, "--http", f"127.0.0.1:{port}", "--drain-delay", delay,
                           "--access-log", f"{name}.log", "--log-format", "json")
 
     def balance(self, ports):
@@ -46,8 +55,8 @@ class Rolling(Servers):
             return front.getsockname()[1]
 
     def test_no_request_is_lost(self):
-        servers = {name: self.start(name) for name in "ab"}
-        ports = {name: server.ports["http"] for name, server in servers.items()}
+        ports = {name: self.reserve_port() for name in "ab"}
+        servers = {name: self.start(name, port, "50s") for name, port in ports.items()}
         for port in ports.values():
             self.assertEqual(ask(port, "/k", method="PUT", body=b"v").status, 201)
         front = self.balance(ports)
@@ -74,9 +83,11 @@ class Rolling(Servers):
         try:
             for name in "ab":
                 until(lambda name=name: served[name] > 10)
-                servers[name].stop()
+                servers[name].terminate()
+                until(lambda name=name: is_removed(front, name), "HAProxy to remove the server", 40)
+                servers[name].stop()  # a second signal ends the delay
                 before = served[name]
-                servers[name] = self.start(name, ports[name])
+                servers[name] = self.start(name, ports[name], "1s")
                 until(lambda name=name, before=before: served[name] > before + 10)
         finally:
             over.set()
