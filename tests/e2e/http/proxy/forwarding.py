@@ -7,10 +7,11 @@ import ssl
 import struct
 import subprocess
 import threading
+import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
-from rig import Handler, Origin, Rig
+from rig import Handler, Origin, Rig, attempts
 from servers import Servers, ask, until
 
 ONLY = {"Cache-Control": "only-if-cached"}
@@ -207,7 +208,7 @@ class Hosts(Rig):
 
 class Operating(Servers):
     def origin(self, text, context=None):
-        server = Origin(("127.0.0.1", 0), Handler)
+        server = Origin(("127.0.0.1", self.reserve_port()), Handler)
         server.seen, server.answer = [], lambda o: o.reply(text, "Connection: close")
         if context:
             server.socket = context.wrap_socket(server.socket, server_side=True)
@@ -269,18 +270,24 @@ class Operating(Servers):
         self.assertEqual(ask(port, "/page", ONLY).status, 200)
 
     def test_connections_that_time_out_while_connecting_leave_nothing_behind(self):
-        full, address = self.listener()
-        full.listen(0)
-        self.addCleanup(socket.create_connection(full.getsockname()).close)
-        _, port = self.start("--proxy", "http://" + address, "--origin-timeout", "2s", "--threads", "1")
-        self.assertEqual(ask(port, "/").status, 504)
-        full.accept()[0].close()
-        with ThreadPoolExecutor(1) as pool:
-            response = pool.submit(ask, port, "/")
-            with full.accept()[0] as connection:
-                connection.recv(4096)
-                connection.sendall(b"HTTP/1.1 204 X\r\n\r\n")
-                self.assertEqual(response.result().status, 204)
+        for _ in attempts():
+            full, address = self.listener()
+            full.listen(0)
+            self.addCleanup(socket.create_connection(full.getsockname()).close)
+            server, port = self.start("--proxy", "http://" + address, "--origin-timeout", "2s", "--threads", "1")
+            self.assertEqual(ask(port, "/").status, 504)
+            full.accept()[0].close()
+            with ThreadPoolExecutor(1) as pool:
+                start, response = time.monotonic(), pool.submit(ask, port, "/")
+                with full.accept()[0] as connection:
+                    self.assertRegex(connection.recv(4096), b"^GET / ")
+                    connection.sendall(b"HTTP/1.1 204 X\r\n\r\n")
+                    was_late = time.monotonic() - start > 1
+                    status = response.result().status
+            if status != 504 or not was_late:
+                break
+            server.stop()
+        self.assertEqual(status, 204)
 
     def certified(self):
         subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt",

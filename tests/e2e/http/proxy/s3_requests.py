@@ -2,6 +2,7 @@
 import email.utils
 import hashlib
 import hmac
+import http.client
 import os
 import pathlib
 import tempfile
@@ -10,12 +11,13 @@ import time
 import unittest
 from urllib.parse import quote, unquote
 
-from rig import Rig
+from rig import Rig, attempts
 
 HOME = tempfile.TemporaryDirectory(prefix="goblin-s3.")
 CREDENTIALS = pathlib.Path(HOME.name, "credentials")
 LOG = pathlib.Path(HOME.name, "log")
 PAYLOAD = "UNSIGNED-PAYLOAD"
+ONLY = {"cache-control": "only-if-cached"}
 
 
 def profile(user, name=None):
@@ -99,6 +101,7 @@ class S3(Rig):
         for name in names:
             self.objects[name] = b"old " + name.encode()
             self.until(lambda name=name: self.is_cached(name))
+            self.until(lambda name=name: self.send(quote(name), fields=ONLY).status == 200)
 
 
 class Hosts(S3):
@@ -222,6 +225,21 @@ class Requests(S3):
 class Impatient(S3):
     more = *S3.more, "--origin-timeout", "2s"
 
+    def ask(self, target, fields, method, body):
+        """Repeats a read that has reached the timeout, which is meant for the writes."""
+        for _ in attempts():
+            start = time.monotonic()
+            def timed_out():
+                return method == "GET" and time.monotonic() - start > 1.9
+            try:
+                response = super().ask(target, fields, method, body)
+            except (http.client.IncompleteRead, ConnectionResetError):
+                if not timed_out():
+                    raise
+            else:
+                if response.status != 504 or not timed_out():
+                    return response
+
     def test_a_write_without_a_response_may_take_effect_later(self):
         over = threading.Event()
         self.addCleanup(over.set)
@@ -270,13 +288,20 @@ class Credentials(S3):
 
     def test_a_half_written_file_drops_no_key(self):
         text = profile("first") + profile("last")
-        CREDENTIALS.write_text(text)
-        self.until(lambda: all(self.accepts("last") for _ in range(8)))
-        for length in None, *range(0, len(text), 7):
-            CREDENTIALS.unlink(missing_ok=True)
-            if length is not None:
-                CREDENTIALS.write_text(text[:length])
-            self.assertEqual([self.accepts("nobody"), self.accepts("last")], [False, True])
+        for _ in attempts():
+            CREDENTIALS.write_text(text)
+            self.until(lambda: all(self.accepts("last") for _ in range(8)))
+            start = time.monotonic()
+            for length in None, *range(0, len(text), 7):
+                CREDENTIALS.unlink(missing_ok=True)
+                if length is not None:
+                    CREDENTIALS.write_text(text[:length])
+                self.assertFalse(self.accepts("nobody"))
+                if not self.accepts("last"):
+                    self.assertGreater(time.monotonic() - start, 1.9, "former keys stay valid for 2 s")
+                    break
+            else:
+                return
 
     def tearDown(self):
         CREDENTIALS.write_text(profile("ann"))
