@@ -198,7 +198,8 @@ class Restarted(S3):
 
 
 class Writes(S3):
-    more = "--s3-ttl", "10m", "--origin-page", "64K"
+    log = pathlib.Path(HOME.name, "writes")
+    more = "--s3-ttl", "10m", "--origin-page", "64K", "--access-log", str(log)
 
     def expect(self, key, data):
         self.assertEqual(self.bucket.objects.get(key, "NoSuchKey"), data)
@@ -236,7 +237,8 @@ class Writes(S3):
             if key == "leaves":
                 with socket.fromfd(response.fileno(), socket.AF_INET, socket.SOCK_STREAM) as connection:
                     connection.shutdown(socket.SHUT_RDWR)
-                time.sleep(6)  # until the cache gives the client up
+                self.until(lambda: b"target=/bucket/leaves" in self.log.read_bytes(),
+                           "the cache to give the client up")
             self.cache(key)
             go.set()
             if key == "stays":

@@ -79,7 +79,7 @@ class Versioned:
 
 
 class Readers(Rig):
-    mode = "--s3"
+    mode, more = "--s3", ("--admin", "0")
 
     def setUp(self):
         self.key = "/bucket/" + self.id()
@@ -87,7 +87,8 @@ class Readers(Rig):
         self.bucket.versions.append(blob(1))
         self.script(self.bucket.answer)
 
-    def request(self, user, fields=None, method="GET", query="", body=None):
+    def start_request(self, user, fields=None, method="GET", query="", body=None):
+        """Returns as soon as the headers of the response have arrived."""
         signed = {"host": f"127.0.0.1:{self.ports[0]}", "x-amz-content-sha256": digest(body or b""),
                   "x-amz-date": time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()),
                   **{name.lower(): value for name, value in (fields or {}).items() if name != "User-Agent"}}
@@ -95,7 +96,18 @@ class Readers(Rig):
         if KEYS[user].token:
             signed["x-amz-security-token"] = KEYS[user].token
         authorization = Signer(user, method, self.key + query, signed).authorization
-        return self.ask(self.key + query, {**unsigned, **signed, "Authorization": authorization}, method, body)
+        return self.begin(self.key + query, {**unsigned, **signed, "Authorization": authorization}, method, body)
+
+    def request(self, *args, **named):
+        response = self.start_request(*args, **named)
+        response.body = response.read()
+        return response
+
+    def hold_download(self):
+        """Starts a download of Ann's, which the origin holds after 1 MiB until `hurry` is set."""
+        self.bucket.pause_s = 600
+        self.addCleanup(self.bucket.hurry.set)
+        return self.start_request("ann")
 
     def part(self, user, first, length=MIB, **fields):
         return self.request(user, {"Range": f"bytes={first}-{first + length - 1}", **fields})
@@ -104,6 +116,7 @@ class Readers(Rig):
         """Reads until that costs no bytes, and returns the last response."""
         responses = []
         def is_free():
+            self.until(lambda: self.metric("server_streams") == 0, "earlier fetches to be stored")
             before = self.bucket.sent
             responses.append(self.request(user, fields, query=query))
             return self.bucket.sent - before <= 1
@@ -159,17 +172,18 @@ class Common:
             self.assertLess(self.bucket.sent, 36 * MIB, seed)
 
     def test_a_refused_reader_gets_nothing_of_a_copy_or_a_running_fetch(self):
-        self.bucket.pause_s = 0.3
+        def check_refusals():
+            for user, fields in ("bob", {}), ("ann", {"Referer": "x"}), ("ann", {"User-Agent": "x"}):
+                for more in {}, {"Range": "bytes=0-9"}, {"If-None-Match": "*"}, {"Range": "bytes=99999999-"}:
+                    self.assertIn(b"AccessDenied", self.request(user, {**fields, **more}).body)
+                self.assertEqual(self.request(user, fields, "HEAD").status, 403)
         self.bucket.allows = lambda o, user: user == "ann" and not o.headers["Referer"] and not o.headers["User-Agent"]
-        with ThreadPoolExecutor(1) as pool:
-            running = pool.submit(self.request, "ann")
-            self.until(lambda: self.bucket.sent > 0)
-            for _ in "running", "stored":
-                for user, fields in ("bob", {}), ("ann", {"Referer": "x"}), ("ann", {"User-Agent": "x"}):
-                    for more in {}, {"Range": "bytes=0-9"}, {"If-None-Match": "*"}, {"Range": "bytes=99999999-"}:
-                        self.assertIn(b"AccessDenied", self.request(user, {**fields, **more}).body)
-                    self.assertEqual(self.request(user, fields, "HEAD").status, 403)
-                self.assertTrue(running.result().body == blob(1))
+        running = self.hold_download()
+        check_refusals()
+        self.bucket.hurry.set()
+        self.assertTrue(running.read() == blob(1))
+        self.warm()
+        check_refusals()
 
     def test_a_head_does_not_prove_that_an_encrypted_or_archived_object_can_be_read(self):
         for line in "x-amz-server-side-encryption: aws:kms", "x-amz-storage-class: GLACIER":
@@ -197,23 +211,20 @@ class Common:
         self.assertEqual(self.bucket.sent, 0)
 
     def test_a_named_version_and_the_current_one_share_a_running_fetch(self):
-        self.bucket.pause_s = 0.3
-        with ThreadPoolExecutor(1) as pool:
-            running = pool.submit(self.request, "ann")
-            self.until(lambda: self.bucket.sent > MIB)
-            self.assertTrue(self.request("bob", {"Range": "bytes=0-"}, query="?versionId=0").body == blob(1))
-            self.assertTrue(running.result().body == blob(1))
+        running = self.hold_download()
+        self.assertTrue(running.read(MIB) == blob(1)[:MIB])
+        named = self.start_request("bob", {"Range": "bytes=0-"}, query="?versionId=0")
+        self.bucket.hurry.set()
+        self.assertTrue(named.read() == blob(1))
+        self.assertTrue(running.read() == blob(1)[MIB:])
         self.assertEqual(self.bucket.sent, 3 * MIB)
 
     def test_a_footer_does_not_wait_for_a_running_fetch(self):
         self.bucket.versions.append(blob(2, 8 * MIB))
-        self.bucket.pause_s = 0.3
-        with ThreadPoolExecutor(1) as pool:
-            pool.submit(self.request, "ann")
-            self.until(lambda: self.bucket.sent > MIB)
-            self.bucket.pause_s = 60  # keeps the fetch far from the footer
-            footer = self.request("bob", {"Range": "bytes=-8"})
-            self.bucket.hurry.set()
+        running = self.hold_download()
+        footer = self.request("bob", {"Range": "bytes=-8"})
+        self.bucket.hurry.set()
+        running.read()
         self.assertEqual(footer.body, blob(2, 8 * MIB)[-8:])
         self.assertIn("bytes=-8", [fields["Range"] for _, _, fields in self.seen])
 
@@ -253,7 +264,7 @@ class WithoutTtl(Common, Readers):
 
 
 class WithoutPages(Common, Readers):
-    more = "--origin-page", "0"
+    more = *Readers.more, "--origin-page", "0"
 
     def forwarded_bytes(self):
         """The last 9 bytes are far ahead of the fetch of the whole, so they are forwarded until it gets near."""
@@ -262,7 +273,7 @@ class WithoutPages(Common, Readers):
 
 
 class WithTtl(Common, Readers):
-    more = "--s3-ttl", "10m"
+    more = *Readers.more, "--s3-ttl", "10m"
 
     def test_an_answer_is_remembered_for_its_reader_with_the_present_date(self):
         self.warm()

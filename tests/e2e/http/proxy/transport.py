@@ -207,10 +207,14 @@ class Store(Servers):
 
 
 class Proxy(Rig):
-    more = "--origin-timeout", "10m", "--origin-object", "1M", "--stall-timeout", "10m"
+    more = "--origin-timeout", "10m", "--origin-object", "1M", "--stall-timeout", "10m", "--admin", "0"
 
     def test_a_paused_client_stalls_nobody_on_what_is_not_stored(self):
-        self.script(lambda o: (time.sleep(0.5), o.reply(bytes(20000000))))
+        before = self.metric("server_origin_collapsed_total")
+        def answer(o):
+            self.until(lambda: self.metric("server_origin_collapsed_total") > before)
+            o.reply(bytes(20000000))
+        self.script(answer)
         with connect(self.ports[0]) as paused:
             paused.sendall(request(b"GET /large HTTP/1.1"))
             self.until(lambda: self.seen)
