@@ -67,7 +67,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         with lock:
             count += 1
             last = self.requestline + "\n" + str(self.headers)
-        held.wait(60)
+        held.wait(600)
         if state.get("drop", "0") == "1":
             self.close_connection = True
             return

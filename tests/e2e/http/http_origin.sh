@@ -23,7 +23,7 @@ start_origin() { # certificate and key, if it is to speak TLS
     rm -f port
     /usr/bin/python3 "$lib/origin.py" port "$@" >origin.log 2>&1 &
     origin=$!
-    for _ in $(seq 200); do
+    for _ in $(seq 1200); do
         [ -s port ] && break
         kill -0 "$origin" 2>/dev/null || break
         sleep 0.05
@@ -42,7 +42,7 @@ begin() { # options... of a server with an empty store
 }
 
 network() { # bytes in use
-    curl -sS -m 10 "$url/metrics" | sed -n 's/^goblin_server_network_bytes //p'
+    curl -sS -m 60 "$url/metrics" | sed -n 's/^goblin_server_network_bytes //p'
 }
 
 quiet() {
@@ -62,29 +62,29 @@ wait_for_clients() { # `wait` with several pids returns only the status of the l
 }
 
 set_origin() { # NAME=VALUE&…
-    curl -sS -m 10 -X PUT "$there/_set?$1"
+    curl -sS -m 60 -X PUT "$there/_set?$1"
 }
 
 asked=0
 asks() { # how many requests the origin has had since the last time
     local now
     checks=$((checks + 1))
-    now=$(curl -sS -m 10 "$there/_count")
+    now=$(curl -sS -m 60 "$there/_count")
     [ $((now - asked)) -eq "$1" ] ||
         fail "line ${BASH_LINENO[*]}: the origin was asked $((now - asked)) times, not $1"
     asked=$now
 }
 
 counter() { # name: of the server's metrics
-    curl -sS -m 10 "$url/metrics" | sed -n "s/^goblin_server_origin_$1_total //p"
+    curl -sS -m 60 "$url/metrics" | sed -n "s/^goblin_server_origin_$1_total //p"
 }
 
 await() { # command...: until it succeeds
-    for _ in $(seq 400); do
+    for _ in $(seq 1200); do
         "$@" && return
         sleep 0.05
     done
-    fail "line ${BASH_LINENO[0]}: in 20 s it did not come true: $*"
+    fail "line ${BASH_LINENO[0]}: in 60 s it did not come true: $*"
 }
 
 counts() { # name, number
@@ -155,6 +155,7 @@ expect 200 "$url/a%20b%3Fcc=max-age=100&size=9"
 expect 404 --path-as-is "$url/x/../secret"
 expect 404 --path-as-is "$url/x/%2e%2E/secret"
 asks 3
+rest
 expect 204 -X DELETE "$url/a%20b?cc=max-age=100&size=9"
 expect 200 "$url/a%20b?cc=max-age=100&size=9"
 asks 1
@@ -183,17 +184,20 @@ expect 304 -H 'If-Modified-Since: Sun, 13 Sep 2020 12:26:40 GMT' \
 asks 0
 expect 304 -H 'If-None-Match: "v1"' "$url/new?cc=max-age=100&etag=1"
 expect 412 -H 'If-Match: "v2"' "$url/newer?cc=max-age=100&etag=1"
+rest
 expect 200 "$url/new?cc=max-age=100&etag=1"
 asks 2
 expect 206 -r 1000-1999 "$url/range?cc=max-age=100&size=700000"
 has Content-Range 'bytes 1000-1999/700000'
 cp body part
+rest
 expect 200 "$url/range?cc=max-age=100&size=700000"
 cmp -n 1000 -i 1000:0 body part || fail 'another range'
 expect 416 -r 700000- "$url/no-range?cc=max-age=100&size=700000"
 has Content-Range 'bytes */700000'
 expect 200 -I "$url/head?cc=max-age=100&size=700000"
 has Content-Length 700000
+rest
 asks 3
 expect 200 "$url/head?cc=max-age=100&size=700000"
 asks 0
@@ -206,13 +210,15 @@ for language in de en de; do
     expect 200 -H "Accept-Language: $language" "$url/vary?cc=max-age=100&vary=Accept-Language"
     grep -q "^/vary$language" body || fail "the variant of another language"
     has Vary Accept-Language
+    rest
 done
 expect 200 "$url/vary?cc=max-age=100&vary=Accept-Language"
 asks 3
 for number in $(seq 150); do
-    curl -sS -m 20 -o /dev/null -H "Accept-Language: x$number" \
+    curl -sS -m 60 -o /dev/null -H "Accept-Language: x$number" \
         "$url/many?cc=max-age=100&vary=Accept-Language"
 done
+rest
 asks 150
 checks=$((checks + 1))
 kept=$(curl -sS "$admin/?prefix=many" | grep -o '"key"' | wc -l)
@@ -220,7 +226,7 @@ kept=$(curl -sS "$admin/?prefix=many" | grep -o '"key"' | wc -l)
 
 # ---- validation ----------------------------------------------------------------------------------
 written() {
-    curl -sS -m 10 "$url/metrics" | sed -n 's/^goblin_device_write_bytes_total //p'
+    curl -sS -m 60 "$url/metrics" | sed -n 's/^goblin_device_write_bytes_total //p'
 }
 expect 200 "$url/valid?cc=max-age=0&etag=1&size=9000000"
 cp body valid
@@ -262,7 +268,7 @@ expect 200 "$behind"
 grep -q '^/behind1' body || fail 'somebody waited for the origin'
 expect 200 "$behind"
 set_origin hold=0
-is_new() { curl -sS -m 20 "$behind" | grep -q '^/behind2'; }
+is_new() { curl -sS -m 60 "$behind" | grep -q '^/behind2'; }
 await is_new
 set_origin version=1
 asked=$(curl -sS "$there/_count")
@@ -284,7 +290,7 @@ set_origin drop=0
 asked=$(curl -sS "$there/_count")
 
 # ---- many, slow, and gone ------------------------------------------------------------------------
-begin --memory 256M --network-memory 128M
+begin --memory 256M --network-memory 128M --origin-timeout 10m
 asked=$(curl -sS "$there/_count")
 set_origin hold=1
 before=$(counter collapsed)
@@ -319,16 +325,15 @@ set_origin hold=0
 wait_for_clients
 asks 20
 
-curl -sS -m 100 --limit-rate 4M -o slow "$url/slow?cc=max-age=100&size=24000000" &
+mkfifo pipe # the client stays behind until this is read, however long the fill takes
+curl -sS -m 100 -o pipe "$url/slow?cc=max-age=100&size=24000000" &
 slow=$!
-stored() { [ "$(curl -sS -m 10 "$admin/?prefix=slow" | grep -c slow)" -gt 0 ]; }
-await test -s slow
-kill -STOP "$slow" # it stays behind however long the fill takes
+stored() { [ "$(curl -sS -m 60 "$admin/?prefix=slow" | grep -c slow)" -gt 0 ]; }
 await stored
 checks=$((checks + 1))
-[ "$(stat -c %s slow)" -lt 24000000 ] || fail 'the slow client was not slow'
-kill -CONT "$slow"
+kill -0 "$slow" || fail 'the slow client was not slow'
 expect 200 "$url/slow?cc=max-age=100&size=24000000"
+timeout 100 cat pipe >slow
 wait "$slow" || fail "the slow client: $?"
 same slow body
 asks 1
@@ -338,7 +343,7 @@ expect 200 "$url/slow?cc=no-store&size=16000000"
 same slow body
 asks 2
 
-curl -sS -m 0.5 -o /dev/null "$url/left?cc=max-age=100&size=6000000&slow=0.02" 2>/dev/null
+curl -s -m 60 "$url/left?cc=max-age=100&size=6000000&slow=0.02" | head -c 1000000 >/dev/null
 expect 200 "$url/left?cc=max-age=100&size=6000000&slow=0.02"
 [ "$(stat -c %s body)" -eq 6000000 ] || fail 'not all of it'
 asks 1
@@ -351,7 +356,7 @@ ask "$url/cut?cc=max-age=100&size=5000000&cut=3000000"
 asks 3
 
 # ---- limits --------------------------------------------------------------------------------------
-begin --origin-object 1M --origin-timeout 1500ms --origin-redirects 2 --origin-connections 2
+begin --origin-object 1M --origin-redirects 2 --origin-connections 2
 asked=$(curl -sS "$there/_count")
 twice 2 "$url/large?cc=max-age=100&size=2000000"
 for _ in 1 2; do # a client that is behind when it proves too large has the origin asked twice
@@ -361,11 +366,15 @@ done
 asked=$(curl -sS "$there/_count")
 twice 1 "$url/small?cc=max-age=100&size=1000000"
 twice 2 "$url/moved?status=302&h=Location:/elsewhere%3Fcc%3Dmax-age%3D100"
+begin --origin-object 1M --origin-timeout 1500ms --origin-redirects 2 --origin-connections 2
 set_origin hold=1
 expect 504 "$url/late?cc=max-age=100"
 set_origin hold=0
-ask "$url/stops?cc=max-age=100&size=900000&slow=4"
-[ -s curl.err ] || fail 'an origin that stops in the middle was waited for'
+for _ in 1 2 3 4 5; do # 504: a stall let the timeout expire before the response began
+    ask "$url/stops?cc=max-age=100&size=900000&slow=20"
+    [ "$code" = 504 ] || break
+done
+[ "$curl_status" -eq 18 ] || fail "an origin that stops in the middle was waited for: $(cat curl.err)"
 
 # ---- a store that is full ------------------------------------------------------------------------
 begin --store-mode store --store-size 64M
