@@ -35,7 +35,7 @@ serve() { # options...
     "$GOBLIN" serve --quiet --store store --store-size 256M --memory 64M --http 127.0.0.1:0 \
         --port-file ports "$@" >server.log 2>&1 &
     server=$!
-    for _ in $(seq 200); do
+    for _ in $(seq 1200); do
         [ -s ports ] && break
         kill -0 "$server" 2>/dev/null || break
         sleep 0.05

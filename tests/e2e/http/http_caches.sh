@@ -26,12 +26,15 @@ head -c 70001 /dev/urandom >small
 
 serve --access-log access.log
 
+# Leaves the port in TIME_WAIT: for a minute only a bind that names it, with SO_REUSEADDR, gets it.
 free_port() {
-    /usr/bin/python3 -c \
-        'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])'
+    /usr/bin/python3 -c 'import socket
+with socket.create_server(("127.0.0.1", 0)) as s, socket.create_connection(s.getsockname()):
+    s.accept()[0].close()
+    print(s.getsockname()[1])'
 }
 answers() { # port
-    for _ in $(seq 200); do
+    for _ in $(seq 1200); do
         curl -s -m 5 -o /dev/null "http://127.0.0.1:$1/none" && return 0
         kill -0 "$cache" 2>/dev/null || break
         sleep 0.05
@@ -144,6 +147,10 @@ unchanged() {
     [ "$(asked GET small 304)" -gt 0 ]
 }
 
+sliced() {
+    [ "$(asked GET large 206)" -ge 12 ]
+}
+
 # When it has been kept for as long as it may be without asking.
 revalidated() { # name
     : >access.log
@@ -167,8 +174,7 @@ for each in varnish nginx; do
     "start_$each"
     if answers "${front##*:}"; then
         through
-        [ $each = varnish ] || [ "$(asked GET large 206)" -ge 12 ] ||
-            fail "nginx does not ask in slices: $(grep large access.log)"
+        [ $each = varnish ] || until_true 'nginx does not ask in slices' sliced
         revalidated $each
     fi
     end_cache

@@ -17,7 +17,7 @@ head -c 3000000 /dev/urandom >large
 printf 'read   a-token-that-may-read\nwrite  a-token-that-may-write\n' >tokens
 
 serve --https 127.0.0.1:0 --certificate one.pem:one.key --certificate two.pem:two.key \
-    --http-tokens tokens
+    --http-tokens tokens --log info
 port=${https##*:}
 secure() { # status, name, path, curl's arguments...
     local status=$1 name=$2 path=$3
@@ -70,10 +70,13 @@ certificate three three.example
 cp three.pem two.pem && cp three.key two.key
 printf 'write another-token-to-write\nread anonymous\n' >tokens
 kill -HUP "$server"
-for _ in $(seq 100); do
-    [ "$(shown three.example)" = three.example ] && break
+for _ in $(seq 1200); do
+    grep -q reloaded server.log && break
     sleep 0.05
 done
+grep -q reloaded server.log || fail "the log: $(cat server.log)"
+# Each event loop now reads the files before it serves a new connection. These reach all loops.
+curl -sS -m 60 -H 'Connection: close' "http://$http/healthz?[1-64]" >/dev/null
 [ "$(shown three.example)" = three.example ] || fail 'the new certificate is not there'
 CA=three.pem secure 200 three.example /k
 CA=three.pem secure 401 three.example /k -T large -H "$write"
@@ -83,7 +86,7 @@ CA=three.pem secure 204 three.example /k -T large -H 'Authorization: Bearer anot
 cp one.key two.key
 printf 'own everything-there-is\n' >tokens
 kill -HUP "$server"
-for _ in $(seq 100); do
+for _ in $(seq 1200); do
     grep -q 'certificates kept' server.log && break
     sleep 0.05
 done

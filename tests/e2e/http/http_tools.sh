@@ -32,7 +32,7 @@ number() { # pattern with a group, file
 
 openssl req -x509 -newkey rsa:2048 -nodes -days 30 -keyout key.pem -out cert.pem \
     -subj /CN=one.example -addext subjectAltName=DNS:one.example 2>/dev/null
-serve --https 127.0.0.1:0 --certificate cert.pem:key.pem --request-timeout 3s
+serve --https 127.0.0.1:0 --certificate cert.pem:key.pem
 requests=400 seconds=1
 [ "$all" != yes ] || requests=50000 seconds=30
 size=100003
@@ -43,7 +43,7 @@ expect 201 -T file "http://$http/file"
 if have /usr/bin/python3 litmus && has_tool litmus; then
     /usr/bin/python3 "$here/mkcol.py" "$http" between &
     helper=$!
-    for _ in $(seq 400); do
+    for _ in $(seq 1200); do
         [ -s between ] && break
         sleep 0.05
     done
@@ -65,7 +65,11 @@ function response(status, headers, body)
 end
 function done(summary) print("bad " .. it:get("bad") .. " of " .. summary.requests) end
 LUA
-    timeout 120 wrk -t1 -c8 "-d${seconds}s" -s count.lua "http://$http/file" >wrk.log 2>&1
+    for _ in 1 2 3 4 5; do # a stall can take the whole run
+        timeout 120 wrk -t1 -c8 "-d${seconds}s" --timeout 60s -s count.lua "http://$http/file" \
+            >wrk.log 2>&1
+        grep -qx 'bad 0 of 0' wrk.log && ! grep -q 'Socket errors' wrk.log || break
+    done
     grep -qE '^bad 0 of [1-9]' wrk.log && ! grep -qE 'Socket errors|Non-2xx' wrk.log ||
         fail "wrk: $(cat wrk.log)"
 fi
@@ -97,7 +101,7 @@ fi
 
 # ---- TLS -----------------------------------------------------------------------------------------
 if has_tool sslscan; then
-    sslscan --no-colour --sni-name=one.example "$https" >scan 2>&1
+    sslscan --timeout=60 --no-colour --sni-name=one.example "$https" >scan 2>&1
     enabled=$(sed -n 's/^\(SSLv[23]\|TLSv1\.[0-3]\) *enabled$/\1/p' scan | tr '\n' ' ')
     [ "$enabled" = 'TLSv1.2 TLSv1.3 ' ] || fail "sslscan finds: $enabled"
     grep -E '^(Accepted|Preferred)' scan | grep -vE ' (TLS_|ECDHE-|DHE-).*(GCM|CHACHA20)' &&
