@@ -9,7 +9,7 @@ import subprocess
 import sys
 import threading
 
-from nodes import Node, Program, expect, free_ports, settle, until
+from nodes import STEADY, Node, Program, expect, free_ports, settle, start_steady, until
 
 KEYS = [f'key{i}' for i in range(300)]
 PROGRAM, WORK, PORTS = Program(sys.argv[1]), sys.argv[2], free_ports()
@@ -56,12 +56,12 @@ def start_cluster():
     nodes = [Node(PROGRAM, i, f'{WORK}/node-{i}').configure(PORTS) for i in (1, 2, 3)]
     for node in nodes:
         node.init(*(word for each in nodes for word in ('--member', member(each))))
-        node.start()
+    start_steady(nodes)
     return nodes
 
 
 def restore(path, number):
-    node = Node(PROGRAM, number, f'{WORK}/node-{number}').configure(PORTS)
+    node = Node(PROGRAM, number, f'{WORK}/node-{number}').configure(PORTS, election_timeout=STEADY)
     PROGRAM.run('cluster', 'restore', path, node.dir, member(node), *SIZES)
     node.start()
     return settle([node])
@@ -93,7 +93,7 @@ def backup_is_one_moment(leader, follower, path):
 
 
 def restored_node_takes_members(node):
-    other = Node(PROGRAM, 8, f'{WORK}/node-8').configure(PORTS)
+    other = Node(PROGRAM, 8, f'{WORK}/node-8').configure(PORTS, election_timeout=STEADY)
     other.init('--join', node.status()['cluster'])
     other.start()
     PROGRAM.insist('cluster', 'add', member(other), '--server', node.at('http'))

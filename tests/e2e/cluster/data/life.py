@@ -1,7 +1,8 @@
 """The life of a cluster: life.py GOBLIN SCRATCH
 
 `goblin cluster dev` starts three nodes. Each step ends by reading every acknowledged write back
-through every running node.
+through every running node. The first steps make writes that cannot be repeated, so they run with an
+election timeout that keeps the leader in place.
 """
 import concurrent.futures
 import glob
@@ -14,7 +15,8 @@ import struct
 import sys
 
 from disks import flip_a_bit
-from nodes import PATIENCE_S, Node, Program, expect, free_ports, settle, until
+from nodes import (PATIENCE_S, STEADY, Node, Program, expect, free_ports, is_temporary, settle,
+                   start_steady, until)
 from setups import start_dev
 
 sys.path.append(os.path.join(os.path.dirname(__file__), '..', '..', 'memcache'))
@@ -34,6 +36,12 @@ class Cluster:
 
     def stop_dev(self):
         self.dev.stop(PATIENCE_S)
+
+    def restart_steady(self):
+        leader = self.leader()
+        for node in sorted(self.nodes, key=lambda node: node is not leader):
+            node.end(signal.SIGTERM)
+        start_steady(self.nodes)
 
     def running(self):
         return [node for node in self.nodes if node.pid is not None]
@@ -59,8 +67,11 @@ class Cluster:
     def change(self, *words):
         self.program.insist('cluster', *words, '--server', self.follower().at('http'))
 
-    def voters(self):
-        return {member['id']: member['voter'] for member in self.leader().status()['members']}
+    def await_voters(self, standby=None):
+        """Waits until the leader lists all nodes and no others, and all but `standby` as voters."""
+        wanted = {node.id: node is not standby for node in self.nodes}
+        until(f'the voters {wanted}', lambda: wanted == {
+            member['id']: member['voter'] for member in self.leader().status()['members']})
 
     def join(self, number):
         node = Node(self.program, number, f'{self.work}/node-{number}')
@@ -176,7 +187,8 @@ def long_values(cluster):
 
 
 def bad_object_on_every_node(cluster):
-    """Each node finds another object damaged, and none needs a full copy."""
+    """Each node finds another object damaged, and none needs a full copy. A repeated write would
+    store a value twice, so the default election timeout returns only with the restart."""
     rng = random.Random(3)
     values = {node: rng.randbytes(300_000 * node.id) for node in cluster.nodes}
     for node, value in values.items():
@@ -186,7 +198,9 @@ def bad_object_on_every_node(cluster):
     cluster.leader().put('filler', bytes(32 << 20))  # else the journal would write them again
     cluster.leader().put('filler', b'')
     until('the floors', lambda: all(n.status()['floor_index'] >= index for n in cluster.nodes))
-    for node in cluster.nodes:
+    cluster.verify()  # no node lags
+    leader = cluster.leader()
+    for node in sorted(cluster.nodes, key=lambda node: node is not leader):
         node.end(signal.SIGTERM)
         flip_a_bit(glob.glob(f'{node.dir}/data/**', recursive=True), values[node][200_000:200_032])
     for node in cluster.nodes:
@@ -220,21 +234,14 @@ def failover(cluster):
 
 def sigterm_hands_over(cluster):
     """With an election timeout this long, only a handover raises the term before the leader ends."""
-    def restart_patient(node):
-        node.end(signal.SIGTERM)
-        node.start('--election-timeout', '30s')
-        until('readiness', node.is_ready)
-
-    first = cluster.leader()
-    leader, other = (node for node in cluster.nodes if node is not first)
-    restart_patient(leader)
-    restart_patient(other)
-    cluster.program.insist('cluster', 'transfer', leader.id, '--server', leader.at('http'))
-    restart_patient(first)
+    leader = cluster.leader()
     until('ready followers', lambda: all(m.get('ready') for m in leader.status()['members']))
     term = leader.status()['term']
     leader.end(signal.SIGTERM)
     assert max(node.status()['term'] for node in cluster.running()) > term
+    cluster.write('handed-over')
+    cluster.verify()
+    leader.start('--election-timeout', STEADY)
 
 
 def restart_of_all(cluster):
@@ -266,15 +273,20 @@ def wiped_data(cluster):
 def replace_a_node(cluster):
     old = cluster.follower()
     new = cluster.join(4)
-    expect(cluster.voters()[new.id], False)
+    cluster.await_voters(standby=new)
     cluster.change('promote', new.id)
-    expect(cluster.voters()[new.id], True)
+    cluster.await_voters()
     cluster.change('demote', old.id)
-    expect(cluster.voters()[old.id], False)
-    cluster.change('remove', old.id)
+    cluster.await_voters(standby=old)
+
+    def remove():  # once it is removed, the node cannot answer a repetition
+        done = cluster.program.attempt('cluster', 'remove', old.id, '--server', old.at('http'))
+        return done.returncode == 0 or (is_temporary(done.stderr) and all(
+            member['id'] != old.id for member in new.status()['members']))
+    until('the removal', remove)
     old.end(signal.SIGTERM)
     cluster.nodes.remove(old)
-    expect(cluster.voters(), {node.id: True for node in cluster.nodes})
+    cluster.await_voters()
     cluster.program.refuses(3, 'no member has this id', 'cluster', 'promote', 99, '--server', new.at('http'))
 
 
@@ -297,10 +309,11 @@ def recover(cluster):
 def main():
     cluster = Cluster(Program(sys.argv[1]), sys.argv[2])
     cluster.start_dev()
+    cluster.restart_steady()
     status(cluster)
     http_through_every_node(cluster)
     for step in (memcached_through_every_node, binary_protocol, large_values, long_values, counter,
-                 failover, sigterm_hands_over, restart_of_all, bad_object_on_every_node, transfer,
+                 sigterm_hands_over, bad_object_on_every_node, failover, restart_of_all, transfer,
                  wiped_data, replace_a_node, recover):
         print(step.__name__, flush=True)
         step(cluster)
