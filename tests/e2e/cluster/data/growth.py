@@ -7,7 +7,8 @@ import subprocess
 import sys
 import time
 
-from nodes import PATIENCE_S, Node, Program, expect, free_ports, settle, until
+from nodes import (PATIENCE_S, Node, Program, expect, free_ports, is_temporary, leader_and_term,
+                   settle, until)
 
 USAGE, FAULT = 2, 3
 program, work = Program(sys.argv[1]), sys.argv[2]
@@ -36,10 +37,21 @@ def resize(node, *options):
 
 
 def quota_once_all_have_reported(nodes):
-    leader = settle(nodes)
-    until('all reports', lambda: leader.status()['verdict'] == 'healthy')
-    leader.put('probe', b'')  # behind any entry that the reports have caused
-    return quota(leader)
+    def attempt():
+        leader, term = leader_and_term(nodes)
+        if leader.status()['verdict'] != 'healthy':
+            return None
+        leader.put('probe', b'')  # behind any entry that the reports have caused
+        return leader_and_term(nodes) == (leader, term) and quota(leader)
+    return until('all reports, and then a write in the same term', attempt)
+
+
+def set_briefly(node):
+    """Returns whether the write was served."""
+    with node.memcache() as client:
+        response = client.ask(b'set brief 0 1 1\r\nx')
+    assert response == b'STORED' or is_temporary(response), response
+    return response == b'STORED'
 
 
 def a_rolling_resize_raises_the_quota():
@@ -53,8 +65,8 @@ def a_rolling_resize_raises_the_quota():
     program.refuses(FAULT, 'stop its node first', 'cluster', 'resize', nodes[0].dir, '--size', '256M')
     for node in nodes:
         expect(quota_once_all_have_reported(nodes), (keys, size))
-        with node.memcache() as client:  # it expires while the node is stopped or starting
-            expect(client.ask(b'set brief 0 1 1\r\nx'), b'STORED')
+        # The key expires while the node is stopped or starting.
+        until('a write', lambda node=node: set_briefly(node))
         node.end(signal.SIGTERM)
         time.sleep(1.1 if node is nodes[0] else 0)
         program.run('cluster', 'resize', node.dir, '--size', '256M')
