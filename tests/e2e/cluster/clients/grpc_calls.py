@@ -14,8 +14,8 @@ import goblin_admin_pb2 as admin
 import goblin_kv_pb2 as kv
 import health_pb2 as health
 import reflection_pb2 as reflection
-from nodes import PATIENCE_S, Program, expect, until
-from setups import TOKENS, dev_cluster, secure_node
+from nodes import ATTEMPTS_MAX, PATIENCE_S, Program, expect, until
+from setups import TOKENS, secure_node, steady_cluster
 
 Status = grpc.StatusCode
 SERVICES = {method.name: (service.full_name, getattr(module, method.name))
@@ -51,6 +51,13 @@ class Client:
 
     def get(self, key):
         return ok(self.Get(entry={'key': key}, isMetaReturned=True)).result
+
+    def route(self):
+        """Router gives up after 1.5 s, which a stalled node can exceed."""
+        def attempt():
+            response = self.Router()
+            return response.header.code != kv.GENERAL_ERROR and [ok(response).routeInfo]
+        return until('a route', attempt)[0]
 
     def watch(self, first, timeout=PATIENCE_S):
         """(a queue for further requests, the responses)"""
@@ -236,11 +243,14 @@ def watches(client):
 
     client.put(b'kept', b'', enableTTL=True, ttl=1)
     client.put(b'kept', b'for ever')
-    client.put(b'ttl', b'', enableTTL=True, ttl=1)
-    expect(changes(responses)[0][3], 'OVERWRITTEN')
-    client.put(b'ttl', b'', enableTTL=True)
-    while changes(responses)[0][3] != 'DELETED':
-        pass
+    for _ in range(ATTEMPTS_MAX):
+        client.put(b'ttl', b'', enableTTL=True, ttl=1)
+        expect(changes(responses)[0][3], 'OVERWRITTEN')
+        client.put(b'ttl', b'', enableTTL=True)
+        events = [changes(responses)[0][3] for _ in range(2)]
+        if events != ['DELETED', 'OVERWRITTEN']:  # else the key expired before its TTL was restarted
+            break
+    expect(events, ['OVERWRITTEN', 'DELETED'])
     expect((client.get(b'ttl').code, client.get(b'kept').code), (kv.KEY_NOT_EXIST, kv.OK))
     requests.put(kv.Watch.Request(cancelReq={}))
     expect((list(responses), responses.code()), ([], Status.OK))
@@ -290,7 +300,11 @@ def cancellations_spare_other_calls(client):
         get.future(request).cancel()
     for future in [get.future(request, timeout=0.002) for _ in range(2000)]:
         future.exception()
-    version = client.put(b'bystander', b'')
+
+    def put():  # the abandoned calls may still fill the node's queues
+        response = client.Put(entry={'key': b'bystander'})
+        return 'overloaded' not in response.header.message and ok(response).result.version
+    version = until('a write', put)
     expect(ok(next(responses)).changes[0].version, version)
     responses.cancel()
 
@@ -327,7 +341,7 @@ def followers_and_routes(client, nodes):
     except grpc.RpcError as error:
         expect(error.code(), Status.DEADLINE_EXCEEDED)
 
-    route = ok(follower.Router()).routeInfo
+    route = follower.route()
     owner, = route.placementInfo.placementMap.clusterWithShards
     expect([shard.id for shard in owner.shards], list(range(4096)))
     expect(sorted(server.hostname for server in owner.cluster.servers),
@@ -423,9 +437,9 @@ def gives_no_route(client):
 
 
 def removed_node(client, nodes):
-    old = ok(client.Router()).routeInfo.version
+    old = client.route().version
     nodes[0].program.insist('cluster', 'remove', '--server', nodes[0].at('http'), nodes[2].id)
-    assert ok(Client(nodes[1]).Router()).routeInfo.version > old
+    assert Client(nodes[1]).route().version > old
     gives_no_route(Client(nodes[2]))
 
 
@@ -483,7 +497,7 @@ def access(node, work):
 
 def main():
     program, work = Program(sys.argv[1]), sys.argv[2]
-    with dev_cluster(program, work, election='2s') as nodes:
+    with steady_cluster(program, work) as nodes:
         client = Client(nodes[0])
         for test, *arguments in (
                 (single_keys,), (conditions,), (metadata_conditions,), (transfers,), (retries,),

@@ -12,8 +12,8 @@ from google.protobuf import descriptor_pb2
 import goblin_coordination_pb2 as co
 import goblin_kv_pb2 as kv
 import reflection_pb2 as reflection
-from nodes import PATIENCE_S, Node, Program, expect, free_ports, settle, until
-from setups import TOKENS, dev_cluster, secure_node
+from nodes import PATIENCE_S, STEADY, Node, Program, expect, free_ports, in_one_term, settle, until
+from setups import TOKENS, dev_cluster, secure_node, steady_cluster
 
 Status = grpc.StatusCode
 ANY_NODE = (('goblin-any-node', '1'),)
@@ -250,9 +250,16 @@ def a_slow_watcher_is_ended(client, nodes):
     expect(told, versions[:len(told)])
 
 
-def a_node_without_quorum_says_so(client, nodes):
-    mirror = Mirror(client.watch(b'quorum/')).until(SYNCED)
-    for node in nodes[1:]:
+def a_node_without_quorum_says_so(nodes):
+    """This takes three election timeouts, so they are short, and the leader may change."""
+    def watch(leader):
+        try:
+            return leader, Mirror(Client(leader).watch(b'quorum/')).until(SYNCED)
+        except grpc.RpcError as error:
+            expect(error.code(), Status.UNAVAILABLE)
+            return None
+    leader, mirror = until('a watch', lambda: in_one_term(nodes, watch))
+    for node in set(nodes) - {leader}:
         node.end(signal.SIGKILL)
     fails(Status.UNAVAILABLE, 'cannot continue', mirror.next)
 
@@ -295,7 +302,8 @@ def roles(node, work):
 
 def limits(program, work):
     """A node with ordered keys fills its quota, and refuses a watch that it cannot follow."""
-    node = Node(program, 1, f'{work}/small').configure(free_ports(), 'grpc', memory='64M')
+    node = Node(program, 1, f'{work}/small').configure(free_ports(), 'grpc', memory='64M',
+                                                       election_timeout=STEADY)
     node.init('--member', f'1={node.at("peer-listen")},{node.at("grpc")}', '--memory', '64M',
               '--size', '512M')
     node.start()
@@ -327,15 +335,18 @@ def main():
     if sys.argv[3:] == ['limits']:
         limits(program, work)
         return
-    with dev_cluster(program, work, election='2s') as nodes:
+    with steady_cluster(program, work) as nodes:
         client = Client(nodes[0])
         for test in (ranges_match_a_model, a_response_is_of_one_moment, long_values,
                      no_gap_between_state_and_changes, renewals_and_expiry,
                      followers_forward_on_request, bad_input, reflection_includes_imports,
-                     a_slow_watcher_is_ended, a_node_without_quorum_says_so):
+                     a_slow_watcher_is_ended):
             begun = time.monotonic()
             test(client, nodes)
             print(f'ok {test.__name__} ({time.monotonic() - begun:.1f} s)', flush=True)
+    with dev_cluster(program, work) as nodes:
+        a_node_without_quorum_says_so(nodes)
+    print('ok a_node_without_quorum_says_so', flush=True)
     with secure_node(program, work) as node:
         roles(node, work)
     print('ok roles', flush=True)
