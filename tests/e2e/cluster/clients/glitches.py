@@ -7,12 +7,14 @@ import socket
 import struct
 import subprocess
 import sys
+import time
 
 from http2 import ACK, DATA, GOAWAY, HEADERS, PING, RESET, SETTINGS, frame, frames, header_block
-from nodes import PATIENCE_S, Program, connect, expect
+from nodes import ATTEMPTS_MAX, PATIENCE_S, Program, connect, expect
 from setups import lone_node
 
 LATE_DATA = frame(DATA, 0, 1, b'x') * 4 * 16384  # four frames of each call that may be refused
+CLIENT_ATTEMPT_S = 2  # after that, the client leaves a server that has been silent
 
 
 def the_server_outlives_refused_puts():
@@ -27,23 +29,38 @@ def the_server_outlives_refused_puts():
         expect(next(kind for kind in kinds if kind in (PING, GOAWAY)), PING)
 
 
-def the_client_outlives_late_responses():
-    """Plays the server: cancels the client's first call, and then sends data for it."""
+def send_late_responses():
+    """Plays the server: cancels the client's first call, and then sends data for it and a ping.
+    Returns PING if that is acknowledged, and otherwise what ended the connection."""
     with socket.create_server(('127.0.0.1', 0)) as listener:
         listener.settimeout(PATIENCE_S)
         address = '%s:%d' % listener.getsockname()
         waiter = subprocess.Popen([program.path, 'lock', '--grpc', address, '--wait', '5m', 'k',
                                    'true'])
-        with listener.accept()[0] as server:
-            server.settimeout(PATIENCE_S)
-            server.recv(24, socket.MSG_WAITALL)
-            kinds = (kind for kind, flags, *_ in frames(server) if kind != PING or flags == ACK)
-            assert HEADERS in kinds
-            server.sendall(frame(SETTINGS, 0, 0) + frame(RESET, 0, 1, struct.pack('>I', 8)) +
-                           LATE_DATA + frame(PING, 0, 0, bytes(8)))
-            expect(next(kind for kind in kinds if kind in (PING, GOAWAY)), PING)
-        waiter.kill()
-        waiter.wait()
+        try:
+            with listener.accept()[0] as server:
+                server.settimeout(PATIENCE_S)
+                server.recv(24, socket.MSG_WAITALL)
+                kinds = (kind for kind, flags, *_ in frames(server) if kind != PING or flags == ACK)
+                if HEADERS not in kinds:
+                    return 'no call'
+                server.sendall(frame(SETTINGS, 0, 0) + frame(RESET, 0, 1, struct.pack('>I', 8)) +
+                               LATE_DATA + frame(PING, 0, 0, bytes(8)))
+                return next((kind for kind in kinds if kind in (PING, GOAWAY)), 'closed')
+        except ConnectionError as error:
+            return error
+        finally:
+            waiter.kill()
+            waiter.wait()
+
+
+def the_client_outlives_late_responses():
+    for _ in range(ATTEMPTS_MAX):
+        begun = time.monotonic()
+        result = send_late_responses()
+        if result == PING or time.monotonic() - begun < CLIENT_ATTEMPT_S:
+            break
+    expect(result, PING)
 
 
 program, work = Program(sys.argv[1]), sys.argv[2]
