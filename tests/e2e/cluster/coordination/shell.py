@@ -9,16 +9,16 @@ import subprocess
 import sys
 
 from nodes import PATIENCE_S, Program, expect, until
-from setups import TOKENS, dev_cluster, secure_node
+from setups import TOKENS, dev_cluster, secure_node, steady_cluster
 
 
 def start(*words, errors=None):
     return subprocess.Popen([program.path, *words], stdout=subprocess.PIPE, stderr=errors, text=True)
 
 
-def holder(*options):
+def holder(*words):
     """A holder, and a grandchild that has left the session and ignores SIGTERM."""
-    process = start('lock', *server, *options, '--', 'sh', '-c',
+    process = start('lock', *words, '--', 'sh', '-c',
                     'setsid sh -c \'trap "" TERM; echo $$; exec sleep 200\' & wait')
     return process, f'/proc/{int(process.stdout.readline())}'
 
@@ -44,18 +44,36 @@ def an_omitted_value_is_not_an_empty_one():
     expect(watch.wait(PATIENCE_S), 0)
 
 
-def an_outage_is_reported_and_outlasted():
-    watch = start('watch', *server, 'k', errors=subprocess.PIPE)
+@contextlib.contextmanager
+def commands_end_before_their_locks_pass_on():
+    """The holders are killed and stopped, and their locks expire while the body runs. A stopped
+    holder's command is ended a tenth of the TTL before that, which must be longer than a stall."""
+    cases = []
+    for number, code in ((signal.SIGKILL, -signal.SIGKILL), (signal.SIGSTOP, 3)):
+        first, child = holder(*server, '--ttl', '20s', number.name)
+        first.send_signal(number)
+        second = start('lock', *server, number.name, '--', 'test', '!', '-e', child)
+        cases.append((first, code, second))
+    yield
+    for first, code, second in cases:
+        expect(second.wait(PATIENCE_S), 0)
+        first.send_signal(signal.SIGCONT)
+        expect(first.wait(PATIENCE_S), code)
+
+
+def an_outage_is_reported_and_outlasted(leader, *followers):
+    through = ('--server', followers[0].at('http'))
+    watch = start('watch', *through, 'k', errors=subprocess.PIPE)
     expect(watch.stdout.readline().split()[0], 'synced')
-    first, child = holder('--ttl', '2s', 'o')
-    for node in nodes[1:]:
+    first, child = holder(*through, '--ttl', '6s', 'o')
+    for node in followers:
         node.send(signal.SIGSTOP)
-    expect((first.wait(PATIENCE_S), os.path.exists(child)), (3, False))
-    assert 'no leader can be reached' in watch.stderr.readline()
-    waiter = start('lock', '--server', nodes[0].at('http'), '--wait', '5m', 'o', 'true')
+    waiter = start('lock', '--server', leader.at('http'), '--wait', '5m', 'o', 'true')
     with contextlib.suppress(subprocess.TimeoutExpired):
         waiter.wait(11)  # longer than one attempt
-    for node in nodes[1:]:
+    expect((first.wait(PATIENCE_S), os.path.exists(child)), (3, False))
+    assert 'no leader can be reached' in watch.stderr.readline()
+    for node in followers:
         node.send(signal.SIGCONT)
     expect(waiter.wait(PATIENCE_S), 0)
     assert 'connected again' in watch.stderr.readline()
@@ -84,8 +102,9 @@ program.refuses(2, '--server is required', 'watch', 'k')
 program.refuses(2, 'whole number', 'lock', '--ttl', '1500ms', 'k', 'true')
 program.refuses(2, 'one address', 'watch', '--server', '127.0.0.1:1,127.0.0.1:2', 'k')
 program.refuses(2, 'not a URL', 'watch', '--grpc', 'http://127.0.0.1:1', 'k')
-with dev_cluster(program, work) as nodes:
+with steady_cluster(program, work, '256M') as nodes, contextlib.ExitStack() as stack:
     server = ('--server', nodes[1].at('http'))
+    stack.enter_context(commands_end_before_their_locks_pass_on())
     subprocess.run([f'{sys.argv[3]}/cluster_ranges_test', nodes[1].at('grpc')], check=True,
                    timeout=PATIENCE_S)
     nodes[1].put('k', b'\xff')
@@ -98,20 +117,15 @@ with dev_cluster(program, work) as nodes:
     expect(watch.wait(PATIENCE_S), 0)
 
     program.refuses(127, 'No such file', 'lock', *server, 'a', '--', f'{work}/absent')
-    first, child = holder('a')
+    first, child = holder(*server, 'a')
     program.refuses(1, 'is taken', 'lock', *server, '--wait', '0', 'a', 'true')
     first.terminate()
     expect((first.wait(PATIENCE_S), os.path.exists(child)), (128 + signal.SIGTERM, False))
-    for number, code in ((signal.SIGKILL, -signal.SIGKILL), (signal.SIGSTOP, 3)):
-        first, child = holder('--ttl', '2s', 'a')
-        first.send_signal(number)
-        program.run('lock', *server, 'a', '--', 'test', '!', '-e', child)
-        first.send_signal(signal.SIGCONT)
-        expect(first.wait(PATIENCE_S), code)
     ctrl_c_ends_lock_by_the_signal()
     wait_covers_a_node_that_is_not_up_yet()
     an_omitted_value_is_not_an_empty_one()
-    an_outage_is_reported_and_outlasted()
+    with dev_cluster(program, work) as others:  # a short election timeout shows an outage soon
+        an_outage_is_reported_and_outlasted(*others)
 with secure_node(program, work) as node:
     with open(f'{work}/token', 'w', encoding='utf-8') as file:
         file.write(TOKENS['write'])
