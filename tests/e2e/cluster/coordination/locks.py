@@ -9,8 +9,8 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 from http2 import DATA, HEADERS, SETTINGS, frame, frames, header_block
-from nodes import PATIENCE_S, Node, Program, expect, free_ports, settle, until
-from setups import TOKENS, lone_node, secure_node
+from nodes import ATTEMPTS_MAX, PATIENCE_S, Program, expect, settle, until
+from setups import TOKENS, lone_node, secure_node, steady_cluster
 
 AS_PROCESS_ONE = ('unshare', '-rpf', '--mount-proc', '--kill-child')
 
@@ -80,12 +80,21 @@ def a_lost_answer_is_recognized(relay, node):
 
 
 def a_wait_that_ends_in_an_outage_says_so():
+    """A slow first attempt leaves too little of --wait to notice the outage, or to begin it."""
     follower.put('occupied', b'another holder')
-    relay = Relay(b'occupied', spared=1)  # the attempt is answered, but the watch is not
-    threading.Thread(target=relay.serve, args=(follower.ports['grpc'],), daemon=True).start()
-    done = program.attempt('lock', '--grpc', relay.address, '--balanced', '--wait', '5s',
-                           'occupied', 'true')
-    assert done.returncode == 3 or not relay.is_down, done  # a slow attempt leaves no time to watch
+    for _ in range(ATTEMPTS_MAX):
+        relay = Relay(b'occupied', spared=1)  # the attempt is answered, but the watch is not
+        threading.Thread(target=relay.serve, args=(follower.ports['grpc'],), daemon=True).start()
+        done = program.attempt('lock', '--grpc', relay.address, '--balanced', '--wait', '5s',
+                               'occupied', 'true')
+        if not relay.is_down:
+            assert done.returncode == 1 and 'is taken' in done.stderr, done
+            continue
+        assert done.returncode == 3 and 'is taken' not in done.stderr, done
+        if 'no leader can be reached' in done.stderr:
+            break
+    assert 'no leader can be reached' in done.stderr, done
+    assert 'check goblin cluster status' in done.stderr, done
 
 
 def a_port_that_leads_to_a_follower_is_enough():
@@ -165,7 +174,7 @@ def a_broken_lock_ends_the_command():
 
 
 def a_loss_after_the_end_keeps_the_exit_code():
-    holder, _ = hold('echo; read line; exit 0', *server, '--ttl', '8s', 'e')
+    holder, _ = hold('echo; read line; exit 0', *server, '--ttl', '12s', 'e')
     guard = child_of(holder.pid)
     holder.send_signal(signal.SIGSTOP)
     holder.stdin.close()
@@ -206,21 +215,12 @@ def a_rotated_token_is_named(node):
 
 
 def start_hidden_cluster(stack):
-    """Three nodes whose recorded gRPC addresses refuse connections."""
-    ports = free_ports()
-    nodes = [Node(program, n, f'{work}/{n}').configure(ports, 'grpc') for n in (1, 2, 3)]
-    members = []
-    for node in nodes:
+    """Three nodes whose recorded gRPC addresses refuse connections. Returns a follower."""
+    def closed_address(_):
         closed = stack.enter_context(socket.socket())
         closed.bind(('127.0.0.1', 0))
-        members.append(f'--member={node.id}={node.at("peer-listen")},'
-                       f'127.0.0.1:{closed.getsockname()[1]}')
-    for node in nodes:
-        node.init(*members, '--size', '128M')
-        node.start()
-        stack.callback(node.end, signal.SIGTERM)
-    leader = settle(nodes)
-    return next(node for node in nodes if node is not leader)
+        return '%s:%d' % closed.getsockname()
+    return stack.enter_context(steady_cluster(program, work, '128M', closed_address))[1]
 
 
 program, work = Program(sys.argv[1]), sys.argv[2]
