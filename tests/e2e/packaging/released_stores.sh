@@ -36,8 +36,8 @@ for archive in "$releases"/*/*.tar.xz; do
     is_sound "$dirs"
     packed=0
     [[ $name != packed-* ]] || packed=1
-    "$GOBLIN" stats "$dirs" >stats
-    grep -Eq "^packed_index +$packed\b" stats
+    "$GOBLIN" stats "$dirs" >report
+    grep -Eq "^packed_index +$packed\b" report
     rm -rf "$name"
     echo "${archive#"$releases"/}: $(wc -l <"$expected") objects are whole"
 done
