@@ -9,7 +9,8 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from nodes import Memcache, Node, Program, expect, free_ports, settle, until
+from nodes import (STEADY, Memcache, Node, Program, expect, free_ports, make_leader, settle,
+                   start_steady, until)
 from observe import await_line, default_log_level, metric
 
 YEAR_S = 365 * 86400
@@ -31,9 +32,9 @@ def clock(ahead_s):
     return {'LD_PRELOAD': wrong_clock, 'WRONG_CLOCK_S': str(ahead_s), 'ASAN_OPTIONS': options}
 
 
-def found(name, count):
+def found(name, count, election):
     nodes = [default_log_level(Node(program, number, f'{work}/{name}-{number}').configure(
-        ports, election_timeout='1s')) for number in range(1, count + 1)]
+        ports, election_timeout=election)) for number in range(1, count + 1)]
     words = [word for node in nodes for word in ('--member', f'{node.id}={node.at("peer-listen")}')]
     for node in nodes:
         node.init(*words)
@@ -67,8 +68,9 @@ def expiry_ms(node, key):
     return listing['objects'][0]['expires_ms']
 
 
-def edits_keep_the_expiry(nodes):
-    """Also an append that is too long for the leader to make."""
+def edits_keep_the_expiry(nodes, leader):
+    """Also an append that is too long for the leader to make. The leader reports the times: those
+    of a follower shift when it hears from the leader late."""
     def count(node):
         with node.memcache() as client:
             return [int(client.ask(b'incr count 1')) for _ in range(100)]
@@ -79,14 +81,14 @@ def edits_keep_the_expiry(nodes):
         with ThreadPoolExecutor() as pool:
             counts = [pool.submit(count, node) for node in nodes]
             expect(client.ask(b'touch count 2000'), b'TOUCHED')
-            before = {key: expiry_ms(nodes[0], key) for key in ('count', 'long')}
+            before = {key: expiry_ms(leader, key) for key in ('count', 'long')}
             expect(sorted(n for each in counts for n in each.result()), list(range(1, 301)))
     for node in nodes:
         with node.memcache() as client:
             expect(client.ask(b'append count 0 0 1\r\n0'), b'STORED')
             expect(client.ask(b'append long 0 0 1\r\n0'), b'STORED')
             assert 1000 < int(client.ask(b'mg count t')[4:]) <= 2001
-    expect({key: expiry_ms(nodes[0], key) for key in before}, before)
+    expect({key: expiry_ms(leader, key) for key in before}, before)
 
 
 def recovery_needs_force(node):
@@ -100,10 +102,12 @@ def recovery_needs_force(node):
 
 
 def a_rolled_back_node_withdraws(leader, node):
+    """Only the leader that got the acknowledgement can notice the loss."""
     node.end(signal.SIGTERM)
     shutil.copytree(node.dir, node.dir + '.old')
     node.start()
     leader.put('later', b'x')
+    node.read_all(['later'])
     until('its acknowledgement', lambda: node.is_ready() and metric(
         leader, f'goblin_cluster_peer_lag_entries{{peer="{node.id}"}}') == 0)
     node.end(signal.SIGTERM)
@@ -141,11 +145,7 @@ def a_removed_node_is_told(leader, node):
     assert 'takes no part' in program.attempt('cluster', 'status', '--server', node.at('http')).stdout
 
 
-def a_removed_node_of_an_earlier_cluster_harms_nobody():
-    nodes, words = found('trial', 3)
-    for node in nodes:
-        node.start()
-    settle(nodes)
+def a_removed_node_of_an_earlier_cluster_harms_nobody(nodes, words):
     for node in nodes:
         node.end(signal.SIGTERM)
     stray = nodes.pop()
@@ -175,7 +175,7 @@ def a_frozen_peer_is_logged(leader, node):
 
 
 def a_corrected_clock_gives_right_times():
-    (node,), _ = found('sole', 1)
+    (node,), _ = found('sole', 1, STEADY)
     for ahead_s in (YEAR_S, 0):
         node.start(environment=clock(ahead_s))
         settle([node])
@@ -193,21 +193,25 @@ def a_corrected_clock_gives_right_times():
 
 
 def main():
-    nodes, words = found('node', 3)
-    for node in nodes:
-        node.start(environment=clock(YEAR_S if node.id == 3 else 0))
-    leader = settle(nodes)
-    edits_answer_as_on_one_server(next(node for node in nodes if node is not leader))
-    edits_keep_the_expiry(nodes)
-    leader = settle(nodes)
-    follower = next(node for node in nodes if node is not leader)
-    a_frozen_peer_is_logged(leader, follower)
+    nodes, words = found('node', 3, STEADY)
+    start_steady(nodes, lambda node: clock(YEAR_S if node.id == 3 else 0))
+    follower = nodes[1]
+    edits_answer_as_on_one_server(follower)
+    for leader in (nodes[2], nodes[0]):  # with the wrong clock, and with a right one
+        make_leader(nodes, leader)
+        edits_keep_the_expiry(nodes, leader)
     a_rolled_back_node_withdraws(leader, follower)
     a_wiped_node_is_ignored_until_its_directory_is_back(nodes, follower, words)
-    a_removed_node_is_told(next(node for node in nodes if node is not follower), follower)
+    a_removed_node_is_told(leader, follower)
     for node in nodes:
         node.end(signal.SIGTERM)
-    a_removed_node_of_an_earlier_cluster_harms_nobody()
+
+    nodes, words = found('trial', 3, '1s')  # these steps wait for election timeouts
+    for node in nodes:
+        node.start()
+    leader = settle(nodes)
+    a_frozen_peer_is_logged(leader, next(node for node in nodes if node is not leader))
+    a_removed_node_of_an_earlier_cluster_harms_nobody(nodes, words)
     a_corrected_clock_gives_right_times()
 
 
