@@ -3,13 +3,13 @@ import json
 import subprocess
 import sys
 
-from nodes import PATIENCE_S, Program, expect, until
+from nodes import PATIENCE_S, Program, expect, in_one_term, until
 from setups import dev_cluster, secure_node
 
 
 def stored_answers_are_hidden(node):
     """The example has written one key, and its clients have left stored answers."""
-    listed = json.loads(node.request('GET', '/')[1])['objects']
+    listed = json.loads(node.served('GET', '/')[1])['objects']
     expect([entry['path'] for entry in listed], ['counter'])
     until('one key in the status', lambda: node.status()['keys'] == 1)
     assert node.status()['stored_answers'] > 0
@@ -28,7 +28,7 @@ with dev_cluster(program, work, election='1500ms') as nodes, secure_node(program
     for count in (1, 2):
         expect(subprocess.check_output([f'{binaries}/cluster_client_example', nodes[1].at('grpc')],
                                        text=True, timeout=PATIENCE_S), f'counter: {count}\n')
-    stored_answers_are_hidden(nodes[1])
+    in_one_term(nodes, lambda _: stored_answers_are_hidden(nodes[1]))
     pids = [str(node.pid) for node in sorted(nodes, key=lambda node: node.id)]
     subprocess.run([f'{binaries}/cluster_client_test', nodes[1].at('grpc'), secure.at('grpc'), *pids],
                    cwd=work, check=True, timeout=3 * PATIENCE_S)

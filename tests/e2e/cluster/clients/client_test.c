@@ -266,10 +266,11 @@ static void tls__needs_both_certificates_and_a_token(void **state)
 
 static void lock__excludes_renews_and_notices_its_loss(void **state)
 {
+    enum { TTL_S = 12 }; /* the first renewal is due after a third; the rest outlasts an election */
     struct goblin_client_lock *lock = NULL;
     struct goblin_client_lock *second = NULL;
     uint64_t version = 0;
-    assert_int_equal(goblin_client_lock(&lock, *state, KEY("lock"), 3, 0), GOBLIN_OK);
+    assert_int_equal(goblin_client_lock(&lock, *state, KEY("lock"), TTL_S, 0), GOBLIN_OK);
     uint64_t token = goblin_client_lock_token(lock);
     while (version <= token) {
         void *value = NULL;
@@ -300,23 +301,42 @@ static void signal_nodes(int signal_number)
     }
 }
 
+static int64_t now_ms(void)
+{
+    struct timespec now;
+    (void)clock_gettime(CLOCK_BOOTTIME, &now);
+    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+/* Stores the time of the thaw in *arg. */
 static void *thaw_later(void *arg)
 {
     (void)usleep(2100000);
+    *(int64_t *)arg = now_ms();
     signal_nodes(SIGCONT);
-    return arg;
+    return NULL;
 }
 
+/* The put that confirms the lock is sent after the thaw, so the lock is held until almost a TTL
+ * after that. A later check may find it expired, and the test is then repeated. */
 static void lock__is_held_when_its_answer_took_longer_than_the_ttl(void **state)
 {
-    struct goblin_client_lock *lock = NULL;
-    pthread_t thread;
-    signal_nodes(SIGSTOP);
-    assert_int_equal(pthread_create(&thread, NULL, thaw_later, NULL), 0);
-    assert_int_equal(goblin_client_lock(&lock, *state, KEY("late"), 2, 0), GOBLIN_OK);
-    assert_true(goblin_client_lock_is_held(lock));
-    assert_true(goblin_client_unlock(lock) >= 0);
-    assert_int_equal(pthread_join(thread, NULL), 0);
+    enum { TTL_S = 2, HELD_MIN_MS = 1900, ATTEMPTS_MAX = 5 };
+    bool is_held = false;
+    for (int i = 0; i < ATTEMPTS_MAX && !is_held; i++) {
+        struct goblin_client_lock *lock = NULL;
+        pthread_t thread;
+        int64_t thawed_ms = 0;
+        signal_nodes(SIGSTOP);
+        assert_int_equal(pthread_create(&thread, NULL, thaw_later, &thawed_ms), 0);
+        assert_int_equal(goblin_client_lock(&lock, *state, KEY("late"), TTL_S, 0), GOBLIN_OK);
+        is_held = goblin_client_lock_is_held(lock);
+        int64_t checked_ms = now_ms();
+        assert_true(goblin_client_unlock(lock) >= 0);
+        assert_int_equal(pthread_join(thread, NULL), 0);
+        assert_true(is_held || checked_ms - thawed_ms >= HELD_MIN_MS);
+    }
+    assert_true(is_held);
 }
 
 static void note_version(void *arg, const struct goblin_client_event *event)
