@@ -3,7 +3,6 @@ import email.utils
 import gzip
 import http.client
 import itertools
-import os
 import random
 import select
 import socket
@@ -197,8 +196,7 @@ class Answers(Paged):
         self.addCleanup(go.set)
         self.intercept = lambda o, _: not go.wait(600)  # longer than the client waits
         self.assertTrue(self.begin(self.path).read(2 * MIB) == content(1, 0, 2 * MIB))
-        if os.environ.get("GOBLIN_TIME_BOUNDS") == "1":
-            self.assertLess(time.time() - start, 15)
+        self.assertLess(time.time() - start, 15)
 
     def test_a_long_range_of_a_presigned_url_is_one_request(self):
         self.size, query = 20 * MIB, "?X-Amz-SignedHeaders=host&X-Amz-Signature=0"
