@@ -213,8 +213,8 @@ struct gb_cbench_group {
 };
 
 /* Runs two groups (either may have no clients) until `seconds` have passed or the keys are used up,
- * then waits for pending responses. Returns the elapsed seconds. On error, closes and clears
- * *connection and returns -1. */
+ * then waits for pending responses. Each client sends its first request even if no time is left.
+ * Returns the elapsed seconds. On error, closes and clears *connection and returns -1. */
 double gb_cbench_load(const struct gb_cbench_system *system, void **connection,
                       struct gb_cbench_group groups[2], double seconds, struct goblin_error *error);
 

@@ -19,7 +19,7 @@ struct client {
     struct gb_cbench_request request; /* must be first: on_request_done casts it to the client */
     struct load *load;
     struct gb_cbench_group *group;
-    int64_t sent_ns;
+    int64_t sent_ns;      /* 0 before the first request */
     int64_t succeeded_ns; /* time of the last success, or of the start of the run */
 };
 
@@ -68,7 +68,8 @@ static void send_next(struct client *client, int64_t now_ns)
     struct load *load = client->load;
     struct gb_cbench_group *group = client->group;
     char key[GB_CBENCH_KEY_TEXT];
-    if (now_ns >= load->until_ns || (group->in_order && group->started == group->keys) ||
+    bool is_late = now_ns >= load->until_ns && client->sent_ns != 0;
+    if (is_late || (group->in_order && group->started == group->keys) ||
         (group->stop != NULL && atomic_load_explicit(group->stop, memory_order_relaxed))) {
         end_gap(client, now_ns); /* also count a gap that lasts until the end of the run */
         return;

@@ -16,7 +16,7 @@ ends_with() { # exit code, part of the message, flags...
 
 # The benchmark's errors when a stall has caused an election or used up a whole measurement.
 disturbed='the leader keeps changing|a watch was interrupted|answered with status 503'
-disturbed+='|: 0 answers were wrong|no node could serve the request in time|may or may not have been'
+disturbed+='|: 0 answers were wrong and [1-9]|no node could serve the request in time|may or may not have been'
 disturbed+='|etcdserver: (leader changed|no leader|request timed out)'
 
 # Runs the benchmark into NAME.json and NAME.printed. A disturbed run is repeated at most twice, and
