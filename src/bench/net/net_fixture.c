@@ -100,9 +100,7 @@ int gb_net_fixture_start(struct gb_net_fixture *fixture, struct gb_net_instance 
              server->name);
     int rc = gb_scratch_make(server->dir, error);
     rc = rc < 0 ? rc : gb_net_server_port(&server->port, error);
-    /* Free ports are not reserved, so repeat until the TLS port differs from the plain one. */
-    server->tls_port = server->port;
-    while (rc == 0 && plan->certificate && server->tls_port == server->port) {
+    if (rc == 0 && plan->certificate) {
         rc = gb_net_server_port(&server->tls_port, error);
     }
     if (rc < 0) {

@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/port.h"
 #include "bench/util/cgroup.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/procfs.h"
@@ -55,23 +56,12 @@ const char *gb_net_server_host(const struct gb_net_server *server)
 
 int gb_net_server_port(uint16_t *port, struct goblin_error *error)
 {
-    struct sockaddr_in address = {
-        .sin_family = AF_INET,
-        .sin_addr.s_addr = htonl(INADDR_LOOPBACK),
-    };
-    socklen_t len = sizeof(address);
-    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    int rc = 0;
-    if (fd < 0 || bind(fd, (const struct sockaddr *)&address, sizeof(address)) < 0 ||
-        getsockname(fd, (struct sockaddr *)&address, &len) < 0) {
-        rc = -errno;
-        gb_explain_set(error, "no free port on 127.0.0.1: %s", strerror(-rc));
+    int result = gb_port_reserve(0);
+    if (result < 0) {
+        return gb_explain_fail(error, result, "no free port on 127.0.0.1: %s", strerror(-result));
     }
-    if (fd >= 0) {
-        close(fd);
-    }
-    *port = ntohs(address.sin_port);
-    return rc;
+    *port = (uint16_t)result;
+    return 0;
 }
 
 int gb_net_server_find_program(const char *program, char path[PATH_MAX])

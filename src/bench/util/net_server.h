@@ -58,7 +58,7 @@ struct gb_net_usage {
     uint64_t rss_bytes;
 };
 
-/* Finds a port of 127.0.0.1 that is free at the moment. The port is not reserved. */
+/* Finds a free port of 127.0.0.1, and reserves it as base/port.h describes. */
 int gb_net_server_port(uint16_t *port, struct goblin_error *error);
 
 /* Stores the location of an executable in `path`. A `program` that contains a slash is used as it

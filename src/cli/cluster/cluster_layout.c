@@ -4,18 +4,17 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <netinet/in.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
-#include <sys/socket.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/bits.h"
 #include "base/clock.h"
 #include "base/explain.h"
+#include "base/port.h"
 #include "base/units.h"
 #include "cluster/cluster.h"
 
@@ -43,29 +42,15 @@ char *gb_cluster_layout_path(char out[GB_CLUSTER_LAYOUT_PATH],
 
 /* ---- a new cluster ------------------------------------------------------------------------- */
 
-static bool is_port_free(unsigned port)
-{
-    const struct sockaddr_in address = {.sin_family = AF_INET,
-                                        .sin_port = htons((uint16_t)port),
-                                        .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (fd < 0) {
-        return false;
-    }
-    bool bound = bind(fd, (const struct sockaddr *)&address, sizeof(address)) == 0;
-    (void)close(fd);
-    return bound;
-}
-
-/* Assigns free ports to all nodes. The search starts at a position derived from the clock, so that
- * clusters created at the same time are unlikely to choose the same ports. */
+/* Reserves ports for all nodes. The search starts at a position derived from the clock, so that a
+ * new cluster is unlikely to take the ports of one that is stopped. */
 static int choose_ports(struct gb_cluster_layout *layout, struct goblin_error *error)
 {
     unsigned start = (unsigned)(gb_clock_ns() / 1000 % PORT_COUNT);
     unsigned found = 0;
     for (unsigned i = 0; i < PORT_COUNT; i++) {
         unsigned port = PORT_FIRST + (start + i) % PORT_COUNT;
-        if (!is_port_free(port)) {
+        if (gb_port_reserve((uint16_t)port) < 0) {
             continue;
         }
         layout->ports[found / GB_PORT_COUNT][found % GB_PORT_COUNT] = port;
