@@ -126,12 +126,13 @@ struct hold_result {
     struct gb_guard_report report;
 };
 
-/* Waits up to TICK_MS for a signal. Returns the signal to forward to the command, or 0. Signals
- * from terminal keys are only recorded, because the terminal sends them to the command too. */
-static int await_signal(const sigset_t *signals, struct hold_result *hold)
+/* Waits up to `wait_ms`, less than a second, for a signal. Returns the signal to forward to the
+ * command, or 0. Signals from terminal keys are only recorded, because the terminal sends them to
+ * the command too. */
+static int await_signal(const sigset_t *signals, long wait_ms, struct hold_result *hold)
 {
     siginfo_t info;
-    int number = sigtimedwait(signals, &info, &(struct timespec){.tv_nsec = TICK_MS * 1000000L});
+    int number = sigtimedwait(signals, &info, &(struct timespec){.tv_nsec = wait_ms * 1000000L});
     if (number < 0 || number == SIGCHLD) {
         return 0;
     }
@@ -176,8 +177,12 @@ static struct hold_result hold_lock(struct goblin_client_lock *lock, const struc
             hold.held_until_ms = update.held_until_ms;
         }
         gb_guard_send(guard, &update);
-        update.signal = await_signal(&signals, &hold);
+        update.signal = await_signal(&signals, TICK_MS, &hold);
     }
+    /* A Ctrl-C that ended the command is still pending if this process was slower than the guard. */
+    (void)sigemptyset(&signals);
+    (void)sigaddset(&signals, SIGINT);
+    (void)await_signal(&signals, 0, &hold);
     hold.report = gb_guard_read_report(guard);
     return hold;
 }

@@ -2,6 +2,7 @@
 import contextlib
 import json
 import os
+import pathlib
 import pty
 import signal
 import socket
@@ -23,14 +24,22 @@ def holder(*words):
     return process, f'/proc/{int(process.stdout.readline())}'
 
 
-def ctrl_c_ends_lock_by_the_signal():
+def ctrl_c_ends_lock_by_the_signal(is_stalled):
+    """A stalled holder learns of the signal and of the command's end at the same time."""
     pid, terminal = pty.fork()
     if pid == 0:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
         os.execv(program.path, [program.path, 'lock', *server, 'c', '--', sys.executable, '-c',
                                 'import signal; signal.signal(2, signal.SIG_DFL); print(); signal.pause()'])
     os.read(terminal, 100)
+    if is_stalled:
+        os.kill(pid, signal.SIGSTOP)
+        os.waitpid(pid, os.WUNTRACED)
     os.write(terminal, b'\x03')
+    if is_stalled:
+        guard = pathlib.Path(f'/proc/{pid}/task/{pid}/children').read_text().split()[0]
+        until('the end of the guard', lambda: ') Z ' in pathlib.Path(f'/proc/{guard}/stat').read_text())
+        os.kill(pid, signal.SIGCONT)
     expect(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), -signal.SIGINT)
     os.close(terminal)
     program.run('lock', *server, '--wait', '0', 'c', 'true')
@@ -121,7 +130,8 @@ with steady_cluster(program, work, '256M') as nodes, contextlib.ExitStack() as s
     program.refuses(1, 'is taken', 'lock', *server, '--wait', '0', 'a', 'true')
     first.terminate()
     expect((first.wait(PATIENCE_S), os.path.exists(child)), (128 + signal.SIGTERM, False))
-    ctrl_c_ends_lock_by_the_signal()
+    ctrl_c_ends_lock_by_the_signal(is_stalled=False)
+    ctrl_c_ends_lock_by_the_signal(is_stalled=True)
     wait_covers_a_node_that_is_not_up_yet()
     an_omitted_value_is_not_an_empty_one()
     with dev_cluster(program, work) as others:  # a short election timeout shows an outage soon
