@@ -183,8 +183,10 @@ enum gb_exit gb_connect_print_error(const struct goblin_client *client, const ch
             "; check goblin cluster status, --grpc-tls and --ca-file; behind a forwarded port, "
             "give --grpc and --balanced";
     }
-    return gb_print_error(GB_EXIT_ERROR, "%s: %s%s", verb, goblin_client_last_error(client),
-                          remedy);
+    /* A watch that cannot connect leaves no text. */
+    const char *cause = goblin_client_last_error(client);
+    return gb_print_error(GB_EXIT_ERROR, "%s: %s%s", verb,
+                          cause[0] != '\0' ? cause : goblin_client_strerror(status), remedy);
 }
 
 /* Creates a client and makes one call to verify that it works. Retries both steps until

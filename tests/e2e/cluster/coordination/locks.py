@@ -1,6 +1,7 @@
 """goblin lock and goblin watch in adverse conditions: locks.py GOBLIN SCRATCH"""
 import contextlib
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -94,7 +95,7 @@ def a_wait_that_ends_in_an_outage_says_so():
         if 'no leader can be reached' in done.stderr:
             break
     assert 'no leader can be reached' in done.stderr, done
-    assert 'check goblin cluster status' in done.stderr, done
+    assert re.search(r'lock: \w.*; check goblin cluster status', done.stderr), done
 
 
 def a_port_that_leads_to_a_follower_is_enough():
