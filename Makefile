@@ -23,6 +23,7 @@ export JOBS FUZZ_SECONDS
 .NOTPARALLEL:
 .PHONY: help build demo test test-all check quick full units
 .PHONY: asan tsan tidy fuzz fuzz-brief coverage sim soak crash restarts netkills netfuzz differences
+.PHONY: sanitize asan-quick tsan-brief ci-builds tidy-newest
 .PHONY: cluster cluster-sim cluster-chaos netmany jitter pressure throttled clients format install clean
 .PHONY: cache-tests proxy-traffic need-build need-demo need-format need-check need-test need-test-all need-clients
 .PHONY: sanitizer-builds newest s3 crowds outages need-coverage deb test-deb need-deb need-test-deb
@@ -42,7 +43,7 @@ cluster: build ## three nodes on loopback: write, kill the leader, read everythi
 test: need-test ## library, CLI and server end to end; about 5 minutes, no root
 	@scripts/run-steps quick
 
-test-all: need-test-all ## make test, then lint, disk faults (as root), other clients, sanitizers, fuzzing
+test-all: need-test-all ## before a release: all that .ci/run does, with all sanitizer runs, and fuzzing
 	@scripts/run-steps +sanitizer-builds +tidy quick check full asan wait tsan fuzz-brief
 
 check: need-check ## format, sizes, includes, headers, words, shellcheck, pyflakes
@@ -62,6 +63,23 @@ asan: need-test-all ## every test again under the address and undefined behaviou
 
 tsan: need-test-all ## the threaded tests again under the thread sanitizer
 	scripts/run-tests tsan
+
+sanitize: need-test-all ## both sanitizers on the tests of a part: make sanitize PART=src/engine
+	@scripts/sanitize $(PART)
+
+# The shorter forms of asan, tsan, sanitizer-builds and tidy that .ci/run uses.
+asan-quick: need-test-all
+	scripts/run-tests asan --tier quick
+
+tsan-brief: need-test-all
+	scripts/run-tests tsan --tier brief
+
+ci-builds: need-test-all
+	scripts/build asan quick
+	scripts/build tsan brief
+
+tidy-newest: need-test-all
+	scripts/tidy --analyze-newest 150
 
 # What later steps of test-all need. Tidy needs the generated headers of dev.
 sanitizer-builds: need-test-all
@@ -164,8 +182,8 @@ crowds: need-test ## latency of new requests during 5,000 idle connections or 1,
 jitter: need-test-all ## run the tests matching TESTS (all) ROUNDS (1) times, with random thread delays
 	@scripts/build dev
 	GOBLIN_JITTER=$(CURDIR)/build/dev LD_PRELOAD=$(CURDIR)/build/dev/tests/libjitter.so \
-	    ctest --preset dev -R '$(TESTS)' -LE 'checks|fuzz' --repeat until-fail:$(ROUNDS) \
-	    --parallel $$((3 * $(JOBS)))
+	    ctest --preset dev -R '$(TESTS)' -LE '^(checks|fuzz)$$' --repeat until-fail:$(ROUNDS) \
+	    --no-label-summary --parallel $$((3 * $(JOBS)))
 
 pressure: need-test-all ## ten minutes of load in 128 MiB of RAM
 	@scripts/build dev
