@@ -179,7 +179,7 @@ static struct hold_result hold_lock(struct goblin_client_lock *lock, const struc
         gb_guard_send(guard, &update);
         update.signal = await_signal(&signals, TICK_MS, &hold);
     }
-    /* A Ctrl-C that ended the command is still pending if this process was slower than the guard. */
+    /* A Ctrl-C that ended the command is still pending if the guard was faster. */
     (void)sigemptyset(&signals);
     (void)sigaddset(&signals, SIGINT);
     (void)await_signal(&signals, 0, &hold);
