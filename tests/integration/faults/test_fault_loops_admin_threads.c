@@ -28,7 +28,11 @@ static bool dump(struct gb_serve *serve, uint64_t nth)
     gb_await(gb_serve_gauges(serve).connections == 1);
     gb_memfault_arm_others(nth, false);
     gb_client_say(fd, "lru_crawler metadump all\r\n");
-    (void)recv(fd, reply, sizeof(reply), MSG_WAITALL);
+    for (size_t i = 0; i < sizeof(reply); i++) {
+        if (TEMP_FAILURE_RETRY(recv(fd, &reply[i], 1, 0)) != 1) { /* the store's rings interrupt */
+            break;
+        }
+    }
     (void)gb_memfault_disarm_others();
     (void)close(fd);
     gb_await(gb_serve_gauges(serve).connections == 0);
