@@ -23,7 +23,7 @@ export JOBS FUZZ_SECONDS
 .NOTPARALLEL:
 .PHONY: help build demo test test-all check quick full units
 .PHONY: asan tsan tidy fuzz fuzz-brief coverage sim soak crash restarts netkills netfuzz differences
-.PHONY: sanitize asan-quick tsan-brief ci-builds tidy-newest
+.PHONY: busy sanitize asan-quick tsan-brief ci-builds tidy-newest
 .PHONY: cluster cluster-sim cluster-chaos netmany jitter pressure throttled clients format install clean
 .PHONY: cache-tests proxy-traffic need-build need-demo need-format need-check need-test need-test-all need-clients
 .PHONY: sanitizer-builds newest s3 crowds outages need-coverage deb test-deb need-deb need-test-deb
@@ -184,6 +184,11 @@ jitter: need-test-all ## run the tests matching TESTS (all) ROUNDS (1) times, wi
 	GOBLIN_JITTER=$(CURDIR)/build/dev LD_PRELOAD=$(CURDIR)/build/dev/tests/libjitter.so \
 	    ctest --preset dev -R '$(TESTS)' -LE '^(checks|fuzz)$$' --repeat until-fail:$(ROUNDS) \
 	    --no-label-summary --parallel $$((3 * $(JOBS)))
+
+busy: need-test-all ## run the end-to-end tests matching TESTS (all) ROUNDS (1) times, with two busy loops
+	@scripts/build dev
+	scripts/with-busy-loops ctest --preset dev -L '^e2e$$' -R '$(TESTS)' --no-tests=error \
+	    --repeat until-fail:$(ROUNDS) --no-label-summary --parallel $$((2 * $(JOBS)))
 
 pressure: need-test-all ## ten minutes of load in 128 MiB of RAM
 	@scripts/build dev
