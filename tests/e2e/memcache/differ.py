@@ -21,7 +21,6 @@ COUNTERS = '''cmd_get cmd_set cmd_flush cmd_touch cmd_meta get_hits get_misses d
     touch_hits touch_misses store_too_large store_no_memory auth_cmds auth_errors total_items
     evictions'''.split()
 CLOCK_S = 2  # memcached's clock moves in whole seconds
-DELAY_S = 0.5  # after an exchange this long, the servers may disagree about a time
 
 
 class Difference(Exception):
@@ -54,7 +53,7 @@ class Pair:
         self.connections = {}
         self.versions = [{0: 0}, {0: 0}]  # each server's cas values, as the other calls them
         self.history = collections.deque(maxlen=30)
-        self.delayed = False
+        self.delay_s = 0  # the longest exchange; the servers may see a command this far apart
 
     def connect(self, protocol):
         if protocol not in self.connections:
@@ -83,9 +82,10 @@ class Pair:
             return self.same_cas(left, right)
         if -1 in (left, right):
             return left == right
+        tolerance_s = CLOCK_S + 2 * self.delay_s  # when a time is set, and when it is read
         if name[1] == b'exp=':  # 1.6.18 has the sign wrong, and 32 bits
-            return abs((-left) % 2**32 - right) <= CLOCK_S
-        return abs((0 if left > 2**32 - 10**6 else left) - right) <= CLOCK_S
+            return abs((-left) % 2**32 - right) <= tolerance_s
+        return abs((0 if left > 2**32 - 10**6 else left) - right) <= tolerance_s
 
     def same_line(self, theirs, ours):
         left, right = words(theirs), words(ours)
@@ -105,7 +105,7 @@ class Pair:
         begun = time.monotonic()
         answers = [getattr(connection, protocol)(b''.join(command(who) for command in batch))
                    for who, connection in enumerate(connections)]
-        self.delayed |= time.monotonic() - begun >= DELAY_S
+        self.delay_s = max(self.delay_s, time.monotonic() - begun)
         self.history.append((batch, answers))
         same = self.same_line if protocol == 'text' else self.same_response
         if len(answers[0]) != len(answers[1]) or not all(map(same, *answers)):
@@ -176,15 +176,12 @@ class Pair:
         self.compare_counters(COUNTERS)
 
 
-def run_seed(servers, seed, item_max, repeats=4):
+def run_seed(servers, seed, item_max):
     pair = Pair(servers, seed, item_max)
     try:
         pair.run()
         return True
     except (Difference, TimeoutError) as difference:
-        if pair.delayed and repeats > 0:
-            print(f'seed {seed} is repeated, because an exchange was delayed: {difference}')
-            return run_seed(servers, seed, item_max, repeats - 1)
         for batch, answers in pair.history:
             print('sent     ', *(short(command(0)) for command in batch))
             print('memcached', short(answers[0]))
