@@ -109,8 +109,7 @@ class S3(Cache):
                 self.assertEqual([get(s3, "whole"), get(s3, "paged"), get(s3, "paged", Range=RANGE)], [DATA] * 3)
             self.assertEqual(bucket.sent, 0)
             bucket.objects["changed"] = DATA[::-1]
-            # With --s3-ttl, the store may still hold the origin's confirmation for ann.
-            self.assertEqual(get(cy, "changed"), DATA[::-1])
+            self.assertEqual(get(ann, "changed"), DATA[::-1])
             self.ask("/purge?url=/bucket/whole", method="POST", port=1)
             self.assertEqual((get(ann, "whole"), bucket.sent), (DATA, 2))
 
