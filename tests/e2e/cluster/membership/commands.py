@@ -69,7 +69,8 @@ def full_backup_is_restored():
     settle([node])
     fill_quota(node)
     keys = node.status()['keys']
-    program.run('cluster', 'backup', backup, '--server', node.at('http'))
+    done = program.served('cluster', 'backup', backup, '--server', node.at('http'))
+    assert done.returncode == 0, done
     node.end(signal.SIGTERM)
     shutil.rmtree(node.dir)
     program.run(*restore_words(backup, node))
