@@ -31,6 +31,6 @@
 /* Sizes for the symbols that end in _v4. */
 #define GB_V4_OPTIONS_SIZE        GB_SIZE_THROUGH(goblin_options, record_bytes, uint64_t)
 #define GB_V4_STATS_SIZE          GB_SIZE_THROUGH(goblin_stats, packed_index, uint64_t)
-#define GB_V4_RESIZE_OPTIONS_SIZE GB_SIZE_THROUGH(goblin_resize_options, result, size_t)
+#define GB_V4_RESIZE_OPTIONS_SIZE (offsetof(struct goblin_resize_options, result) + sizeof(void *))
 
 #endif
