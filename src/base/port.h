@@ -4,7 +4,8 @@
  * Problem: A port that was free when it was chosen can be taken before the server binds it.
  *
  * Method: A connection to the port is made and closed, which leaves the port in TIME_WAIT. For a
- * minute, only a socket that names the port and sets SO_REUSEADDR can then bind it.
+ * minute, only a socket that names the port and sets SO_REUSEADDR can then bind it. A host that
+ * has reached tcp_max_tw_buckets skips that state, so the port is then free but not reserved.
  */
 #ifndef GB_BASE_PORT_H
 #define GB_BASE_PORT_H

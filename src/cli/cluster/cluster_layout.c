@@ -50,8 +50,13 @@ static int choose_ports(struct gb_cluster_layout *layout, struct goblin_error *e
     unsigned found = 0;
     for (unsigned i = 0; i < PORT_COUNT; i++) {
         unsigned port = PORT_FIRST + (start + i) % PORT_COUNT;
-        if (gb_port_reserve((uint16_t)port) < 0) {
+        int result = gb_port_reserve((uint16_t)port);
+        if (result == -EADDRINUSE) {
             continue;
+        }
+        if (result < 0) {
+            return gb_explain_fail(error, result, "cannot use port %u of 127.0.0.1: %s", port,
+                                   strerror(-result));
         }
         layout->ports[found / GB_PORT_COUNT][found % GB_PORT_COUNT] = port;
         if (++found == layout->nodes * GB_PORT_COUNT) {
