@@ -84,3 +84,18 @@ commit tests
 echo 'int newest(void);' >"$tree/src/base/newest.c"
 refuses 'missing braces in an older file' braces "${tidy[@]}" --analyze-newest 1
 refuses 'a count that is not a number' 'takes a number' "${tidy[@]}" --analyze-newest all
+
+null_header() { # the pointer's value
+    printf 'static inline int first(void)\n{\n    int one = 1;\n    int *at = %s;\n    return *at + one;\n}\n' \
+        "$1" >"$tree/src/base/first.h"
+}
+rm "$tree/tests/lib/good.c"
+null_header '&one'
+printf '#include "base/first.h"\nint user(void);\nint user(void)\n{\n    return first();\n}\n' \
+    >"$tree/src/base/user.c"
+commit src tests
+echo 'int later(void);' >"$tree/src/base/later.c"
+commit src
+null_header 0
+commit src
+refuses 'such a fault in the newest header' NullDereference "${tidy[@]}" --analyze-newest 1
