@@ -219,7 +219,7 @@ static void seal_damaged(struct goblin *store)
     for (unsigned i = 0; i < store->lane_count; i++) {
         struct gb_lane *lane = &store->lanes[i];
         gb_lane_lock(lane);
-        if (lane->segment != NULL && atomic_load(&lane->segment->damaged)) {
+        if (lane->segment != NULL && atomic_load(&lane->segment->health.damaged)) {
             (void)gb_lane_seal(lane);
         }
         gb_lane_unlock(lane);

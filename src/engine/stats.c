@@ -62,9 +62,9 @@ static bool count_segment(void *arg, struct gb_segment *segment)
     segment_counts->unavailable += gb_store_drive(segment_counts->store, segment)->missing ||
                                    segment->status == GB_SEGMENT_PARKED;
     segment_counts->stats->segments_free = segment_counts->store->segments.free_count;
-    segment_counts->stats->segments_lost += segment->status == GB_SEGMENT_LOST;
+    segment_counts->stats->segments_lost += gb_segment_is_out_of_use(segment);
     segment_counts->stats->segments_failing +=
-        atomic_load(&segment->failing) && gb_segment_is_log(segment);
+        atomic_load(&segment->health.failing) && gb_segment_is_log(segment);
     return false;
 }
 
@@ -114,7 +114,7 @@ static bool count_supply(void *arg, struct gb_segment *segment)
     const struct gb_drive *drive = gb_store_drive(supply->store, segment);
     bool cannot_be_made =
         segment->status == GB_SEGMENT_FREE && segment->file == NULL && drive->full;
-    if (segment->status != GB_SEGMENT_LOST && !drive->retired && !cannot_be_made) {
+    if (!gb_segment_is_out_of_use(segment) && !drive->retired && !cannot_be_made) {
         supply->usable++;
         supply->empty += !gb_segment_is_log(segment);
         supply->parked += segment->status == GB_SEGMENT_PARKED;

@@ -214,8 +214,8 @@ static void check_headers(struct gb_check *check, const struct gb_segment *segme
     int rc = gb_headers_look(check->store, segment, &headers);
     if (rc < 0) {
         check->error = rc;
-    } else if (segment->status == GB_SEGMENT_LOST) {
-        bool damaged = segment->header_error == GOBLIN_ECORRUPT;
+    } else if (gb_segment_is_out_of_use(segment)) {
+        bool damaged = segment->at_open.header_error == GOBLIN_ECORRUPT;
         report_in_segment(check, segment, damaged ? GB_PROBLEM_HEADERS : GB_PROBLEM_UNREADABLE, 0);
     } else {
         for (unsigned i = 0; i < GB_HEADER_COPIES; i++) {
@@ -339,11 +339,11 @@ static void check_sealed(struct gb_check *check, struct segment_check *segment_c
 
 static void check_segment(struct gb_check *check, const struct gb_segment *segment)
 {
-    if (segment->contents_lost) {
+    if (segment->at_open.contents_lost) {
         report_in_segment(check, segment, GB_PROBLEM_EMPTIED, 0);
     }
     if (segment->file == NULL) {
-        if (segment->header_error < 0) {
+        if (segment->at_open.header_error < 0) {
             report_in_segment(check, segment, GB_PROBLEM_UNREADABLE, 0);
         }
         return; /* the file has not been created yet */

@@ -68,7 +68,7 @@ static bool still_applies(const struct gb_segment *segment, const struct gb_find
     case GB_PROBLEM_HEADER_FREE:
     case GB_PROBLEM_UNREADABLE:
     case GB_PROBLEM_HEADERS: /* a cache frees such a segment during the open */
-        return segment->status == GB_SEGMENT_FREE || segment->status == GB_SEGMENT_LOST;
+        return segment->status == GB_SEGMENT_FREE || gb_segment_is_out_of_use(segment);
     case GB_PROBLEM_LONG:
         return true;
     default:
@@ -91,7 +91,7 @@ static int repair_segment(struct goblin *store, const struct gb_finding *finding
     if (segment->file == NULL || !still_applies(segment, finding)) {
         bool headers =
             finding->problem == GB_PROBLEM_HEADERS || finding->problem == GB_PROBLEM_UNREADABLE;
-        bool lost = headers && segment->status == GB_SEGMENT_LOST;
+        bool lost = headers && gb_segment_is_out_of_use(segment);
         return lost ? -EIO : 0; /* otherwise the segment has been rewritten meanwhile */
     }
     const struct gb_io_ops *ops = store->io->ops;

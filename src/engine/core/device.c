@@ -65,7 +65,7 @@ bool gb_device_is_new_error(struct goblin *store, uint64_t place)
 void gb_device_damaged(struct goblin *store, uint64_t place)
 {
     gb_tally_add_shared(&store->tally, GB_COUNT_checksum_errors, 1);
-    if (!atomic_exchange(&gb_segment_at(&store->segments, place)->damaged, true)) {
+    if (!atomic_exchange(&gb_segment_at(&store->segments, place)->health.damaged, true)) {
         atomic_store(&store->device_log.damage_found, true);
     }
     if (gb_device_is_new_error(store, place)) {

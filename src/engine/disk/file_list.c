@@ -60,7 +60,7 @@ void gb_file_list_begin(struct gb_segments *segments)
         struct gb_segment *segment = &segments->table[i];
         if (segment->file == NULL) {
             atomic_store(&segment->listing, GB_FILE_UNLISTED);
-        } else if (segment->in_checkpoint && gb_segment_is_log(segment)) {
+        } else if (segment->at_open.in_checkpoint && gb_segment_is_log(segment)) {
             /* It was synced before the checkpoint was written. */
             atomic_store(&segment->listing, GB_FILE_SYNCED);
         }

@@ -190,7 +190,7 @@ static int on_create_failed(struct gb_segments *segments, struct gb_segment *seg
     bool no_space = gb_error_is_no_space(error);
     (void)pthread_mutex_lock(&segments->lock);
     GB_DEV_ASSERT(segment->status == GB_SEGMENT_PREPARING || segment->status == GB_SEGMENT_OPEN);
-    bool was_free = segment->status == GB_SEGMENT_PREPARING; /* still in free_count */
+    bool was_free = segment->status == GB_SEGMENT_PREPARING;
     struct gb_drive *drive = &segments->drives[segment->drive];
     bool reported = no_space ? drive->full_reported : was_free && drive->reported_error == error;
     drive->reported_error = was_free ? error : drive->reported_error;
@@ -198,13 +198,8 @@ static int on_create_failed(struct gb_segments *segments, struct gb_segment *seg
     drive->full |= no_space;
     drive->full_reported |= no_space && was_free; /* only gb_segments_prepare reports it */
     bool usable = (was_free || gb_error_is_resource(error)) && !drive->retired;
-    segment->status = usable ? GB_SEGMENT_FREE : GB_SEGMENT_LOST;
-    segment->set_aside = !usable;
-    if (usable && !was_free) {
-        segments->free_count++;
-    } else if (!usable && was_free) {
-        segments->free_count--;
-    }
+    gb_segments_set_status_locked(segments, segment,
+                                  usable ? GB_SEGMENT_FREE : GB_SEGMENT_SET_ASIDE);
     (void)pthread_mutex_unlock(&segments->lock);
     if (reported) {
         return 0;
@@ -218,9 +213,8 @@ static void end_preparing_locked(struct gb_segments *segments, struct gb_segment
     GB_ASSERT_LOCKED(&segments->lock);
     if (segment->status == GB_SEGMENT_PREPARING) {
         bool retired = segments->drives[segment->drive].retired;
-        segment->status = retired ? GB_SEGMENT_LOST : GB_SEGMENT_FREE;
-        segment->set_aside = retired;
-        segments->free_count -= retired;
+        gb_segments_set_status_locked(segments, segment,
+                                      retired ? GB_SEGMENT_SET_ASIDE : GB_SEGMENT_FREE);
     }
 }
 
@@ -260,7 +254,7 @@ int gb_segments_prepare(struct gb_segments *segments, uint32_t ahead)
         struct gb_segment *segment =
             count_ready_locked(segments) < ahead ? find_free_locked(segments, false) : NULL;
         if (segment != NULL) {
-            segment->status = GB_SEGMENT_PREPARING;
+            gb_segments_set_status_locked(segments, segment, GB_SEGMENT_PREPARING);
         }
         (void)pthread_mutex_unlock(&segments->lock);
         if (segment == NULL) {
@@ -275,14 +269,10 @@ int gb_segments_prepare(struct gb_segments *segments, uint32_t ahead)
     }
 }
 
-static bool is_set_aside(const struct gb_segment *segment)
-{
-    return segment->status == GB_SEGMENT_LOST && segment->set_aside;
-}
-
 static bool needs_file(const struct gb_segment *segment)
 {
-    return (segment->status == GB_SEGMENT_FREE || is_set_aside(segment)) && segment->file == NULL;
+    return (segment->status == GB_SEGMENT_FREE || segment->status == GB_SEGMENT_SET_ASIDE) &&
+           segment->file == NULL;
 }
 
 int gb_segments_creation_error(struct gb_segments *segments, uint32_t reserve)
@@ -321,18 +311,17 @@ static void reset_locked(struct gb_segment *segment)
 {
     segment->used_bytes = 0;
     segment->packing = (struct gb_packing){.overhead_bytes = 0};
-    segment->has_needed_clear = false;
-    segment->stuck = false;
+    segment->writing = (struct gb_segment_writing){.failed_headers = GB_FAILED_NO_HEADER};
+    segment->cleaning.wait = GB_WAIT_NONE;
     segment->cleaning.phase = GB_PHASE_NONE;
     segment->cleaning.failures = 0;
     segment->cleaning.collect = segment->cleaning.rewrite = (struct gb_backoff){0};
-    segment->has_extents = false;
-    segment->replacements_synced = false;
+    segment->cleaning.replacements_synced = false;
     atomic_store(&segment->dirty, false);
-    atomic_store(&segment->unsafe, false);
-    atomic_store(&segment->failing, false);
-    atomic_store(&segment->damaged, false);
-    atomic_store(&segment->resource_error, 0);
+    atomic_store(&segment->health.unsafe, false);
+    atomic_store(&segment->health.failing, false);
+    atomic_store(&segment->health.damaged, false);
+    atomic_store(&segment->health.resource_error, 0);
     atomic_store(&segment->written, 0);
     atomic_store(&segment->live_bytes, 0);
     atomic_store(&segment->appended_bytes, 0);
@@ -369,12 +358,11 @@ int gb_segments_take(struct gb_segments *segments, const struct gb_segment_reque
     }
     GB_DEV_ASSERT(segment->status == GB_SEGMENT_FREE);
     bool had_no_file = segment->file == NULL;
-    segments->free_count--;
-    segment->status = GB_SEGMENT_OPEN;
     segment->lane = (uint8_t)lane;
     segment->generation = request->generation;
     segment->salt = salt;
     reset_locked(segment);
+    gb_segments_set_status_locked(segments, segment, GB_SEGMENT_OPEN);
     (void)pthread_mutex_unlock(&segments->lock);
 
     int rc = gb_segment_open_file(segments, segment, true);
@@ -399,19 +387,11 @@ int gb_segments_give_back(struct gb_segments *segments, struct gb_segment *segme
     return rc == 0 ? -ENOSPC : rc;
 }
 
-void gb_segments_seal(struct gb_segments *segments, struct gb_segment *segment)
-{
-    (void)pthread_mutex_lock(&segments->lock);
-    GB_ASSERT(segment->status == GB_SEGMENT_OPEN);
-    segment->status = GB_SEGMENT_SEALED;
-    (void)pthread_mutex_unlock(&segments->lock);
-}
-
 void gb_segments_reopen(struct gb_segments *segments, struct gb_segment *segment)
 {
     (void)pthread_mutex_lock(&segments->lock);
     GB_ASSERT(segment->status == GB_SEGMENT_SEALED);
-    segment->status = GB_SEGMENT_OPEN;
+    gb_segments_set_status_locked(segments, segment, GB_SEGMENT_OPEN);
     atomic_store(&segment->cleaning.stream_error, 0);
     (void)pthread_mutex_unlock(&segments->lock);
 }
@@ -443,8 +423,8 @@ void gb_segments_sync_many(struct gb_segments *segments, struct gb_queue **queue
         /* A nonzero result makes gb_io_many skip the segment. */
         GB_DEV_ASSERT(i == 0 || list[i - 1]->slot < list[i]->slot); /* the lock order */
         (void)pthread_mutex_lock(&list[i]->sync_lock);
-        results[i] = atomic_load(&list[i]->unsafe) ? gb_segment_error(list[i])
-                                                   : sync_dir_entry(segments, list[i]);
+        results[i] = atomic_load(&list[i]->health.unsafe) ? gb_segment_error(list[i])
+                                                          : sync_dir_entry(segments, list[i]);
         results[i] = list[i]->file == NULL ? ALREADY_PARKED : results[i];
         syncs[i] = (struct gb_operation){.op = GB_OP_SYNC, .file = list[i]->file};
         requested += results[i] == 0;
@@ -461,7 +441,7 @@ void gb_segments_sync_many(struct gb_segments *segments, struct gb_queue **queue
         results[i] = results[i] == ALREADY_PARKED ? 0 : results[i];
         /* Any error may have dropped written data, unless the sync never reached the file. */
         bool may_have_lost = results[i] < 0 && !gb_error_is_no_access(results[i]);
-        if (may_have_lost && !atomic_exchange(&list[i]->unsafe, true)) {
+        if (may_have_lost && !atomic_exchange(&list[i]->health.unsafe, true)) {
             (void)gb_segments_fail(segments, list[i], results[i]);
         } else if (results[i] < 0 && !may_have_lost) {
             gb_outage_suspect(&segments->drives[list[i]->drive].write_outage, results[i]);
@@ -510,13 +490,10 @@ static void retire_locked(struct gb_segments *segments, unsigned drive)
     for (uint32_t i = 0; i < segments->count; i++) {
         struct gb_segment *segment = &segments->table[i];
         if (segment->drive == drive && segment->status == GB_SEGMENT_FREE) {
-            segment->status = GB_SEGMENT_LOST;
-            segment->set_aside = true;
-            GB_DEV_ASSERT(segments->free_count > 0);
-            segments->free_count--;
+            gb_segments_set_status_locked(segments, segment, GB_SEGMENT_SET_ASIDE);
         } else if (segment->drive == drive && segment->status == GB_SEGMENT_OPEN &&
-                   !atomic_exchange(&segment->failing, true)) {
-            segment->failed_in_period = segments->drives[drive].reinstatements;
+                   !atomic_exchange(&segment->health.failing, true)) {
+            segment->health.failed_in_period = segments->drives[drive].reinstatements;
             atomic_fetch_add(&segments->failing_count, 1);
         }
     }
@@ -529,14 +506,15 @@ bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, 
     (void)pthread_mutex_lock(&segments->lock);
     struct gb_drive *drive = &segments->drives[segment->drive];
     /* A segment counts against its drive once, at its first device error. */
-    bool first_failure = !atomic_load(&segment->failing);
-    bool no_device_error = first_failure || atomic_load(&segment->resource_error) < 0; /* so far */
-    atomic_store(&segment->resource_error, no_device_error && is_resource ? error : 0);
-    atomic_store(&segment->failing, true);
+    bool first_failure = !atomic_load(&segment->health.failing);
+    bool no_device_error =
+        first_failure || atomic_load(&segment->health.resource_error) < 0; /* so far */
+    atomic_store(&segment->health.resource_error, no_device_error && is_resource ? error : 0);
+    atomic_store(&segment->health.failing, true);
     atomic_fetch_add(&segments->failing_count, first_failure);
     gb_outage_suspect(&drive->write_outage, error);
     if (no_device_error) {
-        segment->failed_in_period = drive->reinstatements;
+        segment->health.failed_in_period = drive->reinstatements;
         drive->failures += !is_resource;
         if (drive->failures >= GB_DRIVE_FAILURES_MAX && !drive->retired) {
             retire_locked(segments, segment->drive);
@@ -552,30 +530,11 @@ void gb_segments_restore(struct gb_segments *segments, struct gb_segment *segmen
     (void)pthread_mutex_lock(&segment->sync_lock);
     (void)pthread_mutex_lock(&segments->lock);
     GB_ASSERT(segment->status == GB_SEGMENT_SEALED);
-    atomic_store(&segment->unsafe, false);
-    atomic_store(&segment->failing, false);
-    atomic_store(&segment->resource_error, 0);
+    atomic_store(&segment->health.unsafe, false);
+    atomic_store(&segment->health.failing, false);
+    atomic_store(&segment->health.resource_error, 0);
     (void)pthread_mutex_unlock(&segments->lock);
     (void)pthread_mutex_unlock(&segment->sync_lock);
-}
-
-void gb_segments_drain(struct gb_segments *segments, struct gb_segment *segment)
-{
-    (void)pthread_mutex_lock(&segments->lock);
-    GB_ASSERT(segment->status == GB_SEGMENT_RECLAIMING);
-    segment->status = GB_SEGMENT_DRAINING;
-    segments->draining_count++;
-    (void)pthread_mutex_unlock(&segments->lock);
-}
-
-void gb_segments_mark_stuck(struct gb_segments *segments, struct gb_segment *segment)
-{
-    (void)pthread_mutex_lock(&segments->lock);
-    GB_DEV_ASSERT(segment->status == GB_SEGMENT_DRAINING && !segment->stuck);
-    GB_DEV_ASSERT(segments->draining_count > 0);
-    segment->stuck = true;
-    segments->draining_count--;
-    (void)pthread_mutex_unlock(&segments->lock);
 }
 
 void gb_segments_wake_waiters(struct gb_segments *segments)
@@ -584,14 +543,6 @@ void gb_segments_wake_waiters(struct gb_segments *segments)
     if (segments->draining_count == 0) {
         (void)pthread_cond_broadcast(&segments->freed);
     }
-    (void)pthread_mutex_unlock(&segments->lock);
-}
-
-void gb_segments_unclaim(struct gb_segments *segments, struct gb_segment *segment)
-{
-    (void)pthread_mutex_lock(&segments->lock);
-    GB_DEV_ASSERT(segment->status == GB_SEGMENT_RECLAIMING);
-    segment->status = GB_SEGMENT_SEALED;
     (void)pthread_mutex_unlock(&segments->lock);
 }
 
@@ -629,7 +580,7 @@ bool gb_segments_has_set_aside(struct gb_segments *segments, unsigned drive)
     (void)pthread_mutex_lock(&segments->lock);
     for (uint32_t i = 0; !found && i < identity->slot_count; i++) {
         const struct gb_segment *segment = &segments->table[identity->first_slot + i];
-        found = is_set_aside(segment) || segment->stuck;
+        found = segment->status == GB_SEGMENT_SET_ASIDE || segment->status == GB_SEGMENT_STUCK;
     }
     (void)pthread_mutex_unlock(&segments->lock);
     return found;
@@ -641,11 +592,11 @@ struct gb_segment *gb_segments_borrow(struct gb_segments *segments, unsigned dri
     (void)pthread_mutex_lock(&segments->lock);
     for (uint32_t i = first; found == NULL && i < segments->count; i++) {
         struct gb_segment *segment = &segments->table[i];
-        bool empty = is_set_aside(segment) || segment->status == GB_SEGMENT_FREE;
+        bool empty = segment->status == GB_SEGMENT_SET_ASIDE || segment->status == GB_SEGMENT_FREE;
         found = empty && segment->drive == drive ? segment : NULL;
     }
     if (found != NULL && found->status == GB_SEGMENT_FREE) {
-        found->status = GB_SEGMENT_PREPARING;
+        gb_segments_set_status_locked(segments, found, GB_SEGMENT_PREPARING);
     }
     (void)pthread_mutex_unlock(&segments->lock);
     return found;
@@ -666,15 +617,11 @@ void gb_segments_reinstate_drive(struct gb_segments *segments, unsigned drive)
     segments->drives[drive].reinstatements++;
     for (uint32_t i = 0; i < segments->count; i++) {
         struct gb_segment *segment = &segments->table[i];
-        if (segment->drive == drive && is_set_aside(segment)) {
-            segment->status = GB_SEGMENT_FREE;
-            segment->set_aside = false;
-            atomic_store(&segment->failing, false);
-            segments->free_count++;
-        } else if (segment->drive == drive && segment->stuck) {
-            GB_DEV_ASSERT(segment->status == GB_SEGMENT_DRAINING);
-            segment->stuck = false;
-            segments->draining_count++;
+        if (segment->drive == drive && segment->status == GB_SEGMENT_SET_ASIDE) {
+            gb_segments_set_status_locked(segments, segment, GB_SEGMENT_FREE);
+            atomic_store(&segment->health.failing, false);
+        } else if (segment->drive == drive && segment->status == GB_SEGMENT_STUCK) {
+            gb_segments_set_status_locked(segments, segment, GB_SEGMENT_DRAINING);
         }
     }
     (void)pthread_cond_broadcast(&segments->freed);
@@ -736,14 +683,6 @@ struct gb_segment *gb_segments_visit(struct gb_segments *segments, uint32_t firs
     }
     (void)pthread_mutex_unlock(&segments->lock);
     return found;
-}
-
-void gb_segments_claim(struct gb_segments *segments, struct gb_segment *segment)
-{
-    (void)pthread_mutex_lock(&segments->lock);
-    GB_ASSERT(segment->status == GB_SEGMENT_SEALED);
-    segment->status = GB_SEGMENT_RECLAIMING;
-    (void)pthread_mutex_unlock(&segments->lock);
 }
 
 uint64_t gb_segments_live_bytes(const struct gb_segments *segments)

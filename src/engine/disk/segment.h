@@ -111,9 +111,12 @@ void gb_segments_park(struct gb_segments *segments, unsigned drive, uint32_t cou
 /* Clears `full` on all drives. Call it after freeing space in their file systems. */
 void gb_segments_clear_full(struct gb_segments *segments);
 
-/* Moves a segment from open to sealed. */
-void gb_segments_seal(struct gb_segments *segments, struct gb_segment *segment);
-/* Undoes gb_segments_seal, for a segment that recovery found without a footer. */
+/* Changes the segment's status. segment_state.c lists the legal changes. */
+void gb_segments_set_status(struct gb_segments *segments, struct gb_segment *segment,
+                            enum gb_segment_status status);
+void gb_segments_set_status_locked(struct gb_segments *segments, struct gb_segment *segment,
+                                   enum gb_segment_status status);
+/* Makes a sealed segment that has no footer open again. */
 void gb_segments_reopen(struct gb_segments *segments, struct gb_segment *segment);
 
 /* Returns whether a segment with this status is part of the log, so that recovery may read it. A
@@ -121,7 +124,7 @@ void gb_segments_reopen(struct gb_segments *segments, struct gb_segment *segment
 static inline bool gb_segment_status_is_log(enum gb_segment_status status)
 {
     return status == GB_SEGMENT_OPEN || status == GB_SEGMENT_SEALED ||
-           status == GB_SEGMENT_RECLAIMING || status == GB_SEGMENT_DRAINING;
+           status == GB_SEGMENT_RECLAIMING || gb_segment_status_awaits_wipe(status);
 }
 
 static inline bool gb_segment_is_log(const struct gb_segment *segment)
@@ -160,23 +163,16 @@ void gb_segments_restore(struct gb_segments *segments, struct gb_segment *segmen
 /* Returns the error for callers that wait for a failing segment. */
 static inline int gb_segment_error(const struct gb_segment *segment)
 {
-    int error = atomic_load(&segment->resource_error);
+    int error = atomic_load(&segment->health.resource_error);
     return error < 0 ? error : -EIO;
 }
 
-/* Moves a segment from reclaiming to draining: the index no longer refers to it, but readers
- * may. */
-void gb_segments_drain(struct gb_segments *segments, struct gb_segment *segment);
-/* Keeps a draining segment whose headers could not be wiped, until its drive is reinstated. */
-void gb_segments_mark_stuck(struct gb_segments *segments, struct gb_segment *segment);
 /* Frees a draining segment or, if it was failing, sets it aside until its drive is reinstated.
  * Returns false if the segment still has pins or readers, and is held instead. */
 bool gb_segments_free(struct gb_segments *segments, struct gb_segment *segment);
 /* Wakes the threads in gb_segments_wait when nothing can be freed, so that they retry or give up.
  * Does nothing while a segment is draining, because that one is worth waiting for. */
 void gb_segments_wake_waiters(struct gb_segments *segments);
-/* Moves a segment that could not be emptied from reclaiming back to sealed. */
-void gb_segments_unclaim(struct gb_segments *segments, struct gb_segment *segment);
 
 /* Returns whether every drive that is present has been retired. */
 bool gb_segments_all_retired(struct gb_segments *segments);
@@ -210,8 +206,6 @@ enum gb_segment_status gb_segments_status(struct gb_segments *segments,
 typedef bool (*gb_segment_fn)(void *arg, struct gb_segment *segment);
 struct gb_segment *gb_segments_visit(struct gb_segments *segments, uint32_t first,
                                      gb_segment_fn visit, void *arg);
-/* Moves a segment from sealed to reclaiming: the cleaner starts to empty it. */
-void gb_segments_claim(struct gb_segments *segments, struct gb_segment *segment);
 
 /* ---- space accounting ----------------------------------------------------------------------- */
 
@@ -230,7 +224,7 @@ static inline void gb_segment_count_appended(struct gb_segment *segment,
     uint64_t payload = extent ? record->size : gb_record_inline_len(record);
     uint64_t span = gb_span(record->key_len, payload);
     atomic_fetch_add_explicit(&segment->appended_bytes, span, memory_order_relaxed);
-    segment->has_extents |= extent;
+    segment->writing.has_extents |= extent;
     /* No other thread changes `records`, so a load and a store save an atomic addition per put. */
     int64_t records = atomic_load_explicit(&segment->records, memory_order_relaxed);
     atomic_store_explicit(&segment->records, records + !extent, memory_order_relaxed);

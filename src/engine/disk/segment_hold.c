@@ -15,15 +15,14 @@ static void free_locked(struct gb_segments *segments, struct gb_segment *segment
     GB_ASSERT_LOCKED(&segments->lock);
     GB_DEV_ASSERT(segment->status == GB_SEGMENT_DRAINING || segment->status == GB_SEGMENT_HELD);
     const struct gb_drive *drive = &segments->drives[segment->drive];
-    bool healthy = !atomic_load(&segment->failing) || atomic_load(&segment->resource_error) < 0 ||
-                   segment->failed_in_period < drive->reinstatements;
+    bool healthy = !atomic_load(&segment->health.failing) ||
+                   atomic_load(&segment->health.resource_error) < 0 ||
+                   segment->health.failed_in_period < drive->reinstatements;
     if (drive->retired || !healthy) {
-        segment->status = GB_SEGMENT_LOST;
-        segment->set_aside = true;
+        gb_segments_set_status_locked(segments, segment, GB_SEGMENT_SET_ASIDE);
     } else {
-        atomic_store(&segment->failing, false);
-        segment->status = GB_SEGMENT_FREE;
-        segments->free_count++;
+        atomic_store(&segment->health.failing, false);
+        gb_segments_set_status_locked(segments, segment, GB_SEGMENT_FREE);
     }
     (void)pthread_cond_broadcast(&segments->freed);
 }
@@ -52,19 +51,16 @@ void gb_segment_count_pin(struct gb_segment *segment, uint64_t generation, bool 
 static bool is_pinned(const struct gb_segment *segment)
 {
     return pin_count(atomic_load(&segment->pins), segment->generation) > 0 &&
-           !atomic_load(&segment->failing);
+           !atomic_load(&segment->health.failing);
 }
 
 bool gb_segments_free(struct gb_segments *segments, struct gb_segment *segment)
 {
     (void)pthread_mutex_lock(&segments->lock);
     GB_ASSERT(segment->status == GB_SEGMENT_DRAINING);
-    GB_DEV_ASSERT(!segment->stuck && segments->draining_count > 0);
-    segments->draining_count--;
     bool held = is_pinned(segment) || atomic_load(&segment->readers) > 0;
     if (held) {
-        segment->status = GB_SEGMENT_HELD;
-        atomic_fetch_add(&segments->held_count, 1);
+        gb_segments_set_status_locked(segments, segment, GB_SEGMENT_HELD);
     } else {
         free_locked(segments, segment);
     }
@@ -77,7 +73,7 @@ bool gb_segments_add_reader(struct gb_segments *segments, struct gb_segment *seg
 {
     (void)pthread_mutex_lock(&segments->lock);
     bool intact = (gb_segment_is_log(segment) || segment->status == GB_SEGMENT_HELD) &&
-                  segment->generation == generation && !atomic_load(&segment->failing);
+                  segment->generation == generation && !atomic_load(&segment->health.failing);
     atomic_fetch_add(&segment->readers, intact);
     (void)pthread_mutex_unlock(&segments->lock);
     return intact;
@@ -107,8 +103,6 @@ uint32_t gb_segments_free_held(struct gb_segments *segments, bool force)
         free_locked(segments, oldest);
         freed++;
     }
-    GB_DEV_ASSERT(freed <= atomic_load(&segments->held_count));
-    atomic_fetch_sub(&segments->held_count, freed);
     (void)pthread_mutex_unlock(&segments->lock);
     return freed;
 }

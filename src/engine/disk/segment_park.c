@@ -53,8 +53,7 @@ static struct gb_segment *park_one(struct gb_segments *segments, struct gb_drive
                                      ? find_by_status_locked(segments, drive, GB_SEGMENT_FREE)
                                      : NULL;
     if (segment != NULL) {
-        segment->status = GB_SEGMENT_PARKED;
-        segments->free_count--;
+        gb_segments_set_status_locked(segments, segment, GB_SEGMENT_PARKED);
         drive->parked++;
     }
     (void)pthread_mutex_unlock(&segments->lock);
@@ -67,9 +66,8 @@ static void unpark_one(struct gb_segments *segments, struct gb_drive *drive)
     (void)pthread_mutex_lock(&segments->lock);
     struct gb_segment *segment = find_by_status_locked(segments, drive, GB_SEGMENT_PARKED);
     GB_DEV_ASSERT(segment != NULL && drive->parked > 0);
-    segment->status = drive->retired ? GB_SEGMENT_LOST : GB_SEGMENT_FREE;
-    segment->set_aside = drive->retired;
-    segments->free_count += !drive->retired;
+    gb_segments_set_status_locked(segments, segment,
+                                  drive->retired ? GB_SEGMENT_SET_ASIDE : GB_SEGMENT_FREE);
     drive->parked--;
     (void)pthread_cond_broadcast(&segments->freed);
     (void)pthread_mutex_unlock(&segments->lock);

@@ -9,10 +9,11 @@
  *     free -> open -> sealed -> reclaiming -> draining -> (held ->) free
  *
  * The cleaner creates files for free segments in advance. An empty segment that has failed, or
- * whose drive is retired, is *set aside*: its status is LOST until the drive passes a health probe.
+ * whose drive is retired, is *set aside* until the drive passes a health probe. segment_state.c has
+ * the table of all legal changes.
  *
  * Invariants: in the table, free_count is the number of FREE and PREPARING segments, draining_count
- * that of DRAINING segments that are not stuck, and held_count that of HELD ones. A segment's
+ * that of DRAINING segments, and held_count that of HELD ones. A segment's
  * headers are durably wiped before it is reused.
  */
 #ifndef GB_ENGINE_SEGMENT_STATE_H
@@ -37,10 +38,12 @@ enum gb_segment_status {
     GB_SEGMENT_RECLAIMING,
     /* It has no live records, but earlier requests may still read it. */
     GB_SEGMENT_DRAINING,
-    GB_SEGMENT_PREPARING, /* counted as free, but its file is being created or probed */
-    GB_SEGMENT_LOST,      /* its drive is missing, or it could not be read or written */
-    GB_SEGMENT_PARKED,    /* it has no file, and its space is left to checkpoints */
+    GB_SEGMENT_STUCK,     /* drained, but wiping its headers failed; retried after a health probe */
     GB_SEGMENT_HELD,      /* out of the log, but kept for pins: see segment_hold.h */
+    GB_SEGMENT_PREPARING, /* counted as free, but its file is being created or probed */
+    GB_SEGMENT_PARKED,    /* it has no file, and its space is left to checkpoints */
+    GB_SEGMENT_SET_ASIDE, /* empty, but unused until its drive passes a health probe */
+    GB_SEGMENT_LOST,      /* at open, its drive was missing or it could not be read or wiped */
 };
 
 /* The cleaner's progress with a segment that is in the log. */
@@ -52,9 +55,18 @@ enum gb_segment_phase {
     GB_PHASE_TOMBSTONED, /* its headers could not be wiped, so its keys got tombstones elsewhere */
 };
 
+/* Why the cleaner passes over a segment, although it has had no error. */
+enum gb_segment_wait {
+    GB_WAIT_NONE,
+    GB_WAIT_FOR_OLDER, /* it holds a CLEAR that older segments of its lane still need */
+    GB_WAIT_FOR_SPACE, /* there was no free segment to move its records to */
+};
+
 /* Owned by the cleaner; other threads read only `error` and `stream_error`. */
 struct gb_segment_cleaning {
     enum gb_segment_phase phase;
+    enum gb_segment_wait wait;
+    bool replacements_synced;  /* the records that replaced all of its contents are durable */
     unsigned failures;         /* failed attempts to collect the segment */
     struct gb_backoff collect; /* delays collection, from the second failure on */
     struct gb_backoff rewrite; /* delays the next rewrite after one has failed */
@@ -62,69 +74,100 @@ struct gb_segment_cleaning {
     _Atomic int stream_error;  /* reported to streams that were unfinished at a rewrite; 0: none */
 };
 
+/* Which of a segment's two headers could not be written. */
+enum gb_failed_headers {
+    GB_FAILED_NO_HEADER,
+    GB_FAILED_SECOND_HEADER,
+    GB_FAILED_BOTH_HEADERS, /* recovery cannot find the segment's records */
+};
+
+/* Guarded by the lock of the segment's lane. */
+struct gb_segment_writing {
+    enum gb_failed_headers failed_headers;
+    bool block_written; /* a block of records has been written to it */
+    bool has_extents;   /* may contain extents of streams; final once sealed */
+};
+
+/* The device errors of this generation. Any thread may report one. */
+struct gb_segment_health {
+    _Atomic bool failing;       /* a write or sync failed: it takes no more records */
+    _Atomic bool unsafe;        /* a sync failed, so all later ones fail too: see gb_segment_sync */
+    _Atomic bool damaged;       /* a value in it has failed its checksum */
+    _Atomic int resource_error; /* why it is failing, if for a resource error; otherwise 0 */
+    uint32_t failed_in_period;  /* the drive's `reinstatements` then; guarded by the table's lock */
+};
+
+/* The findings of the open. Only the opening thread and a check use them, and they do not follow
+ * later changes of the segment. */
+struct gb_segment_at_open {
+    int header_error;         /* negative: neither header was usable, so its contents are unknown */
+    uint32_t missing_objects; /* objects that should be in it but were not found */
+    uint8_t headers_to_repair; /* a bit for each header that must be rewritten or wiped */
+    bool in_checkpoint;        /* the checkpoint that was loaded lists this segment */
+    bool live_in_checkpoint;   /* that checkpoint lists objects in it */
+    bool contents_lost;        /* empty, although the checkpoint or the file list shows it in use */
+};
+
 struct gb_segment {
+    /* Its place in the store; constant. */
+    uint32_t slot;
+    uint8_t drive;
+
+    /* Guarded by the lock of the table, and constant while a lane or a reader holds the segment. */
+    uint8_t status; /* an enum gb_segment_status; changes at any time */
+    uint8_t lane;
+    uint64_t generation;  /* the sequence number drawn when a lane took the segment */
+    uint64_t salt;        /* random seed of the checksums in this generation */
     struct gb_file *file; /* NULL: the file has not been created */
-    /* The sequence number drawn when a lane took the segment. */
-    uint64_t generation;
-    /* Random seed of the checksums in this generation. */
-    uint64_t salt;
+    uint32_t file_serial; /* the drive's files_created when this file was created */
+
+    /* Its contents. The lane adds to these under its lock; any thread lowers `live_bytes`. */
     _Atomic uint64_t live_bytes; /* gb_span of the records and extents that the index refers to */
     _Atomic uint64_t appended_bytes; /* gb_span of all records and extents, live or dead */
-    _Atomic uint64_t batch;          /* the latest batch with a record here; 0: none */
     /* The part of appended_bytes in deletes, metadata updates and other records that hold no value.
      * Garbage collection must move them while the lane has an older segment. */
     _Atomic uint64_t tombstone_bytes;
+    _Atomic uint64_t batch;      /* the latest batch with a record here; 0: none */
     _Atomic uint64_t written;    /* all bytes below this offset have been written to the device */
     _Atomic uint64_t marked_end; /* no record with a marked (damaged) unit ends after this offset */
     _Atomic int64_t records;     /* records that it must contain, excluding EXTENT and SUMMARY */
     uint64_t used_bytes;         /* end of the last record; final once sealed */
-    struct gb_packing packing;   /* guarded by its lane's lock; final once sealed */
-    _Atomic uint32_t readers;    /* requests that may be reading it */
-    _Atomic uint64_t pins;       /* pin count and generation: see segment_hold.c */
-    _Atomic uint32_t pending;    /* extents still being streamed */
-    _Atomic bool stream_dirty;   /* has unsynced writes of streams */
-    _Atomic bool dirty;          /* has unsynced writes of its lane: see gb_lane_mark_clean */
-    _Atomic bool unsafe;        /* a sync failed, so all later ones fail too: see gb_segment_sync */
-    _Atomic bool failing;       /* a write or sync failed: it takes no more records */
-    _Atomic bool damaged;       /* a value in it has failed its checksum */
-    _Atomic int resource_error; /* why it is failing, if for a resource error; otherwise 0 */
-    uint32_t slot;
-    uint32_t file_serial; /* the drive's files_created when this file was created */
-    uint8_t drive;
-    uint8_t lane;
-    /* An enum gb_segment_status; guarded by the lock of the table. */
-    uint8_t status;
-    _Atomic uint8_t listing; /* enum gb_file_listing */
-    bool has_needed_clear;   /* holds a CLEAR that older segments of its lane still need */
-    bool stuck;         /* draining, but wiping its headers failed; retried after a health probe */
-    bool no_space;      /* collecting it failed for lack of a free segment; owned by the cleaner */
-    bool in_checkpoint; /* the checkpoint that was loaded lists this segment */
-    bool live_in_checkpoint; /* that checkpoint also lists objects in it */
-    bool has_extents;        /* may contain extents of streams; guarded by its lane's lock */
-    /* The records that replaced all of its contents are synced; owned by the cleaner. */
-    bool replacements_synced;
-    /* Found empty at open, although a checkpoint or the file list shows that it was in use. */
-    bool contents_lost;
-    /* Its second header could not be written; guarded by its lane's lock. */
-    bool second_header_failed;
-    /* The first header failed too, so recovery cannot find its records; same lock. */
-    bool both_headers_failed;
-    bool block_written; /* a block of records has been written to it; same lock */
-    bool set_aside;     /* LOST, but known to be empty: its headers were wiped or never written */
-    uint32_t failed_in_period; /* the drive's `reinstatements` when the segment failed */
-    uint32_t missing_objects;  /* during open: objects that should be in it but were not found */
-    /* During open: a bit for each header that must be rewritten or wiped. */
-    uint8_t headers_to_repair;
-    struct gb_segment_cleaning cleaning;
+    struct gb_packing packing;   /* final once sealed */
+
+    /* Its users; any thread. */
+    _Atomic uint64_t pins;    /* pin count and generation: see segment_hold.c */
+    _Atomic uint32_t readers; /* requests that may be reading it */
+    _Atomic uint32_t pending; /* extents still being streamed */
+
+    /* What its next sync must cover. */
     pthread_mutex_t sync_lock; /* serializes its syncs; taken before gb_segments.lock */
-    int header_error; /* negative: neither header was usable at open, so its contents are unknown */
+    _Atomic bool dirty;        /* has unsynced writes of its lane: see gb_lane_mark_clean */
+    _Atomic bool stream_dirty; /* has unsynced writes of streams */
+    _Atomic uint8_t listing;   /* an enum gb_file_listing */
+
+    struct gb_segment_writing writing;
+    struct gb_segment_health health;
+    struct gb_segment_cleaning cleaning;
+    struct gb_segment_at_open at_open;
 };
+
+/* Returns whether the segment has no live records, but still has its headers. */
+static inline bool gb_segment_status_awaits_wipe(enum gb_segment_status status)
+{
+    return status == GB_SEGMENT_DRAINING || status == GB_SEGMENT_STUCK;
+}
+
+/* Returns whether errors have taken the segment out of use. */
+static inline bool gb_segment_is_out_of_use(const struct gb_segment *segment)
+{
+    return segment->status == GB_SEGMENT_LOST || segment->status == GB_SEGMENT_SET_ASIDE;
+}
 
 /* Returns whether a sync has failed, and the data that it covered has not been rewritten or
  * moved. */
 static inline bool gb_segment_is_at_risk(const struct gb_segment *segment)
 {
-    return atomic_load(&segment->unsafe) &&
+    return atomic_load(&segment->health.unsafe) &&
            (atomic_load(&segment->dirty) || atomic_load(&segment->stream_dirty));
 }
 

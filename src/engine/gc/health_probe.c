@@ -72,7 +72,7 @@ int gb_health_probe_reads(struct goblin *store, unsigned drive)
 static int rewrite_header(struct goblin *store, struct gb_segment *segment)
 {
     int rc = gb_headers_write(store, segment, 1);
-    if (rc < 0 || !atomic_load(&segment->unsafe)) {
+    if (rc < 0 || !atomic_load(&segment->health.unsafe)) {
         return rc < 0 ? rc : gb_segment_sync(&store->segments, segment);
     }
     gb_store_count_sync(store);

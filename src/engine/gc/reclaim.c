@@ -354,10 +354,10 @@ static int collect_record(struct reclaim *reclaim, const struct gb_entry *entry)
         /* A CLEAR keeps its segment in the log as long as the older segments that it clears. A copy
          * would keep its old sequence, out of order in the lane, and would hold a newer segment for
          * even longer. So it moves only out of a failing segment, where it could be lost. */
-        if (!oldest && atomic_load(&reclaim->victim.segment->failing)) {
+        if (!oldest && atomic_load(&reclaim->victim.segment->health.failing)) {
             return gb_relocate_keyless(&reclaim->mover, &entry->record);
         }
-        reclaim->victim.segment->has_needed_clear = !oldest;
+        reclaim->victim.segment->cleaning.wait = oldest ? GB_WAIT_NONE : GB_WAIT_FOR_OLDER;
         return oldest ? 0 : -EBUSY;
     case GB_RECORD_PUT:
     case GB_RECORD_EXTENT:
@@ -365,7 +365,7 @@ static int collect_record(struct reclaim *reclaim, const struct gb_entry *entry)
     case GB_RECORD_VOID:
         /* The oldest segment's VOID can be dropped, unless the segment is failing: the device may
          * refuse the wipe, and the members that the VOID cancels would survive. */
-        return oldest && !atomic_load(&reclaim->victim.segment->failing)
+        return oldest && !atomic_load(&reclaim->victim.segment->health.failing)
                    ? 0
                    : gb_relocate_keyless(&reclaim->mover, &entry->record);
     case GB_RECORD_STANDIN: /* needed only as a batch member, which on_record handles */
@@ -560,7 +560,7 @@ static int keep_victim(const struct reclaim *reclaim, int rc)
     struct goblin *store = reclaim->store;
     struct gb_segment *segment = reclaim->victim.segment;
     GB_DEV_ASSERT(gb_segments_status(&store->segments, segment) == GB_SEGMENT_RECLAIMING);
-    gb_segments_unclaim(&store->segments, segment);
+    gb_segments_set_status(&store->segments, segment, GB_SEGMENT_SEALED);
     if (reclaim->obstacle == BAD_BLOCK) {
         if (segment->cleaning.phase != GB_PHASE_UNREADABLE) {
             gb_store_log(store, GOBLIN_LOG_ERROR,
@@ -577,7 +577,7 @@ static int keep_victim(const struct reclaim *reclaim, int rc)
         return -EIO;
     }
     /* No back-off for a CLEAR that must stay, nor for a lack of space in a healthy segment. */
-    if (rc != -EBUSY && (!is_out_of_space(rc) || atomic_load(&segment->failing))) {
+    if (rc != -EBUSY && (!is_out_of_space(rc) || atomic_load(&segment->health.failing))) {
         gb_victim_defer(store, segment, rc);
     }
     return rc;
@@ -672,9 +672,10 @@ static int reclaim_group(struct goblin *store, enum gb_effort effort)
         rc = reclaim_victim(store, &victim, &group);
         if (rc == -EBUSY) {
             rc = 0; /* the victim is guarded or deferred now, so the next choice differs */
-        } else if (rc == -ENOSPC && !victim.segment->no_space) {
+        } else if (rc == -ENOSPC && victim.segment->cleaning.wait != GB_WAIT_FOR_SPACE) {
             /* Skip this victim for now: another may have nothing to move. */
-            victim.segment->no_space = no_space = true;
+            victim.segment->cleaning.wait = GB_WAIT_FOR_SPACE;
+            no_space = true;
             rc = 0;
         }
     }

@@ -45,7 +45,7 @@ static int sync_lane(struct goblin *store, struct gb_lane *lane)
     rc = rc < 0 ? rc : gb_lane_synced(lane, gb_lane_serial(lane));
     for (uint32_t i = 0; dead != NULL && rc >= 0 && i < segments->count; i++) {
         if (dead[i]) { /* other threads may be using the other segments, so do not write to those */
-            segments->table[i].replacements_synced = true;
+            segments->table[i].cleaning.replacements_synced = true;
         }
     }
     free(dead);
@@ -63,12 +63,13 @@ static void sync_replacements(struct goblin *store, struct gb_emptied_group *gro
         struct gb_segment *segment = group->entries[i].victim.segment;
         GB_DEV_ASSERT(group->entries[i].victim.streaming ||
                       segment->cleaning.phase == GB_PHASE_EMPTIED);
-        bool failing = atomic_load(&segment->failing);
+        bool failing = atomic_load(&segment->health.failing);
         if (failing) {
             /* Its unsynced records have been moved, so the lane need not sync it any more. */
             gb_lane_segment_evacuated(&store->lanes[segment->lane], segment);
         }
-        due[segment->lane] |= !segment->replacements_synced || group->entries[i].moved || failing;
+        due[segment->lane] |=
+            !segment->cleaning.replacements_synced || group->entries[i].moved || failing;
     }
     for (unsigned i = 0; i < store->lane_count; i++) {
         errors[i] = due[i] ? sync_lane(store, &store->lanes[i]) : 0;
@@ -93,7 +94,7 @@ static void sync_replacements(struct goblin *store, struct gb_emptied_group *gro
  * the lock. */
 static bool is_drained(struct gb_segments *segments, const struct gb_segment *segment)
 {
-    return gb_segments_status(segments, segment) == GB_SEGMENT_DRAINING && !segment->stuck &&
+    return gb_segments_status(segments, segment) == GB_SEGMENT_DRAINING &&
            atomic_load(&segment->readers) == 0 &&
            /* If a write to it failed, `written` stays below `used_bytes` while the lane still keeps
             * that block in RAM (lane_rescue.c). */
@@ -115,7 +116,7 @@ static int tombstone_entry(void *arg, const struct gb_entry *entry)
  * one now. The store is flagged so that objects dropped later get one too. */
 static void tombstone_all_keys(struct goblin *store, struct gb_segment *segment, int error)
 {
-    GB_DEV_ASSERT(gb_segments_status(&store->segments, segment) == GB_SEGMENT_DRAINING);
+    GB_DEV_ASSERT(gb_segments_status(&store->segments, segment) == GB_SEGMENT_STUCK);
     atomic_store_explicit(&store->log_has_unindexed, true, memory_order_relaxed);
     segment->cleaning.phase = GB_PHASE_TOMBSTONED;
     gb_store_log(store, GOBLIN_LOG_ERROR, "segment %u could not be freed (%s): it is set aside",
@@ -152,7 +153,7 @@ static uint32_t wipe_and_free(struct goblin *store, struct gb_segment *const *dr
         /* Retry once: the device may accept a write that it has just refused. */
         int rc = results[i] < 0 ? gb_headers_wipe(store, drained[i]) : 0;
         if (rc < 0) {
-            gb_segments_mark_stuck(&store->segments, drained[i]);
+            gb_segments_set_status(&store->segments, drained[i], GB_SEGMENT_STUCK);
             gb_outage_suspect(&store->drives[drained[i]->drive].write_outage, rc);
             if (!gb_error_is_resource(rc) && drained[i]->cleaning.phase != GB_PHASE_TOMBSTONED) {
                 tombstone_all_keys(store, drained[i], rc);
@@ -189,9 +190,8 @@ uint32_t gb_release_drained(struct goblin *store)
 static void begin_draining(struct goblin *store, struct gb_segment *segment)
 {
     struct gb_lane *lane = &store->lanes[segment->lane];
-    GB_ASSERT(atomic_load(&segment->live_bytes) == 0 && atomic_load(&segment->pending) == 0);
     atomic_store(&segment->cleaning.error, 0);
-    gb_segments_drain(&store->segments, segment);
+    gb_segments_set_status(&store->segments, segment, GB_SEGMENT_DRAINING);
     gb_lane_lock(lane);
     /* Take it off this lane's list of segments to sync, because another lane may use it next. */
     gb_lane_mark_clean(lane, segment);
@@ -210,11 +210,11 @@ int gb_release_group(struct goblin *store, struct gb_emptied_group *group)
         GB_DEV_ASSERT(gb_segments_status(&store->segments, emptied->victim.segment) ==
                       GB_SEGMENT_RECLAIMING);
         if (emptied->error < 0) {
-            gb_segments_unclaim(&store->segments, emptied->victim.segment);
+            gb_segments_set_status(&store->segments, emptied->victim.segment, GB_SEGMENT_SEALED);
             gb_victim_defer(store, emptied->victim.segment, emptied->error);
             rc = rc == 0 ? emptied->error : rc;
         } else if (emptied->victim.streaming) {
-            gb_segments_unclaim(&store->segments, emptied->victim.segment);
+            gb_segments_set_status(&store->segments, emptied->victim.segment, GB_SEGMENT_SEALED);
             rc = 1;
         } else {
             begin_draining(store, emptied->victim.segment);

@@ -108,7 +108,7 @@ static int verify_segment(struct goblin *store, const struct gb_segment *segment
 static void rewrite_segment(struct goblin *store, struct gb_segment *segment)
 {
     GB_DEV_ASSERT(gb_segments_status(&store->segments, segment) == GB_SEGMENT_SEALED);
-    GB_DEV_ASSERT(atomic_load(&segment->unsafe));
+    GB_DEV_ASSERT(atomic_load(&segment->health.unsafe));
     /* Unfinished streams with bytes in this segment fail at their commit. */
     atomic_store(&segment->cleaning.stream_error, gb_segment_error(segment));
     struct gb_segment_reader reader;

@@ -114,7 +114,7 @@ static bool is_oldest(const struct overview *overview, const struct gb_segment *
 static bool is_urgent(const struct goblin *store, const struct gb_segment *segment)
 {
     return gb_segment_is_at_risk(segment) ||
-           (atomic_load(&segment->failing) && store->lanes[segment->lane].lost_serial != 0 &&
+           (atomic_load(&segment->health.failing) && store->lanes[segment->lane].lost_serial != 0 &&
             atomic_load(&segment->pending) == 0);
 }
 
@@ -123,10 +123,10 @@ static bool is_urgent(const struct goblin *store, const struct gb_segment *segme
  * need, unless it is failing. */
 static bool can_be_emptied(const struct overview *overview, const struct gb_segment *segment)
 {
-    bool failing = atomic_load(&segment->failing);
+    bool failing = atomic_load(&segment->health.failing);
     return segment->status == GB_SEGMENT_SEALED && segment->generation <= overview->newest &&
            (atomic_load(&segment->pending) == 0 || is_urgent(overview->store, segment)) &&
-           (!segment->has_needed_clear || failing || is_oldest(overview, segment));
+           (segment->cleaning.wait != GB_WAIT_FOR_OLDER || failing || is_oldest(overview, segment));
 }
 
 static struct gb_victim victim_of(const struct overview *overview, struct gb_segment *segment,
@@ -173,7 +173,7 @@ static bool is_available(const struct overview *overview, struct gb_segment *seg
         (evict && has_write_only_drive(store))) {
         return false;
     }
-    if (atomic_load(&segment->failing) && !evict) {
+    if (atomic_load(&segment->health.failing) && !evict) {
         /* A rewrite in place (rewrite.h) needs no space, so it is tried first. */
         return !gb_rewrite_applies(store, segment) || segment->cleaning.rewrite.pause_ms > 0;
     }
@@ -252,7 +252,7 @@ static double score_segment(const struct goblin *store, const struct overview *o
         return DEAD_FIRST * age;
     }
     /* Moving a full segment may take more than one free segment. */
-    if (atomic_load(&segment->failing) && overview->free_count > 1) {
+    if (atomic_load(&segment->health.failing) && overview->free_count > 1) {
         return FAILING_FIRST * age;
     }
     bool has_target = overview->free_count > 0 || overview->lanes[segment->lane].open;
@@ -278,8 +278,9 @@ struct choice {
 static bool choose_best(void *arg, struct gb_segment *segment)
 {
     struct choice *choice = arg;
-    bool candidate = is_available(choice->overview, segment, false) && !segment->no_space &&
-                     (!choice->failing || atomic_load(&segment->failing));
+    bool candidate = is_available(choice->overview, segment, false) &&
+                     segment->cleaning.wait != GB_WAIT_FOR_SPACE &&
+                     (!choice->failing || atomic_load(&segment->health.failing));
     double score =
         candidate ? score_segment(choice->overview->store, choice->overview, segment) : -1;
     if (score > choice->best_score) {
@@ -316,7 +317,7 @@ static bool choose_to_reopen(void *arg, struct gb_segment *segment)
     struct choice *choice = arg;
     const struct overview *overview = choice->overview;
     if (overview->lanes[segment->lane].open || !is_available(overview, segment, false) ||
-        segment->no_space || !gains_space(overview->store, segment)) {
+        segment->cleaning.wait == GB_WAIT_FOR_SPACE || !gains_space(overview->store, segment)) {
         return false;
     }
     uint64_t whole = overview->store->segments.segment_bytes;
@@ -341,11 +342,18 @@ static bool holds_up_tombstones(void *arg, struct gb_segment *segment)
            lane->kept_bytes > lane->log_bytes / TOMBSTONE_SHARE;
 }
 
+static bool end_wait_for_space(void *arg, struct gb_segment *segment)
+{
+    (void)arg;
+    if (segment->cleaning.wait == GB_WAIT_FOR_SPACE) {
+        segment->cleaning.wait = GB_WAIT_NONE;
+    }
+    return false;
+}
+
 void gb_victim_clear_no_space(struct goblin *store)
 {
-    for (uint32_t i = 0; i < store->segments.count; i++) {
-        store->segments.table[i].no_space = false;
-    }
+    (void)gb_segments_visit(&store->segments, 0, end_wait_for_space, NULL);
 }
 
 void gb_victim_defer(struct goblin *store, struct gb_segment *segment, int error)
@@ -425,7 +433,7 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
     }
     if (choice.best != NULL) {
         *victim = victim_of(&overview, choice.best, evict);
-        gb_segments_claim(segments, choice.best);
+        gb_segments_set_status(segments, choice.best, GB_SEGMENT_RECLAIMING);
     }
     return choice.best != NULL;
 }
@@ -438,7 +446,7 @@ bool gb_victim_claim(struct goblin *store, struct gb_segment *segment, struct gb
         return false;
     }
     *victim = victim_of(&overview, segment, false);
-    gb_segments_claim(&store->segments, segment);
+    gb_segments_set_status(&store->segments, segment, GB_SEGMENT_RECLAIMING);
     return true;
 }
 
@@ -454,7 +462,7 @@ static bool add_gain(void *arg, struct gb_segment *segment)
     const struct goblin *store = gains->overview->store;
     uint64_t whole = store->segments.segment_bytes;
     if (segment->status == GB_SEGMENT_SEALED && gains_space(store, segment) &&
-        !atomic_load(&segment->failing)) {
+        !atomic_load(&segment->health.failing)) {
         const struct yield yield = yield_of(store, gains->overview, segment);
         uint64_t gain = yield.move_bytes == 0 ? whole : yield.sure_gain;
         gains->bytes += gain >= whole / STORE_GARBAGE_SHARE ? gain : 0;
@@ -478,8 +486,8 @@ bool gb_victim_is_obsolete(const struct goblin *store, const struct gb_victim *v
     bool overrides =
         !victim->oldest && (atomic_load(&segment->tombstone_bytes) > 0 ||
                             atomic_load_explicit(&store->log_has_unindexed, memory_order_relaxed));
-    return !overrides && atomic_load(&segment->live_bytes) == 0 && !segment->has_extents &&
-           !atomic_load(&segment->failing) &&
+    return !overrides && atomic_load(&segment->live_bytes) == 0 && !segment->writing.has_extents &&
+           !atomic_load(&segment->health.failing) &&
            atomic_load(&segment->batch) <= atomic_load(&store->batches.settled);
 }
 
@@ -488,7 +496,7 @@ static bool can_free_unread(void *arg, struct gb_segment *segment)
 {
     const struct overview *overview = arg;
     const struct gb_victim other = {.segment = segment, .oldest = is_oldest(overview, segment)};
-    return segment->replacements_synced && is_available(overview, segment, false) &&
+    return segment->cleaning.replacements_synced && is_available(overview, segment, false) &&
            gains_space(overview->store, segment) && gb_victim_is_obsolete(overview->store, &other);
 }
 
@@ -502,7 +510,7 @@ unsigned gb_victim_claim_obsolete(struct goblin *store, struct gb_segment **othe
         if (others[count] == NULL) {
             break;
         }
-        gb_segments_claim(&store->segments, others[count]);
+        gb_segments_set_status(&store->segments, others[count], GB_SEGMENT_RECLAIMING);
     }
     return count;
 }

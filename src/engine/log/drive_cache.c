@@ -199,7 +199,7 @@ static void sync_drive(struct goblin *store, unsigned drive)
     for (uint32_t i = 0; i < segments->count && !gb_error_is_no_access(rc); i++) {
         struct gb_segment *segment = &segments->table[i];
         if (has_unsynced_data(segments, segment, drive) &&
-            !atomic_exchange(&segment->unsafe, true)) {
+            !atomic_exchange(&segment->health.unsafe, true)) {
             (void)gb_segments_fail(segments, segment, rc);
         }
     }

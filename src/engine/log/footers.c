@@ -31,7 +31,7 @@ static void add_to_group(struct group *group, struct gb_sealing *sealing)
     GB_DEV_ASSERT(group->count <= group->sealing_count && group->sealing_count < GB_IO_MANY_MAX);
     group->sealings[group->sealing_count++] = sealing;
     /* A write that was in flight when the lane closed the segment may have failed since. */
-    if (!sealing->summary_complete || atomic_load(&sealing->segment->failing)) {
+    if (!sealing->summary_complete || atomic_load(&sealing->segment->health.failing)) {
         return;
     }
     unsigned at = group->count++;
@@ -131,7 +131,7 @@ static int seal_group(struct goblin *store, struct group *group)
         }
     }
     for (unsigned i = 0; i < group->sealing_count; i++) {
-        gb_segments_seal(&store->segments, group->sealings[i]->segment);
+        gb_segments_set_status(&store->segments, group->sealings[i]->segment, GB_SEGMENT_SEALED);
         free(group->sealings[i]);
     }
     atomic_fetch_sub(&store->footers.waiting, group->sealing_count);

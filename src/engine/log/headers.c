@@ -109,15 +109,13 @@ int gb_headers_look(struct goblin *store, const struct gb_segment *segment,
 static void adopt_header(struct goblin *store, struct gb_segment *segment,
                          const struct gb_segment_header *header)
 {
-    GB_DEV_ASSERT(segment->status == GB_SEGMENT_FREE && store->segments.free_count > 0);
-    segment->status = GB_SEGMENT_SEALED;
+    gb_segments_set_status(&store->segments, segment, GB_SEGMENT_SEALED);
     segment->lane = (uint8_t)header->lane;
     segment->generation = header->generation;
     segment->salt = header->salt;
     segment->used_bytes = store->segments.segment_bytes;
-    segment->has_extents = true;
+    segment->writing.has_extents = true;
     atomic_store(&segment->written, store->segments.segment_bytes);
-    store->segments.free_count--;
     atomic_store(&store->sequence, gb_max(atomic_load(&store->sequence), header->generation));
 }
 
@@ -130,7 +128,7 @@ static void schedule_repair(struct goblin *store, struct gb_segment *segment,
     for (unsigned copy = 0; copy < GB_HEADER_COPIES; copy++) {
         enum gb_copy found = headers->copies[copy];
         bool as_expected = found == (headers->good ? GB_COPY_GOOD : GB_COPY_ZERO);
-        segment->headers_to_repair |= as_expected ? 0 : (uint8_t)(1u << copy);
+        segment->at_open.headers_to_repair |= as_expected ? 0 : (uint8_t)(1u << copy);
         damaged |= found == GB_COPY_DAMAGED || found == GB_COPY_UNREADABLE;
     }
     if (damaged && headers->good) {
@@ -182,13 +180,6 @@ static int read_segment(struct goblin *store, struct gb_segment *segment, int *h
     return 0;
 }
 
-static void mark_lost(struct goblin *store, struct gb_segment *segment)
-{
-    GB_DEV_ASSERT(segment->status == GB_SEGMENT_FREE && store->segments.free_count > 0);
-    segment->status = GB_SEGMENT_LOST;
-    store->segments.free_count--;
-}
-
 /* Reads a segment's headers, and marks the segment lost if neither is usable. */
 static int read_or_mark_lost(struct goblin *store, struct gb_segment *segment,
                              struct goblin_error *error)
@@ -200,8 +191,8 @@ static int read_or_mark_lost(struct goblin *store, struct gb_segment *segment,
                        gb_store_drive(store, segment)->dir, segment->slot, goblin_strerror(rc));
     }
     if (rc == 0 && header_error < 0) {
-        mark_lost(store, segment);
-        segment->header_error = header_error;
+        gb_segments_set_status(&store->segments, segment, GB_SEGMENT_LOST);
+        segment->at_open.header_error = header_error;
     }
     return rc;
 }
@@ -209,7 +200,7 @@ static int read_or_mark_lost(struct goblin *store, struct gb_segment *segment,
 /* Returns whether the segment is lost because of an I/O error, as opposed to damaged headers. */
 static bool was_unreadable(const struct gb_segment *segment)
 {
-    return segment->header_error < 0 && segment->header_error != GOBLIN_ECORRUPT;
+    return segment->at_open.header_error < 0 && segment->at_open.header_error != GOBLIN_ECORRUPT;
 }
 
 static bool can_open(struct goblin *store, const struct gb_segment *segment)
@@ -250,14 +241,13 @@ static int confirm_loss(struct goblin *store, struct gb_segment *segment,
     /* Store mode needs no check here: gb_headers_check_lost refuses any such loss. */
     bool needs_consent = store->options.mode == GOBLIN_MODE_CACHE && !store->options.degraded;
     if (!has_readable_segment(store, drive) && needs_consent) {
-        return gb_explain_fail(error, segment->header_error,
+        return gb_explain_fail(error, segment->at_open.header_error,
                                "%s: no segment file could be read (%s); if that is "
                                "permanent, open with `degraded` (--degraded)",
-                               drive->dir, goblin_strerror(segment->header_error));
+                               drive->dir, goblin_strerror(segment->at_open.header_error));
     }
-    segment->header_error = 0;
-    segment->status = GB_SEGMENT_FREE;
-    store->segments.free_count++;
+    segment->at_open.header_error = 0;
+    gb_segments_set_status(&store->segments, segment, GB_SEGMENT_FREE);
     return read_or_mark_lost(store, segment, error);
 }
 
@@ -299,7 +289,7 @@ int gb_headers_read(struct goblin *store, struct goblin_error *error)
     for (uint32_t i = 0; rc == 0 && i < store->segments.count; i++) {
         struct gb_segment *segment = &store->segments.table[i];
         if (gb_store_drive(store, segment)->missing) {
-            mark_lost(store, segment);
+            gb_segments_set_status(&store->segments, segment, GB_SEGMENT_LOST);
         } else {
             rc = read_or_mark_lost(store, segment, error);
         }
@@ -328,10 +318,9 @@ int gb_headers_read(struct goblin *store, struct goblin_error *error)
 static void free_unused(struct goblin *store, struct gb_segment *segment)
 {
     GB_DEV_ASSERT(segment->status == GB_SEGMENT_LOST);
-    segment->header_error = 0;
-    segment->status = GB_SEGMENT_FREE;
-    segment->headers_to_repair = REPAIR_BOTH;
-    store->segments.free_count++;
+    segment->at_open.header_error = 0;
+    gb_segments_set_status(&store->segments, segment, GB_SEGMENT_FREE);
+    segment->at_open.headers_to_repair = REPAIR_BOTH;
 }
 
 /* Returns whether the checkpoint lists a segment that has turned out to be empty, on a drive that
@@ -339,8 +328,8 @@ static void free_unused(struct goblin *store, struct gb_segment *segment)
 static bool is_unexpectedly_empty(const struct goblin *store, const struct gb_segment *segment)
 {
     const struct gb_drive *drive = gb_store_drive(store, segment);
-    return segment->in_checkpoint && segment->status == GB_SEGMENT_FREE && !drive->missing &&
-           !drive->newly_lost;
+    return segment->at_open.in_checkpoint && segment->status == GB_SEGMENT_FREE &&
+           !drive->missing && !drive->newly_lost;
 }
 
 static const char *describe_headers(const struct gb_segment *segment)
@@ -361,7 +350,8 @@ static int refuse_open(const struct goblin *store, const struct gb_segment *segm
                    "and values that it replaced or deleted may reappear: fix the drive, accept the "
                    "loss with goblin check --repair%s, or open with `degraded` (--degraded)",
                    path, count > 1 ? " and others" : "", describe_headers(segment),
-                   goblin_strerror(segment->header_error), was_unreadable(segment) ? " --yes" : "");
+                   goblin_strerror(segment->at_open.header_error),
+                   was_unreadable(segment) ? " --yes" : "");
     return GOBLIN_ESEGMENT;
 }
 
@@ -374,20 +364,22 @@ int gb_headers_check_lost(struct goblin *store, bool exact, struct goblin_error 
         struct gb_drive *drive = &store->drives[segment->drive];
         /* Mark the drive as having lost a segment, so that no later open revives the values that
          * the segment's records deleted or replaced. */
-        drive->lost_segment |= segment->header_error < 0 && (!exact || segment->in_checkpoint);
+        drive->lost_segment |=
+            segment->at_open.header_error < 0 && (!exact || segment->at_open.in_checkpoint);
         drive->lost_segment |= exact && is_unexpectedly_empty(store, segment);
         /* There are three cases: unusable headers, but an exact checkpoint lists no object in the
          * segment; unusable headers otherwise; and an empty segment that should hold objects. */
-        if (segment->header_error < 0 && exact && !segment->live_in_checkpoint) {
+        if (segment->at_open.header_error < 0 && exact && !segment->at_open.live_in_checkpoint) {
             free_unused(store, segment);
-        } else if (segment->header_error < 0) {
+        } else if (segment->at_open.header_error < 0) {
             first = first == NULL ? segment : first;
             count++;
             gb_store_log(store, GOBLIN_LOG_ERROR,
                          "segment %u: both of its headers %s (%s): its objects are unavailable", i,
-                         describe_headers(segment), goblin_strerror(segment->header_error));
-        } else if (exact && segment->live_in_checkpoint && is_unexpectedly_empty(store, segment)) {
-            segment->contents_lost = true;
+                         describe_headers(segment), goblin_strerror(segment->at_open.header_error));
+        } else if (exact && segment->at_open.live_in_checkpoint &&
+                   is_unexpectedly_empty(store, segment)) {
+            segment->at_open.contents_lost = true;
             gb_store_log(store, GOBLIN_LOG_ERROR,
                          "segment %u is unexpectedly empty: its objects are lost", i);
         }
@@ -474,7 +466,7 @@ static void rewrite_headers(struct goblin *store, struct gb_segment *segment)
     int rc = 0;
     uint64_t at = 0;
     for (unsigned copy = 0; rc == 0 && copy < GB_HEADER_COPIES; copy++) {
-        if ((segment->headers_to_repair >> copy & 1) != 0) {
+        if ((segment->at_open.headers_to_repair >> copy & 1) != 0) {
             at = header_offset(store, copy);
             rc = gb_headers_write(store, segment, copy);
         }
@@ -496,12 +488,11 @@ static int wipe_or_set_aside(struct goblin *store, struct gb_segment *segment)
         return rc;
     }
     bool was_free = segment->status == GB_SEGMENT_FREE;
-    segment->status = rc < 0 ? GB_SEGMENT_LOST : GB_SEGMENT_FREE;
     if (was_free && rc < 0) {
-        store->segments.free_count--;
+        gb_segments_set_status(&store->segments, segment, GB_SEGMENT_LOST);
     } else if (!was_free && rc >= 0) {
-        segment->header_error = 0;
-        store->segments.free_count++;
+        segment->at_open.header_error = 0;
+        gb_segments_set_status(&store->segments, segment, GB_SEGMENT_FREE);
     }
     if (rc < 0) {
         gb_store_log(store, GOBLIN_LOG_ERROR, "segment %u cannot be freed (%s): it is set aside",
@@ -517,13 +508,16 @@ int gb_headers_repair(struct goblin *store)
         struct gb_segment *segment = &store->segments.table[i];
         /* Only a cache wipes lost segments. Store mode keeps them, because the operator may yet
          * recover their data. */
-        bool abandoned = segment->header_error < 0 && store->options.mode == GOBLIN_MODE_CACHE;
-        if (abandoned || (segment->headers_to_repair != 0 && segment->status == GB_SEGMENT_FREE)) {
+        bool abandoned =
+            segment->at_open.header_error < 0 && store->options.mode == GOBLIN_MODE_CACHE;
+        if (abandoned ||
+            (segment->at_open.headers_to_repair != 0 && segment->status == GB_SEGMENT_FREE)) {
             rc = wipe_or_set_aside(store, segment);
-        } else if (segment->headers_to_repair != 0 && segment->status == GB_SEGMENT_SEALED) {
+        } else if (segment->at_open.headers_to_repair != 0 &&
+                   segment->status == GB_SEGMENT_SEALED) {
             rewrite_headers(store, segment);
         }
-        segment->headers_to_repair = 0;
+        segment->at_open.headers_to_repair = 0;
     }
     return rc;
 }

@@ -433,8 +433,6 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
         lane->refused_headers = 0;
         return rc;
     }
-    lane->segment->second_header_failed = lane->segment->both_headers_failed =
-        lane->segment->block_written = false;
     if (nowait) {
         gb_lane_submit_second_header(lane);
     } else {
@@ -523,7 +521,7 @@ int gb_lane_seal(struct gb_lane *lane)
     if (sealing == NULL) {
         return -ENOMEM;
     }
-    bool failing = atomic_load(&segment->failing);
+    bool failing = atomic_load(&segment->health.failing);
     int rc = failing ? 0 : append_summary(lane);
     if (lane->current != NULL && failing) {
         gb_lane_detach(lane, lane->current);

@@ -55,7 +55,7 @@ int gb_lane_write_second_header(struct gb_lane *lane)
         return gb_segments_give_back(&store->segments, segment, rc);
     }
     if (rc < 0) {
-        segment->second_header_failed = true;
+        segment->writing.failed_headers = GB_FAILED_SECOND_HEADER;
         gb_device_write_failed(store, segment,
                                gb_segment_header_at(store->segments.segment_bytes, 1), rc);
     } else {

@@ -107,7 +107,7 @@ bool gb_lane_switch_nowait(struct gb_lane *lane, enum gb_claim claim)
     GB_ASSERT_LOCKED(&lane->lock);
     const struct gb_segment *segment = lane->segment;
     if (lane->queue->io->ops->submit_waits || !gb_lane_may_switch(lane, claim) ||
-        (segment != NULL && atomic_load(&segment->failing))) {
+        (segment != NULL && atomic_load(&segment->health.failing))) {
         return false;
     }
     for (unsigned i = 0; i < lane->store->drive_count; i++) {

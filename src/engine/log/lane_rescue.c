@@ -346,9 +346,10 @@ static void rewrite_header(struct gb_lane *lane, struct gb_rescue *rescue)
     while (lane->header != NULL && lane->header->state == GB_WRITE_IN_FLIGHT &&
            gb_lane_reap(lane, -1) >= 0) {
     }
-    if (segment->second_header_failed && gb_headers_write(lane->store, segment, 1) < 0) {
-        segment->both_headers_failed = true;
-        rescue->lost |= segment->block_written;
+    if (segment->writing.failed_headers != GB_FAILED_NO_HEADER &&
+        gb_headers_write(lane->store, segment, 1) < 0) {
+        segment->writing.failed_headers = GB_FAILED_BOTH_HEADERS;
+        rescue->lost |= segment->writing.block_written;
     }
 }
 
@@ -411,7 +412,8 @@ static int write_in_place(struct gb_lane *lane, struct gb_rescue *rescue)
     uint32_t len = (uint32_t)gb_align_up(rescue->fill, GB_BLOCK);
     memset(rescue->data + rescue->fill, 0, len - rescue->fill);
     gb_lane_stall_begin(lane);
-    int64_t n = segment->both_headers_failed ? gb_headers_write(store, segment, 0) : 0;
+    bool headless = segment->writing.failed_headers == GB_FAILED_BOTH_HEADERS;
+    int64_t n = headless ? gb_headers_write(store, segment, 0) : 0;
     if (n >= 0 && len > 0) {
         n = store->io->ops->file_write(segment->file, rescue->data, len, rescue->offset);
         gb_store_count_write(store, len, n);
@@ -421,8 +423,10 @@ static int write_in_place(struct gb_lane *lane, struct gb_rescue *rescue)
         gb_outage_suspect(&store->drives[segment->drive].write_outage, (int)n);
         return (int)n;
     }
-    segment->block_written = true;
-    segment->both_headers_failed = false;
+    segment->writing.block_written = true;
+    if (headless) {
+        segment->writing.failed_headers = GB_FAILED_SECOND_HEADER;
+    }
     rescue->lost = false;
     gb_lane_mark_dirty(lane, segment);
     return 0;
@@ -499,8 +503,9 @@ static bool fails_in_same_lane(void *arg, struct gb_segment *segment)
 {
     const struct gb_segment *evacuated = arg;
     return segment != evacuated && segment->lane == evacuated->lane &&
-           atomic_load(&segment->failing) && gb_segment_is_log(segment) &&
-           segment->status != GB_SEGMENT_DRAINING && segment->cleaning.phase != GB_PHASE_EMPTIED;
+           atomic_load(&segment->health.failing) && gb_segment_is_log(segment) &&
+           !gb_segment_status_awaits_wipe(segment->status) &&
+           segment->cleaning.phase != GB_PHASE_EMPTIED;
 }
 
 void gb_lane_segment_evacuated(struct gb_lane *lane, struct gb_segment *segment)

@@ -113,8 +113,8 @@ bool gb_lane_resume(struct gb_lane *lane, struct gb_segment *segment, uint64_t p
         gb_lane_unlock(lane);
         return false;
     }
-    segment->second_header_failed = segment->both_headers_failed = false;
-    segment->replacements_synced = false;
+    segment->writing.failed_headers = GB_FAILED_NO_HEADER;
+    segment->cleaning.replacements_synced = false;
     lane->summary_len = lane->summary_count = 0;
     lane->segment = segment;
     lane->position = position;
@@ -133,7 +133,7 @@ bool gb_lane_may_switch(struct gb_lane *lane, enum gb_claim claim)
     GB_ASSERT_LOCKED(&lane->lock);
     struct gb_segments *segments = &lane->store->segments;
     uint32_t reserve = gb_lane_reserved_segments(lane->store, claim);
-    if (lane->segment == NULL || atomic_load(&lane->segment->failing)) {
+    if (lane->segment == NULL || atomic_load(&lane->segment->health.failing)) {
         return true; /* no append can continue in it, whatever its claim */
     }
     if (claim < lane->reserved_for) {
@@ -168,7 +168,7 @@ uint64_t gb_lane_delete_reserve(const struct gb_lane *lane, enum gb_claim claim)
 bool gb_lane_has_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
 {
     GB_ASSERT_LOCKED(&lane->lock);
-    return lane->segment != NULL && !atomic_load(&lane->segment->failing) &&
+    return lane->segment != NULL && !atomic_load(&lane->segment->health.failing) &&
            may_fill(lane, claim) &&
            lane->position + need + gb_lane_summary_space(lane) +
                    gb_lane_delete_reserve(lane, claim) <=

@@ -78,11 +78,13 @@ int gb_lane_reap(struct gb_lane *lane, int timeout_ms)
          * if its segment has no header by which recovery could find it. */
         if (block == lane->header) {
             /* The first header has the same contents. */
-            segment->second_header_failed = events[i].result < 0;
-        } else if (events[i].result < 0 || segment->both_headers_failed) {
+            segment->writing.failed_headers =
+                events[i].result < 0 ? GB_FAILED_SECOND_HEADER : GB_FAILED_NO_HEADER;
+        } else if (events[i].result < 0 ||
+                   segment->writing.failed_headers == GB_FAILED_BOTH_HEADERS) {
             gb_lane_detach(lane, block);
         } else {
-            segment->block_written = true;
+            segment->writing.block_written = true;
         }
         block->state = GB_WRITE_FREE;
         gb_lane_mark_dirty(lane, segment);
@@ -115,7 +117,7 @@ int gb_lane_flush(struct gb_lane *lane, int64_t min_age_ns)
         rc = gb_lane_submit(lane, block);
     }
     (void)gb_lane_reap(lane, 0);
-    if (lane->segment != NULL && atomic_load(&lane->segment->failing)) {
+    if (lane->segment != NULL && atomic_load(&lane->segment->health.failing)) {
         (void)gb_lane_seal(lane); /* so that the cleaner can empty it */
     }
     rescue_in_background(lane);
@@ -232,7 +234,7 @@ static struct gb_segment *next_unlisted_dirty(const struct gb_lane *lane, uint32
 static bool is_emptied(struct gb_segments *segments, const struct gb_segment *segment)
 {
     enum gb_segment_status status = gb_segments_status(segments, segment);
-    return status == GB_SEGMENT_DRAINING || !gb_segment_status_is_log(status);
+    return gb_segment_status_awaits_wipe(status) || !gb_segment_status_is_log(status);
 }
 
 /* Syncs a segment, with the lane unlocked. After an error the segment is marked dirty again, unless
@@ -359,7 +361,7 @@ struct gb_sealing *gb_lane_pop_sealing(struct gb_lane *lane)
         struct gb_segment *segment = (*at)->segment;
         /* A failing segment gets no footer, and its records must not wait for a slow stream. */
         if (!gb_lane_has_unwritten(lane, segment) &&
-            (atomic_load(&segment->pending) == 0 || atomic_load(&segment->failing))) {
+            (atomic_load(&segment->pending) == 0 || atomic_load(&segment->health.failing))) {
             found = *at;
             *at = found->next;
             break;

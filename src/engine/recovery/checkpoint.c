@@ -157,7 +157,7 @@ static bool add_segment(void *arg, struct gb_segment *segment)
     GB_DEV_ASSERT(output->kind == GB_CHUNK_SEGMENTS);
     /* List an emptied segment too: if its headers could not be wiped, recovery must know that none
      * of its records is current. */
-    bool empty = segment->status == GB_SEGMENT_DRAINING;
+    bool empty = gb_segment_status_awaits_wipe(segment->status);
     /* Leave a segment with an unsettled batch to replay, unless replay will never read it. */
     bool replayed = atomic_load(&segment->batch) > output->settled &&
                     segment->generation >= output->replay_start;
@@ -507,8 +507,8 @@ static int load_segments(struct input *input, const struct gb_chunk_header *head
             return GOBLIN_ECORRUPT;
         }
         struct gb_segment *segment = &segments->table[state.slot];
-        segment->in_checkpoint = true;
-        segment->live_in_checkpoint = state.live_bytes > 0;
+        segment->at_open.in_checkpoint = true;
+        segment->at_open.live_in_checkpoint = state.live_bytes > 0;
         if (segment->status == GB_SEGMENT_SEALED && segment->generation == state.generation) {
             input->covered[state.slot] = true;
             segment->used_bytes = state.used_bytes;
@@ -571,7 +571,7 @@ static int load_objects(struct input *input, const struct gb_chunk_header *heade
         at += list_bytes;
         if (!input->covered[gb_place_slot(entry.place)]) {
             struct gb_segment *segment = gb_segment_at(&input->store->segments, entry.place);
-            segment->live_in_checkpoint |= segment->status == GB_SEGMENT_SEALED;
+            segment->at_open.live_in_checkpoint |= segment->status == GB_SEGMENT_SEALED;
             (void)gb_losses_count_object(input->store, gb_place_slot(entry.place));
             continue; /* its segment is gone or will be replayed */
         }

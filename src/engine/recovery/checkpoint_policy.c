@@ -129,7 +129,7 @@ static bool count_file(void *arg, struct gb_segment *segment)
     bool has_no_file = segment->status == GB_SEGMENT_PARKED ||
                        (segment->status == GB_SEGMENT_FREE && segment->file == NULL);
     scan->files += segment->drive == scan->drive && !has_no_file;
-    scan->failing |= segment->status == GB_SEGMENT_LOST || atomic_load(&segment->failing);
+    scan->failing |= gb_segment_is_out_of_use(segment) || atomic_load(&segment->health.failing);
     return false;
 }
 

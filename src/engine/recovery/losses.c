@@ -26,9 +26,9 @@ bool gb_losses_count_object(struct goblin *store, uint32_t slot)
 {
     GB_DEV_ASSERT(slot < store->segments.count);
     struct gb_segment *segment = &store->segments.table[slot];
-    segment->missing_objects++;
+    segment->at_open.missing_objects++;
     /* The segment is lost if both its headers are unusable or its whole drive is lost. */
-    bool lost = segment->header_error < 0 || store->drives[segment->drive].newly_lost;
+    bool lost = segment->at_open.header_error < 0 || store->drives[segment->drive].newly_lost;
     gb_tally_add_shared(&store->tally, GB_COUNT_left_drive, lost);
     return lost;
 }
@@ -75,12 +75,13 @@ static uint32_t find_removed_files(struct goblin *store, struct gb_drive *drive)
         struct gb_segment *segment = &store->segments.table[drive->identity.first_slot + i];
         bool listed = atomic_load(&segment->listing) == GB_FILE_LISTED;
         if (segment->status == GB_SEGMENT_FREE &&
-            (listed || (segment->live_in_checkpoint && !removes_files)) &&
+            (listed || (segment->at_open.live_in_checkpoint && !removes_files)) &&
             is_missing_or_short(store, segment, GB_BLOCK)) {
-            segment->contents_lost = drive->lost_segment = true;
+            segment->at_open.contents_lost = drive->lost_segment = true;
             gb_store_log(store, GOBLIN_LOG_ERROR,
                          "segment %u is unexpectedly empty: its objects are lost", segment->slot);
-        } else if (segment->status == GB_SEGMENT_SEALED && listed && !segment->in_checkpoint &&
+        } else if (segment->status == GB_SEGMENT_SEALED && listed &&
+                   !segment->at_open.in_checkpoint &&
                    is_missing_or_short(store, segment, header_end)) {
             truncated++;
             drive->lost_segment = true;
@@ -103,9 +104,9 @@ void gb_losses_count_segments(struct goblin *store, bool exact)
     }
     for (uint32_t i = 0; i < store->segments.count; i++) {
         const struct gb_segment *segment = &store->segments.table[i];
-        objects += segment->contents_lost ? segment->missing_objects : 0;
-        unknown_losses +=
-            (segment->contents_lost || segment->header_error < 0) && segment->missing_objects == 0;
+        objects += segment->at_open.contents_lost ? segment->at_open.missing_objects : 0;
+        unknown_losses += (segment->at_open.contents_lost || segment->at_open.header_error < 0) &&
+                          segment->at_open.missing_objects == 0;
     }
     gb_tally_add_shared(&store->tally, GB_COUNT_left_drive, objects);
     gb_tally_add_shared(&store->tally, GB_COUNT_damage_at_open, unknown_losses);

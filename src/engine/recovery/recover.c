@@ -465,7 +465,8 @@ static bool covers_its_objects(const struct gb_segments *segments, const bool *c
     bool all = true;
     for (uint32_t i = 0; i < segments->count; i++) {
         const struct gb_segment *segment = &segments->table[i];
-        all &= covered[i] || !segment->live_in_checkpoint || segment->status != GB_SEGMENT_SEALED;
+        all &= covered[i] || !segment->at_open.live_in_checkpoint ||
+               segment->status != GB_SEGMENT_SEALED;
     }
     return all;
 }
@@ -626,7 +627,7 @@ static bool log_may_have_unindexed(const struct goblin *store)
     bool unindexed =
         store->options.mode == GOBLIN_MODE_CACHE && segments->free_count < segments->count;
     for (uint32_t i = 0; i < segments->count; i++) {
-        unindexed |= segments->table[i].status == GB_SEGMENT_LOST;
+        unindexed |= gb_segment_is_out_of_use(&segments->table[i]);
     }
     return unindexed;
 }

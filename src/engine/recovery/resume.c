@@ -88,7 +88,7 @@ static struct resumption reopen_newest(struct goblin *store, unsigned lane)
     struct gb_segments *segments = &store->segments;
     struct gb_segment *segment = find_newest(segments, lane);
     if (segment == NULL || segment->generation < store->drives[0].identity.floor ||
-        atomic_load(&segment->failing)) {
+        atomic_load(&segment->health.failing)) {
         return (struct resumption){.end = 0};
     }
     uint64_t end = find_end(segments, segment);
@@ -112,14 +112,14 @@ void gb_resume_if_stalled(struct goblin *store)
     bool listed = false;
     for (unsigned i = 0; i < lanes; i++) {
         resumptions[i] = reopen_newest(store, i);
-        listed |= resumptions[i].end > 0 && resumptions[i].segment->in_checkpoint;
+        listed |= resumptions[i].end > 0 && resumptions[i].segment->at_open.in_checkpoint;
     }
     bool stays_listed = listed && gb_checkpoint_write(store, GB_CHECKPOINT_RUNNING) < 0;
     for (unsigned i = 0; i < lanes; i++) {
         /* If the new checkpoint failed, seal the segments that the old one lists again. */
         const struct resumption *resumption = &resumptions[i];
-        if (resumption->end > 0 && stays_listed && resumption->segment->in_checkpoint) {
-            gb_segments_seal(&store->segments, resumption->segment);
+        if (resumption->end > 0 && stays_listed && resumption->segment->at_open.in_checkpoint) {
+            gb_segments_set_status(&store->segments, resumption->segment, GB_SEGMENT_SEALED);
         } else if (resumption->end > 0) {
             (void)gb_lane_resume(&store->lanes[i], resumption->segment, resumption->end);
         }
@@ -133,8 +133,8 @@ static bool was_interrupted(struct goblin *store, const struct gb_segment *segme
     const struct gb_drive *drive = gb_store_drive(store, segment);
     const struct gb_segment_cleaning *cleaning = &segment->cleaning;
     return gb_segments_status(&store->segments, segment) == GB_SEGMENT_SEALED &&
-           (atomic_load(&segment->failing) || cleaning->phase == GB_PHASE_REWRITTEN) &&
-           cleaning->phase != GB_PHASE_EMPTIED && !atomic_load(&segment->unsafe) &&
+           (atomic_load(&segment->health.failing) || cleaning->phase == GB_PHASE_REWRITTEN) &&
+           cleaning->phase != GB_PHASE_EMPTIED && !atomic_load(&segment->health.unsafe) &&
            atomic_load(&segment->pending) == 0 && store->lanes[segment->lane].lost_serial == 0 &&
            atomic_load(&segment->written) >= segment->used_bytes &&
            segment->generation >= drive->identity.floor &&
@@ -159,7 +159,7 @@ static bool resume_interrupted(struct goblin *store, struct gb_segment *segment)
     bool resumed = gb_checkpoint_write(store, GB_CHECKPOINT_RUNNING) >= 0 &&
                    gb_lane_resume(&store->lanes[segment->lane], segment, end);
     if (!resumed) {
-        gb_segments_seal(segments, segment);
+        gb_segments_set_status(segments, segment, GB_SEGMENT_SEALED);
     }
     segment->cleaning.phase = resumed ? GB_PHASE_NONE : GB_PHASE_REWRITTEN;
     return resumed;

@@ -251,7 +251,7 @@ static int sync_or_flag_extents(struct goblin_writer *writer)
         struct gb_segment *segment = segment_of(writer, i);
         if (segment != last && sync) {
             rc = gb_segment_sync(&writer->store->segments, segment);
-        } else if (segment != last && atomic_load(&segment->unsafe)) {
+        } else if (segment != last && atomic_load(&segment->health.unsafe)) {
             rc = gb_segment_error(segment); /* a failed sync may have lost some of the bytes */
         } else if (segment != last) {
             atomic_store(&segment->stream_dirty, true);
@@ -280,7 +280,7 @@ static void note_unsafe_extents(const struct goblin_writer *writer)
     GB_ASSERT_LOCKED(&writer->lane->lock);
     for (uint32_t i = 0; i < writer->extent_count; i++) {
         struct gb_segment *segment = segment_of(writer, i);
-        if (atomic_load(&segment->unsafe)) {
+        if (atomic_load(&segment->health.unsafe)) {
             atomic_store(&segment->stream_dirty, true);
         }
     }

@@ -364,8 +364,8 @@ static int ensure_extent(struct goblin_writer *writer)
 {
     int rc = 0;
     const struct gb_segment *segment = writer->room.segment;
-    if (segment != NULL &&
-        (atomic_load(&segment->failing) || atomic_load(&segment->cleaning.stream_error) < 0)) {
+    if (segment != NULL && (atomic_load(&segment->health.failing) ||
+                            atomic_load(&segment->cleaning.stream_error) < 0)) {
         rc = leave_failed_segment(writer);
     }
     return rc == 0 && writer->room.segment == NULL ? open_extent(writer) : rc;

@@ -108,7 +108,7 @@ static uint64_t read_spoilt(struct scene *scene, uint64_t number, uint64_t at, e
     assert_int_equal(after.checksum_errors - before.checksum_errors, trouble == ROTTEN);
     assert_int_equal(after.read_errors - before.read_errors, trouble == UNREADABLE);
     assert_int_equal(scene->lines - lines, trouble == ROTTEN);
-    assert_false(atomic_load(&segment->failing));
+    assert_false(atomic_load(&segment->health.failing));
     assert_int_equal(gb_simstore_has(sim, number), !dropped);
     simdisk_readable(sim->disk);
     if (trouble == UNREADABLE) {

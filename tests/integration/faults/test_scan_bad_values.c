@@ -88,7 +88,7 @@ static void check_scan_around(struct gb_simstore *sim, enum trouble trouble, boo
     assert_int_equal(after.checksum_errors - before.checksum_errors, trouble == ROTTEN);
     assert_int_equal(after.read_errors - before.read_errors, trouble == UNREADABLE);
     assert_true(after.device_reads - before.device_reads < OBJECTS / 2);
-    assert_false(atomic_load(&segment->failing));
+    assert_false(atomic_load(&segment->health.failing));
     assert_int_equal(atomic_load(&segment->readers), 0);
     assert_int_equal(gb_simstore_has(sim, BAD), !dropped);
     simdisk_readable(sim->disk);

@@ -221,7 +221,7 @@ static bool expect_report(struct simrun *run)
 
 static bool count_set_aside(void *arg, struct gb_segment *segment)
 {
-    *(unsigned *)arg += segment->status == GB_SEGMENT_LOST && segment->set_aside;
+    *(unsigned *)arg += segment->status == GB_SEGMENT_SET_ASIDE;
     return false;
 }
 

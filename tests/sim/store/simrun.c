@@ -33,8 +33,8 @@ static void trace_segments(const struct simrun *run)
                      (unsigned long long)segment->used_bytes,
                      (unsigned long long)atomic_load(&segment->live_bytes),
                      (int)segment->cleaning.phase, atomic_load(&segment->cleaning.error),
-                     atomic_load(&segment->pending), segment->failing ? " failing" : "",
-                     segment->unsafe ? " unsafe" : "", segment->dirty ? " dirty" : "",
+                     atomic_load(&segment->pending), segment->health.failing ? " failing" : "",
+                     segment->health.unsafe ? " unsafe" : "", segment->dirty ? " dirty" : "",
                      segment->stream_dirty ? " stream-dirty" : "");
     }
 }

@@ -74,7 +74,7 @@ static void failure__is_told_to_whoever_syncs_at_the_same_time(void **state)
     assert_int_equal(pthread_join(thread, NULL), 0);
     assert_int_equal(told, -EIO);
     assert_int_equal(atomic_load(&file_of.calls), 1);
-    assert_true(segments.table[0].failing);
+    assert_true(segments.table[0].health.failing);
     segments.table[0].file = NULL;
     gb_segments_fini(&segments);
 }

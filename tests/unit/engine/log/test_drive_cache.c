@@ -131,8 +131,8 @@ static void failure__is_that_of_all_that_was_not_safe(void **state)
     gb_drive_caches_round(&store);
     assert_int_equal(syncs, 2);
     for (unsigned i = 0; i < COUNT; i++) {
-        assert_int_equal(atomic_load(&store.segments.table[i].unsafe), i != CLEAN);
-        assert_int_equal(atomic_load(&store.segments.table[i].failing), i != CLEAN);
+        assert_int_equal(atomic_load(&store.segments.table[i].health.unsafe), i != CLEAN);
+        assert_int_equal(atomic_load(&store.segments.table[i].health.failing), i != CLEAN);
     }
     gb_segments_fini(&store.segments);
 }
