@@ -1,5 +1,5 @@
 /*
- * Garbage collection: empties segments so that lanes can fill them again. reclaim.c describes the
+ * Garbage collection: empties segments so that lanes can fill them again. empty.c describes the
  * algorithm.
  *
  * Threads: the cleaner.

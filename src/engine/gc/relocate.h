@@ -1,6 +1,6 @@
 /*
  * Copies live records from a victim segment to the end of their lane, so that the victim can be
- * freed. reclaim.c decides which records to move.
+ * freed. empty.c decides which records to move.
  *
  * An object is looked up in the index, not taken from its old record, so the copy has its current
  * state. The copy gets a new sequence number, and is published only if the index still refers to
