@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "engine/core/store.h"
+#include "engine/util/steps.h"
 
 #define INFO_SIZE_MAX 1024u
 #define SAMPLES       64u
@@ -92,6 +93,7 @@ uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t block)
         const struct gb_item *item = gb_arena_item(&store->arena, base + at);
         uint64_t sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
         newest = gb_max(newest, sequence);
+        gb_steps_count(1, 0);
         /* Take the samples at evenly spaced offsets. */
         if (at >= (uint64_t)fill * count / SAMPLES) {
             samples[count++] = sequence;

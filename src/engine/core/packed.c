@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "engine/core/store.h"
+#include "engine/util/steps.h"
 
 #define CURSOR_SHARE   32u /* the keys of cursors may take 1/32 of the memory */
 #define STEP_KEY_BYTES ((size_t)2 * GOBLIN_KEY_MAX) /* for the keys that one step copies out */
@@ -164,6 +165,7 @@ static bool copy_selected_key(void *arg, struct goblin_slice key, const unsigned
     if (keys->seen++ == keys->step->max_stubs || keys->len + sizeof(len) + len > STEP_KEY_BYTES) {
         return false;
     }
+    gb_steps_count(1, 0);
     if (is_selected(keys, value)) {
         memcpy(keys->bytes + keys->len, &len, sizeof(len));
         memcpy(keys->bytes + keys->len + sizeof(len), key.data, len);

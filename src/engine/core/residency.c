@@ -32,6 +32,7 @@
 #include "engine/core/store.h"
 #include "engine/index/span.h"
 #include "engine/util/rcu.h"
+#include "engine/util/steps.h"
 
 /* The cost model of a device read: a fixed time, plus a time per byte. Only the ratio matters: it
  * gives the number of bytes that cost as much as one more read. */
@@ -369,6 +370,7 @@ static uint32_t move_item(struct goblin *store, struct gb_locked *locked,
     GB_ASSERT(place != 0); /* gb_store_rebudget leaves extra address space for the hand */
     struct gb_item *copy = gb_arena_item(&store->arena, place);
     gb_item_copy(copy, item, &shape);
+    gb_steps_count(0, gb_item_footprint(copy));
     (void)gb_catalog_replace_item_locked(store, locked, item, copy);
     gb_tally_add_shared(&store->tally, GB_COUNT_arena_moved_bytes, gb_item_footprint(copy));
     return gb_item_footprint(copy);

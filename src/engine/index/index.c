@@ -26,6 +26,7 @@
 #include <xxhash.h>
 
 #include "base/assert.h"
+#include "engine/util/steps.h"
 
 /* A reserved range of at least this size uses huge pages. They give 4 to 7 % more lookups per
  * second in a table of 128 MiB, and none in a table of 32 MiB. Two huge pages may be only partly
@@ -288,6 +289,7 @@ static int try_lock_home(struct gb_index *index, uint64_t hash, struct gb_locked
 
 void gb_index_lock(struct gb_index *index, uint64_t hash, struct gb_locked *locked)
 {
+    gb_steps_count(1, 0);
     unsigned spins = 0;
     while (try_lock_home(index, hash, locked) != 1) {
         gb_index_wait(&spins);

@@ -18,6 +18,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "engine/index/keymap_internal.h"
+#include "engine/util/steps.h"
 
 #define WINDOW_LEAVES_MAX 48u
 #define NEIGHBOURHOOD     3u  /* a leaf and its two neighbours */
@@ -209,6 +210,7 @@ static void repack(struct gb_keymap *map, struct gb_keypath *path, const struct 
     const struct gb_keyrun *run = &window->run;
     int64_t new_bytes = 0;
     uint32_t i = 0;
+    gb_steps_count(0, run->used);
     unlink_leaves(map, path, window);
     for (uint32_t at = 0; at < run->used; i++) {
         uint32_t end =
@@ -411,6 +413,7 @@ enum gb_keymap_progress gb_keymap_compact_locked(struct gb_keymap *map, struct g
     if (exceeds_bound(key_after(map, &path, &window), bound)) {
         return GB_KEYMAP_AT_BOUND;
     }
+    gb_steps_count(window.count, 0);
     move_window_lower(map, &path, &window);
     select_from_cursor(map, cursor, &path, &window); /* the nodes may have new numbers */
     gb_keybuf_set(cursor, key_after(map, &path, &window));
