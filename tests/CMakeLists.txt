@@ -148,6 +148,9 @@ endfunction()
 
 goblin_tests(unit/base/test_*.c base unit)
 goblin_tests(unit/engine/test_*.c engine unit)
+target_link_options(engine_page_sizes PRIVATE
+    LINKER:--wrap=sysconf,--wrap=mmap,--wrap=munmap,--wrap=madvise
+    LINKER:--wrap=gb_huge_page_bytes,--wrap=gb_huge_pages_are_enabled)
 goblin_tests(unit/proto/test_*.c proto unit)
 goblin_tests(unit/server/test_*.c server unit)
 goblin_tests(unit/client/test_*.c client unit)

@@ -14,8 +14,6 @@
 #define GB_MIB (1024 * GB_KIB)
 #define GB_GIB (1024 * GB_MIB)
 
-#define GB_HUGE_PAGE ((size_t)2 << 20)
-
 /* Here and in gb_align_down, `alignment` must be a power of two. */
 static inline uint64_t gb_align_up(uint64_t value, uint64_t alignment)
 {

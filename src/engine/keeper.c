@@ -61,6 +61,7 @@ static void maintain_memory(struct goblin *store)
     gb_residency_release(store);
     gb_residency_serve_claim(store);
     gb_arena_trim(&store->arena, GB_RESIDENCY_HAND);
+    gb_index_form_huge_pages(store->index, 1);
     gb_arena_prefault(&store->arena, PREFAULT_BYTES >> store->arena.block_shift);
 }
 

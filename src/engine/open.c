@@ -11,6 +11,7 @@
 
 #include "base/assert.h"
 #include "base/explain.h"
+#include "base/page_size.h"
 #include "base/units.h"
 #include "engine/core/store.h"
 #include "engine/disk/config.h"
@@ -50,7 +51,7 @@ static uint32_t arena_block_bytes(const struct goblin_options *options)
     uint64_t memory = options->memory_bytes;
     bool large = memory >= 64 * LARGE_BLOCK && options->index != GOBLIN_INDEX_PACKED;
     uint64_t wanted = gb_max(memory / 256, large ? LARGE_BLOCK : 0);
-    uint64_t block = 128 * GB_KIB;
+    uint64_t block = gb_whole_pages(128 * GB_KIB);
     while (block * 2 <= wanted && block < (fixed ? GB_MIB : 8 * GB_MIB)) {
         block *= 2;
     }
@@ -354,6 +355,9 @@ static int build_store(struct goblin *store, const struct goblin_options *option
     }
     if (rc == 0 && options->preallocate && !options->read_only) {
         rc = preallocate(store, error);
+    }
+    if (rc == 0) {
+        gb_index_form_huge_pages(store->index, UINT32_MAX);
     }
     gb_unwritten_free(store);
     count_open_io(store);

@@ -19,6 +19,7 @@
 #include "base/bits.h"
 #include "base/clock.h"
 #include "base/macros.h"
+#include "base/mapping.h"
 #include "base/units.h"
 #include <goblin/stats.h>
 
@@ -282,6 +283,7 @@ int gb_server_run(const struct gb_server_options *options, struct goblin_error *
 {
     struct process process = {.config_changed = change_time(options->config_file)};
     sigset_t before;
+    gb_mapping_restrict_process();
     (void)sigemptyset(&process.signals);
     (void)sigaddset(&process.signals, SIGTERM);
     (void)sigaddset(&process.signals, SIGINT);

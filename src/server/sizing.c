@@ -5,6 +5,7 @@
 #include "base/bits.h"
 #include "base/explain.h"
 #include "base/macros.h"
+#include "base/page_size.h"
 #include "base/units.h"
 
 #define MEMORY_DEFAULT (256 * GB_MIB)
@@ -87,8 +88,9 @@ static uint64_t files_per_loop(const struct gb_server_options *options)
 static void plan_loops(struct gb_sizing *sizing, const struct gb_server_options *options,
                        const struct gb_host *host, uint64_t memory_bytes)
 {
-    uint64_t smallest_reader = gb_align_up(BUFFERS_MIN * buffer_bytes(options), GB_HUGE_PAGE) +
-                               (uint64_t)REQUESTS_MIN * REQUEST_BYTES;
+    uint64_t smallest_reader =
+        gb_align_up(BUFFERS_MIN * buffer_bytes(options), gb_buffer_page_bytes()) +
+        (uint64_t)REQUESTS_MIN * REQUEST_BYTES;
     const struct {
         uint64_t loops;
         const char *reason;

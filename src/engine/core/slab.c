@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/page_size.h"
 #include "engine/core/store.h"
 #include "engine/io/iomem.h"
 
@@ -24,7 +25,7 @@ static unsigned char *map_and_charge(struct goblin *store, size_t bytes)
 {
     unsigned char *memory = gb_iomem_map(bytes);
     if (memory != NULL) {
-        (void)gb_store_take_memory(store, &store->budget.write, bytes, UINT64_MAX);
+        (void)gb_store_take_memory(store, &store->budget.write, gb_whole_pages(bytes), UINT64_MAX);
     }
     return memory;
 }
@@ -32,14 +33,15 @@ static unsigned char *map_and_charge(struct goblin *store, size_t bytes)
 static void unmap_and_refund(struct goblin *store, unsigned char *memory, size_t bytes)
 {
     gb_iomem_unmap(memory, bytes);
-    atomic_fetch_sub(&store->budget.write, bytes);
+    atomic_fetch_sub(&store->budget.write, gb_whole_pages(bytes));
 }
 
 /* Returns the maximum number of slabs, or 0 if a huge page cannot hold two blocks. */
 static uint64_t max_slabs(const struct goblin_options *options)
 {
-    bool shared = options->write_block_bytes <= GB_HUGE_PAGE / 2;
-    return shared ? gb_min(options->memory_bytes / GB_SLABS_SHARE / GB_HUGE_PAGE, GB_SLABS_MAX) : 0;
+    size_t page = gb_buffer_page_bytes();
+    bool shared = options->write_block_bytes <= page / 2;
+    return shared ? gb_min(options->memory_bytes / GB_SLABS_SHARE / page, GB_SLABS_MAX) : 0;
 }
 
 /* Takes a block from the first slab that has a free one, so that later slabs can become empty.
@@ -50,7 +52,7 @@ static unsigned char *take_locked(struct gb_slabs *slabs, size_t block_bytes)
     for (struct gb_slab *slab = slabs->at; slab < slabs->at + GB_SLABS_MAX; slab++) {
         /* A block has at least 64 KiB, so a slab never uses all 64 bits, and ~taken is not 0. */
         unsigned number = (unsigned)__builtin_ctzll(~slab->taken);
-        if (slab->base != NULL && number < GB_HUGE_PAGE / block_bytes) {
+        if (slab->base != NULL && number < gb_buffer_page_bytes() / block_bytes) {
             slab->taken |= UINT64_C(1) << number;
             return slab->base + number * block_bytes;
         }
@@ -63,7 +65,7 @@ static unsigned char *take_locked(struct gb_slabs *slabs, size_t block_bytes)
 static unsigned char *add_slab(struct goblin *store)
 {
     struct gb_slabs *slabs = &store->slabs;
-    unsigned char *base = map_and_charge(store, GB_HUGE_PAGE);
+    unsigned char *base = map_and_charge(store, gb_buffer_page_bytes());
     (void)pthread_mutex_lock(&slabs->lock);
     GB_DEV_ASSERT(slabs->count > 0 && slabs->count <= GB_SLABS_MAX);
     if (base == NULL) {
@@ -99,7 +101,8 @@ static struct gb_slab *find_locked(struct gb_slabs *slabs, const unsigned char *
 {
     GB_ASSERT_LOCKED(&slabs->lock);
     for (struct gb_slab *slab = slabs->at; slab < slabs->at + GB_SLABS_MAX; slab++) {
-        if (slab->base != NULL && (uintptr_t)block - (uintptr_t)slab->base < GB_HUGE_PAGE) {
+        if (slab->base != NULL &&
+            (uintptr_t)block - (uintptr_t)slab->base < gb_buffer_page_bytes()) {
             return slab;
         }
     }
@@ -122,7 +125,7 @@ void gb_slabs_give(struct goblin *store, unsigned char *block)
         GB_DEV_ASSERT((slab->taken & bit) != 0);
         slab->taken &= ~bit;
         if (slab->taken == 0) {
-            unmap_and_refund(store, slab->base, GB_HUGE_PAGE);
+            unmap_and_refund(store, slab->base, gb_buffer_page_bytes());
             slab->base = NULL;
             slabs->count--;
         }

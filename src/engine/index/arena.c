@@ -1,5 +1,5 @@
 /*
- * The arena's blocks: free lists, allocation cursors, pins and reclamation.
+ * The arena's blocks: allocation cursors, pins and reclamation.
  *
  * Problem: Items of many sizes are created and replaced all the time, within a fixed memory budget.
  * Readers use them without a lock, so memory cannot be reused as soon as its item is dead.
@@ -8,7 +8,7 @@
  * block, and seals the block when it is full. Items are never freed singly. To free memory, the
  * clock hand (residency.c) walks a sealed block from front to back and copies the items worth
  * keeping to another block. The emptied block waits in limbo until an RCU grace period has passed
- * and no reader pins it, and then joins a free list.
+ * and no reader pins it, and then becomes free (arena_pages.c).
  *
  * Invariants: A block enters limbo only when it has no live items. A reader that has found an item
  * may use its bytes until the reader leaves its read-side section or, if it pinned the block, until
@@ -22,10 +22,12 @@
 #include <sys/resource.h>
 
 #include "base/assert.h"
+#include "base/mapping.h"
+#include "base/page_size.h"
+#include "engine/index/arena_pages.h"
 #include "engine/index/span.h"
 
-#define DONTNEED_LOCKED 24  /* MADV_DONTNEED_LOCKED, which older headers lack */
-#define FIRST_PLACE     64u /* block 0 is filled from this offset, so that no place is 0 */
+#define FIRST_PLACE 64u /* block 0 is filled from this offset, so that no place is 0 */
 
 /* Reserves address space for the blocks, followed by `span_slots` slots that stay inaccessible
  * until a span uses them. Returns 0 or -ENOMEM. */
@@ -34,28 +36,19 @@ static int reserve_addresses(struct gb_arena *arena, uint32_t span_slots)
     uint64_t block_range = (uint64_t)arena->block_count << arena->block_shift;
     uint64_t span_range = (uint64_t)span_slots << arena->block_shift;
     uint64_t bytes = block_range + span_range;
-    /* Huge pages need 2 MiB alignment, so map extra space and unmap the excess at both ends. */
-    uint64_t slack = 2 * GB_MIB;
-    unsigned char *raw =
-        mmap(NULL, bytes + slack, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-    if (raw == MAP_FAILED) {
+    unsigned char *base =
+        gb_mapping_create(bytes, gb_arena_pages_alignment(arena), PROT_NONE, MAP_NORESERVE);
+    if (base == NULL) {
         return -ENOMEM;
     }
-    unsigned char *base = (unsigned char *)gb_align_up((uintptr_t)raw, slack);
-    if (base > raw) {
-        (void)munmap(raw, (size_t)(base - raw));
-    }
-    (void)munmap(base + bytes, (size_t)(raw + slack - base));
     if (mprotect(base, block_range, PROT_READ | PROT_WRITE) != 0) {
         (void)munmap(base, bytes);
         return -ENOMEM;
     }
-    (void)madvise(base, block_range, MADV_HUGEPAGE);
-    /* The memory of spans is accounted in small pages. */
-    (void)madvise(base + block_range, span_range, MADV_NOHUGEPAGE);
     arena->base = base;
     arena->reserved_bytes = bytes;
     arena->span_slots = span_slots;
+    gb_arena_pages_init(arena);
     return 0;
 }
 
@@ -70,12 +63,8 @@ static bool addresses_are_limited(void)
 int gb_arena_init(struct gb_arena *arena, uint64_t reserve, uint32_t block_bytes)
 {
     GB_ASSERT(gb_is_power_of_two(block_bytes) && reserve >= block_bytes);
-    *arena = (struct gb_arena){
-        .block_bytes = block_bytes,
-        .min_head_bytes = UINT32_MAX,
-        .free_huge = {.head = GB_NO_BLOCK},
-        .free_loose = {.head = GB_NO_BLOCK},
-    };
+    GB_ASSERT(block_bytes >= gb_page_bytes());
+    *arena = (struct gb_arena){.block_bytes = block_bytes, .min_head_bytes = UINT32_MAX};
     arena->block_shift = (unsigned)__builtin_ctz(block_bytes);
     arena->block_count = (uint32_t)(reserve / block_bytes);
     uint32_t span_slots = addresses_are_limited() ? 0 : arena->block_count;
@@ -136,97 +125,6 @@ static void retire_block_locked(struct gb_arena *arena, struct gb_cursor *cursor
     cursor->fill = 0;
 }
 
-/* ---- free blocks --------------------------------------------------------------------------- */
-
-static void push_locked(struct gb_arena *arena, struct gb_free_list *list, uint32_t number)
-{
-    GB_ASSERT_LOCKED(&arena->lock);
-    arena->blocks[number].next_free = list->head;
-    list->head = number;
-    list->count++;
-}
-
-static uint32_t pop_locked(struct gb_arena *arena, struct gb_free_list *list)
-{
-    GB_ASSERT_LOCKED(&arena->lock);
-    GB_DEV_ASSERT(list->count > 0);
-    uint32_t number = list->head;
-    list->head = arena->blocks[number].next_free;
-    list->count--;
-    return number;
-}
-
-/* Takes a free block, preferring those that are still in huge pages, then those that were used
- * before. Returns GB_NO_BLOCK if there is none. */
-static uint32_t take_free_locked(struct gb_arena *arena)
-{
-    GB_ASSERT_LOCKED(&arena->lock);
-    if (arena->free_huge.count > 0) {
-        return pop_locked(arena, &arena->free_huge);
-    }
-    if (arena->free_loose.count > 0) {
-        return pop_locked(arena, &arena->free_loose);
-    }
-    return arena->never_used < arena->block_count ? arena->never_used++ : GB_NO_BLOCK;
-}
-
-static void add_free_locked(struct gb_arena *arena, uint32_t number)
-{
-    struct gb_block *block = &arena->blocks[number];
-    GB_DEV_ASSERT(block->state == GB_BLOCK_LIMBO);
-    block->state = GB_BLOCK_FREE;
-    push_locked(arena, block->loose ? &arena->free_loose : &arena->free_huge, number);
-}
-
-bool gb_arena_discard(void *at, uint64_t bytes)
-{
-    return madvise(at, bytes, MADV_DONTNEED) == 0 || madvise(at, bytes, DONTNEED_LOCKED) == 0;
-}
-
-/* Returns the memory of a free block to the system. */
-static void discard_block_locked(struct gb_arena *arena, uint32_t number)
-{
-    GB_ASSERT_LOCKED(&arena->lock);
-    struct gb_block *block = &arena->blocks[number];
-    GB_DEV_ASSERT(block->state == GB_BLOCK_FREE);
-    block->bare = block->loose = true;
-    (void)gb_arena_discard(arena->base + ((uint64_t)number << arena->block_shift),
-                           arena->block_bytes);
-}
-
-void gb_arena_trim(struct gb_arena *arena, uint32_t spare)
-{
-    (void)pthread_mutex_lock(&arena->lock);
-    uint32_t used = atomic_load(&arena->used);
-    uint32_t max_blocks = atomic_load(&arena->allowed) + spare;
-    /* `keep` free blocks may keep their memory; `excess` free blocks must give it up. */
-    uint32_t keep = used < max_blocks ? max_blocks - used : 0;
-    uint32_t free_blocks = arena->free_huge.count + arena->free_loose.count;
-    uint32_t excess = free_blocks > keep ? free_blocks - keep : 0;
-    /* Prefaulted blocks have memory too. Keep only as many as the free lists leave of `keep`. */
-    uint32_t prefault_limit = arena->never_used + (keep > free_blocks ? keep - free_blocks : 0);
-    if (arena->prefaulted > prefault_limit) {
-        (void)gb_arena_discard(arena->base + ((uint64_t)prefault_limit << arena->block_shift),
-                               (uint64_t)(arena->prefaulted - prefault_limit)
-                                   << arena->block_shift);
-        arena->prefaulted = prefault_limit;
-    }
-    /* Choose first the blocks whose huge pages are split already. */
-    for (uint32_t number = arena->free_loose.head; number != GB_NO_BLOCK && excess > 0;
-         number = arena->blocks[number].next_free) {
-        if (!arena->blocks[number].bare) {
-            discard_block_locked(arena, number);
-        }
-        excess--;
-    }
-    for (; excess > 0; excess--) {
-        uint32_t number = pop_locked(arena, &arena->free_huge);
-        discard_block_locked(arena, number);
-        push_locked(arena, &arena->free_loose, number);
-    }
-    (void)pthread_mutex_unlock(&arena->lock);
-}
-
 /* ---- allocating items ----------------------------------------------------------------------- */
 
 bool gb_cursor_renew(struct gb_arena *arena, struct gb_cursor *cursor, uint32_t reserve)
@@ -236,14 +134,13 @@ bool gb_cursor_renew(struct gb_arena *arena, struct gb_cursor *cursor, uint32_t 
     uint32_t used = atomic_load(&arena->used);
     uint32_t number = GB_NO_BLOCK;
     if (reserve == GB_RENEW_FORCED || used + reserve < atomic_load(&arena->allowed)) {
-        number = take_free_locked(arena);
+        number = gb_arena_pages_take_locked(arena);
     }
     if (number != GB_NO_BLOCK) {
         struct gb_block *block = &arena->blocks[number];
         GB_DEV_ASSERT(block->state == GB_BLOCK_FREE);
         block->state = GB_BLOCK_OPEN;
         block->kind = cursor->kind;
-        block->bare = false;
         block->length = 1;
         atomic_store_explicit(&block->live, 0, memory_order_relaxed);
         atomic_store(&arena->used, used + 1);
@@ -380,7 +277,8 @@ uint32_t gb_arena_release(struct gb_arena *arena, uint64_t before)
     (void)pthread_mutex_lock(&arena->lock);
     for (uint32_t i = 0; i < arena->never_used && atomic_load(&arena->limbo) > 0; i++) {
         if (gb_block_is_releasable(&arena->blocks[i], before)) {
-            add_free_locked(arena, i);
+            arena->blocks[i].state = GB_BLOCK_FREE;
+            gb_arena_pages_give_locked(arena, i);
             GB_DEV_ASSERT(atomic_load(&arena->used) > 0);
             atomic_fetch_sub(&arena->limbo, 1);
             atomic_fetch_sub(&arena->used, 1);
@@ -396,45 +294,4 @@ uint32_t gb_arena_available(struct gb_arena *arena)
     uint32_t used = atomic_load(&arena->used);
     uint32_t allowed = atomic_load(&arena->allowed);
     return used < allowed ? allowed - used : 0;
-}
-
-uint32_t gb_arena_reusable(struct gb_arena *arena)
-{
-    (void)pthread_mutex_lock(&arena->lock);
-    uint32_t count = arena->free_huge.count + arena->free_loose.count;
-    (void)pthread_mutex_unlock(&arena->lock);
-    return count;
-}
-
-/* Returns the next block to prefault and counts it as prefaulted, or returns GB_NO_BLOCK. The block
- * is among the first `blocks` unused ones, and only as many qualify as the budget allows in
- * addition to the free lists. */
-static uint32_t next_block_to_prefault(struct gb_arena *arena, uint32_t blocks)
-{
-    (void)pthread_mutex_lock(&arena->lock);
-    uint32_t free_blocks = arena->free_huge.count + arena->free_loose.count;
-    uint32_t available = gb_arena_available(arena);
-    uint64_t end =
-        arena->never_used + gb_min(blocks, available > free_blocks ? available - free_blocks : 0);
-    uint32_t next = (uint32_t)gb_max(arena->never_used, arena->prefaulted);
-    bool wanted = next < gb_min(end, arena->block_count);
-    arena->prefaulted = wanted ? next + 1 : arena->prefaulted;
-    (void)pthread_mutex_unlock(&arena->lock);
-    return wanted ? next : GB_NO_BLOCK;
-}
-
-void gb_arena_prefault(struct gb_arena *arena, uint32_t blocks)
-{
-    /* MADV_POPULATE_WRITE does not change existing contents, so another thread may open the block
-     * meanwhile. Populate one block per call, because threads that map memory wait for the call to
-     * end, and 32 MiB take 50 ms. Kernels before 5.14 lack this advice; there the first access
-     * takes the page fault. */
-    for (uint32_t i = 0; i < blocks; i++) {
-        uint32_t number = next_block_to_prefault(arena, blocks);
-        if (number == GB_NO_BLOCK) {
-            return;
-        }
-        (void)madvise(arena->base + ((uint64_t)number << arena->block_shift), arena->block_bytes,
-                      MADV_POPULATE_WRITE);
-    }
 }

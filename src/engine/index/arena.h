@@ -56,17 +56,21 @@ struct gb_block {
     uint8_t kind;
     /* The block's memory was returned to the system, and the block has not been opened since. */
     bool bare;
-    /* The block's memory was returned at least once, which split its huge page into small pages. */
-    bool loose;
+    bool huge;      /* the block begins a group that allows huge pages: see arena_pages.c */
     uint64_t stamp; /* orders the blocks by when they were sealed or entered limbo */
 };
 
 #define GB_NO_BLOCK UINT32_MAX
 
-/* A stack of free blocks, linked by `next_free`. */
-struct gb_free_list {
-    uint32_t head;
-    uint32_t count;
+/* The free blocks, and which blocks have memory: see arena_pages.c. */
+struct gb_arena_pages {
+    uint32_t free_head; /* a stack of the free blocks that have memory, linked by `next_free` */
+    uint32_t free_count;
+    uint32_t bare_count;
+    uint32_t lowest_bare;  /* GB_NO_BLOCK: none */
+    uint32_t backed_end;   /* no block from this one on has memory */
+    uint32_t prefaulted;   /* first block that has not been prefaulted */
+    uint32_t group_blocks; /* blocks in a group; 0: blocks share no huge pages */
 };
 
 struct gb_arena {
@@ -80,11 +84,8 @@ struct gb_arena {
     struct gb_block *blocks;
 
     pthread_mutex_t lock;
-    /* Free blocks that were never returned to the system, and those that were (`loose`). */
-    struct gb_free_list free_huge;
-    struct gb_free_list free_loose;
+    struct gb_arena_pages pages;
     uint32_t never_used; /* first block that has never been opened */
-    uint32_t prefaulted; /* first block that has not been prefaulted */
     /* Memory of all spans, in whole pages. */
     uint64_t span_bytes;
     _Atomic uint32_t span_end; /* first span slot that has never been used */
@@ -233,13 +234,8 @@ uint32_t gb_arena_reusable(struct gb_arena *arena);
  * it. */
 void gb_arena_prefault(struct gb_arena *arena, uint32_t blocks);
 
-/* Returns pages to the system. Fails (false) if they are locked by mlockall and the kernel is older
- * than 5.18. */
-bool gb_arena_discard(void *at, uint64_t bytes);
-
 /* Returns the memory of free blocks to the system, until at most `allowed` + `spare` blocks have
- * memory or no free block has any. Returning a block splits its huge page into small pages, so the
- * blocks that were returned before are chosen first. */
+ * memory or no free block has any. Spans count as blocks. */
 void gb_arena_trim(struct gb_arena *arena, uint32_t spare);
 
 #endif

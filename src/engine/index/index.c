@@ -26,11 +26,12 @@
 #include <xxhash.h>
 
 #include "base/assert.h"
+#include "base/mapping.h"
+#include "base/page_size.h"
 #include "engine/util/steps.h"
 
 /* A reserved range of at least this size uses huge pages. They give 4 to 7 % more lookups per
- * second in a table of 128 MiB, and none in a table of 32 MiB. Two huge pages may be only partly
- * used, and that waste must be small compared with the range. */
+ * second in a table of 128 MiB, and none in a table of 32 MiB. */
 #define HUGE_FROM_BYTES (256 * GB_MIB)
 
 int gb_index_create(struct gb_index **out, const unsigned char *arena, uint64_t max_bytes)
@@ -44,22 +45,15 @@ int gb_index_create(struct gb_index **out, const unsigned char *arena, uint64_t 
         return -ENOMEM;
     }
     memset(index, 0, sizeof(*index));
-    bool huge = max_bytes >= HUGE_FROM_BYTES;
-    uint64_t table_bytes = max_buckets * sizeof(struct gb_bucket);
-    index->range_bytes = table_bytes + (huge ? GB_HUGE_PAGE : 0);
-    index->range = mmap(NULL, index->range_bytes, PROT_READ | PROT_WRITE,
-                        MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-    if (index->range == MAP_FAILED) {
+    size_t huge = gb_huge_page_bytes();
+    bool uses_huge = max_bytes >= gb_max(HUGE_FROM_BYTES, 2 * huge) && gb_huge_pages_are_enabled();
+    index->huge.page_bytes = uses_huge ? huge : 0;
+    index->table = gb_mapping_create(max_buckets * sizeof(struct gb_bucket), index->huge.page_bytes,
+                                     PROT_READ | PROT_WRITE, MAP_NORESERVE);
+    if (index->table == NULL) {
         free(index);
         return -ENOMEM;
     }
-    uintptr_t start = (uintptr_t)index->range;
-    if (huge) {
-        start = gb_align_up(start, GB_HUGE_PAGE);
-        /* This is only advice: without huge pages the table works too, but more slowly. */
-        (void)madvise((void *)start, table_bytes, MADV_HUGEPAGE);
-    }
-    index->table = (struct gb_bucket *)start;
     index->end = index->table + max_buckets;
     index->max_buckets = max_buckets;
     index->arena = arena;
@@ -71,19 +65,57 @@ int gb_index_create(struct gb_index **out, const unsigned char *arena, uint64_t 
     return 0;
 }
 
+static size_t range_bytes(const struct gb_index *index)
+{
+    return index->max_buckets * sizeof(struct gb_bucket);
+}
+
 void gb_index_destroy(struct gb_index *index)
 {
     if (index == NULL) {
         return;
     }
-    (void)munmap(index->range, index->range_bytes);
+    (void)munmap(index->table, range_bytes(index));
     free(index);
+}
+
+static void form_huge_page(struct gb_index *index, uint64_t offset)
+{
+    unsigned char *at = (unsigned char *)index->table + offset;
+    gb_mapping_allow_huge(at, index->huge.page_bytes, true);
+    /* The kernel would take minutes to get here. It is left only the pages whose copy would stall
+     * lookups for long. */
+    if (index->huge.page_bytes == gb_buffer_page_bytes()) {
+        gb_mapping_collapse(at, index->huge.page_bytes);
+    }
+}
+
+void gb_index_form_huge_pages(struct gb_index *index, uint32_t max_pages)
+{
+    struct gb_index_huge *huge = &index->huge;
+    uint64_t page = huge->page_bytes;
+    uint64_t front = atomic_load(&index->buckets) * sizeof(struct gb_bucket);
+    uint64_t back = range_bytes(index) - atomic_load(&index->nodes) * sizeof(struct gb_bucket);
+    for (uint32_t i = 0; page > 0 && i < max_pages; i++) {
+        uint64_t back_end = gb_align_down(range_bytes(index), page) - huge->back_bytes;
+        if (huge->front_bytes + page <= front) {
+            form_huge_page(index, huge->front_bytes);
+            huge->front_bytes += page;
+        } else if (back + page <= back_end) {
+            form_huge_page(index, back_end - page);
+            huge->back_bytes += page;
+        } else {
+            return;
+        }
+    }
 }
 
 void gb_index_reset(struct gb_index *index)
 {
+    gb_mapping_allow_huge(index->table, range_bytes(index), false);
+    index->huge.front_bytes = index->huge.back_bytes = 0;
     /* Discarding the pages zeroes them. If that fails, zero the used parts by hand. */
-    if (madvise(index->range, index->range_bytes, MADV_DONTNEED) != 0) {
+    if (!gb_mapping_discard(index->table, range_bytes(index))) {
         memset(index->table, 0, atomic_load(&index->buckets) * sizeof(struct gb_bucket));
         uint64_t nodes = atomic_load(&index->nodes);
         memset(index->end - nodes, 0, nodes * sizeof(struct gb_bucket));

@@ -122,6 +122,10 @@ void gb_index_scan_bucket(struct gb_index *index, uint64_t *cursor, gb_index_vis
 /* Returns the key's position in the scan order. Used as a cursor, it selects the key's bucket. */
 uint64_t gb_index_scan_position(const struct gb_index *index, const void *key, size_t key_len);
 
+/* Moves up to `max_pages` ranges that the table has filled completely into huge pages. A huge page
+ * at the growing end would hold memory that is not counted. Threads: one at a time. */
+void gb_index_form_huge_pages(struct gb_index *index, uint32_t max_pages);
+
 /* Empties every bucket. No other thread may be using the index. */
 void gb_index_reset(struct gb_index *index);
 /* Rebuilds the table if it is a sixteenth or more larger than its entries need, and returns whether

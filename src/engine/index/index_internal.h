@@ -70,13 +70,18 @@ struct gb_stripe {
 
 /* Home buckets fill the reserved range from its start, and nodes from its end: node i is
  * end[-i]. */
+/* The parts of the range that allow huge pages. Owned by the caller of gb_index_form_huge_pages. */
+struct gb_index_huge {
+    uint64_t page_bytes;  /* 0: the index uses no huge pages */
+    uint64_t front_bytes; /* home buckets */
+    uint64_t back_bytes;  /* nodes, below the last huge page boundary */
+};
+
 struct gb_index {
     struct gb_bucket *table;
     struct gb_bucket *end;
     const unsigned char *arena;
     uint64_t seed;
-    void *range; /* the mapping, before alignment */
-    size_t range_bytes;
     uint64_t max_buckets; /* capacity for home buckets and nodes together */
 
     /* The number of home buckets, which is the only state of linear hashing. It is stored with
@@ -92,6 +97,7 @@ struct gb_index {
     uint64_t reserved;      /* under nodes_lock: `buckets`, plus one during a split */
     _Atomic uint64_t nodes; /* written under nodes_lock: nodes ever taken from the range */
 
+    struct gb_index_huge huge;
     struct gb_stripe stripes[GB_INDEX_STRIPES];
 };
 

@@ -4,10 +4,11 @@
 #include <errno.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <unistd.h>
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/mapping.h"
+#include "base/page_size.h"
 
 #define WORD_UNITS 64u
 #define WORD_BYTES ((uint64_t)WORD_UNITS * GB_KEYPAGES_UNIT)
@@ -16,27 +17,25 @@
 int gb_keypages_init(struct gb_keypages *pages, uint64_t max_bytes)
 {
     /* Reserve twice the address space, because runs of several units leave gaps. */
-    uint64_t words = gb_min(2 * (max_bytes / WORD_BYTES) + 2, WORDS_MAX);
+    uint64_t page_words = gb_whole_pages(WORD_BYTES) / WORD_BYTES;
+    uint64_t words = gb_min(2 * (max_bytes / WORD_BYTES + page_words), WORDS_MAX);
+    words = gb_align_down(words, page_words); /* the bitmap shares no page with units */
     uint64_t bits_bytes = gb_align_up(words * sizeof(uint64_t), WORD_BYTES);
     uint64_t bytes = words * WORD_BYTES + bits_bytes;
     if (bytes > SIZE_MAX / 2) {
         return -ENOMEM;
     }
-    void *range = mmap(NULL, bytes, PROT_READ | PROT_WRITE,
-                       MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-    if (range == MAP_FAILED) {
+    void *range = gb_mapping_create(bytes, 0, PROT_READ | PROT_WRITE, MAP_NORESERVE);
+    if (range == NULL) {
         return -ENOMEM;
     }
-    /* This is only advice. With huge pages the process would hold more memory than is counted. */
-    (void)madvise(range, bytes, MADV_NOHUGEPAGE);
     memset(pages->search, 0, sizeof(pages->search));
     pages->max_bytes = max_bytes;
     pages->base = range;
     pages->used = (uint64_t *)(void *)(pages->base + words * WORD_BYTES);
     pages->range_bytes = bytes;
     pages->words = (uint32_t)words;
-    long page = sysconf(_SC_PAGESIZE);
-    pages->page_units = page < (long)WORD_BYTES ? (uint32_t)page / GB_KEYPAGES_UNIT : WORD_UNITS;
+    pages->page_units = (uint32_t)(gb_page_bytes() / GB_KEYPAGES_UNIT);
     return 0;
 }
 
@@ -74,18 +73,25 @@ static uint64_t find_free_runs(uint64_t used, uint32_t units)
     return starts;
 }
 
-/* Returns the bytes of those pages that the run at `bit` overlaps and that contain none of the
- * units in the bitmap word `others`. Allocating the run adds this much memory, and freeing the run
- * releases it. */
-static uint64_t unshared_page_bytes(const struct gb_keypages *pages, uint64_t others, uint32_t bit,
-                                    uint32_t units)
+/* Returns whether the page that begins with unit `first` has no allocated unit. A page may be a part
+ * of one bitmap word, or cover several. */
+static bool is_page_free(const struct gb_keypages *pages, uint32_t first)
+{
+    uint64_t mask = run_mask(first % WORD_UNITS, (uint32_t)gb_min(pages->page_units, WORD_UNITS));
+    uint64_t used = 0;
+    for (uint32_t i = 0; i < pages->page_units; i += WORD_UNITS) {
+        used |= pages->used[(first + i) / WORD_UNITS] & mask;
+    }
+    return used == 0;
+}
+
+/* Returns the bytes of the free pages that a run overlaps. */
+static uint64_t free_page_bytes(const struct gb_keypages *pages, uint32_t first, uint32_t units)
 {
     uint64_t bytes = 0;
-    uint32_t first = bit - bit % pages->page_units;
-    for (uint32_t i = first; i < bit + units; i += pages->page_units) {
-        if ((others & run_mask(i, pages->page_units)) == 0) {
-            bytes += (uint64_t)pages->page_units * GB_KEYPAGES_UNIT;
-        }
+    for (uint32_t i = first - first % pages->page_units; i < first + units;
+         i += pages->page_units) {
+        bytes += is_page_free(pages, i) ? (uint64_t)pages->page_units * GB_KEYPAGES_UNIT : 0;
     }
     return bytes;
 }
@@ -103,7 +109,7 @@ uint32_t gb_keypages_alloc(struct gb_keypages *pages, uint32_t units)
         return GB_KEYPAGES_NONE;
     }
     uint32_t bit = (uint32_t)__builtin_ctzll(starts);
-    uint64_t grown = unshared_page_bytes(pages, pages->used[word], bit, units);
+    uint64_t grown = free_page_bytes(pages, word * WORD_UNITS + bit, units);
     uint64_t bytes = atomic_load_explicit(&pages->bytes, memory_order_relaxed) + grown;
     if (bytes > pages->max_bytes) {
         return GB_KEYPAGES_NONE;
@@ -128,14 +134,14 @@ void gb_keypages_free(struct gb_keypages *pages, uint32_t first, uint32_t units)
     for (uint32_t i = 1; i <= GB_KEYPAGES_RUN_MAX; i++) {
         pages->search[i] = (uint32_t)gb_min(pages->search[i], word);
     }
-    uint64_t freed = unshared_page_bytes(pages, pages->used[word], bit, units);
-    uint32_t page = bit - bit % pages->page_units;
-    for (uint32_t i = page; freed > 0 && i < bit + units; i += pages->page_units) {
-        if ((pages->used[word] & run_mask(i, pages->page_units)) == 0) {
-            /* On a private mapping this fails only if the application has locked its memory. The
-             * page then stays, and is reused before any other. */
-            (void)madvise(gb_keypages_at(pages, word * WORD_UNITS + i),
-                          (size_t)pages->page_units * GB_KEYPAGES_UNIT, MADV_DONTNEED);
+    size_t page_bytes = (size_t)pages->page_units * GB_KEYPAGES_UNIT;
+    uint64_t freed = 0;
+    for (uint32_t i = first - first % pages->page_units; i < first + units;
+         i += pages->page_units) {
+        if (is_page_free(pages, i)) {
+            /* If this fails, the page stays, and is reused before any other. */
+            (void)gb_mapping_discard(gb_keypages_at(pages, i), page_bytes);
+            freed += page_bytes;
         }
     }
     uint64_t bytes = atomic_load_explicit(&pages->bytes, memory_order_relaxed);

@@ -2,17 +2,13 @@
 #include "engine/index/span.h"
 
 #include <sys/mman.h>
-#include <unistd.h>
 
 #include "base/assert.h"
+#include "base/mapping.h"
+#include "base/page_size.h"
 
 /* One span may take at most 1/SHARE of the allowed blocks. */
 #define SHARE 5u
-
-static uint64_t round_up_to_pages(uint32_t bytes)
-{
-    return gb_align_up(bytes, (uint64_t)sysconf(_SC_PAGESIZE));
-}
 
 uint32_t gb_arena_span_max(const struct gb_arena *arena)
 {
@@ -27,7 +23,7 @@ static uint32_t blocks_of(const struct gb_arena *arena, uint64_t bytes)
 
 uint32_t gb_arena_span_blocks(const struct gb_arena *arena, uint32_t bytes)
 {
-    return blocks_of(arena, round_up_to_pages(bytes));
+    return blocks_of(arena, gb_whole_pages(bytes));
 }
 
 static unsigned char *address_of(const struct gb_arena *arena, uint32_t number)
@@ -75,12 +71,6 @@ static bool enable_slots_locked(struct gb_arena *arena, uint32_t end)
                  PROT_READ | PROT_WRITE) != 0) {
         return false;
     }
-    if (old_end == arena->block_count && arena->block_bytes < 2 * GB_MIB) {
-        /* This is the first span. Spans get their memory by discarding free blocks, which leaves
-         * holes in huge pages. The kernel would fill the holes to form huge pages again and so
-         * exceed the budget. Turn huge pages off for the blocks. */
-        (void)madvise(arena->base, (uint64_t)old_end << arena->block_shift, MADV_NOHUGEPAGE);
-    }
     atomic_store(&arena->span_end, end);
     return true;
 }
@@ -96,7 +86,7 @@ uint64_t gb_arena_span_open(struct gb_arena *arena, uint32_t bytes, uint32_t res
     /* Test with one page that the span's memory can be discarded. If it cannot, it would stay
      * allocated permanently, in addition to the memory of the blocks. */
     bool opened = number != GB_NO_BLOCK && enable_slots_locked(arena, number + length) &&
-                  gb_arena_discard(address_of(arena, number), round_up_to_pages(1));
+                  gb_mapping_discard(address_of(arena, number), gb_whole_pages(1));
     if (opened) {
         struct gb_block *span = &arena->blocks[number];
         GB_DEV_ASSERT(span->state == GB_BLOCK_FREE);
@@ -106,7 +96,7 @@ uint64_t gb_arena_span_open(struct gb_arena *arena, uint32_t bytes, uint32_t res
         span->fill = bytes;
         span->length = length;
         atomic_store(&span->fillers, 1);
-        set_span_bytes_locked(arena, arena->span_bytes + round_up_to_pages(bytes));
+        set_span_bytes_locked(arena, arena->span_bytes + gb_whole_pages(bytes));
     }
     (void)pthread_mutex_unlock(&arena->lock);
     if (!opened) {
@@ -138,10 +128,10 @@ uint32_t gb_arena_span_release(struct gb_arena *arena, uint64_t before)
         }
         /* Discarding the pages takes milliseconds, and puts must not wait for that, so drop the
          * lock. GB_BLOCK_OPEN keeps other threads from reusing or freeing the span meanwhile. */
-        uint64_t bytes = round_up_to_pages(span->fill);
+        uint64_t bytes = gb_whole_pages(span->fill);
         span->state = GB_BLOCK_OPEN;
         (void)pthread_mutex_unlock(&arena->lock);
-        (void)gb_arena_discard(address_of(arena, i), bytes);
+        (void)gb_mapping_discard(address_of(arena, i), bytes);
         (void)pthread_mutex_lock(&arena->lock);
         GB_DEV_ASSERT(span->state == GB_BLOCK_OPEN && arena->span_bytes >= bytes);
         span->state = GB_BLOCK_FREE;

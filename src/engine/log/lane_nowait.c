@@ -17,6 +17,7 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "base/page_size.h"
 #include "base/pause.h"
 #include "engine/core/store.h"
 #include "engine/io/iomem.h"
@@ -97,7 +98,7 @@ static bool has_header_block(struct gb_lane *lane)
         free(header);
         return false;
     }
-    atomic_fetch_add(&lane->store->budget.other, GB_BLOCK + sizeof(*header));
+    atomic_fetch_add(&lane->store->budget.other, gb_whole_pages(GB_BLOCK) + sizeof(*header));
     lane->header = header;
     return true;
 }

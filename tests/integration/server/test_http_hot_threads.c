@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/bits.h"
+#include "base/page_size.h"
 #include "lib/pattern.h"
 #include "lib/serve.h"
 #include "server/http/http.h"
@@ -210,7 +211,8 @@ static void a_large_copy__is_charged_in_huge_pages(void **state)
     assert_int_equal(read_head(fd), 201);
     gb_await((ask(fd), expect_bytes(fd, SIZE, 1, 0), expect_bytes(fd, LARGE - SIZE, 1, SIZE),
               gb_serve_counter(serve, GB_METRICS_hot_sends) > 1));
-    assert_in_range(gb_serve_gauges(serve).network_bytes, GB_HUGE_PAGE, GB_HUGE_PAGE + SIZE);
+    assert_in_range(gb_serve_gauges(serve).network_bytes, gb_buffer_page_bytes(),
+                    gb_buffer_page_bytes() + SIZE);
     gb_client_say(fd, "GET /none HTTP/1.1\r\nHost: a\r\n\r\n");
     assert_int_equal(read_head(fd), 404);
     gb_await(bytes_after_a_period(serve) < SIZE);
@@ -262,11 +264,12 @@ static void small_copies__share_a_file_until_the_last_one_cools(void **state)
     for (unsigned n = 0; n < VALUES; n++) {
         copied += get_small(serve, fd, n, n);
     }
-    assert_in_range(copied, GB_HUGE_PAGE / SMALL + 1, VALUES);
-    assert_in_range(gb_serve_gauges(serve).network_bytes, 2 * GB_HUGE_PAGE, 3 * GB_HUGE_PAGE - 1);
+    assert_in_range(copied, gb_buffer_page_bytes() / SMALL + 1, VALUES);
+    assert_in_range(gb_serve_gauges(serve).network_bytes, 2 * gb_buffer_page_bytes(),
+                    3 * gb_buffer_page_bytes() - 1);
     bool one_file = false;
-    gb_await((one_file = bytes_after_a_period(serve) < 2 * GB_HUGE_PAGE, keep_hot(serve, fd, 0),
-              one_file));
+    gb_await((one_file = bytes_after_a_period(serve) < 2 * gb_buffer_page_bytes(),
+              keep_hot(serve, fd, 0), one_file));
     gb_await(bytes_after_a_period(serve) < SIZE);
     (void)close(fd);
 }

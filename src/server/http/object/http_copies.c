@@ -6,25 +6,26 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "base/bits.h"
+#include "base/mapping.h"
+#include "base/page_size.h"
 
-#define ADVICE_COLLAPSE 25 /* MADV_COLLAPSE, which older C libraries lack */
-#define COPY_ALIGNMENT  4096u
+#define COPY_ALIGNMENT 4096u
 
-/* Moves a file's first `bytes` into huge pages, where the kernel can (Linux 6.1 and later).
- * The file must be mapped at a huge page boundary. */
+/* Moves a file into huge pages, if it consists of whole ones. For that it must be mapped at a huge
+ * page boundary. */
 static void use_huge_pages(int fd, size_t bytes)
 {
-    void *range = mmap(NULL, bytes + GB_HUGE_PAGE, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    if (range == MAP_FAILED) {
+    size_t huge = gb_huge_page_bytes();
+    void *start = bytes % huge == 0 ? gb_mapping_create(bytes, huge, PROT_NONE, 0) : NULL;
+    if (start == NULL) {
         return;
     }
-    void *start = (void *)gb_align_up((uintptr_t)range, GB_HUGE_PAGE);
     if (ftruncate(fd, (off_t)bytes) == 0 &&
         mmap(start, bytes, PROT_READ, MAP_SHARED | MAP_FIXED, fd, 0) != MAP_FAILED) {
-        (void)madvise(start, bytes, ADVICE_COLLAPSE);
+        gb_mapping_allow_huge(start, bytes, true);
+        gb_mapping_collapse(start, bytes);
     }
-    (void)munmap(range, bytes + GB_HUGE_PAGE);
+    (void)munmap(start, bytes);
 }
 
 /* Reserves `size` bytes and a descriptor for a file, and returns whether it could. A file may take
@@ -75,8 +76,8 @@ struct gb_http_copy gb_http_copies_add(struct gb_http_copies *copies, struct gb_
 {
     struct gb_http_copy_file *file = copies->open;
     if (file == NULL || space_in(file) < value.len) {
-        file = open_file(loop, gb_align_up(value.len, GB_HUGE_PAGE));
-        file = file != NULL ? file : open_file(loop, value.len);
+        file = open_file(loop, gb_align_up(value.len, gb_buffer_page_bytes()));
+        file = file != NULL ? file : open_file(loop, gb_whole_pages(value.len));
     }
     if (file == NULL) {
         return (struct gb_http_copy){.file = NULL};
@@ -87,7 +88,7 @@ struct gb_http_copy gb_http_copies_add(struct gb_http_copies *copies, struct gb_
         gb_http_copies_drop(copies, loop, &copy);
         return copy;
     }
-    if (copy.offset == 0 && file->bytes % GB_HUGE_PAGE == 0) {
+    if (copy.offset == 0) {
         use_huge_pages(file->fd, file->bytes);
     }
     file->used = gb_min(gb_align_up(copy.offset + value.len, COPY_ALIGNMENT), file->bytes);

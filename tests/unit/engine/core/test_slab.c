@@ -1,6 +1,7 @@
 /* Write blocks in shared huge pages: none overlaps another, and the budget knows what is mapped. */
 #include <string.h>
 
+#include "base/page_size.h"
 #include "engine/core/store.h"
 #include "engine/io/iomem.h"
 #include "lib/simstore.h"
@@ -21,13 +22,16 @@ static struct goblin *open_with(struct gb_simstore *sim, uint64_t memory_bytes)
 
 static void blocks__fill_the_slabs_there_may_be_and_then_come_alone(void **state)
 {
-    struct goblin *store = open_with(*state, 2 * GB_HUGE_PAGE * GB_SLABS_SHARE);
+    if (gb_buffer_page_bytes() != 2 * GB_MIB) {
+        skip(); /* the counts below are those of such slabs */
+    }
+    struct goblin *store = open_with(*state, 2 * gb_buffer_page_bytes() * GB_SLABS_SHARE);
     unsigned char *blocks[BLOCKS];
     for (unsigned i = 0; i < BLOCKS; i++) {
         blocks[i] = gb_slabs_take(store);
         memset(blocks[i], (int)i, BLOCK_BYTES);
     }
-    assert_int_equal(store->budget.write, 2 * GB_HUGE_PAGE + 2 * BLOCK_BYTES);
+    assert_int_equal(store->budget.write, 2 * gb_buffer_page_bytes() + 2 * BLOCK_BYTES);
     gb_slabs_give(store, blocks[7]);
     assert_ptr_equal(gb_slabs_take(store), blocks[7]);
     for (unsigned i = 0; i < BLOCKS; i++) {

@@ -88,7 +88,6 @@ static void trim__chooses_the_same_blocks_again(void **state)
         gb_arena_trim(&arena, SPARE);
         for (uint32_t i = 0; i < BLOCKS; i++) {
             assert_true(!arena.blocks[i].bare || (bare >> i & 1) != 0);
-            assert_true(arena.blocks[i].loose == ((bare >> i & 1) != 0));
         }
     }
     gb_arena_fini(&arena);

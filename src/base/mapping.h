@@ -1,0 +1,36 @@
+/*
+ * Anonymous mappings whose resident memory can be counted.
+ *
+ * The kernel turns every aligned range with one resident page into a whole huge page, sooner or
+ * later, unless the range is advised against that. It also refills pages that were discarded. A
+ * mapping therefore starts with small pages, and its owner allows huge pages only in ranges that it
+ * counts in full (ADR 7).
+ *
+ * Threads: any. Addresses are multiples of the page size, and lengths are rounded up to it.
+ */
+#ifndef GB_BASE_MAPPING_H
+#define GB_BASE_MAPPING_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+/* Maps `bytes` of private zeros at a multiple of `alignment`, a power of two. `protection` and
+ * `flags` are passed on to mmap. Returns NULL on failure. Free the range with munmap. */
+void *gb_mapping_create(size_t bytes, size_t alignment, int protection, int flags);
+
+/* Allows or forbids new huge pages in a range. Those that exist stay. */
+void gb_mapping_allow_huge(void *at, size_t bytes, bool allowed);
+
+/* Moves a range into huge pages now, where the kernel can (Linux 6.1 and later). This copies the
+ * range, and ignores the system's settings. */
+void gb_mapping_collapse(void *at, size_t bytes);
+
+/* Returns pages to the system; they then read as zeros. Fails (false) if they are locked by
+ * mlockall and the kernel is older than 5.18. */
+bool gb_mapping_discard(void *at, size_t bytes);
+
+/* Forbids huge pages in all of the process's memory that does not allow them explicitly, such as
+ * the heap. Does nothing before Linux 6.18. For programs; a library must not call it. */
+void gb_mapping_restrict_process(void);
+
+#endif
