@@ -27,9 +27,10 @@ export JOBS FUZZ_SECONDS
 .PHONY: cluster cluster-sim cluster-chaos netmany jitter pressure throttled clients format install clean
 .PHONY: cache-tests proxy-traffic need-build need-demo need-format need-check need-test need-test-all need-clients
 .PHONY: sanitizer-builds newest s3 crowds outages need-coverage deb test-deb need-deb need-test-deb
+.PHONY: test-arm64 need-arm64
 
 help: ## print this menu
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: need-build ## build goblin, goblin-bench and libgoblin into build/release
 	scripts/build release
@@ -45,6 +46,10 @@ test: need-test ## library, CLI and server end to end; about 5 minutes, no root
 
 test-all: need-test-all ## before a release: all that .ci/run does, with all sanitizer runs, and fuzzing
 	@scripts/run-steps +sanitizer-builds +tidy quick check full asan wait tsan fuzz-brief
+
+test-arm64: need-arm64 ## the engine's quick tests on aarch64 with pages of 64 KiB, under qemu-user
+	scripts/build arm64 quick
+	ctest --preset arm64 -R '$(TESTS)' --no-tests=error --parallel $(JOBS)
 
 check: need-check ## format, sizes, includes, headers, words, shellcheck, pyflakes
 	scripts/check
@@ -219,10 +224,10 @@ test-deb: need-test-deb deb ## lintian, then install, run, upgrade and purge the
 
 clean: ## remove the build outputs
 	rm -rf build/deb build/dev build/release build/asan build/tsan build/fuzz build/coverage \
-	    build/s3 build/newest build/results
+	    build/s3 build/arm64 build/newest build/results
 
 need-build need-demo need-format need-check need-test-all need-clients need-coverage need-deb \
-    need-test-deb:
+    need-test-deb need-arm64:
 	@scripts/bootstrap $(@:need-%=%)
 
 # In CI a skip fails, so the optional tools of the quick tests must be there too.
