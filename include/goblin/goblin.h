@@ -124,6 +124,14 @@ enum goblin_condition {
     GOBLIN_IF_VERSION = 3, /* the version is `if_version`; else GOBLIN_MISS or GOBLIN_CHANGED */
 };
 
+/* For a value that was computed from the old one, OR these into GOBLIN_IF_VERSION. goblin_amend
+ * need not change the version, so attributes that were read with the value may be out of date. The
+ * KEEP bits take them from the object in the step that replaces it. A batch refuses these bits. */
+#define GOBLIN_KEEP_EXPIRY  0x100u
+#define GOBLIN_KEEP_FLAGS   0x200u
+#define GOBLIN_KEEP_MARKS   0x400u /* the object's marks are added to the given ones */
+#define GOBLIN_IF_NOT_EMPTY 0x800u /* GOBLIN_CHANGED if the object's value has no bytes */
+
 struct goblin_put_options {
     struct goblin_slice meta; /* up to GOBLIN_META_MAX bytes, stored with the value */
     int64_t expires_ms;       /* an absolute time; 0: never. With a past one the key is a miss */

@@ -51,9 +51,11 @@ struct gb_kv_op gb_backend_op_of(const struct gb_loop *loop, const struct gb_cha
         op.meta = options->meta;
         op.flags = options->flags;
         op.marks = options->marks;
-        /* A leader that reads only format 1 does not know GB_KV_KEEP_TTL. */
-        if (change->keeps_expiry && gb_run_cluster_of(loop->backend)->view.leader_format > 1) {
-            op.options |= GB_KV_KEEP_TTL;
+        /* A leader that reads only format 1 does not know GB_KV_KEEP_TTL, and one before 0.5
+         * ignores GB_KV_KEEP_MARKS. In a cluster, flags and values change only with the version. */
+        if (gb_run_cluster_of(loop->backend)->view.leader_format > 1) {
+            op.options |= (change->keeps & GOBLIN_KEEP_EXPIRY) != 0 ? GB_KV_KEEP_TTL : 0u;
+            op.options |= (change->keeps & GOBLIN_KEEP_MARKS) != 0 ? GB_KV_KEEP_MARKS : 0u;
         }
     }
     op.key = change->key;

@@ -182,7 +182,7 @@ void gb_backend_spool_commit(struct gb_backend *backend, struct gb_stream *strea
         .key = stream->key,
         .value = gb_codec_slice(&spool->bytes),
         .options = stream->options,
-        .keeps_expiry = stream->keeps_expiry,
+        .keeps = stream->keeps & GOBLIN_KEEP_EXPIRY, /* all that a put in parts can keep */
         .done = on_committed,
         .arg = stream,
         .loop = stream->loop,

@@ -130,6 +130,9 @@ static int emit_put(struct op_context *ctx, struct goblin_info *info)
     if ((op->options & GB_KV_KEEP_TTL) != 0 && ctx->found) {
         effect.info.expires_ms = ctx->object.info.expires_ms;
     }
+    if ((op->options & GB_KV_KEEP_MARKS) != 0 && ctx->found) {
+        effect.info.marks |= ctx->object.info.marks;
+    }
     /* Record the update time and the TTL in the metadata. */
     if ((op->options & GB_KV_STAMP) != 0) {
         int64_t wall_ms = eval->time_ms + eval->node->clock.majority_offset_ms;

@@ -107,7 +107,7 @@ static int check_change(const struct goblin *store, const struct goblin_change *
     bool valid = change->remove
                      ? options.condition != GOBLIN_IF_ABSENT
                      : gb_slice_is_valid(change->value) && gb_slice_is_valid(options.meta);
-    if (rc == 0 && !valid) {
+    if (rc == 0 && (!valid || options.condition > GOBLIN_IF_VERSION)) {
         return -EINVAL;
     }
     if (rc == 0 && !change->remove &&

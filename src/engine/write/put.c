@@ -16,24 +16,42 @@
 
 static const struct goblin_put_options no_options;
 
+#define KEEP_BITS (GOBLIN_KEEP_EXPIRY | GOBLIN_KEEP_FLAGS | GOBLIN_KEEP_MARKS)
+
+static bool is_emptied(const struct goblin_put_options *options, const struct gb_item *item)
+{
+    if ((options->condition & GOBLIN_IF_NOT_EMPTY) == 0) {
+        return false;
+    }
+    struct goblin_info info;
+    gb_item_describe(item, &info);
+    return info.size == 0;
+}
+
 int gb_check_condition(const struct goblin_put_options *options, const struct gb_item *item)
 {
     switch (options->condition) {
+    case GOBLIN_ALWAYS:
+        return GOBLIN_OK;
     case GOBLIN_IF_ABSENT:
         return item == NULL ? GOBLIN_OK : GOBLIN_EXISTS;
     case GOBLIN_IF_PRESENT:
         return item != NULL ? GOBLIN_OK : GOBLIN_MISS;
     case GOBLIN_IF_VERSION:
+    default: /* with further bits */
         if (item == NULL) {
             return GOBLIN_MISS;
         }
-        return atomic_load_explicit(&item->version, memory_order_relaxed) == options->if_version
-                   ? GOBLIN_OK
-                   : GOBLIN_CHANGED;
-    case GOBLIN_ALWAYS:
-    default:
-        return GOBLIN_OK;
+        uint64_t version = atomic_load_explicit(&item->version, memory_order_relaxed);
+        return version == options->if_version && !is_emptied(options, item) ? GOBLIN_OK
+                                                                            : GOBLIN_CHANGED;
     }
+}
+
+static bool is_valid_condition(unsigned condition)
+{
+    return condition <= GOBLIN_IF_VERSION ||
+           (condition & ~(KEEP_BITS | GOBLIN_IF_NOT_EMPTY)) == GOBLIN_IF_VERSION;
 }
 
 int gb_check_put(const struct goblin *store, struct goblin_slice key, uint64_t value_len,
@@ -48,7 +66,7 @@ int gb_check_put(const struct goblin *store, struct goblin_slice key, uint64_t v
     if (options->meta.len > GOBLIN_META_MAX) {
         return GOBLIN_EMETA;
     }
-    if (options->marks > GOBLIN_MARKS || (unsigned)options->condition > GOBLIN_IF_VERSION ||
+    if (options->marks > GOBLIN_MARKS || !is_valid_condition(options->condition) ||
         (unsigned)options->durability > GOBLIN_DURABILITY_SYNCED ||
         (options->nowait &&
          gb_put_durability(store, options->durability) > GOBLIN_DURABILITY_NONE)) {
@@ -195,6 +213,25 @@ static int update_index(struct goblin *store, struct gb_publication *publication
     return result;
 }
 
+/* Copies the attributes that the put keeps from the key's object into the record. The lane is
+ * locked until the record is published, so no metadata update can come in between. */
+static void keep_attributes(struct goblin *store, struct gb_publication *publication)
+{
+    unsigned keeps = publication->options->condition;
+    struct gb_record *record = &publication->append.record;
+    struct gb_record old = *record;
+    struct gb_lookup lookup;
+    const struct gb_item *item =
+        gb_catalog_lock(store, publication->append.key, record->key_len, &lookup);
+    if (item != NULL) {
+        gb_item_fill_record(item, &old);
+    }
+    gb_catalog_unlock(&lookup);
+    record->expires_ms = (keeps & GOBLIN_KEEP_EXPIRY) != 0 ? old.expires_ms : record->expires_ms;
+    record->flags = (keeps & GOBLIN_KEEP_FLAGS) != 0 ? old.flags : record->flags;
+    record->marks |= (keeps & GOBLIN_KEEP_MARKS) != 0 ? old.marks : 0;
+}
+
 int gb_publish(struct goblin *store, struct gb_publication *publication)
 {
     struct gb_lane *lane = publication->lane;
@@ -212,6 +249,9 @@ int gb_publish(struct goblin *store, struct gb_publication *publication)
     int rc = gb_lane_begin(lane, append);
     if (rc < 0) {
         return rc;
+    }
+    if ((publication->options->condition & KEEP_BITS) != 0) {
+        keep_attributes(store, publication);
     }
     uint32_t footprint = 0;
     gb_index_prefetch_item(store->index, publication->hash);

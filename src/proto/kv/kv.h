@@ -95,7 +95,8 @@ enum gb_kv_op_option {
     GB_KV_FROM_ZERO = 1u << 7,   /* TRANSFER: treat the source's balance as 0 */
     /* TRANSFER: treat the destination's balance as 0. */
     GB_KV_TO_ZERO = 1u << 8,
-    GB_KV_KEEP_TTL = 1u << 9, /* PUT: an existing key keeps its expiry */
+    GB_KV_KEEP_TTL = 1u << 9,    /* PUT: an existing key keeps its expiry */
+    GB_KV_KEEP_MARKS = 1u << 10, /* PUT: an existing key's marks are added to `marks` */
 };
 
 struct gb_kv_op {

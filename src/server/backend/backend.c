@@ -39,6 +39,7 @@ static int apply_change(struct goblin *store, struct gb_change *change, bool now
     change->options.nowait = nowait;
     switch (change->kind) {
     case GB_CHANGE_PUT:
+        change->options.condition |= change->keeps;
         return goblin_put(store, change->key, change->value, &change->options, &change->version);
     case GB_CHANGE_DELETE:
         return goblin_delete(store, change->key, &change->options);

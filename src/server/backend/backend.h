@@ -53,9 +53,9 @@ struct gb_change {
     struct goblin_slice value;
     struct goblin_put_options options;
     struct goblin_amendment amendment;
-    /* options.expires_ms was copied from the existing object. A cluster then keeps the expiry that
-     * it has stored. */
-    bool keeps_expiry;
+    /* For a put on condition of a version: the GOBLIN_KEEP bits of the attributes in `options` that
+     * were copied from the existing object, and GOBLIN_IF_NOT_EMPTY. */
+    unsigned keeps;
     /* The caller itself holds back its response until the change is on the change list
      * (gb_conn_await_listing), so the backend does not wait for that. */
     bool awaits_listing;
@@ -126,6 +126,8 @@ struct gb_edit {
     bool awaits_listing;             /* as in struct gb_change */
     const struct gb_edit_rule *rule; /* may be NULL; must live until the edit has finished */
 
+    unsigned keeps; /* set by `decide`: the GOBLIN_KEEP bits, as in struct gb_change */
+
     /* Chooses the action; called once per attempt. `info` is NULL if the object does not exist.
      * `value` is empty, with a NULL pointer, if the value is longer than value_bytes. The callback
      * fills in `options` (expiry, flags, meta, durability) and either `value` or `front` and
@@ -168,7 +170,7 @@ struct gb_stream {
     struct goblin_slice key;
     uint64_t size; /* total length, or GOBLIN_SIZE_UNKNOWN */
     struct goblin_put_options options;
-    bool keeps_expiry; /* as in struct gb_change */
+    unsigned keeps; /* as in struct gb_change */
     /* Reports that a call has finished, with its result in stream->result. Never runs from within
      * that call. */
     void (*done)(struct gb_stream *stream);

@@ -190,7 +190,7 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
             memcpy(work->meta, chunk->meta.data, chunk->meta.len);
         }
     }
-    if (chunk->info->version != work->info.version) {
+    if (chunk->info->version != work->info.version || chunk->info->size != work->info.size) {
         work->changed = true;
         return GOBLIN_CHUNK_STOP;
     }
@@ -265,10 +265,11 @@ static void set_condition(const struct gb_edit_work *work, struct goblin_put_opt
     options->if_version = work->found ? work->info.version : 0;
 }
 
-/* Returns whether the existing object keeps its expiry under the edit's rule. */
-static bool keeps_expiry(const struct gb_edit_work *work)
+/* Returns the bits for gb_change.keeps. The version alone does not show every change: a touch keeps
+ * it, and so does memcached's md with x, which empties the value. */
+static unsigned keeps_of(const struct gb_edit_work *work)
 {
-    return work->found && work->edit->rule != NULL && !work->edit->rule->sets_expiry;
+    return work->found ? work->edit->keeps | (work->info.size > 0 ? GOBLIN_IF_NOT_EMPTY : 0) : 0;
 }
 
 /* Handles the result of the put or commit: restarts if its condition failed, else finishes. */
@@ -294,7 +295,7 @@ static void store_value(struct gb_edit_work *work, struct goblin_slice value)
         .key = work->edit->key,
         .value = value,
         .options = work->edit->options,
-        .keeps_expiry = keeps_expiry(work),
+        .keeps = keeps_of(work),
         .awaits_listing = work->edit->awaits_listing,
         .done = on_change_done,
         .arg = work,
@@ -431,7 +432,7 @@ static void begin_stream(struct gb_edit_work *work)
         .key = edit->key,
         .size = edit->front.len + work->info.size + edit->back.len,
         .options = edit->options,
-        .keeps_expiry = keeps_expiry(work),
+        .keeps = keeps_of(work),
         .done = on_stream_done,
         .gone = on_stream_gone,
         .arg = work,
@@ -468,6 +469,7 @@ static void on_object_read(struct gb_edit_work *work, int result)
     bool has_value = work->found && work->info.size <= edit->value_bytes;
     const struct goblin_slice value = {has_value ? work->bytes : NULL, work->len};
     edit->scratch = (char *)work->bytes;
+    edit->keeps = 0;
     enum gb_edit_answer action =
         edit->decide(edit, work->found ? &work->info : NULL,
                      (struct goblin_slice){work->meta, work->meta_len}, value);

@@ -181,6 +181,7 @@ static void run_abort(struct gb_job *job)
 static void run_begin(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
+    stream->options.condition |= stream->keeps;
     stream->result = goblin_writer_begin(&stream->writer, local_of(stream)->store, stream->key,
                                          stream->size, &stream->options);
     stream->begun = stream->result >= 0;

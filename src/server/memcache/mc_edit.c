@@ -75,6 +75,7 @@ static void keep_attributes(struct gb_edit *edit, const struct goblin_info *info
     edit->options.flags = info->flags;
     edit->options.expires_ms = info->expires_ms;
     edit->options.meta = meta;
+    edit->keeps = GOBLIN_KEEP_EXPIRY | GOBLIN_KEEP_FLAGS;
 }
 
 static bool is_other_version(const struct gb_mc_request *request, const struct goblin_info *info)
@@ -275,6 +276,8 @@ static enum gb_edit_answer evaluate_delta(struct gb_edit *edit, const struct gob
     session->outcome = in_place ? OUTCOME_REWRITTEN : OUTCOME_STORED;
     keep_attributes(edit, info, meta);
     edit->options.marks = in_place ? info->marks : 0;
+    edit->keeps |= in_place ? GOBLIN_KEEP_MARKS : 0;
+    edit->keeps &= gb_mc_has(request, 'T') ? ~GOBLIN_KEEP_EXPIRY : ~0u;
     edit->options.expires_ms = gb_mc_session_expiry_at(session, info->expires_ms, false, 0);
     return GB_EDIT_STORE;
 }

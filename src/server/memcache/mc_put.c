@@ -190,7 +190,7 @@ static bool prepare_stale_put(struct gb_mc_session *session, int result)
     }
     options->if_version = session->info.version;
     options->expires_ms = session->info.expires_ms;
-    session->change.keeps_expiry = true;
+    session->change.keeps = GOBLIN_KEEP_EXPIRY | GOBLIN_KEEP_MARKS;
     options->marks = GB_MC_STALE | (session->info.marks & GB_MC_TOKEN_SENT);
     return true;
 }

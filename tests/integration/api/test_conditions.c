@@ -360,12 +360,47 @@ static void durability__is_what_was_asked_for(void **state)
     expect_miss(fixture);
 }
 
+static void put__keeps_the_attributes_that_the_object_has_by_then(void **state)
+{
+    static const char value[600000]; /* longer than a write block */
+    struct gb_fixture *fixture = *state;
+    const struct goblin_amendment amendment = {.what = GOBLIN_AMEND_EXPIRES | GOBLIN_AMEND_FLAGS,
+                                               .expires_ms = fixture->now_ms + 5000,
+                                               .flags = 7,
+                                               .marks_set = 2};
+    const unsigned all = GOBLIN_KEEP_EXPIRY | GOBLIN_KEEP_FLAGS | GOBLIN_KEEP_MARKS;
+    gb_fixture_open(fixture);
+    for (size_t len = 6; len <= sizeof(value); len *= 100000) {
+        for (unsigned keeps = 0; keeps <= all; keeps += GOBLIN_KEEP_EXPIRY) {
+            struct goblin_put_options options = {.condition = GOBLIN_IF_VERSION | keeps,
+                                                 .marks = 1};
+            struct goblin_writer *writer;
+            assert_int_equal(put_if(fixture, GOBLIN_ALWAYS, 0, VALUE, &options.if_version),
+                             GOBLIN_OK);
+            assert_int_equal(goblin_writer_begin(&writer, fixture->store, KEY, len, &options),
+                             GOBLIN_OK);
+            assert_int_equal(goblin_writer_write(writer, value, len), GOBLIN_OK);
+            assert_int_equal(goblin_amend(fixture->store, KEY, &amendment, NULL), GOBLIN_OK);
+            assert_int_equal(goblin_writer_commit(writer, NULL), GOBLIN_OK);
+            struct goblin_info info = stat_key(fixture);
+            assert_int_equal(info.expires_ms,
+                             keeps & GOBLIN_KEEP_EXPIRY ? amendment.expires_ms : 0);
+            assert_int_equal(info.flags, keeps & GOBLIN_KEEP_FLAGS ? 7 : 0);
+            assert_int_equal(info.marks, keeps & GOBLIN_KEEP_MARKS ? 3 : 1);
+        }
+    }
+    gb_fixture_reopen(fixture);
+    assert_int_equal(stat_key(fixture).expires_ms, amendment.expires_ms);
+    assert_int_equal(put_if(fixture, GOBLIN_IF_PRESENT | all, 0, VALUE, NULL), -EINVAL);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_BOTH_PATHS(put__if_absent_stores_only_where_nothing_is),
         GB_ON_BOTH_PATHS(put__if_present_stores_only_over_something),
         GB_ON_BOTH_PATHS(put__if_version_swaps_only_what_was_seen),
+        GB_ON_BOTH_PATHS(put__keeps_the_attributes_that_the_object_has_by_then),
         GB_ON_BOTH_PATHS(put__counts_what_it_refuses),
         GB_ON_BOTH_PATHS(put__says_what_is_wrong_with_its_arguments),
         GB_ON_BOTH_PATHS(version__rises_with_every_write),
