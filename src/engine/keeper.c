@@ -24,6 +24,7 @@
 #include "engine/log/throttle.h"
 #include "engine/recovery/recover.h"
 #include "engine/recovery/run_state.h"
+#include "engine/volumes.h"
 #include "engine/write/admission.h"
 
 #define ROUND_NS        50000000
@@ -115,7 +116,7 @@ static int free_pinned_segment(struct goblin *store, bool last_resort)
     uint32_t held = atomic_load(&segments->held_count);
     bool due = last_resort ? held > 0 && gb_segments_free_soon_count(segments) <=
                                              gb_lane_reserved_segments(store, GB_CLAIM_PLAIN)
-                           : held > segments->count / HELD_SHARE;
+                           : held > gb_segments_usable_count(segments) / HELD_SHARE;
     return due && gb_segments_free_held(segments, true) > 0;
 }
 
@@ -168,6 +169,15 @@ static void collect_garbage(struct goblin *store)
     gb_throttle_end(store);
 }
 
+/* Returns how many free segments should have a file: two per lane, and at least the cleaner's
+ * target, because a `nowait` write can take only such a segment. Small segments get more, because a
+ * store that is being filled for the first time needs them in quick succession. */
+static uint32_t files_ahead(struct goblin *store)
+{
+    uint64_t per_lane = store->segments.segment_bytes <= SMALL_SEGMENT ? 4 : 2;
+    return (uint32_t)gb_max(per_lane * store->lane_count, gb_reclaim_target(store));
+}
+
 /* Creates the files of free segments in advance. After a failure it backs off, unless a writer is
  * waiting for a segment. */
 static void prepare_segments(struct goblin *store)
@@ -177,12 +187,7 @@ static void prepare_segments(struct goblin *store)
         !gb_backoff_is_due(backoff, gb_device_now_ms(store))) {
         return;
     }
-    /* Prepare two segments per lane, and at least the cleaner's target, because a `nowait` write
-     * can take only a prepared segment. Prepare more if segments are small, because a store that is
-     * being filled for the first time needs them in quick succession. */
-    uint64_t per_lane = store->segments.segment_bytes <= SMALL_SEGMENT ? 4 : 2;
-    uint64_t ahead = gb_max(per_lane * store->lane_count, gb_reclaim_target(store));
-    int prepared = gb_segments_prepare(&store->segments, (uint32_t)ahead);
+    int prepared = gb_segments_prepare(&store->segments, files_ahead(store));
     if (prepared < 0) {
         gb_store_log(store, GOBLIN_LOG_ERROR, "preallocating segments failed: %s",
                      goblin_strerror(prepared));
@@ -232,6 +237,7 @@ static void seal_damaged(struct goblin *store)
 static void maintain_disk(struct goblin *store)
 {
     gb_health_probe_round(store);
+    gb_volumes_keep_headroom(store);
     if (!gb_device_can_write(store)) {
         report_no_space(store);
         return;
@@ -251,6 +257,7 @@ static void maintain_disk(struct goblin *store)
         /* continue with the next segment */
     }
     collect_garbage(store);
+    gb_volumes_give_back(store, files_ahead(store));
     gb_checkpoint_reserve_space(store);
     gb_mover_trim(store, IDLE_NS);
     gb_admission_round(store);

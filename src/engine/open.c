@@ -32,6 +32,8 @@
 #include "engine/recovery/recover.h"
 #include "engine/recovery/run_state.h"
 #include "engine/recovery/unwritten.h"
+#include "engine/util/error_kinds.h"
+#include "engine/volumes.h"
 #include "engine/write/admission.h"
 
 #define LARGE_BLOCK (2 * GB_MIB)
@@ -349,6 +351,7 @@ static int build_store(struct goblin *store, const struct goblin_options *option
         return OPEN_AGAIN;
     }
     if (rc == 0 && !options->read_only) {
+        gb_volumes_drop_copied_files(store);
         rc = begin_epoch(store, refusals, error);
         gb_epochs_advance_sequence(store);
         rc = rc == 0 ? apply_repairs(store, error) : rc;
@@ -460,8 +463,16 @@ int gb_native_open(struct goblin **out, const struct goblin_options *options,
         gb_explain_wrap(error, "open store");
         return rc;
     }
-    rc = gb_store_open(out, options, io, error);
+    struct goblin_options fitted = *options;
+    rc = gb_volumes_fit_options(&fitted, io, error);
+    if (rc < 0) {
+        io->ops->destroy(io);
+        gb_explain_wrap(error, "open store");
+        return rc;
+    }
+    rc = gb_store_open(out, &fitted, io, error);
     if (rc >= 0 && !options->read_only) {
+        gb_volumes_watch(*out);
         gb_pending_open(*out);
         gb_expire_count_at_open(*out);
         gb_catch_up_prepare(*out);
@@ -503,7 +514,11 @@ int goblin_close(struct goblin *store)
         rc = rc < 0 ? rc : settled;
         gb_checkpoint_reserve_space(store);
         int written = gb_checkpoint_write(store, GB_CHECKPOINT_CLEAN);
-        rc = rc < 0 ? rc : written;
+        /* Without a checkpoint the next open only takes longer. That is no reason to fail a
+         * command that deletes objects on a full file system. */
+        bool optional =
+            gb_error_is_no_space(written) && gb_headroom_is_kept(&store->segments.headroom);
+        rc = rc < 0 || optional ? rc : written;
         gb_run_state_end(store);
     }
     destroy_store(store);

@@ -209,6 +209,7 @@ void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
     stats->disk_fill_permille = disk_fill_permille(store);
     stats->reads_failing = gb_device_read_error(store) < 0;
     stats->writes_failing =
+        gb_lane_lacks_files(store) ||
         gb_device_write_error(store, gb_lane_reserved_segments(store, GB_CLAIM_PLAIN)) < 0;
     stats->store_mode = store->options.mode == GOBLIN_MODE_STORE;
     stats->packed_index = store->options.index == GOBLIN_INDEX_PACKED;

@@ -7,7 +7,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 . "$here/lib.sh"
 need mkfs.ext4 mkfs.ext2 mkfs.xfs mkfs.btrfs
 
-lives_on() { # dir
+lives_on() { # dir, size and segment of a large store (8T, 1G)
     local dir=$work/$1 used
     rm -f log said
     load_start log
@@ -27,7 +27,7 @@ lives_on() { # dir
     load_end
     # Large segments of which nothing is written yet: reserved or sparse, never filled.
     load_start log.large
-    tell open "$dir/large" create=1 size=8T segment=1G memory=64M lanes=1 && holds rc -ge 0
+    tell open "$dir/large" create=1 size="${2:-8T}" segment="${3:-1G}" memory=64M lanes=1 && holds rc -ge 0
     took_under ms 2000
     tell stats device_write_bytes && holds device_write_bytes -lt 1000000
     ok close
@@ -50,7 +50,7 @@ can() { # name, what follows mounted_file's name
 }
 
 echo "== tmpfs"
-mkdir tmpfs && pass mount -t tmpfs -o size=256M tmpfs tmpfs && lives_on tmpfs && umount tmpfs
+mkdir tmpfs && pass mount -t tmpfs -o size=256M tmpfs tmpfs && lives_on tmpfs 512G 64M && umount tmpfs
 if can xfs 4G '' mkfs.xfs -q; then
     lives_on xfs
     umount xfs

@@ -27,12 +27,17 @@ drive_up() {
     drive=$(loop_of fuse/nbd --direct-io=on)
 }
 
-make_drive() { # size, journal=inside|outside
+make_drive() { # size, journal=inside|outside (ext4) or btrfs
     need nbdkit nbdfuse mkfs.ext4 mke2fs fusermount3
     [ -e /dev/fuse ] || skip "there is no /dev/fuse here"
     nbdkit --dump-plugin file >/dev/null 2>&1 || skip "nbdkit has no file plugin"
     truncate -s "$1" drive.raw
     drive_up || return 1
+    if [ "$2" = btrfs ]; then
+        need mkfs.btrfs
+        mkfs.btrfs -q -K "$drive" >/dev/null && mount_drive
+        return
+    fi
     local journal=()
     if [ "$2" = journal=outside ]; then
         truncate -s 32M journal.raw

@@ -1,7 +1,6 @@
 /* `goblin init`, `stats` and `clear`: the verbs that act on a whole store. */
 #include <errno.h>
 #include <string.h>
-#include <sys/statvfs.h>
 
 #include <goblin/stats.h>
 
@@ -48,25 +47,6 @@ static const struct gb_option init_options[] = {
     {0},
 };
 
-/* Warns about each drive with less free space than its share of the store. Segment files are
- * created on demand, so creating such a store succeeds. */
-static void warn_if_low_on_space(const struct gb_session *session, uint64_t size_bytes)
-{
-    for (size_t i = 0; i < session->dir_count; i++) {
-        struct statvfs fs;
-        char text[GB_UNITS_TEXT];
-        if (statvfs(session->dirs[i], &fs) == 0 &&
-            (uint64_t)fs.f_bavail * fs.f_frsize < size_bytes / session->dir_count) {
-            (void)gb_print_error(
-                GB_EXIT_OK,
-                "%s has only %s free on its file system; the store will be full before it reaches "
-                "--size",
-                session->dirs[i],
-                gb_units_format_size(text, sizeof(text), (uint64_t)fs.f_bavail * fs.f_frsize));
-        }
-    }
-}
-
 static enum gb_exit run_init(const struct gb_verb_call *call)
 {
     const struct init_settings *init = call->settings;
@@ -98,7 +78,6 @@ static enum gb_exit run_init(const struct gb_verb_call *call)
     if (code != GB_EXIT_OK) {
         return code;
     }
-    warn_if_low_on_space(&session, init->size_bytes);
     return gb_session_close(&session, code);
 }
 

@@ -3,6 +3,7 @@
 
 #include "base/bits.h"
 #include "engine/disk/state.h"
+#include "engine/util/error_kinds.h"
 
 /* Returns how many of the drive's slots the list covers. It has a fixed number of bits. */
 static uint32_t listable_count(const struct gb_drive *drive)
@@ -88,7 +89,9 @@ int gb_file_list_update(struct gb_segments *segments)
 
 void gb_file_list_remove(struct gb_segments *segments, struct gb_segment *segment)
 {
-    if (atomic_exchange(&segment->listing, GB_FILE_UNLISTED) != GB_FILE_UNLISTED) {
-        (void)write_list(segments, &segments->drives[segment->drive], true);
+    const struct gb_drive *drive = &segments->drives[segment->drive];
+    if (atomic_exchange(&segment->listing, GB_FILE_UNLISTED) != GB_FILE_UNLISTED &&
+        gb_error_is_no_space(write_list(segments, drive, true))) {
+        (void)gb_state_remove_files(drive); /* no list is better than one that is wrong */
     }
 }

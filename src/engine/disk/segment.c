@@ -81,6 +81,30 @@ int gb_segment_path(const struct gb_segments *segments, uint32_t slot, char *pat
     return n > 0 && (size_t)n < len ? 0 : -ENAMETOOLONG;
 }
 
+/* Preallocates the segment's file. Returns -ENOSPC also if that has used up the headroom. */
+static int allocate_file(struct gb_segments *segments, struct gb_segment *segment)
+{
+    const struct gb_headroom *headroom = &segments->headroom;
+    int rc = segments->io->ops->file_allocate(segment->file, segments->segment_bytes);
+    if (rc != 0 || !gb_headroom_is_kept(headroom)) {
+        return rc;
+    }
+    bool essential = gb_segments_file_count(segments) <= headroom->min_files;
+    uint64_t bytes = essential ? headroom->always_bytes : atomic_load(&headroom->usual_bytes);
+    return segments->io->ops->file_lacks_space(segment->file, bytes, true) ? -ENOSPC : 0;
+}
+
+/* Removes a new file that did not fit, because it may hold the last of the free space. */
+static void remove_unfinished(struct gb_segments *segments, const struct gb_segment *segment)
+{
+    char path[4096];
+    if (gb_headroom_is_kept(&segments->headroom) &&
+        atomic_load(&segment->listing) == GB_FILE_UNLISTED &&
+        gb_segment_path(segments, segment->slot, path, sizeof(path)) == 0) {
+        (void)segments->io->ops->unlink(segments->io, path);
+    }
+}
+
 int gb_segment_open_file(struct gb_segments *segments, struct gb_segment *segment, bool create)
 {
     struct gb_drive *drive = &segments->drives[segment->drive];
@@ -105,8 +129,11 @@ int gb_segment_open_file(struct gb_segments *segments, struct gb_segment *segmen
     uint64_t size = 0;
     rc = segments->io->ops->file_size(segment->file, &size);
     if (rc == 0 && size < segments->segment_bytes) {
-        rc = segments->io->ops->file_allocate(segment->file, segments->segment_bytes);
+        rc = allocate_file(segments, segment);
         segment->file_serial = atomic_fetch_add(&drive->files_created, 1) + 1;
+        if (size == 0 && gb_error_is_no_space(rc)) {
+            remove_unfinished(segments, segment);
+        }
     }
     if (rc < 0) {
         segments->io->ops->file_close(segment->file);
@@ -349,10 +376,8 @@ int gb_segments_take(struct gb_segments *segments, const struct gb_segment_reque
     } else if (segments->free_count > reserve) {
         segment = find_for_lane_locked(segments, lane, count_ready_locked(segments) > reserve);
     }
-    /* With no reserve, the caller is the cleaner. It would retry a full file system in every round,
-     * so leave the retries to gb_segments_prepare, which backs off. */
-    if (segment == NULL ||
-        (reserve == 0 && segment->file == NULL && segments->drives[segment->drive].full)) {
+    /* Leave a full file system to gb_segments_prepare, which backs off unless a writer waits. */
+    if (segment == NULL || (segment->file == NULL && segments->drives[segment->drive].full)) {
         (void)pthread_mutex_unlock(&segments->lock);
         return -ENOSPC;
     }
@@ -626,6 +651,33 @@ void gb_segments_reinstate_drive(struct gb_segments *segments, unsigned drive)
     }
     (void)pthread_cond_broadcast(&segments->freed);
     (void)pthread_mutex_unlock(&segments->lock);
+}
+
+static uint32_t count_parked_locked(const struct gb_segments *segments)
+{
+    uint32_t count = 0;
+    for (unsigned d = 0; d < segments->drive_count; d++) {
+        count += segments->drives[d].parked;
+    }
+    return count;
+}
+
+uint32_t gb_segments_usable_count(struct gb_segments *segments)
+{
+    (void)pthread_mutex_lock(&segments->lock);
+    uint32_t unusable = segments->free_count - free_count_locked(segments);
+    unusable += unusable > 0 ? count_parked_locked(segments) : 0;
+    (void)pthread_mutex_unlock(&segments->lock);
+    return segments->count - unusable;
+}
+
+uint32_t gb_segments_file_count(struct gb_segments *segments)
+{
+    (void)pthread_mutex_lock(&segments->lock);
+    uint32_t count = segments->count - segments->free_count - count_parked_locked(segments) +
+                     count_ready_locked(segments);
+    (void)pthread_mutex_unlock(&segments->lock);
+    return count;
 }
 
 uint32_t gb_segments_used_count(struct gb_segments *segments)

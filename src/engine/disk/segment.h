@@ -30,6 +30,20 @@
 #define GB_CHECKPOINT_NAME "CHECKPOINT"
 #define GB_CHECKPOINT_NEW  ".new" /* suffix while the checkpoint is being written */
 
+/* The free space that a new segment file must leave on its file system (volumes.c). It is all zero
+ * in a store that a resize or a simulator has opened. */
+struct gb_headroom {
+    uint32_t min_files;           /* the store's first files leave only `always_bytes` */
+    uint64_t always_bytes;        /* not 0 if overwrites need space */
+    _Atomic uint64_t usual_bytes; /* the same, and a checkpoint */
+    struct gb_backoff retry;      /* of making space for overwrites; owned by the cleaner */
+};
+
+static inline bool gb_headroom_is_kept(const struct gb_headroom *headroom)
+{
+    return headroom->min_files > 0;
+}
+
 struct gb_segments {
     struct gb_io *io;
     struct gb_tally *counters; /* for segment readers and syncs; may be NULL */
@@ -39,6 +53,7 @@ struct gb_segments {
     unsigned char store_id[16];
     uint32_t count;
     struct gb_segment *table;
+    struct gb_headroom headroom;
 
     pthread_mutex_t lock;            /* taken in segment*.c only */
     pthread_cond_t freed;            /* signalled when a segment becomes free */
@@ -108,6 +123,13 @@ int gb_segments_creation_error(struct gb_segments *segments, uint32_t reserve);
  * Threads: the cleaner. */
 void gb_segments_park(struct gb_segments *segments, unsigned drive, uint32_t count,
                       uint32_t reserve);
+/* Removes the file of a free segment, which stays free. Threads: the one that opens the store. */
+void gb_segments_drop_file(struct gb_segments *segments, struct gb_segment *segment);
+/* Does so for any free segment of the drive, if more than `keep` free segments have a file. Returns
+ * whether it did. Threads: the cleaner. */
+bool gb_segments_drop_spare_file(struct gb_segments *segments, unsigned drive, uint32_t keep);
+/* Gives a new file to a segment that the caller has parked for this, and frees the segment. */
+void gb_segments_replace_file(struct gb_segments *segments, struct gb_segment *segment);
 /* Clears `full` on all drives. Call it after freeing space in their file systems. */
 void gb_segments_clear_full(struct gb_segments *segments);
 
@@ -189,6 +211,10 @@ void gb_segments_reinstate_drive(struct gb_segments *segments, unsigned drive);
 
 /* Returns the number of free segments that can be taken. On a full drive, these need a file. */
 uint32_t gb_segments_free_count(struct gb_segments *segments);
+/* Returns the number of slots or, while a drive is full, of those that have or can get a file. */
+uint32_t gb_segments_usable_count(struct gb_segments *segments);
+/* Returns the number of segments that have a file, or had one on a drive that is now missing. */
+uint32_t gb_segments_file_count(struct gb_segments *segments);
 /* Returns the number of segments that are not free. Unusable free ones count as free. */
 uint32_t gb_segments_used_count(struct gb_segments *segments);
 /* Returns gb_segments_free_count plus the draining segments, which will soon be free. */

@@ -56,6 +56,9 @@ static bool is_pinned(const struct gb_segment *segment)
 
 bool gb_segments_free(struct gb_segments *segments, struct gb_segment *segment)
 {
+    const struct gb_io_ops *ops = segments->io->ops;
+    bool copied = ops->file_overwrite != NULL &&
+                  ops->file_overwrite(segment->file) == GB_OVERWRITE_FILE_COPIES;
     (void)pthread_mutex_lock(&segments->lock);
     GB_ASSERT(segment->status == GB_SEGMENT_DRAINING);
     bool held = is_pinned(segment) || atomic_load(&segment->readers) > 0;
@@ -64,7 +67,15 @@ bool gb_segments_free(struct gb_segments *segments, struct gb_segment *segment)
     } else {
         free_locked(segments, segment);
     }
+    /* Reusing a file that is copied on write would take more space than the file has. */
+    bool replaces = copied && segment->status == GB_SEGMENT_FREE;
+    if (replaces) {
+        gb_segments_set_status_locked(segments, segment, GB_SEGMENT_PARKED);
+    }
     (void)pthread_mutex_unlock(&segments->lock);
+    if (replaces) {
+        gb_segments_replace_file(segments, segment);
+    }
     return !held;
 }
 

@@ -1,6 +1,6 @@
 /*
  * Parks slots: takes them out of use and removes their files, which leaves their disk space to
- * checkpoints.
+ * checkpoints. A slot is also parked for a moment while its file is removed or replaced.
  */
 #include <limits.h>
 
@@ -60,16 +60,22 @@ static struct gb_segment *park_one(struct gb_segments *segments, struct gb_drive
     return segment;
 }
 
+static void unpark_locked(struct gb_segments *segments, struct gb_segment *segment)
+{
+    bool retired = segments->drives[segment->drive].retired;
+    gb_segments_set_status_locked(segments, segment,
+                                  retired ? GB_SEGMENT_SET_ASIDE : GB_SEGMENT_FREE);
+    (void)pthread_cond_broadcast(&segments->freed);
+}
+
 /* Frees one parked slot of the drive, or sets it aside if the drive is retired. */
 static void unpark_one(struct gb_segments *segments, struct gb_drive *drive)
 {
     (void)pthread_mutex_lock(&segments->lock);
     struct gb_segment *segment = find_by_status_locked(segments, drive, GB_SEGMENT_PARKED);
     GB_DEV_ASSERT(segment != NULL && drive->parked > 0);
-    gb_segments_set_status_locked(segments, segment,
-                                  drive->retired ? GB_SEGMENT_SET_ASIDE : GB_SEGMENT_FREE);
+    unpark_locked(segments, segment);
     drive->parked--;
-    (void)pthread_cond_broadcast(&segments->freed);
     (void)pthread_mutex_unlock(&segments->lock);
 }
 
@@ -89,6 +95,52 @@ void gb_segments_park(struct gb_segments *segments, unsigned drive, uint32_t cou
             remove_file(segments, segment);
         }
     }
+}
+
+static void unpark(struct gb_segments *segments, struct gb_segment *segment)
+{
+    (void)pthread_mutex_lock(&segments->lock);
+    unpark_locked(segments, segment);
+    (void)pthread_mutex_unlock(&segments->lock);
+}
+
+void gb_segments_drop_file(struct gb_segments *segments, struct gb_segment *segment)
+{
+    gb_segments_set_status(segments, segment, GB_SEGMENT_PARKED);
+    remove_file(segments, segment);
+    unpark(segments, segment);
+}
+
+bool gb_segments_drop_spare_file(struct gb_segments *segments, unsigned drive, uint32_t keep)
+{
+    struct gb_segment *spare = NULL;
+    uint32_t count = 0;
+    (void)pthread_mutex_lock(&segments->lock);
+    for (uint32_t i = 0; i < segments->count; i++) {
+        struct gb_segment *segment = &segments->table[i];
+        if (segment->status == GB_SEGMENT_FREE && segment->file != NULL) {
+            spare = segment->drive == drive ? segment : spare;
+            count++;
+        }
+    }
+    bool drops = spare != NULL && count > keep;
+    if (drops) {
+        gb_segments_set_status_locked(segments, spare, GB_SEGMENT_PARKED);
+    }
+    (void)pthread_mutex_unlock(&segments->lock);
+    if (drops) {
+        remove_file(segments, spare);
+        unpark(segments, spare);
+    }
+    return drops;
+}
+
+void gb_segments_replace_file(struct gb_segments *segments, struct gb_segment *segment)
+{
+    remove_file(segments, segment);
+    /* After an error the slot has no file, and gb_segments_prepare tries again and reports. */
+    (void)gb_segment_open_file(segments, segment, true);
+    unpark(segments, segment);
 }
 
 void gb_segments_clear_full(struct gb_segments *segments)

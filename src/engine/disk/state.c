@@ -176,3 +176,17 @@ int gb_state_write_files(const struct gb_drive *drive, struct gb_state_files *fi
     gb_state_files_encode(files, block);
     return write_block(drive, file, GB_BLOCK, block, sync);
 }
+
+int gb_state_remove_files(const struct gb_drive *drive)
+{
+    struct gb_file *file = NULL;
+    struct gb_fingerprint fingerprint = {0};
+    int rc = open_state(drive, 0, &file, &fingerprint);
+    if (rc < 0) {
+        return rc;
+    }
+    rc = drive->io->ops->file_truncate(file, GB_BLOCK);
+    rc = rc < 0 ? rc : drive->io->ops->file_sync(file);
+    drive->io->ops->file_close(file);
+    return rc;
+}

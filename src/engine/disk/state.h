@@ -41,5 +41,7 @@ int gb_state_write(const struct gb_drive *drives, unsigned count, const struct g
 int gb_state_read_files(const struct gb_drive *drive, struct gb_state_files *files);
 /* Writes the drive's list of segment files, after filling in files->store_id. */
 int gb_state_write_files(const struct gb_drive *drive, struct gb_state_files *files, bool sync);
+/* Durably removes that list. Unlike a write, this needs no space on any file system. */
+int gb_state_remove_files(const struct gb_drive *drive);
 
 #endif

@@ -82,23 +82,28 @@ static struct gb_emptying_result reclaim_victim(struct goblin *store,
     return result;
 }
 
-uint32_t gb_reclaim_target(const struct goblin *store)
+uint32_t gb_reclaim_target(struct goblin *store)
 {
-    const struct gb_segments *segments = &store->segments;
+    struct gb_segments *segments = &store->segments;
+    uint32_t usable = gb_segments_usable_count(segments);
     /* Lanes fill up at about the same time, so keep one segment free for each. A cache keeps a
      * second per lane, up to 1/64 of its segments, so that lanes find one while the next are being
      * emptied. Store mode does not: when nearly full, it would move more data for each segment kept
      * free. */
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
-    uint32_t more = cache ? (uint32_t)gb_min(store->lane_count, segments->count / 64) : 0;
+    uint32_t more = cache ? (uint32_t)gb_min(store->lane_count, usable / 64) : 0;
     /* With space to spare, keep enough free for writers to continue while a group is emptied. */
-    uint64_t whole = segments->count * segments->segment_bytes;
+    uint64_t whole = usable * segments->segment_bytes;
     uint64_t spare = whole - gb_min(whole, gb_segments_live_bytes(segments));
     uint64_t ahead = gb_min(spare / SPARE_SHARE, 2 * GROUP_BYTES) / segments->segment_bytes;
     /* In a nearly full store, most writes are moves, and the lanes no longer fill up together. */
     uint32_t lanes = store->lane_count;
     if (!cache && spare < whole / TIGHT_SHARE) {
         lanes = (uint32_t)gb_min(lanes, lanes / 2 + 1);
+    }
+    /* A cache on a small file system would evict much of what it holds. */
+    if (cache && usable < segments->count) {
+        lanes = (uint32_t)gb_min(lanes, gb_max(1, usable / 8));
     }
     return gb_lane_reserved_segments(store, GB_CLAIM_PLAIN) + (uint32_t)gb_max(lanes + more, ahead);
 }

@@ -21,6 +21,6 @@ int gb_reclaim_some(struct goblin *store, enum gb_effort effort);
 int gb_reclaim_segment(struct goblin *store, struct gb_segment *segment);
 
 /* Returns the number of free segments that the cleaner tries to maintain. */
-uint32_t gb_reclaim_target(const struct goblin *store);
+uint32_t gb_reclaim_target(struct goblin *store);
 
 #endif

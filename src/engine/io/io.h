@@ -52,6 +52,13 @@ struct gb_fingerprint {
     uint64_t born_ns; /* creation time since 1970; 0: the file system does not report it */
 };
 
+/* What the file system does when a file's blocks are overwritten. */
+enum gb_overwrite {
+    GB_OVERWRITE_IN_PLACE,
+    GB_OVERWRITE_FILE_COPIES,   /* it copies this file's blocks, but not those of a new file */
+    GB_OVERWRITE_ALWAYS_COPIES, /* it copies on write in all files */
+};
+
 /* A completed operation. `result` is a negative errno, 0 for a sync, or the bytes transferred by a
  * read or write. Transfers are complete, except that a read stops at the end of the file. */
 struct gb_event {
@@ -95,6 +102,10 @@ struct gb_io_ops {
      * the file system cannot preallocate (-EOPNOTSUPP), leaves a sparse file of that size and
      * returns 1. */
     int (*file_allocate)(struct gb_file *file, uint64_t bytes);
+    /* These two are NULL in a simulated backend. The second returns whether the file's file system
+     * has less than `bytes` free. With `exact` it may find that out by allocating them. */
+    enum gb_overwrite (*file_overwrite)(struct gb_file *file);
+    bool (*file_lacks_space)(struct gb_file *file, uint64_t bytes, bool exact);
     int (*file_truncate)(struct gb_file *file, uint64_t bytes);
     int (*file_sync)(struct gb_file *file);              /* fdatasync */
     int (*file_lock)(struct gb_file *file, bool shared); /* -EWOULDBLOCK if held; close unlocks */

@@ -17,8 +17,6 @@
 #include <sys/mman.h>
 #include <sys/random.h>
 #include <sys/stat.h>
-#include <sys/statfs.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "base/assert.h"
@@ -217,6 +215,9 @@ int gb_io_file_open(struct gb_io *io, const char *path, unsigned flags, struct g
         return fd;
     }
     remember_owner(io, fd);
+    if ((flags & GB_OPEN_CREATE) != 0) {
+        gb_io_volume_avoid_copies(fd);
+    }
     if ((flags & GB_OPEN_DIRECT) != 0) {
         file->alignment = query_direct_alignment(fd);
     }
@@ -636,43 +637,5 @@ int gb_io_file_sync_dir(struct gb_io *io, const char *dir)
     } while (rc != 0 && errno == EINTR);
     rc = rc != 0 ? -errno : 0;
     close(fd);
-    return rc;
-}
-
-int gb_io_file_free_space(struct gb_io *io, const char *dir, uint64_t *bytes)
-{
-    int fd = open_unpooled(io, dir, O_PATH);
-    if (fd < 0) {
-        return fd;
-    }
-    struct statvfs status;
-    int rc = fstatvfs(fd, &status) != 0 ? -errno : 0;
-    close(fd);
-    if (rc == 0) {
-        *bytes = (uint64_t)status.f_bavail * status.f_frsize;
-    }
-    return rc;
-}
-
-/* The id is normally the device number. Btrfs subvolumes and ZFS datasets have their own device
- * numbers but share one pool of space. Only their equal free space reveals that, so their id is
- * derived from the free MiB. */
-int gb_io_file_space_id(struct gb_io *io, const char *dir, uint64_t *id)
-{
-    const uint32_t btrfs = 0x9123683e;
-    const uint32_t zfs = 0x2fc12fc1;
-    int fd = open_unpooled(io, dir, O_PATH);
-    if (fd < 0) {
-        return fd;
-    }
-    struct stat status;
-    struct statfs fs;
-    bool known = fstat(fd, &status) == 0 && fstatfs(fd, &fs) == 0;
-    int rc = known ? 0 : -errno;
-    close(fd);
-    if (known) {
-        bool pooled = (uint32_t)fs.f_type == btrfs || (uint32_t)fs.f_type == zfs;
-        *id = pooled ? ~((uint64_t)fs.f_bavail * (uint64_t)fs.f_bsize >> 20) : status.st_dev;
-    }
     return rc;
 }

@@ -67,8 +67,14 @@ int gb_io_file_unlink(struct gb_io *io, const char *path);
 int gb_io_file_make_dir(struct gb_io *io, const char *path);
 int gb_io_file_list(struct gb_io *io, const char *dir, gb_list_fn visit, void *arg);
 int gb_io_file_sync_dir(struct gb_io *io, const char *dir);
+
+/* In io_volume.c. */
+enum gb_overwrite gb_io_file_overwrite(struct gb_file *file);
+bool gb_io_file_lacks_space(struct gb_file *file, uint64_t bytes, bool exact);
 int gb_io_file_free_space(struct gb_io *io, const char *dir, uint64_t *bytes);
 int gb_io_file_space_id(struct gb_io *io, const char *dir, uint64_t *id);
+/* Turns off copy on write for an empty file on Btrfs. Does nothing to other files. */
+void gb_io_volume_avoid_copies(int fd);
 
 /* Initializers for the members of struct gb_io_ops that both backends share. */
 #define GB_IO_FILE_OPS                                                                             \
@@ -79,7 +85,8 @@ int gb_io_file_space_id(struct gb_io *io, const char *dir, uint64_t *id);
     .file_advise_away = gb_io_file_advise_away, .file_read = gb_io_file_read,                      \
     .file_write = gb_io_file_write, .rename = gb_io_file_rename, .unlink = gb_io_file_unlink,      \
     .make_dir = gb_io_file_make_dir, .list = gb_io_file_list, .sync_dir = gb_io_file_sync_dir,     \
-    .free_space = gb_io_file_free_space, .space_id = gb_io_file_space_id
+    .free_space = gb_io_file_free_space, .space_id = gb_io_file_space_id,                          \
+    .file_overwrite = gb_io_file_overwrite, .file_lacks_space = gb_io_file_lacks_space
 
 /* Creates a file in `dir` that has no name, or is unlinked before this returns. If `dir` is NULL,
  * creates the file in memory. The only flag that counts is GB_OPEN_DIRECT. Owns: the caller owns

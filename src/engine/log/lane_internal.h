@@ -117,6 +117,8 @@ int gb_lane_wait_for_space(struct gb_lane *lane, enum gb_claim claim);
 
 /* Returns the number of free segments that appends with this claim must leave. Needs no lock. */
 uint32_t gb_lane_reserved_segments(const struct goblin *store, enum gb_claim claim);
+/* Returns whether the file system has left the store too few files to give each lane a segment. */
+bool gb_lane_lacks_files(struct goblin *store);
 
 /* Copies a range of the segment from write blocks and failed blocks. Returns false unless they hold
  * all of it. During a stall, the stall's lock suffices. */

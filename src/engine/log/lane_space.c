@@ -18,6 +18,8 @@
 #define FUTILE_WAITS_MAX     8u
 /* Consecutive failed header writes, after which more free segments would not help. */
 #define HEADER_FAILURES_MAX  3u
+/* Waits of one append on a full file system that found a free segment, but did not get it. */
+#define FULL_WAITS_MAX       64u
 #define DELETE_RESERVE_SHARE 32u /* puts leave one part in this many of a segment to deletes */
 
 uint32_t gb_lane_reserved_segments(const struct goblin *store, enum gb_claim claim)
@@ -31,6 +33,13 @@ uint32_t gb_lane_reserved_segments(const struct goblin *store, enum gb_claim cla
     /* One segment for the cleaner and one for each lane's deletes, but no more than an eighth of
      * all segments, and at least two. */
     return (uint32_t)gb_min(gb_max(2, store->segments.count / 8), store->lane_count + 1);
+}
+
+bool gb_lane_lacks_files(struct goblin *store)
+{
+    uint32_t usable = gb_segments_usable_count(&store->segments);
+    return usable < store->segments.count &&
+           usable < store->lane_count + gb_lane_reserved_segments(store, GB_CLAIM_PLAIN);
 }
 
 uint64_t gb_lane_summary_space(const struct gb_lane *lane)
@@ -72,8 +81,9 @@ static int wait_for_free_segment(struct gb_lane *lane, enum gb_claim claim)
         }
         /* Wait much longer if the shortage is temporary. The streams and readers that hold old
          * segments will finish, so a cache is never full for long, nor is a store with draining
-         * segments. */
-        bool temporary = store->cleaner.running && (cache || draining);
+         * segments. A cache with too few files for its lanes has nothing to evict. */
+        bool temporary =
+            store->cleaner.running && (draining || (cache && !gb_lane_lacks_files(store)));
         if (failed > (temporary ? TEMPORARY_ROUNDS_MAX : 2)) {
             break;
         }
@@ -179,7 +189,7 @@ bool gb_lane_has_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
 int gb_lane_ensure_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
 {
     struct goblin *store = lane->store;
-    for (;;) {
+    for (unsigned full_waits = 0;;) {
         if (gb_lane_has_space(lane, need, claim)) {
             return 0;
         }
@@ -195,7 +205,8 @@ int gb_lane_ensure_space(struct gb_lane *lane, uint64_t need, enum gb_claim clai
         if (error < 0 && !gb_error_is_resource(error)) {
             return error;
         }
-        if (rc == -ENOSPC && claim == GB_CLAIM_PLAIN) {
+        if (rc == -ENOSPC && claim == GB_CLAIM_PLAIN && full_waits < FULL_WAITS_MAX) {
+            full_waits += gb_segments_usable_count(&store->segments) < store->segments.count;
             rc = gb_lane_wait_for_space(lane, claim);
             /* The cleaner may have switched the lane to a segment with space, without freeing
              * one. */

@@ -317,7 +317,7 @@ static int finish_copy(struct goblin *store, struct copy *copy)
         copy->file = NULL;
     }
     int path_rc = format_path(copy->drive, GB_CHECKPOINT_NEW, path_new, sizeof(path_new));
-    if (rc == -ENOSPC && path_rc == 0) {
+    if (gb_error_is_no_space(rc) && path_rc == 0) {
         (void)ops->unlink(store->io, path_new); /* free the space for the log */
     }
     rc = rc < 0 ? rc : path_rc;

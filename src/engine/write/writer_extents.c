@@ -27,7 +27,7 @@
 static int count_streaming(const struct goblin_writer *writer, uint64_t bytes)
 {
     struct goblin *store = writer->store;
-    uint64_t whole = store->segments.count * store->segments.segment_bytes;
+    uint64_t whole = gb_segments_usable_count(&store->segments) * store->segments.segment_bytes;
     uint64_t limit = store->options.maintenance ? whole - whole / 8 : whole / 2;
     if (atomic_fetch_add(&store->streaming_bytes, bytes) + bytes > limit && !writer->is_move) {
         atomic_fetch_sub(&store->streaming_bytes, bytes);

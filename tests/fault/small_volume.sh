@@ -1,0 +1,94 @@
+#!/usr/bin/env bash
+# File systems with less space than the store's size. The start names them, a cache lives in the
+# space that there is, store mode refuses puts once it is used, and no put waits without bound.
+here=$(cd "$(dirname "$0")" && pwd)
+# shellcheck source=tests/fault/lib.sh
+. "$here/lib.sh"
+need fallocate
+patience=30
+
+volume() { # name, size
+    mkdir -p "$1" && pass mount -t tmpfs -o size="$2" none "$1"
+}
+
+used_mib() { # volume
+    df --output=used -m "$1" | tail -n 1
+}
+
+uses_under() { # volume, MiB
+    [ "$(used_mib "$1")" -lt "$2" ]
+}
+
+start() { # options of open
+    rm -f log said
+    load_start log
+    ok open "$@" memory=64M
+}
+
+echo "== a cache of 2 GiB on 32 MiB"
+volume small 32M
+start "$work/small/s" create=1 size=2G
+said 'free on its file system'
+tell put 0 1000 80K 80K none && whole
+tell read 0 1000 && sound && holds right -ge 200 # half of the volume
+tell stream 2000 1 40M 40M none && holds fault -eq -28
+tell stats writes_failing && holds writes_failing -eq 0
+pass mount -o remount,size=96M small
+tell put 3000 1500 80K 80K none && whole
+pass test "$(used_mib small)" -gt 64
+ok close
+load_end
+pass test -s small/s/CHECKPOINT
+umount small
+
+echo "== store mode"
+volume small 48M
+start "$work/small/s" create=1 size=2G mode=store
+said 'puts will be refused'
+tell put 0 700 80K 80K none && sound && holds fault -eq -28 && holds ok -ge 350
+tell stats writes_failing disk_fill_permille && holds writes_failing -eq 0
+holds disk_fill_permille -ge 990
+fallocate -l 1G small/others 2>/dev/null || cat /dev/zero >small/others 2>/dev/null
+ok close
+ok open "$work/small/s" memory=64M
+tell verify written && whole
+tell delete 0 700 none && whole
+await uses_under small 36
+tell put 1000 200 80K 80K none && whole
+ok close
+load_end
+umount small
+
+echo "== a cache on a small drive and a large one"
+volume small 6M
+volume large 64M
+pass "$GOBLIN" init small/s,large/s --size 64M 2>said
+said 'small/s has only'
+pass test "$(grep -c 'has only' said)" -eq 1
+mkdir files && head -c 90M /dev/urandom | split -b 100K - files/
+"$GOBLIN" load small/s,large/s files 2>said # fails, because the cache evicts
+pass test "$(grep -c '^goblin: files.*No space' said)" -eq 0
+pass test "$("$GOBLIN" ls small/s,large/s | wc -l)" -ge 200
+umount small large
+
+echo "== too small to start"
+volume small 20M
+"$GOBLIN" init small/s --size 1G --segment 8M --lanes 2 2>said && fail "the store was created"
+said 'needs at least 4 segments of 8'
+pass test ! -e small/s
+umount small
+
+echo "== fewer files than lanes"
+volume small 64M
+pass "$GOBLIN" init small/s --size 1G --segment 8M --lanes 4 2>said
+rm -f small/s/*.seg
+pass mount -o remount,size=28M small
+start "$work/small/s"
+tell put 0 12 20K 20K none && sound && holds fault -eq -28 && holds ok -ge 1
+tell stats writes_failing && holds writes_failing -eq 1
+pass mount -o remount,size=96M small
+tell put 100 40 20K 20K none && whole
+tell stats writes_failing && holds writes_failing -eq 0
+ok close
+load_end
+finish
