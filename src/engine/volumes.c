@@ -31,6 +31,7 @@
 #define SEGMENTS_WANTED   64u            /* a new store halves its segments until this many fit, */
 #define FITTED_SLOTS_MAX  4096u          /* as long as its table of segments stays this small */
 #define SMALL_FILES_BYTES (256 * GB_KIB) /* headroom for superblocks, headers and lists */
+#define SYNCS_PER_TRIM    128u           /* they leave a few MiB in the log of Btrfs */
 #define EMPTY_SHARE       8u             /* a store is nearly empty below 1/8 of its files' bytes */
 
 /* Returns the segments that a store needs to work: one for each lane, the reserve, and one more. */
@@ -283,6 +284,20 @@ static bool awaits_overwrite(struct goblin *store, const struct gb_drive *drive)
             is_copied(store, segment->file));
 }
 
+static void trim_logs(struct goblin *store)
+{
+    uint64_t syncs = gb_tally_get(&store->tally, GB_COUNT_device_syncs);
+    if (syncs - store->segments.headroom.trimmed_syncs < SYNCS_PER_TRIM) {
+        return;
+    }
+    store->segments.headroom.trimmed_syncs = syncs;
+    for (unsigned i = 0; i < store->drive_count; i++) {
+        if (!store->drives[i].missing) {
+            store->io->ops->file_trim_log(store->drives[i].identity_file);
+        }
+    }
+}
+
 void gb_volumes_keep_headroom(struct goblin *store)
 {
     struct gb_segments *segments = &store->segments;
@@ -290,6 +305,7 @@ void gb_volumes_keep_headroom(struct goblin *store)
     if (!gb_headroom_is_kept(headroom)) {
         return;
     }
+    trim_logs(store);
     /* A new checkpoint is complete before the old one is removed. */
     uint64_t written = atomic_load(&store->checkpoint_bytes);
     uint64_t both = 2 * gb_max(store->cleaning.checkpoint_estimate_bytes, written);

@@ -66,6 +66,18 @@ create "$store"
 pass test "$(grep -c 'on write' said)" -eq 0
 keeps_its_size
 
+echo "== many syncs"
+create "$store"
+before=$(btrfs filesystem df -m disk | grep -o '^Metadata.*total=[0-9]*')
+for ((i = 0; i < 15; i++)); do
+    tell put 200 100 8 100 synced >/dev/null && whole
+    tell sleep 50 >/dev/null # a round of the cleaner
+done
+pass test "$(btrfs filesystem df -m disk | grep -o '^Metadata.*total=[0-9]*')" = "$before"
+ok close
+load_end
+rm -rf disk/*
+
 echo "== files that are copied on write"
 make_old_store
 ok open "$store" memory=64M

@@ -36,6 +36,7 @@ struct gb_headroom {
     uint32_t min_files;           /* the store's first files leave only `always_bytes` */
     uint64_t always_bytes;        /* not 0 if overwrites need space */
     _Atomic uint64_t usual_bytes; /* the same, and a checkpoint */
+    uint64_t trimmed_syncs;       /* device_syncs at the last file_trim_log; owned by the cleaner */
     struct gb_backoff retry;      /* of making space for overwrites; owned by the cleaner */
 };
 

@@ -71,6 +71,7 @@ int gb_io_file_sync_dir(struct gb_io *io, const char *dir);
 /* In io_volume.c. */
 enum gb_overwrite gb_io_file_overwrite(struct gb_file *file);
 bool gb_io_file_lacks_space(struct gb_file *file, uint64_t bytes, bool exact);
+void gb_io_file_trim_log(struct gb_file *file);
 int gb_io_file_free_space(struct gb_io *io, const char *dir, uint64_t *bytes);
 int gb_io_file_space_id(struct gb_io *io, const char *dir, uint64_t *id);
 /* Turns off copy on write for an empty file on Btrfs. Does nothing to other files. */
@@ -86,7 +87,8 @@ void gb_io_volume_avoid_copies(int fd);
     .file_write = gb_io_file_write, .rename = gb_io_file_rename, .unlink = gb_io_file_unlink,      \
     .make_dir = gb_io_file_make_dir, .list = gb_io_file_list, .sync_dir = gb_io_file_sync_dir,     \
     .free_space = gb_io_file_free_space, .space_id = gb_io_file_space_id,                          \
-    .file_overwrite = gb_io_file_overwrite, .file_lacks_space = gb_io_file_lacks_space
+    .file_overwrite = gb_io_file_overwrite, .file_lacks_space = gb_io_file_lacks_space,            \
+    .file_trim_log = gb_io_file_trim_log
 
 /* Creates a file in `dir` that has no name, or is unlinked before this returns. If `dir` is NULL,
  * creates the file in memory. The only flag that counts is GB_OPEN_DIRECT. Owns: the caller owns

@@ -31,6 +31,7 @@
 
 #define UNLIMITED_BYTES   (UINT64_C(1) << 56)  /* more than any store, and safe to add up */
 #define UNCOMMITTED_BYTES (UINT64_C(64) << 30) /* the most segment files created at once */
+#define SMALL_BYTES       (UINT64_C(8) << 30)  /* below this, metadata matters */
 #define EXTENTS_CHECKED   32u
 
 static bool is_btrfs(const struct statfs *fs)
@@ -133,6 +134,21 @@ bool gb_io_file_lacks_space(struct gb_file *file, uint64_t bytes, bool exact)
     }
     gb_io_file_release(file);
     return lacks;
+}
+
+/* Each sync on Btrfs leaves some tree blocks allocated until the next commit, which is due only
+ * every 30 s. By then Btrfs may have turned free space into space for metadata. */
+void gb_io_file_trim_log(struct gb_file *file)
+{
+    int fd = gb_io_file_acquire(file);
+    if (fd < 0) {
+        return;
+    }
+    struct statfs fs;
+    if (fstatfs(fd, &fs) == 0 && is_btrfs(&fs) && free_bytes_of(&fs) < SMALL_BYTES) {
+        (void)ioctl(fd, BTRFS_IOC_START_SYNC, NULL);
+    }
+    gb_io_file_release(file);
 }
 
 static int open_dir(struct gb_io *io, const char *dir, int flags)
