@@ -81,6 +81,9 @@ static bool never_raises_sigbus(int fd)
 
 int gb_io_map(struct gb_file *file, size_t len, bool catch_sigbus, struct gb_mapping *mapping)
 {
+    if (file->io->ops->file_close != gb_io_file_close) {
+        return -EOPNOTSUPP;
+    }
     int fd = gb_io_file_acquire(file);
     if (fd < 0) {
         return fd;

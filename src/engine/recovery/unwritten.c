@@ -193,7 +193,7 @@ static int compare_u64(const void *a, const void *b)
 int gb_unwritten_load(struct goblin *store)
 {
     GB_DEV_ASSERT(store->unwritten == NULL);
-    /* The simulated disk has no change list. */
+    /* A backend without fingerprints has no change list. */
     if (store->io->ops->file_fingerprint == NULL) {
         return 0;
     }

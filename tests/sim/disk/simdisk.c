@@ -82,7 +82,7 @@ static void end_program_locked(struct simdisk *disk)
     }
 }
 
-void simdisk_power_cut_locked(struct simdisk *disk)
+static void power_cut_locked(struct simdisk *disk)
 {
     unsigned keep_percent = (unsigned)gb_rng_below(&disk->rng, 5) * 25;
     if (!disk->down) {
@@ -100,18 +100,42 @@ void simdisk_power_cut(struct gb_io *io)
 {
     struct simdisk *disk = simdisk_of(io);
     pthread_mutex_lock(&disk->mutex);
-    simdisk_power_cut_locked(disk);
+    power_cut_locked(disk);
     pthread_mutex_unlock(&disk->mutex);
+}
+
+static void crash_process_locked(struct simdisk *disk)
+{
+    if (!disk->down) {
+        sim_queues_abandon_locked(disk, false);
+        end_program_locked(disk);
+    }
 }
 
 void simdisk_crash_process(struct gb_io *io)
 {
     struct simdisk *disk = simdisk_of(io);
     pthread_mutex_lock(&disk->mutex);
-    if (!disk->down) {
-        sim_queues_abandon_locked(disk, false);
-        end_program_locked(disk);
+    crash_process_locked(disk);
+    pthread_mutex_unlock(&disk->mutex);
+}
+
+/* An armed cut has come. */
+static void cut_locked(struct simdisk *disk)
+{
+    if (disk->cuts_only_kill) {
+        crash_process_locked(disk);
+        disk->counts.kills++;
+    } else {
+        power_cut_locked(disk);
     }
+}
+
+void simdisk_set_cuts_only_kill(struct gb_io *io, bool only_kill)
+{
+    struct simdisk *disk = simdisk_of(io);
+    pthread_mutex_lock(&disk->mutex);
+    disk->cuts_only_kill = only_kill;
     pthread_mutex_unlock(&disk->mutex);
 }
 
@@ -246,7 +270,7 @@ int simdisk_pass_locked(struct simdisk *disk, enum simdisk_kind kind)
 {
     enum sim_gate gate = simdisk_gate_locked(disk, kind);
     if (gate == SIM_GATE_CUT) {
-        simdisk_power_cut_locked(disk);
+        cut_locked(disk);
     }
     return gate == SIM_GATE_GO ? 0 : error_of(disk, gate);
 }
@@ -502,7 +526,7 @@ int64_t simdisk_write_locked(struct simdisk *disk, struct sim_file *file, const 
     }
     simdisk_charge_locked(disk, inode);
     if (gate == SIM_GATE_CUT) {
-        simdisk_power_cut_locked(disk);
+        cut_locked(disk);
     }
     disk->counts.written_bytes += gate == SIM_GATE_GO ? len : 0;
     return gate == SIM_GATE_GO ? (int64_t)len : error_of(disk, gate);
@@ -520,7 +544,7 @@ int simdisk_sync_locked(struct simdisk *disk, struct sim_file *file, uint64_t se
         return 0;
     }
     if (gate == SIM_GATE_CUT) {
-        simdisk_power_cut_locked(disk);
+        cut_locked(disk);
     } else if (error_of(disk, gate) != -EMFILE) {
         disk->counts.syncs_doomed += sim_inode_doom(file->inode);
     }

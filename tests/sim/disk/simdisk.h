@@ -82,6 +82,8 @@ void simdisk_drop_caches(struct gb_io *io);
 
 /* A power cut instead of the nth operation of `kind` from now; a write is caught in flight. */
 void simdisk_cut_at_nth(struct gb_io *io, enum simdisk_kind kind, uint64_t n);
+/* Makes those cuts act like simdisk_crash_process, so that a process dies within a call. */
+void simdisk_set_cuts_only_kill(struct gb_io *io, bool only_kill);
 
 /* -ENOSPC for whatever would make the files take more; each takes the larger of what is allocated
  * and what is written, in pages of 4096. */
@@ -126,6 +128,7 @@ struct simdisk_counts {
     uint64_t misdirected;
     uint64_t flipped;
     uint64_t cuts;
+    uint64_t kills;       /* in place of armed cuts */
     uint64_t writes_kept; /* these five: by power cuts, of what was pending */
     uint64_t writes_dropped;
     uint64_t writes_torn;

@@ -44,6 +44,7 @@ struct simdisk {
     bool can_allocate;
     unsigned misdirect_one_in;
     bool holds_back;
+    bool cuts_only_kill;
     struct simdisk_counts counts;
 };
 
@@ -80,7 +81,6 @@ enum sim_gate simdisk_gate_locked(struct simdisk *disk, enum simdisk_kind kind);
 /* The same for what has no state of its own in a power cut: 0 or an error, the power being cut if
  * it is to be. */
 int simdisk_pass_locked(struct simdisk *disk, enum simdisk_kind kind);
-void simdisk_power_cut_locked(struct simdisk *disk);
 
 /* Adds or takes away what the file takes of the disk; call around whatever changes that. */
 void simdisk_charge_locked(struct simdisk *disk, const struct sim_inode *inode);

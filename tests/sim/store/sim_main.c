@@ -3,7 +3,8 @@
  *   goblin-sim --seed S              one, traced step by step
  *   goblin-sim --seeds N [--first S] N of them; S is drawn and printed if not given
  *
- * From 2^40 on they draw batches, too; of those after a drawn one every second does.
+ * High bits of a seed select batches, the packed index and a full store (simrun.h). Of the seeds
+ * after a drawn one, half have each of those bits.
  */
 #include <errno.h>
 #include <getopt.h>
@@ -89,6 +90,8 @@ static bool parse(const char *text, uint64_t *value)
 static void add(struct simrun_result *sum, const struct simrun_result *one)
 {
     sum->operations += one->operations;
+    sum->operations_full += one->operations_full;
+    sum->kills_in_calls += one->kills_in_calls;
     sum->crashes += one->crashes;
     sum->power_cuts += one->power_cuts;
     sum->clean_closes += one->clean_closes;
@@ -111,7 +114,7 @@ static void add(struct simrun_result *sum, const struct simrun_result *one)
     sum->batches_gone += one->batches_gone;
 }
 
-/* `both`: every second one with batches, and every second pair with the packed index. */
+/* `both`: half of them each with batches, with the packed index and with a full store. */
 static int run_many(uint64_t first, uint64_t count, bool both)
 {
     struct simrun_result sum = {0};
@@ -120,6 +123,7 @@ static int run_many(uint64_t first, uint64_t count, bool both)
         struct simrun_result one;
         uint64_t seed = (first + i) | (both && i % 2 == 1 ? SIMRUN_WITH_BATCHES : 0);
         seed |= both && i / 2 % 2 == 1 ? SIMRUN_PACKED : 0;
+        seed |= both && i / 4 % 2 == 1 ? SIMRUN_FULL : 0;
         if (!run_seed(seed, false, &one)) {
             (void)printf("seed %" PRIu64 ": %s\n", seed, one.why);
             (void)fflush(stdout);
@@ -129,6 +133,8 @@ static int run_many(uint64_t first, uint64_t count, bool both)
     }
     (void)printf("%u outages, %u opens failed by one, %u recoveries checked, %u values damaged\n",
                  sum.outages, sum.failed_opens, sum.recoveries, sum.damaged);
+    (void)printf("%" PRIu64 " operations on a full store, %u kills within a call\n",
+                 sum.operations_full, sum.kills_in_calls);
     (void)printf("%" PRIu64 " seeds from %" PRIu64 ": %" PRIu64 " operations (%" PRIu64
                  " refused for lack of room), %u ends of life (%u clean), %u power cuts, %" PRIu64
                  " segments reclaimed, %" PRIu64 " objects evicted, %" PRIu64

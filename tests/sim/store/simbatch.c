@@ -88,6 +88,16 @@ static void draw_change(struct simrun *run, struct draft *draft)
     }
 }
 
+static void expect(const struct simrun *run, struct draft *draft)
+{
+    draft->expected = GOBLIN_OK;
+    for (unsigned i = 0; i < draft->count && draft->expected == GOBLIN_OK; i++) {
+        draft->expected = simwork_expected(run, draft->keys[i], draft->options[i].condition,
+                                           draft->options[i].if_version);
+        draft->which = i;
+    }
+}
+
 static void draw(struct simrun *run, struct draft *draft)
 {
     unsigned count = 1 + (unsigned)simrun_below(run, simrun_chance(run, 15) ? SIMRUN_BATCH_MAX : 6);
@@ -97,12 +107,7 @@ static void draw(struct simrun *run, struct draft *draft)
         draw_change(run, draft);
     }
     draft->durability = simwork_draw_durability(run);
-    draft->expected = GOBLIN_OK;
-    for (unsigned i = 0; i < draft->count && draft->expected == GOBLIN_OK; i++) {
-        draft->expected = simwork_expected(run, draft->keys[i], draft->options[i].condition,
-                                           draft->options[i].if_version);
-        draft->which = i;
-    }
+    expect(run, draft);
 }
 
 /* ---- what is known of batches ---------------------------------------------------------------- */
@@ -147,13 +152,18 @@ static bool may_be(const struct simrun *run, const struct simkey *model, size_t 
 enum side { UNKNOWN, TAKEN_PLACE, NOT_TAKEN_PLACE };
 
 /* By the key's history: what the batch gave it, and amendments of that, or what was before. */
-static enum side look(struct simrun *run, unsigned key, uint32_t write)
+static enum side look(struct simrun *run, unsigned key, uint32_t write, enum simcrash crash)
 {
     const struct simkey *model = &run->keys[key];
     struct goblin_info info;
     bool there = goblin_stat(run->store, simrun_name(run, key), &info) == GOBLIN_OK;
-    if (!there && (run->evicts || run->losing)) {
+    if (!there && (simloss_may_be_absent(run, key, crash) || run->losing)) {
         return UNKNOWN;
+    }
+    for (size_t i = simkey_floor(model, crash); !there && i < model->count; i++) {
+        if (model->states[i].dropped) {
+            return UNKNOWN;
+        }
     }
     size_t own = find_write(model, write);
     size_t behind = own;
@@ -177,7 +187,7 @@ static bool check_one(struct simrun *run, const struct simbatch *batch, enum sim
     unsigned whole = SIMRUN_KEYS_MAX;
     unsigned none = SIMRUN_KEYS_MAX;
     for (unsigned i = 0; i < batch->count; i++) {
-        switch (look(run, batch->keys[i], batch->writes[i])) {
+        switch (look(run, batch->keys[i], batch->writes[i], crash)) {
         case TAKEN_PLACE:
             whole = batch->keys[i];
             break;
@@ -224,7 +234,7 @@ static void append_all(struct simrun *run, const struct draft *draft,
 {
     for (unsigned i = 0; i < draft->count; i++) {
         if (!is_overruled(draft, i)) {
-            simkey_append(&run->keys[draft->keys[i]], &draft->states[i], durability);
+            simloss_acknowledge(run, draft->keys[i], &draft->states[i], durability);
         }
     }
     note(run, draft);
@@ -252,29 +262,20 @@ static bool doubt(struct simrun *run, const struct draft *draft)
     return check_one(run, batch, SIMCRASH_NONE);
 }
 
-/* What a condition found may have left meanwhile. */
-static bool left_meanwhile(struct simrun *run, const struct draft *draft)
+/* Evaluates the conditions again, because objects were evicted while the batch made space for itself.
+ * Returns whether there were any. */
+static bool expect_again(struct simrun *run, struct draft *draft, int rc)
 {
-    return run->evicts && check_keys(run, draft);
+    bool any = false;
+    for (unsigned i = 0; rc >= 0 && i < draft->count; i++) {
+        any |= draft->options[i].condition != GOBLIN_ALWAYS &&
+               simloss_apply_eviction(run, draft->keys[i]);
+    }
+    expect(run, draft);
+    return any;
 }
 
-/* It held because objects had left while it made room for itself. */
-static bool left_before(struct simrun *run, const struct draft *draft)
-{
-    static const struct simstate absent = {.evicted = true};
-    if (!simcheck_counters(run) || !run->evicts) {
-        return false;
-    }
-    for (unsigned i = 0; i < draft->count; i++) {
-        const struct goblin_put_options *options = &draft->options[i];
-        if (simwork_expected(run, draft->keys[i], options->condition, options->if_version) !=
-            GOBLIN_OK) {
-            simkey_append(&run->keys[draft->keys[i]], &absent, GOBLIN_DURABILITY_NONE);
-        }
-    }
-    return true;
-}
-
+/* NOLINTNEXTLINE(misc-no-recursion): at most once for each key */
 static bool settle(struct simrun *run, struct draft *draft, int rc, size_t which)
 {
     if (rc == GOBLIN_OK && draft->expected == GOBLIN_OK) {
@@ -302,12 +303,8 @@ static bool settle(struct simrun *run, struct draft *draft, int rc, size_t which
     if (rc < 0 && simwork_may_refuse(run, rc)) {
         return simcheck_counters(run) && check_keys(run, draft);
     }
-    if (rc == GOBLIN_OK && left_before(run, draft)) {
-        append_all(run, draft, simwork_promised(run, draft->durability));
-        return check_keys(run, draft);
-    }
-    if (rc >= 0 && rc != GOBLIN_OK && simcheck_counters(run) && left_meanwhile(run, draft)) {
-        return true;
+    if (expect_again(run, draft, rc)) {
+        return settle(run, draft, rc, which);
     }
     return simrun_fail(run, "a batch answered %d (%s) for change %zu, not %d for %u", rc,
                        goblin_strerror(rc), which, draft->expected, draft->which);

@@ -43,6 +43,9 @@ static bool judge(struct simrun *run, unsigned key, const struct goblin_info *in
                   enum simcrash crash)
 {
     struct simkey *model = &run->keys[key];
+    if (info == NULL && !simloss_check_counted(run, key, crash)) {
+        return false;
+    }
     if (simkey_survives(model, crash, info, run->now_ms)) {
         return true;
     }
@@ -52,19 +55,13 @@ static bool judge(struct simrun *run, unsigned key, const struct goblin_info *in
         simkey_append(model, &absent, GOBLIN_DURABILITY_SYNCED);
         return true;
     }
-    if (info == NULL && simcheck_counters(run) && run->evicts) {
-        /* It left for lack of room; the log may still hold it at the next opening. */
-        const struct simstate absent = {.evicted = true};
-        simkey_append(model, &absent, GOBLIN_DURABILITY_NONE);
+    if (info == NULL && simloss_accept_absence(run, key, crash)) {
         return true;
     }
     char seen[160];
     char may[256];
-    size_t from = crash == SIMCRASH_POWER  ? model->synced
-                  : crash == SIMCRASH_KILL ? model->written
-                                           : model->count - 1;
     describe(info, seen, sizeof(seen));
-    describe_states(run, model, from, may, sizeof(may));
+    describe_states(run, model, simkey_floor(model, crash), may, sizeof(may));
     return simrun_fail(run, "key %u holds %s, but after %s it may hold only:%s", key, seen,
                        crash == SIMCRASH_POWER  ? "a power cut"
                        : crash == SIMCRASH_KILL ? "a kill"
@@ -189,7 +186,8 @@ struct tour {
 static int visit(void *arg, struct goblin_slice name, const struct goblin_info *info)
 {
     struct tour *tour = arg;
-    for (unsigned key = 0; key < tour->run->key_count; key++) {
+    unsigned key = simrun_key(tour->run, name);
+    if (key < tour->run->key_count) {
         struct goblin_slice own = simrun_name(tour->run, key);
         if (own.len == name.len && memcmp(own.data, name.data, name.len) == 0) {
             tour->seen[key] = true;
@@ -227,7 +225,7 @@ struct value_scan {
 static int take_value(void *arg, struct goblin_slice name, const struct goblin_chunk *chunk)
 {
     struct value_scan *scan = arg;
-    unsigned key = *(const unsigned char *)name.data - (unsigned)'A';
+    unsigned key = simrun_key(scan->run, name);
     scan->bad |= key >= scan->run->key_count ||
                  !gb_pattern_holds(chunk->data, chunk->len,
                                    simrun_value_seed(key, chunk->info->flags), chunk->offset);
@@ -280,8 +278,6 @@ bool simcheck_counters(struct simrun *run)
 {
     struct goblin_stats stats;
     goblin_stats(run->store, &stats);
-    run->evicts |= run->options.mode == GOBLIN_MODE_CACHE &&
-                   (stats.left_disk > 0 || stats.left_ram > 0 || stats.admission_refused > 0);
     run->reclaimed = stats.segments_reclaimed;
     run->evicted = stats.left_disk + stats.left_ram + stats.left_admission;
     run->kept_in_ram = stats.admission_refused;

@@ -166,6 +166,7 @@ void simfaults_all_synced(struct simrun *run, bool given_up)
     for (unsigned key = 0; key < run->key_count; key++) {
         if (!given_up || !simkey_current(&run->keys[key])->evicted) {
             simkey_acknowledge(&run->keys[key], GOBLIN_DURABILITY_SYNCED);
+            simloss_note_residency(run, key);
         }
     }
     struct simdisk_counts counts;

@@ -38,7 +38,8 @@ void simkey_acknowledge(struct simkey *key, enum goblin_durability durability)
         key->written = key->count - 1;
     }
     if (durability >= GOBLIN_DURABILITY_SYNCED) {
-        key->synced = key->count - 1;
+        size_t last = key->count - 1;
+        key->synced = key->states[last].in_log && last > 0 ? last - 1 : last;
     }
 }
 
@@ -64,6 +65,14 @@ void simkey_append(struct simkey *key, const struct simstate *state,
     }
     key->states[key->count++] = *state;
     simkey_acknowledge(key, acknowledged);
+}
+
+size_t simkey_floor(const struct simkey *key, enum simcrash crash)
+{
+    if (crash == SIMCRASH_NONE) {
+        return key->count - 1;
+    }
+    return crash == SIMCRASH_POWER ? key->synced : key->written;
 }
 
 static bool matches(const struct simstate *state, const struct goblin_info *info, int64_t now_ms)

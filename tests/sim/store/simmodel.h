@@ -23,6 +23,11 @@ struct simstate {
     bool present;
     bool evicted;    /* absent by a cache's choice */
     bool unrecorded; /* absent after a delete that failed in a cache: no sync makes that durable */
+    bool in_log;     /* evicted for lack of RAM: a power cut may bring it back, even after a sync */
+    bool dropped;    /* absent because a crash lost the next change, which the change list names */
+    bool reported;   /* present, but later reported as evicted */
+    bool ram_only;   /* present, but perhaps not admitted to the disk */
+    uint64_t stored; /* the store's sequence number before the value was stored */
     uint8_t marks;
     uint32_t flags;
     uint32_t meta_len;
@@ -53,6 +58,9 @@ void simkey_append(struct simkey *key, const struct simstate *state,
                    enum goblin_durability acknowledged);
 /* The current state is now as safe as that. */
 void simkey_acknowledge(struct simkey *key, enum goblin_durability durability);
+
+/* The first state that may be seen after this crash. */
+size_t simkey_floor(const struct simkey *key, enum simcrash crash);
 
 /* What is there (NULL: nothing) is the current state. */
 bool simkey_agrees(struct simkey *key, const struct goblin_info *info, int64_t now_ms);

@@ -189,7 +189,7 @@ static bool run_background(struct simrun *run, unsigned rounds, int64_t step_ms)
         simdisk_pass_time(run->disk, (uint64_t)step_ms * 1000);
         simspace_step(run);
         gb_keeper_round(run->store);
-        good = simcheck_counters(run) && simspace_check(run) && !simrun_failed(run);
+        good = simrun_check_step(run);
     }
     return good;
 }

@@ -8,12 +8,14 @@
 #include <string.h>
 
 #include "base/bits.h"
+#include "engine/log/pending.h"
 #include "sim/disk/simpages.h"
 #include "sim/store/simrun_internal.h"
 #include "sim/store/simshell.h"
 
 #define CYCLES_MAX 6u
 #define STEPS_MAX  150u
+#define FEW_KEYS   48u /* at most, in a store that is not full */
 
 /* One seed in RESTART_SHARE goes on with many short runs: each leaves segments nearly empty. */
 #define RESTART_SHARE     16u
@@ -88,7 +90,8 @@ static void listen(void *arg, enum goblin_log_level level, const char *line)
     if (level != GOBLIN_LOG_INFO && !simrun_dark(run) && !simoutage_recovering(run) &&
         !run->killed && !damage && strstr(line, "missing from its summary") == NULL &&
         !simdrives_explain(line) && !simfaults_explain(run, line) &&
-        !simheaders_explain(run, line) && !is_torn_record(run, line)) {
+        !simheaders_explain(run, line) && !simfull_explain(run, line) &&
+        !is_torn_record(run, line)) {
         (void)simrun_fail(run, "the store says: %s", line);
     }
 }
@@ -103,7 +106,7 @@ bool simrun_dark(struct simrun *run)
 {
     struct simdisk_counts counts;
     simdisk_counts(run->disk, &counts);
-    return counts.cuts != run->cuts;
+    return counts.cuts != run->cuts || counts.kills != run->kills;
 }
 
 uint64_t simrun_failures(struct simrun *run)
@@ -116,6 +119,13 @@ uint64_t simrun_failures(struct simrun *run)
 struct goblin_slice simrun_name(struct simrun *run, unsigned key)
 {
     static unsigned char name[SIMRUN_NAME_MAX];
+    if (run->full.kind != SIMFULL_NOT) {
+        size_t len = simfull_name_len(run, key);
+        memset(name, 'k', len);
+        name[0] = (unsigned char)key;
+        name[1] = (unsigned char)(key >> 8);
+        return (struct goblin_slice){name, len};
+    }
     uint64_t mixed = gb_rng_mix(run->seed + key);
     size_t len = 4 + mixed % 60;
     if (mixed >> 32 & 1 && key % 8 == 0) {
@@ -126,9 +136,26 @@ struct goblin_slice simrun_name(struct simrun *run, unsigned key)
     return (struct goblin_slice){name, len};
 }
 
+unsigned simrun_key(struct simrun *run, struct goblin_slice name)
+{
+    const unsigned char *bytes = name.data;
+    if (name.len < 2) {
+        return run->key_count;
+    }
+    unsigned key = run->full.kind != SIMFULL_NOT ? bytes[0] | (unsigned)bytes[1] << 8
+                                                 : bytes[0] - (unsigned)'A';
+    return (unsigned)gb_min(key, run->key_count);
+}
+
+bool simrun_check_step(struct simrun *run)
+{
+    return simcheck_counters(run) && simloss_check(run) && simspace_check(run) &&
+           !simrun_failed(run);
+}
+
 /* ---- birth --------------------------------------------------------------------------------- */
 
-static void draw_world(struct simrun *run)
+static void draw_world(struct simrun *run, bool full)
 {
     struct goblin_options *options = &run->options;
     unsigned drives = simrun_chance(run, 60) ? 1 : 2 + (unsigned)simrun_below(run, 2);
@@ -164,13 +191,16 @@ static void draw_world(struct simrun *run)
     }
     run->now_ms = INT64_C(1700000000000);
     run->fails = simrun_chance(run, 20);
-    run->key_count = 3 + (unsigned)simrun_below(run, SIMRUN_KEYS_MAX - 3);
+    run->key_count = 3 + (unsigned)simrun_below(run, FEW_KEYS - 3);
     simdisk_set_alignment(run->disk, simrun_chance(run, 50) ? 512 : 4096);
     bool reserves = simrun_chance(run, 80);
     simdisk_set_allocate(run->disk, reserves);
     simfaults_init(run, reserves);
     simoutage_init(run);
     simdamage_init(run);
+    if (full) {
+        simfull_init(run);
+    }
     simrun_trace(run,
                  "%u drives, %llu segments, %u lanes, mode %d, residency %d, durability %d, "
                  "admit %d, budget %llu, %u keys",
@@ -188,6 +218,7 @@ static void take_apart(struct simrun *run)
     goblin_reader_destroy(run->reader);
     run->reader = NULL;
     if (run->store != NULL) {
+        simloss_end_life(run);
         gb_store_abandon(run->store);
     }
     run->result->reclaimed += run->reclaimed;
@@ -213,7 +244,9 @@ static void power_up(struct simrun *run)
     struct simdisk_counts counts;
     simdisk_counts(run->disk, &counts);
     run->result->power_cuts += (unsigned)(counts.cuts - run->cuts);
+    run->result->kills_in_calls += (unsigned)(counts.kills - run->kills);
     run->cuts = counts.cuts;
+    run->kills = counts.kills;
     run->failed = counts.failed;
     run->killed = false;
 }
@@ -223,8 +256,13 @@ static int open_once(struct simrun *run, struct goblin_error *error)
     bool packed = run->packed && gb_rng_mix(run->seed + run->result->operations) % 8 != 0;
     run->options.index = packed ? GOBLIN_INDEX_PACKED : GOBLIN_INDEX_HASHED;
     simdrives_note(run, false);
-    int rc = gb_store_open(&run->store, &run->options, simshell_create(run->disk), error);
+    struct gb_io *io =
+        run->full.healthy ? simshell_create_with_state(run->disk) : simshell_create(run->disk);
+    int rc = gb_store_open(&run->store, &run->options, io, error);
     if (rc == GOBLIN_OK) {
+        if (run->full.healthy) {
+            gb_pending_open(run->store);
+        }
         simdrives_note(run, true);
         for (unsigned i = 0; run->seed % 3 == 0 && i < run->store->drive_count; i++) {
             /* As small beside these write blocks as real ones are beside theirs. */
@@ -242,12 +280,24 @@ static int open_once(struct simrun *run, struct goblin_error *error)
     return rc;
 }
 
+/* Returns the worse of `crash` and the one that has interrupted a call. */
+static enum simcrash add_interruption(struct simrun *run, enum simcrash crash)
+{
+    struct simdisk_counts counts;
+    simdisk_counts(run->disk, &counts);
+    return counts.cuts != run->cuts || crash == SIMCRASH_POWER ? SIMCRASH_POWER : SIMCRASH_KILL;
+}
+
 /* Opens, perhaps with the power failing meanwhile, until it stays open. */
 static bool open_store(struct simrun *run, enum simcrash *crash)
 {
     for (;;) {
-        simdrives_draw(run, *crash);
-        simheaders_draw(run);
+        if (run->full.healthy) {
+            simdisk_set_cuts_only_kill(run->disk, simrun_chance(run, 60));
+        } else {
+            simdrives_draw(run, *crash);
+            simheaders_draw(run);
+        }
         if (simrun_chance(run, 15)) {
             simdisk_cut_at_nth(run->disk, SIMDISK_ANY, 1 + simrun_below(run, 60));
         } else if (simrun_chance(run, 10)) {
@@ -265,13 +315,14 @@ static bool open_store(struct simrun *run, enum simcrash *crash)
             return simrun_fail(run, "cannot reopen: %s", error.text);
         }
         if (rc == GOBLIN_OK && !simrun_dark(run) &&
-            (!simheaders_opened(run) || !simbatch_check(run, *crash) ||
-             !simcheck_all(run, *crash))) {
+            (!simheaders_opened(run) || !simloss_begin_opening(run) ||
+             !simbatch_check(run, *crash) || !simcheck_all(run, *crash))) {
             return false;
         }
         if (!simrun_dark(run)) {
             simdisk_cut_at_nth(run->disk, SIMDISK_ANY, 0);
             simdisk_cut_at_nth(run->disk, SIMDISK_WRITE, 0);
+            simloss_end_opening(run);
             run->opened = true;
             run->losing = false;
             if (*crash == SIMCRASH_POWER) {
@@ -279,8 +330,9 @@ static bool open_store(struct simrun *run, enum simcrash *crash)
             }
             return true;
         }
-        simrun_trace(run, "the power fails while opening");
-        *crash = SIMCRASH_POWER;
+        *crash = add_interruption(run, *crash);
+        simrun_trace(run, "%s while opening", *crash == SIMCRASH_POWER ? "power cut" : "kill");
+        run->loss.opening.interrupted = true;
         power_up(run);
     }
 }
@@ -296,9 +348,7 @@ static enum simcrash close_store(struct simrun *run)
         simdisk_cut_at_nth(run->disk, SIMDISK_ANY, 1 + simrun_below(run, 40));
     }
     bool given_up = simfaults_given_up(run);
-    /* After failed writes a close runs the cleaner, which in a full cache evicts. */
-    run->evicts |= run->options.mode == GOBLIN_MODE_CACHE &&
-                   (given_up || atomic_load(&run->store->segments.failing_count) > 0);
+    simloss_end_life(run);
     struct goblin *store = run->store;
     run->store = NULL;
     uint64_t failures = simrun_failures(run);
@@ -337,8 +387,8 @@ static enum simcrash end_life(struct simrun *run)
         }
     }
     if (simrun_dark(run)) {
-        simrun_trace(run, "the power failed");
-        crash = SIMCRASH_POWER;
+        crash = add_interruption(run, crash);
+        simrun_trace(run, crash == SIMCRASH_POWER ? "the power failed" : "killed within a call");
     }
     run->result->crashes++;
     run->was_refused = run->faults.has_refused;
@@ -353,10 +403,14 @@ static enum simcrash end_life(struct simrun *run)
 static bool work(struct simrun *run, uint64_t steps_max)
 {
     run->faults.writes_alone = true;
+    if (!simfull_fill(run)) {
+        return false;
+    }
     if (simrun_chance(run, 40)) {
         static const enum simdisk_kind kinds[] = {SIMDISK_WRITE, SIMDISK_SYNC, SIMDISK_NAME,
                                                   SIMDISK_ANY};
-        simdisk_cut_at_nth(run->disk, kinds[simrun_below(run, 4)], 1 + simrun_below(run, 100));
+        uint64_t calls = run->full.kind != SIMFULL_NOT && simrun_chance(run, 50) ? 600 : 100;
+        simdisk_cut_at_nth(run->disk, kinds[simrun_below(run, 4)], 1 + simrun_below(run, calls));
     }
     if (run->fails && simrun_chance(run, 60)) {
         static const enum simdisk_kind kinds[] = {SIMDISK_WRITE, SIMDISK_SYNC, SIMDISK_NAME};
@@ -375,8 +429,7 @@ static bool work(struct simrun *run, uint64_t steps_max)
             break;
         }
         simspace_step(run);
-        good = simwork_step(run) && simcheck_counters(run) && simspace_check(run) &&
-               !simrun_failed(run);
+        good = simwork_step(run) && simrun_check_step(run);
     }
     simfaults_end(run);
     for (unsigned kind = 0; kind < SIMDISK_KINDS; kind++) {
@@ -410,13 +463,14 @@ bool simrun(uint64_t seed, bool trace, struct simrun_result *result)
     *result = (struct simrun_result){0};
     struct simrun *run = sim_alloc(sizeof(*run));
     bool packed = (seed & SIMRUN_PACKED) != 0;
-    seed &= ~SIMRUN_PACKED;
+    bool full = (seed & SIMRUN_FULL) != 0;
+    seed &= ~(SIMRUN_PACKED | SIMRUN_FULL);
     *run = (struct simrun){.seed = seed, .packed = packed, .trace = trace, .result = result};
     gb_rng_init(&run->rng, seed);
     run->batching = seed >= SIMRUN_WITH_BATCHES;
     run->disk = simdisk_create(gb_rng_next(&run->rng));
     run->value = sim_alloc(SIMRUN_VALUE_MAX);
-    draw_world(run);
+    draw_world(run, full);
     for (unsigned key = 0; key < run->key_count; key++) {
         simkey_init(&run->keys[key]);
     }

@@ -14,7 +14,9 @@
 struct simrun_result {
     char why[512]; /* empty: all promises were kept */
     uint64_t operations;
+    uint64_t operations_full; /* of those: while the disk or the memory was full */
     unsigned crashes;
+    unsigned kills_in_calls;
     unsigned power_cuts;
     unsigned clean_closes;
     uint64_t reclaimed;   /* segments */
@@ -41,6 +43,8 @@ struct simrun_result {
 /* With this bit, a seed gives the same life with the packed index. One open in eight switches to
  * the hashed one. */
 #define SIMRUN_PACKED       (UINT64_C(1) << 48)
+/* With this bit, the store is full for most of its life: see simfull.c. */
+#define SIMRUN_FULL         (UINT64_C(1) << 49)
 
 /* Returns whether all promises were kept. `trace`: prints every step. */
 bool simrun(uint64_t seed, bool trace, struct simrun_result *result);

@@ -10,10 +10,10 @@
 #include "engine/core/store.h"
 #include "sim/disk/simdisk.h"
 #include "sim/store/simerrors.h"
+#include "sim/store/simfull.h"
 #include "sim/store/simmodel.h"
 #include "sim/store/simrun.h"
 
-#define SIMRUN_KEYS_MAX   48u
 #define SIMRUN_STREAMS    2u
 #define SIMRUN_VALUE_MAX  (3u << 20)
 #define SIMRUN_NAME_MAX   4096u
@@ -91,6 +91,7 @@ struct simrun {
     struct gb_rng rng;
     struct gb_io *disk;
     uint64_t cuts;   /* of power, that have been dealt with */
+    uint64_t kills;  /* within calls, the same */
     uint64_t failed; /* operations of the disk, before this life */
     bool fails;      /* it is a disk that does */
     int64_t now_ms;
@@ -106,8 +107,9 @@ struct simrun {
     struct simoutage outage;
     struct simdamage damage;
     struct simspace space;
+    struct simfull full;
+    struct simloss loss;
     bool killed;        /* what is left of the process may complain while it is taken apart */
-    bool evicts;        /* objects may have left for lack of room */
     uint64_t reclaimed; /* in this life: segments */
     uint64_t evicted;   /* and objects */
     uint64_t kept_in_ram;
@@ -160,9 +162,13 @@ void simrun_trace(const struct simrun *run, const char *format, ...)
 
 /* The name of a key; lives until the next call. */
 struct goblin_slice simrun_name(struct simrun *run, unsigned key);
+/* The key with this name; key_count if there is none. */
+unsigned simrun_key(struct simrun *run, struct goblin_slice name);
 
-/* The power has been cut since the store was opened. */
+/* The power has been cut, or the process killed, since the store was opened. */
 bool simrun_dark(struct simrun *run);
+/* Checks what must hold after each operation. */
+bool simrun_check_step(struct simrun *run);
 /* Operations of the disk that have failed in this life. */
 uint64_t simrun_failures(struct simrun *run);
 
@@ -226,6 +232,8 @@ bool simcheck_counters(struct simrun *run);
 /* One random operation. False: a promise was broken. */
 bool simwork_step(struct simrun *run);
 void simwork_drop_streams(struct simrun *run);
+/* One random put of this key. */
+bool simwork_put(struct simrun *run, unsigned key);
 /* Overwrites keys with large values. */
 bool simwork_churn(struct simrun *run, unsigned puts);
 /* goblin_sync, with its result checked. */

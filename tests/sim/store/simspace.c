@@ -1,4 +1,6 @@
-/* The invariant on space: no refusal and no eviction while live data is far below capacity. */
+/* The invariants on space: no refusal and no eviction while the unexpired data is far below
+ * capacity, and no eviction of much more than is needed. */
+#include "base/bits.h"
 #include "engine/gc/reclaim.h"
 #include "sim/store/simrun_internal.h"
 
@@ -14,12 +16,37 @@ static uint64_t held_by_streams(const struct simrun *run)
     return bytes;
 }
 
+struct expired_sum {
+    int64_t now_ms;
+    uint64_t bytes;
+};
+
+static void add_if_expired(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    (void)locked;
+    struct expired_sum *sum = arg;
+    if (gb_expired(gb_item_expiry(item), sum->now_ms) && !gb_item_ram_only(item)) {
+        sum->bytes += gb_item_size(item);
+    }
+}
+
+/* The values that count as live although they have expired. A store that is full of keys has small
+ * ones, and too many keys to walk before each operation. */
+static uint64_t expired_bytes(struct simrun *run)
+{
+    struct expired_sum sum = {.now_ms = run->now_ms};
+    if (run->full.kind != SIMFULL_OF_KEYS) {
+        gb_catalog_walk(run->store, add_if_expired, &sum);
+    }
+    return sum.bytes;
+}
+
 void simspace_step(struct simrun *run)
 {
     struct goblin_stats stats;
     goblin_stats(run->store, &stats);
     run->space = (struct simspace){
-        .needed_bytes = stats.live_bytes + held_by_streams(run),
+        .needed_bytes = stats.live_bytes - expired_bytes(run) + held_by_streams(run),
         .evicted = stats.left_disk,
         /* Free segments are not kept on each drive: a missing one may have had them all. */
         .no_free_left = stats.drives_missing > 0 && stats.segments_free == 0,
@@ -64,5 +91,16 @@ bool simspace_check(struct simrun *run)
 {
     struct goblin_stats stats;
     goblin_stats(run->store, &stats);
-    return stats.left_disk == run->space.evicted || simspace_ran_out(run, "objects were evicted");
+    if (stats.left_disk == run->space.evicted) {
+        return true;
+    }
+    /* The cleaner doubles its target while writers wait, and each victim may free a second segment
+     * that held the rest of a large object. */
+    uint64_t free_max = 2 * (uint64_t)gb_reclaim_target(run->store) + 2;
+    if (run->full.healthy && stats.segments_free > free_max + held_by_streams(run) / GB_MIB) {
+        return simrun_fail(run, "objects were evicted until %llu of %llu segments were free",
+                           (unsigned long long)stats.segments_free,
+                           (unsigned long long)stats.segments);
+    }
+    return simspace_ran_out(run, "objects were evicted");
 }

@@ -16,6 +16,9 @@ static uint64_t draw_size(struct simrun *run)
     if (run->churning) {
         return 20 * GB_KIB + simrun_below(run, run->options.size_bytes / 128);
     }
+    if (run->full.kind != SIMFULL_NOT) {
+        return simfull_draw_size(run);
+    }
     switch (simrun_below(run, 32)) {
     case 0:
         return simrun_below(run, SIMRUN_VALUE_MAX);
@@ -73,6 +76,9 @@ struct simstate simwork_draw_state(struct simrun *run)
 {
     struct simstate state = {
         .present = true,
+        .ram_only =
+            run->options.admit == GOBLIN_ADMIT_SECOND || run->options.write_budget_day_bytes != 0,
+        .stored = atomic_load(&run->store->sequence),
         .marks = simrun_chance(run, 20) ? (uint8_t)simrun_below(run, GOBLIN_MARKS + 1) : 0,
         .flags = ++run->next_write,
         .size = draw_size(run),
@@ -90,6 +96,7 @@ bool simwork_may_refuse(struct simrun *run, int rc)
     bool refused = rc == -ENOSPC || rc == -ENOMEM ||
                    (rc == -EDQUOT && run->options.write_budget_day_bytes != 0);
     run->result->refused += refused;
+    run->full.reached |= refused && rc != -EDQUOT;
     return refused && (rc != -ENOSPC || simspace_ran_out(run, "a write was refused"));
 }
 
@@ -114,13 +121,8 @@ int simwork_expected(const struct simrun *run, unsigned key, enum goblin_conditi
 /* Whether the answer is right because the object left while the operation made room for itself. */
 static bool left_meanwhile(struct simrun *run, unsigned key, int rc)
 {
-    if (rc < 0 || !simcheck_counters(run) || !run->evicts ||
-        !simstate_visible(simkey_current(&run->keys[key]), run->now_ms)) {
-        return false;
-    }
-    const struct simstate absent = {.evicted = true};
-    simkey_append(&run->keys[key], &absent, GOBLIN_DURABILITY_NONE);
-    return true;
+    return rc >= 0 && simstate_visible(simkey_current(&run->keys[key]), run->now_ms) &&
+           simloss_apply_eviction(run, key);
 }
 
 bool simwork_doubt(struct simrun *run, unsigned key, const struct simstate *state)
@@ -134,9 +136,7 @@ bool simwork_doubt(struct simrun *run, unsigned key, const struct simstate *stat
     if (!simstate_visible(&after, run->now_ms)) {
         after.unrecorded |= before.unrecorded; /* nothing shows that it took place */
         /* Nor does a miss if the operation may have evicted the key while it made room. */
-        after.evicted = simstate_visible(&before, run->now_ms)
-                            ? simcheck_counters(run) && run->evicts
-                            : before.evicted;
+        after.evicted = simstate_visible(&before, run->now_ms) ? before.reported : before.evicted;
     }
     simkey_append(model, &after, GOBLIN_DURABILITY_NONE);
     if (!simkey_agrees(model, seen, run->now_ms)) {
@@ -170,7 +170,7 @@ static bool settle(struct simrun *run, const struct attempt *attempt, int rc)
     }
     if (rc == attempt->expected || left_meanwhile(run, key, rc)) {
         if (rc == GOBLIN_OK) {
-            simkey_append(&run->keys[key], state, attempt->durability);
+            simloss_acknowledge(run, key, state, attempt->durability);
         }
         return true;
     }
@@ -275,7 +275,7 @@ static bool step_delete(struct simrun *run, unsigned key)
     int rc = goblin_delete(run->store, simrun_name(run, key), &options);
     if (rc == GOBLIN_MISS && !there && options.condition == GOBLIN_ALWAYS) {
         /* Then nothing is there as safely as was asked. */
-        simkey_append(&run->keys[key], &erase.state, erase.durability);
+        simloss_acknowledge(run, key, &erase.state, erase.durability);
     } else if (rc < 0 && simrun_dark(run) && !there && options.condition == GOBLIN_ALWAYS) {
         /* Its tombstone may have landed, and outlasts a batch that the power cut undoes. */
         simkey_append(&run->keys[key], &erase.state, GOBLIN_DURABILITY_NONE);
@@ -423,6 +423,7 @@ static bool commit_stream(struct simrun *run, struct simstream *stream)
         .durability = stream->durability,
         .state = stream->state,
     };
+    commit.state.stored = atomic_load(&run->store->sequence);
     uint64_t version = 0;
     int rc = goblin_writer_commit(stream->writer, &version);
     stream->writer = NULL;
@@ -489,6 +490,7 @@ static bool step_clear(struct simrun *run)
         return simrun_fail(run, "clear: %s", goblin_strerror(rc));
     }
     const struct simstate absent = {0};
+    run->full.reached = false;
     bool good = true;
     for (unsigned key = 0; good && key < run->key_count; key++) {
         if (rc == GOBLIN_OK || simrun_dark(run)) {
@@ -534,18 +536,21 @@ static bool step_background(struct simrun *run)
     }
 }
 
+bool simwork_put(struct simrun *run, unsigned key)
+{
+    simspace_step(run);
+    return simcheck_info(run, key) && step_put(run, key) && simrun_check_step(run);
+}
+
 bool simwork_churn(struct simrun *run, unsigned puts)
 {
     bool good = true;
     run->churning = true;
     for (unsigned i = 0; good && i < puts && !simrun_dark(run); i++) {
-        unsigned key = (unsigned)simrun_below(run, run->key_count);
-        simspace_step(run);
-        good = simcheck_info(run, key) && step_put(run, key) && simcheck_counters(run) &&
-               simspace_check(run) && !simrun_failed(run);
+        good = simwork_put(run, (unsigned)simrun_below(run, run->key_count));
         if (i % 8 == 7) {
             gb_keeper_round(run->store);
-            good = good && simcheck_counters(run) && simspace_check(run);
+            good = good && simrun_check_step(run);
         }
     }
     run->churning = false;
@@ -556,7 +561,8 @@ bool simwork_step(struct simrun *run)
 {
     unsigned key = (unsigned)simrun_below(run, run->key_count);
     run->result->operations++;
-    if ((run->evicts || simrun_failures(run) > 0) && !simcheck_info(run, key)) {
+    run->result->operations_full += run->full.reached;
+    if (simrun_failures(run) > 0 && !simcheck_info(run, key)) {
         return false;
     }
     if (run->batching && simrun_chance(run, 12)) {

@@ -1,0 +1,92 @@
+/*
+ * Stores that are full for most of their lives.
+ *
+ * A store that is full of bytes has values on both sides of a write block, and its keys together
+ * hold about twice its size. One that is full of keys has keys of nearly the longest length, and
+ * more of them than its memory can index. Each life begins by filling the store.
+ */
+#include <string.h>
+
+#include "base/bits.h"
+#include "engine/keeper.h"
+#include "sim/store/simrun_internal.h"
+
+#define MEAN_VALUE_BYTES (72 * GB_KIB) /* of a store that is full of bytes */
+#define PUTS_PER_ROUND   16u
+
+void simfull_init(struct simrun *run)
+{
+    struct goblin_options *options = &run->options;
+    struct simfull *full = &run->full;
+    full->kind = simrun_chance(run, 15) ? SIMFULL_OF_KEYS : SIMFULL_OF_BYTES;
+    full->healthy = full->kind == SIMFULL_OF_KEYS || simrun_chance(run, 70);
+    if (simrun_chance(run, 30)) {
+        options->mode = GOBLIN_MODE_CACHE;
+        run->damage.enabled = false;
+    }
+    if (simrun_chance(run, 70)) {
+        options->admit = GOBLIN_ADMIT_ALL;
+        options->write_budget_day_bytes = 0;
+    }
+    if (full->kind == SIMFULL_OF_KEYS) {
+        /* The smaller disks fill up too, with the keys' records and checkpoints. */
+        options->size_bytes = (24 + simrun_below(run, 32)) * GB_MIB;
+        run->key_count = SIMRUN_KEYS_MAX;
+    } else {
+        options->size_bytes = (8 * options->dir_count + simrun_below(run, 10)) * GB_MIB;
+        run->key_count = (unsigned)(2 * options->size_bytes / MEAN_VALUE_BYTES);
+    }
+    if (full->healthy) {
+        options->degraded = options->readd_drives = false;
+        options->never_stale = options->mode == GOBLIN_MODE_STORE && simrun_chance(run, 25);
+        run->fails = run->outage.enabled = run->damage.enabled = false;
+        run->faults.fails_more = run->faults.fills = run->faults.refuses = false;
+    }
+    simrun_trace(run, "full of %s%s%s", full->kind == SIMFULL_OF_KEYS ? "keys" : "bytes",
+                 full->healthy ? ", healthy" : "", options->never_stale ? ", never stale" : "");
+}
+
+size_t simfull_name_len(const struct simrun *run, unsigned key)
+{
+    uint64_t mixed = gb_rng_mix(run->seed + key);
+    return run->full.kind == SIMFULL_OF_KEYS ? SIMRUN_NAME_MAX - mixed % 600 : 4 + mixed % 60;
+}
+
+uint64_t simfull_draw_size(struct simrun *run)
+{
+    uint64_t block = run->options.write_block_bytes;
+    uint64_t roll = simrun_below(run, 100);
+    if (run->full.kind == SIMFULL_OF_KEYS) {
+        return simrun_below(run, roll < 1 ? 2 * block : roll < 50 ? 4 * GB_KIB : 64);
+    }
+    if (roll < 2) {
+        return simrun_below(run, SIMRUN_VALUE_MAX * UINT64_C(2) / 3);
+    }
+    if (roll < 12) {
+        return block + simrun_below(run, 5 * block);
+    }
+    return roll < 40 ? block / 2 + simrun_below(run, block) : simrun_below(run, block / 2);
+}
+
+bool simfull_explain(const struct simrun *run, const char *line)
+{
+    return run->full.kind == SIMFULL_OF_KEYS && strstr(line, "too small for the keys") != NULL;
+}
+
+bool simfull_fill(struct simrun *run)
+{
+    struct simfull *full = &run->full;
+    bool good = true;
+    /* With few admissions or many failures it may never be full. */
+    for (unsigned i = 0; good && full->kind != SIMFULL_NOT && i < 2 * run->key_count &&
+                         !full->reached && !simrun_dark(run);
+         i++) {
+        good = simwork_put(run, full->next_key++ % run->key_count);
+        if (good && i % PUTS_PER_ROUND == PUTS_PER_ROUND - 1) {
+            simspace_step(run);
+            gb_keeper_round(run->store);
+            good = simrun_check_step(run);
+        }
+    }
+    return good;
+}

@@ -1,0 +1,83 @@
+/* The simulator's full stores, and its invariants on losses and limits. */
+#ifndef GB_SIM_SIMFULL_H
+#define GB_SIM_SIMFULL_H
+
+#include <goblin/eviction.h>
+
+#include "sim/store/simmodel.h"
+
+#define SIMRUN_KEYS_MAX 2048u
+
+struct simrun;
+
+enum simfull_kind { SIMFULL_NOT, SIMFULL_OF_BYTES, SIMFULL_OF_KEYS };
+
+/* See simfull.c. */
+struct simfull {
+    enum simfull_kind kind;
+    /* Nothing fails or is damaged; there are only crashes. The store then has its files STATE and
+     * PENDING, and every loss must be explained. */
+    bool healthy;
+    bool reached;      /* it has evicted or refused since it was last cleared */
+    unsigned next_key; /* that fills it */
+};
+
+/* See simloss.c. */
+struct simloss {
+    struct simreport {
+        uint32_t write; /* of the key's last object that was evicted since the open; 0: none */
+        enum goblin_eviction_cause cause;
+        bool unchecked;
+    } reports[SIMRUN_KEYS_MAX];
+    unsigned unchecked_count;
+    unsigned reports_after_death;
+    uint64_t ram_horizon;       /* the highest that a lack of RAM has caused */
+    uint64_t newest_ram_victim; /* the `stored` of the newest object evicted for lack of RAM */
+    struct simopening {
+        bool checking;    /* what the open has found is being checked */
+        bool interrupted; /* an earlier open has died, and taken its counters with it */
+        uint64_t dropped; /* what the counters of this open still allow */
+        uint64_t evicted;
+    } opening;
+};
+
+/* ---- simfull.c ----------------------------------------------------------------------------- */
+
+/* Changes the drawn options and number of keys for a seed with SIMRUN_FULL. */
+void simfull_init(struct simrun *run);
+size_t simfull_name_len(const struct simrun *run, unsigned key);
+uint64_t simfull_draw_size(struct simrun *run);
+/* What the store may say about it. */
+bool simfull_explain(const struct simrun *run, const char *line);
+/* Stores objects until the store evicts or refuses one. */
+bool simfull_fill(struct simrun *run);
+
+/* ---- simloss.c ----------------------------------------------------------------------------- */
+
+/* Whether the store lists the changes that it has not written. */
+bool simloss_has_change_list(const struct simrun *run);
+/* The store is open. Between the two calls, all keys are checked. The first fails if the store
+ * reports damage that nothing has caused. */
+bool simloss_begin_opening(struct simrun *run);
+void simloss_end_opening(struct simrun *run);
+/* The store is about to be closed or abandoned. */
+void simloss_end_life(struct simrun *run);
+
+/* A change of the key has been acknowledged. */
+void simloss_acknowledge(struct simrun *run, unsigned key, const struct simstate *state,
+                         enum goblin_durability durability);
+/* The key's current state is durable, unless the value is in RAM only. */
+void simloss_note_residency(struct simrun *run, unsigned key);
+
+/* If the key's current object has been reported as evicted, makes it absent in the model. */
+bool simloss_apply_eviction(struct simrun *run, unsigned key);
+/* The key is absent, which no change explains. Returns whether the documentation does. */
+bool simloss_may_be_absent(const struct simrun *run, unsigned key, enum simcrash crash);
+/* The same; if so, the key is absent in the model too. */
+bool simloss_accept_absence(struct simrun *run, unsigned key, enum simcrash crash);
+/* The key is absent after a crash. Fails if it was dropped, and no counter shows that. */
+bool simloss_check_counted(struct simrun *run, unsigned key, enum simcrash crash);
+/* After each operation: evicted objects are absent, and nothing is reported as damaged. */
+bool simloss_check(struct simrun *run);
+
+#endif

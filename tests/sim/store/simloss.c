@@ -1,0 +1,272 @@
+/*
+ * The invariants on losses: a cache loses only what it accounts for, and an undamaged store reports
+ * no damage.
+ *
+ * An absent key whose history does not explain the absence needs one of the reasons that
+ * docs/durability.md gives:
+ * - its object was reported as evicted, or was evicted by the open, which counts that;
+ * - its value was in RAM only when the store ended;
+ * - a crash lost its latest change, and `crash_dropped` counts the older object;
+ * - keys had filled the memory before a crash, and it was stored before the newest evicted object
+ *   or was among the next to go.
+ */
+#include <goblin/stats.h>
+
+#include "base/bits.h"
+#include "sim/store/simrun_internal.h"
+
+/* The objects that are next to go for lack of RAM are at most this share of all. */
+#define NEXT_IN_LINE_SHARE 8u
+
+static uint32_t write_of(const struct simstate *state)
+{
+    return state->flags & SIMSTATE_WRITE;
+}
+
+bool simloss_has_change_list(const struct simrun *run)
+{
+    return run->full.healthy &&
+           (run->options.mode == GOBLIN_MODE_CACHE || run->options.never_stale);
+}
+
+/* ---- evictions ----------------------------------------------------------------------------- */
+
+static void on_eviction(void *arg, const struct goblin_eviction *eviction)
+{
+    struct simrun *run = arg;
+    struct simloss *loss = &run->loss;
+    unsigned key = simrun_key(run, eviction->key);
+    uint32_t write = eviction->info.flags & SIMSTATE_WRITE;
+    simrun_trace(run, "evicted key %u write %x cause %d", key, write, (int)eviction->cause);
+    if (key == run->key_count || loss->reports[key].write == write) {
+        (void)simrun_fail(run, "key %u is reported as evicted, but has no such object", key);
+        return;
+    }
+    run->full.reached |= eviction->cause != GOBLIN_EVICTION_ADMISSION;
+    loss->unchecked_count += !loss->reports[key].unchecked;
+    loss->reports[key] = (struct simreport){write, eviction->cause, true};
+    /* A dead process reports nothing. Only the eviction that it had begun may have had effect. */
+    if (simrun_dark(run) && loss->reports_after_death++ > 0) {
+        return;
+    }
+    struct simkey *model = &run->keys[key];
+    for (size_t i = 0; i < model->count; i++) {
+        struct simstate *state = &model->states[i];
+        if (state->present && write_of(state) == write) {
+            state->reported = true;
+            if (eviction->cause != GOBLIN_EVICTION_DISK) {
+                loss->newest_ram_victim = gb_max(loss->newest_ram_victim, state->stored);
+            }
+        }
+    }
+}
+
+/* With a change list, only a power cut may bring the object back. */
+static void make_absent(struct simrun *run, unsigned key, bool in_log)
+{
+    const struct simstate absent = {.evicted = true, .in_log = in_log};
+    bool final = simloss_has_change_list(run) && !simrun_dark(run);
+    simkey_append(&run->keys[key], &absent,
+                  final ? GOBLIN_DURABILITY_WRITTEN : GOBLIN_DURABILITY_NONE);
+}
+
+static bool is_reported(const struct simrun *run, unsigned key)
+{
+    const struct simstate *state = simkey_current(&run->keys[key]);
+    return state->present && run->loss.reports[key].write == write_of(state);
+}
+
+bool simloss_apply_eviction(struct simrun *run, unsigned key)
+{
+    bool reported = is_reported(run, key);
+    if (reported) {
+        make_absent(run, key, run->loss.reports[key].cause == GOBLIN_EVICTION_RAM);
+    }
+    return reported;
+}
+
+/* ---- changes ------------------------------------------------------------------------------- */
+
+void simloss_note_residency(struct simrun *run, unsigned key)
+{
+    struct simkey *model = &run->keys[key];
+    struct simstate *state = &model->states[model->count - 1];
+    if (state->ram_only && run->store != NULL) {
+        const struct goblin_slice name = simrun_name(run, key);
+        struct gb_lookup lookup;
+        const struct gb_item *item = gb_catalog_lock(run->store, name.data, name.len, &lookup);
+        state->ram_only = item == NULL || gb_item_ram_only(item);
+        gb_catalog_unlock(&lookup);
+    }
+}
+
+void simloss_acknowledge(struct simrun *run, unsigned key, const struct simstate *state,
+                         enum goblin_durability durability)
+{
+    struct simkey *model = &run->keys[key];
+    if (durability == GOBLIN_DURABILITY_NONE && simloss_has_change_list(run) &&
+        simkey_current(model)->present) {
+        /* From now on a kill may leave the key absent, but not with an older value. A dead
+         * process may or may not have listed the change. */
+        const struct simstate dropped = {.dropped = true};
+        simkey_append(model, &dropped,
+                      simrun_dark(run) ? GOBLIN_DURABILITY_NONE : GOBLIN_DURABILITY_WRITTEN);
+    }
+    bool was_ram_only = simkey_current(model)->ram_only;
+    simkey_append(model, state, durability);
+    /* An amendment does not make a value durable that was written since it was stored. */
+    if (!was_ram_only || durability > GOBLIN_DURABILITY_NONE ||
+        write_of(state) != write_of(&model->states[model->count - 2])) {
+        simloss_note_residency(run, key);
+    }
+}
+
+/* ---- absent keys --------------------------------------------------------------------------- */
+
+/* Returns whether a restart may have taken the state away without a counter. */
+static bool may_vanish(const struct simrun *run, const struct simstate *state, enum simcrash crash)
+{
+    return state->present && (state->reported || state->ram_only ||
+                              (crash != SIMCRASH_NONE && state->stored < run->loss.ram_horizon));
+}
+
+static bool has_state_that_may_vanish(const struct simrun *run, unsigned key, enum simcrash crash)
+{
+    const struct simkey *model = &run->keys[key];
+    bool any = false;
+    for (size_t i = simkey_floor(model, crash); i < model->count; i++) {
+        any |= may_vanish(run, &model->states[i], crash);
+    }
+    return any;
+}
+
+bool simloss_may_be_absent(const struct simrun *run, unsigned key, enum simcrash crash)
+{
+    const struct simopening *opening = &run->loss.opening;
+    return is_reported(run, key) ||
+           (opening->checking &&
+            (opening->evicted > 0 || has_state_that_may_vanish(run, key, crash)));
+}
+
+bool simloss_accept_absence(struct simrun *run, unsigned key, enum simcrash crash)
+{
+    if (simloss_apply_eviction(run, key)) {
+        return true;
+    }
+    if (!simloss_may_be_absent(run, key, crash)) {
+        return false;
+    }
+    run->loss.opening.evicted -= !has_state_that_may_vanish(run, key, crash);
+    make_absent(run, key, run->loss.ram_horizon > 0);
+    return true;
+}
+
+bool simloss_check_counted(struct simrun *run, unsigned key, enum simcrash crash)
+{
+    struct simopening *opening = &run->loss.opening;
+    struct simkey *model = &run->keys[key];
+    /* The log certainly had an object, and only the change list can have removed it. */
+    bool certain = opening->checking && crash != SIMCRASH_NONE && model->states[0].present;
+    for (size_t i = 0; i < model->count; i++) {
+        struct simstate *state = &model->states[i];
+        certain &= state->dropped ||
+                   (simstate_visible(state, run->now_ms) && !may_vanish(run, state, crash));
+        state->dropped &= !opening->checking;
+    }
+    if (!certain || opening->interrupted || opening->evicted > 0 || !simloss_has_change_list(run)) {
+        return true;
+    }
+    return opening->dropped-- > 0 ||
+           simrun_fail(run, "key %u is lost in a crash, and no counter shows it", key);
+}
+
+/* ---- the whole store ----------------------------------------------------------------------- */
+
+static bool check_no_damage(struct simrun *run, const struct goblin_stats *stats)
+{
+    uint64_t lost = stats->left_drive + stats->segments_lost + stats->drives_missing;
+    return !run->full.healthy || simrun_dark(run) || stats->damage_at_open + lost == 0 ||
+           simrun_fail(run, "an undamaged store counts %llu damages and %llu losses",
+                       (unsigned long long)stats->damage_at_open, (unsigned long long)lost);
+}
+
+bool simloss_begin_opening(struct simrun *run)
+{
+    struct simloss *loss = &run->loss;
+    struct goblin_stats stats;
+    goblin_stats(run->store, &stats);
+    for (unsigned key = 0; key < run->key_count; key++) {
+        loss->reports[key] = (struct simreport){.write = 0};
+    }
+    loss->unchecked_count = loss->reports_after_death = 0;
+    loss->opening.checking = true;
+    loss->opening.dropped = stats.crash_dropped;
+    loss->opening.evicted = stats.left_disk + stats.left_ram;
+    goblin_watch_evictions(run->store, on_eviction, run);
+    return check_no_damage(run, &stats);
+}
+
+void simloss_end_opening(struct simrun *run)
+{
+    run->loss.opening = (struct simopening){.checking = false};
+    /* An object that a power cut has brought back is no longer evicted. */
+    for (unsigned key = 0; key < run->key_count; key++) {
+        struct simkey *model = &run->keys[key];
+        const struct simstate *current = simkey_current(model);
+        for (size_t i = 0; current->present && i < model->count; i++) {
+            model->states[i].reported &= write_of(&model->states[i]) != write_of(current);
+        }
+        simloss_note_residency(run, key);
+    }
+}
+
+/* Fails if a crash would cost more than the objects before the newest one that was evicted for lack
+ * of RAM, and those that are next to go. */
+static bool check_ram_horizon(struct simrun *run)
+{
+    const struct simloss *loss = &run->loss;
+    unsigned present = 0;
+    unsigned next_in_line = 0;
+    for (unsigned key = 0; key < run->key_count; key++) {
+        const struct simstate *state = simkey_current(&run->keys[key]);
+        present += state->present;
+        next_in_line += state->present && state->stored > loss->newest_ram_victim &&
+                        state->stored < loss->ram_horizon;
+    }
+    return next_in_line <= present / NEXT_IN_LINE_SHARE ||
+           simrun_fail(run,
+                       "a crash would drop %u of %u objects that are newer than any evicted one",
+                       next_in_line, present);
+}
+
+/* Returns whether the horizon has risen. */
+static bool note_ram_horizon(struct simrun *run)
+{
+    uint64_t horizon = atomic_load(&run->store->pending.horizons.of_all);
+    bool risen = horizon > run->loss.ram_horizon;
+    run->loss.ram_horizon = gb_max(run->loss.ram_horizon, horizon);
+    return risen;
+}
+
+void simloss_end_life(struct simrun *run)
+{
+    (void)note_ram_horizon(run);
+}
+
+bool simloss_check(struct simrun *run)
+{
+    struct simloss *loss = &run->loss;
+    for (unsigned key = 0; loss->unchecked_count > 0 && !simrun_dark(run); key++) {
+        if (loss->reports[key].unchecked) {
+            loss->reports[key].unchecked = false;
+            loss->unchecked_count--;
+            if (simloss_apply_eviction(run, key) && !simcheck_info(run, key)) {
+                return false;
+            }
+        }
+    }
+    struct goblin_stats stats;
+    goblin_stats(run->store, &stats);
+    return check_no_damage(run, &stats) &&
+           (simrun_dark(run) || !note_ram_horizon(run) || check_ram_horizon(run));
+}
