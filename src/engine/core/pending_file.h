@@ -2,8 +2,8 @@
  * Writes the file PENDING (docs/adr/0031). The open after a kill reads this file to make sure that
  * no key returns to an older value. It holds the change list (log/pending.h) and the horizons.
  *
- * Each lane has a horizon, which is a sequence number. Eviction writes no record, so recovery would
- * find an evicted object in the log again. An object may therefore be evicted only after the
+ * Each lane has a horizon, which is a sequence number. Most evictions write no record, so recovery
+ * would find the object in the log again. Such an object is therefore evicted only after the
  * horizon has reached its sequence number, and an open that replays the log drops all objects up to
  * the horizon.
  *

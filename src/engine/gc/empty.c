@@ -12,6 +12,10 @@
  * the oldest of its lane gets a tombstone. Then the replacements are synced, the victim's headers
  * are wiped, and the segment is free (release.h).
  *
+ * An eviction by the horizon (drop.c) takes two walks. The first moves the objects that are spared.
+ * The second evicts the rest, after the sync: until then a crash could lose a copy, and the horizon
+ * would hide its original.
+ *
  * Invariants: An error never costs store mode an object: the segment stays, and is tried again with
  * back-off. Apart from expiry and eviction, a cache drops an object only if it is damaged, is in a
  * bad block of a drive that can otherwise be read, or has too many extents to be moved.
@@ -23,16 +27,20 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "engine/core/catalog_inline.h"
-#include "engine/core/evict.h"
+#include "engine/gc/drop.h"
 #include "engine/gc/health_probe.h"
 #include "engine/gc/lost_changes.h"
 #include "engine/gc/pace.h"
 #include "engine/gc/relocate.h"
 #include "engine/log/batches.h"
-#include "engine/util/rcu.h"
 
 #define REINSERT_SHARE 4u /* an eviction moves at most 1/4 of a segment's bytes */
+
+/* The part of the victim's size that the current walk earns writers as credit. */
+struct walk_share {
+    uint64_t start;
+    unsigned walks; /* it earns 1/walks of the size */
+};
 
 /* The state of emptying one victim. */
 struct emptying {
@@ -40,6 +48,8 @@ struct emptying {
     struct gb_victim victim;
     struct gb_mover mover;
     struct gb_pace pace;
+    struct walk_share share;
+    enum gb_live_objects live_objects; /* what the current walk does with them */
     uint64_t budget;           /* bytes that an eviction may still move instead of dropping */
     enum gb_obstacle obstacle; /* a bad block does not end the walk; the others do */
     int64_t records;           /* visited in the current walk, without EXTENT records */
@@ -49,58 +59,16 @@ struct emptying {
 
 /* ---- one object ---------------------------------------------------------------------------- */
 
-/* Removes an item from the index and counts it under `reason`; its bucket is locked. The log holds
- * the object until the segment is wiped, so the store is flagged: a delete of an absent key must
- * now write a tombstone. An expired object needs no flag, because it is still expired after
- * recovery. */
-static void drop_item_locked(struct goblin *store, struct gb_locked *locked,
-                             const struct gb_item *item, enum gb_counter reason)
-{
-    GB_DEV_ASSERT(reason == GB_COUNT_left_expired || store->options.mode == GOBLIN_MODE_CACHE);
-    if (reason != GB_COUNT_left_expired) {
-        atomic_store_explicit(&store->log_has_unindexed, true, memory_order_relaxed);
-    }
-    if (reason == GB_COUNT_left_bad) {
-        gb_store_report_loss(store, gb_item_key(item), gb_item_key_len(item));
-    }
-    if (reason == GB_COUNT_left_disk) {
-        gb_evict_locked(store, locked, item, GOBLIN_EVICTION_DISK);
-    } else {
-        gb_store_forget_locked(store, locked, item);
-        gb_tally_add_shared(&store->tally, reason, 1);
-    }
-}
-
-/* Raises the lane's horizon (core/pending_file.h) to the key's object, if that is in the victim.
- * This must precede the eviction, because the log holds the object until the segment is wiped. */
-static void raise_horizon(struct emptying *emptying, struct goblin_slice key)
-{
-    GB_DEV_ASSERT(emptying->victim.evict);
-    struct goblin *store = emptying->store;
-    const struct gb_segment *segment = emptying->victim.segment;
-    uint64_t hash = gb_index_hash(store->index, key.data, key.len);
-    uint64_t sequence = 0;
-    gb_rcu_read_lock();
-    struct gb_glimpse lookup;
-    struct gb_unpacked unpacked;
-    const struct gb_item *item = gb_catalog_find(store, hash, key, &lookup, &unpacked);
-    if (item != NULL && gb_relocate_is_in(item, segment->slot)) {
-        sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
-    }
-    gb_rcu_read_unlock();
-    gb_pending_file_raise(store, segment->lane, sequence);
-}
-
 /* What happens to the object of a PUT or EXTENT record in the victim. */
 enum fate {
     FATE_REPLACED, /* the record is dead, and its key has a newer object */
     FATE_ABSENT,   /* the key is not in the index */
     FATE_MOVE,
-    FATE_DROPPED,
+    FATE_EVICT,
+    FATE_EXPIRED, /* and dropped from the index */
 };
 
-/* Decides the fate of the entry's object. Drops the object from the index if it has expired or is
- * evicted. */
+/* Decides the fate of the entry's object. Drops the object from the index if it has expired. */
 static enum fate decide_fate(struct emptying *emptying, const struct gb_entry *entry)
 {
     struct goblin *store = emptying->store;
@@ -124,31 +92,35 @@ static enum fate decide_fate(struct emptying *emptying, const struct gb_entry *e
         /* An eviction spares objects that have been read, while the budget lasts. */
         bool spared = !extents && gb_heat_count(heat, epoch) > 0 &&
                       gb_span(record->key_len, gb_item_size(item)) <= emptying->budget;
-        fate = !expired && (!emptying->victim.evict || spared) ? FATE_MOVE : FATE_DROPPED;
-        if (fate == FATE_DROPPED) {
-            drop_item_locked(store, &lookup.locked, item,
-                             expired ? GB_COUNT_left_expired : GB_COUNT_left_disk);
+        fate = emptying->victim.eviction == GB_EVICTION_NONE || spared ? FATE_MOVE : FATE_EVICT;
+        if (expired) {
+            fate = FATE_EXPIRED;
+            gb_drop_item_locked(store, &lookup.locked, item, GB_COUNT_left_expired);
         }
     }
     gb_catalog_unlock(&lookup);
     return fate;
 }
 
-/* Drops the key's object, which cannot be moved, if any part of it is in the victim. Returns
- * whether it did. */
-static bool drop_if_in_victim(struct emptying *emptying, struct goblin_slice key,
-                              enum gb_counter reason)
+/* Evicts the key's object, or leaves it to the second walk if the horizon can describe it. Returns
+ * 0 if the walk can continue. */
+static int evict(struct emptying *emptying, struct goblin_slice key)
 {
-    struct goblin *store = emptying->store;
-    uint32_t slot = emptying->victim.segment->slot;
-    struct gb_lookup lookup;
-    const struct gb_item *item = gb_catalog_lock(store, key.data, key.len, &lookup);
-    bool here = item != NULL && gb_relocate_is_in(item, slot);
-    if (here) {
-        drop_item_locked(store, &lookup.locked, item, reason);
+    const struct gb_victim *victim = &emptying->victim;
+    if (victim->eviction == GB_EVICTION_BY_HORIZON) {
+        struct gb_lookup lookup;
+        const struct gb_item *item = gb_catalog_lock(emptying->store, key.data, key.len, &lookup);
+        bool put_is_here = item != NULL && !gb_item_ram_only(item) &&
+                           gb_place_slot(atomic_load(&item->place)) == victim->segment->slot;
+        gb_catalog_unlock(&lookup);
+        if (put_is_here) {
+            return 0;
+        }
     }
-    gb_catalog_unlock(&lookup);
-    return here;
+    /* The lane's oldest segment must be freed even without space for the tombstone, or no space
+     * would ever become free. */
+    int rc = gb_drop_with_tombstone(&emptying->mover, key, victim->oldest);
+    return victim->oldest ? 0 : rc;
 }
 
 /* Writes a tombstone for a dropped object, unless no other segment can hold a record of its key.
@@ -165,9 +137,7 @@ static int write_tombstone(struct emptying *emptying, struct goblin_slice key, b
         atomic_store_explicit(&emptying->store->log_has_unindexed, true, memory_order_relaxed);
         return rc;
     }
-    /* The lane's oldest segment must be freed even without space for the tombstone, or no space
-     * would ever become free. */
-    return 0;
+    return 0; /* as in `evict` */
 }
 
 static bool is_out_of_space(int rc)
@@ -208,20 +178,20 @@ static int move_or_drop(struct emptying *emptying, struct goblin_slice key, bool
         emptying->obstacle = GB_OBSTACLE_BAD_BLOCK;
         return 0;
     }
-    bool evicted = emptying->victim.evict && is_out_of_space(rc);
+    bool evicted = emptying->victim.eviction != GB_EVICTION_NONE && is_out_of_space(rc);
     if (!immovable && !evicted) {
         return rc;
     }
     emptying->budget = 0;
     if (evicted) {
-        raise_horizon(emptying, key);
-    } else if (rc != GOBLIN_ECORRUPT) {
+        return evict(emptying, key);
+    }
+    if (rc != GOBLIN_ECORRUPT) {
         gb_store_log(emptying->store, GOBLIN_LOG_ERROR,
                      "segment %u: an object cannot be moved (%s) and is dropped",
                      emptying->victim.segment->slot, goblin_strerror(rc));
     }
-    bool dropped =
-        drop_if_in_victim(emptying, key, evicted ? GB_COUNT_left_disk : GB_COUNT_left_bad);
+    bool dropped = gb_drop_if_in_victim(mover, key, GB_COUNT_left_bad);
     return dropped ? write_tombstone(emptying, key, elsewhere) : 0;
 }
 
@@ -230,13 +200,12 @@ static int collect_object(struct emptying *emptying, const struct gb_entry *entr
 {
     const struct goblin_slice key = {entry->key, entry->record.key_len};
     bool extent = entry->record.type == GB_RECORD_EXTENT;
-    if (emptying->victim.evict) {
-        raise_horizon(emptying, key);
-    }
     switch (decide_fate(emptying, entry)) {
     case FATE_MOVE:
         return move_or_drop(emptying, key, extent);
-    case FATE_DROPPED:
+    case FATE_EVICT:
+        return evict(emptying, key);
+    case FATE_EXPIRED:
         return write_tombstone(emptying, key, extent);
     case FATE_ABSENT:
         /* The object may have been dropped without a tombstone, and an older record of its key must
@@ -251,14 +220,21 @@ static int collect_object(struct emptying *emptying, const struct gb_entry *entr
     }
 }
 
+/* Notes that the current walk has reached `offset` in the victim. */
+static void note_progress(struct emptying *emptying, uint64_t offset)
+{
+    const struct walk_share *share = &emptying->share;
+    gb_pace_advance(&emptying->pace, &emptying->mover, share->start + offset / share->walks);
+}
+
 /* Preview callback of the segment reader: the fast path for replaced and small objects. Returns a
  * bit for each entry that needs no visit. */
 static uint32_t on_preview(void *arg, const struct gb_entry *entries, size_t count)
 {
     struct emptying *emptying = arg;
     GB_DEV_ASSERT(!gb_record_is_member(&emptying->mover.member));
-    gb_pace_advance(&emptying->pace, &emptying->mover, entries[0].place);
-    return gb_relocate_small_objects(&emptying->mover, entries, count, !emptying->victim.evict);
+    note_progress(emptying, entries[0].place);
+    return gb_relocate_small_objects(&emptying->mover, entries, count, emptying->live_objects);
 }
 
 /* Moves or drops one record of the victim, according to its type. Returns 0 or an error that ends
@@ -303,7 +279,7 @@ static int on_record(void *arg, const struct gb_entry *entry)
 {
     struct emptying *emptying = arg;
     struct gb_mover *mover = &emptying->mover;
-    gb_pace_advance(&emptying->pace, &emptying->mover, entry->place);
+    note_progress(emptying, entry->place);
     emptying->records += entry->record.type != GB_RECORD_EXTENT;
     mover->member_written = false;
     mover->member = (struct gb_record){.sequence = 0};
@@ -332,6 +308,17 @@ static int on_live_record(void *arg, const struct gb_entry *entry)
     bool live = item != NULL && gb_relocate_is_in(item, emptying->victim.segment->slot);
     gb_catalog_unlock(&lookup);
     return live ? on_record(arg, entry) : 0;
+}
+
+/* Visits one record in the second walk of an eviction. */
+static int on_remaining_record(void *arg, const struct gb_entry *entry)
+{
+    struct emptying *emptying = arg;
+    note_progress(emptying, entry->place);
+    if (entry->record.type == GB_RECORD_PUT) {
+        gb_drop_below_horizon(&emptying->mover, entry);
+    }
+    return 0;
 }
 
 /* ---- objects missing from the victim's list of records -------------------------------------- */
@@ -449,6 +436,8 @@ static int walk_victim(struct emptying *emptying, gb_segment_reader_fn visit)
     /* Live bytes that remain because of a bad block were in the summary, so a scan of the index
      * would find no others. */
     bool complete = sealed && emptying->obstacle == GB_OBSTACLE_BAD_BLOCK;
+    /* The objects that are left for the horizon are live too. */
+    complete |= emptying->victim.eviction == GB_EVICTION_BY_HORIZON;
     return rc == 0 && !complete && atomic_load(&segment->live_bytes) > 0
                ? move_unlisted_objects(emptying)
                : rc;
@@ -469,8 +458,15 @@ static int walk_as_needed(struct emptying *emptying)
         rc = rc == 0 && emptying->obstacle == GB_OBSTACLE_NONE ? walk_victim(emptying, on_record)
                                                                : rc;
     }
-    if (rc == 0) {
-        gb_pace_credit(&emptying->pace, &emptying->mover, emptying->store->segments.segment_bytes);
+    return rc;
+}
+
+static int walk_remaining(struct emptying *emptying)
+{
+    const _Atomic uint64_t *live_bytes = &emptying->victim.segment->live_bytes;
+    int rc = atomic_load(live_bytes) > 0 ? walk_victim(emptying, on_remaining_record) : 0;
+    if (rc == 0 && atomic_load(live_bytes) > 0) {
+        emptying->obstacle = GB_OBSTACLE_UNLISTED;
     }
     return rc;
 }
@@ -489,29 +485,62 @@ static enum gb_obstacle obstacle_of(int error)
     }
 }
 
-struct gb_emptying_result gb_empty_victim(struct goblin *store, const struct gb_victim *victim,
-                                          uint32_t target)
+/* Runs `walk` with a mover, and credits writers with the walk's share of the victim. */
+static struct gb_emptying_result run_walk(struct emptying *emptying, uint32_t target,
+                                          int (*walk)(struct emptying *))
 {
-    struct emptying emptying = {
-        .store = store,
-        .victim = *victim,
-        .budget = store->segments.segment_bytes / REINSERT_SHARE,
-    };
-    gb_pace_init(&emptying.pace, target);
-    int rc = gb_mover_init(&emptying.mover, store, victim->segment);
+    struct goblin *store = emptying->store;
+    const struct walk_share *share = &emptying->share;
+    gb_pace_init(&emptying->pace, target, share->start);
+    int rc = gb_mover_init(&emptying->mover, store, emptying->victim.segment);
     if (rc == 0) {
-        rc = walk_as_needed(&emptying);
-        gb_mover_fini(&emptying.mover);
+        rc = walk(emptying);
+        gb_mover_fini(&emptying->mover);
+    }
+    if (rc == 0) {
+        gb_pace_credit(&emptying->pace, &emptying->mover,
+                       share->start + store->segments.segment_bytes / share->walks);
     }
     struct gb_emptying_result result = {
-        .obstacle = emptying.obstacle != GB_OBSTACLE_NONE ? emptying.obstacle : obstacle_of(rc),
+        .obstacle = emptying->obstacle != GB_OBSTACLE_NONE ? emptying->obstacle : obstacle_of(rc),
         .error = rc,
-        .moved = emptying.mover.moved_bytes > 0,
+        .moved = emptying->mover.moved_bytes > 0,
     };
-    if (result.obstacle == GB_OBSTACLE_BAD_BLOCK) {
+    if (result.obstacle == GB_OBSTACLE_BAD_BLOCK || result.obstacle == GB_OBSTACLE_UNLISTED) {
         result.error = -EIO;
     } else if (result.obstacle == GB_OBSTACLE_CLEAR) {
         result.error = -EBUSY;
     }
     return result;
+}
+
+struct gb_emptying_result gb_empty_victim(struct goblin *store, const struct gb_victim *victim,
+                                          uint32_t target)
+{
+    static const enum gb_live_objects live_objects[] = {
+        [GB_EVICTION_NONE] = GB_LIVE_MOVE_SMALL,
+        [GB_EVICTION_BY_HORIZON] = GB_LIVE_SKIP_UNREAD,
+        [GB_EVICTION_BY_TOMBSTONE] = GB_LIVE_VISIT,
+    };
+    struct emptying emptying = {
+        .store = store,
+        .victim = *victim,
+        .share = {.walks = victim->eviction == GB_EVICTION_BY_HORIZON ? 2 : 1},
+        .live_objects = live_objects[victim->eviction],
+        .budget = store->segments.segment_bytes / REINSERT_SHARE,
+    };
+    return run_walk(&emptying, target, walk_as_needed);
+}
+
+struct gb_emptying_result gb_empty_evict_rest(struct goblin *store, const struct gb_victim *victim,
+                                              uint32_t target)
+{
+    GB_DEV_ASSERT(victim->eviction == GB_EVICTION_BY_HORIZON);
+    struct emptying emptying = {
+        .store = store,
+        .victim = *victim,
+        .share = {.start = store->segments.segment_bytes / 2, .walks = 2},
+        .live_objects = GB_LIVE_VISIT,
+    };
+    return run_walk(&emptying, target, walk_remaining);
 }

@@ -13,6 +13,7 @@ enum gb_obstacle {
     GB_OBSTACLE_NONE,
     GB_OBSTACLE_CLEAR,     /* it holds a CLEAR that older segments of its lane still need */
     GB_OBSTACLE_BAD_BLOCK, /* some records cannot be read; the others have moved */
+    GB_OBSTACLE_UNLISTED,  /* its list of records lacks some objects that were to be evicted */
     GB_OBSTACLE_READ,      /* a read failed, perhaps only temporarily */
     GB_OBSTACLE_SPACE,     /* there is no segment to move its records to */
     GB_OBSTACLE_MEMORY,    /* there is no memory for a move */
@@ -25,9 +26,14 @@ struct gb_emptying_result {
     bool moved; /* records were copied out of the victim */
 };
 
-/* Moves or drops everything in the victim, unless that has been done or is unnecessary. `target` is
- * the number of free segments that the cleaner tries to maintain. */
+/* Moves or drops everything in the victim, unless that has been done or is unnecessary. An eviction
+ * by the horizon leaves most objects to gb_empty_evict_rest. `target` is the number of free
+ * segments that the cleaner tries to maintain. */
 struct gb_emptying_result gb_empty_victim(struct goblin *store, const struct gb_victim *victim,
                                           uint32_t target);
+
+/* Finishes an eviction by the horizon. The records that were moved must have been synced. */
+struct gb_emptying_result gb_empty_evict_rest(struct goblin *store, const struct gb_victim *victim,
+                                              uint32_t target);
 
 #endif

@@ -16,9 +16,9 @@
 #define YIELD_SLACK  10 /* percent; with less slack the cleaner does not yield the drive */
 #define REST_MAX_NS  INT64_C(20000000)
 
-void gb_pace_init(struct gb_pace *pace, uint32_t target)
+void gb_pace_init(struct gb_pace *pace, uint32_t target, uint64_t position)
 {
-    *pace = (struct gb_pace){.resumed_ns = gb_now_ns(), .target = target};
+    *pace = (struct gb_pace){.position = position, .resumed_ns = gb_now_ns(), .target = target};
 }
 
 void gb_pace_credit(struct gb_pace *pace, const struct gb_mover *mover, uint64_t position)

@@ -16,7 +16,8 @@ struct gb_pace {
     uint32_t target;        /* the number of free segments that the cleaner tries to maintain */
 };
 
-void gb_pace_init(struct gb_pace *pace, uint32_t target);
+/* Writers have been credited with the victim's bytes before `position` already. */
+void gb_pace_init(struct gb_pace *pace, uint32_t target, uint64_t position);
 
 /* Notes that the walk has reached `position`. Credits writers and pauses once per stride. */
 void gb_pace_advance(struct gb_pace *pace, struct gb_mover *mover, uint64_t position);

@@ -47,6 +47,7 @@ static void keep_victim(struct goblin *store, struct gb_segment *segment,
             gb_victim_defer(store, segment, result->error);
         }
         break;
+    case GB_OBSTACLE_UNLISTED:
     case GB_OBSTACLE_READ:
     case GB_OBSTACLE_WRITE:
     case GB_OBSTACLE_NONE:
@@ -62,7 +63,7 @@ static struct gb_emptying_result reclaim_victim(struct goblin *store,
 {
     struct gb_segment *segment = victim->segment;
     GB_DEV_ASSERT(gb_segments_status(&store->segments, segment) == GB_SEGMENT_RECLAIMING);
-    GB_DEV_ASSERT(!victim->evict || !victim->streaming);
+    GB_DEV_ASSERT(victim->eviction == GB_EVICTION_NONE || !victim->streaming);
     GB_DEV_ASSERT(group->count < GB_ARRAY_LEN(group->entries));
     /* Settle the victim's batches first. If that fails, their records move as batch members. */
     struct gb_backoff *backoff = &store->cleaning.records;
@@ -77,9 +78,31 @@ static struct gb_emptying_result reclaim_victim(struct goblin *store,
     }
     /* The copies made by an earlier, failed attempt may not be durable yet either. */
     bool moved = result.moved || segment->cleaning.failures > 0;
-    segment->cleaning.phase = victim->streaming ? segment->cleaning.phase : GB_PHASE_EMPTIED;
+    if (!victim->streaming && victim->eviction != GB_EVICTION_BY_HORIZON) {
+        segment->cleaning.phase = GB_PHASE_EMPTIED;
+    }
     group->entries[group->count++] = (struct gb_emptied){.victim = *victim, .moved = moved};
     return result;
+}
+
+/* Syncs the group, finishes its evictions and frees it. Returns as gb_release_group does. */
+static int finish_group(struct goblin *store, struct gb_emptied_group *group)
+{
+    gb_release_sync(store, group);
+    for (unsigned i = 0; i < group->count; i++) {
+        struct gb_emptied *entry = &group->entries[i];
+        if (entry->victim.eviction != GB_EVICTION_BY_HORIZON) {
+            continue;
+        }
+        const struct gb_emptying_result result =
+            gb_empty_evict_rest(store, &entry->victim, gb_reclaim_target(store));
+        if (result.obstacle == GB_OBSTACLE_NONE) {
+            entry->victim.segment->cleaning.phase = GB_PHASE_EMPTIED;
+        }
+        /* The next attempt finds unlisted objects, so to writers this is only a lack of space. */
+        entry->error = result.obstacle == GB_OBSTACLE_UNLISTED ? -ENOSPC : result.error;
+    }
+    return gb_release_group(store, group);
 }
 
 uint32_t gb_reclaim_target(struct goblin *store)
@@ -163,7 +186,7 @@ static struct group_result reclaim_group(struct goblin *store, enum gb_effort ef
     gb_victim_clear_no_space(store);
     if (group.count > 0) {
         /* A full file system can fail the sync of the copies. */
-        int rc = gb_release_group(store, &group);
+        int rc = finish_group(store, &group);
         bool no_space = rc == -ENOSPC || rc == -ENOMEM;
         outcome = (struct group_result){.rc = no_space ? 0 : rc, .no_space = no_space};
     }
@@ -181,7 +204,7 @@ int gb_reclaim_segment(struct goblin *store, struct gb_segment *segment)
     if (rc < 0) {
         return rc;
     }
-    rc = gb_release_group(store, &group);
+    rc = finish_group(store, &group);
     if (rc >= 0 && gb_segments_status(&store->segments, segment) != GB_SEGMENT_FREE) {
         return -EIO;
     }

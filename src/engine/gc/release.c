@@ -52,17 +52,14 @@ static int sync_lane(struct goblin *store, struct gb_lane *lane)
     return rc;
 }
 
-/* Syncs the records that replaced the victims' objects or were moved out of them, and sets each
- * entry's error. A replacement must be as durable as the record that is about to be wiped. All
- * replacements are in the victim's own lane, except for the other members of a batch. */
-static void sync_replacements(struct goblin *store, struct gb_emptied_group *group)
+/* A replacement must be as durable as the record that is about to be wiped. All replacements are in
+ * the victim's own lane, except for the other members of a batch. */
+void gb_release_sync(struct goblin *store, struct gb_emptied_group *group)
 {
     bool due[GB_LANES_MAX] = {false};
     int errors[GB_LANES_MAX] = {0};
     for (unsigned i = 0; i < group->count; i++) {
         struct gb_segment *segment = group->entries[i].victim.segment;
-        GB_DEV_ASSERT(group->entries[i].victim.streaming ||
-                      segment->cleaning.phase == GB_PHASE_EMPTIED);
         bool failing = atomic_load(&segment->health.failing);
         if (failing) {
             /* Its unsynced records have been moved, so the lane need not sync it any more. */
@@ -81,7 +78,7 @@ static void sync_replacements(struct goblin *store, struct gb_emptied_group *gro
         rc = rc < 0 ? rc : batches;
         /* A cache keeps working on a failing device, as long as no older value can return. Objects
          * that it loses count as evicted. */
-        bool evicted = victim->evict && victim->oldest;
+        bool evicted = victim->eviction != GB_EVICTION_NONE && victim->oldest;
         /* A segment that failed before its first record has nothing to wait for, and may be the
          * only space in which its lane can recover. */
         bool unused = atomic_load(&victim->segment->appended_bytes) == 0;
@@ -204,7 +201,6 @@ int gb_release_group(struct goblin *store, struct gb_emptied_group *group)
 {
     GB_DEV_ASSERT(group->count > 0);
     int rc = 0;
-    sync_replacements(store, group);
     for (unsigned i = 0; i < group->count; i++) {
         const struct gb_emptied *emptied = &group->entries[i];
         GB_DEV_ASSERT(gb_segments_status(&store->segments, emptied->victim.segment) ==
@@ -217,6 +213,7 @@ int gb_release_group(struct goblin *store, struct gb_emptied_group *group)
             gb_segments_set_status(&store->segments, emptied->victim.segment, GB_SEGMENT_SEALED);
             rc = 1;
         } else {
+            GB_DEV_ASSERT(emptied->victim.segment->cleaning.phase == GB_PHASE_EMPTIED);
             begin_draining(store, emptied->victim.segment);
             rc = 1;
         }

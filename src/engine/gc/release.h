@@ -19,15 +19,18 @@ struct gb_emptied_group {
     struct gb_emptied {
         struct gb_victim victim;
         bool moved; /* records were copied out of it, and may not be durable yet */
-        /* Set by gb_release_group: the error of the sync that keeps it in the log; 0: none. */
-        int error;
+        int error;  /* keeps it in the log; 0: none */
     } entries[GB_WIPES_MAX / 2];
     unsigned count;
 };
 
-/* Syncs the records that replace the group's victims, and frees each victim once no request reads
- * it. A victim whose sync failed stays in the log and is deferred. Obsolete segments are freed
- * along with the group. Returns 1, or the first error if the sync failed for every victim. */
+/* Syncs the records that replace the group's victims or were moved out of them, and sets each
+ * entry's error. */
+void gb_release_sync(struct goblin *store, struct gb_emptied_group *group);
+
+/* Frees each victim of a synced group once no request reads it. A victim with an error stays in the
+ * log and is deferred. Obsolete segments are freed along with the group. Returns 1, or the first
+ * error if every victim has one. */
 int gb_release_group(struct goblin *store, struct gb_emptied_group *group);
 
 /* Wipes and frees the emptied segments that no request reads any more. Returns how many became

@@ -220,7 +220,7 @@ static void copy_membership(struct gb_mover *mover, struct gb_record *record)
     record->member = mover->member.member;
 }
 
-static void count_moved(struct gb_mover *mover, uint32_t key_len, uint64_t payload_len)
+void gb_mover_count(struct gb_mover *mover, uint32_t key_len, uint64_t payload_len)
 {
     uint64_t record_bytes = gb_span(key_len, payload_len);
     mover->cost_bytes += gb_throttle_cost(key_len, payload_len);
@@ -282,7 +282,7 @@ static int append_object_locked(struct gb_mover *mover, const struct source *sou
     }
     (void)gb_lane_commit(lane, &append, append.record.sequence);
     mover->member_written |= is_member;
-    count_moved(mover, (uint32_t)source->key.len, source->size);
+    gb_mover_count(mover, (uint32_t)source->key.len, source->size);
     return 1;
 }
 
@@ -358,10 +358,12 @@ struct small_group {
     unsigned char *free; /* the unused part of the cleaner's buffer; NULL: add no more objects */
     /* A bit for each entry that is finished; an object's `bit` is that of its entry. */
     uint32_t done;
+    enum gb_live_objects live_objects;
+    uint32_t epoch;              /* of the access counts */
     struct gb_unpacked unpacked; /* for each lookup in turn; its items have no resident bytes */
 };
 
-/* Marks the entry as done if its object has been replaced, or adds a small live object to the
+/* Marks the entry as done if its object has been replaced or is skipped, or adds a small live object to the
  * group. Runs in an RCU read-side section without the bucket's lock. That is safe because a
  * replaced record never becomes live again, and a live object is checked again when it is moved. */
 static void classify_entry(struct goblin *store, const struct gb_entry *entry, uint64_t hash,
@@ -381,10 +383,12 @@ static void classify_entry(struct goblin *store, const struct gb_entry *entry, u
     struct source *source = &small->source;
     describe_item(item, source);
     uint64_t expiry = gb_item_expiry_meta(item);
+    uint8_t heat = atomic_load_explicit(&item->accesses, memory_order_relaxed);
     if (!gb_index_unchanged(&lookup)) {
         return;
     }
-    if (source->sequence != record->sequence) {
+    if (source->sequence != record->sequence ||
+        (group->live_objects == GB_LIVE_SKIP_UNREAD && gb_heat_count(heat, group->epoch) == 0)) {
         group->done |= bit;
     } else if (group->free != NULL && source->form == GB_FORM_DIRECT &&
                source->size <= SMALL_BYTES && !gb_store_expired(store, gb_expiry_of(expiry))) {
@@ -421,7 +425,7 @@ static void move_group(struct gb_mover *mover, struct small_group *group)
 }
 
 uint32_t gb_relocate_small_objects(struct gb_mover *mover, const struct gb_entry *entries,
-                                   size_t count, bool may_move)
+                                   size_t count, enum gb_live_objects live_objects)
 {
     GB_DEV_ASSERT(count <= GB_SEGMENT_READER_PREVIEW);
     struct goblin *store = mover->store;
@@ -430,7 +434,11 @@ uint32_t gb_relocate_small_objects(struct gb_mover *mover, const struct gb_entry
         hashes[i] = gb_index_hash(store->index, entries[i].key, entries[i].record.key_len);
     }
     gb_index_prefetch_many(store->index, hashes, count, true);
-    struct small_group group = {.free = may_move ? store->cleaning.moving.buffer : NULL};
+    struct small_group group = {
+        .free = live_objects == GB_LIVE_MOVE_SMALL ? store->cleaning.moving.buffer : NULL,
+        .live_objects = live_objects,
+        .epoch = atomic_load_explicit(&store->residency.epoch, memory_order_relaxed),
+    };
     gb_rcu_read_lock();
     for (size_t i = 0; i < count; i++) {
         classify_entry(store, &entries[i], hashes[i], UINT32_C(1) << i, &group);
@@ -545,7 +553,7 @@ static int publish_extents(struct gb_mover *mover, const struct source *source,
     gb_lane_unlock(publication.lane);
     if (rc == GOBLIN_OK) {
         mover->member_written |= is_member;
-        count_moved(mover, (uint32_t)source->key.len, list_bytes);
+        gb_mover_count(mover, (uint32_t)source->key.len, list_bytes);
     }
     return rc < 0 ? rc : 0;
 }
@@ -572,7 +580,7 @@ static int move_run(struct gb_mover *mover, const struct source *source, uint32_
         rc = copy_extent(mover, source, &source->extents[*at], start, *writer);
     }
     if (rc == 0) {
-        count_moved(mover, (uint32_t)source->key.len, len);
+        gb_mover_count(mover, (uint32_t)source->key.len, len);
     }
     return rc;
 }
@@ -659,7 +667,7 @@ int gb_relocate_delete_or_meta(struct gb_mover *mover, const struct gb_entry *en
         if (needed) {
             (void)gb_lane_commit(lane, &append, sequence);
             mover->member_written |= gb_record_is_member(&append.record);
-            count_moved(mover, entry->record.key_len, 0);
+            gb_mover_count(mover, entry->record.key_len, 0);
         } else {
             gb_lane_cancel(lane, &append);
         }
@@ -696,7 +704,7 @@ int gb_relocate_keyless(struct gb_mover *mover, const struct gb_record *record)
         bool keep_sequence = record->type == GB_RECORD_CLEAR;
         (void)gb_lane_commit(lane, &append,
                              keep_sequence ? record->sequence : gb_store_next_sequence(store));
-        count_moved(mover, 0, 0);
+        gb_mover_count(mover, 0, 0);
     }
     gb_lane_unlock(lane);
     return rc;

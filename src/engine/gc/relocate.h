@@ -35,6 +35,8 @@ struct gb_mover {
  * for the next. Returns 0 or a negative error; call gb_mover_fini only after success. */
 int gb_mover_init(struct gb_mover *mover, struct goblin *store, struct gb_segment *segment);
 void gb_mover_fini(struct gb_mover *mover);
+/* Counts a record that was appended on behalf of the victim. */
+void gb_mover_count(struct gb_mover *mover, uint32_t key_len, uint64_t payload_len);
 /* Frees the mover's buffers if they have been unused for `min_age_ns`. */
 void gb_mover_trim(struct goblin *store, int64_t min_age_ns);
 
@@ -44,12 +46,18 @@ void gb_mover_trim(struct goblin *store, int64_t min_age_ns);
  * the error of a read (also in `read_error`) or a write. */
 int gb_relocate_object(struct gb_mover *mover, struct goblin_slice key);
 
+/* What gb_relocate_small_objects does with live objects. */
+enum gb_live_objects {
+    GB_LIVE_MOVE_SMALL,  /* moves the small ones, under one hold of the lane's lock */
+    GB_LIVE_SKIP_UNREAD, /* counts those that have not been read as finished */
+    GB_LIVE_VISIT,       /* leaves all to the caller */
+};
+
 /* Handles up to GB_SEGMENT_READER_PREVIEW entries at once, as a fast path for the most common
- * records: plain PUTs that have been replaced, or that are small and live. If `may_move` is set,
- * the live ones are moved under one hold of the lane's lock. Returns a bit for each entry that is
- * finished. The caller must handle the others, which are special cases or have failed. */
+ * records: plain PUTs, replaced or live. Returns a bit for each entry that is finished. The caller
+ * must handle the others, which are special cases or have failed. */
 uint32_t gb_relocate_small_objects(struct gb_mover *mover, const struct gb_entry *entries,
-                                   size_t count, bool may_move);
+                                   size_t count, enum gb_live_objects live_objects);
 
 /* Appends a DELETE or META record again, updated to the key's current state, because it may still
  * override a record in an older segment. Appends nothing if a newer value on disk has made the

@@ -11,11 +11,18 @@
 
 #include "engine/core/store.h"
 
+/* Whether a victim's unread objects are evicted, and what keeps them from returning (drop.c). */
+enum gb_eviction {
+    GB_EVICTION_NONE, /* all live objects move */
+    GB_EVICTION_BY_HORIZON,
+    GB_EVICTION_BY_TOMBSTONE,
+};
+
 struct gb_victim {
     struct gb_segment *segment; /* in the state GB_SEGMENT_RECLAIMING */
     bool oldest;    /* treated as its lane's oldest segment, whose tombstones can be dropped */
     bool streaming; /* a stream still writes to it: it is emptied, but not freed */
-    bool evict;     /* unread objects are evicted; false: all live objects move */
+    enum gb_eviction eviction;
 };
 
 /* How far garbage collection may go to free a segment. */
