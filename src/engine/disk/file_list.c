@@ -23,13 +23,17 @@ int gb_file_list_read(struct gb_segments *segments)
         const struct gb_drive *drive = &segments->drives[d];
         struct gb_segment *drive_segments = first_segment_of(segments, drive);
         struct gb_state_files files;
-        int found = drive->newly_lost ? 0 : gb_state_read_files(drive, &files);
+        int found = drive->newly_lost ? GB_STATE_LIST_NONE : gb_state_read_files(drive, &files);
         if (found < 0) {
             return found;
         }
-        for (uint32_t i = 0; found > 0 && i < listable_count(drive); i++) {
-            if ((files.bits[i / 8] >> i % 8 & 1) != 0) {
-                atomic_store(&drive_segments[i].listing, GB_FILE_LISTED);
+        for (uint32_t i = 0; found != GB_STATE_LIST_NONE && i < drive->identity.slot_count; i++) {
+            struct gb_segment *segment = &drive_segments[i];
+            if (i >= listable_count(drive) || (files.bits[i / 8] >> i % 8 & 1) == 0) {
+                segment->at_open.file = GB_FILE_OPTIONAL;
+            } else if (found == GB_STATE_LIST_CURRENT) {
+                segment->at_open.file = GB_FILE_REQUIRED;
+                atomic_store(&segment->listing, GB_FILE_LISTED);
             }
         }
     }
@@ -87,11 +91,12 @@ int gb_file_list_update(struct gb_segments *segments)
     return error;
 }
 
-void gb_file_list_remove(struct gb_segments *segments, struct gb_segment *segment)
+/* The list is written even if this run has not listed the file, because the one on the device may be
+ * that of an earlier run. */
+int gb_file_list_remove(struct gb_segments *segments, struct gb_segment *segment)
 {
     const struct gb_drive *drive = &segments->drives[segment->drive];
-    if (atomic_exchange(&segment->listing, GB_FILE_UNLISTED) != GB_FILE_UNLISTED &&
-        gb_error_is_no_space(write_list(segments, drive, true))) {
-        (void)gb_state_remove_files(drive); /* no list is better than one that is wrong */
-    }
+    atomic_store(&segment->listing, GB_FILE_UNLISTED);
+    int rc = write_list(segments, drive, true);
+    return gb_error_is_no_space(rc) ? gb_state_erase_files(drive) : rc;
 }

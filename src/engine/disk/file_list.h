@@ -17,8 +17,8 @@
  * list. */
 enum gb_file_listing { GB_FILE_UNLISTED, GB_FILE_SYNCED, GB_FILE_LISTED };
 
-/* Marks the segments that the last writable run listed as GB_FILE_LISTED. Call it before the next
- * epoch begins. Returns 0 or the error of a read. */
+/* Notes in each segment what the list of the last writable run says about its file. Call it before
+ * the next epoch begins. Returns 0 or the error of a read. */
 int gb_file_list_read(struct gb_segments *segments);
 
 /* Writes the list for a new epoch, leaving out the files that are missing. */
@@ -29,7 +29,7 @@ void gb_file_list_begin(struct gb_segments *segments);
 int gb_file_list_update(struct gb_segments *segments);
 
 /* Durably takes the segment off the list. Call it before removing the segment's file, when no
- * thread can sync the segment any more. */
-void gb_file_list_remove(struct gb_segments *segments, struct gb_segment *segment);
+ * thread can sync the segment any more. After an error the file must stay. */
+int gb_file_list_remove(struct gb_segments *segments, struct gb_segment *segment);
 
 #endif

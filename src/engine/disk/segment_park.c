@@ -37,8 +37,8 @@ static void remove_file(struct gb_segments *segments, struct gb_segment *segment
     (void)pthread_mutex_unlock(&segment->sync_lock);
     (void)pthread_mutex_unlock(&segments->streams_lock);
     segments->io->ops->file_close(file);
-    gb_file_list_remove(segments, segment);
-    if (gb_segment_path(segments, segment->slot, path, sizeof(path)) == 0) {
+    if (gb_file_list_remove(segments, segment) == 0 &&
+        gb_segment_path(segments, segment->slot, path, sizeof(path)) == 0) {
         (void)segments->io->ops->unlink(segments->io, path);
     }
 }

@@ -97,11 +97,19 @@ struct gb_segment_health {
     uint32_t failed_in_period;  /* the drive's `reinstatements` then; guarded by the table's lock */
 };
 
+/* What the file list (file_list.h) says about a segment's file. */
+enum gb_file_duty {
+    GB_FILE_UNRECORDED, /* nothing: there is no list, or it is out of date */
+    GB_FILE_OPTIONAL,   /* the file was not created yet, or has been given up */
+    GB_FILE_REQUIRED,
+};
+
 /* The findings of the open. Only the opening thread and a check use them, and they do not follow
  * later changes of the segment. */
 struct gb_segment_at_open {
-    int header_error;         /* negative: neither header was usable, so its contents are unknown */
-    uint32_t missing_objects; /* objects that should be in it but were not found */
+    int header_error; /* negative: neither header was usable, so its contents are unknown */
+    enum gb_file_duty file;
+    uint32_t missing_objects;  /* objects that should be in it but were not found */
     uint8_t headers_to_repair; /* a bit for each header that must be rewritten or wiped */
     bool in_checkpoint;        /* the checkpoint that was loaded lists this segment */
     bool live_in_checkpoint;   /* that checkpoint lists objects in it */

@@ -154,10 +154,14 @@ int gb_state_read_files(const struct gb_drive *drive, struct gb_state_files *fil
     unsigned char block[GB_BLOCK];
     int rc = has_state(drive) ? read_block(drive, GB_BLOCK, block, &fingerprint) : 0;
     if (rc <= 0) {
-        return rc;
+        return rc < 0 ? rc : GB_STATE_LIST_NONE;
     }
-    return gb_state_files_decode(files, block) == 0 && files->epoch == drive->identity.epoch &&
-           memcmp(files->store_id, drive->identity.store_id, sizeof(files->store_id)) == 0;
+    if (gb_state_files_decode(files, block) < 0 ||
+        memcmp(files->store_id, drive->identity.store_id, sizeof(files->store_id)) != 0) {
+        *files = (struct gb_state_files){.epoch = 0};
+        return GB_STATE_LIST_OUTDATED;
+    }
+    return files->epoch == drive->identity.epoch ? GB_STATE_LIST_CURRENT : GB_STATE_LIST_OUTDATED;
 }
 
 int gb_state_write_files(const struct gb_drive *drive, struct gb_state_files *files, bool sync)
@@ -177,7 +181,7 @@ int gb_state_write_files(const struct gb_drive *drive, struct gb_state_files *fi
     return write_block(drive, file, GB_BLOCK, block, sync);
 }
 
-int gb_state_remove_files(const struct gb_drive *drive)
+int gb_state_erase_files(const struct gb_drive *drive)
 {
     struct gb_file *file = NULL;
     struct gb_fingerprint fingerprint = {0};
@@ -186,6 +190,7 @@ int gb_state_remove_files(const struct gb_drive *drive)
         return rc;
     }
     rc = drive->io->ops->file_truncate(file, GB_BLOCK);
+    rc = rc < 0 ? rc : drive->io->ops->file_truncate(file, UINT64_C(2) * GB_BLOCK);
     rc = rc < 0 ? rc : drive->io->ops->file_sync(file);
     drive->io->ops->file_close(file);
     return rc;

@@ -36,12 +36,19 @@ int gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state
 int gb_state_write(const struct gb_drive *drives, unsigned count, const struct gb_state_info *state,
                    bool open, bool sync);
 
-/* Reads the drive's list of segment files (file_list.h). Returns 1, 0 if the drive has no list of
- * its current epoch, or a read error. */
+/* What a drive has in place of its list of segment files. */
+enum gb_state_list {
+    GB_STATE_LIST_NONE,     /* no release that keeps one has written to the drive */
+    GB_STATE_LIST_OUTDATED, /* one of an earlier epoch, or a torn one, which lists nothing */
+    GB_STATE_LIST_CURRENT,
+};
+
+/* Reads the drive's list of segment files (file_list.h). Returns an enum gb_state_list, or a read
+ * error. */
 int gb_state_read_files(const struct gb_drive *drive, struct gb_state_files *files);
 /* Writes the drive's list of segment files, after filling in files->store_id. */
 int gb_state_write_files(const struct gb_drive *drive, struct gb_state_files *files, bool sync);
-/* Durably removes that list. Unlike a write, this needs no space on any file system. */
-int gb_state_remove_files(const struct gb_drive *drive);
+/* Durably replaces that list by a hole, which lists nothing. Unlike a write, this needs no space. */
+int gb_state_erase_files(const struct gb_drive *drive);
 
 #endif

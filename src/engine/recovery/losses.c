@@ -19,7 +19,6 @@
 #include "base/assert.h"
 #include "engine/disk/drive.h"
 #include "engine/disk/drive_files.h"
-#include "engine/disk/file_list.h"
 #include "engine/recovery/recover.h"
 
 bool gb_losses_count_object(struct goblin *store, uint32_t slot)
@@ -58,9 +57,10 @@ static bool is_missing_or_short(struct goblin *store, const struct gb_segment *s
  * drive as having lost a segment. Returns the number of truncated segments.
  *
  * A free segment is no sign of loss after a crash, but a missing or short file is, if the file list
- * (disk/file_list.h) requires that file. Release 0.2 wrote no file list. For such a store, the
- * segments in which the checkpoint lists objects must exist, unless the store removes segment files
- * to leave their space to checkpoints.
+ * (disk/file_list.h) requires that file. A file that the list leaves out may have been given up,
+ * whatever an older checkpoint says. Release 0.2 wrote no list. For such a store, the segments in
+ * which the checkpoint lists objects must exist, unless the store removes segment files to leave
+ * their space to checkpoints.
  */
 static uint32_t find_removed_files(struct goblin *store, struct gb_drive *drive)
 {
@@ -73,9 +73,10 @@ static uint32_t find_removed_files(struct goblin *store, struct gb_drive *drive)
     uint32_t truncated = 0;
     for (uint32_t i = 0; i < drive->identity.slot_count; i++) {
         struct gb_segment *segment = &store->segments.table[drive->identity.first_slot + i];
-        bool listed = atomic_load(&segment->listing) == GB_FILE_LISTED;
-        if (segment->status == GB_SEGMENT_FREE &&
-            (listed || (segment->at_open.live_in_checkpoint && !removes_files)) &&
+        bool listed = segment->at_open.file == GB_FILE_REQUIRED;
+        bool expected = segment->at_open.file == GB_FILE_UNRECORDED &&
+                        segment->at_open.live_in_checkpoint && !removes_files;
+        if (segment->status == GB_SEGMENT_FREE && (listed || expected) &&
             is_missing_or_short(store, segment, GB_BLOCK)) {
             segment->at_open.contents_lost = drive->lost_segment = true;
             gb_store_log(store, GOBLIN_LOG_ERROR,
