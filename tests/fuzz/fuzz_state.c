@@ -16,6 +16,12 @@ static void check(const unsigned char *block)
         gb_state_files_encode(&files, again);
         GB_ASSERT(memcmp(again, block, GB_BLOCK) == 0);
     }
+    struct gb_state_boot boot;
+    if (gb_state_boot_decode(&boot, block) == 0) {
+        unsigned char again[GB_BLOCK];
+        gb_state_boot_encode(&boot, again);
+        GB_ASSERT(memcmp(again, block, GB_BLOCK) == 0);
+    }
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -238,6 +238,10 @@ static void make_state(void)
     const struct gb_state_files files = {.store_id = "sixteen bytes id", .epoch = 3, .bits = {7}};
     gb_state_files_encode(&files, block);
     save("state", "files", block, 48);
+    const struct gb_state_boot boot = {
+        .store_id = "sixteen bytes id", .id = 5, .first_sequence = 9};
+    gb_state_boot_encode(&boot, block);
+    save("state", "boot", block, 48);
 }
 
 static void make_heads(void)

@@ -247,7 +247,11 @@ static int on_discarded_record(void *arg, const struct gb_discard *discard)
 {
     const struct segment_check *segment_check = arg;
     if (gb_discards_reverts_value(segment_check->check->store, discard)) {
-        report_record(segment_check, discard->torn ? GB_PROBLEM_TORN : GB_PROBLEM_DISCARDED,
+        const struct gb_drive *drive =
+            gb_store_drive(segment_check->check->store, segment_check->segment);
+        report_record(segment_check,
+                      gb_discard_may_be_torn(discard, drive) ? GB_PROBLEM_TORN
+                                                             : GB_PROBLEM_DISCARDED,
                       &discard->entry);
     }
     return segment_check->check->error;

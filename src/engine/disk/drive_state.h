@@ -39,6 +39,12 @@ static inline void gb_drive_cache_sync_started(struct gb_drive_cache *cache)
     atomic_store_explicit(&cache->bytes, 0, memory_order_relaxed);
 }
 
+/* What the open knew about the running boot of the system: see gb_discard_may_be_torn. */
+struct gb_drive_boot {
+    bool recorded;           /* the drive's file STATE names it */
+    uint64_t first_sequence; /* records below this were written in an earlier one; 0: unknown */
+};
+
 /* One drive of a store. The "identity" is the drive's superblock. Members marked (S) are guarded by
  * gb_segments.lock, and those marked (B) by gb_segments.superblock_lock. */
 struct gb_drive {
@@ -73,6 +79,7 @@ struct gb_drive {
     struct gb_outage read_outage;
     struct gb_outage write_outage;
     struct gb_drive_cache cache;
+    struct gb_drive_boot boot;
     bool created;      /* this open created the drive */
     bool refused;      /* writing the superblock of identity.epoch failed during this open */
     bool missing;      /* unavailable: `identity` is derived from other drives, segments are lost */

@@ -16,8 +16,16 @@
 struct gb_discard {
     struct gb_entry entry; /* `place` is the record's offset; unreliable unless `verified` */
     bool verified;         /* header and key are valid, and only the payload is damaged */
-    bool torn;             /* an interrupted write can explain the damage */
+    bool torn;             /* the death of the process can explain the damage */
 };
+
+/* Returns whether an interrupted write can explain the discard. A killed process loses whole write
+ * blocks, but a power loss can tear a write at any sector, which looks like any other damage. */
+static inline bool gb_discard_may_be_torn(const struct gb_discard *discard,
+                                          const struct gb_drive *drive)
+{
+    return discard->torn || discard->entry.record.sequence < drive->boot.first_sequence;
+}
 
 /* Callbacks that let a scan or a payload read continue past a bad block. Both return 0, or an error
  * that ends the read. `probe` checks that other reads work. `give_up` accepts the loss of one

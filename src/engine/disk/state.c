@@ -1,6 +1,6 @@
 /*
- * Reads and writes the file STATE (see state.h). Its first block holds the run state, and its
- * second block the list of segment files.
+ * Reads and writes the file STATE (see state.h). Its first block holds the run state, its second the
+ * list of segment files, and its third the boot.
  */
 #include "engine/disk/state.h"
 
@@ -14,6 +14,8 @@
 #include "engine/disk/drive_files.h"
 #include "engine/disk/drive_read.h"
 #include "engine/format/format_state.h"
+
+#define BOOT_OFFSET (UINT64_C(2) * GB_BLOCK)
 
 static bool has_state(const struct gb_drive *drive)
 {
@@ -94,12 +96,31 @@ static int merge_drive_state(const struct gb_drive *drive, struct gb_state_info 
     return 0;
 }
 
-int gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state_info *state,
+/* Sets drive->boot. Returns 0 or a read error. */
+static int read_boot(struct gb_drive *drive)
+{
+    struct gb_fingerprint fingerprint = {0};
+    unsigned char block[GB_BLOCK];
+    struct gb_state_boot found;
+    uint64_t id = has_state(drive) ? drive->io->boot_id : 0;
+    int rc = id != 0 ? read_block(drive, BOOT_OFFSET, block, &fingerprint) : 0;
+    drive->boot = (struct gb_drive_boot){.recorded = false};
+    if (rc > 0) {
+        drive->boot.recorded =
+            gb_state_boot_decode(&found, block) == 0 && found.id == id &&
+            memcmp(found.store_id, drive->identity.store_id, sizeof(found.store_id)) == 0;
+        drive->boot.first_sequence = drive->boot.recorded ? found.first_sequence : UINT64_MAX;
+    }
+    return rc < 0 ? rc : 0;
+}
+
+int gb_state_read(struct gb_drive *drives, unsigned count, struct gb_state_info *state,
                   struct goblin_error *error)
 {
     *state = (struct gb_state_info){.memory_bytes = 0};
     for (unsigned i = 0; i < count; i++) {
         int rc = has_state(&drives[i]) ? merge_drive_state(&drives[i], state) : 0;
+        rc = rc < 0 ? rc : read_boot(&drives[i]);
         if (rc < 0) {
             return gb_explain_fail(error, rc,
                                    "%s/" GB_STATE_NAME ": could not be read: %s; if that persists, "
@@ -194,4 +215,21 @@ int gb_state_erase_files(const struct gb_drive *drive)
     rc = rc < 0 ? rc : drive->io->ops->file_sync(file);
     drive->io->ops->file_close(file);
     return rc;
+}
+
+void gb_state_record_boot(const struct gb_drive *drive, uint64_t sequence)
+{
+    struct gb_file *file = NULL;
+    struct gb_fingerprint fingerprint = {0};
+    struct gb_state_boot boot = {
+        .id = has_state(drive) ? drive->io->boot_id : 0,
+        .first_sequence = gb_min(drive->boot.first_sequence, sequence),
+    };
+    if (boot.id != 0 && !drive->boot.recorded &&
+        open_state(drive, GB_OPEN_CREATE, &file, &fingerprint) == 0) {
+        unsigned char block[GB_BLOCK];
+        memcpy(boot.store_id, drive->identity.store_id, sizeof(boot.store_id));
+        gb_state_boot_encode(&boot, block);
+        (void)write_block(drive, file, BOOT_OFFSET, block, true);
+    }
 }

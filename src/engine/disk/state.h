@@ -25,9 +25,9 @@ struct gb_state_info {
     struct gb_state_clock clock;
 };
 
-/* Reads and merges the state of all drives. Returns 0, or a read error that is explained in
+/* Reads and merges the state of all drives, and sets each one's `boot`. Returns 0, or a read error that is explained in
  * `error`. */
-int gb_state_read(const struct gb_drive *drives, unsigned count, struct gb_state_info *state,
+int gb_state_read(struct gb_drive *drives, unsigned count, struct gb_state_info *state,
                   struct goblin_error *error);
 
 /* Writes the state to every drive that is present, with `open` as the mark that the store is open.
@@ -50,5 +50,9 @@ int gb_state_read_files(const struct gb_drive *drive, struct gb_state_files *fil
 int gb_state_write_files(const struct gb_drive *drive, struct gb_state_files *files, bool sync);
 /* Durably replaces that list by a hole, which lists nothing. Unlike a write, this needs no space. */
 int gb_state_erase_files(const struct gb_drive *drive);
+
+/* Durably records that the running boot of the system begins at `sequence`, unless the drive has
+ * recorded this boot already. After an error, its records count as those of an earlier boot. */
+void gb_state_record_boot(const struct gb_drive *drive, uint64_t sequence);
 
 #endif

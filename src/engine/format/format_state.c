@@ -1,6 +1,6 @@
 /*
- * Encodes and decodes the two blocks of the file STATE: the run state and the list of segment
- * files.
+ * Encodes and decodes the blocks of the file STATE: the run state, the list of segment files and the
+ * boot.
  */
 #include "engine/format/format_state.h"
 
@@ -12,13 +12,14 @@
 
 #define MAGIC          "GOBLINST"
 #define FILES_MAGIC    "GOBLINSF"
+#define BOOT_MAGIC     "GOBLINSB"
 #define FLAG_OPEN      1u
 #define FLAG_COPIED    2u
 #define FLAG_RESTORING 4u
 #define FLAG_PACKED    8u
 #define MEMORY_MAX     (UINT64_C(1) << 40)
 
-/* Byte offsets of the fields of both blocks; see docs/internals/format.md. */
+/* Byte offsets of the fields of the blocks; see docs/internals/format.md. */
 enum state_offset {
     STATE_FLAGS = 12,
     STATE_STORE_ID = 16,
@@ -36,6 +37,11 @@ enum state_offset {
     FILES_STORE_ID = 16,
     FILES_EPOCH = 32,
     FILES_BITS = 40,
+    BOOT_RESERVED = 12,
+    BOOT_STORE_ID = 16,
+    BOOT_ID = 32,
+    BOOT_SEQUENCE = 40,
+    BOOT_END = 48,
 };
 
 _Static_assert(STATE_SKEWS + GB_STATE_SKEWS * SKEW_SIZE == STATE_CLOCK_LAST, "the skews fit");
@@ -147,4 +153,29 @@ int gb_state_files_decode(struct gb_state_files *files, const unsigned char *blo
     files->epoch = gb_load_le64(block + FILES_EPOCH);
     memcpy(files->bits, block + FILES_BITS, sizeof(files->bits));
     return gb_load_le32(block + FILES_RESERVED) == 0 ? 0 : GOBLIN_ECORRUPT;
+}
+
+void gb_state_boot_encode(const struct gb_state_boot *boot, unsigned char *block)
+{
+    gb_format_seal_begin(block, BOOT_MAGIC, GB_FORMAT_VERSION);
+    memcpy(block + BOOT_STORE_ID, boot->store_id, sizeof(boot->store_id));
+    gb_store_le64(block + BOOT_ID, boot->id);
+    gb_store_le64(block + BOOT_SEQUENCE, boot->first_sequence);
+    gb_format_seal_end(block, 0);
+}
+
+int gb_state_boot_decode(struct gb_state_boot *boot, const unsigned char *block)
+{
+    int rc = gb_format_seal_check(block, BOOT_MAGIC, 0);
+    if (rc != 0) {
+        return rc;
+    }
+    memcpy(boot->store_id, block + BOOT_STORE_ID, sizeof(boot->store_id));
+    boot->id = gb_load_le64(block + BOOT_ID);
+    boot->first_sequence = gb_load_le64(block + BOOT_SEQUENCE);
+    bool valid = gb_load_le32(block + BOOT_RESERVED) == 0;
+    for (size_t at = BOOT_END; valid && at < GB_SEAL_SUM_AT; at++) {
+        valid = block[at] == 0;
+    }
+    return valid ? 0 : GOBLIN_ECORRUPT;
 }

@@ -1,7 +1,7 @@
 /*
  * The format of the file STATE (docs/internals/format.md). Its first block holds the run state that
  * the last writable run left for the next. Its second block lists the segment files that must
- * exist.
+ * exist, and its third names the system's boot.
  */
 #ifndef GB_ENGINE_FORMAT_STATE_H
 #define GB_ENGINE_FORMAT_STATE_H
@@ -58,11 +58,20 @@ struct gb_state_files {
     unsigned char bits[GB_STATE_FILES_BYTES];
 };
 
-/* Encode and decode the two blocks. `block` is GB_BLOCK bytes. The decoders return 0,
+/* The third block: the boot of the system in which the store was last opened for writing. */
+struct gb_state_boot {
+    unsigned char store_id[16];
+    uint64_t id;
+    uint64_t first_sequence; /* records below it were written in an earlier boot */
+};
+
+/* Encode and decode the three blocks. `block` is GB_BLOCK bytes. The decoders return 0,
  * GOBLIN_ENOTSTORE, GOBLIN_EFORMAT or GOBLIN_ECORRUPT, like those of format.h. */
 void gb_state_block_encode(const struct gb_state_block *state, unsigned char *block);
 int gb_state_block_decode(struct gb_state_block *state, const unsigned char *block);
 void gb_state_files_encode(const struct gb_state_files *files, unsigned char *block);
 int gb_state_files_decode(struct gb_state_files *files, const unsigned char *block);
+void gb_state_boot_encode(const struct gb_state_boot *boot, unsigned char *block);
+int gb_state_boot_decode(struct gb_state_boot *boot, const unsigned char *block);
 
 #endif

@@ -157,6 +157,7 @@ struct gb_io {
     const struct gb_io_ops *ops;
     /* For hash tables: random, but 0 on a simulated disk, whose runs must be repeatable. */
     uint64_t seed;
+    uint64_t boot_id; /* changes when the system restarts, as after a power loss; 0: unknown */
 };
 
 /* The first members of every backend's file and queue structs. */

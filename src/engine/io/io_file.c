@@ -23,6 +23,7 @@
 #include "base/bits.h"
 #include "base/clock.h"
 #include "base/low_fds.h"
+#include "engine/io/boot_id.h"
 #include "engine/io/forks.h"
 
 #define DIR_MODE 0750
@@ -78,6 +79,7 @@ void gb_io_file_init(struct gb_real_io *io)
     if (getrandom(&io->base.seed, sizeof(io->base.seed), 0) != (ssize_t)sizeof(io->base.seed)) {
         io->base.seed = (uint64_t)gb_now_ns() ^ (uintptr_t)io;
     }
+    io->base.boot_id = gb_boot_id();
     gb_forks_install_handlers();
 }
 

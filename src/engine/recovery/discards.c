@@ -69,20 +69,22 @@ void gb_discards_report(struct goblin *store, const struct gb_discards *list)
     for (; list != NULL; list = list->next) {
         const struct gb_discard *discard = &list->discard;
         bool reverts = gb_discards_reverts_value(store, discard);
+        const struct gb_segment *segment = &store->segments.table[list->slot];
+        bool torn = gb_discard_may_be_torn(discard, gb_store_drive(store, segment));
+        const char *kind = torn ? "torn or damaged" : "damaged";
         /* A torn record is not damage: a crash can tear a write that was never acknowledged. */
-        gb_tally_add_shared(&store->tally, GB_COUNT_damage_at_open, reverts && !discard->torn);
+        gb_tally_add_shared(&store->tally, GB_COUNT_damage_at_open, reverts && !torn);
         if (reverts && count++ < LINES_MAX) {
             gb_store_log(store, GOBLIN_LOG_WARN,
                          "segment %u, offset %llu: a %s record is discarded, so an older value of "
                          "its key %s served; goblin check lists such keys",
-                         list->slot, (unsigned long long)discard->entry.place,
-                         discard->torn ? "torn or damaged" : "damaged",
+                         list->slot, (unsigned long long)discard->entry.place, kind,
                          discard->verified ? "is" : "may be");
         } else if (!reverts && may_be_lost(store, discard) && lost++ < LINES_MAX) {
             gb_store_log(store, GOBLIN_LOG_WARN,
-                         "segment %u, offset %llu: a damaged value is discarded: its key is "
+                         "segment %u, offset %llu: a %s value is discarded: its key is "
                          "lost, unless it had been deleted or was never synced",
-                         list->slot, (unsigned long long)discard->entry.place);
+                         list->slot, (unsigned long long)discard->entry.place, kind);
         }
     }
     if (count > LINES_MAX) {

@@ -150,6 +150,9 @@ void gb_run_state_begin(struct goblin *store)
         return;
     }
     gb_file_list_begin(&store->segments);
+    for (unsigned i = 0; i < store->drive_count; i++) {
+        gb_state_record_boot(&store->drives[i], store->epoch_start_sequence);
+    }
     uint64_t memory_bytes = memory_to_record(store);
     bool packed = store->options.index == GOBLIN_INDEX_PACKED;
     bool must_sync = memory_bytes != store->state.memory_bytes || packed != store->state.packed ||

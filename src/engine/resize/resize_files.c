@@ -129,7 +129,7 @@ struct gb_io *gb_resize_view(struct gb_io *disk, const char *prefix)
     if (view == NULL) {
         return NULL;
     }
-    *view = (struct view){{&view->ops, disk->seed}, *disk->ops, disk, prefix};
+    *view = (struct view){{&view->ops, disk->seed, disk->boot_id}, *disk->ops, disk, prefix};
     view->ops.destroy = view_destroy;
     view->ops.file_open = view_open;
     view->ops.rename = view_rename;

@@ -76,7 +76,8 @@ void simrun_trace(const struct simrun *run, const char *format, ...)
 /* The oracle judges what is served instead. */
 static bool is_torn_record(const struct simrun *run, const char *line)
 {
-    return run->result->crashes > 0 && strstr(line, "is discarded") != NULL;
+    return run->result->crashes > 0 && strstr(line, "is discarded") != NULL &&
+           (!run->full.healthy || strstr(line, "a damaged") == NULL);
 }
 
 static void listen(void *arg, enum goblin_log_level level, const char *line)

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "sim/disk/simdisk.h"
 #include "sim/disk/simpages.h"
 
 struct simshell {
@@ -91,5 +92,8 @@ struct gb_io *simshell_create_with_state(struct gb_io *disk)
 {
     struct gb_io *io = simshell_create(disk);
     ((struct simshell *)io)->ops.file_fingerprint = file_fingerprint;
+    struct simdisk_counts counts;
+    simdisk_counts(disk, &counts);
+    io->boot_id = counts.cuts + 1;
     return io;
 }
