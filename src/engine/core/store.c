@@ -117,26 +117,27 @@ bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint6
     return taken + bytes <= max_bytes;
 }
 
-/* Calls `account` with the disk location and size of the item's record and, for a streamed object,
+/* Calls `account` with the disk location, size and expiry of the item's record and, for a streamed object,
  * of each extent. */
 static void for_each_disk_range(struct goblin *store, const struct gb_item *item,
-                                void (*account)(struct gb_segments *, uint64_t place,
-                                                uint64_t span))
+                                void (*account)(struct gb_segments *, uint64_t place, uint64_t span,
+                                                int64_t expires_ms))
 {
+    int64_t expires_ms = gb_item_expiry(item);
     uint32_t key_len = gb_item_key_len(item);
     uint64_t place = atomic_load_explicit(&item->place, memory_order_relaxed);
     if (gb_item_form(item) != GB_FORM_EXTENTS) {
-        account(&store->segments, place, gb_span(key_len, gb_item_size(item)));
+        account(&store->segments, place, gb_span(key_len, gb_item_size(item)), expires_ms);
         return;
     }
     /* The extent list follows the key in the item, and starts with its count. */
     const unsigned char *side = gb_item_key(item) + key_len;
     uint64_t count = gb_load_le64(side);
-    account(&store->segments, place, gb_span(key_len, count * GB_EXTENT_SIZE));
+    account(&store->segments, place, gb_span(key_len, count * GB_EXTENT_SIZE), expires_ms);
     for (uint64_t i = 0; i < count; i++) {
         struct gb_extent extent;
         if (gb_extent_decode(&extent, side + GB_EXTENTS_HEADER + i * GB_EXTENT_SIZE) == 0) {
-            account(&store->segments, extent.place, gb_span(key_len, extent.len));
+            account(&store->segments, extent.place, gb_span(key_len, extent.len), expires_ms);
         }
     }
 }
@@ -181,13 +182,24 @@ void gb_store_move_locked(struct goblin *store, struct gb_item *item, uint64_t p
     gb_catalog_update_locked(store, item);
 }
 
+/* Tells the item's segments of its new expiry, unless they will be measured before it anyway. */
+static void note_earlier_expiry(struct goblin *store, const struct gb_item *item,
+                                int64_t old_expires_ms)
+{
+    if (!gb_item_ram_only(item) && (old_expires_ms == 0 || gb_item_expiry(item) < old_expires_ms)) {
+        for_each_disk_range(store, item, gb_segments_note_expiry);
+    }
+}
+
 bool gb_store_amend_locked(struct goblin *store, struct gb_locked *locked, struct gb_item *item,
                            const struct gb_record *record, struct gb_cursor *cursor)
 {
     struct gb_arena *arena = &store->arena;
     gb_store_note_expiry(store, record->expires_ms);
+    int64_t old_expires_ms = gb_item_expiry(item);
     if (gb_item_can_hold(item, record)) {
         gb_item_amend(item, record);
+        note_earlier_expiry(store, item, old_expires_ms);
         gb_catalog_update_locked(store, item);
         return true;
     }
@@ -201,6 +213,7 @@ bool gb_store_amend_locked(struct goblin *store, struct gb_locked *locked, struc
     struct gb_item *wide = gb_arena_item(arena, place);
     gb_item_copy(wide, item, &shape);
     gb_item_amend(wide, record);
+    note_earlier_expiry(store, wide, old_expires_ms);
     (void)gb_catalog_replace_item_locked(store, locked, item, wide); /* unpacked items are wide */
     gb_catalog_update_locked(store, wide);
     return true;

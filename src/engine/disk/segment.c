@@ -340,6 +340,10 @@ static void reset_locked(struct gb_segment *segment)
     segment->packing = (struct gb_packing){.overhead_bytes = 0};
     segment->writing = (struct gb_segment_writing){.failed_headers = GB_FAILED_NO_HEADER};
     segment->cleaning.wait = GB_WAIT_NONE;
+    atomic_store(&segment->expiry.noted.bytes, 0);
+    atomic_store(&segment->expiry.noted.due_ms, 0);
+    atomic_store(&segment->expiry.remaining.due_ms, 0);
+    atomic_store(&segment->expiry.dead_bytes, 0);
     segment->cleaning.phase = GB_PHASE_NONE;
     segment->cleaning.failures = 0;
     segment->cleaning.collect = segment->cleaning.rewrite = (struct gb_backoff){0};
@@ -418,6 +422,7 @@ void gb_segments_reopen(struct gb_segments *segments, struct gb_segment *segment
     GB_ASSERT(segment->status == GB_SEGMENT_SEALED);
     gb_segments_set_status_locked(segments, segment, GB_SEGMENT_OPEN);
     atomic_store(&segment->cleaning.stream_error, 0);
+    atomic_store(&segment->expiry.dead_bytes, 0);
     (void)pthread_mutex_unlock(&segments->lock);
 }
 

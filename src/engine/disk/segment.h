@@ -267,16 +267,35 @@ static inline void gb_segment_count_appended(struct gb_segment *segment,
 /* Adds up the live bytes of all segments. A running total would be extra work for every put. */
 uint64_t gb_segments_live_bytes(const struct gb_segments *segments);
 
+/* Notes that `span` bytes of the segment at `place` expire at `expires_ms`, unless that is 0. */
+static inline void gb_segments_note_expiry(struct gb_segments *segments, uint64_t place,
+                                           uint64_t span, int64_t expires_ms)
+{
+    if (expires_ms == 0) {
+        return;
+    }
+    struct gb_expiring *noted = &gb_segment_at(segments, place)->expiry.noted;
+    atomic_fetch_add_explicit(&noted->bytes, span, memory_order_relaxed);
+    int64_t due_ms = atomic_load_explicit(&noted->due_ms, memory_order_relaxed);
+    while ((due_ms == 0 || expires_ms < due_ms) &&
+           !atomic_compare_exchange_weak(&noted->due_ms, &due_ms, expires_ms)) {
+    }
+}
+
 /* These two add a record's span to, or subtract it from, the live bytes of the segment at
  * `place`. */
-static inline void gb_segments_add_live(struct gb_segments *segments, uint64_t place, uint64_t span)
+static inline void gb_segments_add_live(struct gb_segments *segments, uint64_t place, uint64_t span,
+                                        int64_t expires_ms)
 {
     atomic_fetch_add_explicit(&gb_segment_at(segments, place)->live_bytes, span,
                               memory_order_relaxed);
+    gb_segments_note_expiry(segments, place, span, expires_ms);
 }
 
-static inline void gb_segments_sub_live(struct gb_segments *segments, uint64_t place, uint64_t span)
+static inline void gb_segments_sub_live(struct gb_segments *segments, uint64_t place, uint64_t span,
+                                        int64_t expires_ms)
 {
+    (void)expires_ms;
     atomic_fetch_sub_explicit(&gb_segment_at(segments, place)->live_bytes, span,
                               memory_order_relaxed);
 }

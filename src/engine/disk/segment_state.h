@@ -74,6 +74,20 @@ struct gb_segment_cleaning {
     _Atomic int stream_error;  /* reported to streams that were unfinished at a rewrite; 0: none */
 };
 
+/* Bytes of a segment that have an expiry, and the time from which on they are worth measuring. */
+struct gb_expiring {
+    _Atomic uint64_t bytes;
+    _Atomic int64_t due_ms; /* 0: never */
+};
+
+/* See gc/expired_space.c. Any thread adds to `noted`; the cleaner writes the others. These are
+ * estimates, which decide only where the cleaner looks. */
+struct gb_segment_expiry {
+    struct gb_expiring noted;     /* since the last measurement */
+    struct gb_expiring remaining; /* unexpired at the last measurement */
+    _Atomic uint64_t dead_bytes;  /* of the whole segment: no unexpired record had them then */
+};
+
 /* Which of a segment's two headers could not be written. */
 enum gb_failed_headers {
     GB_FAILED_NO_HEADER,
@@ -140,7 +154,8 @@ struct gb_segment {
     _Atomic uint64_t marked_end; /* no record with a marked (damaged) unit ends after this offset */
     _Atomic int64_t records;     /* records that it must contain, excluding EXTENT and SUMMARY */
     uint64_t used_bytes;         /* end of the last record; final once sealed */
-    struct gb_packing packing;   /* final once sealed */
+    struct gb_segment_expiry expiry;
+    struct gb_packing packing; /* final once sealed */
 
     /* Its users; any thread. */
     _Atomic uint64_t pins;    /* pin count and generation: see segment_hold.c */

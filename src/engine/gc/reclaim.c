@@ -10,15 +10,18 @@
 #include "base/assert.h"
 #include "base/macros.h"
 #include "engine/gc/empty.h"
+#include "engine/gc/expired_space.h"
 #include "engine/gc/health_probe.h"
 #include "engine/gc/release.h"
 #include "engine/log/batches.h"
 #include "engine/log/lane_internal.h"
 
-#define SPARE_SHARE 20u /* at most 1/20 of the space without live data is kept free */
-#define TIGHT_SHARE 6u  /* a store is nearly full if less than 1/6 is without live data */
+#define SPARE_SHARE            20u /* at most 1/20 of the space without live data is kept free */
+#define TIGHT_SHARE            6u /* a store is nearly full if less than 1/6 is without live data */
+/* A cache evicts after measuring this many segments in vain, so that writers do not wait for all. */
+#define CACHE_MEASUREMENTS_MAX 4u
 /* Limit for a group of several victims that are freed together. */
-#define GROUP_BYTES (12 * GB_MIB)
+#define GROUP_BYTES            (12 * GB_MIB)
 
 /* Returns a victim that could not be emptied to the sealed state, and defers its next attempt
  * according to the obstacle. */
@@ -143,11 +146,22 @@ static bool should_extend_group(struct goblin *store, const struct gb_emptied_gr
             gb_segments_free_soon_count(segments) + group->count < gb_reclaim_target(store));
 }
 
-/* Claims the next victim. Probes suspected drives first, so that the choice knows of outages. */
+/* Claims the next victim. Probes suspected drives first, so that the choice knows of outages. Before
+ * each choice of a segment to move, measures one in which objects may have expired. */
 static bool choose_victim(struct goblin *store, enum gb_effort effort, struct gb_victim *victim)
 {
     gb_health_probe_suspects(store);
-    return gb_device_can_write(store) && gb_victim_choose(store, effort, victim);
+    bool cache = store->options.mode == GOBLIN_MODE_CACHE;
+    uint32_t left = cache ? CACHE_MEASUREMENTS_MAX : store->segments.count;
+    bool measured = true;
+    while (measured && gb_device_can_write(store)) {
+        measured = effort == GB_EFFORT_MOVE && left-- > 0 && !atomic_load(&store->stopping) &&
+                   gb_expired_space_measure(store);
+        if (gb_victim_choose(store, effort, victim)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* Returns whether the search for victims continues after this one has met the obstacle. It does if

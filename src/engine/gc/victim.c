@@ -8,7 +8,7 @@
  * file system: space gained × age ÷ (segment size + bytes to move). Age counts because objects that
  * have survived for long are likely to stay. The gain includes space that holds no record: the
  * padding of small flushes, and the unwritten end of a segment that was open when the store was
- * closed or killed (ADR 25).
+ * closed or killed (ADR 25). Expired objects count as dead once they are measured (expired_space.h).
  *
  * Store mode moves all live objects, so a segment is worth collecting as soon as a little of it is
  * dead. A cache does that only for mostly dead segments, so that overwritten objects do not push
@@ -21,6 +21,7 @@
 #include "engine/gc/victim.h"
 
 #include "base/assert.h"
+#include "engine/gc/expired_space.h"
 #include "engine/gc/rewrite.h"
 
 #define STORE_GARBAGE_SHARE 32u /* store mode collects a segment once 1/32 of it can be gained */
@@ -226,7 +227,7 @@ static struct yield yield_of(const struct goblin *store, const struct overview *
     GB_ASSERT_LOCKED(&store->segments.lock);
     GB_DEV_ASSERT(segment->status == GB_SEGMENT_SEALED);
     uint64_t kept = is_oldest(overview, segment) ? 0 : atomic_load(&segment->tombstone_bytes);
-    uint64_t move_bytes = atomic_load(&segment->live_bytes) + kept;
+    uint64_t move_bytes = gb_expired_space_unexpired(store, segment) + kept;
     uint64_t appended = atomic_load(&segment->appended_bytes);
     uint64_t garbage = appended > move_bytes ? appended - move_bytes : 0;
     uint64_t unwritten = unused_bytes(store, overview, segment, segment->used_bytes);
@@ -237,6 +238,12 @@ static struct yield yield_of(const struct goblin *store, const struct overview *
                           .unwritten = unwritten,
                           .gain = gb_max(garbage + unwritten, unpacked),
                           .sure_gain = gb_max(sure_garbage + unwritten, unpacked)};
+}
+
+uint64_t gb_victim_min_gain(const struct goblin *store)
+{
+    bool cache = store->options.mode == GOBLIN_MODE_CACHE;
+    return store->segments.segment_bytes / (cache ? CACHE_GARBAGE_SHARE : STORE_GARBAGE_SHARE);
 }
 
 /* Returns space gained × age ÷ (segment size + bytes to move), or a negative number if the segment
@@ -264,9 +271,8 @@ static double score_segment(const struct goblin *store, const struct overview *o
         return -1;
     }
     uint64_t gain = yield.gain;
-    bool worth = store->options.mode == GOBLIN_MODE_CACHE
-                     ? move_bytes <= whole / CACHE_LIVE_SHARE && gain >= whole / CACHE_GARBAGE_SHARE
-                     : gain >= whole / STORE_GARBAGE_SHARE;
+    bool worth = gain >= gb_victim_min_gain(store) && (store->options.mode == GOBLIN_MODE_STORE ||
+                                                       move_bytes <= whole / CACHE_LIVE_SHARE);
     /* An unwritten end justifies copying more live data than a cache otherwise would: each restart
      * leaves only one such segment per lane. */
     return worth || yield.unwritten > 0 ? (double)gain * age / (double)(whole + move_bytes) : -1;

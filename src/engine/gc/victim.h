@@ -41,6 +41,9 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
  * emptied now. */
 bool gb_victim_claim(struct goblin *store, struct gb_segment *segment, struct gb_victim *victim);
 
+/* Returns the fewest bytes that a segment must gain to be worth collecting. */
+uint64_t gb_victim_min_gain(const struct goblin *store);
+
 /* Returns the space that store mode would gain from the segments worth collecting.
  * Threads: any. */
 uint64_t gb_victim_gains_bytes(struct goblin *store);
