@@ -202,10 +202,26 @@ static void longest_ttl__is_one_that_every_store_accepts(void **state)
 
 #define IN_A_CLUSTER(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
 
+static void put__may_keep_the_expiry_and_marks_of_a_later_update(void **state)
+{
+    struct world *world = *state;
+    const struct gb_kv_op amend = {
+        .kind = GB_KV_AMEND, .options = GB_KV_SET_TTL, .key = KEY, .ttl_ms = 100000, .marks = 2};
+    struct gb_kv_op op = put(KEY, OTHER);
+    assert_int_equal(result_of(world, op), GOBLIN_OK);
+    assert_int_equal(result_of(world, amend), GOBLIN_OK);
+    op.options = GB_KV_SET_TTL | GB_KV_KEEP_TTL | GB_KV_KEEP_MARKS;
+    op.marks = 1;
+    const struct gb_kv_response response = ask(world, &op, 1);
+    assert_int_equal(response.results[0].info.marks, 3);
+    assert_int_not_equal(response.results[0].info.expires_ms, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         IN_A_CLUSTER(requests__see_what_is_decided_and_not_applied),
+        IN_A_CLUSTER(put__may_keep_the_expiry_and_marks_of_a_later_update),
         IN_A_CLUSTER(error__takes_back_the_whole_request),
         IN_A_CLUSTER(quota__refuses_growth_but_not_deletes),
         IN_A_CLUSTER(retry__gets_the_first_answer_and_an_older_serial_none),
