@@ -359,9 +359,6 @@ static int build_store(struct goblin *store, const struct goblin_options *option
     if (rc == 0 && options->preallocate && !options->read_only) {
         rc = preallocate(store, error);
     }
-    if (rc == 0) {
-        gb_index_form_huge_pages(store->index, UINT32_MAX);
-    }
     gb_unwritten_free(store);
     count_open_io(store);
     return rc;
@@ -445,6 +442,7 @@ int gb_store_open(struct goblin **out, const struct goblin_options *options, str
         return rc;
     }
     gb_explain_set(error, "%s", "");
+    gb_index_form_huge_pages((*out)->index, UINT32_MAX);
     gb_run_state_begin(*out);
     return GOBLIN_OK;
 }

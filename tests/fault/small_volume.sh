@@ -15,6 +15,7 @@ used_mib() { # volume
     df --output=used -m "$1" | tail -n 1
 }
 
+# shellcheck disable=SC2317 # await calls it
 uses_under() { # volume, MiB
     [ "$(used_mib "$1")" -lt "$2" ]
 }

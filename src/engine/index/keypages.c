@@ -73,8 +73,8 @@ static uint64_t find_free_runs(uint64_t used, uint32_t units)
     return starts;
 }
 
-/* Returns whether the page that begins with unit `first` has no allocated unit. A page may be a part
- * of one bitmap word, or cover several. */
+/* Returns whether the page that begins with unit `first` has no allocated unit. A page may be a
+ * part of one bitmap word, or cover several. */
 static bool is_page_free(const struct gb_keypages *pages, uint32_t first)
 {
     uint64_t mask = run_mask(first % WORD_UNITS, (uint32_t)gb_min(pages->page_units, WORD_UNITS));
@@ -89,8 +89,8 @@ static bool is_page_free(const struct gb_keypages *pages, uint32_t first)
 static uint64_t free_page_bytes(const struct gb_keypages *pages, uint32_t first, uint32_t units)
 {
     uint64_t bytes = 0;
-    for (uint32_t i = first - first % pages->page_units; i < first + units;
-         i += pages->page_units) {
+    uint32_t step = pages->page_units;
+    for (uint32_t i = first - first % step; i < first + units; i += step) {
         bytes += is_page_free(pages, i) ? (uint64_t)pages->page_units * GB_KEYPAGES_UNIT : 0;
     }
     return bytes;
@@ -136,8 +136,8 @@ void gb_keypages_free(struct gb_keypages *pages, uint32_t first, uint32_t units)
     }
     size_t page_bytes = (size_t)pages->page_units * GB_KEYPAGES_UNIT;
     uint64_t freed = 0;
-    for (uint32_t i = first - first % pages->page_units; i < first + units;
-         i += pages->page_units) {
+    uint32_t step = pages->page_units;
+    for (uint32_t i = first - first % step; i < first + units; i += step) {
         if (is_page_free(pages, i)) {
             /* If this fails, the page stays, and is reused before any other. */
             (void)gb_mapping_discard(gb_keypages_at(pages, i), page_bytes);

@@ -102,8 +102,8 @@ struct gb_io_ops {
      * the file system cannot preallocate (-EOPNOTSUPP), leaves a sparse file of that size and
      * returns 1. */
     int (*file_allocate)(struct gb_file *file, uint64_t bytes);
-    /* These three are NULL in a simulated backend. The second returns whether the file's file system
-     * has less than `bytes` free. With `exact` it may find that out by allocating them. */
+    /* These three are NULL in a simulated backend. The second returns whether the file system has
+     * less than `bytes` free. With `exact` it may find that out by allocating them. */
     enum gb_overwrite (*file_overwrite)(struct gb_file *file);
     bool (*file_lacks_space)(struct gb_file *file, uint64_t bytes, bool exact);
     /* Lets a small file system free what recent syncs have left in its log. Does not wait. */
