@@ -2,8 +2,10 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "base/rng.h"
 #include "engine/core/store.h"
 #include "engine/disk/segment.h"
+#include "engine/keeper.h"
 #include "lib/fixture.h"
 
 #define OBJECTS 150000u
@@ -124,6 +126,34 @@ static void evicted_from_disk__stays_away_before_its_segment_is_wiped(void **sta
     assert_true(expect_none_back(fixture, count) > present / 2);
 }
 
+/* Compaction moves some extents of a large object, which gives it a new sequence. Evicting its older
+ * extents must not cost the objects that were stored in between. */
+static void evicted_from_disk__costs_no_other_object_whatever_the_sizes(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    fixture->options.mode = GOBLIN_MODE_CACHE;
+    fixture->options.size_bytes = 32 * GB_MIB;
+    fixture->options.segment_bytes = GB_MIB;
+    gb_fixture_open(fixture);
+    unsigned count = 0;
+    for (uint64_t total = 0; total < 3 * fixture->options.size_bytes; count++) {
+        uint64_t mixed = gb_rng_mix(count);
+        size_t size = mixed % 25 == 0 ? 300000 + (mixed >> 32) % 3000000 : LARGE / 2;
+        assert_int_equal(gb_fixture_put(fixture, count, size, 1), GOBLIN_OK);
+        total += size;
+    }
+    gb_keeper_stop(fixture->store);
+    assert_int_equal(goblin_sync(fixture->store), GOBLIN_OK);
+    unsigned present = note_objects(fixture, count);
+    goblin_reader_destroy(fixture->reader);
+    fixture->reader = NULL;
+    gb_store_abandon(fixture->store);
+    fixture->options.read_only = true; /* so that the cleaner evicts nothing more */
+    fixture->options.create = false;
+    gb_fixture_open(fixture);
+    assert_int_equal(expect_none_back(fixture, count), present);
+}
+
 static void keys_that_are_read__stay_while_others_are_evicted(void **state)
 {
     struct gb_fixture *fixture = *state;
@@ -175,6 +205,7 @@ int main(void)
         ON_FILES(evicted_from_ram__stays_away_and_most_others_stay),
         ON_FILES(evicted_from_ram__stays_away_after_a_close_without_the_checkpoint),
         ON_FILES(evicted_from_disk__stays_away_before_its_segment_is_wiped),
+        ON_FILES(evicted_from_disk__costs_no_other_object_whatever_the_sizes),
         ON_FILES(keys_that_are_read__stay_while_others_are_evicted),
         ON_FILES(store__keeps_the_older_value),
         ON_FILES(store__that_is_never_stale_drops_it_whoever_opens_it),
