@@ -231,9 +231,10 @@ GOBLIN_NODISCARD int goblin_clear(struct goblin *store);
 GOBLIN_NODISCARD int goblin_checkpoint(struct goblin *store);
 
 /* Lends part of the store's memory budget to the caller, so that both together stay within one
- * limit. The store frees that much in the background, by keeping fewer bytes of values in RAM. It
- * lends nothing that its keys need. A loan counts in memory_other_bytes. Since 0.2.
- * Blocks:  never.
+ * limit. The store keeps fewer bytes of values in RAM, and lends nothing that its keys need. The
+ * call frees up to 8 MiB; the rest of a larger loan is freed in the background. A loan counts in
+ * memory_other_bytes. Since 0.2.
+ * Blocks:  only while it frees memory, for a few milliseconds at most; never for the disk.
  * Errors:  -ENOMEM if the store cannot spare so much; -EROFS. */
 GOBLIN_NODISCARD int goblin_borrow_memory(struct goblin *store, uint64_t bytes);
 /* Returns some or all of the borrowed memory. Since 0.2. */

@@ -6,6 +6,9 @@
 #include "base/assert.h"
 #include "engine/core/store.h"
 
+/* The borrower frees this much itself. An event loop cannot wait for more. */
+#define PROMPT_BYTES (8 * GB_MIB)
+
 /* Returns whether the arena can give up `bytes`. Objects are evicted once their headers and keys
  * fill half of the arena, so a loan stops short of that. The arena also keeps at least a quarter of
  * the budget. */
@@ -28,11 +31,13 @@ int goblin_borrow_memory(struct goblin *store, uint64_t bytes)
     if (store->options.read_only) {
         return -EROFS;
     }
-    if (!can_spare(store, bytes)) {
+    uint64_t prompt = gb_min(bytes, PROMPT_BYTES);
+    if (!can_spare(store, bytes) ||
+        !gb_store_take_memory(store, &store->budget.other, prompt, store->budget.total)) {
         return -ENOMEM;
     }
+    atomic_fetch_add(&store->budget.other, bytes - prompt);
     atomic_fetch_add(&store->budget.lent, bytes);
-    atomic_fetch_add(&store->budget.other, bytes);
     gb_store_rebudget(store);
     gb_store_wake(store, GB_MAINTENANCE);
     return GOBLIN_OK;

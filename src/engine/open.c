@@ -13,6 +13,7 @@
 #include "base/explain.h"
 #include "base/page_size.h"
 #include "base/units.h"
+#include "engine/core/budget.h"
 #include "engine/core/store.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive.h"
@@ -27,6 +28,7 @@
 #include "engine/log/headers.h"
 #include "engine/log/lane.h"
 #include "engine/log/pending.h"
+#include "engine/read/reader.h"
 #include "engine/recovery/epochs.h"
 #include "engine/recovery/heads.h"
 #include "engine/recovery/recover.h"
@@ -178,6 +180,7 @@ static void destroy_store(struct goblin *store)
     gb_admission_fini(store);
     gb_batches_fini(&store->batches);
     gb_evict_fini(&store->evictions);
+    gb_expire_fini(&store->expiry);
     (void)pthread_mutex_destroy(&store->footers.lock);
     (void)pthread_mutex_destroy(&store->rescue_lock);
     (void)pthread_mutex_destroy(&store->uptime.state_lock);
@@ -373,7 +376,8 @@ static struct goblin *create_store(struct gb_io *io)
     store->io = io;
     store->forks = gb_forks_depth;
     store->run_round = gb_keeper_round;
-    store->purge_expired = gb_expire_all;
+    store->purge_expired = gb_expire_for_write;
+    gb_expire_init(&store->expiry);
     gb_pool_init(&store->pool);
     gb_slabs_init(&store->slabs);
     gb_ordered_init(&store->ordered);
@@ -433,6 +437,13 @@ static int open_with_retries(struct goblin **out, const struct goblin_options *o
     }
 }
 
+static void reserve_memory(struct goblin *store)
+{
+    if (!store->options.read_only) {
+        gb_budget_reserve(store, gb_reader_default_bytes(store), gb_mover_bytes(store));
+    }
+}
+
 int gb_store_open(struct goblin **out, const struct goblin_options *options, struct gb_io *io,
                   struct goblin_error *error)
 {
@@ -444,6 +455,7 @@ int gb_store_open(struct goblin **out, const struct goblin_options *options, str
     gb_explain_set(error, "%s", "");
     gb_index_form_huge_pages((*out)->index, UINT32_MAX);
     gb_run_state_begin(*out);
+    reserve_memory(*out);
     return GOBLIN_OK;
 }
 
@@ -472,6 +484,7 @@ int gb_native_open(struct goblin **out, const struct goblin_options *options,
     if (rc >= 0 && !options->read_only) {
         gb_volumes_watch(*out);
         gb_pending_open(*out);
+        reserve_memory(*out); /* again, now that the change list has its memory */
         gb_expire_count_at_open(*out);
         gb_catch_up_prepare(*out);
         gb_run_state_start_serving(*out);

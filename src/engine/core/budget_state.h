@@ -3,7 +3,16 @@
 #define GB_ENGINE_BUDGET_STATE_H
 
 #include <stdatomic.h>
+#include <stdbool.h>
 #include <stdint.h>
+
+/* Memory that keys may not take, in bytes; see budget.c. */
+struct gb_reserves {
+    uint64_t lanes;
+    uint64_t streams;
+    uint64_t read;
+    uint64_t other;
+};
 
 /* The memory budget and its uses, in bytes. The catalog counts its own memory,
  * and the arena gets the remainder. */
@@ -12,8 +21,12 @@ struct gb_budget {
     _Atomic uint64_t write;
     _Atomic uint64_t read;
     _Atomic uint64_t other;
-    _Atomic uint64_t lent;     /* the part of `other` that the application has borrowed */
-    _Atomic uint64_t incoming; /* being freed by the arena for an account; not yet charged */
+    _Atomic uint64_t lent;       /* the part of `other` that the application has borrowed */
+    _Atomic uint64_t lanes;      /* the part of `write` that holds the lanes' write blocks */
+    _Atomic uint64_t incoming;   /* being freed by the arena for an account; not yet charged */
+    struct gb_reserves reserved; /* all 0 during recovery, and in a read-only store */
+    _Atomic bool tight;          /* see gb_budget_is_tight */
+    _Atomic bool warmer_must_stop;
 };
 
 #endif

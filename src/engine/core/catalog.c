@@ -3,12 +3,14 @@
 
 #include "base/assert.h"
 #include "engine/core/catalog_inline.h"
+#include "engine/core/hashed_memory.h"
 #include "engine/core/packed.h"
 #include "engine/core/store.h"
 
 int gb_catalog_open(struct goblin *store)
 {
-    return store->options.index == GOBLIN_INDEX_PACKED ? gb_packed_create(store) : 0;
+    store->arena.holds_all_keys = store->options.index != GOBLIN_INDEX_PACKED;
+    return store->arena.holds_all_keys ? 0 : gb_packed_create(store);
 }
 
 void gb_catalog_end_recovery(struct goblin *store)
@@ -66,26 +68,33 @@ struct gb_item *gb_catalog_lock(const struct goblin *store, const void *key, siz
 
 /* ---- memory for keys ------------------------------------------------------------------------- */
 
-void gb_catalog_shrink(struct goblin *store)
+bool gb_catalog_keys_fit(const struct goblin *store, uint64_t memory_bytes, enum gb_keys keys)
 {
-    if (store->packed != NULL) {
-        gb_packed_shrink(store);
-    }
+    return store->packed != NULL ? gb_packed_keys_fit(store, memory_bytes)
+                                 : gb_hashed_keys_fit(store, memory_bytes, keys);
+}
+
+bool gb_catalog_shrink(struct goblin *store, uint64_t bytes, uint64_t reserved_bytes)
+{
+    return store->packed != NULL ? gb_packed_shrink(store, bytes, reserved_bytes)
+                                 : gb_hashed_shrink(store, reserved_bytes);
 }
 
 bool gb_catalog_would_grow(const struct goblin *store, const struct gb_item *old,
                            const struct gb_record *record)
 {
-    return old == NULL || (store->packed != NULL && gb_packed_would_grow(store, old, record));
+    return old == NULL || (store->packed != NULL ? gb_packed_would_grow(store, old, record)
+                                                 : gb_hashed_would_grow(old, record));
 }
 
 uint64_t gb_catalog_reserved_bytes(const struct goblin *store)
 {
     /* No thread may check the budget until each lane has filled its current arena block. The hash
-     * table and the ordered set grow in proportion to the arena. */
+     * table and the ordered set grow in proportion to the arena. If the budget is tight, lanes have
+     * no blocks and every write checks it. */
     uint64_t bytes = gb_index_bytes(store->index) + gb_ordered_bytes(&store->ordered);
     uint64_t used = gb_max(1, atomic_load(&store->arena.used));
-    bytes += bytes * gb_min(store->lane_count, used) / used;
+    bytes += gb_budget_is_tight(store) ? 0 : bytes * gb_min(store->lane_count, used) / used;
     return store->packed != NULL ? bytes + gb_packed_reserved_bytes(store->packed) : bytes;
 }
 
@@ -94,10 +103,7 @@ uint64_t gb_catalog_fixed_arena_bytes(const struct goblin *store)
     if (store->packed != NULL) {
         return atomic_load_explicit(&store->packed->extent_item_bytes, memory_order_relaxed);
     }
-    uint64_t live = 0;
-    uint64_t resident = 0;
-    gb_arena_count(&store->arena, &live, &resident);
-    return live - gb_min(live, resident);
+    return atomic_load_explicit(&store->item_key_bytes, memory_order_relaxed);
 }
 
 const char *gb_catalog_memory_advice(const struct goblin *store)
@@ -125,6 +131,29 @@ bool gb_catalog_needs_item(const struct goblin *store, const struct gb_shape *sh
     return store->packed == NULL || shape->resident > 0 || shape->side_len > 0;
 }
 
+/* Counts the header and key of `item` instead of those of `old`. Either may be NULL. */
+static inline void count_key_bytes(struct goblin *store, const struct gb_item *old,
+                                   const struct gb_item *item)
+{
+    bool both_short =
+        old != NULL && item != NULL && !gb_item_is_wide(old) && !gb_item_is_wide(item);
+    if (store->packed != NULL || both_short) {
+        return;
+    }
+    uint64_t growth = item != NULL ? gb_item_fixed_bytes(item) : 0;
+    growth -= old != NULL ? gb_item_fixed_bytes(old) : 0; /* may wrap around */
+    if (growth != 0) {
+        atomic_fetch_add_explicit(&store->item_key_bytes, growth, memory_order_relaxed);
+    }
+}
+
+static inline void note_expiry(struct goblin *store, const struct gb_item *item)
+{
+    if (gb_item_is_wide(item)) {
+        gb_earliest_note(&store->expiry.earliest, gb_item_key_slice(item), gb_item_expiry(item));
+    }
+}
+
 /* Updates the tree and the accounts, once the hash table has `item` instead of `old_item`. That is
  * NULL if the key had no item in the arena. Returns whether the key had an object. */
 static bool record_new_item(struct goblin *store, const struct gb_item *old_item,
@@ -137,6 +166,8 @@ static bool record_new_item(struct goblin *store, const struct gb_item *old_item
     } else if (old == NULL && gb_ordered_is_active(&store->ordered)) {
         gb_ordered_add(&store->ordered, gb_item_key_slice(item));
     }
+    count_key_bytes(store, old_item, item);
+    note_expiry(store, item);
     if (gb_arena_contains(&store->arena, item)) {
         gb_arena_add_live(&store->arena, item);
     }
@@ -182,6 +213,7 @@ void gb_catalog_remove_locked(struct goblin *store, struct gb_locked *locked,
         gb_ordered_remove(&store->ordered, gb_item_key_slice(item));
     }
     gb_store_disk_remove_live(store, item);
+    count_key_bytes(store, item, NULL);
     if (gb_arena_contains(&store->arena, item)) {
         gb_index_remove_locked(locked);
         gb_arena_remove_live(&store->arena, item);
@@ -193,6 +225,7 @@ void gb_catalog_update_locked(struct goblin *store, const struct gb_item *item)
     if (store->packed != NULL) {
         gb_packed_update(store->packed, item);
     }
+    note_expiry(store, item);
 }
 
 bool gb_catalog_replace_item_locked(struct goblin *store, struct gb_locked *locked,
@@ -204,6 +237,7 @@ bool gb_catalog_replace_item_locked(struct goblin *store, struct gb_locked *lock
         return false;
     }
     gb_arena_add_live(&store->arena, copy);
+    count_key_bytes(store, item, copy);
     if (in_arena) {
         gb_index_replace_locked(locked, place);
         gb_arena_remove_live(&store->arena, item);

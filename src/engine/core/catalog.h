@@ -58,9 +58,18 @@ static inline void gb_catalog_unlock(struct gb_lookup *lookup)
 
 /* ---- memory for keys ------------------------------------------------------------------------- */
 
-/* Frees memory for another account, if the arena alone cannot; a cache evicts if necessary.
- * Blocks: as gb_catalog_ensure_memory. Hold no bucket. */
-void gb_catalog_shrink(struct goblin *store);
+enum gb_keys {
+    GB_KEYS_PRESENT, /* the store can keep its keys, and change their objects */
+    GB_KEYS_GROWING, /* it can also take new ones; this needs a little more memory */
+};
+
+/* Returns whether the catalog and the arena can work in `memory_bytes`. */
+bool gb_catalog_keys_fit(const struct goblin *store, uint64_t memory_bytes, enum gb_keys keys);
+
+/* Makes the keys fit in the remaining memory (budget.h) after a request for `bytes`, of which
+ * `reserved_bytes` come out of a reserve. A cache evicts if necessary. Returns false if they do not
+ * fit. Blocks: as gb_catalog_ensure_memory. Hold no bucket. */
+bool gb_catalog_shrink(struct goblin *store, uint64_t bytes, uint64_t reserved_bytes);
 
 /* Returns whether the index needs more memory if `old`, which is NULL for a new key, is replaced by
  * the object of a PUT record or updated by a META record. */
@@ -140,7 +149,8 @@ static inline void gb_catalog_cursor_copy(struct gb_catalog_cursor *to,
 bool gb_catalog_step(struct goblin *store, struct gb_catalog_cursor *cursor,
                      gb_index_visit_fn visit, void *arg);
 
-/* Like gb_catalog_step, but may skip objects that have not expired at `now_ms`. */
+/* Like gb_catalog_step, but may skip objects that have not expired at `now_ms`. It passes the
+ * expiries of those to gb_earliest_note. */
 bool gb_catalog_step_expired(struct goblin *store, struct gb_catalog_cursor *cursor, int64_t now_ms,
                              gb_index_visit_fn visit, void *arg);
 

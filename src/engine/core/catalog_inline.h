@@ -3,8 +3,9 @@
 #ifndef GB_ENGINE_CATALOG_INLINE_H
 #define GB_ENGINE_CATALOG_INLINE_H
 
+#include "engine/core/budget.h"
+#include "engine/core/hashed_memory.h"
 #include "engine/core/packed.h"
-#include "engine/core/store.h"
 
 /* Starts to load what a change of the key needs. Call it before taking the lane's lock. */
 static inline void gb_catalog_prefetch(const struct goblin *store, uint64_t hash,
@@ -66,8 +67,12 @@ static inline unsigned gb_catalog_touch(struct goblin *store, const struct gb_it
 static inline int gb_catalog_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes,
                                            bool nowait)
 {
-    /* The hashed index keeps its keys in the arena, where allocating the item frees memory. */
-    return store->packed != NULL ? gb_packed_ensure_memory(store, keys, key_bytes, nowait) : 0;
+    if (store->packed != NULL) {
+        return gb_packed_ensure_memory(store, keys, key_bytes, nowait);
+    }
+    /* The budget becomes tight well before single keys reach the limit. */
+    bool may_reach_limit = keys > 1 || gb_budget_is_tight(store);
+    return may_reach_limit ? gb_hashed_ensure_memory(store, keys, key_bytes, nowait) : 0;
 }
 
 #endif

@@ -27,10 +27,11 @@ bool gb_catalog_step_expired(struct goblin *store, struct gb_catalog_cursor *cur
     if (store->packed == NULL) {
         return gb_catalog_step(store, cursor, visit, arg);
     }
-    const struct gb_packed_step step = {.max_stubs = STEP_EXPIRED_STUBS,
-                                        .filter = &(struct gb_packed_filter){.now_ms = now_ms},
-                                        .visit = visit,
-                                        .arg = arg};
+    const struct gb_packed_step step = {
+        .max_stubs = STEP_EXPIRED_STUBS,
+        .filter = &(struct gb_packed_filter){.now_ms = now_ms, .skipped = &store->expiry.earliest},
+        .visit = visit,
+        .arg = arg};
     return gb_packed_step(store, &cursor->key, &step);
 }
 

@@ -76,14 +76,12 @@ static bool walk_for_claim(struct goblin *store)
         gb_arena_available(&store->arena) >= gb_residency_reserve(store)) {
         return false;
     }
-    enum gb_step step = GB_STEP_DEAD;
-    while (step != GB_STEP_BLOCK) {
-        uint32_t freed = 0;
-        step = gb_residency_step(store, &claim->demand, &freed);
-        if (step == GB_STEP_NOTHING) {
-            return false;
-        }
+    const struct gb_demand demand = claim->demand;
+    uint32_t freed = 0;
+    if (gb_residency_step(store, &demand, &freed) == GB_STEP_NOTHING) {
+        return false;
     }
+    gb_residency_finish_block(store, &demand);
     /* The hand never copies a span, so a surviving span counts as one block at most. */
     claim->survivor_limit_bytes -=
         (int64_t)gb_min(residency->walked_kept, store->arena.block_bytes);

@@ -78,24 +78,25 @@ static int compare_sequences(const void *a, const void *b)
 }
 
 /* Recovery after a kill drops every object up to the horizon, so the horizon should stay low. This
- * function samples the block's sequence numbers and ignores the few that are far newer than the
+ * function samples the items' sequence numbers and ignores the few that are far newer than the
  * rest, such as those of objects that garbage collection has just moved. */
-uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t block)
+uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t bytes)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
-    GB_DEV_ASSERT(block == store->residency.block);
+    uint32_t block = store->residency.block;
+    uint32_t start = store->residency.offset;
     uint64_t base = (uint64_t)block << store->arena.block_shift;
-    uint32_t fill = store->arena.blocks[block].fill;
+    uint32_t end = (uint32_t)gb_min(store->arena.blocks[block].fill, (uint64_t)start + bytes);
     uint64_t samples[SAMPLES];
     uint64_t newest = 0;
     unsigned count = 0;
-    for (uint32_t at = store->residency.offset; at < fill;) {
+    for (uint32_t at = start; at < end;) {
         const struct gb_item *item = gb_arena_item(&store->arena, base + at);
         uint64_t sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
         newest = gb_max(newest, sequence);
         gb_steps_count(1, 0);
         /* Take the samples at evenly spaced offsets. */
-        if (at >= (uint64_t)fill * count / SAMPLES) {
+        if (at - start >= (uint64_t)(end - start) * count / SAMPLES) {
             samples[count++] = sequence;
         }
         at += gb_item_footprint(item);

@@ -36,8 +36,8 @@ void gb_evict_fini(struct gb_evictions *evictions);
 bool gb_evict_is_enabled(const struct goblin *store);
 
 /* Returns the sequence number to which the horizon (pending_file.h) should be raised before the
- * clock hand evicts from `block`, the arena block that it has begun to walk. */
-uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t block);
+ * clock hand evicts from the next `bytes` of its block. */
+uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t bytes);
 
 /* Returns whether the horizon has reached the item, which is required before evicting it. */
 bool gb_evict_is_allowed(const struct goblin *store, const struct gb_item *item);

@@ -4,7 +4,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
-#include "engine/core/store.h"
+#include "engine/core/budget.h"
 
 #define SLICE_BUCKETS 2048u /* index buckets per call of gb_ordered_build: about 9,000 keys */
 
@@ -142,21 +142,19 @@ static int begin_build(struct goblin *store)
 }
 
 /* Shrinks the arena by the memory that the set has gained. No object may be evicted for the set, so
- * the set is dropped instead if headers and keys would fill three quarters of the arena. */
+ * the set is dropped instead if headers and keys would fill three quarters of the arena, or
+ * leave no space for new keys. */
 static void shrink_arena_or_drop(struct goblin *store)
 {
     GB_ASSERT_LOCKED(&store->ordered.building);
     struct gb_arena *arena = &store->arena;
     gb_store_rebudget(store);
     uint64_t allowed = (uint64_t)atomic_load(&arena->allowed) * arena->block_bytes;
-    uint64_t live = 0;
-    uint64_t resident = 0;
-    gb_arena_count(arena, &live, &resident);
-    /* The live bytes that are not resident values are the items' headers and keys. */
-    if (live - resident > allowed / 4 * 3) {
+    if (gb_catalog_fixed_arena_bytes(store) > allowed / 4 * 3 ||
+        !gb_catalog_keys_fit(store, gb_budget_remaining_bytes(store), GB_KEYS_GROWING)) {
         (void)change_state(&store->ordered, GB_ORDERED_BUILDING, GB_ORDERED_DROPPED);
     } else {
-        gb_residency_shrink(store);
+        (void)gb_residency_shrink(store, 0);
     }
 }
 
@@ -223,13 +221,21 @@ void gb_ordered_maintain(struct goblin *store)
     }
 }
 
+void gb_ordered_abandon(struct goblin *store)
+{
+    if (change_state(&store->ordered, GB_ORDERED_COMPLETE, GB_ORDERED_DROPPED) ||
+        change_state(&store->ordered, GB_ORDERED_BUILDING, GB_ORDERED_DROPPED)) {
+        gb_store_wake(store, GB_MAINTENANCE);
+    }
+}
+
 bool gb_ordered_drop(struct goblin *store)
 {
     struct gb_ordered *ordered = &store->ordered;
-    if (!change_state(ordered, GB_ORDERED_COMPLETE, GB_ORDERED_DROPPED) &&
-        !change_state(ordered, GB_ORDERED_BUILDING, GB_ORDERED_DROPPED)) {
+    if (gb_ordered_bytes(ordered) == 0) {
         return false;
     }
+    gb_ordered_abandon(store);
     (void)pthread_mutex_lock(&ordered->building);
     if (state_of(ordered) == GB_ORDERED_DROPPED) { /* unless another thread has begun a build */
         free_dropped_tree(store);

@@ -71,8 +71,12 @@ int gb_ordered_build(struct goblin *store);
  * maintenance thread, once per round. */
 void gb_ordered_maintain(struct goblin *store);
 
-/* Drops the set to free its memory. Returns false if there was no set. The caller must hold no
- * bucket lock. */
+/* Drops the set, and leaves it to the maintenance thread to free its memory, which takes time in
+ * proportion to the keys. The caller must hold no bucket lock. */
+void gb_ordered_abandon(struct goblin *store);
+
+/* Drops the set and frees its memory. Returns false if it had none. The caller must hold no bucket
+ * lock. */
 bool gb_ordered_drop(struct goblin *store);
 
 /* Selects the keys that gb_ordered_copy copies into `batch`. */

@@ -147,15 +147,22 @@ struct step_keys {
     unsigned char bytes[STEP_KEY_BYTES]; /* each key as a uint16_t length and its bytes */
 };
 
-static bool is_selected(const struct step_keys *keys, const unsigned char *value)
+static bool is_selected(const struct step_keys *keys, struct goblin_slice key,
+                        const unsigned char *value)
 {
     const struct gb_packed_filter *filter = keys->step->filter;
     if (filter == NULL) {
         return true;
     }
     const struct gb_stub stub = gb_stub_decode(keys->layout, value);
-    return stub.sequence <= filter->max_sequence ||
-           gb_expired(gb_expiry_of(stub.expiry_meta), filter->now_ms);
+    int64_t expires_ms = gb_expiry_of(stub.expiry_meta);
+    if (stub.sequence <= filter->max_sequence || gb_expired(expires_ms, filter->now_ms)) {
+        return true;
+    }
+    if (filter->skipped != NULL) {
+        gb_earliest_note(filter->skipped, key, expires_ms);
+    }
+    return false;
 }
 
 static bool copy_selected_key(void *arg, struct goblin_slice key, const unsigned char *value)
@@ -166,7 +173,7 @@ static bool copy_selected_key(void *arg, struct goblin_slice key, const unsigned
         return false;
     }
     gb_steps_count(1, 0);
-    if (is_selected(keys, value)) {
+    if (is_selected(keys, key, value)) {
         memcpy(keys->bytes + keys->len, &len, sizeof(len));
         memcpy(keys->bytes + keys->len + sizeof(len), key.data, len);
         keys->len += sizeof(len) + len;

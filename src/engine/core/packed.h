@@ -16,6 +16,7 @@
 #include <pthread.h>
 
 #include "engine/core/catalog.h"
+#include "engine/core/earliest.h"
 #include "engine/core/saved_keys.h"
 
 enum gb_sweep_phase {
@@ -41,6 +42,7 @@ struct gb_sweep {
     uint64_t serial;  /* counts the sweeps that evict */
     uint64_t evicted;
     uint64_t freed_bytes; /* by compaction */
+    uint64_t added_bytes; /* by compaction, which may enlarge leaves */
     unsigned futile;      /* consecutive sweeps that evicted too little */
     struct gb_keybuf evict_cursor;
     struct gb_keybuf compact_cursor;
@@ -59,6 +61,8 @@ struct gb_packed {
     _Atomic uint64_t granted_bytes;
     /* The footprints of the items that have extents, without their resident bytes. */
     _Atomic uint64_t extent_item_bytes;
+    /* The most bytes of entries that the tree has held at its limit. */
+    _Atomic uint64_t full_entry_bytes;
     struct gb_sweep sweep;
     struct gb_saved_keys cursors;
 };
@@ -89,6 +93,7 @@ bool gb_packed_would_grow(const struct goblin *store, const struct gb_item *old,
 struct gb_packed_filter {
     int64_t now_ms;
     uint64_t max_sequence;
+    struct gb_earliest *skipped; /* if not NULL, gets the expiries of the other objects */
 };
 
 struct gb_packed_step {
@@ -115,7 +120,8 @@ uint64_t gb_packed_reserved_bytes(const struct gb_packed *packed);
 
 /* These implement the catalog's calls of the same names. */
 int gb_packed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait);
-void gb_packed_shrink(struct goblin *store);
+bool gb_packed_keys_fit(const struct goblin *store, uint64_t memory_bytes);
+bool gb_packed_shrink(struct goblin *store, uint64_t bytes, uint64_t reserved_bytes);
 void gb_packed_end_recovery(struct goblin *store);
 void gb_packed_maintain(struct goblin *store);
 

@@ -11,7 +11,12 @@
  * the maintenance thread *sweeps* the tree in key order, in short steps. A sweep compacts the
  * leaves. If that would gain too little, a cache's sweep also evicts. It samples the objects,
  * raises the horizon (pending_file.h) over the oldest sixteenth, and evicts those below it that
- * have not been read. A writer that finds no memory takes steps of the sweep until there is some.
+ * have not been read.
+ *
+ * A writer that finds the tree at its limit takes a few steps of the sweep, in proportion to its
+ * bytes, and may then pass the limit by an *overdraft* of 1/64. That is far more than writers add
+ * during one sweep. Half of the overdraft also lets new keys replace deleted ones whose space is
+ * too scattered to be worth a sweep. A sweep begins when that half is used up.
  *
  * Invariants: The sweep's lock comes after the lanes, and before the buckets and the horizons.
  * An object is evicted only after the horizon has reached it.
@@ -20,8 +25,8 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "engine/core/budget.h"
 #include "engine/core/packed.h"
-#include "engine/core/store.h"
 
 #define ARENA_SHARE      8u  /* the arena and the hash table keep 1/8 of the memory */
 #define MARGIN_SHARE     32u /* a sweep begins 1/32 below the limit */
@@ -30,6 +35,13 @@
 #define FUTILE_MAX       5u /* sweeps after which objects are evicted however often they are read */
 #define STEP_STUBS       512u
 #define STEPS_PER_ROUND  64u /* the maintenance thread has other work too */
+#define OVERDRAFT_SHARE  64u
+#define SLACK_SHARE      20u  /* covers the overdraft, and the free nodes that tree_size omits */
+#define BYTES_PER_STEP   256u /* a caller takes one step for this many bytes that it needs */
+#define CALLER_STEPS_MIN 2u
+#define GRANT_BYTES      (128 * GB_KIB)
+#define GROWTH_SHARE     512u
+#define SPARSE_FILL      12u /* sixteenths */
 #define USUAL_STUB_BYTES 32u
 #define NODE_OVERHEAD    1.04 /* for headers and inner nodes */
 #define LEAF_BYTES       1024u
@@ -38,8 +50,9 @@
  * hand, the reserves of residency.h, two for puts and two for the grant. */
 #define WORKING_BLOCKS  (4 + GB_RESIDENCY_RESERVE + GB_RESIDENCY_HAND + GB_RESIDENCY_MARGIN + 4)
 #define RECOVERY_BLOCKS 8u /* the same during recovery, which hardly uses the arena */
-/* The arena's minimum (store.c) with its reserves, and the grant. */
-#define MINIMUM_BLOCKS  (8 + GB_RESIDENCY_HAND + GB_RESIDENCY_MARGIN + 2)
+/* The blocks that remain after all grants to readers: those outside the arena's limit, four within
+ * it, two for the hash table's growth and two for the grant. */
+#define MINIMUM_BLOCKS  (GB_RESIDENCY_HAND + GB_RESIDENCY_MARGIN + 4 + 2 + 2)
 #define MIN_TREE_BLOCKS 4u /* the limit if other accounts leave nothing */
 
 struct gb_sweep_policy {
@@ -69,29 +82,47 @@ void gb_packed_sweep_init(struct gb_sweep *sweep)
 
 /* ---- the limit and the grant ----------------------------------------------------------------- */
 
-/* Returns the memory that is left for the tree if the arena and the hash table keep `arena_blocks`
- * in addition to the table, and at least `min_bytes` together. */
-static uint64_t memory_left(const struct goblin *store, uint32_t arena_blocks, uint64_t min_bytes)
+static uint64_t uncharged_bytes(const struct goblin *store)
 {
-    const struct gb_budget *budget = &store->budget;
+    return store->budget.total - gb_min(gb_budget_charged_bytes(store), store->budget.total);
+}
+
+/* Returns the part of `memory_bytes` that is left for the tree if the arena and the hash table keep
+ * `arena_blocks` in addition to the table, and at least `min_bytes` together. */
+static uint64_t memory_left(const struct goblin *store, uint64_t memory_bytes,
+                            uint32_t arena_blocks, uint64_t min_bytes)
+{
     uint64_t block_bytes = store->arena.block_bytes;
     uint64_t kept = gb_max(gb_index_bytes(store->index) + arena_blocks * block_bytes, min_bytes);
     /* Items with extents stay in the arena, and must not crowd it (gb_residency_is_crowded). */
     uint64_t fixed = gb_catalog_fixed_arena_bytes(store);
     kept += gb_evict_is_enabled(store) ? 2 * fixed : fixed + fixed / 4;
-    kept += atomic_load(&budget->incoming) + atomic_load(&budget->write) +
-            atomic_load(&budget->read) + atomic_load(&budget->other);
-    return gb_max(budget->total - gb_min(kept, budget->total), MIN_TREE_BLOCKS * block_bytes);
+    return memory_bytes - gb_min(kept, memory_bytes);
+}
+
+bool gb_packed_keys_fit(const struct goblin *store, uint64_t memory_bytes)
+{
+    return gb_keymap_bytes(store->packed->tree) <
+           memory_left(store, memory_bytes, MINIMUM_BLOCKS, 0);
 }
 
 /* Returns the size to which the tree may grow. The limit is higher during recovery, so that a full
- * store opens again although its keys arrive in another order. */
+ * store opens again although its keys arrive in another order. The arena's eighth may hold the
+ * budget's reserves. */
 static uint64_t tree_limit(const struct goblin *store)
 {
-    return store->packed->stage == GB_PACKED_SERVING
-               ? memory_left(store, 2 * store->lane_count + WORKING_BLOCKS,
-                             store->budget.total / ARENA_SHARE)
-               : memory_left(store, RECOVERY_BLOCKS, 0);
+    uint64_t uncharged = uncharged_bytes(store);
+    uint64_t limit = 0;
+    if (store->packed->stage == GB_PACKED_SERVING) {
+        uint64_t max_bytes =
+            memory_left(store, gb_budget_remaining_bytes(store), MINIMUM_BLOCKS, 0);
+        limit = gb_min(max_bytes - max_bytes / SLACK_SHARE,
+                       memory_left(store, uncharged, 2 * store->lane_count + WORKING_BLOCKS,
+                                   store->budget.total / ARENA_SHARE));
+    } else {
+        limit = memory_left(store, uncharged, RECOVERY_BLOCKS, 0);
+    }
+    return gb_max(limit, (uint64_t)MIN_TREE_BLOCKS * store->arena.block_bytes);
 }
 
 /* Returns the size that counts against the limit. Free nodes in used pages count only beyond a
@@ -115,12 +146,12 @@ uint64_t gb_packed_reserved_bytes(const struct gb_packed *packed)
     return gb_max(gb_keymap_bytes(packed->tree), atomic_load(&packed->granted_bytes));
 }
 
-/* Ensures that the tree can grow by `bytes` within its grant. One more block stays unused, for the
+/* Ensures that the tree can grow by `bytes` within its grant. Another GRANT_BYTES stay unused, for the
  * writers that continue while the arena shrinks. Returns 0, or with `nowait` -EAGAIN. */
 static int extend_grant(struct goblin *store, uint64_t bytes, bool nowait)
 {
     struct gb_packed *packed = store->packed;
-    uint64_t needed = gb_keymap_bytes(packed->tree) + bytes + store->arena.block_bytes;
+    uint64_t needed = gb_keymap_bytes(packed->tree) + bytes + GRANT_BYTES;
     uint64_t granted = atomic_load(&packed->granted_bytes);
     if (granted >= needed) {
         return 0;
@@ -130,22 +161,23 @@ static int extend_grant(struct goblin *store, uint64_t bytes, bool nowait)
         gb_store_wake(store, GB_MAINTENANCE);
         return -EAGAIN;
     }
-    while (granted < needed && !atomic_compare_exchange_weak(&packed->granted_bytes, &granted,
-                                                             needed + store->arena.block_bytes)) {
+    uint64_t deficit = nowait ? 0 : gb_residency_deficit(store);
+    while (granted < needed &&
+           !atomic_compare_exchange_weak(&packed->granted_bytes, &granted, needed + GRANT_BYTES)) {
     }
     gb_store_tighten(store);
     if (!nowait) {
-        gb_residency_shrink(store);
+        (void)gb_residency_shrink(store, deficit);
     }
     return 0;
 }
 
-/* Moves the grant to two blocks above the tree's size. It falls only by half the difference,
+/* Moves the grant to twice GRANT_BYTES above the tree's size. It falls only by half the difference,
  * because a batch may be about to use it. */
 static void adjust_grant(struct goblin *store)
 {
     struct gb_packed *packed = store->packed;
-    uint64_t wanted = gb_keymap_bytes(packed->tree) + 2 * (uint64_t)store->arena.block_bytes;
+    uint64_t wanted = gb_keymap_bytes(packed->tree) + 2 * GRANT_BYTES;
     uint64_t granted = atomic_load(&packed->granted_bytes);
     wanted += granted > wanted ? (granted - wanted) / 2 : 0;
     (void)atomic_compare_exchange_strong(&packed->granted_bytes, &granted, wanted);
@@ -197,7 +229,16 @@ static int compare_samples(const void *a, const void *b)
  * below the horizon, so it passes at most half of the objects that are still above it.
  *
  * An object that is spared stays below the horizon, so every sweep meets it. Its access count is
- * halved only about once while the cache turns over, or when too few objects are unread. */
+ * halved only about once while the cache turns over, or when too few objects are unread.
+ *
+ * For example, take 160 samples of equal weight with the sequences 1 to 160, and no earlier
+ * horizon. A sixteenth is 10 objects.
+ * - If only 3 and 7 have been read, the horizon is 12. The sweep spares those two.
+ * - If 1 to 100 have been read, the search stops at 81, because half of the objects must stay
+ *   above. The sweep evicts nothing, halves the counts up to 81, and counts as `futile`. The next
+ *   horizon may pass half of the remaining 79, and reaches ten unread objects at 110.
+ * - If all objects are read again between sweeps, the fifth futile sweep in a row ends the second
+ *   chances, and the next evicts the oldest sixteenth. */
 static void plan_eviction(struct goblin *store)
 {
     struct gb_sweep *sweep = &store->packed->sweep;
@@ -255,7 +296,8 @@ static void evict_if_due(void *arg, struct gb_locked *locked, struct gb_item *it
 static void evict_step(struct goblin *store)
 {
     struct gb_sweep *sweep = &store->packed->sweep;
-    const struct gb_packed_filter filter = {gb_store_expiry_now_ms(store), sweep->horizon};
+    const struct gb_packed_filter filter = {.now_ms = gb_store_expiry_now_ms(store),
+                                            .max_sequence = sweep->horizon};
     const struct gb_packed_step step = {STEP_STUBS, &filter, evict_if_due, store};
     if (!gb_packed_step(store, &sweep->evict_cursor, &step)) {
         bool futile = sweep->evicted <= gb_catalog_count(store) / EVICT_SHARE / 4;
@@ -266,6 +308,11 @@ static void evict_step(struct goblin *store)
 
 /* ---- sweeps ---------------------------------------------------------------------------------- */
 
+/* Returns whether compaction alone would free the policy's share of the tree. The result is
+ * estimated as the entries' bytes times an overhead, which is 1.04 for full leaves. Some keys pack
+ * worse. For example, 100 MB of entries may still take 112 MB after a sweep, and the estimate of
+ * 104 MB would then start one useless sweep after another. So such a sweep records 1.12 as
+ * `overhead`, which applies until there have been a quarter as many writes as there are keys. */
 static bool is_worth_compacting(const struct goblin *store)
 {
     const struct gb_sweep *sweep = &store->packed->sweep;
@@ -282,8 +329,6 @@ static bool is_worth_compacting(const struct goblin *store)
 static bool begin_sweep(struct goblin *store)
 {
     struct gb_sweep *sweep = &store->packed->sweep;
-    sweep->evicted = 0;
-    sweep->freed_bytes = 0;
     if (is_worth_compacting(store)) {
         sweep->phase = GB_SWEEP_COMPACTING;
         return true;
@@ -305,19 +350,25 @@ static bool compact_step(struct goblin *store)
     struct gb_packed *packed = store->packed;
     struct gb_sweep *sweep = &packed->sweep;
     uint64_t before = tree_size(store);
-    enum gb_keymap_progress progress =
-        gb_keymap_compact(packed->tree, &sweep->compact_cursor, gb_keybuf_key(&sweep->evict_cursor),
-                          sweep->policy->fill);
+    /* Leaves of long keys differ in size. Filling one moves it, and leaves a gap that may be too
+     * small for the next. Once that has cost memory, compact only leaves that are sparse. */
+    bool has_grown = sweep->added_bytes > sweep->freed_bytes + before / GROWTH_SHARE;
+    uint32_t fill = has_grown ? SPARSE_FILL : sweep->policy->fill;
+    enum gb_keymap_progress progress = gb_keymap_compact(packed->tree, &sweep->compact_cursor,
+                                                         gb_keybuf_key(&sweep->evict_cursor), fill);
     uint64_t size = tree_size(store);
     sweep->freed_bytes += before - gb_min(before, size);
+    sweep->added_bytes += size - gb_min(before, size);
     if (progress != GB_KEYMAP_ENDED) {
         return progress == GB_KEYMAP_MORE;
     }
     /* If compaction has hardly helped, the tree is as small as these keys allow. */
-    if (sweep->evicted == 0 && sweep->freed_bytes < size / sweep->policy->gain_share / 2) {
+    if (sweep->evicted == 0 &&
+        sweep->freed_bytes < sweep->added_bytes + size / sweep->policy->gain_share / 2) {
         sweep->overhead = (double)size / (double)gb_max(gb_keymap_entry_bytes(packed->tree), 1);
         sweep->overhead_until = atomic_load(&store->sequence) + gb_catalog_count(store) / 4 + 1;
     }
+    sweep->evicted = sweep->freed_bytes = sweep->added_bytes = 0;
     sweep->evict_cursor.len = 0;
     sweep->phase = GB_SWEEP_IDLE;
     return true;
@@ -342,9 +393,70 @@ static bool sweep_step(struct goblin *store, uint64_t bytes)
     return sweeping;
 }
 
-static bool fits_in_limit(const struct goblin *store, uint64_t bytes)
+/* Returns whether the tree can grow by `bytes` within its limit and `halves` of the overdraft. */
+static bool fits_in_limit(const struct goblin *store, uint64_t bytes, unsigned halves)
 {
-    return tree_size(store) + bytes <= tree_limit(store);
+    uint64_t limit = tree_limit(store);
+    return tree_size(store) + bytes <= limit + limit / OVERDRAFT_SHARE / 2 * halves;
+}
+
+/* Returns whether the tree, which is at its limit, has lost entries of at least `bytes` there. */
+static bool has_lost_entries(struct gb_packed *packed, uint64_t bytes)
+{
+    uint64_t now = gb_keymap_entry_bytes(packed->tree);
+    uint64_t full = atomic_load(&packed->full_entry_bytes);
+    while (full < now && !atomic_compare_exchange_weak(&packed->full_entry_bytes, &full, now)) {
+    }
+    return now + bytes <= full;
+}
+
+/* Begins to collect the space of lost entries. They count only once, so a sweep that gains nothing
+ * is not repeated. */
+static void begin_compaction(struct goblin *store)
+{
+    struct gb_packed *packed = store->packed;
+    (void)pthread_mutex_lock(&packed->sweep.lock);
+    if (packed->sweep.phase == GB_SWEEP_IDLE) {
+        packed->sweep.phase = GB_SWEEP_COMPACTING;
+    }
+    (void)pthread_mutex_unlock(&packed->sweep.lock);
+    atomic_store(&packed->full_entry_bytes, 0);
+}
+
+/* Returns whether a writer that has taken its steps may add `bytes` during a sweep. New readers may
+ * have put a cache far beyond its limit. Its writers then use the memory that recovery may use. */
+static bool may_overdraw(const struct goblin *store, uint64_t bytes)
+{
+    if (!gb_evict_is_enabled(store)) {
+        return fits_in_limit(store, bytes, 2);
+    }
+    return gb_keymap_bytes(store->packed->tree) + bytes <=
+           memory_left(store, uncharged_bytes(store), RECOVERY_BLOCKS, 0);
+}
+
+/* Takes a writer's steps of the sweep. Returns whether the tree may then grow by `bytes`. A cache
+ * and recovery must not fail, so they take as many steps as are necessary. */
+static bool sweep_for_writer(struct goblin *store, uint64_t bytes)
+{
+    bool serving = store->packed->stage == GB_PACKED_SERVING;
+    uint64_t steps = CALLER_STEPS_MIN + bytes / BYTES_PER_STEP;
+    for (uint64_t i = 1; sweep_step(store, bytes); i++) {
+        bool has_helped = serving && i >= steps;
+        if (fits_in_limit(store, bytes, 0) || (has_helped && may_overdraw(store, bytes))) {
+            return true;
+        }
+        if (has_helped && !gb_evict_is_enabled(store)) {
+            gb_store_wake(store, GB_MAINTENANCE);
+            return false;
+        }
+    }
+    if (!serving || !has_lost_entries(store->packed, bytes)) {
+        return fits_in_limit(store, bytes, 0);
+    }
+    if (!fits_in_limit(store, bytes, 1)) {
+        begin_compaction(store);
+    }
+    return fits_in_limit(store, bytes, 2);
 }
 
 int gb_packed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait)
@@ -356,27 +468,37 @@ int gb_packed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_by
     if (bytes > tree_limit(store) / 2) {
         return -ENOMEM;
     }
-    while (!fits_in_limit(store, bytes)) {
+    if (!fits_in_limit(store, bytes, 0)) {
         if (nowait) {
             gb_store_wake(store, GB_MAINTENANCE);
             return -EAGAIN;
         }
-        if (sweep_step(store, bytes) || fits_in_limit(store, bytes)) {
-            continue;
+        if (!sweep_for_writer(store, bytes)) {
+            if (store->packed->stage == GB_PACKED_SERVING) {
+                gb_catalog_warn_full(store);
+            }
+            return -ENOMEM;
         }
-        if (store->packed->stage == GB_PACKED_SERVING) {
-            gb_catalog_warn_full(store);
-        }
-        return -ENOMEM;
     }
     return extend_grant(store, bytes + split_bytes, nowait);
 }
 
-void gb_packed_shrink(struct goblin *store)
+bool gb_packed_shrink(struct goblin *store, uint64_t bytes, uint64_t reserved_bytes)
 {
-    struct gb_packed *packed = store->packed;
-    while (gb_keymap_bytes(packed->tree) > memory_left(store, MINIMUM_BLOCKS, 0) &&
-           sweep_step(store, 0)) {
+    const struct gb_keymap *tree = store->packed->tree;
+    for (uint64_t steps = CALLER_STEPS_MIN + bytes / BYTES_PER_STEP;; steps--) {
+        uint64_t memory_bytes = gb_budget_remaining_bytes(store) + reserved_bytes;
+        if (gb_packed_keys_fit(store, memory_bytes)) {
+            return true;
+        }
+        /* Refuse at once if the best possible sweep would not suffice. */
+        double min_bytes = gb_evict_is_enabled(store)
+                               ? (double)MIN_TREE_BLOCKS * store->arena.block_bytes
+                               : (double)gb_keymap_entry_bytes(tree) * NODE_OVERHEAD;
+        if (steps == 0 || min_bytes > (double)memory_left(store, memory_bytes, MINIMUM_BLOCKS, 0) ||
+            !sweep_step(store, 0)) {
+            return false;
+        }
         adjust_grant(store);
     }
 }

@@ -116,9 +116,9 @@ static bool earn_credit(struct goblin *store, const struct candidate *candidate)
     bool for_min_head = candidate->shape.resident <= store->options.head_bytes &&
                         candidate->count >= MIN_HEAD_COUNT &&
                         gb_residency_within_hot_share(store, 0);
-    const struct gb_demand demand = {worth_of(store, candidate),
-                                     for_min_head ? GB_MIN_HEADS_CUT_BY_WORTH : GB_MIN_HEADS_KEEP,
-                                     false};
+    const struct gb_demand demand = {.threshold = worth_of(store, candidate),
+                                     .min_heads = for_min_head ? GB_MIN_HEADS_CUT_BY_WORTH
+                                                               : GB_MIN_HEADS_KEEP};
     unsigned survivors = 0;
     /* Small ones pause instead. */
     bool large = candidate->shape.resident > store->options.head_bytes;
@@ -176,8 +176,9 @@ static void make_claim(struct goblin *store, const struct candidate *candidate)
         return;
     }
     bool outranks = outranks_min_heads(store, candidate);
-    const struct gb_demand demand = {worth_of(store, candidate),
-                                     outranks ? GB_MIN_HEADS_CUT_UNREAD : GB_MIN_HEADS_KEEP, false};
+    const struct gb_demand demand = {.threshold = worth_of(store, candidate),
+                                     .min_heads =
+                                         outranks ? GB_MIN_HEADS_CUT_UNREAD : GB_MIN_HEADS_KEEP};
     uint32_t bytes = gb_shape_footprint(&candidate->shape);
     /* Claim only if the hand can free something: unread minimum heads, promoted bytes beyond the
      * hot share, or dead items. A futile claim would only block other claims. */

@@ -5,8 +5,7 @@
  * freed a block at a time, the most valuable bytes must survive, and copying them must stay cheap
  * compared with reading them from the device.
  *
- * Method: The hand takes a sealed block, a sparsely filled one if there is any and otherwise the
- * oldest, and visits each item. It skips dead items. It copies a live item to another block, either
+ * Method: The hand takes a sealed block (residency_choice.c) and visits each item. It skips dead items. It copies a live item to another block, either
  * complete or *cut* to its cover or minimum head, or under pressure to its header and key. With
  * the packed index it drops the item instead of that last cut, and the object keeps its stub. The
  * worth of the item's bytes and the threshold of a struct gb_demand decide how much is kept. Access
@@ -24,14 +23,12 @@
 #include "engine/core/residency.h"
 
 #include <string.h>
-#include <time.h>
 
 #include "base/assert.h"
 #include "engine/core/evict.h"
 #include "engine/core/residency_internal.h"
 #include "engine/core/store.h"
 #include "engine/index/span.h"
-#include "engine/util/rcu.h"
 #include "engine/util/steps.h"
 
 /* The cost model of a device read: a fixed time, plus a time per byte. Only the ratio matters: it
@@ -39,22 +36,11 @@
 #define READ_NS 55000.0
 #define BYTE_NS 0.4
 
-#define MIN_HEAD_BONUS      4.0  /* multiplies a minimum head's worth: it also hides latency */
-#define GREEDY_LIVE         0.85 /* blocks with a smaller live fraction are walked first */
-#define KEPT_MUCH           0.75 /* a walk that keeps more of its block has freed too little */
-#define EPOCH_REQUESTS      6u   /* requests per object until access counts are halved */
-#define SPARE_MAX           8u   /* limits the spare blocks that follow from the rate of puts */
-#define SPARE_MAX_SHARE     8u   /* as does 1/8 of the arena */
-#define SPARE_STARVED_SHARE 32u  /* 1/32 of the arena may stay spare if puts still find no block */
-#define SPARE_CALM_ROUNDS   16u  /* rounds with a surplus until the target falls by one */
+#define MIN_HEAD_BONUS 4.0 /* multiplies a minimum head's worth: it also hides latency */
+#define EPOCH_REQUESTS 6u  /* requests per object until access counts are halved */
 /* The hot share is 1/4 of the arena; see gb_residency_within_hot_share. */
-#define HOT_SHARE           4u
-#define DEAD_BYTES_MIN      (8 * GB_MIB) /* less is not worth recycling */
-#define SHRINK_TRIES        16u
-#define RENEW_TRIES         32u
-#define PINNED_NS           100000 /* pause while readers pin the walked blocks */
-#define THRESHOLD_MIN       0.2    /* below the worth of anything that was read recently */
-#define THRESHOLD_MAX       1e7    /* above any possible worth */
+#define HOT_SHARE      4u
+#define THRESHOLD_MIN  0.2 /* below the worth of anything that was read recently */
 
 void gb_residency_init(struct gb_residency *residency)
 {
@@ -118,105 +104,7 @@ void gb_residency_tick(struct goblin *store, uint64_t requests)
     }
 }
 
-/* ---- choosing a block ----------------------------------------------------------------------- */
-
-/* Returns the block's live bytes, with headers and keys weighted more than payload. The time to
- * walk a block depends on its items rather than its bytes. The weight also keeps a block of mere
- * headers from being chosen as sparse and then freeing so little that memory seems short. */
-static double weighted_live_bytes(const struct gb_block *block)
-{
-    uint64_t live = atomic_load_explicit(&block->live, memory_order_relaxed);
-    uint32_t resident = (uint32_t)(live >> 32);
-    return resident + ((uint32_t)live - resident) * GREEDY_LIVE / KEPT_MUCH;
-}
-
-/* Which block to walk if no block is sparse. A sparse block is always preferred. */
-enum aim {
-    AIM_DEAD,      /* none */
-    AIM_BYTES,     /* the oldest, preferring hot blocks, which hold more than minimum heads */
-    AIM_MIN_HEADS, /* the oldest that is more than half payload; else as AIM_BYTES */
-};
-
-/* The best sealed block by each criterion; GB_NO_BLOCK where none qualifies. */
-struct ranking {
-    /* The sparsest block, and its weighted live fraction. */
-    uint32_t emptiest;
-    double min_live;
-    uint32_t oldest[2];     /* indexed by enum gb_block_kind */
-    uint32_t oldest_filled; /* the oldest block that is more than half live payload */
-    uint32_t oldest_pinned; /* pinned by a reader; the other criteria skip such blocks */
-    uint32_t hot;           /* the number of hot blocks; a span counts by its length */
-};
-
-static void note_older(const struct gb_arena *arena, uint32_t *oldest, uint32_t number)
-{
-    if (*oldest == GB_NO_BLOCK || arena->blocks[number].stamp < arena->blocks[*oldest].stamp) {
-        *oldest = number;
-    }
-}
-
-/* Adds the blocks [from, to) to `best`, except those that a promotion is still filling. The arena's
- * lock must be held. */
-static void rank_blocks_locked(const struct gb_arena *arena, uint32_t from, uint32_t to,
-                               struct ranking *best)
-{
-    GB_ASSERT_LOCKED(&arena->lock);
-    for (uint32_t i = from; i < to; i++) {
-        const struct gb_block *block = &arena->blocks[i];
-        if (block->state != GB_BLOCK_SEALED || atomic_load(&block->fillers) > 0) {
-            continue;
-        }
-        best->hot += block->kind == GB_BLOCK_HOT ? block->length : 0;
-        if (atomic_load_explicit(&block->pins, memory_order_relaxed) > 0 &&
-            gb_block_live(block) > 0) {
-            /* Walking a pinned block frees nothing yet, and its items would be in RAM twice. */
-            note_older(arena, &best->oldest_pinned, i);
-            continue;
-        }
-        double live = weighted_live_bytes(block) / arena->block_bytes;
-        if (live < best->min_live) {
-            best->min_live = live;
-            best->emptiest = i;
-        }
-        note_older(arena, &best->oldest[block->kind], i);
-        if (atomic_load_explicit(&block->live, memory_order_relaxed) >> 32 >
-            arena->block_bytes / 2) {
-            note_older(arena, &best->oldest_filled, i);
-        }
-    }
-}
-
-/* Returns the next block to walk: the sparsest one if its live fraction is below GREEDY_LIVE, and
- * otherwise the one that `aim` selects. Returns GB_NO_BLOCK if there is none. */
-static uint32_t choose_block(struct goblin *store, enum aim aim)
-{
-    struct gb_arena *arena = &store->arena;
-    struct ranking best = {.emptiest = GB_NO_BLOCK,
-                           .min_live = GREEDY_LIVE,
-                           .oldest = {GB_NO_BLOCK, GB_NO_BLOCK},
-                           .oldest_filled = GB_NO_BLOCK,
-                           .oldest_pinned = GB_NO_BLOCK};
-    (void)pthread_mutex_lock(&arena->lock);
-    rank_blocks_locked(arena, 0, arena->never_used, &best);
-    rank_blocks_locked(arena, arena->block_count, atomic_load(&arena->span_end), &best);
-    uint32_t used = atomic_load(&arena->used);
-    (void)pthread_mutex_unlock(&arena->lock);
-    store->residency.oldest_cold = best.oldest[GB_BLOCK_COLD];
-    if (best.emptiest != GB_NO_BLOCK || aim == AIM_DEAD) {
-        return best.emptiest;
-    }
-    if (aim == AIM_MIN_HEADS && best.oldest_filled != GB_NO_BLOCK) {
-        return best.oldest_filled;
-    }
-    /* Walk hot blocks oldest first. Once they are at most an eighth of the used blocks, the cold
-     * blocks are what fills the memory, so walk those. A pinned block is the last resort. */
-    uint32_t hot = best.oldest[GB_BLOCK_HOT];
-    uint32_t cold = best.oldest[GB_BLOCK_COLD];
-    if (hot == GB_NO_BLOCK && cold == GB_NO_BLOCK) {
-        return best.oldest_pinned;
-    }
-    return hot != GB_NO_BLOCK && (best.hot > used / 8 || cold == GB_NO_BLOCK) ? hot : cold;
-}
+/* ---- beginning and ending a walk ------------------------------------------------------------ */
 
 /* Returns whether the hand may start on another block. While readers pin walked blocks, survivors
  * take new blocks and none is freed in return. The hand then stays within its own share of the
@@ -226,15 +114,14 @@ static bool may_walk(struct goblin *store)
     const struct gb_arena *arena = &store->arena;
     uint32_t used = atomic_load(&arena->used);
     uint32_t limbo = atomic_load(&arena->limbo);
-    if (limbo > 0 && atomic_load(&store->residency.urgent_callers) > 0) {
+    if (limbo > 0 && store->residency.urgent) {
         return used + GB_RESIDENCY_HAND <= arena->block_count;
     }
     return limbo == 0 || (limbo < GB_RESIDENCY_EXTRA / 2 &&
                           used < atomic_load(&arena->allowed) + GB_RESIDENCY_HAND);
 }
 
-/* Chooses a block and puts the hand at its first item. Returns false if none can be walked. */
-static bool begin_walk(struct goblin *store, enum aim aim)
+bool gb_residency_begin_walk(struct goblin *store, enum gb_aim aim)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
     GB_DEV_ASSERT(store->residency.block == GB_NO_BLOCK);
@@ -242,7 +129,7 @@ static bool begin_walk(struct goblin *store, enum aim aim)
     if (!may_walk(store)) {
         return false;
     }
-    uint32_t block = choose_block(store, aim);
+    uint32_t block = gb_residency_choose_block(store, aim);
     if (block == GB_NO_BLOCK || !gb_arena_walk(&store->arena, block)) {
         return false;
     }
@@ -338,7 +225,7 @@ static uint32_t bytes_to_keep(const struct goblin *store, const struct gb_item *
     if (resident > min_head) {
         /* A saturated count may understate the accesses by any amount, so within the hot share such
          * an item is kept until the threshold is at its maximum. */
-        bool spared = count == GB_HEAT_MAX && demand->threshold < THRESHOLD_MAX &&
+        bool spared = count == GB_HEAT_MAX && demand->threshold < GB_THRESHOLD_MAX &&
                       gb_residency_within_hot_share(store, 0);
         uint32_t keep =
             spared ? resident : keep_above_min_head(store, item, count, demand->threshold);
@@ -379,7 +266,7 @@ static uint32_t move_item(struct goblin *store, struct gb_locked *locked,
 /* Removes a live item, or replaces it by a copy with about `keep` payload bytes. The item's bucket
  * must be locked. Returns the bytes that the item now takes, or 0 if it was removed. */
 static uint32_t move_or_remove_item(struct goblin *store, struct gb_locked *locked,
-                                    struct gb_item *item, uint32_t keep)
+                                    struct gb_item *item, uint32_t keep, bool spares_none)
 {
     GB_DEV_ASSERT(keep <= gb_item_resident(item));
     struct gb_residency *residency = &store->residency;
@@ -390,10 +277,6 @@ static uint32_t move_or_remove_item(struct goblin *store, struct gb_locked *lock
         gb_store_forget_locked(store, locked, item);
         gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, 1);
         return 0;
-    }
-    /* In store mode only the cleaner may remove an expired object. */
-    if (residency->evicting && gb_store_expired(store, expires)) {
-        atomic_store_explicit(&residency->needs_expiry, true, memory_order_relaxed);
     }
     /* A RAM-only value has no copy on disk, so it is evicted instead of being cut. */
     bool cut = keep < gb_item_size(item) || residency->evicting;
@@ -413,7 +296,7 @@ static uint32_t move_or_remove_item(struct goblin *store, struct gb_locked *lock
     const struct gb_shape bare = gb_shape_of(item, 0);
     bool tiny = resident <= gb_item_footprint(item) / 2 && gb_catalog_needs_item(store, &bare);
     if (gb_evict_is_enabled(store) && tiny && (residency->evicting || keep < resident)) {
-        if (gb_evict_spare(store, item)) {
+        if (!spares_none && gb_evict_spare(store, item)) {
             keep = resident;
         } else if (residency->evicting && gb_evict_is_allowed(store, item)) {
             atomic_store_explicit(&store->log_has_unindexed, true, memory_order_relaxed);
@@ -471,7 +354,7 @@ enum gb_step gb_residency_step(struct goblin *store, const struct gb_demand *dem
     /* A promotion that may cut minimum heads needs the blocks that hold them. */
     bool for_min_heads = demand->min_heads != GB_MIN_HEADS_KEEP && !demand->for_puts;
     if (residency->block == GB_NO_BLOCK &&
-        !begin_walk(store, for_min_heads ? AIM_MIN_HEADS : AIM_BYTES)) {
+        !gb_residency_begin_walk(store, for_min_heads ? GB_AIM_MIN_HEADS : GB_AIM_BYTES)) {
         return GB_STEP_NOTHING;
     }
     const struct gb_block *block = &store->arena.blocks[residency->block];
@@ -496,7 +379,7 @@ enum gb_step gb_residency_step(struct goblin *store, const struct gb_demand *dem
     uint32_t keep = bytes_to_keep(store, item, demand);
     /* An item counts as a survivor only if it keeps more than these bytes. */
     uint32_t protected_bytes = for_min_heads ? 0 : min_head_of(store, gb_item_size(item));
-    uint32_t new_bytes = move_or_remove_item(store, &locked, item, keep);
+    uint32_t new_bytes = move_or_remove_item(store, &locked, item, keep, demand->spares_none);
     gb_index_unlock(&locked);
     residency->walked_kept += new_bytes;
     residency->last_kept = new_bytes;
@@ -507,7 +390,7 @@ enum gb_step gb_residency_step(struct goblin *store, const struct gb_demand *dem
     return keep == resident && keep > protected_bytes ? GB_STEP_SURVIVED : GB_STEP_CUT;
 }
 
-/* ---- freeing memory ------------------------------------------------------------------------- */
+/* ---- the threshold and eviction ------------------------------------------------------------- */
 
 bool gb_residency_is_crowded(struct goblin *store)
 {
@@ -527,269 +410,36 @@ static bool holds_few_values(struct goblin *store)
     return resident < live / 3;
 }
 
-/* Adapts the threshold after a block was walked for new objects: doubles it if the walk freed too
- * little, and lowers it if the walk freed more than half. Also starts or stops eviction. */
-static void adjust_threshold(struct goblin *store)
+void gb_residency_begin_eviction(struct goblin *store)
+{
+    struct gb_residency *residency = &store->residency;
+    GB_ASSERT_LOCKED(&residency->lock);
+    if (!residency->evicting && gb_evict_is_enabled(store) && gb_residency_is_crowded(store)) {
+        gb_catalog_warn_full(store);
+        residency->threshold = GB_THRESHOLD_MAX;
+        residency->evicting = true;
+    }
+}
+
+void gb_residency_adjust_threshold(struct goblin *store)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
     struct gb_residency *residency = &store->residency;
     double kept = (double)residency->walked_kept / store->arena.block_bytes;
-    if (kept > KEPT_MUCH) {
-        residency->threshold =
-            residency->threshold * 2 < THRESHOLD_MAX ? residency->threshold * 2 : THRESHOLD_MAX;
+    if (kept > GB_KEPT_MUCH) {
+        residency->threshold = residency->threshold * 2 < GB_THRESHOLD_MAX
+                                   ? residency->threshold * 2
+                                   : GB_THRESHOLD_MAX;
     } else if (kept < 0.5 && residency->threshold > THRESHOLD_MIN) {
         residency->threshold *= 0.8;
     }
     /* Evict only if headers and keys crowd the whole arena. A single block of mere headers frees
      * little, but does not mean that memory is short while other blocks hold payload. */
-    bool stuck = kept > KEPT_MUCH && residency->threshold >= THRESHOLD_MAX;
-    bool continues = residency->evicting && gb_evict_is_enabled(store) && holds_few_values(store);
+    bool stuck = kept > GB_KEPT_MUCH && residency->threshold >= GB_THRESHOLD_MAX;
+    bool continues = residency->evicting && holds_few_values(store);
     bool evict = (stuck || continues) && gb_residency_is_crowded(store);
     if (evict) {
         gb_catalog_warn_full(store);
     }
-    residency->evicting = evict;
-}
-
-/* While a cache is evicting, begins the next walk. If the walk is of the oldest cold block, raises
- * the horizon over the items to be evicted. Releases the residency lock meanwhile, because writing
- * the horizon may wait for the file system. */
-static void prepare_eviction(struct goblin *store)
-{
-    GB_ASSERT_LOCKED(&store->residency.lock);
-    struct gb_residency *residency = &store->residency;
-    if (!gb_evict_is_enabled(store) || !residency->evicting || residency->block != GB_NO_BLOCK ||
-        !begin_walk(store, AIM_BYTES) || residency->block != residency->oldest_cold) {
-        return;
-    }
-    uint64_t horizon = gb_evict_choose_horizon(store, residency->block);
-    (void)pthread_mutex_unlock(&residency->lock);
-    gb_pending_file_raise_all(store, horizon);
-    (void)pthread_mutex_lock(&residency->lock);
-}
-
-/* Moves the hand to the end of a block to free memory for new objects. Returns false if no block
- * can be walked. The residency lock must be held, and may be released temporarily. */
-static bool walk_block(struct goblin *store)
-{
-    struct gb_residency *residency = &store->residency;
-    prepare_eviction(store);
-    const struct gb_demand demand = {residency->threshold, GB_MIN_HEADS_CUT_BY_WORTH, true};
-    enum gb_step step = GB_STEP_DEAD;
-    while (step != GB_STEP_BLOCK) {
-        uint32_t freed = 0;
-        step = gb_residency_step(store, &demand, &freed);
-        if (step == GB_STEP_NOTHING) {
-            return false;
-        }
-    }
-    adjust_threshold(store);
-    return true;
-}
-
-/* Returns whether the arena uses more blocks than its limit, which excludes the hand's own. */
-static bool is_over_limit(struct goblin *store)
-{
-    return atomic_load(&store->arena.used) > atomic_load(&store->arena.allowed);
-}
-
-bool gb_residency_reclaim(struct goblin *store, uint32_t blocks)
-{
-    struct gb_residency *residency = &store->residency;
-    /* A pass may free nothing and only raise the threshold. The threshold doubles each time, so
-     * this number of passes is enough. */
-    uint32_t passes = 2 * atomic_load(&store->arena.used) + 64;
-    for (uint32_t i = 0; i < passes; i++) {
-        if (gb_arena_available(&store->arena) + atomic_load(&store->arena.limbo) >= blocks) {
-            return true;
-        }
-        (void)pthread_mutex_lock(&residency->lock);
-        if (is_over_limit(store)) {
-            gb_residency_release(store);
-        }
-        bool walked = walk_block(store);
-        (void)pthread_mutex_unlock(&residency->lock);
-        if (!walked) {
-            return false;
-        }
-    }
-    return false;
-}
-
-/* Returns whether the arena would exceed its limit even if all walked blocks were released. */
-static bool exceeds_limit_without_limbo(const struct gb_arena *arena)
-{
-    return atomic_load(&arena->used) > atomic_load(&arena->allowed) + atomic_load(&arena->limbo);
-}
-
-/* Frees other blocks in place of those that readers have pinned, until only the pinned blocks
- * exceed the arena's limit. */
-static void free_around_pins(struct goblin *store)
-{
-    struct gb_residency *residency = &store->residency;
-    atomic_fetch_add(&residency->urgent_callers, 1);
-    uint32_t passes = 2 * atomic_load(&store->arena.used) + 64;
-    for (bool walked = true; walked && passes > 0 && exceeds_limit_without_limbo(&store->arena);
-         passes--) {
-        (void)pthread_mutex_lock(&residency->lock);
-        walked = walk_block(store);
-        gb_residency_release(store);
-        (void)pthread_mutex_unlock(&residency->lock);
-    }
-    atomic_fetch_sub(&residency->urgent_callers, 1);
-}
-
-void gb_residency_shrink(struct goblin *store)
-{
-    for (unsigned i = 0; i < SHRINK_TRIES && is_over_limit(store); i++) {
-        (void)gb_residency_reclaim(store, GB_RESIDENCY_RESERVE);
-        gb_residency_release(store);
-    }
-    if (exceeds_limit_without_limbo(&store->arena)) {
-        free_around_pins(store);
-    }
-}
-
-/* Walks a sparse block, and cuts the items that are worth `threshold` or less. Returns false if
- * there is no such block. */
-static bool compact_block(struct goblin *store, double threshold)
-{
-    struct gb_residency *residency = &store->residency;
-    (void)pthread_mutex_lock(&residency->lock);
-    bool walks = residency->block != GB_NO_BLOCK || begin_walk(store, AIM_DEAD);
-    enum gb_step step = walks ? GB_STEP_DEAD : GB_STEP_NOTHING;
-    while (step != GB_STEP_BLOCK && step != GB_STEP_NOTHING) {
-        uint32_t freed = 0;
-        step = gb_residency_step(store, &(struct gb_demand){.threshold = threshold}, &freed);
-    }
-    (void)pthread_mutex_unlock(&residency->lock);
-    return walks;
-}
-
-bool gb_residency_compact(struct goblin *store)
-{
-    return compact_block(store, 0);
-}
-
-/* Returns whether the used blocks, other than those being released, are more than two thirds dead.
- * With less, copying the live items would slow puts by a tenth. */
-static bool is_mostly_dead(struct goblin *store)
-{
-    const struct gb_arena *arena = &store->arena;
-    uint64_t live = 0;
-    uint64_t resident = 0;
-    gb_arena_count(arena, &live, &resident);
-    uint64_t open = store->lane_count + GB_RESIDENCY_HAND + atomic_load(&arena->limbo);
-    return (uint64_t)atomic_load(&arena->used) * arena->block_bytes >
-           3 * live + open * arena->block_bytes + DEAD_BYTES_MIN;
-}
-
-void gb_residency_recycle(struct goblin *store, uint32_t blocks)
-{
-    struct gb_arena *arena = &store->arena;
-    for (uint32_t i = 0; i < 2 * blocks; i++) {
-        if (gb_arena_reusable(arena) + atomic_load(&arena->limbo) >= blocks ||
-            !is_mostly_dead(store) || !compact_block(store, -1)) {
-            return;
-        }
-    }
-}
-
-void gb_residency_release(struct goblin *store)
-{
-    if (atomic_load(&store->arena.limbo) == 0) {
-        return;
-    }
-    uint64_t stamp = gb_arena_limbo_stamp(&store->arena);
-    gb_rcu_synchronize();
-    (void)gb_arena_release(&store->arena, stamp);
-}
-
-uint32_t gb_residency_update_spare_target(struct goblin *store)
-{
-    struct gb_residency *residency = &store->residency;
-    uint32_t taken = atomic_exchange(&residency->renewals, 0);
-    bool starved = atomic_exchange(&residency->starved, false);
-    uint32_t target = atomic_load(&residency->spare_target);
-    uint32_t share = atomic_load(&store->arena.allowed) / SPARE_STARVED_SHARE;
-    share = (uint32_t)gb_max(1, gb_min(share, UINT64_C(2) * SPARE_MAX));
-    /* If puts used up the spare blocks, aim at one more than they took, and double the target, up
-     * to `share`, if a put found none. Otherwise lower the target by one: at once if it is above
-     * `share`, else after SPARE_CALM_ROUNDS rounds. */
-    if (starved || taken >= target) {
-        /* A small arena cannot afford to keep many blocks free. */
-        uint32_t max_blocks =
-            (uint32_t)gb_max(2, atomic_load(&store->arena.allowed) / SPARE_MAX_SHARE);
-        uint32_t wanted = (uint32_t)gb_min(gb_min(taken + 1, SPARE_MAX), max_blocks);
-        uint32_t kept = (uint32_t)gb_min(starved ? 2 * target : target, share);
-        target = (uint32_t)gb_max(wanted, kept);
-        residency->calm_rounds = 0;
-    } else if (target > share || ++residency->calm_rounds >= SPARE_CALM_ROUNDS) {
-        target = (uint32_t)gb_max(target - 1, 1);
-        residency->calm_rounds = 0;
-    }
-    atomic_store(&residency->spare_target, target);
-    return target;
-}
-
-bool gb_residency_try_renew(struct goblin *store, struct gb_cursor *cursor)
-{
-    struct gb_residency *residency = &store->residency;
-    atomic_fetch_add_explicit(&residency->renewals, 1, memory_order_relaxed);
-    /* The catalog may have grown since the last block, at the arena's expense.
-     * Lower the limit here, so that the budget holds even if the maintenance thread gets no CPU
-     * time. */
-    gb_store_tighten(store);
-    bool renewed = gb_cursor_renew(&store->arena, cursor, 0);
-    if (!renewed) {
-        atomic_store_explicit(&residency->starved, true, memory_order_relaxed);
-    }
-    uint32_t ready =
-        (uint32_t)gb_min(gb_arena_available(&store->arena), gb_arena_reusable(&store->arena));
-    if (!renewed || ready < atomic_load(&residency->spare_target)) {
-        gb_store_wake(store, GB_MAINTENANCE);
-    }
-    return renewed;
-}
-
-/* Moves the hand until the cursor gets a new block. Waits briefly for pinned blocks, which readers
- * usually release soon. Returns false after RENEW_TRIES attempts, or if walking cannot help. */
-static bool walk_and_renew(struct goblin *store, struct gb_cursor *cursor)
-{
-    const struct timespec pause = {.tv_nsec = PINNED_NS};
-    uint32_t pinned = 0;
-    for (unsigned attempt = 0; attempt < RENEW_TRIES; attempt++) {
-        /* Blocks that stayed in limbo after the last attempt are pinned; walk others instead. */
-        bool gained = gb_residency_reclaim(store, 2 + pinned);
-        gb_residency_release(store);
-        if (gb_cursor_renew(&store->arena, cursor, 0)) {
-            return true;
-        }
-        pinned = atomic_load(&store->arena.limbo);
-        if (pinned > 0) {
-            (void)nanosleep(&pause, NULL);
-        } else if (!gained && !gb_evict_is_enabled(store) && gb_residency_is_crowded(store)) {
-            return false; /* keys fill the memory, and another walk would change nothing */
-        }
-    }
-    return false;
-}
-
-bool gb_residency_renew(struct goblin *store, struct gb_cursor *cursor)
-{
-    struct gb_residency *residency = &store->residency;
-    if (gb_residency_try_renew(store, cursor)) {
-        return true;
-    }
-    bool renewed = walk_and_renew(store, cursor);
-    if (!renewed) {
-        /* Try again, and let the hand exceed the budget if readers pin the walked blocks. */
-        atomic_fetch_add(&residency->urgent_callers, 1);
-        renewed = walk_and_renew(store, cursor);
-        atomic_fetch_sub(&residency->urgent_callers, 1);
-    }
-    if (renewed && gb_arena_available(&store->arena) < atomic_load(&residency->spare_target)) {
-        gb_store_wake(store, GB_MAINTENANCE);
-    }
-    return renewed;
+    residency->evicting = evict && gb_evict_is_enabled(store);
 }

@@ -6,9 +6,11 @@
  * highest *worth*: accesses x device time saved / bytes. With a link rate, the link's idle time
  * counts as saved time too, and an object can also be resident up to its cover (cover.h).
  *
- * Three files implement this, and each explains its algorithm:
+ * These files implement this, and each explains its algorithm:
  * - residency.c frees memory with a clock hand, which walks the arena's blocks and *cuts*
  *   (shortens) the items that are worth least.
+ * - residency_choice.c chooses the block to walk.
+ * - residency_space.c moves the hand for new objects and for the other accounts of the budget.
  * - promote.c moves the hand for a *candidate*, an object that is being read from the device.
  * - claim.c moves the hand on the maintenance thread, for a hot candidate that needs more memory
  *   than one read can wait for.
@@ -44,7 +46,8 @@ enum gb_min_heads {
 struct gb_demand {
     double threshold; /* bytes whose worth is no higher than this are cut */
     enum gb_min_heads min_heads;
-    bool for_puts; /* the memory is for new objects, not for a promotion */
+    bool for_puts;    /* the memory is for new objects, not for a promotion */
+    bool spares_none; /* a cache that is evicting also evicts objects that have been read */
 };
 
 /* The request of one hot object that the maintenance thread free memory for it; see claim.c. */
@@ -80,12 +83,11 @@ struct gb_residency {
     int64_t allowance_bytes; /* copying that large candidates may still cause; see promote.c */
     _Atomic uint32_t spare_target; /* blocks that the maintenance thread keeps free for puts */
     _Atomic uint32_t renewals;     /* blocks that puts requested since the last maintenance round */
-    /* Memory is short, and the hand has met expired items that only the cleaner may remove. */
-    _Atomic bool needs_expiry;
-    _Atomic bool starved; /* a put found no free block since the last maintenance round */
-    _Atomic uint32_t urgent_callers; /* callers that need the hand to walk even beyond the budget */
-    _Atomic uint32_t small_pause;    /* reads of small objects to skip before the next attempt */
-    uint32_t small_backoff;          /* the length of the last such pause */
+    _Atomic bool starved;          /* a put found no free block since the last maintenance round */
+    bool urgent; /* the hand walks even if pinned blocks make it exceed the budget */
+    _Atomic uint32_t waiting_callers; /* threads to which the maintenance thread yields `lock` */
+    _Atomic uint32_t small_pause;     /* reads of small objects to skip before the next attempt */
+    uint32_t small_backoff;           /* the length of the last such pause */
     struct gb_ram_claim claim;
     struct gb_cover cover;
     /* Maintenance rounds since spare_target was last too low or changed. Owned by that thread. */
@@ -97,7 +99,7 @@ struct gb_residency {
 void gb_residency_init(struct gb_residency *residency);
 void gb_residency_fini(struct gb_residency *residency);
 
-/* Returns whether the headers and keys that must stay in the arena take over two thirds of the
+/* Returns whether the headers and keys that must stay in the arena take over half of the
  * arena's limit. In store mode, where this only causes a warning, the bound is three quarters. */
 bool gb_residency_is_crowded(struct goblin *store);
 
@@ -163,14 +165,18 @@ void gb_residency_tick(struct goblin *store, uint64_t requests);
  * Threads: the maintenance thread, once per round. */
 uint32_t gb_residency_update_spare_target(struct goblin *store);
 
-/* Opens a new block for a lane's cursor, and moves the hand itself if the maintenance thread has
- * fallen behind. Returns false if no block is available now.
+/* Returns a cursor with space for an item of `bytes`, which does not fit in the lane's cursor
+ * `own`. That is `own` with a new block, or else the hand's, with the residency lock held. Pass it
+ * to gb_residency_release_cursor. Returns NULL if memory is full. With `nowait`, never waits or
+ * moves the hand, and so can fail where a waiting call would succeed.
  * Blocks: may wait for an RCU grace period, so it must not be called in a read-side section. */
-bool gb_residency_renew(struct goblin *store, struct gb_cursor *cursor);
+struct gb_cursor *gb_residency_acquire(struct goblin *store, struct gb_cursor *own, uint32_t bytes,
+                                       bool nowait);
+void gb_residency_release_cursor(struct goblin *store, const struct gb_cursor *cursor);
 
-/* Like gb_residency_renew, but never waits or moves the hand, so it can fail where that function
- * would succeed. Wakes the maintenance thread if free blocks are short. */
-bool gb_residency_try_renew(struct goblin *store, struct gb_cursor *cursor);
+/* Opens a new block for the cursor, and moves the hand as far as that takes. Returns false if
+ * memory is full. Threads: recovery. */
+bool gb_residency_renew(struct goblin *store, struct gb_cursor *cursor);
 
 /* Moves the hand until `blocks` blocks are free or only wait to be released. Returns false if no
  * more can be freed. */
@@ -189,9 +195,13 @@ bool gb_residency_compact(struct goblin *store);
  * milliseconds to provide a huge page. Cuts no item. */
 void gb_residency_recycle(struct goblin *store, uint32_t blocks);
 
-/* Frees the blocks above the arena's limit after that limit was lowered, except for blocks that
- * readers have pinned. Blocks: may wait for an RCU grace period. */
-void gb_residency_shrink(struct goblin *store);
+/* Returns the bytes by which the arena exceeds its part of the budget. Walked blocks that readers
+ * pin do not count. */
+uint64_t gb_residency_deficit(struct goblin *store);
+
+/* Moves the hand until the deficit is at most `max_deficit`. Returns false if it cannot free that
+ * much. Blocks: may wait for an RCU grace period. */
+bool gb_residency_shrink(struct goblin *store, uint64_t max_deficit);
 
 /* Waits for an RCU grace period, then frees the unpinned blocks that were walked before it. */
 void gb_residency_release(struct goblin *store);

@@ -1,11 +1,39 @@
 /*
- * Declarations shared by residency.c, promote.c and claim.c. Functions that use the clock hand, a
+ * Declarations shared by the files that residency.h lists. Functions that use the clock hand, a
  * cursor or the claim require the residency lock.
  */
 #ifndef GB_ENGINE_RESIDENCY_INTERNAL_H
 #define GB_ENGINE_RESIDENCY_INTERNAL_H
 
 #include "engine/core/residency.h"
+
+#define GB_KEPT_MUCH     0.75 /* a walk that keeps more of its block has freed too little */
+#define GB_THRESHOLD_MAX 1e7  /* above any possible worth */
+
+/* Which block to walk if no block is sparse. A sparse block is always preferred. */
+enum gb_aim {
+    GB_AIM_DEAD,      /* none */
+    GB_AIM_BYTES,     /* the oldest, preferring hot blocks, which hold more than minimum heads */
+    GB_AIM_PUTS,      /* the same, but a cache may begin to evict */
+    GB_AIM_MIN_HEADS, /* the oldest that is more than half payload; else as GB_AIM_BYTES */
+};
+
+/* Returns the next block to walk, or GB_NO_BLOCK, and sets `oldest_cold`. */
+uint32_t gb_residency_choose_block(struct goblin *store, enum gb_aim aim);
+
+/* Chooses a block and puts the hand at its first item. Returns false if none can be walked. */
+bool gb_residency_begin_walk(struct goblin *store, enum gb_aim aim);
+
+/* Moves the hand to the end of its block, if it has one. Lets callers take the residency lock
+ * meanwhile. */
+void gb_residency_finish_block(struct goblin *store, const struct gb_demand *demand);
+
+/* Adapts the threshold after a block was walked for new objects: doubles it if the walk freed too
+ * little, and lowers it if the walk freed more than half. Also starts or stops eviction. */
+void gb_residency_adjust_threshold(struct goblin *store);
+
+/* Starts to evict, if the store may evict and keys crowd the arena. */
+void gb_residency_begin_eviction(struct goblin *store);
 
 /* The result of one step of the clock hand. */
 enum gb_step {

@@ -26,6 +26,7 @@ static unsigned char *map_and_charge(struct goblin *store, size_t bytes)
     unsigned char *memory = gb_iomem_map(bytes);
     if (memory != NULL) {
         (void)gb_store_take_memory(store, &store->budget.write, gb_whole_pages(bytes), UINT64_MAX);
+        atomic_fetch_add(&store->budget.lanes, gb_whole_pages(bytes));
     }
     return memory;
 }
@@ -33,6 +34,7 @@ static unsigned char *map_and_charge(struct goblin *store, size_t bytes)
 static void unmap_and_refund(struct goblin *store, unsigned char *memory, size_t bytes)
 {
     gb_iomem_unmap(memory, bytes);
+    atomic_fetch_sub(&store->budget.lanes, gb_whole_pages(bytes));
     atomic_fetch_sub(&store->budget.write, gb_whole_pages(bytes));
 }
 
@@ -42,6 +44,13 @@ static uint64_t max_slabs(const struct goblin_options *options)
     size_t page = gb_buffer_page_bytes();
     bool shared = options->write_block_bytes <= page / 2;
     return shared ? gb_min(options->memory_bytes / GB_SLABS_SHARE / page, GB_SLABS_MAX) : 0;
+}
+
+uint64_t gb_slabs_bytes_for(const struct goblin *store, uint64_t blocks)
+{
+    uint64_t bytes = blocks * store->options.write_block_bytes;
+    uint64_t in_slabs = max_slabs(&store->options) * gb_buffer_page_bytes();
+    return bytes < in_slabs ? gb_align_up(bytes, gb_buffer_page_bytes()) : bytes;
 }
 
 /* Takes a block from the first slab that has a free one, so that later slabs can become empty.

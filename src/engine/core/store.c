@@ -1,6 +1,6 @@
 /*
- * Helpers that all parts of the engine share: logging, waking the background threads, the memory
- * budget, and the accounts of live bytes on disk.
+ * Helpers that all parts of the engine share: logging, waking the background threads, and the
+ * accounts of live bytes on disk.
  */
 #include "engine/core/store.h"
 
@@ -66,59 +66,8 @@ bool gb_store_request_cleaning(struct goblin *store)
     return store->cleaner.running;
 }
 
-/* Returns the number of blocks that the arena may use, given the current accounts. */
-static uint32_t arena_share(const struct goblin *store)
-{
-    const struct gb_budget *budget = &store->budget;
-    /* Read this first: its bytes move to another account, and must not be missed in both. */
-    uint64_t spent = atomic_load(&budget->incoming);
-    spent += atomic_load(&budget->write) + atomic_load(&budget->read) +
-             atomic_load(&budget->other) + gb_catalog_reserved_bytes(store);
-    uint64_t left = budget->total > spent ? budget->total - spent : 0;
-    uint64_t blocks = left / store->arena.block_bytes;
-    blocks -= gb_min(blocks, GB_RESIDENCY_HAND + GB_RESIDENCY_MARGIN);
-    /* With fewer blocks the clock hand cannot work. gb_store_open refuses a budget that starts so
-     * low. */
-    blocks = gb_max(blocks, 8);
-    return (uint32_t)gb_min(blocks, store->arena.block_count - GB_RESIDENCY_EXTRA);
-}
-
-void gb_store_rebudget(struct goblin *store)
-{
-    atomic_store(&store->arena.allowed, arena_share(store));
-}
-
-void gb_store_tighten(struct goblin *store)
-{
-    uint32_t share = arena_share(store);
-    uint32_t allowed = atomic_load(&store->arena.allowed);
-    while (share < allowed &&
-           !atomic_compare_exchange_weak(&store->arena.allowed, &allowed, share)) {
-    }
-}
-
-bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint64_t bytes,
-                          uint64_t max_bytes)
-{
-    if (atomic_load(account) + bytes > max_bytes) {
-        return false;
-    }
-    /* Shrink the arena before charging the account, so that the total never exceeds the budget. */
-    atomic_fetch_add(&store->budget.incoming, bytes);
-    gb_catalog_shrink(store);
-    gb_store_rebudget(store);
-    gb_residency_shrink(store);
-    uint64_t taken = atomic_load(account);
-    while (taken + bytes <= max_bytes &&
-           !atomic_compare_exchange_weak(account, &taken, taken + bytes)) {
-    }
-    atomic_fetch_sub(&store->budget.incoming, bytes);
-    gb_store_rebudget(store);
-    return taken + bytes <= max_bytes;
-}
-
-/* Calls `account` with the disk location, size and expiry of the item's record and, for a streamed object,
- * of each extent. */
+/* Calls `account` with the disk location, size and expiry of the item's record and, for a streamed
+ * object, of each extent. */
 static void for_each_disk_range(struct goblin *store, const struct gb_item *item,
                                 void (*account)(struct gb_segments *, uint64_t place, uint64_t span,
                                                 int64_t expires_ms))

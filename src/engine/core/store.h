@@ -79,6 +79,7 @@ struct goblin {
     bool closed_cleanly;            /* nothing was written after that checkpoint */
 
     _Atomic uint64_t sequence;        /* the last sequence number assigned */
+    _Atomic uint64_t item_key_bytes;  /* hashed index: see gb_catalog_fixed_arena_bytes */
     _Atomic uint64_t next_stream;     /* source of stream numbers */
     _Atomic uint64_t streaming_bytes; /* reserved by uncommitted streams */
     _Atomic uint64_t pinned_bytes;    /* copied by pins of values in RAM only */
@@ -97,12 +98,13 @@ struct goblin {
     struct gb_worker checkpointer;
     struct gb_worker warmer;
     void (*run_round)(struct goblin *store);     /* gb_keeper_round, for a store without threads */
-    void (*purge_expired)(struct goblin *store); /* gb_expire_all; both are set at open */
+    bool (*purge_expired)(struct goblin *store); /* gb_expire_for_write; both are set at open */
     pthread_mutex_t wake_lock;  /* the mutex for the threads' condition variables */
     _Atomic bool stopping;      /* all background threads must exit */
     _Atomic uint32_t wake_bits; /* GB_MAINTENANCE etc.: the threads that have work */
     struct gb_throttle throttle;
     struct gb_cleaning cleaning;
+    struct gb_expiry expiry;
     struct gb_footers footers;
     _Atomic bool expiring;          /* some object has had an expiry since the open */
     _Atomic bool log_has_unindexed; /* the log may hold objects that have left the index */
@@ -234,8 +236,9 @@ void gb_store_rebudget(struct goblin *store);
  * memory that another thread has just reserved. */
 void gb_store_tighten(struct goblin *store);
 
-/* Shrinks the arena and charges `bytes` to `account`; returns false if that would pass max_bytes.
- * To refund, subtract and call gb_store_rebudget. Blocks: may wait for an RCU grace period. */
+/* Shrinks the arena and charges `bytes` to `account`. Fails if that would pass max_bytes or take
+ * memory that keys need, but never if max_bytes is UINT64_MAX: budget.c reserves such memory. To
+ * refund, subtract and call gb_store_rebudget. Blocks: may wait for an RCU grace period. */
 bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint64_t bytes,
                           uint64_t max_bytes);
 
@@ -259,7 +262,7 @@ static inline void gb_store_report_loss(const struct goblin *store, const void *
 void gb_store_forget_locked(struct goblin *store, struct gb_locked *locked,
                             const struct gb_item *item);
 
-/* Notes a new expiry (0: never). The scan for expired objects starts only after the first. */
+/* Sets `expiring` for a new expiry (0: never). */
 static inline void gb_store_note_expiry(struct goblin *store, int64_t expires_ms)
 {
     if (expires_ms != 0 && !store->options.keep_expired &&

@@ -11,6 +11,7 @@
 #include <stdint.h>
 
 #include "engine/core/catalog.h"
+#include "engine/core/earliest.h"
 #include "engine/io/io.h"
 #include "engine/util/backoff.h"
 
@@ -47,14 +48,28 @@ struct gb_cleaning {
     struct gb_backoff prepare; /* after creating a segment file failed */
     struct gb_backoff records; /* after recording expiries, batches or the file list failed */
     int64_t skipped_ms;        /* added to the back-off clock by a close, to skip pauses */
-    struct gb_catalog_cursor
-        expire_cursor;         /* position of the scan for expired objects in the index */
     _Atomic uint32_t failures; /* counts the rounds that found nothing to reclaim */
     _Atomic uint32_t waiting;  /* writers that are waiting for a free segment */
     /* Number of objects at the last estimate of the checkpoint's size. */
     uint64_t checkpoint_objects;
     uint64_t checkpoint_estimate_bytes; /* the result of that estimate */
     bool prefer_tombstones; /* alternates: prefer lanes with many tombstones (gc/victim.c) */
+};
+
+/* One walk of the catalog in search of expired objects. */
+struct gb_expiry_walk {
+    bool active;
+    struct gb_catalog_cursor cursor;
+};
+
+/* The search for expired objects; see gc/expire.c. `lock` guards the two walks, and comes before
+ * the lanes' locks. */
+struct gb_expiry {
+    struct gb_earliest earliest; /* of the objects stored or visited since `pass` began */
+    pthread_mutex_t lock;
+    struct gb_expiry_walk pass;  /* over all objects */
+    struct gb_expiry_walk probe; /* from the earliest object on, while it finds expired ones */
+    _Atomic bool hurried;        /* a write was refused, so the cleaner must not pause */
 };
 
 /* The state that slows writers while free segments are short; see log/throttle.h. */

@@ -1,6 +1,17 @@
 /*
- * Removes expired objects. Each round first copies their keys out of a part of the index, and
- * then removes them one by one: a tombstone needs the lane's lock, which comes before a bucket's.
+ * Removes expired objects.
+ *
+ * Problem: The index has no order by expiry, so only a walk finds them. A write that lacks RAM
+ * needs their memory, but cannot wait for a walk of all keys.
+ *
+ * Method: A *pass* walks the catalog. It begins only when the earliest expiry (core/earliest.h) is
+ * due, and computes the next one on its way. The cleaner advances it by a few thousand keys at a
+ * time, and so does a write that lacks RAM. Keys that expire together are often neighbours in the
+ * packed index, so a *probe* first walks from the key with the earliest expiry, for as long as it
+ * finds expired objects. Both work in *rounds*, which copy keys out and then remove them one by
+ * one: a tombstone needs the lane's lock, which comes before a bucket's.
+ *
+ * Invariants: An object with an expiry is either ahead of the pass, or counted in `earliest`.
  */
 #include "engine/gc/expire.h"
 
@@ -11,10 +22,14 @@
 #include "engine/log/batches.h"
 #include "engine/log/lane.h"
 
-#define ROUND_STEPS 512u
-#define RESCANS_MAX 4u /* repeated scans of the same objects in gb_expire_all */
+#define ROUND_STEPS        64u
+#define CLEANER_STEPS      512u
+/* The steps of a write, for some thousand keys. A step of the packed index covers more of them. */
+#define WRITE_STEPS_HASHED 1024u
+#define WRITE_STEPS_PACKED 192u
+#define HURRIED_TIMES      16u /* CLEANER_STEPS in one call, after a write was refused */
 /* Buffer for a round's keys; exceeds the longest keys of one step. */
-#define ROUND_BYTES (32 * GB_KIB)
+#define ROUND_BYTES        (32 * GB_KIB)
 
 /* The expired keys found in one round. `bytes` holds each as a uint32_t length followed by the
  * key. */
@@ -22,9 +37,21 @@ struct expired_keys {
     struct goblin *store;
     unsigned char *bytes;
     size_t len;
-    bool overflowed; /* some keys did not fit in `bytes` */
-    bool unsettled;  /* some keys were skipped because of must_wait_for_batch */
+    uint32_t steps_left; /* for this round and the following ones */
+    bool unsettled;      /* some keys were skipped because of must_wait_for_batch */
 };
+
+void gb_expire_init(struct gb_expiry *expiry)
+{
+    gb_earliest_init(&expiry->earliest);
+    (void)pthread_mutex_init(&expiry->lock, NULL);
+}
+
+void gb_expire_fini(struct gb_expiry *expiry)
+{
+    gb_earliest_fini(&expiry->earliest);
+    (void)pthread_mutex_destroy(&expiry->lock);
+}
 
 static bool is_expired(struct goblin *store, const struct gb_item *item)
 {
@@ -41,6 +68,14 @@ static bool must_wait_for_batch(const struct goblin *store, const struct gb_item
                                atomic_load_explicit(&item->sequence, memory_order_relaxed));
 }
 
+/* Counts an object that stays among those of the next pass. `item` may be NULL. */
+static void note_remaining(struct goblin *store, const struct gb_item *item)
+{
+    if (item != NULL) {
+        gb_earliest_note(&store->expiry.earliest, gb_item_key_slice(item), gb_item_expiry(item));
+    }
+}
+
 /* Index visitor: adds the item's key to the list if the item has expired and may be removed now. */
 static void collect_expired_key(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
@@ -53,8 +88,8 @@ static void collect_expired_key(void *arg, struct gb_locked *locked, struct gb_i
         expired = false;
     }
     bool fits = found->len + sizeof(key_len) + key_len <= ROUND_BYTES;
-    found->overflowed |= expired && !fits;
     if (!expired || !fits) {
+        note_remaining(found->store, item);
         return;
     }
     memcpy(found->bytes + found->len, &key_len, sizeof(key_len));
@@ -83,6 +118,8 @@ static int expire_with_tombstone(struct goblin *store, const unsigned char *key,
             sequence = gb_store_next_sequence(store);
             append.record.version = atomic_load_explicit(&item->version, memory_order_relaxed);
             gb_store_forget_locked(store, &lookup.locked, item);
+        } else {
+            note_remaining(store, item);
         }
         gb_catalog_unlock(&lookup);
         if (expired) {
@@ -107,42 +144,111 @@ static void expire_without_record(struct goblin *store, const unsigned char *key
         gb_store_note_unindexed(store, item);
         gb_store_forget_locked(store, &lookup.locked, item);
         gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, 1);
+    } else {
+        note_remaining(store, item);
     }
     gb_catalog_unlock(&lookup);
 }
 
-/* Removes the expired objects of some steps from the cursor on, and advances it. Returns 0; 1
- * if it skipped objects that another scan of these steps may remove; or a negative error. */
-static int expire_from(struct goblin *store, struct gb_catalog_cursor *cursor)
+/* Removes the objects of the collected keys. Returns their number, or the error of a write. */
+static int remove_collected(struct goblin *store, const struct expired_keys *found)
 {
-    struct expired_keys found = {.store = store, .bytes = malloc(ROUND_BYTES)};
-    if (found.bytes == NULL) {
-        return -ENOMEM;
-    }
-    int64_t now_ms = gb_store_expiry_now_ms(store);
-    uint32_t steps = 0;
-    while (gb_catalog_step_expired(store, cursor, now_ms, collect_expired_key, &found) &&
-           ++steps < ROUND_STEPS && found.len < ROUND_BYTES / 2) {
-    }
-    int rc = 0;
-    for (size_t at = 0; rc == 0 && at < found.len;) {
+    int count = 0;
+    for (size_t at = 0; at < found->len; count++) {
         uint32_t key_len = 0;
-        memcpy(&key_len, found.bytes + at, sizeof(key_len));
-        GB_DEV_ASSERT(at + sizeof(key_len) + key_len <= found.len);
-        const unsigned char *key = found.bytes + at + sizeof(key_len);
+        memcpy(&key_len, found->bytes + at, sizeof(key_len));
+        GB_DEV_ASSERT(at + sizeof(key_len) + key_len <= found->len);
+        const unsigned char *key = found->bytes + at + sizeof(key_len);
+        int rc = 0;
         if (store->options.mode == GOBLIN_MODE_CACHE) {
             expire_without_record(store, key, key_len);
         } else {
             rc = expire_with_tombstone(store, key, key_len);
         }
+        if (rc < 0) {
+            /* This object and the following ones remain, so another pass is due. */
+            gb_earliest_note(&store->expiry.earliest, (struct goblin_slice){key, key_len}, 1);
+            return rc;
+        }
         at += sizeof(key_len) + key_len;
     }
-    free(found.bytes);
-    if (found.unsettled) {
-        int settled = gb_batches_settle(store); /* so that the next scan can remove those keys */
-        rc = rc < 0 ? rc : settled;
+    return count;
+}
+
+/* Takes one round of the walk, which ends after the last key. Returns as remove_collected. */
+static int take_round(struct gb_expiry_walk *walk, struct expired_keys *found)
+{
+    struct goblin *store = found->store;
+    int64_t now_ms = gb_store_expiry_now_ms(store);
+    found->len = 0;
+    for (uint32_t i = 0;
+         walk->active && i < ROUND_STEPS && found->steps_left > 0 && found->len < ROUND_BYTES / 2;
+         i++) {
+        found->steps_left--;
+        walk->active =
+            gb_catalog_step_expired(store, &walk->cursor, now_ms, collect_expired_key, found);
     }
-    return rc < 0 ? rc : found.unsettled || found.overflowed;
+    return remove_collected(store, found);
+}
+
+/* If an expiry is due, aims the probe at its key, and begins a pass unless one is active. */
+static void begin_walks(struct goblin *store)
+{
+    struct gb_expiry *expiry = &store->expiry;
+    if (!gb_earliest_is_due(&expiry->earliest, gb_store_expiry_now_ms(store))) {
+        return;
+    }
+    struct gb_keybuf key;
+    if (!expiry->probe.active && gb_earliest_take_key(&expiry->earliest, &key)) {
+        gb_catalog_seek(store, &expiry->probe.cursor, gb_keybuf_key(&key));
+        expiry->probe.active = true;
+    }
+    if (!expiry->pass.active) {
+        GB_DEV_ASSERT(gb_catalog_cursor_is_at_start(&expiry->pass.cursor));
+        gb_earliest_reset(&expiry->earliest);
+        expiry->pass.active = true;
+    }
+}
+
+/* Takes rounds of the probe while they find objects, and then of the pass. Returns as
+ * remove_collected. */
+static int take_rounds(struct gb_expiry *expiry, struct expired_keys *found)
+{
+    int total = 0;
+    while (found->steps_left > 0 && (expiry->probe.active || expiry->pass.active)) {
+        bool probes = expiry->probe.active;
+        int removed = take_round(probes ? &expiry->probe : &expiry->pass, found);
+        if (removed < 0) {
+            return removed;
+        }
+        expiry->probe.active = expiry->probe.active && removed > 0;
+        total += removed;
+    }
+    return total;
+}
+
+/* Removes the expired objects of `steps` steps. Releases the expiry lock, which the caller has
+ * taken. Returns a positive number if objects were removed or can be now, 0 if not, or an error. */
+static int expire_and_unlock(struct goblin *store, uint32_t steps)
+{
+    struct gb_expiry *expiry = &store->expiry;
+    struct expired_keys found = {.store = store, .steps_left = steps};
+    begin_walks(store);
+    int rc = 0;
+    if (expiry->probe.active || expiry->pass.active) {
+        found.bytes = malloc(ROUND_BYTES);
+        rc = found.bytes != NULL ? take_rounds(expiry, &found) : -ENOMEM;
+    }
+    free(found.bytes);
+    if (!expiry->pass.active) {
+        atomic_store(&expiry->hurried, false);
+    }
+    (void)pthread_mutex_unlock(&expiry->lock);
+    if (found.unsettled && rc >= 0) {
+        int settled = gb_batches_settle(store); /* so that the next round can remove those keys */
+        rc = settled < 0 ? settled : 1;
+    }
+    return rc;
 }
 
 struct expired_count {
@@ -174,26 +280,33 @@ void gb_expire_count_at_open(struct goblin *store)
 
 int gb_expire_some(struct goblin *store)
 {
+    struct gb_expiry *expiry = &store->expiry;
     int rc = 0;
-    /* The clock hand is short of memory and has met expired objects that it may not remove. */
-    if (atomic_exchange(&store->residency.needs_expiry, false)) {
-        gb_expire_all(store);
-    } else if (atomic_load_explicit(&store->expiring, memory_order_relaxed)) {
-        rc = expire_from(store, &store->cleaning.expire_cursor);
+    for (unsigned i = 0; rc >= 0 && i < HURRIED_TIMES; i++) {
+        /* A writer that holds the lock may be waiting for the cleaner. */
+        rc =
+            pthread_mutex_trylock(&expiry->lock) == 0 ? expire_and_unlock(store, CLEANER_STEPS) : 0;
+        if (!atomic_load(&expiry->hurried)) {
+            return rc < 0 ? rc : 0;
+        }
+    }
+    if (rc >= 0) {
+        gb_store_wake(store, GB_CLEANER); /* start the next round without a pause */
     }
     return rc < 0 ? rc : 0;
 }
 
-void gb_expire_all(struct goblin *store)
+bool gb_expire_for_write(struct goblin *store)
 {
-    struct gb_catalog_cursor cursor = {0};
-    int rc = 0;
-    do {
-        const struct gb_catalog_cursor start = cursor;
-        rc = expire_from(store, &cursor);
-        for (unsigned i = 0; rc == 1 && i < RESCANS_MAX; i++) {
-            cursor = start;
-            rc = expire_from(store, &cursor);
-        }
-    } while (rc >= 0 && !gb_catalog_cursor_is_at_start(&cursor));
+    struct gb_expiry *expiry = &store->expiry;
+    uint64_t before = gb_catalog_count(store);
+    (void)pthread_mutex_lock(&expiry->lock);
+    atomic_store(&expiry->hurried, true);
+    bool packed = store->options.index == GOBLIN_INDEX_PACKED;
+    int rc = expire_and_unlock(store, packed ? WRITE_STEPS_PACKED : WRITE_STEPS_HASHED);
+    if (atomic_load(&expiry->hurried)) {
+        gb_store_wake(store, GB_CLEANER);
+    }
+    /* The previous holder of the lock may have removed the objects. */
+    return rc > 0 || gb_catalog_count(store) < before;
 }

@@ -4,9 +4,12 @@
 
 #include "engine/core/store.h"
 
+void gb_expire_init(struct gb_expiry *expiry);
+void gb_expire_fini(struct gb_expiry *expiry);
+
 /*
- * Scans the next buckets of the index and removes their expired objects. Returns 0 or the error of
- * a write.
+ * Scans the next buckets of the index and removes their expired objects. Does nothing while no object
+ * can have expired. Returns 0 or the error of a write.
  *
  * Store mode writes a tombstone for each. Without it, the object's record could be collected before
  * an older record of its key, and recovery would restore the older value. A cache saves that write.
@@ -17,9 +20,9 @@
  */
 int gb_expire_some(struct goblin *store);
 
-/* Like gb_expire_some, but scans the whole index in one call. Stops at the first error.
- * Threads: any that holds no lock. */
-void gb_expire_all(struct goblin *store);
+/* Takes one such step for a write that lacks RAM, and has the cleaner finish the scan without a
+ * pause. Returns whether objects were removed. Threads: any that holds no lock. */
+bool gb_expire_for_write(struct goblin *store);
 
 /* Counts the recovered objects that have expired, as expired_at_open. They are removed later. */
 void gb_expire_count_at_open(struct goblin *store);

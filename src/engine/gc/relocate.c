@@ -40,6 +40,11 @@ static size_t buffer_bytes(const struct goblin *store)
     return gb_max(PART_BYTES, gb_lane_inline_max(store));
 }
 
+uint64_t gb_mover_bytes(const struct goblin *store)
+{
+    return chunks_bytes(store) + buffer_bytes(store);
+}
+
 static void free_buffers(struct goblin *store)
 {
     gb_iomem_unmap(store->cleaning.moving.chunks, chunks_bytes(store));

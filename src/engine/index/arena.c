@@ -151,6 +151,26 @@ bool gb_cursor_renew(struct gb_arena *arena, struct gb_cursor *cursor, uint32_t 
     return number != GB_NO_BLOCK;
 }
 
+void gb_cursor_seal_gap(struct gb_arena *arena, struct gb_cursor *cursor)
+{
+    if (cursor->gap_block != GB_NO_BLOCK) {
+        (void)pthread_mutex_lock(&arena->lock);
+        seal_locked(arena, cursor->gap_block, cursor->gap_fill);
+        (void)pthread_mutex_unlock(&arena->lock);
+        cursor->gap_block = GB_NO_BLOCK;
+    }
+}
+
+void gb_cursor_seal(struct gb_arena *arena, struct gb_cursor *cursor)
+{
+    if (cursor->block != GB_NO_BLOCK) {
+        (void)pthread_mutex_lock(&arena->lock);
+        retire_block_locked(arena, cursor);
+        (void)pthread_mutex_unlock(&arena->lock);
+    }
+    gb_cursor_seal_gap(arena, cursor);
+}
+
 uint64_t gb_cursor_alloc(struct gb_arena *arena, struct gb_cursor *cursor, uint32_t bytes)
 {
     GB_ASSERT(bytes % 8 == 0 && gb_cursor_fits(arena, cursor, bytes));
@@ -175,10 +195,35 @@ static uint64_t pack_live_bytes(const struct gb_item *item)
     return (uint64_t)gb_item_resident(item) << 32 | gb_item_footprint(item);
 }
 
+/* A block's fixed bytes are estimated as its live bytes without the resident ones, or as 0 if the
+ * arena does not hold all keys. That is close enough except for two kinds of item, for which this
+ * function adds `sign` times the error to the block's correction. A value below 8 bytes may lie
+ * entirely in the padding, and an item with extents always stays. */
+static inline void correct_fixed_bytes(const struct gb_arena *arena, struct gb_block *block,
+                                       const struct gb_item *item, int32_t sign)
+{
+    uint32_t resident = gb_item_resident(item);
+    if (arena->holds_all_keys ? resident > 0 && resident < 8
+                              : gb_item_form(item) == GB_FORM_EXTENTS) {
+        uint32_t estimate = arena->holds_all_keys ? gb_item_footprint(item) - resident : 0;
+        int32_t error = (int32_t)gb_item_fixed_bytes(item) - (int32_t)estimate;
+        atomic_fetch_add_explicit(&block->fixed_correction, sign * error, memory_order_relaxed);
+    }
+}
+
+uint32_t gb_block_fixed_bytes(const struct gb_arena *arena, const struct gb_block *block)
+{
+    uint64_t live = atomic_load_explicit(&block->live, memory_order_relaxed);
+    int64_t bytes = arena->holds_all_keys ? (uint32_t)live - (uint32_t)(live >> 32) : 0;
+    bytes += atomic_load_explicit(&block->fixed_correction, memory_order_relaxed);
+    return bytes > 0 ? (uint32_t)bytes : 0;
+}
+
 void gb_arena_add_live(struct gb_arena *arena, const struct gb_item *item)
 {
     struct gb_block *block = gb_arena_block(arena, gb_arena_place(arena, item));
     atomic_fetch_add_explicit(&block->live, pack_live_bytes(item), memory_order_relaxed);
+    correct_fixed_bytes(arena, block, item, 1);
     uint32_t resident = gb_item_resident(item);
     if (resident > arena->min_head_bytes) {
         atomic_fetch_add_explicit(&arena->promoted_bytes, resident, memory_order_relaxed);
@@ -191,6 +236,7 @@ void gb_arena_remove_live(struct gb_arena *arena, const struct gb_item *item)
     struct gb_block *block = gb_arena_block(arena, gb_arena_place(arena, item));
     uint64_t before = atomic_fetch_sub_explicit(&block->live, removed, memory_order_relaxed);
     GB_ASSERT((uint32_t)before >= (uint32_t)removed && before >= removed);
+    correct_fixed_bytes(arena, block, item, -1);
     if (removed >> 32 > arena->min_head_bytes) {
         atomic_fetch_sub_explicit(&arena->promoted_bytes, removed >> 32, memory_order_relaxed);
     }

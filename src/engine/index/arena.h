@@ -46,10 +46,11 @@ struct gb_block {
      * an item is one atomic operation. goblin_stats adds up all blocks. */
     _Atomic uint64_t live;
     _Atomic uint32_t pins; /* readers that are using the block's bytes */
-    /* Promotions and batches that have an unpublished item in the block. The block is not walked
+    /* Promotions and writes that have an unpublished item in the block. The block is not walked
      * until this count is 0. */
     _Atomic uint32_t fillers;
-    uint32_t fill; /* bytes allocated; set when the block is sealed */
+    _Atomic int32_t fixed_correction; /* see gb_block_fixed_bytes */
+    uint32_t fill;                    /* bytes allocated; set when the block is sealed */
     uint32_t next_free;
     uint32_t length; /* slots that a span covers; 1 for a block */
     uint8_t state;
@@ -81,6 +82,7 @@ struct gb_arena {
     uint32_t block_count;    /* blocks in the reserved range */
     uint32_t span_slots;     /* slots after the blocks; 0 if the address space is limited */
     uint32_t min_head_bytes; /* an item with more resident bytes counts as promoted */
+    bool holds_all_keys;     /* false: only items with extents need to stay in the arena */
     struct gb_block *blocks;
 
     pthread_mutex_t lock;
@@ -176,6 +178,10 @@ static inline bool gb_cursor_fits(const struct gb_arena *arena, const struct gb_
  * items into. Returns false if no block is available; the cursor then has no current block. */
 bool gb_cursor_renew(struct gb_arena *arena, struct gb_cursor *cursor, uint32_t reserve);
 
+/* These seal the cursor's gap block, or both its blocks. */
+void gb_cursor_seal_gap(struct gb_arena *arena, struct gb_cursor *cursor);
+void gb_cursor_seal(struct gb_arena *arena, struct gb_cursor *cursor);
+
 /* Allocates `bytes`, which must be a multiple of 8 and fit (gb_cursor_fits). Returns the place. */
 uint64_t gb_cursor_alloc(struct gb_arena *arena, struct gb_cursor *cursor, uint32_t bytes);
 
@@ -190,6 +196,9 @@ static inline uint32_t gb_block_live(const struct gb_block *block)
     return (uint32_t)atomic_load_explicit(&block->live, memory_order_relaxed);
 }
 
+/* Returns about the bytes that the block's items would take if all were cut. */
+uint32_t gb_block_fixed_bytes(const struct gb_arena *arena, const struct gb_block *block);
+
 /* Adds up the footprints and the resident payload bytes of all live items. */
 void gb_arena_count(const struct gb_arena *arena, uint64_t *live_bytes, uint64_t *resident_bytes);
 
@@ -197,6 +206,16 @@ void gb_arena_count(const struct gb_arena *arena, uint64_t *live_bytes, uint64_t
  * points to it. The caller holds the item's bucket lock. */
 void gb_arena_add_live(struct gb_arena *arena, const struct gb_item *item);
 void gb_arena_remove_live(struct gb_arena *arena, const struct gb_item *item);
+
+/* Adds `change` (1 or -1) to the fillers of the item's block. The clock hand skips a block with
+ * fillers, which protects an item that is not in the index yet. */
+static inline void gb_arena_hold(struct gb_arena *arena, const struct gb_item *item, int32_t change)
+{
+    struct gb_block *block = gb_arena_block(arena, gb_arena_place(arena, item));
+    GB_DEV_ASSERT(change > 0 || atomic_load(&block->fillers) > 0);
+    /* Release: pairs with the acquire load in gb_arena_walk. */
+    atomic_fetch_add_explicit(&block->fillers, (uint32_t)change, memory_order_release);
+}
 
 /* Pins the block that contains `place`, so that the block is not reused. Call it inside the RCU
  * read-side section in which the item was found; gb_arena_unpin may be called anywhere. Returns

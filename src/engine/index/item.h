@@ -244,6 +244,12 @@ static inline uint32_t gb_item_footprint(const struct gb_item *item)
     return (uint32_t)gb_align_up(fixed + gb_item_resident(item), 8);
 }
 
+/* Returns the item's footprint without its resident bytes. */
+static inline uint32_t gb_item_fixed_bytes(const struct gb_item *item)
+{
+    return (uint32_t)gb_align_up((size_t)(gb_item_bytes(item) - (const unsigned char *)item), 8);
+}
+
 /* Fills in the public description of an item. The acquire load pairs with the release store in
  * gb_item_amend: no field is older than the version, so a compare-and-swap on that version is never
  * based on outdated fields. */

@@ -57,8 +57,8 @@ static inline void gb_lane_unlock(struct gb_lane *lane)
 void gb_lane_stall_begin(struct gb_lane *lane);
 void gb_lane_stall_end(struct gb_lane *lane);
 
-/* Gives the lane's arena cursor a new block (gb_residency_renew), inside a stall. */
-bool gb_lane_renew_cursor(struct gb_lane *lane);
+/* Calls gb_residency_acquire for the lane, inside a stall. Drops the ordered set if that fails. */
+struct gb_cursor *gb_lane_acquire_cursor(struct gb_lane *lane, uint32_t bytes, bool nowait);
 
 /* ---- appending, with the lane locked -------------------------------------------------------- */
 

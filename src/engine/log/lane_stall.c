@@ -29,13 +29,19 @@ void gb_lane_stall_end(struct gb_lane *lane)
     (void)pthread_mutex_unlock(&lane->stall.lock);
 }
 
-bool gb_lane_renew_cursor(struct gb_lane *lane)
+struct gb_cursor *gb_lane_acquire_cursor(struct gb_lane *lane, uint32_t bytes, bool nowait)
 {
     GB_ASSERT_LOCKED(&lane->lock);
+    if (nowait) {
+        return gb_residency_acquire(lane->store, &lane->cursor, bytes, true);
+    }
     gb_lane_stall_begin(lane);
-    bool renewed = gb_residency_renew(lane->store, &lane->cursor);
+    struct gb_cursor *cursor = gb_residency_acquire(lane->store, &lane->cursor, bytes, false);
+    if (cursor == NULL && gb_ordered_drop(lane->store)) {
+        cursor = gb_residency_acquire(lane->store, &lane->cursor, bytes, false);
+    }
     gb_lane_stall_end(lane);
-    return renewed;
+    return cursor;
 }
 
 /* Acquires a lock that keeps the write blocks from changing, and returns it: the lane's lock, or

@@ -9,8 +9,10 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "engine/core/budget.h"
 #include "engine/io/iomem.h"
 #include "engine/read/pin.h"
+#include "engine/read/reader.h"
 #include "engine/read/reader_internal.h"
 
 #define DEFAULT_REQUESTS 64u
@@ -96,29 +98,37 @@ static void free_reader(struct goblin_reader *reader)
     free(reader);
 }
 
-int gb_native_reader_create(struct goblin_reader **out, struct goblin *store,
-                            const struct goblin_reader_options *options)
+/* Sets the reader's numbers of buffers and gets, and the memory that they take. */
+static void set_sizes(struct goblin_reader *reader, unsigned buffers, unsigned requests)
 {
-    if (gb_store_is_inherited(store)) {
-        return GOBLIN_EFORKED;
-    }
-    struct goblin_reader *reader = calloc(1, sizeof(*reader));
-    if (reader == NULL) {
-        return -ENOMEM;
-    }
-    const struct goblin_options *settings = &store->options;
-    unsigned buffers = options != NULL ? options->buffers : 0;
-    unsigned requests = options != NULL ? options->requests : 0;
-    reader->store = store;
+    const struct goblin_options *settings = &reader->store->options;
     reader->depth = settings->depth;
     reader->buffer_count = buffers == 0 ? settings->depth : buffers;
     reader->get_count = (unsigned)gb_min(requests == 0 ? DEFAULT_REQUESTS : requests, REQUESTS_MAX);
     uint32_t largest = (uint32_t)gb_max(settings->chunk_bytes, settings->first_chunk_bytes);
     reader->buffer_bytes = largest + GB_UNIT + 2 * GB_BLOCK;
     reader->memory_bytes =
-        mapping_bytes(store, reader->buffer_count * (size_t)reader->buffer_bytes);
+        mapping_bytes(reader->store, reader->buffer_count * (size_t)reader->buffer_bytes);
     reader->budget_bytes =
         reader->memory_bytes + reader->get_count * (uint64_t)sizeof(struct gb_get);
+}
+
+uint64_t gb_reader_default_bytes(struct goblin *store)
+{
+    struct goblin_reader reader = {.store = store};
+    set_sizes(&reader, 0, 0);
+    return reader.budget_bytes;
+}
+
+int gb_reader_try_create(struct goblin_reader **out, struct goblin *store,
+                         const struct goblin_reader_options *options)
+{
+    struct goblin_reader *reader = calloc(1, sizeof(*reader));
+    if (reader == NULL) {
+        return -ENOMEM;
+    }
+    reader->store = store;
+    set_sizes(reader, options->buffers, options->requests);
     if (!gb_store_take_memory(store, &store->budget.read, reader->budget_bytes,
                               store->budget.total / 2)) {
         free(reader);
@@ -126,7 +136,7 @@ int gb_native_reader_create(struct goblin_reader **out, struct goblin *store,
     }
     int rc = make_buffers(reader);
     if (rc == 0) {
-        rc = make_queue(reader, options != NULL ? options->threads : 0);
+        rc = make_queue(reader, options->threads);
     }
     if (rc < 0) {
         free_reader(reader);
@@ -138,6 +148,28 @@ int gb_native_reader_create(struct goblin_reader **out, struct goblin *store,
     (void)pthread_mutex_unlock(&store->readers_lock);
     *out = reader;
     return GOBLIN_OK;
+}
+
+int gb_native_reader_create(struct goblin_reader **out, struct goblin *store,
+                            const struct goblin_reader_options *options)
+{
+    if (gb_store_is_inherited(store)) {
+        return GOBLIN_EFORKED;
+    }
+    struct goblin_reader_options wanted = {.buffers = 0};
+    wanted = options != NULL ? *options : wanted;
+    bool warming = atomic_load(&store->warming);
+    int rc = gb_reader_try_create(out, store, &wanted);
+    if (rc == -ENOMEM && warming) {
+        gb_budget_stop_warmer(store);
+        rc = gb_reader_try_create(out, store, &wanted);
+    }
+    /* A store that was opened with barely enough memory for its keys must still be readable. */
+    if (rc == -ENOMEM && wanted.buffers == 0 && atomic_load(&store->budget.read) == 0) {
+        wanted.buffers = 1;
+        rc = gb_reader_try_create(out, store, &wanted);
+    }
+    return rc;
 }
 
 void goblin_reader_destroy(struct goblin_reader *reader)

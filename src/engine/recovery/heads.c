@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "engine/core/budget.h"
 #include "engine/recovery/heads_codec.h"
 
 #define NAME      "HEADS"
@@ -314,7 +315,7 @@ int gb_heads_load(struct goblin *store, uint64_t salt)
             rc = gb_heads_header_decode(store->segments.store_id, salt, block);
         }
         uint64_t position = GB_BLOCK;
-        while (rc == 0 && !atomic_load(&store->stopping)) {
+        while (rc == 0 && !gb_budget_warming_is_over(store)) {
             rc = load_record(store, &stream, salt, &position);
         }
         store->io->ops->file_close(stream.file);

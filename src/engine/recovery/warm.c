@@ -19,9 +19,11 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "engine/core/budget.h"
 #include "engine/core/catalog_inline.h"
 #include "engine/disk/segment_reader.h"
 #include "engine/index/span.h"
+#include "engine/read/reader.h"
 #include "engine/read/reader_internal.h"
 #include "engine/recovery/heads.h"
 #include "engine/recovery/recover.h"
@@ -329,7 +331,7 @@ static int warm_batch(struct warming *warming)
     qsort(warming->batch, warming->count, sizeof(*warming->batch), compare_places);
     for (unsigned i = 0; rc >= 0 && i < warming->count; i++) {
         const struct candidate *candidate = &warming->batch[i];
-        if (atomic_load(&warming->store->stopping)) {
+        if (gb_budget_warming_is_over(warming->store)) {
             rc = -ECANCELED;
             break;
         }
@@ -367,7 +369,7 @@ static int run_pass(struct warming *warming)
         warming->keys_at = warming->capacity;
         do {
             more = gb_catalog_step(warming->store, &cursor, collect_item, warming) &&
-                   !atomic_load(&warming->store->stopping);
+                   !gb_budget_warming_is_over(warming->store);
         } while (more && batch_space_left(warming) > BATCH_BYTES_MIN / 2);
         rc = warm_batch(warming);
         int waited = wait_for_all_gets(warming); /* the gets point to keys in the batch */
@@ -387,7 +389,7 @@ static uint32_t reserve_batch_memory(struct goblin *store, uint64_t *taken)
     uint64_t left = allowed > used ? (allowed - used) * arena->block_bytes : 0;
     *taken = 0;
     if (share > BATCH_BYTES_MIN && left > 4 * share &&
-        gb_store_take_memory(store, &store->budget.write, share, UINT64_MAX)) {
+        gb_store_take_memory(store, &store->budget.write, share, store->budget.total)) {
         *taken = share;
     }
     return (uint32_t)gb_align_down(gb_max(BATCH_BYTES_MIN, *taken), GB_BLOCK);
@@ -404,7 +406,7 @@ static void warm_from_log(struct goblin *store)
     warming.payload = malloc(NEAR_BYTES);
     const struct goblin_reader_options options = {.requests = 2 * GETS_MAX};
     if (warming.batch != NULL && warming.payload != NULL &&
-        gb_native_reader_create(&warming.reader, store, &options) >= 0) {
+        gb_reader_try_create(&warming.reader, store, &options) >= 0) {
         int rc = 0;
         for (unsigned i = 0; rc == 0 && i < 3; i++) {
             warming.accesses_min = bounds[i][0];

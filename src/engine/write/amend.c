@@ -16,7 +16,7 @@
 
 static const struct goblin_put_options no_options;
 
-/* An internal result: the lane's cursor needs a new arena block for an item with a wider header. */
+/* An internal result: the item needs a wider header, and the copy does not fit in the cursor. */
 #define NEEDS_BLOCK INT_MIN
 
 /* One delete or metadata update. */
@@ -25,8 +25,9 @@ struct change {
     const struct goblin_amendment *amendment; /* NULL: delete the object */
     int64_t shorten_ms;                       /* see gb_amend_shorten; 0: none */
     struct goblin_info *before;               /* out, if not NULL: the object before the change */
-    struct gb_cursor *cursor; /* the lane's arena cursor, for an item that needs a wider header */
-    int index_memory;         /* the result of gb_catalog_ensure_memory */
+    struct gb_cursor *cursor;                 /* allocates a copy of the item with a wider header */
+    uint32_t copy_bytes;                      /* out, with NEEDS_BLOCK: the size of that copy */
+    int index_memory;                         /* the result of gb_catalog_ensure_memory */
     struct gb_append append;
     uint64_t sequence; /* out: of the record; 0: cancel the record */
 };
@@ -89,6 +90,8 @@ static int apply_update(struct goblin *store, struct gb_locked *locked, struct g
     record->link = atomic_load_explicit(&item->sequence, memory_order_relaxed);
     bool ram_only = gb_item_ram_only(item);
     if (!gb_store_amend_locked(store, locked, item, record, change->cursor)) {
+        change->copy_bytes = gb_item_footprint(item) +
+                             (uint32_t)gb_align_up(GB_HEADER_WIDE_BYTES - GB_HEADER_SHORT_BYTES, 8);
         return NEEDS_BLOCK;
     }
     change->sequence = ram_only ? 0 : sequence;
@@ -154,15 +157,24 @@ static int begin_append(struct gb_lane *lane, struct gb_append *append)
     return rc == -ENOSPC ? waited : rc;
 }
 
-/* Gives the lane's cursor a new arena block, if necessary at the cost of the ordered set. Returns
- * false if none is available. */
-static bool renew_cursor(struct goblin *store, struct gb_lane *lane, const struct change *change)
+/* Locks the bucket and performs the change, with as many attempts as its copy of the item needs. */
+static int change_item(struct goblin *store, struct gb_lane *lane, uint64_t hash,
+                       struct change *change)
 {
-    GB_ASSERT_LOCKED(&lane->lock);
-    if (change->append.nowait) {
-        return gb_residency_try_renew(store, change->cursor);
+    bool nowait = change->append.nowait;
+    change->cursor = &lane->cursor;
+    while (change->cursor != NULL) {
+        struct gb_locked locked;
+        gb_index_lock(store->index, hash, &locked);
+        int result = change_locked(store, &locked, change);
+        gb_index_unlock(&locked);
+        gb_residency_release_cursor(store, change->cursor);
+        if (result != NEEDS_BLOCK) {
+            return result;
+        }
+        change->cursor = gb_lane_acquire_cursor(lane, change->copy_bytes, nowait);
     }
-    return gb_lane_renew_cursor(lane) || (gb_ordered_drop(store) && gb_lane_renew_cursor(lane));
+    return nowait ? -EAGAIN : -ENOMEM;
 }
 
 /* Removes the object from the index although an error has kept its tombstone from being written. A
@@ -196,17 +208,7 @@ static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t ha
     if (rc < 0) {
         return rc;
     }
-    int result = 0;
-    change->cursor = &lane->cursor;
-    do {
-        struct gb_locked locked;
-        gb_index_lock(store->index, hash, &locked);
-        result = change_locked(store, &locked, change);
-        gb_index_unlock(&locked);
-    } while (result == NEEDS_BLOCK && renew_cursor(store, lane, change));
-    if (result == NEEDS_BLOCK) {
-        result = append->nowait ? -EAGAIN : -ENOMEM;
-    }
+    int result = change_item(store, lane, hash, change);
     GB_DEV_ASSERT(result >= 0 || change->sequence == 0);
     if (change->sequence != 0) {
         *serial = gb_lane_commit(lane, append, change->sequence);
@@ -314,13 +316,12 @@ int gb_native_amend(struct goblin *store, struct goblin_slice key,
         .before = before,
         .append = {.record = {.type = GB_RECORD_META}},
     };
-    struct change change = wanted;
-    rc = execute_change(store, key, &change);
-    /* Retry once if RAM was short and expired objects may have held some. */
-    if (change.sequence == 0 && gb_put_purge_for_retry(store, rc)) {
+    struct change change;
+    unsigned tries = 0;
+    do {
         change = wanted;
         rc = execute_change(store, key, &change);
-    }
+    } while (change.sequence == 0 && gb_put_purge_for_retry(store, rc, &tries));
     return rc;
 }
 

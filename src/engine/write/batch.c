@@ -30,8 +30,9 @@
 #include "engine/log/throttle.h"
 #include "engine/write/put.h"
 
-#define FIXED_BYTES 512u /* overhead of each change, counted against goblin_batch_room */
-#define TRIES       16u  /* attempts, if other writers take the space or a device fails */
+/* Each change counts this much against gb_config_batch_bytes, besides its key and payload. */
+#define FIXED_BYTES 512u
+#define TRIES       16u /* attempts, if other writers take the space or a device fails */
 #define NO_CHANGE   SIZE_MAX
 
 static const struct goblin_put_options no_options;
@@ -48,6 +49,19 @@ struct member {
     uint64_t place;
     /* The key had no item, and insert_new_keys has added it to the hash table. */
     bool inserted;
+};
+
+/* The batch's request for memory in the index. A cache must evict nothing for a batch whose
+ * conditions fail, but cannot evict while the lanes are locked to check them. So the request is
+ * made twice if necessary:
+ * 1. With INDEX_FREE_MEMORY, which only takes what is free. If that fails, the conditions hold and
+ *    the batch would enlarge the index, the attempt ends with -EAGAIN.
+ * 2. With INDEX_ANY_MEMORY in all later attempts. A failure is then final: -ENOMEM. */
+struct index_request {
+    uint32_t keys;
+    uint64_t key_bytes;
+    enum { INDEX_FREE_MEMORY, INDEX_ANY_MEMORY } source;
+    int result; /* of gb_catalog_ensure_memory in the current attempt */
 };
 
 struct batch {
@@ -67,14 +81,7 @@ struct batch {
     /* RAM that the new items need: for their resident bytes, and for headers and keys. */
     uint64_t resident_bytes;
     uint64_t bare_bytes;
-    /* The memory that its puts take in the index. None is freed before the conditions have held, so
-     * that a cache evicts nothing for a batch that fails. */
-    struct {
-        uint32_t keys;
-        uint64_t key_bytes;
-        bool needed; /* an attempt has failed for lack of it */
-        int result;  /* of gb_catalog_ensure_memory */
-    } index_memory;
+    struct index_request index;
     /* For each lane: the space that its records need, and the write block to wait for. */
     struct gb_load loads[GB_LANES_MAX];
     uint64_t serials[GB_LANES_MAX];
@@ -212,8 +219,8 @@ static int measure_batch(struct batch *batch)
             batch->claim = GB_CLAIM_PLAIN;
             batch->bare_bytes += gb_align_up(GB_HEADER_WIDE_BYTES + key_len(member), 8);
             batch->resident_bytes += resident;
-            batch->index_memory.keys++;
-            batch->index_memory.key_bytes += key_len(member);
+            batch->index.keys++;
+            batch->index.key_bytes += key_len(member);
         }
     }
     return space > goblin_batch_room(store) ? GOBLIN_ETOOBIG : 0;
@@ -297,10 +304,10 @@ static struct gb_lane *lock_lanes(struct batch *batch)
     struct gb_lane *full_lane = NULL;
     (void)pthread_mutex_lock(&store->batches.lock);
     /* Under that lock, so that two batches cannot count on the same memory. */
-    if (batch->index_memory.keys > 0) {
-        batch->index_memory.result =
-            gb_catalog_ensure_memory(store, batch->index_memory.keys, batch->index_memory.key_bytes,
-                                     !batch->index_memory.needed);
+    if (batch->index.keys > 0) {
+        batch->index.result =
+            gb_catalog_ensure_memory(store, batch->index.keys, batch->index.key_bytes,
+                                     batch->index.source == INDEX_FREE_MEMORY);
     }
     for (unsigned i = 0; i < store->lane_count; i++) {
         if (has_lane(batch, i)) {
@@ -368,7 +375,7 @@ static int check_conditions(struct batch *batch)
 static int check_index_memory(struct batch *batch)
 {
     bool grows = false;
-    for (uint32_t i = 0; batch->index_memory.result < 0 && !grows && i < batch->count; i++) {
+    for (uint32_t i = 0; batch->index.result < 0 && !grows && i < batch->count; i++) {
         const struct member *member = &batch->members[i];
         struct gb_lookup lookup;
         const struct gb_item *old =
@@ -377,8 +384,11 @@ static int check_index_memory(struct batch *batch)
             !member->change->remove && gb_catalog_would_grow(batch->store, old, &member->record);
         gb_catalog_unlock(&lookup);
     }
-    batch->index_memory.needed |= grows;
-    return grows ? batch->index_memory.result : 0;
+    if (!grows) {
+        return 0;
+    }
+    batch->index.source = INDEX_ANY_MEMORY;
+    return batch->index.result;
 }
 
 /* Resets the records for a new attempt. A tombstone gets the version of the object that it
@@ -396,22 +406,12 @@ static void prepare_records(struct batch *batch)
 
 /* ---- items in RAM ---------------------------------------------------------------------------- */
 
-/* Adds `change` (1 or -1) to the holds on the item's arena block. The clock hand skips a held
- * block, which protects items that are not in the index yet. */
-static void hold_block(struct goblin *store, const struct gb_item *item, int32_t change)
-{
-    struct gb_block *block = gb_arena_block(&store->arena, gb_arena_place(&store->arena, item));
-    GB_DEV_ASSERT(change > 0 || atomic_load(&block->fillers) > 0);
-    /* Release: pairs with the acquire load in gb_arena_walk. */
-    atomic_fetch_add_explicit(&block->fillers, (uint32_t)change, memory_order_release);
-}
-
 static void release_items(struct batch *batch)
 {
     for (uint32_t i = 0; i < batch->count; i++) {
         struct member *member = &batch->members[i];
         if (member->item != NULL) {
-            hold_block(batch->store, member->item, -1);
+            gb_arena_hold(&batch->store->arena, member->item, -1);
             member->item = NULL;
         }
     }
@@ -423,7 +423,8 @@ static uint64_t share_of_ram(const struct goblin *store)
     return (uint64_t)atomic_load(&store->arena.allowed) * store->arena.block_bytes / 4;
 }
 
-/* Allocates the item of a put, without resident bytes if `bare`. Returns NULL if RAM is short. */
+/* Allocates and holds the item of a put, without resident bytes if `bare`. Returns NULL if RAM is
+ * short. */
 static struct gb_item *alloc_item(struct goblin *store, const struct member *member, bool bare)
 {
     const struct goblin_put_options *options = member->options;
@@ -437,40 +438,48 @@ static struct gb_item *alloc_item(struct goblin *store, const struct member *mem
         .resident_parts = {options->meta.data, value.data},
         .resident_len = {bare ? 0 : options->meta.len, bare ? 0 : value.len},
     };
-    uint32_t footprint = 0;
-    return gb_publish_alloc_item(store, &publication, &footprint);
+    struct gb_item *item = gb_publish_alloc_item(store, &publication);
+    if (item != NULL && !publication.holds_block) {
+        gb_arena_hold(&store->arena, item, 1);
+    }
+    return item;
 }
 
-/* Allocates and holds the items of all puts, without resident bytes if those would exceed the
- * batch's share of RAM. Allocates none if they do not fit and the index can do without them.
- * Otherwise returns -ENOMEM if any item does not fit; the items allocated so far are then dead, and
- * the clock hand frees them. */
-static int alloc_items(struct batch *batch)
+/* Allocates the items of all puts. If one does not fit, releases the others and returns false;
+ * they are then dead, and the clock hand frees them. */
+static bool alloc_all_items(struct batch *batch, bool bare)
 {
-    struct goblin *store = batch->store;
-    bool bare = batch->bare_bytes + batch->resident_bytes > share_of_ram(store);
-    int without_items =
-        gb_catalog_needs_item(store, &(struct gb_shape){.resident = 0}) ? -ENOMEM : 0;
-    if (bare && (without_items == 0 || batch->bare_bytes > share_of_ram(store))) {
-        return without_items;
-    }
     for (uint32_t i = 0; i < batch->count; i++) {
         struct member *member = &batch->members[i];
         GB_DEV_ASSERT(member->item == NULL);
         if (member->change->remove) {
             continue;
         }
-        member->item = alloc_item(store, member, bare);
-        if (member->item == NULL && gb_ordered_drop(store)) {
-            member->item = alloc_item(store, member, bare);
-        }
+        member->item = alloc_item(batch->store, member, bare);
         if (member->item == NULL) {
             release_items(batch);
-            return without_items;
+            return false;
         }
-        hold_block(store, member->item, 1);
     }
-    return 0;
+    return true;
+}
+
+/* Gives the puts items with resident bytes if the batch's share of RAM allows that. Otherwise the
+ * packed index does without items, and the hashed index gets bare ones. Returns 0 or -ENOMEM. */
+static int alloc_items(struct batch *batch)
+{
+    struct goblin *store = batch->store;
+    uint64_t share = share_of_ram(store);
+    uint64_t max_resident_bytes = gb_budget_is_tight(store) ? store->arena.block_bytes : share;
+    bool with_values = batch->bare_bytes + batch->resident_bytes <= share &&
+                       batch->resident_bytes <= max_resident_bytes;
+    if (with_values && alloc_all_items(batch, false)) {
+        return 0;
+    }
+    if (!gb_catalog_needs_item(store, &(struct gb_shape){.resident = 0})) {
+        return 0;
+    }
+    return batch->bare_bytes <= share && alloc_all_items(batch, true) ? 0 : -ENOMEM;
 }
 
 /* ---- records --------------------------------------------------------------------------------- */
@@ -734,7 +743,9 @@ static int execute_batch(struct batch *batch, enum goblin_durability durability)
         gb_throttle_wait(store, batch->bytes);
     }
     int result = commit_with_retries(batch);
-    result = gb_put_purge_for_retry(store, result) ? commit_with_retries(batch) : result;
+    for (unsigned tries = 0; gb_put_purge_for_retry(store, result, &tries);) {
+        result = commit_with_retries(batch);
+    }
     if (result == GOBLIN_OK) {
         rc = make_durable(batch, durability);
     }

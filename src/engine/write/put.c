@@ -14,6 +14,8 @@
 #include "engine/util/rcu.h"
 #include "engine/write/admission.h"
 
+#define PURGES_MAX 3u /* for one write */
+
 static const struct goblin_put_options no_options;
 
 #define KEEP_BITS (GOBLIN_KEEP_EXPIRY | GOBLIN_KEEP_FLAGS | GOBLIN_KEEP_MARKS)
@@ -83,11 +85,34 @@ int gb_check_put(const struct goblin *store, struct goblin_slice key, uint64_t v
 
 /* ---- publishing ---------------------------------------------------------------------------- */
 
-struct gb_item *gb_publish_alloc_item(struct goblin *store, struct gb_publication *publication,
-                                      uint32_t *footprint)
+/* Allocates `bytes` in the arena, from the lane's block if possible. Returns NULL if RAM is short. */
+static struct gb_item *alloc_bytes(struct goblin *store, struct gb_publication *publication,
+                                   uint32_t bytes)
+{
+    struct gb_arena *arena = &store->arena;
+    struct gb_lane *lane = publication->lane;
+    struct gb_cursor *cursor = &lane->cursor;
+    if (!gb_cursor_fits(arena, cursor, bytes)) {
+        cursor = bytes <= gb_arena_item_max(arena)
+                     ? gb_lane_acquire_cursor(lane, bytes, publication->options->nowait)
+                     : NULL;
+    }
+    if (cursor == NULL) {
+        return NULL;
+    }
+    struct gb_item *item = gb_arena_item(arena, gb_cursor_alloc(arena, cursor, bytes));
+    publication->holds_block = cursor != &lane->cursor;
+    if (publication->holds_block) {
+        gb_arena_hold(arena, item, 1);
+        gb_residency_release_cursor(store, cursor);
+        atomic_init(&item->sequence, 0); /* eviction reads it even if the item is never published */
+    }
+    return item;
+}
+
+struct gb_item *gb_publish_alloc_item(struct goblin *store, struct gb_publication *publication)
 {
     GB_ASSERT_LOCKED(&publication->lane->lock);
-    struct gb_cursor *cursor = &publication->lane->cursor;
     const struct gb_record *record = &publication->append.record;
     /* The item of a streamed object holds its list of extents between key and resident bytes. */
     uint32_t side = publication->form == GB_FORM_EXTENTS
@@ -112,17 +137,10 @@ struct gb_item *gb_publish_alloc_item(struct goblin *store, struct gb_publicatio
         /* A relocation learns its metadata only when it publishes, so it needs the wide header. */
         .plain = publication->source_sequence == 0 && gb_record_is_plain(record),
     };
-    *footprint = gb_shape_footprint(&shape);
-    if (*footprint > gb_arena_item_max(&store->arena)) {
+    struct gb_item *item = alloc_bytes(store, publication, gb_shape_footprint(&shape));
+    if (item == NULL) {
         return NULL;
     }
-    if (!gb_cursor_fits(&store->arena, cursor, *footprint) &&
-        !(publication->options->nowait ? gb_residency_try_renew(store, cursor)
-                                       : gb_lane_renew_cursor(publication->lane))) {
-        return NULL;
-    }
-    uint64_t place = gb_cursor_alloc(&store->arena, cursor, *footprint);
-    struct gb_item *item = gb_arena_item(&store->arena, place);
     gb_item_init_shape(item, &shape);
     unsigned char *to = gb_item_key(item);
     memcpy(to, publication->append.key, record->key_len);
@@ -232,6 +250,19 @@ static void keep_attributes(struct goblin *store, struct gb_publication *publica
     record->marks |= (keeps & GOBLIN_KEEP_MARKS) != 0 ? old.marks : 0;
 }
 
+/* Returns the error with which a full index would refuse the publication, or 0. This spares a
+ * refusal the work of appending its record and making space for its item. */
+static int predict_refusal(struct goblin *store, struct gb_publication *publication)
+{
+    const struct gb_append *append = &publication->append;
+    struct gb_lookup lookup;
+    const struct gb_item *old =
+        gb_catalog_lock(store, append->key, append->record.key_len, &lookup);
+    int result = check_publication(store, publication, old);
+    gb_catalog_unlock(&lookup);
+    return result < 0 ? result : 0;
+}
+
 int gb_publish(struct goblin *store, struct gb_publication *publication)
 {
     struct gb_lane *lane = publication->lane;
@@ -246,19 +277,17 @@ int gb_publish(struct goblin *store, struct gb_publication *publication)
     /* A RAM-only put appends a tombstone instead, and cancels it if it proves unnecessary. */
     struct gb_append *append = publication->ram_only ? &tombstone : &publication->append;
     append->nowait = nowait;
-    int rc = gb_lane_begin(lane, append);
+    bool keeps = (publication->options->condition & KEEP_BITS) != 0;
+    int rc = publication->index_memory < 0 && !keeps ? predict_refusal(store, publication) : 0;
+    rc = rc < 0 ? rc : gb_lane_begin(lane, append);
     if (rc < 0) {
         return rc;
     }
-    if ((publication->options->condition & KEEP_BITS) != 0) {
+    if (keeps) {
         keep_attributes(store, publication);
     }
-    uint32_t footprint = 0;
     gb_index_prefetch_item(store->index, publication->hash);
-    struct gb_item *item = gb_publish_alloc_item(store, publication, &footprint);
-    if (item == NULL && !nowait && gb_ordered_drop(store)) {
-        item = gb_publish_alloc_item(store, publication, &footprint);
-    }
+    struct gb_item *item = gb_publish_alloc_item(store, publication);
     if (item == NULL) {
         gb_lane_cancel(lane, append);
         /* Only a caller that may wait can find out whether waiting helps. */
@@ -267,8 +296,12 @@ int gb_publish(struct goblin *store, struct gb_publication *publication)
     GB_DEV_ASSERT(!publication->ram_only || gb_item_resident(item) == publication->object_size);
     uint64_t sequence = 0;
     int result = update_index(store, publication, item, &sequence);
+    if (publication->holds_block) {
+        gb_arena_hold(&store->arena, item, -1);
+    } else if (result != GOBLIN_OK) {
+        gb_cursor_undo_alloc(&lane->cursor, gb_item_footprint(item));
+    }
     if (result != GOBLIN_OK) {
-        gb_cursor_undo_alloc(&lane->cursor, footprint);
         gb_lane_cancel(lane, append);
         return result;
     }
@@ -293,13 +326,9 @@ int gb_would_wait(struct goblin *store)
     return -EAGAIN;
 }
 
-bool gb_put_purge_for_retry(struct goblin *store, int result)
+bool gb_put_purge_for_retry(struct goblin *store, int result, unsigned *tries)
 {
-    if (result != -ENOMEM || !atomic_load_explicit(&store->expiring, memory_order_relaxed)) {
-        return false;
-    }
-    store->purge_expired(store);
-    return true;
+    return result == -ENOMEM && (*tries)++ < PURGES_MAX && store->purge_expired(store);
 }
 
 /* Applies throttling for a put of `bytes` and locks the lane. With `nowait`, returns false and
@@ -384,11 +413,12 @@ int gb_native_put(struct goblin *store, struct goblin_slice key, struct goblin_s
         .resident_parts = {options->meta.data, value.data},
         .resident_len = {options->meta.len, value.len},
     };
-    rc = put_inline(store, &publication, version);
-    /* Retry once if nothing was stored for lack of RAM, and expired objects may have held some. */
-    bool retry =
-        rc < 0 && !options->nowait && publication.serial == 0 && gb_put_purge_for_retry(store, rc);
-    return retry ? put_inline(store, &publication, version) : rc;
+    unsigned tries = 0;
+    do {
+        rc = put_inline(store, &publication, version);
+    } while (rc < 0 && !options->nowait && publication.serial == 0 &&
+             gb_put_purge_for_retry(store, rc, &tries));
+    return rc;
 }
 
 /* ---- stat ---------------------------------------------------------------------------------- */

@@ -28,6 +28,7 @@ struct gb_publication {
     /* Write no PUT record (admission.h). `resident_parts` must hold the whole payload. */
     bool ram_only;
     bool needs_tombstone; /* internal: the log may hold an older value of the key */
+    bool holds_block;     /* internal: the item is outside the lane's blocks (gb_arena_hold) */
     uint64_t version;     /* out: the key's version after the call; 0: none, or not looked up */
     uint64_t serial;      /* out: the write block to wait for */
 };
@@ -38,9 +39,8 @@ struct gb_publication {
 int gb_publish(struct goblin *store, struct gb_publication *publication);
 
 /* Allocates the publication's item in the arena, and copies key, list of extents and resident bytes
- * into it. Sets *footprint to the item's size. The lane is locked. Returns NULL if RAM is short. */
-struct gb_item *gb_publish_alloc_item(struct goblin *store, struct gb_publication *publication,
-                                      uint32_t *footprint);
+ * into it. The lane is locked. Returns NULL if RAM is short. */
+struct gb_item *gb_publish_alloc_item(struct goblin *store, struct gb_publication *publication);
 
 /* Stores a value that is too large for one record, through a writer. The caller has checked the
  * options. Returns as goblin_put. */
@@ -51,10 +51,10 @@ int gb_put_streamed(struct goblin *store, struct goblin_slice key, struct goblin
  * GOBLIN_OK, GOBLIN_EXISTS, GOBLIN_MISS or GOBLIN_CHANGED. */
 int gb_check_condition(const struct goblin_put_options *options, const struct gb_item *item);
 
-/* Removes all expired objects if a write has failed with the `result` -ENOMEM and such objects may
- * hold RAM. Returns whether it did, in which case the write is worth another try. Call with no lock
- * held. */
-bool gb_put_purge_for_retry(struct goblin *store, int result);
+/* Returns whether a write that has ended with `result` is worth another try: it lacked RAM, and
+ * this call has removed some expired objects. *tries counts the calls for one write, from 0. Call
+ * with no lock held. */
+bool gb_put_purge_for_retry(struct goblin *store, int result, unsigned *tries);
 
 /* Subtracts `by_ms`, which is positive, from the key's expiry if that was set before the open
  * (gc/catch_up.h). Returns as goblin_amend. */

@@ -393,10 +393,10 @@ static int commit_writer(struct goblin_writer *writer, uint64_t *version)
     if (rc == 0) {
         /* Set once the condition has been checked, which rules out a retry. */
         uint64_t key_version = 0;
-        rc = publish_value(writer, extents, &key_version);
-        rc = key_version == 0 && gb_put_purge_for_retry(writer->store, rc)
-                 ? publish_value(writer, extents, &key_version)
-                 : rc;
+        unsigned tries = 0;
+        do {
+            rc = publish_value(writer, extents, &key_version);
+        } while (key_version == 0 && gb_put_purge_for_retry(writer->store, rc, &tries));
         if (version != NULL) {
             *version = key_version;
         }

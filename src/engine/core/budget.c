@@ -1,0 +1,169 @@
+/*
+ * Divides the memory budget.
+ *
+ * Problem: Keys, buffers and resident values share one limit. Values can always be cut, but store
+ * mode cannot give up a key. If keys took all memory, no reader could be created, and the clock
+ * hand would copy the whole arena to make space for one overwrite.
+ *
+ * Method: Buffers are charged to *accounts*, and the arena gets what they and the catalog leave.
+ * Memory that a full store still needs is *reserved*: the lanes' write blocks, the cleaner's
+ * buffers, one reader and one stream. Values may use a reserve until the budget is *tight*, but
+ * keys never. Any other memory is *granted* only if the keys still fit afterwards. The catalog
+ * decides that (gb_catalog_keys_fit), and applies a stricter limit to new keys, so a store that
+ * they have filled grants the same readers again after a restart.
+ *
+ * Invariants: The arena has given up the memory before an account is charged. Meanwhile the bytes
+ * count as `incoming`.
+ */
+#include "engine/core/budget.h"
+
+#include <time.h>
+
+#include "engine/disk/config.h"
+
+#define TIGHT_BLOCKS   2u /* in addition to one for each lane */
+#define WARMER_POLL_NS 200000
+
+static uint64_t excess(uint64_t a, uint64_t b)
+{
+    return a > b ? a - b : 0;
+}
+
+void gb_budget_reserve(struct goblin *store, uint64_t reader_bytes, uint64_t cleaner_bytes)
+{
+    const struct goblin_options *options = &store->options;
+    uint64_t blocks = (uint64_t)store->lane_count * store->lanes[0].block_count;
+    store->budget.reserved = (struct gb_reserves){
+        .lanes = gb_slabs_bytes_for(store, blocks),
+        .streams = 2 * (uint64_t)gb_config_stream_block_bytes(options) + options->head_bytes,
+        .read = reader_bytes,
+        .other = atomic_load(&store->budget.other) + cleaner_bytes,
+    };
+    gb_store_rebudget(store);
+}
+
+static bool has_reserves(const struct goblin *store)
+{
+    return store->budget.reserved.read > 0;
+}
+
+/* Returns the part of the reserves that is not charged. */
+static struct gb_reserves unused_reserves(const struct gb_budget *budget)
+{
+    uint64_t lanes = atomic_load(&budget->lanes);
+    uint64_t streams = excess(atomic_load(&budget->write), lanes);
+    uint64_t other = excess(atomic_load(&budget->other), atomic_load(&budget->lent));
+    return (struct gb_reserves){
+        .lanes = excess(budget->reserved.lanes, lanes),
+        .streams = excess(budget->reserved.streams, streams),
+        .read = excess(budget->reserved.read, atomic_load(&budget->read)),
+        .other = excess(budget->reserved.other, other),
+    };
+}
+
+uint64_t gb_budget_charged_bytes(const struct goblin *store)
+{
+    const struct gb_budget *budget = &store->budget;
+    /* Read this first: its bytes move to another account, and must not be missed in both. */
+    uint64_t incoming = atomic_load(&budget->incoming);
+    return incoming + atomic_load(&budget->write) + atomic_load(&budget->read) +
+           atomic_load(&budget->other);
+}
+
+uint64_t gb_budget_remaining_bytes(const struct goblin *store)
+{
+    const struct gb_reserves unused = unused_reserves(&store->budget);
+    return excess(store->budget.total, gb_budget_charged_bytes(store) + unused.lanes +
+                                           unused.streams + unused.read + unused.other);
+}
+
+/* ---- the arena's limit ----------------------------------------------------------------------- */
+
+/* Returns the memory that the arena's limit excludes: the catalog's, and the hand's blocks. */
+static uint64_t withheld_bytes(const struct goblin *store)
+{
+    return gb_catalog_reserved_bytes(store) +
+           (uint64_t)(GB_RESIDENCY_HAND + GB_RESIDENCY_MARGIN) * store->arena.block_bytes;
+}
+
+int64_t gb_budget_arena_bytes(const struct goblin *store)
+{
+    return (int64_t)store->budget.total -
+           (int64_t)(gb_budget_charged_bytes(store) + withheld_bytes(store));
+}
+
+/* Updates `tight`, and returns the number of blocks that the arena may use. */
+static uint32_t arena_share(struct goblin *store)
+{
+    uint64_t block_bytes = store->arena.block_bytes;
+    uint64_t remaining = gb_budget_remaining_bytes(store);
+    uint64_t lane_bytes = (store->lane_count + TIGHT_BLOCKS) * block_bytes;
+    bool tight = has_reserves(store) &&
+                 !gb_catalog_keys_fit(store, excess(remaining, lane_bytes), GB_KEYS_GROWING);
+    if (tight != gb_budget_is_tight(store)) {
+        atomic_store_explicit(&store->budget.tight, tight, memory_order_relaxed);
+    }
+    uint64_t left = tight ? remaining : excess(store->budget.total, gb_budget_charged_bytes(store));
+    uint64_t blocks = gb_max(excess(left, withheld_bytes(store)) / block_bytes, 1);
+    return (uint32_t)gb_min(blocks, store->arena.block_count - GB_RESIDENCY_EXTRA);
+}
+
+void gb_store_rebudget(struct goblin *store)
+{
+    atomic_store(&store->arena.allowed, arena_share(store));
+}
+
+void gb_store_tighten(struct goblin *store)
+{
+    uint32_t share = arena_share(store);
+    uint32_t allowed = atomic_load(&store->arena.allowed);
+    while (share < allowed &&
+           !atomic_compare_exchange_weak(&store->arena.allowed, &allowed, share)) {
+    }
+}
+
+/* ---- grants ---------------------------------------------------------------------------------- */
+
+/* Returns whether the keys allow a grant of `bytes`, which already count as incoming. */
+static bool keys_allow(struct goblin *store, const _Atomic uint64_t *account, uint64_t bytes)
+{
+    const struct gb_budget *budget = &store->budget;
+    const struct gb_reserves unused = unused_reserves(budget);
+    uint64_t reserve = account == &budget->read    ? unused.read
+                       : account == &budget->write ? unused.streams
+                                                   : 0;
+    /* A read-only store needs no memory to work in, so it grants all that the arena can free. */
+    return !has_reserves(store) || bytes <= reserve || gb_catalog_shrink(store, bytes, reserve);
+}
+
+bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint64_t bytes,
+                          uint64_t max_bytes)
+{
+    if (atomic_load(account) + bytes > max_bytes) {
+        return false;
+    }
+    /* Free only these bytes, and leave an earlier deficit to the thread that caused it. */
+    uint64_t deficit = gb_residency_deficit(store);
+    bool forced = max_bytes == UINT64_MAX;
+    atomic_fetch_add(&store->budget.incoming, bytes);
+    bool granted = forced || keys_allow(store, account, bytes);
+    if (granted) {
+        gb_store_tighten(store);
+        granted = gb_residency_shrink(store, deficit) || forced;
+    }
+    uint64_t taken = atomic_load(account);
+    while (granted && taken + bytes <= max_bytes &&
+           !atomic_compare_exchange_weak(account, &taken, taken + bytes)) {
+    }
+    atomic_fetch_sub(&store->budget.incoming, bytes);
+    gb_store_rebudget(store);
+    return granted && taken + bytes <= max_bytes;
+}
+
+void gb_budget_stop_warmer(struct goblin *store)
+{
+    atomic_store(&store->budget.warmer_must_stop, true);
+    while (atomic_load(&store->warming)) {
+        (void)nanosleep(&(struct timespec){.tv_nsec = WARMER_POLL_NS}, NULL);
+    }
+}

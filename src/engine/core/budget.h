@@ -1,0 +1,41 @@
+/*
+ * The memory budget: how it is divided among the accounts (budget_state.h), the keys and the arena.
+ * The top of budget.c explains the rules. store.h declares the calls that charge an account.
+ */
+#ifndef GB_ENGINE_BUDGET_H
+#define GB_ENGINE_BUDGET_H
+
+#include "engine/core/store.h"
+
+/* Sets the reserves, and starts to enforce the limit on keys. Call it after the recovery of a
+ * writable store, before it has threads. `reader_bytes` are those of a default reader, and `cleaner_bytes` those of the
+ * cleaner's buffers. */
+void gb_budget_reserve(struct goblin *store, uint64_t reader_bytes, uint64_t cleaner_bytes);
+
+/* Returns the sum of the accounts, including the bytes that are being freed for them. */
+uint64_t gb_budget_charged_bytes(const struct goblin *store);
+
+/* Returns the memory for the catalog and the arena: the budget less accounts and reserves. */
+uint64_t gb_budget_remaining_bytes(const struct goblin *store);
+
+/* Returns the bytes that the arena may hold now. Unlike its limit in blocks, this includes reserves
+ * that are not in use. Negative if the accounts and the catalog alone exceed the budget. */
+int64_t gb_budget_arena_bytes(const struct goblin *store);
+
+/* Returns whether the arena has too little memory besides keys to give each lane a block. */
+static inline bool gb_budget_is_tight(const struct goblin *store)
+{
+    return atomic_load_explicit(&store->budget.tight, memory_order_relaxed);
+}
+
+/* Returns whether the warmer must exit: the store is closing, or needs its memory. */
+static inline bool gb_budget_warming_is_over(const struct goblin *store)
+{
+    return atomic_load(&store->stopping) || atomic_load(&store->budget.warmer_must_stop);
+}
+
+/* Ends the warming, to get the warmer's memory back.
+ * Blocks: until the warmer's reads have completed. Threads: any but the warmer. */
+void gb_budget_stop_warmer(struct goblin *store);
+
+#endif

@@ -1,0 +1,92 @@
+/*
+ * Keeps the keys of the hashed index within the memory budget.
+ *
+ * Problem: Every key is in an item in the arena. To replace one item, the clock hand must copy as
+ * many others as there are for each byte that it can free. That number has no bound if keys may
+ * fill the arena.
+ *
+ * Method: The catalog counts the bytes of all headers and keys. Where they cannot be evicted, a
+ * *slack* of a twentieth is added, and a write that would pass the budget with it is refused before
+ * the hand moves. Overwrites then copy at most twenty items each, on average. Readers and loans may
+ * reduce the slack to 1/32. The ordered set is dropped before either is refused.
+ *
+ * Invariants: A change for which gb_hashed_would_grow is false is never refused here.
+ */
+#include "engine/core/hashed_memory.h"
+
+#include <errno.h>
+
+#include "engine/core/budget.h"
+
+#define GROWING_SLACK_SHARE 20u
+#define PRESENT_SLACK_SHARE 32u
+/* Besides the blocks outside the arena's limit: the hand's two open blocks, and a free one. */
+#define WORKING_BLOCKS      (GB_RESIDENCY_HAND + GB_RESIDENCY_MARGIN + 3)
+#define SLOT_BYTES          16u /* the hash table's growth for each key */
+
+static uint64_t active_ordered_bytes(const struct goblin *store)
+{
+    return gb_ordered_is_active(&store->ordered) ? gb_ordered_bytes(&store->ordered) : 0;
+}
+
+bool gb_hashed_keys_fit(const struct goblin *store, uint64_t memory_bytes, enum gb_keys keys)
+{
+    uint64_t fixed = gb_evict_is_enabled(store) ? 0 : gb_catalog_fixed_arena_bytes(store);
+    uint64_t slack = fixed / (keys == GB_KEYS_GROWING ? GROWING_SLACK_SHARE : PRESENT_SLACK_SHARE);
+    return fixed + slack + gb_index_bytes(store->index) + active_ordered_bytes(store) +
+               (uint64_t)WORKING_BLOCKS * store->arena.block_bytes <=
+           memory_bytes;
+}
+
+/* Returns whether the keys fit in `memory_bytes`. Drops the ordered set if only that helps. */
+static bool fit_or_drop_ordered(struct goblin *store, uint64_t memory_bytes, enum gb_keys keys)
+{
+    if (gb_hashed_keys_fit(store, memory_bytes, keys)) {
+        return true;
+    }
+    if (gb_hashed_keys_fit(store, memory_bytes + active_ordered_bytes(store), keys)) {
+        gb_ordered_abandon(store);
+    }
+    return gb_hashed_keys_fit(store, memory_bytes, keys);
+}
+
+bool gb_hashed_shrink(struct goblin *store, uint64_t reserved_bytes)
+{
+    bool fits = fit_or_drop_ordered(store, gb_budget_remaining_bytes(store) + reserved_bytes,
+                                    GB_KEYS_PRESENT);
+    if (fits && !gb_ordered_is_active(&store->ordered)) {
+        (void)gb_ordered_drop(store); /* the grant needs the memory now */
+    }
+    return fits;
+}
+
+int gb_hashed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait)
+{
+    if (gb_evict_is_enabled(store)) {
+        return 0; /* allocating the item evicts */
+    }
+    uint64_t bytes = key_bytes + (uint64_t)keys * (GB_HEADER_WIDE_BYTES + SLOT_BYTES);
+    uint64_t memory_bytes = gb_budget_remaining_bytes(store);
+    memory_bytes -= gb_min(bytes, memory_bytes);
+    if (nowait) {
+        return gb_hashed_keys_fit(store, memory_bytes, GB_KEYS_GROWING) ? 0 : -EAGAIN;
+    }
+    if (gb_budget_is_tight(store) && !gb_ordered_is_active(&store->ordered)) {
+        gb_catalog_warn_full(store);
+    }
+    return fit_or_drop_ordered(store, memory_bytes, GB_KEYS_GROWING) ? 0 : -ENOMEM;
+}
+
+bool gb_hashed_would_grow(const struct gb_item *old, const struct gb_record *record)
+{
+    if (record->type != GB_RECORD_PUT) {
+        return !gb_item_can_hold(old, record);
+    }
+    /* Values of the same size have about as many extents. */
+    if (record->extent_count > 0) {
+        return gb_item_form(old) != GB_FORM_EXTENTS || record->size > gb_item_size(old);
+    }
+    const struct gb_shape bare = {
+        .size = record->size, .key_len = record->key_len, .plain = gb_record_is_plain(record)};
+    return !gb_item_is_wide(old) && !gb_shape_is_short(&bare);
+}

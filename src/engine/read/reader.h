@@ -1,0 +1,15 @@
+/* The creation of readers, for the engine's own use. */
+#ifndef GB_ENGINE_READER_H
+#define GB_ENGINE_READER_H
+
+#include <goblin/reader.h>
+
+/* Returns the memory of a store's first reader with default options. */
+uint64_t gb_reader_default_bytes(struct goblin *store);
+
+/* Like goblin_reader_create, but makes only one attempt, and does not stop the warmer for memory.
+ * `options` must not be NULL. */
+int gb_reader_try_create(struct goblin_reader **out, struct goblin *store,
+                         const struct goblin_reader_options *options);
+
+#endif
