@@ -2,7 +2,8 @@
  * The model: several threads do random operations on a store of tiny segments, blocks and memory,
  * each on keys of its own, so that a plain table says what each must hold; others read these keys
  * too and check that values are whole and never older than what was acknowledged. Rounds end with
- * a comparison of everything, and with a clear or a clean reopening.
+ * a comparison of everything, and with a clear or a clean reopening. Most cases run
+ * full: a cache has a small disk, or other keys (lib/ballast.h) fill the memory.
  *
  * GOBLIN_SEED replays the choices (not the scheduler's); GOBLIN_MODEL_MS is how long a case runs.
  */
@@ -14,7 +15,11 @@
 #include <string.h>
 #include <time.h>
 
+#include <goblin/eviction.h>
+
 #include "base/rng.h"
+#include "engine/util/steps.h"
+#include "lib/ballast.h"
 #include "lib/fixture.h"
 #include "lib/pattern.h"
 #include "lib/seed.h"
@@ -26,6 +31,7 @@
 #define VALUE_MAX (3u << 20)
 #define CASE_MS   3000u
 #define WRITES    (1u << 24)
+#define STEPS_MAX 16384u /* of one operation, other than a walk */
 
 struct entry {
     bool present;
@@ -35,8 +41,9 @@ struct entry {
     uint64_t version;
     int64_t expires_ms;
     uint8_t marks;
-    uint32_t flags;         /* the number of the write, and from WRITES on what amendments made */
-    _Atomic uint32_t acked; /* number of the last write or delete that returned */
+    uint32_t flags;           /* the number of the write, and from WRITES on what amendments made */
+    _Atomic uint32_t acked;   /* number of the last write or delete that returned */
+    _Atomic uint32_t evicted; /* number of the last write that was reported as evicted */
 };
 
 struct model;
@@ -57,7 +64,9 @@ struct model {
     struct gb_fixture *fixture;
     uint64_t seed;
     bool cache;
-    _Atomic bool over; /* the round */
+    struct gb_ballast *ballast; /* NULL: keys do not fill the memory */
+    uint64_t unwatched;         /* evictions at the last open, before they could be watched */
+    _Atomic bool over;          /* the round */
     _Atomic uint64_t steps;
     pthread_mutex_t lock;
     char why[512]; /* the first broken promise */
@@ -116,15 +125,33 @@ static bool visible(const struct model *model, const struct entry *entry)
            (entry->expires_ms == 0 || entry->expires_ms > now_of(model));
 }
 
-/* A visible object is not there: evicted, if anything was. */
+static void note_eviction(void *arg, const struct goblin_eviction *eviction)
+{
+    struct model *model = arg;
+    struct gb_key key = {""};
+    if (eviction->key.len < sizeof(key.text)) {
+        memcpy(key.text, eviction->key.data, eviction->key.len);
+        unsigned long number = strtoul(key.text + strlen("key/"), NULL, 10);
+        atomic_store(&model->entries[number / 1000][number % 1000].evicted,
+                     eviction->info.flags % WRITES);
+    }
+}
+
+/* A visible object is not there: its eviction must have been reported. */
 static bool may_have_left(struct model *model, struct entry *entry)
 {
-    struct goblin_stats stats = gb_fixture_stats(model->fixture);
-    if (!model->cache || stats.left_disk + stats.left_ram == 0) {
-        return false;
+    entry->left = atomic_load(&entry->evicted) >= entry->flags % WRITES;
+    if (!entry->left && model->unwatched > 0) {
+        model->unwatched--;
+        entry->left = true;
     }
-    entry->left = true;
-    return true;
+    return entry->left && model->cache;
+}
+
+/* Whether `rc` is the refusal of a store that is full of keys. */
+static bool is_refusal(const struct model *model, int rc)
+{
+    return rc == -ENOMEM && model->ballast != NULL && !model->cache;
 }
 
 /* ---- judging ------------------------------------------------------------------------------- */
@@ -369,9 +396,13 @@ static bool step_put(struct hand *hand, unsigned key)
 {
     struct entry *entry = &hand->model->entries[hand->number][key];
     unsigned char meta[GOBLIN_META_MAX];
-    uint32_t size = draw_size(hand);
+    /* An overwrite that is like the object needs no more memory for keys. */
+    bool alike = entry->present && entry->size < 12 * GB_KIB && entry->meta_len == 0 &&
+                 visible(hand->model, entry) && below(hand, 4) == 0;
+    uint32_t size = alike ? entry->size : draw_size(hand);
     uint32_t write = ++hand->next_write;
-    uint32_t meta_len = below(hand, 6) == 0 ? (uint32_t)below(hand, GOBLIN_META_MAX + 1) : 0;
+    uint32_t meta_len =
+        !alike && below(hand, 6) == 0 ? (uint32_t)below(hand, GOBLIN_META_MAX + 1) : 0;
     gb_pattern_fill(meta, meta_len, meta_seed(hand->number, key, write), 0);
     gb_pattern_fill(hand->value, size, value_seed(hand->number, key, write), 0);
     struct goblin_put_options options = {
@@ -383,11 +414,14 @@ static bool step_put(struct hand *hand, unsigned key)
         .marks = (uint8_t)below(hand, GOBLIN_MARKS + 1),
         .durability = (enum goblin_durability)below(hand, 4),
     };
+    options.expires_ms = alike ? entry->expires_ms : options.expires_ms;
+    options.marks = alike ? entry->marks : options.marks;
+    options.version = alike ? entry->version : options.version;
     draw_condition(hand, key, &options);
     struct gb_key name;
     uint64_t version = 0;
     int rc = store_value(hand, name_of(&name, hand->number, key), size, &options, &version);
-    if (rc == -ECANCELED) {
+    if (rc == -ECANCELED || (!alike && is_refusal(hand->model, rc))) {
         return true;
     }
     if (!answers(hand, key, &options, rc, false, "put")) {
@@ -437,6 +471,9 @@ static bool step_touch(struct hand *hand, unsigned key)
     int rc = goblin_touch(hand->model->fixture->store, name_of(&name, hand->number, key),
                           expires_ms, (enum goblin_durability)below(hand, 4));
     const struct goblin_put_options always = {0};
+    if (entry->expires_ms == 0 && is_refusal(hand->model, rc)) {
+        return true;
+    }
     if (!answers(hand, key, &always, rc, true, "touch")) {
         return false;
     }
@@ -493,6 +530,9 @@ static bool step_amend(struct hand *hand, unsigned key)
     struct goblin_info info;
     struct goblin *store = hand->model->fixture->store;
     int rc = goblin_amend(store, slice, &amendment, &info);
+    if (is_refusal(hand->model, rc)) {
+        return check_stat(hand, key);
+    }
     if (!answers(hand, key, &options, rc, true, "amend")) {
         return false;
     }
@@ -522,7 +562,7 @@ struct walk {
 static int visit(void *arg, struct goblin_slice name, const struct goblin_info *info)
 {
     struct walk *walk = arg;
-    for (unsigned key = 0; key < KEYS; key++) {
+    for (unsigned key = 0; key < KEYS && name.len < sizeof(struct gb_key); key++) {
         struct gb_key own;
         struct goblin_slice slice = name_of(&own, walk->hand->number, key);
         if (slice.len == name.len && memcmp(slice.data, name.data, name.len) == 0) {
@@ -574,10 +614,10 @@ static bool step_whole(struct hand *hand)
     return rc == GOBLIN_OK || complain(hand->model, "sync or checkpoint: %s", goblin_strerror(rc));
 }
 
-static bool step(struct hand *hand)
+static bool step_key(struct hand *hand)
 {
     unsigned key = (unsigned)below(hand, KEYS);
-    uint64_t roll = below(hand, 100);
+    uint64_t roll = below(hand, 98);
     if (roll < 40) {
         return step_put(hand, key);
     } else if (roll < 50) {
@@ -588,27 +628,41 @@ static bool step(struct hand *hand)
         return check_load(hand, key);
     } else if (roll < 88) {
         return check_range(hand, key);
-    } else if (roll < 98) {
-        return check_stat(hand, key);
     }
-    return step_whole(hand);
+    return check_stat(hand, key);
+}
+
+static bool step(struct hand *hand)
+{
+    struct model *model = hand->model;
+    bool owner = hand->number < OWNERS;
+    if (owner && below(hand, 50) == 0) {
+        return step_whole(hand);
+    }
+    struct gb_steps start = gb_steps_get();
+    bool good = owner ? step_key(hand) : check_foreign(hand);
+    const char *error =
+        !owner && model->ballast != NULL ? gb_ballast_step(model->ballast, &hand->rng) : NULL;
+    uint64_t steps = gb_steps_since(start).steps;
+    return good && (error == NULL || complain(model, "ballast: %s", error)) &&
+           (steps <= STEPS_MAX || complain(model, "an operation took %" PRIu64 " steps", steps));
 }
 
 static void *work(void *arg)
 {
     struct hand *hand = arg;
-    bool owner = hand->number < OWNERS;
-    while (!atomic_load(&hand->model->over)) {
-        if (!(owner ? step(hand) : check_foreign(hand))) {
-            break;
-        }
+    while (!atomic_load(&hand->model->over) && step(hand)) {
         atomic_fetch_add(&hand->model->steps, 1);
     }
     return NULL;
 }
 
+/* After an open: watches evictions, and gives each thread a reader. */
 static void make_readers(struct model *model)
 {
+    goblin_watch_evictions(model->fixture->store, note_eviction, model);
+    struct goblin_stats stats = gb_fixture_stats(model->fixture);
+    model->unwatched = stats.left_disk + stats.left_ram;
     const struct goblin_reader_options options = {.buffers = 2, .requests = 1};
     for (unsigned i = 0; i < OWNERS + READERS; i++) {
         assert_int_equal(
@@ -627,6 +681,10 @@ static void drop_readers(struct model *model)
 
 static void run_round(struct model *model, unsigned milliseconds)
 {
+    model->unwatched = 0;
+    if (model->ballast != NULL) {
+        gb_ballast_fill(model->ballast, model->fixture);
+    }
     atomic_store(&model->over, false);
     for (unsigned i = 0; i < OWNERS + READERS; i++) {
         assert_int_equal(pthread_create(&model->hands[i].thread, NULL, work, &model->hands[i]), 0);
@@ -695,18 +753,19 @@ static uint64_t number_from(const char *name, uint64_t otherwise)
 }
 
 static struct model *begin_model(struct gb_fixture *fixture, enum goblin_mode mode,
-                                 enum goblin_residency residency)
+                                 enum goblin_residency residency, struct gb_ballast *ballast)
 {
     struct model *model = calloc(1, sizeof(*model));
     assert_non_null(model);
     model->fixture = fixture;
     model->seed = gb_seed_get();
+    model->ballast = ballast;
     model->cache = mode == GOBLIN_MODE_CACHE;
     (void)pthread_mutex_init(&model->lock, NULL);
     fixture->options.mode = mode;
     fixture->options.residency = residency;
     /* Half of it holds what all owners may be streaming at once. */
-    fixture->options.size_bytes = (model->cache ? 24 : 320) * GB_MIB;
+    fixture->options.size_bytes = (!model->cache ? 320 : ballast != NULL ? 96 : 24) * GB_MIB;
     fixture->options.segment_bytes = GB_MIB;
     fixture->options.write_block_bytes = 64 * GB_KIB;
     fixture->options.memory_bytes = 8 * GB_MIB;
@@ -730,6 +789,7 @@ static struct model *begin_model(struct gb_fixture *fixture, enum goblin_mode mo
 static void end_model(struct model *model)
 {
     drop_readers(model);
+    goblin_watch_evictions(model->fixture->store, NULL, NULL);
     for (unsigned i = 0; i < OWNERS + READERS; i++) {
         free(model->hands[i].value);
         goblin_buffer_free(&model->hands[i].loaded);
@@ -739,9 +799,11 @@ static void end_model(struct model *model)
     free(model);
 }
 
-static void run_case(void **state, enum goblin_mode mode, enum goblin_residency residency)
+static void run_case(void **state, enum goblin_mode mode, enum goblin_residency residency,
+                     bool full)
 {
-    struct model *model = begin_model(*state, mode, residency);
+    struct gb_ballast ballast = {.store = NULL};
+    struct model *model = begin_model(*state, mode, residency, full ? &ballast : NULL);
     unsigned milliseconds = (unsigned)number_from("GOBLIN_MODEL_MS", CASE_MS) / ROUNDS;
     for (unsigned round = 0; round < ROUNDS; round++) {
         run_round(model, milliseconds);
@@ -752,35 +814,49 @@ static void run_case(void **state, enum goblin_mode mode, enum goblin_residency 
     end_model(model);
 }
 
+static void store__holds_what_the_model_holds(void **state)
+{
+    run_case(state, GOBLIN_MODE_STORE, GOBLIN_RESIDENCY_ADAPTIVE, false);
+}
+
 static void store_with_fixed_heads__holds_what_the_model_holds(void **state)
 {
-    run_case(state, GOBLIN_MODE_STORE, GOBLIN_RESIDENCY_FIXED);
+    run_case(state, GOBLIN_MODE_STORE, GOBLIN_RESIDENCY_FIXED, false);
 }
 
-static void store_with_adaptive_heads__holds_what_the_model_holds(void **state)
+static void store_full_of_keys__holds_what_the_model_holds(void **state)
 {
-    run_case(state, GOBLIN_MODE_STORE, GOBLIN_RESIDENCY_ADAPTIVE);
+    run_case(state, GOBLIN_MODE_STORE, GOBLIN_RESIDENCY_ADAPTIVE, true);
 }
 
-static void cache_with_fixed_heads__holds_what_the_model_holds_or_nothing(void **state)
+static void cache__loses_only_what_it_reports(void **state)
 {
-    run_case(state, GOBLIN_MODE_CACHE, GOBLIN_RESIDENCY_FIXED);
+    run_case(state, GOBLIN_MODE_CACHE, GOBLIN_RESIDENCY_ADAPTIVE, false);
 }
 
-static void cache_with_adaptive_heads__holds_what_the_model_holds_or_nothing(void **state)
+static void cache_with_fixed_heads__loses_only_what_it_reports(void **state)
 {
-    run_case(state, GOBLIN_MODE_CACHE, GOBLIN_RESIDENCY_ADAPTIVE);
+    run_case(state, GOBLIN_MODE_CACHE, GOBLIN_RESIDENCY_FIXED, false);
+}
+
+static void cache_full_of_keys__loses_only_what_it_reports(void **state)
+{
+    run_case(state, GOBLIN_MODE_CACHE, GOBLIN_RESIDENCY_ADAPTIVE, true);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_BOTH_PATHS(store_with_fixed_heads__holds_what_the_model_holds),
-        GB_ON_BOTH_PATHS(store_with_adaptive_heads__holds_what_the_model_holds),
-        GB_WITH_PACKED_INDEX(store_with_adaptive_heads__holds_what_the_model_holds),
-        GB_ON_BOTH_PATHS(cache_with_fixed_heads__holds_what_the_model_holds_or_nothing),
-        GB_WITH_PACKED_INDEX(cache_with_fixed_heads__holds_what_the_model_holds_or_nothing),
-        GB_ON_BOTH_PATHS(cache_with_adaptive_heads__holds_what_the_model_holds_or_nothing),
+        GB_ON_BOTH_PATHS(store__holds_what_the_model_holds),
+        GB_WITH_PACKED_INDEX(store__holds_what_the_model_holds),
+        GB_ON_BOTH_PATHS(store_full_of_keys__holds_what_the_model_holds),
+        GB_WITH_PACKED_INDEX(store_full_of_keys__holds_what_the_model_holds),
+        GB_ON_BOTH_PATHS(cache_with_fixed_heads__loses_only_what_it_reports),
+        GB_WITH_PACKED_INDEX(cache_with_fixed_heads__loses_only_what_it_reports),
+        GB_ON_BOTH_PATHS(cache__loses_only_what_it_reports),
+        GB_ON_BOTH_PATHS(cache_full_of_keys__loses_only_what_it_reports),
+        GB_WITH_PACKED_INDEX(cache_full_of_keys__loses_only_what_it_reports),
     };
     return gb_fixture_run("model", tests);
 }

@@ -1,0 +1,26 @@
+/*
+ * Ballast: long keys that keep the memory of a fixture's store full, while a test works on keys of
+ * its own. Every fourth has a TTL.
+ */
+#ifndef GB_TESTS_BALLAST_H
+#define GB_TESTS_BALLAST_H
+
+#include "base/rng.h"
+#include "lib/fixture.h"
+
+struct gb_ballast {
+    struct goblin *store;
+    bool is_cache;
+    int64_t expires_ms;
+    uint64_t filled;       /* keys below this number were stored by the last fill */
+    _Atomic uint64_t next; /* the number of the next new key */
+};
+
+/* Puts keys until a store refuses one or a cache evicts. Call it after each open and clear. */
+void gb_ballast_fill(struct gb_ballast *ballast, const struct gb_fixture *fixture);
+
+/* Overwrites, touches or adds a key, or takes a reader or a loan for a moment. Returns NULL, or the
+ * promise that the store has broken. Threads: any. */
+const char *gb_ballast_step(struct gb_ballast *ballast, struct gb_rng *rng);
+
+#endif
