@@ -133,7 +133,15 @@ static bool keys_allow(struct goblin *store, const _Atomic uint64_t *account, ui
                        : account == &budget->write ? unused.streams
                                                    : 0;
     /* A read-only store needs no memory to work in, so it grants all that the arena can free. */
-    return !has_reserves(store) || bytes <= reserve || gb_catalog_shrink(store, bytes, reserve);
+    if (!has_reserves(store) || gb_catalog_shrink(store, bytes, reserve)) {
+        return true;
+    }
+    /* The keys have taken the reserves, because the store had more memory when they were put. It
+     * must still be readable, and should keep enough for deletes and overwrites. */
+    uint64_t needed = gb_catalog_fixed_arena_bytes(store) + unused.lanes +
+                      (uint64_t)GB_RESIDENCY_HAND * store->arena.block_bytes;
+    return bytes <= reserve &&
+           (bytes <= GB_SMALL_READER_BYTES || gb_budget_arena_bytes(store) >= (int64_t)needed);
 }
 
 bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint64_t bytes,

@@ -35,8 +35,6 @@
 #define PINNED_TRIES        32u
 #define PINNED_NS           100000 /* pause while readers pin the walked blocks */
 #define YIELDS_MAX          64u
-/* Recovery leaves this much free, which is enough for a reader with one buffer. */
-#define RECOVERY_FREE_BYTES (384 * GB_KIB)
 
 /* ---- slices ---------------------------------------------------------------------------------- */
 
@@ -330,7 +328,7 @@ bool gb_residency_reclaim(struct goblin *store, uint32_t blocks)
 bool gb_residency_renew(struct goblin *store, struct gb_cursor *cursor)
 {
     struct gb_arena *arena = &store->arena;
-    uint64_t kept = gb_evict_is_enabled(store) ? 0 : RECOVERY_FREE_BYTES;
+    uint64_t kept = gb_evict_is_enabled(store) ? 0 : GB_SMALL_READER_BYTES;
     uint32_t reserve = (uint32_t)(gb_align_up(kept, arena->block_bytes) / arena->block_bytes);
     gb_store_tighten(store);
     if (gb_cursor_renew(arena, cursor, reserve)) {

@@ -16,6 +16,7 @@
 #include "engine/read/reader_internal.h"
 
 #define DEFAULT_REQUESTS 64u
+#define FEW_REQUESTS     8u
 #define REQUESTS_MAX     65536u
 #define EVENT_BATCH      32u
 #define HUGE_PAGES_SHARE 16u /* huge pages are used while readers take under 1/16 of the budget */
@@ -98,7 +99,8 @@ static void free_reader(struct goblin_reader *reader)
     free(reader);
 }
 
-/* Sets the reader's numbers of buffers and gets, and the memory that they take. */
+/* Sets the reader's numbers of buffers and gets, and the memory that they take without being
+ * rounded up to huge pages. */
 static void set_sizes(struct goblin_reader *reader, unsigned buffers, unsigned requests)
 {
     const struct goblin_options *settings = &reader->store->options;
@@ -107,10 +109,25 @@ static void set_sizes(struct goblin_reader *reader, unsigned buffers, unsigned r
     reader->get_count = (unsigned)gb_min(requests == 0 ? DEFAULT_REQUESTS : requests, REQUESTS_MAX);
     uint32_t largest = (uint32_t)gb_max(settings->chunk_bytes, settings->first_chunk_bytes);
     reader->buffer_bytes = largest + GB_UNIT + 2 * GB_BLOCK;
-    reader->memory_bytes =
-        mapping_bytes(reader->store, reader->buffer_count * (size_t)reader->buffer_bytes);
+    reader->memory_bytes = gb_iomem_size(reader->buffer_count * (size_t)reader->buffer_bytes, 0);
     reader->budget_bytes =
         reader->memory_bytes + reader->get_count * (uint64_t)sizeof(struct gb_get);
+}
+
+/* Charges the reader's memory, with huge pages if the store grants those too. */
+static bool take_memory(struct goblin_reader *reader)
+{
+    struct goblin *store = reader->store;
+    uint64_t max_bytes = store->budget.total / 2;
+    size_t rounded = mapping_bytes(store, reader->memory_bytes);
+    size_t more = rounded - reader->memory_bytes;
+    if (more > 0 &&
+        gb_store_take_memory(store, &store->budget.read, reader->budget_bytes + more, max_bytes)) {
+        reader->memory_bytes += more;
+        reader->budget_bytes += more;
+        return true;
+    }
+    return gb_store_take_memory(store, &store->budget.read, reader->budget_bytes, max_bytes);
 }
 
 uint64_t gb_reader_default_bytes(struct goblin *store)
@@ -129,8 +146,7 @@ int gb_reader_try_create(struct goblin_reader **out, struct goblin *store,
     }
     reader->store = store;
     set_sizes(reader, options->buffers, options->requests);
-    if (!gb_store_take_memory(store, &store->budget.read, reader->budget_bytes,
-                              store->budget.total / 2)) {
+    if (!take_memory(reader)) {
         free(reader);
         return -ENOMEM;
     }
@@ -167,6 +183,7 @@ int gb_native_reader_create(struct goblin_reader **out, struct goblin *store,
     /* A store that was opened with barely enough memory for its keys must still be readable. */
     if (rc == -ENOMEM && wanted.buffers == 0 && atomic_load(&store->budget.read) == 0) {
         wanted.buffers = 1;
+        wanted.requests = wanted.requests != 0 ? wanted.requests : FEW_REQUESTS;
         rc = gb_reader_try_create(out, store, &wanted);
     }
     return rc;

@@ -4,7 +4,7 @@
 
 #include <goblin/reader.h>
 
-/* Returns the memory of a store's first reader with default options. */
+/* Returns the memory that a reader with default options needs. */
 uint64_t gb_reader_default_bytes(struct goblin *store);
 
 /* Like goblin_reader_create, but makes only one attempt, and does not stop the warmer for memory.
