@@ -6,6 +6,7 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <malloc.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -19,10 +20,13 @@
 #include "server/server_internal.h"
 
 /* RAM per object with a 20-byte key, a TTL and no resident bytes, for each index. */
-#define HASHED_BYTES    88u
-#define PACKED_BYTES    52u
+#define HASHED_BYTES        88u
+#define PACKED_BYTES        52u
 /* The store's memory that can index objects; the rest is buffers and free blocks. */
-#define INDEXED_PERCENT 85u
+#define INDEXED_PERCENT     78u
+/* The smallest reader of a loop. */
+#define READER_BUFFERS_MIN  1u
+#define READER_REQUESTS_MIN 16u
 
 /* ---- opening ------------------------------------------------------------------------------- */
 
@@ -126,6 +130,40 @@ static void explain_missing_store(const struct gb_server_options *options,
     }
 }
 
+/* Returns whether the store grants a reader to each loop. Other errors than a lack of memory are
+ * left to the loops. */
+static bool readers_fit(struct gb_server *server)
+{
+    struct goblin_reader **readers = calloc(server->sizing.loops, sizeof(struct goblin_reader *));
+    unsigned count = 0;
+    int rc = 0;
+    while (readers != NULL && rc >= 0 && count < server->sizing.loops) {
+        rc = goblin_reader_create(&readers[count++], server->store, &server->sizing.reader);
+    }
+    while (count > 0) {
+        goblin_reader_destroy(readers[--count]);
+    }
+    free(readers);
+    return rc != -ENOMEM;
+}
+
+/* Makes the loops' readers smaller if keys occupy their memory. That happens if the store was
+ * filled with fewer loops, by another program, or by a release that reserved less. */
+static void fit_readers(struct gb_server *server)
+{
+    struct goblin_reader_options *reader = &server->sizing.reader;
+    const unsigned planned = reader->buffers;
+    while (reader->buffers > READER_BUFFERS_MIN && !readers_fit(server)) {
+        reader->buffers = (unsigned)gb_max(reader->buffers / 2, READER_BUFFERS_MIN);
+        reader->requests = (unsigned)gb_max(reader->requests / 2, READER_REQUESTS_MIN);
+    }
+    if (reader->buffers < planned) {
+        const struct gb_log_field field[] = {GB_LOG_TEXT(
+            "text", "keys fill the memory, so reads get fewer buffers; increase --memory")};
+        gb_log_event(server->log, GOBLIN_LOG_WARN, "sizing", field, 1);
+    }
+}
+
 int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
 {
     struct goblin_options options = server->options.store;
@@ -155,6 +193,9 @@ int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
         }
         log_start(server, &stats);
         log_capacity(server, &stats, options.memory_bytes);
+        if (stats.store_mode != 0 && stats.memory_used_bytes > stats.memory_budget_bytes / 2) {
+            fit_readers(server);
+        }
     }
     return rc;
 }
