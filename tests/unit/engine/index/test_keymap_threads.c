@@ -209,10 +209,15 @@ static void compact(struct gb_keymap *map, uint32_t fill)
     }
 }
 
-/* Returns the entries' share of the memory that the nodes hold. */
+/* Returns the entries' share of the memory that the nodes hold. If pages are larger than 4 KiB, the
+ * rest of the last one would dominate in a map this small, and is left out. */
 static uint64_t fill_percent(const struct gb_keymap *map)
 {
-    return 100 * gb_keymap_entry_bytes(map) / gb_keypages_bytes(&map->tree.pages);
+    const struct gb_keypages *pages = &map->tree.pages;
+    uint64_t bytes = gb_keypages_bytes(pages);
+    uint64_t rest = gb_min((uint64_t)pages->page_units * GB_KEYPAGES_UNIT - 4 * GB_KIB,
+                           bytes - gb_keypages_allocated_bytes(pages));
+    return 100 * gb_keymap_entry_bytes(map) / (bytes - rest);
 }
 
 /* ---- the tests ------------------------------------------------------------------------------- */

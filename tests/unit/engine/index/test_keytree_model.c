@@ -422,7 +422,12 @@ static void keytree__shrinks_with_its_keys(void **state)
         change(model, i, i % 20 == 0);
     }
     check_all(model);
-    assert_true(atomic_load(&model->tree.pages.bytes) < full / 5);
+    const struct gb_keypages *pages = &model->tree.pages;
+    assert_true(gb_keypages_allocated_bytes(pages) < full / 5);
+    /* A larger page holds so many nodes that one of them nearly always stays. */
+    if (pages->page_units * GB_KEYPAGES_UNIT == 4096) {
+        assert_true(atomic_load(&pages->bytes) < full / 5);
+    }
     free_model(model);
 }
 

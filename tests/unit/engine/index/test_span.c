@@ -1,4 +1,5 @@
 /* Spans: their addresses, their account, and the pages that they give back. */
+#include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -47,7 +48,12 @@ static void a_span_in_locked_memory__leaves_no_pages_behind(void **state)
     uint64_t place = gb_arena_span_open(&arena, 2 * BLOCK, 0);
     unsigned char *bytes = arena.base + place;
     free_span(&arena, place);
-    assert_int_equal(mlock2(bytes, 1, MLOCK_ONFAULT), 0);
+    int locked = mlock2(bytes, 1, MLOCK_ONFAULT);
+    if (locked != 0 && (errno == ENOSYS || errno == EINVAL)) { /* an emulator lacks the call */
+        gb_arena_fini(&arena);
+        skip();
+    }
+    assert_int_equal(locked, 0);
     if (gb_arena_span_open(&arena, 2 * BLOCK, 0) == place) {
         memset(bytes, 1, BLOCK);
         free_span(&arena, place);
