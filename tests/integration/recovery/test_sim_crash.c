@@ -16,6 +16,7 @@
 
 #define FIXED_SEEDS 20u
 #define FRESH_SEEDS 15u /* without batches, and as many with them */
+#define FULL_SEEDS  4u  /* of each index, without and with batches */
 
 static void run_seeds(uint64_t first, uint64_t count, struct simrun_result *sum)
 {
@@ -24,6 +25,10 @@ static void run_seeds(uint64_t first, uint64_t count, struct simrun_result *sum)
         if (!simrun(seed, false, &result)) {
             fail_msg("goblin-sim --seed %" PRIu64 ": %s", seed, result.why);
         }
+        sum->operations += result.operations;
+        sum->operations_full += result.operations_full;
+        sum->evicted += result.evicted;
+        sum->kills_in_calls += result.kills_in_calls;
         sum->power_cuts += result.power_cuts;
         sum->clean_closes += result.clean_closes;
         sum->crashes += result.crashes;
@@ -175,6 +180,12 @@ static const uint64_t defect_seeds[] = {
     281476564219437,
     /* A cache evicts while two of its three drives refuse writes. */
     282574488339543,
+    /* The horizon passed objects that a full cache had not evicted. */
+    SIMRUN_FULL + 1004,
+    SIMRUN_FULL + 1011,
+    SIMRUN_FULL + 1057,
+    /* A write that a power cut had torn within a block counted as damage. */
+    SIMRUN_FULL + 1065,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)
@@ -203,6 +214,20 @@ static void store__keeps_its_promises_with_the_packed_index(void **state)
     run_seeds(SIMRUN_PACKED + first, FRESH_SEEDS, &sum);
     run_seeds(SIMRUN_PACKED + SIMRUN_WITH_BATCHES + first, FRESH_SEEDS, &sum);
     assert_true(sum.reclaimed > 0);
+}
+
+static void store__keeps_its_promises_when_it_is_full(void **state)
+{
+    (void)state;
+    uint32_t first = (uint32_t)gb_seed_get();
+    struct simrun_result sum = {0};
+    for (uint64_t i = 0; i < 4; i++) {
+        uint64_t bits = (i % 2 == 1 ? SIMRUN_WITH_BATCHES : 0) | (i >= 2 ? SIMRUN_PACKED : 0);
+        run_seeds(SIMRUN_FULL + bits + first + i * FULL_SEEDS, FULL_SEEDS, &sum);
+    }
+    assert_true(sum.operations_full > sum.operations / 2);
+    assert_true(sum.evicted > 0);
+    assert_true(sum.kills_in_calls > 0);
 }
 
 /* ---- the checker itself -------------------------------------------------------------------- */
@@ -331,6 +356,7 @@ int main(void)
         cmocka_unit_test(store__keeps_its_promises_through_crashes_that_broke_them),
         cmocka_unit_test(store__keeps_its_promises_through_fresh_crashes),
         cmocka_unit_test(store__keeps_its_promises_with_the_packed_index),
+        cmocka_unit_test(store__keeps_its_promises_when_it_is_full),
         cmocka_unit_test(checker__knows_what_each_crash_may_leave),
         cmocka_unit_test(checker__remembers_what_a_kill_left_and_a_power_cut_may_undo),
         cmocka_unit_test(checker__lets_nothing_durably_deleted_come_back),
