@@ -22,6 +22,9 @@
 #include "engine/disk/config.h"
 
 #define TIGHT_BLOCKS   2u /* in addition to one for each lane */
+/* Options can make a default reader huge. Its reserve is at most the larger of these two. */
+#define READ_SHARE     8u
+#define READ_MIN_BYTES (2 * GB_MIB)
 #define WARMER_POLL_NS 200000
 
 static uint64_t excess(uint64_t a, uint64_t b)
@@ -33,10 +36,13 @@ void gb_budget_reserve(struct goblin *store, uint64_t reader_bytes, uint64_t cle
 {
     const struct goblin_options *options = &store->options;
     uint64_t blocks = (uint64_t)store->lane_count * store->lanes[0].block_count;
+    uint64_t lanes = gb_slabs_bytes_for(store, blocks);
+    uint64_t stream = 2 * (uint64_t)gb_config_stream_block_bytes(options) + options->head_bytes;
+    uint64_t total = store->budget.total;
     store->budget.reserved = (struct gb_reserves){
-        .lanes = gb_slabs_bytes_for(store, blocks),
-        .streams = 2 * (uint64_t)gb_config_stream_block_bytes(options) + options->head_bytes,
-        .read = reader_bytes,
+        .lanes = lanes,
+        .streams = gb_min(stream, excess(total / 4, lanes)), /* the limit of pool.h */
+        .read = gb_min(reader_bytes, gb_max(total / READ_SHARE, READ_MIN_BYTES)),
         .other = atomic_load(&store->budget.other) + cleaner_bytes,
     };
     gb_store_rebudget(store);
@@ -124,24 +130,26 @@ void gb_store_tighten(struct goblin *store)
 
 /* ---- grants ---------------------------------------------------------------------------------- */
 
-/* Returns whether the keys allow a grant of `bytes`, which already count as incoming. */
-static bool keys_allow(struct goblin *store, const _Atomic uint64_t *account, uint64_t bytes)
+/* Returns whether the keys allow a grant of `bytes`, which count as incoming if `announced`. */
+static bool keys_allow(struct goblin *store, const _Atomic uint64_t *account, uint64_t bytes,
+                       bool announced)
 {
+    int64_t more = announced ? 0 : (int64_t)bytes;
     const struct gb_budget *budget = &store->budget;
     const struct gb_reserves unused = unused_reserves(budget);
     uint64_t reserve = account == &budget->read    ? unused.read
                        : account == &budget->write ? unused.streams
                                                    : 0;
     /* A read-only store needs no memory to work in, so it grants all that the arena can free. */
-    if (!has_reserves(store) || gb_catalog_shrink(store, bytes, reserve)) {
+    if (!has_reserves(store) || gb_catalog_shrink(store, bytes, (int64_t)reserve - more)) {
         return true;
     }
     /* The keys have taken the reserves, because the store had more memory when they were put. It
      * must still be readable, and should keep enough for deletes and overwrites. */
     uint64_t needed = gb_catalog_fixed_arena_bytes(store) + unused.lanes +
                       (uint64_t)GB_RESIDENCY_HAND * store->arena.block_bytes;
-    return bytes <= reserve &&
-           (bytes <= GB_SMALL_READER_BYTES || gb_budget_arena_bytes(store) >= (int64_t)needed);
+    return bytes <= reserve && (bytes <= GB_SMALL_READER_BYTES ||
+                                gb_budget_arena_bytes(store) >= (int64_t)needed + more);
 }
 
 bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint64_t bytes,
@@ -150,11 +158,16 @@ bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint6
     if (atomic_load(account) + bytes > max_bytes) {
         return false;
     }
+    /* Incoming bytes make writers fail, so check first. A cache announces them at once, or its
+     * writers would refill the memory that it evicts. The second check sees concurrent grants. */
+    bool forced = max_bytes == UINT64_MAX;
+    if (!forced && !gb_evict_is_enabled(store) && !keys_allow(store, account, bytes, false)) {
+        return false;
+    }
     /* Free only these bytes, and leave an earlier deficit to the thread that caused it. */
     uint64_t deficit = gb_residency_deficit(store);
-    bool forced = max_bytes == UINT64_MAX;
     atomic_fetch_add(&store->budget.incoming, bytes);
-    bool granted = forced || keys_allow(store, account, bytes);
+    bool granted = forced || keys_allow(store, account, bytes, true);
     if (granted) {
         gb_store_tighten(store);
         granted = gb_residency_shrink(store, deficit) || forced;

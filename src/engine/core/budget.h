@@ -21,6 +21,13 @@ uint64_t gb_budget_charged_bytes(const struct goblin *store);
 /* Returns the memory for the catalog and the arena: the budget less accounts and reserves. */
 uint64_t gb_budget_remaining_bytes(const struct goblin *store);
 
+/* Returns the same plus `change`, and at least 0. */
+static inline uint64_t gb_budget_remaining_after(const struct goblin *store, int64_t change)
+{
+    int64_t bytes = (int64_t)gb_budget_remaining_bytes(store) + change;
+    return bytes > 0 ? (uint64_t)bytes : 0;
+}
+
 /* Returns the bytes that the arena may hold now. Unlike its limit in blocks, this includes reserves
  * that are not in use. Negative if the accounts and the catalog alone exceed the budget. */
 int64_t gb_budget_arena_bytes(const struct goblin *store);

@@ -74,10 +74,10 @@ bool gb_catalog_keys_fit(const struct goblin *store, uint64_t memory_bytes, enum
                                  : gb_hashed_keys_fit(store, memory_bytes, keys);
 }
 
-bool gb_catalog_shrink(struct goblin *store, uint64_t bytes, uint64_t reserved_bytes)
+bool gb_catalog_shrink(struct goblin *store, uint64_t bytes, int64_t change)
 {
-    return store->packed != NULL ? gb_packed_shrink(store, bytes, reserved_bytes)
-                                 : gb_hashed_shrink(store, reserved_bytes);
+    return store->packed != NULL ? gb_packed_shrink(store, bytes, change)
+                                 : gb_hashed_shrink(store, change);
 }
 
 bool gb_catalog_would_grow(const struct goblin *store, const struct gb_item *old,

@@ -66,10 +66,10 @@ enum gb_keys {
 /* Returns whether the catalog and the arena can work in `memory_bytes`. */
 bool gb_catalog_keys_fit(const struct goblin *store, uint64_t memory_bytes, enum gb_keys keys);
 
-/* Makes the keys fit in the remaining memory (budget.h) after a request for `bytes`, of which
- * `reserved_bytes` come out of a reserve. A cache evicts if necessary. Returns false if they do not
- * fit. Blocks: as gb_catalog_ensure_memory. Hold no bucket. */
-bool gb_catalog_shrink(struct goblin *store, uint64_t bytes, uint64_t reserved_bytes);
+/* Makes the keys fit in the remaining memory (budget.h) plus `change`, for a request of `bytes`. A
+ * cache evicts if necessary. Returns false if they do not fit.
+ * Blocks: as gb_catalog_ensure_memory. Hold no bucket. */
+bool gb_catalog_shrink(struct goblin *store, uint64_t bytes, int64_t change);
 
 /* Returns whether the index needs more memory if `old`, which is NULL for a new key, is replaced by
  * the object of a PUT record or updated by a META record. */

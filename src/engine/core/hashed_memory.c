@@ -50,10 +50,10 @@ static bool fit_or_drop_ordered(struct goblin *store, uint64_t memory_bytes, enu
     return gb_hashed_keys_fit(store, memory_bytes, keys);
 }
 
-bool gb_hashed_shrink(struct goblin *store, uint64_t reserved_bytes)
+bool gb_hashed_shrink(struct goblin *store, int64_t change)
 {
-    bool fits = fit_or_drop_ordered(store, gb_budget_remaining_bytes(store) + reserved_bytes,
-                                    GB_KEYS_PRESENT);
+    bool fits =
+        fit_or_drop_ordered(store, gb_budget_remaining_after(store, change), GB_KEYS_PRESENT);
     if (fits && !gb_ordered_is_active(&store->ordered)) {
         (void)gb_ordered_drop(store); /* the grant needs the memory now */
     }

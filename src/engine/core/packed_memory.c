@@ -352,13 +352,19 @@ static bool compact_step(struct goblin *store)
     uint64_t before = tree_size(store);
     /* Leaves of long keys differ in size. Filling one moves it, and leaves a gap that may be too
      * small for the next. Once that has cost memory, compact only leaves that are sparse. */
+    uint64_t old_bytes = gb_keymap_bytes(packed->tree);
+    uint64_t old_allocated = gb_keymap_allocated_bytes(packed->tree);
     bool has_grown = sweep->added_bytes > sweep->freed_bytes + before / GROWTH_SHARE;
     uint32_t fill = has_grown ? SPARSE_FILL : sweep->policy->fill;
     enum gb_keymap_progress progress = gb_keymap_compact(packed->tree, &sweep->compact_cursor,
                                                          gb_keybuf_key(&sweep->evict_cursor), fill);
     uint64_t size = tree_size(store);
     sweep->freed_bytes += before - gb_min(before, size);
-    sweep->added_bytes += size - gb_min(before, size);
+    /* Concurrent writers add nodes too, so count only new pages that new nodes do not explain. */
+    uint64_t bytes = gb_keymap_bytes(packed->tree);
+    uint64_t allocated = gb_keymap_allocated_bytes(packed->tree);
+    uint64_t explained = old_bytes + allocated - gb_min(allocated, old_allocated);
+    sweep->added_bytes += bytes - gb_min(bytes, explained);
     if (progress != GB_KEYMAP_ENDED) {
         return progress == GB_KEYMAP_MORE;
     }
@@ -483,11 +489,11 @@ int gb_packed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_by
     return extend_grant(store, bytes + split_bytes, nowait);
 }
 
-bool gb_packed_shrink(struct goblin *store, uint64_t bytes, uint64_t reserved_bytes)
+bool gb_packed_shrink(struct goblin *store, uint64_t bytes, int64_t change)
 {
     const struct gb_keymap *tree = store->packed->tree;
     for (uint64_t steps = CALLER_STEPS_MIN + bytes / BYTES_PER_STEP;; steps--) {
-        uint64_t memory_bytes = gb_budget_remaining_bytes(store) + reserved_bytes;
+        uint64_t memory_bytes = gb_budget_remaining_after(store, change);
         if (gb_packed_keys_fit(store, memory_bytes)) {
             return true;
         }
@@ -496,7 +502,7 @@ bool gb_packed_shrink(struct goblin *store, uint64_t bytes, uint64_t reserved_by
                                ? (double)MIN_TREE_BLOCKS * store->arena.block_bytes
                                : (double)gb_keymap_entry_bytes(tree) * NODE_OVERHEAD;
         if (steps == 0 || min_bytes > (double)memory_left(store, memory_bytes, MINIMUM_BLOCKS, 0) ||
-            !sweep_step(store, 0)) {
+            !sweep_step(store, change < 0 ? (uint64_t)-change : 0)) {
             return false;
         }
         adjust_grant(store);

@@ -98,14 +98,20 @@ void gb_residency_finish_block(struct goblin *store, const struct gb_demand *dem
     }
 }
 
-/* Takes one slice for new items. *futile counts the caller's consecutive futile slices. Returns
- * false if no block can be walked. May release the residency lock temporarily. */
-static bool take_slice(struct goblin *store, unsigned *futile)
+/* The slices that one caller has taken. */
+struct effort {
+    uint64_t freed_bytes;
+    unsigned futile; /* the latest consecutive slices that freed next to nothing */
+};
+
+/* Takes one slice for new items. Returns false if no block can be walked. May release the residency
+ * lock temporarily. */
+static bool take_slice(struct goblin *store, struct effort *effort)
 {
     struct gb_residency *residency = &store->residency;
     GB_ASSERT_LOCKED(&residency->lock);
     residency->evicting = residency->evicting && gb_residency_is_crowded(store);
-    if (*futile >= FUTILE_SLICES) {
+    if (effort->futile >= FUTILE_SLICES) {
         gb_residency_begin_eviction(store);
     }
     if (residency->block == GB_NO_BLOCK) {
@@ -118,12 +124,14 @@ static bool take_slice(struct goblin *store, unsigned *futile)
     }
     prepare_eviction(store);
     const struct gb_demand demand = {
-        .threshold = *futile < FUTILE_SLICES ? residency->threshold : GB_THRESHOLD_MAX,
+        .threshold = effort->futile < FUTILE_SLICES ? residency->threshold : GB_THRESHOLD_MAX,
         .min_heads = GB_MIN_HEADS_CUT_BY_WORTH,
         .for_puts = true,
-        .spares_none = *futile >= 2 * FUTILE_SLICES,
+        .spares_none = effort->futile >= 2 * FUTILE_SLICES,
     };
-    *futile = walk_slice(store, &demand) < SLICE_BYTES / FUTILE_SHARE ? *futile + 1 : 0;
+    uint64_t freed = walk_slice(store, &demand);
+    effort->freed_bytes += freed;
+    effort->futile = freed < SLICE_BYTES / FUTILE_SHARE ? effort->futile + 1 : 0;
     return true;
 }
 
@@ -164,18 +172,21 @@ static int64_t free_bytes(struct goblin *store)
            gb_cursor_space(arena, &residency->cold);
 }
 
-/* Takes slices until free_bytes is at least `target`. Waits briefly for walked blocks that readers
- * pin, and then lets the hand exceed the budget by them. Returns false if the hand gets stuck. */
-static bool walk_until(struct goblin *store, int64_t target)
+/* Takes slices until free_bytes is at least `target`, or they have freed `enough_bytes`. Waits
+ * briefly for walked blocks that readers pin, and then lets the hand exceed the budget by them.
+ * Returns false if the hand gets stuck. */
+static bool walk_until(struct goblin *store, int64_t target, uint64_t enough_bytes)
 {
     struct gb_residency *residency = &store->residency;
-    unsigned futile = 0;
+    struct effort effort = {.futile = 0};
     unsigned waits = 0;
-    for (uint64_t left = max_slices(&store->arena); left > 0 && free_bytes(store) < target;
-         left--) {
+    for (uint64_t left = max_slices(&store->arena); left > 0; left--) {
+        if (effort.freed_bytes >= enough_bytes || free_bytes(store) >= target) {
+            return true;
+        }
         bool urgent = waits > PINNED_TRIES;
         residency->urgent = urgent;
-        bool walked = take_slice(store, &futile);
+        bool walked = take_slice(store, &effort);
         residency->urgent = false;
         if (walked) {
             continue;
@@ -215,7 +226,7 @@ bool gb_residency_shrink(struct goblin *store, uint64_t max_deficit)
         return true;
     }
     lock_as_caller(&store->residency);
-    bool fits = walk_until(store, -(int64_t)max_deficit);
+    bool fits = walk_until(store, -(int64_t)max_deficit, UINT64_MAX);
     (void)pthread_mutex_unlock(&store->residency.lock);
     gb_residency_release(store);
     return fits;
@@ -254,16 +265,15 @@ static bool renew_lane(struct goblin *store, struct gb_cursor *cursor)
  * for it, or it has freed more than it takes. */
 static bool pay_for_item(struct goblin *store, uint32_t bytes)
 {
-    int64_t before = free_bytes(store);
     if (gb_arena_available(&store->arena) == 0) {
         gb_residency_release(store);
     }
-    unsigned futile = 0;
+    struct effort effort = {.futile = 0};
     if (gb_arena_available(&store->arena) == 0) {
-        (void)take_slice(store, &futile);
+        (void)take_slice(store, &effort);
     }
-    int64_t paid = before + 2 * (int64_t)bytes;
-    return walk_until(store, paid < bytes ? paid : bytes);
+    uint64_t price = 2 * (uint64_t)bytes;
+    return effort.freed_bytes >= price || walk_until(store, bytes, price);
 }
 
 struct gb_cursor *gb_residency_acquire(struct goblin *store, struct gb_cursor *own, uint32_t bytes,
@@ -317,8 +327,8 @@ bool gb_residency_reclaim(struct goblin *store, uint32_t blocks)
             return true;
         }
         (void)pthread_mutex_lock(&residency->lock);
-        unsigned futile = 0; /* no caller waits, so the threshold has time to adapt */
-        walked = take_slice(store, &futile);
+        /* No caller waits, so each slice is a new effort and the threshold has time to adapt. */
+        walked = take_slice(store, &(struct effort){.futile = 0});
         yield_to_callers(residency);
         (void)pthread_mutex_unlock(&residency->lock);
     }

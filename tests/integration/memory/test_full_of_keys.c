@@ -370,6 +370,44 @@ static void full_store__finds_a_few_expired_keys_and_then_rests(void **state)
     }
 }
 
+struct greedy {
+    struct goblin *store;
+    _Atomic bool done;
+    _Atomic unsigned refusals;
+};
+
+static void *request_large_readers(void *arg)
+{
+    struct greedy *greedy = arg;
+    const struct goblin_reader_options options = {.buffers = 20}; /* almost half of the memory */
+    while (!atomic_load(&greedy->done)) {
+        struct goblin_reader *reader = NULL;
+        greedy->refusals += goblin_reader_create(&reader, greedy->store, &options) == -ENOMEM;
+        goblin_reader_destroy(reader);
+    }
+    return NULL;
+}
+
+static void refused_readers__make_no_put_fail(void **state)
+{
+    for (unsigned i = 0; i < 2; i++) {
+        struct run run = begin_run(state, &stores[i], NULL);
+        for (uint64_t j = 0; j < 4000; j++) {
+            assert_int_equal(delete_key(&run, j), GOBLIN_OK);
+        }
+        struct greedy greedy = {.store = run.sim->store};
+        pthread_t thread;
+        assert_int_equal(pthread_create(&thread, NULL, request_large_readers, &greedy), 0);
+        unsigned failures = 0;
+        for (uint64_t j = 0; j < 50000 || atomic_load(&greedy.refusals) == 0; j++) {
+            failures += delete_key(&run, j % 1000) < 0 || put(&run, j % 1000) != GOBLIN_OK;
+        }
+        atomic_store(&greedy.done, true);
+        assert_int_equal(pthread_join(thread, NULL), 0);
+        assert_int_equal(failures, 0);
+    }
+}
+
 /* ---- a cache at the limit -------------------------------------------------------------------- */
 
 static void full_cache__evicts_little_more_than_it_needs(void **state)
@@ -397,6 +435,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(full_store__finds_a_few_expired_keys_and_then_rests),
         GB_ON_A_SIMULATED_DISK(full_store__stays_usable_with_all_readers_that_it_grants),
         GB_ON_A_SIMULATED_DISK(full_store__grants_the_same_readers_after_a_restart),
+        GB_ON_A_SIMULATED_DISK(refused_readers__make_no_put_fail),
         GB_ON_A_SIMULATED_DISK(full_cache__evicts_little_more_than_it_needs),
         GB_ON_A_SIMULATED_DISK(hashed_store__does_no_more_work_with_ten_times_the_keys),
         GB_ON_A_SIMULATED_DISK(packed_store__does_no_more_work_with_ten_times_the_keys),
