@@ -23,7 +23,7 @@
 #define HASHED_BYTES        88u
 #define PACKED_BYTES        52u
 /* The store's memory that can index objects; the rest is buffers and free blocks. */
-#define INDEXED_PERCENT     78u
+#define INDEXED_PERCENT     85u
 /* The smallest reader of a loop. */
 #define READER_BUFFERS_MIN  1u
 #define READER_REQUESTS_MIN 16u
