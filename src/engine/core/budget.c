@@ -85,8 +85,8 @@ uint64_t gb_budget_remaining_bytes(const struct goblin *store)
 
 /* ---- the arena's limit ----------------------------------------------------------------------- */
 
-/* Returns the memory that the arena's limit excludes: the catalog's, and the hand's blocks. */
-static uint64_t withheld_bytes(const struct goblin *store)
+/* Returns the memory that the arena's limit excludes: the catalog and the blocks of the hand. */
+static uint64_t excluded_bytes(const struct goblin *store)
 {
     return gb_catalog_reserved_bytes(store) +
            (uint64_t)(GB_RESIDENCY_HAND + GB_RESIDENCY_MARGIN) * store->arena.block_bytes;
@@ -95,7 +95,7 @@ static uint64_t withheld_bytes(const struct goblin *store)
 int64_t gb_budget_arena_bytes(const struct goblin *store)
 {
     return (int64_t)store->budget.total -
-           (int64_t)(gb_budget_charged_bytes(store) + withheld_bytes(store));
+           (int64_t)(gb_budget_charged_bytes(store) + excluded_bytes(store));
 }
 
 /* Updates `tight`, and returns the number of blocks that the arena may use. */
@@ -110,7 +110,7 @@ static uint32_t arena_share(struct goblin *store)
         atomic_store_explicit(&store->budget.tight, tight, memory_order_relaxed);
     }
     uint64_t left = tight ? remaining : excess(store->budget.total, gb_budget_charged_bytes(store));
-    uint64_t blocks = gb_max(excess(left, withheld_bytes(store)) / block_bytes, 1);
+    uint64_t blocks = gb_max(excess(left, excluded_bytes(store)) / block_bytes, 1);
     return (uint32_t)gb_min(blocks, store->arena.block_count - GB_RESIDENCY_EXTRA);
 }
 

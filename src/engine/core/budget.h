@@ -11,8 +11,8 @@
 #define GB_SMALL_READER_BYTES (384 * GB_KIB)
 
 /* Sets the reserves, and starts to enforce the limit on keys. Call it after the recovery of a
- * writable store, before it has threads. `reader_bytes` are those of a default reader, and `cleaner_bytes` those of the
- * cleaner's buffers. */
+ * writable store, before it has threads. `reader_bytes` are those of a default reader, and
+ * `cleaner_bytes` those of the cleaner's buffers. */
 void gb_budget_reserve(struct goblin *store, uint64_t reader_bytes, uint64_t cleaner_bytes);
 
 /* Returns the sum of the accounts, including the bytes that are being freed for them. */

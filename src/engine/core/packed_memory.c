@@ -146,8 +146,8 @@ uint64_t gb_packed_reserved_bytes(const struct gb_packed *packed)
     return gb_max(gb_keymap_bytes(packed->tree), atomic_load(&packed->granted_bytes));
 }
 
-/* Ensures that the tree can grow by `bytes` within its grant. Another GRANT_BYTES stay unused, for the
- * writers that continue while the arena shrinks. Returns 0, or with `nowait` -EAGAIN. */
+/* Ensures that the tree can grow by `bytes` within its grant. Another GRANT_BYTES stay unused, for
+ * the writers that continue while the arena shrinks. Returns 0, or with `nowait` -EAGAIN. */
 static int extend_grant(struct goblin *store, uint64_t bytes, bool nowait)
 {
     struct gb_packed *packed = store->packed;

@@ -5,15 +5,15 @@
  * freed a block at a time, the most valuable bytes must survive, and copying them must stay cheap
  * compared with reading them from the device.
  *
- * Method: The hand takes a sealed block (residency_choice.c) and visits each item. It skips dead items. It copies a live item to another block, either
- * complete or *cut* to its cover or minimum head, or under pressure to its header and key. With
- * the packed index it drops the item instead of that last cut, and the object keeps its stub. The
- * worth of the item's bytes and the threshold of a struct gb_demand decide how much is kept. Access
- * counts have four bits and halve about once per six requests per object. Surviving minimum heads
- * and headers go to *cold* blocks, which are walked mainly when much in them is dead; other
- * survivors go to *hot* blocks. For new objects, the threshold rises while walks free too little,
- * and falls when they free much. If even the highest threshold frees too little because keys fill
- * the memory, a cache evicts objects.
+ * Method: The hand takes a sealed block (residency_choice.c) and visits each item. It skips dead
+ * items. It copies a live item to another block, either complete or *cut* to its cover or minimum
+ * head, or under pressure to its header and key. With the packed index it drops the item instead of
+ * that last cut, and the object keeps its stub. The worth of the item's bytes and the threshold of
+ * a struct gb_demand decide how much is kept. Access counts have four bits and halve about once per
+ * six requests per object. Surviving minimum heads and headers go to *cold* blocks, which are
+ * walked mainly when much in them is dead; other survivors go to *hot* blocks. For new objects, the
+ * threshold rises while walks free too little, and falls when they free much. If even the highest
+ * threshold frees too little because keys fill the memory, a cache evicts objects.
  *
  * Invariants: At most one block is being walked, and only the holder of the residency lock moves
  * the hand. An item is replaced or removed under its bucket lock. A walked block waits in *limbo*

@@ -5,7 +5,7 @@
  * work for one put would grow with the arena.
  *
  * Method: A sparsely filled block comes first, and otherwise the oldest. A block is *barren* if it
- * holds hardly anything but headers and keys. The hand passes over barren blocks, unless a cache is
+ * holds hardly anything but headers and keys. The hand skips barren blocks, unless a cache is
  * evicting; it begins to when no other cold block is left. When keys that cannot be evicted make
  * the budget tight, the hand takes the block with the fewest of them.
  *

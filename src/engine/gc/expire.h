@@ -8,8 +8,8 @@ void gb_expire_init(struct gb_expiry *expiry);
 void gb_expire_fini(struct gb_expiry *expiry);
 
 /*
- * Scans the next buckets of the index and removes their expired objects. Does nothing while no object
- * can have expired. Returns 0 or the error of a write.
+ * Scans the next buckets of the index and removes their expired objects. Does nothing while no
+ * object can have expired. Returns 0 or the error of a write.
  *
  * Store mode writes a tombstone for each. Without it, the object's record could be collected before
  * an older record of its key, and recovery would restore the older value. A cache saves that write.

@@ -85,7 +85,8 @@ int gb_check_put(const struct goblin *store, struct goblin_slice key, uint64_t v
 
 /* ---- publishing ---------------------------------------------------------------------------- */
 
-/* Allocates `bytes` in the arena, from the lane's block if possible. Returns NULL if RAM is short. */
+/* Allocates `bytes` in the arena, from the lane's block if possible. Returns NULL if RAM is
+ * short. */
 static struct gb_item *alloc_bytes(struct goblin *store, struct gb_publication *publication,
                                    uint32_t bytes)
 {
