@@ -45,8 +45,11 @@ static void keep_victim(struct goblin *store, struct gb_segment *segment,
         break;
     case GB_OBSTACLE_SPACE:
     case GB_OBSTACLE_MEMORY:
-        /* Freeing another segment may end the shortage, so a healthy one gets no back-off. */
-        if (atomic_load(&segment->health.failing)) {
+        /* Freeing another segment may end the shortage, so a healthy one gets no back-off. But an
+         * attempt that lacked memory may have copied extents in vain, and store mode cannot evict to
+         * get that space back. */
+        if (atomic_load(&segment->health.failing) ||
+            (result->obstacle == GB_OBSTACLE_MEMORY && store->options.mode == GOBLIN_MODE_STORE)) {
             gb_victim_defer(store, segment, result->error);
         }
         break;
