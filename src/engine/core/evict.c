@@ -10,6 +10,7 @@
 
 #define INFO_SIZE_MAX 1024u
 #define SAMPLES       64u
+#define DEAD_MAX      8u /* dead items that the search for a horizon skips */
 
 void gb_evict_init(struct gb_evictions *evictions)
 {
@@ -77,27 +78,24 @@ static int compare_sequences(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-/* Recovery after a kill drops every object up to the horizon, so the horizon should stay low. This
- * function samples the items' sequence numbers and ignores the few that are far newer than the
- * rest, such as those of objects that garbage collection has just moved. */
-uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t bytes)
+/* The items that the hand is about to walk. */
+struct slice {
+    uint64_t start; /* places in the arena */
+    uint64_t end;
+};
+
+/* Returns a sequence number that only the slice's outliers exceed, such as the objects that garbage
+ * collection has just moved. */
+static uint64_t find_outlier_limit(struct goblin *store, struct slice slice)
 {
-    GB_ASSERT_LOCKED(&store->residency.lock);
-    uint32_t block = store->residency.block;
-    uint32_t start = store->residency.offset;
-    uint64_t base = (uint64_t)block << store->arena.block_shift;
-    uint32_t end = (uint32_t)gb_min(store->arena.blocks[block].fill, (uint64_t)start + bytes);
     uint64_t samples[SAMPLES];
-    uint64_t newest = 0;
     unsigned count = 0;
-    for (uint32_t at = start; at < end;) {
-        const struct gb_item *item = gb_arena_item(&store->arena, base + at);
-        uint64_t sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
-        newest = gb_max(newest, sequence);
+    for (uint64_t at = slice.start; at < slice.end;) {
+        const struct gb_item *item = gb_arena_item(&store->arena, at);
         gb_steps_count(1, 0);
         /* Take the samples at evenly spaced offsets. */
-        if (at - start >= (uint64_t)(end - start) * count / SAMPLES) {
-            samples[count++] = sequence;
+        if (at - slice.start >= (slice.end - slice.start) * count / SAMPLES) {
+            samples[count++] = atomic_load_explicit(&item->sequence, memory_order_relaxed);
         }
         at += gb_item_footprint(item);
     }
@@ -107,7 +105,65 @@ uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t bytes)
     qsort(samples, count, sizeof(samples[0]), compare_sequences);
     /* Outliers are above the upper quartile by more than twice its distance from the median. */
     uint64_t quartile = samples[count * 3 / 4];
-    return gb_min(newest, quartile + 2 * (quartile - samples[count / 2]));
+    return quartile + 2 * (quartile - samples[count / 2]);
+}
+
+/* Returns the slice's newest item up to `limit` that the hand would evict if it is live, or NULL. */
+static const struct gb_item *find_newest_victim(struct goblin *store, struct slice slice,
+                                                uint64_t limit, bool spares_none)
+{
+    uint32_t epoch = atomic_load_explicit(&store->residency.epoch, memory_order_relaxed);
+    int64_t now_ms = gb_store_expiry_now_ms(store);
+    const struct gb_item *newest = NULL;
+    uint64_t newest_sequence = 0;
+    for (uint64_t at = slice.start; at < slice.end;) {
+        const struct gb_item *item = gb_arena_item(&store->arena, at);
+        uint64_t sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
+        uint8_t heat = atomic_load_explicit(&item->accesses, memory_order_relaxed);
+        if (sequence > newest_sequence && sequence <= limit && gb_evict_is_tiny(item) &&
+            (spares_none || gb_heat_count(heat, epoch) == 0) &&
+            !gb_expired(gb_item_expiry(item), now_ms)) {
+            newest = item;
+            newest_sequence = sequence;
+        }
+        at += gb_item_footprint(item);
+    }
+    return newest;
+}
+
+static bool is_live(struct goblin *store, const struct gb_item *item)
+{
+    struct gb_locked locked;
+    gb_index_lock(store->index,
+                  gb_index_hash(store->index, gb_item_key(item), gb_item_key_len(item)), &locked);
+    bool live = gb_index_find_place_locked(&locked, gb_arena_place(&store->arena, item));
+    gb_index_unlock(&locked);
+    return live;
+}
+
+/* Recovery after a kill drops every object up to the horizon, so the horizon rises only to an object
+ * that is about to be evicted, and not to an outlier. */
+uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t bytes, bool spares_none)
+{
+    const struct gb_residency *residency = &store->residency;
+    GB_ASSERT_LOCKED(&residency->lock);
+    uint64_t base = (uint64_t)residency->block << store->arena.block_shift;
+    uint64_t fill = store->arena.blocks[residency->block].fill;
+    const struct slice slice = {base + residency->offset,
+                                base + gb_min(fill, (uint64_t)residency->offset + bytes)};
+    uint64_t limit = find_outlier_limit(store, slice);
+    for (unsigned dead = 0; dead < DEAD_MAX; dead++) {
+        const struct gb_item *item = find_newest_victim(store, slice, limit, spares_none);
+        if (item == NULL) {
+            break;
+        }
+        uint64_t sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
+        if (is_live(store, item)) {
+            return sequence;
+        }
+        limit = sequence - 1;
+    }
+    return 0; /* a slice with so many dead items frees enough without evictions */
 }
 
 bool gb_evict_is_allowed(const struct goblin *store, const struct gb_item *item)

@@ -15,8 +15,8 @@
 #include <goblin/eviction.h>
 
 #include "engine/core/miss_causes.h"
+#include "engine/index/item.h"
 
-struct gb_item;
 struct gb_locked;
 
 struct gb_evictions {
@@ -35,9 +35,17 @@ void gb_evict_fini(struct gb_evictions *evictions);
 /* Returns whether the store may evict objects for lack of RAM. */
 bool gb_evict_is_enabled(const struct goblin *store);
 
+/* Returns whether the item's resident bytes are fewer than the header and key that would remain, so
+ * that cutting it gains little. Only such items are evicted. */
+static inline bool gb_evict_is_tiny(const struct gb_item *item)
+{
+    return gb_item_resident(item) <= gb_item_footprint(item) / 2;
+}
+
 /* Returns the sequence number to which the horizon (pending_file.h) should be raised before the
- * clock hand evicts from the next `bytes` of its block. */
-uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t bytes);
+ * clock hand evicts from the next `bytes` of its block. With `spares_none` it evicts read objects
+ * too. */
+uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t bytes, bool spares_none);
 
 /* Returns whether the horizon has reached the item, which is required before evicting it. */
 bool gb_evict_is_allowed(const struct goblin *store, const struct gb_item *item);

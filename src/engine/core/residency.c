@@ -289,12 +289,11 @@ static uint32_t move_or_remove_item(struct goblin *store, struct gb_locked *lock
         gb_catalog_drop_item_locked(store, locked, item);
         return 0;
     }
-    /* A tiny item's value is smaller than the header and key that would remain, so cutting it gains
-     * little. A cache keeps it complete if it has been read, and otherwise evicts it if keys fill
+    /* A cache keeps a tiny item complete if it has been read, and otherwise evicts it if keys fill
      * the memory. */
     uint32_t resident = gb_item_resident(item);
     const struct gb_shape bare = gb_shape_of(item, 0);
-    bool tiny = resident <= gb_item_footprint(item) / 2 && gb_catalog_needs_item(store, &bare);
+    bool tiny = gb_evict_is_tiny(item) && gb_catalog_needs_item(store, &bare);
     if (gb_evict_is_enabled(store) && tiny && (residency->evicting || keep < resident)) {
         if (!spares_none && gb_evict_spare(store, item)) {
             keep = resident;

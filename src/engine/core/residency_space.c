@@ -59,13 +59,13 @@ static void yield_to_callers(struct gb_residency *residency)
 
 /* If a cache is evicting from its oldest cold block, raises the horizon over the next slice.
  * Releases the residency lock meanwhile, because that may wait for the file system. */
-static void prepare_eviction(struct goblin *store)
+static void prepare_eviction(struct goblin *store, bool spares_none)
 {
     struct gb_residency *residency = &store->residency;
     if (!residency->evicting || residency->block != residency->oldest_cold) {
         return;
     }
-    uint64_t horizon = gb_evict_choose_horizon(store, SLICE_BYTES);
+    uint64_t horizon = gb_evict_choose_horizon(store, SLICE_BYTES, spares_none);
     (void)pthread_mutex_unlock(&residency->lock);
     gb_pending_file_raise_all(store, horizon);
     lock_as_caller(residency);
@@ -122,13 +122,13 @@ static bool take_slice(struct goblin *store, struct effort *effort)
             return false;
         }
     }
-    prepare_eviction(store);
     const struct gb_demand demand = {
         .threshold = effort->futile < FUTILE_SLICES ? residency->threshold : GB_THRESHOLD_MAX,
         .min_heads = GB_MIN_HEADS_CUT_BY_WORTH,
         .for_puts = true,
         .spares_none = effort->futile >= 2 * FUTILE_SLICES,
     };
+    prepare_eviction(store, demand.spares_none);
     uint64_t freed = walk_slice(store, &demand);
     effort->freed_bytes += freed;
     effort->futile = freed < SLICE_BYTES / FUTILE_SHARE ? effort->futile + 1 : 0;
