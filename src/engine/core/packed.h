@@ -38,7 +38,8 @@ struct gb_sweep {
     double overhead;
     uint64_t overhead_until;
     uint64_t horizon; /* unread objects up to this sequence are evicted; 0: none */
-    bool ages;        /* the access counts of the other objects below the horizon are halved */
+    uint64_t reach;   /* objects up to this sequence are visited; at least the horizon */
+    bool ages;        /* the access counts of those that have been read are halved */
     uint64_t serial;  /* counts the sweeps that evict */
     uint64_t evicted;
     uint64_t freed_bytes; /* by compaction */

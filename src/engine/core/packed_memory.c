@@ -225,18 +225,19 @@ static int compare_samples(const void *a, const void *b)
     return (x->sequence > y->sequence) - (x->sequence < y->sequence);
 }
 
-/* Chooses the lowest horizon below which enough objects can be evicted. A kill loses everything
- * below the horizon, so it passes at most half of the objects that are still above it.
+/* Chooses how far the sweep reaches: until enough objects can be evicted, but past at most half of
+ * those that no earlier sweep has reached. A kill loses everything below the horizon, so that rises
+ * only to the last object within reach that will be evicted.
  *
- * An object that is spared stays below the horizon, so every sweep meets it. Its access count is
- * halved only about once while the cache turns over, or when too few objects are unread.
+ * An object that is spared stays within reach, so every sweep meets it. Its access count is halved
+ * only about once while the cache turns over, or when too few objects are unread.
  *
- * For example, take 160 samples of equal weight with the sequences 1 to 160, and no earlier
- * horizon. A sixteenth is 10 objects.
- * - If only 3 and 7 have been read, the horizon is 12. The sweep spares those two.
- * - If 1 to 100 have been read, the search stops at 81, because half of the objects must stay
- *   above. The sweep evicts nothing, halves the counts up to 81, and counts as `futile`. The next
- *   horizon may pass half of the remaining 79, and reaches ten unread objects at 110.
+ * For example, take 160 samples of equal weight with the sequences 1 to 160, and no earlier sweep.
+ * A sixteenth is 10 objects.
+ * - If only 3 and 7 have been read, reach and horizon are 12. The sweep spares those two.
+ * - If 1 to 100 have been read, the reach is 81 and the horizon stays. The sweep evicts nothing,
+ *   halves the counts up to 81, and counts as `futile`. The next may pass half of the remaining 79,
+ *   and reaches ten unread objects at 110.
  * - If all objects are read again between sweeps, the fifth futile sweep in a row ends the second
  *   chances, and the next evicts the oldest sixteenth. */
 static void plan_eviction(struct goblin *store)
@@ -245,17 +246,18 @@ static void plan_eviction(struct goblin *store)
     struct samples samples = {.store = store};
     gb_packed_sample(store, add_sample, &samples);
     qsort(samples.list, samples.count, sizeof(samples.list[0]), compare_samples);
-    uint64_t old_horizon = atomic_load(&store->pending.horizons.of_all);
+    uint64_t old_reach = gb_max(sweep->reach, atomic_load(&store->pending.horizons.of_all));
     double to_evict = samples.total_weight / EVICT_SHARE;
     double above = samples.total_weight; /* the weight after the sample */
     double min_above = samples.total_weight / 2;
-    sweep->horizon = 0;
+    sweep->horizon = sweep->reach = 0;
     for (unsigned i = 0; i < samples.count && to_evict > 0 && above >= min_above; i++) {
         const struct sample *sample = &samples.list[i];
-        sweep->horizon = sample->sequence;
+        sweep->reach = sample->sequence;
+        sweep->horizon = sample->evictable ? sample->sequence : sweep->horizon;
         to_evict -= sample->evictable ? sample->weight : 0;
         above -= sample->weight;
-        min_above = sample->sequence <= old_horizon ? above / 2 : min_above;
+        min_above = sample->sequence <= old_reach ? above / 2 : min_above;
     }
     sweep->ages = ++sweep->serial % AGING_SWEEPS == 0 || to_evict > 0;
 }
@@ -272,19 +274,20 @@ static bool spare_if_read(struct goblin *store, struct gb_item *item)
     return spared;
 }
 
-/* Removes the object if it has expired. Below the horizon, evicts it or gives it a second
- * chance. */
+/* Removes the object if it has expired. Within reach, gives it a second chance, or evicts it if it is
+ * below the horizon. */
 static void evict_if_due(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     struct goblin *store = arg;
     struct gb_sweep *sweep = &store->packed->sweep;
+    uint64_t sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
     if (gb_store_expired(store, gb_item_expiry(item))) {
         gb_store_note_unindexed(store, item);
         gb_store_forget_locked(store, locked, item);
         gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, 1);
         sweep->evicted++;
-    } else if (atomic_load_explicit(&item->sequence, memory_order_relaxed) <= sweep->horizon &&
-               !spare_if_read(store, item)) {
+    } else if (sequence <= sweep->reach && !spare_if_read(store, item) &&
+               sequence <= sweep->horizon) {
         GB_DEV_ASSERT(gb_evict_is_allowed(store, item));
         gb_store_note_unindexed(store, item);
         gb_evict_locked(store, locked, item,
@@ -297,7 +300,7 @@ static void evict_step(struct goblin *store)
 {
     struct gb_sweep *sweep = &store->packed->sweep;
     const struct gb_packed_filter filter = {.now_ms = gb_store_expiry_now_ms(store),
-                                            .max_sequence = sweep->horizon};
+                                            .max_sequence = sweep->reach};
     const struct gb_packed_step step = {STEP_STUBS, &filter, evict_if_due, store};
     if (!gb_packed_step(store, &sweep->evict_cursor, &step)) {
         bool futile = sweep->evicted <= gb_catalog_count(store) / EVICT_SHARE / 4;
