@@ -133,7 +133,12 @@ bool simfaults_deletes_fit(struct simrun *run)
     /* Errors may have kept the reserve from being made or freed before the file system filled. */
     bool two_faults = run->faults.was_full &&
                       (run->outage.errors != 0 || run->outage.refused || run->faults.lost_reserve);
-    return segments / 8 > run->options.lanes && !held && !run->space.no_free_left && !two_faults;
+    /* Errors may have taken the reserve of a full store out of use. */
+    struct goblin_stats stats;
+    goblin_stats(run->store, &stats);
+    bool set_aside = run->full.kind != SIMFULL_NOT && stats.segments_lost > 0;
+    return segments / 8 > run->options.lanes && !held && !run->space.no_free_left && !two_faults &&
+           !set_aside;
 }
 
 bool simfaults_given_up(const struct simrun *run)

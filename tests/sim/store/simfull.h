@@ -4,6 +4,7 @@
 
 #include <goblin/eviction.h>
 
+#include "engine/util/steps.h"
 #include "sim/store/simmodel.h"
 
 #define SIMRUN_KEYS_MAX 2048u
@@ -31,7 +32,8 @@ struct simloss {
     } reports[SIMRUN_KEYS_MAX];
     unsigned unchecked_count;
     unsigned reports_after_death;
-    uint64_t ram_horizon;       /* the highest that a lack of RAM has caused */
+    uint64_t ram_horizon; /* the highest that a lack of RAM has caused */
+    uint64_t checked_horizon;
     uint64_t newest_ram_victim; /* the `stored` of the newest object evicted for lack of RAM */
     struct simopening {
         bool checking;    /* what the open has found is being checked */
@@ -39,6 +41,13 @@ struct simloss {
         uint64_t dropped; /* what the counters of this open still allow */
         uint64_t evicted;
     } opening;
+};
+
+/* See simlimits.c. */
+struct simlimits {
+    struct gb_steps start; /* of the call that is being measured */
+    uint64_t rounds;       /* of background work that calls have done */
+    uint64_t rounds_at_start;
 };
 
 /* ---- simfull.c ----------------------------------------------------------------------------- */
@@ -79,5 +88,19 @@ bool simloss_accept_absence(struct simrun *run, unsigned key, enum simcrash cras
 bool simloss_check_counted(struct simrun *run, unsigned key, enum simcrash crash);
 /* After each operation: evicted objects are absent, and nothing is reported as damaged. */
 bool simloss_check(struct simrun *run);
+
+/* ---- simlimits.c --------------------------------------------------------------------------- */
+
+/* The store has been opened. */
+void simlimits_watch(struct simrun *run);
+/* Around a call for one key. The second fails if the call has done too much work. */
+void simlimits_begin_call(struct simrun *run);
+bool simlimits_end_call(struct simrun *run, const char *what, uint64_t value_bytes);
+/* A call was refused for memory. `grows`: it needed more for keys. Fails unless that is allowed. */
+bool simlimits_may_lack_memory(struct simrun *run, const char *what, bool grows);
+/* After each operation: the store is within its memory. */
+bool simlimits_check(struct simrun *run);
+/* Asks for more readers and for a loan, checks the limit, and returns them. */
+bool simlimits_step(struct simrun *run);
 
 #endif

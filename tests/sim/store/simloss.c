@@ -13,6 +13,7 @@
 #include <goblin/stats.h>
 
 #include "base/bits.h"
+#include "engine/core/packed.h"
 #include "sim/store/simrun_internal.h"
 
 /* The objects that are next to go for lack of RAM are at most this share of all. */
@@ -239,18 +240,16 @@ static bool check_ram_horizon(struct simrun *run)
                        next_in_line, present);
 }
 
-/* Returns whether the horizon has risen. */
-static bool note_ram_horizon(struct simrun *run)
+static void note_ram_horizon(struct simrun *run)
 {
     uint64_t horizon = atomic_load(&run->store->pending.horizons.of_all);
-    bool risen = horizon > run->loss.ram_horizon;
     run->loss.ram_horizon = gb_max(run->loss.ram_horizon, horizon);
-    return risen;
 }
 
 void simloss_end_life(struct simrun *run)
 {
-    (void)note_ram_horizon(run);
+    note_ram_horizon(run);
+    run->loss.checked_horizon = run->loss.ram_horizon; /* its evictions may never be made */
 }
 
 bool simloss_check(struct simrun *run)
@@ -267,6 +266,11 @@ bool simloss_check(struct simrun *run)
     }
     struct goblin_stats stats;
     goblin_stats(run->store, &stats);
-    return check_no_damage(run, &stats) &&
-           (simrun_dark(run) || !note_ram_horizon(run) || check_ram_horizon(run));
+    note_ram_horizon(run);
+    /* A sweep of the packed index raises the horizon first, and then evicts in many steps. */
+    const struct gb_packed *packed = run->store->packed;
+    bool due = loss->ram_horizon > loss->checked_horizon && !simrun_dark(run) &&
+               (packed == NULL || packed->sweep.phase != GB_SWEEP_EVICTING);
+    loss->checked_horizon = due ? loss->ram_horizon : loss->checked_horizon;
+    return check_no_damage(run, &stats) && (!due || check_ram_horizon(run));
 }

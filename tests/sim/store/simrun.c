@@ -151,7 +151,7 @@ unsigned simrun_key(struct simrun *run, struct goblin_slice name)
 bool simrun_check_step(struct simrun *run)
 {
     return simcheck_counters(run) && simloss_check(run) && simspace_check(run) &&
-           !simrun_failed(run);
+           simlimits_check(run) && !simrun_failed(run);
 }
 
 /* ---- birth --------------------------------------------------------------------------------- */
@@ -264,6 +264,7 @@ static int open_once(struct simrun *run, struct goblin_error *error)
         if (run->full.healthy) {
             gb_pending_open(run->store);
         }
+        simlimits_watch(run);
         simdrives_note(run, true);
         for (unsigned i = 0; run->seed % 3 == 0 && i < run->store->drive_count; i++) {
             /* As small beside these write blocks as real ones are beside theirs. */

@@ -109,6 +109,7 @@ struct simrun {
     struct simspace space;
     struct simfull full;
     struct simloss loss;
+    struct simlimits limits;
     bool killed;        /* what is left of the process may complain while it is taken apart */
     uint64_t reclaimed; /* in this life: segments */
     uint64_t evicted;   /* and objects */

@@ -156,6 +156,18 @@ struct attempt {
     struct simstate state;             /* that it is to give the key */
 };
 
+/* Returns false for a delete, and for a change that keeps the size of an object with an expiry. */
+static bool may_grow(const struct simrun *run, const struct attempt *attempt)
+{
+    const struct simstate *old = simkey_current(&run->keys[attempt->key]);
+    const struct simstate *state = &attempt->state;
+    bool same = simstate_visible(old, run->now_ms) && old->expires_ms != 0 &&
+                old->size == state->size && old->meta_len == state->meta_len &&
+                old->marks == state->marks && old->flags == state->flags &&
+                old->version == state->version;
+    return !attempt->erases && !same;
+}
+
 /* The attempt has been answered. */
 static bool settle(struct simrun *run, const struct attempt *attempt, int rc)
 {
@@ -164,6 +176,10 @@ static bool settle(struct simrun *run, const struct attempt *attempt, int rc)
     simrun_trace(run, "%s key %u flags %x size %llu expires %lld marks %x durability %d: %d",
                  attempt->what, key, state->flags, (unsigned long long)state->size,
                  (long long)state->expires_ms, state->marks, (int)attempt->durability, rc);
+    if (!simlimits_end_call(run, attempt->what, state->size) ||
+        (rc == -ENOMEM && !simlimits_may_lack_memory(run, attempt->what, may_grow(run, attempt)))) {
+        return false;
+    }
     if (rc == -EAGAIN && attempt->nowait) {
         run->result->refused++;
         return simcheck_info(run, key);
@@ -246,6 +262,7 @@ static bool step_put(struct simrun *run, unsigned key)
     put.durability = simwork_promised(run, options.durability);
     gb_pattern_fill(run->value, put.state.size, simrun_value_seed(key, put.state.flags), 0);
     uint64_t version = 0;
+    simlimits_begin_call(run);
     int rc = goblin_put(run->store, simrun_name(run, key),
                         (struct goblin_slice){run->value, put.state.size}, &options, &version);
     if (rc == GOBLIN_OK) {
@@ -272,6 +289,7 @@ static bool step_delete(struct simrun *run, unsigned key)
         .nowait = options.nowait,
         .erases = true,
     };
+    simlimits_begin_call(run);
     int rc = goblin_delete(run->store, simrun_name(run, key), &options);
     if (rc == GOBLIN_MISS && !there && options.condition == GOBLIN_ALWAYS) {
         /* Then nothing is there as safely as was asked. */
@@ -331,6 +349,7 @@ static bool step_amend(struct simrun *run, unsigned key)
         amendment.if_version);
     amend.durability = simwork_promised(run, amendment.durability);
     struct goblin_info before;
+    simlimits_begin_call(run);
     int rc = goblin_amend(run->store, simrun_name(run, key), &amendment, &before);
     if ((rc == GOBLIN_OK || rc == GOBLIN_CHANGED) &&
         !simkey_agrees(&run->keys[key], &before, run->now_ms)) {
@@ -352,6 +371,7 @@ static bool step_touch(struct simrun *run, unsigned key)
         .state = *simkey_current(&run->keys[key]),
     };
     touch.state.expires_ms = draw_later(run);
+    simlimits_begin_call(run);
     int rc = goblin_touch(run->store, simrun_name(run, key), touch.state.expires_ms, durability);
     return settle(run, &touch, rc);
 }
@@ -425,6 +445,7 @@ static bool commit_stream(struct simrun *run, struct simstream *stream)
     };
     commit.state.stored = atomic_load(&run->store->sequence);
     uint64_t version = 0;
+    simlimits_begin_call(run);
     int rc = goblin_writer_commit(stream->writer, &version);
     stream->writer = NULL;
     if (rc < 0 && !simoutage_recovering(run) && !simrun_dark(run) &&
@@ -567,6 +588,9 @@ bool simwork_step(struct simrun *run)
     }
     if (run->batching && simrun_chance(run, 12)) {
         return simbatch_step(run);
+    }
+    if (run->full.kind != SIMFULL_NOT && simrun_chance(run, 1)) {
+        return simlimits_step(run);
     }
     uint64_t roll = simrun_below(run, 1000);
     if (roll < 380) {

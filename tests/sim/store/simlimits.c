@@ -1,0 +1,93 @@
+/*
+ * The invariants on limits: the work of one call is bounded, the memory limit holds, and only what
+ * needs more memory for keys is refused for memory.
+ *
+ * The store has no threads, so a call that waits for a segment does the cleaner's work itself. Such
+ * a call is not measured.
+ */
+#include <errno.h>
+
+#include <goblin/stats.h>
+
+#include "base/macros.h"
+#include "engine/keeper.h"
+#include "sim/store/simrun_internal.h"
+
+/* A fraction of the memory, in which the keys of a full store take over 5 MiB. */
+#define MOVED_BYTES_MAX (2 * GB_MIB)
+#define STEPS_MAX       4096u
+
+void simlimits_begin_call(struct simrun *run)
+{
+    run->limits = (struct simlimits){
+        .start = gb_steps_get(),
+        .rounds = run->limits.rounds,
+        .rounds_at_start = run->limits.rounds,
+    };
+}
+
+bool simlimits_end_call(struct simrun *run, const char *what, uint64_t value_bytes)
+{
+    const struct simlimits *limits = &run->limits;
+    const struct gb_steps work = gb_steps_since(limits->start);
+    if (run->full.kind != SIMFULL_OF_KEYS || limits->rounds != limits->rounds_at_start ||
+        simrun_dark(run)) {
+        return true;
+    }
+    return (work.steps <= STEPS_MAX && work.moved_bytes <= MOVED_BYTES_MAX + 32 * value_bytes) ||
+           simrun_fail(run, "one %s took %llu steps and moved %llu bytes", what,
+                       (unsigned long long)work.steps, (unsigned long long)work.moved_bytes);
+}
+
+static void count_round(struct goblin *store)
+{
+    struct simrun *run = store->options.log_arg;
+    run->limits.rounds++;
+    gb_keeper_round(store);
+}
+
+void simlimits_watch(struct simrun *run)
+{
+    run->store->run_round = count_round;
+}
+
+bool simlimits_may_lack_memory(struct simrun *run, const char *what, bool grows)
+{
+    bool evicts = run->options.mode == GOBLIN_MODE_CACHE;
+    return !run->full.healthy || (run->full.kind == SIMFULL_OF_KEYS && grows && !evicts) ||
+           simrun_fail(run, "a %s is refused for memory", what);
+}
+
+bool simlimits_check(struct simrun *run)
+{
+    struct goblin_stats stats;
+    goblin_stats(run->store, &stats);
+    return stats.memory_used_bytes <= stats.memory_budget_bytes ||
+           simrun_fail(run, "%llu bytes of memory are in use",
+                       (unsigned long long)stats.memory_used_bytes);
+}
+
+bool simlimits_step(struct simrun *run)
+{
+    struct goblin_reader *readers[4] = {NULL};
+    bool good = true;
+    for (unsigned i = 0; good && i < GB_ARRAY_LEN(readers); i++) {
+        int rc = goblin_reader_create(&readers[i], run->store, NULL);
+        simrun_trace(run, "reader: %d", rc);
+        readers[i] = rc == GOBLIN_OK ? readers[i] : NULL;
+        good = (rc == GOBLIN_OK || rc == -ENOMEM || simrun_failures(run) > 0 || simrun_dark(run) ||
+                simrun_fail(run, "reader: %d", rc)) &&
+               simlimits_check(run);
+    }
+    uint64_t bytes = simrun_below(run, GB_MIB);
+    bool lent = goblin_borrow_memory(run->store, bytes) == GOBLIN_OK;
+    simrun_trace(run, "loan of %llu: %d", (unsigned long long)bytes, lent);
+    good = good && simlimits_check(run);
+    if (lent) {
+        goblin_return_memory(run->store, bytes);
+    }
+    for (unsigned i = 0; i < GB_ARRAY_LEN(readers); i++) {
+        goblin_reader_destroy(readers[i]);
+    }
+    return good;
+}
