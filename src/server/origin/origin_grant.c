@@ -394,6 +394,7 @@ static enum gb_edit_answer rewrite_marker(struct gb_edit *edit, const struct gob
     edit->options = (struct goblin_put_options){
         .meta = {memcpy(grant_ending->meta, meta.data, meta.len), meta.len},
         .expires_ms = marker.expires_ms};
+    edit->keeps = GOBLIN_KEEP_EXPIRY;
     edit->value = GOBLIN_LITERAL("");
     return GB_EDIT_STORE;
 }
