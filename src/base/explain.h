@@ -9,6 +9,7 @@
 #define GB_BASE_EXPLAIN_H
 
 #include <stdarg.h>
+#include <stdint.h>
 
 #include <goblin/error.h>
 
@@ -29,6 +30,14 @@ __attribute__((format(printf, 2, 3))) int gb_explain_option(struct goblin_error 
 /* Prefixes the message with "context: ". An empty message becomes the context alone. */
 __attribute__((format(printf, 2, 3))) void gb_explain_wrap(struct goblin_error *error,
                                                            const char *format, ...);
+
+/* In a message, these words are followed by the memory that suffices. */
+#define GB_EXPLAIN_MEMORY "increase the memory limit to "
+
+/* Returns that amount, or 0 if the message names none. */
+uint64_t gb_explain_needed_memory(const struct goblin_error *error);
+/* Replaces the amount, if there is one. A caller uses this to add the memory that it needs itself. */
+void gb_explain_set_needed_memory(struct goblin_error *error, uint64_t memory_bytes);
 
 /* Replaces tabs with spaces and other control characters with '?'. Use it on a message that quotes
  * a file. */

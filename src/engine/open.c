@@ -11,7 +11,6 @@
 
 #include "base/assert.h"
 #include "base/explain.h"
-#include "base/page_size.h"
 #include "base/units.h"
 #include "engine/core/budget.h"
 #include "engine/core/store.h"
@@ -31,6 +30,7 @@
 #include "engine/read/reader.h"
 #include "engine/recovery/epochs.h"
 #include "engine/recovery/heads.h"
+#include "engine/recovery/needed_memory.h"
 #include "engine/recovery/recover.h"
 #include "engine/recovery/run_state.h"
 #include "engine/recovery/unwritten.h"
@@ -38,35 +38,16 @@
 #include "engine/volumes.h"
 #include "engine/write/admission.h"
 
-#define LARGE_BLOCK (2 * GB_MIB)
 /* An internal result of build_store: the open must start over. */
-#define OPEN_AGAIN  INT_MIN
+#define OPEN_AGAIN INT_MIN
 
 /* ---- memory -------------------------------------------------------------------------------- */
-
-/* Returns the size of an arena block. A block should be large, so that the waste at its end is
- * negligible and large objects fit. It should also be small, so that the few blocks that must stay
- * free are negligible. Only hot objects can have more than one block in RAM, so the size is at
- * least 2 MiB as soon as the memory holds 64 such blocks. That does not apply to the packed index,
- * whose arena must work in an eighth of the memory. */
-static uint32_t arena_block_bytes(const struct goblin_options *options)
-{
-    bool fixed = options->residency == GOBLIN_RESIDENCY_FIXED;
-    uint64_t memory = options->memory_bytes;
-    bool large = memory >= 64 * LARGE_BLOCK && options->index != GOBLIN_INDEX_PACKED;
-    uint64_t wanted = gb_max(memory / 256, large ? LARGE_BLOCK : 0);
-    uint64_t block = gb_whole_pages(128 * GB_KIB);
-    while (block * 2 <= wanted && block < (fixed ? GB_MIB : 8 * GB_MIB)) {
-        block *= 2;
-    }
-    return (uint32_t)block;
-}
 
 static int build_memory(struct goblin *store, struct goblin_error *error)
 {
     const struct goblin_options *options = &store->options;
     store->budget.total = options->memory_bytes;
-    uint32_t block_bytes = arena_block_bytes(options);
+    uint32_t block_bytes = gb_config_arena_block_bytes(options);
     uint64_t spare = (uint64_t)GB_RESIDENCY_EXTRA * block_bytes;
     int rc = gb_arena_init(&store->arena, options->memory_bytes + spare, block_bytes);
     if (rc == 0) {
@@ -485,6 +466,7 @@ int gb_native_open(struct goblin **out, const struct goblin_options *options,
         gb_volumes_watch(*out);
         gb_pending_open(*out);
         reserve_memory(*out); /* again, now that the change list has its memory */
+        gb_needed_memory_warn(*out);
         gb_expire_count_at_open(*out);
         gb_catch_up_prepare(*out);
         gb_run_state_start_serving(*out);

@@ -164,6 +164,14 @@ static void fit_readers(struct gb_server *server)
     }
 }
 
+/* If the error names the memory that the store needs, adds the network's share (limits.c). */
+static void add_network_memory(const struct gb_server *server, struct goblin_error *error)
+{
+    uint64_t bytes = gb_explain_needed_memory(error);
+    uint64_t network_bytes = server->options.limits.network_bytes;
+    gb_explain_set_needed_memory(error, bytes + (network_bytes != 0 ? network_bytes : bytes / 7));
+}
+
 int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
 {
     struct goblin_options options = server->options.store;
@@ -180,6 +188,9 @@ int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
     int existed = adapt_store(server, &options, error);
     int rc = existed < 0 ? existed : goblin_open(&server->store, &options, error);
     (void)malloc_trim(0); /* the allocator would keep what a resize or a recovery has freed */
+    if (rc == -ENOMEM) {
+        add_network_memory(server, error);
+    }
     if (existed == GOBLIN_MISS && rc == -ENOENT) {
         explain_missing_store(&server->options, error);
     }

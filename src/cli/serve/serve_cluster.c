@@ -107,5 +107,9 @@ int gb_serve_cluster_run(const struct gb_cluster *cluster, const struct gb_serve
         return result < 0 ? result : gb_cluster_check(cluster, error);
     }
     int result = gb_cluster_prepare(cluster, error);
-    return result < 0 ? result : gb_server_run(server, error);
+    result = result < 0 ? result : gb_server_run(server, error);
+    if (result < 0) {
+        gb_cluster_add_needed_memory(cluster, error);
+    }
+    return result;
 }

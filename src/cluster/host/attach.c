@@ -87,6 +87,12 @@ int gb_cluster_attach(struct gb_cluster **out, const struct gb_cluster_options *
     return GOBLIN_OK;
 }
 
+void gb_cluster_add_needed_memory(const struct gb_cluster *cluster, struct goblin_error *error)
+{
+    uint64_t bytes = gb_explain_needed_memory(error);
+    gb_explain_set_needed_memory(error, gb_layout_memory_for(&cluster->plan, bytes));
+}
+
 /* Fails if the cluster's quota exceeds the capacity of this node. */
 static int check_quota(const struct gb_quota *quota, const struct gb_quota *capacity,
                        struct goblin_error *error)

@@ -198,6 +198,17 @@ int gb_layout_load(struct gb_layout_plan *plan, const char *dir, uint64_t memory
     return complete_plan(plan, dir, memory_bytes, error);
 }
 
+uint64_t gb_layout_memory_for(const struct gb_layout_plan *plan, uint64_t server_bytes)
+{
+    struct gb_layout_plan larger = *plan;
+    uint64_t memory_bytes = gb_max(server_bytes, MEMORY_MIN);
+    for (plan_stores(&larger, memory_bytes); larger.data.memory_bytes < server_bytes;
+         plan_stores(&larger, memory_bytes)) {
+        memory_bytes += GB_MIB;
+    }
+    return memory_bytes;
+}
+
 int gb_layout_write(const struct gb_layout_plan *plan, int fd)
 {
     bool written = dprintf(fd, "%llu %llu\n%llu %llu\n", (unsigned long long)plan->size_bytes,

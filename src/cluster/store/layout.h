@@ -52,6 +52,8 @@ int gb_layout_make(struct gb_layout_plan *plan, const char *dir, uint64_t size_b
  * the size file cannot be read or is malformed; -ENOENT means that there is no node. */
 int gb_layout_load(struct gb_layout_plan *plan, const char *dir, uint64_t memory_bytes,
                    struct goblin_error *error);
+/* Returns a node's memory of which its server gets at least `server_bytes`. */
+uint64_t gb_layout_memory_for(const struct gb_layout_plan *plan, uint64_t server_bytes);
 /* Parses the text of the size file into the plan's two sizes and its record. Returns false if the
  * text is malformed. */
 bool gb_layout_parse(struct gb_layout_plan *plan, const char *text);

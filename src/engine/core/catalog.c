@@ -7,6 +7,9 @@
 #include "engine/core/packed.h"
 #include "engine/core/store.h"
 
+#define SLOT_BYTES 16u /* of the hash table, for each key */
+#define NODE_SHARE 8u  /* a compacted tree is up to 1/8 larger than its entries */
+
 int gb_catalog_open(struct goblin *store)
 {
     store->arena.holds_all_keys = store->options.index != GOBLIN_INDEX_PACKED;
@@ -104,6 +107,16 @@ uint64_t gb_catalog_fixed_arena_bytes(const struct goblin *store)
         return atomic_load_explicit(&store->packed->extent_item_bytes, memory_order_relaxed);
     }
     return atomic_load_explicit(&store->item_key_bytes, memory_order_relaxed);
+}
+
+uint64_t gb_catalog_key_bytes(const struct goblin *store)
+{
+    uint64_t fixed = gb_catalog_fixed_arena_bytes(store);
+    if (store->packed != NULL) {
+        uint64_t entries = gb_keymap_entry_bytes(store->packed->tree);
+        return entries + entries / NODE_SHARE + fixed + fixed / 4;
+    }
+    return fixed + gb_catalog_count(store) * SLOT_BYTES;
 }
 
 const char *gb_catalog_memory_advice(const struct goblin *store)

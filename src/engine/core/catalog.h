@@ -83,6 +83,9 @@ uint64_t gb_catalog_reserved_bytes(const struct goblin *store);
 /* Returns the bytes in the arena that only evicting or deleting objects would free. */
 uint64_t gb_catalog_fixed_arena_bytes(const struct goblin *store);
 
+/* Estimates the least memory that holds the present keys, with their part of the index. */
+uint64_t gb_catalog_key_bytes(const struct goblin *store);
+
 /* Returns the end of a message about too little memory for keys: further advice, or "". */
 const char *gb_catalog_memory_advice(const struct goblin *store);
 

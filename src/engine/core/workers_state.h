@@ -41,10 +41,17 @@ struct gb_moving {
     int64_t used_ns;       /* time of the last use */
 };
 
+/* The new store of a resize may forget its keys; see resize/resize_memory.c. */
+struct gb_shedding {
+    bool active;            /* set before the store has threads */
+    _Atomic uint64_t bytes; /* on disk, of the objects that have left the index */
+};
+
 /* The cleaner's state. Writers read `failures` and update `waiting`. */
 struct gb_cleaning {
     struct gb_queue *queue; /* for wiping headers and reading ahead */
     struct gb_moving moving;
+    struct gb_shedding shed;
     struct gb_backoff prepare; /* after creating a segment file failed */
     struct gb_backoff records; /* after recording expiries, batches or the file list failed */
     int64_t skipped_ms;        /* added to the back-off clock by a close, to skip pauses */

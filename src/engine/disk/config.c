@@ -10,11 +10,13 @@
 #include "base/clock.h"
 #include "base/explain.h"
 #include "base/macros.h"
+#include "base/page_size.h"
 #include "base/units.h"
 #include "engine/util/native.h"
 
 #define MEMORY_MIN        (8 * GB_MIB)
 #define MEMORY_MAX        (UINT64_C(1) << 40) /* so that arena locations fit in an index entry */
+#define LARGE_BLOCK       (2 * GB_MIB)
 #define SEGMENTS_MIN      8u
 #define SLOTS_FEW         32u
 #define LANE_MEMORY       (32 * GB_MIB) /* memory needed per lane, for more than four lanes */
@@ -289,6 +291,24 @@ static uint64_t block_for_records(const struct goblin_options *options)
     bool affordable = block <= 8 * GB_MIB && 16 * record <= options->segment_bytes &&
                       2 * block * options->lanes <= options->memory_bytes / 10;
     return affordable ? block : 0;
+}
+
+/* A block should be large, so that the waste at its end is
+ * negligible and large objects fit. It should also be small, so that the few blocks that must stay
+ * free are negligible. Only hot objects can have more than one block in RAM, so the size is at
+ * least 2 MiB as soon as the memory holds 64 such blocks. That does not apply to the packed index,
+ * whose arena must work in an eighth of the memory. */
+uint32_t gb_config_arena_block_bytes(const struct goblin_options *options)
+{
+    bool fixed = options->residency == GOBLIN_RESIDENCY_FIXED;
+    uint64_t memory = options->memory_bytes;
+    bool large = memory >= 64 * LARGE_BLOCK && options->index != GOBLIN_INDEX_PACKED;
+    uint64_t wanted = gb_max(memory / 256, large ? LARGE_BLOCK : 0);
+    uint64_t block = gb_whole_pages(128 * GB_KIB);
+    while (block * 2 <= wanted && block < (fixed ? GB_MIB : 8 * GB_MIB)) {
+        block *= 2;
+    }
+    return (uint32_t)block;
 }
 
 uint32_t gb_config_stream_block_bytes(const struct goblin_options *options)

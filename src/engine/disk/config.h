@@ -24,6 +24,9 @@ uint64_t gb_config_batch_bytes(const struct goblin_options *options);
  * which would leave memory for fewer streams. */
 uint32_t gb_config_stream_block_bytes(const struct goblin_options *options);
 
+/* Returns the size of an arena block for resolved options. */
+uint32_t gb_config_arena_block_bytes(const struct goblin_options *options);
+
 /* Returns the default number of lanes for a new store. memory_bytes and segment_bytes must already
  * be resolved. */
 unsigned gb_config_lanes(const struct goblin_options *options, unsigned cpus);

@@ -35,6 +35,7 @@
 #include "engine/log/headers.h"
 #include "engine/recovery/bad_blocks.h"
 #include "engine/recovery/discards.h"
+#include "engine/recovery/needed_memory.h"
 #include "engine/recovery/run_state.h"
 #include "engine/recovery/unwritten.h"
 
@@ -166,6 +167,15 @@ static int add_object(struct goblin *store, const struct gb_entry *entry,
     return rc < 0 ? GB_RECOVER_KEYS_DO_NOT_FIT : 0;
 }
 
+/* Frees memory by applying deletes early or, if the keys do not fit, by dropping some of them.
+ * Returns 0 if the caller should try again, or an error. */
+static int free_memory(struct goblin *store, struct gb_remaining_log log)
+{
+    int rc = store->budget.sample_bits == 0 ? gb_early_deletes_apply(store, log)
+                                            : GB_RECOVER_KEYS_DO_NOT_FIT;
+    return rc == GB_RECOVER_KEYS_DO_NOT_FIT && gb_needed_memory_halve_sample(store) ? 0 : rc;
+}
+
 int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
                       const unsigned char *extents, struct gb_remaining_log log)
 {
@@ -181,8 +191,9 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
         return 0;
     }
     int rc = 0;
-    while (rc == 0 && add_object(store, entry, extents) < 0) {
-        rc = gb_early_deletes_apply(store, log);
+    while (rc == 0 && gb_needed_memory_is_sampled(store, entry->key, record->key_len) &&
+           add_object(store, entry, extents) < 0) {
+        rc = free_memory(store, log);
     }
     return rc;
 }
@@ -365,7 +376,7 @@ static int replay_meta(struct replay *replay, const struct gb_entry *entry)
 {
     int rc = 0;
     while (rc == 0 && apply_meta(replay->store, entry) < 0) {
-        rc = gb_early_deletes_apply(replay->store, replay->log);
+        rc = free_memory(replay->store, replay->log);
     }
     return rc;
 }
@@ -606,6 +617,7 @@ static int recover_all(struct goblin *store, bool *covered, struct goblin_error 
     rc = rc < 0 ? rc : gb_unwritten_load(store);
     struct gb_discards *discards = NULL;
     rc = rc < 0 ? rc : replay_uncovered(store, covered, replay_start, exact, &discards, error);
+    rc = rc >= 0 && store->budget.sample_bits > 0 ? GB_RECOVER_KEYS_DO_NOT_FIT : rc;
     rc = rc < 0 ? rc : gb_batches_verify(store, exact);
     /* The replay is final. Count the losses, and drop the objects that may be outdated. */
     if (rc == 0) {
@@ -649,15 +661,7 @@ int gb_recover(struct goblin *store, struct goblin_error *error)
     int rc = covered != NULL ? recover_all(store, covered, error) : -ENOMEM;
     if (rc == GB_RECOVER_KEYS_DO_NOT_FIT) {
         rc = -ENOMEM;
-        gb_explain_set(error,
-                       "memory of %llu bytes is too small for the %llu keys found so far: increase "
-                       "the memory limit%s%s",
-                       (unsigned long long)store->budget.total,
-                       (unsigned long long)gb_catalog_count(store),
-                       store->state.memory_bytes > store->budget.total
-                           ? ", or omit it to use what the store last had"
-                           : "",
-                       gb_catalog_memory_advice(store));
+        gb_needed_memory_explain(store, error);
     } else if (rc < 0 && error != NULL && error->text[0] == '\0') {
         gb_explain_set(error, "%s", goblin_strerror(rc));
     }
