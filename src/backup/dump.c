@@ -120,8 +120,8 @@ int gb_dump_create(struct gb_dump **out, struct goblin *store, size_t page_bytes
     int rc = -ENOMEM;
     for (unsigned buffers = page_bytes < GB_MIB ? AHEAD : SMALL_AT_ONCE;
          rc == -ENOMEM && buffers > 0; buffers /= 2) {
-        const struct goblin_reader_options options = {.buffers = buffers,
-                                                      .requests = SMALL_AT_ONCE};
+        const struct goblin_reader_options options = {
+            .buffers = buffers, .requests = SMALL_AT_ONCE / (buffers > 1 ? 1 : 2)};
         rc = goblin_reader_create(&dump->reader, store, &options);
     }
     uint64_t cursor = 0;

@@ -59,11 +59,13 @@ static struct gb_reserves unused_reserves(const struct gb_budget *budget)
     uint64_t lanes = atomic_load(&budget->lanes);
     uint64_t streams = excess(atomic_load(&budget->write), lanes);
     uint64_t other = excess(atomic_load(&budget->other), atomic_load(&budget->lent));
+    bool restoring = atomic_load_explicit(&budget->restoring, memory_order_relaxed);
+    uint64_t read = gb_min(budget->reserved.read, restoring ? GB_SMALL_READER_BYTES : UINT64_MAX);
     return (struct gb_reserves){
         .lanes = excess(budget->reserved.lanes, lanes),
         .streams = excess(budget->reserved.streams, streams),
-        .read = excess(budget->reserved.read, atomic_load(&budget->read)),
-        .other = excess(budget->reserved.other, other),
+        .read = excess(read, atomic_load(&budget->read)),
+        .other = restoring ? 0 : excess(budget->reserved.other, other),
     };
 }
 
@@ -130,6 +132,17 @@ void gb_store_tighten(struct goblin *store)
 
 /* ---- grants ---------------------------------------------------------------------------------- */
 
+/* Returns whether a small reader may be granted after the reserve is used. One may, so that a full
+ * store can be backed up while it is served. */
+static bool is_last_reader(struct gb_budget *budget, uint64_t bytes)
+{
+    uint64_t total = atomic_load(&budget->read) + bytes;
+    uint64_t max_bytes = 0;
+    return bytes <= GB_SMALL_READER_BYTES &&
+           (atomic_compare_exchange_strong(&budget->read_max, &max_bytes, total) ||
+            total <= max_bytes);
+}
+
 /* Returns whether the keys allow a grant of `bytes`, which count as incoming if `announced`. */
 static bool keys_allow(struct goblin *store, const _Atomic uint64_t *account, uint64_t bytes,
                        bool announced)
@@ -148,8 +161,11 @@ static bool keys_allow(struct goblin *store, const _Atomic uint64_t *account, ui
      * must still be readable, and should keep enough for deletes and overwrites. */
     uint64_t needed = gb_catalog_fixed_arena_bytes(store) + unused.lanes +
                       (uint64_t)GB_RESIDENCY_HAND * store->arena.block_bytes;
-    return bytes <= reserve && (bytes <= GB_SMALL_READER_BYTES ||
-                                gb_budget_arena_bytes(store) >= (int64_t)needed + more);
+    bool fits = gb_budget_arena_bytes(store) >= (int64_t)needed + more;
+    if (bytes > reserve) {
+        return fits && account == &budget->read && is_last_reader(&store->budget, bytes);
+    }
+    return fits || bytes <= GB_SMALL_READER_BYTES;
 }
 
 bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint64_t bytes,

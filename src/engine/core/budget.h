@@ -38,6 +38,13 @@ static inline bool gb_budget_is_tight(const struct goblin *store)
     return atomic_load_explicit(&store->budget.tight, memory_order_relaxed);
 }
 
+/* Returns whether a backup is being restored. Its keys may then take the memory that is reserved for
+ * the cleaner, for overwrites and for a large reader, because the source may have reserved less. */
+static inline bool gb_budget_is_restoring(const struct goblin *store)
+{
+    return atomic_load_explicit(&store->budget.restoring, memory_order_relaxed);
+}
+
 /* Returns whether the warmer must exit: the store is closing, or needs its memory. */
 static inline bool gb_budget_warming_is_over(const struct goblin *store)
 {

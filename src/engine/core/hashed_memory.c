@@ -33,6 +33,7 @@ bool gb_hashed_keys_fit(const struct goblin *store, uint64_t memory_bytes, enum 
 {
     uint64_t fixed = gb_evict_is_enabled(store) ? 0 : gb_catalog_fixed_arena_bytes(store);
     uint64_t slack = fixed / (keys == GB_KEYS_GROWING ? GROWING_SLACK_SHARE : PRESENT_SLACK_SHARE);
+    slack = gb_budget_is_restoring(store) ? 0 : slack; /* a restore overwrites nothing */
     return fixed + slack + gb_index_bytes(store->index) + active_ordered_bytes(store) +
                (uint64_t)WORKING_BLOCKS * store->arena.block_bytes <=
            memory_bytes;

@@ -113,7 +113,10 @@ static uint64_t tree_limit(const struct goblin *store)
 {
     uint64_t uncharged = uncharged_bytes(store);
     uint64_t limit = 0;
-    if (store->packed->stage == GB_PACKED_SERVING) {
+    if (gb_budget_is_restoring(store)) {
+        limit = memory_left(store, gb_budget_remaining_bytes(store), MINIMUM_BLOCKS, 0);
+        limit -= limit / OVERDRAFT_SHARE;
+    } else if (store->packed->stage == GB_PACKED_SERVING) {
         uint64_t max_bytes =
             memory_left(store, gb_budget_remaining_bytes(store), MINIMUM_BLOCKS, 0);
         limit = gb_min(max_bytes - max_bytes / SLACK_SHARE,

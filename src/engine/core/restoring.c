@@ -20,6 +20,9 @@ int goblin_mark_restoring(struct goblin *store, bool restoring)
     }
     if (rc < 0) {
         atomic_store(&store->state.restoring, !restoring);
+    } else {
+        atomic_store(&store->budget.restoring, restoring);
+        gb_store_rebudget(store);
     }
     (void)pthread_mutex_unlock(&store->uptime.state_lock);
     return rc < 0 ? rc : GOBLIN_OK;
