@@ -4,7 +4,7 @@
 here=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=tests/fault/lib.sh
 . "$here/lib.sh"
-need fallocate
+need fallocate curl
 patience=30
 
 volume() { # name, size
@@ -72,6 +72,30 @@ pass test "$(grep -c '^goblin: files.*No space' said)" -eq 0
 pass test "$("$GOBLIN" ls small/s,large/s | wc -l)" -ge 200
 umount small large
 
+echo "== a server"
+head -c 500K /dev/urandom >value
+for mode in cache store; do
+    volume small 24M
+    rm -f ports
+    "$GOBLIN" serve --store small/s --store-size 1G --store-mode "$mode" --memory 32M --quiet \
+        --http 127.0.0.1:0 --port-file ports >said 2>&1 &
+    server=$!
+    await test -s ports
+    url=http://$(sed -n 's/^http //p' ports)
+    curl -s -m "$patience" -o /dev/null -w '%{http_code}\n' -T value "$url/[1-80]" |
+        grep -o '[0-9][0-9][0-9]$' >codes
+    pass test "$(grep -c '^201$\|^507$' codes)" -eq 80
+    pass test "$(grep -c 201 codes)" -ge "$([ "$mode" = cache ] && echo 80 || echo 10)"
+    # A store that is merely full is ready: it serves reads and deletes.
+    pass curl -sf -m "$patience" -o /dev/null "$url/readyz"
+    last=$(grep -n 201 codes | tail -n 1 | cut -d: -f1)
+    pass cmp value <(curl -s -m "$patience" "$url/$last")
+    pass curl -sf -m "$patience" -X DELETE "$url/$last"
+    kill "$server"
+    pass wait "$server"
+    umount small
+done
+
 echo "== too small to start"
 volume small 20M
 "$GOBLIN" init small/s --size 1G --segment 8M --lanes 2 2>said && fail "the store was created"
@@ -87,9 +111,16 @@ pass mount -o remount,size=28M small
 start "$work/small/s"
 tell put 0 12 20K 20K none && sound && holds fault -eq -28 && holds ok -ge 1
 tell stats writes_failing && holds writes_failing -eq 1
+# A lane without a file cannot record a change, and says so.
+tell delete 0 12 none && sound && holds fault -eq -28 && holds ok -ge 1
 pass mount -o remount,size=96M small
 tell put 100 40 20K 20K none && whole
 tell stats writes_failing && holds writes_failing -eq 0
 ok close
 load_end
+rm -f small/s/*.seg small/s/CHECKPOINT
+pass mount -o remount,size=28M small
+timeout "$patience" "$GOBLIN" clear small/s --yes 2>said || said 'No space left'
+pass mount -o remount,size=96M small
+pass "$GOBLIN" clear small/s --yes 2>said
 finish
