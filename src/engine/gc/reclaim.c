@@ -123,7 +123,8 @@ uint32_t gb_reclaim_target(struct goblin *store)
     uint32_t more = cache ? (uint32_t)gb_min(store->lane_count, usable / 64) : 0;
     /* With space to spare, keep enough free for writers to continue while a group is emptied. */
     uint64_t whole = usable * segments->segment_bytes;
-    uint64_t spare = whole - gb_min(whole, gb_segments_live_bytes(segments));
+    uint64_t live = gb_segments_live_bytes(segments) + atomic_load(&store->cleaning.shed.bytes);
+    uint64_t spare = whole - gb_min(whole, live);
     uint64_t ahead = gb_min(spare / SPARE_SHARE, 2 * GROUP_BYTES) / segments->segment_bytes;
     /* In a nearly full store, most writes are moves, and the lanes no longer fill up together. */
     uint32_t lanes = store->lane_count;

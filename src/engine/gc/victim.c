@@ -167,7 +167,8 @@ static bool is_available(const struct overview *overview, struct gb_segment *seg
     const struct goblin *store = overview->store;
     GB_ASSERT_LOCKED(&store->segments.lock);
     const struct gb_drive *drive = gb_store_drive(store, segment);
-    if (!can_be_emptied(overview, segment) ||
+    /* A store that sheds its keys would take live records for dead ones. */
+    if ((store->cleaning.shed.active && !evict) || !can_be_emptied(overview, segment) ||
         !gb_backoff_is_due(&segment->cleaning.collect, overview->obstacles.now_ms)) {
         return false;
     }

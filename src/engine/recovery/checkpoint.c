@@ -418,6 +418,9 @@ static int write_locked(struct goblin *store, enum gb_checkpoint_kind kind)
 
 int gb_checkpoint_write(struct goblin *store, enum gb_checkpoint_kind kind)
 {
+    if (store->cleaning.shed.active) {
+        return 0; /* the index lacks objects that the log has */
+    }
     (void)pthread_mutex_lock(&store->checkpoint_lock);
     int rc = write_locked(store, kind);
     (void)pthread_mutex_unlock(&store->checkpoint_lock);

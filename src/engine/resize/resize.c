@@ -8,6 +8,7 @@
  * prefixed file names, and copy the objects into it. Then remove the old files and rename the new
  * ones. If both stores do not fit, *consume* the old store: remove its segments as they are copied.
  * The next writable open undoes a plan that is still tentative, and continues any other.
+ * resize_memory.c keeps the two stores within one memory limit.
  *
  * Invariants: The old store is intact for as long as the plan is tentative. A later phase cannot be
  * undone, so consuming begins only if the objects certainly fit. An old segment is removed only
@@ -22,10 +23,10 @@
 #include "base/units.h"
 #include "engine/keeper.h"
 #include "engine/recovery/epochs.h"
+#include "engine/recovery/recover.h"
 #include "engine/recovery/run_state.h"
 
 #define USABLE_PERCENT 80u /* of a store's size is usable, whatever the objects are */
-#define WORKING_MEMORY (8 * GB_MIB)
 
 /* State of one resize. */
 struct job {
@@ -89,38 +90,39 @@ static int open_old(struct job *job, bool read_only)
     return open_store(job, &job->copy.from, &options, "");
 }
 
-/* Creates the new store, or reopens it to continue an interrupted copy. It inherits the run state,
- * epochs and sequences of the old store, which must be open. */
-static int open_new(struct job *job)
+/* Opens the new store, which exists. */
+static int reopen_new(struct job *job)
+{
+    GB_DEV_ASSERT(job->copy.to == NULL && job->copy.from == NULL);
+    const char *dirs[GB_DRIVES_MAX];
+    const struct goblin_options options = options_for_drives(job, dirs, false);
+    return open_store(job, &job->copy.to, &options, GB_RESIZE_PREFIX);
+}
+
+/* Creates the new store, with the epochs and sequences of the old one, which must be open. */
+static int create_new(struct job *job)
 {
     GB_DEV_ASSERT(job->copy.to == NULL && job->copy.from->options.read_only);
     const char *dirs[GB_DRIVES_MAX];
     const struct goblin *old = job->copy.from;
     struct goblin_options options = options_for_drives(job, dirs, false);
-    bool resumes = job->plan.phase == GB_RESIZE_CONSUMING;
-    /* Both stores are open at once. The new one gets the memory that the old one leaves, but at
-     * least 1.5 times as much as the old one uses. That may exceed the limit: the copy needs
-     * buffers that the old store did not, and must not fail once it cannot be undone. */
-    uint64_t used = ((uint64_t)atomic_load(&old->arena.used) << old->arena.block_shift) +
-                    gb_index_bytes(old->index) + gb_catalog_ordered_bytes(old);
-    uint64_t total = old->options.memory_bytes;
-    /* If the copy continues, the old store has only some of the keys that the new one will hold. */
-    used = resumes && old->options.mode == GOBLIN_MODE_STORE ? gb_max(used, total) : used;
-    options.memory_bytes = gb_max(used / 2 * 3 + WORKING_MEMORY, total - gb_min(total, used));
+    options.memory_bytes = old->options.memory_bytes;
     options.index = old->options.index;
-    if (!resumes) {
-        options.create = true;
-        options.size_bytes = job->target.size_bytes;
-        options.segment_bytes = job->target.segment_bytes;
-        options.lanes = job->target.lanes;
-        options.mode = job->target.mode;
-    }
+    options.create = true;
+    options.size_bytes = job->target.size_bytes;
+    options.segment_bytes = job->target.segment_bytes;
+    options.lanes = job->target.lanes;
+    options.mode = job->target.mode;
     int rc = open_store(job, &job->copy.to, &options, GB_RESIZE_PREFIX);
-    if (rc >= 0) {
-        gb_run_state_inherit(job->copy.to, old);
-    }
-    rc = rc < 0 || resumes ? rc : gb_epochs_inherit(job->copy.to, old);
-    return rc < 0 || !job->threads ? rc : gb_keeper_start(job->copy.to);
+    return rc < 0 ? rc : gb_epochs_inherit(job->copy.to, old);
+}
+
+/* Gives the new store the old one's run state, its share of the memory, and its threads. */
+static int start_new(struct job *job)
+{
+    gb_run_state_inherit(job->copy.to, job->copy.from);
+    gb_resize_share_memory(&job->copy);
+    return job->threads ? gb_keeper_start(job->copy.to) : 0;
 }
 
 /* Closes the store cleanly or, if `rc` is an error, abandons it without writing. Returns `rc` if
@@ -284,6 +286,33 @@ static int close_new(struct job *job, int rc)
     return synced >= 0 && rc == -ENOSPC ? 0 : rc;
 }
 
+/* Closes both stores, and reopens the new one, which has shed its keys. Its index is then complete,
+ * so that it can write a checkpoint. */
+static int rebuild_index(struct job *job, bool resumes)
+{
+    struct gb_copy_job *copy = &job->copy;
+    int rc = close_store(&copy->from, close_new(job, gb_resize_shed(copy)));
+    rc = rc < 0 ? rc : reopen_new(job);
+    if (rc < 0) {
+        return rc;
+    }
+    /* Objects are missing if a cache evicted their segments. A resumed copy has repeated some
+     * objects, so it cannot count them. */
+    struct goblin_stats stats;
+    gb_native_stats(copy->to, &stats);
+    uint64_t found = stats.objects + stats.left_expired + stats.left_ram;
+    uint64_t missing = resumes ? 0 : copy->shed_objects - gb_min(found, copy->shed_objects);
+    if (missing > 0 && copy->to->options.mode == GOBLIN_MODE_STORE) {
+        return gb_explain_fail(job->error, -EIO, "the copy lacks %llu objects",
+                               (unsigned long long)missing);
+    }
+    job->result.dropped += missing;
+    gb_checkpoint_reserve_space(copy->to);
+    gb_keeper_finish(copy->to);
+    gb_resize_count_losses(&job->result, copy->to);
+    return 0;
+}
+
 /* Opens both stores, copies the objects and closes the stores. Continues an interrupted copy if the
  * plan is already in the consuming phase. */
 static int copy_objects(struct job *job)
@@ -291,13 +320,16 @@ static int copy_objects(struct job *job)
     GB_DEV_ASSERT(job->plan.phase <= GB_RESIZE_CONSUMING);
     bool resumes = job->plan.phase == GB_RESIZE_CONSUMING;
     job->copy.consumes = resumes;
-    int rc = open_old(job, true);
+    int rc = resumes ? reopen_new(job) : 0;
+    rc = rc < 0 || !resumes ? rc : gb_resize_yield_memory(&job->copy);
+    rc = rc < 0 ? rc : open_old(job, true);
     if (rc >= 0 && !resumes) {
         gb_resize_count_losses(&job->result, job->copy.from);
         rc = choose_method(job);
     }
     rc = rc < 0 || resumes || !job->copy.consumes ? rc : prepare_to_consume(job);
-    rc = rc < 0 ? rc : open_new(job);
+    rc = rc < 0 || resumes ? rc : create_new(job);
+    rc = rc < 0 ? rc : start_new(job);
     rc = rc < 0 || !job->copy.consumes ? rc : gb_plan_enter_phase(&job->plan, GB_RESIZE_CONSUMING);
     if (rc >= 0) {
         GB_DEV_ASSERT(job->copy.consumes == (job->plan.phase == GB_RESIZE_CONSUMING));
@@ -306,6 +338,9 @@ static int copy_objects(struct job *job)
         if (rc >= 0) {
             gb_keeper_finish(job->copy.to); /* so that nothing is evicted after the count */
             gb_resize_count_losses(&job->result, job->copy.to);
+            rc = job->copy.to->cleaning.shed.active ? rebuild_index(job, resumes) : 0;
+        }
+        if (rc >= 0) {
             gb_resize_report(&job->result, job->copy.to, job->copy.options);
         } else if ((rc == -ENOSPC || rc == GOBLIN_ETOOBIG) && !job->copy.consumes && !cache) {
             rc = fail_no_space(job, "the objects do not fit: they need a size of",

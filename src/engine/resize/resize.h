@@ -131,6 +131,8 @@ struct gb_copy_job {
     bool consumes; /* remove the segment files of `from` once they have been copied */
     const struct goblin_resize_options *options;
     struct goblin_resize_result *result; /* counts the objects that are not copied */
+    uint64_t key_bytes; /* memory of the keys that `to` has got since it last shed them */
+    uint64_t shed_objects;
 };
 
 struct gb_resize_estimate {
@@ -141,6 +143,18 @@ struct gb_resize_estimate {
 /* Estimates the disk space that a copy of the store's objects needs. */
 struct gb_resize_estimate gb_resize_estimate_space(struct goblin *store);
 /* Copies all objects. Returns 0 or an error. */
-int gb_resize_copy(const struct gb_copy_job *copy);
+int gb_resize_copy(struct gb_copy_job *copy);
+
+/* ---- resize_memory.c ----------------------------------------------------------------------- */
+
+/* Frees the memory of a new store that has been reopened, so that the old one can be opened. Like
+ * the next function, call it before the new store has threads. Returns 0 or the error of a sync. */
+int gb_resize_yield_memory(struct gb_copy_job *copy);
+/* Charges the new store for the old one's memory, and decides whether it sheds its keys. */
+void gb_resize_share_memory(const struct gb_copy_job *copy);
+/* Counts an object that has been copied, and sheds the keys when that is due. */
+int gb_resize_count_key(struct gb_copy_job *copy, size_t key_len, uint64_t size);
+/* Syncs the new store and empties its index. Both return 0 or the error of the sync. */
+int gb_resize_shed(struct gb_copy_job *copy);
 
 #endif

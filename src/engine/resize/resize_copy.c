@@ -20,7 +20,7 @@
 
 /* State of a copy in progress. */
 struct copying {
-    const struct gb_copy_job *copy;
+    struct gb_copy_job *copy;
     struct goblin_reader *reader;
     /* The segment that is being copied, and a reader for the small payloads in it. */
     struct gb_segment *segment;
@@ -213,6 +213,7 @@ static int copy_object(struct copying *copying, struct goblin_slice key)
         bool drive_works = rc == -EIO && gb_health_probe_reads(from, copying->segment->drive) == 0;
         rc = drive_works ? copy_value(copying, item, &info) : rc;
         rc = handle_copy_result(copying, &info, rc, drive_works && rc == -EIO);
+        rc = rc < 0 ? rc : gb_resize_count_key(copying->copy, key.len, info.size);
     }
     if (rc == 0) {
         (void)find_item(from, key, true, &lookup);
@@ -286,7 +287,7 @@ static int copy_segment(struct copying *copying, struct gb_segment *segment)
         return rc;
     }
     /* A failure to list the records is ignored, because copy_unlisted finds the objects too. */
-    if (gb_segment_reader_open(&records, segments, segment) == 0) {
+    if (gb_segment_reader_open_narrow(&records, segments, segment) == 0) {
         (void)gb_segment_reader_records(&records, on_record, copying, &used, &sealed);
         gb_segment_reader_close(&records);
     }
@@ -361,10 +362,11 @@ static int copy_in_order(struct copying *copying, struct gb_segment **order)
     return rc;
 }
 
-int gb_resize_copy(const struct gb_copy_job *copy)
+int gb_resize_copy(struct gb_copy_job *copy)
 {
     GB_DEV_ASSERT(copy->from->options.read_only && !copy->to->options.read_only);
-    const struct goblin_reader_options options = {.buffers = 4, .requests = 1};
+    bool tight = copy->to->cleaning.shed.active;
+    const struct goblin_reader_options options = {.buffers = tight ? 1 : 0, .requests = 1};
     struct copying *copying = calloc(1, sizeof(*copying));
     struct gb_segment **order = calloc(copy->from->segments.count, sizeof(struct gb_segment *));
     int rc = -ENOMEM;

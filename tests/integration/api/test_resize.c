@@ -19,12 +19,14 @@ struct change {
     unsigned from_mib;
     unsigned to_mib;
     bool cramped; /* the disk has no room for a second copy */
+    /* Further objects, whose keys do not fit in the memory twice. */
+    unsigned long_keys;
 };
 
 static const struct change changes[] = {
-    {{"/a"}, {"/a"}, 24, 48, false},       {{"/a"}, {"/a"}, 48, 24, true},
-    {{"/a"}, {"/a", "/b"}, 24, 32, true},  {{"/a", "/b", "/c"}, {"/b", "/c"}, 48, 48, false},
-    {{"/a", "/b"}, {"/b"}, 32, 32, false},
+    {{"/a"}, {"/a"}, 24, 48, false, 0},       {{"/a"}, {"/a"}, 48, 24, true, 0},
+    {{"/a"}, {"/a", "/b"}, 24, 32, true, 0},  {{"/a", "/b", "/c"}, {"/b", "/c"}, 48, 48, false, 0},
+    {{"/a", "/b"}, {"/b"}, 32, 32, false, 0}, {{"/a"}, {"/a", "/b"}, 32, 48, true, 1200},
 };
 
 static size_t count_of(const char *const dirs[3])
@@ -57,6 +59,13 @@ static uint64_t version_of(struct gb_simstore *sim, uint64_t number)
     return info.version;
 }
 
+static struct goblin_slice long_key_at(uint64_t key[125], uint64_t number)
+{
+    memset(key, 1, 125 * sizeof(key[0]));
+    key[0] = number;
+    return (struct goblin_slice){key, 125 * sizeof(key[0])};
+}
+
 /* Older values and deleted keys stay in the log, and the store is not closed cleanly. */
 static struct gb_simstore *create(const struct change *change, enum goblin_mode mode,
                                   uint64_t versions[OBJECTS])
@@ -67,7 +76,14 @@ static struct gb_simstore *create(const struct change *change, enum goblin_mode 
     sim->options.mode = mode;
     sim->options.lanes = 2;
     use(sim, change->from, change->from_mib);
+    sim->options.memory_bytes = change->long_keys > 0 ? 8 * GB_MIB : sim->options.memory_bytes;
     gb_simstore_open(sim);
+    for (uint64_t i = 0; i < change->long_keys; i++) {
+        uint64_t key[125];
+        assert_int_equal(
+            goblin_put(sim->store, long_key_at(key, i), GOBLIN_LITERAL("v"), NULL, NULL),
+            GOBLIN_OK);
+    }
     for (uint64_t i = 0; i < UINT64_C(2) * OBJECTS; i++) {
         gb_simstore_put(sim, i % OBJECTS, i < OBJECTS ? 100 : size_of(i % OBJECTS));
         versions[i % OBJECTS] = version_of(sim, i % OBJECTS);
@@ -102,7 +118,8 @@ static int refuse_leftovers(void *arg, const char *name)
     return strcmp(name, GB_RESIZE_NAME) == 0 || strncmp(name, GB_RESIZE_PREFIX, 4) == 0;
 }
 
-static void expect_all(struct gb_simstore *sim, const uint64_t versions[OBJECTS])
+static void expect_all(struct gb_simstore *sim, const struct change *change,
+                       const uint64_t versions[OBJECTS])
 {
     for (size_t i = 0; i < sim->options.dir_count; i++) {
         assert_int_equal(
@@ -115,6 +132,11 @@ static void expect_all(struct gb_simstore *sim, const uint64_t versions[OBJECTS]
             gb_simstore_expect(sim, i, size_of(i), i);
             assert_int_equal(version_of(sim, i), versions[i]);
         }
+    }
+    for (uint64_t i = 0; i < change->long_keys; i++) {
+        uint64_t key[125];
+        struct goblin_info info;
+        assert_int_equal(goblin_stat(sim->store, long_key_at(key, i), &info), GOBLIN_OK);
     }
     gb_simstore_put(sim, OBJECTS, 1);
     assert_true(version_of(sim, OBJECTS) > versions[OBJECTS - 1]);
@@ -165,7 +187,7 @@ static void cut_off_everywhere(const struct change *change, enum goblin_mode mod
         fail_msg("%s", error.text);
     }
     length = operations(sim) - length;
-    expect_all(sim, versions);
+    expect_all(sim, change, versions);
     unsigned through = 0;
     for (uint64_t i = 0; i < UINT64_C(2) * CUTS; i++) {
         uint64_t step = i < CUTS ? length / CUTS : 5;
@@ -174,7 +196,7 @@ static void cut_off_everywhere(const struct change *change, enum goblin_mode mod
         simdisk_cut_at_nth(sim->disk, SIMDISK_ANY, at);
         (void)resize(sim, change, &error);
         through += settle(sim, change, 1 + (seed + i * 37) % 150);
-        expect_all(sim, versions);
+        expect_all(sim, change, versions);
     }
     assert_in_range(through, change->cramped ? CUTS + 3 : 1, 2 * CUTS - 1);
 }
@@ -192,9 +214,9 @@ static void store_mode__refuses_what_does_not_fit(void **state)
 {
     (void)state;
     static const struct change tight[] = {
-        {{"/a"}, {"/a"}, 24, 8, false},  /* by its size alone */
-        {{"/a"}, {"/a"}, 24, 11, false}, /* found while copying */
-        {{"/a"}, {"/a"}, 24, 12, true},
+        {{"/a"}, {"/a"}, 24, 8, false, 0},  /* by its size alone */
+        {{"/a"}, {"/a"}, 24, 11, false, 0}, /* found while copying */
+        {{"/a"}, {"/a"}, 24, 12, true, 0},
     };
     for (size_t i = 0; i < sizeof(tight) / sizeof(tight[0]); i++) {
         uint64_t versions[OBJECTS];
@@ -203,14 +225,14 @@ static void store_mode__refuses_what_does_not_fit(void **state)
         assert_int_equal(resize(sim, &tight[i], &error), -ENOSPC);
         assert_non_null(strstr(error.text, "nothing was changed"));
         use(sim, tight[i].from, tight[i].from_mib);
-        expect_all(sim, versions);
+        expect_all(sim, &tight[i], versions);
     }
 }
 
 static void cache__keeps_its_newest_objects(void **state)
 {
     struct gb_simstore *sim = *state;
-    static const struct change change = {{"/a"}, {"/a"}, 64, 16, false};
+    static const struct change change = {{"/a"}, {"/a"}, 64, 16, false, 0};
     use(sim, change.from, change.from_mib);
     gb_simstore_open(sim);
     for (uint64_t i = 0; i < 400; i++) {

@@ -1,0 +1,102 @@
+/*
+ * Keeps the two stores of a resize within one memory limit.
+ *
+ * Problem: The keys of the old store may fill the memory, and they are needed until the copy ends.
+ * The new store cannot hold them a second time.
+ *
+ * Method: Both stores are opened with the whole limit, and the new one is charged for the memory of
+ * the old. If the keys do not fit in the rest, the new store *sheds* them: whenever they take an
+ * arena block, it syncs its log and empties its index. Each key is put once, so no put needs an
+ * earlier one. After the old store is closed, recovery builds the new index from the log.
+ *
+ * Invariants: A shedding store cannot know which records are live. It therefore moves none, and
+ * writes no checkpoint; a cache still evicts its oldest segments. Only durable objects are shed.
+ */
+#include "engine/core/budget.h"
+#include "engine/gc/relocate.h"
+#include "engine/resize/resize.h"
+
+/* The arena blocks in which a shedding store works, with each index. */
+#define HASHED_BLOCKS 8u
+#define PACKED_BLOCKS 12u
+#define BUFFER_BYTES  (2 * GB_MIB) /* for reading the old store */
+#define KEY_BYTES     64u          /* memory of an object without its key and extents, at most */
+#define KEPT_SHARE    2u  /* the new store keeps keys that take less than half of its memory */
+#define RESUMED_SHARE 32u /* and, after an interruption, less than 1/32 of the limit */
+
+/* Charges the new store for up to `bytes`, and returns that memory to the system. */
+static void charge(struct goblin *to, uint64_t bytes)
+{
+    uint64_t blocks = to->options.index == GOBLIN_INDEX_PACKED ? PACKED_BLOCKS : HASHED_BLOCKS;
+    uint64_t spare = gb_budget_remaining_after(to, -(int64_t)(blocks * to->arena.block_bytes));
+    bytes = gb_min(bytes, spare);
+    atomic_fetch_add(&to->budget.lent, bytes); /* a loan leaves the cleaner's reserve alone */
+    (void)gb_store_take_memory(to, &to->budget.other, bytes, UINT64_MAX);
+    gb_arena_trim(&to->arena, 0);
+}
+
+static void begin_shedding(struct goblin *to)
+{
+    if (to->cleaning.shed.active) {
+        return;
+    }
+    to->cleaning.shed.active = true;
+    to->keeps_keys = true;
+    /* It has no readers, and only a cache's cleaner has work. */
+    gb_budget_reserve(to, 1, to->options.mode == GOBLIN_MODE_CACHE ? gb_mover_bytes(to) : 0);
+}
+
+static void forget_item(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    gb_store_forget_locked(arg, locked, item);
+}
+
+int gb_resize_shed(struct gb_copy_job *copy)
+{
+    struct goblin *to = copy->to;
+    int rc = goblin_sync(to);
+    if (rc >= 0) {
+        copy->shed_objects += gb_catalog_count(to);
+        atomic_fetch_add(&to->cleaning.shed.bytes, gb_segments_live_bytes(&to->segments));
+        gb_catalog_walk(to, forget_item, to);
+        copy->key_bytes = 0;
+    }
+    return rc < 0 ? rc : 0;
+}
+
+int gb_resize_count_key(struct gb_copy_job *copy, size_t key_len, uint64_t size)
+{
+    const struct goblin *to = copy->to;
+    copy->key_bytes += KEY_BYTES + key_len + size / to->options.write_block_bytes * GB_EXTENT_SIZE;
+    bool due = to->cleaning.shed.active && copy->key_bytes >= to->arena.block_bytes;
+    return due ? gb_resize_shed(copy) : 0;
+}
+
+int gb_resize_yield_memory(struct gb_copy_job *copy)
+{
+    struct goblin *to = copy->to;
+    if (gb_catalog_key_bytes(to) <= to->budget.total / RESUMED_SHARE) {
+        return 0;
+    }
+    begin_shedding(to);
+    int rc = gb_resize_shed(copy);
+    (void)gb_index_shrink(to->index);
+    charge(to, UINT64_MAX);
+    return rc;
+}
+
+void gb_resize_share_memory(const struct gb_copy_job *copy)
+{
+    struct goblin *to = copy->to;
+    struct goblin_stats old;
+    gb_arena_trim(&copy->from->arena, 0);
+    gb_native_stats(copy->from, &old);
+    uint64_t bytes = old.memory_used_bytes + BUFFER_BYTES;
+    uint64_t key_bytes = gb_catalog_key_bytes(copy->from) + gb_catalog_key_bytes(to);
+    uint64_t left = gb_budget_remaining_after(
+        to, -(int64_t)(bytes + (uint64_t)PACKED_BLOCKS * to->arena.block_bytes));
+    if (key_bytes > gb_max(left / KEPT_SHARE, to->arena.block_bytes)) {
+        begin_shedding(to);
+    }
+    charge(to, bytes);
+}
