@@ -36,7 +36,7 @@ __attribute__((format(printf, 2, 3))) void gb_explain_wrap(struct goblin_error *
 
 /* Returns that amount, or 0 if the message names none. */
 uint64_t gb_explain_needed_memory(const struct goblin_error *error);
-/* Replaces the amount, if there is one. A caller uses this to add the memory that it needs itself. */
+/* Replaces the amount, if there is one. Callers use this to add their own memory. */
 void gb_explain_set_needed_memory(struct goblin_error *error, uint64_t memory_bytes);
 
 /* Replaces tabs with spaces and other control characters with '?'. Use it on a message that quotes

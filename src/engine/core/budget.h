@@ -38,7 +38,7 @@ static inline bool gb_budget_is_tight(const struct goblin *store)
     return atomic_load_explicit(&store->budget.tight, memory_order_relaxed);
 }
 
-/* Returns whether a backup is being restored. Its keys may then take the memory that is reserved for
+/* Returns whether a backup is being restored. Its keys may then take the memory reserved for
  * the cleaner, for overwrites and for a large reader, because the source may have reserved less. */
 static inline bool gb_budget_is_restoring(const struct goblin *store)
 {

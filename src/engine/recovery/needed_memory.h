@@ -2,7 +2,7 @@
  * Finds out how much memory the keys of a store need, if they do not fit in its limit.
  *
  * Problem: An open with too little memory should name an amount that suffices. After a crash only
- * the replay can tell which keys exist, and it cannot hold them.
+ * the replay can find which keys exist, and it cannot hold them.
  *
  * Method: When the keys fill the memory, recovery continues with a *sample*: the keys whose hash
  * begins with a zero bit. Each time that fills the memory, one more bit must be zero. At the end,

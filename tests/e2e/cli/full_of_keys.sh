@@ -31,7 +31,8 @@ start() { # store, memory
 
 needed() { sed -n 's/.*increase the memory limit to \([0-9]*\)M.*/\1/p' out; }
 
-a_full_store_moves() {
+a_full_store_moves() { # index
+    index=$1
     start full 20M
     count=$(fill)
     run 0 "saved $count objects" backup --server "$http" online
@@ -51,8 +52,8 @@ a_full_store_moves() {
     expect 201 -X PUT --data-binary new "http://$http/new"
 }
 
-hashed() { index=hashed a_full_store_moves; }
-packed() { index=packed a_full_store_moves; }
+hashed() { a_full_store_moves hashed; }
+packed() { a_full_store_moves packed; }
 
 scenario hashed
 scenario packed
