@@ -98,15 +98,24 @@ void gb_pending_file_put_horizons(struct goblin *store)
     /* The file may come from a later state of the store than the log. Limit its horizons, so that
      * they do not cover objects that are stored from now on. */
     uint64_t last_sequence = atomic_load(&store->sequence);
-    bool any = false;
     for (unsigned lane = 0; lane < store->lane_count; lane++) {
         _Atomic uint64_t *horizon = &store->pending.horizons.of_lane[lane];
         atomic_store(horizon, gb_min(atomic_load(horizon), last_sequence));
         put_horizon(store, lane, atomic_load(horizon));
-        any |= atomic_load(horizon) > 0;
     }
     /* The objects that this open has dropped must not return after a power loss. */
-    if (any && !store->closed_cleanly && store->pending.file != NULL) {
+    if (!store->closed_cleanly) {
+        gb_pending_file_sync_horizons(store);
+    }
+}
+
+void gb_pending_file_sync_horizons(struct goblin *store)
+{
+    bool any = false;
+    for (unsigned lane = 0; lane < store->lane_count; lane++) {
+        any |= atomic_load(&store->pending.horizons.of_lane[lane]) > 0;
+    }
+    if (any && store->pending.file != NULL) {
         (void)store->io->ops->file_sync(store->pending.file);
         gb_store_count_sync(store);
     }

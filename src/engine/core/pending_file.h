@@ -52,4 +52,7 @@ void gb_pending_file_raise_all(struct goblin *store, uint64_t sequence);
 /* Writes the horizons that recovery found or raised. Called once the file is open. */
 void gb_pending_file_put_horizons(struct goblin *store);
 
+/* Makes the horizons survive a power loss, if it can. */
+void gb_pending_file_sync_horizons(struct goblin *store);
+
 #endif
