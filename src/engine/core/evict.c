@@ -108,7 +108,8 @@ static uint64_t find_outlier_limit(struct goblin *store, struct slice slice)
     return quartile + 2 * (quartile - samples[count / 2]);
 }
 
-/* Returns the slice's newest item up to `limit` that the hand would evict if it is live, or NULL. */
+/* Returns the slice's newest item up to `limit` that the hand would evict if it is live, or
+ * NULL. */
 static const struct gb_item *find_newest_victim(struct goblin *store, struct slice slice,
                                                 uint64_t limit, bool spares_none)
 {
@@ -141,8 +142,8 @@ static bool is_live(struct goblin *store, const struct gb_item *item)
     return live;
 }
 
-/* Recovery after a kill drops every object up to the horizon, so the horizon rises only to an object
- * that is about to be evicted, and not to an outlier. */
+/* Recovery after a kill drops every object up to the horizon, so the horizon rises only to an
+ * object that is about to be evicted, and not to an outlier. */
 uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t bytes, bool spares_none)
 {
     const struct gb_residency *residency = &store->residency;

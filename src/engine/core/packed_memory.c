@@ -277,8 +277,8 @@ static bool spare_if_read(struct goblin *store, struct gb_item *item)
     return spared;
 }
 
-/* Removes the object if it has expired. Within reach, gives it a second chance, or evicts it if it is
- * below the horizon. */
+/* Removes the object if it has expired. Within reach, gives it a second chance, or evicts it if it
+ * is below the horizon. */
 static void evict_if_due(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     struct goblin *store = arg;

@@ -27,7 +27,7 @@
 #include "engine/core/slab.h"
 #include "engine/core/steady.h"
 #include "engine/core/workers_state.h"
-#include "engine/disk/segment.h"
+#include "engine/disk/segment_space.h"
 #include "engine/disk/state.h"
 #include "engine/io/forks.h"
 #include "engine/util/counters.h"

@@ -91,8 +91,8 @@ int gb_file_list_update(struct gb_segments *segments)
     return error;
 }
 
-/* The list is written even if this run has not listed the file, because the one on the device may be
- * that of an earlier run. */
+/* The list is written even if this run has not listed the file, because the one on the device may
+ * be that of an earlier run. */
 int gb_file_list_remove(struct gb_segments *segments, struct gb_segment *segment)
 {
     const struct gb_drive *drive = &segments->drives[segment->drive];

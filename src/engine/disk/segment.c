@@ -741,12 +741,3 @@ struct gb_segment *gb_segments_visit(struct gb_segments *segments, uint32_t firs
     (void)pthread_mutex_unlock(&segments->lock);
     return found;
 }
-
-uint64_t gb_segments_live_bytes(const struct gb_segments *segments)
-{
-    uint64_t live = 0;
-    for (uint32_t i = 0; i < segments->count; i++) {
-        live += atomic_load_explicit(&segments->table[i].live_bytes, memory_order_relaxed);
-    }
-    return live;
-}

@@ -1,6 +1,6 @@
 /*
- * Reads and writes the file STATE (see state.h). Its first block holds the run state, its second the
- * list of segment files, and its third the boot.
+ * Reads and writes the file STATE (see state.h). Its first block holds the run state, its second
+ * the list of segment files, and its third the boot.
  */
 #include "engine/disk/state.h"
 

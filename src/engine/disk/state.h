@@ -25,8 +25,8 @@ struct gb_state_info {
     struct gb_state_clock clock;
 };
 
-/* Reads and merges the state of all drives, and sets each one's `boot`. Returns 0, or a read error that is explained in
- * `error`. */
+/* Reads and merges the state of all drives, and sets each one's `boot`. Returns 0, or a read error
+ * that is explained in `error`. */
 int gb_state_read(struct gb_drive *drives, unsigned count, struct gb_state_info *state,
                   struct goblin_error *error);
 
@@ -48,7 +48,8 @@ enum gb_state_list {
 int gb_state_read_files(const struct gb_drive *drive, struct gb_state_files *files);
 /* Writes the drive's list of segment files, after filling in files->store_id. */
 int gb_state_write_files(const struct gb_drive *drive, struct gb_state_files *files, bool sync);
-/* Durably replaces that list by a hole, which lists nothing. Unlike a write, this needs no space. */
+/* Durably replaces that list by a hole, which lists nothing. Unlike a write, this needs no
+ * space. */
 int gb_state_erase_files(const struct gb_drive *drive);
 
 /* Durably records that the running boot of the system begins at `sequence`, unless the drive has

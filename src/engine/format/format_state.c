@@ -1,6 +1,6 @@
 /*
- * Encodes and decodes the blocks of the file STATE: the run state, the list of segment files and the
- * boot.
+ * Encodes and decodes the blocks of the file STATE: the run state, the list of segment files and
+ * the boot.
  */
 #include "engine/format/format_state.h"
 

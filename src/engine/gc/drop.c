@@ -7,9 +7,9 @@
  *
  * Method: The usual victim is the oldest segment of its lane, so one number describes what has been
  * evicted from it: the lane's horizon (core/pending_file.h), up to which recovery drops everything.
- * The horizon cannot describe an object in any other segment, nor one that has extents in the victim
- * and its PUT record in a later segment. Such an object is evicted like a delete, with a tombstone
- * and an entry in the change list (log/pending.h).
+ * The horizon cannot describe an object in any other segment, nor one that has extents in the
+ * victim and its PUT record in a later segment. Such an object is evicted like a delete, with a
+ * tombstone and an entry in the change list (log/pending.h).
  *
  * Invariants: The horizon or the change list covers an object before it leaves the index. The
  * horizon passes no live record but that of the object that is being evicted, and no record whose

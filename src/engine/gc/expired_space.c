@@ -8,8 +8,8 @@
  * Method: Each segment notes the bytes that were given an expiry, and the earliest of those times.
  * When free segments are short and that time has passed, the cleaner looks up the records in the
  * segment's summary. The bytes that are live and unexpired then limit the cost of collecting it
- * (victim.c), and the collection drops the others. The lookups also give the time at which enough of
- * the remaining bytes will have expired for another measurement.
+ * (victim.c), and the collection drops the others. The lookups also give the time at which enough
+ * of the remaining bytes will have expired for another measurement.
  *
  * Invariants: An expired object never becomes live again, so a measurement stays an upper bound. A
  * segment is measured again only after enough of its bytes were given an expiry or reached one.

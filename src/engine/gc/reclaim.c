@@ -18,7 +18,8 @@
 
 #define SPARE_SHARE            20u /* at most 1/20 of the space without live data is kept free */
 #define TIGHT_SHARE            6u /* a store is nearly full if less than 1/6 is without live data */
-/* A cache evicts after measuring this many segments in vain, so that writers do not wait for all. */
+/* A cache evicts after measuring this many segments in vain, so that writers do not wait for
+ * all. */
 #define CACHE_MEASUREMENTS_MAX 4u
 /* Limit for a group of several victims that are freed together. */
 #define GROUP_BYTES            (12 * GB_MIB)
@@ -46,8 +47,8 @@ static void keep_victim(struct goblin *store, struct gb_segment *segment,
     case GB_OBSTACLE_SPACE:
     case GB_OBSTACLE_MEMORY:
         /* Freeing another segment may end the shortage, so a healthy one gets no back-off. But an
-         * attempt that lacked memory may have copied extents in vain, and store mode cannot evict to
-         * get that space back. */
+         * attempt that lacked memory may have copied extents in vain, and store mode cannot evict
+         * to get that space back. */
         if (atomic_load(&segment->health.failing) ||
             (result->obstacle == GB_OBSTACLE_MEMORY && store->options.mode == GOBLIN_MODE_STORE)) {
             gb_victim_defer(store, segment, result->error);
@@ -150,8 +151,8 @@ static bool should_extend_group(struct goblin *store, const struct gb_emptied_gr
             gb_segments_free_soon_count(segments) + group->count < gb_reclaim_target(store));
 }
 
-/* Claims the next victim. Probes suspected drives first, so that the choice knows of outages. Before
- * each choice of a segment to move, measures one in which objects may have expired. */
+/* Claims the next victim. Probes suspected drives first, so that the choice knows of outages.
+ * Before each choice of a segment to move, measures one in which objects may have expired. */
 static bool choose_victim(struct goblin *store, enum gb_effort effort, struct gb_victim *victim)
 {
     gb_health_probe_suspects(store);

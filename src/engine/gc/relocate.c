@@ -368,9 +368,10 @@ struct small_group {
     struct gb_unpacked unpacked; /* for each lookup in turn; its items have no resident bytes */
 };
 
-/* Marks the entry as done if its object has been replaced or is skipped, or adds a small live object to the
- * group. Runs in an RCU read-side section without the bucket's lock. That is safe because a
- * replaced record never becomes live again, and a live object is checked again when it is moved. */
+/* Marks the entry as done if its object has been replaced or is skipped, or adds a small live
+ * object to the group. Runs in an RCU read-side section without the bucket's lock. That is safe
+ * because a replaced record never becomes live again, and a live object is checked again when it is
+ * moved. */
 static void classify_entry(struct goblin *store, const struct gb_entry *entry, uint64_t hash,
                            uint32_t bit, struct small_group *group)
 {

@@ -8,7 +8,8 @@
  * file system: space gained × age ÷ (segment size + bytes to move). Age counts because objects that
  * have survived for long are likely to stay. The gain includes space that holds no record: the
  * padding of small flushes, and the unwritten end of a segment that was open when the store was
- * closed or killed (ADR 25). Expired objects count as dead once they are measured (expired_space.h).
+ * closed or killed (ADR 25). Expired objects count as dead once they are measured
+ * (expired_space.h).
  *
  * Store mode moves all live objects, so a segment is worth collecting as soon as a little of it is
  * dead. A cache does that only for mostly dead segments, so that overwritten objects do not push
@@ -137,7 +138,8 @@ static struct gb_victim victim_of(const struct overview *overview, struct gb_seg
     /* The tombstones of an urgent segment move even if it is the oldest, because its lane counts as
      * durable again before the segment is wiped. */
     bool oldest = is_oldest(overview, segment) && (evict || !is_urgent(overview->store, segment));
-    /* The horizon needs a complete list of the records, and a failure suggests that there is none. */
+    /* The horizon needs a complete list of the records, and a failure suggests that there is
+     * none. */
     enum gb_eviction eviction = oldest && segment->cleaning.failures == 0
                                     ? GB_EVICTION_BY_HORIZON
                                     : GB_EVICTION_BY_TOMBSTONE;

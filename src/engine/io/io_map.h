@@ -18,9 +18,9 @@ struct gb_mapping {
     _Atomic bool failed; /* a SIGBUS occurred; `bytes` is now anonymous memory, not the file */
 };
 
-/* Maps the first `len` bytes of a file. Those bytes must have been written and synced. *mapping must
- * not move until it is unmapped. Returns 0 or a negative errno; -EOPNOTSUPP if the backend has no
- * real files, or a write to the mapping could raise a SIGBUS that is not handled. */
+/* Maps the first `len` bytes of a file. Those bytes must have been written and synced. *mapping
+ * must not move until it is unmapped. Returns 0 or a negative errno; -EOPNOTSUPP if the backend has
+ * no real files, or a write to the mapping could raise a SIGBUS that is not handled. */
 int gb_io_map(struct gb_file *file, size_t len, bool catch_sigbus, struct gb_mapping *mapping);
 
 /* Removes the mapping. Does nothing if nothing is mapped. */

@@ -15,8 +15,8 @@ static void kill_and_open(struct gb_fixture *fixture)
     gb_fixture_open(fixture);
 }
 
-/* Leaves a checkpoint that lists objects in segments whose files have made way for a larger one. The
- * store then has too few keys to need that space. */
+/* Leaves a checkpoint that lists objects in segments whose files have made way for a larger one.
+ * The store then has too few keys to need that space. */
 static void give_up_files(struct gb_fixture *fixture, enum goblin_mode mode)
 {
     fixture->options.mode = mode;

@@ -126,8 +126,8 @@ static void evicted_from_disk__stays_away_before_its_segment_is_wiped(void **sta
     assert_true(expect_none_back(fixture, count) > present / 2);
 }
 
-/* Compaction moves some extents of a large object, which gives it a new sequence. Evicting its older
- * extents must not cost the objects that were stored in between. */
+/* Compaction moves some extents of a large object, which gives it a new sequence. Evicting its
+ * older extents must not cost the objects that were stored in between. */
 static void evicted_from_disk__costs_no_other_object_whatever_the_sizes(void **state)
 {
     struct gb_fixture *fixture = *state;

@@ -262,8 +262,8 @@ static bool doubt(struct simrun *run, const struct draft *draft)
     return check_one(run, batch, SIMCRASH_NONE);
 }
 
-/* Evaluates the conditions again, because objects were evicted while the batch made space for itself.
- * Returns whether there were any. */
+/* Evaluates the conditions again, because objects were evicted while the batch made space for
+ * itself. Returns whether there were any. */
 static bool expect_again(struct simrun *run, struct draft *draft, int rc)
 {
     bool any = false;
