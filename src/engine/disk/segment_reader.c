@@ -329,7 +329,8 @@ static int load_piece(struct gb_segment_reader *reader, struct piece *piece)
         return -ENOMEM;
     }
     rc = gb_segment_reader_payload(reader, layout.payload_offset, piece->len, piece->entries);
-    return rc < 0 ? rc : check_entries(reader, piece->entries, piece->len);
+    return rc < 0 || reader->checked_before ? rc
+                                            : check_entries(reader, piece->entries, piece->len);
 }
 
 /* Returns whether `rc` means that a footer or summary is corrupt or in a bad block, so that only a

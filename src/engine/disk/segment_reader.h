@@ -44,7 +44,8 @@ struct gb_segment_reader {
     /* The range of the file that the window holds; a length of 0 means none. */
     uint64_t window_offset;
     uint64_t window_len;
-    bool bad_block; /* the last failed read hit a bad block, not an outage (drive_read.h) */
+    bool bad_block;      /* the last failed read hit a bad block, not an outage (drive_read.h) */
+    bool checked_before; /* an earlier walk has found all entries of the summaries valid */
     const struct gb_segment_reader_losses *losses; /* NULL: a bad block is an error */
     void *losses_arg;
     struct gb_tally *counters;  /* where device reads are counted, or NULL */

@@ -57,8 +57,11 @@ struct cursor {
 
 /* Reads an integer of at most `max`. Sets cursor->bad and returns 0 if the integer is truncated,
  * too large or not in its shortest form. */
-static uint64_t get_varint(struct cursor *cursor, uint64_t max)
+static inline uint64_t get_varint(struct cursor *cursor, uint64_t max)
 {
+    if (cursor->at < cursor->end && *cursor->at < 0x80 && *cursor->at <= max) {
+        return *cursor->at++;
+    }
     uint64_t value = 0;
     for (unsigned shift = 0; cursor->at < cursor->end && shift < 64; shift += 7) {
         unsigned char byte = *cursor->at++;

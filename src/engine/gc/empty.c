@@ -410,6 +410,7 @@ static int walk_victim(struct emptying *emptying, gb_segment_reader_fn visit)
         return rc;
     }
     records.preview = on_preview;
+    records.checked_before = visit == on_remaining_record;
     emptying->records = 0;
     uint64_t used = 0;
     bool sealed = false;
