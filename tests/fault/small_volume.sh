@@ -20,6 +20,13 @@ uses_under() { # volume, MiB
     [ "$(used_mib "$1")" -lt "$2" ]
 }
 
+# The store tries to create files again after a pause, so one round of puts may be too quick.
+# shellcheck disable=SC2317 # await calls it
+grows_beyond() { # volume, MiB
+    tell put 3000 1500 80K 80K none && whole
+    [ "$(used_mib "$1")" -gt "$2" ]
+}
+
 start() { # options of open
     rm -f log said
     load_start log
@@ -35,8 +42,7 @@ tell read 0 1000 && sound && holds right -ge 200 # half of the volume
 tell stream 2000 1 40M 40M none && holds fault -eq -28
 tell stats writes_failing && holds writes_failing -eq 0
 pass mount -o remount,size=96M small
-tell put 3000 1500 80K 80K none && whole
-pass test "$(used_mib small)" -gt 64
+await grows_beyond small 64
 ok close
 load_end
 pass test -s small/s/CHECKPOINT
