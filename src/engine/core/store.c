@@ -131,7 +131,7 @@ void gb_store_move_locked(struct goblin *store, struct gb_item *item, uint64_t p
     gb_catalog_update_locked(store, item);
 }
 
-/* Tells the item's segments of its new expiry, unless they will be measured before it anyway. */
+/* Notes the item's new expiry in its segments, unless they will be measured before it anyway. */
 static void note_earlier_expiry(struct goblin *store, const struct gb_item *item,
                                 int64_t old_expires_ms)
 {

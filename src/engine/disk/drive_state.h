@@ -39,7 +39,7 @@ static inline void gb_drive_cache_sync_started(struct gb_drive_cache *cache)
     atomic_store_explicit(&cache->bytes, 0, memory_order_relaxed);
 }
 
-/* What the open knew about the running boot of the system: see gb_discard_may_be_torn. */
+/* The running boot of the system, as of the open: see gb_discard_may_be_torn. */
 struct gb_drive_boot {
     bool recorded;           /* the drive's file STATE names it */
     uint64_t first_sequence; /* records below this were written in an earlier one; 0: unknown */

@@ -17,7 +17,7 @@
  * list. */
 enum gb_file_listing { GB_FILE_UNLISTED, GB_FILE_SYNCED, GB_FILE_LISTED };
 
-/* Notes in each segment what the list of the last writable run says about its file. Call it before
+/* Notes in each segment whether the last writable run's list requires its file. Call it before
  * the next epoch begins. Returns 0 or the error of a read. */
 int gb_file_list_read(struct gb_segments *segments);
 

@@ -55,7 +55,7 @@ enum gb_segment_phase {
     GB_PHASE_TOMBSTONED, /* its headers could not be wiped, so its keys got tombstones elsewhere */
 };
 
-/* Why the cleaner passes over a segment, although it has had no error. */
+/* Why the cleaner skips a segment, although it has had no error. */
 enum gb_segment_wait {
     GB_WAIT_NONE,
     GB_WAIT_FOR_OLDER, /* it holds a CLEAR that older segments of its lane still need */
@@ -111,18 +111,18 @@ struct gb_segment_health {
     uint32_t failed_in_period;  /* the drive's `reinstatements` then; guarded by the table's lock */
 };
 
-/* What the file list (file_list.h) says about a segment's file. */
-enum gb_file_duty {
+/* Whether the file list (file_list.h) requires a segment's file. */
+enum gb_file_requirement {
     GB_FILE_UNRECORDED, /* nothing: there is no list, or it is out of date */
     GB_FILE_OPTIONAL,   /* the file was not created yet, or has been given up */
     GB_FILE_REQUIRED,
 };
 
-/* The findings of the open. Only the opening thread and a check use them, and they do not follow
+/* The findings of the open. Only the open and a check use them, and they do not follow
  * later changes of the segment. */
 struct gb_segment_at_open {
     int header_error; /* negative: neither header was usable, so its contents are unknown */
-    enum gb_file_duty file;
+    enum gb_file_requirement file;
     uint32_t missing_objects;  /* objects that should be in it but were not found */
     uint8_t headers_to_repair; /* a bit for each header that must be rewritten or wiped */
     bool in_checkpoint;        /* the checkpoint that was loaded lists this segment */
@@ -162,7 +162,7 @@ struct gb_segment {
     _Atomic uint32_t readers; /* requests that may be reading it */
     _Atomic uint32_t pending; /* extents still being streamed */
 
-    /* What its next sync must cover. */
+    /* The state of its syncs. */
     pthread_mutex_t sync_lock; /* serializes its syncs; taken before gb_segments.lock */
     _Atomic bool dirty;        /* has unsynced writes of its lane: see gb_lane_mark_clean */
     _Atomic bool stream_dirty; /* has unsynced writes of streams */

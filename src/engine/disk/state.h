@@ -36,7 +36,7 @@ int gb_state_read(struct gb_drive *drives, unsigned count, struct gb_state_info 
 int gb_state_write(const struct gb_drive *drives, unsigned count, const struct gb_state_info *state,
                    bool open, bool sync);
 
-/* What a drive has in place of its list of segment files. */
+/* The condition of a drive's list of segment files. */
 enum gb_state_list {
     GB_STATE_LIST_NONE,     /* no release that keeps one has written to the drive */
     GB_STATE_LIST_OUTDATED, /* one of an earlier epoch, or a torn one, which lists nothing */

@@ -49,7 +49,7 @@ struct emptying {
     struct gb_mover mover;
     struct gb_pace pace;
     struct walk_share share;
-    enum gb_live_objects live_objects; /* what the current walk does with them */
+    enum gb_live_objects live_objects; /* their treatment in the current walk */
     uint64_t budget;           /* bytes that an eviction may still move instead of dropping */
     enum gb_obstacle obstacle; /* a bad block does not end the walk; the others do */
     int64_t records;           /* visited in the current walk, without EXTENT records */

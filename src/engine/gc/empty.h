@@ -22,7 +22,7 @@ enum gb_obstacle {
 
 struct gb_emptying_result {
     enum gb_obstacle obstacle;
-    int error;  /* what a caller that needs the segment is told; 0 only without an obstacle */
+    int error;  /* for a caller that needs the segment; 0 only without an obstacle */
     bool moved; /* records were copied out of the victim */
 };
 

@@ -18,7 +18,7 @@
 
 #define SPARE_SHARE            20u /* at most 1/20 of the space without live data is kept free */
 #define TIGHT_SHARE            6u /* a store is nearly full if less than 1/6 is without live data */
-/* A cache evicts after measuring this many segments in vain, so that writers do not wait for
+/* A cache evicts after measuring this many segments without gain, so that writers do not wait for
  * all. */
 #define CACHE_MEASUREMENTS_MAX 4u
 /* Limit for a group of several victims that are freed together. */
@@ -47,8 +47,8 @@ static void keep_victim(struct goblin *store, struct gb_segment *segment,
     case GB_OBSTACLE_SPACE:
     case GB_OBSTACLE_MEMORY:
         /* Freeing another segment may end the shortage, so a healthy one gets no back-off. But an
-         * attempt that lacked memory may have copied extents in vain, and store mode cannot evict
-         * to get that space back. */
+         * attempt that lacked memory may have left unused copies of extents, and store mode cannot
+         * evict to get that space back. */
         if (atomic_load(&segment->health.failing) ||
             (result->obstacle == GB_OBSTACLE_MEMORY && store->options.mode == GOBLIN_MODE_STORE)) {
             gb_victim_defer(store, segment, result->error);
@@ -170,7 +170,7 @@ static bool choose_victim(struct goblin *store, enum gb_effort effort, struct gb
 }
 
 /* Returns whether the search for victims continues after this one has met the obstacle. It does if
- * the next choice will pass over the segment, and another victim may have no such obstacle. */
+ * the next choice will skip the segment, and another victim may have no such obstacle. */
 static bool may_try_another(struct gb_segment *segment, enum gb_obstacle obstacle)
 {
     if (obstacle == GB_OBSTACLE_SPACE && segment->cleaning.wait != GB_WAIT_FOR_SPACE) {

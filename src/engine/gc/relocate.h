@@ -46,7 +46,7 @@ void gb_mover_trim(struct goblin *store, int64_t min_age_ns);
  * the error of a read (also in `read_error`) or a write. */
 int gb_relocate_object(struct gb_mover *mover, struct goblin_slice key);
 
-/* What gb_relocate_small_objects does with live objects. */
+/* The treatment of live objects in gb_relocate_small_objects. */
 enum gb_live_objects {
     GB_LIVE_MOVE_SMALL,  /* moves the small ones, under one hold of the lane's lock */
     GB_LIVE_SKIP_UNREAD, /* counts those that have not been read as finished */

@@ -11,7 +11,7 @@
 
 #include "engine/core/store.h"
 
-/* Whether a victim's unread objects are evicted, and what keeps them from returning (drop.c). */
+/* Whether a victim's unread objects are evicted, and how they are kept from returning (drop.c). */
 enum gb_eviction {
     GB_EVICTION_NONE, /* all live objects move */
     GB_EVICTION_BY_HORIZON,

@@ -1,5 +1,5 @@
 /*
- * What the real backends know about file systems: their free space, which directories share it, and
+ * Queries file systems for the real backends: their free space, which directories share it, and
  * whether they copy on write.
  */
 #include <errno.h>
