@@ -104,7 +104,7 @@ struct goblin {
     _Atomic uint32_t wake_bits; /* GB_MAINTENANCE etc.: the threads that have work */
     struct gb_throttle throttle;
     struct gb_cleaning cleaning;
-    struct gb_expiry expiry;
+    struct gb_expiry_scan expiry;
     struct gb_footers footers;
     _Atomic bool expiring;          /* some object has had an expiry since the open */
     _Atomic bool log_has_unindexed; /* the log may hold objects that have left the index */

@@ -71,7 +71,7 @@ struct gb_expiry_walk {
 
 /* The search for expired objects; see gc/expire.c. `lock` guards the two walks, and comes before
  * the lanes' locks. */
-struct gb_expiry {
+struct gb_expiry_scan {
     struct gb_earliest earliest; /* of the objects stored or visited since `pass` began */
     pthread_mutex_t lock;
     struct gb_expiry_walk pass;  /* over all objects */

@@ -41,13 +41,13 @@ struct expired_keys {
     bool unsettled;      /* some keys were skipped because of must_wait_for_batch */
 };
 
-void gb_expire_init(struct gb_expiry *expiry)
+void gb_expire_init(struct gb_expiry_scan *expiry)
 {
     gb_earliest_init(&expiry->earliest);
     (void)pthread_mutex_init(&expiry->lock, NULL);
 }
 
-void gb_expire_fini(struct gb_expiry *expiry)
+void gb_expire_fini(struct gb_expiry_scan *expiry)
 {
     gb_earliest_fini(&expiry->earliest);
     (void)pthread_mutex_destroy(&expiry->lock);
@@ -194,7 +194,7 @@ static int take_round(struct gb_expiry_walk *walk, struct expired_keys *found)
 /* If an expiry is due, aims the probe at its key, and begins a pass unless one is active. */
 static void begin_walks(struct goblin *store)
 {
-    struct gb_expiry *expiry = &store->expiry;
+    struct gb_expiry_scan *expiry = &store->expiry;
     if (!gb_earliest_is_due(&expiry->earliest, gb_store_expiry_now_ms(store))) {
         return;
     }
@@ -212,7 +212,7 @@ static void begin_walks(struct goblin *store)
 
 /* Takes rounds of the probe while they find objects, and then of the pass. Returns as
  * remove_collected. */
-static int take_rounds(struct gb_expiry *expiry, struct expired_keys *found)
+static int take_rounds(struct gb_expiry_scan *expiry, struct expired_keys *found)
 {
     int total = 0;
     while (found->steps_left > 0 && (expiry->probe.active || expiry->pass.active)) {
@@ -231,7 +231,7 @@ static int take_rounds(struct gb_expiry *expiry, struct expired_keys *found)
  * taken. Returns a positive number if objects were removed or can be now, 0 if not, or an error. */
 static int expire_and_unlock(struct goblin *store, uint32_t steps)
 {
-    struct gb_expiry *expiry = &store->expiry;
+    struct gb_expiry_scan *expiry = &store->expiry;
     struct expired_keys found = {.store = store, .steps_left = steps};
     begin_walks(store);
     int rc = 0;
@@ -280,7 +280,7 @@ void gb_expire_count_at_open(struct goblin *store)
 
 int gb_expire_some(struct goblin *store)
 {
-    struct gb_expiry *expiry = &store->expiry;
+    struct gb_expiry_scan *expiry = &store->expiry;
     int rc = 0;
     for (unsigned i = 0; rc >= 0 && i < HURRIED_TIMES; i++) {
         /* A writer that holds the lock may be waiting for the cleaner. */
@@ -298,7 +298,7 @@ int gb_expire_some(struct goblin *store)
 
 bool gb_expire_for_write(struct goblin *store)
 {
-    struct gb_expiry *expiry = &store->expiry;
+    struct gb_expiry_scan *expiry = &store->expiry;
     uint64_t before = gb_catalog_count(store);
     (void)pthread_mutex_lock(&expiry->lock);
     atomic_store(&expiry->hurried, true);

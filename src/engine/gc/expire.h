@@ -4,8 +4,8 @@
 
 #include "engine/core/store.h"
 
-void gb_expire_init(struct gb_expiry *expiry);
-void gb_expire_fini(struct gb_expiry *expiry);
+void gb_expire_init(struct gb_expiry_scan *expiry);
+void gb_expire_fini(struct gb_expiry_scan *expiry);
 
 /*
  * Scans the next buckets of the index and removes their expired objects. Does nothing while no
