@@ -11,6 +11,7 @@ volume() { # name, size
     mkdir -p "$1" && pass mount -t tmpfs -o size="$2" none "$1"
 }
 
+# shellcheck disable=SC2317 # await calls it
 used_mib() { # volume
     df --output=used -m "$1" | tail -n 1
 }
