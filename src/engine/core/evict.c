@@ -9,6 +9,7 @@
 #include "engine/util/steps.h"
 
 #define INFO_SIZE_MAX 1024u
+#define OLD_SHARE     8u /* the oldest 1/8 of the objects may be evicted */
 #define SAMPLES       64u
 #define DEAD_MAX      8u /* dead items that the search for a horizon skips */
 
@@ -108,22 +109,31 @@ static uint64_t find_outlier_limit(struct goblin *store, struct slice slice)
     return quartile + 2 * (quartile - samples[count / 2]);
 }
 
-/* Returns the slice's newest item up to `limit` that the hand would evict if it is live, or
- * NULL. */
-static const struct gb_item *find_newest_victim(struct goblin *store, struct slice slice,
-                                                uint64_t limit, bool spares_none)
+struct criteria {
+    uint32_t epoch;
+    int64_t now_ms;
+    bool spares_none;
+};
+
+/* Returns whether the hand would evict the item, if it is live and the horizon has reached it. */
+static bool would_evict(const struct criteria *criteria, const struct gb_item *item)
 {
-    uint32_t epoch = atomic_load_explicit(&store->residency.epoch, memory_order_relaxed);
-    int64_t now_ms = gb_store_expiry_now_ms(store);
+    uint8_t heat = atomic_load_explicit(&item->accesses, memory_order_relaxed);
+    return gb_evict_is_tiny(item) &&
+           (criteria->spares_none || gb_heat_count(heat, criteria->epoch) == 0) &&
+           !gb_expired(gb_item_expiry(item), criteria->now_ms);
+}
+
+/* Returns the slice's newest item up to `limit` that the hand would evict, or NULL. */
+static const struct gb_item *find_newest_victim(struct goblin *store, struct slice slice,
+                                                uint64_t limit, const struct criteria *criteria)
+{
     const struct gb_item *newest = NULL;
     uint64_t newest_sequence = 0;
     for (uint64_t at = slice.start; at < slice.end;) {
         const struct gb_item *item = gb_arena_item(&store->arena, at);
         uint64_t sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
-        uint8_t heat = atomic_load_explicit(&item->accesses, memory_order_relaxed);
-        if (sequence > newest_sequence && sequence <= limit && gb_evict_is_tiny(item) &&
-            (spares_none || gb_heat_count(heat, epoch) == 0) &&
-            !gb_expired(gb_item_expiry(item), now_ms)) {
+        if (sequence > newest_sequence && sequence <= limit && would_evict(criteria, item)) {
             newest = item;
             newest_sequence = sequence;
         }
@@ -142,9 +152,43 @@ static bool is_live(struct goblin *store, const struct gb_item *item)
     return live;
 }
 
+/* A sample of the objects that the hand would evict, from the whole catalog. */
+struct candidates {
+    struct criteria criteria;
+    unsigned count;
+    uint64_t sequences[GB_CATALOG_SAMPLES];
+};
+
+static void add_candidate(void *arg, const struct gb_item *item, double weight)
+{
+    (void)weight;
+    struct candidates *candidates = arg;
+    if (candidates->count < GB_CATALOG_SAMPLES && would_evict(&candidates->criteria, item)) {
+        candidates->sequences[candidates->count++] =
+            atomic_load_explicit(&item->sequence, memory_order_relaxed);
+    }
+}
+
+/* Returns a sequence number that only the oldest objects have reached, among those that the hand
+ * would evict. It is sampled again only if the last result is below `wanted`. */
+static uint64_t find_old_limit(struct goblin *store, const struct criteria *criteria,
+                               uint64_t wanted)
+{
+    uint64_t *limit = &store->evictions.old_limit;
+    if (*limit < wanted) {
+        struct candidates candidates = {.criteria = *criteria};
+        gb_catalog_sample(store, add_candidate, &candidates);
+        qsort(candidates.sequences, candidates.count, sizeof(uint64_t), compare_sequences);
+        *limit = candidates.count > 0 ? candidates.sequences[candidates.count / OLD_SHARE] : wanted;
+    }
+    return *limit;
+}
+
 /* Recovery after a kill drops every object up to the horizon, so the horizon rises only to an
- * object that is about to be evicted, and not to an outlier. */
-uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t bytes, bool spares_none)
+ * object that is about to be evicted, and is among the oldest. The arena's order does not ensure
+ * that: garbage collection renews an object's sequence without moving its item, and a checkpoint
+ * loads items in the order of their hashes. */
+uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t bytes, enum gb_evict_need need)
 {
     const struct gb_residency *residency = &store->residency;
     GB_ASSERT_LOCKED(&residency->lock);
@@ -152,9 +196,17 @@ uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t bytes, bool spar
     uint64_t fill = store->arena.blocks[residency->block].fill;
     const struct slice slice = {base + residency->offset,
                                 base + gb_min(fill, (uint64_t)residency->offset + bytes)};
+    const struct criteria criteria = {
+        .epoch = atomic_load_explicit(&residency->epoch, memory_order_relaxed),
+        .now_ms = gb_store_expiry_now_ms(store),
+        .spares_none = need >= GB_EVICT_READ_TOO,
+    };
     uint64_t limit = find_outlier_limit(store, slice);
+    if (need != GB_EVICT_ANY) {
+        limit = gb_min(limit, find_old_limit(store, &criteria, limit));
+    }
     for (unsigned dead = 0; dead < DEAD_MAX; dead++) {
-        const struct gb_item *item = find_newest_victim(store, slice, limit, spares_none);
+        const struct gb_item *item = find_newest_victim(store, slice, limit, &criteria);
         if (item == NULL) {
             break;
         }

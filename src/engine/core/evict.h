@@ -26,6 +26,7 @@ struct gb_evictions {
     void *arg;
     size_t info_size;                  /* size of struct goblin_info in the application's build */
     struct gb_miss_causes miss_causes; /* needs no lock */
+    uint64_t old_limit;                /* see evict.c; guarded by the residency lock */
     _Atomic bool warned;               /* gb_catalog_warn_full has logged its warning */
 };
 
@@ -42,10 +43,16 @@ static inline bool gb_evict_is_tiny(const struct gb_item *item)
     return gb_item_resident(item) <= gb_item_footprint(item) / 2;
 }
 
+/* The objects that the clock hand may evict. A caller that gets no memory escalates. */
+enum gb_evict_need {
+    GB_EVICT_OLD_UNREAD,
+    GB_EVICT_READ_TOO,
+    GB_EVICT_ANY,
+};
+
 /* Returns the sequence number to which the horizon (pending_file.h) should be raised before the
- * clock hand evicts from the next `bytes` of its block. With `spares_none` it evicts read objects
- * too. */
-uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t bytes, bool spares_none);
+ * clock hand evicts from the next `bytes` of its block. */
+uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t bytes, enum gb_evict_need need);
 
 /* Returns whether the horizon has reached the item, which is required before evicting it. */
 bool gb_evict_is_allowed(const struct goblin *store, const struct gb_item *item);

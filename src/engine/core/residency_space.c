@@ -27,6 +27,7 @@
 #define SLICE_BYTES         (128 * (uint32_t)GB_KIB) /* the smallest block */
 #define FUTILE_SHARE        64u /* a futile slice frees less than 1/64 of its bytes */
 #define FUTILE_SLICES       4u
+#define DESPERATE_SLICES    32u /* futile slices after which a cache evicts objects of any age */
 #define SPARE_MAX           8u  /* limits the spare blocks that follow from the rate of puts */
 #define SPARE_MAX_SHARE     8u  /* as does 1/8 of the arena */
 #define SPARE_STARVED_SHARE 32u /* 1/32 of the arena may stay spare if puts still find no block */
@@ -59,13 +60,13 @@ static void yield_to_callers(struct gb_residency *residency)
 
 /* If a cache is evicting from its oldest cold block, raises the horizon over the next slice.
  * Releases the residency lock meanwhile, because that may wait for the file system. */
-static void prepare_eviction(struct goblin *store, bool spares_none)
+static void prepare_eviction(struct goblin *store, enum gb_evict_need need)
 {
     struct gb_residency *residency = &store->residency;
     if (!residency->evicting || residency->block != residency->oldest_cold) {
         return;
     }
-    uint64_t horizon = gb_evict_choose_horizon(store, SLICE_BYTES, spares_none);
+    uint64_t horizon = gb_evict_choose_horizon(store, SLICE_BYTES, need);
     (void)pthread_mutex_unlock(&residency->lock);
     gb_pending_file_raise_all(store, horizon);
     lock_as_caller(residency);
@@ -128,7 +129,8 @@ static bool take_slice(struct goblin *store, struct effort *effort)
         .for_puts = true,
         .spares_none = effort->futile >= 2 * FUTILE_SLICES,
     };
-    prepare_eviction(store, demand.spares_none);
+    enum gb_evict_need need = demand.spares_none ? GB_EVICT_READ_TOO : GB_EVICT_OLD_UNREAD;
+    prepare_eviction(store, effort->futile >= DESPERATE_SLICES ? GB_EVICT_ANY : need);
     uint64_t freed = walk_slice(store, &demand);
     effort->freed_bytes += freed;
     effort->futile = freed < SLICE_BYTES / FUTILE_SHARE ? effort->futile + 1 : 0;

@@ -87,6 +87,46 @@ static void evicted_from_ram__stays_away_and_most_others_stay(void **state)
     gb_fixture_expect(fixture, 0, SMALL, 2);
 }
 
+/* Puts keys from `first` on until a fifth as many objects have been evicted as the cache holds, and
+ * kills it. With `garbage`, the cleaner moves the objects meanwhile. Most must be left. */
+static void expect_most_to_survive(struct gb_fixture *fixture, unsigned first, bool garbage)
+{
+    unsigned count = first;
+    for (struct goblin_stats stats = {.objects = 5}; stats.left_ram < stats.objects / 5; count++) {
+        assert_int_equal(gb_fixture_put(fixture, count, SMALL, 1), GOBLIN_OK);
+        if (count % 100 == 0) {
+            stats = gb_fixture_stats(fixture);
+            assert_int_equal(gb_fixture_put(fixture, OBJECTS, garbage ? LARGE : 1, 1), GOBLIN_OK);
+        }
+    }
+    assert_true(count < OBJECTS);
+    assert_int_equal(goblin_sync(fixture->store), GOBLIN_OK);
+    unsigned present = note_objects(fixture, count);
+    fixture->options.memory_bytes = 64 * GB_MIB;
+    kill_and_open(fixture);
+    assert_true(expect_none_back(fixture, count) > present / 3 * 2);
+}
+
+static void evicted_from_ram__costs_few_others_after_they_were_moved_on_disk(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    fixture->options.size_bytes = 32 * GB_MIB;
+    fixture->options.segment_bytes = GB_MIB;
+    open_small_cache(fixture);
+    expect_most_to_survive(fixture, 0, true);
+}
+
+static void evicted_from_ram__costs_few_others_after_a_restart(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    open_small_cache(fixture);
+    for (unsigned i = 0; i < OBJECTS / 3; i++) {
+        assert_int_equal(gb_fixture_put(fixture, i, SMALL, 1), GOBLIN_OK);
+    }
+    gb_fixture_reopen(fixture);
+    expect_most_to_survive(fixture, OBJECTS / 3, false);
+}
+
 static void evicted_from_ram__stays_away_after_a_close_without_the_checkpoint(void **state)
 {
     struct gb_fixture *fixture = *state;
@@ -203,6 +243,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         ON_FILES(evicted_from_ram__stays_away_and_most_others_stay),
+        ON_FILES(evicted_from_ram__costs_few_others_after_they_were_moved_on_disk),
+        ON_FILES(evicted_from_ram__costs_few_others_after_a_restart),
         ON_FILES(evicted_from_ram__stays_away_after_a_close_without_the_checkpoint),
         ON_FILES(evicted_from_disk__stays_away_before_its_segment_is_wiped),
         ON_FILES(evicted_from_disk__costs_no_other_object_whatever_the_sizes),
