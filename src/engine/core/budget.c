@@ -162,6 +162,8 @@ static bool keys_allow(struct goblin *store, const _Atomic uint64_t *account, ui
     uint64_t needed = gb_catalog_fixed_arena_bytes(store) + unused.lanes +
                       (uint64_t)GB_RESIDENCY_HAND * store->arena.block_bytes;
     bool fits = gb_budget_arena_bytes(store) >= (int64_t)needed + more;
+    /* The pool's spare blocks are charged, but no stream uses them. */
+    reserve += account == &budget->write ? gb_pool_spare_bytes(store) : 0;
     if (bytes > reserve) {
         return fits && account == &budget->read && is_last_reader(&store->budget, bytes);
     }

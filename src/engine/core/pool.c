@@ -42,6 +42,14 @@ static void *take_block(struct goblin *store, uint64_t max_bytes)
     return block;
 }
 
+uint64_t gb_pool_spare_bytes(struct goblin *store)
+{
+    (void)pthread_mutex_lock(&store->pool.lock);
+    uint64_t count = store->pool.count;
+    (void)pthread_mutex_unlock(&store->pool.lock);
+    return count * gb_config_stream_block_bytes(&store->options);
+}
+
 bool gb_pool_can_supply(struct goblin *store, unsigned count, uint64_t more_bytes)
 {
     struct gb_pool *pool = &store->pool;

@@ -32,6 +32,8 @@ void gb_pool_fini(struct goblin *store);
  * memory, a quarter of the budget. Does not wait. */
 bool gb_pool_can_supply(struct goblin *store, unsigned count, uint64_t more_bytes);
 
+uint64_t gb_pool_spare_bytes(struct goblin *store);
+
 /* Returns a block, or NULL if the system is out of memory or write memory is at its limit. */
 void *gb_pool_take(struct goblin *store);
 /* Like gb_pool_take, but ignores the limit: returns NULL only if the system is out of memory. */
