@@ -218,6 +218,35 @@ static int fail_no_space(const struct job *job, const char *reason, uint64_t byt
     return gb_explain_fail(job->error, -ENOSPC, "%s about %s; nothing was changed", reason, text);
 }
 
+/* Returns the space for the new store's open and spare segments. */
+static uint64_t spare_segment_bytes(const struct goblin_options *target)
+{
+    return (2 * (uint64_t)target->lanes + 2) * target->segment_bytes;
+}
+
+/* Returns the free space that consuming needs in advance. It frees space in steps, so that includes
+ * one step and the largest object. */
+static uint64_t working_bytes(const struct job *job, uint64_t largest_bytes)
+{
+    const struct gb_segments *old = &job->copy.from->segments;
+    return spare_segment_bytes(&job->target) +
+           (old->count / GB_RESIZE_STEPS + 1) * old->segment_bytes + largest_bytes;
+}
+
+/* Sets the bytes of its oldest segments that a consumed cache gives up for its working space. */
+static void plan_skipping(struct job *job)
+{
+    /* A resumed resize knows its target only from the new store. */
+    const struct goblin *to = job->copy.to;
+    job->target.size_bytes = to->options.size_bytes;
+    job->target.segment_bytes = to->segments.segment_bytes;
+    job->target.lanes = to->lane_count;
+    job->target.dir_count = to->drive_count;
+    uint64_t working = gb_min(working_bytes(job, 0), job->target.size_bytes);
+    bool skips = job->copy.consumes && to->options.mode == GOBLIN_MODE_CACHE;
+    job->copy.skip_bytes = skips ? working - gb_min(working, available_bytes(job, false)) : 0;
+}
+
 /* Decides whether the old store stays intact or is consumed, and sets copy.consumes. Returns 0, or
  * -ENOSPC if neither is possible. Consuming cannot be undone, so it is chosen only if the objects
  * that must be kept certainly fit. */
@@ -229,8 +258,6 @@ static int choose_method(struct job *job)
     const struct gb_resize_estimate estimate = gb_resize_estimate_space(old);
     uint64_t safe_size = estimate.bytes / USABLE_PERCENT * 100;
     job->safe_size_bytes = safe_size;
-    /* Space for the new store's open and spare segments. */
-    uint64_t working = (2 * (uint64_t)target->lanes + 2) * target->segment_bytes;
     uint64_t live = gb_segments_live_bytes(&old->segments);
     bool cache = target->mode == GOBLIN_MODE_CACHE;
     if (!cache && live > target->size_bytes) {
@@ -238,20 +265,17 @@ static int choose_method(struct job *job)
     }
     uint64_t target_bytes = target->size_bytes / target->dir_count * target->dir_count;
     uint64_t available = available_bytes(job, false);
-    job->copy.consumes = available < gb_min(safe_size + working, target_bytes);
+    job->copy.consumes = available < gb_min(safe_size + spare_segment_bytes(target), target_bytes);
     if (!job->copy.consumes) {
         return 0;
     }
-    /* Consuming frees space in steps, so one step and the largest object must fit in advance. */
-    working += (old->segments.count / GB_RESIZE_STEPS + 1) * old->segments.segment_bytes +
-               estimate.largest_bytes;
-    /* A cache that shrinks removes its oldest segments before it copies anything. */
-    uint64_t skipped = live - gb_min(live, target->size_bytes + old->segments.segment_bytes);
-    if (available + skipped < gb_min(working, target_bytes)) {
+    /* A cache makes its working space by giving up its oldest segments, and evicts if it must. */
+    uint64_t working = gb_min(working_bytes(job, cache ? 0 : estimate.largest_bytes), target_bytes);
+    if ((cache ? available_bytes(job, true) : available) < working) {
         return fail_no_space(job, "the file system is too full: resizing needs free space of",
                              working);
     }
-    uint64_t kept = cache ? gb_min(safe_size, target_bytes) : safe_size;
+    uint64_t kept = cache ? 0 : safe_size;
     return available_bytes(job, true) < kept
                ? fail_no_space(
                      job,
@@ -329,7 +353,12 @@ static int copy_objects(struct job *job)
     }
     rc = rc < 0 || resumes || !job->copy.consumes ? rc : prepare_to_consume(job);
     rc = rc < 0 || resumes ? rc : create_new(job);
-    rc = rc < 0 ? rc : start_new(job);
+    rc = rc < 0 || resumes || !job->copy.consumes ? rc
+                                                  : gb_resize_check_memory(&job->copy, job->error);
+    if (rc >= 0) {
+        plan_skipping(job);
+        rc = start_new(job);
+    }
     rc = rc < 0 || !job->copy.consumes ? rc : gb_plan_enter_phase(&job->plan, GB_RESIZE_CONSUMING);
     if (rc >= 0) {
         GB_DEV_ASSERT(job->copy.consumes == (job->plan.phase == GB_RESIZE_CONSUMING));

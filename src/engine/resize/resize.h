@@ -128,7 +128,8 @@ int gb_resize_replace(struct gb_plan *plan);
 struct gb_copy_job {
     struct goblin *from; /* read-only; objects leave its index as they are copied */
     struct goblin *to;
-    bool consumes; /* remove the segment files of `from` once they have been copied */
+    bool consumes;       /* remove the segment files of `from` once they have been copied */
+    uint64_t skip_bytes; /* of the oldest segments of a cache, which are removed without a copy */
     const struct goblin_resize_options *options;
     struct goblin_resize_result *result; /* counts the objects that are not copied */
     uint64_t key_bytes; /* memory of the keys that `to` has got since it last shed them */
@@ -150,6 +151,9 @@ int gb_resize_copy(struct gb_copy_job *copy);
 /* Frees the memory of a new store that has been reopened, so that the old one can be opened. Like
  * the next function, call it before the new store has threads. Returns 0 or the error of a sync. */
 int gb_resize_yield_memory(struct gb_copy_job *copy);
+/* Returns -ENOMEM if the new store is in store mode, and its larger tables leave too little memory
+ * for the keys. Call it before the next function. */
+int gb_resize_check_memory(const struct gb_copy_job *copy, struct goblin_error *error);
 /* Charges the new store for the old one's memory, and decides whether it sheds its keys. */
 void gb_resize_share_memory(const struct gb_copy_job *copy);
 /* Counts an object that has been copied, and sheds the keys when that is due. */

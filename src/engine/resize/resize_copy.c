@@ -341,18 +341,26 @@ static int copy_in_order(struct copying *copying, struct gb_segment **order)
     qsort(order, segments->count, sizeof(struct gb_segment *), compare_generations);
     const uint64_t total = gb_segments_live_bytes(segments);
     int rc = 0;
+    uint64_t passed_bytes = 0; /* of the files before this one */
+    bool makes_space = false;
     for (uint32_t i = 0; rc == 0 && i < segments->count; i++) {
-        if (copy->consumes && i % (segments->count / GB_RESIZE_STEPS + 1) == 0) {
+        bool has_made_space = makes_space && passed_bytes >= copy->skip_bytes;
+        makes_space = passed_bytes < copy->skip_bytes;
+        passed_bytes += order[i]->generation != 0 ? segments->segment_bytes : 0;
+        if (copy->consumes &&
+            (i % (segments->count / GB_RESIZE_STEPS + 1) == 0 || has_made_space)) {
             rc = remove_copied_segments(copy);
         }
         if (rc < 0 || atomic_load(&order[i]->live_bytes) == 0) {
             continue;
         }
-        /* A cache skips old segments until the rest is about as small as its new size. */
+        /* A cache skips old segments until the rest is about as small as its new size, and until
+         * it has space to work in. */
         uint64_t left = gb_segments_live_bytes(segments);
         GB_DEV_ASSERT(left <= total);
-        copying->skips = copy->to->options.mode == GOBLIN_MODE_CACHE &&
-                         left > copy->to->options.size_bytes + segments->segment_bytes;
+        copying->skips =
+            copy->to->options.mode == GOBLIN_MODE_CACHE &&
+            (makes_space || left > copy->to->options.size_bytes + segments->segment_bytes);
         if (copy->options->on_progress != NULL) {
             copy->options->on_progress(copy->options->arg, total - left, total);
         }

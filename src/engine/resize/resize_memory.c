@@ -12,6 +12,8 @@
  * Invariants: A shedding store cannot know which records are live. It therefore moves none, and
  * writes no checkpoint; a cache still evicts its oldest segments. Only durable objects are shed.
  */
+#include "base/explain.h"
+#include "base/units.h"
 #include "engine/core/budget.h"
 #include "engine/gc/relocate.h"
 #include "engine/resize/resize.h"
@@ -83,6 +85,29 @@ int gb_resize_yield_memory(struct gb_copy_job *copy)
     (void)gb_index_shrink(to->index);
     charge(to, UINT64_MAX);
     return rc;
+}
+
+int gb_resize_check_memory(const struct gb_copy_job *copy, struct goblin_error *error)
+{
+    const struct goblin *to = copy->to;
+    uint64_t blocks = to->options.index == GOBLIN_INDEX_PACKED ? PACKED_BLOCKS : HASHED_BLOCKS;
+    uint64_t needed = gb_catalog_key_bytes(copy->from) + atomic_load(&to->budget.other) +
+                      blocks * to->arena.block_bytes;
+    /* The estimate is generous, so it must not refuse keys that fitted beside tables as large. */
+    uint64_t growth =
+        (uint64_t)(to->segments.count - gb_min(to->segments.count, copy->from->segments.count)) *
+        sizeof(struct gb_segment);
+    if (to->options.mode == GOBLIN_MODE_CACHE || needed <= to->budget.total ||
+        growth < to->arena.block_bytes) {
+        return 0;
+    }
+    char amount[GB_UNITS_TEXT];
+    return gb_explain_fail(
+        error, -ENOMEM,
+        "the keys do not fit beside the larger table of segments: " GB_EXPLAIN_MEMORY
+        "%s; nothing was changed",
+        gb_units_format_size_exact(amount, sizeof(amount),
+                                   gb_align_up(needed + needed / 8, GB_MIB)));
 }
 
 void gb_resize_share_memory(const struct gb_copy_job *copy)
