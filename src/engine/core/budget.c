@@ -199,10 +199,16 @@ bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint6
     return granted && taken + bytes <= max_bytes;
 }
 
-void gb_budget_stop_warmer(struct goblin *store)
+bool gb_budget_stop_warmer(struct goblin *store)
 {
+    /* The warmer may have ended by itself just after the caller was refused. */
+    bool first = !atomic_load(&store->budget.warmer_must_stop);
+    if (!first && !atomic_load(&store->warming)) {
+        return false;
+    }
     atomic_store(&store->budget.warmer_must_stop, true);
     while (atomic_load(&store->warming)) {
         (void)nanosleep(&(struct timespec){.tv_nsec = WARMER_POLL_NS}, NULL);
     }
+    return true;
 }

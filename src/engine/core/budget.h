@@ -51,8 +51,8 @@ static inline bool gb_budget_warming_is_over(const struct goblin *store)
     return atomic_load(&store->stopping) || atomic_load(&store->budget.warmer_must_stop);
 }
 
-/* Ends the warming, to get the warmer's memory back.
+/* Ends the warming, to get the warmer's memory back. Returns false if an earlier call has ended it.
  * Blocks: until the warmer's reads have completed. Threads: any but the warmer. */
-void gb_budget_stop_warmer(struct goblin *store);
+bool gb_budget_stop_warmer(struct goblin *store);
 
 #endif

@@ -177,7 +177,7 @@ int gb_native_reader_create(struct goblin_reader **out, struct goblin *store,
     bool warming = atomic_load(&store->warming);
     int rc = gb_reader_try_create(out, store, &wanted);
     if (rc == -ENOMEM && warming) {
-        gb_budget_stop_warmer(store);
+        (void)gb_budget_stop_warmer(store);
         rc = gb_reader_try_create(out, store, &wanted);
     }
     /* A store that was opened with barely enough memory for its keys must still be readable. */

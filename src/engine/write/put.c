@@ -329,7 +329,8 @@ int gb_would_wait(struct goblin *store)
 
 bool gb_put_purge_for_retry(struct goblin *store, int result, unsigned *tries)
 {
-    return result == -ENOMEM && (*tries)++ < PURGES_MAX && store->purge_expired(store);
+    return result == -ENOMEM && (*tries)++ < PURGES_MAX &&
+           (gb_budget_stop_warmer(store) || store->purge_expired(store));
 }
 
 /* Applies throttling for a put of `bytes` and locks the lane. With `nowait`, returns false and

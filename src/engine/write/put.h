@@ -52,8 +52,8 @@ int gb_put_streamed(struct goblin *store, struct goblin_slice key, struct goblin
 int gb_check_condition(const struct goblin_put_options *options, const struct gb_item *item);
 
 /* Returns whether a write that has ended with `result` is worth another try: it lacked RAM, and
- * this call has removed some expired objects. *tries counts the calls for one write, from 0. Call
- * with no lock held. */
+ * this call has ended the warming or removed some expired objects. *tries counts the calls for one
+ * write, from 0. Call with no lock held. */
 bool gb_put_purge_for_retry(struct goblin *store, int result, unsigned *tries);
 
 /* Subtracts `by_ms`, which is positive, from the key's expiry if that was set before the open

@@ -21,6 +21,7 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "engine/core/budget.h"
 #include "engine/core/catalog_inline.h"
 #include "engine/disk/config.h"
 #include "engine/write/admission.h"
@@ -149,8 +150,13 @@ int gb_native_writer_begin(struct goblin_writer **out, struct goblin *store,
         return rc < 0 ? rc : -EINVAL;
     }
     struct buffers buffers;
-    return take_buffers(store, &buffers) ? create_writer(out, store, &buffers, key, size, options)
-                                         : -ENOMEM;
+    bool warming = atomic_load(&store->warming);
+    bool taken = take_buffers(store, &buffers);
+    if (!taken && warming) {
+        (void)gb_budget_stop_warmer(store);
+        taken = take_buffers(store, &buffers);
+    }
+    return taken ? create_writer(out, store, &buffers, key, size, options) : -ENOMEM;
 }
 
 /* ---- write --------------------------------------------------------------------------------- */
