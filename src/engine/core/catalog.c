@@ -109,6 +109,14 @@ uint64_t gb_catalog_fixed_arena_bytes(const struct goblin *store)
     return atomic_load_explicit(&store->item_key_bytes, memory_order_relaxed);
 }
 
+void gb_catalog_trim(struct goblin *store)
+{
+    (void)gb_index_shrink(store->index);
+    if (store->packed != NULL) {
+        gb_packed_reset_grant(store);
+    }
+}
+
 uint64_t gb_catalog_key_bytes(const struct goblin *store)
 {
     uint64_t fixed = gb_catalog_fixed_arena_bytes(store);

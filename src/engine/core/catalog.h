@@ -83,6 +83,9 @@ uint64_t gb_catalog_reserved_bytes(const struct goblin *store);
 /* Returns the bytes in the arena that only evicting or deleting objects would free. */
 uint64_t gb_catalog_fixed_arena_bytes(const struct goblin *store);
 
+/* Gives up the memory of keys that have been removed. Threads: one, without others. */
+void gb_catalog_trim(struct goblin *store);
+
 /* Estimates the least memory that holds the present keys, with their part of the index. */
 uint64_t gb_catalog_key_bytes(const struct goblin *store);
 

@@ -126,4 +126,7 @@ bool gb_packed_shrink(struct goblin *store, uint64_t bytes, int64_t change);
 void gb_packed_end_recovery(struct goblin *store);
 void gb_packed_maintain(struct goblin *store);
 
+/* Returns the memory that the tree no longer uses to the arena. Threads: one, without others. */
+void gb_packed_reset_grant(struct goblin *store);
+
 #endif

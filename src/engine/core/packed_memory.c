@@ -524,6 +524,13 @@ static void compact_after_recovery(struct goblin *store)
     }
 }
 
+void gb_packed_reset_grant(struct goblin *store)
+{
+    atomic_store(&store->packed->granted_bytes, 0);
+    adjust_grant(store);
+    gb_store_rebudget(store);
+}
+
 void gb_packed_end_recovery(struct goblin *store)
 {
     struct gb_packed *packed = store->packed;
@@ -531,9 +538,7 @@ void gb_packed_end_recovery(struct goblin *store)
     packed->stage = GB_PACKED_SERVING; /* which lowers the limit */
     compact_after_recovery(store);
     set_policy(&packed->sweep, gb_evict_is_enabled(store) ? &loose : &tight);
-    atomic_store(&packed->granted_bytes, 0);
-    adjust_grant(store);
-    gb_store_rebudget(store);
+    gb_packed_reset_grant(store);
 }
 
 void gb_packed_maintain(struct goblin *store)

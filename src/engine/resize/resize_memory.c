@@ -82,7 +82,7 @@ int gb_resize_yield_memory(struct gb_copy_job *copy)
     }
     begin_shedding(to);
     int rc = gb_resize_shed(copy);
-    (void)gb_index_shrink(to->index);
+    gb_catalog_trim(to);
     charge(to, UINT64_MAX);
     return rc;
 }
