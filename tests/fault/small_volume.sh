@@ -103,6 +103,20 @@ for mode in cache store; do
     umount small
 done
 
+echo "== a cache that has filled its volume gets a size that fits"
+volume small 60M
+start "$work/small/s" create=1 size=1G
+tell put 0 1000 80K 80K none && whole
+ok close
+load_end
+pass "$GOBLIN" resize small/s --size 48M >said 2>&1
+load_start log
+ok open "$work/small/s" memory=64M
+tell read 900 100 && sound && holds right -eq 100
+ok close
+load_end
+umount small
+
 echo "== too small to start"
 volume small 20M
 "$GOBLIN" init small/s --size 1G --segment 8M --lanes 2 2>said && fail "the store was created"

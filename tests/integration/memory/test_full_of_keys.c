@@ -321,6 +321,24 @@ static void full_store__stays_usable_with_all_readers_that_it_grants(void **stat
     }
 }
 
+/* Readers allocate windows for checksums without a grant, which can take the keys past their
+ * limit. */
+static void full_store__takes_a_stream_whose_blocks_are_idle(void **state)
+{
+    struct run run = begin_run(state, &stores[0], NULL);
+    struct goblin *store = run.sim->store;
+    struct goblin_writer *writers[2];
+    assert_int_equal(goblin_writer_begin(&writers[0], store, key_at(&run, 0), 1, NULL), GOBLIN_OK);
+    void *spare = gb_pool_take_unlimited(store);
+    goblin_writer_abort(writers[0]);
+    gb_pool_give(store, spare);
+    uint64_t windows = SMALL_MEMORY / 32 + store->budget.reserved.read;
+    assert_true(gb_store_take_memory(store, &store->budget.read, windows, UINT64_MAX));
+    assert_int_equal(goblin_writer_begin(&writers[1], store, key_at(&run, 0), 1, NULL), GOBLIN_OK);
+    goblin_writer_abort(writers[1]);
+    atomic_fetch_sub(&store->budget.read, windows);
+}
+
 /* A server creates its readers first, and must get the same ones after a restart. */
 static void full_store__grants_the_same_readers_after_a_restart(void **state)
 {
@@ -434,6 +452,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         GB_ON_A_SIMULATED_DISK(full_store__finds_a_few_expired_keys_and_then_rests),
         GB_ON_A_SIMULATED_DISK(full_store__stays_usable_with_all_readers_that_it_grants),
+        GB_ON_A_SIMULATED_DISK(full_store__takes_a_stream_whose_blocks_are_idle),
         GB_ON_A_SIMULATED_DISK(full_store__grants_the_same_readers_after_a_restart),
         GB_ON_A_SIMULATED_DISK(refused_readers__make_no_put_fail),
         GB_ON_A_SIMULATED_DISK(full_cache__evicts_little_more_than_it_needs),

@@ -348,6 +348,24 @@ static void full_store__can_be_resized_with_either_index(void **state)
     }
 }
 
+/* Consuming the old store cannot be undone, so the keys must be known to fit beforehand. */
+static void full_store__refuses_a_layout_that_leaves_its_keys_no_memory(void **state)
+{
+    struct gb_simstore *sim = *state;
+    open_small(sim, GOBLIN_MODE_STORE, GOBLIN_INDEX_HASHED);
+    uint64_t count = fill(sim, 0, false);
+    gb_simstore_close(sim);
+    struct goblin_options target = sim->options;
+    target.size_bytes = 6 * GB_GIB;
+    const struct goblin_resize_options options = {.store = &target};
+    simdisk_fill(sim->disk, 16 * GB_MIB);
+    struct goblin_error error = {""};
+    assert_int_equal(gb_resize_on(sim->disk, &options, false, &error), -ENOMEM);
+    assert_non_null(strstr(error.text, "nothing was changed"));
+    gb_simstore_open(sim);
+    assert_int_equal(gb_simstore_stats(sim).objects, count);
+}
+
 /* Long keys leave gaps that compaction cannot close. That must not stop it for later keys. */
 static void full_store__holds_as_much_after_other_keys(void **state)
 {
@@ -647,6 +665,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(deleted_keys__leave_no_large_table_in_recovery),
         GB_ON_A_SIMULATED_DISK(settled_batches__need_no_memory_in_recovery),
         GB_ON_A_SIMULATED_DISK(deleted_keys__need_no_memory_in_recovery_with_the_hashed_index),
+        GB_ON_A_SIMULATED_DISK(full_store__refuses_a_layout_that_leaves_its_keys_no_memory),
         GB_ON_A_SIMULATED_DISK(full_store__holds_as_much_after_other_keys),
         GB_ON_A_SIMULATED_DISK(sequences__may_outgrow_the_stubs),
         GB_ON_A_SIMULATED_DISK(full_cache__evicts_the_oldest_unread_objects),
