@@ -535,9 +535,33 @@ static int write_other_block(struct gb_drive *drive, uint64_t epoch, struct gobl
     return rc;
 }
 
+/* Syncs the superblocks as they were read. A process that was killed before its sync leaves an
+ * epoch that a power loss can still undo, and the drive would then be two steps behind the
+ * others. */
+static int sync_superblocks(struct gb_drive *drives, unsigned count, struct goblin_error *error)
+{
+    for (unsigned i = 0; count > 1 && i < count; i++) {
+        struct gb_drive *drive = &drives[i];
+        if (drive->missing || drive->created) {
+            continue;
+        }
+        int rc = drive->io->ops->file_sync(drive->identity_file);
+        drive->syncs++;
+        if (rc < 0) {
+            drive->refused = true;
+            return gb_explain_fail(error, rc, "%s: %s", drive->dir, goblin_strerror(rc));
+        }
+    }
+    return 0;
+}
+
 int gb_drives_enter_epoch(struct gb_drive *drives, unsigned count,
                           const struct gb_epoch_params *params, struct goblin_error *error)
 {
+    int synced = sync_superblocks(drives, count, error);
+    if (synced < 0) {
+        return synced;
+    }
     uint64_t min_epoch = UINT64_MAX;
     uint64_t max_epoch = 0;
     for (unsigned i = 0; i < count; i++) {
