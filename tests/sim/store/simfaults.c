@@ -136,7 +136,8 @@ bool simfaults_deletes_fit(struct simrun *run)
     /* Errors may have taken the reserve of a full store out of use. */
     struct goblin_stats stats;
     goblin_stats(run->store, &stats);
-    bool set_aside = run->full.kind != SIMFULL_NOT && stats.segments_lost > 0;
+    bool set_aside =
+        run->full.kind != SIMFULL_NOT && (stats.segments_lost > 0 || run->outage.refused);
     return segments / 8 > run->options.lanes && !held && !run->space.no_free_left && !two_faults &&
            !set_aside;
 }
