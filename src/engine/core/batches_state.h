@@ -39,7 +39,7 @@ struct gb_batches {
     pthread_mutex_t settling;
     /* The last batch that the file BATCHES records as settled. Changed under `settling`. */
     _Atomic uint64_t settled;
-    bool name_is_durable; /* under `settling`: the file's directory entry is synced */
+    bool file_is_durable; /* under `settling`: this run has synced the file and its name */
     /* Under `settling`: the error, already logged, of the last attempt to write the file. */
     int note_error;
 

@@ -81,7 +81,7 @@ struct gb_drive {
     struct gb_drive_cache cache;
     struct gb_drive_boot boot;
     bool created;      /* this open created the drive */
-    bool refused;      /* writing the superblock of identity.epoch failed during this open */
+    bool refused;      /* the superblock of identity.epoch could not be stored at this open */
     bool missing;      /* unavailable: `identity` is derived from other drives, segments are lost */
     bool newly_lost;   /* its earlier contents are lost, and no superblock recorded that before */
     bool lost_segment; /* a segment is lost: its file or both of its headers */

@@ -467,12 +467,13 @@ uint64_t gb_drives_epoch_reached(const struct gb_drive *drives, unsigned count)
 
 /* ---- epochs -------------------------------------------------------------------------------- */
 
-/* Writes the drive's superblock. On an error, marks the drive as `refused`. */
+/* Writes the drive's superblock. On an error, marks the drive as `refused`, unless the store is
+ * still being created and so needs all of its drives. */
 static int write_or_mark_refused(struct gb_drive *drive, struct goblin_error *error)
 {
     int rc = gb_drive_write_identity(drive);
     if (rc < 0) {
-        drive->refused = true;
+        drive->refused = drive->identity.epoch > FIRST_EPOCH;
         gb_explain_set(error, "%s: %s", drive->dir, goblin_strerror(rc));
     }
     return rc;
@@ -484,9 +485,7 @@ bool gb_drives_collect_refusals(const struct gb_drive *drives, unsigned count, i
     bool any = false;
     unsigned remaining = 0;
     for (unsigned i = 0; i < count; i++) {
-        /* A store that is being created needs all of its drives. */
-        bool established = drives[i].identity.epoch > FIRST_EPOCH;
-        if (drives[i].refused && established && !is_fatal(error) && refusals->errors[i] == 0) {
+        if (drives[i].refused && !is_fatal(error) && refusals->errors[i] == 0) {
             refusals->errors[i] = error;
             refusals->epoch = gb_max(refusals->epoch, drives[i].identity.epoch);
             any = true;
@@ -535,12 +534,12 @@ static int write_other_block(struct gb_drive *drive, uint64_t epoch, struct gobl
     return rc;
 }
 
-/* Syncs the superblocks as they were read. A process that was killed before its sync leaves an
- * epoch that a power loss can still undo, and the drive would then be two steps behind the
- * others. */
+/* Syncs the superblocks as they were read. A process that was killed before its sync leaves a block
+ * that a power loss can still undo or tear. The drive would then be two steps behind the others, or
+ * have no valid block if the next write is torn too. */
 static int sync_superblocks(struct gb_drive *drives, unsigned count, struct goblin_error *error)
 {
-    for (unsigned i = 0; count > 1 && i < count; i++) {
+    for (unsigned i = 0; i < count; i++) {
         struct gb_drive *drive = &drives[i];
         if (drive->missing || drive->created) {
             continue;
@@ -548,7 +547,7 @@ static int sync_superblocks(struct gb_drive *drives, unsigned count, struct gobl
         int rc = drive->io->ops->file_sync(drive->identity_file);
         drive->syncs++;
         if (rc < 0) {
-            drive->refused = true;
+            drive->refused = drive->identity.epoch >= FIRST_EPOCH;
             return gb_explain_fail(error, rc, "%s: %s", drive->dir, goblin_strerror(rc));
         }
     }

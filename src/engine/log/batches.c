@@ -229,8 +229,9 @@ int gb_batches_path(const struct gb_drive *drive, char *path, size_t len)
 }
 
 /* Writes both blocks of a drive's BATCHES file. The first is synced before the second is written,
- * so a crash tears at most one. The second copy also protects against later damage to a block. The
- * directory is synced too, until the file's name is known to be durable. */
+ * so a crash tears at most one. The second copy also protects against later damage to a block.
+ * Until the file is known to be durable, its directory is synced too, and the file itself before
+ * the first write, because a killed process may have left the second block unsynced. */
 static int write_batches_file(struct goblin *store, const struct gb_drive *drive, uint64_t settled)
 {
     struct gb_io *io = store->io;
@@ -245,6 +246,10 @@ static int write_batches_file(struct goblin *store, const struct gb_drive *drive
     struct gb_settled contents = {.settled = settled};
     memcpy(contents.store_id, store->segments.store_id, sizeof(contents.store_id));
     gb_settled_encode(&contents, block);
+    if (!store->batches.file_is_durable) {
+        rc = io->ops->file_sync(file);
+        gb_store_count_sync(store);
+    }
     for (unsigned copy = 0; rc >= 0 && copy < 2; copy++) {
         int64_t n = io->ops->file_write(file, block, sizeof(block), copy * (uint64_t)GB_BLOCK);
         gb_store_count_write(store, sizeof(block), n);
@@ -252,7 +257,7 @@ static int write_batches_file(struct goblin *store, const struct gb_drive *drive
         gb_store_count_sync(store);
     }
     io->ops->file_close(file);
-    return rc >= 0 && !store->batches.name_is_durable ? io->ops->sync_dir(io, drive->dir) : rc;
+    return rc >= 0 && !store->batches.file_is_durable ? io->ops->sync_dir(io, drive->dir) : rc;
 }
 
 /* Writes BATCHES on every drive, so that it survives the loss of any of them. Drives that fail are
@@ -272,7 +277,7 @@ static int write_batches_files(struct goblin *store, uint64_t settled)
         all_written &= drive_rc >= 0;
         rc = rc >= 0 ? rc : drive_rc;
     }
-    store->batches.name_is_durable |= all_written;
+    store->batches.file_is_durable |= all_written;
     if (rc < 0 && rc != store->batches.note_error) {
         gb_store_log(store, GOBLIN_LOG_WARN, "recording completed batches failed: %s",
                      goblin_strerror(rc));

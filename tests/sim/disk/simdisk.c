@@ -82,9 +82,8 @@ static void end_program_locked(struct simdisk *disk)
     }
 }
 
-static void power_cut_locked(struct simdisk *disk)
+static void power_cut_keeping_locked(struct simdisk *disk, unsigned keep_percent)
 {
-    unsigned keep_percent = (unsigned)gb_rng_below(&disk->rng, 5) * 25;
     if (!disk->down) {
         sim_queues_abandon_locked(disk, true);
     }
@@ -94,6 +93,22 @@ static void power_cut_locked(struct simdisk *disk)
     }
     end_program_locked(disk);
     disk->counts.cuts++;
+}
+
+static void power_cut_locked(struct simdisk *disk)
+{
+    power_cut_keeping_locked(disk, (unsigned)gb_rng_below(&disk->rng, 5) * 25);
+}
+
+void simdisk_power_cut_tearing_all(struct gb_io *io)
+{
+    struct simdisk *disk = simdisk_of(io);
+    pthread_mutex_lock(&disk->mutex);
+    for (struct sim_inode *inode = disk->inodes; inode != NULL; inode = inode->next) {
+        sim_inode_keep_first_sectors(inode);
+    }
+    power_cut_keeping_locked(disk, 0);
+    pthread_mutex_unlock(&disk->mutex);
 }
 
 void simdisk_power_cut(struct gb_io *io)

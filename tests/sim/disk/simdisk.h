@@ -54,6 +54,8 @@ enum simdisk_kind {
 struct gb_io *simdisk_create(uint64_t seed);
 
 void simdisk_power_cut(struct gb_io *io);
+/* The same, but of each write that is not durable only the first sector is kept, if it has more. */
+void simdisk_power_cut_tearing_all(struct gb_io *io);
 void simdisk_crash_process(struct gb_io *io);
 void simdisk_restart(struct gb_io *io);
 

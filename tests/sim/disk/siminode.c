@@ -277,6 +277,16 @@ void sim_inode_cut(struct sim_inode *inode, struct gb_rng *rng, unsigned keep_pe
     cut(inode, rng, keep_percent, false, counts);
 }
 
+void sim_inode_keep_first_sectors(struct sim_inode *inode)
+{
+    for (struct sim_change *change = inode->pending; change != NULL; change = change->next) {
+        uint64_t part;
+        if (spans_sectors(change) && next_part(change->offset, change->len, 0, &part)) {
+            make_durable(inode, change, 0, part);
+        }
+    }
+}
+
 void sim_inode_drop_doomed(struct sim_inode *inode, struct gb_rng *rng,
                            struct simdisk_counts *counts)
 {

@@ -75,6 +75,9 @@ uint64_t sim_inode_doom(struct sim_inode *inode);
 void sim_inode_cut(struct sim_inode *inode, struct gb_rng *rng, unsigned keep_percent,
                    struct simdisk_counts *counts);
 
+/* Makes durable the first sector of each pending write that has several. */
+void sim_inode_keep_first_sectors(struct sim_inode *inode);
+
 /* If a failed sync left writes behind: decides those as a power cut does, and keeps the others. */
 void sim_inode_drop_doomed(struct sim_inode *inode, struct gb_rng *rng,
                            struct simdisk_counts *counts);
