@@ -27,9 +27,17 @@
 /* The steps of a write, for some thousand keys. A step of the packed index covers more of them. */
 #define WRITE_STEPS_HASHED 1024u
 #define WRITE_STEPS_PACKED 192u
+/* A write stops once it has removed these bytes of keys: each removal may merge two leaves. */
+#define WRITE_KEY_BYTES    (64 * GB_KIB)
 #define HURRIED_TIMES      16u /* CLEANER_STEPS in one call, after a write was refused */
 /* Buffer for a round's keys; exceeds the longest keys of one step. */
 #define ROUND_BYTES        (32 * GB_KIB)
+
+/* What one call may still do. It ends when either is used up. */
+struct allowance {
+    uint32_t steps;
+    uint64_t key_bytes; /* of expired keys */
+};
 
 /* The expired keys found in one round. `bytes` holds each as a uint32_t length followed by the
  * key. */
@@ -37,8 +45,8 @@ struct expired_keys {
     struct goblin *store;
     unsigned char *bytes;
     size_t len;
-    uint32_t steps_left; /* for this round and the following ones */
-    bool unsettled;      /* some keys were skipped because of must_wait_for_batch */
+    struct allowance left; /* for this round and the following ones */
+    bool unsettled;        /* some keys were skipped because of must_wait_for_batch */
 };
 
 void gb_expire_init(struct gb_expiry_scan *expiry)
@@ -182,12 +190,13 @@ static int take_round(struct gb_expiry_walk *walk, struct expired_keys *found)
     int64_t now_ms = gb_store_expiry_now_ms(store);
     found->len = 0;
     for (uint32_t i = 0;
-         walk->active && i < ROUND_STEPS && found->steps_left > 0 && found->len < ROUND_BYTES / 2;
+         walk->active && i < ROUND_STEPS && found->left.steps > 0 && found->len < ROUND_BYTES / 2;
          i++) {
-        found->steps_left--;
+        found->left.steps--;
         walk->active =
             gb_catalog_step_expired(store, &walk->cursor, now_ms, collect_expired_key, found);
     }
+    found->left.key_bytes -= gb_min(found->left.key_bytes, found->len);
     return remove_collected(store, found);
 }
 
@@ -215,7 +224,8 @@ static void begin_walks(struct goblin *store)
 static int take_rounds(struct gb_expiry_scan *expiry, struct expired_keys *found)
 {
     int total = 0;
-    while (found->steps_left > 0 && (expiry->probe.active || expiry->pass.active)) {
+    while (found->left.steps > 0 && found->left.key_bytes > 0 &&
+           (expiry->probe.active || expiry->pass.active)) {
         bool probes = expiry->probe.active;
         int removed = take_round(probes ? &expiry->probe : &expiry->pass, found);
         if (removed < 0) {
@@ -227,12 +237,12 @@ static int take_rounds(struct gb_expiry_scan *expiry, struct expired_keys *found
     return total;
 }
 
-/* Removes the expired objects of `steps` steps. Releases the expiry lock, which the caller has
+/* Removes expired objects within `allowance`. Releases the expiry lock, which the caller has
  * taken. Returns a positive number if objects were removed or can be now, 0 if not, or an error. */
-static int expire_and_unlock(struct goblin *store, uint32_t steps)
+static int expire_and_unlock(struct goblin *store, struct allowance allowance)
 {
     struct gb_expiry_scan *expiry = &store->expiry;
-    struct expired_keys found = {.store = store, .steps_left = steps};
+    struct expired_keys found = {.store = store, .left = allowance};
     begin_walks(store);
     int rc = 0;
     if (expiry->probe.active || expiry->pass.active) {
@@ -281,11 +291,11 @@ void gb_expire_count_at_open(struct goblin *store)
 int gb_expire_some(struct goblin *store)
 {
     struct gb_expiry_scan *expiry = &store->expiry;
+    const struct allowance allowance = {CLEANER_STEPS, UINT64_MAX};
     int rc = 0;
     for (unsigned i = 0; rc >= 0 && i < HURRIED_TIMES; i++) {
         /* A writer that holds the lock may be waiting for the cleaner. */
-        rc =
-            pthread_mutex_trylock(&expiry->lock) == 0 ? expire_and_unlock(store, CLEANER_STEPS) : 0;
+        rc = pthread_mutex_trylock(&expiry->lock) == 0 ? expire_and_unlock(store, allowance) : 0;
         if (!atomic_load(&expiry->hurried)) {
             return rc < 0 ? rc : 0;
         }
@@ -303,7 +313,8 @@ bool gb_expire_for_write(struct goblin *store)
     (void)pthread_mutex_lock(&expiry->lock);
     atomic_store(&expiry->hurried, true);
     bool packed = store->options.index == GOBLIN_INDEX_PACKED;
-    int rc = expire_and_unlock(store, packed ? WRITE_STEPS_PACKED : WRITE_STEPS_HASHED);
+    uint32_t steps = packed ? WRITE_STEPS_PACKED : WRITE_STEPS_HASHED;
+    int rc = expire_and_unlock(store, (struct allowance){steps, WRITE_KEY_BYTES});
     if (atomic_load(&expiry->hurried)) {
         gb_store_wake(store, GB_CLEANER);
     }

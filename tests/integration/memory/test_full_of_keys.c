@@ -388,6 +388,16 @@ static void full_store__finds_a_few_expired_keys_and_then_rests(void **state)
     }
 }
 
+static void refused_put__removes_few_of_many_expired_keys(void **state)
+{
+    for (unsigned i = 0; i < STORES; i++) {
+        struct run run = begin_run(state, &stores[i], NULL);
+        run.sim->now_ms += 2 * DAY_MS;
+        assert_int_equal(put(&run, run.count), GOBLIN_OK);
+        assert_in_range(gb_simstore_stats(run.sim).left_expired, 1, 128 * GB_KIB / KEY_BYTES);
+    }
+}
+
 struct greedy {
     struct goblin *store;
     _Atomic bool done;
@@ -451,6 +461,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_A_SIMULATED_DISK(full_store__finds_a_few_expired_keys_and_then_rests),
+        GB_ON_A_SIMULATED_DISK(refused_put__removes_few_of_many_expired_keys),
         GB_ON_A_SIMULATED_DISK(full_store__stays_usable_with_all_readers_that_it_grants),
         GB_ON_A_SIMULATED_DISK(full_store__takes_a_stream_whose_blocks_are_idle),
         GB_ON_A_SIMULATED_DISK(full_store__grants_the_same_readers_after_a_restart),
