@@ -39,6 +39,7 @@
 #define SLACK_SHARE      20u  /* covers the overdraft, and the free nodes that tree_size omits */
 #define BYTES_PER_STEP   256u /* a caller takes one step for this many bytes that it needs */
 #define CALLER_STEPS_MIN 2u
+#define KEY_STEPS_MAX    8u /* longer keys have larger leaves, so a step covers more bytes */
 #define GRANT_BYTES      (128 * GB_KIB)
 #define GROWTH_SHARE     512u
 #define SPARSE_FILL      12u /* sixteenths */
@@ -448,10 +449,11 @@ static bool may_overdraw(const struct goblin *store, uint64_t bytes)
 
 /* Takes a writer's steps of the sweep. Returns whether the tree may then grow by `bytes`. A cache
  * and recovery must not fail, so they take as many steps as are necessary. */
-static bool sweep_for_writer(struct goblin *store, uint64_t bytes)
+static bool sweep_for_writer(struct goblin *store, uint32_t keys, uint64_t bytes)
 {
     bool serving = store->packed->stage == GB_PACKED_SERVING;
-    uint64_t steps = CALLER_STEPS_MIN + bytes / BYTES_PER_STEP;
+    uint64_t steps =
+        CALLER_STEPS_MIN + gb_min(bytes / BYTES_PER_STEP, (uint64_t)keys * KEY_STEPS_MAX);
     for (uint64_t i = 1; sweep_step(store, bytes); i++) {
         bool has_helped = serving && i >= steps;
         if (fits_in_limit(store, bytes, 0) || (has_helped && may_overdraw(store, bytes))) {
@@ -485,7 +487,7 @@ int gb_packed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_by
             gb_store_wake(store, GB_MAINTENANCE);
             return -EAGAIN;
         }
-        if (!sweep_for_writer(store, bytes)) {
+        if (!sweep_for_writer(store, keys, bytes)) {
             if (store->packed->stage == GB_PACKED_SERVING) {
                 gb_catalog_warn_full(store);
             }

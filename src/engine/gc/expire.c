@@ -28,7 +28,7 @@
 #define WRITE_STEPS_HASHED 1024u
 #define WRITE_STEPS_PACKED 192u
 /* A write stops once it has removed these bytes of keys: each removal may merge two leaves. */
-#define WRITE_KEY_BYTES    (64 * GB_KIB)
+#define WRITE_KEY_BYTES    (32 * GB_KIB)
 #define HURRIED_TIMES      16u /* CLEANER_STEPS in one call, after a write was refused */
 /* Buffer for a round's keys; exceeds the longest keys of one step. */
 #define ROUND_BYTES        (32 * GB_KIB)
