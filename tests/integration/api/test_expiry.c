@@ -3,6 +3,7 @@
 
 #include <goblin/batch.h>
 
+#include "engine/keeper.h"
 #include "lib/simstore.h"
 
 #define LATEST_MS ((INT64_C(1) << 44) - 1)
@@ -67,6 +68,7 @@ static void expired_keys__make_room_for_new_ones(void **state)
                              GOBLIN_OK);
         }
     }
+    gb_keeper_round(sim->store); /* writes remove what they need, and the cleaner the rest */
     assert_int_equal(gb_simstore_stats(sim).left_expired, 6000);
 }
 
