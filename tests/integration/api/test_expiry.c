@@ -68,7 +68,10 @@ static void expired_keys__make_room_for_new_ones(void **state)
                              GOBLIN_OK);
         }
     }
-    gb_keeper_round(sim->store); /* writes remove what they need, and the cleaner the rest */
+    /* Writes remove what they need, and the cleaner the rest. */
+    for (unsigned i = 0; i < 32; i++) {
+        gb_keeper_round(sim->store);
+    }
     assert_int_equal(gb_simstore_stats(sim).left_expired, 6000);
 }
 
