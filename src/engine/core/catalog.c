@@ -152,17 +152,17 @@ bool gb_catalog_needs_item(const struct goblin *store, const struct gb_shape *sh
     return store->packed == NULL || shape->resident > 0 || shape->side_len > 0;
 }
 
-/* Counts the header and key of `item` instead of those of `old`. Either may be NULL. */
-static inline void count_key_bytes(struct goblin *store, const struct gb_item *old,
-                                   const struct gb_item *item)
+/* Counts the header and key of `added` instead of those of `removed`. Either may be NULL. */
+static inline void count_key_bytes(struct goblin *store, const struct gb_item *removed,
+                                   const struct gb_item *added)
 {
     bool both_short =
-        old != NULL && item != NULL && !gb_item_is_wide(old) && !gb_item_is_wide(item);
+        removed != NULL && added != NULL && !gb_item_is_wide(removed) && !gb_item_is_wide(added);
     if (store->packed != NULL || both_short) {
         return;
     }
-    uint64_t growth = item != NULL ? gb_item_fixed_bytes(item) : 0;
-    growth -= old != NULL ? gb_item_fixed_bytes(old) : 0; /* may wrap around */
+    uint64_t growth = added != NULL ? gb_item_fixed_bytes(added) : 0;
+    growth -= removed != NULL ? gb_item_fixed_bytes(removed) : 0; /* may wrap around */
     if (growth != 0) {
         atomic_fetch_add_explicit(&store->item_key_bytes, growth, memory_order_relaxed);
     }

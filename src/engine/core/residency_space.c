@@ -24,7 +24,7 @@
 #include "engine/core/residency_internal.h"
 #include "engine/util/rcu.h"
 
-#define SLICE_BYTES         (128 * (uint32_t)GB_KIB) /* the smallest block */
+#define SLICE_BYTES         ((uint32_t)(128 * GB_KIB)) /* the smallest block */
 #define FUTILE_SHARE        64u /* a futile slice frees less than 1/64 of its bytes */
 #define FUTILE_SLICES       4u
 #define DESPERATE_SLICES    32u /* futile slices after which a cache evicts objects of any age */
@@ -274,8 +274,8 @@ static bool pay_for_item(struct goblin *store, uint32_t bytes)
     if (gb_arena_available(&store->arena) == 0) {
         (void)take_slice(store, &effort);
     }
-    uint64_t price = 2 * (uint64_t)bytes;
-    return effort.freed_bytes >= price || walk_until(store, bytes, price);
+    uint64_t enough_bytes = 2 * (uint64_t)bytes;
+    return effort.freed_bytes >= enough_bytes || walk_until(store, bytes, enough_bytes);
 }
 
 struct gb_cursor *gb_residency_acquire(struct goblin *store, struct gb_cursor *own, uint32_t bytes,
