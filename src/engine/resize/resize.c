@@ -247,6 +247,15 @@ static void plan_skipping(struct job *job)
     job->copy.skip_bytes = skips ? working - gb_min(working, available_bytes(job, false)) : 0;
 }
 
+static bool removes_drive(const struct gb_plan *plan)
+{
+    bool removes = false;
+    for (unsigned i = 0; i < plan->count; i++) {
+        removes |= plan->dirs[i].new_position == 0;
+    }
+    return removes;
+}
+
 /* Decides whether the old store stays intact or is consumed, and sets copy.consumes. Returns 0, or
  * -ENOSPC if neither is possible. Consuming cannot be undone, so it is chosen only if the objects
  * that must be kept certainly fit. */
@@ -275,7 +284,9 @@ static int choose_method(struct job *job)
         return fail_no_space(job, "the file system is too full: resizing needs free space of",
                              working);
     }
-    uint64_t kept = cache ? 0 : safe_size;
+    /* A cache may stay on file systems that are too small for it, but is not moved onto them. */
+    uint64_t moved = removes_drive(&job->plan) ? gb_min(safe_size, target_bytes) : 0;
+    uint64_t kept = cache ? moved : safe_size;
     return available_bytes(job, true) < kept
                ? fail_no_space(
                      job,
