@@ -184,17 +184,18 @@ static uint64_t fill_and_thin_out(struct gb_simstore *sim)
     return end;
 }
 
-/* Every crash in the middle of a copy costs a free segment, until none is left. */
-static void crash_while_copying(struct gb_simstore *sim)
+/* A crash in the middle of a copy can cost a free segment. Crashes at the cleaner's `nth` write
+ * until none is left, and returns whether that happened. */
+static bool crash_while_copying(struct gb_simstore *sim, unsigned nth)
 {
     for (unsigned i = 0; i < 20 && gb_simstore_stats(sim).segments_free > 0; i++) {
         gb_simstore_crash(sim);
-        simdisk_cut_at_nth(sim->disk, SIMDISK_WRITE, 5);
+        simdisk_cut_at_nth(sim->disk, SIMDISK_WRITE, nth);
         gb_keeper_round(sim->store);
         simdisk_cut_at_nth(sim->disk, SIMDISK_WRITE, 0);
     }
     gb_simstore_crash(sim);
-    assert_int_equal(gb_simstore_stats(sim).segments_free, 0);
+    return gb_simstore_stats(sim).segments_free == 0;
 }
 
 static void expect_recovery(struct gb_simstore *sim, uint64_t end)
@@ -212,21 +213,34 @@ static void expect_recovery(struct gb_simstore *sim, uint64_t end)
     }
 }
 
+static void expect_recovery_from_each_write(bool closes)
+{
+    unsigned without_free_segment = 0;
+    for (unsigned nth = 1; nth <= 8; nth++) {
+        void *state = NULL;
+        assert_int_equal(gb_simstore_setup(&state), 0);
+        struct gb_simstore *sim = state;
+        uint64_t end = fill_and_thin_out(sim);
+        without_free_segment += crash_while_copying(sim, nth);
+        if (closes) {
+            restart(sim, false);
+        }
+        expect_recovery(sim, end);
+        assert_int_equal(gb_simstore_teardown(&state), 0);
+    }
+    assert_true(without_free_segment >= 2);
+}
+
 static void store__recovers_from_crashes_that_took_its_last_free_segment(void **state)
 {
-    struct gb_simstore *sim = *state;
-    uint64_t end = fill_and_thin_out(sim);
-    crash_while_copying(sim);
-    expect_recovery(sim, end);
+    (void)state;
+    expect_recovery_from_each_write(false);
 }
 
 static void store__recovers_from_them_after_a_clean_close_too(void **state)
 {
-    struct gb_simstore *sim = *state;
-    uint64_t end = fill_and_thin_out(sim);
-    crash_while_copying(sim);
-    restart(sim, false);
-    expect_recovery(sim, end);
+    (void)state;
+    expect_recovery_from_each_write(true);
 }
 
 /* While a put waits, garbage collection may free no segment but leave room in the lane's own. */
