@@ -501,8 +501,40 @@ static int wipe_or_set_aside(struct goblin *store, struct gb_segment *segment)
     return 0;
 }
 
+/* Syncs the files of `count` free segments, and schedules a wipe for those where that fails. */
+static void sync_free_group(struct goblin *store, struct gb_segment *const *group, unsigned count)
+{
+    int results[GB_WIPES_MAX] = {0};
+    run_on_segments(store, &(struct gb_operation){.op = GB_OP_SYNC}, group, count, results);
+    for (unsigned i = 0; i < count; i++) {
+        group[i]->at_open.headers_to_repair |= results[i] < 0 ? REPAIR_BOTH : 0;
+    }
+}
+
+/* A killed process may have wiped a segment without syncing it. A power loss could still bring that
+ * segment back, after this process has dropped the tombstones of its objects. */
+static void sync_free_segments(struct goblin *store)
+{
+    struct gb_segment *group[GB_WIPES_MAX];
+    unsigned count = 0;
+    for (uint32_t i = 0; i < store->segments.count; i++) {
+        struct gb_segment *segment = &store->segments.table[i];
+        if (segment->status == GB_SEGMENT_FREE && segment->file != NULL &&
+            segment->at_open.headers_to_repair == 0) {
+            group[count++] = segment;
+        }
+        if (count == GB_WIPES_MAX || (count > 0 && i + 1 == store->segments.count)) {
+            sync_free_group(store, group, count);
+            count = 0;
+        }
+    }
+}
+
 int gb_headers_repair(struct goblin *store)
 {
+    if (!store->closed_cleanly) {
+        sync_free_segments(store);
+    }
     int rc = 0;
     for (uint32_t i = 0; rc == 0 && i < store->segments.count; i++) {
         struct gb_segment *segment = &store->segments.table[i];

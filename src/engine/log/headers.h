@@ -55,7 +55,7 @@ int gb_headers_check_lost(struct goblin *store, bool exact, struct goblin_error 
 /* Rewrites bad headers from their good copies, and wipes the segments that are to be free. Call it
  * once the new epoch is durable, which ensures that lost records stay lost. A segment that cannot
  * be written is set aside. Returns 0, or a resource error that fails the open; a full file system
- * is not such an error. */
+ * is not such an error. After a crash, also makes the wipes of the last process durable. */
 int gb_headers_repair(struct goblin *store);
 
 /* Encodes the header of a segment that has been assigned to a lane. */
