@@ -263,7 +263,8 @@ static int on_discarded_record(void *arg, const struct gb_discard *discard)
 static int on_scanned_record(void *arg, const struct gb_entry *entry)
 {
     bool stream = entry->record.type == GB_RECORD_PUT && entry->record.extent_count > 0;
-    return stream ? on_discarded_record(arg, &(struct gb_discard){*entry, true, true}) : 0;
+    const struct gb_discard discard = {.entry = *entry, .verified = true, .torn = true};
+    return stream ? on_discarded_record(arg, &discard) : 0;
 }
 
 /* Called for each entry of a segment's summary: compares the entry with the record's own header.

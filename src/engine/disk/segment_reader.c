@@ -510,16 +510,16 @@ static bool may_be_torn(struct gb_segment_reader *reader, uint64_t offset,
            decode_header_at(reader, layout->end, &next, &next_layout, key) != 1;
 }
 
-/* Reports a discard if the bytes at `offset` look like a record header of this generation but fail
+/* Reports `discard` if the bytes at its place look like a record header of this generation but fail
  * verification. A generation is the sequence number drawn when the segment was opened, so records
  * left by earlier generations have lower sequence numbers, and are ignored. Bytes that cannot be
  * read are not reported. */
-static int report_bad_header(struct gb_segment_reader *reader, uint64_t offset, void *arg)
+static int report_bad_header(struct gb_segment_reader *reader, struct gb_discard discard, void *arg)
 {
+    uint64_t offset = discard.entry.place;
     const unsigned char *bytes = NULL;
     uint64_t end = end_of_records(reader);
     uint32_t len = (uint32_t)gb_min(GB_RECORD_HEADER + 4096, end - gb_min(end, offset));
-    struct gb_discard discard = {.entry = {.place = offset}};
     struct gb_record *record = &discard.entry.record;
     if (len < GB_RECORD_HEADER || gb_segment_reader_at(reader, offset, len, &bytes) < 0 ||
         gb_record_decode(record, reader->segment->salt, offset, bytes, len) >= 0 ||
@@ -535,11 +535,13 @@ static int report_bad_header(struct gb_segment_reader *reader, uint64_t offset, 
 
 /* Checks for a damaged header where the next record was expected: directly after the previous
  * record, at `offset`, or at the next block boundary, where it would begin after a flush. */
-static int report_gap(struct gb_segment_reader *reader, uint64_t offset, void *arg)
+static int report_gap(struct gb_segment_reader *reader, uint64_t offset, uint64_t last_sequence,
+                      void *arg)
 {
-    int rc = report_bad_header(reader, offset, arg);
-    uint64_t block = gb_align_up(offset, GB_BLOCK);
-    return rc != 0 || block == offset ? rc : report_bad_header(reader, block, arg);
+    struct gb_discard discard = {.entry = {.place = offset}, .min_sequence = last_sequence};
+    int rc = report_bad_header(reader, discard, arg);
+    discard.entry.place = gb_align_up(offset, GB_BLOCK);
+    return rc != 0 || discard.entry.place == offset ? rc : report_bad_header(reader, discard, arg);
 }
 
 /* Visits every record that verifies, and reports the others to the `discarded` callback. */
@@ -549,6 +551,7 @@ static int scan_records(struct gb_segment_reader *reader, gb_segment_reader_fn v
     unsigned char key[4096];
     uint64_t offset = GB_SEGMENT_HEADER;
     uint64_t expected = offset; /* where the next record should begin */
+    uint64_t last_sequence = reader->segment->generation;
     *used_bytes = GB_SEGMENT_HEADER;
     while (offset + GB_RECORD_HEADER <= end_of_records(reader)) {
         struct gb_entry entry;
@@ -559,6 +562,7 @@ static int scan_records(struct gb_segment_reader *reader, gb_segment_reader_fn v
         }
         bool found = rc == 1;
         bool valid = found;
+        last_sequence = found ? gb_max(last_sequence, entry.record.sequence) : last_sequence;
         /* Verify the payload. An EXTENT record only reserves space, which need not be filled. */
         if (valid && entry.record.type != GB_RECORD_EXTENT && layout.payload_len > 0) {
             rc =
@@ -572,12 +576,12 @@ static int scan_records(struct gb_segment_reader *reader, gb_segment_reader_fn v
         if (!valid) {
             rc = 0;
             if (reader->discarded != NULL && found) {
-                const struct gb_discard discard = {entry, true,
-                                                   may_be_torn(reader, offset, &layout)};
+                const struct gb_discard discard = {
+                    entry, true, may_be_torn(reader, offset, &layout), entry.record.sequence};
                 rc = reader->discarded(arg, &discard);
                 expected = layout.end;
             } else if (reader->discarded != NULL && offset == expected) {
-                rc = report_gap(reader, offset, arg);
+                rc = report_gap(reader, offset, last_sequence, arg);
             }
             rc = rc < 0 ? rc : find_magic(reader, &offset);
             if (rc < 0) {

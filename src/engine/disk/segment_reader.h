@@ -17,6 +17,7 @@ struct gb_discard {
     struct gb_entry entry; /* `place` is the record's offset; unreliable unless `verified` */
     bool verified;         /* header and key are valid, and only the payload is damaged */
     bool torn;             /* the death of the process can explain the damage */
+    uint64_t min_sequence; /* the record's, or unless `verified` that of the last valid one */
 };
 
 /* Returns whether an interrupted write can explain the discard. A killed process loses whole write
@@ -24,7 +25,7 @@ struct gb_discard {
 static inline bool gb_discard_may_be_torn(const struct gb_discard *discard,
                                           const struct gb_drive *drive)
 {
-    return discard->torn || discard->entry.record.sequence < drive->boot.first_sequence;
+    return discard->torn || discard->min_sequence < drive->boot.first_sequence;
 }
 
 /* Callbacks that let a scan or a payload read continue past a bad block. Both return 0, or an error

@@ -343,8 +343,8 @@ static int replay_put(struct replay *replay, const struct gb_entry *entry)
         gb_recover_delete(replay->store, entry);
         return 0;
     }
-    return rc == GOBLIN_ECORRUPT ? on_discard(replay, &(struct gb_discard){*entry, true, true})
-                                 : rc;
+    const struct gb_discard discard = {.entry = *entry, .verified = true, .torn = true};
+    return rc == GOBLIN_ECORRUPT ? on_discard(replay, &discard) : rc;
 }
 
 /* Applies a metadata update if the key still has the PUT that the update names. An item whose
