@@ -9,6 +9,8 @@
 
 #define STEP_OBJECTS       8u  /* about as many as a bucket has */
 #define STEP_EXPIRED_STUBS 32u /* skipping a stub is much faster than visiting an object */
+#define SAMPLE_STEPS_MAX   (16 * GB_CATALOG_SAMPLES)
+#define GOLDEN_STEP        UINT64_C(0x9e3779b97f4a7c15) /* its multiples are spread evenly */
 
 bool gb_catalog_step(struct goblin *store, struct gb_catalog_cursor *cursor,
                      gb_index_visit_fn visit, void *arg)
@@ -89,18 +91,30 @@ static void visit_unweighted(void *arg, struct gb_locked *locked, struct gb_item
     sampling->visit(sampling->arg, item, 1);
 }
 
+static void sample_first_objects(struct goblin *store, struct sampling *sampling)
+{
+    struct gb_catalog_cursor cursor = {0};
+    unsigned steps = 0;
+    while (gb_catalog_step(store, &cursor, visit_unweighted, sampling) &&
+           sampling->count < GB_CATALOG_SAMPLES && ++steps < SAMPLE_STEPS_MAX) {
+    }
+}
+
 void gb_catalog_sample(struct goblin *store, gb_catalog_sample_fn visit, void *arg)
 {
-    if (store->packed != NULL && gb_catalog_count(store) > GB_CATALOG_SAMPLES) {
+    struct sampling sampling = {.visit = visit, .arg = arg};
+    if (gb_catalog_count(store) <= GB_CATALOG_SAMPLES) {
+        sample_first_objects(store, &sampling);
+        return;
+    }
+    if (store->packed != NULL) {
         gb_packed_sample(store, visit, arg);
         return;
     }
-    /* The hash table is in random order, so its first objects are a fair sample. */
-    struct sampling sampling = {.visit = visit, .arg = arg};
-    struct gb_catalog_cursor cursor = {0};
-    unsigned steps = 0;
-    while (gb_catalog_step(store, &cursor, visit_unweighted, &sampling) &&
-           sampling.count < GB_CATALOG_SAMPLES && ++steps < 16 * GB_CATALOG_SAMPLES) {
+    /* Neighbours in the hash table are no fair sample: warming puts them into the same block. */
+    for (uint64_t i = 0; i < SAMPLE_STEPS_MAX && sampling.count < GB_CATALOG_SAMPLES; i++) {
+        uint64_t position = i * GOLDEN_STEP;
+        gb_index_scan_bucket(store->index, &position, visit_unweighted, &sampling);
     }
 }
 
