@@ -22,6 +22,7 @@
 
 /* At most one entry is added per unlock, so two splits per unlock always catch up. */
 #define SPLITS_PER_UNLOCK 2
+#define CONFIRM_BUCKETS   32u /* splits between two exact counts of the entries */
 
 /* ---- overflow nodes ------------------------------------------------------------------------- */
 
@@ -211,13 +212,16 @@ static bool split_next(struct gb_index *index)
 }
 
 /* Returns whether the table is too full and has space to grow. The number of entries is estimated
- * from the stripe of `hash` alone. */
+ * from the stripe of `hash`. Expiry empties one stripe after another, so now and then the sum of
+ * all must confirm the estimate. */
 static bool should_split(struct gb_index *index, uint64_t hash)
 {
     uint64_t count =
         atomic_load_explicit(&gb_index_stripe(index, hash)->count, memory_order_relaxed);
     uint64_t buckets = atomic_load_explicit(&index->buckets, memory_order_relaxed);
-    return count * GB_INDEX_STRIPES * 16 > buckets * GB_INDEX_LOAD_SIXTEENTHS &&
+    uint64_t max_count = buckets * GB_INDEX_LOAD_SIXTEENTHS / 16;
+    return count * GB_INDEX_STRIPES > max_count &&
+           (buckets % CONFIRM_BUCKETS != 0 || gb_index_count(index) > max_count - max_count / 32) &&
            buckets + atomic_load_explicit(&index->nodes, memory_order_relaxed) < index->max_buckets;
 }
 
