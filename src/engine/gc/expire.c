@@ -8,8 +8,9 @@
  * due, and computes the next one on its way. The cleaner advances it by a few thousand keys at a
  * time, and so does a write that lacks RAM. Keys that expire together are often neighbours in the
  * packed index, so a *probe* first walks from the key with the earliest expiry, for as long as it
- * finds expired objects. Both work in *rounds*, which copy keys out and then remove them one by
- * one: a tombstone needs the lane's lock, which comes before a bucket's.
+ * finds expired objects. A write that finds none probes once more, from a sample. Both walks work
+ * in *rounds*, which copy keys out and then remove them one by one: a tombstone needs the lane's
+ * lock, which comes before a bucket's.
  *
  * Invariants: An object with an expiry is either ahead of the pass, or counted in `earliest`.
  */
@@ -306,6 +307,40 @@ int gb_expire_some(struct goblin *store)
     return rc < 0 ? rc : 0;
 }
 
+struct sampled_key {
+    int64_t now_ms;
+    struct gb_keybuf key; /* empty until an expired object is found */
+};
+
+static void keep_key_if_expired(void *arg, const struct gb_item *item, double weight)
+{
+    (void)weight;
+    struct sampled_key *sampled = arg;
+    if (sampled->key.len == 0 && gb_expired(gb_item_expiry(item), sampled->now_ms)) {
+        gb_keybuf_set(&sampled->key, gb_item_key_slice(item));
+    }
+}
+
+/* Probes from an expired object in a sample of the catalog, because the pass may be far from the
+ * remaining ones. Returns as expire_and_unlock does. */
+static int expire_from_sample(struct goblin *store, struct allowance allowance)
+{
+    struct gb_expiry_scan *expiry = &store->expiry;
+    struct sampled_key sampled = {.now_ms = gb_store_expiry_now_ms(store)};
+    (void)pthread_mutex_lock(&expiry->lock);
+    if (expiry->pass.active || gb_earliest_is_due(&expiry->earliest, sampled.now_ms)) {
+        gb_catalog_sample(store, keep_key_if_expired, &sampled);
+    }
+    if (sampled.key.len == 0) {
+        (void)pthread_mutex_unlock(&expiry->lock);
+        return 0;
+    }
+    gb_catalog_seek(store, &expiry->probe.cursor, gb_keybuf_key(&sampled.key));
+    expiry->probe.active = true;
+    allowance.steps = ROUND_STEPS;
+    return expire_and_unlock(store, allowance);
+}
+
 bool gb_expire_for_write(struct goblin *store)
 {
     struct gb_expiry_scan *expiry = &store->expiry;
@@ -313,8 +348,10 @@ bool gb_expire_for_write(struct goblin *store)
     (void)pthread_mutex_lock(&expiry->lock);
     atomic_store(&expiry->hurried, true);
     bool packed = store->options.index == GOBLIN_INDEX_PACKED;
-    uint32_t steps = packed ? WRITE_STEPS_PACKED : WRITE_STEPS_HASHED;
-    int rc = expire_and_unlock(store, (struct allowance){steps, WRITE_KEY_BYTES});
+    const struct allowance allowance = {packed ? WRITE_STEPS_PACKED : WRITE_STEPS_HASHED,
+                                        WRITE_KEY_BYTES};
+    int rc = expire_and_unlock(store, allowance);
+    rc = rc == 0 ? expire_from_sample(store, allowance) : rc;
     if (atomic_load(&expiry->hurried)) {
         gb_store_wake(store, GB_CLEANER);
     }
