@@ -25,6 +25,9 @@
 /* Options can make a default reader huge. Its reserve is at most the larger of these two. */
 #define READ_SHARE     8u
 #define READ_MIN_BYTES (2 * GB_MIB)
+/* The reserve also takes at most a quarter of the memory above this. A default reader that is
+ * refused falls back on one buffer. */
+#define SMALL_BUDGET   (8 * GB_MIB)
 #define WARMER_POLL_NS 200000
 
 static uint64_t excess(uint64_t a, uint64_t b)
@@ -39,10 +42,12 @@ void gb_budget_reserve(struct goblin *store, uint64_t reader_bytes, uint64_t cle
     uint64_t lanes = gb_slabs_bytes_for(store, blocks);
     uint64_t stream = 2 * (uint64_t)gb_config_stream_block_bytes(options) + options->head_bytes;
     uint64_t total = store->budget.total;
+    uint64_t max_read =
+        gb_min(gb_max(total / READ_SHARE, READ_MIN_BYTES), excess(total, SMALL_BUDGET) / 4);
     store->budget.reserved = (struct gb_reserves){
         .lanes = lanes,
         .streams = gb_min(stream, excess(total / 4, lanes)), /* the limit of pool.h */
-        .read = gb_min(reader_bytes, gb_max(total / READ_SHARE, READ_MIN_BYTES)),
+        .read = gb_min(reader_bytes, gb_max(max_read, GB_SMALL_READER_BYTES)),
         .other = atomic_load(&store->budget.other) + cleaner_bytes,
     };
     gb_store_rebudget(store);
@@ -188,7 +193,7 @@ bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint6
     bool granted = forced || keys_allow(store, account, bytes, true);
     if (granted) {
         gb_store_tighten(store);
-        granted = gb_residency_shrink(store, deficit) || forced;
+        granted = gb_residency_shrink(store, deficit, bytes) || forced;
     }
     uint64_t taken = atomic_load(account);
     while (granted && taken + bytes <= max_bytes &&

@@ -154,7 +154,7 @@ static void shrink_arena_or_drop(struct goblin *store)
         !gb_catalog_keys_fit(store, gb_budget_remaining_bytes(store), GB_KEYS_GROWING)) {
         (void)change_state(&store->ordered, GB_ORDERED_BUILDING, GB_ORDERED_DROPPED);
     } else {
-        (void)gb_residency_shrink(store, 0);
+        (void)gb_residency_shrink(store, 0, UINT64_MAX);
     }
 }
 

@@ -171,7 +171,7 @@ static int extend_grant(struct goblin *store, uint64_t bytes, bool nowait)
     }
     gb_store_tighten(store);
     if (!nowait) {
-        (void)gb_residency_shrink(store, deficit);
+        (void)gb_residency_shrink(store, deficit, UINT64_MAX);
     }
     return 0;
 }

@@ -199,9 +199,10 @@ void gb_residency_recycle(struct goblin *store, uint32_t blocks);
  * pin do not count. */
 uint64_t gb_residency_deficit(struct goblin *store);
 
-/* Moves the hand until the deficit is at most `max_deficit`. Returns false if it cannot free that
- * much. Blocks: may wait for an RCU grace period. */
-bool gb_residency_shrink(struct goblin *store, uint64_t max_deficit);
+/* Moves the hand until the deficit is at most `max_deficit`, or until this call has freed
+ * `enough_bytes`, which leaves the rest to concurrent callers. Returns false if it can do neither.
+ * Blocks: may wait for an RCU grace period. */
+bool gb_residency_shrink(struct goblin *store, uint64_t max_deficit, uint64_t enough_bytes);
 
 /* Waits for an RCU grace period, then frees the unpinned blocks that were walked before it. */
 void gb_residency_release(struct goblin *store);

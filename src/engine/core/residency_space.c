@@ -222,13 +222,13 @@ uint64_t gb_residency_deficit(struct goblin *store)
     return bytes < 0 ? (uint64_t)-bytes : 0;
 }
 
-bool gb_residency_shrink(struct goblin *store, uint64_t max_deficit)
+bool gb_residency_shrink(struct goblin *store, uint64_t max_deficit, uint64_t enough_bytes)
 {
     if (blocks_fit_budget(store)) {
         return true;
     }
     lock_as_caller(&store->residency);
-    bool fits = walk_until(store, -(int64_t)max_deficit, UINT64_MAX);
+    bool fits = walk_until(store, -(int64_t)max_deficit, enough_bytes);
     (void)pthread_mutex_unlock(&store->residency.lock);
     gb_residency_release(store);
     return fits;

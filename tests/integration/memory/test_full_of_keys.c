@@ -5,6 +5,7 @@
  */
 #include <errno.h>
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include <goblin/batch.h>
@@ -457,6 +458,31 @@ static void full_cache__evicts_little_more_than_it_needs(void **state)
     }
 }
 
+/* Expiry frees keys in the order of the hash table, which must not make the table grow. */
+static void smallest_store__holds_as_many_keys_after_they_have_expired(void **state)
+{
+    enum { SESSIONS = 62000 };
+    struct gb_simstore *sim = *state;
+    sim->options.mode = GOBLIN_MODE_STORE;
+    sim->options.dir_count = 1;
+    sim->options.size_bytes = 128 * GB_MIB;
+    sim->options.memory_bytes = 8 * GB_MIB;
+    assert_int_equal(gb_simstore_try_open(sim, NULL), GOBLIN_OK);
+    char text[32];
+    struct goblin_slice key = {text, 0};
+    for (unsigned i = 0; i < 4 * SESSIONS; i++) {
+        sim->now_ms += i % SESSIONS == 0 ? DAY_MS : 0;
+        const struct goblin_put_options options = {.expires_ms = sim->now_ms + 1000};
+        key.len = (size_t)snprintf(text, sizeof(text), "session%012u", i);
+        assert_int_equal(goblin_put(sim->store, key, GOBLIN_LITERAL("v"), &options, NULL),
+                         GOBLIN_OK);
+    }
+    struct goblin_buffer value = {.data = NULL};
+    assert_int_equal(goblin_reader_create(&sim->reader, sim->store, NULL), GOBLIN_OK);
+    assert_int_equal(goblin_load(sim->reader, key, &value, NULL, NULL), GOBLIN_OK);
+    goblin_buffer_free(&value);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -466,6 +492,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(full_store__takes_a_stream_whose_blocks_are_idle),
         GB_ON_A_SIMULATED_DISK(full_store__grants_the_same_readers_after_a_restart),
         GB_ON_A_SIMULATED_DISK(refused_readers__make_no_put_fail),
+        GB_ON_A_SIMULATED_DISK(smallest_store__holds_as_many_keys_after_they_have_expired),
         GB_ON_A_SIMULATED_DISK(full_cache__evicts_little_more_than_it_needs),
         GB_ON_A_SIMULATED_DISK(hashed_store__does_no_more_work_with_ten_times_the_keys),
         GB_ON_A_SIMULATED_DISK(packed_store__does_no_more_work_with_ten_times_the_keys),

@@ -275,6 +275,10 @@ static int open_once(struct simrun *run, struct goblin_error *error)
             .requests = 1,
         };
         rc = goblin_reader_create(&run->reader, run->store, &options);
+        /* Keys leave the smallest store only the memory for a reader with one buffer. */
+        if (rc == -ENOMEM && options.buffers > 1 && run->options.memory_bytes < 15 * GB_MIB) {
+            rc = goblin_reader_create(&run->reader, run->store, NULL);
+        }
     } else {
         run->store = NULL;
     }
