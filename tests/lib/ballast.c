@@ -41,7 +41,7 @@ void gb_ballast_fill(struct gb_ballast *ballast, const struct gb_fixture *fixtur
     atomic_store(&ballast->next, gb_max(number, atomic_load(&ballast->next)));
 }
 
-static const char *take_reader_and_loan(const struct gb_ballast *ballast)
+const char *gb_ballast_take_memory(const struct gb_ballast *ballast)
 {
     struct goblin_reader *reader = NULL;
     int created = goblin_reader_create(&reader, ballast->store, NULL);
@@ -60,9 +60,6 @@ const char *gb_ballast_step(struct gb_ballast *ballast, struct gb_rng *rng)
     uint64_t words[KEY_WORDS];
     uint64_t number = gb_rng_below(rng, ballast->filled);
     uint64_t roll = gb_rng_below(rng, 256);
-    if (roll == 0) {
-        return take_reader_and_loan(ballast);
-    }
     if (roll < 32) {
         int rc = goblin_touch(ballast->store, key_at(words, number / 4 * 4),
                               ballast->expires_ms + (int64_t)roll, GOBLIN_DURABILITY_NONE);

@@ -19,8 +19,11 @@ struct gb_ballast {
 /* Puts keys until a store refuses one or a cache evicts. Call it after each open and clear. */
 void gb_ballast_fill(struct gb_ballast *ballast, const struct gb_fixture *fixture);
 
-/* Overwrites, touches or adds a key, or takes a reader or a loan for a moment. Returns NULL, or the
- * promise that the store has broken. Threads: any. */
+/* These return NULL, or the promise that the store has broken. Threads: any. */
+
+/* Overwrites, touches or adds a key. */
 const char *gb_ballast_step(struct gb_ballast *ballast, struct gb_rng *rng);
+/* Takes a reader and a loan for a moment. */
+const char *gb_ballast_take_memory(const struct gb_ballast *ballast);
 
 #endif

@@ -12,14 +12,17 @@
 #include "lib/ballast.h"
 #include "lib/fixture.h"
 
-#define OWNERS    3u
-#define READERS   2u
-#define KEYS      60u /* of each owner */
-#define ROUNDS    5u
-#define VALUE_MAX (3u << 20)
-#define CASE_MS   3000u
-#define WRITES    (1u << 24)
-#define STEPS_MAX 16384u /* of one operation, other than a walk */
+#define OWNERS          3u
+#define READERS         2u
+#define KEYS            60u /* of each owner */
+#define ROUNDS          5u
+#define VALUE_MAX       (3u << 20)
+#define CASE_MS         3000u
+#define WRITES          (1u << 24)
+#define STEPS_MAX       16384u /* of one operation, other than a walk */
+/* A cache evicts for the buffers of a reader or a stream: 1.7 MB are about 4,000 keys of ballast,
+ * and a sweep visits 16 keys for each that it evicts. */
+#define GRANT_STEPS_MAX 65536u
 
 struct entry {
     bool present;
@@ -46,6 +49,7 @@ struct hand {
     struct goblin_buffer loaded;
     struct goblin_buffer meta;
     uint32_t next_write;
+    uint64_t max_steps; /* of the current operation */
 };
 
 struct model {

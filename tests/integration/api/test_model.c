@@ -255,6 +255,11 @@ static void draw_condition(struct hand *hand, unsigned key, struct goblin_put_op
     }
 }
 
+static void allow_eviction_for_buffers(struct hand *hand)
+{
+    hand->max_steps = hand->model->cache ? GRANT_STEPS_MAX : STEPS_MAX;
+}
+
 /* In memory, or in steps; a stream may also come to nothing (-ECANCELED). */
 static int store_value(struct hand *hand, struct goblin_slice name, uint32_t size,
                        const struct goblin_put_options *options, uint64_t *version)
@@ -264,6 +269,7 @@ static int store_value(struct hand *hand, struct goblin_slice name, uint32_t siz
         return goblin_put(store, name, (struct goblin_slice){hand->value, size}, options, version);
     }
     struct goblin_writer *writer = NULL;
+    allow_eviction_for_buffers(hand);
     uint64_t announced = below(hand, 2) == 0 ? size : GOBLIN_SIZE_UNKNOWN;
     int rc = goblin_writer_begin(&writer, store, name, announced, options);
     if (rc == -ENOMEM) {
@@ -521,6 +527,15 @@ static bool step_key(struct hand *hand)
     return check_stat(hand, key);
 }
 
+static const char *step_ballast(struct hand *hand)
+{
+    if (below(hand, 256) != 0) {
+        return gb_ballast_step(hand->model->ballast, &hand->rng);
+    }
+    allow_eviction_for_buffers(hand);
+    return gb_ballast_take_memory(hand->model->ballast);
+}
+
 static bool step(struct hand *hand)
 {
     struct model *model = hand->model;
@@ -529,12 +544,13 @@ static bool step(struct hand *hand)
         return step_whole(hand);
     }
     struct gb_steps start = gb_steps_get();
+    hand->max_steps = STEPS_MAX;
     bool good = owner ? step_key(hand) : check_foreign(hand);
-    const char *error =
-        !owner && model->ballast != NULL ? gb_ballast_step(model->ballast, &hand->rng) : NULL;
+    const char *error = !owner && model->ballast != NULL ? step_ballast(hand) : NULL;
     uint64_t steps = gb_steps_since(start).steps;
     return good && (error == NULL || complain(model, "ballast: %s", error)) &&
-           (steps <= STEPS_MAX || complain(model, "an operation took %" PRIu64 " steps", steps));
+           (steps <= hand->max_steps ||
+            complain(model, "an operation took %" PRIu64 " steps", steps));
 }
 
 static void *work(void *arg)
