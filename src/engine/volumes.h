@@ -2,7 +2,7 @@
  * Fits a store to the file systems that it is on (*volumes*). They may have less space than the
  * store's size, share it with others, or copy on write. volumes.c describes the method.
  *
- * Threads: the opening thread, except for the rounds, which are the cleaner's.
+ * Threads: the caller of the open. The cleaner runs the rounds.
  */
 #ifndef GB_ENGINE_VOLUMES_H
 #define GB_ENGINE_VOLUMES_H
