@@ -87,7 +87,7 @@ bool gb_catalog_would_grow(const struct goblin *store, const struct gb_item *old
                            const struct gb_record *record)
 {
     return old == NULL || (store->packed != NULL ? gb_packed_would_grow(store, old, record)
-                                                 : gb_hashed_would_grow(old, record));
+                                                 : gb_hashed_would_grow(store, old, record));
 }
 
 uint64_t gb_catalog_reserved_bytes(const struct goblin *store)

@@ -78,14 +78,18 @@ int gb_hashed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_by
     return fit_or_drop_ordered(store, memory_bytes, GB_KEYS_GROWING) ? 0 : -ENOMEM;
 }
 
-bool gb_hashed_would_grow(const struct gb_item *old, const struct gb_record *record)
+bool gb_hashed_would_grow(const struct goblin *store, const struct gb_item *old,
+                          const struct gb_record *record)
 {
     if (record->type != GB_RECORD_PUT) {
         return !gb_item_can_hold(old, record);
     }
-    /* Values of the same size have about as many extents. */
+    /* Values of the same size have about as many extents. A run with larger write blocks may have
+     * needed none; the new ones then come out of the slack, as a reader's memory does. */
     if (record->extent_count > 0) {
-        return gb_item_form(old) != GB_FORM_EXTENTS || record->size > gb_item_size(old);
+        return record->size > gb_item_size(old) ||
+               (gb_item_form(old) != GB_FORM_EXTENTS &&
+                !gb_hashed_keys_fit(store, gb_budget_remaining_bytes(store), GB_KEYS_PRESENT));
     }
     const struct gb_shape bare = {
         .size = record->size, .key_len = record->key_len, .plain = gb_record_is_plain(record)};

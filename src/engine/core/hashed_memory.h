@@ -8,6 +8,7 @@
 bool gb_hashed_keys_fit(const struct goblin *store, uint64_t memory_bytes, enum gb_keys keys);
 bool gb_hashed_shrink(struct goblin *store, int64_t change);
 int gb_hashed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait);
-bool gb_hashed_would_grow(const struct gb_item *old, const struct gb_record *record);
+bool gb_hashed_would_grow(const struct goblin *store, const struct gb_item *old,
+                          const struct gb_record *record);
 
 #endif

@@ -340,6 +340,32 @@ static void full_store__takes_a_stream_whose_blocks_are_idle(void **state)
     atomic_fetch_sub(&store->budget.read, windows);
 }
 
+/* A restore, or a run with larger write blocks, stores values whole that a server would stream. */
+static void full_store__takes_a_stream_over_a_whole_value_of_its_size(void **state)
+{
+    static const unsigned char bytes[100000];
+    const struct goblin_slice value = {bytes, sizeof(bytes)};
+    const struct goblin_slice key = GOBLIN_LITERAL("large");
+    for (unsigned i = 0; i < STORES; i++) {
+        struct run run = begin_run(state, &stores[i], NULL);
+        struct gb_simstore *sim = run.sim;
+        assert_int_equal(goblin_clear(sim->store), GOBLIN_OK);
+        for (uint32_t block = 256 * GB_KIB; block >= 64 * GB_KIB; block /= 4) {
+            gb_simstore_close(sim);
+            sim->options.write_block_bytes = block;
+            assert_int_equal(gb_simstore_try_open(sim, NULL), GOBLIN_OK);
+            if (block < value.len) {
+                assert_true(fill(&run) > 0);
+                for (uint32_t n = 0; goblin_put(sim->store, (struct goblin_slice){&n, sizeof(n)},
+                                                GOBLIN_LITERAL(""), NULL, NULL) == GOBLIN_OK;) {
+                    n++;
+                }
+            }
+            assert_int_equal(goblin_put(sim->store, key, value, NULL, NULL), GOBLIN_OK);
+        }
+    }
+}
+
 /* A server creates its readers first, and must get the same ones after a restart. */
 static void full_store__grants_the_same_readers_after_a_restart(void **state)
 {
@@ -490,6 +516,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(refused_put__removes_few_of_many_expired_keys),
         GB_ON_A_SIMULATED_DISK(full_store__stays_usable_with_all_readers_that_it_grants),
         GB_ON_A_SIMULATED_DISK(full_store__takes_a_stream_whose_blocks_are_idle),
+        GB_ON_A_SIMULATED_DISK(full_store__takes_a_stream_over_a_whole_value_of_its_size),
         GB_ON_A_SIMULATED_DISK(full_store__grants_the_same_readers_after_a_restart),
         GB_ON_A_SIMULATED_DISK(refused_readers__make_no_put_fail),
         GB_ON_A_SIMULATED_DISK(smallest_store__holds_as_many_keys_after_they_have_expired),
