@@ -186,8 +186,10 @@ static bool is_available(const struct overview *overview, struct gb_segment *seg
         return !gb_rewrite_applies(store, segment) || segment->cleaning.rewrite.pause_ms > 0;
     }
     /* Wait while an emptied segment cannot be freed, and before evicting also after a recent error.
-     * An eviction does not wait once no segment is free. */
-    bool last_resort = evict && overview->free_count == 0;
+     * Once no segment is free, a cache waits neither to evict nor to free a dead segment. */
+    bool dead = store->options.mode == GOBLIN_MODE_CACHE && !is_emptied(segment) &&
+                atomic_load(&segment->live_bytes) == 0;
+    bool last_resort = (evict || dead) && overview->free_count == 0;
     bool waits = overview->obstacles.unreleased || (evict && overview->obstacles.recent_error);
     return gb_outage_error(&drive->write_outage) == 0 && (needs_no_read || last_resort || !waits);
 }
