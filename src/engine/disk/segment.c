@@ -258,7 +258,7 @@ static void on_file_created(struct gb_segments *segments, struct gb_segment *seg
     (void)pthread_mutex_unlock(&segments->lock);
 }
 
-/* Returns free_count without the slots on full drives that have no file. */
+/* Returns free_count without the slots on full drives that have no file, or none yet. */
 static uint32_t free_count_locked(const struct gb_segments *segments)
 {
     GB_ASSERT_LOCKED(&segments->lock);
@@ -267,7 +267,8 @@ static uint32_t free_count_locked(const struct gb_segments *segments)
         const struct gb_identity *identity = &segments->drives[d].identity;
         for (uint32_t i = 0; segments->drives[d].full && i < identity->slot_count; i++) {
             const struct gb_segment *segment = &segments->table[identity->first_slot + i];
-            count -= segment->status == GB_SEGMENT_FREE && segment->file == NULL;
+            count -= segment->status == GB_SEGMENT_PREPARING ||
+                     (segment->status == GB_SEGMENT_FREE && segment->file == NULL);
         }
     }
     GB_DEV_ASSERT(count <= segments->count);

@@ -101,6 +101,25 @@ static void delete__finds_room_when_others_fill_the_file_system(void **state)
     fill_and_empty(32, 2, true);
 }
 
+/* The cleaner keeps trying to create a file. If that slot counted as free meanwhile, the reserve
+ * would seem complete, and puts would fill the segment that was kept for deletes. */
+static void full_volume__gains_no_segment_from_an_attempt_to_create_one(void **state)
+{
+    (void)state;
+    static struct disk disk;
+    set_up(&disk, 96, 2);
+    simdisk_fill(disk.sim->disk, 0);
+    fill(&disk);
+    struct gb_segments *segments = &disk.sim->store->segments;
+    struct gb_segment *segment = &segments->table[segments->count / 2];
+    assert_true(segment->status == GB_SEGMENT_FREE && segment->file == NULL);
+    uint32_t free_count = gb_segments_free_count(segments);
+    gb_segments_set_status(segments, segment, GB_SEGMENT_PREPARING);
+    assert_int_equal(gb_segments_free_count(segments), free_count);
+    gb_segments_set_status(segments, segment, GB_SEGMENT_FREE);
+    take_down(&disk);
+}
+
 static void delete__finds_room_in_a_full_store(void **state)
 {
     (void)state;
@@ -185,6 +204,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(delete__finds_room_when_others_fill_the_file_system),
+        cmocka_unit_test(full_volume__gains_no_segment_from_an_attempt_to_create_one),
         cmocka_unit_test(delete__finds_room_in_a_full_store),
         cmocka_unit_test(delete__finds_room_in_a_full_store_after_restarts),
         GB_ON_A_SIMULATED_DISK(cache__goes_on_with_one_segment_and_a_spare_one),
