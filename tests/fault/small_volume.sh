@@ -117,6 +117,23 @@ ok close
 load_end
 umount small
 
+echo "== the same with small objects, whose checkpoint does not fit, and with no block left"
+volume small 24M
+start "$work/small/s" create=1 size=200M
+tell put 0 150000 100 100 none && whole
+tell close
+load_end
+for size in 18M 12M; do
+    cat /dev/zero >>small/others 2>/dev/null
+    pass "$GOBLIN" resize small/s --size "$size" >said 2>&1
+done
+load_start log
+ok open "$work/small/s" memory=64M
+tell read 149000 1000 && sound && holds right -eq 1000
+ok close
+load_end
+umount small
+
 echo "== too small to start"
 volume small 20M
 "$GOBLIN" init small/s --size 1G --segment 8M --lanes 2 2>said && fail "the store was created"

@@ -25,6 +25,7 @@
 #include "engine/recovery/epochs.h"
 #include "engine/recovery/recover.h"
 #include "engine/recovery/run_state.h"
+#include "engine/util/error_kinds.h"
 
 #define USABLE_PERCENT 80u /* of a store's size is usable, whatever the objects are */
 
@@ -35,6 +36,7 @@ struct job {
     struct goblin_options target;
     struct goblin_resize_result result;
     uint64_t safe_size_bytes; /* a store size that certainly holds the objects */
+    bool refused;             /* the resize cannot fit, by calculation */
     bool threads;
     struct goblin_error *error;
 };
@@ -210,9 +212,10 @@ static uint64_t available_bytes(const struct job *job, bool consumes)
 }
 
 /* Returns -ENOSPC, explained by `reason` and the size that would be needed. */
-static int fail_no_space(const struct job *job, const char *reason, uint64_t bytes)
+static int fail_no_space(struct job *job, const char *reason, uint64_t bytes)
 {
     GB_DEV_ASSERT(job->plan.phase == GB_RESIZE_TENTATIVE);
+    job->refused = true;
     char text[GB_UNITS_TEXT];
     (void)gb_units_format_size(text, sizeof(text), bytes);
     return gb_explain_fail(job->error, -ENOSPC, "%s about %s; nothing was changed", reason, text);
@@ -464,6 +467,32 @@ int gb_resize_recover_on(struct gb_io *io, const struct goblin_resize_options *o
     return finish_job(job, rc < 0 ? rc : continue_plan(job));
 }
 
+struct attempt {
+    int rc;
+    bool met_full_volume; /* a write found no space, and the resize has been undone */
+};
+
+static struct attempt try_resize(struct gb_io *io, const struct gb_resize_inspection *inspection,
+                                 const struct goblin_resize_options *options, bool threads,
+                                 struct goblin_error *error)
+{
+    struct job *job = create_job(io, options, threads, error);
+    if (job == NULL) {
+        return (struct attempt){.rc = -ENOMEM};
+    }
+    job->target = inspection->target;
+    int rc = gb_plan_create(&job->plan, inspection);
+    rc = rc < 0 ? rc : copy_objects(job);
+    bool undoes = rc < 0 && job->plan.phase == GB_RESIZE_TENTATIVE;
+    if (undoes) {
+        (void)gb_resize_undo(&job->plan);
+    }
+    struct attempt attempt = {.met_full_volume =
+                                  undoes && gb_error_is_no_space(rc) && !job->refused};
+    attempt.rc = finish_job(job, rc < 0 ? rc : gb_resize_replace(&job->plan));
+    return attempt;
+}
+
 int gb_resize_on(struct gb_io *io, const struct goblin_resize_options *options, bool threads,
                  struct goblin_error *error)
 {
@@ -483,15 +512,12 @@ int gb_resize_on(struct gb_io *io, const struct goblin_resize_options *options, 
     if (rc == GOBLIN_OK && inspection.work == GB_RESIZE_MODE_ONLY) {
         return gb_resize_mode(io, &inspection, options, error);
     }
-    struct job *job = rc == GOBLIN_OK ? create_job(io, options, threads, error) : NULL;
-    if (job == NULL) {
-        return rc == GOBLIN_OK ? -ENOMEM : rc;
+    if (rc != GOBLIN_OK) {
+        return rc;
     }
-    job->target = inspection.target;
-    rc = gb_plan_create(&job->plan, &inspection);
-    rc = rc < 0 ? rc : copy_objects(job);
-    if (rc < 0 && job->plan.phase == GB_RESIZE_TENTATIVE) {
-        (void)gb_resize_undo(&job->plan);
+    struct attempt attempt = try_resize(io, &inspection, options, threads, error);
+    if (attempt.met_full_volume && gb_resize_make_space(io, &inspection, options)) {
+        attempt = try_resize(io, &inspection, options, threads, error);
     }
-    return finish_job(job, rc < 0 ? rc : gb_resize_replace(&job->plan));
+    return attempt.rc;
 }
