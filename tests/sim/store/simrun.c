@@ -274,10 +274,15 @@ static int open_once(struct simrun *run, struct goblin_error *error)
             .buffers = (unsigned)simrun_below(run, 4),
             .requests = 1,
         };
+        uint64_t horizon = atomic_load(&run->store->pending.horizons.of_all);
         rc = goblin_reader_create(&run->reader, run->store, &options);
         /* Keys leave the smallest store only the memory for a reader with one buffer. */
         if (rc == -ENOMEM && options.buffers > 1 && run->options.memory_bytes < 15 * GB_MIB) {
             rc = goblin_reader_create(&run->reader, run->store, NULL);
+        }
+        /* The oracle takes evictions for the reader for those of the open, which are durable. */
+        if (atomic_load(&run->store->pending.horizons.of_all) > horizon) {
+            gb_pending_file_sync_horizons(run->store);
         }
     } else {
         run->store = NULL;
