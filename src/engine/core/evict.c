@@ -16,6 +16,7 @@
 void gb_evict_init(struct gb_evictions *evictions)
 {
     (void)pthread_mutex_init(&evictions->lock, NULL);
+    evictions->oldest_block = evictions->wanted_block = GB_NO_BLOCK;
 }
 
 void gb_evict_fini(struct gb_evictions *evictions)
@@ -152,34 +153,69 @@ static bool is_live(struct goblin *store, const struct gb_item *item)
     return live;
 }
 
-/* A sample of the objects that the hand would evict, from the whole catalog. */
-struct candidates {
-    struct criteria criteria;
+struct sequences {
     unsigned count;
-    uint64_t sequences[GB_CATALOG_SAMPLES];
+    uint64_t list[GB_CATALOG_SAMPLES];
 };
 
-static void add_candidate(void *arg, const struct gb_item *item, double weight)
+static void add_sequence(struct sequences *sequences, uint64_t sequence)
+{
+    if (sequences->count < GB_CATALOG_SAMPLES) {
+        sequences->list[sequences->count++] = sequence;
+    }
+}
+
+/* Returns the sequence that ends the oldest 1/share, or UINT64_MAX if there is none. */
+static uint64_t end_of_oldest(struct sequences *sequences, unsigned share)
+{
+    qsort(sequences->list, sequences->count, sizeof(uint64_t), compare_sequences);
+    return sequences->count > 0 ? sequences->list[sequences->count / share] : UINT64_MAX;
+}
+
+/* A sample of the whole catalog. */
+struct sample {
+    struct criteria criteria;
+    const struct gb_item *oldest; /* of the victims; only its address may be used */
+    uint64_t oldest_sequence;
+    struct sequences victims; /* the objects that the hand would evict */
+    struct sequences tiny;    /* those, and the ones that are spared */
+};
+
+static void add_to_sample(void *arg, const struct gb_item *item, double weight)
 {
     (void)weight;
-    struct candidates *candidates = arg;
-    if (candidates->count < GB_CATALOG_SAMPLES && would_evict(&candidates->criteria, item)) {
-        candidates->sequences[candidates->count++] =
-            atomic_load_explicit(&item->sequence, memory_order_relaxed);
+    struct sample *sample = arg;
+    uint64_t sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
+    if (would_evict(&sample->criteria, item)) {
+        add_sequence(&sample->victims, sequence);
+        if (sample->oldest == NULL || sequence < sample->oldest_sequence) {
+            sample->oldest = item;
+            sample->oldest_sequence = sequence;
+        }
+    }
+    if (gb_evict_is_tiny(item)) {
+        add_sequence(&sample->tiny, sequence);
     }
 }
 
 /* Returns a sequence number that only the oldest objects have reached, among those that the hand
- * would evict. It is sampled again only if the last result is below `wanted`. */
+ * would evict. If most have been read, those are new ones. A kill would then drop nearly all, so
+ * the limit passes at most half of the objects, and the hand goes on until their access counts have
+ * fallen. It is sampled again only if the last result is below `wanted`. */
 static uint64_t find_old_limit(struct goblin *store, const struct criteria *criteria,
                                uint64_t wanted)
 {
-    uint64_t *limit = &store->evictions.old_limit;
+    uint64_t *limit = &store->evictions.old_limits[criteria->spares_none];
     if (*limit < wanted) {
-        struct candidates candidates = {.criteria = *criteria};
-        gb_catalog_sample(store, add_candidate, &candidates);
-        qsort(candidates.sequences, candidates.count, sizeof(uint64_t), compare_sequences);
-        *limit = candidates.count > 0 ? candidates.sequences[candidates.count / OLD_SHARE] : wanted;
+        struct sample sample = {.criteria = *criteria};
+        gb_catalog_sample(store, add_to_sample, &sample);
+        *limit = gb_min(end_of_oldest(&sample.victims, OLD_SHARE), end_of_oldest(&sample.tiny, 2));
+        *limit = *limit != UINT64_MAX ? *limit : wanted;
+        const struct gb_arena *arena = &store->arena;
+        store->evictions.oldest_block =
+            sample.oldest != NULL && gb_arena_contains(arena, sample.oldest)
+                ? (uint32_t)(gb_arena_place(arena, sample.oldest) >> arena->block_shift)
+                : GB_NO_BLOCK;
     }
     return *limit;
 }
@@ -205,9 +241,13 @@ uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t bytes, enum gb_e
     if (need != GB_EVICT_ANY) {
         limit = gb_min(limit, find_old_limit(store, &criteria, limit));
     }
+    store->evictions.wanted_block = GB_NO_BLOCK;
     for (unsigned dead = 0; dead < DEAD_MAX; dead++) {
         const struct gb_item *item = find_newest_victim(store, slice, limit, &criteria);
         if (item == NULL) {
+            /* The hand has moved the old objects behind newer ones, so it must skip those. */
+            store->evictions.wanted_block = store->evictions.oldest_block;
+            store->evictions.oldest_block = GB_NO_BLOCK;
             break;
         }
         uint64_t sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);

@@ -26,8 +26,12 @@ struct gb_evictions {
     void *arg;
     size_t info_size;                  /* size of struct goblin_info in the application's build */
     struct gb_miss_causes miss_causes; /* needs no lock */
-    uint64_t old_limit;                /* see evict.c; guarded by the residency lock */
-    _Atomic bool warned;               /* gb_catalog_warn_full has logged its warning */
+    uint64_t old_limits[2];            /* see evict.c; guarded by the residency lock */
+    /* The same lock: the block of the oldest victim in the last sample, and that block if the last
+     * slice had no victim. GB_NO_BLOCK: none. */
+    uint32_t oldest_block;
+    uint32_t wanted_block;
+    _Atomic bool warned; /* gb_catalog_warn_full has logged its warning */
 };
 
 void gb_evict_init(struct gb_evictions *evictions);

@@ -6,7 +6,8 @@
  *
  * Method: A sparsely filled block comes first, and otherwise the oldest. A block is *barren* if it
  * holds hardly anything but headers and keys. The hand skips barren blocks, unless a cache is
- * evicting; it begins to when no other cold block is left. When keys that cannot be evicted make
+ * evicting; it begins to when no other cold block is left. If that finds no object old enough to
+ * evict, the block of one that is comes next. When keys that cannot be evicted make
  * the budget tight, the hand takes the block with the fewest of them.
  *
  * Invariants: No block is chosen whose walk could free nothing, so the hand of a full store rests.
@@ -32,6 +33,7 @@ struct ranking {
     uint32_t oldest_barren;
     uint32_t oldest_filled; /* the oldest block that is more than half live payload */
     uint32_t oldest_pinned; /* pinned by a reader; the other criteria skip such blocks */
+    uint32_t wanted;        /* the block that eviction asks for (evict.h) */
     uint32_t hot;           /* the number of hot blocks; a span counts by its length */
 };
 
@@ -105,7 +107,13 @@ static void rank_blocks_locked(const struct gb_arena *arena, uint32_t from, uint
     }
 }
 
-static struct ranking rank_blocks(struct gb_arena *arena)
+static bool can_walk_at_once(const struct gb_block *block)
+{
+    return block->state == GB_BLOCK_SEALED && atomic_load(&block->fillers) == 0 &&
+           atomic_load_explicit(&block->pins, memory_order_relaxed) == 0;
+}
+
+static struct ranking rank_blocks(struct gb_arena *arena, uint32_t wanted)
 {
     struct ranking best = {.emptiest = GB_NO_BLOCK,
                            .min_live = GREEDY_LIVE,
@@ -118,6 +126,9 @@ static struct ranking rank_blocks(struct gb_arena *arena)
     (void)pthread_mutex_lock(&arena->lock);
     rank_blocks_locked(arena, 0, arena->never_used, &best);
     rank_blocks_locked(arena, arena->block_count, atomic_load(&arena->span_end), &best);
+    best.wanted = wanted < arena->never_used && can_walk_at_once(&arena->blocks[wanted])
+                      ? wanted
+                      : GB_NO_BLOCK;
     (void)pthread_mutex_unlock(&arena->lock);
     return best;
 }
@@ -130,7 +141,8 @@ static uint32_t either(uint32_t first, uint32_t second)
 uint32_t gb_residency_choose_block(struct goblin *store, enum gb_aim aim)
 {
     struct gb_residency *residency = &store->residency;
-    const struct ranking best = rank_blocks(&store->arena);
+    const struct ranking best = rank_blocks(&store->arena, store->evictions.wanted_block);
+    store->evictions.wanted_block = GB_NO_BLOCK;
     uint32_t hot = best.oldest[GB_BLOCK_HOT];
     uint32_t cold = best.oldest[GB_BLOCK_COLD];
     /* Once hot blocks are at most an eighth of the used ones, cold blocks fill the memory. */
@@ -143,6 +155,7 @@ uint32_t gb_residency_choose_block(struct goblin *store, enum gb_aim aim)
     if (residency->evicting && best.oldest_barren != GB_NO_BLOCK) {
         note_older(&store->arena, &cold, best.oldest_barren);
     }
+    cold = residency->evicting ? either(best.wanted, cold) : cold;
     residency->oldest_cold = cold;
     if (sparse || aim == GB_AIM_DEAD) {
         return best.emptiest;

@@ -130,7 +130,9 @@ static bool take_slice(struct goblin *store, struct effort *effort)
         .spares_none = effort->futile >= 2 * FUTILE_SLICES,
     };
     enum gb_evict_need need = demand.spares_none ? GB_EVICT_READ_TOO : GB_EVICT_OLD_UNREAD;
-    prepare_eviction(store, effort->futile >= DESPERATE_SLICES ? GB_EVICT_ANY : need);
+    /* The hand must finish its block before it can turn to older objects. */
+    bool desperate = effort->futile >= DESPERATE_SLICES + store->arena.block_bytes / SLICE_BYTES;
+    prepare_eviction(store, desperate ? GB_EVICT_ANY : need);
     uint64_t freed = walk_slice(store, &demand);
     effort->freed_bytes += freed;
     effort->futile = freed < SLICE_BYTES / FUTILE_SHARE ? effort->futile + 1 : 0;

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "base/macros.h"
 #include "base/rng.h"
 #include "engine/core/store.h"
 #include "engine/disk/segment.h"
@@ -13,7 +14,7 @@
 #define SMALL   24u
 #define LARGE   40000u
 
-static bool had[OBJECTS];
+static bool had[4 * OBJECTS];
 
 static void kill_and_open(struct gb_fixture *fixture)
 {
@@ -87,6 +88,17 @@ static void evicted_from_ram__stays_away_and_most_others_stay(void **state)
     gb_fixture_expect(fixture, 0, SMALL, 2);
 }
 
+/* Returns the percentage of the objects that are left. */
+static unsigned kill_after_sync(struct gb_fixture *fixture, unsigned count)
+{
+    assert_true(count < GB_ARRAY_LEN(had));
+    assert_int_equal(goblin_sync(fixture->store), GOBLIN_OK);
+    unsigned present = note_objects(fixture, count);
+    fixture->options.memory_bytes = 64 * GB_MIB;
+    kill_and_open(fixture);
+    return 100 * expect_none_back(fixture, count) / present;
+}
+
 /* Puts keys from `first` on until a fifth as many objects have been evicted as the cache holds, and
  * kills it. With `garbage`, the cleaner moves the objects meanwhile. Most must be left. */
 static void expect_most_to_survive(struct gb_fixture *fixture, unsigned first, bool garbage)
@@ -99,12 +111,7 @@ static void expect_most_to_survive(struct gb_fixture *fixture, unsigned first, b
             assert_int_equal(gb_fixture_put(fixture, OBJECTS, garbage ? LARGE : 1, 1), GOBLIN_OK);
         }
     }
-    assert_true(count < OBJECTS);
-    assert_int_equal(goblin_sync(fixture->store), GOBLIN_OK);
-    unsigned present = note_objects(fixture, count);
-    fixture->options.memory_bytes = 64 * GB_MIB;
-    kill_and_open(fixture);
-    assert_true(expect_none_back(fixture, count) > present / 3 * 2);
+    assert_in_range(kill_after_sync(fixture, count), 67, 100);
 }
 
 static void evicted_from_ram__costs_few_others_after_they_were_moved_on_disk(void **state)
@@ -125,6 +132,32 @@ static void evicted_from_ram__costs_few_others_after_a_restart(void **state)
     }
     gb_fixture_reopen(fixture);
     expect_most_to_survive(fixture, OBJECTS / 3, false);
+}
+
+/* The only unread objects are then the newest, and evicting one would take the horizon past all. */
+static void evicted_from_ram__costs_at_most_half_after_all_were_read(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    fixture->options.mode = GOBLIN_MODE_CACHE;
+    fixture->options.memory_bytes = 24 * GB_MIB;
+    gb_fixture_open(fixture);
+    unsigned count = 0;
+    for (; count % 100 != 0 || gb_fixture_stats(fixture).left_ram == 0; count++) {
+        assert_int_equal(gb_fixture_put(fixture, count, SMALL, 1), GOBLIN_OK);
+    }
+    for (unsigned i = 0; i < 2 * count; i++) {
+        struct gb_key key;
+        struct goblin_buffer value = {.data = NULL};
+        assert_true(goblin_load(fixture->reader, gb_key_at(&key, i / 2), &value, NULL, NULL) >= 0);
+        goblin_buffer_free(&value);
+    }
+    struct goblin_reader *reader = NULL;
+    assert_int_equal(goblin_reader_create(&reader, fixture->store, NULL), GOBLIN_OK);
+    goblin_reader_destroy(reader);
+    for (unsigned end = count + count / 64; count < end; count++) {
+        assert_int_equal(gb_fixture_put(fixture, count, SMALL, 1), GOBLIN_OK);
+    }
+    assert_in_range(kill_after_sync(fixture, count), 33, 100); /* half, as far as a sample knows */
 }
 
 static void evicted_from_ram__stays_away_after_a_close_without_the_checkpoint(void **state)
@@ -245,6 +278,7 @@ int main(void)
         ON_FILES(evicted_from_ram__stays_away_and_most_others_stay),
         ON_FILES(evicted_from_ram__costs_few_others_after_they_were_moved_on_disk),
         ON_FILES(evicted_from_ram__costs_few_others_after_a_restart),
+        ON_FILES(evicted_from_ram__costs_at_most_half_after_all_were_read),
         ON_FILES(evicted_from_ram__stays_away_after_a_close_without_the_checkpoint),
         ON_FILES(evicted_from_disk__stays_away_before_its_segment_is_wiped),
         ON_FILES(evicted_from_disk__costs_no_other_object_whatever_the_sizes),
