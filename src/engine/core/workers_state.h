@@ -57,6 +57,7 @@ struct gb_cleaning {
     int64_t skipped_ms;        /* added to the back-off clock by a close, to skip pauses */
     _Atomic uint32_t failures; /* counts the rounds that found nothing to reclaim */
     _Atomic uint32_t waiting;  /* writers that are waiting for a free segment */
+    _Atomic uint32_t waiting_deletes; /* those of them that delete */
     /* Number of objects at the last estimate of the checkpoint's size. */
     uint64_t checkpoint_objects;
     uint64_t checkpoint_estimate_bytes; /* the result of that estimate */

@@ -25,12 +25,13 @@
 #include "engine/gc/expired_space.h"
 #include "engine/gc/rewrite.h"
 
-#define STORE_GARBAGE_SHARE 32u /* store mode collects a segment once 1/32 of it can be gained */
-#define CACHE_LIVE_SHARE    2u  /* a cache collects a segment that is at most 1/2 live */
-#define CACHE_GARBAGE_SHARE 4u  /* and of which at least 1/4 can be gained */
-#define UNUSED_SHARE        16u /* space without records counts from 1/16 of a segment on */
-#define SEGMENT_OVERHEAD    (32 * GB_KIB) /* headers, footer, and the margin that a lane leaves */
-#define TOMBSTONE_SHARE     16u           /* a lane has too many tombstones above 1/16 of its log */
+#define STORE_GARBAGE_SHARE  32u /* store mode collects a segment once 1/32 of it can be gained */
+#define CACHE_LIVE_SHARE     2u  /* a cache collects a segment that is at most 1/2 live */
+#define CACHE_GARBAGE_SHARE  4u  /* and of which at least 1/4 can be gained */
+#define UNUSED_SHARE         16u /* space without records counts from 1/16 of a segment on */
+#define SEGMENT_OVERHEAD     (32 * GB_KIB) /* headers, footer, and the margin that a lane leaves */
+#define DELETE_GARBAGE_BYTES (8 * GB_KIB)  /* a copy may lose less than this to padding */
+#define TOMBSTONE_SHARE      16u /* a lane has too many tombstones above 1/16 of its log */
 
 /* Factors that rank three classes of segments above all others, in this order. An ordinary score is
  * at most an age, which is a 64-bit number. */
@@ -221,7 +222,8 @@ struct yield {
     uint64_t move_bytes;
     uint64_t unwritten; /* the part of `gain` that is the segment's unwritten end */
     uint64_t gain;
-    uint64_t sure_gain; /* like `gain`, without padding that may have been counted as garbage */
+    uint64_t sure_garbage; /* dead records */
+    uint64_t sure_gain;    /* like `gain`, without padding that may have been counted as garbage */
 };
 
 /* Estimates the cost and gain of collecting the segment. The gain is the larger of two estimates:
@@ -242,6 +244,7 @@ static struct yield yield_of(const struct goblin *store, const struct overview *
     return (struct yield){.move_bytes = move_bytes,
                           .unwritten = unwritten,
                           .gain = gb_max(garbage + unwritten, unpacked),
+                          .sure_garbage = sure_garbage,
                           .sure_gain = gb_max(sure_garbage + unwritten, unpacked)};
 }
 
@@ -346,6 +349,24 @@ static bool choose_to_reopen(void *arg, struct gb_segment *segment)
     return false;
 }
 
+/* Segment visitor: finds the segment with the most dead records, however few. Deletes of small
+ * objects can use up their space before any segment is worth collecting (ADR 16). */
+static bool choose_for_deletes(void *arg, struct gb_segment *segment)
+{
+    struct choice *choice = arg;
+    const struct overview *overview = choice->overview;
+    if (!is_available(overview, segment, false) || segment->cleaning.wait == GB_WAIT_FOR_SPACE ||
+        !gains_space(overview->store, segment)) {
+        return false;
+    }
+    uint64_t garbage = yield_of(overview->store, overview, segment).sure_garbage;
+    if (garbage >= DELETE_GARBAGE_BYTES && (double)garbage > choice->best_score) {
+        choice->best_score = (double)garbage;
+        choice->best = segment;
+    }
+    return false;
+}
+
 /* Returns whether the segment is the oldest of a lane that has accumulated too many tombstones.
  * Tombstones can be dropped only by collecting the oldest segments of their lane. */
 static bool holds_up_tombstones(void *arg, struct gb_segment *segment)
@@ -441,6 +462,10 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
     if (choice.best == NULL && !cache && effort == GB_EFFORT_ANY && overview.free_count == 1 &&
         atomic_load(&store->cleaning.waiting) > 0) {
         (void)gb_segments_visit(segments, 0, choose_to_reopen, &choice);
+    }
+    if (choice.best == NULL && !cache && effort == GB_EFFORT_ANY && overview.free_count == 1 &&
+        atomic_load(&store->cleaning.waiting_deletes) > 0) {
+        (void)gb_segments_visit(segments, 0, choose_for_deletes, &choice);
     }
     if (choice.best == NULL && cache && effort >= GB_EFFORT_ANY) {
         (void)gb_segments_visit(segments, 0, choose_oldest, &choice);

@@ -65,6 +65,7 @@ static int wait_for_free_segment(struct gb_lane *lane, enum gb_claim claim)
     uint32_t reserve = gb_lane_reserved_segments(store, claim);
     int rc = -ENOSPC;
     atomic_fetch_add(&store->cleaning.waiting, 1);
+    atomic_fetch_add(&store->cleaning.waiting_deletes, claim == GB_CLAIM_DELETE);
     while (!atomic_load(&store->stopping)) {
         /* Read the counts in this order, so that a segment freed in between is seen as either
          * draining or free. */
@@ -91,6 +92,7 @@ static int wait_for_free_segment(struct gb_lane *lane, enum gb_claim claim)
             gb_segments_wait(segments, reserve, 20000000);
         }
     }
+    atomic_fetch_sub(&store->cleaning.waiting_deletes, claim == GB_CLAIM_DELETE);
     atomic_fetch_sub(&store->cleaning.waiting, 1);
     gb_lane_lock(lane);
     return rc;

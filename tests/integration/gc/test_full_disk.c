@@ -120,6 +120,24 @@ static void full_volume__gains_no_segment_from_an_attempt_to_create_one(void **s
     take_down(&disk);
 }
 
+/* Their tombstones fill the ends of the segments before any has 1/32 of dead records. */
+static void scattered_deletes__find_room_among_small_objects(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.dir_count = 1;
+    sim->options.size_bytes = 20 * GB_MIB;
+    sim->options.mode = GOBLIN_MODE_STORE;
+    gb_simstore_open(sim);
+    uint64_t count = 0;
+    for (unsigned refused = 0; refused < 20; count++) {
+        refused += gb_simstore_try_put(sim, count, 60, count, GOBLIN_DURABILITY_NONE) < 0;
+    }
+    for (uint64_t i = 0; i < 4000; i++) {
+        struct gb_key key;
+        assert_true(goblin_delete(sim->store, gb_key_at(&key, i * 7919 % count), NULL) >= 0);
+    }
+}
+
 static void delete__finds_room_in_a_full_store(void **state)
 {
     (void)state;
@@ -205,6 +223,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(delete__finds_room_when_others_fill_the_file_system),
         cmocka_unit_test(full_volume__gains_no_segment_from_an_attempt_to_create_one),
+        GB_ON_A_SIMULATED_DISK(scattered_deletes__find_room_among_small_objects),
         cmocka_unit_test(delete__finds_room_in_a_full_store),
         cmocka_unit_test(delete__finds_room_in_a_full_store_after_restarts),
         GB_ON_A_SIMULATED_DISK(cache__goes_on_with_one_segment_and_a_spare_one),
