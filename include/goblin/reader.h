@@ -40,7 +40,8 @@ struct goblin_reader_options {
  * Owns:    the caller owns *out until goblin_reader_destroy, which must precede goblin_close.
  * Errors:  -ENOMEM, also if all readers together would take more than half of `memory_bytes`. A
  *          reader takes a little more than `chunk_bytes` for each buffer, and 9 KiB for each
- *          request: about 1.75 MiB with the defaults. */
+ *          request: about 1.75 MiB with the defaults. If that does not fit, the first reader, and
+ *          one with a single buffer, get 1 buffer and 8 requests for the options that are 0. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_reader_create(struct goblin_reader **out,
                                                        struct goblin *store,
                                                        const struct goblin_reader_options *options);

@@ -137,20 +137,17 @@ void gb_store_tighten(struct goblin *store)
 
 /* ---- grants ---------------------------------------------------------------------------------- */
 
-/* Returns whether a small reader may be granted after the reserve is used. One may, so that a full
- * store can be backed up while it is served. */
-static bool is_last_reader(struct gb_budget *budget, uint64_t bytes)
-{
-    uint64_t total = atomic_load(&budget->read) + bytes;
-    uint64_t max_bytes = 0;
-    return bytes <= GB_SMALL_READER_BYTES &&
-           (atomic_compare_exchange_strong(&budget->read_max, &max_bytes, total) ||
-            total <= max_bytes);
-}
+enum verdict {
+    REFUSED,
+    ALLOWED,
+    /* One small reader is allowed after the reserve is used, so that a full store can be backed up
+     * while it is served. */
+    ALLOWED_AS_LAST_READER,
+};
 
-/* Returns whether the keys allow a grant of `bytes`, which count as incoming if `announced`. */
-static bool keys_allow(struct goblin *store, const _Atomic uint64_t *account, uint64_t bytes,
-                       bool announced)
+/* Decides whether the keys allow a grant of `bytes`, which count as incoming if `announced`. */
+static enum verdict ask_keys(struct goblin *store, const _Atomic uint64_t *account, uint64_t bytes,
+                             bool announced)
 {
     int64_t more = announced ? 0 : (int64_t)bytes;
     const struct gb_budget *budget = &store->budget;
@@ -160,7 +157,7 @@ static bool keys_allow(struct goblin *store, const _Atomic uint64_t *account, ui
                                                    : 0;
     /* A read-only store needs no memory to work in, so it grants all that the arena can free. */
     if (!has_reserves(store) || gb_catalog_shrink(store, bytes, (int64_t)reserve - more)) {
-        return true;
+        return ALLOWED;
     }
     /* The keys have taken the reserves, because the store had more memory when they were put. It
      * must still be readable, and should keep enough for deletes and overwrites. */
@@ -170,9 +167,14 @@ static bool keys_allow(struct goblin *store, const _Atomic uint64_t *account, ui
     /* The pool's spare blocks are charged, but no stream uses them. */
     reserve += account == &budget->write ? gb_pool_spare_bytes(store) : 0;
     if (bytes > reserve) {
-        return fits && account == &budget->read && is_last_reader(&store->budget, bytes);
+        bool is_small_reader = account == &budget->read && bytes <= GB_SMALL_READER_BYTES;
+        /* The cleaner takes its buffers without asking, so they must fit too. */
+        fits = gb_budget_arena_bytes(store) >= (int64_t)(needed + unused.other) + more;
+        return fits && is_small_reader && !atomic_load(&budget->has_last_reader)
+                   ? ALLOWED_AS_LAST_READER
+                   : REFUSED;
     }
-    return fits || bytes <= GB_SMALL_READER_BYTES;
+    return fits || bytes <= GB_SMALL_READER_BYTES ? ALLOWED : REFUSED;
 }
 
 bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint64_t bytes,
@@ -184,16 +186,21 @@ bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint6
     /* Incoming bytes make writers fail, so check first. A cache announces them at once, or its
      * writers would refill the memory that it evicts. The second check sees concurrent grants. */
     bool forced = max_bytes == UINT64_MAX;
-    if (!forced && !gb_evict_is_enabled(store) && !keys_allow(store, account, bytes, false)) {
+    if (!forced && !gb_evict_is_enabled(store) &&
+        ask_keys(store, account, bytes, false) == REFUSED) {
         return false;
     }
     /* Free only these bytes, and leave an earlier deficit to the thread that caused it. */
     uint64_t deficit = gb_residency_deficit(store);
     atomic_fetch_add(&store->budget.incoming, bytes);
-    bool granted = forced || keys_allow(store, account, bytes, true);
+    enum verdict verdict = forced ? ALLOWED : ask_keys(store, account, bytes, true);
+    bool granted = verdict != REFUSED;
     if (granted) {
         gb_store_tighten(store);
         granted = gb_residency_shrink(store, deficit, bytes) || forced;
+    }
+    if (granted && verdict == ALLOWED_AS_LAST_READER) {
+        atomic_store(&store->budget.has_last_reader, true);
     }
     uint64_t taken = atomic_load(account);
     while (granted && taken + bytes <= max_bytes &&

@@ -25,11 +25,11 @@ struct gb_budget {
     _Atomic uint64_t lanes;      /* the part of `write` that holds the lanes' write blocks */
     _Atomic uint64_t incoming;   /* being freed by the arena for an account; not yet charged */
     struct gb_reserves reserved; /* all 0 during recovery, and in a read-only store */
-    _Atomic uint64_t read_max;   /* `read` with the last reader (budget.c); 0: not granted yet */
     _Atomic bool tight;          /* see gb_budget_is_tight */
     _Atomic bool warmer_must_stop;
-    _Atomic bool restoring; /* see gb_budget_is_restoring */
-    unsigned sample_bits;   /* during recovery; see recovery/needed_memory.h */
+    _Atomic bool has_last_reader; /* see budget.c; until any reader is destroyed */
+    _Atomic bool restoring;       /* see gb_budget_is_restoring */
+    unsigned sample_bits;         /* during recovery; see recovery/needed_memory.h */
 };
 
 #endif

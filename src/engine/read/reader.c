@@ -95,6 +95,7 @@ static void free_reader(struct goblin_reader *reader)
     free(reader->buffers);
     free(reader->gets);
     atomic_fetch_sub(&store->budget.read, reader->budget_bytes);
+    atomic_store(&store->budget.has_last_reader, false);
     gb_store_rebudget(store);
     free(reader);
 }
@@ -180,9 +181,12 @@ int gb_native_reader_create(struct goblin_reader **out, struct goblin *store,
         (void)gb_budget_stop_warmer(store);
         rc = gb_reader_try_create(out, store, &wanted);
     }
-    /* A store that was opened with barely enough memory for its keys must still be readable. */
-    if (rc == -ENOMEM && wanted.buffers == 0 && atomic_load(&store->budget.read) == 0) {
-        wanted.buffers = 1;
+    /* A store with barely enough memory for its keys must still be readable, so the first reader
+     * and one with a single buffer get smaller defaults. */
+    bool first = atomic_load(&store->budget.read) == 0;
+    bool has_defaults = wanted.buffers == 0 || wanted.requests == 0;
+    if (rc == -ENOMEM && has_defaults && (first || wanted.buffers == 1)) {
+        wanted.buffers = wanted.buffers != 0 ? wanted.buffers : 1;
         wanted.requests = wanted.requests != 0 ? wanted.requests : FEW_REQUESTS;
         rc = gb_reader_try_create(out, store, &wanted);
     }

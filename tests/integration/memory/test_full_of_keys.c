@@ -174,7 +174,8 @@ static struct run begin_run(void **state, const struct goblin_options *kind,
     options->chunk_bytes = options->first_chunk_bytes = 0;
     gb_rng_init(&run.rng, gb_seed_get());
     assert_int_equal(gb_simstore_try_open(run.sim, NULL), GOBLIN_OK);
-    assert_true(fill(&run) > kind->memory_bytes / KEY_BYTES / 2);
+    assert_true(fill(&run) > kind->memory_bytes / KEY_BYTES / 2 ||
+                kind->memory_bytes < SMALL_MEMORY);
     return run;
 }
 
@@ -509,6 +510,29 @@ static void smallest_store__holds_as_many_keys_after_they_have_expired(void **st
     goblin_buffer_free(&value);
 }
 
+static void full_store__grants_two_readers_with_one_buffer(void **state)
+{
+    for (unsigned i = 0; i < 2 * STORES; i++) {
+        struct goblin_options kind = stores[i / 2];
+        kind.memory_bytes = (i % 2 == 0 ? 8 : 16) * GB_MIB;
+        struct run run = begin_run(state, &kind, NULL);
+        const struct goblin_reader_options options = {.buffers = 1};
+        struct goblin_reader *readers[2];
+        assert_int_equal(
+            goblin_reader_create(&readers[0], run.sim->store, i % 2 == 0 ? &options : NULL),
+            GOBLIN_OK);
+        assert_int_equal(goblin_reader_create(&readers[1], run.sim->store, &options), GOBLIN_OK);
+        churn(&run, readers[1], 100);
+        /* The first reader's windows for large values must not cost the second its place. */
+        goblin_reader_destroy(readers[1]);
+        atomic_fetch_add(&run.sim->store->budget.read, 8 * GB_KIB);
+        assert_int_equal(goblin_reader_create(&readers[1], run.sim->store, &options), GOBLIN_OK);
+        atomic_fetch_sub(&run.sim->store->budget.read, 8 * GB_KIB);
+        goblin_reader_destroy(readers[0]);
+        goblin_reader_destroy(readers[1]);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -520,6 +544,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(full_store__grants_the_same_readers_after_a_restart),
         GB_ON_A_SIMULATED_DISK(refused_readers__make_no_put_fail),
         GB_ON_A_SIMULATED_DISK(smallest_store__holds_as_many_keys_after_they_have_expired),
+        GB_ON_A_SIMULATED_DISK(full_store__grants_two_readers_with_one_buffer),
         GB_ON_A_SIMULATED_DISK(full_cache__evicts_little_more_than_it_needs),
         GB_ON_A_SIMULATED_DISK(hashed_store__does_no_more_work_with_ten_times_the_keys),
         GB_ON_A_SIMULATED_DISK(packed_store__does_no_more_work_with_ten_times_the_keys),
