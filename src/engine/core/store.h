@@ -97,8 +97,9 @@ struct goblin {
     struct gb_worker cleaner;
     struct gb_worker checkpointer;
     struct gb_worker warmer;
-    void (*run_round)(struct goblin *store);     /* gb_keeper_round, for a store without threads */
-    bool (*purge_expired)(struct goblin *store); /* gb_expire_for_write; both are set at open */
+    void (*run_round)(struct goblin *store); /* gb_keeper_round, for a store without threads */
+    /* gb_expire_for_write; both are set at open. */
+    bool (*purge_expired)(struct goblin *store, bool again);
     pthread_mutex_t wake_lock;  /* the mutex for the threads' condition variables */
     _Atomic bool stopping;      /* all background threads must exit */
     _Atomic uint32_t wake_bits; /* GB_MAINTENANCE etc.: the threads that have work */

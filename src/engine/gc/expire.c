@@ -27,7 +27,8 @@
 #define CLEANER_STEPS      512u
 /* The steps of a write, for some thousand keys. A step of the packed index covers more of them. */
 #define WRITE_STEPS_HASHED 1024u
-#define WRITE_STEPS_PACKED 192u
+#define WRITE_STEPS_PACKED 64u
+#define SHORT_SEARCH_SHARE 8u /* of those steps, for each further search of a write */
 /* A write stops once it has removed these bytes of keys: each removal may merge two leaves. */
 #define WRITE_KEY_BYTES    (32 * GB_KIB)
 #define HURRIED_TIMES      16u /* CLEANER_STEPS in one call, after a write was refused */
@@ -337,21 +338,21 @@ static int expire_from_sample(struct goblin *store, struct allowance allowance)
     }
     gb_catalog_seek(store, &expiry->probe.cursor, gb_keybuf_key(&sampled.key));
     expiry->probe.active = true;
-    allowance.steps = ROUND_STEPS;
     return expire_and_unlock(store, allowance);
 }
 
-bool gb_expire_for_write(struct goblin *store)
+bool gb_expire_for_write(struct goblin *store, bool again)
 {
     struct gb_expiry_scan *expiry = &store->expiry;
     uint64_t before = gb_catalog_count(store);
     (void)pthread_mutex_lock(&expiry->lock);
     atomic_store(&expiry->hurried, true);
     bool packed = store->options.index == GOBLIN_INDEX_PACKED;
-    const struct allowance allowance = {packed ? WRITE_STEPS_PACKED : WRITE_STEPS_HASHED,
-                                        WRITE_KEY_BYTES};
-    int rc = expire_and_unlock(store, allowance);
-    rc = rc == 0 ? expire_from_sample(store, allowance) : rc;
+    uint32_t steps = packed ? WRITE_STEPS_PACKED : WRITE_STEPS_HASHED;
+    const struct allowance first = {steps, WRITE_KEY_BYTES};
+    const struct allowance shorter = {steps / SHORT_SEARCH_SHARE, WRITE_KEY_BYTES};
+    int rc = expire_and_unlock(store, again ? shorter : first);
+    rc = rc == 0 ? expire_from_sample(store, shorter) : rc;
     if (atomic_load(&expiry->hurried)) {
         gb_store_wake(store, GB_CLEANER);
     }

@@ -21,8 +21,9 @@ void gb_expire_fini(struct gb_expiry_scan *expiry);
 int gb_expire_some(struct goblin *store);
 
 /* Takes one such step for a write that lacks RAM, and has the cleaner finish the scan without a
- * pause. Returns whether objects were removed. Threads: any that holds no lock. */
-bool gb_expire_for_write(struct goblin *store);
+ * pause. Returns whether objects were removed. Threads: any that holds no lock.
+ * A write that calls it `again` searches fewer keys. */
+bool gb_expire_for_write(struct goblin *store, bool again);
 
 /* Counts the recovered objects that have expired, as expired_at_open. They are removed later. */
 void gb_expire_count_at_open(struct goblin *store);

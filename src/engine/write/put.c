@@ -330,7 +330,7 @@ int gb_would_wait(struct goblin *store)
 bool gb_put_purge_for_retry(struct goblin *store, int result, unsigned *tries)
 {
     return result == -ENOMEM && (*tries)++ < PURGES_MAX &&
-           (gb_budget_stop_warmer(store) || store->purge_expired(store));
+           (gb_budget_stop_warmer(store) || store->purge_expired(store, *tries > 1));
 }
 
 /* Applies throttling for a put of `bytes` and locks the lane. With `nowait`, returns false and

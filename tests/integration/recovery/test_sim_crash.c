@@ -180,6 +180,12 @@ static const uint64_t defect_seeds[] = {
     281476564219437,
     /* A cache evicts while two of its three drives refuse writes. */
     282574488339543,
+    /* A header that a power loss had torn counted as damage at the second open. */
+    564051472542516,
+    /* A segment was reused although its wipe was not durable. */
+    844426937626557,
+    /* One put searched all keys for expired ones, in three attempts. */
+    845524836115690,
     /* The horizon passed objects that a full cache had not evicted. */
     SIMRUN_FULL + 1004,
     SIMRUN_FULL + 1011,
