@@ -9,7 +9,7 @@
 
 #define STEP_OBJECTS       8u  /* about as many as a bucket has */
 #define STEP_EXPIRED_STUBS 32u /* skipping a stub is much faster than visiting an object */
-#define SAMPLE_STEPS_MAX   (16 * GB_CATALOG_SAMPLES)
+#define SAMPLE_STEPS_MAX   (UINT64_C(16) * GB_CATALOG_SAMPLES)
 #define GOLDEN_STEP        UINT64_C(0x9e3779b97f4a7c15) /* its multiples are spread evenly */
 
 bool gb_catalog_step(struct goblin *store, struct gb_catalog_cursor *cursor,

@@ -96,7 +96,7 @@ static unsigned kill_after_sync(struct gb_fixture *fixture, unsigned count)
     unsigned present = note_objects(fixture, count);
     fixture->options.memory_bytes = 64 * GB_MIB;
     kill_and_open(fixture);
-    return 100 * expect_none_back(fixture, count) / present;
+    return present > 0 ? 100 * expect_none_back(fixture, count) / present : 0;
 }
 
 /* Puts keys from `first` on until a fifth as many objects have been evicted as the cache holds, and
