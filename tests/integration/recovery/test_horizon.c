@@ -139,11 +139,11 @@ static void evicted_from_ram__costs_at_most_half_after_all_were_read(void **stat
 {
     struct gb_fixture *fixture = *state;
     fixture->options.mode = GOBLIN_MODE_CACHE;
-    fixture->options.memory_bytes = 24 * GB_MIB;
+    fixture->options.memory_bytes = 20 * GB_MIB;
     gb_fixture_open(fixture);
     unsigned count = 0;
     for (; count % 100 != 0 || gb_fixture_stats(fixture).left_ram == 0; count++) {
-        assert_int_equal(gb_fixture_put(fixture, count, SMALL, 1), GOBLIN_OK);
+        assert_int_equal(gb_fixture_put(fixture, count, 0, 1), GOBLIN_OK);
     }
     for (unsigned i = 0; i < 2 * count; i++) {
         struct gb_key key;
@@ -155,7 +155,7 @@ static void evicted_from_ram__costs_at_most_half_after_all_were_read(void **stat
     assert_int_equal(goblin_reader_create(&reader, fixture->store, NULL), GOBLIN_OK);
     goblin_reader_destroy(reader);
     for (unsigned end = count + count / 64; count < end; count++) {
-        assert_int_equal(gb_fixture_put(fixture, count, SMALL, 1), GOBLIN_OK);
+        assert_int_equal(gb_fixture_put(fixture, count, 0, 1), GOBLIN_OK);
     }
     assert_in_range(kill_after_sync(fixture, count), 33, 100); /* half, as far as a sample knows */
 }
