@@ -27,7 +27,6 @@
 #define SLICE_BYTES         ((uint32_t)(128 * GB_KIB)) /* the smallest block */
 #define FUTILE_SHARE        64u /* a futile slice frees less than 1/64 of its bytes */
 #define FUTILE_SLICES       4u
-#define DESPERATE_SLICES    32u /* futile slices after which a cache evicts objects of any age */
 #define SPARE_MAX           8u  /* limits the spare blocks that follow from the rate of puts */
 #define SPARE_MAX_SHARE     8u  /* as does 1/8 of the arena */
 #define SPARE_STARVED_SHARE 32u /* 1/32 of the arena may stay spare if puts still find no block */
@@ -130,9 +129,10 @@ static bool take_slice(struct goblin *store, struct effort *effort)
         .spares_none = effort->futile >= 2 * FUTILE_SLICES,
     };
     enum gb_evict_need need = demand.spares_none ? GB_EVICT_READ_TOO : GB_EVICT_OLD_UNREAD;
-    /* The hand must finish its block before it can turn to older objects. */
-    bool desperate = effort->futile >= DESPERATE_SLICES + store->arena.block_bytes / SLICE_BYTES;
-    prepare_eviction(store, desperate ? GB_EVICT_ANY : need);
+    /* The hand normally turns to the oldest objects after its block. Other threads can divert it,
+     * so objects of any age go only after a whole round: a kill would then drop nearly all. */
+    uint32_t round = atomic_load(&store->arena.used) * (store->arena.block_bytes / SLICE_BYTES);
+    prepare_eviction(store, effort->futile >= 2 * FUTILE_SLICES + round ? GB_EVICT_ANY : need);
     uint64_t freed = walk_slice(store, &demand);
     effort->freed_bytes += freed;
     effort->futile = freed < SLICE_BYTES / FUTILE_SHARE ? effort->futile + 1 : 0;
