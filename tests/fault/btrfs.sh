@@ -11,9 +11,11 @@ grep -qw btrfs /proc/filesystems || skip "this kernel has no btrfs"
 mounted_file "$work/disk" 300M '' mkfs.btrfs -q || { fail "no file system"; finish; }
 store=$work/disk/s
 
-data_mib() {
+# Btrfs frees the blocks of a removed file in the background.
+# shellcheck disable=SC2317 # await calls it
+uses_at_most() { # MiB
     btrfs filesystem sync disk
-    btrfs filesystem df -m disk | sed -n 's/^Data.*used=\([0-9]*\).*/\1/p'
+    [ "$(btrfs filesystem df -m disk | sed -n 's/^Data.*used=\([0-9]*\).*/\1/p')" -le "$1" ]
 }
 
 create() { # dir
@@ -32,7 +34,7 @@ overwrite() { # rounds
 keeps_its_size() { # of an open store, which is then killed and removed
     overwrite 6
     ok sync
-    pass test "$(data_mib)" -le 50
+    await uses_at_most 50
     load_kill
     rm said
     load_start log
