@@ -200,8 +200,8 @@ static void add_to_sample(void *arg, const struct gb_item *item, double weight)
 
 /* Returns a sequence number that only the oldest objects have reached, among those that the hand
  * would evict. If most have been read, those are new ones. A kill would then drop nearly all, so
- * the limit passes at most half of the objects, and the hand continues until their access counts have
- * fallen. It is sampled again only if the last result is below `wanted`. */
+ * the limit passes at most half of the objects, and the hand continues until their access counts
+ * have fallen. It is sampled again only if the last result is below `wanted`. */
 static uint64_t find_old_limit(struct goblin *store, const struct criteria *criteria,
                                uint64_t wanted)
 {
