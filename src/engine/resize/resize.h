@@ -109,12 +109,14 @@ size_t gb_plan_list_dirs(const struct gb_plan *plan, bool old, const char *dirs[
 /* Releases the locks and frees the paths. The files stay. */
 void gb_plan_fini(struct gb_plan *plan);
 
-/* ---- resize_files.c ------------------------------------------------------------------------ */
+/* ---- resize_space.c ------------------------------------------------------------------------ */
 
 /* If the store is a cache and stays one, removes segment files until its file systems have space
  * for a resize to begin. Evicts if it must. Returns whether it has made any space. */
 bool gb_resize_make_space(struct gb_io *io, const struct gb_resize_inspection *inspection,
                           const struct goblin_resize_options *options);
+
+/* ---- resize_files.c ------------------------------------------------------------------------ */
 
 /* Returns an I/O backend that forwards to `disk` and puts `prefix` before every file name, or NULL
  * if out of memory. A store can own the view: destroying it does not destroy `disk`. */
