@@ -23,10 +23,13 @@
 #define READ_THREADS  8u    /* per loop, where io_uring is unavailable */
 
 #define LOOP_FILES      12u /* 6 for libuv, 2 for the reader, 4 spare */
-#define ORIGIN_FILES    4u  /* per loop: libcurl's wake-up pair and connections */
+#define ORIGIN_FILES    4u  /* per loop: libcurl's wake-up pair and the resolver */
 #define ADDRESS_FILES   2u  /* per loop: an IPv4 and an IPv6 socket */
 #define STORE_FILES     512u
 #define CONNECTIONS_MAX 65536u
+
+/* Memory limits the transfers from an origin to about one for twice this much of --memory. */
+#define ORIGIN_BYTES_PER_FILE (64 * GB_KIB)
 
 static struct goblin_error *next_warning(struct gb_sizing *sizing)
 {
@@ -130,13 +133,18 @@ static void plan_reader(struct gb_sizing *sizing, const struct gb_server_options
     };
 }
 
-/* Derives the connection limit from the descriptors that the store and the loops leave. */
+/* Divides the descriptors that the store and the loops leave. Connections to an origin get up to a
+ * third, and whatever the clients cannot use. */
 static void plan_connections(struct gb_sizing *sizing, const struct gb_server_options *options,
                              const struct gb_host *host)
 {
     uint64_t taken = gb_min(STORE_FILES, host->files / 2) + sizing->loops * files_per_loop(options);
     uint64_t left = host->files > taken ? host->files - taken : 1;
+    uint64_t for_origin = options->origin.url == NULL
+                              ? 0
+                              : gb_min(left / 3, sizing->memory_bytes / ORIGIN_BYTES_PER_FILE);
     unsigned requested = options->limits.connections;
+    left -= for_origin;
     if (requested == 0) {
         sizing->limits.connections = (unsigned)gb_min(left, CONNECTIONS_MAX);
     } else if (options->fit_connections && requested > left) {
@@ -145,6 +153,8 @@ static void plan_connections(struct gb_sizing *sizing, const struct gb_server_op
                        "connections lowered from %u to %u (limited by the open-file limit)",
                        requested, sizing->limits.connections);
     }
+    for_origin += left - gb_min(left, sizing->limits.connections);
+    sizing->limits.origin_descriptors = (unsigned)gb_min(for_origin, CONNECTIONS_MAX);
 }
 
 void gb_sizing_plan(struct gb_sizing *sizing, const struct gb_server_options *options,

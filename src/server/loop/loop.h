@@ -155,6 +155,14 @@ void gb_loop_give_bytes(struct gb_loop *loop, uint64_t bytes);
  * borrows from the store if necessary. Returns false if the bytes are unavailable. */
 bool gb_loop_take_or_borrow(struct gb_loop *loop, uint64_t bytes);
 
+/* Takes the price of work that is being admitted, and borrows from the store if necessary. Returns
+ * false, and takes nothing, if that would leave too little for other clients. */
+bool gb_loop_take_fixed(struct gb_loop *loop, uint64_t bytes);
+void gb_loop_give_fixed(struct gb_loop *loop, uint64_t bytes);
+
+/* Borrows from the store until the budget is at least `bytes`. Returns whether it is. */
+bool gb_loop_grow_pool(struct gb_loop *loop, uint64_t bytes);
+
 /* Returns the bytes of a buffer from gb_limits_take_buffer to the budget. */
 void gb_loop_give_buffer(struct gb_loop *loop, size_t bytes);
 

@@ -143,6 +143,34 @@ bool gb_loop_take_or_borrow(struct gb_loop *loop, uint64_t bytes)
     return false;
 }
 
+bool gb_loop_take_fixed(struct gb_loop *loop, uint64_t bytes)
+{
+    while (!gb_limits_fits(loop->limits, bytes, gb_limits_budget(loop->limits))) {
+        if (!borrow_step(loop)) {
+            return false;
+        }
+    }
+    gb_limits_take_fixed(loop->limits, bytes);
+    return true;
+}
+
+void gb_loop_give_fixed(struct gb_loop *loop, uint64_t bytes)
+{
+    gb_limits_unfix(loop->limits, bytes);
+    gb_loop_give_bytes(loop, bytes);
+}
+
+bool gb_loop_grow_pool(struct gb_loop *loop, uint64_t bytes)
+{
+    const struct gb_limits_options *set = &loop->limits->set;
+    while (gb_limits_budget(loop->limits) < bytes) {
+        if (bytes > set->network_bytes + set->loan_bytes || !borrow_step(loop)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 void gb_loop_balance_loan(struct gb_loop *loop)
 {
     struct gb_limits *limits = loop->limits;
@@ -158,6 +186,7 @@ void gb_loop_balance_loan(struct gb_loop *loop)
     }
     /* Return steps as long as a spare step would remain. */
     while (budget > limits->set.network_bytes && gb_limits_fits(limits, step, budget - step) &&
+           budget - step >= atomic_load(&limits->origin_pool_bytes) &&
            atomic_compare_exchange_strong(&limits->budget_bytes, &budget, budget - step)) {
         goblin_return_memory(loop->store, step);
         budget -= step;

@@ -55,6 +55,7 @@ void gb_limits_init(struct gb_limits *limits, const struct gb_limits_options *op
         default_bytes(&set->loan_bytes, memory_bytes / 8 * 3);
     }
     default_bytes(&set->network_bytes, gb_max(memory_bytes / 8, GB_MIB));
+    default_bytes(&set->origin_socket_bytes, set->network_bytes + set->loan_bytes);
     /* Limit one transfer's share, so that a few uploads leave memory for other clients. */
     uint64_t share = gb_max(set->network_bytes / 16, SHARE_MIN_BYTES);
     default_bytes(&set->whole_bytes, gb_min(256 * GB_KIB, share));

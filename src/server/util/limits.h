@@ -34,6 +34,8 @@ struct gb_limits_options {
     /* Maximum that may be borrowed from the store on top of the budget (3/8 of --memory, or nothing
      * if network_bytes is given). */
     uint64_t loan_bytes;
+    /* The kernel's buffers of all connections to an origin may hold this much (as the budget). */
+    uint64_t origin_socket_bytes;
     /* A value up to this size is collected in memory and stored at once; a larger one is streamed
      * (256 KiB, less in a small budget). */
     uint64_t whole_bytes;
@@ -44,6 +46,7 @@ struct gb_limits_options {
     uint64_t output_bytes;
     /* Maximum number of connections. No default here: it depends on the host (sizing.h). */
     unsigned connections;
+    unsigned origin_descriptors; /* for connections to an origin; set by sizing.h too */
     /* Commands that a connection runs in one iteration, before it yields to others (64). */
     unsigned turn_commands;
     unsigned sends;     /* objects being sent at once, per connection (16) */
@@ -77,6 +80,8 @@ struct gb_limits {
     _Atomic uint64_t used_bytes;
     _Atomic uint64_t fixed_bytes; /* the part of used_bytes that is fixed cost (limits.c) */
     _Atomic uint64_t watch_bytes; /* the part of used_bytes that watches hold */
+    /* The budget does not shrink below this, so that work for an origin stays within its share. */
+    _Atomic uint64_t origin_pool_bytes;
     _Atomic unsigned connections;
     _Atomic unsigned listener_connections[GB_LIMITS_LISTENERS_MAX];
     unsigned listeners; /* `listeners` and `reserve` are constant once the loops run */
