@@ -150,6 +150,8 @@ proxy-traffic: need-test ## TRAFFIC_ROUNDS (1000) rounds of concurrent clients t
 	    $(SOAK) bash tests/e2e/http/http_traffic.sh
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(TRAFFIC_ROUNDS) \
 	    $(SOAK) bash tests/e2e/http/http_traffic_pages.sh
+	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(TRAFFIC_ROUNDS) \
+	    $(SOAK) bash tests/e2e/http/http_traffic_downloads.sh
 
 netfuzz: need-test ## NET_ROUNDS (2000) rounds of split, mixed and cut network streams; SEED= replays
 	@scripts/build dev integration_netfuzz_threads

@@ -2,26 +2,25 @@
 
 GOBLIN_SEED picks each client's requests, GOBLIN_ROUNDS how many rounds they make. In a round all
 clients begin on the same few paths, so that they meet in the same fetches. Only the paths below
-/flaky/ may fail, and a response from pages may be cut once its object has changed. The argument
-is the page size; with 0 there are no pages, and that excuse does not hold. Whatever arrives whole
-must be a response that the origin could have given to that request.
+/flaky/ may fail. The store evicts, and an evicted page of a former version cannot be fetched again,
+so a response from pages may be cut once its object has changed; traffic_downloads.py has the rounds
+without that excuse. The argument is the page size, or 0 for no pages. Whatever arrives, even in
+part, must be a response that the origin could have given to that request.
 """
 import collections
 import gzip
 import os
 import random
-import re
-import socket
 import sys
 import threading
 import time
-import urllib.request
 import uuid
 import zlib
 from concurrent.futures import ThreadPoolExecutor
 
 sys.path.append(os.path.join(os.path.dirname(__file__), "../../lib"))
-from launch import Process, scratch
+from launch import Process, scratch, until
+from traffic_client import PATIENCE_S, Connection, Cut, Gauges
 from traffic_origin import KINDS, SigningOrigin, body_of, etag_of, kind_of, page_for, page_of
 
 SEED = int(os.environ.get("GOBLIN_SEED", "1"))
@@ -30,65 +29,6 @@ CLIENTS = 36
 USERS = ("", "", "ann", "bob", "cy", "di")
 PATHS_OF_A_KIND = 36
 ENCODINGS = {"identity": False, "br, gzip;q=0": False, "gzip": True, "deflate, GZIP;q=0.5, br": True}  # accepts gzip
-PATIENCE_S = 120  # only ends a test that hangs
-
-Response = collections.namedtuple("Response", "status headers body")
-
-
-class Cut(Exception):
-    """The connection ended before the response did."""
-
-
-class Connection:
-    def __init__(self, port):
-        self.socket = socket.create_connection(("127.0.0.1", port), PATIENCE_S)
-        self.file = self.socket.makefile("rb")
-        self.begun = {}  # the headers of the response in progress
-
-    def close(self):
-        self.file.close()
-        self.socket.close()
-
-    def take(self, size, pause_s=0.0):
-        parts = []
-        while size > 0:
-            parts.append(self.file.read(min(size, 100_000) if pause_s else size))
-            if not parts[-1]:
-                raise Cut
-            size -= len(parts[-1])
-            if pause_s:
-                time.sleep(pause_s)
-        return b"".join(parts)
-
-    def line(self):
-        line = self.file.readline()
-        if not line.endswith(b"\r\n"):
-            raise Cut
-        return line[:-2].decode("latin-1")
-
-    def send(self, method, path, fields, body=b""):
-        lines = [f"{method} {path} HTTP/1.1", "Host: site", *map(": ".join, fields.items())]
-        self.begun = {}
-        self.socket.sendall("\r\n".join([*lines, "", ""]).encode() + body)
-
-    def receive(self, method, pause_s):
-        first = self.line()
-        assert re.match(r"HTTP/1\.1 \d{3} ", first), f"the connection is out of step: {first!r}"
-        status = int(first[9:12])
-        headers = {name.lower(): value.strip()
-                   for name, value in (line.split(":", 1) for line in iter(self.line, ""))}
-        self.begun, body = headers, b""
-        if method == "HEAD" or status in (204, 304):
-            pass
-        elif "transfer-encoding" in headers:
-            chunks = []
-            while size := int(self.line(), 16):
-                chunks.append(memoryview(self.take(size + 2, pause_s))[:-2])
-            self.line()
-            body = b"".join(chunks)
-        else:
-            body = self.take(int(headers["content-length"]), pause_s)
-        return Response(status, headers, body)
 
 
 class Client:
@@ -115,8 +55,10 @@ class Client:
                 return None
             response = self.connection.receive(method, 0.01 if roll > 0.9 else 0)
         except (Cut, ConnectionError):
-            signed = self.site.paged and self.connection.begun.get("x-signed")
-            changed = signed and page_of(signed).version < self.site.origin.versions[path]
+            signed = self.connection.begun.get("x-signed")
+            if signed:
+                check_cut_body(self.connection, page_of(signed))
+            changed = self.site.paged and signed and page_of(signed).version < self.site.origin.versions[path]
             assert kind_of(path) == "flaky" or changed, "the response was cut while the origin was healthy"
             self.drop_connection()
             self.site.count("cut")
@@ -212,6 +154,17 @@ def check_body(response, fields, page):
     assert received == body, "the body is not the one that its headers name"
 
 
+def check_cut_body(connection, page):
+    headers, received = connection.begun, b"".join(connection.parts)
+    first = int(headers.get("content-range", "bytes 0-")[6:].split("-")[0])
+    if "content-encoding" in headers:
+        try:
+            received = zlib.decompressobj(wbits=31).decompress(received)
+        except zlib.error as error:
+            raise AssertionError("a cut body cannot be decoded") from error
+    assert body_of(page).startswith(received, first), "a cut body is not the one that its headers name"
+
+
 class Site:
     def __init__(self, origin, port, paged):
         self.origin, self.port, self.paged = origin, port, paged
@@ -224,19 +177,6 @@ class Site:
     def count(self, what):
         with self.lock:
             self.counts[what] += 1
-
-
-def until(what, holds):
-    end = time.monotonic() + PATIENCE_S
-    while not holds():
-        assert time.monotonic() < end, f"gave up waiting for {what}"
-        time.sleep(0.02)
-
-
-def metric(port, name):
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open(f"http://127.0.0.1:{port}/metrics") as response:
-        return float(re.search(rf"^goblin_{name} (\S+)$", response.read().decode(), re.M)[1])
 
 
 def run_rounds(site):
@@ -254,7 +194,7 @@ def run_rounds(site):
         client.drop_connection()
 
 
-def check_end(site, admin_port):
+def check_end(site, gauges):
     site.failures.update("an unsafe request arrived more than once"
                          for arrivals in site.origin.arrivals.values() if arrivals > 1)
     print(dict(site.counts))
@@ -262,11 +202,9 @@ def check_end(site, admin_port):
         print(f"FAILED: {count} times: {failure}")
     assert not site.failures, f"seed {SEED}"
     assert all(site.counts[what] for what in (200, 204, 206, 304, 502, "hit", "hung up"))
-    assert metric(admin_port, "left_disk_total") > 0, "the store has not evicted"
-    until("the origin's requests to end", lambda: site.origin.busy == 0)
-    until("the connections to close", lambda: metric(admin_port, "server_connections") <= 1)
-    until("the fills to end", lambda: metric(admin_port, "server_streams") == 0)
-    until("the blocks to be released", lambda: metric(admin_port, "pinned_blocks") == 0)
+    assert gauges.read()["left_disk_total"] > 0, "the store has not evicted"
+    until(lambda: site.origin.busy == 0, "the origin's requests to end", PATIENCE_S)
+    gauges.check_nothing_remains()
 
 
 def main(page):
@@ -282,8 +220,9 @@ def main(page):
                 f"{work}/ports", PATIENCE_S) as server:
             try:
                 site = Site(origin, server.ports["http"], page != "0")
+                gauges = Gauges(server.ports["admin"])
                 run_rounds(site)
-                check_end(site, server.ports["admin"])
+                check_end(site, gauges)
             finally:
                 server.terminate()
     return server.returncode
