@@ -41,6 +41,7 @@ static void resolve_options(struct gb_server *server, const struct gb_server_opt
     set->memory_bytes = server->sizing.memory_bytes;
     set->store.memory_bytes = server->sizing.store_memory_bytes;
     set->origin.loan_bytes = set->memory_bytes / 4;
+    set->log.limits = &server->limits;
     set->threads = server->sizing.loops;
     set->unix_mode = set->unix_mode == 0 ? 0700 : set->unix_mode;
     set->backlog = set->backlog == 0 ? 1024 : set->backlog;
@@ -72,7 +73,7 @@ int gb_server_check(const struct gb_server_options *options, struct goblin_error
     char memory[GB_UNITS_TEXT];
     (void)gb_units_format_size_exact(memory, sizeof(memory),
                                      server->options.memory_bytes + options->node_memory_bytes);
-    if (network >= server->options.memory_bytes) {
+    if (server->options.store.memory_bytes == 0 && options->limits.network_bytes != 0) {
         char text[GB_UNITS_TEXT];
         rc = gb_explain_option(error,
                                "--network-memory %s leaves nothing of --memory %s for the store",

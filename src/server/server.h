@@ -44,6 +44,13 @@ struct gb_server_listen {
     bool keeps_idle; /* no idle timeout unless limits.idle_ms is set explicitly */
 };
 
+/* What lowers an explicit limits.connections. */
+enum gb_server_fit {
+    GB_SERVER_FIT_NOTHING,
+    GB_SERVER_FIT_FILES, /* the open-file limit */
+    GB_SERVER_FIT_HOST,  /* that, and the memory for socket buffers */
+};
+
 struct gb_server_options {
     struct goblin_options store; /* the server sets memory_bytes; it keeps a given log and clock */
     uint64_t memory_bytes;       /* engine and network together; 0: 256 MiB, less on a small host */
@@ -63,7 +70,7 @@ struct gb_server_options {
 
     unsigned threads; /* loops, lowered to fit the host (sizing.h); 0: one per usable CPU */
     struct gb_limits_options limits;
-    bool fit_connections; /* lower limits.connections to fit the open-file limit */
+    enum gb_server_fit fit_connections;
     /* After a signal, gb_server_run keeps serving for this long while it reports that it is not
      * ready. */
     int64_t drain_delay_ms;

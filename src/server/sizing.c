@@ -11,6 +11,22 @@
 #define MEMORY_DEFAULT (256 * GB_MIB)
 #define MEMORY_MIN     (16 * GB_MIB)
 
+/* The pool's floor is raised by up to FLOOR_EXTRA_BYTES, to at most FLOOR_SMALL_BYTES. That memory
+ * is on top of --memory, so that the store keeps its seven eighths. */
+#define FLOOR_EXTRA_BYTES (3 * GB_MIB)
+#define FLOOR_SMALL_BYTES (7 * GB_MIB)
+/* The anonymous memory on top of --memory: that part of the floor, stacks, the libraries' data and
+ * the allocator's free lists. */
+#define PROCESS_BYTES     (8 * GB_MIB)
+/* It covers the stacks and state of FREE_LOOPS loops. Each further one is paid from the floor. */
+#define FREE_LOOPS        4u
+#define LOOP_BYTES        (192 * GB_KIB)
+
+#define SOCKETS_MIN_BYTES     (8 * GB_MIB)
+#define SOCKET_MIN_BYTES      (6 * GB_KIB) /* for each direction */
+/* The kernel charges whole pages, and keeps some bookkeeping with each packet. */
+#define SOCKET_OVERHEAD_BYTES (8 * GB_KIB)
+
 #define LOOPS_MAX          64u
 /* Minimum network budget per loop, so that idle pools stay a small part of the budget. */
 #define LOOP_NETWORK_BYTES (256 * GB_KIB)
@@ -133,6 +149,66 @@ static void plan_reader(struct gb_sizing *sizing, const struct gb_server_options
     };
 }
 
+/* Adapts the default floor of the pool to small memories and to many loops. */
+static void plan_floor(struct gb_sizing *sizing, const struct gb_server_options *options)
+{
+    struct gb_limits_options *limits = &sizing->limits;
+    if (options->limits.network_bytes != 0) {
+        return;
+    }
+    uint64_t share = limits->network_bytes;
+    uint64_t extra =
+        gb_min(FLOOR_EXTRA_BYTES, FLOOR_SMALL_BYTES - gb_min(FLOOR_SMALL_BYTES, share));
+    uint64_t loops = (sizing->loops - gb_min(sizing->loops, FREE_LOOPS)) * LOOP_BYTES;
+    limits->network_bytes = share + extra - loops;
+}
+
+/* Returns the budget for socket buffers: what the process leaves of the host's memory, but no more
+ * than half of that memory. */
+static uint64_t socket_budget(const struct gb_sizing *sizing,
+                              const struct gb_server_options *options, const struct gb_host *host)
+{
+    uint64_t memory = sizing->memory_bytes + options->node_memory_bytes;
+    /* A memory that does not fit has had its warning. It is not also punished with few sockets. */
+    uint64_t process =
+        PROCESS_BYTES + (memory < host->memory_bytes ? memory : host->memory_bytes / 2);
+    uint64_t left = host->memory_bytes - gb_min(host->memory_bytes, process);
+    return gb_max(gb_min(left, host->memory_bytes / 2), SOCKETS_MIN_BYTES);
+}
+
+/* Divides the socket budget. Connections to an origin get a quarter, and larger buffers a sixth of
+ * the rest. The remainder is the smallest buffers of all connections, which limits their number. */
+static void plan_sockets(struct gb_sizing *sizing, const struct gb_server_options *options,
+                         const struct gb_host *host)
+{
+    struct gb_limits_options *limits = &sizing->limits;
+    uint64_t budget = socket_budget(sizing, options, host);
+    limits->origin_socket_bytes = budget / 4;
+    budget -= options->origin.url != NULL ? limits->origin_socket_bytes : 0;
+    uint64_t shared = budget - budget / 6;
+    unsigned fitting =
+        (unsigned)gb_min(shared / (2 * SOCKET_MIN_BYTES + SOCKET_OVERHEAD_BYTES), UINT32_MAX);
+    if (limits->connections > fitting && options->limits.connections == 0) {
+        limits->connections = fitting;
+    } else if (limits->connections > fitting && options->fit_connections == GB_SERVER_FIT_HOST) {
+        gb_explain_set(next_warning(sizing),
+                       "connections lowered from %u to %u (limited by memory for socket buffers)",
+                       limits->connections, fitting);
+        limits->connections = fitting;
+    } else if (limits->connections > fitting) {
+        gb_explain_set(next_warning(sizing),
+                       "the socket buffers of %u connections may not fit in the memory available "
+                       "to this process; those of %u do",
+                       limits->connections, fitting);
+    }
+    /* Beyond their minimum, the connections get no more than half of the budget. */
+    uint64_t each = gb_max(budget / 2 / limits->connections, SOCKET_OVERHEAD_BYTES);
+    limits->socket_bytes = (uint32_t)gb_min(
+        gb_max((each - SOCKET_OVERHEAD_BYTES) / 2, SOCKET_MIN_BYTES), GB_LIMITS_SOCKET_BYTES);
+    each = 2 * (uint64_t)limits->socket_bytes + SOCKET_OVERHEAD_BYTES;
+    limits->socket_spare_bytes = budget - gb_min(each * limits->connections, shared);
+}
+
 /* Divides the descriptors that the store and the loops leave. Connections to an origin get up to a
  * third, and whatever the clients cannot use. */
 static void plan_connections(struct gb_sizing *sizing, const struct gb_server_options *options,
@@ -147,7 +223,7 @@ static void plan_connections(struct gb_sizing *sizing, const struct gb_server_op
     left -= for_origin;
     if (requested == 0) {
         sizing->limits.connections = (unsigned)gb_min(left, CONNECTIONS_MAX);
-    } else if (options->fit_connections && requested > left) {
+    } else if (options->fit_connections != GB_SERVER_FIT_NOTHING && requested > left) {
         sizing->limits.connections = (unsigned)left;
         gb_explain_set(next_warning(sizing),
                        "connections lowered from %u to %u (limited by the open-file limit)",
@@ -164,5 +240,7 @@ void gb_sizing_plan(struct gb_sizing *sizing, const struct gb_server_options *op
     uint64_t memory_bytes = plan_memory(sizing, options, host);
     plan_loops(sizing, options, host, memory_bytes);
     plan_reader(sizing, options, memory_bytes);
+    plan_floor(sizing, options);
     plan_connections(sizing, options, host);
+    plan_sockets(sizing, options, host);
 }

@@ -11,7 +11,7 @@
 #include "server/server.h"
 #include "server/util/host.h"
 
-#define GB_SIZING_WARNINGS_MAX 3u /* one each for memory, threads and connections */
+#define GB_SIZING_WARNINGS_MAX 4u /* one each for memory, threads, descriptors and socket buffers */
 
 struct gb_sizing {
     uint64_t memory_bytes;       /* engine and network together */

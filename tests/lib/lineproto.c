@@ -422,10 +422,11 @@ static void accept_line(struct gb_loop *loop, void *state, const struct gb_liste
 {
     (void)state;
     /* Without memory a connection less. */
-    (void)gb_conn_open(loop, listener, fd, &session_ops, NULL);
+    (void)gb_conn_open(loop, listener, fd, NULL);
 }
 
 const struct gb_protocol gb_line_protocol = {
     .name = "line",
+    .session = &session_ops,
     .accept = accept_line,
 };

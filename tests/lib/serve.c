@@ -158,14 +158,6 @@ static void sum_pools(struct gb_post *post)
     for (const struct gb_piece_out *at = pools->blocks; at != NULL; at = at->next) {
         pooled->bytes += at->charge;
     }
-    pooled->bytes += pools->send_count * GB_CONN_SEND_CHARGE;
-    for (unsigned i = 0; i < pooled->loop->internal->service_count; i++) {
-        const struct gb_loop_service *service = &pooled->loop->internal->services[i];
-        if (service->protocol == &gb_memcache_protocol) {
-            const struct gb_mc_loop *home = service->state;
-            pooled->bytes += home->free_answer_count * sizeof(struct gb_mc_answer);
-        }
-    }
     assert_int_equal(sem_post(&pooled->done), 0);
 }
 

@@ -218,7 +218,8 @@ static void fill_server(struct program *program)
     server->memory_bytes = settings->memory_given
                                ? settings->memory_bytes
                                : gb_sizing_default_memory(&host, settings->memory_bytes);
-    server->fit_connections = true;
+    server->fit_connections =
+        settings->connections_given ? GB_SERVER_FIT_FILES : GB_SERVER_FIT_HOST;
     server->on_warning = print_warning;
     /* S_IFSOCK keeps the mode nonzero for -a 0, because 0 selects the default. */
     server->unix_mode = S_IFSOCK | settings->unix_mode;
@@ -229,7 +230,7 @@ static void fill_server(struct program *program)
     server->on_ready_arg = program;
     server->limits = (struct gb_limits_options){
         .connections = settings->connections,
-        .connections_uncharged = true,
+        .connections_guaranteed = true,
         .excess_waits = !settings->reject_excess,
         .turn_commands = settings->iteration_commands,
         .idle_ms = settings->idle_ms,

@@ -11,12 +11,37 @@
 /* The factor by which the next buffer grows when one has filled quickly. */
 #define GROWTH 4u
 
+/* Takes the memory for a buffer of up to `wanted` bytes and returns its size, or 0 if not even the
+ * bytes that have been filled would fit. */
+static size_t take_memory(struct gb_feed *feed, size_t wanted)
+{
+    for (size_t bytes = wanted; bytes > GB_LIMITS_BUFFER_MIN_BYTES; bytes /= 2) {
+        if (gb_limits_take_spare(feed->loop->limits, bytes, GB_LIMITS_FOR_COPY)) {
+            return bytes;
+        }
+    }
+    size_t bytes = (size_t)gb_min(wanted, GB_LIMITS_BUFFER_MIN_BYTES);
+    if (!gb_account_raise(feed->account, bytes + GB_FEED_PAID_BYTES, GB_LIMITS_LEVEL_REQUEST)) {
+        bytes = (size_t)gb_min(bytes, GB_FEED_PAID_BYTES);
+    }
+    return bytes > feed->filled && gb_account_spend(feed->account, bytes) ? bytes : 0;
+}
+
+static void give_memory(struct gb_feed *feed, size_t size)
+{
+    if (size > GB_LIMITS_BUFFER_MIN_BYTES) {
+        gb_loop_give_bytes(feed->loop, size);
+    } else {
+        gb_account_refund(feed->account, size);
+    }
+}
+
 static void free_buffer(struct gb_feed *feed, unsigned char **bytes, size_t size)
 {
     if (*bytes != NULL) {
         free(*bytes);
         *bytes = NULL;
-        gb_loop_give_buffer(feed->loop, size);
+        give_memory(feed, size);
     }
 }
 
@@ -24,10 +49,10 @@ static void free_buffer(struct gb_feed *feed, unsigned char **bytes, size_t size
  * Returns false, and changes nothing, if there is no memory. */
 static bool replace_buffer(struct gb_feed *feed, size_t wanted)
 {
-    size_t size = gb_limits_take_buffer(feed->loop->limits, wanted, GB_LIMITS_FOR_COPY);
-    unsigned char *bytes = malloc(size);
+    size_t size = take_memory(feed, wanted);
+    unsigned char *bytes = size > 0 ? malloc(size) : NULL;
     if (bytes == NULL) {
-        gb_loop_give_buffer(feed->loop, size);
+        give_memory(feed, size);
         return false;
     }
     if (feed->bytes != NULL) {

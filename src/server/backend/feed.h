@@ -14,10 +14,15 @@
 #define GB_SERVER_FEED_H
 
 #include "server/backend/backend.h"
+#include "server/loop/account.h"
 
-/* Embedded in its owner, which sets the first three members and zeroes the others. */
+/* The size of each buffer when the pool has nothing left. The owner's price must cover two. */
+#define GB_FEED_PAID_BYTES 768u
+
+/* Embedded in its owner, which sets the first four members and zeroes the others. */
 struct gb_feed {
     struct gb_loop *loop;
+    struct gb_account *account;           /* pays for buffers up to GB_LIMITS_BUFFER_MIN_BYTES */
     size_t wanted;                        /* preferred size of the next buffer */
     void (*on_due)(struct gb_feed *feed); /* called when a stall has made gb_feed_is_due true */
 

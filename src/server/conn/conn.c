@@ -23,6 +23,7 @@
 #include "base/bits.h"
 #include "base/macros.h"
 #include "server/loop/loop_internal.h"
+#include "server/loop/protocol.h"
 #include "server/util/metrics.h"
 
 _Static_assert(GB_CONN_END_COUNT <= GB_METRICS_ENDS, "every way to end is counted");
@@ -34,8 +35,8 @@ _Static_assert(GB_CONN_END_COUNT <= GB_METRICS_ENDS, "every way to end is counte
 
 /* ---- pools --------------------------------------------------------------------------------- */
 
-/* Creates the loop's empty pools. The block pool and the send pool may each keep about 1/32 of this
- * loop's part of the network budget. */
+/* Creates the loop's empty pools. The block pool may keep about 1/32 of this loop's part of the
+ * network budget. */
 static int create_pools(struct gb_loop *loop)
 {
     struct gb_conn_pools *pools = calloc(1, sizeof(*pools));
@@ -48,8 +49,6 @@ static int create_pools(struct gb_loop *loop)
     pools->scratch_bytes = (size_t)gb_min(
         gb_max(loop->limits->set.network_bytes / 512, GB_CONN_SCRATCH_MIN), GB_CONN_SCRATCH_MAX);
     pools->blocks_max = (unsigned)gb_min(gb_max(share / GB_CONN_BLOCK_BYTES, 2), 256);
-    pools->sends_max =
-        (unsigned)gb_min(gb_max(share / GB_CONN_SEND_CHARGE, 16), GB_CONN_FREE_SENDS_MAX);
     return 0;
 }
 
@@ -64,23 +63,12 @@ static uint64_t empty_pools(struct gb_loop *loop)
         free(pools->blocks);
         pools->blocks = next;
     }
-    while (pools->held != NULL) {
-        struct gb_piece_out *next = pools->held->next;
-        free(pools->held);
-        pools->held = next;
-    }
-    while (pools->sends != NULL) {
-        struct gb_send *next = pools->sends->next;
-        bytes += GB_CONN_SEND_CHARGE;
-        free(pools->sends);
-        pools->sends = next;
-    }
     if (pools->scratch != NULL) {
         bytes += pools->scratch_bytes;
         free(pools->scratch);
     }
     pools->scratch = NULL;
-    pools->block_count = pools->send_count = 0;
+    pools->block_count = 0;
     return bytes;
 }
 
@@ -268,18 +256,18 @@ static void on_socket_event(uv_poll_t *poll, int status, int events)
 }
 
 /* Allocates a connection with its TLS session and poll handle. Returns NULL on failure. */
-static struct gb_conn *create_conn(struct gb_loop *loop, int fd, const struct gb_conn_ops *ops,
+static struct gb_conn *create_conn(struct gb_loop *loop, const struct gb_listener *listener, int fd,
                                    struct gb_tls *tls)
 {
-    size_t bytes = sizeof(struct gb_conn) + ops->state_bytes;
-    struct gb_conn *conn = calloc(1, bytes);
+    const struct gb_conn_ops *ops = listener->protocol->session;
+    struct gb_conn *conn = calloc(1, sizeof(struct gb_conn) + ops->state_bytes);
     if (conn == NULL) {
         return NULL;
     }
     conn->loop = loop;
     conn->ops = ops;
     conn->fd = fd;
-    conn->charge = bytes;
+    conn->listener = listener;
     conn->progress_ms = conn->command_ms = loop->now_ms;
     if (tls != NULL && gb_conn_tls_open(conn, tls) < 0) {
         free(conn);
@@ -294,10 +282,11 @@ static struct gb_conn *create_conn(struct gb_loop *loop, int fd, const struct gb
 }
 
 /* Links a new connection into its loop, starts its deadlines and calls on_open. */
-static void start_conn(struct gb_conn *conn, const struct gb_listener *listener)
+static void start_conn(struct gb_conn *conn)
 {
     struct gb_loop *loop = conn->loop;
-    conn->listener = listener;
+    gb_conn_price_init(conn);
+    gb_conn_socket_init(conn);
     conn->refs = 2; /* one is dropped by gb_conn_abort, the other by on_handle_closed */
     conn->poll.data = conn;
     gb_conn_deadline_start(conn);
@@ -317,47 +306,41 @@ static void start_conn(struct gb_conn *conn, const struct gb_listener *listener)
 }
 
 int gb_conn_open(struct gb_loop *loop, const struct gb_listener *listener, int fd,
-                 const struct gb_conn_ops *ops, struct gb_tls *tls)
+                 struct gb_tls *tls)
 {
-    struct gb_conn *conn = create_conn(loop, fd, ops, tls);
+    struct gb_conn *conn = create_conn(loop, listener, fd, tls);
     if (conn == NULL) {
         (void)close(fd);
         gb_limits_end_connection(loop->limits, listener->number);
+        gb_loop_give_fixed(loop, gb_conn_price(loop, listener));
         return -ENOMEM;
     }
-    if (loop->limits->set.connections_uncharged) {
-        conn->charge = 0;
-    }
-    gb_limits_take_fixed(loop->limits, conn->charge);
-    start_conn(conn, listener);
+    start_conn(conn);
     return GOBLIN_OK;
 }
 
-/* Returns a connection's fixed bytes to the budget. */
-static void release_charge(struct gb_loop *loop, uint64_t charge)
-{
-    gb_limits_unfix(loop->limits, charge);
-    gb_loop_give_bytes(loop, charge);
-}
-
 bool gb_conn_open_refused(struct gb_loop *loop, const struct gb_listener *listener, int fd,
-                          const struct gb_conn_ops *ops, struct gb_tls *tls)
+                          struct gb_tls *tls, enum gb_limits_kind limit)
 {
-    uint64_t charge =
-        sizeof(struct gb_conn) + ops->state_bytes + (tls != NULL ? GB_TLS_SESSION_BYTES : 0);
-    if (!gb_limits_begin_refusal(loop->limits, charge)) {
+    uint64_t price = gb_conn_price(loop, listener);
+    if (!gb_limits_begin_refusal(loop->limits, price)) {
         return false;
     }
-    struct gb_conn *conn = create_conn(loop, fd, ops, tls);
+    struct gb_conn *conn = create_conn(loop, listener, fd, tls);
     if (conn == NULL) {
-        release_charge(loop, charge);
+        gb_loop_give_fixed(loop, price);
         gb_limits_end_refusal(loop->limits);
         return false;
     }
-    GB_ASSERT(conn->charge == charge);
     conn->slot = GB_CONN_SLOT_REFUSED;
-    start_conn(conn, listener);
+    conn->limit = limit;
+    start_conn(conn);
     return true;
+}
+
+enum gb_limits_kind gb_conn_why_refused(const struct gb_conn *conn)
+{
+    return conn->limit;
 }
 
 bool gb_conn_is_refused(const struct gb_conn *conn)
@@ -382,10 +365,9 @@ void gb_conn_unref(struct gb_conn *conn)
     }
     gb_conn_free_input(conn);
     gb_conn_tls_close(conn);
-    struct gb_loop *loop = conn->loop;
-    uint64_t charge = conn->charge;
+    GB_DEV_ASSERT(conn->account.spent_bytes == 0);
+    gb_conn_price_fini(conn);
     free(conn);
-    release_charge(loop, charge);
 }
 
 /* Closes the socket and removes the connection from the limits' counts. May be called twice. */
@@ -396,6 +378,7 @@ static void release_slot(struct gb_conn *conn)
         return;
     }
     (void)close(conn->fd);
+    gb_conn_socket_fini(conn);
     if (conn->slot == GB_CONN_SLOT_REFUSED) {
         gb_limits_end_refusal(conn->loop->limits);
     } else {
@@ -547,7 +530,11 @@ static void discard_input(uv_poll_t *poll, int status, int events)
     struct gb_conn *conn = poll->data;
     char bytes[GB_CONN_SCRATCH_MIN];
     ssize_t n = status < 0 ? 0 : recv(conn->fd, bytes, sizeof(bytes), 0);
-    if (n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR)) {
+    if (n == 0 && status >= 0 && gb_conn_deadline_has_unsent(conn)) {
+        /* The close deadline checks when the rest has been sent. */
+        conn->input_ended = true;
+        (void)uv_poll_stop(poll);
+    } else if (n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR)) {
         gb_conn_abort(conn, GB_CONN_END_session);
     }
 }
@@ -563,8 +550,10 @@ static bool linger(struct gb_conn *conn)
 {
     struct gb_loop *loop = conn->loop;
     bool unread = conn->stage == GB_CONN_RECEIVING;
-    bool unsent = conn->ops->lingers && gb_conn_deadline_has_unsent(conn);
-    if (conn->input_ended || (loop->draining && !unsent)) {
+    /* Unsent output counts against the socket budget only while the connection has its slot. */
+    bool unsent = (!loop->draining || (conn->ops->lingers && !conn->input_ended)) &&
+                  gb_conn_deadline_has_unsent(conn);
+    if ((conn->input_ended || loop->draining) && !unsent) {
         return false;
     }
     if (conn->lingering) {
@@ -584,7 +573,7 @@ static bool linger(struct gb_conn *conn)
            uv_poll_start(&conn->poll, UV_READABLE, discard_input) == 0;
 }
 
-/* Closes an idle connection to admit a new one. Returns false if input has arrived meanwhile. The
+/* Closes an idle connection to admit a new one. Returns false if it is not idle after all. The
  * slot and the charge are released here, because the acceptor checks the limits again before libuv
  * has closed the handle. */
 static bool evict_idle(struct gb_idle_entry *entry)
@@ -595,18 +584,27 @@ static bool evict_idle(struct gb_idle_entry *entry)
     if (gb_conn_tls_has_more(conn) || recv(conn->fd, &byte, 1, MSG_PEEK) > 0) {
         return false;
     }
+    /* The kernel still holds the end of a response, which only the slot pays for. */
+    if (gb_conn_deadline_has_unsent(conn)) {
+        gb_loop_idle_begin(conn->loop, entry);
+        return false;
+    }
     gb_conn_abort(conn, GB_CONN_END_evicted);
     release_slot(conn);
-    release_charge(conn->loop, conn->charge);
-    conn->charge = 0;
+    gb_conn_price_fini(conn);
     return true;
+}
+
+static bool is_between_requests(const struct gb_conn *conn)
+{
+    return conn->stage == GB_CONN_BETWEEN && conn->len == 0 && is_quiet(conn);
 }
 
 /* Adds the connection to the loop's idle list if it may be evicted now. */
 static void mark_if_idle(struct gb_conn *conn)
 {
-    if (conn->ops->evictable && conn->idle_entry.next == NULL && conn->stage == GB_CONN_BETWEEN &&
-        conn->slot == GB_CONN_SLOT_ADMITTED && conn->len == 0 && is_quiet(conn)) {
+    if (conn->ops->evictable && conn->idle_entry.next == NULL &&
+        conn->slot == GB_CONN_SLOT_ADMITTED && is_between_requests(conn)) {
         conn->idle_entry.close = evict_idle;
         gb_loop_idle_begin(conn->loop, &conn->idle_entry);
     }
@@ -654,6 +652,7 @@ void gb_conn_update_state(struct gb_conn *conn)
         gb_conn_mark_ready(conn);
     }
     mark_if_idle(conn);
+    gb_conn_price_settle(conn, is_between_requests(conn));
     int events = input_events(conn);
     if (conn->blocked) {
         events |= UV_WRITABLE;
@@ -690,6 +689,7 @@ static void abort_all(struct gb_loop *loop)
 const struct gb_loop_conn_hooks gb_conn_hooks = {
     .create = create_pools,
     .destroy = destroy_pools,
+    .price = gb_conn_price,
     .run_ready = run_ready,
     .run_dirty = run_dirty,
     .is_idle = is_idle,

@@ -15,8 +15,12 @@
  * arrive, and stall_ms to blocked output. The last two restart only after GB_LIMITS_PROGRESS_BYTES
  * of progress.
  *
- * A TLS connection (tls.h) behaves in the same way after its handshake. The memory of its TLS
- * session is charged to the budget when the socket is accepted.
+ * Memory. A connection pays for its state when it is accepted, and for its requests before it reads
+ * them; without that price it waits in turn. The price stays in its account (loop/account.h) until
+ * the connection is idle again. A session that uses stages admits each request itself, with
+ * gb_conn_admit, and the connection can always read a little and send a short refusal for it.
+ *
+ * A TLS connection (tls.h) behaves in the same way after its handshake.
  *
  * Units: bytes.
  * Threads: call all functions on the thread of the connection's loop.
@@ -33,6 +37,7 @@
 
 #include "server/backend/backend.h"
 #include "server/conn/conn_send.h"
+#include "server/loop/account.h"
 #include "server/loop/loop.h"
 
 struct gb_conn;
@@ -60,6 +65,9 @@ enum gb_conn_end {
 
 #define GB_CONN_CLOSE (-1)
 
+/* Every request has paid for this much unsent output. */
+#define GB_CONN_REPLY_BYTES 512u
+
 /* The progress of a session that consumes one request in many calls and keeps no pointers into the
  * input, as HTTP does. */
 enum gb_conn_stage {
@@ -71,6 +79,8 @@ enum gb_conn_stage {
 /* The settings and callbacks of a session. Every callback but on_bytes may be NULL. */
 struct gb_conn_ops {
     size_t state_bytes;          /* size of the zeroed per-connection state; see gb_conn_state */
+    size_t library_bytes;        /* what else the session may hold at any time */
+    size_t reply_bytes;          /* output that it appends at once, if more than a short reply */
     unsigned iteration_commands; /* commands per iteration; 0: the value in the limits */
     bool lingers;                /* delay the close so that late input cannot reset unsent output */
     bool evictable;              /* an idle connection may be closed to admit another */
@@ -118,19 +128,28 @@ struct gb_conn_ops {
 
 /* ---- lifecycle ------------------------------------------------------------------------------ */
 
-/* Creates a connection for an accepted socket that is already counted against the limits. Uses TLS
+/* Creates a connection for an accepted socket that has its slot and has paid its price. Uses TLS
  * unless `tls` is NULL.
  * Owns: takes fd, also on failure. The connection frees itself.
  * Errors: -ENOMEM. */
 int gb_conn_open(struct gb_loop *loop, const struct gb_listener *listener, int fd,
-                 const struct gb_conn_ops *ops, struct gb_tls *tls);
+                 struct gb_tls *tls);
 
 /* Like gb_conn_open, for a socket that was not admitted, so that its session can send a refusal.
  * The connection closes within two seconds. Returns false if too many refusals are in progress; the
  * caller then keeps fd. */
 bool gb_conn_open_refused(struct gb_loop *loop, const struct gb_listener *listener, int fd,
-                          const struct gb_conn_ops *ops, struct gb_tls *tls);
+                          struct gb_tls *tls, enum gb_limits_kind limit);
 bool gb_conn_is_refused(const struct gb_conn *conn);
+/* Returns the limit that a refused connection has exceeded. */
+enum gb_limits_kind gb_conn_why_refused(const struct gb_conn *conn);
+
+/* Admits a request that may spend `bytes` from the account, and keeps them there until
+ * gb_conn_lower_price. Returns false if the pool does not have them. */
+bool gb_conn_admit(struct gb_conn *conn, uint64_t bytes);
+/* Keeps only `bytes` for the request from now on. */
+void gb_conn_lower_price(struct gb_conn *conn, uint64_t bytes);
+struct gb_account *gb_conn_account(struct gb_conn *conn);
 
 /* Sets the stage; call from on_bytes or on_flush. A connection that finishes in GB_CONN_RECEIVING
  * discards input for a few seconds, so that a TCP reset does not destroy its response. */
@@ -229,6 +248,8 @@ void gb_conn_commit(struct gb_conn *conn, size_t len);
 size_t gb_conn_write(struct gb_conn *conn, const struct iovec *parts, size_t count);
 /* Like gb_conn_write, but sends part of a file with sendfile. Not for TLS connections. */
 size_t gb_conn_write_file(struct gb_conn *conn, int file, uint64_t offset, size_t len);
+/* Returns whether so little memory is left that output should be written at once, not queued. */
+bool gb_conn_is_short_of_memory(const struct gb_conn *conn);
 /* Returns true if the socket is full or closed, so that a write would accept nothing. */
 bool gb_conn_is_blocked(const struct gb_conn *conn);
 /* Returns a counter that grows by the bytes that reach the peer. Costs a system call. */

@@ -71,7 +71,10 @@ int64_t gb_conn_delivered(const struct gb_conn *conn)
 bool gb_conn_deadline_has_unsent(const struct gb_conn *conn)
 {
     int unsent = 0;
-    return !conn->listener->is_unix && ioctl(conn->fd, SIOCOUTQNSD, &unsent) == 0 && unsent > 0;
+    struct sockaddr_storage peer;
+    /* After a reset the count remains, but the output and the peer are gone. */
+    return !conn->listener->is_unix && ioctl(conn->fd, SIOCOUTQNSD, &unsent) == 0 && unsent > 0 &&
+           getpeername(conn->fd, (struct sockaddr *)&peer, &(socklen_t){sizeof(peer)}) == 0;
 }
 
 static void arm_stall(struct gb_conn *conn)
@@ -98,6 +101,7 @@ static void on_stall_deadline(struct gb_deadline *deadline)
     if (loop->now_ms - conn->stall_ms < loop->limits->set.stall_ms) {
         arm_stall(conn);
     } else {
+        gb_conn_socket_discard(conn);
         gb_conn_abort(conn, GB_CONN_END_stalled);
     }
 }
@@ -116,6 +120,16 @@ void gb_conn_deadline_watch_output(struct gb_conn *conn)
 static void on_close_deadline(struct gb_deadline *deadline)
 {
     struct gb_conn *conn = FROM_DEADLINE(deadline, stall_deadline);
+    /* A peer that still reads the end of its output gets more time. */
+    if (conn->loop->now_ms >= conn->stall_ms && gb_conn_deadline_has_unsent(conn)) {
+        int64_t delivered = gb_conn_delivered(conn);
+        if (delivered - conn->stall_bytes >= GB_LIMITS_PROGRESS_BYTES) {
+            conn->stall_ms = conn->loop->now_ms + conn->loop->limits->set.stall_ms;
+            conn->stall_bytes = delivered;
+        } else if (conn->stage != GB_CONN_RECEIVING) {
+            gb_conn_socket_discard(conn);
+        }
+    }
     if (conn->loop->now_ms < conn->stall_ms) {
         gb_loop_arm(conn->loop, deadline, conn->loop->now_ms + LINGER_CHECK_MS);
         gb_conn_update_state(conn);
@@ -129,6 +143,7 @@ void gb_conn_deadline_close_after(struct gb_conn *conn, int64_t ms)
     if (conn->stall_deadline.fire != on_close_deadline) {
         conn->stall_deadline.fire = on_close_deadline;
         conn->stall_ms = conn->loop->now_ms + ms;
+        conn->stall_bytes = gb_conn_delivered(conn);
         gb_loop_arm(conn->loop, &conn->stall_deadline, conn->loop->now_ms + LINGER_CHECK_MS);
     }
 }

@@ -12,11 +12,11 @@
  * the loop allocates another. New input is read in bulk only while an eighth of the budget is free,
  * and otherwise in short reads. A large buffer comes from the budget's spare share. If that share
  * is exhausted or the client is slow, the session must stream the value if it can. A connection
- * that gets no buffer waits in the loop's memory_queue.
+ * that gets no buffer, or cannot pay for its commands, waits in the loop's memory_queue.
  *
  * Invariants: Between iterations no open connection points into the loop's scratch buffer. Input
  * does not move while a paused session may refer to it. A buffer that a connection owns is charged
- * to the budget (in_charge). A connection in the memory_queue does not read.
+ * to its account or, if it is large, to the pool (in_charge). A connection in the memory_queue does not read.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -30,11 +30,16 @@
 #include "server/util/metrics.h"
 
 #define MIN_BUFFER_BYTES 128u
-#define SHORT_READ_BYTES 512u /* a few commands; a third of a connection's fixed cost */
+#define PAID_MAX_BYTES   2048u /* a buffer up to this size is charged to the connection's account */
 
 static bool is_scratch(const struct gb_conn *conn)
 {
     return conn->in == conn->loop->pools->scratch;
+}
+
+static bool has_output(const struct gb_conn *conn)
+{
+    return conn->unsent > 0 || conn->sends != NULL;
 }
 
 /* Returns whether further commands must wait for pending output or sends. */
@@ -43,6 +48,10 @@ static bool is_full(const struct gb_conn *conn)
     const struct gb_limits_options *set = &conn->loop->limits->set;
     if (conn->unsent >= set->output_bytes || conn->send_count >= set->sends ||
         conn->awaited != NULL) {
+        return true;
+    }
+    /* A further command has a price of its own. Without that it waits for the earlier ones. */
+    if (has_output(conn) && !gb_conn_price_is_available(conn)) {
         return true;
     }
     /* Queueing more than a block of output only adds speed. Stop early when that share of the
@@ -89,20 +98,52 @@ static void wait_for_memory(struct gb_conn *conn)
     gb_loop_wait(&conn->loop->memory_queue, &conn->memory_waiter);
 }
 
-/* Returns the loop's scratch buffer, allocating it if necessary, or NULL if malloc fails. */
+/* Returns the loop's scratch buffer, allocating it if necessary, or NULL if memory is short. */
 static unsigned char *get_scratch(struct gb_conn *conn)
 {
     struct gb_conn_pools *pools = conn->loop->pools;
-    if (pools->scratch == NULL) {
+    struct gb_limits *limits = conn->loop->limits;
+    if (!gb_limits_may_read(limits, pools->scratch_bytes)) {
+        return NULL;
+    }
+    if (pools->scratch == NULL &&
+        gb_limits_take_spare(limits, pools->scratch_bytes, GB_LIMITS_FOR_LINE)) {
         pools->scratch = malloc(pools->scratch_bytes);
-        if (pools->scratch != NULL) {
-            gb_limits_take_anyway(conn->loop->limits, pools->scratch_bytes);
+        if (pools->scratch == NULL) {
+            gb_loop_give_bytes(conn->loop, pools->scratch_bytes);
         }
     }
     return pools->scratch;
 }
 
+/* Makes the scratch buffer and its charge the connection's own. */
+static void keep_scratch(struct gb_conn *conn)
+{
+    conn->loop->pools->scratch = NULL;
+    conn->in_charge = conn->loop->pools->scratch_bytes;
+}
+
 /* ---- buffers ------------------------------------------------------------------------------- */
+
+/* Takes the memory for a buffer without which the command cannot continue. */
+static bool take_memory(struct gb_conn *conn, size_t bytes)
+{
+    if (bytes > PAID_MAX_BYTES) {
+        return gb_limits_take(conn->loop->limits, bytes);
+    }
+    /* Leave the price for the command's response, if the pool allows. */
+    return gb_account_spend_more(&conn->account, bytes, GB_LIMITS_LEVEL_RESERVE) ||
+           gb_account_spend(&conn->account, bytes);
+}
+
+static void give_memory(struct gb_conn *conn, uint64_t bytes)
+{
+    if (bytes > PAID_MAX_BYTES) {
+        gb_loop_give_bytes(conn->loop, bytes);
+    } else {
+        gb_account_refund(&conn->account, bytes);
+    }
+}
 
 void gb_conn_free_input(struct gb_conn *conn)
 {
@@ -114,20 +155,20 @@ void gb_conn_free_input(struct gb_conn *conn)
      * buffer that the loop no longer has. */
     if (conn->in_charge > 0) {
         free(conn->in);
-        gb_loop_give_bytes(conn->loop, conn->in_charge);
+        give_memory(conn, conn->in_charge);
     }
     conn->in = NULL;
     conn->in_charge = 0;
     conn->in_capacity = conn->start = conn->len = 0;
 }
 
-/* Moves the unconsumed input to a new buffer of `bytes`, which the caller has already charged to
- * the budget. Aborts the connection if malloc fails. */
+/* Moves the unconsumed input to a new buffer of `bytes`, whose memory the caller has already
+ * taken. Aborts the connection if malloc fails. */
 static void move_to_new_buffer(struct gb_conn *conn, size_t bytes)
 {
     unsigned char *in = malloc(bytes);
     if (in == NULL) {
-        gb_loop_give_bytes(conn->loop, bytes);
+        give_memory(conn, bytes);
         gb_conn_abort(conn, GB_CONN_END_session);
         return;
     }
@@ -218,13 +259,12 @@ static bool try_reserve_buffer(struct gb_conn *conn)
     /* The session did not give the command's length, as with an unfinished line. */
     if (conn->want <= conn->len + 1) {
         /* Leave space for the line to grow. */
-        need = (size_t)gb_max(need, gb_min(2 * conn->len, 2048));
+        need = (size_t)gb_max(need, gb_min(2 * conn->len, PAID_MAX_BYTES));
     }
     /* A large buffer of known size comes from the share for copies, others from the whole
      * budget. */
     bool large = need > GB_LIMITS_BUFFER_MIN_BYTES && conn->want > conn->len + 1;
-    if (large ? gb_limits_take_spare(limits, need, GB_LIMITS_FOR_COPY)
-              : gb_limits_take(limits, need)) {
+    if (large ? gb_limits_take_spare(limits, need, GB_LIMITS_FOR_COPY) : take_memory(conn, need)) {
         if (large) {
             arm_buffer_deadline(conn);
         }
@@ -235,11 +275,14 @@ static bool try_reserve_buffer(struct gb_conn *conn)
     if (large && conn->should_stream && overdraw(conn, need)) {
         return true;
     }
-    /* No buffer is available, but the bytes received so far must leave the scratch buffer. */
+    /* No buffer is available, but the bytes received so far must leave the loop's scratch buffer. */
     if (is_scratch(conn)) {
         size_t min_bytes = (size_t)gb_align_up(gb_max(conn->len, 1), MIN_BUFFER_BYTES);
-        gb_limits_take_anyway(limits, min_bytes);
-        move_to_new_buffer(conn, min_bytes);
+        if (take_memory(conn, min_bytes)) {
+            move_to_new_buffer(conn, min_bytes);
+        } else {
+            keep_scratch(conn);
+        }
     }
     if (large && !conn->should_stream) {
         request_streaming(conn);
@@ -272,9 +315,8 @@ static void save_input(struct gb_conn *conn)
     }
     /* A paused session may point into the input, so the bytes must not move. */
     if (conn->pauses > 0) {
-        if (is_scratch(conn)) { /* take over the scratch buffer and its charge */
-            conn->loop->pools->scratch = NULL;
-            conn->in_charge = conn->loop->pools->scratch_bytes;
+        if (is_scratch(conn)) {
+            keep_scratch(conn);
         }
         return;
     }
@@ -297,8 +339,10 @@ static void on_memory_available(struct gb_waiter *waiter)
     gb_conn_ref(conn);
     if (conn->len > 0) {
         save_input(conn); /* if the session has paused, the iteration after the pause retries */
-    } else if (gb_limits_is_exhausted(conn->loop->limits, conn->listener->number)) {
+    } else if (!gb_conn_price_pay(conn)) {
         wait_for_memory(conn);
+    } else if (gb_conn_wants_input(conn)) {
+        gb_conn_read(conn); /* at once, or it would return the price and lose its turn */
     }
     /* The wait does not count against the client's timeouts. */
     conn->progress_ms = conn->command_ms = conn->loop->now_ms;
@@ -318,6 +362,7 @@ static size_t receive(struct gb_conn *conn, unsigned char *to, size_t space)
         conn->bytes_in += (uint64_t)n;
         conn->input_bytes_out = conn->bytes_out;
         gb_metrics_add(conn->loop->metrics, GB_METRICS_bytes_in, (uint64_t)n);
+        gb_conn_socket_received(conn);
         return (size_t)n;
     }
     if (n == 0) {
@@ -328,27 +373,22 @@ static size_t receive(struct gb_conn *conn, unsigned char *to, size_t space)
     return 0;
 }
 
-/* Gives the connection a buffer for new input: the scratch buffer or, while memory is short, a
- * small one, so that short requests are served however many large ones are in progress. Returns
- * false if the connection is now waiting for memory or closed. */
+/* Pays for new input and gives the connection a buffer for it: the scratch buffer or, while memory
+ * is short, a small one, so that short requests are served however many large ones are in progress.
+ * Returns false if the connection is now waiting for memory or closed. */
 static bool begin_input(struct gb_conn *conn)
 {
     GB_DEV_ASSERT(conn->in == NULL && conn->in_charge == 0);
-    struct gb_limits *limits = conn->loop->limits;
-    size_t scratch_bytes = conn->loop->pools->scratch_bytes;
     conn->start = conn->len = 0;
-    if (gb_limits_may_read(limits, scratch_bytes)) {
-        conn->in = get_scratch(conn);
-        conn->in_capacity = scratch_bytes;
-        if (conn->in == NULL) {
-            gb_conn_abort(conn, GB_CONN_END_session);
-        }
-    } else if (conn->stage == GB_CONN_RECEIVING ||
-               !gb_limits_is_exhausted(limits, conn->listener->number)) {
-        size_t bytes =
-            conn->stage == GB_CONN_RECEIVING ? GB_LIMITS_BUFFER_MIN_BYTES : SHORT_READ_BYTES;
-        gb_limits_take_anyway(limits, bytes);
-        move_to_new_buffer(conn, bytes);
+    bool is_paid = gb_conn_price_pay(conn);
+    if (is_paid && get_scratch(conn) != NULL) {
+        conn->in = conn->loop->pools->scratch;
+        conn->in_capacity = conn->loop->pools->scratch_bytes;
+    } else if (is_paid && conn->stage == GB_CONN_RECEIVING &&
+               gb_account_spend_more(&conn->account, PAID_MAX_BYTES, GB_LIMITS_LEVEL_RESERVE)) {
+        move_to_new_buffer(conn, PAID_MAX_BYTES);
+    } else if (is_paid && gb_account_spend(&conn->account, GB_CONN_SHORT_READ_BYTES)) {
+        move_to_new_buffer(conn, GB_CONN_SHORT_READ_BYTES);
     } else {
         wait_for_memory(conn);
         gb_conn_update_state(conn);
@@ -457,7 +497,8 @@ static void dispatch_commands(struct gb_conn *conn)
             gb_conn_mark_ready(conn);
             return;
         }
-        if (!dispatch_command(conn)) {
+        /* The price of the first command was paid before it was read. */
+        if ((has_output(conn) && !gb_conn_price_pay(conn)) || !dispatch_command(conn)) {
             return;
         }
     }
@@ -527,7 +568,8 @@ void gb_conn_want(struct gb_conn *conn, size_t len)
  * Returns false, with nothing changed, if the memory is unavailable. */
 static bool grow_buffer(struct gb_conn *conn, size_t bytes)
 {
-    bool own = !is_scratch(conn);
+    /* Only a buffer that the pool has paid for grows in place. */
+    bool own = conn->in_charge > PAID_MAX_BYTES;
     size_t more = bytes - (own ? conn->in_capacity : 0);
     if (!gb_loop_take_or_borrow(conn->loop, more)) {
         return false;
@@ -561,6 +603,7 @@ bool gb_conn_await_line(struct gb_conn *conn, size_t max_len)
     }
     /* Grow by a quarter, so that a line is not charged for much more than its length. */
     size_t wanted = (size_t)gb_min(need + gb_max(need / 4, GB_LIMITS_BUFFER_MIN_BYTES), max_len);
+    wanted = (size_t)gb_max(wanted, PAID_MAX_BYTES + 1);
     return grow_buffer(conn, (size_t)gb_align_up(wanted, MIN_BUFFER_BYTES));
 }
 

@@ -9,22 +9,23 @@
 
 #include "server/conn/conn.h"
 #include "server/conn/conn_pieces.h"
+#include "server/conn/conn_socket.h"
 #include "server/tls/tls.h"
 
 /* The bounds of a loop's scratch buffer for input, whose size is 1/512 of the network budget. */
-#define GB_CONN_SCRATCH_MIN    16384u
-#define GB_CONN_SCRATCH_MAX    65536u
-#define GB_CONN_BLOCK_BYTES    8192u /* size of an output block */
-#define GB_CONN_COPY_BYTES     4096u /* chunks up to this size are copied rather than held */
+#define GB_CONN_SCRATCH_MIN      16384u
+#define GB_CONN_SCRATCH_MAX      65536u
+#define GB_CONN_BLOCK_BYTES      8192u /* size of an output block */
+#define GB_CONN_COPY_BYTES       4096u /* chunks up to this size are copied rather than held */
 /* Size of the first reread for a slow client; then it doubles. */
-#define GB_CONN_WINDOW_BYTES   65536u
-#define GB_CONN_WINDOW_MAX     8388608u
+#define GB_CONN_WINDOW_BYTES     65536u
+#define GB_CONN_WINDOW_MAX       8388608u
 /* Partial responses below this size wait for their next object. */
-#define GB_CONN_COALESCE_BYTES 32768u
-#define GB_CONN_IOV            64
-#define GB_CONN_FREE_SENDS_MAX 256u /* upper limit of a loop's pool of free sends */
-/* The budget's charge for a send, including the copy of its key. */
-#define GB_CONN_SEND_CHARGE    (sizeof(struct gb_send) + 256u)
+#define GB_CONN_COALESCE_BYTES   32768u
+#define GB_CONN_IOV              64
+#define GB_CONN_SHORT_READ_BYTES 512u /* a few commands */
+/* The account's charge for a send, including the copy of its key. */
+#define GB_CONN_SEND_CHARGE      (sizeof(struct gb_send) + 256u)
 
 _Static_assert(GB_CONN_BLOCK_BYTES >= GB_CONN_RESERVE_MAX, "a reserved reply lies in one block");
 
@@ -52,7 +53,10 @@ struct gb_conn {
     struct gb_conn *prev;
     struct gb_conn *next_ready; /* in the loop's ready list */
     struct gb_conn *next_dirty; /* in the loop's `dirty` or `bulk` list */
-    uint64_t charge;            /* fixed bytes charged to the budget for the connection itself */
+    uint64_t charge;            /* the price of the connection itself, without its account */
+    struct gb_account account;
+    uint64_t request_bytes; /* the price of the request from gb_conn_admit; 0: none */
+    struct gb_conn_socket socket;
     uv_poll_t poll;
     int fd;
     int events;                 /* the libuv events being polled for */
@@ -62,6 +66,7 @@ struct gb_conn {
     unsigned refs; /* includes one for being open and one for the poll handle */
     unsigned pauses;
     enum gb_conn_slot slot;
+    enum gb_limits_kind limit; /* that a refused connection has exceeded */
     enum gb_conn_stage stage;
     enum gb_conn_seen seen;
     struct gb_idle_entry idle_entry;
@@ -145,10 +150,6 @@ struct gb_conn_pools {
     struct gb_piece_out *blocks; /* free output blocks, still charged to the budget */
     unsigned block_count;
     unsigned blocks_max;
-    struct gb_piece_out *held; /* free pieces for held chunks; they have no `bytes` */
-    struct gb_send *sends;     /* free sends, still charged to the budget */
-    unsigned send_count;
-    unsigned sends_max;
     /* Connections that need an iteration, oldest first. */
     struct gb_conn *ready;
     struct gb_conn *ready_last;
@@ -170,6 +171,20 @@ void gb_conn_update_state(struct gb_conn *conn);
 
 /* Returns whether the session reports requests in progress. */
 bool gb_conn_is_busy(const struct gb_conn *conn);
+
+/* ---- conn_price.c -------------------------------------------------------------------------- */
+
+/* Returns what a connection of the listener pays when it is accepted. */
+uint64_t gb_conn_price(const struct gb_loop *loop, const struct gb_listener *listener);
+/* Takes over that price, which has been paid, and returns it when the connection has closed. */
+void gb_conn_price_init(struct gb_conn *conn);
+void gb_conn_price_fini(struct gb_conn *conn);
+/* Pays for the next command. Returns false if the pool does not have the price. */
+bool gb_conn_price_pay(struct gb_conn *conn);
+/* Returns whether gb_conn_price_pay is likely to succeed. */
+bool gb_conn_price_is_available(const struct gb_conn *conn);
+/* Returns to the pool what the connection's requests no longer need. */
+void gb_conn_price_settle(struct gb_conn *conn, bool is_idle);
 
 /* ---- conn_deadline.c ----------------------------------------------------------------------- */
 

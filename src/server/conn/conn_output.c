@@ -1,7 +1,8 @@
 /*
  * Stores a connection's output in lists of pieces, and writes it to the socket with sendmsg.
  *
- * An owned piece holds copied bytes and is charged to the network budget. A held piece points into
+ * An owned piece holds copied bytes and comes from the pool's spare memory. Without that it is a
+ * paid piece: no longer than its bytes, and charged to the connection's account. A held piece points into
  * the memory of the loop's store reader, which saves a copy. The reader has few buffers, so a slow
  * client may not keep them: after limits.hold_ms, gb_conn_release_holds copies a short remainder
  * and drops a longer one, which conn_send.c reads again later.
@@ -23,6 +24,8 @@
 
 /* Bytes per hold_ms that show that a client keeps up. */
 #define HOLD_PROGRESS_BYTES (2 * (uint64_t)65536)
+#define PAID_MIN_BYTES      256u  /* lets the next few appends share a paid piece */
+#define SHORT_OUTPUT_BYTES  1024u /* replaces limits.output_bytes while memory is short */
 
 /* ---- pieces -------------------------------------------------------------------------------- */
 
@@ -37,35 +40,47 @@ static void append_piece(struct gb_pieces *pieces, struct gb_piece_out *piece)
     pieces->last = piece;
 }
 
-/* Returns an empty owned piece with `space` bytes, from the pool if it is a standard block. With
- * `required` the piece may overrun the budget; otherwise it must fit the share for copies. Returns
- * NULL if the memory is unavailable. */
-static struct gb_piece_out *alloc_owned(struct gb_conn *conn, size_t space, bool required)
+static struct gb_piece_out *init_piece(struct gb_piece_out *piece, enum gb_piece_kind kind,
+                                       size_t space)
+{
+    *piece = (struct gb_piece_out){.space = space, .charge = sizeof(*piece) + space, .kind = kind};
+    piece->data = piece->bytes;
+    return piece;
+}
+
+/* Returns an empty owned piece with `space` bytes, from the loop's list if it is a standard block.
+ * Returns NULL if it does not fit the share for copies. */
+static struct gb_piece_out *alloc_owned(struct gb_conn *conn, size_t space)
 {
     struct gb_conn_pools *pools = conn->loop->pools;
     struct gb_piece_out *piece = pools->blocks;
+    uint64_t charge = sizeof(*piece) + space;
     if (space == GB_CONN_BLOCK_BYTES && piece != NULL) {
         pools->blocks = piece->next;
         pools->block_count--;
-    } else {
-        uint64_t charge = sizeof(*piece) + space;
-        if (required) {
-            gb_limits_take_anyway(conn->loop->limits, charge);
-        } else if (!gb_limits_take_spare(conn->loop->limits, charge, GB_LIMITS_FOR_COPY)) {
-            return NULL;
-        }
-        piece = malloc(charge);
-        if (piece == NULL) {
-            gb_loop_give_bytes(conn->loop, charge);
-            return NULL;
-        }
-        *piece = (struct gb_piece_out){.charge = charge};
+    } else if (!gb_limits_take_spare(conn->loop->limits, charge, GB_LIMITS_FOR_COPY)) {
+        return NULL;
+    } else if ((piece = malloc(charge)) == NULL) {
+        gb_loop_give_bytes(conn->loop, charge);
+        return NULL;
     }
-    piece->kind = GB_PIECE_OWNED;
-    piece->data = piece->bytes;
-    piece->len = 0;
-    piece->space = space;
-    return piece;
+    return init_piece(piece, GB_PIECE_OWNED, space);
+}
+
+/* Returns an empty paid piece with `space` bytes, or NULL if the account cannot pay for it. */
+static struct gb_piece_out *alloc_paid(struct gb_conn *conn, size_t space)
+{
+    uint64_t charge = sizeof(struct gb_piece_out) + space;
+    if (!gb_account_spend(&conn->account, charge)) {
+        gb_loop_report_limit(conn->loop, GB_LIMITS_MEMORY);
+        return NULL;
+    }
+    struct gb_piece_out *piece = malloc(charge);
+    if (piece == NULL) {
+        gb_account_refund(&conn->account, charge);
+        return NULL;
+    }
+    return init_piece(piece, GB_PIECE_PAID, space);
 }
 
 /* Frees an owned piece. A standard block is pooled instead, unless the pool is full or any
@@ -91,21 +106,22 @@ static void free_owned(struct gb_conn *conn, struct gb_piece_out *piece)
 static void release_held(struct gb_conn *conn, struct gb_piece_out *piece)
 {
     GB_DEV_ASSERT(piece->kind == GB_PIECE_HELD);
-    struct gb_conn_pools *pools = conn->loop->pools;
     if (piece->in_callback) {
         conn->sends->released = true;
     } else {
         goblin_release(conn->loop->reader, piece->hold);
         gb_loop_schedule_poll(conn->loop);
     }
-    piece->next = pools->held;
-    pools->held = piece;
+    free(piece);
 }
 
 static void free_piece(struct gb_conn *conn, struct gb_piece_out *piece)
 {
     if (piece->kind == GB_PIECE_HELD) {
         release_held(conn, piece);
+    } else if (piece->kind == GB_PIECE_PAID) {
+        gb_account_refund(&conn->account, piece->charge);
+        free(piece);
     } else {
         free_owned(conn, piece);
     }
@@ -143,15 +159,16 @@ void gb_conn_splice(struct gb_pieces *to, struct gb_pieces *from)
 /* ---- appending ----------------------------------------------------------------------------- */
 
 /* Returns the last piece of the list if it has `min_space` free bytes, and otherwise appends a new
- * block. Aborts the connection and returns NULL if malloc fails. */
+ * one for `len` bytes. Aborts the connection and returns NULL if there is no memory. */
 static struct gb_piece_out *get_block_with_space(struct gb_conn *conn, struct gb_pieces *pieces,
-                                                 size_t min_space)
+                                                 size_t min_space, size_t len)
 {
     struct gb_piece_out *piece = pieces->last;
-    if (piece != NULL && piece->kind == GB_PIECE_OWNED && piece->space >= min_space) {
+    if (piece != NULL && piece->kind != GB_PIECE_HELD && piece->space >= min_space) {
         return piece;
     }
-    piece = alloc_owned(conn, GB_CONN_BLOCK_BYTES, true);
+    piece = alloc_owned(conn, GB_CONN_BLOCK_BYTES);
+    piece = piece != NULL ? piece : alloc_paid(conn, (size_t)gb_max(len, PAID_MIN_BYTES));
     if (piece == NULL) {
         gb_conn_abort(conn, GB_CONN_END_session);
         return NULL;
@@ -172,7 +189,7 @@ void gb_conn_put(struct gb_conn *conn, struct gb_pieces *pieces, const void *dat
 {
     const unsigned char *from = data;
     while (len > 0) {
-        struct gb_piece_out *piece = get_block_with_space(conn, pieces, 1);
+        struct gb_piece_out *piece = get_block_with_space(conn, pieces, 1, len);
         if (piece == NULL) {
             return;
         }
@@ -191,15 +208,9 @@ struct gb_piece_out *gb_conn_put_held(struct gb_conn *conn, struct gb_pieces *pi
                                       const struct goblin_chunk *chunk)
 {
     GB_DEV_ASSERT(pieces == &conn->main && conn->sends != NULL);
-    struct gb_conn_pools *pools = conn->loop->pools;
-    struct gb_piece_out *piece = pools->held;
-    if (piece != NULL) {
-        pools->held = piece->next;
-    } else {
-        piece = malloc(sizeof(*piece));
-        if (piece == NULL) {
-            return NULL;
-        }
+    struct gb_piece_out *piece = malloc(sizeof(*piece));
+    if (piece == NULL) {
+        return NULL;
     }
     *piece = (struct gb_piece_out){
         .data = chunk->data,
@@ -218,7 +229,7 @@ struct gb_piece_out *gb_conn_put_held(struct gb_conn *conn, struct gb_pieces *pi
 bool gb_conn_put_copy(struct gb_conn *conn, struct gb_pieces *pieces,
                       const struct goblin_chunk *chunk)
 {
-    struct gb_piece_out *piece = alloc_owned(conn, chunk->len, false);
+    struct gb_piece_out *piece = alloc_owned(conn, chunk->len);
     if (piece == NULL) {
         return false;
     }
@@ -250,7 +261,7 @@ unsigned char *gb_conn_reserve(struct gb_conn *conn, size_t len)
     if (conn->closed) {
         return NULL;
     }
-    struct gb_piece_out *piece = get_block_with_space(conn, append_target(conn), len);
+    struct gb_piece_out *piece = get_block_with_space(conn, append_target(conn), len, len);
     return piece == NULL ? NULL : (unsigned char *)(uintptr_t)piece->data + piece->len;
 }
 
@@ -267,9 +278,16 @@ void gb_conn_commit(struct gb_conn *conn, size_t len)
     schedule_flush(conn);
 }
 
+/* Returns the unsent output at which a session must stop producing more. */
+static uint64_t output_limit(const struct gb_conn *conn)
+{
+    return gb_conn_is_short_of_memory(conn) ? SHORT_OUTPUT_BYTES
+                                            : conn->loop->limits->set.output_bytes;
+}
+
 bool gb_conn_full(struct gb_conn *conn)
 {
-    conn->full = conn->full || conn->unsent >= conn->loop->limits->set.output_bytes;
+    conn->full = conn->full || conn->unsent >= output_limit(conn);
     return conn->full;
 }
 
@@ -304,8 +322,16 @@ static void consume_sent(struct gb_conn *conn, size_t n)
     }
 }
 
+/* Writes as much of the `total` bytes as the socket and its allowance accept. Changes `iov`. */
 static ssize_t write_out(struct gb_conn *conn, struct iovec *iov, size_t count, size_t total)
 {
+    size_t space = gb_conn_socket_space(conn, total);
+    for (; total > space && total - space >= iov[count - 1].iov_len; count--) {
+        total -= iov[count - 1].iov_len;
+    }
+    if (total > space) {
+        iov[count - 1].iov_len -= total - space;
+    }
     if (conn->tls != NULL) {
         return gb_conn_tls_send(conn, iov, count);
     }
@@ -389,7 +415,7 @@ void gb_conn_flush(struct gb_conn *conn)
         arm_hold(conn);
     }
     /* Let a session that stopped for gb_conn_full continue. */
-    if (!conn->closed && conn->full && conn->unsent < conn->loop->limits->set.output_bytes / 2) {
+    if (!conn->closed && conn->full && conn->unsent < output_limit(conn) / 2) {
         conn->full = false;
         if (conn->ops->on_drained != NULL) {
             conn->ops->on_drained(conn);
@@ -455,8 +481,8 @@ size_t gb_conn_write(struct gb_conn *conn, const struct iovec *parts, size_t cou
         iov[1 + i] = parts[i];
         len += parts[i].iov_len;
     }
-    ssize_t n = write_out(conn, iov, 1 + count, iov[0].iov_len + len);
-    return end_write(conn, n, iov[0].iov_len, len);
+    size_t appended = iov[0].iov_len;
+    return end_write(conn, write_out(conn, iov, 1 + count, appended + len), appended, len);
 }
 
 size_t gb_conn_write_file(struct gb_conn *conn, int file, uint64_t offset, size_t len)
@@ -464,14 +490,16 @@ size_t gb_conn_write_file(struct gb_conn *conn, int file, uint64_t offset, size_
     struct iovec head;
     GB_ASSERT(conn->tls == NULL && len > 0);
     if (begin_write(conn, &head) && head.iov_len > 0) {
-        ssize_t n = send(conn->fd, head.iov_base, head.iov_len, MSG_NOSIGNAL | MSG_MORE);
+        ssize_t n = send(conn->fd, head.iov_base, gb_conn_socket_space(conn, head.iov_len),
+                         MSG_NOSIGNAL | MSG_MORE);
         (void)end_write(conn, n, head.iov_len, 0);
     }
     if (gb_conn_is_blocked(conn)) {
         return 0;
     }
     off64_t from = (off64_t)offset;
-    return end_write(conn, sendfile64(conn->fd, file, &from, len), 0, len);
+    size_t space = gb_conn_socket_space(conn, len);
+    return end_write(conn, sendfile64(conn->fd, file, &from, space), 0, len);
 }
 
 /* ---- slow clients --------------------------------------------------------------------------- */
@@ -485,7 +513,7 @@ static struct gb_piece_out *copy_if_short(struct gb_conn *conn, const struct gb_
         gb_min(conn->loop->limits->set.output_bytes, GB_LIMITS_BUFFER_MIN_BYTES)) {
         return NULL;
     }
-    struct gb_piece_out *copy = alloc_owned(conn, piece->len, false);
+    struct gb_piece_out *copy = alloc_owned(conn, piece->len);
     if (copy != NULL) {
         memcpy(copy->bytes, piece->data, piece->len);
         copy->len = piece->len;

@@ -14,6 +14,7 @@
 
 enum gb_piece_kind {
     GB_PIECE_OWNED, /* a block or a copy: the data is in `bytes`, charged to the budget */
+    GB_PIECE_PAID,  /* the same, but charged to the connection's account */
     GB_PIECE_HELD,  /* a chunk that stays in the store reader's memory until it is released */
 };
 

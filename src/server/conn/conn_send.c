@@ -64,38 +64,25 @@ static void leave_queues(struct gb_send *send)
     gb_loop_leave(&send->conn->loop->reread_queue, &send->waiter);
 }
 
-/* Frees or pools a send that is no longer in its connection's list, and drops its reference. */
+/* Frees a send that is no longer in its connection's list, and drops its reference. */
 static void free_send(struct gb_send *send)
 {
     struct gb_conn *conn = send->conn;
-    struct gb_conn_pools *pools = conn->loop->pools;
     GB_DEV_ASSERT(!send->reading && !send->submitting);
     leave_queues(send);
     free(send->key);
     goblin_unpin(conn->loop->reader, send->pin);
-    if (pools->send_count < pools->sends_max) {
-        send->next = pools->sends;
-        pools->sends = send;
-        pools->send_count++;
-    } else {
-        free(send);
-        gb_loop_give_bytes(conn->loop, GB_CONN_SEND_CHARGE);
-    }
+    free(send);
+    gb_account_refund(&conn->account, GB_CONN_SEND_CHARGE);
     gb_conn_unref(conn);
 }
 
-static struct gb_send *new_send(struct gb_loop *loop)
+static struct gb_send *new_send(struct gb_conn *conn)
 {
-    struct gb_conn_pools *pools = loop->pools;
-    struct gb_send *send = pools->sends;
-    if (send != NULL) {
-        pools->sends = send->next;
-        pools->send_count--;
-        return send;
-    }
-    send = malloc(sizeof(*send));
-    if (send != NULL) {
-        gb_limits_take_anyway(loop->limits, GB_CONN_SEND_CHARGE);
+    struct gb_send *send = malloc(sizeof(*send));
+    if (send != NULL && !gb_account_spend(&conn->account, GB_CONN_SEND_CHARGE)) {
+        free(send);
+        return NULL;
     }
     return send;
 }
@@ -206,7 +193,7 @@ void gb_conn_send(struct gb_conn *conn, const struct gb_send_request *request)
     if (conn->closed) {
         return;
     }
-    struct gb_send *send = new_send(conn->loop);
+    struct gb_send *send = new_send(conn);
     if (send == NULL) {
         gb_conn_abort(conn, GB_CONN_END_session);
         return;
@@ -234,9 +221,17 @@ void gb_conn_send(struct gb_conn *conn, const struct gb_send_request *request)
 
 /* ---- the reader's callbacks ----------------------------------------------------------------- */
 
+/* Returns whether a chunk is copied to the output whatever its position. While memory is short, the
+ * request's price covers only the shortest. */
+static bool is_short(const struct gb_conn *conn, const struct goblin_chunk *chunk)
+{
+    return chunk->len <= GB_CONN_REPLY_BYTES / 2 ||
+           (chunk->len <= GB_CONN_COPY_BYTES && !gb_conn_is_short_of_memory(conn));
+}
+
 /* Handles the first chunk: computes the byte range, calls on_head, and pins the value if a reread
  * may be needed. Returns false if the session wants no body. */
-static bool begin_body(struct gb_send *send, const struct goblin_chunk *chunk)
+static bool begin_body(struct gb_send *send, const struct goblin_chunk *chunk, bool copies)
 {
     const struct goblin_info *info = chunk->info;
     uint64_t from = gb_min(send->params.offset, info->size);
@@ -253,7 +248,7 @@ static bool begin_body(struct gb_send *send, const struct goblin_chunk *chunk)
         send->end_offset = send->next_offset;
         return false;
     }
-    if (!send->conn->closed && (!chunk->last || chunk->len > GB_CONN_COPY_BYTES) &&
+    if (!send->conn->closed && (!chunk->last || !copies) &&
         goblin_pin(send->conn->loop->reader, &send->request, &send->pin) < 0) {
         send->pin = NULL; /* reread by key, which works unless the value changes */
     }
@@ -299,8 +294,9 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
         return GOBLIN_CHUNK_STOP;
     }
     send->from_disk = send->from_disk || !chunk->resident;
+    const bool copies = is_short(conn, chunk);
     if (!send->head_called) {
-        if (!begin_body(send, chunk) || conn->closed) {
+        if (!begin_body(send, chunk, copies) || conn->closed) {
             return GOBLIN_CHUNK_STOP;
         }
     } else if (chunk->info->version != send->version) {
@@ -315,7 +311,7 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
         }
         stop_buffering(send);
     }
-    if (chunk->len <= GB_CONN_COPY_BYTES) {
+    if (copies) {
         gb_conn_put(conn, is_first(send) ? &conn->main : &send->own, chunk->data, chunk->len);
         send->next_offset += chunk->len;
         return conn->closed ? GOBLIN_CHUNK_STOP : GOBLIN_CHUNK_DONE;

@@ -17,31 +17,33 @@ int gb_conn_tls_open(struct gb_conn *conn, struct gb_tls *tls)
     if (rc < 0) {
         return rc;
     }
-    conn->charge += GB_TLS_SESSION_BYTES;
     conn->handshaking = true;
     /* Makes the input deadline apply request_ms. */
     conn->partial = true;
     return GOBLIN_OK;
 }
 
-/* Adjusts the budget's charge to the encrypted bytes that the socket has not yet accepted. */
-static void update_charge(struct gb_conn *conn)
+/* Charges the account for the encrypted bytes that the socket has not yet accepted. Returns false
+ * if it cannot pay for them. */
+static bool update_charge(struct gb_conn *conn)
 {
-    size_t now = gb_tls_unsent_bytes(conn->tls);
-    size_t before = conn->tls_charge;
-    conn->tls_charge = now;
-    if (now > before) {
-        gb_limits_take_anyway(conn->loop->limits, now - before);
-    } else if (now < before) {
-        gb_loop_give_bytes(conn->loop, before - now);
-    }
+    size_t bytes = gb_tls_unsent_bytes(conn->tls);
+    gb_account_refund(&conn->account, conn->tls_charge);
+    conn->tls_charge = gb_account_spend(&conn->account, bytes) ? bytes : 0;
+    return conn->tls_charge == bytes;
 }
 
 ssize_t gb_conn_tls_send(struct gb_conn *conn, const struct iovec *iov, size_t count)
 {
-    ssize_t n = gb_tls_send(conn->tls, iov, count);
+    /* The socket may refuse most of a record. The price covers only a short one. */
+    bool is_spare = gb_limits_may_read(conn->loop->limits, 2 * (uint64_t)GB_TLS_RECORD_BYTES);
+    ssize_t n = gb_tls_send(conn->tls, iov, count,
+                            is_spare ? GB_TLS_RECORD_BYTES : GB_TLS_SHORT_RECORD_BYTES);
     int error = errno;
-    update_charge(conn);
+    if (!update_charge(conn)) {
+        errno = ENOMEM;
+        return -1;
+    }
     errno = error;
     return n;
 }
@@ -49,9 +51,7 @@ ssize_t gb_conn_tls_send(struct gb_conn *conn, const struct iovec *iov, size_t c
 void gb_conn_tls_close(struct gb_conn *conn)
 {
     gb_tls_close(conn->tls);
-    if (conn->tls_charge > 0) {
-        gb_loop_give_bytes(conn->loop, conn->tls_charge);
-    }
+    gb_account_refund(&conn->account, conn->tls_charge);
 }
 
 static void log_handshake_error(const struct gb_conn *conn, const char *why)
@@ -80,11 +80,10 @@ void gb_conn_tls_handshake(struct gb_conn *conn)
         gb_conn_abort(conn, GB_CONN_END_handshake);
         return;
     }
-    if (rc == -ECONNRESET) {
+    if (rc == -ECONNRESET || !update_charge(conn)) {
         gb_conn_abort(conn, GB_CONN_END_client);
         return;
     }
-    update_charge(conn);
     conn->blocked = gb_tls_has_unsent(conn->tls);
     if (rc == GOBLIN_OK) {
         begin_commands(conn);

@@ -160,6 +160,7 @@ void gb_conn_upload(struct gb_conn *conn, struct gb_stream *stream, uint64_t len
         .stream_arg = stream->arg,
         .left = len,
         .feed = {.loop = conn->loop,
+                 .account = &conn->account,
                  .wanted = (size_t)(conn->loop->limits->set.upload_bytes + 1) / 2,
                  .on_due = on_feed_due},
         .result = GOBLIN_OK,

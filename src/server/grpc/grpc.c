@@ -71,8 +71,7 @@ static void accept_socket(struct gb_loop *loop, void *state, const struct gb_lis
                           int fd)
 {
     const struct gb_grpc_loop *loop_state = state;
-    int rc = gb_conn_open(loop, listener, fd, &gb_grpc_session_ops,
-                          listener->tls ? loop_state->tls : NULL);
+    int rc = gb_conn_open(loop, listener, fd, listener->tls ? loop_state->tls : NULL);
     if (rc < 0) {
         const char *why = goblin_strerror(rc);
         const struct gb_log_field fields[] = {GB_LOG_TEXT("error", why)};
@@ -134,6 +133,7 @@ static void reload(struct gb_loop *loop, void *state)
 const struct gb_protocol gb_grpc_protocol = {
     .name = "grpc",
     .example = "grpcurl -plaintext ADDRESS list",
+    .session = &gb_grpc_session_ops,
     .start = start,
     .accept = accept_socket,
     .reload = reload,

@@ -12,22 +12,20 @@
 #include "base/clock.h"
 #include "server/grpc/grpc_session.h"
 
-/* With no output queued, a response up to this size is accepted even if the budget is used up. */
-#define SHORT_BYTES   256u
 #define BACKLOG_BYTES (8 * GB_MIB) /* limit on a call's queued responses */
 
 /* ---- buffers ------------------------------------------------------------------------------- */
 
-/* Allocates a buffer whose bytes the caller has already taken from the budget. On failure, gives
+/* Allocates a buffer for which the caller has already taken `charge` bytes from the budget. On failure, gives
  * them back and returns NULL. */
-static struct gb_grpc_buffer *allocate_buffer(struct gb_loop *loop, size_t size)
+static struct gb_grpc_buffer *allocate_buffer(struct gb_loop *loop, size_t size, size_t charge)
 {
     struct gb_grpc_buffer *buffer = malloc(sizeof(*buffer) + size);
     if (buffer == NULL) {
-        gb_limits_give(loop->limits, sizeof(*buffer) + size);
+        gb_limits_give(loop->limits, charge);
         return NULL;
     }
-    *buffer = (struct gb_grpc_buffer){.size = size};
+    *buffer = (struct gb_grpc_buffer){.size = size, .charge = charge};
     return buffer;
 }
 
@@ -38,13 +36,13 @@ struct gb_grpc_buffer *gb_grpc_buffer_create(struct gb_loop *loop, size_t size)
     if (size > 4 * GB_KIB && !gb_limits_may_read(loop->limits, bytes)) {
         return NULL;
     }
-    return gb_limits_take(loop->limits, bytes) ? allocate_buffer(loop, size) : NULL;
+    return gb_limits_take(loop->limits, bytes) ? allocate_buffer(loop, size, bytes) : NULL;
 }
 
 void gb_grpc_buffer_destroy(struct gb_loop *loop, struct gb_grpc_buffer *buffer)
 {
     if (buffer != NULL) {
-        size_t bytes = sizeof(*buffer) + buffer->size;
+        size_t bytes = buffer->charge;
         free(buffer);
         gb_loop_give_bytes(loop, bytes);
     }
@@ -315,9 +313,8 @@ void gb_grpc_send(struct gb_grpc_call *call, const ProtobufCMessage *message)
         gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "the client reads its responses too slowly");
         return;
     }
-    if (call->output == NULL && size <= SHORT_BYTES) {
-        gb_limits_take_anyway(call->loop->limits, sizeof(*buffer) + size);
-        buffer = allocate_buffer(call->loop, size);
+    if (call->output == NULL && size <= GB_GRPC_SHORT_BYTES) {
+        buffer = allocate_buffer(call->loop, size, 0);
     } else {
         buffer = gb_grpc_buffer_create(call->loop, size);
     }

@@ -63,7 +63,8 @@ extern const struct gb_grpc_method gb_grpc_reflection_methods[];
 struct gb_grpc_buffer {
     struct gb_grpc_buffer *next;
     size_t size;
-    size_t len; /* bytes received so far (a request), or sent so far (a response) */
+    size_t charge; /* bytes taken from the budget; 0: the price of its call covers it */
+    size_t len;    /* bytes received so far (a request), or sent so far (a response) */
     unsigned char bytes[];
 };
 
@@ -136,8 +137,10 @@ struct gb_grpc_call {
 };
 
 /* The memory that a call is charged in the network budget, including nghttp2's stream and
- * frames. */
-#define GB_GRPC_CALL_BYTES (sizeof(struct gb_grpc_call) + 768)
+ * frames, and one short response. */
+#define GB_GRPC_SHORT_BYTES 256u
+#define GB_GRPC_CALL_BYTES                                                                         \
+    (sizeof(struct gb_grpc_call) + 768 + sizeof(struct gb_grpc_buffer) + GB_GRPC_SHORT_BYTES)
 
 #define GB_GRPC_CALL_OF(pointer, member)                                                           \
     ((struct gb_grpc_call *)(void *)((char *)(pointer)-offsetof(struct gb_grpc_call, member)))

@@ -13,6 +13,7 @@
 
 /* The budget's charge for nghttp2's frame buffer and header tables. */
 #define SESSION_BYTES     (40 * GB_KIB)
+#define FRAME_BYTES       (16 * GB_KIB) /* the longest frame that it sends */
 /* The flow-control window of the whole connection. The stream windows limit memory, so this one
  * only has to be large enough not to slow the client. */
 #define CONNECTION_WINDOW (8 << 20)
@@ -251,7 +252,6 @@ static int on_open(struct gb_conn *conn)
     session->conn = conn;
     gb_grpc_frames_init(&session->frames);
     session->loop_state = gb_loop_protocol_state(loop, gb_conn_listener(conn)->protocol);
-    gb_limits_take_fixed(loop->limits, SESSION_BYTES);
     /* The settings are only queued here. They are sent in response to the client's preface, and
      * thus after any TLS handshake. */
     int rc = create_h2(session);
@@ -308,18 +308,17 @@ static bool is_busy(const struct gb_conn *conn)
 static void on_close(struct gb_conn *conn)
 {
     struct gb_grpc_session *session = gb_conn_state(conn);
-    struct gb_loop *loop = gb_conn_loop(conn);
     nghttp2_session_del(session->h2);
     session->h2 = NULL;
     while (session->calls != NULL) {
         gb_grpc_call_close(session->calls);
     }
-    gb_limits_unfix(loop->limits, SESSION_BYTES);
-    gb_loop_give_bytes(loop, SESSION_BYTES);
 }
 
 const struct gb_conn_ops gb_grpc_session_ops = {
     .state_bytes = sizeof(struct gb_grpc_session),
+    .library_bytes = SESSION_BYTES,
+    .reply_bytes = FRAME_BYTES,
     .on_open = on_open,
     .on_bytes = on_bytes,
     .on_drained = on_flush,

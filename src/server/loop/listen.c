@@ -17,6 +17,16 @@
 #include "base/explain.h"
 #include "base/macros.h"
 
+/* A socket is full when it holds this much output that the peer's window does not admit yet. */
+#define UNSENT_BYTES 131072
+
+/* SO_BUF_LOCK and its bits, which the headers of Linux before 5.14 lack. */
+#ifndef SO_BUF_LOCK
+#define SO_BUF_LOCK 72
+#endif
+#define SEND_BUFFER_LOCK    1
+#define RECEIVE_BUFFER_LOCK 2
+
 #define PORT_TEXT 8
 
 struct parsed {
@@ -141,6 +151,30 @@ static int start_listening(int fd, int backlog)
         rc = -errno;
     }
     return rc;
+}
+
+bool gb_listen_unlock_buffer(int fd, int option)
+{
+    int locks = 0;
+    if (getsockopt(fd, SOL_SOCKET, SO_BUF_LOCK, &locks, &(socklen_t){sizeof(locks)}) != 0) {
+        return false;
+    }
+    locks &= ~(option == SO_SNDBUF ? SEND_BUFFER_LOCK : RECEIVE_BUFFER_LOCK);
+    return setsockopt(fd, SOL_SOCKET, SO_BUF_LOCK, &locks, sizeof(locks)) == 0;
+}
+
+void gb_listen_limit_buffers(int fd, uint32_t receive_bytes)
+{
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){UNSENT_BYTES}, sizeof(int));
+    /* A listener whose buffer stays set would limit the window of its connections permanently. So
+     * the buffer is set only if the kernel can unlock it. */
+    int bytes = 0;
+    if (getsockopt(fd, SOL_SOCKET, SO_RCVBUF, &bytes, &(socklen_t){sizeof(bytes)}) == 0 &&
+        (uint32_t)bytes > receive_bytes && gb_listen_unlock_buffer(fd, SO_RCVBUF)) {
+        bytes = (int)(receive_bytes / 2); /* the kernel doubles the value */
+        (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &bytes, sizeof(bytes));
+        (void)gb_listen_unlock_buffer(fd, SO_RCVBUF);
+    }
 }
 
 static uint16_t port_of(const struct sockaddr_storage *address)

@@ -59,4 +59,12 @@ void gb_listen_close(struct gb_listen_place *place);
 /* Removes the path of a unix socket. Call after closing the socket. */
 void gb_listen_remove(const char *address);
 
+/* Limits the buffers of the connections that a TCP listener accepts: their receive buffer starts at
+ * `receive_bytes` at most, and they queue little output that the peer is not ready for. */
+void gb_listen_limit_buffers(int fd, uint32_t receive_bytes);
+
+/* Lets the kernel size a socket's buffer again after SO_SNDBUF or SO_RCVBUF, which `option` names,
+ * has set it. Returns false before Linux 5.14. */
+bool gb_listen_unlock_buffer(int fd, int option);
+
 #endif

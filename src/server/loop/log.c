@@ -230,9 +230,9 @@ int gb_log_open(struct gb_log **out, const struct gb_log_options *options,
     log->options = *options;
     log->access.fd = log->slow.fd = -1;
     (void)pthread_mutex_init(&log->reopen_lock, NULL);
-    gb_log_queue_init(&log->events.queue, write_now);
-    gb_log_queue_init(&log->access.queue, write_now);
-    gb_log_queue_init(&log->slow.queue, write_now);
+    gb_log_queue_init(&log->events.queue, write_now, options->limits);
+    gb_log_queue_init(&log->access.queue, write_now, options->limits);
+    gb_log_queue_init(&log->slow.queue, write_now, options->limits);
     int rc = open_file(&log->events, &log->names[0], options->file, STDERR_FILENO, error);
     if (rc == GOBLIN_OK) {
         rc = open_file(&log->access, &log->names[1], options->access_file, -1, error);
@@ -378,6 +378,19 @@ static void format_access(struct line *line, bool json, const char *event,
     end_line(line);
 }
 
+/* Allocates the loop's buffer for access lines, if the pool can spare it. */
+static bool create_buffer(struct gb_loop *loop)
+{
+    if (!gb_limits_take_spare(loop->limits, BUFFER_BYTES, GB_LIMITS_FOR_LINE)) {
+        return false;
+    }
+    loop->access_lines.bytes = malloc(BUFFER_BYTES);
+    if (loop->access_lines.bytes == NULL) {
+        gb_limits_give(loop->limits, BUFFER_BYTES);
+    }
+    return loop->access_lines.bytes != NULL;
+}
+
 void gb_log_access(struct gb_loop *loop, const struct gb_log_access *access)
 {
     struct gb_log *log = loop->log;
@@ -393,14 +406,9 @@ void gb_log_access(struct gb_loop *loop, const struct gb_log_access *access)
     }
     format_access(&line, json, "access", access);
     struct gb_log_buffer *buffer = &loop->access_lines;
-    if (buffer->bytes == NULL) {
-        buffer->bytes = malloc(BUFFER_BYTES);
-        if (buffer->bytes != NULL) {
-            gb_limits_take_anyway(loop->limits, BUFFER_BYTES);
-        } else {
-            write_or_queue(&log->access, line.bytes, line.len, 0);
-            return;
-        }
+    if (buffer->bytes == NULL && !create_buffer(loop)) {
+        write_or_queue(&log->access, line.bytes, line.len, 0);
+        return;
     }
     if (buffer->len + line.len > BUFFER_BYTES) {
         gb_log_flush(loop);

@@ -34,6 +34,8 @@ struct gb_log_buffer {
 
 enum gb_log_format { GB_LOG_FORMAT_TEXT = 0, GB_LOG_FORMAT_JSON = 1 };
 
+struct gb_limits;
+
 struct gb_log_options {
     const char *file;        /* the event log; NULL or "-": standard error */
     const char *access_file; /* NULL: no access log; "-": standard output */
@@ -41,6 +43,7 @@ struct gb_log_options {
     int64_t slow_ms;         /* threshold for a slow request; 0: log none */
     enum gb_log_format format;
     enum goblin_log_level level; /* least severe event to log; slow requests are warnings */
+    struct gb_limits *limits;    /* the pool that pays for long queues of lines; NULL: none */
 };
 
 struct gb_log_field {

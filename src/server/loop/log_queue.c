@@ -7,20 +7,23 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/thread.h"
+#include "server/util/limits.h"
 
 #define QUEUE_BYTES (4 * GB_MIB)
+#define OWN_BYTES   (256 * GB_KIB) /* a queue of this length takes nothing from the pool */
 
 struct gb_log_chunk {
     struct gb_log_chunk *next;
     void *file;
     uint64_t reported;
     size_t len;
+    size_t charge; /* bytes taken from the pool */
     char bytes[];
 };
 
-void gb_log_queue_init(struct gb_log_queue *queue, gb_log_write_fn write)
+void gb_log_queue_init(struct gb_log_queue *queue, gb_log_write_fn write, struct gb_limits *limits)
 {
-    *queue = (struct gb_log_queue){.write = write, .last = &queue->first};
+    *queue = (struct gb_log_queue){.write = write, .limits = limits, .last = &queue->first};
     (void)pthread_mutex_init(&queue->lock, NULL);
     (void)pthread_cond_init(&queue->filled, NULL);
 }
@@ -42,6 +45,9 @@ static void *write_chunks(void *arg)
         queue->bytes -= chunk->len;
         (void)pthread_mutex_unlock(&queue->lock);
         queue->write(chunk->file, chunk->bytes, chunk->len, chunk->reported);
+        if (chunk->charge > 0) {
+            gb_limits_give(queue->limits, chunk->charge);
+        }
         free(chunk);
         (void)pthread_mutex_lock(&queue->lock);
     }
@@ -79,6 +85,10 @@ bool gb_log_queue_add(struct gb_log_queue *queue, void *file, const char *bytes,
         queue->state = GB_LOG_QUEUE_RUNNING;
     }
     bool added = queue->state == GB_LOG_QUEUE_RUNNING && queue->bytes + len <= QUEUE_BYTES;
+    if (added && queue->limits != NULL && queue->bytes + len > OWN_BYTES) {
+        chunk->charge = sizeof(*chunk) + len;
+        added = gb_limits_take_spare(queue->limits, chunk->charge, GB_LIMITS_FOR_SPEED);
+    }
     if (added) {
         *queue->last = chunk;
         queue->last = &chunk->next;

@@ -12,6 +12,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+struct gb_limits;
 struct gb_log_chunk;
 
 /* `reported` is the number of lost lines that the bytes report. */
@@ -21,6 +22,7 @@ enum gb_log_queue_state { GB_LOG_QUEUE_UNUSED, GB_LOG_QUEUE_RUNNING, GB_LOG_QUEU
 
 struct gb_log_queue {
     gb_log_write_fn write;
+    struct gb_limits *limits;
     pthread_mutex_t lock; /* guards the fields below; a leaf lock */
     pthread_cond_t filled;
     pthread_t thread;
@@ -30,7 +32,8 @@ struct gb_log_queue {
     size_t bytes;
 };
 
-void gb_log_queue_init(struct gb_log_queue *queue, gb_log_write_fn write);
+/* A long queue takes spare memory from `limits`, unless that is NULL. */
+void gb_log_queue_init(struct gb_log_queue *queue, gb_log_write_fn write, struct gb_limits *limits);
 
 /* Writes the remaining lines, stops the thread and destroys the queue. */
 void gb_log_queue_fini(struct gb_log_queue *queue);

@@ -9,7 +9,6 @@
 #include "server/loop/loop.h"
 
 #include <errno.h>
-#include <malloc.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -18,6 +17,7 @@
 #include "base/clock.h"
 #include "base/explain.h"
 #include "base/thread.h"
+#include "server/loop/account.h"
 #include "server/loop/log.h"
 #include "server/loop/loop_internal.h"
 #include "server/loop/protocol.h"
@@ -151,15 +151,6 @@ void gb_loop_give_bytes(struct gb_loop *loop, uint64_t bytes)
             wake_loop(other);
         }
     }
-}
-
-void gb_loop_give_buffer(struct gb_loop *loop, size_t bytes)
-{
-    /* gb_limits_take_buffer counts a buffer of the minimum size as fixed bytes. */
-    if (bytes <= GB_LIMITS_BUFFER_MIN_BYTES) {
-        gb_limits_unfix(loop->limits, bytes);
-    }
-    gb_loop_give_bytes(loop, bytes);
 }
 
 void gb_loop_report_slow_client(struct gb_loop *loop)
@@ -356,32 +347,6 @@ static void finish_iteration(struct gb_loop *loop)
     gb_log_flush(loop);
 }
 
-/* Returns freed memory to the system. malloc keeps the scattered memory of closed connections
- * otherwise. Runs on a worker, because it takes some milliseconds. */
-static void run_trim(struct gb_job *job)
-{
-    (void)job;
-    (void)malloc_trim(0);
-}
-
-static void on_trim_done(struct gb_job *job)
-{
-    job->loop->internal->trimming = false;
-}
-
-/* Starts a trim job if many connections have closed. */
-static void maybe_trim_memory(struct gb_loop *loop)
-{
-    struct gb_loop_internal *internal = loop->internal;
-    if (internal->trimming || internal->stopping || !gb_limits_should_trim(loop->limits)) {
-        return;
-    }
-    internal->trimming = true;
-    internal->trim.run = run_trim;
-    internal->trim.done = on_trim_done;
-    gb_work_submit(loop->work, loop, &internal->trim);
-}
-
 /* Runs the ready connections. While this idle callback is active, libuv does not sleep. */
 static void on_busy(uv_idle_t *idle)
 {
@@ -427,8 +392,8 @@ static void before_sleep(uv_prepare_t *prepare)
     struct gb_loop_internal *internal = loop->internal;
     gb_loop_update_time(loop);
     finish_iteration(loop);
+    gb_account_settle(loop);
     gb_loop_balance_loan(loop);
-    maybe_trim_memory(loop);
     /* A stopping loop ends once nothing can call into it any more. */
     if (internal->stopping && internal->handles == 0 && atomic_load(&internal->jobs) == 0 &&
         !has_posts(internal) && !internal->listing.due && !internal->listing.in_progress) {
@@ -718,6 +683,7 @@ void gb_loop_destroy(struct gb_loop *loop)
         return;
     }
     GB_DEV_ASSERT(!loop->internal->started && atomic_load(&loop->internal->jobs) == 0);
+    GB_DEV_ASSERT(loop->internal->released_bytes == 0);
     loop->internal->options.conns->destroy(loop);
     goblin_reader_destroy(loop->reader);
     int rc = uv_loop_close(&loop->uv);

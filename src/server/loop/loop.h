@@ -158,13 +158,12 @@ bool gb_loop_take_or_borrow(struct gb_loop *loop, uint64_t bytes);
 /* Takes the price of work that is being admitted, and borrows from the store if necessary. Returns
  * false, and takes nothing, if that would leave too little for other clients. */
 bool gb_loop_take_fixed(struct gb_loop *loop, uint64_t bytes);
+/* The same for a price of any kind. */
+bool gb_loop_take_price(struct gb_loop *loop, uint64_t bytes, enum gb_limits_level level);
 void gb_loop_give_fixed(struct gb_loop *loop, uint64_t bytes);
 
 /* Borrows from the store until the budget is at least `bytes`. Returns whether it is. */
 bool gb_loop_grow_pool(struct gb_loop *loop, uint64_t bytes);
-
-/* Returns the bytes of a buffer from gb_limits_take_buffer to the budget. */
-void gb_loop_give_buffer(struct gb_loop *loop, size_t bytes);
 
 /* These add a connection to the end of the idle list, or remove it. Both may be repeated. */
 void gb_loop_idle_begin(struct gb_loop *loop, struct gb_idle_entry *entry);
@@ -212,6 +211,8 @@ void gb_loop_leave_listing(struct gb_loop *loop, struct gb_waiter *waiter);
 struct gb_loop_conn_hooks {
     int (*create)(struct gb_loop *loop); /* sets loop->pools; returns 0 or -ENOMEM */
     void (*destroy)(struct gb_loop *loop);
+    /* Returns what a connection of this listener costs while it is idle. */
+    uint64_t (*price)(const struct gb_loop *loop, const struct gb_listener *listener);
     void (*run_ready)(struct gb_loop *loop);     /* runs each connection that has work */
     bool (*run_dirty)(struct gb_loop *loop);     /* writes pending output; true if there was any */
     bool (*is_idle)(const struct gb_loop *loop); /* true if neither of the above has work */

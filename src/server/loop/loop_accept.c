@@ -7,7 +7,8 @@
  * gets its protocol's refusal. If the protocol has none, the acceptor stops polling for a moment,
  * and the client waits in the kernel's backlog. Both outcomes are logged.
  *
- * A connection is counted only after accept() has returned it: a slot reserved for an accept() that
+ * A connection pays its price here, so a socket in transit to another loop is already charged.
+ * It is counted only after accept() has returned it: a slot reserved for an accept() that
  * finds no client would stop another loop below the limit. Two loops may therefore accept for the
  * last slot. The loser keeps its socket unread, as the backlog would have, and retries.
  */
@@ -18,6 +19,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "server/loop/listen.h"
 #include "server/loop/log.h"
 #include "server/loop/loop_internal.h"
 #include "server/loop/protocol.h"
@@ -27,10 +29,8 @@
 /* Retry delays: after a limit or an error, and while capacity is being freed. */
 #define RETRY_MS              32
 #define RETRY_SOON_MS         1
-#define CAPACITY_WAIT_MS      64     /* longest wait for connections to age or close */
-#define PEAK_WAIT_MS          1000   /* longest wait for requests to return their memory */
-#define NEW_CONN_BYTES        49152u /* budget that must be free to admit a connection */
-#define HANDOFF_BYTES         81920u /* reserved during a handoff; no connection costs more */
+#define CAPACITY_WAIT_MS      64   /* longest wait for connections to age or close */
+#define PEAK_WAIT_MS          1000 /* longest wait for requests to return their memory */
 
 /* An accepted socket that is being handed to another loop. */
 struct handoff {
@@ -49,20 +49,19 @@ static void serve_socket(struct gb_loop *loop, unsigned service, const struct gb
     if (loop->draining) {
         (void)close(fd);
         gb_limits_end_connection(loop->limits, listener->number);
+        gb_loop_give_fixed(loop, loop->internal->options.conns->price(loop, listener));
         return;
     }
     gb_metrics_add(loop->metrics, GB_METRICS_accepted, 1);
     entry->protocol->accept(loop, entry->state, listener, fd);
 }
 
-/* Receives a socket from another loop, and releases the memory and load reserved for it. */
+/* Receives a socket from another loop, and releases the load reserved for it. */
 static void on_handoff(struct gb_post *post)
 {
     struct handoff *handoff = (struct handoff *)(void *)post;
     gb_loop_update_time(handoff->loop);
     serve_socket(handoff->loop, handoff->service, handoff->listener, handoff->fd);
-    gb_limits_unfix(handoff->loop->limits, HANDOFF_BYTES);
-    gb_loop_give_bytes(handoff->loop, HANDOFF_BYTES);
     atomic_fetch_sub_explicit(&handoff->loop->internal->load, 1, memory_order_relaxed);
     free(handoff);
 }
@@ -85,17 +84,11 @@ static struct gb_loop *choose_loop(struct gb_loop *loop)
     return best;
 }
 
-/* Serves an admitted socket on the least loaded loop. A socket in transit is charged to the budget;
- * otherwise all sockets that wait for a busy loop would be admitted against the same free bytes. If
- * that charge could stop accepting, the socket stays on this loop. */
+/* Serves an admitted socket on the least loaded loop. */
 static void assign_socket(struct gb_acceptor *acceptor, int fd)
 {
     struct gb_loop *loop = acceptor->loop;
-    /* Leave an eighth of the budget for sockets that arrive before a busy loop takes this one. */
-    uint64_t budget = gb_limits_budget(loop->limits);
-    bool affordable =
-        gb_limits_fits(loop->limits, 2 * (uint64_t)HANDOFF_BYTES + budget / 8, budget);
-    struct gb_loop *to = affordable ? choose_loop(loop) : loop;
+    struct gb_loop *to = choose_loop(loop);
     struct handoff *handoff = to != loop ? malloc(sizeof(*handoff)) : NULL;
     if (handoff == NULL) {
         serve_socket(loop, acceptor->service, acceptor->listener, fd);
@@ -109,7 +102,6 @@ static void assign_socket(struct gb_acceptor *acceptor, int fd)
         .fd = fd,
     };
     atomic_fetch_add_explicit(&to->internal->load, 1, memory_order_relaxed);
-    gb_limits_take_fixed(loop->limits, HANDOFF_BYTES);
     gb_loop_post(to, &handoff->post);
 }
 
@@ -171,7 +163,7 @@ static void stop_at_limit(struct gb_acceptor *acceptor, enum gb_limits_kind kind
 static enum gb_limits_kind exceeded_limit(const struct gb_acceptor *acceptor)
 {
     return gb_limits_find_shortage(acceptor->loop->limits, acceptor->listener->number,
-                                   NEW_CONN_BYTES);
+                                   acceptor->price_bytes);
 }
 
 /* Returns whether clients beyond the limits are refused instead of left in the backlog. HTTP
@@ -179,7 +171,7 @@ static enum gb_limits_kind exceeded_limit(const struct gb_acceptor *acceptor)
 static bool can_refuse(const struct gb_acceptor *acceptor)
 {
     const struct gb_protocol *protocol = acceptor->listener->protocol;
-    return protocol->refusal != NULL &&
+    return protocol->refusals[GB_LIMITS_CONNECTIONS] != NULL &&
            (protocol->refuse != NULL || !acceptor->loop->limits->set.excess_waits);
 }
 
@@ -187,10 +179,10 @@ static bool can_refuse(const struct gb_acceptor *acceptor)
 static int64_t capacity_wait_ms(const struct gb_acceptor *acceptor, enum gb_limits_kind limit,
                                 enum gb_capacity capacity)
 {
-    /* A burst of requests can fill the budget for a moment, although the connections fit. */
-    const struct gb_limits *limits = acceptor->loop->limits;
-    if (limit == GB_LIMITS_MEMORY && can_refuse(acceptor) &&
-        gb_limits_fixed_fits(limits, NEW_CONN_BYTES, gb_limits_budget(limits))) {
+    /* A burst of requests can fill the pool for a moment, although the connections fit. Once clients
+     * are being refused, the peak has lasted too long to wait for. */
+    if (limit == GB_LIMITS_MEMORY && can_refuse(acceptor) && !acceptor->stopped &&
+        gb_limits_is_at_peak(acceptor->loop->limits)) {
         return PEAK_WAIT_MS;
     }
     /* Wait for idle connections to age. Also wait before refusing an HTTP client, so that the loops
@@ -230,12 +222,13 @@ static void refuse_client(struct gb_acceptor *acceptor, int fd, enum gb_limits_k
     set_stopped(acceptor, true);
     (void)uv_timer_start(&acceptor->retry_timer, on_retry_timer, RETRY_MS, 0);
     if (entry->protocol->refuse != NULL &&
-        entry->protocol->refuse(loop, entry->state, acceptor->listener, fd)) {
+        entry->protocol->refuse(loop, entry->state, acceptor->listener, fd, limit)) {
         return;
     }
     if (!acceptor->listener->tls) {
         char unread[4096]; /* closing a socket with unread bytes would reset it */
-        (void)send(fd, entry->protocol->refusal, strlen(entry->protocol->refusal), MSG_NOSIGNAL);
+        const char *refusal = entry->protocol->refusals[limit];
+        (void)send(fd, refusal, strlen(refusal), MSG_NOSIGNAL);
         (void)recv(fd, unread, sizeof(unread), 0);
     }
     (void)close(fd);
@@ -243,19 +236,32 @@ static void refuse_client(struct gb_acceptor *acceptor, int fd, enum gb_limits_k
 
 /* ---- accepting ----------------------------------------------------------------------------- */
 
+/* Takes a slot and the price of a connection. Returns false if another loop was faster. */
+static bool take_slot(const struct gb_acceptor *acceptor)
+{
+    struct gb_limits *limits = acceptor->loop->limits;
+    unsigned listener = acceptor->listener->number;
+    enum gb_limits_level level = gb_limits_connection_level(limits, listener);
+    if (acceptor->price_bytes > 0 && !gb_limits_take_fixed(limits, acceptor->price_bytes, level)) {
+        return false;
+    }
+    if (!gb_limits_begin_connection(limits, listener)) {
+        gb_loop_give_fixed(acceptor->loop, acceptor->price_bytes);
+        return false;
+    }
+    return true;
+}
+
 /* Serves or refuses an accepted socket, and returns true. Returns false if the socket must wait for
  * capacity; it is then kept in pending_fd, and the acceptor has paused. */
 static bool admit_socket(struct gb_acceptor *acceptor, int fd)
 {
     GB_DEV_ASSERT(acceptor->pending_fd == -1 || acceptor->pending_fd == fd);
-    struct gb_limits *limits = acceptor->loop->limits;
     acceptor->pending_fd = fd;
     for (;;) {
         enum gb_limits_kind limit = exceeded_limit(acceptor);
         if (limit == GB_LIMITS_KINDS) {
-            /* This fails if another loop has just taken the last slot; then check the limits
-             * again. */
-            if (gb_limits_begin_connection(limits, acceptor->listener->number)) {
+            if (take_slot(acceptor)) {
                 break;
             }
             continue;
@@ -363,6 +369,10 @@ int gb_loop_listen(struct gb_loop *loop, const struct gb_listener *listener, int
     struct gb_acceptor *acceptor = &internal->acceptors[internal->acceptor_count];
     *acceptor =
         (struct gb_acceptor){.loop = loop, .listener = listener, .fd = fd, .pending_fd = -1};
+    acceptor->price_bytes = internal->options.conns->price(loop, listener);
+    if (!listener->is_unix) {
+        gb_listen_limit_buffers(fd, loop->limits->set.socket_bytes);
+    }
     while (acceptor->service < internal->service_count &&
            internal->services[acceptor->service].protocol != listener->protocol) {
         acceptor->service++;

@@ -6,17 +6,28 @@
  * they are. Next, the network budget grows by a loan from the store. Connections that have only
  * just become idle are closed last.
  *
+ * The pool grows only by memory that the store has released, and the store gets back only memory
+ * that the allocator has released. Neither therefore uses memory that the other still holds.
+ *
  * Idle times use libuv's clock, which all loops share and tests do not change.
  */
+#include <malloc.h>
+
 #include "base/assert.h"
+#include "base/bits.h"
 #include "base/macros.h"
 #include "server/loop/loop_internal.h"
 
-#define LONG_IDLE_MS  1000
-#define SHORT_IDLE_MS 50   /* below this, the next request is probably in transit */
-#define EVICT_SHARE   128u /* for another loop, close 1/128 of all connections at once */
-/* The maximum loan is borrowed and returned in this number of equal steps. */
-#define LOAN_STEPS    48u
+#define LONG_IDLE_MS   1000
+#define SHORT_IDLE_MS  50   /* below this, the next request is probably in transit */
+#define EVICT_SHARE    128u /* for another loop, close 1/128 of all connections at once */
+/* The loan is borrowed and returned in equal steps: this many, or more if they would be larger than
+ * what the store releases at once. */
+#define LOAN_STEPS     80u
+#define STEP_MAX_BYTES (4 * GB_MIB)
+/* Free heap memory is returned to the system this long after the pool's use has fallen by so much. */
+#define TRIM_DELAY_MS  250
+#define TRIM_BYTES     GB_MIB
 
 /* ---- idle connections ---------------------------------------------------------------------- */
 
@@ -107,7 +118,7 @@ void gb_loop_capacity_init(struct gb_loop *loop)
 
 static uint64_t loan_step(const struct gb_limits *limits)
 {
-    return limits->set.loan_bytes / LOAN_STEPS;
+    return gb_min(limits->set.loan_bytes / LOAN_STEPS, STEP_MAX_BYTES);
 }
 
 /* Borrows one step of memory from the store and adds it to the budget. Returns false if the loan is
@@ -143,21 +154,27 @@ bool gb_loop_take_or_borrow(struct gb_loop *loop, uint64_t bytes)
     return false;
 }
 
-bool gb_loop_take_fixed(struct gb_loop *loop, uint64_t bytes)
+bool gb_loop_take_price(struct gb_loop *loop, uint64_t bytes, enum gb_limits_level level)
 {
-    while (!gb_limits_fits(loop->limits, bytes, gb_limits_budget(loop->limits))) {
+    while (!gb_limits_take_fixed(loop->limits, bytes, level)) {
         if (!borrow_step(loop)) {
             return false;
         }
     }
-    gb_limits_take_fixed(loop->limits, bytes);
     return true;
+}
+
+bool gb_loop_take_fixed(struct gb_loop *loop, uint64_t bytes)
+{
+    return gb_loop_take_price(loop, bytes, GB_LIMITS_LEVEL_REQUEST);
 }
 
 void gb_loop_give_fixed(struct gb_loop *loop, uint64_t bytes)
 {
-    gb_limits_unfix(loop->limits, bytes);
-    gb_loop_give_bytes(loop, bytes);
+    if (bytes > 0) {
+        gb_limits_unfix(loop->limits, bytes);
+        gb_loop_give_bytes(loop, bytes);
+    }
 }
 
 bool gb_loop_grow_pool(struct gb_loop *loop, uint64_t bytes)
@@ -171,26 +188,85 @@ bool gb_loop_grow_pool(struct gb_loop *loop, uint64_t bytes)
     return true;
 }
 
+/* Returns whether the pool could return a step of its loan, and would still have one to spare. */
+static bool can_return_step(const struct gb_limits *limits, uint64_t budget)
+{
+    uint64_t step = loan_step(limits);
+    return budget > limits->set.network_bytes &&
+           gb_limits_fits(limits, step, GB_LIMITS_LEVEL_CONNECTION, budget - step) &&
+           budget - step >= atomic_load(&limits->origin_pool_bytes);
+}
+
+/* Runs on a worker, because malloc_trim takes some milliseconds. */
+static void run_trim(struct gb_job *job)
+{
+    (void)malloc_trim(0);
+    uint64_t loan_bytes = GB_CONTAINER_OF(job, struct gb_trim, job)->loan_bytes;
+    if (loan_bytes > 0) {
+        goblin_return_memory(job->loop->store, loan_bytes);
+    }
+}
+
+static void on_trim_done(struct gb_job *job)
+{
+    job->loop->internal->trim.state = GB_TRIM_IDLE;
+}
+
+/* Returns whether the pool's use has fallen well below its peak, and records a new peak. */
+static bool has_peak_passed(struct gb_limits *limits)
+{
+    uint64_t used = atomic_load_explicit(&limits->used_bytes, memory_order_relaxed);
+    uint64_t peak = atomic_load_explicit(&limits->peak_bytes, memory_order_relaxed);
+    if (used > peak) {
+        atomic_store_explicit(&limits->peak_bytes, used, memory_order_relaxed);
+    }
+    return used + TRIM_BYTES <= peak;
+}
+
+/* Shrinks the pool as far as it can, and starts the job, unless another loop has just done so. */
+static void on_trim_due(struct gb_deadline *deadline)
+{
+    struct gb_loop_internal *internal =
+        GB_CONTAINER_OF(deadline, struct gb_loop_internal, trim.delay);
+    struct gb_loop *loop = internal->async.data;
+    struct gb_limits *limits = loop->limits;
+    struct gb_trim *trim = &internal->trim;
+    uint64_t step = loan_step(limits);
+    uint64_t budget = gb_limits_budget(limits);
+    *trim = (struct gb_trim){.job = {.run = run_trim, .done = on_trim_done}};
+    while (can_return_step(limits, budget) &&
+           atomic_compare_exchange_strong(&limits->budget_bytes, &budget, budget - step)) {
+        trim->loan_bytes += step;
+        budget -= step;
+        GB_DEV_ASSERT(budget >= limits->set.network_bytes);
+    }
+    if (trim->loan_bytes > 0 || has_peak_passed(limits)) {
+        atomic_store_explicit(&limits->peak_bytes, 0, memory_order_relaxed);
+        trim->state = GB_TRIM_RUNNING;
+        gb_work_submit(loop->work, loop, &trim->job);
+    }
+}
+
 void gb_loop_balance_loan(struct gb_loop *loop)
 {
     struct gb_limits *limits = loop->limits;
-    uint64_t step = loan_step(limits);
+    struct gb_trim *trim = &loop->internal->trim;
     uint64_t budget = gb_limits_budget(limits);
-    /* Borrow if usage is well above the connections' share, or leaves too little for reading. The
-     * margin keeps a steady load from borrowing and returning alternately. */
-    if (!gb_limits_fits(limits, 0, budget + 2 * step) || !gb_limits_may_read(limits, 0)) {
-        if (borrow_step(loop)) {
-            atomic_store(&loop->internal->wake_bytes, true);
-        }
-        return;
+    /* Borrow if prices are well above the connections' level, or too little is left for reading.
+     * The margin keeps a steady load from borrowing and returning alternately. */
+    bool is_short =
+        !gb_limits_fits(limits, 0, GB_LIMITS_LEVEL_CONNECTION, budget + 2 * loan_step(limits)) ||
+        !gb_limits_may_read(limits, 0);
+    if (is_short && borrow_step(loop)) {
+        atomic_store(&loop->internal->wake_bytes, true);
     }
-    /* Return steps as long as a spare step would remain. */
-    while (budget > limits->set.network_bytes && gb_limits_fits(limits, step, budget - step) &&
-           budget - step >= atomic_load(&limits->origin_pool_bytes) &&
-           atomic_compare_exchange_strong(&limits->budget_bytes, &budget, budget - step)) {
-        goblin_return_memory(loop->store, step);
-        budget -= step;
-        GB_DEV_ASSERT(budget >= limits->set.network_bytes);
+    if (loop->internal->stopping) {
+        gb_wheel_drop(&loop->wheel, &trim->delay);
+    } else if ((has_peak_passed(limits) || can_return_step(limits, budget)) &&
+               trim->state == GB_TRIM_IDLE) {
+        trim->state = GB_TRIM_WAITING;
+        trim->delay.fire = on_trim_due;
+        gb_loop_arm(loop, &trim->delay, loop->now_ms + TRIM_DELAY_MS);
     }
 }
 

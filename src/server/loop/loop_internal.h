@@ -21,6 +21,7 @@ struct gb_acceptor {
     uv_timer_t retry_timer; /* resumes accepting after a pause */
     struct gb_loop *loop;
     const struct gb_listener *listener;
+    uint64_t price_bytes;   /* of one connection */
     unsigned service;       /* the protocol's index in `services`, the same on all loops */
     int fd;                 /* -1: closed */
     int pending_fd;         /* accepted, and waiting for capacity; -1: none */
@@ -36,6 +37,15 @@ struct gb_listing {
     struct gb_wait_queue next;
     bool due; /* changes were made since the last call began */
     bool in_progress;
+};
+
+/* Returns free heap memory to the system, and then borrowed memory to the store; see
+ * loop_capacity.c. */
+struct gb_trim {
+    enum { GB_TRIM_IDLE, GB_TRIM_WAITING, GB_TRIM_RUNNING } state;
+    struct gb_deadline delay;
+    struct gb_job job;
+    uint64_t loan_bytes; /* have left the budget, and return to the store when the job has run */
 };
 
 /* The thread that may run the loop. */
@@ -91,8 +101,8 @@ struct gb_loop_internal {
     int64_t clocks_read_ms; /* libuv time when the clocks were last read */
 
     _Atomic unsigned jobs; /* jobs submitted to workers whose `done` has not run */
-    struct gb_job trim;    /* the job that returns free memory to the system */
-    bool trimming;
+    struct gb_trim trim;
+    uint64_t released_bytes; /* fixed bytes that no account holds; see account.c */
     struct gb_post *deferred;
     struct gb_hook *hooks;
 

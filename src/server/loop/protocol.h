@@ -14,6 +14,9 @@
 
 #include <goblin/goblin.h>
 
+#include "server/util/limits.h"
+
+struct gb_conn_ops;
 struct gb_loop;
 struct gb_listener;
 
@@ -24,9 +27,12 @@ struct gb_protocol {
      * are replaced with the listener's values. */
     const char *example;
 
-    /* The text sent to a plain-text client that exceeds the limits; a TLS client is just
+    /* The session of its connections, which determines their price. */
+    const struct gb_conn_ops *session;
+
+    /* The text sent to a plain-text client for each limit that it may exceed; a TLS client is just
      * disconnected. NULL: such clients wait in the kernel's backlog. */
-    const char *refusal;
+    const char *refusals[GB_LIMITS_KINDS];
 
     /* Creates the protocol's state for one loop, before any socket is accepted. Called once per
      * loop if the protocol has a listener. `options` are those of its first listener; each
@@ -38,14 +44,14 @@ struct gb_protocol {
 
     /* Serves a connected socket, which is non-blocking, close-on-exec and already counted
      * against the limits.
-     * Owns: takes fd, also on failure. gb_limits_end_connection must be called once fd is
-     * closed. */
+     * Owns: takes fd, its slot and its price, and must pass them to gb_conn_open. */
     void (*accept)(struct gb_loop *loop, void *state, const struct gb_listener *listener, int fd);
 
     /* Offers the protocol a socket that exceeds the limits and is not counted against them. Returns
      * true if the protocol takes the socket and will respond to its request with a refusal. After
-     * false the loop sends `refusal`. May be NULL. */
-    bool (*refuse)(struct gb_loop *loop, void *state, const struct gb_listener *listener, int fd);
+     * false the loop sends one of `refusals`. May be NULL. */
+    bool (*refuse)(struct gb_loop *loop, void *state, const struct gb_listener *listener, int fd,
+                   enum gb_limits_kind limit);
 
     /* Reloads certificates, tokens and similar files, on SIGHUP. Logs errors and keeps the old data
      * in that case. May be NULL. */

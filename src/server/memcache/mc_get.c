@@ -51,17 +51,10 @@ enum tag {
  * NULL if there is no memory. */
 static struct gb_mc_answer *new_response(struct gb_mc_session *session)
 {
-    struct gb_mc_loop *mc_loop = session->mc_loop;
-    struct gb_mc_answer *response = mc_loop->free_responses;
-    if (response != NULL) {
-        mc_loop->free_responses = response->next;
-        mc_loop->free_answer_count--;
-    } else {
-        response = malloc(sizeof(*response));
-        if (response == NULL) {
-            return NULL;
-        }
-        gb_limits_take_anyway(mc_loop->loop->limits, sizeof(*response));
+    struct gb_mc_answer *response = malloc(sizeof(*response));
+    if (response == NULL || !gb_account_spend(gb_conn_account(session->conn), sizeof(*response))) {
+        free(response);
+        return NULL;
     }
     memset(response, 0, offsetof(struct gb_mc_answer, key));
     response->session = session;
@@ -75,17 +68,11 @@ static struct gb_mc_answer *new_response(struct gb_mc_session *session)
     return response;
 }
 
-/* Keeps a response for reuse, or frees it. It must already be unlinked from its session. */
-static void release_response(struct gb_mc_loop *mc_loop, struct gb_mc_answer *response)
+/* Frees a response, which must already be unlinked from its session. */
+static void release_response(struct gb_mc_answer *response)
 {
-    if (mc_loop->free_answer_count < GB_MC_FREE_RESPONSES_MAX) {
-        response->next = mc_loop->free_responses;
-        mc_loop->free_responses = response;
-        mc_loop->free_answer_count++;
-    } else {
-        free(response);
-        gb_loop_give_bytes(mc_loop->loop, sizeof(*response));
-    }
+    gb_account_refund(gb_conn_account(response->session->conn), sizeof(*response));
+    free(response);
 }
 
 /* Unlinks a response from its session's list. */
@@ -110,7 +97,7 @@ void gb_mc_get_close(struct gb_mc_session *session)
     while (response != NULL) {
         struct gb_mc_answer *next = response->next;
         paused = paused || response->expires;
-        release_response(session->mc_loop, response);
+        release_response(response);
         response = next;
     }
     /* end_grace will not run, so end the pause that send_object began. */
@@ -365,7 +352,7 @@ static void on_body(struct gb_send *send, bool from_ram)
     gb_mc_count_many(&session->mc_loop->counts, GB_MC_COUNT_get_hits_ram,
                      response->hit && from_ram && !response->touches);
     response->done = true;
-    release_response(session->mc_loop, response);
+    release_response(response);
     if (expires) {
         end_grace(session);
     }

@@ -71,8 +71,6 @@ struct gb_mc_loop {
     struct gb_mc_loop *next; /* under memcache->lock */
     struct gb_mc_counts counts;
     /* Unused responses, kept for reuse and still charged to the network budget. */
-    struct gb_mc_answer *free_responses;
-    unsigned free_answer_count;
     struct gb_mc_auth *auth; /* NULL: no login is required */
     struct gb_tls *tls;      /* NULL: no listener uses TLS */
     struct gb_mc_watcher *watchers;
@@ -82,8 +80,6 @@ struct gb_mc_loop {
      * NULL: none. Under memcache->lock. */
     struct gb_mc_watch_batch *eviction_batch;
 };
-
-#define GB_MC_FREE_RESPONSES_MAX 256u /* unused responses that a loop keeps for reuse */
 
 /* The pending response ("answer") for one key of a get, gat or mg. It is in its session's list from
  * before gb_conn_send until on_body. */

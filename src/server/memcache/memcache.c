@@ -138,8 +138,7 @@ static void accept_socket(struct gb_loop *loop, void *state, const struct gb_lis
 {
     const struct gb_mc_loop *mc_loop = state;
     GB_ASSERT(!listener->tls || mc_loop->tls != NULL);
-    int result =
-        gb_conn_open(loop, listener, fd, &gb_mc_session_ops, listener->tls ? mc_loop->tls : NULL);
+    int result = gb_conn_open(loop, listener, fd, listener->tls ? mc_loop->tls : NULL);
     if (result < 0) {
         const char *reason = goblin_strerror(result);
         const struct gb_log_field fields[] = {GB_LOG_TEXT("error", reason)};
@@ -173,6 +172,7 @@ static void reload_files(struct gb_loop *loop, void *state)
 /* Removes a loop's state from the shared list, and frees it. */
 static void stop_loop(struct gb_loop *loop, void *state)
 {
+    (void)loop;
     struct gb_mc_loop *mc_loop = state;
     struct gb_memcache *memcache = mc_loop->memcache;
     (void)pthread_mutex_lock(&memcache->lock);
@@ -182,21 +182,19 @@ static void stop_loop(struct gb_loop *loop, void *state)
     }
     *at = mc_loop->next;
     (void)pthread_mutex_unlock(&memcache->lock);
-    while (mc_loop->free_responses != NULL) {
-        struct gb_mc_answer *response = mc_loop->free_responses;
-        mc_loop->free_responses = response->next;
-        free(response);
-        gb_limits_give(loop->limits, sizeof(*response));
-    }
     gb_mc_auth_free(mc_loop->auth);
     gb_tls_unref(mc_loop->tls);
     free(mc_loop);
 }
 
+/* Clients know only this text, whatever the limit. */
+#define REFUSAL "ERROR Too many open connections\r\n"
+
 const struct gb_protocol gb_memcache_protocol = {
     .name = "memcache",
     .example = "printf 'set k 0 0 5\\r\\nhello\\r\\nget k\\r\\nquit\\r\\n' | nc HOST PORT",
-    .refusal = "ERROR Too many open connections\r\n",
+    .session = &gb_mc_session_ops,
+    .refusals = {REFUSAL, REFUSAL, REFUSAL},
     .start = start_loop,
     .accept = accept_socket,
     .reload = reload_files,

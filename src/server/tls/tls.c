@@ -17,8 +17,11 @@
 #include "base/bits.h"
 #include "base/explain.h"
 
-#define RECORD_BYTES 16384u /* maximum plaintext of a record (RFC 8446, 5.1) */
-#define RECORDS_MAX  16u    /* records that one gb_tls_receive reads at most */
+#define RECORDS_MAX     16u /* records that one gb_tls_receive reads at most */
+/* GnuTLS keeps a client's handshake messages, so their length is limited to what the price of a
+ * session covers. A ClientHello has about 2 KiB. A chain of client certificates may add more. */
+#define HANDSHAKE_BYTES 8192u
+#define CHAIN_BYTES     24576u
 
 struct gb_tls {
     unsigned refs;
@@ -35,8 +38,9 @@ struct gb_tls_session {
     struct gb_tls *tls;
     gnutls_session_t gnutls;
     int fd;
-    int send_flags;   /* MSG_MORE while another record will follow at once, else 0 */
-    bool input_ended; /* the end of the input, or an error, followed the last bytes received */
+    int send_flags;        /* MSG_MORE while another record will follow at once, else 0 */
+    bool input_ended;      /* the end of the input, or an error, followed the last bytes received */
+    size_t handshake_left; /* bytes that the client may still send; SIZE_MAX after the handshake */
     size_t unsent_at;
     size_t unsent_len;
     /* Encrypted bytes that the socket has not accepted: unsent_len of them, from offset unsent_at.
@@ -241,9 +245,15 @@ static ssize_t push(gnutls_transport_ptr_t arg, const giovec_t *iov, int count)
 static ssize_t pull(gnutls_transport_ptr_t arg, void *to, size_t capacity)
 {
     struct gb_tls_session *session = arg;
-    ssize_t n = recv(session->fd, to, capacity, 0);
+    if (session->handshake_left == 0) {
+        gnutls_transport_set_errno(session->gnutls, EMSGSIZE);
+        return -1;
+    }
+    ssize_t n = recv(session->fd, to, gb_min(capacity, session->handshake_left), 0);
     if (n < 0) {
         gnutls_transport_set_errno(session->gnutls, errno);
+    } else if (session->handshake_left != SIZE_MAX) {
+        session->handshake_left -= (size_t)n;
     }
     return n;
 }
@@ -258,6 +268,8 @@ int gb_tls_open(struct gb_tls_session **out, struct gb_tls *tls, int fd)
     }
     session->fd = fd;
     session->tls = tls;
+    session->handshake_left =
+        HANDSHAKE_BYTES + (tls->clients != GB_TLS_CLIENTS_ANY ? CHAIN_BYTES : 0);
     tls->refs++;
     int rc = gnutls_init(&session->gnutls, GNUTLS_SERVER | GNUTLS_NONBLOCK | GNUTLS_NO_SIGNAL);
     if (rc >= 0) {
@@ -314,7 +326,11 @@ int gb_tls_handshake(struct gb_tls_session *session, const char **why)
     }
     int rc = gnutls_handshake(session->gnutls);
     if (rc >= 0) {
+        session->handshake_left = SIZE_MAX;
         return GOBLIN_OK;
+    }
+    if (session->handshake_left == 0) {
+        rc = GNUTLS_E_HANDSHAKE_TOO_LARGE;
     }
     if (gnutls_error_is_fatal(rc) == 0) {
         return -EAGAIN;
@@ -363,7 +379,7 @@ ssize_t gb_tls_receive(struct gb_tls_session *session, void *to, size_t capacity
         got += (size_t)n;
         /* A full record is usually followed by another. After a short one, stop and let the socket
          * signal more input. */
-        if (n < RECORD_BYTES && gnutls_record_check_pending(session->gnutls) == 0) {
+        if (n < GB_TLS_RECORD_BYTES && gnutls_record_check_pending(session->gnutls) == 0) {
             break;
         }
     }
@@ -415,12 +431,13 @@ static size_t next_record(struct iov_cursor *cursor, unsigned char *buffer, size
     return len;
 }
 
-ssize_t gb_tls_send(struct gb_tls_session *session, const struct iovec *iov, size_t count)
+ssize_t gb_tls_send(struct gb_tls_session *session, const struct iovec *iov, size_t count,
+                    size_t record_bytes)
 {
-    unsigned char buffer[RECORD_BYTES];
+    unsigned char buffer[GB_TLS_RECORD_BYTES];
     struct iov_cursor cursor = {.iov = iov, .left = count};
     /* With TLS 1.2, GnuTLS 3.7 does not enforce a client's max_fragment_length itself. */
-    size_t max_len = (size_t)gb_min(RECORD_BYTES, gnutls_record_get_max_size(session->gnutls));
+    size_t max_len = (size_t)gb_min(record_bytes, gnutls_record_get_max_size(session->gnutls));
     size_t taken = 0;
     /* Encrypt one record at a time, as long as the socket has accepted all earlier ones. */
     while (send_unsent(session)) {

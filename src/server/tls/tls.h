@@ -22,9 +22,14 @@
 
 #include "server/tls/certs.h"
 
-/* The memory that a session is charged in the network budget, including that of GnuTLS. Measured:
- * 11 KiB when idle, and somewhat more during the handshake. */
-#define GB_TLS_SESSION_BYTES 20480u
+#define GB_TLS_RECORD_BYTES       16384u /* maximum plaintext of a record (RFC 8446, 5.1) */
+/* The plaintext of a record while memory is short, and what encryption adds to it at most. */
+#define GB_TLS_SHORT_RECORD_BYTES 1024u
+#define GB_TLS_OVERHEAD_BYTES     128u
+
+/* The price of a session, without its unsent output. GnuTLS takes 11 KiB when idle and somewhat
+ * more during the handshake, and holds one record of input that is incomplete or unread. */
+#define GB_TLS_SESSION_BYTES (14336u + GB_TLS_RECORD_BYTES)
 
 /* The length of the secret from which GnuTLS derives its rotating keys for session tickets. */
 #define GB_TLS_TICKET_KEY_BYTES 64u
@@ -89,8 +94,9 @@ ssize_t gb_tls_receive(struct gb_tls_session *session, void *to, size_t capacity
 bool gb_tls_has_more(const struct gb_tls_session *session);
 
 /* Encrypts and sends bytes, like writev on a socket. Returns the number accepted, or -1 with errno
- * set, to EAGAIN if none could be accepted. */
-ssize_t gb_tls_send(struct gb_tls_session *session, const struct iovec *iov, size_t count);
+ * set, to EAGAIN if none could be accepted. No record has more than `record_bytes` of them. */
+ssize_t gb_tls_send(struct gb_tls_session *session, const struct iovec *iov, size_t count,
+                    size_t record_bytes);
 /* Returns whether encrypted bytes are still waiting for the socket. gb_tls_send sends them, even
  * with a count of 0. */
 bool gb_tls_has_unsent(const struct gb_tls_session *session);

@@ -5,15 +5,16 @@
  * that new requests need.
  *
  * Method: Each use may raise used_bytes only to a threshold of its own, so the less important uses
- * fail first. *Fixed* bytes are the cost of the connections themselves and of their minimum buffers
- * (GB_LIMITS_BUFFER_MIN_BYTES), which are all that a transfer needs. No connection is admitted once
- * they fill five eighths of the budget. The *headroom* is the space between the fixed bytes and
- * seven eighths of the budget; larger buffers may use one, two or three thirds of it (enum
- * gb_limits_need). The last eighth is kept for short requests and for the listeners' *reserves*: a
- * few connections for each listener that other listeners cannot take.
+ * fail first. *Fixed* bytes are the prices that connections and requests pay when they are
+ * admitted, and that cover all they need to finish. Each kind of price has its level (enum
+ * gb_limits_level). The *headroom* is the space between the fixed bytes and seven eighths of the
+ * budget; larger buffers may use one, two or three thirds of it (enum gb_limits_need). The last
+ * eighth is kept for requests that have begun, and for the listeners' *reserves*: a few connections
+ * for each listener that other listeners cannot take.
  *
- * Invariants: used_bytes includes fixed_bytes. A minimum buffer is never refused, so a transfer can
- * always proceed. Only the unconditional functions can take bytes beyond the budget.
+ * A connection's slot includes its smallest socket buffers, so only larger ones are counted.
+ *
+ * Invariants: used_bytes includes fixed_bytes, and no take raises it above the budget.
  */
 #include "server/util/limits.h"
 
@@ -21,13 +22,15 @@
 #include "base/bits.h"
 
 #define SHARE_MIN_BYTES    (64 * GB_KIB) /* lower bound of the default sizes for one transfer */
-/* The smallest peak of connections after which memory is returned to the system. */
-#define TRIM_PEAK_MIN      1024u
 #define REPORT_INTERVAL_MS 10000
 
 /* The maximum reserve of a listener, in connections. */
 #define RESERVE_MAX   32u
 #define RESERVE_BYTES (80 * GB_KIB) /* cost of the most expensive connection */
+
+/* The parts of the free socket memory that one allowance may have. */
+#define NEW_FLOW_DIVISOR  32u
+#define FAST_FLOW_DIVISOR 4u
 
 #define ADMIN_OVERDRAFT 4u /* keeps the metrics reachable where listeners have no reserves */
 
@@ -52,10 +55,12 @@ void gb_limits_init(struct gb_limits *limits, const struct gb_limits_options *op
     *limits = (struct gb_limits){.set = *options};
     struct gb_limits_options *set = &limits->set;
     if (set->network_bytes == 0) {
-        default_bytes(&set->loan_bytes, memory_bytes / 8 * 3);
+        default_bytes(&set->loan_bytes, memory_bytes / 8 * 5);
     }
     default_bytes(&set->network_bytes, gb_max(memory_bytes / 8, GB_MIB));
     default_bytes(&set->origin_socket_bytes, set->network_bytes + set->loan_bytes);
+    default_count(&set->socket_bytes, GB_LIMITS_SOCKET_BYTES);
+    default_bytes(&set->socket_spare_bytes, GB_GIB);
     /* Limit one transfer's share, so that a few uploads leave memory for other clients. */
     uint64_t share = gb_max(set->network_bytes / 16, SHARE_MIN_BYTES);
     default_bytes(&set->whole_bytes, gb_min(256 * GB_KIB, share));
@@ -80,8 +85,8 @@ void gb_limits_add_listener(struct gb_limits *limits, unsigned listener, bool is
     const struct gb_limits_options *set = &limits->set;
     GB_ASSERT(listener < GB_LIMITS_LISTENERS_MAX);
     limits->listeners = (unsigned)gb_max(limits->listeners, listener + 1);
-    limits->overdrafts[listener] = is_admin && set->connections_uncharged ? ADMIN_OVERDRAFT : 0;
-    if (limits->listeners > 1 && !set->connections_uncharged) {
+    limits->overdrafts[listener] = is_admin && set->connections_guaranteed ? ADMIN_OVERDRAFT : 0;
+    if (limits->listeners > 1 && !set->connections_guaranteed) {
         uint64_t affordable = gb_max(set->network_bytes / 8 / RESERVE_BYTES / limits->listeners, 1);
         uint64_t slots = set->connections / 4 / limits->listeners;
         limits->reserve = (unsigned)gb_min(gb_min(affordable, slots), RESERVE_MAX);
@@ -143,18 +148,6 @@ uint64_t gb_limits_spare(const struct gb_limits *limits, enum gb_limits_need nee
     return limit - gb_min(limit, used_bytes(limits));
 }
 
-size_t gb_limits_take_buffer(struct gb_limits *limits, size_t wanted, enum gb_limits_need need)
-{
-    for (size_t bytes = wanted; bytes > GB_LIMITS_BUFFER_MIN_BYTES; bytes /= 2) {
-        if (gb_limits_take_spare(limits, bytes, need)) {
-            return bytes;
-        }
-    }
-    size_t min_bytes = (size_t)gb_min(wanted, GB_LIMITS_BUFFER_MIN_BYTES);
-    gb_limits_take_fixed(limits, min_bytes);
-    return min_bytes;
-}
-
 void gb_limits_take_anyway(struct gb_limits *limits, uint64_t bytes)
 {
     atomic_fetch_add_explicit(&limits->used_bytes, bytes, memory_order_relaxed);
@@ -166,10 +159,30 @@ void gb_limits_give(struct gb_limits *limits, uint64_t bytes)
     GB_ASSERT(used >= bytes);
 }
 
-void gb_limits_take_fixed(struct gb_limits *limits, uint64_t bytes)
+/* Returns the usage up to which a price is granted. Optional buffers may fill the pool to the level
+ * of requests, so the level of connections applies only to the fixed bytes. */
+static uint64_t price_limit(enum gb_limits_level level, uint64_t budget_bytes)
 {
-    gb_limits_take_anyway(limits, bytes);
+    return budget_bytes / 16 * gb_max(level, GB_LIMITS_LEVEL_REQUEST);
+}
+
+bool gb_limits_fits(const struct gb_limits *limits, uint64_t bytes, enum gb_limits_level level,
+                    uint64_t budget_bytes)
+{
+    uint64_t fixed = atomic_load_explicit(&limits->fixed_bytes, memory_order_relaxed);
+    return fixed + bytes <= budget_bytes / 16 * level &&
+           used_bytes(limits) + bytes <= price_limit(level, budget_bytes);
+}
+
+bool gb_limits_take_fixed(struct gb_limits *limits, uint64_t bytes, enum gb_limits_level level)
+{
+    uint64_t budget = gb_limits_budget(limits);
+    if (!gb_limits_fits(limits, bytes, level, budget) ||
+        !take_up_to(limits, bytes, price_limit(level, budget))) {
+        return false;
+    }
     atomic_fetch_add_explicit(&limits->fixed_bytes, bytes, memory_order_relaxed);
+    return true;
 }
 
 void gb_limits_unfix(struct gb_limits *limits, uint64_t bytes)
@@ -183,6 +196,45 @@ bool gb_limits_may_read(const struct gb_limits *limits, uint64_t bytes)
     return used_bytes(limits) + bytes <= bulk_limit(limits);
 }
 
+bool gb_limits_is_at_peak(const struct gb_limits *limits)
+{
+    return atomic_load_explicit(&limits->connection_bytes, memory_order_relaxed) <=
+           gb_limits_budget(limits) / 16 * (GB_LIMITS_LEVEL_CONNECTION - 1);
+}
+
+/* ---- socket buffers ------------------------------------------------------------------------ */
+
+/* An allowance is limited to a part of the memory that is still free, so the first transfers leave
+ * some for later ones. */
+uint64_t gb_limits_take_socket(struct gb_limits *limits, uint64_t bytes, uint64_t wanted_bytes,
+                               enum gb_limits_flow flow)
+{
+    uint64_t limit = limits->set.socket_spare_bytes / 4 * flow;
+    uint64_t divisor = flow == GB_LIMITS_FLOW_NEW ? NEW_FLOW_DIVISOR : FAST_FLOW_DIVISOR;
+    uint64_t used = atomic_load_explicit(&limits->socket_extra_bytes, memory_order_relaxed);
+    uint64_t more = 0;
+    do {
+        uint64_t share = limits->set.socket_bytes + (limit - gb_min(limit, used)) / divisor;
+        more = gb_max(gb_min(wanted_bytes, share), bytes) - bytes;
+    } while (more > 0 &&
+             !atomic_compare_exchange_weak_explicit(&limits->socket_extra_bytes, &used, used + more,
+                                                    memory_order_relaxed, memory_order_relaxed));
+    return more;
+}
+
+void gb_limits_give_socket(struct gb_limits *limits, uint64_t bytes)
+{
+    uint64_t used =
+        atomic_fetch_sub_explicit(&limits->socket_extra_bytes, bytes, memory_order_relaxed);
+    GB_ASSERT(used >= bytes);
+}
+
+bool gb_limits_are_sockets_short(const struct gb_limits *limits)
+{
+    return atomic_load_explicit(&limits->socket_extra_bytes, memory_order_relaxed) >
+           limits->set.socket_spare_bytes / 4;
+}
+
 /* ---- connections --------------------------------------------------------------------------- */
 
 static unsigned unused_reserve(const struct gb_limits *limits, unsigned listener)
@@ -192,26 +244,18 @@ static unsigned unused_reserve(const struct gb_limits *limits, unsigned listener
     return count < limits->reserve ? limits->reserve - count : 0;
 }
 
-bool gb_limits_is_exhausted(const struct gb_limits *limits, unsigned listener)
+enum gb_limits_level gb_limits_connection_level(const struct gb_limits *limits, unsigned listener)
 {
-    uint64_t budget = gb_limits_budget(limits);
+    return unused_reserve(limits, listener) > 0 ? GB_LIMITS_LEVEL_RESERVE
+                                                : GB_LIMITS_LEVEL_CONNECTION;
+}
+
+enum gb_limits_level gb_limits_request_level(const struct gb_limits *limits, unsigned listener)
+{
     unsigned count =
         atomic_load_explicit(&limits->listener_connections[listener], memory_order_relaxed);
-    /* A listener beyond its own reserve must leave the last sixteenth to the other listeners. */
-    bool beyond_reserve = limits->reserve > 0 && count > limits->reserve;
-    return used_bytes(limits) > (beyond_reserve ? budget / 16 * 15 : budget);
-}
-
-bool gb_limits_fixed_fits(const struct gb_limits *limits, uint64_t bytes, uint64_t budget_bytes)
-{
-    uint64_t fixed = atomic_load_explicit(&limits->fixed_bytes, memory_order_relaxed);
-    return fixed + bytes <= budget_bytes / 8 * 5;
-}
-
-bool gb_limits_fits(const struct gb_limits *limits, uint64_t bytes, uint64_t budget_bytes)
-{
-    return gb_limits_fixed_fits(limits, bytes, budget_bytes) &&
-           used_bytes(limits) + bytes <= budget_bytes / 8 * 7;
+    return count <= limits->reserve + limits->overdrafts[listener] ? GB_LIMITS_LEVEL_RESERVE
+                                                                   : GB_LIMITS_LEVEL_REQUEST;
 }
 
 /* Returns the limit on the total number of connections that applies when this listener adds one. A
@@ -231,15 +275,20 @@ static unsigned connection_limit(const struct gb_limits *limits, unsigned listen
 enum gb_limits_kind gb_limits_find_shortage(const struct gb_limits *limits, unsigned listener,
                                             uint64_t bytes)
 {
-    uint64_t budget = gb_limits_budget(limits);
     if (atomic_load_explicit(&limits->connections, memory_order_relaxed) >=
         connection_limit(limits, listener)) {
         return GB_LIMITS_CONNECTIONS;
     }
-    /* A connection within its listener's reserve may use the whole budget. */
-    bool fits = unused_reserve(limits, listener) > 0 ? used_bytes(limits) + bytes <= budget
-                                                     : gb_limits_fits(limits, bytes, budget);
-    return fits ? GB_LIMITS_KINDS : GB_LIMITS_MEMORY;
+    enum gb_limits_level level = gb_limits_connection_level(limits, listener);
+    return bytes == 0 || gb_limits_fits(limits, bytes, level, gb_limits_budget(limits))
+               ? GB_LIMITS_KINDS
+               : GB_LIMITS_MEMORY;
+}
+
+const char *gb_limits_name(enum gb_limits_kind kind)
+{
+    static const char *const names[GB_LIMITS_KINDS] = {"connections", "memory", "descriptors"};
+    return names[kind];
 }
 
 bool gb_limits_accepting(const struct gb_limits *limits)
@@ -324,30 +373,14 @@ bool gb_limits_begin_refusal(struct gb_limits *limits, uint64_t bytes)
     if (!count_up_to(&limits->refusals, GB_LIMITS_REFUSALS_MAX)) {
         return false;
     }
-    if (!take_up_to(limits, bytes, bulk_limit(limits))) {
+    if (!gb_limits_take_fixed(limits, bytes, GB_LIMITS_LEVEL_RESERVE)) {
         count_down(&limits->refusals);
         return false;
     }
-    atomic_fetch_add_explicit(&limits->fixed_bytes, bytes, memory_order_relaxed);
     return true;
 }
 
 void gb_limits_end_refusal(struct gb_limits *limits)
 {
     count_down(&limits->refusals);
-}
-
-bool gb_limits_should_trim(struct gb_limits *limits)
-{
-    unsigned count = atomic_load_explicit(&limits->connections, memory_order_relaxed);
-    unsigned peak = atomic_load_explicit(&limits->peak_connections, memory_order_relaxed);
-    if (count > peak) {
-        atomic_store_explicit(&limits->peak_connections, count, memory_order_relaxed);
-        return false;
-    }
-    /* The peak has passed when a sixteenth of its connections remain. Only one thread wins the
-     * exchange. */
-    return peak >= TRIM_PEAK_MIN && count <= peak / 16 &&
-           atomic_compare_exchange_strong_explicit(&limits->peak_connections, &peak, count,
-                                                   memory_order_relaxed, memory_order_relaxed);
 }

@@ -1,11 +1,11 @@
 /*
  * Limits on the server's network resources: connections, memory and time.
  *
- * The whole server shares one budget of bytes: by default an eighth of --memory, plus memory
- * borrowed from the store while there are many connections (loop/loop_capacity.c). Each
- * connection's fixed cost and every buffer is *taken* from the budget before it is allocated, and
- * *given* back afterwards. limits.c describes how the budget is divided; docs/adr/0024 gives the
- * reasons.
+ * The whole server shares one *pool* of network memory, whose size is the *budget*. It has a floor
+ * that the store's keys cannot take, and grows by memory that the store has released
+ * (loop/loop_capacity.c). All memory is *taken* from the pool before it is allocated, and *given*
+ * back afterwards. Every take can be refused. The kernel's socket buffers have a budget of their
+ * own. limits.c describes how both are divided; docs/adr/0024 gives the reasons.
  *
  * Threads: any. The counters are relaxed atomics: each is independent and guards no other data.
  */
@@ -25,15 +25,21 @@
  * available. */
 #define GB_LIMITS_BUFFER_MIN_BYTES 8192u
 
+#define GB_LIMITS_SOCKET_BYTES 131072u /* the usual initial size of a receive buffer */
+
 #define GB_LIMITS_LISTENERS_MAX 32u
 #define GB_LIMITS_REFUSALS_MAX  16u /* connections kept open only to send a refusal */
 
 /* A zero field selects the default in parentheses, which gb_limits_init fills in. */
 struct gb_limits_options {
-    uint64_t network_bytes; /* the budget (an eighth of --memory, at least 1 MiB) */
-    /* Maximum that may be borrowed from the store on top of the budget (3/8 of --memory, or nothing
+    uint64_t network_bytes; /* the pool's floor (an eighth of --memory, at least 1 MiB) */
+    /* Maximum that may be borrowed from the store on top of the floor (5/8 of --memory, or nothing
      * if network_bytes is given). */
     uint64_t loan_bytes;
+    /* The kernel may hold this much for each direction of every connection (128 KiB), and this much
+     * more for all of them together (1 GiB). sizing.h fits both to the host. */
+    uint32_t socket_bytes;
+    uint64_t socket_spare_bytes;
     /* The kernel's buffers of all connections to an origin may hold this much (as the budget). */
     uint64_t origin_socket_bytes;
     /* A value up to this size is collected in memory and stored at once; a larger one is streamed
@@ -58,9 +64,9 @@ struct gb_limits_options {
     int64_t hold_ms;    /* how long unsent bytes may occupy the reader's buffers (50) */
     int64_t drain_ms;   /* time for pending requests to finish after SIGTERM (30 s) */
 
-    /* Behave like memcached: the fixed cost of the connections of conn/conn.h is not charged to the
-     * budget, and listeners have no reserves, so that only `connections` limits their number. */
-    bool connections_uncharged;
+    /* Behave like memcached: `connections` are guaranteed. Their own state is memory on top of the
+     * pool, and listeners have no reserves. Their requests pay the usual price. */
+    bool connections_guaranteed;
     /* Clients that are not admitted wait in the kernel's accept queue instead of being refused.
      * Does not apply to HTTP. */
     bool excess_waits;
@@ -78,8 +84,9 @@ struct gb_limits {
     struct gb_limits_options set;  /* constant after gb_limits_init */
     _Atomic uint64_t budget_bytes; /* set.network_bytes plus borrowed memory */
     _Atomic uint64_t used_bytes;
-    _Atomic uint64_t fixed_bytes; /* the part of used_bytes that is fixed cost (limits.c) */
-    _Atomic uint64_t watch_bytes; /* the part of used_bytes that watches hold */
+    _Atomic uint64_t fixed_bytes;      /* the part of used_bytes that is prices (limits.c) */
+    _Atomic uint64_t connection_bytes; /* the part of fixed_bytes that idle connections keep */
+    _Atomic uint64_t watch_bytes;      /* the part of used_bytes that watches hold */
     /* The budget does not shrink below this, so that work for an origin stays within its share. */
     _Atomic uint64_t origin_pool_bytes;
     _Atomic unsigned connections;
@@ -92,8 +99,9 @@ struct gb_limits {
     _Atomic unsigned refusals;
     _Atomic unsigned descriptors; /* see gb_limits_take_descriptor */
     _Atomic bool overdrawn; /* one connection has a buffer beyond the GB_LIMITS_FOR_COPY share */
-    /* Highest number of connections since memory was last returned to the system. */
-    _Atomic unsigned peak_connections;
+    /* The highest used_bytes seen since free memory was last returned to the system. */
+    _Atomic uint64_t peak_bytes;
+    _Atomic uint64_t socket_extra_bytes; /* the part of set.socket_spare_bytes that is in use */
     /* Waiters for memory in all loops' queues. Giving bytes back wakes the loops only if there are
      * any. */
     _Atomic unsigned waiters;
@@ -114,6 +122,23 @@ enum gb_limits_need {
     GB_LIMITS_FOR_LINE = 3,
 };
 
+/* The kind of a price. The value is how full the pool may become with it, in sixteenths. */
+enum gb_limits_level {
+    GB_LIMITS_LEVEL_CONNECTION = 12,
+    GB_LIMITS_LEVEL_REQUEST = 14,
+    /* The head of a request, and anything within a listener's reserve. */
+    GB_LIMITS_LEVEL_RESERVE = 15,
+    GB_LIMITS_LEVEL_RUNNING = 16, /* a request that has been admitted */
+};
+
+/* The transfer that a larger socket buffer is for. The value is its share of the spare socket
+ * memory, in quarters. */
+enum gb_limits_flow {
+    GB_LIMITS_FLOW_NEW = 2, /* not known to be fast */
+    GB_LIMITS_FLOW_IN = 3,  /* a fast upload; receive buffers do not shrink fully */
+    GB_LIMITS_FLOW_OUT = 4,
+};
+
 /* Initializes the limits, with defaults for a server whose total memory is `memory_bytes`. */
 void gb_limits_init(struct gb_limits *limits, const struct gb_limits_options *options,
                     uint64_t memory_bytes);
@@ -130,38 +155,43 @@ bool gb_limits_take(struct gb_limits *limits, uint64_t bytes);
 bool gb_limits_take_spare(struct gb_limits *limits, uint64_t bytes, enum gb_limits_need need);
 /* Returns how many bytes gb_limits_take_spare could take at this moment. */
 uint64_t gb_limits_spare(const struct gb_limits *limits, enum gb_limits_need need);
-/* Takes the bytes for a transfer's buffer and returns its size: `wanted` if that much is spare,
- * otherwise less, down to GB_LIMITS_BUFFER_MIN_BYTES. Never fails. Give the bytes back with
- * gb_loop_give_buffer. */
-size_t gb_limits_take_buffer(struct gb_limits *limits, size_t wanted, enum gb_limits_need need);
-/* Takes bytes unconditionally. Use it for the few bytes without which a request could be neither
- * finished nor refused. The budget may thus be exceeded by up to one output block per
- * connection. */
 void gb_limits_take_anyway(struct gb_limits *limits, uint64_t bytes);
 /* Returns bytes to the budget. Unlike gb_loop_give_bytes, it wakes no waiter. */
 void gb_limits_give(struct gb_limits *limits, uint64_t bytes);
 
-/* Takes a connection's fixed cost unconditionally; gb_limits_find_shortage has checked that it
- * fits. */
-void gb_limits_take_fixed(struct gb_limits *limits, uint64_t bytes);
+/* Returns whether a budget of `budget_bytes` has space for a price. */
+bool gb_limits_fits(const struct gb_limits *limits, uint64_t bytes, enum gb_limits_level level,
+                    uint64_t budget_bytes);
+/* Takes a price as fixed bytes. Returns false, and takes nothing, if it does not fit. */
+bool gb_limits_take_fixed(struct gb_limits *limits, uint64_t bytes, enum gb_limits_level level);
 /* Reclassifies fixed bytes as ordinary used bytes, which the caller then gives back. */
 void gb_limits_unfix(struct gb_limits *limits, uint64_t bytes);
 
 /* Returns whether `bytes` of new requests may be read at this moment. */
 bool gb_limits_may_read(const struct gb_limits *limits, uint64_t bytes);
-/* Returns whether the budget is so full that not even a few bytes may be read from a client of this
- * listener. */
-bool gb_limits_is_exhausted(const struct gb_limits *limits, unsigned listener);
-/* Returns whether a budget of `budget_bytes` would admit a connection that costs `bytes`. */
-bool gb_limits_fits(const struct gb_limits *limits, uint64_t bytes, uint64_t budget_bytes);
-/* The same, but counts only the fixed bytes, not the memory of requests in progress. */
-bool gb_limits_fixed_fits(const struct gb_limits *limits, uint64_t bytes, uint64_t budget_bytes);
+/* Return the level for a listener's next connection, and for the requests of its connections. */
+enum gb_limits_level gb_limits_connection_level(const struct gb_limits *limits, unsigned listener);
+enum gb_limits_level gb_limits_request_level(const struct gb_limits *limits, unsigned listener);
+/* Returns whether requests hold so much of the pool that new connections will fit when those have
+ * finished. */
+bool gb_limits_is_at_peak(const struct gb_limits *limits);
+
+/* Takes spare socket memory to raise an allowance of `bytes` towards `wanted_bytes`. Returns the
+ * increase, which may be 0. */
+uint64_t gb_limits_take_socket(struct gb_limits *limits, uint64_t bytes, uint64_t wanted_bytes,
+                               enum gb_limits_flow flow);
+void gb_limits_give_socket(struct gb_limits *limits, uint64_t bytes);
+/* Returns whether so much socket memory is in use that idle transfers should return theirs. */
+bool gb_limits_are_sockets_short(const struct gb_limits *limits);
 
 /* Returns whether a new connection would be served now, based on the latest attempts to accept. */
 bool gb_limits_accepting(const struct gb_limits *limits);
 /* Returns whether to log that a limit was reached: true at most once in ten seconds for each
  * kind. */
 bool gb_limits_report_due(struct gb_limits *limits, enum gb_limits_kind kind, int64_t now_ms);
+
+/* Returns the name of a resource, as a refusal states it. */
+const char *gb_limits_name(enum gb_limits_kind kind);
 
 /* Returns the resource that is too short for a new connection that costs `bytes`, or
  * GB_LIMITS_KINDS if the connection can be admitted. */
@@ -187,9 +217,5 @@ void gb_limits_end_refusal(struct gb_limits *limits);
  * requests. */
 bool gb_limits_begin_watch(struct gb_limits *limits, uint64_t bytes);
 void gb_limits_end_watch(struct gb_limits *limits, uint64_t bytes);
-
-/* Returns true once after each large peak of connections has passed. The caller then returns freed
- * memory to the system. */
-bool gb_limits_should_trim(struct gb_limits *limits);
 
 #endif

@@ -1,6 +1,7 @@
 /* A connection's input and sends stay valid for as long as its session may use them. */
 #include <unistd.h>
 
+#include "base/assert.h"
 #include "lib/serve.h"
 #include "server/conn/conn_internal.h"
 
@@ -29,7 +30,7 @@ static void abort_in_callback(struct gb_send *send)
 {
     struct gb_conn *conn = gb_send_conn(send);
     gb_conn_abort(conn, GB_CONN_END_session);
-    atomic_store(&seen.send_was_freed, conn->loop->pools->sends == send);
+    atomic_store(&seen.send_was_freed, conn->account.spent_bytes < GB_CONN_SEND_CHARGE);
 }
 
 /* Gives the connection its next iteration before the memory queue is woken, as a busy loop does. */
@@ -45,9 +46,11 @@ static ptrdiff_t on_bytes(struct gb_conn *conn, const unsigned char *data, size_
     struct gb_loop *loop = gb_conn_loop(conn);
     (void)len;
     switch (data[0]) {
-    case 'e': /* exhaust the budget */
-        seen.taken_bytes = gb_limits_budget(loop->limits);
-        gb_limits_take_anyway(loop->limits, seen.taken_bytes);
+    case 'e': /* exhaust the budget and the connection's account */
+        gb_account_lower(&conn->account, 0);
+        gb_account_settle(loop);
+        seen.taken_bytes = gb_limits_budget(loop->limits) - atomic_load(&loop->limits->used_bytes);
+        GB_ASSERT(gb_limits_take(loop->limits, seen.taken_bytes));
         seen.paused = conn;
         seen.post.run = run_again;
         gb_loop_defer(loop, &seen.post);
@@ -76,15 +79,17 @@ static ptrdiff_t on_bytes(struct gb_conn *conn, const unsigned char *data, size_
 static void accept_socket(struct gb_loop *loop, void *state, const struct gb_listener *listener,
                           int fd)
 {
-    static const struct gb_conn_ops ops = {.iteration_commands = 1, .on_bytes = on_bytes};
     (void)state;
-    (void)gb_conn_open(loop, listener, fd, &ops, NULL);
+    (void)gb_conn_open(loop, listener, fd, NULL);
 }
 
 static void start(struct gb_serve *serve)
 {
-    static const struct gb_protocol protocol = {.name = "bytes", .accept = accept_socket};
+    static const struct gb_conn_ops ops = {.iteration_commands = 1, .on_bytes = on_bytes};
+    static const struct gb_protocol protocol = {
+        .name = "bytes", .session = &ops, .accept = accept_socket};
     serve->options.threads = 1;
+    serve->options.limits.network_bytes = 4 * GB_MIB; /* which cannot grow */
     serve->options.listen[0].protocol = &protocol;
     gb_serve_start(serve);
 }

@@ -67,15 +67,16 @@ static ptrdiff_t on_bytes(struct gb_conn *conn, const unsigned char *data, size_
 static void accept_socket(struct gb_loop *loop, void *state, const struct gb_listener *listener,
                           int fd)
 {
-    static const struct gb_conn_ops ops = {
-        .iteration_commands = 1, .on_bytes = on_bytes, .on_flush = on_flush};
     (void)state;
-    (void)gb_conn_open(loop, listener, fd, &ops, NULL);
+    (void)gb_conn_open(loop, listener, fd, NULL);
 }
 
 static void long_responses__take_turns_after_short_ones(void **state)
 {
-    static const struct gb_protocol protocol = {.name = "bytes", .accept = accept_socket};
+    static const struct gb_conn_ops ops = {
+        .iteration_commands = 1, .on_bytes = on_bytes, .on_flush = on_flush};
+    static const struct gb_protocol protocol = {
+        .name = "bytes", .session = &ops, .accept = accept_socket};
     static unsigned char received[LONG];
     struct gb_serve *serve = *state;
     int fds[CONNS];

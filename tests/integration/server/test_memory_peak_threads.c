@@ -26,7 +26,7 @@ static uint64_t start_at_peak(struct gb_serve *serve, const struct gb_protocol *
     serve->options.limits.network_bytes = 16 * GB_MIB;
     gb_serve_start(serve);
     uint64_t bytes = serve->options.limits.network_bytes / 8 * 7;
-    gb_limits_take_anyway(&serve->server->limits, bytes);
+    assert_true(gb_limits_take(&serve->server->limits, bytes));
     return bytes;
 }
 

@@ -78,10 +78,66 @@ static void sizing__lowers_explicit_connections_only_on_request(void **state)
     host.files = 1024;
     struct gb_server_options options = {.threads = 2, .limits.connections = 1024};
     assert_int_equal(plan(options, host).limits.connections, 1024);
-    options.fit_connections = true;
+    options.fit_connections = GB_SERVER_FIT_FILES;
     const struct gb_sizing sizing = plan(options, host);
     assert_int_equal(sizing.limits.connections, 480);
     assert_int_equal(sizing.warning_count, 1);
+}
+
+/* Returns the most that the sockets' buffers can hold, without the kernel's overhead. */
+static uint64_t socket_bytes(const struct gb_sizing *sizing, bool has_origin)
+{
+    const struct gb_limits_options *limits = &sizing->limits;
+    return 2 * (uint64_t)limits->socket_bytes * limits->connections + limits->socket_spare_bytes +
+           (has_origin ? limits->origin_socket_bytes : 0);
+}
+
+static void sizing__fits_the_sockets_into_any_container(void **state)
+{
+    (void)state;
+    struct gb_host host = large;
+    for (host.memory_bytes = 32 * GB_MIB; host.memory_bytes <= 64 * GB_GIB;
+         host.memory_bytes += host.memory_bytes / 8) {
+        for (int has_origin = 0; has_origin < 2; has_origin++) {
+            const struct gb_sizing sizing = plan(
+                (struct gb_server_options){.origin.url = has_origin ? "http://a" : NULL}, host);
+            assert_int_equal(sizing.warning_count, 0);
+            assert_true(sizing.limits.connections >= 250);
+            assert_true(sizing.memory_bytes + 8 * GB_MIB + socket_bytes(&sizing, has_origin) <=
+                        host.memory_bytes);
+        }
+    }
+}
+
+static void sizing__warns_of_connections_whose_sockets_do_not_fit(void **state)
+{
+    (void)state;
+    struct gb_host host = large;
+    host.memory_bytes = 32 * GB_MIB;
+    struct gb_server_options options = {.limits.connections = 4096,
+                                        .fit_connections = GB_SERVER_FIT_FILES};
+    struct gb_sizing sizing = plan(options, host);
+    assert_int_equal(sizing.limits.connections, 4096);
+    assert_int_equal(sizing.warning_count, 1);
+    options.fit_connections = GB_SERVER_FIT_HOST;
+    sizing = plan(options, host);
+    assert_int_equal(sizing.limits.connections,
+                     plan((struct gb_server_options){0}, host).limits.connections);
+    assert_int_equal(sizing.warning_count, 1);
+}
+
+/* A store that fills its seven eighths must open again, so a larger floor is not taken from it. */
+static void sizing__raises_a_small_floor_without_the_stores_memory(void **state)
+{
+    (void)state;
+    const uint64_t cases[][2] = {{16, 5}, {32, 7}, {48, 7}, {64, 8}, {256, 32}};
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        const uint64_t memory = cases[i][0] * GB_MIB;
+        const struct gb_sizing sizing =
+            plan((struct gb_server_options){.memory_bytes = memory, .threads = 2}, large);
+        assert_int_equal(sizing.limits.network_bytes, cases[i][1] * GB_MIB);
+        assert_int_equal(sizing.store_memory_bytes, memory / 8 * 7);
+    }
 }
 
 /* The engine refuses readers beyond half of its memory. */
@@ -108,6 +164,9 @@ int main(void)
         cmocka_unit_test(sizing__says_which_limit_lowered_an_explicit_count),
         cmocka_unit_test(sizing__fits_the_default_memory_to_the_limit),
         cmocka_unit_test(sizing__lowers_explicit_connections_only_on_request),
+        cmocka_unit_test(sizing__fits_the_sockets_into_any_container),
+        cmocka_unit_test(sizing__warns_of_connections_whose_sockets_do_not_fit),
+        cmocka_unit_test(sizing__raises_a_small_floor_without_the_stores_memory),
         cmocka_unit_test(sizing__keeps_readers_within_the_engines_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

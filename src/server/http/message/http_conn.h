@@ -30,11 +30,13 @@
 #include "server/http/message/http_transfer.h"
 #include "server/util/metrics.h"
 
-/* The phases of a request, in order: receive the head (the request line and the headers), prepare
+/* The phases of a request, in order: receive the head (the request line and the headers), pay the
+ * request's price, prepare
  * for the body, receive the body, run the step until it responds, and send the response. The
  * connection then either cleans up for the next request or closes. */
 enum gb_http_phase {
     GB_HTTP_PHASE_HEAD,
+    GB_HTTP_PHASE_ADMIT,
     GB_HTTP_PHASE_PREPARE,
     GB_HTTP_PHASE_BODY,
     GB_HTTP_PHASE_HANDLE,
@@ -43,7 +45,7 @@ enum gb_http_phase {
     GB_HTTP_PHASE_CLOSE,
 };
 
-/* Buffers a head that arrives in several pieces. The memory is charged to the network budget. */
+/* Buffers a head that arrives in several pieces. The connection's account pays for it. */
 struct gb_http_partial_head {
     char *bytes;
     size_t len;
@@ -71,7 +73,8 @@ struct gb_http_session {
     struct gb_http_partial_head partial;
     struct gb_http_unread unread;
     struct gb_http_hangup hangup;
-    struct gb_deadline pause; /* the timer of gb_http_resume_after */
+    struct gb_deadline pause;   /* the timer of gb_http_resume_after */
+    struct gb_waiter admission; /* in the loop's memory_queue */
 };
 
 /* The request headers that the server acts on. An absent header has `at` NULL. The texts point into
@@ -121,7 +124,9 @@ struct gb_http_input {
 struct gb_http_request {
     /* The handler, chosen by routing. A step may replace itself. */
     enum gb_http_outcome (*step)(struct gb_http_conn *conn, struct gb_http_input *input);
-    struct gb_http_head *head;       /* owned, and charged to the budget; NULL: parsing failed */
+    struct gb_http_head *head; /* owned; NULL: parsing failed */
+    /* Spent from the account for the head and for the state that the request allocates. */
+    uint64_t spent_bytes;
     struct gb_http_target parts;     /* the components of head->target */
     const struct gb_http_rule *rule; /* the rule that produced the key; NULL: none */
     unsigned char *key;              /* owned */

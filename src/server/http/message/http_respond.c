@@ -140,8 +140,8 @@ enum gb_http_outcome gb_http_respond(struct gb_http_conn *conn, int status,
     return GB_HTTP_RESPONDED;
 }
 
-enum gb_http_outcome gb_http_respond_copy(struct gb_http_conn *conn, int status, const char *type,
-                                          struct gb_http_text body)
+static enum gb_http_outcome respond_with_body(struct gb_http_conn *conn, int status,
+                                              const char *type, struct gb_http_text body)
 {
     struct gb_http_response *response = gb_http_response_copied(conn, body);
     gb_http_add_field(response, "Content-Type", type);
@@ -156,7 +156,26 @@ enum gb_http_outcome gb_http_respond_text(struct gb_http_conn *conn, int status,
         return conn->http->hooks->respond_s3_error(conn, status, NULL, text);
     }
     (void)snprintf(line, sizeof(line), "%s\n", text);
-    return gb_http_respond_copy(conn, status, "text/plain; charset=utf-8", gb_http_text_of(line));
+    return respond_with_body(conn, status, "text/plain; charset=utf-8", gb_http_text_of(line));
+}
+
+enum gb_http_outcome gb_http_respond_busy(struct gb_http_conn *conn, enum gb_limits_kind limit)
+{
+    char text[64];
+    (void)snprintf(text, sizeof(text), GB_HTTP_BUSY_TEXT "%s", gb_limits_name(limit));
+    gb_loop_report_limit(conn->http->loop, limit);
+    return gb_http_respond_text(conn, 503, text);
+}
+
+enum gb_http_outcome gb_http_respond_copy(struct gb_http_conn *conn, int status, const char *type,
+                                          struct gb_http_text body)
+{
+    /* The price of a request does not cover a long page, such as the metrics. */
+    if (body.len > GB_HTTP_COPY_BYTES &&
+        !gb_conn_admit(conn->socket, body.len + GB_HTTP_COPY_BYTES)) {
+        return gb_http_respond_busy(conn, GB_LIMITS_MEMORY);
+    }
+    return respond_with_body(conn, status, type, body);
 }
 
 enum gb_http_outcome gb_http_respond_error(struct gb_http_conn *conn, int error)

@@ -9,7 +9,10 @@
 
 #include "server/http/message/http_conn.h"
 
-#define GB_HTTP_BUSY_TEXT "the server is at its capacity"
+#define GB_HTTP_BUSY_TEXT "the server is at its capacity: " /* followed by the resource */
+
+/* Responds with 503, and names the resource that is short. */
+enum gb_http_outcome gb_http_respond_busy(struct gb_http_conn *conn, enum gb_limits_kind limit);
 
 /* Responds with one line of plain text or, on an S3 connection, with S3's XML error document. */
 enum gb_http_outcome gb_http_respond_text(struct gb_http_conn *conn, int status, const char *text);

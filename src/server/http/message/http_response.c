@@ -288,9 +288,10 @@ void gb_http_response_probe(struct gb_http_conn *conn)
 size_t gb_http_response_space(const struct gb_http_conn *conn, size_t max_len)
 {
     uint64_t share = gb_limits_spare(conn->http->loop->limits, GB_LIMITS_FOR_SPEED) / SPARE_DIVISOR;
-    return gb_conn_is_blocked(conn->socket)
-               ? 0
-               : gb_min(max_len, gb_max(share, GB_LIMITS_BUFFER_MIN_BYTES));
+    /* The request's price covers one short piece with its framing. */
+    uint64_t min_len = gb_conn_is_short_of_memory(conn->socket) ? GB_CONN_REPLY_BYTES - NUMBER_MAX
+                                                                : GB_LIMITS_BUFFER_MIN_BYTES;
+    return gb_conn_is_blocked(conn->socket) ? 0 : gb_min(max_len, gb_max(share, min_len));
 }
 
 void gb_http_response_write(struct gb_http_conn *conn, const void *data, size_t len)
@@ -307,8 +308,9 @@ void gb_http_response_write(struct gb_http_conn *conn, const void *data, size_t 
     }
     conn->request.bytes_out += len;
     /* Try to write a long part without copying it. Then append a copy of everything not yet
-     * written, which is all of a short part. */
-    size_t written = len > GB_HTTP_COPY_BYTES ? gb_conn_write(conn->socket, parts, 3) : 0;
+     * written, which is all of a short part unless memory is short. */
+    bool is_direct = len > GB_HTTP_COPY_BYTES || gb_conn_is_short_of_memory(conn->socket);
+    size_t written = is_direct ? gb_conn_write(conn->socket, parts, 3) : 0;
     for (size_t i = 0; i < 3; i++) {
         size_t skip = gb_min(written, parts[i].iov_len);
         written -= skip;

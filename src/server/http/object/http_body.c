@@ -527,7 +527,8 @@ static size_t write_chunks(struct gb_http_conn *conn)
     /* A chunked response needs framing. The short end of a body is queued rather than written, so
      * that pipelined responses share one system call. */
     if (conn->request.output.framing == GB_HTTP_FRAMING_CHUNKS ||
-        (!body->multipart && range_end(body) - body->send_offset <= GB_HTTP_COPY_BYTES)) {
+        (!body->multipart && range_end(body) - body->send_offset <= GB_HTTP_COPY_BYTES &&
+         !gb_conn_is_short_of_memory(conn->socket))) {
         size_t len = gb_http_response_space(conn, first->len);
         gb_http_response_write(conn, first->data, len);
         return len;

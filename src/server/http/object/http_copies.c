@@ -36,7 +36,10 @@ static bool reserve_resources(struct gb_limits *limits, size_t size)
         !gb_limits_take_descriptor(limits)) {
         return false;
     }
-    gb_limits_take_anyway(limits, size);
+    if (!gb_limits_take_spare(limits, size, GB_LIMITS_FOR_SPEED)) {
+        gb_limits_give_descriptor(limits);
+        return false;
+    }
     return true;
 }
 

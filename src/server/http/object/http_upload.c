@@ -184,6 +184,7 @@ void gb_http_upload_begin(struct gb_http_conn *conn)
     bool is_short = upload->length <= set->whole_bytes;
     upload->feed = (struct gb_feed){
         .loop = loop,
+        .account = gb_conn_account(conn->socket),
         .wanted = (size_t)(is_short ? upload->length : (set->upload_bytes + 1) / 2),
         .on_due = on_buffer_due,
     };

@@ -359,10 +359,10 @@ enum gb_http_outcome gb_http_purge(struct gb_http_conn *conn, struct gb_http_inp
         struct scope scope = {.sites = SITES_ONE};
         int rc = read_parameter(conn, &scope);
         purge = rc < 0 ? NULL : calloc(1, sizeof(*purge));
-        if (purge == NULL) {
+        if (purge == NULL || !gb_loop_take_fixed(conn->http->loop, sizeof(*purge))) {
+            free(purge);
             return refuse_request(conn, rc < 0 ? rc : -ENOMEM);
         }
-        gb_limits_take_anyway(conn->http->loop->limits, sizeof(*purge));
         conn->request.purge = purge;
         purge->conn = conn;
         purge->scope = scope;
@@ -387,7 +387,7 @@ void gb_http_purge_clean(struct gb_http_conn *conn)
 {
     struct gb_http_purge *purge = conn->request.purge;
     if (purge != NULL && !purge->running) {
-        gb_loop_give_bytes(conn->http->loop, sizeof(*purge));
+        gb_loop_give_fixed(conn->http->loop, sizeof(*purge));
         free(purge);
         conn->request.purge = NULL;
     }

@@ -18,9 +18,12 @@
 #include "server/tls/tls.h"
 #include "server/util/tokens.h"
 
-#define BUSY_TEXT GB_HTTP_BUSY_TEXT "\n"
-#define BUSY_LEN  "30"
-_Static_assert(sizeof(BUSY_TEXT) - 1 == 30, "BUSY_LEN is its length");
+/* The response for a client that is refused before its request is read. */
+#define REFUSAL(resource, len)                                                                     \
+    "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: 1\r\n"                  \
+    "Content-Type: text/plain; charset=utf-8\r\nContent-Length: " #len                             \
+    "\r\n\r\n" GB_HTTP_BUSY_TEXT resource "\n"
+_Static_assert(sizeof(GB_HTTP_BUSY_TEXT "memory\n") - 1 == 38, "the lengths in the refusals");
 
 static const struct gb_http_hooks hooks = {
     .clean = gb_http_clean,
@@ -123,8 +126,7 @@ static void accept_socket(struct gb_loop *loop, void *state, const struct gb_lis
 {
     const struct gb_http *http = state;
     GB_ASSERT(!listener->tls || http->tls != NULL);
-    if (gb_conn_open(loop, listener, fd, &gb_http_session_ops, listener->tls ? http->tls : NULL) <
-        0) {
+    if (gb_conn_open(loop, listener, fd, listener->tls ? http->tls : NULL) < 0) {
         gb_metrics_add(loop->metrics, GB_METRICS_accept_errors, 1);
     }
 }
@@ -132,11 +134,10 @@ static void accept_socket(struct gb_loop *loop, void *state, const struct gb_lis
 /* Opens a connection for a socket beyond the limits, only to read its request and respond with 503.
  * Many clients treat a response that precedes their request as a broken connection. */
 static bool refuse_socket(struct gb_loop *loop, void *state, const struct gb_listener *listener,
-                          int fd)
+                          int fd, enum gb_limits_kind limit)
 {
     const struct gb_http *http = state;
-    return gb_conn_open_refused(loop, listener, fd, &gb_http_session_ops,
-                                listener->tls ? http->tls : NULL);
+    return gb_conn_open_refused(loop, listener, fd, listener->tls ? http->tls : NULL, limit);
 }
 
 static void log_reload_error(struct gb_loop *loop, const char *event,
@@ -187,9 +188,8 @@ int gb_http_check(const struct gb_http_options *options, struct goblin_error *er
 const struct gb_protocol gb_http_protocol = {
     .name = "http",
     .example = "curl -T FILE http://ADDRESS/name && curl http://ADDRESS/name",
-    .refusal =
-        "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nRetry-After: 1\r\n"
-        "Content-Type: text/plain; charset=utf-8\r\nContent-Length: " BUSY_LEN "\r\n\r\n" BUSY_TEXT,
+    .session = &gb_http_session_ops,
+    .refusals = {REFUSAL("connections", 43), REFUSAL("memory", 38), REFUSAL("descriptors", 43)},
     .start = start_protocol,
     .accept = accept_socket,
     .refuse = refuse_socket,

@@ -14,6 +14,7 @@
 #include "server/http/object/http_fence.h"
 #include "server/http/object/http_upload.h"
 #include "server/http/proxy/http_origin.h"
+#include "server/http/session/http_price.h"
 #include "server/http/session/http_session.h"
 #include "server/loop/context.h"
 #include "server/loop/log.h"
@@ -21,6 +22,20 @@
 #define FORWARDED_LOG_MAX 1024u /* the most bytes of X-Forwarded-For that are logged */
 
 /* ---- header fields -------------------------------------------------------------------------- */
+
+/* Frees the block that holds a joined list, if `text` is one. */
+static void free_joined_text(struct gb_http_fields *fields, const char *text)
+{
+    void *link = &fields->joined;
+    for (char *block = fields->joined; block != NULL; memcpy(&block, link, sizeof(char *))) {
+        if (block + sizeof(char *) == text) {
+            memcpy(link, block, sizeof(void *));
+            free(block);
+            return;
+        }
+        link = block;
+    }
+}
 
 /* Appends the value of another header line to a comma-separated list. Sets fields->no_memory on
  * failure. */
@@ -31,8 +46,7 @@ static void append_to_list(struct gb_http_fields *fields, struct gb_http_text *l
         *list = value;
         return;
     }
-    /* Repeated lines are rare, so superseded copies of a list are not freed until the request ends.
-     * Each block begins with a pointer to the previous block, for free_joined. */
+    /* Each block begins with a pointer to the previous block, for free_joined. */
     size_t len = list->len + 2 + value.len;
     char *block = malloc(sizeof(char *) + len);
     if (block == NULL) {
@@ -48,6 +62,7 @@ static void append_to_list(struct gb_http_fields *fields, struct gb_http_text *l
     if (value.len > 0) {
         memcpy(text + list->len + 2, value.at, value.len);
     }
+    free_joined_text(fields, list->at);
     *list = (struct gb_http_text){text, len};
 }
 
@@ -189,7 +204,9 @@ static enum gb_http_outcome refuse_head(struct gb_http_conn *conn, int status)
     case 501:
         return gb_http_respond_text(conn, status, "unsupported transfer encoding");
     case 503:
-        return gb_http_respond_text(conn, status, GB_HTTP_BUSY_TEXT);
+        return gb_http_respond_busy(conn, gb_conn_is_refused(conn->socket)
+                                              ? gb_conn_why_refused(conn->socket)
+                                              : GB_LIMITS_MEMORY);
     case 505:
         return gb_http_respond_text(conn, status, "only HTTP/1.0 and HTTP/1.1 are supported");
     default:
@@ -197,9 +214,8 @@ static enum gb_http_outcome refuse_head(struct gb_http_conn *conn, int status)
     }
 }
 
-/* Validates the parsed head and routes the request. Either responds, if the head alone determines
- * the response, or sets the request's step. */
-static enum gb_http_outcome validate_and_route(struct gb_http_conn *conn)
+/* Validates the parsed head, and responds if the request is refused. */
+static enum gb_http_outcome validate_head(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_fields *fields = &request->fields;
@@ -230,10 +246,7 @@ static enum gb_http_outcome validate_and_route(struct gb_http_conn *conn)
     if (request->parts.authority.at != NULL) {
         fields->host = request->parts.authority;
     }
-    if (gb_http_is_proxied(conn)) {
-        return gb_http_proxy_begin(conn);
-    }
-    return gb_http_route(conn);
+    return GB_HTTP_PENDING;
 }
 
 /* Returns whether the request's step reads the store, and so needs a fence on a cluster node. Every
@@ -255,6 +268,12 @@ void gb_http_begin(struct gb_http_conn *conn, struct gb_http_text head, int refu
     request->op = GB_METRICS_OP_other;
     request->tier = GB_METRICS_TIER_none;
     refusal = refusal != 0 ? refusal : gb_http_parse_head(&request->head, head);
+    uint64_t bytes = refusal == 0 ? request->head->allocated_bytes : 0;
+    if (refusal == 0 && !gb_http_price_pay_head(conn, bytes, bytes)) {
+        free(request->head);
+        request->head = NULL;
+        refusal = 503;
+    }
     if (refusal != 0) {
         /* Recognize HEAD even without a parsed head, because its response must have no body. */
         request->method_name = "-";
@@ -263,15 +282,21 @@ void gb_http_begin(struct gb_http_conn *conn, struct gb_http_text head, int refu
         (void)refuse_head(conn, refusal);
         return;
     }
-    gb_limits_take_anyway(conn->http->loop->limits, request->head->allocated_bytes);
+    request->spent_bytes = bytes;
     request->method_name = request->head->method;
     request->method = parse_method(request->method_name);
     gb_cache_control_init(&request->fields.cache_control);
     for (size_t i = 0; i < request->head->count; i++) {
         record_field(conn, request->head->headers[i].name, request->head->headers[i].value);
     }
-    if (validate_and_route(conn) == GB_HTTP_PENDING &&
-        gb_backend_is_replicated(conn->http->loop->backend)) {
+    (void)validate_head(conn);
+}
+
+void gb_http_start(struct gb_http_conn *conn)
+{
+    enum gb_http_outcome outcome =
+        gb_http_is_proxied(conn) ? gb_http_proxy_begin(conn) : gb_http_route(conn);
+    if (outcome == GB_HTTP_PENDING && gb_backend_is_replicated(conn->http->loop->backend)) {
         (void)gb_http_fence_prepare(conn, reads_store(conn));
     }
 }
@@ -374,8 +399,7 @@ void gb_http_clean(struct gb_http_conn *conn)
     gb_http_object_clear(&request->lookup.object);
     free_joined(&request->fields);
     free(request->body.ranges);
-    gb_loop_give_bytes(conn->http->loop,
-                       request->head != NULL ? request->head->allocated_bytes : 0);
+    gb_http_price_refund(conn);
     free(request->head);
     free(request->key);
     memset(request, 0, sizeof(*request));

@@ -21,6 +21,7 @@
 #include "base/bits.h"
 #include "base/macros.h"
 #include "server/http/proxy/http_origin.h"
+#include "server/http/session/http_price.h"
 
 /* An incomplete head is buffered in increments of this size. */
 #define PARTIAL_STEP_BYTES 1024u
@@ -37,22 +38,17 @@ static void free_partial_head(struct gb_http_conn *conn)
 {
     struct gb_http_partial_head *partial = &conn->session.partial;
     free(partial->bytes);
-    gb_loop_give_bytes(conn->http->loop, partial->capacity);
+    gb_account_refund(gb_conn_account(conn->socket), partial->capacity);
     *partial = (struct gb_http_partial_head){0};
 }
 
-/* Appends `text` to the buffered head, and returns false if memory is short. A long head gets only
- * spare memory, so that slow clients with long heads cannot crowd out short requests. */
+/* Appends `text` to the buffered head, and returns false if memory is short. */
 static bool extend_partial_head(struct gb_http_conn *conn, struct gb_http_text text)
 {
     struct gb_http_partial_head *partial = &conn->session.partial;
-    struct gb_loop *loop = conn->http->loop;
     size_t capacity = gb_align_up(partial->len + text.len, PARTIAL_STEP_BYTES);
     if (capacity > partial->capacity) {
-        size_t more = capacity - partial->capacity;
-        if (capacity <= GB_LIMITS_BUFFER_MIN_BYTES / 4) {
-            gb_limits_take_anyway(loop->limits, more);
-        } else if (!gb_loop_take_or_borrow(loop, more)) {
+        if (!gb_http_price_pay_head(conn, capacity - partial->capacity, capacity)) {
             return false;
         }
         partial->capacity = capacity;
@@ -71,7 +67,7 @@ static bool extend_partial_head(struct gb_http_conn *conn, struct gb_http_text t
  * buffered head, which is freed afterwards. */
 static void begin_request(struct gb_http_conn *conn, struct gb_http_text head, int refusal)
 {
-    conn->session.phase = GB_HTTP_PHASE_PREPARE;
+    conn->session.phase = GB_HTTP_PHASE_ADMIT;
     conn->session.unread.bytes = GB_HTTP_LENGTH_UNKNOWN;
     gb_http_begin(conn, head, refusal);
     free_partial_head(conn);
@@ -214,6 +210,7 @@ static void end_request(struct gb_http_conn *conn)
     session->suspended = false;
     gb_wheel_drop(&conn->http->loop->wheel, &session->hangup.deadline);
     gb_wheel_drop(&conn->http->loop->wheel, &session->pause);
+    gb_loop_leave(&conn->http->loop->memory_queue, &session->admission);
     free(session->unread.chunks);
     session->unread.chunks = NULL;
     gb_http_complete(conn);
@@ -241,11 +238,18 @@ static bool advance_phase(struct gb_http_conn *conn)
     struct gb_http_session *session = &conn->session;
     if (session->phase < GB_HTTP_PHASE_RESPOND && conn->request.responded) {
         session->phase = GB_HTTP_PHASE_RESPOND;
+        gb_http_price_lower(conn);
     }
     if (session->phase < GB_HTTP_PHASE_RESPOND && session->suspended) {
         return false;
     }
     switch (session->phase) {
+    case GB_HTTP_PHASE_ADMIT:
+        if (gb_http_price_admit(conn)) {
+            session->phase = GB_HTTP_PHASE_PREPARE;
+            gb_http_start(conn);
+        }
+        return true;
     case GB_HTTP_PHASE_PREPARE:
         run_prepare_phase(conn);
         return true;

@@ -26,9 +26,11 @@ void gb_http_release(struct gb_http *http);
 
 /* ---- http_request.c, http_route.c ---------------------------------------------------------- */
 
-/* Starts a request: parses its head, and either sets its step or responds. If `refusal` is not 0,
+/* Begins a request: parses its head, and responds if that is invalid. If `refusal` is not 0,
  * responds with that status without parsing. */
 void gb_http_begin(struct gb_http_conn *conn, struct gb_http_text head, int refusal);
+/* Routes a request that has been admitted: either sets its step or responds. */
+void gb_http_start(struct gb_http_conn *conn);
 /* Counts and logs the finished request, and cleans it up. */
 void gb_http_complete(struct gb_http_conn *conn);
 /* Frees the request's state and zeroes the request. If an operation is still pending, marks the

@@ -142,7 +142,7 @@ static void reopen__goes_on_in_a_new_file(void **state)
 static void accesses__are_gathered_and_slow_ones_told(void **state)
 {
     struct fixture *fixture = *state;
-    struct gb_limits limits = {.set.network_bytes = 1 << 20};
+    struct gb_limits limits = {.set.network_bytes = 1 << 20, .budget_bytes = 1 << 20};
     struct gb_metrics metrics = {0};
     struct gb_loop loop = {.limits = &limits, .metrics = &metrics};
     fixture->options.access_file = fixture->access;
