@@ -13,6 +13,7 @@ TESTS ?= .
 ROUNDS ?= 1
 CHAOS_ROUNDS ?= 200
 TRAFFIC_ROUNDS ?= 1000
+OVERLOAD_ROUNDS ?= 60
 # SEED if it was given, otherwise a fresh one. Only the long runs use it; the tests have a fixed seed.
 FRESH_SEED := $(strip $(if $(filter command line environment,$(origin SEED)),$(SEED),\
     $(shell od -An -N3 -tu4 /dev/urandom)))
@@ -27,7 +28,7 @@ export JOBS FUZZ_SECONDS
 .PHONY: cluster cluster-sim cluster-chaos netmany jitter pressure throttled clients format install clean
 .PHONY: cache-tests proxy-traffic need-build need-demo need-format need-check need-test need-test-all need-clients
 .PHONY: sanitizer-builds newest s3 crowds outages need-coverage deb test-deb need-deb need-test-deb
-.PHONY: test-arm64 need-arm64
+.PHONY: test-arm64 need-arm64 overload
 .PHONY: recipes need-recipes test-container need-container
 
 help: ## print this menu
@@ -193,6 +194,11 @@ netmany: need-test ## check that CONNECTIONS (20000) unfinished requests leak no
 crowds: need-test ## latency of new requests during 5,000 idle connections or 1,000 slow transfers
 	@scripts/build dev goblin
 	GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/cli/crowds.sh --measure
+
+overload: need-test ## OVERLOAD_ROUNDS (60) mixes of slow clients and origins in a small cgroup; needs root; SEED=
+	@scripts/build dev goblin
+	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(OVERLOAD_ROUNDS) \
+	    $(SOAK) bash tests/e2e/overload/overload.sh
 
 jitter: need-test-all ## run the tests matching TESTS (all) ROUNDS (1) times, with random thread delays
 	@scripts/build dev
