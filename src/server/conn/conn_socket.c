@@ -108,6 +108,11 @@ size_t gb_conn_socket_space(struct gb_conn *conn, size_t len)
     uint32_t before = out->allowance_bytes;
     /* Twice the need, so that the next writes need no check. */
     grow(conn, out, 2 * (queued + len));
+    /* The listener's small limit on unsent output would wake the loop too often for a fast peer. */
+    if (out->allowance_bytes > gb_max(before, UNKNOWN_MAX_BYTES)) {
+        const int bytes = (int)out->allowance_bytes;
+        (void)setsockopt(conn->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof(bytes));
+    }
     if (out->buffer_bytes != 0 && out->allowance_bytes > before) {
         set_buffer(conn, out);
         /* A buffer that was set is limited by net.core.wmem_max, which is usually small. */
