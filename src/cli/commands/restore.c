@@ -26,6 +26,10 @@
 #include "cli/access/verbs.h"
 #include "cli/commands/backup.h"
 #include "cli/util/stream.h"
+#include "server/sizing.h"
+
+#define DEFAULT_MEMORY_BYTES (256 * GB_MIB)
+#define PROGRAM_BYTES        (16 * GB_MIB) /* on top of the store's memory */
 
 struct restore_settings {
     uint64_t size_bytes;
@@ -202,25 +206,44 @@ static uint64_t estimate_memory(const struct gb_totals *totals, uint64_t other_k
     return gb_align_up(packed ? 64 * keys + key_bytes / 2 * 3 : 160 * keys + 2 * key_bytes, GB_MIB);
 }
 
-/* Without --memory, reopens a store in store mode with a higher memory limit, if its present limit
- * may not hold both its own keys and the backup's. */
-static enum gb_exit raise_memory(const struct restoring *restoring, struct gb_session *session,
+/* Returns the memory for a restore without --memory: `usual_bytes` or, on a small host, as much as a
+ * server would get. Keys that need more may take nearly all of the host's memory. */
+static uint64_t fit_memory(uint64_t usual_bytes, uint64_t key_bytes)
+{
+    struct gb_host host;
+    gb_host_read(&host);
+    uint64_t max_bytes = host.memory_bytes - gb_min(host.memory_bytes, PROGRAM_BYTES);
+    return gb_max(gb_sizing_default_memory(&host, usual_bytes),
+                  gb_min(key_bytes, gb_align_down(max_bytes, GB_MIB)));
+}
+
+/* Without --memory, reopens a store with another memory limit, if its present limit does not fit the
+ * host or, in store mode, may not hold both its own keys and the backup's. */
+static enum gb_exit adapt_memory(const struct restoring *restoring, struct gb_session *session,
                                  const struct goblin_options *options)
 {
     struct gb_session_settings store = *restoring->call->store;
     const char *name = session->name;
     struct goblin_stats stats;
     goblin_stats(session->store, &stats);
-    uint64_t needed_bytes = estimate_memory(&restoring->totals, stats.objects, stats.packed_index);
+    uint64_t key_bytes = estimate_memory(&restoring->totals, stats.objects, stats.packed_index);
+    uint64_t present_bytes = stats.memory_budget_bytes;
+    uint64_t bytes =
+        fit_memory(present_bytes, gb_max(present_bytes, stats.store_mode != 0 ? key_bytes : 0));
     bool will_be_refused = stats.objects > 0 && !restoring->settings->overwrite;
-    if (store.memory_bytes != 0 || stats.store_mode == 0 || will_be_refused ||
-        needed_bytes <= stats.memory_budget_bytes) {
+    if (store.memory_bytes != 0 || will_be_refused || bytes == present_bytes) {
         return GB_EXIT_OK;
     }
     char size[GB_UNITS_TEXT];
-    (void)gb_print_error(GB_EXIT_OK, "%s: raising the memory limit to %s for the backup's keys",
-                         name, gb_units_format_size(size, sizeof(size), needed_bytes));
-    store.memory_bytes = needed_bytes;
+    (void)gb_units_format_size(size, sizeof(size), bytes);
+    if (bytes > present_bytes) {
+        (void)gb_print_error(GB_EXIT_OK, "%s: raising the memory limit to %s for the backup's keys",
+                             name, size);
+    } else {
+        (void)gb_print_error(GB_EXIT_OK, "%s: lowering the memory limit to %s for this host", name,
+                             size);
+    }
+    store.memory_bytes = bytes;
     enum gb_exit code = gb_session_close(session, GB_EXIT_OK);
     return code != GB_EXIT_OK ? code : gb_session_open(session, name, &store, options);
 }
@@ -239,12 +262,11 @@ static enum gb_exit open_store(struct restoring *restoring, struct gb_session *s
     if (rc != -ENOENT) {
         enum gb_exit code =
             rc < 0 ? gb_session_print_open_error(rc, &error) : check_mode(session, settings);
-        return code != GB_EXIT_OK ? code : raise_memory(restoring, session, &options);
+        return code != GB_EXIT_OK ? code : adapt_memory(restoring, session, &options);
     }
-    /* Without --memory, raise the default of 256 MiB if the estimated index needs more. */
-    uint64_t index_bytes = estimate_memory(totals, 0, store.index == GOBLIN_INDEX_PACKED);
-    if (store.memory_bytes == 0 && index_bytes > 256 * GB_MIB) {
-        store.memory_bytes = index_bytes;
+    if (store.memory_bytes == 0) {
+        store.memory_bytes = fit_memory(
+            DEFAULT_MEMORY_BYTES, estimate_memory(totals, 0, store.index == GOBLIN_INDEX_PACKED));
     }
     options.create = true;
     options.mode = mode_of(settings);

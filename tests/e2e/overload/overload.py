@@ -6,7 +6,7 @@ docs/sizing.md:
 3. Hits and health checks are served during the overload.
 
 A round is a deployment, a container, the state of the store and a mix of behaviours, all drawn from
-GOBLIN_SEED. GOBLIN_ROUNDS sets their number, and GOBLIN_ROUND selects one. To add a protocol, give it
+GOBLIN_SEED. GOBLIN_ROUNDS sets their number, and GOBLIN_ROUND selects some. To add a protocol, give it
 a class in clients.py; to add a deployment, such as a cluster, subclass Deployment.
 """
 import collections
@@ -128,9 +128,9 @@ class Deployment:
         for key, size in (self.small, 1000), (self.large, CONTENT_BYTES):
             assert request(protocol, protocol.put(key, size)) == "served"
 
-    def fill(self, value_bytes):
+    def fill(self, value_bytes, times=1):
         """Fills the memory with keys or with values, through the memcached protocol."""
-        count = self.memory_mib * MIB // (60 + value_bytes)
+        count = times * self.memory_mib * MIB // (60 + value_bytes)
         value = bytes(content(value_bytes))
         sets = b"".join(b"set fill%016d 0 0 %d noreply\r\n%s\r\n" % (i, value_bytes, value)
                         for i in range(count))
@@ -294,6 +294,26 @@ def run_round(seed, number):
         print("   ", dict(outcomes), flush=True)
 
 
+def start_and_restore_fit_the_container():
+    """A resize at the start of a full cache, and a restore of its backup, with their default memory."""
+    with contextlib.ExitStack() as stack:
+        directory = stack.enter_context(scratch("overload"))
+        site = Deployment(stack, directory, stack.enter_context(contextlib.closing(Container(48))))
+        site.prepare(STORES["full of keys"])
+        site.fill(STORES["full of values"] * 10, 3)
+        site.process.stop()
+        site.start("--store-size", "2G")
+        site.process.stop()
+
+        def goblin(*words, **how):
+            subprocess.run([os.environ["GOBLIN"], *words], cwd=directory, check=True,
+                           stdout=subprocess.DEVNULL, **how)
+        goblin("backup", "store", "backup")
+        goblin("restore", "backup", "new", preexec_fn=site.container.enter)
+        goblin("init", "existing", "--size", "512M")
+        goblin("restore", "backup", "existing", preexec_fn=site.container.enter)
+
+
 def main():
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     if hard < 2 * CLIENTS_MAX:
@@ -302,10 +322,13 @@ def main():
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     seed = os.environ.get("GOBLIN_SEED", "1")
     print("seed", seed, flush=True)
+    chosen = os.environ.get("GOBLIN_ROUND")
     rounds = range(int(os.environ.get("GOBLIN_ROUNDS", 6)))
     try:
-        for number in map(int, os.environ["GOBLIN_ROUND"].split()) if "GOBLIN_ROUND" in os.environ else rounds:
+        for number in map(int, chosen.split()) if chosen else rounds:
             run_round(seed, number)
+        if not chosen:
+            start_and_restore_fit_the_container()
     except Unavailable as reason:
         print("SKIPPED:", reason)
         return 77
