@@ -132,7 +132,7 @@ static bool take_memory(struct gb_conn *conn, size_t bytes)
         return gb_limits_take(conn->loop->limits, bytes);
     }
     /* Leave the price for the command's response, if the pool allows. */
-    return gb_account_spend_more(&conn->account, bytes, GB_LIMITS_LEVEL_RESERVE) ||
+    return gb_account_spend_more(&conn->account, bytes, GB_LIMITS_LEVEL_INPUT) ||
            gb_account_spend(&conn->account, bytes);
 }
 
@@ -385,7 +385,7 @@ static bool begin_input(struct gb_conn *conn)
         conn->in = conn->loop->pools->scratch;
         conn->in_capacity = conn->loop->pools->scratch_bytes;
     } else if (is_paid && conn->stage == GB_CONN_RECEIVING &&
-               gb_account_spend_more(&conn->account, PAID_MAX_BYTES, GB_LIMITS_LEVEL_RESERVE)) {
+               gb_account_spend_more(&conn->account, PAID_MAX_BYTES, GB_LIMITS_LEVEL_INPUT)) {
         move_to_new_buffer(conn, PAID_MAX_BYTES);
     } else if (is_paid && gb_account_spend(&conn->account, GB_CONN_SHORT_READ_BYTES)) {
         move_to_new_buffer(conn, GB_CONN_SHORT_READ_BYTES);

@@ -18,7 +18,8 @@
 /* A value that is being streamed. It is reference-counted: the backend may use the stream after the
  * connection has closed, and a failed command needs its texts after the stream has ended. */
 struct gb_mc_upload {
-    struct gb_stream stream;
+    struct gb_stream stream; /* must be first */
+    struct gb_loop *loop;
     unsigned refs; /* one for the stream, and one while it is session->failed_upload */
     struct gb_mc_session *session; /* invalid once the connection has aborted the stream */
     struct gb_mc_request request;  /* a copy; its texts point to the arrays below */
@@ -124,6 +125,7 @@ static void reply_put(struct gb_mc_session *session, int result, uint64_t versio
 static void unref_upload(struct gb_mc_upload *upload)
 {
     if (--upload->refs == 0) {
+        gb_loop_give_fixed(upload->loop, sizeof(*upload));
         free(upload);
     }
 }
@@ -320,12 +322,16 @@ static void on_upload_begun(struct gb_stream *stream)
 void gb_mc_put_upload(struct gb_mc_session *session)
 {
     struct gb_mc_upload *upload = calloc(1, sizeof(*upload));
-    if (upload == NULL) {
+    struct gb_loop *loop = session->mc_loop->loop;
+    /* The upload can outlive its connection, so that one's account cannot pay for it. */
+    if (upload == NULL || !gb_loop_take_price(loop, sizeof(*upload), GB_LIMITS_LEVEL_RUNNING)) {
+        free(upload);
         gb_mc_parser_swallow(&session->parser);
         gb_mc_put_refuse(session, -ENOMEM);
         return;
     }
     upload->refs = 1;
+    upload->loop = loop;
     upload->session = session;
     upload->begun_ns = session->begun_ns;
     upload->request = session->event.request;
@@ -339,7 +345,7 @@ void gb_mc_put_upload(struct gb_mc_session *session)
     fill_options(session, &stream->options);
     session->upload = upload;
     gb_conn_pause(session->conn);
-    gb_backend_stream_begin(session->mc_loop->loop, stream);
+    gb_backend_stream_begin(loop, stream);
 }
 
 void gb_mc_put_end(struct gb_mc_session *session, bool good)

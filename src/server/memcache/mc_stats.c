@@ -6,6 +6,7 @@
  * every object; the class's `mem_requested` is the resident bytes. The disk is also reported as
  * extstore, with segments as its pages. Statistics that have no true value in Goblin are omitted.
  */
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -349,6 +350,7 @@ struct walk {
     size_t len;
     size_t capacity;
     char *text;
+    int result; /* -ENOMEM: the pool cannot spare the memory for the list */
 };
 
 static void add_conn(struct walk *walk, const struct gb_conn *conn)
@@ -363,12 +365,19 @@ static void add_conn(struct walk *walk, const struct gb_conn *conn)
                  fd, gb_conn_peer(conn), fd, listener->address, fd, gb_conn_idle_ms(conn) / 1000);
     size_t need = walk->len + (size_t)len;
     if (need > walk->capacity) {
-        char *text = realloc(walk->text, 2 * need);
+        /* The list is charged twice, because the output gets a copy of it. */
+        size_t more = need + need / 4 - walk->capacity;
+        char *text = NULL;
+        if (gb_loop_take_or_borrow(gb_conn_loop(conn), 2 * more)) {
+            text = realloc(walk->text, walk->capacity + more);
+            gb_loop_give_bytes(gb_conn_loop(conn), text == NULL ? 2 * more : 0);
+        }
         if (text == NULL) {
-            return; /* omit this connection; the list still ends with END */
+            walk->result = -ENOMEM;
+            return;
         }
         walk->text = text;
-        walk->capacity = 2 * need;
+        walk->capacity += more;
     }
     memcpy(walk->text + walk->len, lines, (size_t)len);
     walk->len = need;
@@ -379,12 +388,17 @@ static void finish_walk(struct gb_post *post)
 {
     struct walk *walk = (struct walk *)post; /* `post` is the first member */
     struct gb_conn *conn = walk->session->conn;
-    if (!gb_conn_is_closed(conn)) {
+    struct gb_loop *loop = gb_conn_loop(conn);
+    gb_loop_give_bytes(loop, walk->capacity);
+    if (!gb_conn_is_closed(conn) && walk->result < 0) {
+        reply_no_memory(walk->session);
+    } else if (!gb_conn_is_closed(conn)) {
         gb_conn_append(conn, walk->text, walk->len);
         gb_conn_append(conn, "END\r\n", 5);
     }
     gb_conn_resume(conn);
     free(walk->text);
+    gb_loop_give_bytes(loop, walk->capacity);
     free(walk);
 }
 
@@ -394,7 +408,7 @@ static void visit_loop(struct gb_post *post)
     struct walk *walk = (struct walk *)post;
     struct gb_loop *session_loop = walk->session->mc_loop->loop;
     const struct gb_loop *here = session_loop->context->loops[walk->next];
-    for (struct gb_conn *conn = gb_conn_next(here, NULL); conn != NULL;
+    for (struct gb_conn *conn = gb_conn_next(here, NULL); conn != NULL && walk->result == 0;
          conn = gb_conn_next(here, conn)) {
         if (strcmp(gb_conn_listener(conn)->protocol->name, "http") != 0) {
             add_conn(walk, conn);

@@ -30,6 +30,7 @@ struct gb_mc_watch_batch {
     unsigned topic;
     unsigned lines;
     size_t len;
+    size_t charge; /* bytes taken from the pool */
     char text[];
 };
 
@@ -154,6 +155,7 @@ static void on_batch_posted(struct gb_post *post)
         (void)pthread_mutex_unlock(&memcache->lock);
         deliver_batch(mc_loop, batch);
     }
+    gb_loop_give_bytes(batch->to, batch->charge);
     free(batch);
 }
 
@@ -162,13 +164,17 @@ static void on_batch_posted(struct gb_post *post)
 static struct gb_mc_watch_batch *new_batch(const struct gb_mc_loop *to, unsigned topic,
                                            size_t bytes)
 {
-    struct gb_mc_watch_batch *batch = malloc(sizeof(*batch) + bytes);
-    if (batch != NULL) {
-        *batch = (struct gb_mc_watch_batch){.post = {.run = on_batch_posted},
-                                            .memcache = to->memcache,
-                                            .to = to->loop,
-                                            .topic = topic};
+    size_t charge = sizeof(struct gb_mc_watch_batch) + bytes;
+    struct gb_mc_watch_batch *batch = malloc(charge);
+    if (batch == NULL || !gb_limits_take_spare(to->loop->limits, charge, GB_LIMITS_FOR_LINE)) {
+        free(batch);
+        return NULL;
     }
+    *batch = (struct gb_mc_watch_batch){.post = {.run = on_batch_posted},
+                                        .memcache = to->memcache,
+                                        .to = to->loop,
+                                        .topic = topic,
+                                        .charge = charge};
     return batch;
 }
 

@@ -163,14 +163,14 @@ void gb_limits_give(struct gb_limits *limits, uint64_t bytes)
  * of requests, so the level of connections applies only to the fixed bytes. */
 static uint64_t price_limit(enum gb_limits_level level, uint64_t budget_bytes)
 {
-    return budget_bytes / 16 * gb_max(level, GB_LIMITS_LEVEL_REQUEST);
+    return budget_bytes / 32 * gb_max(level, GB_LIMITS_LEVEL_REQUEST);
 }
 
 bool gb_limits_fits(const struct gb_limits *limits, uint64_t bytes, enum gb_limits_level level,
                     uint64_t budget_bytes)
 {
     uint64_t fixed = atomic_load_explicit(&limits->fixed_bytes, memory_order_relaxed);
-    return fixed + bytes <= budget_bytes / 16 * level &&
+    return fixed + bytes <= budget_bytes / 32 * level &&
            used_bytes(limits) + bytes <= price_limit(level, budget_bytes);
 }
 
@@ -199,7 +199,7 @@ bool gb_limits_may_read(const struct gb_limits *limits, uint64_t bytes)
 bool gb_limits_is_at_peak(const struct gb_limits *limits)
 {
     return atomic_load_explicit(&limits->connection_bytes, memory_order_relaxed) <=
-           gb_limits_budget(limits) / 16 * (GB_LIMITS_LEVEL_CONNECTION - 1);
+           gb_limits_budget(limits) / 32 * (GB_LIMITS_LEVEL_CONNECTION - 2);
 }
 
 /* ---- socket buffers ------------------------------------------------------------------------ */
@@ -373,7 +373,7 @@ bool gb_limits_begin_refusal(struct gb_limits *limits, uint64_t bytes)
     if (!count_up_to(&limits->refusals, GB_LIMITS_REFUSALS_MAX)) {
         return false;
     }
-    if (!gb_limits_take_fixed(limits, bytes, GB_LIMITS_LEVEL_RESERVE)) {
+    if (!gb_limits_take_fixed(limits, bytes, GB_LIMITS_LEVEL_INPUT)) {
         count_down(&limits->refusals);
         return false;
     }

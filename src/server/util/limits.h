@@ -122,13 +122,13 @@ enum gb_limits_need {
     GB_LIMITS_FOR_LINE = 3,
 };
 
-/* The kind of a price. The value is how full the pool may become with it, in sixteenths. */
+/* The kind of a price. The value is how full the pool may become with it, in 32nds. */
 enum gb_limits_level {
-    GB_LIMITS_LEVEL_CONNECTION = 12,
-    GB_LIMITS_LEVEL_REQUEST = 14,
-    /* The head of a request, and anything within a listener's reserve. */
-    GB_LIMITS_LEVEL_RESERVE = 15,
-    GB_LIMITS_LEVEL_RUNNING = 16, /* a request that has been admitted */
+    GB_LIMITS_LEVEL_CONNECTION = 24,
+    GB_LIMITS_LEVEL_REQUEST = 28,
+    GB_LIMITS_LEVEL_INPUT = 29,   /* a short head or command, which can then wait for its price */
+    GB_LIMITS_LEVEL_RESERVE = 31, /* anything within a listener's reserve */
+    GB_LIMITS_LEVEL_RUNNING = 32, /* a request that has been admitted */
 };
 
 /* The transfer that a larger socket buffer is for. The value is its share of the spare socket

@@ -166,8 +166,8 @@ static bool submit_job(struct gb_http_list *list)
     struct gb_http_conn *conn = list->conn;
     struct gb_loop *loop = conn->http->loop;
     list->page_bytes = gb_min(PAGE_BYTES, loop->limits->set.network_bytes / 16);
-    uint64_t charge = sizeof(*list) + list->page_bytes + ENTRY_BYTES;
-    if (!gb_limits_take(loop->limits, charge)) {
+    uint64_t charge = list->page_bytes + ENTRY_BYTES;
+    if (!gb_loop_take_or_borrow(loop, charge)) {
         gb_metrics_add(loop->metrics, GB_METRICS_waits_bytes, 1);
         gb_loop_wait(&loop->memory_queue, &list->waiter);
         return false;
@@ -196,6 +196,7 @@ void gb_http_list_clean(struct gb_http_conn *conn)
     }
     gb_loop_leave(&loop->memory_queue, &list->waiter);
     gb_loop_give_bytes(loop, list->charge);
+    gb_loop_give_fixed(loop, sizeof(*list));
     free(list->text);
     free(list);
     conn->request.list = NULL;
@@ -269,7 +270,8 @@ enum gb_http_outcome gb_http_list(struct gb_http_conn *conn, struct gb_http_inpu
     /* The first call starts the listing; later calls wait for it. */
     if (list == NULL) {
         list = calloc(1, sizeof(*list));
-        if (list == NULL || conn->request.key_len > GOBLIN_KEY_MAX) {
+        if (list == NULL || conn->request.key_len > GOBLIN_KEY_MAX ||
+            !gb_loop_take_fixed(conn->http->loop, sizeof(*list))) {
             free(list);
             return gb_http_respond_error(conn, -ENOMEM);
         }

@@ -26,9 +26,12 @@
 
 bool gb_http_price_pay_head(struct gb_http_conn *conn, uint64_t bytes, uint64_t total_bytes)
 {
-    return gb_account_spend_more(gb_conn_account(conn->socket), bytes,
-                                 total_bytes <= SHORT_HEAD_BYTES ? GB_LIMITS_LEVEL_RESERVE
-                                                                 : GB_LIMITS_LEVEL_CONNECTION);
+    enum gb_limits_level level = GB_LIMITS_LEVEL_CONNECTION;
+    if (total_bytes <= SHORT_HEAD_BYTES) {
+        level = gb_limits_request_level(conn->http->loop->limits, conn->listener->number);
+        level = level > GB_LIMITS_LEVEL_INPUT ? level : GB_LIMITS_LEVEL_INPUT;
+    }
+    return gb_account_spend_more(gb_conn_account(conn->socket), bytes, level);
 }
 
 static bool may_use_origin(const struct gb_http_conn *conn)
