@@ -23,6 +23,7 @@
 #define LOOP_BYTES        (192 * GB_KIB)
 
 #define SOCKETS_MIN_BYTES     (8 * GB_MIB)
+#define SOCKETS_AMPLE_BYTES   (2 * GB_GIB) /* enough for CONNECTIONS_MAX */
 #define SOCKET_MIN_BYTES      (6 * GB_KIB) /* for each direction */
 /* The kernel charges whole pages, and keeps some bookkeeping with each packet. */
 #define SOCKET_OVERHEAD_BYTES (8 * GB_KIB)
@@ -164,7 +165,7 @@ static void plan_floor(struct gb_sizing *sizing, const struct gb_server_options 
 }
 
 /* Returns the budget for socket buffers: what the process leaves of the host's memory, but no more
- * than half of that memory. */
+ * than half of a large host's. */
 static uint64_t socket_budget(const struct gb_sizing *sizing,
                               const struct gb_server_options *options, const struct gb_host *host)
 {
@@ -173,7 +174,8 @@ static uint64_t socket_budget(const struct gb_sizing *sizing,
     uint64_t process =
         PROCESS_BYTES + (memory < host->memory_bytes ? memory : host->memory_bytes / 2);
     uint64_t left = host->memory_bytes - gb_min(host->memory_bytes, process);
-    return gb_max(gb_min(left, host->memory_bytes / 2), SOCKETS_MIN_BYTES);
+    return gb_max(gb_min(left, gb_max(host->memory_bytes / 2, SOCKETS_AMPLE_BYTES)),
+                  SOCKETS_MIN_BYTES);
 }
 
 /* Divides the socket budget. Connections to an origin get a quarter, and larger buffers a sixth of

@@ -9,7 +9,9 @@
  * shown its speed may take more of that than one that has not. Once a second, an allowance shrinks
  * to what the transfer has used. Output is limited by writing no more than the allowance leaves.
  * Input is limited by watching the receive buffer, which the kernel enlarges only when it is read.
- * In both directions the kernel sizes the buffer until the budget refuses; only then is it set.
+ * In both directions the kernel sizes the buffer until the budget refuses; only then is it set. A
+ * tight budget cannot absorb one step of the kernel's, so there the receive buffer starts set, and
+ * is left to the kernel only once it is large.
  *
  * Invariants: An allowance is at least limits.socket_bytes, and the excess is counted in
  * limits.socket_extra_bytes. The send queue is no longer than its allowance.
@@ -35,6 +37,9 @@
 /* A window that was offered cannot be withdrawn, and the kernel accepts one packet of up to this
  * size whatever its buffer. So a receive allowance does not shrink below it. */
 #define PACKET_MAX_BYTES  (64 * GB_KIB)
+#define TIGHT_BYTES       (32 * GB_KIB) /* a budget is tight if allowances start below this */
+/* A receive buffer that was set grows if half of it arrives within a long round trip. */
+#define ROUND_TRIP_MS     400
 
 static void on_period(struct gb_deadline *deadline);
 
@@ -84,6 +89,17 @@ static void set_buffer(const struct gb_conn *conn, struct gb_conn_flow *flow)
     }
 }
 
+/* Applies an allowance that has grown to a buffer that was set. A large one is left to the kernel
+ * again, because net.core.wmem_max and rmem_max, which limit a set buffer, are usually small. */
+static void enlarge_buffer(const struct gb_conn *conn, struct gb_conn_flow *flow)
+{
+    int option = flow == &conn->socket.out ? SO_SNDBUF : SO_RCVBUF;
+    set_buffer(conn, flow);
+    if (flow->allowance_bytes >= FAST_BYTES && gb_listen_unlock_buffer(conn->fd, option)) {
+        flow->buffer_bytes = 0;
+    }
+}
+
 /* ---- output -------------------------------------------------------------------------------- */
 
 /* Returns the length of the send queue. */
@@ -114,11 +130,7 @@ size_t gb_conn_socket_space(struct gb_conn *conn, size_t len)
         (void)setsockopt(conn->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof(bytes));
     }
     if (out->buffer_bytes != 0 && out->allowance_bytes > before) {
-        set_buffer(conn, out);
-        /* A buffer that was set is limited by net.core.wmem_max, which is usually small. */
-        if (out->allowance_bytes >= FAST_BYTES && gb_listen_unlock_buffer(conn->fd, SO_SNDBUF)) {
-            out->buffer_bytes = 0;
-        }
+        enlarge_buffer(conn, out);
     }
     uint64_t space = out->allowance_bytes - gb_min(out->allowance_bytes, queued);
     /* With a larger buffer the socket would stay writable, and the loop would spin. */
@@ -148,10 +160,13 @@ void gb_conn_socket_received(struct gb_conn *conn)
     }
     in->checked_bytes = (int64_t)conn->bytes_in;
     if (in->buffer_bytes != 0) {
-        grow(
-            conn, in,
-            gb_min(4 * (uint64_t)in->allowance_bytes, conn->bytes_in - (uint64_t)in->period_bytes));
-        set_buffer(conn, in);
+        if (conn->loop->now_ms - conn->socket.checked_ms < ROUND_TRIP_MS) {
+            grow(conn, in, 4 * (uint64_t)in->allowance_bytes);
+        }
+        if (in->allowance_bytes > in->buffer_bytes) {
+            enlarge_buffer(conn, in);
+        }
+        conn->socket.checked_ms = conn->loop->now_ms;
         return;
     }
     int bytes = 0;
@@ -205,7 +220,11 @@ static void on_period(struct gb_deadline *deadline)
 void gb_conn_socket_init(struct gb_conn *conn)
 {
     const struct gb_conn_flow flow = {.allowance_bytes = conn->loop->limits->set.socket_bytes};
-    conn->socket = (struct gb_conn_socket){.out = flow, .in = flow, .period.fire = on_period};
+    conn->socket = (struct gb_conn_socket){
+        .out = flow, .in = flow, .checked_ms = conn->loop->now_ms, .period.fire = on_period};
+    if (flow.allowance_bytes < TIGHT_BYTES && gb_listen_lock_receive_buffer(conn->fd)) {
+        conn->socket.in.buffer_bytes = flow.allowance_bytes;
+    }
 }
 
 void gb_conn_socket_fini(struct gb_conn *conn)

@@ -26,6 +26,7 @@ struct gb_conn_flow {
 struct gb_conn_socket {
     struct gb_conn_flow out;
     struct gb_conn_flow in;
+    int64_t checked_ms;        /* when the input was last checked */
     struct gb_deadline period; /* armed while an allowance may have to shrink */
 };
 

@@ -163,6 +163,11 @@ bool gb_listen_unlock_buffer(int fd, int option)
     return setsockopt(fd, SOL_SOCKET, SO_BUF_LOCK, &locks, sizeof(locks)) == 0;
 }
 
+bool gb_listen_lock_receive_buffer(int fd)
+{
+    return setsockopt(fd, SOL_SOCKET, SO_BUF_LOCK, &(int){RECEIVE_BUFFER_LOCK}, sizeof(int)) == 0;
+}
+
 void gb_listen_limit_buffers(int fd, uint32_t receive_bytes)
 {
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){UNSENT_BYTES}, sizeof(int));

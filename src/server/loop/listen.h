@@ -66,5 +66,7 @@ void gb_listen_limit_buffers(int fd, uint32_t receive_bytes);
 /* Lets the kernel size a socket's buffer again after SO_SNDBUF or SO_RCVBUF, which `option` names,
  * has set it. Returns false before Linux 5.14. */
 bool gb_listen_unlock_buffer(int fd, int option);
+/* Keeps the receive buffer of a new connection at its size. Returns false before Linux 5.14. */
+bool gb_listen_lock_receive_buffer(int fd);
 
 #endif

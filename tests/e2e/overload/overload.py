@@ -218,6 +218,7 @@ def check_memory(site):
     peaks = site.container.peaks
     assert site.process.poll() is None, f"the server ended with {site.process.returncode}"
     assert peaks["process"] <= site.memory_mib + CONSTANT_MIB, peaks
+    assert peaks["sockets"] <= max(site.container.mib - site.memory_mib - 8, 8), peaks
     assert peaks["charged"] <= site.container.mib, peaks
 
 
