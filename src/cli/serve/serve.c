@@ -230,8 +230,8 @@ static const struct gb_option serve_options[] = {
      .value = "N",
      .least = 1,
      .most = 1000000,
-     .help =
-         "maximum connections; others wait, or get HTTP 503 (default: from the open-file limit)"},
+     .help = "maximum connections; others wait, or get HTTP 503 (default: from the limits on open "
+             "files and memory)"},
     {.name = "network-memory",
      .kind = GB_OPTION_SIZE,
      .offset = AT(network_bytes),
