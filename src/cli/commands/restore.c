@@ -206,8 +206,8 @@ static uint64_t estimate_memory(const struct gb_totals *totals, uint64_t other_k
     return gb_align_up(packed ? 64 * keys + key_bytes / 2 * 3 : 160 * keys + 2 * key_bytes, GB_MIB);
 }
 
-/* Returns the memory for a restore without --memory: `usual_bytes` or, on a small host, as much as a
- * server would get. Keys that need more may take nearly all of the host's memory. */
+/* Returns the memory for a restore without --memory: `usual_bytes` or, on a small host, as much as
+ * a server would get. Keys that need more may take nearly all of the host's memory. */
 static uint64_t fit_memory(uint64_t usual_bytes, uint64_t key_bytes)
 {
     struct gb_host host;
@@ -217,8 +217,8 @@ static uint64_t fit_memory(uint64_t usual_bytes, uint64_t key_bytes)
                   gb_min(key_bytes, gb_align_down(max_bytes, GB_MIB)));
 }
 
-/* Without --memory, reopens a store with another memory limit, if its present limit does not fit the
- * host or, in store mode, may not hold both its own keys and the backup's. */
+/* Without --memory, reopens a store with another memory limit, if its present limit does not fit
+ * the host or, in store mode, may not hold both its own keys and the backup's. */
 static enum gb_exit adapt_memory(const struct restoring *restoring, struct gb_session *session,
                                  const struct goblin_options *options)
 {

@@ -16,7 +16,8 @@
  *
  * Invariants: Between iterations no open connection points into the loop's scratch buffer. Input
  * does not move while a paused session may refer to it. A buffer that a connection owns is charged
- * to its account or, if it is large, to the pool (in_charge). A connection in the memory_queue does not read.
+ * to its account or, if it is large, to the pool (in_charge). A connection in the memory_queue does
+ * not read.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -275,7 +276,8 @@ static bool try_reserve_buffer(struct gb_conn *conn)
     if (large && conn->should_stream && overdraw(conn, need)) {
         return true;
     }
-    /* No buffer is available, but the bytes received so far must leave the loop's scratch buffer. */
+    /* No buffer is available, but the bytes received so far must leave the loop's scratch
+     * buffer. */
     if (is_scratch(conn)) {
         size_t min_bytes = (size_t)gb_align_up(gb_max(conn->len, 1), MIN_BUFFER_BYTES);
         if (take_memory(conn, min_bytes)) {

@@ -2,10 +2,10 @@
  * Stores a connection's output in lists of pieces, and writes it to the socket with sendmsg.
  *
  * An owned piece holds copied bytes and comes from the pool's spare memory. Without that it is a
- * paid piece: no longer than its bytes, and charged to the connection's account. A held piece points into
- * the memory of the loop's store reader, which saves a copy. The reader has few buffers, so a slow
- * client may not keep them: after limits.hold_ms, gb_conn_release_holds copies a short remainder
- * and drops a longer one, which conn_send.c reads again later.
+ * paid piece: no longer than its bytes, and charged to the connection's account. A held piece
+ * points into the memory of the loop's store reader, which saves a copy. The reader has few
+ * buffers, so a slow client may not keep them: after limits.hold_ms, gb_conn_release_holds copies a
+ * short remainder and drops a longer one, which conn_send.c reads again later.
  */
 #include <errno.h>
 #include <netinet/in.h>

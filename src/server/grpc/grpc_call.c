@@ -16,8 +16,8 @@
 
 /* ---- buffers ------------------------------------------------------------------------------- */
 
-/* Allocates a buffer for which the caller has already taken `charge` bytes from the budget. On failure, gives
- * them back and returns NULL. */
+/* Allocates a buffer for which the caller has already taken `charge` bytes from the budget. On
+ * failure, gives them back and returns NULL. */
 static struct gb_grpc_buffer *allocate_buffer(struct gb_loop *loop, size_t size, size_t charge)
 {
     struct gb_grpc_buffer *buffer = malloc(sizeof(*buffer) + size);

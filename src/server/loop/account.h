@@ -35,7 +35,8 @@ bool gb_account_spend_more(struct gb_account *account, uint64_t bytes, enum gb_l
 /* Makes spent bytes available to the account again. */
 void gb_account_refund(struct gb_account *account, uint64_t bytes);
 
-/* Returns to the pool what the loop's accounts have released. The loop calls it before it sleeps. */
+/* Returns to the pool what the loop's accounts have released. The loop calls it before it
+ * sleeps. */
 void gb_account_settle(struct gb_loop *loop);
 
 #endif

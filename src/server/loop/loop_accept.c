@@ -179,8 +179,8 @@ static bool can_refuse(const struct gb_acceptor *acceptor)
 static int64_t capacity_wait_ms(const struct gb_acceptor *acceptor, enum gb_limits_kind limit,
                                 enum gb_capacity capacity)
 {
-    /* A burst of requests can fill the pool for a moment, although the connections fit. Once clients
-     * are being refused, the peak has lasted too long to wait for. */
+    /* A burst of requests can fill the pool for a moment, although the connections fit. Once
+     * clients are being refused, the peak has lasted too long to wait for. */
     if (limit == GB_LIMITS_MEMORY && can_refuse(acceptor) && !acceptor->stopped &&
         gb_limits_is_at_peak(acceptor->loop->limits)) {
         return PEAK_WAIT_MS;

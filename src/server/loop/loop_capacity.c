@@ -25,7 +25,8 @@
  * what the store releases at once. */
 #define LOAN_STEPS     80u
 #define STEP_MAX_BYTES (4 * GB_MIB)
-/* Free heap memory is returned to the system this long after the pool's use has fallen by so much. */
+/* Free heap memory is returned to the system this long after the pool's use has fallen by so
+ * much. */
 #define TRIM_DELAY_MS  250
 #define TRIM_BYTES     GB_MIB
 
