@@ -40,7 +40,6 @@ static void resolve_options(struct gb_server *server, const struct gb_server_opt
     struct gb_server_options *set = &server->options;
     set->memory_bytes = server->sizing.memory_bytes;
     set->store.memory_bytes = server->sizing.store_memory_bytes;
-    set->origin.loan_bytes = set->memory_bytes / 4;
     set->log.limits = &server->limits;
     set->threads = server->sizing.loops;
     set->unix_mode = set->unix_mode == 0 ? 0700 : set->unix_mode;
@@ -608,6 +607,7 @@ void gb_server_read_gauges(struct gb_server *server, struct gb_server_gauges *ga
         .accepting = !atomic_load(&server->draining) && gb_limits_accepting(limits),
         .draining = atomic_load(&server->draining) || atomic_load(&server->context.leaving),
     };
+    gb_origin_count(server->context.origin, &gauges->origin_transfers, &gauges->origin_waiting);
 }
 
 bool gb_server_stop_requested(const struct gb_server *server)

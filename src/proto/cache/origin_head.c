@@ -269,6 +269,29 @@ uint64_t gb_origin_head_whole_length(const struct gb_origin_head *head)
     return gb_http_text_number(digits, &length) == 0 ? length : GB_ORIGIN_HEAD_LENGTH_UNKNOWN;
 }
 
+bool gb_origin_head_read_range(const struct gb_origin_head *head, uint64_t *first, uint64_t *end)
+{
+    const struct gb_http_text unit = GB_HTTP_TEXT("bytes ");
+    const struct gb_http_text range =
+        gb_origin_head_find(head->lines, GB_HTTP_TEXT("Content-Range"));
+    const uint64_t size = gb_origin_head_whole_length(head);
+    if (size == GB_ORIGIN_HEAD_LENGTH_UNKNOWN || !gb_http_text_has_prefix(range, unit)) {
+        return false;
+    }
+    const char *digits = range.at + unit.len;
+    const char *slash = memchr(range.at, '/', range.len);
+    const char *dash = memchr(digits, '-', (size_t)(slash - digits));
+    uint64_t last = 0;
+    if (dash == NULL ||
+        gb_http_text_number((struct gb_http_text){digits, (size_t)(dash - digits)}, first) != 0 ||
+        gb_http_text_number((struct gb_http_text){dash + 1, (size_t)(slash - dash - 1)}, &last) !=
+            0) {
+        return false;
+    }
+    *end = last + 1;
+    return *first <= last && last < size;
+}
+
 bool gb_origin_head_has_range(struct gb_http_text lines)
 {
     const struct gb_http_text range = gb_origin_head_find(lines, GB_HTTP_TEXT("Content-Range"));

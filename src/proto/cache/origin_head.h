@@ -71,6 +71,10 @@ void gb_origin_head_for_gateway(struct gb_origin_head *head);
  * GB_ORIGIN_HEAD_LENGTH_UNKNOWN. */
 uint64_t gb_origin_head_whole_length(const struct gb_origin_head *head);
 
+/* Reads the bytes that a Content-Range names; *end is exclusive. Returns false if there is no such
+ * header, or if it is not a valid range within a known size. */
+bool gb_origin_head_read_range(const struct gb_origin_head *head, uint64_t *first, uint64_t *end);
+
 /* Returns whether the lines have a Content-Range that describes the body as part of an object. */
 bool gb_origin_head_has_range(struct gb_http_text lines);
 

@@ -32,6 +32,8 @@ struct gb_server;
     X(waiting, "connections waiting for network memory")                                           \
     X(streams, "uploads in progress")                                                              \
     X(streams_waiting, "uploads waiting for a free slot")                                          \
+    X(origin_transfers, "requests to the origin in progress")                                      \
+    X(origin_waiting, "requests waiting for their turn at the origin")                             \
     X(workers, "worker threads for blocking operations")                                           \
     X(workers_idle, "idle worker threads")                                                         \
     X(jobs_waiting, "jobs waiting for a worker")                                                   \

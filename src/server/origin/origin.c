@@ -6,7 +6,6 @@
 #include "server/origin/origin.h"
 
 #include <inttypes.h>
-#include <limits.h>
 #include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -24,9 +23,7 @@
 
 #define TIMEOUT_MS          30000
 #define S3_WRITE_TIMEOUT_MS 900000 /* an origin may be silent while it copies an object */
-#define CONNECTIONS         64u
-#define PROXY_CONNECTIONS   256u
-#define PAGES_AHEAD         8u
+#define STREAMS             8u
 
 /* ---- options ------------------------------------------------------------------------------- */
 
@@ -163,19 +160,14 @@ static int apply_options(struct gb_origin *origin, const struct gb_origin_option
                                                ? S3_WRITE_TIMEOUT_MS
                                                : origin->options.timeout_ms;
     }
-    origin->connections_max = options->connections;
-    if (options->connections == 0) {
-        origin->connections_max = UINT_MAX;
-        origin->options.connections = options->proxy ? PROXY_CONNECTIONS : CONNECTIONS;
-    }
     if (options->object_bytes == 0) {
         origin->options.object_bytes = GB_GIB;
     }
     if (options->paged_object_bytes == 0 || options->paged_object_bytes > INT64_MAX) {
         origin->options.paged_object_bytes = INT64_MAX;
     }
-    if (options->pages_ahead == 0) {
-        origin->options.pages_ahead = PAGES_AHEAD;
+    if (options->streams == 0) {
+        origin->options.streams = STREAMS;
     }
     origin->base = strdup(options->url);
     origin->trusted = calloc(options->trusted_proxy_count + 1, sizeof(*origin->trusted));
@@ -214,6 +206,8 @@ int gb_origin_create(struct gb_origin **out, const struct gb_origin_options *opt
     }
     (void)pthread_mutex_init(&origin->lock, NULL);
     (void)pthread_mutex_init(&origin->downloads.lock, NULL);
+    (void)pthread_mutex_init(&origin->share.lock, NULL);
+    atomic_init(&origin->stamp, 1);
     origin->loop_count = loops;
     origin->loops = calloc(loops, sizeof(struct gb_origin_loop *));
     rc = origin->loops == NULL ? -ENOMEM : apply_options(origin, options);
@@ -240,6 +234,7 @@ void gb_origin_destroy(struct gb_origin *origin)
     }
     (void)pthread_mutex_destroy(&origin->lock);
     (void)pthread_mutex_destroy(&origin->downloads.lock);
+    (void)pthread_mutex_destroy(&origin->share.lock);
     free(origin->loops);
     free(origin->base);
     free(origin->trusted);
@@ -280,6 +275,31 @@ struct gb_http_text gb_origin_base(const struct gb_origin *origin)
     return gb_http_text_of(origin->base);
 }
 
+void gb_origin_count(const struct gb_origin *origin, uint64_t *running, uint64_t *waiting)
+{
+    *running = *waiting = 0;
+    for (unsigned i = 0; origin != NULL && i < origin->loop_count; i++) {
+        *running += atomic_load_explicit(&origin->share.loops[i].running, memory_order_relaxed);
+        *waiting += atomic_load_explicit(&origin->share.loops[i].waiting, memory_order_relaxed);
+    }
+}
+
+uint64_t gb_origin_reserve_store(struct gb_origin *origin, const struct gb_loop *loop,
+                                 uint64_t bytes)
+{
+    const uint64_t limit = loop->context->disk_bytes / 4;
+    uint64_t reserved = atomic_load(&origin->reserved_bytes);
+    while (!atomic_compare_exchange_weak(&origin->reserved_bytes, &reserved,
+                                         reserved + gb_min(bytes, limit - reserved))) {
+    }
+    return gb_min(bytes, limit - reserved);
+}
+
+void gb_origin_release_store(struct gb_origin *origin, uint64_t bytes)
+{
+    (void)atomic_fetch_sub(&origin->reserved_bytes, bytes);
+}
+
 /* ---- the table of fills --------------------------------------------------------------------- */
 
 uint64_t gb_origin_hash(struct goblin_slice key)
@@ -304,7 +324,12 @@ uint64_t gb_origin_epoch(struct gb_origin *origin, struct goblin_slice base)
     return atomic_load(&origin->epochs[gb_origin_hash(base) % GB_ORIGIN_BUCKETS]);
 }
 
-static bool has_responded(struct gb_origin_fill *fill)
+uint64_t gb_origin_stamp(const struct gb_origin *origin)
+{
+    return atomic_load_explicit(&origin->stamp, memory_order_acquire);
+}
+
+bool gb_origin_has_responded(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->lock);
     bool responded = fill->audience.state == GB_ORIGIN_RESPONDED;
@@ -330,7 +355,7 @@ static struct gb_origin_fill *find_locked(struct gb_origin *origin,
     while (fill != NULL && (fill->entry.listing != GB_ORIGIN_LISTED_SHARED ||
                             fill->request.key.len != args->key.len ||
                             memcmp(fill->request.key.data, args->key.data, args->key.len) != 0 ||
-                            !(may_wait || has_responded(fill)))) {
+                            !(may_wait || gb_origin_has_responded(fill)))) {
         fill = fill->entry.chain;
     }
     return fill;
@@ -342,6 +367,13 @@ void gb_origin_unshare_locked(struct gb_origin_fill *fill)
     if (fill->entry.listing == GB_ORIGIN_LISTED_SHARED) {
         fill->entry.listing = GB_ORIGIN_LISTED_PRIVATE;
     }
+}
+
+void gb_origin_unshare(struct gb_origin_fill *fill)
+{
+    (void)pthread_mutex_lock(&fill->origin->lock);
+    gb_origin_unshare_locked(fill);
+    (void)pthread_mutex_unlock(&fill->origin->lock);
 }
 
 bool gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool exact,
@@ -411,7 +443,7 @@ static void insert_locked(struct gb_origin_fill *fill, bool shared)
 void gb_origin_enter_table(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->origin->lock);
-    insert_locked(fill, true);
+    insert_locked(fill, false);
     (void)pthread_mutex_unlock(&fill->origin->lock);
 }
 
@@ -423,6 +455,9 @@ void gb_origin_leave_table(struct gb_origin_fill *fill)
     if (was_listed) {
         const struct goblin_slice base = fill->request.base;
         struct gb_origin_fill **link = gb_origin_bucket(origin, base);
+        if (fill->entry.claim >= GB_ORIGIN_CLAIM_WRITE) {
+            origin->stamps[link - origin->buckets] = atomic_fetch_add(&origin->stamp, 1) + 1;
+        }
         while (*link != fill) {
             link = &(*link)->entry.chain;
         }
@@ -446,29 +481,49 @@ void gb_origin_unref(struct gb_origin_fill *fill, struct gb_loop *loop)
     /* Release and acquire, so that the thread which frees the fill sees the writes of all
      * others. */
     if (atomic_fetch_sub_explicit(&fill->refs, 1, memory_order_acq_rel) == 1) {
-        GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_FINISHED && fill->purges == 0);
+        GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_FINISHED && fill->updates == 0);
         GB_DEV_ASSERT(fill->entry.listing == GB_ORIGIN_UNLISTED &&
                       fill->audience.followers == NULL);
-        struct gb_origin_loop *here = fill->origin->loops[loop->number];
-        if (here != NULL &&
-            gb_origin_windows_keep(&here->windows, fill->window.bytes, fill->window.size)) {
-            fill->window = (struct gb_origin_window){.bytes = NULL};
-        }
-        uint64_t bytes = fill->window.size + fill->transfer.body.capacity + fill->s3.body_capacity;
-        goblin_unpin(loop->reader, fill->object.pin);
-        gb_origin_fill_free(fill);
-        gb_loop_give_bytes(loop, bytes);
+        gb_origin_fill_free(fill, loop);
     }
 }
 
-/* Returns whether the request is for a page that need not be fetched because it is stored. A fill
- * leaves the table only after its put, so a caller that holds the table's lock finds a fetched page
- * either in the table or in the store. */
-static bool is_stored_page(struct gb_loop *loop, const struct gb_origin_fetch_args *args)
+/* Returns a run that will deliver the missing pages, or NULL. The caller holds the table's lock. */
+static struct gb_origin_fill *find_run_locked(struct gb_origin *origin,
+                                              const struct gb_origin_fetch_args *args,
+                                              uint64_t record_id)
 {
-    struct goblin_info info;
-    return args->role == GB_ORIGIN_ROLE_PAGE && args->page.need != GB_ORIGIN_NEED_AGAIN &&
-           gb_backend_stat(loop, args->key, &info) == GOBLIN_OK;
+    struct gb_origin_fill *fill = *gb_origin_bucket(origin, args->base);
+    while (fill != NULL && (gb_origin_is_doomed(fill) ||
+                            !gb_origin_run_may_join(fill, record_id, args->pages.missing))) {
+        fill = fill->entry.chain;
+    }
+    return fill;
+}
+
+/*
+ * Sets *out to a fill that the request can join, or to NULL. The caller holds the table's lock.
+ * Errors: -EEXIST, as for gb_origin_follow.
+ *
+ * A fill leaves the table, and a run its page, only after the put. So bytes that were being fetched
+ * during the caller's lookup are now either in a fill or in the store.
+ */
+static int find_shared_locked(struct gb_origin_loop *home, const struct gb_origin_fetch_args *args,
+                              struct gb_origin_fill **out)
+{
+    struct gb_origin *origin = home->origin;
+    if (args->role != GB_ORIGIN_ROLE_PAGES) {
+        const size_t bucket = (size_t)(gb_origin_bucket(origin, args->base) - origin->buckets);
+        *out = find_locked(origin, args);
+        return *out == NULL && args->stamp != 0 && origin->stamps[bucket] > args->stamp ? -EEXIST
+                                                                                        : GOBLIN_OK;
+    }
+    struct gb_origin_kept old;
+    gb_origin_kept_read(&old, args->meta.data, args->meta.len, 0);
+    const uint64_t page = args->pages.missing.first / old.record.page_bytes;
+    *out = find_run_locked(origin, args, old.record.id);
+    return *out == NULL && gb_origin_paging_find(home->loop, &old.record, page, NULL) ? -EEXIST
+                                                                                      : GOBLIN_OK;
 }
 
 /*
@@ -483,15 +538,15 @@ static int find_or_create(struct gb_origin_loop *home, const struct gb_origin_fe
                           bool *is_new)
 {
     struct gb_origin *origin = home->origin;
-    int rc = GOBLIN_OK;
+    struct gb_origin_fill *fill = NULL;
     (void)pthread_mutex_lock(&origin->lock);
-    struct gb_origin_fill *fill = args->unshared ? NULL : find_locked(origin, args);
+    int rc = args->unshared ? GOBLIN_OK : find_shared_locked(home, args, &fill);
     *is_new = fill == NULL;
-    if (fill == NULL) {
-        rc = is_stored_page(home->loop, args) ? -EEXIST : gb_origin_fill_create(&fill, home, args);
+    if (rc >= 0 && fill == NULL) {
+        rc = gb_origin_fill_admit(&fill, home, args);
         /* A request that is only forwarded stores nothing, so it is not listed. */
         if (rc >= 0 && args->method == NULL) {
-            insert_locked(fill, !args->unshared);
+            insert_locked(fill, !args->unshared && args->role != GB_ORIGIN_ROLE_PAGES);
         }
     }
     *follower = rc >= 0 ? gb_origin_follower_create(fill, home->loop) : NULL;
@@ -513,7 +568,9 @@ int gb_origin_follow(struct gb_origin *origin, struct gb_loop *loop,
         return GOBLIN_ECLOSED;
     }
     struct gb_origin_follower *follower = NULL;
-    int rc = find_or_create(home, args, &fill, &follower, &is_new);
+    int rc =
+        args->ticket != NULL ? gb_origin_gate_admit_client(&home->gate, args->ticket) : GOBLIN_OK;
+    rc = rc < 0 ? rc : find_or_create(home, args, &fill, &follower, &is_new);
     if (rc < 0) {
         return rc;
     }
@@ -523,7 +580,8 @@ int gb_origin_follow(struct gb_origin *origin, struct gb_loop *loop,
         if (rc < 0) {
             gb_origin_fill_abort(fill, rc);
         }
-    } else if (args->role != GB_ORIGIN_ROLE_PAGE) {
+    } else if (args->ticket != NULL) {
+        gb_origin_ticket_cancel(args->ticket);
         gb_metrics_add(loop->metrics, GB_METRICS_origin_collapsed, 1);
     }
     if (follower == NULL) {

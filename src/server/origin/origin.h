@@ -22,8 +22,8 @@
 
 #include "proto/cache/origin_kept.h"
 #include "server/loop/loop.h"
+#include "server/origin/origin_gate.h"
 #include "server/origin/origin_match.h"
-#include "server/origin/origin_queue.h"
 #include "server/s3/s3_host.h"
 
 struct gb_origin;
@@ -37,12 +37,11 @@ struct gb_origin_options {
     int64_t s3_ttl_ms;           /* longest freshness lifetime of an S3 response */
     int64_t timeout_ms;          /* longest silence of the origin (30 s) */
     int64_t write_timeout_ms;    /* the same for an unsafe request (timeout_ms; S3: 15 min) */
-    unsigned connections;        /* total (64, or 256 for a proxy, besides long transfers) */
-    uint64_t loan_bytes;         /* largest loan from the store for transfers (none) */
+    unsigned connections;        /* transfers at once (as many as memory allows) */
     uint64_t object_bytes;       /* largest object that is stored whole (1 GiB) */
     uint64_t page_bytes;         /* a proxy's page size for ranges and larger objects (no paging) */
     uint64_t paged_object_bytes; /* largest object that is paged (no limit) */
-    unsigned pages_ahead;        /* page fetches in flight for one response (8) */
+    unsigned streams;            /* runs at once for one response (8) */
     unsigned redirects;          /* how many redirects are followed (none) */
     const char *ca_file;         /* PEM certificates to trust (those of the system) */
     const char *moved_from;      /* an earlier URL of the same origin (none) */
@@ -81,45 +80,55 @@ const struct gb_origin_options *gb_origin_options(const struct gb_origin *origin
 /* Returns the origin's URL without a trailing slash. */
 struct gb_http_text gb_origin_base(const struct gb_origin *origin);
 
+/* The numbers of transfers that are running, and of requests that wait for one. Threads: any. */
+void gb_origin_count(const struct gb_origin *origin, uint64_t *running, uint64_t *waiting);
+
+/* Reserves up to `bytes` of the store for pages that parallel runs fetch early, and returns how
+ * many. All reservations together are at most a quarter of the store. */
+uint64_t gb_origin_reserve_store(struct gb_origin *origin, const struct gb_loop *loop,
+                                 uint64_t bytes);
+void gb_origin_release_store(struct gb_origin *origin, uint64_t bytes);
+
 /* The part that a fill plays in paging (origin_paging.h). */
 enum gb_origin_role {
     GB_ORIGIN_ROLE_UNPAGED,
-    GB_ORIGIN_ROLE_GET,    /* a 206 creates a record; a 200 above object_bytes is paged */
-    GB_ORIGIN_ROLE_PROBE,  /* requests a page of an object that has no record yet */
-    GB_ORIGIN_ROLE_CHECK,  /* revalidates or replaces a record, by a GET of the first byte */
+    GB_ORIGIN_ROLE_GET,    /* a 206, or a 200 above object_bytes, may become a run */
     GB_ORIGIN_ROLE_HEAD,   /* a HEAD, which never makes a record */
-    GB_ORIGIN_ROLE_PAGE,   /* a page of the record in `meta`; other responses fail */
-    GB_ORIGIN_ROLE_RECORD, /* a GET, PROBE or CHECK whose object turned out to be paged */
+    GB_ORIGIN_ROLE_PAGES,  /* requests pages of the record in `meta`; a match becomes a run */
+    GB_ORIGIN_ROLE_RUN,    /* its response is being cut into pages (origin_run.h) */
+    GB_ORIGIN_ROLE_RECORD, /* has no transfer, and stores the record of another fill */
 };
 
-/* How urgently a page is needed. */
-enum gb_origin_need {
-    GB_ORIGIN_NEED_NOW,
-    GB_ORIGIN_NEED_LATER, /* read-ahead: fetch only if there is memory to spare */
-    GB_ORIGIN_NEED_AGAIN, /* fetch even if the store has the page */
+/* Why a request is sent. From GB_ORIGIN_FOR_SPEED on it is optional, and never waits. */
+enum gb_origin_purpose {
+    GB_ORIGIN_FOR_CLIENT, /* a response cannot begin without it */
+    GB_ORIGIN_FOR_REPAIR, /* a response has lost its source; uses a new connection */
+    GB_ORIGIN_FOR_SPEED,  /* a parallel run */
+    GB_ORIGIN_FOR_STORE,  /* no client will read it */
 };
 
-struct gb_origin_page {
-    struct goblin_slice base; /* the base key of the page's record */
-    uint64_t number;          /* the page's index; also set for a probe */
-    enum gb_origin_need need;
-    struct gb_origin_ticket *ticket; /* for waiting in the queue; unused for read-ahead */
+/* What a request does about the stored response in its `meta`. */
+enum gb_origin_old_use {
+    GB_ORIGIN_OLD_VALIDATE, /* it is stale, and its validators are sent */
+    GB_ORIGIN_OLD_STALE,    /* it is stale, but they are not sent */
+    GB_ORIGIN_OLD_FRESH,    /* it is a fresh record, which a refusal leaves alone */
 };
 
-/* How far a fetch reads into a 200 response to reach the range that it requested. */
-#define GB_ORIGIN_SKIP_MAX_BYTES (UINT64_C(64) << 20)
+/* The bytes of an object from `first` up to, but excluding, `end`. */
+struct gb_origin_span {
+    uint64_t first;
+    uint64_t end;
+};
 
-/* Returns whether page fetches of this loop are waiting for memory. */
-bool gb_origin_is_congested(const struct gb_origin *origin, const struct gb_loop *loop);
-/* Returns whether paging is suspended for the key. */
-bool gb_origin_is_unpaged(struct gb_origin *origin, struct goblin_slice base, int64_t now_ms);
-/* Suspends paging for the key for ten minutes. */
-void gb_origin_stop_paging(struct gb_origin *origin, struct goblin_slice base, int64_t now_ms);
-/* Reports that a page did not match the record with this store version. Mismatches of three records
- * suspend paging for the key. */
-void gb_origin_count_mismatch(struct gb_origin *origin, struct goblin_slice base, uint64_t version,
-                              int64_t now_ms);
+/* A request for pages. */
+struct gb_origin_pages {
+    struct gb_origin_span requested; /* the range that is sent */
+    struct gb_origin_span missing;   /* a run that delivers these bytes is joined instead */
+    uint64_t damaged;                /* 1 + a page that is stored, but unreadable; 0: none */
+};
 
+/* Returns a counter that grows whenever a fill has stored a response. */
+uint64_t gb_origin_stamp(const struct gb_origin *origin);
 /* Returns a counter that grows with every purge of the key, and with purges of some other keys. */
 uint64_t gb_origin_epoch(struct gb_origin *origin, struct goblin_slice base);
 
@@ -139,10 +148,12 @@ struct gb_origin_fetch_args {
     bool unstored;
     bool authorized; /* `lines` identify the client */
     bool with_cookie;
-    bool no_validators; /* do not send the validators of `meta` */
-    enum { GB_ORIGIN_KEEP_CONNECTION, GB_ORIGIN_CLOSE_CONNECTION } afterwards;
+    enum gb_origin_old_use old_use;
+    enum gb_origin_purpose purpose;
     enum gb_origin_role role;
-    struct gb_origin_page page;
+    struct gb_origin_pages pages;    /* for GB_ORIGIN_ROLE_PAGES */
+    uint64_t stamp;                  /* gb_origin_stamp before the lookup that missed; 0: unknown */
+    struct gb_origin_ticket *ticket; /* NULL for an optional request */
 
     /* For a request that is only forwarded, which must also be `unshared` and `unstored`. */
     const char *method;  /* NULL: GET */
@@ -166,8 +177,8 @@ enum gb_origin_state {
 
 /* Creates a follower of the key's fill, and starts that fill if there is none to join. If the
  * request cannot be sent, the follower sees GB_ORIGIN_FAILED.
- * Errors: -ENOMEM, GOBLIN_ECLOSED; -EEXIST if a page is stored already; -EAGAIN if a page or a
- * probe has to wait (origin_queue.h). */
+ * Errors: -ENOMEM, GOBLIN_ECLOSED; -EEXIST if the response or the first missing page may have been
+ * stored since the caller looked; -EAGAIN and -EBUSY as gb_origin_gate_enter. */
 int gb_origin_follow(struct gb_origin *origin, struct gb_loop *loop,
                      const struct gb_origin_fetch_args *args, struct gb_origin_follower **out);
 /* Follows the fill of `base` that is streaming its response to `key`. Returns NULL if none is. */
@@ -183,14 +194,14 @@ void gb_origin_set_wake(struct gb_origin_follower *follower, void (*wake)(void *
 /* Receives the 1xx responses to the follower's request, except 100, with the `arg` of `wake`. */
 typedef void (*gb_origin_interim_fn)(void *arg, int status, struct gb_http_text lines);
 void gb_origin_set_interim(struct gb_origin_follower *follower, gb_origin_interim_fn interim);
-/* Marks the fill as started only for the store. The caller is about to leave it. */
-void gb_origin_set_background(struct gb_origin_follower *follower);
 /* Returns whether the origin refused the follower's own request as it would refuse one connection
  * too many (403, 429 or 503). Valid after a response or a failure. */
 bool gb_origin_may_be_limited(const struct gb_origin_follower *follower);
 /* After such a refusal, makes fills of the same object end once they have no follower. Returns
  * whether there were any. */
 bool gb_origin_end_orphans(const struct gb_origin_follower *follower);
+/* Makes the fill stop waiting for a follower that only needs its headers. Accepts NULL. */
+void gb_origin_stop_reading(struct gb_origin_follower *follower);
 /* Leaves the fill and frees the follower. Accepts NULL. */
 void gb_origin_leave(struct gb_origin_follower *follower);
 
@@ -212,11 +223,11 @@ struct gb_origin_facts {
     bool yielded;       /* not stored, because another fill is storing the key */
     enum gb_origin_role role;
     uint64_t received;
-    struct gb_origin_record record; /* for GB_ORIGIN_ROLE_RECORD */
+    struct gb_origin_record record; /* for GB_ORIGIN_ROLE_RUN */
     struct gb_http_text vary;       /* the names in Vary, as one list */
     struct gb_http_text variant;    /* see origin_keys.h */
-    /* After a 304, or for a record: the metadata, store version and expiry of the object. A record
-     * has a version only once gb_origin_is_finished returns true. */
+    /* After a 304, or for a run: the metadata, store version and expiry of the object or record.
+     * The version is 0 if the run has not stored its record. */
     struct goblin_slice meta;
     uint64_t version;
     int64_t expires_ms;
@@ -226,8 +237,6 @@ struct gb_origin_facts {
 struct gb_origin_facts gb_origin_facts(const struct gb_origin_follower *follower);
 /* Returns whether the fill will store nothing more. After false, `wake` will be called. */
 bool gb_origin_is_finished(struct gb_origin_follower *follower);
-/* Returns whether the follower may read a body that has begun to arrive and has not failed. */
-bool gb_origin_is_delivering(const struct gb_origin_follower *follower);
 /* For a response to a range or a condition: returns whether the whole object would be stored. */
 bool gb_origin_would_store_whole(const struct gb_origin_follower *follower);
 /* In GB_ORIGIN_NOT_SHARED: returns whether the only obstacle was the first client's range,
@@ -235,9 +244,10 @@ bool gb_origin_would_store_whole(const struct gb_origin_follower *follower);
 bool gb_origin_may_regroup(const struct gb_origin_follower *follower, bool with_cookie);
 /* In GB_ORIGIN_NOT_SHARED: returns whether the response created a record that others can use. */
 bool gb_origin_created_record(const struct gb_origin_follower *follower);
-/* For a page fetch that failed: returns what the origin's response meant. */
+/* For a request for pages that failed: returns what the origin's response meant. */
 enum gb_origin_match_result gb_origin_page_result(const struct gb_origin_follower *follower);
-/* In GB_ORIGIN_FAILED: returns the status for the client, 502 or 504. */
+/* In GB_ORIGIN_FAILED: returns the status for the client, 502 or 504; 503 if the server
+ * had no descriptor for the connection. */
 int gb_origin_failure_status(const struct gb_origin_follower *follower);
 
 #define GB_ORIGIN_END    0          /* all bytes were read */
@@ -245,7 +255,8 @@ int gb_origin_failure_status(const struct gb_origin_follower *follower);
 #define GB_ORIGIN_STORED (-ESPIPE)  /* the rest is in the store: see gb_origin_stored */
 #define GB_ORIGIN_LOST   (-ENODATA) /* the bytes have left the window, and were not stored */
 
-/* Copies body bytes from `position`, which must not decrease between calls. Returns their number,
+/* Copies body bytes from `position`, which must not decrease between calls. The positions of a
+ * run are offsets in the object. Returns their number,
  * one of the values above, or the error that ended the transfer. */
 ssize_t gb_origin_read(struct gb_origin_follower *follower, uint64_t position, void *to,
                        size_t max_bytes);

@@ -16,7 +16,7 @@
  *
  * Invariants: A fill goes through the phases TRANSFER, STORE and FINISHED, in this order and on its
  * home loop. The published state changes once, from GB_ORIGIN_REQUESTING to the outcome, and only
- * when no purge is pending. The window holds the last `size` bytes received, and bytes that the
+ * when no update is pending. The window holds the last `size` bytes received, and bytes that the
  * stream has yet to write are never overwritten. The window is allocated before any follower sees
  * the response, so a fill never waits for memory that its own clients hold.
  */
@@ -29,6 +29,11 @@
 #include "server/origin/origin_internal.h"
 
 #define HEAD_MIN_BYTES 1024u
+
+/* The price of a transfer covers response headers of this size. Each byte exists several times: in
+ * libcurl, in a buffer that grows by doubling, and in the metadata. */
+#define HEAD_USUAL_BYTES 2048u
+#define HEAD_COPIES      6u
 
 /* Returns the fill that contains `member` at this offset. */
 static struct gb_origin_fill *fill_of(void *member, size_t offset)
@@ -59,6 +64,8 @@ static int copy_request(struct gb_origin_request *request, const struct gb_origi
         .memory = end,
         .old_version = args->version,
         .control = args->control,
+        .old_use = args->old_use,
+        .purpose = args->purpose,
         .authorized = args->authorized,
         .with_cookie = args->with_cookie,
     };
@@ -70,7 +77,7 @@ static int copy_request(struct gb_origin_request *request, const struct gb_origi
     gb_origin_kept_read(&request->old, request->old_meta.data, request->old_meta.len, 0);
     /* Revalidate the stale response if it has a validator. An object of release 0.1 is not
      * revalidated, because it lacks headers that a 304 would not supply. */
-    if (!args->no_validators && request->old.lines.at != NULL &&
+    if (args->old_use == GB_ORIGIN_OLD_VALIDATE && request->old.lines.at != NULL &&
         (request->old.etag.at != NULL || request->old.modified_ms >= 0)) {
         request->conditions = GB_ORIGIN_CONDITIONS_STORED;
     } else if (args->conditions.len > 0) {
@@ -116,14 +123,12 @@ int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *ho
     fill->invalidation = args->unsafe ? GB_ORIGIN_INVALIDATION_DUE : GB_ORIGIN_INVALIDATION_NONE;
     atomic_init(&fill->refs, 1);
     int rc = gb_origin_fill_reserve_head(fill, 0) ? copy_request(&fill->request, args) : -ENOMEM;
-    fill->transfer.orphan.object =
-        gb_origin_hash(args->role == GB_ORIGIN_ROLE_PAGE ? args->page.base : args->base);
-    fill->request.epoch = gb_origin_epoch(fill->origin, args->base);
-    rc = rc < 0 ? rc : gb_origin_paging_init(fill, args);
     if (rc < 0) {
-        gb_origin_fill_free(fill);
+        gb_origin_fill_free(fill, home->loop);
         return rc;
     }
+    fill->request.epoch = gb_origin_epoch(fill->origin, args->base);
+    gb_origin_paging_init(fill, args);
     fill->next = home->fills;
     if (fill->next != NULL) {
         fill->next->prev = fill;
@@ -134,8 +139,34 @@ int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *ho
     return GOBLIN_OK;
 }
 
-void gb_origin_fill_free(struct gb_origin_fill *fill)
+int gb_origin_fill_admit(struct gb_origin_fill **out, struct gb_origin_loop *home,
+                         const struct gb_origin_fetch_args *args)
 {
+    const uint64_t own = sizeof(struct gb_origin_fill) + GB_ORIGIN_WINDOW_MIN +
+                         (uint64_t)HEAD_COPIES * HEAD_USUAL_BYTES + 3 * args->key.len +
+                         args->lines.len + args->meta.len;
+    uint64_t price = own + gb_origin_request_price(args);
+    int rc = gb_origin_gate_enter(&home->gate, args->ticket, &price);
+    if (rc < 0) {
+        return rc;
+    }
+    rc = gb_origin_fill_create(out, home, args);
+    if (rc < 0) {
+        gb_origin_gate_leave(&home->gate, price);
+        return rc;
+    }
+    /* A ticket's price dates from when it began to wait, so it may differ a little. */
+    (*out)->charge.fill = gb_min(own, price - 1);
+    (*out)->charge.transfer = price - (*out)->charge.fill;
+    return GOBLIN_OK;
+}
+
+void gb_origin_fill_free(struct gb_origin_fill *fill, struct gb_loop *loop)
+{
+    gb_origin_window_free(fill, loop);
+    gb_origin_share_give(&fill->origin->share, loop, GB_ORIGIN_MEMORY_TRANSFERS, fill->charge.fill);
+    gb_loop_give_bytes(loop, fill->charge.headers + fill->s3.body_capacity);
+    goblin_unpin(loop->reader, fill->object.pin);
     (void)pthread_mutex_destroy(&fill->lock);
     curl_slist_free_all(fill->transfer.fields);
     free(fill->request.memory);
@@ -145,7 +176,6 @@ void gb_origin_fill_free(struct gb_origin_fill *fill)
     free(fill->response.vary);
     free(fill->transfer.body.bytes);
     free(fill->s3.body);
-    free(fill->window.bytes);
     free(fill);
 }
 
@@ -170,34 +200,6 @@ void gb_origin_fill_reset_timeout(struct gb_origin_fill *fill)
                 loop->now_ms + (is_sent_write ? options->write_timeout_ms : options->timeout_ms));
 }
 
-bool gb_origin_fill_allocate_window(struct gb_origin_fill *fill, size_t bytes)
-{
-    GB_DEV_ASSERT(fill->window.bytes == NULL && fill->outcome == GB_ORIGIN_REQUESTING);
-    fill->window.bytes = malloc(bytes);
-    if (fill->window.bytes == NULL) {
-        gb_loop_give_bytes(fill->loop, bytes);
-        return false;
-    }
-    fill->window.size = bytes;
-    return true;
-}
-
-/* Must be called before the headers are published: followers take memory from the same budget, and
- * wait for the fill. So a fill never waits for its window; when memory is short it takes a small
- * one regardless of the budget. */
-bool gb_origin_fill_make_window(struct gb_origin_fill *fill)
-{
-    struct gb_limits *limits = fill->loop->limits;
-    uint64_t length = fill->paging.role == GB_ORIGIN_ROLE_HEAD ? 0 : fill->head.length;
-    size_t bytes = (size_t)gb_max(1, gb_min(length, GB_ORIGIN_WINDOW_BYTES));
-    if (!gb_limits_take_spare(limits, bytes, GB_LIMITS_FOR_COPY)) {
-        bytes = gb_min(bytes, GB_ORIGIN_WINDOW_MIN);
-        gb_limits_take_anyway(limits, bytes);
-        gb_metrics_add(fill->loop->metrics, GB_METRICS_waits_bytes, 1);
-    }
-    return gb_origin_fill_allocate_window(fill, bytes);
-}
-
 /* Appends all `len` bytes to the window, or none. Returns 1 on success, 0 if there is not enough
  * space yet, and -1 if neither the store nor a follower wants the body. */
 static int append_to_window(struct gb_origin_fill *fill, const char *bytes, size_t len)
@@ -211,12 +213,7 @@ static int append_to_window(struct gb_origin_fill *fill, const char *bytes, size
         fill->window.flow = GB_ORIGIN_FLOW_PAUSED;
         result = 0;
     } else {
-        size_t offset = (size_t)(fill->window.received % fill->window.size);
-        size_t first = gb_min(len, fill->window.size - offset);
-        memcpy(fill->window.bytes + offset, bytes, first);
-        memcpy(fill->window.bytes, bytes + first, len - first);
-        fill->window.received += len;
-        gb_origin_wake_followers_locked(fill);
+        gb_origin_window_append_locked(fill, bytes, len);
     }
     (void)pthread_mutex_unlock(&fill->lock);
     return result;
@@ -228,24 +225,16 @@ static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
 {
     struct gb_origin_fill *fill = ((struct gb_origin_handle *)arg)->fill;
     size_t len = size * count;
-    if (!gb_origin_has_head(fill) || fill->paging.role == GB_ORIGIN_ROLE_RECORD) {
-        return len; /* discard a redirect's body, or the byte that a check requested */
+    if (!gb_origin_has_head(fill)) {
+        return len; /* discard a redirect's body */
     }
-    /* If the origin sent the whole object for a page, discard the bytes before the page. */
-    const size_t skipped = gb_min(len, fill->paging.skip);
-    len -= skipped;
-    if (fill->paging.role == GB_ORIGIN_ROLE_PAGE) { /* stop at the end of the page */
-        len = gb_min(len, fill->head.length - fill->window.received);
+    if (fill->window.mode == GB_ORIGIN_MODE_PAGES) {
+        return gb_origin_run_receive(fill, bytes, len);
     }
-    switch (append_to_window(fill, bytes + skipped, len)) {
+    switch (append_to_window(fill, bytes, len)) {
     case 1:
-        fill->paging.skip -= skipped;
-        len += skipped;
         gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_bytes, len);
         gb_origin_fill_reset_timeout(fill);
-        if (fill->window.received > gb_min(fill->window.size, GB_ORIGIN_WINDOW_BYTES)) {
-            gb_origin_transfers_mark(fill, GB_ORIGIN_STAGE_LONG);
-        }
         gb_origin_store_pump(fill);
         return len;
     case 0:
@@ -255,12 +244,11 @@ static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
             fill->head.cache.status >= 300) {
             gb_wheel_drop(&fill->loop->wheel, &fill->transfer.deadline);
         }
-        gb_origin_transfers_mark(fill, GB_ORIGIN_STAGE_LONG);
         gb_origin_pace_watch(fill);
         gb_origin_store_pump(fill);
         return CURL_WRITEFUNC_PAUSE;
     default:
-        return size * count + 1; /* ends the transfer */
+        return len + 1; /* ends the transfer */
     }
 }
 
@@ -312,7 +300,9 @@ static void on_home_wake(struct gb_post *post)
     }
     bool orphaned = fill->audience.followers == NULL && fill->window.mode != GB_ORIGIN_MODE_PASS;
     (void)pthread_mutex_unlock(&fill->lock);
-    if (!finished) {
+    if (!finished && fill->window.mode == GB_ORIGIN_MODE_PAGES) {
+        gb_origin_run_advance(fill);
+    } else if (!finished) {
         gb_origin_store_serve_followers(fill);
         gb_origin_fill_resume(fill);
     }
@@ -338,7 +328,7 @@ void gb_origin_fill_wake_home_locked(struct gb_origin_fill *fill)
 void gb_origin_fill_publish(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->lock);
-    if (fill->purges == 0 && fill->audience.state == GB_ORIGIN_REQUESTING) {
+    if (fill->updates == 0 && fill->audience.state == GB_ORIGIN_REQUESTING) {
         fill->audience.state = fill->outcome;
     }
     gb_origin_wake_followers_locked(fill);
@@ -364,6 +354,7 @@ static bool evaluate_sharing(struct gb_origin_fill *fill)
 {
     bool shared = gb_origin_head_may_share(&fill->head, &fill->request.control) &&
                   fill->paging.role != GB_ORIGIN_ROLE_HEAD &&
+                  fill->paging.role != GB_ORIGIN_ROLE_PAGES &&
                   (!fill->head.varies || fill->response.variant.len > 0);
     /* A response that is not stored moves at the pace of its slowest client. So it is shared only
      * if it fits the window or is an error. */
@@ -386,14 +377,10 @@ void gb_origin_fill_publish_head(struct gb_origin_fill *fill)
 {
     GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_TRANSFER && fill->outcome == GB_ORIGIN_REQUESTING);
     GB_DEV_ASSERT(fill->window.bytes != NULL || fill->paging.role == GB_ORIGIN_ROLE_RECORD);
-    bool shared = fill->paging.role == GB_ORIGIN_ROLE_PAGE ? !gb_origin_is_unstored(fill)
-                                                           : evaluate_sharing(fill);
+    bool shared = evaluate_sharing(fill);
     if (fill->storing != GB_ORIGIN_STORING_CHOSEN) {
         gb_origin_leave_table(fill);
         gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_unstored, 1);
-    }
-    if (fill->storing != GB_ORIGIN_STORING_CHOSEN || fill->paging.role != GB_ORIGIN_ROLE_PAGE) {
-        gb_origin_paging_release(fill); /* the transfer may last as long as its client likes */
     }
     (void)pthread_mutex_lock(&fill->lock);
     if (fill->storing != GB_ORIGIN_STORING_CHOSEN) {
@@ -485,6 +472,19 @@ static bool is_expectation_refused(const struct gb_origin_fill *fill)
     return fill->head.cache.status == 417 && fill->transfer.body.expects;
 }
 
+/* Returns whether a partial response holds the whole object, and can be stored as that. A proxy
+ * cuts no range from an encoded body, so such a 206 stays what its client asked for. */
+static bool holds_whole(const struct gb_origin_fill *fill)
+{
+    const struct gb_origin_options *options = &fill->origin->options;
+    const struct gb_origin_head *head = &fill->head;
+    const bool is_cut =
+        !options->proxy || options->s3 || gb_origin_match_encoding(head->lines).len == 0;
+    return !gb_origin_is_unstored(fill) && gb_origin_head_spans_whole(head) &&
+           (head->partial ||
+            (head->cache.status == 206 && fill->request.range == GB_ORIGIN_RANGE_PLAIN && is_cut));
+}
+
 /* Handles the complete headers of the final response: decides how it is stored, and publishes it.
  * Returns false if the transfer should be aborted. */
 static bool on_head(struct gb_origin_fill *fill, int status)
@@ -498,26 +498,21 @@ static bool on_head(struct gb_origin_fill *fill, int status)
     if (gb_origin_is_revalidated(fill)) {
         return true;
     }
-    if (head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN) { /* it may be an endless stream */
-        gb_origin_transfers_mark(fill, GB_ORIGIN_STAGE_LONG);
-    }
-    if (!gb_origin_is_unstored(fill) && gb_origin_head_spans_whole(head) &&
-        (head->partial ||
-         (fill->head.cache.status == 206 && fill->request.range == GB_ORIGIN_RANGE_PLAIN))) {
-        gb_origin_fill_treat_as_whole(fill);
-    }
-    if (head->varies && fill->paging.role != GB_ORIGIN_ROLE_PAGE &&
-        !gb_origin_fill_select_variant(fill, head)) {
+    if (head->varies && !gb_origin_fill_select_variant(fill, head)) {
         fill->storing = GB_ORIGIN_STORING_FORBIDDEN;
     }
     enum gb_origin_paging_verdict verdict = gb_origin_paging_on_head(fill);
     if (verdict != GB_ORIGIN_PAGING_PLAIN) {
-        return verdict == GB_ORIGIN_PAGING_HANDLED;
+        return verdict == GB_ORIGIN_PAGING_RUN;
+    }
+    if (holds_whole(fill)) {
+        gb_origin_fill_treat_as_whole(fill);
     }
     /* A 304 is valid here only if the client's request may have been conditional. */
     bool expects_304 = gb_origin_is_client_specific(fill) || gb_origin_is_unstored(fill);
     if (head->bad || (fill->head.cache.status == 304 && !expects_304) ||
-        !gb_origin_fill_make_window(fill)) {
+        !gb_origin_window_create(fill,
+                                 fill->paging.role == GB_ORIGIN_ROLE_HEAD ? 0 : head->length)) {
         return false;
     }
     gb_origin_store_begin(fill);
@@ -539,6 +534,22 @@ static bool is_blank(const char *bytes, size_t len)
     return len == 0 || bytes[0] == '\n' || (len > 1 && bytes[0] == '\r' && bytes[1] == '\n');
 }
 
+/* Takes memory for a header line, once the response has more than its price covers. Returns false
+ * if there is none. */
+static bool charge_header(struct gb_origin_fill *fill, size_t len)
+{
+    struct gb_origin_charge *charge = &fill->charge;
+    charge->header_bytes += len;
+    const uint64_t excess = charge->header_bytes - gb_min(charge->header_bytes, HEAD_USUAL_BYTES);
+    const uint64_t more = HEAD_COPIES * excess - charge->headers;
+    if (more > 0 && !gb_loop_take_or_borrow(fill->loop, more)) {
+        fill->transfer.attempt.local_error = ENOMEM;
+        return false;
+    }
+    charge->headers += more;
+    return true;
+}
+
 /* Collects the response's headers, one line per call (CURLOPT_HEADERFUNCTION). libcurl also passes
  * the lines of interim responses, of redirects and of trailers. Returning 0 ends the transfer. */
 static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
@@ -546,6 +557,9 @@ static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
     struct gb_origin_fill *fill = ((struct gb_origin_handle *)arg)->fill;
     size_t len = size * count;
     gb_origin_fill_reset_timeout(fill);
+    if (!charge_header(fill, len)) {
+        return 0;
+    }
     /* Ignore trailers. */
     if (gb_origin_has_head(fill)) {
         return len;
@@ -609,22 +623,28 @@ int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_fet
     }
     fill->request.sent_s = loop->wall_ms / 1000;
     gb_metrics_add(loop->metrics, GB_METRICS_origin_requests, 1);
-    gb_origin_transfers_add(fill->home, gb_origin_loop_handle(fill->transfer.easy));
-    return GOBLIN_OK;
+    return curl_multi_add_handle(fill->home->multi, fill->transfer.easy) == CURLM_OK ? GOBLIN_OK
+                                                                                     : -ENOMEM;
 }
 
 /* ---- ending --------------------------------------------------------------------------------- */
 
-/* Cancels the transfer's deadlines, and releases its queue slot and its libcurl handle. */
+/* Cancels the transfer's deadlines, and releases its libcurl handle and their price. */
 static void close_transfer(struct gb_origin_fill *fill)
 {
     struct gb_loop *loop = fill->loop;
     gb_wheel_drop(&loop->wheel, &fill->transfer.deadline);
     gb_wheel_drop(&loop->wheel, &fill->transfer.orphan.deadline);
     gb_wheel_drop(&loop->wheel, &fill->transfer.pace_deadline);
-    gb_origin_paging_release(fill);
+    gb_origin_run_close(fill);
     if (fill->transfer.easy != NULL) {
         gb_origin_request_close(fill);
+    }
+    if (fill->charge.transfer > 0) {
+        gb_origin_share_give(&fill->origin->share, loop, GB_ORIGIN_MEMORY_BUFFERS,
+                             fill->charge.buffers);
+        gb_origin_gate_leave(&fill->home->gate, fill->charge.transfer);
+        fill->charge.transfer = 0;
     }
 }
 
@@ -645,7 +665,7 @@ void gb_origin_fill_finish(struct gb_origin_fill *fill)
     }
     /* Followers may keep the fill alive for long. If clients wait for memory, free the window
      * now: it must not change once the mailbox is closed (gb_origin_peek). */
-    if (atomic_load(&fill->loop->limits->waiters) > 0) {
+    if (gb_origin_share_is_awaited(&fill->origin->share, fill->loop)) {
         gb_origin_release_window(fill, fill->loop);
     }
     (void)pthread_mutex_lock(&fill->lock);
@@ -653,10 +673,22 @@ void gb_origin_fill_finish(struct gb_origin_fill *fill)
     if (fill->window.result == GB_ORIGIN_STORE_PENDING) {
         fill->window.result = GB_ORIGIN_STORE_NEVER;
     }
+    /* The readers of a run leave it now if they no longer need its window. */
+    for (struct gb_origin_follower *reader = fill->audience.followers;
+         fill->window.mode == GB_ORIGIN_MODE_PAGES && reader != NULL; reader = reader->next) {
+        reader->wants_wake = true;
+    }
     gb_origin_wake_followers_locked(fill);
     (void)pthread_mutex_unlock(&fill->lock);
+    gb_origin_paging_on_finish(fill);
     gb_origin_unref(fill, fill->loop);
     gb_origin_loop_unref(home);
+}
+
+/* Returns whether a transfer has failed because this server lacks memory or descriptors. */
+static bool is_local_error(int error)
+{
+    return error == -ENOMEM || error == -EMFILE || error == -ENFILE;
 }
 
 void gb_origin_fill_abort(struct gb_origin_fill *fill, int error)
@@ -677,12 +709,15 @@ void gb_origin_fill_abort(struct gb_origin_fill *fill, int error)
     if (fill->outcome == GB_ORIGIN_REQUESTING) {
         fill->outcome = GB_ORIGIN_FAILED;
         fill->audience.failure = error == -ETIMEDOUT ? 504 : 502;
+        fill->audience.failure = is_local_error(error) ? 503 : fill->audience.failure;
+        fill->window.error = error;
     } else if (fill->window.flow != GB_ORIGIN_FLOW_COMPLETE) {
         fill->window.error = error;
     }
     (void)pthread_mutex_unlock(&fill->lock);
     gb_origin_fill_publish(fill);
-    if (!was_ending && error != -ECANCELED && fill->head.cache.status < 500) { /* see on_head */
+    if (!was_ending && error != -ECANCELED && !is_local_error(error) &&
+        fill->head.cache.status < 500) { /* see on_head */
         gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_failures, 1);
     }
     gb_origin_store_abort(fill);
@@ -691,24 +726,28 @@ void gb_origin_fill_abort(struct gb_origin_fill *fill, int error)
 void gb_origin_fill_transfer_done(struct gb_origin_fill *fill, CURLcode code)
 {
     GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_TRANSFER);
-    /* A page must have its full length. For a page cut from a 200, on_bytes ended the transfer on
-     * purpose, so libcurl's error is ignored. */
-    if (fill->paging.role == GB_ORIGIN_ROLE_PAGE && fill->outcome == GB_ORIGIN_RESPONDED) {
-        bool full = fill->window.received == fill->head.length;
-        if (full && fill->head.cache.status == 200) {
-            code = CURLE_OK;
-        } else if (!full && code == CURLE_OK) {
-            code = CURLE_PARTIAL_FILE;
-        }
+    const struct gb_origin_run *run = &fill->paging.run;
+    const bool is_run = fill->window.mode == GB_ORIGIN_MODE_PAGES;
+    const int local_error = -fill->transfer.attempt.local_error;
+    if (code != CURLE_OK && is_local_error(local_error)) {
+        gb_loop_report_limit(fill->loop,
+                             local_error == -ENOMEM ? GB_LIMITS_MEMORY : GB_LIMITS_FILES);
+        gb_origin_fill_abort(fill, local_error);
+        return;
+    }
+    /* A chunked range may be shorter than its Content-Range. */
+    if (is_run && code == CURLE_OK && fill->window.received < run->body.end) {
+        code = CURLE_PARTIAL_FILE;
     }
     code = is_expectation_refused(fill) ? CURLE_OK : code;
     bool revalidated = gb_origin_is_revalidated(fill);
     (void)pthread_mutex_lock(&fill->lock);
     bool complete = code == CURLE_OK && (revalidated || fill->outcome == GB_ORIGIN_RESPONDED);
-    /* The fill itself ended the transfer if no client wants the body, or if the response to a page
-     * request did not match. Neither is logged as a failure of the origin. */
+    /* The fill itself ended the transfer if no client wants the body, or if the response to a
+     * request for pages did not match. Neither is logged as a failure of the origin. */
     bool unwanted =
         (fill->window.mode == GB_ORIGIN_MODE_PASS && fill->audience.followers == NULL) ||
+        (is_run && run->plan == GB_ORIGIN_PLAN_STOP) ||
         (fill->outcome == GB_ORIGIN_REQUESTING && fill->paging.match != GB_ORIGIN_MATCH_ERROR);
     if (complete && !revalidated) {
         fill->window.flow = GB_ORIGIN_FLOW_COMPLETE;

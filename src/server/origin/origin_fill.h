@@ -43,6 +43,8 @@ struct gb_origin_request {
     struct gb_origin_kept old; /* the stale response, parsed from old_meta */
     uint64_t old_version;
     struct gb_cache_control control;
+    enum gb_origin_old_use old_use;
+    enum gb_origin_purpose purpose;
     enum gb_origin_range range;
     enum gb_origin_conditions conditions;
     bool authorized;
@@ -69,18 +71,27 @@ struct gb_origin_entry {
 /* Buffers a request body between gb_origin_send and libcurl. */
 struct gb_origin_body {
     unsigned char *bytes; /* owned; NULL: the request has no body */
-    size_t capacity;      /* charged to the network budget */
+    size_t capacity;
     size_t offset;
     size_t len;
-    uint64_t sent; /* bytes given to libcurl */
-    bool starved;  /* libcurl is paused until more bytes arrive */
+    bool starved; /* libcurl is paused until more bytes arrive */
     bool ended;
     bool expects; /* the request has Expect: 100-continue */
 };
 
+/* The memory that a fill has taken, apart from its window (origin_gate.h). Owned by the home loop
+ * until the fill has finished. */
+struct gb_origin_charge {
+    uint64_t transfer;     /* the part of the price for libcurl; 0: the fill has no transfer */
+    uint64_t fill;         /* the rest of the price, which is returned when the fill is freed */
+    uint64_t buffers;      /* larger buffers of libcurl, and for the request's body */
+    uint64_t headers;      /* for response headers beyond the usual size, from the network pool */
+    uint64_t header_bytes; /* that have been received */
+};
+
 /* The HTTP exchange with the origin. Owned by the home loop. */
 struct gb_origin_transfer {
-    CURL *easy; /* NULL: not started, finished, or moved to another fill */
+    CURL *easy; /* NULL: not started, or finished */
     struct curl_slist *fields;
     struct gb_origin_body body;
     struct gb_origin_attempt attempt;
@@ -114,6 +125,7 @@ enum gb_origin_stream_state {
     GB_ORIGIN_STREAM_WRITING,
     GB_ORIGIN_STREAM_READING, /* reading back a backlog for a slow follower */
     GB_ORIGIN_STREAM_COMMITTING,
+    GB_ORIGIN_STREAM_ABORTING, /* only in a run */
 };
 
 struct gb_origin_stream {
@@ -156,6 +168,7 @@ enum gb_origin_mode {
     GB_ORIGIN_MODE_PASS,   /* not stored: the slowest follower frees space */
     GB_ORIGIN_MODE_BUFFER, /* no space is freed: a body that fits is stored by one put */
     GB_ORIGIN_MODE_STREAM, /* streamed: each write to the store frees space */
+    GB_ORIGIN_MODE_PAGES,  /* a run: see origin_run.c */
 };
 
 /* Whether followers that have fallen behind will find the body in the store. */
@@ -175,6 +188,8 @@ enum gb_origin_flow {
 struct gb_origin_window {
     unsigned char *bytes;
     size_t size;
+    size_t charge;     /* what it takes from the spare memory */
+    uint64_t start;    /* no earlier byte is in this buffer */
     uint64_t received; /* body bytes so far; byte N is at N % size */
     uint64_t stored;   /* how many of them have been written to the stream */
     size_t writing;    /* bytes after `stored` that a pending write is using */
@@ -233,8 +248,9 @@ struct gb_origin_fill {
     struct gb_origin_fill *prev;
     enum gb_origin_phase phase;
     enum gb_origin_invalidation invalidation;
-    unsigned purges;              /* how many purges are pending */
-    enum gb_origin_state outcome; /* the state to publish once no purge is pending */
+    unsigned updates;             /* pending purges, and the write of a run's record */
+    enum gb_origin_state outcome; /* the state to publish once no update is pending */
+    struct gb_origin_charge charge;
     struct gb_origin_transfer transfer;
     struct gb_origin_s3_write s3;
     struct gb_origin_stream stream;

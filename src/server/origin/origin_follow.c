@@ -80,6 +80,7 @@ struct gb_origin_follower *gb_origin_follower_create(struct gb_origin_fill *fill
     }
     follower->fill = fill;
     follower->loop = loop;
+    follower->reading = (struct gb_origin_reading){.start = UINT64_MAX, .end = UINT64_MAX};
     (void)pthread_mutex_lock(&fill->lock);
     follower->first = fill->audience.access == GB_ORIGIN_ACCESS_NEW;
     if (follower->first) {
@@ -134,6 +135,15 @@ static void unlink_locked(struct gb_origin_follower *follower)
     }
 }
 
+void gb_origin_stop_reading(struct gb_origin_follower *follower)
+{
+    if (follower != NULL) {
+        (void)pthread_mutex_lock(&follower->fill->lock);
+        follower->dropped = true;
+        (void)pthread_mutex_unlock(&follower->fill->lock);
+    }
+}
+
 void gb_origin_leave(struct gb_origin_follower *follower)
 {
     if (follower == NULL) {
@@ -146,7 +156,8 @@ void gb_origin_leave(struct gb_origin_follower *follower)
     follower->left = true;
     bool queued = follower->wake_posted;
     struct gb_origin_backlog *backlog = follower->backlog;
-    if (fill->window.mode == GB_ORIGIN_MODE_PASS || gb_origin_is_doomed(fill) ||
+    if (fill->window.mode == GB_ORIGIN_MODE_PASS || fill->window.mode == GB_ORIGIN_MODE_PAGES ||
+        gb_origin_is_doomed(fill) ||
         (fill->audience.followers == NULL && fill->window.flow != GB_ORIGIN_FLOW_COMPLETE)) {
         /* It may have been the slowest follower, or the last. */
         gb_origin_fill_wake_home_locked(fill);
@@ -187,6 +198,7 @@ struct gb_origin_facts gb_origin_facts(const struct gb_origin_follower *follower
     (void)pthread_mutex_lock(&fill->lock);
     /* The home loop writes object.version without the lock until one of these holds. */
     bool is_final = fill->audience.state == GB_ORIGIN_REVALIDATED ||
+                    fill->paging.role == GB_ORIGIN_ROLE_RUN ||
                     fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED;
     const struct gb_origin_facts facts = {
         .first = follower->first,
@@ -220,16 +232,6 @@ bool gb_origin_is_finished(struct gb_origin_follower *follower)
     return finished;
 }
 
-bool gb_origin_is_delivering(const struct gb_origin_follower *follower)
-{
-    struct gb_origin_fill *fill = follower->fill;
-    (void)pthread_mutex_lock(&fill->lock);
-    bool delivering = !follower->excluded && fill->audience.state == GB_ORIGIN_RESPONDED &&
-                      fill->window.error == 0;
-    (void)pthread_mutex_unlock(&fill->lock);
-    return delivering;
-}
-
 /* Returns whether the response to a request without range or conditions would be stored, as far as
  * the fill's response shows. */
 static bool would_store_whole(const struct gb_origin_fill *fill, bool with_cookie)
@@ -247,8 +249,12 @@ static bool would_store_whole(const struct gb_origin_fill *fill, bool with_cooki
                gb_cache_control_may_store(&whole.cache, &fill->request.control) &&
                !gb_origin_is_unshared(fill->origin, key, with_cookie);
     }
-    return (!part || gb_origin_head_whole_length(&whole) <= fill->origin->options.object_bytes) &&
-           gb_origin_head_may_keep(&whole, &fill->request.control);
+    /* Several ranges do not show the size, so the attempt is made unless the last one failed. */
+    const bool fits =
+        gb_origin_head_has_range(whole.lines)
+            ? gb_origin_head_whole_length(&whole) <= fill->origin->options.object_bytes
+            : !gb_origin_is_unshared(fill->origin, fill->request.key, with_cookie);
+    return (!part || fits) && gb_origin_head_may_keep(&whole, &fill->request.control);
 }
 
 bool gb_origin_would_store_whole(const struct gb_origin_follower *follower)
@@ -286,13 +292,6 @@ int gb_origin_failure_status(const struct gb_origin_follower *follower)
 
 /* ---- reading ------------------------------------------------------------------------------- */
 
-/* Returns the body position of the oldest byte that is still in the window. */
-static uint64_t window_start(const struct gb_origin_fill *fill)
-{
-    return fill->window.received > fill->window.size ? fill->window.received - fill->window.size
-                                                     : 0;
-}
-
 void gb_origin_release_window(struct gb_origin_fill *fill, struct gb_loop *loop)
 {
     GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_FINISHED);
@@ -301,16 +300,9 @@ void gb_origin_release_window(struct gb_origin_fill *fill, struct gb_loop *loop)
     if (fill->window.result == GB_ORIGIN_STORE_DONE && fill->window.received <= fill->window.size) {
         fill->object.pin = gb_origin_pin(fill, loop, NULL);
     }
-    if (fill->object.pin == NULL) {
-        return;
+    if (fill->object.pin != NULL) {
+        gb_origin_window_free(fill, loop);
     }
-    (void)pthread_mutex_lock(&fill->lock);
-    size_t bytes = fill->window.size;
-    free(fill->window.bytes);
-    fill->window.bytes = NULL;
-    fill->window.size = 0;
-    (void)pthread_mutex_unlock(&fill->lock);
-    gb_loop_give_bytes(loop, bytes);
 }
 
 size_t gb_origin_space_locked(const struct gb_origin_fill *fill)
@@ -327,7 +319,7 @@ size_t gb_origin_space_locked(const struct gb_origin_fill *fill)
             /* A follower that fell behind the window before the store failed has lost its bytes
              * already, so the fill does not wait for it. */
             if (!follower->excluded && !follower->dropped &&
-                follower->position >= window_start(fill)) {
+                follower->position >= gb_origin_window_start(&fill->window)) {
                 oldest_needed = gb_min(oldest_needed, follower->position);
             }
         }
@@ -345,7 +337,8 @@ static size_t copy_locked(const struct gb_origin_fill *fill, uint64_t position, 
                           size_t max_bytes)
 {
     GB_ASSERT_LOCKED(&fill->lock);
-    GB_DEV_ASSERT(position >= window_start(fill) && position < fill->window.received);
+    GB_DEV_ASSERT(position >= gb_origin_window_start(&fill->window) &&
+                  position < fill->window.received);
     size_t len = (size_t)gb_min(max_bytes, fill->window.received - position);
     size_t offset = (size_t)(position % fill->window.size);
     size_t first = gb_min(len, fill->window.size - offset);
@@ -360,7 +353,7 @@ static ssize_t read_behind_locked(struct gb_origin_follower *follower)
 {
     struct gb_origin_fill *fill = follower->fill;
     GB_ASSERT_LOCKED(&fill->lock);
-    if (fill->window.result == GB_ORIGIN_STORE_DONE) {
+    if (fill->window.result == GB_ORIGIN_STORE_DONE || fill->window.mode == GB_ORIGIN_MODE_PAGES) {
         return GB_ORIGIN_STORED;
     }
     if (fill->window.error != 0) {
@@ -390,7 +383,7 @@ static ssize_t read_locked(struct gb_origin_follower *follower, uint64_t positio
         follower->position = position + len;
         return (ssize_t)len;
     }
-    if (position < window_start(fill)) {
+    if (position < gb_origin_window_start(&fill->window)) {
         return read_behind_locked(follower);
     }
     /* Withhold the last byte of the response to an S3 write until its keys have been purged. */
@@ -454,9 +447,14 @@ struct goblin_slice gb_origin_peek(struct gb_origin_follower *follower, uint64_t
     (void)pthread_mutex_lock(&fill->lock);
     bool is_stable =
         follower->loop == fill->loop || fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED;
-    if (is_stable && fill->head.length <= window->size && window->received <= window->size &&
-        position < window->received && !gb_origin_s3_is_pending(fill)) {
-        bytes = (struct goblin_slice){window->bytes + position, window->received - position};
+    /* Only the readers of a run report their positions without calling gb_origin_read. */
+    bool is_direct = window->mode == GB_ORIGIN_MODE_PAGES ||
+                     (fill->head.length <= window->size && !gb_origin_s3_is_pending(fill));
+    if (is_stable && is_direct && position >= gb_origin_window_start(window) &&
+        position < window->received) {
+        const size_t offset = (size_t)(position % window->size);
+        bytes = (struct goblin_slice){window->bytes + offset,
+                                      gb_min(window->received - position, window->size - offset)};
     }
     (void)pthread_mutex_unlock(&fill->lock);
     return bytes;
@@ -517,7 +515,8 @@ bool gb_origin_has_slow_follower(struct gb_origin_fill *fill)
 {
     (void)pthread_mutex_lock(&fill->lock);
     const struct gb_origin_follower *follower = fill->audience.followers;
-    while (follower != NULL && (follower->dropped || follower->position >= window_start(fill))) {
+    while (follower != NULL &&
+           (follower->dropped || follower->position >= gb_origin_window_start(&fill->window))) {
         follower = follower->next;
     }
     (void)pthread_mutex_unlock(&fill->lock);
@@ -550,7 +549,7 @@ bool gb_origin_next_slow_follower(struct gb_origin_fill *fill, uint64_t *positio
 void gb_origin_deliver_backlog(struct gb_origin_fill *fill, struct gb_origin_backlog *backlog)
 {
     (void)pthread_mutex_lock(&fill->lock);
-    struct gb_origin_follower *follower = backlog != NULL ? fill->audience.followers : NULL;
+    struct gb_origin_follower *follower = fill->audience.followers;
     while (follower != NULL && !follower->backlog_pending) {
         follower = follower->next;
     }
@@ -558,8 +557,10 @@ void gb_origin_deliver_backlog(struct gb_origin_fill *fill, struct gb_origin_bac
         GB_ASSERT(follower->backlog == NULL);
         follower->backlog_pending = false;
         follower->backlog = backlog;
+        if (backlog != NULL) {
+            wake_one_locked(follower);
+        }
         backlog = NULL;
-        wake_one_locked(follower);
     }
     (void)pthread_mutex_unlock(&fill->lock);
     gb_origin_free_backlog(fill->loop, backlog);

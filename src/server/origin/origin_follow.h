@@ -17,6 +17,13 @@ struct gb_origin_backlog {
     unsigned char bytes[];
 };
 
+/* The bytes that the reader of a run wants, as offsets in the object (origin_run.h). */
+struct gb_origin_reading {
+    uint64_t start;    /* its first position; UINT64_MAX: not known yet */
+    uint64_t end;      /* UINT64_MAX: not known yet */
+    uint64_t reported; /* its position when it last woke the run */
+};
+
 struct gb_origin_follower {
     struct gb_origin_fill *fill;
     struct gb_loop *loop;
@@ -28,7 +35,8 @@ struct gb_origin_follower {
     /* Guarded by the fill's lock. */
     struct gb_origin_follower *next;
     struct gb_origin_follower *prev;
-    uint64_t position;                 /* of the next body byte that it needs */
+    uint64_t position; /* of the next body byte that it needs */
+    struct gb_origin_reading reading;
     struct gb_origin_backlog *backlog; /* owned; NULL: none */
     uint64_t ticket;                   /* its place in the line for a backlog; 0: not waiting */
     bool backlog_pending;              /* the backlog that is being read is for this follower */
@@ -54,7 +62,8 @@ bool gb_origin_has_slow_follower(struct gb_origin_fill *fill);
 /* Selects the follower that has waited longest for a backlog, and sets *position to the first byte
  * that it needs. Returns false if none waits. */
 bool gb_origin_next_slow_follower(struct gb_origin_fill *fill, uint64_t *position);
-/* Gives the backlog to the selected follower, or frees it if that one has left. Accepts NULL. */
+/* Gives the backlog to the selected follower, or frees it if that one has left. After NULL the
+ * follower requests a backlog again when it is next woken. */
 void gb_origin_deliver_backlog(struct gb_origin_fill *fill, struct gb_origin_backlog *backlog);
 void gb_origin_free_backlog(struct gb_loop *loop, struct gb_origin_backlog *backlog);
 /* Pins the fill's stored object, or the value that `from` pins. Returns NULL if that fails; the

@@ -12,10 +12,11 @@
  *     origin_follow.c     followers, which read a fill's response
  *     origin_orphan.c     fills that have lost all followers
  *     origin_pace.c       slow followers that delay others
- *     origin_paging.c     records and pages
+ *     origin_window.c     the memory of a fill's window
+ *     origin_paging.c     which responses are paged, and their records
+ *     origin_run.c        cutting a response into pages
  *     origin_match.c      whether a response may supply bytes of a record
- *     origin_queue.c      page fetches that wait for memory
- *     origin_transfers.c  transfers that wait for a connection or for memory
+ *     origin_gate.c       admission, and the requests that wait for it
  *     origin_s3.c         freshness and invalidation for S3
  *     origin_grant.c      the copies of S3 objects, and who may read them
  *     origin_downloads.c  S3 downloads that must not mix versions
@@ -23,7 +24,7 @@
  *     origin_source.c     which origin the stored responses belong to
  *     origin_report.c     logging why the origin failed
  *
- * Locks: first the table's lock, then a fill's lock, then the lock of a loop's posts.
+ * Locks: first the table's lock, then a fill's lock or the share's, then that of a loop's posts.
  *
  * A fill stays in the table until its response is stored, or is known to be useless to other
  * clients. It is reference counted: the home loop holds one reference until the fill has finished,
@@ -45,10 +46,9 @@
 #include "server/util/cidr.h"
 #include "server/util/metrics.h"
 
-#define GB_ORIGIN_WINDOW_BYTES 262144u /* the window's size, unless the body is shorter */
-#define GB_ORIGIN_WINDOW_MIN   32768u  /* when memory is short: two chunks from libcurl */
-#define GB_ORIGIN_FLUSH_BYTES  65536u  /* unwritten bytes that trigger a write to the stream */
-#define GB_ORIGIN_BUCKETS      1024u
+#define GB_ORIGIN_OPEN_MS     1000   /* how long a fill waits for the store to open a stream */
+#define GB_ORIGIN_FLUSH_BYTES 65536u /* unwritten bytes that trigger a write to the stream */
+#define GB_ORIGIN_BUCKETS     1024u
 
 struct gb_origin {
     struct gb_origin_options options;
@@ -58,7 +58,7 @@ struct gb_origin {
     /* By loop number; an entry is NULL while that loop is not started. */
     struct gb_origin_loop **loops;
     unsigned loop_count;
-    unsigned connections_max; /* options.connections, or no limit if that is the default */
+    struct gb_origin_share share;
     struct gb_origin_source source;
     struct gb_origin_reports reports;
     struct gb_cidr *trusted; /* owned: the parsed trusted_proxies */
@@ -71,16 +71,20 @@ struct gb_origin {
     /* Hashes of keys whose last response could not be shared. Requests for such a key do not wait
      * for each other. A collision overwrites the slot. */
     _Atomic uint64_t unshared[GB_ORIGIN_BUCKETS];
-    struct gb_origin_mismatches unpaged[GB_ORIGIN_BUCKETS]; /* see gb_origin_is_unpaged */
-    _Atomic uint64_t epochs[GB_ORIGIN_BUCKETS];             /* see gb_origin_epoch */
-    _Atomic int64_t ahead_from_ms; /* no page is read ahead before this time */
+    _Atomic uint64_t epochs[GB_ORIGIN_BUCKETS]; /* see gb_origin_epoch */
+    /* See gb_origin_stamp. It is written under the table's lock, after the store has changed. */
+    _Atomic uint64_t stamp;
+    uint64_t stamps[GB_ORIGIN_BUCKETS]; /* its value after each bucket's latest write */
+    _Atomic uint64_t reserved_bytes;    /* see gb_origin_reserve_store */
 };
 
 /* ---- origin.c ------------------------------------------------------------------------------ */
 
-/* Inserts the fill as one that requests may join. The table takes a reference. */
+/* Inserts the fill, so that purges find it. The table takes a reference. */
 void gb_origin_enter_table(struct gb_origin_fill *fill);
-/* Prevents further requests from joining the fill. The caller holds the table's lock. */
+/* These prevent further requests from joining the fill by its key. The second needs the table's
+ * lock. */
+void gb_origin_unshare(struct gb_origin_fill *fill);
 void gb_origin_unshare_locked(struct gb_origin_fill *fill);
 /* Removes the fill and drops the table's reference. Does nothing if it is not in the table. */
 void gb_origin_leave_table(struct gb_origin_fill *fill);
@@ -91,6 +95,8 @@ bool gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool exac
                     struct gb_origin_cutoff *cutoff);
 /* Returns the table's bucket for the fills of all variants of `base`. */
 struct gb_origin_fill **gb_origin_bucket(struct gb_origin *origin, struct goblin_slice base);
+/* Returns whether the fill's response has been published. Threads: any. */
+bool gb_origin_has_responded(struct gb_origin_fill *fill);
 /* Returns whether the last response for the key could not be shared. */
 bool gb_origin_is_unshared(struct gb_origin *origin, struct goblin_slice key, bool with_cookie);
 /* Records whether the next requests for the fill's key should wait for each other. */
@@ -101,13 +107,17 @@ void gb_origin_ref(struct gb_origin_fill *fill);
 
 /* ---- origin_fill.c ------------------------------------------------------------------------- */
 
-/* Creates a fill, with one reference for its home loop. Sends nothing yet.
- * Errors: -ENOMEM; -EAGAIN if a page or a probe has to wait. */
+/* Creates a fill, with one reference for its home loop. It has no transfer. Errors: -ENOMEM. */
 int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *home,
                           const struct gb_origin_fetch_args *args);
+/* Pays for a transfer at the gate, and then creates its fill.
+ * Errors: -ENOMEM, and those of gb_origin_gate_enter. */
+int gb_origin_fill_admit(struct gb_origin_fill **out, struct gb_origin_loop *home,
+                         const struct gb_origin_fetch_args *args);
 /* Hands the request to libcurl. After an error the fill still exists, and the caller aborts it. */
 int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args);
-void gb_origin_fill_free(struct gb_origin_fill *fill);
+/* Frees the fill, and returns its memory. `loop` is the caller's. */
+void gb_origin_fill_free(struct gb_origin_fill *fill, struct gb_loop *loop);
 /* Restarts the timeout, because the transfer has made progress. */
 void gb_origin_fill_reset_timeout(struct gb_origin_fill *fill);
 /* Parses response headers into `head`, with the adjustments for a proxy or for S3. */
@@ -121,11 +131,6 @@ void gb_origin_fill_predict_sharing(struct gb_origin_fill *fill, const struct gb
 bool gb_origin_fill_select_variant(struct gb_origin_fill *fill, const struct gb_origin_head *head);
 /* Installs the header and body callbacks in a new handle. */
 void gb_origin_fill_attach(struct gb_origin_handle *handle);
-/* Allocates a window of `bytes` that the caller has taken from the network budget. If malloc fails,
- * returns the bytes to the budget and returns false. */
-bool gb_origin_fill_allocate_window(struct gb_origin_fill *fill, size_t bytes);
-/* Allocates a window of the usual size and charges it to the budget. Returns false on failure. */
-bool gb_origin_fill_make_window(struct gb_origin_fill *fill);
 /* Hides the response headers for whose names `omits` returns true. */
 void gb_origin_fill_omit_lines(struct gb_origin_fill *fill,
                                bool (*omits)(struct gb_http_text name));
@@ -137,7 +142,7 @@ void gb_origin_fill_publish_head(struct gb_origin_fill *fill);
 /* Grows response.bytes to more than `len` bytes. Returns false if that is too long for headers, or
  * if out of memory. */
 bool gb_origin_fill_reserve_head(struct gb_origin_fill *fill, size_t len);
-/* Makes `outcome` the state that followers see, unless a purge is pending, and wakes them. */
+/* Makes `outcome` the state that followers see, unless an update is pending, and wakes them. */
 void gb_origin_fill_publish(struct gb_origin_fill *fill);
 /* Handles the end of the transfer, which libcurl has reported with `code`. */
 void gb_origin_fill_transfer_done(struct gb_origin_fill *fill, CURLcode code);
@@ -168,13 +173,13 @@ void gb_origin_store_maybe_finish(struct gb_origin_fill *fill);
 
 /* ---- origin_request.c ---------------------------------------------------------------------- */
 
+/* Returns the memory that libcurl needs for the request, apart from its handle and connection. */
+uint64_t gb_origin_request_price(const struct gb_origin_fetch_args *args);
 /* Creates and configures transfer.easy. Errors: -ENOMEM. */
 int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args);
 /* Resumes a paused transfer, which may end at once. The caller holds a reference to the fill. */
 void gb_origin_request_unpause(struct gb_origin_fill *fill);
 /* Removes transfer.easy from libcurl, in any state, and sets it to NULL. */
 void gb_origin_request_close(struct gb_origin_fill *fill);
-/* Hands a running transfer over to a fill that has none. */
-void gb_origin_request_move(struct gb_origin_fill *to, struct gb_origin_fill *from);
 
 #endif

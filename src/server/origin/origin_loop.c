@@ -5,14 +5,20 @@
 #include "server/origin/origin_loop.h"
 
 #include <fcntl.h>
+#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/bits.h"
 #include "server/loop/loop_internal.h"
 #include "server/origin/origin_internal.h"
+
+#define CONNECTION_BYTES (20 * GB_KIB) /* libcurl's handle and connection, and our socket */
+#define TLS_BYTES        (80 * GB_KIB) /* a session, its records, and libcurl's upload buffer */
 
 /* A socket of libcurl that the loop polls. */
 struct gb_origin_socket {
@@ -68,7 +74,6 @@ static void run_curl(struct gb_origin_loop *home, curl_socket_t fd, int events)
     gb_loop_update_time(home->loop);
     (void)curl_multi_socket_action(home->multi, fd, events, &running);
     handle_finished_transfers(home);
-    gb_origin_transfers_advance(home); /* some may have become long */
 }
 
 static void on_timer(uv_timer_t *timer)
@@ -267,6 +272,26 @@ static void keep_socket(struct gb_origin_loop *home, curl_socket_t fd, int local
     }
 }
 
+/* Creates a socket for libcurl, unless there is no descriptor for it and for its duplicate
+ * (CURLOPT_OPENSOCKETFUNCTION). The server is then at fault, not the origin. */
+static curl_socket_t create_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *address)
+{
+    struct gb_origin_fill *fill = ((struct gb_origin_handle *)arg)->fill;
+    (void)purpose;
+    const int fd = socket(address->family, address->socktype | SOCK_CLOEXEC, address->protocol);
+    const int duplicate = fd >= 0 ? fcntl(fd, F_DUPFD_CLOEXEC, 0) : -1;
+    if (duplicate < 0) {
+        fill->transfer.attempt.local_error = errno;
+        if (fd >= 0) {
+            (void)close(fd);
+        }
+        return CURL_SOCKET_BAD;
+    }
+    (void)close(duplicate);
+    gb_origin_gate_limit_socket(&fill->home->gate, fd);
+    return fd;
+}
+
 /* Called for each new socket (CURLOPT_SOCKOPTFUNCTION). After a failed connection attempt, the
  * socket for the origin's next address may get the same number, and libcurl 7.88 then reports no
  * change. So replace the duplicate, which still refers to the old socket. */
@@ -313,6 +338,8 @@ struct gb_origin_handle *gb_origin_loop_create_handle(struct gb_origin_loop *hom
     handle->easy = easy;
     (void)curl_easy_setopt(easy, CURLOPT_PRIVATE, handle);
     (void)curl_easy_setopt(easy, CURLOPT_ERRORBUFFER, handle->error);
+    (void)curl_easy_setopt(easy, CURLOPT_OPENSOCKETFUNCTION, create_socket);
+    (void)curl_easy_setopt(easy, CURLOPT_OPENSOCKETDATA, handle);
     (void)curl_easy_setopt(easy, CURLOPT_SOCKOPTFUNCTION, open_connection);
     (void)curl_easy_setopt(easy, CURLOPT_SOCKOPTDATA, home);
     (void)curl_easy_setopt(easy, CURLOPT_CLOSESOCKETFUNCTION, close_connection);
@@ -379,6 +406,25 @@ static int set_timer(CURLM *multi, long timeout_ms, void *arg)
     return 0;
 }
 
+/* Returns the price of a connection to this origin, and the limit on a loop's transfers. */
+static struct gb_origin_terms choose_terms(const struct gb_origin *origin)
+{
+    const struct gb_origin_options *options = &origin->options;
+    const char *host = strstr(origin->base, "://") + 3;
+    const bool is_address =
+        host[0] == '[' || strchr(":/", host[strspn(host, "0123456789.")]) != NULL;
+    const bool may_use_tls = strncasecmp(origin->base, "https:", 6) == 0 || options->redirects > 0;
+    return (struct gb_origin_terms){
+        .bytes = CONNECTION_BYTES + (may_use_tls ? TLS_BYTES : 0),
+        /* A socket and its duplicate. A name adds the resolver's pair, or a second address. */
+        .descriptors = is_address && options->redirects == 0 ? 2 : 4,
+        .running_max = options->connections == 0
+                           ? UINT_MAX
+                           : (options->connections + origin->loop_count - 1) / origin->loop_count,
+        .timeout_ms = options->timeout_ms,
+    };
+}
+
 int gb_origin_start(struct gb_origin *origin, struct gb_loop *loop)
 {
     struct gb_origin_loop *home = calloc(1, sizeof(*home));
@@ -392,7 +438,6 @@ int gb_origin_start(struct gb_origin *origin, struct gb_loop *loop)
         free(home);
         return -ENOMEM;
     }
-    gb_origin_transfers_init(home);
     (void)curl_multi_setopt(home->multi, CURLMOPT_SOCKETFUNCTION, watch_socket);
     (void)curl_multi_setopt(home->multi, CURLMOPT_SOCKETDATA, home);
     (void)curl_multi_setopt(home->multi, CURLMOPT_TIMERFUNCTION, set_timer);
@@ -400,8 +445,8 @@ int gb_origin_start(struct gb_origin *origin, struct gb_loop *loop)
     (void)uv_timer_init(&loop->uv, &home->timer);
     home->timer.data = home;
     home->refs = 1;
-    gb_origin_queue_init(&home->queue, loop, origin->loop_count);
-    gb_origin_windows_init(&home->windows, loop, origin->options.page_bytes);
+    gb_origin_gate_init(&home->gate, &origin->share, loop, home->multi, choose_terms(origin));
+    gb_origin_windows_init(&home->windows, &origin->share, loop, origin->options.page_bytes);
     origin->loops[loop->number] = home;
     return GOBLIN_OK;
 }
@@ -437,8 +482,7 @@ void gb_origin_stop(struct gb_origin *origin, struct gb_loop *loop)
     while (home->spare.count > 0) {
         gb_origin_loop_destroy_handle(home->spare.handles[--home->spare.count]);
     }
-    GB_DEV_ASSERT(home->transfers.extra == 0 && home->transfers.loan_bytes == 0);
-    gb_origin_queue_fini(&home->queue);
+    gb_origin_gate_fini(&home->gate);
     gb_origin_windows_fini(&home->windows);
     (void)uv_timer_stop(&home->timer);
     (void)curl_multi_cleanup(home->multi);

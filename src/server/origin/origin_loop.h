@@ -17,9 +17,12 @@
 
 #include <curl/curl.h>
 
-#include "server/origin/origin_queue.h"
-#include "server/origin/origin_transfers.h"
-#include "server/origin/origin_windows.h"
+#include "server/origin/origin_gate.h"
+#include "server/origin/origin_window.h"
+
+#define GB_ORIGIN_SPARE_HANDLES 32u
+
+struct gb_origin_fill;
 
 struct gb_origin_sockets {
     struct gb_origin_socket **by_fd; /* owned; `count` entries, indexed by libcurl's descriptor */
@@ -40,7 +43,6 @@ enum gb_origin_connection {
 struct gb_origin_handle {
     CURL *easy;
     struct gb_origin_fill *fill; /* NULL: the handle is spare */
-    struct gb_origin_place place;
     enum gb_origin_connection connection;
     int local_port;
     char error[CURL_ERROR_SIZE];
@@ -48,7 +50,7 @@ struct gb_origin_handle {
 
 /* Handles of finished transfers, for reuse. They keep the options that all requests share. */
 struct gb_origin_spare_handles {
-    struct gb_origin_handle *handles[32];
+    struct gb_origin_handle *handles[GB_ORIGIN_SPARE_HANDLES];
     unsigned count;
 };
 
@@ -60,8 +62,7 @@ struct gb_origin_loop {
     uv_timer_t timer;
     struct gb_origin_sockets sockets;
     struct gb_origin_spare_handles spare;
-    struct gb_origin_transfers transfers;
-    struct gb_origin_queue queue;
+    struct gb_origin_gate gate;
     struct gb_origin_windows windows; /* for whole pages */
     /* The list of unfinished fills whose home is this loop. */
     struct gb_origin_fill *fills;

@@ -1,9 +1,17 @@
 /* Ends fills that have lost all followers. See origin_orphan.h. */
 #include "server/origin/origin_orphan.h"
 
+#include <string.h>
+
 #include "base/assert.h"
 #include "base/macros.h"
 #include "server/origin/origin_internal.h"
+
+/* Returns whether the fill was started only for the store. It waits for the headers in any case. */
+static bool is_background(const struct gb_origin_fill *fill)
+{
+    return fill->request.purpose == GB_ORIGIN_FOR_STORE;
+}
 
 /* Aborts the fill unless a follower has joined it meanwhile. Joining needs the table's lock, so
  * none can join between the check and the unsharing. */
@@ -31,8 +39,8 @@ static void on_deadline(struct gb_deadline *deadline)
         GB_CONTAINER_OF(deadline, struct gb_origin_fill, transfer.orphan.deadline);
     bool has_length =
         gb_origin_has_head(fill) && fill->head.length != GB_ORIGIN_HEAD_LENGTH_UNKNOWN;
-    bool waits = gb_origin_has_head(fill) ? fill->window.flow == GB_ORIGIN_FLOW_PAUSED
-                                          : fill->transfer.orphan.background;
+    bool waits =
+        gb_origin_has_head(fill) ? fill->window.flow == GB_ORIGIN_FLOW_PAUSED : is_background(fill);
     if (has_length || waits ||
         fill->window.received - fill->transfer.orphan.received >= GB_LIMITS_PROGRESS_BYTES) {
         gb_origin_orphan_watch(fill);
@@ -48,8 +56,9 @@ void gb_origin_orphan_watch(struct gb_origin_fill *fill)
     /* Do not wait for headers if the request was not sent yet or the response is unlikely to be
      * stored. */
     const bool is_useless =
-        !gb_origin_has_head(fill) && !fill->transfer.orphan.background &&
-        (!fill->transfer.attempt.sent || gb_origin_is_unstored(fill) || fill->request.authorized ||
+        !gb_origin_has_head(fill) && !is_background(fill) &&
+        (!fill->transfer.attempt.sent || gb_origin_is_unstored(fill) ||
+         fill->paging.role == GB_ORIGIN_ROLE_PAGES || fill->request.authorized ||
          gb_origin_is_unshared(fill->origin, key, fill->request.with_cookie));
     if (is_useless || atomic_load(&fill->transfer.orphan.fate) == GB_ORIGIN_ORPHAN_UNWANTED) {
         abort_unless_followed(fill);
@@ -99,21 +108,14 @@ bool gb_origin_end_orphans(const struct gb_origin_follower *follower)
     const int status = refused->head.cache.status;
     bool found = false;
     (void)pthread_mutex_lock(&origin->lock);
-    for (size_t i = 0; i < GB_ORIGIN_BUCKETS; i++) { /* pages can be in any bucket */
-        for (struct gb_origin_fill *fill = origin->buckets[i]; fill != NULL;
-             fill = fill->entry.chain) {
-            if (fill->transfer.orphan.object == refused->transfer.orphan.object) {
-                found = mark_unwanted_locked(fill, status) || found;
-            }
+    const struct goblin_slice base = refused->request.base;
+    for (struct gb_origin_fill *fill = *gb_origin_bucket(origin, base); fill != NULL;
+         fill = fill->entry.chain) {
+        if (fill != refused && fill->request.base.len == base.len &&
+            memcmp(fill->request.base.data, base.data, base.len) == 0) {
+            found = mark_unwanted_locked(fill, status) || found;
         }
     }
     (void)pthread_mutex_unlock(&origin->lock);
     return found;
-}
-
-void gb_origin_set_background(struct gb_origin_follower *follower)
-{
-    if (follower->first) {
-        follower->fill->transfer.orphan.background = true;
-    }
 }

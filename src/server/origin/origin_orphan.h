@@ -1,7 +1,7 @@
 /*
  * Decides when to end an *orphan*: a fill whose followers have all left.
  *
- * A response of known length is fetched to its end, for the store. But a long poll or an endless
+ * A response of known length is fetched to its end, for the store; a run ends after its page. But a long poll or an endless
  * stream would hold its connection to the origin to no purpose. So an orphan of unknown length must
  * receive GB_LIMITS_PROGRESS_BYTES in every GB_ORIGIN_ORPHAN_MS. An orphan whose request has not
  * been sent yet, or whose response is unlikely to be stored, ends at once.
@@ -27,11 +27,9 @@ enum gb_origin_orphan_fate {
 };
 
 struct gb_origin_orphan {
-    uint64_t object; /* gb_origin_hash of the base key (for a page, that of its record); constant */
     _Atomic enum gb_origin_orphan_fate fate; /* set by any loop, which then wakes the home loop */
     struct gb_deadline deadline;
     uint64_t received; /* window.received when the deadline was armed */
-    bool background;   /* started only for the store, so it waits for the headers in any case */
 };
 
 /* Ends the fill, or arms its progress deadline. Called when the last follower has left. */

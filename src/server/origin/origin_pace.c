@@ -33,7 +33,7 @@ static void on_deadline(struct gb_deadline *deadline)
     }
     gb_origin_pace_watch(fill);
     (void)pthread_mutex_lock(&fill->lock);
-    if (fill->window.mode == GB_ORIGIN_MODE_PASS ||
+    if (fill->window.mode == GB_ORIGIN_MODE_PASS || fill->window.mode == GB_ORIGIN_MODE_PAGES ||
         fill->window.received > fill->origin->options.object_bytes) {
         drop_slow_locked(fill);
         gb_origin_fill_wake_home_locked(fill);
@@ -46,7 +46,7 @@ void gb_origin_pace_watch(struct gb_origin_fill *fill)
     /* A dropped follower must be able to fetch the rest of the same version by itself. An origin
      * that compresses on the fly may keep the ETag although it sends other bytes. */
     const struct gb_origin_head *head = &fill->head;
-    bool resumable = fill->paging.role == GB_ORIGIN_ROLE_PAGE ||
+    bool resumable = fill->paging.role == GB_ORIGIN_ROLE_RUN ||
                      (head->cache.status == 200 && head->etag.len > 0 && head->etag.at[0] == '"' &&
                       gb_origin_match_encoding(head->lines).len == 0);
     if (fill->storing == GB_ORIGIN_STORING_CHOSEN && resumable &&

@@ -75,7 +75,7 @@ void gb_origin_report(struct gb_origin_fill *fill, CURLcode code)
     GB_DEV_ASSERT(fill->transfer.easy != NULL);
     struct gb_origin_reports *reports = &fill->origin->reports;
     const int status = fill->head.cache.status;
-    const enum gb_origin_reason reason = fill->paging.role == GB_ORIGIN_ROLE_PAGE && status >= 400
+    const enum gb_origin_reason reason = fill->paging.role == GB_ORIGIN_ROLE_PAGES && status >= 400
                                              ? GB_ORIGIN_REASON_STATUS
                                              : classify_failure(fill->transfer.easy, code);
     int64_t now_ms = fill->loop->now_ms;

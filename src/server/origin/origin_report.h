@@ -23,7 +23,7 @@ enum gb_origin_reason {
     GB_ORIGIN_REASON_TIMEOUT,
     GB_ORIGIN_REASON_DISCONNECTED,
     GB_ORIGIN_REASON_INVALID,
-    GB_ORIGIN_REASON_STATUS, /* an error status for a page, which no client sees */
+    GB_ORIGIN_REASON_STATUS, /* an error status for pages, which no client sees */
     GB_ORIGIN_REASONS,
 };
 
@@ -35,9 +35,10 @@ struct gb_origin_reports {
 
 /* How far a fill's request has got, and libcurl's error text if it failed. */
 struct gb_origin_attempt {
-    bool no_retry; /* the request is unsafe, so it must not be sent twice */
-    bool sent;     /* the request may have reached the origin */
-    bool reusable; /* a GET without a body that was not retried: its handle may be reused */
+    bool no_retry;   /* the request is unsafe, so it must not be sent twice */
+    bool sent;       /* the request may have reached the origin */
+    bool reusable;   /* a GET without a body that was not retried: its handle may be reused */
+    int local_error; /* the errno of a failure that is not the origin's; 0: none */
     /* The response's socket, once libcurl has stopped polling it; otherwise CURL_SOCKET_BAD. */
     curl_socket_t socket;
     char error[CURL_ERROR_SIZE];

@@ -12,14 +12,15 @@
 #include "proto/http/http_date.h"
 #include "server/origin/origin_internal.h"
 
-#define BODY_BYTES 65536u /* the buffer for a request body; BODY_MIN if memory is short */
-#define BODY_MIN   4096u
+#define BODY_BYTES   65536u /* the buffer for a request body; BODY_MIN if memory is short */
+#define BODY_MIN     4096u
+#define UPLOAD_BYTES 16384u /* the smallest buffer from which libcurl sends */
 
-/* The size of libcurl's receive buffer. libcurl copies up to this much when a full window pauses
- * it. That never happens to a page with a whole-page window, which therefore gets a larger
- * buffer. */
-#define RECEIVE_BYTES      32768L
-#define PAGE_RECEIVE_BYTES 65536L
+/* The size of libcurl's receive buffer. When a transfer pauses, libcurl copies that buffer into one
+ * whose size is the next power of two. The first few transfers of a loop get a larger one. */
+#define RECEIVE_BYTES       16000u
+#define LARGE_RECEIVE_BYTES 65000u
+#define LARGE_RECEIVERS     16u
 
 /* ---- headers -------------------------------------------------------------------------------- */
 
@@ -112,17 +113,12 @@ static size_t on_read_body(char *to, size_t size, size_t count, void *arg)
     size_t len = gb_min(size * count, body->len - body->offset);
     if (len == 0 && !body->ended) {
         body->starved = true;
-        gb_origin_transfers_mark(fill, GB_ORIGIN_STAGE_LONG);
         /* The delay is due to the client, so stop the origin's timeout. */
         gb_wheel_drop(&fill->loop->wheel, &fill->transfer.deadline);
         return CURL_READFUNC_PAUSE;
     }
     memcpy(to, body->bytes + body->offset, len);
     body->offset += len;
-    body->sent += len;
-    if (body->sent > GB_ORIGIN_WINDOW_BYTES) {
-        gb_origin_transfers_mark(fill, GB_ORIGIN_STAGE_LONG);
-    }
     gb_origin_fill_reset_timeout(fill);
     /* The buffer is empty again: wake the client to refill it. */
     if (body->offset == body->len) {
@@ -134,14 +130,20 @@ static size_t on_read_body(char *to, size_t size, size_t count, void *arg)
     return len;
 }
 
+/* Takes spare memory for buffers that last as long as the transfer. Returns whether there is any. */
+static bool take_buffers(struct gb_origin_fill *fill, size_t bytes)
+{
+    const bool taken = gb_origin_share_take_buffer(&fill->origin->share, fill->loop, bytes);
+    fill->charge.buffers += taken ? bytes : 0;
+    return taken;
+}
+
 /* Allocates the buffer for a request body of `length` bytes, and makes libcurl upload from it. */
 static int prepare_body(struct gb_origin_fill *fill, uint64_t length)
 {
-    struct gb_limits *limits = fill->loop->limits;
     size_t bytes = (size_t)gb_max(1, gb_min(length, BODY_BYTES));
-    if (!gb_limits_take_spare(limits, bytes, GB_LIMITS_FOR_SPEED)) {
-        bytes = gb_min(bytes, BODY_MIN);
-        gb_limits_take_anyway(limits, bytes);
+    if (bytes > BODY_MIN && !take_buffers(fill, 2 * bytes)) {
+        bytes = BODY_MIN;
     }
     fill->transfer.body.bytes = malloc(bytes);
     fill->transfer.body.capacity = bytes;
@@ -171,9 +173,6 @@ static void resume_upload(struct gb_origin_fill *fill)
 {
     if (fill->transfer.body.starved && fill->transfer.easy != NULL) {
         fill->transfer.body.starved = false;
-        if (!gb_origin_has_head(fill) && fill->transfer.body.sent <= GB_ORIGIN_WINDOW_BYTES) {
-            gb_origin_transfers_mark(fill, GB_ORIGIN_STAGE_SHORT);
-        }
         gb_origin_request_unpause(fill);
     }
 }
@@ -288,6 +287,7 @@ static void set_options(const struct gb_origin_options *options, struct gb_origi
 {
     CURL *easy = handle->easy;
     (void)curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
+    (void)curl_easy_setopt(easy, CURLOPT_UPLOAD_BUFFERSIZE, (long)UPLOAD_BYTES);
     (void)curl_easy_setopt(easy, CURLOPT_PATH_AS_IS, 1L);
     (void)curl_easy_setopt(easy, CURLOPT_PROXY, ""); /* ignore proxy variables in the environment */
     (void)curl_easy_setopt(easy, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1);
@@ -357,6 +357,14 @@ static CURL *acquire_handle(struct gb_origin_fill *fill)
     return handle->easy;
 }
 
+/* libcurl holds the headers as a list, and again as the text that it sends. */
+uint64_t gb_origin_request_price(const struct gb_origin_fetch_args *args)
+{
+    const uint64_t head = strlen(args->path) + args->lines.len + args->extra.len + args->range.len +
+                          args->conditions.len;
+    return 2 * (uint64_t)RECEIVE_BYTES + 4 * head + (args->has_body ? BODY_MIN + UPLOAD_BYTES : 0);
+}
+
 int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args)
 {
     fill->transfer.easy = acquire_handle(fill);
@@ -371,11 +379,15 @@ int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origi
     fill->transfer.attempt.no_retry = args->unsafe;
     fill->transfer.attempt.socket = CURL_SOCKET_BAD;
     fill->transfer.attempt.reusable = args->method == NULL && args->role != GB_ORIGIN_ROLE_HEAD;
-    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FORBID_REUSE,
-                           (long)(args->afterwards == GB_ORIGIN_CLOSE_CONNECTION));
+    /* Behind a load balancer, another connection may reach another replica. */
+    const long is_repair = args->purpose == GB_ORIGIN_FOR_REPAIR;
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FRESH_CONNECT, is_repair);
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FORBID_REUSE, is_repair);
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_HTTPHEADER, fill->transfer.fields);
+    const bool is_large = fill->home->gate.running <= LARGE_RECEIVERS &&
+                          take_buffers(fill, 2 * (size_t)(LARGE_RECEIVE_BYTES - RECEIVE_BYTES));
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_BUFFERSIZE,
-                           fill->window.bytes != NULL ? PAGE_RECEIVE_BYTES : RECEIVE_BYTES);
+                           (long)(is_large ? LARGE_RECEIVE_BYTES : RECEIVE_BYTES));
     if (strcmp(gb_origin_method(args), "HEAD") == 0) {
         (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_NOBODY, 1L);
     } else if (args->method != NULL && curl_easy_setopt(fill->transfer.easy, CURLOPT_CUSTOMREQUEST,
@@ -390,10 +402,10 @@ void gb_origin_request_close(struct gb_origin_fill *fill)
     struct gb_origin_spare_handles *spare = &fill->home->spare;
     struct gb_origin_handle *handle = gb_origin_loop_handle(fill->transfer.easy);
     GB_DEV_ASSERT(handle->fill == fill);
-    gb_origin_transfers_remove(fill->home, handle);
+    (void)curl_multi_remove_handle(fill->home->multi, handle->easy);
     /* Reuse the handle only after a plain GET that completed. */
     if (fill->transfer.attempt.reusable && fill->window.flow == GB_ORIGIN_FLOW_COMPLETE &&
-        spare->count < sizeof(spare->handles) / sizeof(struct gb_origin_handle *)) {
+        spare->count < gb_min(GB_ORIGIN_SPARE_HANDLES, fill->home->gate.idle_max)) {
         handle->fill = NULL;
         spare->handles[spare->count++] = handle;
     } else {
@@ -401,17 +413,4 @@ void gb_origin_request_close(struct gb_origin_fill *fill)
     }
     fill->transfer.easy = NULL;
     gb_origin_loop_watch_idle(fill->home, fill->transfer.attempt.socket);
-}
-
-void gb_origin_request_move(struct gb_origin_fill *to, struct gb_origin_fill *from)
-{
-    GB_DEV_ASSERT(to->transfer.easy == NULL && from->transfer.easy != NULL);
-    GB_DEV_ASSERT(to->loop == from->loop);
-    to->transfer.easy = from->transfer.easy;
-    to->transfer.fields = from->transfer.fields;
-    to->transfer.attempt.socket = from->transfer.attempt.socket;
-    from->transfer.easy = NULL;
-    from->transfer.fields = NULL;
-    gb_origin_loop_handle(to->transfer.easy)->fill = to;
-    gb_origin_fill_reset_timeout(to);
 }

@@ -183,7 +183,7 @@ void gb_origin_s3_note_body(struct gb_origin_fill *fill, const void *data, size_
 bool gb_origin_s3_is_pending(const struct gb_origin_fill *fill)
 {
     return fill->s3.scope != GB_ORIGIN_S3_NOTHING &&
-           (fill->invalidation == GB_ORIGIN_INVALIDATION_DUE || fill->purges > 0);
+           (fill->invalidation == GB_ORIGIN_INVALIDATION_DUE || fill->updates > 0);
 }
 
 /* Writes "/bucket/" to `key`, and returns its length. */
@@ -345,7 +345,7 @@ static void purge_bucket(struct gb_job *job)
 
 static void on_bucket_purged(struct gb_job *job)
 {
-    gb_origin_update_purged(fill_of(job), GOBLIN_OK);
+    gb_origin_update_done(fill_of(job), GOBLIN_OK);
 }
 
 /* Dooms the bucket's fills and submits purge_bucket to a worker. While one of those fills is still
@@ -353,7 +353,7 @@ static void on_bucket_purged(struct gb_job *job)
 static void begin_bucket_purge(struct gb_job *job)
 {
     struct gb_origin_fill *fill = fill_of(job);
-    GB_DEV_ASSERT(fill->purges > 0);
+    GB_DEV_ASSERT(fill->updates > 0);
     struct gb_loop *loop = fill->loop;
     char key[GOBLIN_KEY_MAX];
     const struct goblin_slice prefix = {key, write_prefix(fill, key)};
@@ -391,7 +391,7 @@ void gb_origin_s3_invalidate(struct gb_origin_fill *fill)
         /* The write may have changed any key of the bucket. */
         char prefix[GOBLIN_KEY_MAX];
         unsettle_if_unknown(fill, prefix, write_prefix(fill, prefix));
-        fill->purges++;
+        fill->updates++;
         gb_origin_ref(fill);
         begin_bucket_purge(&write->job);
     }

@@ -17,12 +17,11 @@
 #include "base/macros.h"
 #include "server/origin/origin_internal.h"
 
-/* How long a fill with a full window, and so its followers, wait for the store to open a stream. */
-#define OPEN_TIMEOUT_MS 1000
-
 /* The size of one read for a slow follower: normally, and when memory is short. */
 #define BACKLOG_BYTES 262144u
-#define BACKLOG_MIN   16384u
+#define BACKLOG_MIN   GB_LIMITS_BUFFER_MIN_BYTES
+
+#define BACKLOG_RETRY_MS 50
 
 void gb_origin_store_maybe_finish(struct gb_origin_fill *fill)
 {
@@ -40,7 +39,6 @@ static void stop_storing(struct gb_origin_fill *fill)
     GB_DEV_ASSERT(fill->window.result != GB_ORIGIN_STORE_DONE);
     gb_origin_leave_table(fill);
     gb_origin_drop_old(fill);
-    gb_origin_paging_note_unstored(fill);
     gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_unstored, 1);
     (void)pthread_mutex_lock(&fill->lock);
     fill->window.mode = GB_ORIGIN_MODE_PASS;
@@ -206,7 +204,7 @@ static void on_open_timeout(struct gb_deadline *deadline)
         return;
     }
     if (fill->window.flow != GB_ORIGIN_FLOW_PAUSED) {
-        gb_loop_arm(fill->loop, deadline, fill->loop->now_ms + OPEN_TIMEOUT_MS);
+        gb_loop_arm(fill->loop, deadline, fill->loop->now_ms + GB_ORIGIN_OPEN_MS);
         return;
     }
     stop_storing(fill);
@@ -218,7 +216,7 @@ static void begin_stream(struct gb_origin_fill *fill)
     GB_DEV_ASSERT(fill->stream.state == GB_ORIGIN_STREAM_NONE && fill->window.stored == 0);
     GB_DEV_ASSERT(fill->entry.claim == GB_ORIGIN_CLAIM_STREAM);
     fill->stream.deadline.fire = on_open_timeout;
-    gb_loop_arm(fill->loop, &fill->stream.deadline, fill->loop->now_ms + OPEN_TIMEOUT_MS);
+    gb_loop_arm(fill->loop, &fill->stream.deadline, fill->loop->now_ms + GB_ORIGIN_OPEN_MS);
     (void)pthread_mutex_lock(&fill->lock);
     fill->window.mode = GB_ORIGIN_MODE_STREAM;
     (void)pthread_mutex_unlock(&fill->lock);
@@ -249,29 +247,54 @@ static void write_stream(struct gb_origin_fill *fill, uint64_t unwritten)
                             fill->window.writing);
 }
 
+/* Lets the followers that got no backlog request one again. */
+static void on_backlog_retry(struct gb_deadline *deadline)
+{
+    struct gb_origin_fill *fill = GB_CONTAINER_OF(deadline, struct gb_origin_fill, stream.deadline);
+    (void)pthread_mutex_lock(&fill->lock);
+    gb_origin_wake_followers_locked(fill);
+    (void)pthread_mutex_unlock(&fill->lock);
+}
+
+/* Returns memory for a backlog of up to `len` bytes, or NULL if there is none. */
+static struct gb_origin_backlog *allocate_backlog(struct gb_loop *loop, size_t len)
+{
+    if (!gb_limits_take_spare(loop->limits, len, GB_LIMITS_FOR_SPEED)) {
+        len = gb_min(len, BACKLOG_MIN);
+        if (!gb_loop_take_or_borrow(loop, len)) {
+            return NULL;
+        }
+    }
+    struct gb_origin_backlog *backlog = malloc(sizeof(*backlog) + len);
+    if (backlog == NULL) {
+        gb_loop_give_bytes(loop, len);
+        return NULL;
+    }
+    backlog->len = len;
+    return backlog;
+}
+
 /* Starts reading a backlog for a follower that has fallen behind the window. Returns false if no
- * follower waits for one, or if out of memory. */
+ * follower waits for one. It also does if out of memory; the follower then tries again later, and
+ * at the latest reads the stored object. */
 static bool read_stream(struct gb_origin_fill *fill)
 {
     GB_DEV_ASSERT(fill->stream.state == GB_ORIGIN_STREAM_IDLE && fill->stream.backlog == NULL);
-    struct gb_limits *limits = fill->loop->limits;
     uint64_t position = 0;
     if (!gb_origin_next_slow_follower(fill, &position)) {
         return false;
     }
-    size_t len = (size_t)gb_min(fill->window.stored - position, BACKLOG_BYTES);
-    if (!gb_limits_take_spare(limits, len, GB_LIMITS_FOR_SPEED)) {
-        len = gb_min(len, BACKLOG_MIN);
-        gb_limits_take_anyway(limits, len);
+    struct gb_origin_backlog *backlog = fill->stream.backlog =
+        allocate_backlog(fill->loop, (size_t)gb_min(fill->window.stored - position, BACKLOG_BYTES));
+    if (backlog == NULL) {
+        gb_origin_deliver_backlog(fill, NULL);
+        fill->stream.deadline.fire = on_backlog_retry;
+        gb_loop_arm(fill->loop, &fill->stream.deadline, fill->loop->now_ms + BACKLOG_RETRY_MS);
+        return false;
     }
-    fill->stream.backlog = malloc(sizeof(*fill->stream.backlog) + len);
-    if (fill->stream.backlog == NULL) {
-        gb_loop_give_bytes(fill->loop, len);
-        return false; /* the follower then waits for the commit */
-    }
-    *fill->stream.backlog = (struct gb_origin_backlog){.position = position, .len = len};
+    backlog->position = position;
     fill->stream.state = fill->stream.previous = GB_ORIGIN_STREAM_READING;
-    gb_backend_stream_read(&fill->stream.backend, position, fill->stream.backlog->bytes, len);
+    gb_backend_stream_read(&fill->stream.backend, position, backlog->bytes, backlog->len);
     return true;
 }
 
@@ -341,7 +364,7 @@ void gb_origin_store_serve_followers(struct gb_origin_fill *fill)
 void gb_origin_store_pump(struct gb_origin_fill *fill)
 {
     /* A body of unknown length has turned out too large to store. */
-    if (fill->window.mode != GB_ORIGIN_MODE_PASS && fill->paging.role != GB_ORIGIN_ROLE_PAGE &&
+    if (fill->window.mode != GB_ORIGIN_MODE_PASS && fill->window.mode != GB_ORIGIN_MODE_PAGES &&
         fill->window.received > fill->origin->options.object_bytes) {
         doom_fill(fill);
         /* Keep the stream until all followers have caught up with the window. Nothing more is
@@ -375,11 +398,18 @@ void gb_origin_store_pump(struct gb_origin_fill *fill)
     case GB_ORIGIN_MODE_STREAM:
         pump_stream(fill);
         break;
+    case GB_ORIGIN_MODE_PAGES:
+        gb_origin_run_advance(fill);
+        break;
     }
 }
 
 void gb_origin_store_abort(struct gb_origin_fill *fill)
 {
+    if (fill->window.mode == GB_ORIGIN_MODE_PAGES) {
+        gb_origin_run_advance(fill);
+        return;
+    }
     (void)pthread_mutex_lock(&fill->lock);
     bool was_decided = fill->window.result != GB_ORIGIN_STORE_PENDING;
     fill->window.mode = GB_ORIGIN_MODE_PASS;
@@ -425,9 +455,6 @@ static bool is_event_stream(const struct gb_origin_head *head)
 static bool prepare_to_store(struct gb_origin_fill *fill)
 {
     const struct gb_origin_head *head = &fill->head;
-    if (fill->paging.role == GB_ORIGIN_ROLE_PAGE) {
-        return !gb_origin_is_unstored(fill) && choose_key(fill);
-    }
     bool fits = head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN
                     ? !is_event_stream(head)
                     : head->length <= fill->origin->options.object_bytes;

@@ -54,12 +54,12 @@ bool gb_origin_build_meta(struct gb_origin_fill *fill, const struct gb_origin_he
 
 /* ---- purging ------------------------------------------------------------------------------- */
 
-void gb_origin_update_purged(void *arg, int result)
+void gb_origin_update_done(void *arg, int result)
 {
     struct gb_origin_fill *fill = arg;
     (void)result;
-    GB_DEV_ASSERT(fill->purges > 0);
-    if (--fill->purges == 0) {
+    GB_DEV_ASSERT(fill->updates > 0);
+    if (--fill->updates == 0) {
         gb_origin_fill_publish(fill);
     }
     gb_origin_unref(fill, fill->loop);
@@ -68,28 +68,24 @@ void gb_origin_update_purged(void *arg, int result)
 void gb_origin_update_purge(struct gb_origin_fill *fill, struct goblin_slice key, uint64_t version)
 {
     const struct gb_origin_purge request = {
-        .key = key, .version = version, .done = gb_origin_update_purged, .arg = fill};
+        .key = key, .version = version, .done = gb_origin_update_done, .arg = fill};
     if (key.len <= GOBLIN_KEY_MAX &&
         gb_origin_purge(fill->origin, fill->loop, &request) == GB_PENDING) {
-        fill->purges++;
+        fill->updates++;
         gb_origin_ref(fill);
     }
 }
 
 void gb_origin_drop_old(struct gb_origin_fill *fill)
 {
-    /* For a page, `old` is its record. A record is kept after a refusal or an error; only another
-     * version discards it. */
-    if (fill->paging.role == GB_ORIGIN_ROLE_PAGE ||
-        (fill->request.old.record.id != 0 && fill->head.cache.status >= 300 &&
-         fill->head.cache.status != 304 &&
-         gb_origin_match_status(fill->head.cache.status) != GB_ORIGIN_MATCH_OTHER_VERSION)) {
-        return;
-    }
+    const int status = fill->head.cache.status;
     /* A server error or a failed range or condition does not show that the stale response is
      * outdated. If this fill yielded, the fill that stores the key will replace it. */
-    if (fill->request.old.is_object && fill->head.cache.status < 500 &&
-        fill->head.cache.status != 416 && fill->head.cache.status != 412 &&
+    const bool is_outdated =
+        fill->request.old.record.id != 0
+            ? gb_origin_paging_outdates_record(fill)
+            : fill->request.old.is_object && status < 500 && status != 416 && status != 412;
+    if (is_outdated && fill->request.old_version != 0 &&
         fill->entry.claim != GB_ORIGIN_CLAIM_YIELDED) {
         gb_origin_update_purge(fill, fill->request.key, fill->request.old_version);
     }

@@ -25,10 +25,10 @@ void gb_origin_drop_old(struct gb_origin_fill *fill);
  * may have executed it without responding. Does nothing for other fills, or a second time. */
 void gb_origin_invalidate(struct gb_origin_fill *fill);
 
-/* Calls gb_origin_purge. A pending purge counts in fill->purges and holds a reference to the
+/* Calls gb_origin_purge. A pending purge counts in fill->updates and holds a reference to the
  * fill. */
 void gb_origin_update_purge(struct gb_origin_fill *fill, struct goblin_slice key, uint64_t version);
-/* Completes such a purge; `arg` is the fill. */
-void gb_origin_update_purged(void *arg, int result);
+/* Completes such an update; `arg` is the fill. */
+void gb_origin_update_done(void *arg, int result);
 
 #endif

@@ -116,11 +116,20 @@ enum gb_http_outcome gb_http_get_select(struct gb_http_conn *conn, struct gb_htt
     return GB_HTTP_PENDING;
 }
 
+int gb_http_get_init_body(struct gb_http_conn *conn, const struct gb_http_ranges *ranges)
+{
+    char type[sizeof(conn->request.body.type)];
+    type[0] = '\0';
+    if (ranges->count > 1) {
+        get_content_type(&conn->request.lookup.object, type, sizeof(type));
+    }
+    return gb_http_body_init(conn, ranges->at, ranges->count, type);
+}
+
 /* Selects the bytes to send and prepares the body, or responds if there are none to send. */
 static enum gb_http_outcome prepare_body(struct gb_http_conn *conn)
 {
     struct gb_http_ranges ranges;
-    char type[sizeof(conn->request.body.type)];
     if (gb_http_get_select(conn, &ranges) == GB_HTTP_RESPONDED) {
         gb_http_count_lookup(conn);
         return GB_HTTP_RESPONDED;
@@ -128,11 +137,7 @@ static enum gb_http_outcome prepare_body(struct gb_http_conn *conn)
     if (conn->request.lookup.object.info.size == 0) { /* no read will follow */
         gb_http_count_lookup(conn);
     }
-    type[0] = '\0';
-    if (ranges.count > 1) {
-        get_content_type(&conn->request.lookup.object, type, sizeof(type));
-    }
-    if (gb_http_body_init(conn, ranges.at, ranges.count, type) < 0) {
+    if (gb_http_get_init_body(conn, &ranges) < 0) {
         return gb_http_respond_error(conn, -ENOMEM);
     }
     return GB_HTTP_PENDING;
@@ -163,8 +168,7 @@ static void add_body_headers(struct gb_http_conn *conn, struct gb_http_response 
     }
 }
 
-/* Responds with a body that gb_http_body_produce will send. */
-static enum gb_http_outcome respond_with_body(struct gb_http_conn *conn)
+enum gb_http_outcome gb_http_get_respond(struct gb_http_conn *conn)
 {
     struct gb_http_response *response =
         gb_http_response_produced(conn, gb_http_body_length(conn), gb_http_body_produce);
@@ -226,7 +230,7 @@ static enum gb_http_outcome advance_get(struct gb_http_conn *conn)
     /* Respond when the first chunk has arrived, or at once for an empty object. */
     gb_http_body_read(conn);
     if (body->count > 0 || body->ranges[0].len == 0) {
-        return respond_with_body(conn);
+        return gb_http_get_respond(conn);
     }
     if (body->error != 0) {
         if (!reset_for_restart(conn)) {

@@ -66,6 +66,10 @@ enum gb_http_outcome gb_http_get(struct gb_http_conn *conn, struct gb_http_input
 /* Evaluates the preconditions and ranges for lookup.object, and responds if none of its bytes are
  * needed. Otherwise sets the request's status and `ranges`, and returns GB_HTTP_PENDING. */
 enum gb_http_outcome gb_http_get_select(struct gb_http_conn *conn, struct gb_http_ranges *ranges);
+/* Prepares the request's body for those ranges. Errors: -ENOMEM. */
+int gb_http_get_init_body(struct gb_http_conn *conn, const struct gb_http_ranges *ranges);
+/* Responds with that body, which gb_http_body_produce will send. */
+enum gb_http_outcome gb_http_get_respond(struct gb_http_conn *conn);
 /* Adds the object's headers and, if the status is 206, the Content-Range of the single `range`. */
 void gb_http_get_add_headers(struct gb_http_conn *conn, struct gb_http_response *response,
                              const struct gb_http_range *range);

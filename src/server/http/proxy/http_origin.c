@@ -32,6 +32,7 @@
 #include "proto/cache/origin_url.h"
 #include "server/http/proxy/http_reuse.h"
 #include "server/loop/context.h"
+#include "server/origin/origin_run.h"
 
 /* After this many restarts, a request makes a fetch of its own that is not shared. */
 #define RESTARTS_MAX 4u
@@ -40,6 +41,7 @@
 #define CLOSE_PAUSE_MS 100
 
 static enum gb_http_outcome origin_step(struct gb_http_conn *conn, struct gb_http_input *input);
+static enum gb_http_outcome fall_back_to_stale(struct gb_http_conn *conn);
 
 enum gb_http_outcome gb_http_origin_begin(struct gb_http_conn *conn)
 {
@@ -101,29 +103,30 @@ static enum gb_http_outcome begin_fetch(struct gb_http_conn *conn)
         return GB_HTTP_PENDING;
     }
     struct gb_http_origin *origin = conn->request.origin;
-    /* Paging may be suspended for this URL. A stale record is still revalidated as a record. */
-    const struct goblin_slice base = {conn->request.key, origin->base_len};
-    bool has_record =
-        origin->stored.state == GB_HTTP_STORED_STALE && origin->stored.kept.record.id != 0;
-    if (!has_record && gb_http_pages_are_usable(conn) &&
-        gb_origin_is_unpaged(conn->http->origin, base, conn->http->loop->now_ms)) {
-        origin->paging = GB_HTTP_PAGING_OFF;
-    }
-    /* A proxy forwards a HEAD unchanged, unless a GET can revalidate a stale response for it. */
+    /* A proxy forwards a HEAD unchanged, unless a GET can revalidate a whole response for it. */
+    const bool is_stale = origin->stored.state == GB_HTTP_STORED_STALE;
     if (conn->request.method == GB_HTTP_HEAD && gb_origin_is_proxy(conn->http->origin) &&
-        (origin->stored.state != GB_HTTP_STORED_STALE || !gb_http_origin_may_fetch_whole(conn))) {
-        origin->stored.state = GB_HTTP_STORED_NONE;
+        (!is_stale || !gb_http_origin_may_fetch_whole(conn))) {
+        origin->stored.state = is_stale ? GB_HTTP_STORED_NONE : origin->stored.state;
         origin->scope = GB_HTTP_SCOPE_CLIENT;
         origin->use = GB_HTTP_CACHE_PASS;
     }
     int rc = gb_http_origin_start_fetch(conn);
-    /* The fetch of a page waits for memory. When the request is resumed, it repeats its lookup. */
-    if (rc == -EAGAIN) {
-        origin->scope = GB_HTTP_SCOPE_CLIENT;
-        gb_http_suspend(conn);
-        return GB_HTTP_PENDING;
+    if (rc == -EEXIST) {
+        return gb_http_origin_look_again(conn);
     }
-    return rc < 0 ? gb_http_origin_respond_error(conn, rc) : run_step(conn);
+    if (rc == -EBUSY && gb_http_reuse_allows_stale(conn, true)) {
+        return fall_back_to_stale(conn);
+    }
+    /* A request that has waited for admission repeats its lookup, unless its fetch is its own. */
+    if (rc == -EAGAIN && origin->use < GB_HTTP_CACHE_UNSHARED) {
+        origin->phase = GB_HTTP_ORIGIN_RESOLVE;
+        origin->variant.len = 0;
+        conn->request.key_len = origin->base_len;
+    } else if (rc == -EAGAIN || origin->phase == GB_HTTP_ORIGIN_OWN) {
+        origin->phase = rc == -EAGAIN ? GB_HTTP_ORIGIN_OWN : GB_HTTP_ORIGIN_RESOLVE;
+    }
+    return rc < 0 ? gb_http_origin_handle_error(conn, rc) : run_step(conn);
 }
 
 /* Fetches the response when the store has none that the request could use or revalidate. */
@@ -174,8 +177,11 @@ static int save_stale_meta(struct gb_http_conn *conn)
 static enum gb_http_outcome serve_object(struct gb_http_conn *conn)
 {
     conn->request.origin->phase = GB_HTTP_ORIGIN_SERVE;
-    return conn->request.lookup.object.record.id != 0 ? gb_http_pages_serve(conn)
-                                                      : gb_http_get(conn, NULL);
+    if (conn->request.lookup.object.record.id != 0) {
+        return gb_http_pages_serve(conn);
+    }
+    gb_origin_ticket_cancel(&conn->request.origin->ticket);
+    return gb_http_get(conn, NULL);
 }
 
 static enum gb_http_outcome serve_stale(struct gb_http_conn *conn)
@@ -231,7 +237,20 @@ static enum gb_http_outcome check_freshness(struct gb_http_conn *conn,
     if (origin->stored.fallback_version == origin->stored.version) {
         return serve_stale(conn);
     }
-    switch (gb_cache_control_use(&kept->cache, &conn->request.fields.cache_control, now_s)) {
+    const struct gb_cache_control *control = &conn->request.fields.cache_control;
+    const enum gb_cache_use use = gb_cache_control_use(&kept->cache, control, now_s);
+    const bool is_head = conn->request.method == GB_HTTP_HEAD;
+    /* Without its pages, a record can neither be served stale nor be confirmed by a 304. Nor does
+     * it respond to a HEAD: the ranges that follow would show the origin's present version. */
+    if (kept->record.id != 0 && !control->only_if_cached && (use != GB_CACHE_FRESH || is_head) &&
+        gb_http_pages_are_missing(conn)) {
+        origin->status.forward = use == GB_CACHE_FRESH ? "partial" : "stale";
+        origin->stored.state =
+            use == GB_CACHE_FRESH ? GB_HTTP_STORED_PARTIAL : GB_HTTP_STORED_PARTIAL_STALE;
+        return is_head ? gb_http_origin_request_own(conn) : serve_object(conn);
+    }
+    origin->stored.state = GB_HTTP_STORED_NONE;
+    switch (use) {
     case GB_CACHE_FRESH:
         return serve_object(conn);
     /* Within stale-while-revalidate (RFC 5861). */
@@ -411,49 +430,29 @@ static enum gb_http_outcome await_stored(struct gb_http_conn *conn)
     return start_over(conn);
 }
 
-/* Serves a paged object whose record the fill has just created. The record may not be in the store
- * yet, so the request's object is built from the fill. */
+/* Serves a paged object from the run that has just made its record. The store may have refused the
+ * record, so the request's object is built from the run. */
 static enum gb_http_outcome serve_record(struct gb_http_conn *conn,
                                          const struct gb_origin_facts *facts)
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_origin *origin = request->origin;
-    /* The record is not being stored, or this request cannot use its pages. */
-    if (!facts->storing || !gb_http_pages_are_usable(conn) ||
-        (!facts->first &&
-         !gb_http_pages_accepts_encoding(conn, gb_origin_head(origin->follower)->lines))) {
-        gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSTORED);
-        origin->stored.state = GB_HTTP_STORED_NONE;
-        return fetch_unshared(conn);
-    }
-    /* Wait until the record is stored, so that the client's next request finds it and a change of
-     * the object can delete it. */
-    if (!gb_origin_is_finished(origin->follower)) {
-        gb_http_suspend(conn);
-        return GB_HTTP_PENDING;
+    if (!facts->first && !gb_http_pages_are_usable(conn)) {
+        return start_over(conn);
     }
     request->key_len =
         facts->variant.len == 0
             ? origin->base_len
             : gb_origin_variant_key(request->key, origin->base_len, facts->variant.at);
-    const struct goblin_info info = {.expires_ms = facts->expires_ms,
-                                     .version = gb_origin_facts(origin->follower).version};
+    const struct goblin_info info = {.expires_ms = facts->expires_ms, .version = facts->version};
     gb_http_object_fill(&request->lookup.object, &info, facts->meta);
     request->fetched = true;
-    origin->status.stored = true;
+    origin->stored.state = GB_HTTP_STORED_NONE;
+    origin->status.forward_status = gb_origin_run_status(origin->follower);
+    origin->status.stored = facts->version != 0;
     origin->status.collapsed = !facts->first;
-    gb_http_origin_leave(origin);
-    return request->lookup.object.meta != NULL ? serve_object(conn)
-                                               : gb_http_respond_error(conn, -ENOMEM);
-}
-
-/* Returns whether the fill requested a range for paging (a page, or the first byte) and got a
- * partial response that did not become a record. That is not the range the client wants. */
-static bool is_unwanted_part(const struct gb_http_conn *conn, const struct gb_origin_facts *facts)
-{
-    const struct gb_origin_head *head = gb_origin_head(conn->request.origin->follower);
-    return (facts->role == GB_ORIGIN_ROLE_PROBE || facts->role == GB_ORIGIN_ROLE_CHECK) &&
-           (head->cache.status == 206 || head->cache.status == 416 || head->partial);
+    return request->lookup.object.record.id != 0 ? serve_object(conn)
+                                                 : gb_http_respond_error(conn, -ENOMEM);
 }
 
 /* Handles another client's response that this client may use only after validation. Sends a
@@ -462,6 +461,9 @@ static enum gb_http_outcome validate_shared(struct gb_http_conn *conn,
                                             const struct gb_origin_facts *facts)
 {
     struct gb_http_origin *origin = conn->request.origin;
+    if (facts->role == GB_ORIGIN_ROLE_RUN) {
+        return start_over(conn);
+    }
     if (facts->storing && facts->complete) {
         return await_stored(conn);
     }
@@ -544,14 +546,8 @@ static enum gb_http_outcome handle_response(struct gb_http_conn *conn)
         !gb_http_reuse_may_share(conn, &facts)) {
         return validate_shared(conn, &facts);
     }
-    if (facts.role == GB_ORIGIN_ROLE_RECORD) {
+    if (facts.role == GB_ORIGIN_ROLE_RUN) {
         return serve_record(conn, &facts);
-    }
-    /* The object cannot be paged, so fetch the client's own range. */
-    if (is_unwanted_part(conn, &facts)) {
-        origin->paging = GB_HTTP_PAGING_OFF;
-        origin->stored.state = GB_HTTP_STORED_NONE;
-        return fetch_unshared(conn);
     }
     /* The fill is for the whole object, and cannot supply the client's range soon or at all. */
     if ((!facts.first || origin->scope == GB_HTTP_SCOPE_WHOLE) &&
@@ -667,11 +663,17 @@ static enum gb_http_outcome origin_step(struct gb_http_conn *conn, struct gb_htt
     if (origin->follower != NULL) {
         return follow_fill(conn);
     }
+    if (origin->phase == GB_HTTP_ORIGIN_OWN) {
+        return begin_fetch(conn);
+    }
     if (origin->phase == GB_HTTP_ORIGIN_UNLISTED) {
         gb_http_count_lookup(conn);
     }
     if (origin->use >= GB_HTTP_CACHE_BYPASS || origin->phase == GB_HTTP_ORIGIN_UNLISTED) {
         return handle_miss(conn);
+    }
+    if (!conn->request.lookup.begun && origin->variant.len == 0) {
+        origin->stamp = gb_origin_stamp(conn->http->origin);
     }
     if (!gb_http_lookup(conn, gb_http_wants_body(conn))) {
         gb_http_suspend(conn);
@@ -698,14 +700,43 @@ enum gb_http_outcome gb_http_origin_forward(struct gb_http_conn *conn)
     return reset_request(conn);
 }
 
+enum gb_http_outcome gb_http_origin_look_again(struct gb_http_conn *conn)
+{
+    return reset_request(conn);
+}
+
+enum gb_http_outcome gb_http_origin_request_own(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    const bool is_stale = origin->stored.state == GB_HTTP_STORED_PARTIAL_STALE;
+    if (conn->request.fields.cache_control.only_if_cached) {
+        return gb_http_respond_text(conn, 504, "not in the cache");
+    }
+    if (save_stale_meta(conn) < 0) {
+        return gb_http_respond_error(conn, -ENOMEM);
+    }
+    gb_http_origin_leave(origin);
+    gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSHARED);
+    origin->stored.state = is_stale ? GB_HTTP_STORED_PARTIAL_STALE : GB_HTTP_STORED_PARTIAL;
+    origin->stored.version = conn->request.lookup.object.info.version;
+    origin->scope = GB_HTTP_SCOPE_CLIENT;
+    origin->paging = GB_HTTP_PAGING_RESTARTED;
+    origin->phase = GB_HTTP_ORIGIN_OWN;
+    origin->status = (struct gb_http_cache_status){.forward = is_stale ? "stale" : "partial"};
+    conn->request.lookup.done = true; /* so that begin_fetch discards the object and any read */
+    conn->request.status = 0;
+    conn->request.tier = GB_METRICS_TIER_miss;
+    return run_step(conn);
+}
+
 enum gb_http_outcome gb_http_origin_restart(struct gb_http_conn *conn)
 {
-    GB_DEV_ASSERT(conn->request.origin->pages == NULL);
+    GB_DEV_ASSERT(conn->request.origin->pages == NULL && conn->request.s3 != NULL);
     struct gb_http_origin *origin = conn->request.origin;
     if (origin->paging != GB_HTTP_PAGING_ON) {
         return gb_http_origin_forward(conn);
     }
     origin->paging = GB_HTTP_PAGING_RESTARTED;
     origin->phase = GB_HTTP_ORIGIN_RESOLVE;
-    return conn->request.s3 != NULL ? gb_http_s3_read_restart(conn) : reset_request(conn);
+    return gb_http_s3_read_restart(conn);
 }

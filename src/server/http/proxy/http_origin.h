@@ -10,7 +10,8 @@
  *     http_origin_fields.c   adds the origin's headers to a response
  *     http_origin_apart.c    reads headers that are stored in a separate object
  *     http_pages.c           serves objects that are cached in pages
- *     http_remainder.c       finishes a response whose pages or stored body fail
+ *     http_runs.c            requests the pages that a response lacks
+ *     http_repair.c          finishes a response that has lost its source
  *     http_s3.c              --s3: verifies and signs requests
  *     http_s3_rules.c        --s3: which requests are cacheable
  *     http_s3_read.c         --s3: handles cacheable requests, in place of http_origin.c
@@ -66,17 +67,18 @@ bool gb_http_origin_is_encoded_range(const struct gb_http_conn *conn, struct gb_
 /* Starts or joins a fill for the client's request, as `use`, `scope` and `stored` of its state
  * prescribe, and sets the request's follower. Errors: as gb_http_origin_fetch. */
 int gb_http_origin_start_fetch(struct gb_http_conn *conn);
-/* Starts or joins the fill that `args` describes, after adding the client's path and headers to
- * `args`. The follower in *out resumes the connection when the fill makes progress.
+/* Starts or joins the fill that `args` describes, after adding the client's path to `args`, and its
+ * headers unless `args` has some. The follower in *out resumes the connection when the fill makes progress.
  * Errors: those of gb_origin_follow and gb_http_origin_build_headers; -ELOOP if the request has
  * already passed through this server. */
 int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args *args,
                          struct gb_origin_follower **out);
-/* Responds with the status for an error of gb_http_origin_fetch. */
-enum gb_http_outcome gb_http_origin_respond_error(struct gb_http_conn *conn, int error);
+/* Handles an error of gb_http_origin_fetch: suspends a request that waits for admission, whose step
+ * must then try again, and otherwise responds. */
+enum gb_http_outcome gb_http_origin_handle_error(struct gb_http_conn *conn, int error);
 /* Moves the request's follower to `parked`, and sends the client's request again, without its range
- * and conditions. The new fetch is neither shared nor stored. A non-empty `etag` is sent as
- * If-None-Match. Errors: as gb_http_origin_fetch. */
+ * and conditions. The new fetch is neither shared nor stored. `etag` is sent as If-None-Match.
+ * Errors: as gb_http_origin_fetch. */
 int gb_http_origin_refetch(struct gb_http_conn *conn, struct gb_http_text etag);
 /* Fetches or revalidates the whole object for the store, unless the request forbids storing. The
  * client's own response is unaffected, and errors are ignored. */
@@ -115,8 +117,13 @@ bool gb_http_origin_discard_lookup(struct gb_http_conn *conn);
 /* Repeats the lookup after the object has changed between its lookup and its read. The caller has
  * already discarded the previous result. */
 enum gb_http_outcome gb_http_origin_repeat_lookup(struct gb_http_conn *conn);
-/* Starts the request again after a paged object has changed and its record has been deleted. The
- * second time, it forwards the request instead. */
+/* Starts the request again with a lookup, because the store has changed. */
+enum gb_http_outcome gb_http_origin_look_again(struct gb_http_conn *conn);
+/* Sends the client's own request in place of one for pages. The response may replace or delete the
+ * record, which is the request's object. */
+enum gb_http_outcome gb_http_origin_request_own(struct gb_http_conn *conn);
+/* Starts an S3 request again after its paged object has changed. The second time, it forwards the
+ * request instead. */
 enum gb_http_outcome gb_http_origin_restart(struct gb_http_conn *conn);
 /* Sends the request to the origin unchanged and relays the response, because the cache cannot serve
  * it. */
@@ -135,7 +142,7 @@ enum gb_http_outcome gb_http_origin_respond_object(struct gb_http_conn *conn);
  * -EPIPE if the body ends before `end`, or a negative result of gb_origin_read. */
 ssize_t gb_http_origin_relay(struct gb_http_conn *conn, struct gb_origin_follower *follower,
                              uint64_t *at, uint64_t end);
-/* Responds with 502 or 504 for a follower whose fill has failed. */
+/* Responds with 502, 503 or 504 for a follower whose fill has failed. */
 enum gb_http_outcome gb_http_origin_respond_failure(struct gb_http_conn *conn);
 
 /* ---- http_origin_fields.c ------------------------------------------------------------------- */

@@ -13,6 +13,8 @@
 #include "proto/cache/origin_site.h"
 #include "server/http/proxy/http_origin.h"
 
+#define STATE_BYTES 1024u /* a follower, the state of a paged response, and short headers */
+
 /* ---- the client's credentials and cookies --------------------------------------------------- */
 
 /* Updates `origin->client` with the signature or cookies in one request header. Without --proxy
@@ -211,16 +213,23 @@ static void describe_forwarded(const struct gb_http_request *request,
     }
 }
 
-/* Returns the line in which the request waits for the fetch of a page. */
-static enum gb_origin_line choose_line(const struct gb_http_conn *conn)
+/* Prepares the request's ticket. Requests take turns by the client's address and by the first
+ * segment of the path. */
+static void prepare_ticket(struct gb_http_conn *conn, const struct gb_origin_fetch_args *args)
 {
-    struct gb_http_ranges ranges;
-    const struct gb_http_text field = conn->request.fields.range;
-    bool is_short = field.at != NULL &&
-                    gb_http_range_resolve(field, INT64_MAX, &ranges) == GB_HTTP_RANGE_PART &&
-                    ranges.count == 1 &&
-                    ranges.at[0].len <= gb_origin_options(conn->http->origin)->page_bytes;
-    return is_short ? GB_ORIGIN_LINE_SHORT : GB_ORIGIN_LINE_LONG;
+    struct gb_http_origin *origin = conn->request.origin;
+    const char *peer = gb_conn_peer(conn->socket);
+    const char *port = strrchr(peer, ':');
+    const size_t segment_len = 1 + strcspn(origin->path + 1, "/?");
+    /* The files of the root are one route. */
+    const size_t route_len = origin->path[segment_len] == '/' ? segment_len : 0;
+    origin->ticket.lane =
+        (unsigned)(gb_origin_hash((struct goblin_slice){origin->path, route_len}) ^
+                   gb_origin_hash((struct goblin_slice){peer, port ? (size_t)(port - peer) : 0}));
+    origin->ticket.request_bytes = STATE_BYTES + strlen(origin->path) + origin->headers.lines.len +
+                                   origin->headers.extra.len + 2 * args->meta.len;
+    origin->ticket.wake = wake;
+    origin->ticket.arg = conn;
 }
 
 int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args *args,
@@ -239,12 +248,12 @@ int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args 
     if (origin->path == NULL) {
         return -ENOMEM;
     }
-    origin->ticket.line = choose_line(conn);
-    origin->ticket.wake = wake;
-    origin->ticket.arg = conn;
-    args->page.ticket = &origin->ticket;
+    if (origin->ticket.gate == NULL) {
+        prepare_ticket(conn, args);
+    }
+    args->ticket = args->purpose < GB_ORIGIN_FOR_SPEED ? &origin->ticket : NULL;
     args->path = origin->path;
-    args->lines = gb_http_pages_lines(conn);
+    args->lines = args->lines.at != NULL ? args->lines : origin->headers.lines;
     args->extra = origin->headers.extra;
     rc = conn->request.s3 != NULL ? gb_http_s3_sign(conn, args) : GOBLIN_OK;
     rc = rc < 0 ? rc : gb_origin_follow(conn->http->origin, conn->http->loop, args, out);
@@ -256,17 +265,34 @@ int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args 
     return rc;
 }
 
-int gb_http_origin_start_fetch(struct gb_http_conn *conn)
+/* Returns what the request's next fetch does about the stored response. */
+static enum gb_origin_old_use choose_old_use(const struct gb_http_origin *origin)
+{
+    const enum gb_origin_signed signed_parts = origin->client.signed_parts;
+    if (origin->stored.state == GB_HTTP_STORED_PARTIAL) {
+        return GB_ORIGIN_OLD_FRESH;
+    }
+    /* Adding the cache's validators would break these signatures. */
+    const bool is_signed =
+        signed_parts == GB_ORIGIN_SIGNED_ABSENCE ||
+        (signed_parts == GB_ORIGIN_SIGNED_FIELDS && origin->headers.conditions.len > 0);
+    return is_signed || origin->stored.state == GB_HTTP_STORED_PARTIAL_STALE
+               ? GB_ORIGIN_OLD_STALE
+               : GB_ORIGIN_OLD_VALIDATE;
+}
+
+/* Starts or joins a fill for the client's request. Errors: as gb_http_origin_fetch. */
+static int start_fetch(struct gb_http_conn *conn, enum gb_origin_purpose purpose)
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_origin *origin = request->origin;
-    char range[GB_HTTP_PAGES_RANGE_MAX];
     int rc = gb_http_origin_build_headers(conn);
     if (rc < 0) {
         return rc;
     }
     const struct gb_http_text none = {NULL, 0};
-    const enum gb_origin_signed signed_parts = origin->client.signed_parts;
+    const bool has_old = origin->stored.state == GB_HTTP_STORED_STALE ||
+                         origin->stored.state >= GB_HTTP_STORED_PARTIAL;
     /* A HEAD that uses the cache is sent as a GET, so that the response can be stored. */
     bool becomes_get = request->method != GB_HTTP_GET && origin->use != GB_HTTP_CACHE_PASS;
     struct gb_origin_fetch_args args = {
@@ -274,35 +300,39 @@ int gb_http_origin_start_fetch(struct gb_http_conn *conn)
         .base = {request->key, origin->base_len},
         .range = origin->scope == GB_HTTP_SCOPE_WHOLE || becomes_get ? none : origin->headers.range,
         .conditions = origin->scope == GB_HTTP_SCOPE_WHOLE ? none : origin->headers.conditions,
-        .meta = {origin->stored.meta,
-                 origin->stored.state == GB_HTTP_STORED_STALE ? origin->stored.meta_len : 0},
+        .meta = {origin->stored.meta, has_old ? origin->stored.meta_len : 0},
         .version = origin->stored.version,
         .control = request->fields.cache_control,
         .unshared = origin->use >= GB_HTTP_CACHE_UNSHARED,
         .unstored = origin->use >= GB_HTTP_CACHE_UNSTORED,
         .authorized = origin->client.authorized,
         .with_cookie = origin->client.has_cookie,
-        /* Adding the cache's validators would break these signatures. */
-        .no_validators =
-            signed_parts == GB_ORIGIN_SIGNED_ABSENCE ||
-            (signed_parts == GB_ORIGIN_SIGNED_FIELDS && origin->headers.conditions.len > 0),
+        .old_use = choose_old_use(origin),
+        .purpose = purpose,
+        .stamp = purpose == GB_ORIGIN_FOR_CLIENT ? origin->stamp : 0,
     };
     if (origin->use == GB_HTTP_CACHE_PASS) {
         describe_forwarded(request, &args);
     }
-    gb_http_pages_plan(conn, &args, range);
+    /* The response to several ranges is never cut into pages. */
+    const struct gb_http_text range = gb_origin_head_find(args.range, GB_HTTP_TEXT("Range"));
+    if (gb_http_pages_are_usable(conn) && (range.len == 0 || !memchr(range.at, ',', range.len))) {
+        args.role = GB_ORIGIN_ROLE_GET;
+    }
     return gb_http_origin_fetch(conn, &args, &origin->follower);
+}
+
+int gb_http_origin_start_fetch(struct gb_http_conn *conn)
+{
+    return start_fetch(conn, GB_ORIGIN_FOR_CLIENT);
 }
 
 int gb_http_origin_refetch(struct gb_http_conn *conn, struct gb_http_text etag)
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_origin *origin = request->origin;
-    char condition[GB_HTTP_ETAG_BYTES + sizeof("If-None-Match:\n")] = "";
-    if (etag.len > 0) {
-        (void)snprintf(condition, sizeof(condition), "If-None-Match:%.*s\n", (int)etag.len,
-                       etag.at);
-    }
+    char condition[GB_HTTP_ETAG_BYTES + sizeof("If-None-Match:\n")];
+    (void)snprintf(condition, sizeof(condition), "If-None-Match:%.*s\n", (int)etag.len, etag.at);
     struct gb_origin_fetch_args args = {
         .key = {request->key, request->key_len},
         .base = {request->key, origin->base_len},
@@ -328,10 +358,12 @@ void gb_http_origin_fetch_in_background(struct gb_http_conn *conn)
     }
     /* Borrow the request's state for the fetch, and restore it afterwards. */
     origin->follower = NULL;
-    origin->scope = GB_HTTP_SCOPE_WHOLE;
+    /* A paged object that has changed is not fetched whole for a client that wants a range. */
+    const bool is_record =
+        origin->stored.state == GB_HTTP_STORED_STALE && origin->stored.kept.record.id != 0;
+    origin->scope = is_record ? GB_HTTP_SCOPE_CLIENT : GB_HTTP_SCOPE_WHOLE;
     origin->use = GB_HTTP_CACHE_SHARED;
-    if (gb_http_origin_start_fetch(conn) >= 0) {
-        gb_origin_set_background(origin->follower);
+    if (start_fetch(conn, GB_ORIGIN_FOR_STORE) >= 0) {
         gb_http_origin_leave(origin);
     }
     origin->follower = own;
@@ -353,7 +385,13 @@ void gb_http_origin_prefetch_whole(struct gb_http_conn *conn, const struct gb_or
                      ? request->key_len
                      : gb_origin_variant_key(key, origin->base_len, facts->variant.at);
     const enum gb_http_stored_state stored = origin->stored.state;
-    origin->paging = GB_HTTP_PAGING_OFF;
+    /* Several ranges do not show the size. Their fetch makes a record if the object is too large,
+     * and is not repeated then. */
+    if (stored >= GB_HTTP_STORED_PARTIAL &&
+        (origin->stored.kept.record.size > gb_origin_options(conn->http->origin)->object_bytes ||
+         gb_origin_head(origin->follower)->cache.status == 304)) {
+        return;
+    }
     origin->stored.state = GB_HTTP_STORED_NONE; /* the response to the range has superseded it */
     /* Fetch unless the key has received a new object since the lookup. */
     if (gb_backend_stat(conn->http->loop, (struct goblin_slice){key, len}, &info) != GOBLIN_OK) {
@@ -377,17 +415,28 @@ bool gb_http_origin_matches_parked(const struct gb_http_conn *conn)
                            gb_origin_head(origin->follower)) == GB_ORIGIN_MATCH_WHOLE;
 }
 
-enum gb_http_outcome gb_http_origin_respond_error(struct gb_http_conn *conn, int error)
+enum gb_http_outcome gb_http_origin_handle_error(struct gb_http_conn *conn, int error)
 {
-    return error == -ELOOP ? gb_http_respond_text(conn, 508, "request loop detected")
-                           : gb_http_respond_error(conn, error);
+    switch (error) {
+    case -EAGAIN:
+        gb_http_suspend(conn);
+        return GB_HTTP_PENDING;
+    case -EBUSY:
+        return gb_http_respond_text(conn, 503,
+                                    gb_origin_shortage_text(conn->request.origin->ticket.shortage));
+    case -ELOOP:
+        return gb_http_respond_text(conn, 508, "request loop detected");
+    default:
+        return gb_http_respond_error(conn, error);
+    }
 }
 
 /* Does nothing with --s3, because S3 clients retry by themselves. */
 bool gb_http_origin_end_orphans(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
-    if (conn->request.s3 != NULL || !gb_origin_may_be_limited(origin->follower)) {
+    if (conn->request.s3 != NULL || origin->orphans == GB_HTTP_ORPHANS_AWAITED ||
+        !gb_origin_may_be_limited(origin->follower)) {
         return false;
     }
     if (gb_origin_end_orphans(origin->follower)) {
@@ -420,7 +469,7 @@ void gb_http_origin_clean(struct gb_http_conn *conn)
         return;
     }
     gb_http_origin_leave(origin);
-    gb_origin_queue_cancel(&origin->ticket);
+    gb_origin_ticket_fini(&origin->ticket);
     gb_http_pages_clean(conn);
     gb_http_s3_read_clean(conn);
     gb_http_origin_drop_head(origin);

@@ -2,8 +2,8 @@
  * Relays the response of a fill to the client while it arrives. http_origin.c decides when.
  *
  * If the body's length is known, a single range is cut out of it as it passes. A client that falls
- * behind the fill's window continues from the stored object or, if the store has failed, from a
- * second fetch.
+ * behind the fill's window continues from the stored object. If the store has failed, or the
+ * origin's connection breaks, the response is repaired (http_repair.h).
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -53,42 +53,6 @@ static bool abort_response(struct gb_http_conn *conn)
     return false;
 }
 
-/* Starts a second, unshared fetch after the store has failed and the bytes that this client needs
- * have left the window. That is done once, and only with a strong ETag, which can show that the
- * object is the same. Returns false if it has closed the connection instead. */
-static bool refetch_body(struct gb_http_conn *conn)
-{
-    struct gb_http_origin *origin = conn->request.origin;
-    const char *etag = conn->request.lookup.object.etag;
-    if (origin->relay.source != GB_HTTP_RELAY_FILL || etag[0] != '"') {
-        return abort_response(conn);
-    }
-    origin->relay.source = GB_HTTP_RELAY_REFETCHING;
-    return gb_http_origin_refetch(conn, GB_HTTP_TEXT("")) >= 0 || abort_response(conn);
-}
-
-/* Returns true once the second fetch has delivered headers that match the first response. Closes
- * the connection if they differ or the fetch fails. */
-static bool check_refetch(struct gb_http_conn *conn)
-{
-    struct gb_http_origin *origin = conn->request.origin;
-    GB_DEV_ASSERT(origin->relay.source == GB_HTTP_RELAY_REFETCHING && origin->parked != NULL);
-    switch (gb_origin_state(origin->follower)) {
-    case GB_ORIGIN_REQUESTING:
-        return false;
-    case GB_ORIGIN_RESPONDED:
-        origin->relay.source = GB_HTTP_RELAY_REFETCHED;
-        if (!gb_http_origin_matches_parked(conn)) {
-            return abort_response(conn);
-        }
-        gb_origin_leave(origin->parked);
-        origin->parked = NULL;
-        return true;
-    default:
-        return abort_response(conn);
-    }
-}
-
 /* Writes bytes straight from the fill's window, if enough have arrived there. Returns how many the
  * socket accepted. */
 static size_t relay_in_place(struct gb_http_conn *conn, struct gb_origin_follower *follower,
@@ -96,7 +60,7 @@ static size_t relay_in_place(struct gb_http_conn *conn, struct gb_origin_followe
 {
     const struct goblin_slice bytes = gb_origin_peek(follower, at);
     const struct iovec part = {(void *)(uintptr_t)bytes.data, gb_min(bytes.len, end - at)};
-    if (part.iov_len <= GB_HTTP_COPY_BYTES ||
+    if (part.iov_len <= GB_HTTP_COPY_BYTES || gb_conn_is_blocked(conn->socket) ||
         conn->request.output.framing == GB_HTTP_FRAMING_CHUNKS) {
         return 0;
     }
@@ -110,7 +74,9 @@ ssize_t gb_http_origin_relay(struct gb_http_conn *conn, struct gb_origin_followe
 {
     GB_DEV_ASSERT(*at <= end);
     char block[BLOCK_BYTES];
-    *at += relay_in_place(conn, follower, *at, end);
+    for (size_t len = 1; len > 0 && *at < end; *at += len) {
+        len = relay_in_place(conn, follower, *at, end);
+    }
     while (*at < end) {
         size_t max_len = gb_http_response_space(conn, gb_min(sizeof(block), end - *at));
         ssize_t len = max_len > 0 ? gb_origin_read(follower, *at, block, max_len) : GB_ORIGIN_WAIT;
@@ -130,20 +96,25 @@ static bool produce_body(struct gb_http_conn *conn)
     if (origin->relay.source == GB_HTTP_RELAY_STORE) {
         return gb_http_body_produce(conn);
     }
-    if (origin->relay.source == GB_HTTP_RELAY_REFETCHING && !check_refetch(conn)) {
-        return false;
-    }
-    switch (gb_http_origin_relay(conn, origin->follower, &origin->relay.at, origin->relay.end)) {
+    const struct gb_http_relay *relay = &origin->relay;
+    uint64_t position = relay->at - relay->offset;
+    const ssize_t rc =
+        gb_http_origin_relay(conn, origin->follower, &position, relay->end - relay->offset);
+    origin->relay.at = relay->offset + position;
+    switch (rc) {
     case GB_ORIGIN_END:
         return true;
     case GB_ORIGIN_WAIT:
         return false;
-    case GB_ORIGIN_LOST:
-        return refetch_body(conn) && produce_body(conn);
     case GB_ORIGIN_STORED:
         return switch_to_store(conn) < 0 ? abort_response(conn) : gb_http_body_produce(conn);
     default:
-        return abort_response(conn);
+        /* Only a response that could be stored is known to be harmless to request again. */
+        if (rc == -ETIMEDOUT || !gb_origin_facts(origin->follower).storing ||
+            !gb_http_repair_begin(conn)) {
+            return abort_response(conn);
+        }
+        return false;
     }
 }
 
@@ -331,7 +302,8 @@ enum gb_http_outcome gb_http_origin_respond_failure(struct gb_http_conn *conn)
     int status = gb_origin_failure_status(conn->request.origin->follower);
     gb_http_origin_leave(conn->request.origin);
     return gb_http_respond_text(conn, status,
-                                status == 504
-                                    ? "the origin timed out"
+                                status == 504 ? "the origin timed out"
+                                : status == 503
+                                    ? "out of memory or file descriptors for the origin's response"
                                     : "the origin is unreachable or sent no valid response");
 }

@@ -9,7 +9,7 @@
 #include "proto/cache/origin_client.h"
 #include "server/http/message/http_conn.h"
 #include "server/http/proxy/http_pages.h"
-#include "server/http/proxy/http_remainder.h"
+#include "server/http/proxy/http_repair.h"
 #include "server/http/proxy/http_s3_read.h"
 #include "server/origin/origin_keys.h"
 
@@ -49,6 +49,7 @@ enum gb_http_origin_phase {
     GB_HTTP_ORIGIN_RESOLVE,  /* look up the key, or wait for the origin */
     GB_HTTP_ORIGIN_DISCARD,  /* discard the previous lookup, then resolve */
     GB_HTTP_ORIGIN_UNLISTED, /* a miss without a lookup: no marker lists the variant */
+    GB_HTTP_ORIGIN_OWN,      /* start a fetch that is not shared, without another lookup */
     GB_HTTP_ORIGIN_SERVE,    /* respond with the request's object */
 };
 
@@ -62,6 +63,9 @@ enum gb_http_stored_state {
     GB_HTTP_STORED_NONE,
     GB_HTTP_STORED_STALE,     /* the next fetch revalidates it */
     GB_HTTP_STORED_VALIDATED, /* a 304 has confirmed the object with `version` */
+    /* A record that lacks pages. The next fetch has no validators, and its response decides. */
+    GB_HTTP_STORED_PARTIAL,
+    GB_HTTP_STORED_PARTIAL_STALE,
 };
 
 /* The stored response that the request revalidates. */
@@ -95,16 +99,14 @@ struct gb_http_cache_status {
 enum gb_http_relay_source {
     GB_HTTP_RELAY_FILL,
     GB_HTTP_RELAY_STORE, /* the client fell behind the fill's window, and reads the stored object */
-    GB_HTTP_RELAY_REFETCHING, /* the bytes are lost; waiting for the headers of a second fetch */
-    /* The second fetch supplies the body. */
-    GB_HTTP_RELAY_REFETCHED,
 };
 
 /* The progress of relaying a body from the origin to the client. */
 struct gb_http_relay {
     enum gb_http_relay_source source;
-    uint64_t at;  /* offset of the next byte to send */
-    uint64_t end; /* offset after the last byte to send; UINT64_MAX: unknown */
+    uint64_t offset; /* in the object, of the first byte of the fill's body */
+    uint64_t at;     /* offset of the next byte to send */
+    uint64_t end;    /* offset after the last byte to send; UINT64_MAX: unknown */
 };
 
 /* Whether the origin has confirmed to this client that the response of another client's fill is
@@ -120,7 +122,8 @@ enum gb_http_confirmation {
  * refuse it. */
 enum gb_http_orphans {
     GB_HTTP_ORPHANS_NONE,
-    GB_HTTP_ORPHANS_ENDED, /* the origin may take a while to notice, so a retry is worthwhile */
+    GB_HTTP_ORPHANS_ENDED,   /* the origin may take a while to notice, so a retry is worthwhile */
+    GB_HTTP_ORPHANS_AWAITED, /* the request has paused for that, and is not repeated again */
 };
 
 struct gb_http_origin {
@@ -141,10 +144,10 @@ struct gb_http_origin {
     /* An earlier follower, kept to compare its response with that of `follower`; NULL: none. */
     struct gb_origin_follower *parked;
     enum gb_http_confirmation confirmation;
-    /* Queues the request while a page fetch waits for memory. */
+    uint64_t stamp; /* gb_origin_stamp before the lookup of the base key */
     struct gb_origin_ticket ticket;
     struct gb_http_relay relay;
-    struct gb_http_remainder remainder;
+    struct gb_http_repair repair;
     struct gb_http_pages *pages;     /* owned; NULL: no paged object is being served */
     struct gb_http_s3_read *s3_read; /* owned; NULL: not a cacheable S3 read */
     struct gb_http_cache_status status;

@@ -1,126 +1,66 @@
 /*
  * Serves an object that is cached in pages (docs/adr/0036-pages.md).
  *
- * Problem: a direct download is one response from the origin, but a paged download takes many. Any
- * of them may fail or show another version after the client has received the first bytes.
+ * Problem: a download must work through the cache whenever it works directly. An origin may
+ * authorise, count and version each request anew, so the response must not depend on a request that
+ * is sent after it has begun.
  *
- * Method: send the pages in order, each from the store or from a fill, and fetch the following ones
- * ahead. Each result of a page request (origin_match.h) has a reaction that keeps the download
- * working:
+ * Method: one run covers the response from its first missing page to its last, and the response
+ * waits for that run's headers. If they do not match the record, the client's own request is sent
+ * instead. Each byte is then sent from a run's window if it is there, and otherwise from the store.
+ * Only a broken connection, an eviction or a read error makes a further request necessary
+ * (http_repair.h).
  *
- *     result           before the response has begun       afterwards
- *     the page         send it                             send it
- *     another version  delete the record, start again      delete it, fetch the remainder at once
- *     a refusal        forward the client's own request    retry, then close the connection
- *     an error         retry, then forward the request     retry for longer, then close it
- *
- * More can be rescued before the response has begun. So the response first waits for a *precheck*:
- * the origin's response for the first missing page after the response's first page, even if the
- * pages in between are stored.
- *
- * Invariants: a response never mixes two versions, since every page has matched the record. `at`
- * never exceeds `end`. A page is current until `at` has passed it; stored pages that follow each
- * other are sent as one body, so `at` may pass several at once.
+ * Invariants: before a response begins, each of its bytes is stored or belongs to a run whose
+ * headers have matched. So it never mixes two versions.
  */
 #include "server/http/proxy/http_pages.h"
 
 #include <errno.h>
-#include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/assert.h"
 #include "base/bits.h"
-#include "base/macros.h"
 #include "proto/http/http_encoding.h"
-#include "server/backend/count_get.h"
 #include "server/http/proxy/http_origin.h"
-#include "server/http/proxy/http_pages_ahead.h"
+#include "server/http/proxy/http_runs.h"
 #include "server/origin/origin_grant.h"
+#include "server/origin/origin_paging.h"
 
-#define RETRY_PAUSE_MS      100 /* quadruples with each retry */
-#define RETRY_PAUSE_MAX_MS  4000
-#define RETRIES_BEFORE      2u /* before the response has begun; none for S3, whose clients retry */
-#define RETRIES_AFTER       6u
-#define SCANNED_MAX         4096u /* pages that one search for a missing page examines */
-/* The short time limit of the precheck: see precheck_limit_ms. */
-#define PRECHECK_MS         1000
-/* A response stops requesting single pages after the origin has sent this many inside a 200. */
-#define WHOLE_RESPONSES_MAX 2u
+/* After the store has lost this many pages, the rest of the response bypasses it. */
+#define LOSSES_MAX 2u
 
-/* The source of the current page, or the reason why it has none. */
-enum source {
-    /* Not chosen yet: open_page comes next. */
-    SOURCE_NONE,
-    SOURCE_QUEUED, /* its fetch waits for memory */
-    SOURCE_STORE,
-    SOURCE_FILL,      /* the fill of the request's follower */
-    SOURCE_PURGE,     /* the object has changed, and its record is being deleted */
-    SOURCE_CHANGED,   /* the record has been deleted */
-    SOURCE_REMAINDER, /* one fetch supplies all remaining bytes (http_remainder.h) */
-    SOURCE_FAILED,
+#define ORPHANS_PAUSE_MS 400 /* for orphans to end, and for the origin to notice */
+
+enum state {
+    STATE_IDLE,    /* no read of the store is in progress */
+    STATE_READING, /* the request's body reads stored pages, from `rest.first` on */
+    STATE_ENDING,  /* --s3: the object has changed, and its grants are being ended */
+    STATE_CHANGED, /* --s3: they have been */
 };
 
-/* The page fetch whose headers the response waits for before it begins. */
-struct precheck {
-    struct gb_origin_follower *follower; /* NULL: no precheck, or its fetch waits for memory */
-    struct gb_deadline deadline;         /* armed while the response waits */
-    uint64_t page;
-};
-
-/* The state of a paged response. If the request ends during SOURCE_PURGE, on_purged frees it. */
+/* The state of a paged response. If the request ends during STATE_ENDING, on_ended frees it. */
 struct gb_http_pages {
     struct gb_http_conn *conn; /* NULL: the request has ended */
     struct gb_origin_record record;
-    uint64_t at; /* offset in the object of the next byte to send */
-    /* The offset after the last byte to send. */
-    uint64_t end;
-    uint64_t page;
-    uint64_t next_ahead; /* the first page that read-ahead has not handled */
-    unsigned window;     /* pages that may be in flight, including the current one */
-    enum source source;
-    unsigned origin_failures; /* failed fetches of the current page */
-    /* Failed reads of the current page from the store. After one, the page is fetched again. After
-     * two, that fetch is neither shared nor stored. */
-    unsigned store_failures;
-    /* Pages that came as part of a 200, because the origin ignored the range. */
-    unsigned whole_responses;
-    uint64_t missed[64]; /* 1 + each page that lately counted as a miss; covers any `window` */
-    struct precheck precheck;
-    struct gb_http_ahead ahead;
-    char *lines; /* owned: see gb_http_pages_lines; NULL: the request's own lines */
+    struct gb_origin_span range;   /* the response's bytes; with several ranges, the first */
+    struct gb_origin_span rest;    /* those that have not been sent */
+    struct gb_origin_span fetched; /* those that have counted as misses */
+    enum state state;
+    unsigned losses;  /* pages that the store could not read, or evicted right after their run */
+    uint64_t damaged; /* 1 + an unreadable page that has yet to be requested again; 0: none */
+    unsigned joins;   /* runs of other clients that have failed this one */
+    struct gb_http_streams streams;
     char key[GB_ORIGIN_PAGE_KEY_MAX];
 };
 
-/* ---- the first fetch ----------------------------------------------------------------------- */
+/* ---- what pages can serve ------------------------------------------------------------------- */
 
-static bool contains(struct gb_http_text text, const char *part)
-{
-    return text.len > 0 && memmem(text.at, text.len, part, strlen(part)) != NULL;
-}
-
-/* Returns whether the request's range is short enough for all its pages to be fetched at once. */
-static bool has_short_range(const struct gb_http_conn *conn)
-{
-    const struct gb_origin_options *options = gb_origin_options(conn->http->origin);
-    struct gb_http_ranges ranges;
-    return conn->request.method == GB_HTTP_GET &&
-           gb_http_range_resolve(conn->request.fields.range, INT64_MAX, &ranges) ==
-               GB_HTTP_RANGE_PART &&
-           ranges.at[0].len <= options->page_bytes * options->pages_ahead;
-}
-
-/* A presigned URL may expire during a long download, so only its short ranges are paged. */
 bool gb_http_pages_are_usable(const struct gb_http_conn *conn)
 {
-    const struct gb_http_request *request = &conn->request;
-    const struct gb_http_origin *origin = request->origin;
+    const struct gb_http_origin *origin = conn->request.origin;
     return gb_origin_options(conn->http->origin)->page_bytes > 0 &&
-           origin->paging != GB_HTTP_PAGING_OFF && origin->use < GB_HTTP_CACHE_UNSTORED &&
-           !contains(request->fields.range, ",") &&
-           (origin->client.signed_parts == GB_ORIGIN_SIGNED_NOTHING ||
-            (origin->client.signed_parts == GB_ORIGIN_SIGNED_METHOD && has_short_range(conn)));
+           origin->paging != GB_HTTP_PAGING_OFF && origin->use < GB_HTTP_CACHE_UNSTORED;
 }
 
 bool gb_http_pages_accepts_encoding(const struct gb_http_conn *conn, struct gb_http_text lines)
@@ -141,599 +81,6 @@ bool gb_http_pages_accepts_encoding(const struct gb_http_conn *conn, struct gb_h
     return false;
 }
 
-struct gb_http_text gb_http_pages_range(char text[GB_HTTP_PAGES_RANGE_MAX], uint64_t first,
-                                        uint64_t end)
-{
-    (void)snprintf(text, GB_HTTP_PAGES_RANGE_MAX, "Range:bytes=%" PRIu64 "-%" PRIu64 "\n", first,
-                   end - 1);
-    return gb_http_text_of(text);
-}
-
-void gb_http_pages_plan(struct gb_http_conn *conn, struct gb_origin_fetch_args *args,
-                        char range[GB_HTTP_PAGES_RANGE_MAX])
-{
-    const struct gb_http_request *request = &conn->request;
-    struct gb_http_origin *origin = request->origin;
-    const uint64_t page_bytes = gb_origin_options(conn->http->origin)->page_bytes;
-    struct gb_http_ranges ranges;
-    if (!gb_http_pages_are_usable(conn)) {
-        return;
-    }
-    args->role = GB_ORIGIN_ROLE_GET;
-    if (origin->stored.state == GB_HTTP_STORED_STALE && origin->stored.kept.record.id != 0) {
-        args->role = GB_ORIGIN_ROLE_CHECK;
-        args->range = gb_http_pages_range(range, 0, 1);
-    } else if (request->method == GB_HTTP_GET && !contains(request->fields.range, "=-") &&
-               gb_http_range_resolve(request->fields.range, INT64_MAX, &ranges) ==
-                   GB_HTTP_RANGE_PART) {
-        /* A suffix range ("=-") is excluded: its first page depends on the unknown size. */
-        args->role = GB_ORIGIN_ROLE_PROBE;
-        args->page.number = ranges.at[0].first / page_bytes;
-        args->range = gb_http_pages_range(range, args->page.number * page_bytes,
-                                          (args->page.number + 1) * page_bytes);
-    } else {
-        return;
-    }
-    /* The cache applies the client's range and conditions to the result. */
-    origin->scope = GB_HTTP_SCOPE_WHOLE;
-    args->conditions.len = 0;
-}
-
-/* ---- finding a page ------------------------------------------------------------------------ */
-
-/* Returns the offset at which a page begins, or the object's size for a page beyond its end. */
-static uint64_t page_start(const struct gb_http_pages *pages, uint64_t page)
-{
-    return gb_min(page * pages->record.page_bytes, pages->record.size);
-}
-
-/* Returns whether the store has the page, with the length that the record implies. */
-static bool is_stored(struct gb_loop *loop, const struct gb_origin_record *record, uint64_t page,
-                      struct goblin_info *info)
-{
-    char key[GB_ORIGIN_PAGE_KEY_MAX];
-    return gb_backend_stat(loop, gb_origin_page_key(key, record, page), info) == GOBLIN_OK &&
-           info->size == gb_min(record->page_bytes, record->size - page * record->page_bytes);
-}
-
-/* Returns the first page from `page` on that is missing or begins at `end` or later. Stops after
- * SCANNED_MAX stored pages, and then returns the next one. */
-static uint64_t skip_stored(struct gb_loop *loop, const struct gb_origin_record *record,
-                            uint64_t page, uint64_t end)
-{
-    struct goblin_info info;
-    const uint64_t limit = page + SCANNED_MAX;
-    while (page < limit && page * record->page_bytes < end &&
-           is_stored(loop, record, page, &info)) {
-        page++;
-    }
-    return page;
-}
-
-bool gb_http_pages_are_stored(struct gb_loop *loop, const struct gb_origin_record *record,
-                              uint64_t first, uint64_t end)
-{
-    return skip_stored(loop, record, first / record->page_bytes, end) * record->page_bytes >= end;
-}
-
-/* Starts or joins the fill of a page. If the store has failed twice to deliver the page, the fetch
- * bypasses the store. Errors: as gb_origin_follow. */
-static int fetch_page(struct gb_http_pages *pages, uint64_t page, enum gb_origin_need need,
-                      struct gb_origin_follower **follower)
-{
-    const struct gb_http_request *request = &pages->conn->request;
-    const struct gb_http_object *object = &request->lookup.object;
-    char key[GB_ORIGIN_PAGE_KEY_MAX];
-    char range[GB_HTTP_PAGES_RANGE_MAX];
-    char condition[GB_HTTP_ETAG_BYTES + sizeof("If-Match:\n")];
-    (void)snprintf(condition, sizeof(condition), "If-Match:%s\n", object->etag);
-    struct gb_origin_fetch_args args = {
-        .key = gb_origin_page_key(key, &pages->record, page),
-        .range = gb_http_pages_range(range, page_start(pages, page), page_start(pages, page + 1)),
-        .conditions = gb_http_text_of(condition),
-        .meta = {object->meta, object->info.meta_len},
-        .no_validators = true,
-        .authorized = request->origin->client.authorized,
-        .role = GB_ORIGIN_ROLE_PAGE,
-        .page = {.base = {request->key, request->origin->base_len}, .number = page, .need = need},
-    };
-    if (gb_origin_is_congested(pages->conn->http->origin, pages->conn->http->loop)) {
-        gb_http_ahead_limit(&pages->ahead, pages->conn->socket);
-    }
-    args.base = args.key;
-    args.unshared = args.unstored = need == GB_ORIGIN_NEED_AGAIN && pages->store_failures > 1;
-    int rc = gb_http_origin_fetch(pages->conn, &args, follower);
-    if (rc >= 0 && pages->missed[page % GB_ARRAY_LEN(pages->missed)] != page + 1) {
-        pages->missed[page % GB_ARRAY_LEN(pages->missed)] = page + 1;
-        pages->conn->request.fetched = true;
-        gb_count_get(pages->conn->http->loop, args.key);
-    }
-    return rc;
-}
-
-/* Starts the fills of the missing pages within the window. Stops at the first fill that cannot
- * start, and does nothing once the origin has ignored a range. */
-static void read_ahead(struct gb_http_pages *pages)
-{
-    pages->next_ahead = gb_max(pages->next_ahead, pages->page + 1);
-    for (; pages->whole_responses == 0 && pages->next_ahead < pages->page + pages->window &&
-           page_start(pages, pages->next_ahead) < pages->end;
-         pages->next_ahead++) {
-        struct gb_origin_follower *follower = NULL;
-        struct goblin_info info;
-        int rc = is_stored(pages->conn->http->loop, &pages->record, pages->next_ahead, &info)
-                     ? -EEXIST
-                     : fetch_page(pages, pages->next_ahead, GB_ORIGIN_NEED_LATER, &follower);
-        gb_http_ahead_add(&pages->ahead, pages->next_ahead, follower);
-        if (rc < 0 && rc != -EEXIST) {
-            return;
-        }
-    }
-}
-
-/* A gb_http_locate_fn. A page that is still in the window of its fill is sent from there. */
-static bool locate_page(struct gb_http_conn *conn, uint64_t offset, struct gb_http_source *source)
-{
-    struct gb_http_pages *pages = conn->request.origin->pages;
-    const uint64_t page = offset / pages->record.page_bytes;
-    struct goblin_info info;
-    if (gb_http_ahead_has(&pages->ahead, page) ||
-        !is_stored(conn->http->loop, &pages->record, page, &info)) {
-        return false;
-    }
-    *source = (struct gb_http_source){
-        .key = gb_origin_page_key(pages->key, &pages->record, page),
-        .version = info.version,
-        .start = page_start(pages, page),
-        .end = page_start(pages, page + 1),
-        .counted = pages->missed[page % GB_ARRAY_LEN(pages->missed)] == page + 1,
-    };
-    return true;
-}
-
-/* Prepares the request's body to read from the store, from `at` on and for as long as the pages are
- * stored. Returns SOURCE_STORE, or SOURCE_NONE if the current page is missing or memory is
- * short. */
-static enum source open_stored(struct gb_http_pages *pages)
-{
-    struct gb_http_request *request = &pages->conn->request;
-    const struct gb_http_range rest = {pages->at, pages->end - pages->at};
-    struct gb_http_source source;
-    if (!locate_page(pages->conn, pages->at, &source) ||
-        gb_http_body_init(pages->conn, &rest, 1, "") < 0) {
-        return SOURCE_NONE;
-    }
-    request->body.source = source;
-    request->body.locate = locate_page;
-    gb_http_origin_leave(request->origin);
-    return SOURCE_STORE;
-}
-
-/* Chooses the source of the current page: the fill that fetched it ahead, the store, or a new
- * fill. */
-static enum source open_page(struct gb_http_pages *pages)
-{
-    struct gb_http_origin *origin = pages->conn->request.origin;
-    gb_http_origin_leave(origin);
-    gb_http_body_reset(pages->conn);
-    origin->follower = gb_http_ahead_take(&pages->ahead, pages->page);
-    if (origin->follower != NULL) {
-        return SOURCE_FILL;
-    }
-    if (pages->store_failures == 0 && open_stored(pages) == SOURCE_STORE) {
-        return SOURCE_STORE;
-    }
-    if (pages->whole_responses >= WHOLE_RESPONSES_MAX) {
-        return SOURCE_REMAINDER;
-    }
-    int rc = fetch_page(pages, pages->page,
-                        pages->store_failures > 0 ? GB_ORIGIN_NEED_AGAIN : GB_ORIGIN_NEED_NOW,
-                        &origin->follower);
-    if (rc == -EAGAIN) {
-        return SOURCE_QUEUED;
-    }
-    /* Another fill has stored the page meanwhile. */
-    if (rc == -EEXIST) {
-        enum source source = open_stored(pages);
-        pages->store_failures += source == SOURCE_NONE;
-        return source;
-    }
-    origin->status.forward = origin->status.forward != NULL ? origin->status.forward : "partial";
-    return rc < 0 ? SOURCE_FAILED : SOURCE_FILL;
-}
-
-/* ---- responses other than the page ---------------------------------------------------------- */
-
-/* Pauses the request before another fetch of the current page, and returns SOURCE_NONE. Returns
- * SOURCE_FAILED if no retry is left. The origin may limit concurrent requests, so read-ahead starts
- * again from one page. */
-static enum source schedule_retry(struct gb_http_pages *pages)
-{
-    struct gb_http_conn *conn = pages->conn;
-    const unsigned before = conn->request.s3 != NULL ? 0 : RETRIES_BEFORE;
-    gb_http_origin_leave(conn->request.origin);
-    gb_http_ahead_leave(&pages->ahead);
-    pages->window = 1;
-    if (pages->origin_failures >= (conn->request.responded ? RETRIES_AFTER : before)) {
-        return SOURCE_FAILED;
-    }
-    uint64_t pause_ms = (uint64_t)RETRY_PAUSE_MS << 2 * pages->origin_failures++;
-    gb_http_resume_after(conn, (int64_t)gb_min(pause_ms, RETRY_PAUSE_MAX_MS));
-    return SOURCE_NONE;
-}
-
-static void on_purged(void *arg, int result)
-{
-    struct gb_http_pages *pages = arg;
-    (void)result;
-    GB_DEV_ASSERT(pages->source == SOURCE_PURGE);
-    pages->source = SOURCE_CHANGED;
-    if (pages->conn == NULL) {
-        free(pages);
-    } else {
-        gb_http_resume(pages->conn);
-    }
-}
-
-/* Deletes the record after a page has shown another version. Returns SOURCE_CHANGED, or
- * SOURCE_PURGE while the delete is pending. An S3 record is kept, since a versionId may still name
- * its version; only the object's grants are ended. */
-static enum source discard_record(struct gb_http_pages *pages)
-{
-    GB_DEV_ASSERT(pages->source == SOURCE_STORE || pages->source == SOURCE_FILL);
-    struct gb_http_conn *conn = pages->conn;
-    struct gb_loop *loop = conn->http->loop;
-    const struct goblin_slice base = {conn->request.key, conn->request.origin->base_len};
-    if (conn->request.s3 != NULL) {
-        const struct gb_origin_grant_end end = {.key = base, .done = on_purged, .arg = pages};
-        return gb_origin_grant_end(loop, &end) == GB_PENDING ? SOURCE_PURGE : SOURCE_CHANGED;
-    }
-    const struct gb_origin_purge purge = {
-        .key = {conn->request.key, conn->request.key_len},
-        .version = conn->request.lookup.object.info.version,
-        .done = on_purged,
-        .arg = pages,
-    };
-    gb_origin_count_mismatch(conn->http->origin, base, purge.version, loop->now_ms);
-    return gb_origin_purge(conn->http->origin, loop, &purge) == GB_PENDING ? SOURCE_PURGE
-                                                                           : SOURCE_CHANGED;
-}
-
-/*
- * Returns the next source after the fill of the current page has failed.
- *
- * If another client started that fill, a refusal or a 200 makes this client fetch the page itself
- * (SOURCE_NONE). A refusal of another client proves nothing about this client's rights, and a fetch
- * for read-ahead does not read a 200.
- */
-static enum source handle_failed_fill(struct gb_http_pages *pages,
-                                      const struct gb_origin_follower *follower)
-{
-    if (gb_http_origin_end_orphans(pages->conn)) {
-        return schedule_retry(pages);
-    }
-    switch (gb_origin_page_result(follower)) {
-    case GB_ORIGIN_MATCH_OTHER_VERSION:
-        return discard_record(pages);
-    case GB_ORIGIN_MATCH_REFUSAL:
-        if (!gb_origin_is_first(follower)) {
-            return SOURCE_NONE;
-        }
-        /* Too late to forward once the response has begun. Retry then, since the origin may have
-         * refused only a second connection. */
-        return pages->conn->request.responded ? schedule_retry(pages) : SOURCE_FAILED;
-    case GB_ORIGIN_MATCH_WHOLE:
-        return gb_origin_is_first(follower) ? SOURCE_REMAINDER : SOURCE_NONE;
-    default:
-        return schedule_retry(pages);
-    }
-}
-
-/* Returns true if the fill has bytes of the page or will resume the connection. Otherwise sets the
- * next source. */
-static bool follow_fill(struct gb_http_pages *pages, enum gb_origin_state state)
-{
-    /* The page may not be shared. Two failures make the next fetch an unshared one. */
-    if (state == GB_ORIGIN_NOT_SHARED) {
-        pages->store_failures += 2;
-        pages->source = SOURCE_NONE;
-    } else if (state == GB_ORIGIN_FAILED) {
-        pages->source = handle_failed_fill(pages, pages->conn->request.origin->follower);
-    }
-    return state == GB_ORIGIN_REQUESTING || state == GB_ORIGIN_RESPONDED;
-}
-
-/* Tries sources for the current page until one can be read or the request has to wait. Returns true
- * if the page can be sent now. After false the connection will be resumed, unless the source is
- * SOURCE_CHANGED, SOURCE_REMAINDER or SOURCE_FAILED. */
-static bool await_page(struct gb_http_pages *pages)
-{
-    struct gb_http_request *request = &pages->conn->request;
-    if (pages->source == SOURCE_QUEUED) {
-        pages->source = SOURCE_NONE;
-    }
-    for (;;) {
-        if (pages->source == SOURCE_NONE && request->body.active == NULL &&
-            !gb_http_is_paused(pages->conn)) {
-            pages->source = open_page(pages);
-            read_ahead(pages);
-        } else if (pages->source == SOURCE_STORE) {
-            /* Before the response begins, wait until the first bytes have really been read. */
-            if (!request->responded) {
-                gb_http_body_read(pages->conn);
-            }
-            if (request->body.count > 0 || request->body.error == 0) {
-                return request->responded || request->body.count > 0;
-            }
-            pages->store_failures += request->body.error != GB_HTTP_NO_PAGE;
-            pages->source = SOURCE_NONE;
-        } else if (pages->source == SOURCE_FILL) {
-            const enum gb_origin_state state = gb_origin_state(request->origin->follower);
-            if (follow_fill(pages, state)) {
-                return state == GB_ORIGIN_RESPONDED;
-            }
-        } else {
-            return false;
-        }
-    }
-}
-
-/* ---- sending ------------------------------------------------------------------------------- */
-
-/* Sends bytes from the store. Returns false if the request has to wait, and true at the end of the
- * stored pages or after a read error. */
-static bool send_stored(struct gb_http_pages *pages)
-{
-    const struct gb_http_body *body = &pages->conn->request.body;
-    bool complete = gb_http_body_send(pages->conn);
-    pages->at = body->send_offset;
-    return complete || (body->count == 0 && body->error != 0);
-}
-
-/* Sends bytes of the current page from its fill. Returns false if the request has to wait. */
-static bool send_fetched(struct gb_http_pages *pages)
-{
-    GB_DEV_ASSERT(pages->source == SOURCE_FILL);
-    struct gb_http_conn *conn = pages->conn;
-    struct gb_origin_follower *follower = conn->request.origin->follower;
-    uint64_t start = page_start(pages, pages->page);
-    uint64_t offset = pages->at - start;
-    uint64_t end = gb_min(pages->end, page_start(pages, pages->page + 1)) - start;
-    GB_DEV_ASSERT(pages->at >= start && offset < end);
-    ssize_t rc = gb_http_origin_relay(conn, follower, &offset, end);
-    pages->at = start + offset;
-    if (rc == GB_ORIGIN_WAIT) {
-        /* Move a slow client to the stored page, so that it does not hold the fill's window. */
-        if (gb_conn_is_blocked(conn->socket) && pages->store_failures < 2 &&
-            gb_origin_is_finished(follower) && open_stored(pages) == SOURCE_STORE) {
-            pages->source = SOURCE_STORE;
-        }
-        return false;
-    }
-    /* The bytes have left the window. Read them from the store, or else fetch them unshared. */
-    if (rc == GB_ORIGIN_STORED || rc == GB_ORIGIN_LOST) {
-        pages->source = open_stored(pages);
-        pages->store_failures += pages->source == SOURCE_NONE ? 2 : 0;
-    } else if (rc != GB_ORIGIN_END) {
-        pages->source = schedule_retry(pages);
-    }
-    return true;
-}
-
-/* Advances to the next page, and doubles the read-ahead window up to its limit. */
-static void advance_page(struct gb_http_pages *pages)
-{
-    const struct gb_origin_follower *follower = pages->conn->request.origin->follower;
-    pages->whole_responses +=
-        pages->source == SOURCE_FILL && gb_origin_facts(follower).range_ignored;
-    pages->page++;
-    pages->source = pages->source == SOURCE_STORE ? SOURCE_STORE : SOURCE_NONE;
-    pages->origin_failures = pages->store_failures = 0;
-    pages->window = (unsigned)gb_min(UINT64_C(2) * pages->window,
-                                     gb_origin_options(pages->conn->http->origin)->pages_ahead);
-}
-
-/* Makes the page that holds `at` the current one. */
-static void catch_up(struct gb_http_pages *pages)
-{
-    const uint64_t before = pages->page;
-    while (pages->at >= page_start(pages, pages->page + 1)) {
-        advance_page(pages);
-    }
-    if (pages->page != before && pages->source == SOURCE_STORE) {
-        read_ahead(pages);
-    }
-}
-
-/* Writes as much of the body as possible. Returns true when the body is complete. */
-static bool produce_body(struct gb_http_conn *conn)
-{
-    struct gb_http_pages *pages = conn->request.origin->pages;
-    while (pages->at < pages->end && !gb_conn_is_closed(conn->socket) &&
-           pages->source != SOURCE_REMAINDER) {
-        catch_up(pages);
-        if (!await_page(pages) ||
-            !(pages->source == SOURCE_STORE ? send_stored(pages) : send_fetched(pages))) {
-            break;
-        }
-    }
-    if (gb_conn_is_blocked(conn->socket)) {
-        gb_http_ahead_leave(&pages->ahead);
-    }
-    /* Another replica may still have the old version, so try to fetch the remainder. All S3 servers
-     * have the same version, so there the old one is gone. */
-    if (pages->source == SOURCE_CHANGED && conn->request.s3 == NULL) {
-        pages->source = SOURCE_REMAINDER;
-    }
-    if (pages->source == SOURCE_REMAINDER) {
-        gb_http_remainder_send(conn, &conn->request.origin->remainder, &pages->at, pages->end);
-    } else if (pages->source == SOURCE_CHANGED || pages->source == SOURCE_FAILED) {
-        gb_http_abort(conn,
-                      pages->source == SOURCE_CHANGED ? GB_CONN_END_changed : GB_CONN_END_broken);
-    }
-    GB_DEV_ASSERT(pages->at <= pages->end);
-    return pages->at == pages->end;
-}
-
-/* ---- before the response begins ------------------------------------------------------------ */
-
-static void end_precheck(struct gb_http_pages *pages)
-{
-    gb_wheel_drop(&pages->conn->http->loop->wheel, &pages->precheck.deadline);
-    gb_origin_leave(pages->precheck.follower);
-    pages->precheck.follower = NULL;
-}
-
-static void on_precheck_timeout(struct gb_deadline *deadline)
-{
-    struct gb_http_pages *pages =
-        GB_CONTAINER_OF(deadline, struct gb_http_pages, precheck.deadline);
-    end_precheck(pages);
-    gb_http_resume(pages->conn);
-}
-
-/* Returns how long the response waits for the precheck. An origin may give each response a new
- * ETag, and no retry could then finish a response that has begun. So the wait is short only for S3,
- * or if the second page is stored, which shows that two responses have matched the record. */
-static int64_t precheck_limit_ms(const struct gb_http_pages *pages)
-{
-    const struct gb_http_conn *conn = pages->conn;
-    return conn->request.s3 != NULL || pages->precheck.page > pages->page + 1
-               ? PRECHECK_MS
-               : gb_origin_options(conn->http->origin)->timeout_ms;
-}
-
-/* Starts the precheck, if the response has a missing page after its first. The first page proves
- * nothing, because it may be stored or come from a fetch that began earlier. An S3 request that has
- * just contacted the origin needs no precheck. */
-static void begin_precheck(struct gb_http_pages *pages)
-{
-    GB_DEV_ASSERT(pages->precheck.follower == NULL);
-    struct gb_loop *loop = pages->conn->http->loop;
-    const struct gb_http_request *request = &pages->conn->request;
-    if (page_start(pages, pages->page + 1) >= pages->end ||
-        request->fields.cache_control.only_if_cached ||
-        (request->s3 != NULL && request->origin->status.forward != NULL)) {
-        return;
-    }
-    struct precheck *check = &pages->precheck;
-    check->page = skip_stored(loop, &pages->record, pages->page + 1, pages->end);
-    int rc = page_start(pages, check->page) < pages->end
-                 ? fetch_page(pages, check->page, GB_ORIGIN_NEED_LATER, &check->follower)
-                 : -EEXIST;
-    /* If memory is short, queue for the fetch only if the response would otherwise not hear from
-     * the origin at all. */
-    if (rc >= 0 || (rc == -EAGAIN && pages->source == SOURCE_STORE)) {
-        check->deadline.fire = on_precheck_timeout;
-        gb_loop_arm(loop, &check->deadline, loop->now_ms + precheck_limit_ms(pages));
-    }
-}
-
-/* Returns true if the response may begin. Returns false while the precheck is pending, or after it
- * has failed and changed the source. If the origin has just sent the current page, an error or a
- * refusal is left to the retries of the prechecked page. */
-static bool await_precheck(struct gb_http_pages *pages)
-{
-    struct precheck *check = &pages->precheck;
-    /* The precheck had no memory when it began. Try again, and wait in the queue. */
-    if (check->follower == NULL && gb_wheel_is_armed(&check->deadline) &&
-        fetch_page(pages, check->page, GB_ORIGIN_NEED_NOW, &check->follower) == -EAGAIN) {
-        return false;
-    }
-    struct gb_origin_follower *follower = check->follower;
-    if (follower == NULL) {
-        end_precheck(pages);
-        return true;
-    }
-    const enum gb_origin_state state = gb_origin_state(follower);
-    if (state == GB_ORIGIN_REQUESTING) {
-        return false;
-    }
-    const enum gb_origin_match_result result =
-        state == GB_ORIGIN_FAILED ? gb_origin_page_result(follower) : GB_ORIGIN_MATCH_PART;
-    bool fails = pages->conn->request.origin->status.forward == NULL &&
-                 (result == GB_ORIGIN_MATCH_ERROR ||
-                  (result == GB_ORIGIN_MATCH_REFUSAL && gb_origin_is_first(follower)));
-    end_precheck(pages);
-    if (result == GB_ORIGIN_MATCH_OTHER_VERSION || fails) {
-        pages->source = fails ? SOURCE_FAILED : discard_record(pages);
-        return false;
-    }
-    return true;
-}
-
-/* nginx compresses without Vary by default. An unencoded record then also serves clients that
- * accept gzip, and their page fetches must not bring compressed bytes. */
-struct gb_http_text gb_http_pages_lines(struct gb_http_conn *conn)
-{
-    struct gb_http_pages *pages = conn->request.origin->pages;
-    const struct gb_http_object *object = &conn->request.lookup.object;
-    const struct gb_http_text lines = conn->request.origin->headers.lines;
-    const struct gb_http_text header = GB_HTTP_TEXT("Accept-Encoding");
-    struct gb_origin_kept record;
-    if (pages == NULL || gb_origin_head_find(lines, header).at == NULL) {
-        return lines;
-    }
-    gb_origin_kept_read(&record, object->meta, object->info.meta_len, 0);
-    if (pages->lines == NULL && gb_origin_match_encoding(record.lines).len == 0 &&
-        !gb_origin_match_varies_by(record.lines, header)) {
-        pages->lines = strndup(lines.at, lines.len);
-        struct gb_http_text name;
-        struct gb_http_text value;
-        for (struct gb_http_text rest = gb_http_text_of(pages->lines);
-             gb_origin_head_next(&rest, &name, &value);) {
-            if (gb_http_text_same_name(name, header)) {
-                /* A line that begins with a blank is skipped. */
-                pages->lines[name.at - pages->lines] = ' ';
-            }
-        }
-    }
-    return pages->lines != NULL ? gb_http_text_of(pages->lines) : lines;
-}
-
-/* Evaluates the client's conditions and range, and responds if no page is needed. Otherwise creates
- * the paging state and starts the first fetches. */
-static enum gb_http_outcome begin_paging(struct gb_http_conn *conn)
-{
-    struct gb_http_request *request = &conn->request;
-    struct gb_http_object *object = &request->lookup.object;
-    const struct gb_http_text range = request->fields.range;
-    struct gb_http_ranges ranges;
-    object->info.size = object->record.size;
-    if (gb_http_get_select(conn, &ranges) == GB_HTTP_RESPONDED) {
-        return GB_HTTP_RESPONDED;
-    }
-    struct gb_http_pages *pages = request->origin->pages = malloc(sizeof(*pages));
-    if (pages == NULL) {
-        return gb_http_respond_error(conn, -ENOMEM);
-    }
-    /* A range with an explicit end reads ahead fully at once. Other requests start with one
-     * page. */
-    bool has_explicit_end = request->status == 206 && range.at[range.len - 1] != '-';
-    *pages = (struct gb_http_pages){
-        .conn = conn,
-        .record = object->record,
-        .at = ranges.at[0].first,
-        .end = ranges.at[0].first + ranges.at[0].len,
-        .page = ranges.at[0].first / object->record.page_bytes,
-        .window = has_explicit_end ? gb_origin_options(conn->http->origin)->pages_ahead : 1,
-        .ahead.loop = conn->http->loop,
-    };
-    request->origin->remainder.first = pages->at;
-    if (request->fields.cache_control.only_if_cached &&
-        !gb_http_pages_are_stored(conn->http->loop, &pages->record, pages->at, pages->end)) {
-        request->tier = GB_METRICS_TIER_miss;
-        return gb_http_respond_text(conn, 504, "not in the cache");
-    }
-    /* Start the fetches in the order of need, in case the origin limits a client's connections. */
-    if (request->body.active == NULL) {
-        pages->source = open_page(pages);
-    }
-    begin_precheck(pages);
-    read_ahead(pages);
-    return GB_HTTP_PENDING;
-}
-
 /* Returns whether the client's range is outside an encoded record. Such a range may still be valid:
  * an origin that compresses on the fly counts ranges in the uncompressed bytes. */
 static bool is_beyond_encoded_size(const struct gb_http_conn *conn)
@@ -749,34 +96,548 @@ static bool is_beyond_encoded_size(const struct gb_http_conn *conn)
     return gb_http_origin_is_encoded_range(conn, record.lines);
 }
 
+static struct gb_origin_span span_of(struct gb_http_range range)
+{
+    return (struct gb_origin_span){range.first, range.first + range.len};
+}
+
+static bool lacks_pages(struct gb_http_conn *conn, const struct gb_http_ranges *ranges)
+{
+    for (size_t i = 0; i < ranges->count; i++) {
+        const struct gb_origin_span missing = gb_http_runs_find_missing(
+            conn->http->loop, &conn->request.lookup.object.record, span_of(ranges->at[i]));
+        if (missing.first < missing.end) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool gb_http_pages_are_missing(struct gb_http_conn *conn)
+{
+    const struct gb_http_request *request = &conn->request;
+    const struct gb_http_object *object = &request->lookup.object;
+    const bool is_get = request->method == GB_HTTP_GET;
+    struct gb_http_ranges ranges;
+    enum gb_http_range_answer selection = GB_HTTP_RANGE_WHOLE;
+    const enum gb_http_verdict verdict = gb_http_evaluate_conditions(conn, object, true);
+    if (is_get && (verdict == GB_HTTP_NOT_MODIFIED || verdict == GB_HTTP_PRECONDITION_FAILED)) {
+        return false;
+    }
+    if (is_get && gb_http_range_if(request->fields.if_range, gb_http_text_of(object->etag),
+                                   object->modified_ms, conn->http->loop->wall_ms / 1000)) {
+        selection = gb_http_range_resolve(request->fields.range, object->record.size, &ranges);
+    }
+    if (selection == GB_HTTP_RANGE_WHOLE) {
+        ranges.at[0] = (struct gb_http_range){0, object->record.size};
+        ranges.count = 1;
+    }
+    return selection != GB_HTTP_RANGE_NONE && lacks_pages(conn, &ranges);
+}
+
+/* ---- stored pages --------------------------------------------------------------------------- */
+
+/* A gb_http_locate_fn. A page that is still in the window of its run is sent from there. */
+static bool locate_page(struct gb_http_conn *conn, uint64_t offset, struct gb_http_source *source)
+{
+    const struct gb_http_origin *origin = conn->request.origin;
+    struct gb_http_pages *pages = origin->pages;
+    const struct gb_origin_record *record = &pages->record;
+    const uint64_t page = offset / record->page_bytes;
+    struct goblin_info info;
+    if (pages->losses >= LOSSES_MAX || pages->damaged == page + 1 ||
+        (origin->follower != NULL && gb_origin_run_holds(origin->follower, offset)) ||
+        !gb_origin_paging_find(conn->http->loop, record, page, &info)) {
+        return false;
+    }
+    *source = (struct gb_http_source){
+        .key = gb_origin_page_key(pages->key, record, page),
+        .version = info.version,
+        .start = page * record->page_bytes,
+        .end = page * record->page_bytes + info.size,
+        .counted = pages->fetched.first <= offset && offset < pages->fetched.end,
+    };
+    return true;
+}
+
+/* Makes the request's body read from the store for as long as the pages are stored. Returns false
+ * if the next page is not. */
+static bool begin_reading(struct gb_http_pages *pages)
+{
+    struct gb_http_conn *conn = pages->conn;
+    const struct gb_http_range rest = {pages->rest.first, pages->rest.end - pages->rest.first};
+    struct gb_http_source source;
+    gb_http_body_reset(conn);
+    if (!locate_page(conn, rest.first, &source) || gb_http_body_init(conn, &rest, 1, "") < 0) {
+        return false;
+    }
+    conn->request.body.source = source;
+    conn->request.body.locate = locate_page;
+    pages->state = STATE_READING;
+    return true;
+}
+
+/* Returns whether reading has stopped, at a missing page or after an error, and all bytes that were
+ * read have been sent. A page that has only been evicted or replaced is not damaged. */
+static bool end_reading(struct gb_http_pages *pages)
+{
+    const struct gb_http_body *body = &pages->conn->request.body;
+    if (body->count > 0 || body->error == 0 || body->active != NULL) {
+        return false;
+    }
+    if (body->error != GB_HTTP_NO_PAGE &&
+        gb_backend_has_version(pages->conn->http->loop, body->source.key, body->source.version)) {
+        pages->damaged = body->source.start / pages->record.page_bytes + 1;
+        pages->losses++;
+    }
+    pages->state = STATE_IDLE;
+    return true;
+}
+
+/* ---- runs ----------------------------------------------------------------------------------- */
+
+/* Returns the bytes of the rest that only a run can supply. */
+static struct gb_origin_span find_missing(struct gb_http_pages *pages)
+{
+    if (pages->losses >= LOSSES_MAX) {
+        return pages->rest;
+    }
+    struct gb_origin_span missing =
+        gb_http_runs_find_missing(pages->conn->http->loop, &pages->record, pages->rest);
+    if (pages->damaged != 0) {
+        missing.end = missing.first < missing.end ? missing.end : pages->rest.first + 1;
+        missing.first = pages->rest.first;
+    }
+    return missing;
+}
+
+/* Starts or joins a run for the missing bytes, and makes it the request's follower.
+ * Errors: as gb_http_origin_fetch. */
+static int request_run(struct gb_http_pages *pages, struct gb_origin_span missing,
+                       enum gb_origin_purpose purpose)
+{
+    struct gb_http_conn *conn = pages->conn;
+    struct gb_http_origin *origin = conn->request.origin;
+    const bool bypasses = pages->losses >= LOSSES_MAX;
+    /* Another client's run can renew a stale record, unless that has been tried. */
+    const bool must_validate =
+        origin->stored.state == GB_HTTP_STORED_PARTIAL_STALE &&
+        (origin->restarts > 0 || conn->request.fields.cache_control.no_cache);
+    struct gb_origin_fetch_args args = {
+        .purpose = purpose,
+        .pages = {gb_http_runs_align(&pages->record, missing), missing, pages->damaged},
+        .unshared = bypasses || must_validate || pages->damaged != 0 || pages->joins > 0 ||
+                    origin->repair.tries > 0,
+        .unstored = bypasses,
+    };
+    /* After a try without progress, do not risk the bytes before the missing one again. */
+    if (bypasses || origin->repair.tries > 0) {
+        args.pages.requested.first = missing.first;
+    }
+    if (!gb_http_runs_are_allowed(conn)) {
+        args.pages.requested = pages->range;
+    }
+    int rc = gb_http_runs_request(conn, &args, &origin->follower);
+    if (rc >= 0) {
+        pages->fetched = missing;
+        conn->request.fetched = true;
+        origin->status.forward =
+            origin->status.forward != NULL ? origin->status.forward : "partial";
+    }
+    return rc;
+}
+
+static void on_ended(void *arg, int result)
+{
+    struct gb_http_pages *pages = arg;
+    (void)result;
+    GB_DEV_ASSERT(pages->state == STATE_ENDING);
+    pages->state = STATE_CHANGED;
+    if (pages->conn == NULL) {
+        free(pages);
+    } else {
+        gb_http_resume(pages->conn);
+    }
+}
+
+/* Ends the grants of an S3 object, after a run has shown that their version is not current. */
+static void end_grants(struct gb_http_pages *pages)
+{
+    const struct gb_http_request *request = &pages->conn->request;
+    const struct gb_origin_grant_end end = {
+        .key = {request->key, request->origin->base_len}, .done = on_ended, .arg = pages};
+    pages->state = gb_origin_grant_end(pages->conn->http->loop, &end) == GB_PENDING ? STATE_ENDING
+                                                                                    : STATE_CHANGED;
+}
+
+/* Requests the missing bytes again, during the response. Returns false if the request has to wait,
+ * or its connection has been closed. */
+static bool repair(struct gb_http_pages *pages)
+{
+    struct gb_http_conn *conn = pages->conn;
+    gb_http_streams_end(conn, &pages->streams);
+    if (!gb_http_repair_may_try(conn, pages->rest.first)) {
+        return false;
+    }
+    struct gb_origin_span missing = find_missing(pages);
+    missing.end = missing.first < missing.end ? missing.end : pages->rest.first + 1;
+    missing.first = pages->rest.first;
+    const int rc = request_run(pages, missing, GB_ORIGIN_FOR_REPAIR);
+    conn->request.origin->repair.tries += rc != -EAGAIN;
+    return rc != -EAGAIN;
+}
+
+/* ---- sending -------------------------------------------------------------------------------- */
+
+/* Sends bytes from the store. Returns false if the request has to wait. */
+static bool send_stored(struct gb_http_pages *pages)
+{
+    const bool complete = gb_http_body_send(pages->conn);
+    pages->rest.first = pages->conn->request.body.send_offset;
+    return complete || end_reading(pages);
+}
+
+/* Sends bytes from a run's window. Returns false if the client accepts no more. */
+static bool send_fetched(struct gb_http_pages *pages, struct gb_origin_follower *run)
+{
+    struct gb_http_conn *conn = pages->conn;
+    const uint64_t end = gb_min(pages->rest.end, gb_origin_facts(run).received);
+    return gb_http_origin_relay(conn, run, &pages->rest.first, end) != GB_ORIGIN_WAIT;
+}
+
+/* Sends the next bytes from the best source. Returns false if the request has to wait. */
+static bool send_next(struct gb_http_pages *pages)
+{
+    struct gb_http_conn *conn = pages->conn;
+    struct gb_http_origin *origin = conn->request.origin;
+    if (pages->state == STATE_READING) {
+        return send_stored(pages);
+    }
+    if (pages->state != STATE_IDLE) {
+        return pages->state == STATE_CHANGED && repair(pages);
+    }
+    enum gb_origin_place place;
+    struct gb_origin_follower *run =
+        gb_http_streams_want(conn, &pages->streams, pages->rest, &place);
+    /* The run that was requested for the damaged page has brought it. */
+    if (pages->fetched.first == pages->rest.first &&
+        (place == GB_ORIGIN_PLACE_WINDOW || place == GB_ORIGIN_PLACE_PASSED)) {
+        pages->damaged = 0;
+    }
+    if (gb_conn_is_blocked(conn->socket)) {
+        return false;
+    }
+    if (place == GB_ORIGIN_PLACE_WINDOW) {
+        return send_fetched(pages, run);
+    }
+    if (begin_reading(pages)) {
+        return true;
+    }
+    if (place == GB_ORIGIN_PLACE_COMING) {
+        if (run == origin->follower && pages->losses < LOSSES_MAX) {
+            gb_http_streams_consider(conn, &pages->streams, pages->rest);
+        }
+        return false;
+    }
+    pages->losses += place == GB_ORIGIN_PLACE_PASSED;
+    if (conn->request.s3 != NULL && origin->follower != NULL &&
+        gb_origin_page_result(origin->follower) == GB_ORIGIN_MATCH_OTHER_VERSION) {
+        end_grants(pages);
+    }
+    return pages->state != STATE_ENDING && repair(pages);
+}
+
+/* Writes as much of the body as possible. Returns true when the body is complete. */
+static bool produce_body(struct gb_http_conn *conn)
+{
+    struct gb_http_pages *pages = conn->request.origin->pages;
+    while (pages->rest.first < pages->rest.end && !gb_conn_is_closed(conn->socket) &&
+           send_next(pages)) {
+    }
+    if (pages->state == STATE_READING || gb_conn_is_blocked(conn->socket)) {
+        enum gb_origin_place place;
+        (void)gb_http_streams_want(conn, &pages->streams, pages->rest, &place);
+        pages->streams.since_ms = 0;
+    }
+    return pages->rest.first == pages->rest.end;
+}
+
+/* ---- before the response begins ------------------------------------------------------------- */
+
+static enum gb_http_outcome suspend(struct gb_http_conn *conn)
+{
+    gb_http_suspend(conn);
+    return GB_HTTP_PENDING;
+}
+
+/* Gives up on the pages, and lets the origin respond to the client's own request. */
+static enum gb_http_outcome fall_back(struct gb_http_conn *conn)
+{
+    gb_http_pages_clean(conn);
+    return conn->request.s3 != NULL ? gb_http_origin_forward(conn)
+                                    : gb_http_origin_request_own(conn);
+}
+
+/* Handles a request for pages that has not become a run for this client. */
+static enum gb_http_outcome handle_failed_run(struct gb_http_pages *pages,
+                                              enum gb_origin_state state)
+{
+    struct gb_http_conn *conn = pages->conn;
+    struct gb_http_origin *origin = conn->request.origin;
+    if (state == GB_ORIGIN_FAILED && gb_origin_failure_status(origin->follower) != 502) {
+        return gb_http_origin_respond_failure(conn);
+    }
+    /* The response to another client proves nothing about this one. */
+    if (!gb_origin_is_first(origin->follower)) {
+        gb_http_origin_leave(origin);
+        pages->joins++;
+        return GB_HTTP_PENDING;
+    }
+    /* The origin may have refused because orphans use up its connection limit. */
+    if (gb_http_origin_end_orphans(conn)) {
+        gb_http_resume_after(conn, ORPHANS_PAUSE_MS);
+        origin->orphans = GB_HTTP_ORPHANS_AWAITED;
+        return fall_back(conn);
+    }
+    if (state == GB_ORIGIN_RESPONDED) {
+        gb_http_pages_clean(conn);
+        return gb_http_origin_respond(conn);
+    }
+    if (conn->request.s3 != NULL &&
+        gb_origin_page_result(origin->follower) == GB_ORIGIN_MATCH_OTHER_VERSION) {
+        gb_http_origin_leave(origin);
+        end_grants(pages);
+        return GB_HTTP_PENDING;
+    }
+    return fall_back(conn);
+}
+
+/* Gives the response the headers of a run that has just renewed the record. Returns false if memory
+ * is short. */
+static bool adopt_headers(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    struct gb_http_object *object = &conn->request.lookup.object;
+    const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
+    const struct goblin_info info = {.size = facts.record.size,
+                                     .expires_ms = facts.expires_ms,
+                                     .version =
+                                         facts.version != 0 ? facts.version : object->info.version};
+    gb_http_origin_keep_cookies(origin);
+    gb_http_object_fill(object, &info, facts.meta);
+    origin->stored.state = GB_HTTP_STORED_NONE;
+    return object->meta != NULL && object->record.id != 0;
+}
+
+/* Waits for the headers of the request's run. Returns true if they have matched. Otherwise sets
+ * *outcome. */
+static bool await_run(struct gb_http_pages *pages, enum gb_http_outcome *outcome)
+{
+    struct gb_http_conn *conn = pages->conn;
+    struct gb_http_origin *origin = conn->request.origin;
+    const enum gb_origin_state state = gb_origin_state(origin->follower);
+    if (state == GB_ORIGIN_REQUESTING) {
+        *outcome = suspend(conn);
+        return false;
+    }
+    if (state != GB_ORIGIN_RESPONDED ||
+        gb_origin_facts(origin->follower).role != GB_ORIGIN_ROLE_RUN) {
+        *outcome = handle_failed_run(pages, state);
+        return false;
+    }
+    if (origin->status.forward_status != 0) {
+        return true;
+    }
+    /* Another client's run renews a stale record, which then has to be evaluated again. */
+    const bool is_own = gb_origin_is_first(origin->follower);
+    if (!is_own && origin->stored.state == GB_HTTP_STORED_PARTIAL_STALE) {
+        gb_http_pages_clean(conn);
+        *outcome = gb_http_origin_look_again(conn);
+        return false;
+    }
+    origin->status.forward_status = gb_origin_run_status(origin->follower);
+    origin->status.collapsed = !is_own;
+    if (is_own && conn->request.s3 == NULL && !adopt_headers(conn)) {
+        *outcome = gb_http_respond_error(conn, -ENOMEM);
+        return false;
+    }
+    return true;
+}
+
+/* Replaces the client's own run by an earlier one that delivers the same bytes. Clients that must
+ * each be validated or authorized by the origin then still share one transfer. */
+static void prefer_earlier_run(struct gb_http_pages *pages, struct gb_origin_span missing)
+{
+    struct gb_http_origin *origin = pages->conn->request.origin;
+    if (missing.end - missing.first <= pages->record.page_bytes || pages->losses > 0 ||
+        !gb_origin_facts(origin->follower).storing) {
+        return;
+    }
+    struct gb_origin_follower *earlier = gb_origin_run_follow_earlier(origin->follower, missing);
+    if (earlier != NULL && gb_origin_run_delivers(earlier, missing)) {
+        gb_http_origin_leave(origin);
+        origin->follower = earlier;
+    } else {
+        gb_origin_leave(earlier);
+    }
+}
+
+/* Makes sure that a run whose headers have matched covers the missing bytes. Returns true if one
+ * does, or none is missing. Otherwise sets *outcome. */
+static bool secure_bytes(struct gb_http_pages *pages, enum gb_http_outcome *outcome)
+{
+    struct gb_http_conn *conn = pages->conn;
+    struct gb_http_origin *origin = conn->request.origin;
+    if (origin->follower != NULL && !await_run(pages, outcome)) {
+        return false;
+    }
+    const struct gb_origin_span missing = find_missing(pages);
+    if (origin->follower != NULL && gb_origin_is_first(origin->follower)) {
+        prefer_earlier_run(pages, missing);
+    }
+    if (origin->follower != NULL &&
+        (missing.first == missing.end || gb_origin_run_delivers(origin->follower, missing))) {
+        pages->fetched = pages->fetched.end > 0 ? pages->fetched : missing;
+        return true;
+    }
+    gb_http_origin_leave(origin);
+    const bool is_stale = origin->stored.state == GB_HTTP_STORED_PARTIAL_STALE;
+    if (missing.first == missing.end && !is_stale) {
+        return true;
+    }
+    if (conn->request.fields.cache_control.only_if_cached) {
+        conn->request.tier = GB_METRICS_TIER_miss;
+        *outcome = gb_http_respond_text(conn, 504, "not in the cache");
+    } else if (missing.first == missing.end) {
+        gb_http_pages_clean(conn);
+        *outcome = gb_http_origin_look_again(conn);
+    } else if (!gb_http_runs_are_allowed(conn) ||
+               (origin->paging == GB_HTTP_PAGING_RESTARTED && conn->request.s3 == NULL)) {
+        *outcome = fall_back(conn);
+    } else {
+        origin->status.forward_status = 0;
+        const int rc = request_run(pages, missing, GB_ORIGIN_FOR_CLIENT);
+        *outcome =
+            rc >= 0 || rc == -EEXIST ? GB_HTTP_PENDING : gb_http_origin_handle_error(conn, rc);
+    }
+    return false;
+}
+
+/* Responds to several ranges, whose pages are all stored, once the first bytes have been read. */
+static enum gb_http_outcome serve_ranges(struct gb_http_conn *conn)
+{
+    const struct gb_http_body *body = &conn->request.body;
+    gb_http_body_read(conn);
+    if (body->count > 0) {
+        return gb_http_get_respond(conn);
+    }
+    return body->error != 0 ? fall_back(conn) : suspend(conn);
+}
+
+/* Prepares the body for several ranges. Their own request follows if a page is missing. */
+static enum gb_http_outcome begin_ranges(struct gb_http_conn *conn,
+                                         const struct gb_http_ranges *ranges)
+{
+    gb_http_origin_leave(conn->request.origin);
+    if (conn->request.origin->stored.state == GB_HTTP_STORED_PARTIAL_STALE ||
+        lacks_pages(conn, ranges)) {
+        return fall_back(conn);
+    }
+    if (gb_http_get_init_body(conn, ranges) < 0) {
+        return gb_http_respond_error(conn, -ENOMEM);
+    }
+    conn->request.body.source.end = 0; /* so that the first read locates its page */
+    conn->request.body.locate = locate_page;
+    return GB_HTTP_PENDING;
+}
+
+/* Evaluates the client's conditions and range, and responds if no page is needed. Otherwise creates
+ * the paging state. */
+static enum gb_http_outcome begin_paging(struct gb_http_conn *conn)
+{
+    struct gb_http_request *request = &conn->request;
+    struct gb_http_origin *origin = request->origin;
+    struct gb_http_object *object = &request->lookup.object;
+    struct gb_http_ranges ranges;
+    object->info.size = object->record.size;
+    if (gb_http_get_select(conn, &ranges) == GB_HTTP_RESPONDED) {
+        return GB_HTTP_RESPONDED;
+    }
+    struct gb_http_pages *pages = origin->pages = malloc(sizeof(*pages));
+    if (pages == NULL) {
+        return gb_http_respond_error(conn, -ENOMEM);
+    }
+    *pages = (struct gb_http_pages){
+        .conn = conn, .record = object->record, .range = span_of(ranges.at[0])};
+    if (origin->follower != NULL && gb_origin_is_first(origin->follower)) {
+        const struct gb_origin_span body = pages->fetched = gb_origin_run_span(origin->follower);
+        /* An origin may send less than the range that was requested. */
+        if (request->status == 206 && body.first <= pages->range.first &&
+            pages->range.first < body.end) {
+            pages->range.end = gb_min(pages->range.end, body.end);
+        }
+        if (body.first < body.end) {
+            gb_http_runs_complete_edges(conn, body);
+        }
+    }
+    pages->rest = pages->range;
+    return ranges.count > 1 ? begin_ranges(conn, &ranges) : GB_HTTP_PENDING;
+}
+
+/* Returns whether the response's first bytes are available, or a run will deliver them. Waits for a
+ * read from the store, so that after a read error the request can still fall back. */
+static bool await_first_bytes(struct gb_http_pages *pages, enum gb_http_outcome *outcome)
+{
+    struct gb_http_conn *conn = pages->conn;
+    struct gb_http_origin *origin = conn->request.origin;
+    enum gb_origin_place place;
+    (void)gb_http_streams_want(conn, &pages->streams, pages->rest, &place);
+    if (pages->state == STATE_IDLE && (place == GB_ORIGIN_PLACE_WINDOW || !begin_reading(pages))) {
+        if (place <= GB_ORIGIN_PLACE_COMING) {
+            return true;
+        }
+        /* The page has gone since the search, or the run has broken: search again. */
+        *outcome = ++pages->joins > LOSSES_MAX ? fall_back(conn) : GB_HTTP_PENDING;
+        if (origin->pages != NULL) {
+            gb_http_origin_leave(origin);
+        }
+        return false;
+    }
+    gb_http_body_read(conn);
+    if (conn->request.body.count > 0) {
+        return true;
+    }
+    *outcome = end_reading(pages) ? GB_HTTP_PENDING : suspend(conn);
+    return false;
+}
+
 enum gb_http_outcome gb_http_pages_serve(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
-    if (request->origin->pages == NULL && is_beyond_encoded_size(conn)) {
-        return gb_http_origin_forward(conn);
-    }
-    if (request->origin->pages == NULL && begin_paging(conn) == GB_HTTP_RESPONDED) {
-        return GB_HTTP_RESPONDED;
-    }
     struct gb_http_pages *pages = request->origin->pages;
-    if (await_page(pages) && await_precheck(pages)) {
-        const struct gb_http_range range = {pages->at, pages->end - pages->at};
-        struct gb_http_response *response =
-            gb_http_response_produced(conn, range.len, produce_body);
-        gb_http_get_add_headers(conn, response, &range);
-        return gb_http_respond(conn, request->status, response);
+    enum gb_http_outcome outcome = GB_HTTP_PENDING;
+    if (pages == NULL) {
+        return is_beyond_encoded_size(conn) ? gb_http_origin_forward(conn) : begin_paging(conn);
     }
-    /* Nothing has been sent yet, so the request can still restart or be forwarded. */
-    if (pages->source == SOURCE_CHANGED) {
+    if (request->body.multipart) {
+        return serve_ranges(conn);
+    }
+    if (pages->state == STATE_ENDING) {
+        return suspend(conn);
+    }
+    if (pages->state == STATE_CHANGED) {
         gb_http_pages_clean(conn);
         return gb_http_origin_restart(conn);
     }
-    if (pages->source == SOURCE_FAILED || pages->source == SOURCE_REMAINDER) {
-        gb_http_pages_clean(conn);
-        return gb_http_origin_forward(conn);
+    if ((pages->state == STATE_IDLE && !secure_bytes(pages, &outcome)) ||
+        !await_first_bytes(pages, &outcome)) {
+        return outcome;
     }
-    gb_http_suspend(conn);
-    return GB_HTTP_PENDING;
+    const struct gb_http_range range = {pages->range.first, pages->range.end - pages->range.first};
+    struct gb_http_response *response = gb_http_response_produced(conn, range.len, produce_body);
+    gb_origin_ticket_cancel(&request->origin->ticket);
+    gb_http_get_add_headers(conn, response, &range);
+    return gb_http_respond(conn, request->status, response);
 }
 
 void gb_http_pages_clean(struct gb_http_conn *conn)
@@ -785,13 +646,12 @@ void gb_http_pages_clean(struct gb_http_conn *conn)
     if (pages == NULL) {
         return;
     }
-    end_precheck(pages);
-    gb_http_ahead_end(&pages->ahead);
+    gb_http_streams_end(conn, &pages->streams);
     conn->request.body.locate = NULL;
-    free(pages->lines);
+    conn->request.body.multipart = false;
     conn->request.origin->pages = NULL;
     pages->conn = NULL;
-    if (pages->source != SOURCE_PURGE) {
+    if (pages->state != STATE_ENDING) {
         free(pages);
     }
 }

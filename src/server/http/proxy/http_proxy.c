@@ -26,6 +26,11 @@ bool gb_http_is_proxied(const struct gb_http_conn *conn)
  */
 static enum gb_http_outcome forward_step(struct gb_http_conn *conn, struct gb_http_input *input)
 {
+    /* The request has waited for admission. */
+    int rc = conn->request.origin->follower == NULL ? gb_http_origin_start_fetch(conn) : GOBLIN_OK;
+    if (rc < 0) {
+        return gb_http_origin_handle_error(conn, rc);
+    }
     struct gb_origin_follower *follower = conn->request.origin->follower;
     const bool ended = input->len == 0 ||
                        (conn->request.fields.expect.at != NULL && gb_origin_refuses_body(follower));
@@ -65,11 +70,8 @@ static enum gb_http_outcome begin_forwarding(struct gb_http_conn *conn)
         request->origin->status.forward = request->method == GB_HTTP_GET ? "bypass" : "method";
         rc = gb_http_origin_start_fetch(conn);
     }
-    if (rc < 0) {
-        return gb_http_origin_respond_error(conn, rc);
-    }
     request->step = forward_step;
-    return GB_HTTP_PENDING;
+    return rc < 0 ? gb_http_origin_handle_error(conn, rc) : GB_HTTP_PENDING;
 }
 
 /* Returns whether the path is free of blanks, control characters and '#'. */

@@ -2,6 +2,7 @@
 #include "server/http/proxy/http_s3_copy.h"
 
 #include "server/http/proxy/http_origin.h"
+#include "server/http/proxy/http_runs.h"
 #include "server/origin/origin_source.h"
 
 static void wake(void *conn)
@@ -65,9 +66,13 @@ bool gb_http_s3_copy_lacks_pages(const struct gb_http_conn *conn)
         GB_HTTP_RANGE_PART) {
         ranges.at[0] = (struct gb_http_range){0, record->size};
     }
-    return record->id != 0 &&
-           !gb_http_pages_are_stored(conn->http->loop, record, ranges.at[0].first,
-                                     ranges.at[0].first + ranges.at[0].len);
+    if (record->id == 0) {
+        return false;
+    }
+    const struct gb_origin_span missing = gb_http_runs_find_missing(
+        conn->http->loop, record,
+        (struct gb_origin_span){ranges.at[0].first, ranges.at[0].first + ranges.at[0].len});
+    return missing.first < missing.end;
 }
 
 bool gb_http_s3_copy_apply_grant(struct gb_http_conn *conn, const struct gb_origin_grant *grant,

@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "server/http/proxy/http_origin.h"
+#include "server/http/proxy/http_runs.h"
 #include "server/http/proxy/http_s3_copy.h"
 #include "server/http/proxy/http_s3_rules.h"
 #include "server/http/proxy/http_s3_versions.h"
@@ -108,7 +109,7 @@ static enum gb_http_outcome request_grant(struct gb_http_s3_read *read, enum pha
 {
     struct gb_http_conn *conn = read->conn;
     struct gb_http_origin *origin = conn->request.origin;
-    char range[GB_HTTP_PAGES_RANGE_MAX];
+    char range[GB_HTTP_RUNS_RANGE_MAX];
     struct gb_origin_fetch_args args = {
         .key = base_key(conn), .base = base_key(conn), .unshared = true, .unstored = true};
     if (conn->request.fields.cache_control.only_if_cached) {
@@ -119,12 +120,13 @@ static enum gb_http_outcome request_grant(struct gb_http_s3_read *read, enum pha
         gb_origin_grant_clear(&read->grant);
         read->source = GRANT_NONE;
     } else {
-        args.range = gb_http_pages_range(range, 0, 1);
+        args.range = gb_http_runs_range(range, (struct gb_origin_span){0, 1});
     }
     origin->status.forward = read->marker.version != 0 ? "stale" : "uri-miss";
     gb_http_origin_leave(origin);
     int rc = gb_http_origin_fetch(conn, &args, &origin->follower);
-    return rc < 0 ? gb_http_origin_respond_error(conn, rc) : enter_phase(read, phase);
+    read->phase = phase;
+    return rc < 0 ? gb_http_origin_handle_error(conn, rc) : GB_HTTP_PENDING;
 }
 
 static void on_stored(void *arg)
@@ -181,7 +183,7 @@ static bool set_grant(struct gb_http_s3_read *read, unsigned scope)
     struct gb_http_origin *origin = read->conn->request.origin;
     const struct gb_origin_head *head = gb_origin_head(origin->follower);
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
-    uint64_t size = facts.role == GB_ORIGIN_ROLE_RECORD
+    uint64_t size = facts.role == GB_ORIGIN_ROLE_RUN
                         ? facts.record.size
                         : gb_origin_match_head(head, facts.variant).size;
     gb_http_origin_keep_cookies(origin);
@@ -239,6 +241,9 @@ static enum gb_http_outcome handle_first_byte(struct gb_http_s3_read *read)
 static enum gb_http_outcome await_grant(struct gb_http_s3_read *read)
 {
     struct gb_http_origin *origin = read->conn->request.origin;
+    if (origin->follower == NULL) { /* the request has waited for admission */
+        return request_grant(read, read->phase);
+    }
     switch (gb_origin_state(origin->follower)) {
     case GB_ORIGIN_REQUESTING:
         return suspend(read->conn);
@@ -264,6 +269,7 @@ static enum gb_http_outcome start_read(struct gb_http_s3_read *read)
     read->source = GRANT_NONE;
     read->old_copies_tried = 0; /* it refers to the previous marker */
     read->epoch = gb_origin_epoch(conn->http->origin, base_key(conn));
+    conn->request.origin->stamp = gb_origin_stamp(conn->http->origin);
     conn->request.key_len = conn->request.origin->base_len;
     return enter_phase(read, PHASE_MARKER);
 }
@@ -508,8 +514,8 @@ static enum gb_http_outcome serve_copy(struct gb_http_s3_read *read)
 
 /* ---- fetching the bytes -------------------------------------------------------------------- */
 
-/* Starts or joins a fill for the object, or for the page in which the client's range begins. Fills
- * are shared by object and query, whichever key signed them. The last allowed fetch is not shared.
+/* Starts or joins a fill for the object, or for the pages of the client's range. Fills are
+ * shared by object and query, whichever key signed them. The last allowed fetch is not shared.
  * Errors: as gb_http_origin_fetch. */
 static int begin_fetch(struct gb_http_s3_read *read)
 {
@@ -519,9 +525,10 @@ static int begin_fetch(struct gb_http_s3_read *read)
     const uint64_t page_bytes = gb_origin_options(conn->http->origin)->page_bytes;
     const struct gb_http_text query = gb_http_s3_query(request->s3);
     const uint64_t version = gb_origin_hash((struct goblin_slice){query.at, query.len});
-    char range[GB_HTTP_PAGES_RANGE_MAX];
+    char range[GB_HTTP_RUNS_RANGE_MAX];
     struct gb_http_ranges ranges;
     struct gb_origin_fetch_args args = {.base = base_key(conn),
+                                        .stamp = request->origin->stamp,
                                         .unshared = ++read->fetches == FETCHES_MAX};
     /* Fills are found by key, so a read of a versionId adds a hash of the query to its key. */
     request->key_len = names_version(conn)
@@ -533,14 +540,34 @@ static int begin_fetch(struct gb_http_s3_read *read)
     uint64_t size = read->source != GRANT_NONE ? read->grant.size : INT64_MAX;
     if (page_bytes > 0 && size > page_bytes &&
         gb_http_range_resolve(request->fields.range, size, &ranges) == GB_HTTP_RANGE_PART) {
-        args.role = GB_ORIGIN_ROLE_PROBE;
-        args.page.number = ranges.at[0].first / page_bytes;
-        args.range = gb_http_pages_range(range, args.page.number * page_bytes,
-                                         (args.page.number + 1) * page_bytes);
+        const struct gb_origin_record pages = {.size = size, .page_bytes = page_bytes};
+        const struct gb_origin_span span = {ranges.at[0].first,
+                                            ranges.at[0].first + ranges.at[0].len};
+        args.range = gb_http_runs_range(range, gb_http_runs_align(&pages, span));
     }
     int rc = gb_http_origin_fetch(conn, &args, &request->origin->follower);
     read->fetches -= rc == -EAGAIN;
     return rc;
+}
+
+/* Returns whether a 206 that has not become a run holds the client's range, and sets the relay's
+ * offset. */
+static bool has_range(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    const struct gb_origin_head *head = gb_origin_head(origin->follower);
+    struct gb_origin_span body;
+    struct gb_http_ranges ranges;
+    if (!gb_origin_head_read_range(head, &body.first, &body.end) ||
+        head->length != body.end - body.first ||
+        gb_http_range_resolve(conn->request.fields.range, gb_origin_head_whole_length(head),
+                              &ranges) != GB_HTTP_RANGE_PART ||
+        ranges.at[0].first < body.first || ranges.at[0].first + ranges.at[0].len > body.end ||
+        !has_version(origin->follower)) {
+        return false;
+    }
+    origin->relay.offset = body.first;
+    return true;
 }
 
 /* Handles the response to the request's own fetch. That response is a grant, and is newer than any
@@ -552,14 +579,14 @@ static enum gb_http_outcome handle_own_fetch(struct gb_http_s3_read *read)
     const struct gb_origin_head *head = gb_origin_head(origin->follower);
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
     const int status = head->cache.status;
-    if (status == 206 || status == 416 || head->partial) { /* a probe that created no record */
+    if (status == 416 || head->partial || (status == 206 && !has_range(conn))) {
         return gb_http_origin_forward(conn);
     }
     if (!has_version(origin->follower)) {
         return gb_http_origin_respond(conn);
     }
-    bool is_whole = facts.role == GB_ORIGIN_ROLE_GET || facts.role == GB_ORIGIN_ROLE_UNPAGED ||
-                    conn->request.fields.range.at == NULL;
+    const bool is_whole = conn->request.fields.range.at == NULL || facts.range_ignored ||
+                          gb_origin_options(conn->http->origin)->page_bytes == 0;
     if (!set_grant(read, GB_ORIGIN_GRANT_READ | (is_whole ? GB_ORIGIN_GRANT_CHECKSUMS : 0))) {
         return gb_http_respond_error(conn, -ENOMEM);
     }
@@ -609,9 +636,7 @@ static enum gb_http_outcome fetch_bytes(struct gb_http_s3_read *read)
     if (conn->request.fields.cache_control.only_if_cached) {
         return gb_http_respond_text(conn, 504, "not in the cache");
     }
-    if (read->fetches >= FETCHES_MAX ||
-        (conn->request.fields.range.at != NULL &&
-         gb_origin_is_unpaged(conn->http->origin, base_key(conn), conn->http->loop->now_ms))) {
+    if (read->fetches >= FETCHES_MAX) {
         return gb_http_origin_forward(conn);
     }
     origin->status.forward = "uri-miss";
@@ -621,13 +646,14 @@ static enum gb_http_outcome fetch_bytes(struct gb_http_s3_read *read)
         read->fetches += origin->follower != NULL;
     }
     int rc = origin->follower != NULL ? GOBLIN_OK : begin_fetch(read);
-    /* The fetch is queued. The copy may have been stored by the time the request is resumed. */
-    if (rc == -EAGAIN) {
+    /* The copy may have been stored meanwhile, or will have been when the request is admitted. */
+    if (rc == -EAGAIN || rc == -EEXIST) {
         read->phase = read->source == GRANT_NONE ? PHASE_START : PHASE_COPY;
-        return suspend(conn);
+        origin->stamp = gb_origin_stamp(conn->http->origin);
+        return rc == -EAGAIN ? suspend(conn) : GB_HTTP_PENDING;
     }
     if (rc < 0) {
-        return gb_http_origin_respond_error(conn, rc);
+        return gb_http_origin_handle_error(conn, rc);
     }
     /* Another reader's fill grants this reader nothing. */
     bool needs_grant = !gb_origin_is_first(origin->follower) && read->source == GRANT_NONE;
@@ -639,7 +665,7 @@ static uint64_t far_range_len(const struct gb_http_s3_read *read,
                               const struct gb_origin_facts *facts)
 {
     struct gb_http_ranges ranges;
-    bool is_far = facts->role != GB_ORIGIN_ROLE_RECORD && !facts->range_ignored && facts->storing &&
+    bool is_far = facts->role != GB_ORIGIN_ROLE_RUN && !facts->range_ignored && facts->storing &&
                   gb_http_range_resolve(read->conn->request.fields.range, read->grant.size,
                                         &ranges) == GB_HTTP_RANGE_PART &&
                   ranges.at[0].first > facts->received + NEAR_BYTES;
@@ -654,13 +680,12 @@ static enum gb_http_outcome use_fetch(struct gb_http_s3_read *read)
     struct gb_http_conn *conn = read->conn;
     struct gb_http_origin *origin = conn->request.origin;
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
-    const bool is_record = facts.role == GB_ORIGIN_ROLE_RECORD;
+    const bool is_record = facts.role == GB_ORIGIN_ROLE_RUN;
     if (would_mix_versions(read)) {
         return gb_http_s3_versions_refuse(conn);
     }
     const uint64_t far_len = far_range_len(read, &facts);
-    if ((is_record && !facts.storing) ||
-        (far_len > 0 && (far_len <= NEAR_BYTES || read->waited_ms >= WAIT_MS))) {
+    if (far_len > 0 && (far_len <= NEAR_BYTES || read->waited_ms >= WAIT_MS)) {
         return gb_http_origin_forward(conn);
     }
     /* Poll until the fill is near the range, or WAIT_MS have passed. */
@@ -671,10 +696,6 @@ static enum gb_http_outcome use_fetch(struct gb_http_s3_read *read)
         }
         return suspend(conn);
     }
-    /* Wait until the record is stored, so that the client's next request finds it. */
-    if (is_record && !gb_origin_is_finished(origin->follower)) {
-        return suspend(conn);
-    }
     conn->request.fetched = true;
     origin->status.stored = facts.storing;
     origin->status.collapsed = !facts.first;
@@ -683,11 +704,7 @@ static enum gb_http_outcome use_fetch(struct gb_http_s3_read *read)
                                      is_record ? &facts.record : NULL)) {
         return gb_http_respond_error(conn, -ENOMEM);
     }
-    if (!is_record) {
-        return gb_http_origin_respond_object(conn);
-    }
-    gb_http_origin_leave(origin);
-    return enter_phase(read, PHASE_SERVE);
+    return is_record ? enter_phase(read, PHASE_SERVE) : gb_http_origin_respond_object(conn);
 }
 
 /* ---- the request --------------------------------------------------------------------------- */

@@ -34,7 +34,7 @@ static const struct gb_http_hooks hooks = {
     .add_origin_age = gb_http_origin_add_age,
     .may_use_pages = gb_http_pages_are_usable,
     .repeat_lookup = gb_http_origin_repeat_lookup,
-    .fetch_remainder = gb_http_remainder_take_over,
+    .fetch_remainder = gb_http_repair_take_over,
     .purge_variants = gb_http_origin_purge,
 };
 

@@ -150,8 +150,7 @@ class Shared:
         self.script(lambda o: o.reply(LARGE, control="no-store"))
         self.assertEqual(self.ask("/unstored", {"Range": "bytes=5-9"}).body, LARGE[5:10])
         self.ask("/unstored", {"Range": "bytes=6-9"})
-        probe = ["bytes=0-1048575"] * (self.mode == "--proxy")  # finds that it cannot be paged
-        self.assertEqual([fields["Range"] for *_, fields in self.seen], probe + ["bytes=5-9", "bytes=6-9"])
+        self.assertEqual([fields["Range"] for *_, fields in self.seen], ["bytes=5-9", "bytes=6-9"])
 
     def test_redirects_to_the_origin_lead_to_the_cache(self):
         cases = {f"{self.there}{self.base}/a?b": "/a?b", f"{self.base}/a": "/a",

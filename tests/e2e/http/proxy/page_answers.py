@@ -23,14 +23,13 @@ class Representations(Paged):
         public = self.lines
         for number, line in enumerate(["Vary: Cookie", "Content-Encoding: br",
                                        "Last-Modified: Tue, 02 Jan 2024 00:00:00 GMT"]):
-            target = self.path + str(number)
             self.lines = [*public, "Last-Modified: Mon, 01 Jan 2024 00:00:00 GMT"]
-            self.read(0, 9, str(number))
+            self.read(0, MIB, str(number))
             self.lines = [*public, line]
             name, value = line.split(": ")
-            self.assertEqual(self.read(MIB, 9, str(number), Cookie="member").getheader(name), value)
-            old = self.ask(target, {"Range": "bytes=0-8", "Cache-Control": "only-if-cached"})
-            self.assertEqual(old.status, 504, line)
+            response = self.read(MIB, MIB, str(number), Cookie="member", **{"Accept-Encoding": "br"})
+            self.assertEqual(response.getheader(name), value)
+            self.assertFalse(self.has_page(0, str(number)), line)
 
     def test_a_304_with_another_date_keeps_no_page(self):
         public, self.etag = self.lines, '"constant"'
@@ -78,13 +77,14 @@ class Representations(Paged):
             body, lines = whole, ['ETag: "1"', *self.lines, "Content-Encoding: gzip"]
             if o.headers["Range"]:
                 first, last = map(int, o.headers["Range"][6:].split("-"))
-                if first == MIB:  # the download's second page, which would end the record
-                    held.set()
-                    resume.wait(60)
                 body = gzip.compress(plain[first:last + 1], 1)
                 lines.append(f"Content-Range: bytes {first}-{last}/{len(plain)}")
             o.head(206 if o.headers["Range"] else 200, len(body), *lines)
-            return o.wfile.write(body)
+            o.wfile.write(body[:MIB])
+            if not o.headers["Range"]:
+                held.set()
+                resume.wait(60)
+            return o.wfile.write(body[MIB:]) >= 0
         self.intercept, accepts = compress, {"Accept-Encoding": "gzip"}
         for first in 0, 7 * MIB:  # within the first page; beyond the compressed length
             held.clear()
@@ -108,14 +108,14 @@ class Representations(Paged):
         self.until(is_hit)
 
     def test_a_plain_record_serves_gzip_clients_of_an_origin_that_omits_vary(self):
-        self.read(0, 9)
+        self.read(0, MIB)
         self.intercept = lambda o, _: "gzip" in (o.headers["Accept-Encoding"] or "") and not o.head(
             200, 0, 'ETag: W/"1"', "Content-Encoding: gzip")
         self.assertTrue(self.ask(self.path, {"Accept-Encoding": "gzip"}).body == content(1, 0, self.size))
 
     def test_a_file_that_is_stored_compressed_is_paged(self):
         self.lines.append("Content-Encoding: gzip")
-        for expected in [0, 1, 2], []:
+        for expected in [(0, 2)], []:
             self.read(0, self.size, **{"Accept-Encoding": "gzip"})
             self.assertCountEqual(self.fetched(), expected)
         self.lines.pop()
@@ -128,13 +128,8 @@ class Answers(Paged):
     def setUp(self):
         super().setUp()
         self.size = 6 * MIB
-        self.read(0, 9)
-        self.stored_page(0)
+        self.read(0, MIB)
         self.fetched()
-
-    def stored_page(self, page):
-        fields = {"Range": f"bytes={page * MIB}-{page * MIB}", "Cache-Control": "only-if-cached"}
-        self.until(lambda: self.ask(self.path, fields).status == 206)
 
     def assert_first_page_is_kept(self):
         self.assertEqual(self.read(0, 9).getheader("Cache-Status"), "goblin; hit")
@@ -146,18 +141,18 @@ class Answers(Paged):
     def test_a_page_is_taken_out_of_a_200(self):
         self.intercept = lambda o, _: self.send_whole(o)
         self.read(3 * MIB + 5, 100)
-        self.stored_page(3)
+        self.until(lambda: self.has_page(3))
         self.read(3 * MIB, MIB)
         self.assertEqual(self.fetched(), [3])
         self.assert_first_page_is_kept()
 
     def test_an_origin_that_stops_serving_ranges_does_not_send_the_object_for_each_page(self):
         self.size = 24 * MIB
-        self.read(0, 9, "/long")
+        self.read(0, MIB, "/long")
         self.seen.clear()
         self.intercept = lambda o, _: self.send_whole(o)
         self.assertTrue(self.ask(self.path + "/long").body == content(1, 0, self.size))
-        self.assertLess(len(self.requests("/long")), 10)
+        self.assertEqual(len(self.requests("/long")), 1)
 
     def test_refusals_and_errors_reach_the_client_as_they_are_and_discard_nothing(self):
         for status in 302, 401, 403, 429, 503:
@@ -166,19 +161,35 @@ class Answers(Paged):
             response = self.ask(self.path, {"Range": f"bytes={MIB}-{MIB + 9}"})
             self.assertEqual((response.status, response.getheader("Retry-After"), response.body),
                              (status, "7", b"the reason"))
+            self.assertEqual(len(self.fetched()), 1 if status in (429, 503) else 2)
             self.assertEqual(self.ask(self.path).status, status)
+            self.fetched()
             self.assert_first_page_is_kept()
-
-    def test_an_origin_that_refuses_every_if_match_is_soon_not_paged(self):
-        self.size = 3 * MIB
-        self.intercept = lambda o, _: o.headers["If-Match"] and not o.head(412, 0)
-        self.until(lambda: self.read(0, 2 * MIB, "/small").getheader("Cache-Status") == "goblin; hit")
 
     def test_a_refused_client_gets_its_refusal_and_no_cut_download(self):
         self.intercept = lambda o, _: not o.head(403, 0)
         self.assertEqual(self.ask(self.path).status, 403)
-        self.assertEqual(self.ask(self.path, {"Cache-Control": "no-cache"}).status, 403)
         self.assert_first_page_is_kept()
+
+    def test_a_refused_revalidation_deletes_the_record(self):
+        for suffix, fields in ("/stored", {"Range": "bytes=0-9"}), ("/missing", {}):
+            self.intercept = lambda *_: False
+            self.read(0, MIB, suffix)
+            self.intercept = lambda o, _: not o.head(403, 0)
+            self.assertEqual(self.ask(self.path + suffix, {"Cache-Control": "no-cache", **fields}).status, 403)
+            self.assertFalse(self.has_page(0, suffix))
+
+    def test_a_head_of_an_incomplete_object_shows_the_version_that_ranges_will_get(self):
+        self.assertEqual(self.ask(self.path, method="HEAD").getheader("ETag"), '"1"')
+        self.assert_first_page_is_kept()
+        self.version += 1
+        self.assertEqual(self.ask(self.path, method="HEAD").getheader("ETag"), '"2"')
+        self.assertEqual(self.fetched(), ["HEAD", "HEAD"])
+        for page in range(6):
+            self.read(page * MIB, MIB)
+        self.fetched()
+        self.assertEqual(self.ask(self.path, method="HEAD").getheader("Content-Length"), str(self.size))
+        self.assertEqual(self.fetched(), [])
 
     def test_a_deleted_object_is_not_found(self):
         self.intercept = lambda o, _: not o.head(404, 0)
@@ -188,15 +199,6 @@ class Answers(Paged):
     def test_a_change_before_the_download_does_not_cut_it(self):
         self.version += 1
         self.assertTrue(self.ask(self.path).body == content(2, 0, self.size))
-
-    def test_two_stored_pages_do_not_wait_long_for_a_silent_origin(self):
-        self.read(MIB, 9)
-        self.stored_page(1)
-        go, start = threading.Event(), time.time()
-        self.addCleanup(go.set)
-        self.intercept = lambda o, _: not go.wait(600)  # longer than the client waits
-        self.assertTrue(self.begin(self.path).read(2 * MIB) == content(1, 0, 2 * MIB))
-        self.assertLess(time.time() - start, 15)
 
     def test_a_long_range_of_a_presigned_url_is_one_request(self):
         self.size, query = 20 * MIB, "?X-Amz-SignedHeaders=host&X-Amz-Signature=0"
@@ -219,13 +221,13 @@ class Answers(Paged):
         def limit(o, _):
             if any(is_open(*download) for download in downloads):
                 return not o.head(status, 0)
-            if o.headers["Range"] not in (None, f"bytes=0-{MIB - 1}"):
+            if o.headers["Range"] not in (None, "bytes=0-"):
                 return False
             pause_s = 0 if o.headers["Range"] else 0.3  # either side notices a close late
             downloads.append((self.enterContext(o.connection.dup()), time.monotonic() + pause_s))
             lines = ['ETag: "1"', *self.lines]
             if o.headers["Range"]:
-                o.head(206, MIB, *lines, f"Content-Range: bytes 0-{MIB - 1}/{self.size}")
+                o.head(206, self.size, *lines, f"Content-Range: bytes 0-{self.size - 1}/{self.size}")
             else:
                 o.head(200, self.size, *lines)
             time.sleep(pause_s)
@@ -247,28 +249,13 @@ class Answers(Paged):
                 self.until(lambda: self.metric("server_served_bytes_total") > served)
             self.read(3 * MIB, 100, str(number))
 
-    def test_a_download_outlasts_a_few_seconds_of_errors(self):
-        end = time.time() + 3
-        self.intercept = lambda o, page: page == 3 and time.time() < end and not o.head(503, 0)
-        self.read(0, self.size)
-
-    def test_a_date_that_moves_with_the_clock_is_no_change_but_one_new_date_is(self):
-        public = self.lines
-        def set_date(_, page):
-            time.sleep(1.1 * (page == 3))
-            self.lines = [*public, f"Last-Modified: {email.utils.formatdate(usegmt=True)}"]
+    def test_a_date_that_moves_with_the_clock_cuts_no_download(self):
+        public, dates = self.lines, itertools.count(1_700_000_000)
+        def set_date(*_):
+            self.lines = [*public, f"Last-Modified: {email.utils.formatdate(next(dates), usegmt=True)}"]
         self.intercept = set_date
-        self.read(0, self.size, "/clock")
-        begun = threading.Event()
-        def change(_, page):
-            if page == 3 and self.version == 1:
-                begun.wait(60)
-                set_date(None, page)
-                self.version = 2
-        self.etag, self.intercept = '"constant"', change
-        response = self.begin(self.path + "/changed", {"Range": f"bytes=0-{self.size - 1}"})
-        begun.set()
-        self.assertRaises(http.client.IncompleteRead, response.read)
+        for length in MIB, self.size:
+            self.read(0, length, "/clock")
 
     def test_a_stale_record_is_revalidated_in_the_background_without_head(self):
         self.lines[0] = "Cache-Control: max-age=1, stale-while-revalidate=86400"
@@ -321,15 +308,6 @@ class Replicas(Paged):
         self.serve_as(lambda _: next(turns))
         self.download()
 
-    def test_a_new_etag_for_every_response_of_a_slow_origin(self):
-        turns = itertools.count()
-        def choose(_):
-            turn = next(turns)
-            time.sleep(1.3 * (turn == 1))  # the first answer that can show it
-            return turn
-        self.serve_as(choose)
-        self.assertTrue(self.ask(self.path).body == content(1, 0, self.size))
-
 
 class Sharing(Paged):
     more = "--admin", "0", "--network-memory", "32M", "--origin-object", "40M", "--origin-page", "1M"
@@ -378,7 +356,7 @@ class Sharing(Paged):
 
 
 class Tight(Paged):
-    size_option, more = "64M", ("--network-memory", "2M")
+    size_option, more = "64M", ("--admin", "0", "--network-memory", "2M")
 
     def test_a_change_is_found_in_time_when_memory_is_short(self):
         self.size = 4 * MIB
@@ -396,32 +374,6 @@ class Tight(Paged):
             self.ask(f"{self.path}/{number}")
         for response in paused:
             self.assertTrue(response.read() == content(1, 0, self.size))
-
-
-class Queue(Paged):
-    more = "--network-memory", "8M", "--threads", "1", "--admin", "0"
-
-    def test_waiting_fetches_run_in_the_order_of_their_arrival(self):
-        self.read(0, 1)
-        for _ in range(40):  # paused downloads that take all spare memory
-            self.begin(self.path + "/private", {"Cache-Control": "no-store"})
-        gate, order = threading.Semaphore(0), []
-        self.addCleanup(gate.release, 100)
-        self.intercept = lambda o, page: order.append(page) or not gate.acquire(timeout=60)
-        clients, before = [], self.metric("server_origin_requests_total")
-        for page in range(1, 25):
-            clients.append(socket.create_connection(("127.0.0.1", self.ports[0]), 60))
-            self.addCleanup(clients[-1].close)
-            clients[-1].sendall(f"GET {self.path} HTTP/1.0\r\nRange: bytes={page * MIB}-{page * MIB}\r\n\r\n".encode())
-            self.read(0, 1)  # the server has seen the request by now
-        self.until(lambda: 8 <= len(order) == self.metric("server_origin_requests_total") - before)
-        running = len(order)
-        self.assertLess(running, 16, "memory is not short")
-        for count in range(running, 24):
-            gate.release()
-            self.until(lambda count=count: len(order) > count)
-        for place, page in enumerate(order[running:], running + 1):  # those that start together may swap
-            self.assertAlmostEqual(page, place, delta=2, msg=order)
 
 
 if __name__ == "__main__":

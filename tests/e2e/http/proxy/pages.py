@@ -1,5 +1,4 @@
 """Objects that a proxy caches in pages."""
-import collections
 import glob
 import http.client
 import re
@@ -32,6 +31,7 @@ class Paged(Rig):
         self.lines = ["Cache-Control: max-age=600", "Accept-Ranges: bytes"]
         self.obeys_conditions = True
         self.intercept = lambda o, page: False
+        self.breaks = lambda o, at: False  # called before each MiB of a body
         self.script(self.answer)
 
     def answer(self, o):
@@ -55,6 +55,9 @@ class Paged(Rig):
         lines += [f"Content-Range: bytes {first}-{end - 1}/{self.size}"] if wanted else []
         o.head(206 if wanted else 200, end - first, *lines)
         for at in range(first, end if o.command == "GET" else 0, MIB):
+            if o.path.startswith(self.path) and self.breaks(o, at):
+                o.close_connection = True
+                return None
             o.wfile.write(content(version, at, min(at + MIB, end)))
         return None
 
@@ -66,25 +69,39 @@ class Paged(Rig):
         return response
 
     def requests(self, suffix=""):
-        """The headers of the requests for one object. Read-ahead of an earlier test may arrive late."""
+        """The headers of the requests for one object. Those of an earlier test may arrive late."""
         return [fields for _, path, fields in list(self.seen) if path == self.path + suffix]
 
-    def fetched(self):
-        """What the origin was asked since the last call: page numbers, other ranges and methods."""
+    def settle(self):
+        """Waits until all transfers have ended, and their pages are stored."""
+        self.until(lambda: self.metric("server_origin_transfers") == 0, "the transfers to end")
+        self.until(lambda: self.metric("server_streams") + self.metric("server_jobs_waiting") == 0 and
+                   self.metric("server_workers") == self.metric("server_workers_idle"), "the writes to end")
+
+    def fetched(self, page=MIB):
+        """What the origin was asked since the last call: a page's number, a run's first and last
+        page, any other range, or the method."""
         def name(method, text):
             first, _, last = (text or "")[6:].partition("-")
-            is_page = first.isdigit() and last.isdigit() and int(first) % MIB == 0 and (
-                int(last) + 1 in (int(first) + MIB, self.size))
-            return int(first) // MIB if is_page else text or method
+            if not (first.isdigit() and last.isdigit() and int(first) % page == 0 and
+                    ((int(last) + 1) % page == 0 or int(last) + 1 == self.size)):
+                return text or method
+            first, last = int(first) // page, int(last) // page
+            return first if first == last else (first, last)
+        self.settle()
         seen = [self.seen.pop(0) for _ in range(len(self.seen))]
         return [name(method, fields["Range"]) for method, path, fields in seen if path == self.path]
+
+    def has_page(self, page, suffix=""):
+        only = {"Range": f"bytes={page * MIB}-{page * MIB}", "Cache-Control": "only-if-cached"}
+        return self.poll(self.path + suffix, only).status == 206
 
 
 class Pages(Paged):
     def test_ranges_cost_their_pages_once(self):
         self.size += 5
         before = self.metric("server_served_bytes_total")
-        for expected in [2, 3, 5120, 102400], []:
+        for expected in ["bytes=3145727-3145728", (2, 3), 5120, 102400], []:
             for first, length in (3 * MIB - 1, 2), ((5 << 30) + 7, 70000), (self.size - 1, 1):
                 self.read(first, length)
             self.assertCountEqual(self.fetched(), expected)
@@ -96,7 +113,7 @@ class Pages(Paged):
                                                  ("Cache-Control: no-store", {}),
                                                  ("X: 1", {"Authorization": "Bearer a"})]):
             self.lines = public
-            self.read(0, 10, str(number))
+            self.read(0, MIB, str(number))
             self.lines = [*public, line]
             self.read(0, self.size, str(number), **fields)
             for page in 1, 2:
@@ -133,11 +150,10 @@ class Pages(Paged):
         self.intercept = await_crowd
         with ThreadPoolExecutor(16) as pool:
             list(pool.map(lambda i: self.read(MIB + 1000 * i, 999), range(16)))
-        self.assertEqual(self.fetched(), [1])
+        self.assertEqual(self.fetched()[1:], [1], "the first client's range, and then its page")
 
     def test_a_record_answers_what_needs_no_bytes(self):
-        self.read(0, 1)
-        self.assertEqual(self.ask(self.path, method="HEAD").getheader("Content-Length"), str(self.size))
+        self.read(0, MIB)
         self.assertEqual(self.ask(self.path, {"If-None-Match": '"1"'}).status, 304)
         self.assertEqual(self.ask(self.path, {"If-Match": '"2"'}).status, 412)
         self.assertEqual(self.ask(self.path, {"Range": f"bytes={self.size}-"}).status, 416)
@@ -150,89 +166,48 @@ class Pages(Paged):
         self.assertEqual(self.fetched(), ["HEAD", "HEAD"])
         self.path, self.size = self.path + "/suffix", 3 * MIB
         self.assertEqual(self.ask(self.path, {"Range": "bytes=-8"}).body, content(1, self.size - 8, self.size))
-        self.until(lambda: self.ask(self.path, {"Cache-Control": "only-if-cached"}, "HEAD").status == 200)
-        self.assertEqual(self.fetched(), ["bytes=-8"])
+        self.assertEqual(self.ask(self.path, {"Cache-Control": "only-if-cached"}, "HEAD").status, 200)
+        self.assertEqual(self.fetched(), ["bytes=-8", 2])
 
     def test_a_huge_response_goes_on_in_pages(self):
         self.size = 5 * MIB + 1
-        for expected in ["GET", 1, 2, 3, 4, 5], []:
+        for expected in ["GET"], []:
             self.assertTrue(self.ask(self.path).body == content(1, 0, self.size))
             self.assertCountEqual(self.fetched(), expected)
 
-    def test_a_closed_range_fetches_eight_pages_at_once(self):
-        self.read(99 * MIB, 1)
-        together = threading.Barrier(8)
-        self.intercept = lambda o, page: page < 8 and together.wait(60) < 0
-        self.read(0, 10 * MIB)
-        self.assertCountEqual(self.fetched(), [99, *range(10)])
-
-    def test_an_open_range_reads_ahead_only_as_it_is_consumed(self):
-        go = threading.Event()
-        self.addCleanup(go.set)
-        def withhold_body(o, page):
-            if page == 1:
-                o.head(206, MIB, 'ETag: "1"', *self.lines,
-                       f"Content-Range: bytes {MIB}-{2 * MIB - 1}/{self.size}")
-                go.wait(60)
-                o.wfile.write(content(1, MIB, 2 * MIB))
-            return page == 1
-        self.intercept = withhold_body
-        self.begin(self.path, {"Range": "bytes=0-"}).read(MIB)
-        self.until(lambda: len(self.requests()) >= 3)
-        time.sleep(0.3)
-        self.assertCountEqual(self.fetched(), [0, 1, 2])
-
-    def test_a_failing_page_is_tried_three_more_times(self):
-        self.read(0, 1)
-        tries = collections.Counter()
-        def fail(o, page):
-            tries[page] += 1
-            if page == 1 and tries[page] == 1:
-                o.head(206, MIB, 'ETag: "1"', f"Content-Range: bytes {MIB}-{2 * MIB - 1}/{self.size}")
-                o.wfile.write(content(1, MIB, MIB + 50000))
-                o.close_connection = True
-            elif page == 2 or tries[page] <= 3:
-                o.head(503, 0)
-            return page == 2 or tries[page] <= 3
-        self.intercept = fail
-        self.read(MIB, MIB)
-        self.assertEqual(self.ask(self.path, {"Range": f"bytes={2 * MIB}-{2 * MIB}"}).status, 503)
-        self.assertEqual(tries, {1: 4, 2: 4})
-
     def test_versions_never_mix(self):
-        for self.obeys_conditions in True, False:
-            self.path += "/next"
-            self.read(0, MIB)
-            def change(_, page):
-                if page == 2 and self.version == old:
-                    begun.wait(60)  # the response begins once page 1 has its version
-                    self.version += 1
-            old, begun, self.intercept = self.version, threading.Event(), change
-            response = self.begin(self.path, {"Range": f"bytes=0-{3 * MIB - 1}"})
-            begun.set()
-            with self.assertRaises(http.client.IncompleteRead) as cut:
-                response.read()
-            self.assertTrue(content(old, 0, 2 * MIB).startswith(cut.exception.partial))
-            self.read(0, 2 * MIB)
-            self.version += 1
-            self.read(5 * MIB, 2 * MIB)  # has not begun, and starts again
+        """A download that has begun keeps its version, and a later one gets the new version whole."""
+        self.read(0, MIB)
+        begun = threading.Event()
+        self.breaks = lambda o, at: at == 2 * MIB and not begun.wait(60)
+        response = self.begin(self.path, {"Range": f"bytes=0-{3 * MIB - 1}"})
+        self.version += 1
+        begun.set()
+        self.assertTrue(response.read() == content(1, 0, 3 * MIB))
+        self.assertEqual(self.fetched(), [0, (1, 2)])
+        self.read(0, 5 * MIB)
+        self.assertEqual(self.fetched(), [(3, 4), (0, 4)])
+        self.read(0, 2 * MIB)
+        self.assertEqual(self.fetched(), [])
 
     def test_a_page_of_another_size_or_place_is_refused(self):
         for said in f"{MIB}-{2 * MIB - 1}/{self.size + 1}", f"0-{MIB - 1}/{self.size}":
             self.path += "/next"
-            self.read(0, 1)
-            self.intercept = lambda o, page: o.headers["If-Match"] and not o.head(
+            self.read(0, MIB)
+            self.intercept = lambda o, page: o.headers["Range"].endswith(f"-{2 * MIB - 1}") and not o.head(
                 206, MIB, 'ETag: "1"', f"Content-Range: bytes {said}") and o.wfile.write(bytes(MIB))
             self.read(MIB, 100)
 
     def test_revalidation_keeps_the_pages_of_an_unchanged_object(self):
         self.lines[0] = "Cache-Control: no-cache"
-        self.read(0, 9)
+        self.read(0, MIB)
+        self.assertEqual(self.fetched(), [0])
         for self.obeys_conditions in True, False:
             self.read(0, 9)
+            self.assertEqual(self.fetched(), ["bytes=0-8"])
         self.version += 1
         self.read(0, 9)
-        self.assertEqual(self.fetched(), [0, *["bytes=0-0"] * 3, 0])
+        self.assertEqual(self.fetched(), ["bytes=0-8", 0])
 
     def test_an_origin_without_head_keeps_its_pages(self):
         self.lines[0] = "Cache-Control: no-cache"
@@ -240,12 +215,7 @@ class Pages(Paged):
         self.read(0, 2 * MIB)
         self.fetched()
         self.assertIn("fwd-status=304", self.read(0, 2 * MIB).getheader("Cache-Status"))
-        self.assertEqual(self.fetched(), ["bytes=0-0"])
-
-    def test_an_origin_whose_pages_never_match_is_passed_through(self):
-        self.intercept = lambda o, page: o.headers["If-Match"] and not o.head(412, 0)
-        for _ in range(4):
-            self.read(0, 2 * MIB)
+        self.assertEqual(self.fetched(), [(0, 1)])
 
     def test_purged_pages_stay_away_and_weak_tags_join_none(self):
         self.etag = '"same"'
@@ -265,53 +235,64 @@ class Pages(Paged):
         for response in self.read(0, 9), self.ask(self.path), self.read(0, 9, "/whole"):
             self.assertIsNone(response.getheader("x-amz-checksum-crc32"))
 
-    def test_signed_and_multiple_ranges_go_on_as_they_came(self):
-        self.size = 2 * MIB
-        self.read(0, 9)
-        self.read(1, 2, Authorization="AWS4-HMAC-SHA256 Signature=1")
-        self.ask(self.path, {"Range": "bytes=0-1,500-501"})
-        self.read(0, 9)
-        self.assertEqual(self.fetched(), [0, "bytes=1-2", "bytes=0-1,500-501"])
+    def test_a_signed_range_is_never_changed_and_its_complete_pages_are_stored(self):
+        self.lines[0] = "Cache-Control: public, max-age=600"
+        signed = {"Authorization": "AWS4-HMAC-SHA256 Signature=1"}
+        for first in 5, 4 * MIB + 5:  # without a record, and with one
+            self.read(first, 2 * MIB, **signed)
+            self.assertEqual(self.fetched(), [f"bytes={first}-{first + 2 * MIB - 1}"])
+        for page in 1, 5:
+            self.read(page * MIB + 1, 9, **signed)
+        self.assertEqual(self.fetched(), [])
+
+    def test_several_ranges_are_served_only_if_all_their_pages_are_stored(self):
+        self.read(0, 2 * MIB)
+        self.fetched()
+        response = self.ask(self.path, {"Range": f"bytes={MIB + 9}-{MIB + 40},0-15,{MIB - 16}-{MIB - 1}"})
+        self.assertIn("multipart/byteranges", response.getheader("Content-Type"))
+        for first, end in (MIB + 9, MIB + 41), (0, 16), (MIB - 16, MIB):
+            self.assertIn(content(1, first, end), response.body)
+        self.assertEqual(self.fetched(), [])
+        several = f"bytes=0-1,{5 * MIB}-{5 * MIB + 1}"
+        self.intercept = lambda o, _: not o.reply(b"parts", 'ETag: "1"', status=206)
+        self.assertEqual(self.ask(self.path, {"Range": several}).body, b"parts")
+        self.assertEqual(self.fetched(), [several], "the object is too large to fetch whole")
+        self.assertTrue(self.has_page(1))
 
 
-class Runs(Paged):
+class SmallPages(Paged):
     """Responses of many pages. Small pages and a large store allow one record for each page."""
     page = 256 << 10
-    size_option, more = "2G", ("--admin", "0", "--network-memory", "16M", "--origin-page", "256K", "--memory", "96M")
-
-    def pages_fetched(self):
-        return sorted(int(text[6:].partition("-")[0]) // self.page if isinstance(text, str) else text * 4
-                      for text in self.fetched())
+    size_option, more = "2G", ("--admin", "0", "--network-memory", "16M", "--origin-page", "256K", "--memory", "96M",
+                               "--origin-ahead", "1")
 
     def cold_cost(self, suffix, *names):
-        self.read(0, 1, suffix)
+        self.read(0, self.page, suffix)
         before = [self.metric(name) for name in names]
         self.read(self.page, 6 * self.page, suffix)
         return [self.metric(name) - count for name, count in zip(names, before)]
 
-    def test_pages_fetched_ahead_are_sent_from_their_windows_and_stored_by_the_loop(self):
-        def delay_the_first(o, _):
-            if o.headers["Range"].startswith(f"bytes={self.page}-"):
-                time.sleep(0.05)
-        self.intercept = delay_the_first
-        # A pause of the machine may rightly cost a window or a write block, so the best try counts.
+    def test_fetched_pages_are_sent_from_the_window_and_stored_by_the_loop(self):
+        # A pause of the machine may rightly cost the window or a write block, so the best try counts.
         tries = (self.cold_cost(str(i), "get_bytes_total", "server_to_workers_total") for i in range(20))
         self.assertTrue(any(read == 0 and workers < 3 for read, workers in tries))
 
-    def test_stored_runs_and_holes_alternate(self):
+    def test_one_run_covers_all_holes(self):
         stored = [0, 1, 2, 5, 7, 8, 20, 21, 22, 23, 39]
         for page in stored:
-            self.read(page * self.page + 9, 1)
-        self.assertEqual(self.pages_fetched(), stored)
+            self.read(page * self.page, self.page)
+        self.assertEqual(self.fetched(self.page), stored)
+        before = self.metric("puts_total")
         self.read(77, 40 * self.page - 78)
-        self.assertEqual(self.pages_fetched(), [page for page in range(40) if page not in stored])
+        self.assertEqual(self.fetched(self.page), [(3, 38)])
+        self.assertEqual(self.metric("puts_total") - before, 40 - len(stored) + 1, "the missing pages and the record")
         for first, length in (self.page - 1, 2), (self.page, 30 * self.page + 1), (0, 40 * self.page):
             self.read(first, length)
-        self.assertEqual(self.pages_fetched(), [])
+        self.assertEqual(self.fetched(self.page), [])
 
     def test_a_client_that_pauses_gets_every_byte_and_holds_no_window(self):
         size = 160 * self.page
-        for expected in list(range(160)), []:
+        for expected in [(0, 159)], []:
             response = self.begin(self.path, {"Range": f"bytes=0-{size - 1}"})
             body = b""
             for length in 1, 9 * MIB + 1, 11 * MIB:
@@ -319,26 +300,16 @@ class Runs(Paged):
                 self.until(lambda: self.metric("server_network_bytes") < 2 * self.page)
                 time.sleep(0.15)  # long enough for the server to find the client slow
             self.assertTrue(body + response.read() == content(1, 0, size))
-            self.assertEqual(self.pages_fetched(), expected)
-
-    def test_a_page_that_stalls_holds_no_later_windows(self):
-        release = threading.Event()
-        self.addCleanup(release.set)
-        self.intercept = lambda o, _: o.headers["Range"].startswith(f"bytes={2 * self.page}-") and not release.wait(60)
-        response = self.begin(self.path, {"Range": f"bytes=0-{10 * self.page - 1}"})
-        body = response.read(2 * self.page)
-        self.until(lambda: len(self.requests()) == 10 and self.metric("server_network_bytes") < 3 * self.page)
-        release.set()
-        self.assertTrue(body + response.read() == content(1, 0, 10 * self.page))
+            self.assertEqual(self.fetched(self.page), expected)
 
 
 class Limited(Paged):
-    more = "--origin-object", "2M"
+    more = "--admin", "0", "--origin-object", "2M"
 
     def test_an_explicit_limit_also_holds_for_pages(self):
         self.read(1, 2)
         self.read(1, 2)
-        self.assertEqual(self.fetched(), [0, "bytes=1-2", "bytes=1-2"])
+        self.assertEqual(self.fetched(), ["bytes=1-2", "bytes=1-2"])
 
 
 class SmallStore(Paged):
@@ -350,7 +321,7 @@ class SmallStore(Paged):
         for i in range(24):
             self.read(i * 8 * MIB, 8 * MIB, "/other")
         self.assertTrue(paused.read() == content(1, 0, 16 * MIB))
-        self.assertGreater(len(self.fetched()), 16)
+        self.assertGreater(len(self.fetched()), 1)
 
     def test_a_hot_object_survives_churn(self):
         self.lines.append("Vary: Origin")
@@ -386,8 +357,7 @@ class Damage(Paged):
 class PagesLargerThanWindows(Paged):
     more = "--network-memory", "4M", "--origin-object", "4M", "--origin-page", "4M", "--origin-timeout", "10m"
 
-    def test_a_page_cut_from_a_whole_response_is_stored_even_if_its_transfer_was_paused(self):
-        """The transfer is ended while it resumes in about every second fetch."""
+    def test_a_page_is_stored_through_a_stream_although_its_client_leaves(self):
         for number in range(16):
             response = self.begin(self.path + str(number))
             self.assertTrue(response.read(4 * MIB + 10) == content(1, 0, 4 * MIB + 10))
@@ -400,7 +370,7 @@ class Crowd(Paged):
     more = "--admin", "0", "--origin-timeout", "10m", "--stall-timeout", "10m", "--threads", "2"
 
     def test_cold_readers_stay_within_the_memory(self):
-        self.read(0, 1)
+        self.read(0, MIB)
         clients = [socket.create_connection(("127.0.0.1", self.ports[0]), 300) for _ in range(500)]
         self.until(lambda: self.metric("server_connections") > 500)
         firsts = [(i + 1) * MIB - 20000 for i in range(500)]
@@ -414,36 +384,6 @@ class Crowd(Paged):
         print("peak RSS:", sizes["VmHWM"] >> 20, "MiB")
         if sizes["VmPeak"] < 1 << 40:  # a sanitizer maps terabytes, and has memory of its own
             self.assertLess(sizes["VmHWM"], (64 + 24) * MIB, "--memory, and the program itself")
-
-
-class StalledCrowd(Paged):
-    size_option, more = "1G", ("--admin", "0", "--threads", "1", "--memory", "64M")
-
-    def test_clients_that_do_not_read_cost_few_pages(self):
-        """The kernel would accept several pages for each, and their fetches would delay all other misses."""
-        count, arrived = 80, threading.Event()
-        self.addCleanup(arrived.set)
-        self.read(0, 1)
-        self.intercept = lambda *_: not arrived.wait(60)
-        clients = [socket.socket() for _ in range(count)]
-        for i, client in enumerate(clients):
-            self.addCleanup(client.close)
-            client.settimeout(300)
-            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 16384)
-            client.connect(("127.0.0.1", self.ports[0]))
-            client.sendall(f"GET {self.path} HTTP/1.0\r\nRange: bytes={(i + 1) << 30}-\r\n\r\n".encode())
-        self.until(lambda: self.metric("server_connections") > count)
-        arrived.set()
-        for client in clients:
-            client.recv(1, socket.MSG_PEEK)
-        for page in range(1, 6):  # each waits behind the crowd's next pages
-            self.read(page * MIB, MIB + 1)
-        self.assertLess(len(self.fetched()), 2 * count)
-        with clients[count // 2].makefile("rb") as file:
-            while file.readline() != b"\r\n":
-                pass
-            first = (count // 2 + 1) << 30
-            self.assertTrue(file.read(6 * MIB) == content(1, first, first + 6 * MIB))
 
 
 if __name__ == "__main__":

@@ -72,7 +72,7 @@ class Proxy(Cache):
             self.script(answer)
             self.assertEqual((self.ask("/whole").body, self.seen), (DATA, []))
             self.assertEqual(self.ask("/paged", {"Range": RANGE}).body, DATA)
-            self.assertEqual(len(self.seen), 3 if archive.parent.name == "0.3" else 0)
+            self.assertEqual(len(self.seen), 1 if archive.parent.name == "0.3" else 0)
 
 
 class S3(Cache):

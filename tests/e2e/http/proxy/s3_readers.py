@@ -317,6 +317,7 @@ class WithTtl(Common, Readers):
     def test_a_download_without_head_fails_rather_than_mix_versions(self):
         def throttle():
             self.script(lambda o: self.script(self.bucket.answer) or o.head(503, 0))
+            self.assertEqual(self.part("ann", MIB).status, 503)
         def delete_others():
             key, self.key = self.key, "/bucket"
             body = "".join(f"<Object><Key>other-{n}</Key></Object>" for n in range(1000))

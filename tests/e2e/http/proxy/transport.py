@@ -330,19 +330,14 @@ class OneOriginConnection(Rig):
             self.until(has_arrived)
             client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
-    def fetches(self):
-        metrics = self.ask("/metrics", port=1).body
-        return int(re.search(rb"\ngoblin_server_origin_requests_total (\d+)", metrics)[1])
-
     def test_a_queued_request_is_not_sent_once_its_client_has_left(self):
         go = threading.Event()
         self.script(lambda o: (go.wait(60), o.reply(b"x")))
         with connect(self.ports[0]) as first:
             first.sendall(request(b"GET /first HTTP/1.1", b"Connection: close"))
             self.until(lambda: self.seen)
-            started = self.fetches()
-            self.leave(request(b"GET /left HTTP/1.1"), lambda: self.fetches() > started)
-            self.fetches()  # the one loop has seen the reset by now
+            self.leave(request(b"GET /left HTTP/1.1"), lambda: self.metric("server_origin_waiting") == 1)
+            self.until(lambda: self.metric("server_origin_waiting") == 0)
             go.set()
             self.assertEqual(statuses(read_all(first)), [200])
         self.assertEqual(self.ask("/last").status, 200)

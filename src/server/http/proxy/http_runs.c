@@ -1,0 +1,312 @@
+/* Requests the runs of a paged response. See http_runs.h. */
+#include "server/http/proxy/http_runs.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/bits.h"
+#include "server/http/proxy/http_origin.h"
+#include "server/origin/origin_paging.h"
+
+/* Stored pages that one search skips, which takes some milliseconds. Any further page counts as
+ * missing: the run skips it again. */
+#define SCANNED_MAX 65536u
+
+#define PART_MIN_BYTES      (16 * GB_MIB)
+/* Parallel runs start once one has delivered less than this rate for SLOW_MS. Above it the server's
+ * own work is the limit, and parts that go through the store would only add to that. */
+#define SLOW_BYTES_PER_MS   (150 * GB_KIB)
+#define SLOW_MS             50
+/* The client must also have received this much, which a socket that is not read does not accept. */
+#define DELIVERED_MIN_BYTES GB_MIB
+
+/* ---- one run -------------------------------------------------------------------------------- */
+
+struct gb_http_text gb_http_runs_range(char text[GB_HTTP_RUNS_RANGE_MAX],
+                                       struct gb_origin_span span)
+{
+    char last[24] = "";
+    if (span.end < INT64_MAX) {
+        (void)snprintf(last, sizeof(last), "%" PRIu64, span.end - 1);
+    }
+    (void)snprintf(text, GB_HTTP_RUNS_RANGE_MAX, "Range:bytes=%" PRIu64 "-%s\n", span.first, last);
+    return gb_http_text_of(text);
+}
+
+struct gb_origin_span gb_http_runs_find_missing(struct gb_loop *loop,
+                                                const struct gb_origin_record *record,
+                                                struct gb_origin_span span)
+{
+    const uint64_t page_bytes = record->page_bytes;
+    uint64_t first = span.first / page_bytes;
+    uint64_t end = span.first < span.end ? (span.end - 1) / page_bytes + 1 : first;
+    for (unsigned i = 0;
+         first < end && i < SCANNED_MAX && gb_origin_paging_find(loop, record, first, NULL); i++) {
+        first++;
+    }
+    if (first == end) {
+        return (struct gb_origin_span){span.end, span.end};
+    }
+    for (unsigned i = 0;
+         first + 1 < end && i < SCANNED_MAX && gb_origin_paging_find(loop, record, end - 1, NULL);
+         i++) {
+        end--;
+    }
+    return (struct gb_origin_span){gb_max(span.first, first * page_bytes),
+                                   gb_min(span.end, end * page_bytes)};
+}
+
+struct gb_origin_span gb_http_runs_align(const struct gb_origin_record *record,
+                                         struct gb_origin_span span)
+{
+    const uint64_t page_bytes = record->page_bytes;
+    const uint64_t last = span.end - 1;
+    return (struct gb_origin_span){span.first - span.first % page_bytes,
+                                   gb_min(last - last % page_bytes + page_bytes, record->size)};
+}
+
+bool gb_http_runs_are_allowed(const struct gb_http_conn *conn)
+{
+    return conn->request.origin->client.signed_parts < GB_ORIGIN_SIGNED_FIELDS;
+}
+
+/* Returns a copy of the request's headers without Accept-Encoding, for the caller to free, if the
+ * record is unencoded and does not vary by that header. nginx compresses without Vary by default.
+ * Such a record then also serves clients that accept gzip, and their runs must not bring compressed
+ * bytes. Otherwise returns NULL. */
+static char *omit_accept_encoding(const struct gb_http_conn *conn, struct goblin_slice meta)
+{
+    const struct gb_http_text lines = conn->request.origin->headers.lines;
+    const struct gb_http_text header = GB_HTTP_TEXT("Accept-Encoding");
+    struct gb_origin_kept record;
+    gb_origin_kept_read(&record, meta.data, meta.len, 0);
+    if (gb_origin_head_find(lines, header).at == NULL || !gb_http_runs_are_allowed(conn) ||
+        gb_origin_match_encoding(record.lines).len > 0 ||
+        gb_origin_match_varies_by(record.lines, header)) {
+        return NULL;
+    }
+    char *copy = strndup(lines.at, lines.len);
+    struct gb_http_text name;
+    struct gb_http_text value;
+    for (struct gb_http_text rest = gb_http_text_of(copy);
+         gb_origin_head_next(&rest, &name, &value);) {
+        if (gb_http_text_same_name(name, header)) {
+            copy[name.at - copy] = ' '; /* a line that begins with a blank is skipped */
+        }
+    }
+    return copy;
+}
+
+int gb_http_runs_request(struct gb_http_conn *conn, struct gb_origin_fetch_args *args,
+                         struct gb_origin_follower **out)
+{
+    const struct gb_http_request *request = &conn->request;
+    const struct gb_http_origin *origin = request->origin;
+    const struct gb_http_object *object = &request->lookup.object;
+    char range[GB_HTTP_RUNS_RANGE_MAX];
+    int rc = gb_http_origin_build_headers(conn);
+    if (rc < 0) {
+        return rc;
+    }
+    args->role = GB_ORIGIN_ROLE_PAGES;
+    args->key = (struct goblin_slice){request->key, request->key_len};
+    args->base = (struct goblin_slice){request->key, origin->base_len};
+    args->meta = (struct goblin_slice){object->meta, object->info.meta_len};
+    /* An S3 record is never deleted, since a versionId may still name its version. */
+    args->version = request->s3 == NULL ? object->info.version : 0;
+    args->old_use = origin->stored.state == GB_HTTP_STORED_PARTIAL_STALE ? GB_ORIGIN_OLD_STALE
+                                                                         : GB_ORIGIN_OLD_FRESH;
+    args->control = request->fields.cache_control;
+    args->authorized = origin->client.authorized;
+    args->with_cookie = origin->client.has_cookie;
+    if (gb_http_runs_are_allowed(conn)) {
+        args->range = gb_http_runs_range(range, args->pages.requested);
+    } else {
+        args->range = origin->headers.range;
+        args->conditions = origin->headers.conditions;
+    }
+    char *lines = omit_accept_encoding(conn, args->meta);
+    args->lines = gb_http_text_of(lines);
+    rc = gb_http_origin_fetch(conn, args, out);
+    args->range = args->lines = GB_HTTP_TEXT("");
+    free(lines);
+    return rc;
+}
+
+/* Starts or joins an optional run for the missing pages of `span`. Returns the bytes that were
+ * missing, and sets *out to the run's follower, or to NULL. */
+static struct gb_origin_span request_optional(struct gb_http_conn *conn,
+                                              enum gb_origin_purpose purpose,
+                                              struct gb_origin_span span,
+                                              struct gb_origin_follower **out)
+{
+    const struct gb_origin_record *record = &conn->request.lookup.object.record;
+    const struct gb_origin_span missing = gb_http_runs_find_missing(conn->http->loop, record, span);
+    *out = NULL;
+    if (missing.first < missing.end) {
+        struct gb_origin_fetch_args args = {
+            .purpose = purpose,
+            .pages = {.requested = gb_http_runs_align(record, missing), .missing = missing},
+        };
+        (void)gb_http_runs_request(conn, &args, out);
+    }
+    return missing;
+}
+
+void gb_http_runs_complete_edges(struct gb_http_conn *conn, struct gb_origin_span body)
+{
+    const struct gb_origin_record *record = &conn->request.lookup.object.record;
+    const struct gb_origin_span whole = gb_http_runs_align(record, body);
+    struct gb_origin_span edges[] = {
+        {whole.first, whole.first < body.first ? whole.first + 1 : whole.first},
+        {body.end < whole.end ? whole.end - 1 : whole.end, whole.end},
+    };
+    /* One request serves for both if no complete page lies between them. */
+    if (edges[0].first < edges[0].end && edges[1].first < edges[1].end &&
+        whole.end - whole.first <= 2 * record->page_bytes) {
+        edges[0].end = edges[1].first = whole.end;
+    }
+    for (size_t i = 0; i < 2 && gb_http_runs_are_allowed(conn); i++) {
+        struct gb_origin_follower *run = NULL;
+        if (edges[i].first < edges[i].end) {
+            (void)request_optional(conn, GB_ORIGIN_FOR_STORE, gb_http_runs_align(record, edges[i]),
+                                   &run);
+            gb_origin_leave(run);
+        }
+    }
+}
+
+/* ---- parallel runs -------------------------------------------------------------------------- */
+
+/* Divides `rest` into parts, and starts a run for each but the first, which the request's follower
+ * delivers. If the store has no space for all of `rest`, the last part is longer than the others:
+ * its run keeps the client's pace, and is divided again when the client gets there. */
+static void split(struct gb_http_conn *conn, struct gb_http_streams *streams,
+                  struct gb_origin_span rest)
+{
+    struct gb_origin *origin = conn->http->origin;
+    const uint64_t page_bytes = conn->request.lookup.object.record.page_bytes;
+    const uint64_t first = rest.first - rest.first % page_bytes;
+    const uint64_t bytes = gb_origin_reserve_store(origin, conn->http->loop, rest.end - first);
+    const uint64_t count =
+        gb_min(gb_origin_options(origin)->streams, bytes / gb_max(PART_MIN_BYTES, page_bytes));
+    streams->parts = count > 1 ? calloc(count - 1, sizeof(*streams->parts)) : NULL;
+    if (streams->parts == NULL) {
+        gb_origin_release_store(origin, bytes);
+        return;
+    }
+    const uint64_t pages = bytes / page_bytes;
+    streams->reserved_bytes = bytes;
+    streams->count = (unsigned)count - 1;
+    streams->first = first + pages / count * page_bytes;
+    for (uint64_t i = 1; i < count; i++) {
+        struct gb_http_part *part = &streams->parts[i - 1];
+        const struct gb_origin_span span = {
+            first + pages * i / count * page_bytes,
+            i + 1 < count ? first + pages * (i + 1) / count * page_bytes : rest.end};
+        part->span = request_optional(conn, GB_ORIGIN_FOR_SPEED, span, &part->run);
+    }
+}
+
+void gb_http_streams_consider(struct gb_http_conn *conn, struct gb_http_streams *streams,
+                              struct gb_origin_span rest)
+{
+    const struct gb_http_origin *origin = conn->request.origin;
+    const int64_t now_ms = conn->http->loop->now_ms;
+    if (streams->count > 0 || rest.end - rest.first < 2 * PART_MIN_BYTES) {
+        return;
+    }
+    if (streams->since_ms != 0 && now_ms - streams->since_ms < SLOW_MS) {
+        return;
+    }
+    const int64_t delivered = 1 + gb_conn_delivered(conn->socket);
+    const uint64_t slow_bytes = (uint64_t)(now_ms - streams->since_ms) * SLOW_BYTES_PER_MS;
+    streams->delivered = streams->delivered != 0 ? streams->delivered : delivered;
+    if (streams->since_ms != 0 && rest.first - streams->since_at < slow_bytes &&
+        delivered - streams->delivered >= (int64_t)DELIVERED_MIN_BYTES &&
+        origin->follower != NULL && gb_http_runs_are_allowed(conn) &&
+        gb_origin_facts(origin->follower).storing) {
+        rest.end = gb_min(rest.end, gb_origin_run_span(origin->follower).end);
+        split(conn, streams, (struct gb_origin_span){gb_min(rest.first, rest.end), rest.end});
+    }
+    streams->since_ms = now_ms;
+    streams->since_at = rest.first;
+}
+
+/* Returns whether the part is stored, or a run that has matched is storing it. */
+static bool is_covered(const struct gb_http_part *part)
+{
+    if (part->run == NULL) {
+        return part->span.first == part->span.end;
+    }
+    return gb_origin_run_span(part->run).end >= part->span.end &&
+           gb_origin_facts(part->run).storing;
+}
+
+/* Reports `wanted` to a run, and leaves it if it has nothing more for the client. Makes it *best if
+ * it is closer to the first byte than *place. */
+static void want(struct gb_http_conn *conn, struct gb_origin_follower **run,
+                 struct gb_origin_span wanted, struct gb_origin_follower **best,
+                 enum gb_origin_place *place)
+{
+    const enum gb_origin_place own = gb_origin_run_want(*run, wanted);
+    /* A client that is behind or slow must not keep the memory of a run that has ended. */
+    if (conn->request.responded &&
+        (own != GB_ORIGIN_PLACE_WINDOW || gb_conn_is_blocked(conn->socket)) &&
+        gb_origin_run_is_spent(*run)) {
+        gb_origin_leave(*run);
+        *run = NULL;
+    } else if (own < *place) {
+        *best = *run;
+        *place = own;
+    }
+}
+
+struct gb_origin_follower *gb_http_streams_want(struct gb_http_conn *conn,
+                                                struct gb_http_streams *streams,
+                                                struct gb_origin_span rest,
+                                                enum gb_origin_place *place)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    struct gb_origin_follower *best = NULL;
+    *place = GB_ORIGIN_PLACE_NOWHERE;
+    /* The run of the last part takes over when the client reaches it. */
+    struct gb_http_part *last = streams->count > 0 ? &streams->parts[streams->count - 1] : NULL;
+    if (last != NULL && last->run != NULL && rest.first >= last->span.first && is_covered(last)) {
+        gb_http_origin_leave(origin);
+        origin->follower = last->run;
+        last->run = NULL;
+        gb_http_streams_end(conn, streams);
+    }
+    /* The first run continues to the end of the last part that no other run covers. */
+    uint64_t needed_end = streams->count > 0 ? streams->first : rest.end;
+    for (unsigned i = 0; i < streams->count; i++) {
+        struct gb_http_part *part = &streams->parts[i];
+        const bool was_covered = is_covered(part);
+        if (part->run != NULL) {
+            want(conn, &part->run, (struct gb_origin_span){rest.first, part->span.end}, &best,
+                 place);
+        }
+        if (was_covered && part->run == NULL) {
+            part->span.first = part->span.end;
+        }
+        needed_end = was_covered ? needed_end : part->span.end;
+    }
+    if (origin->follower != NULL) {
+        want(conn, &origin->follower, (struct gb_origin_span){rest.first, needed_end}, &best,
+             place);
+    }
+    return best;
+}
+
+void gb_http_streams_end(struct gb_http_conn *conn, struct gb_http_streams *streams)
+{
+    for (unsigned i = 0; i < streams->count; i++) {
+        gb_origin_leave(streams->parts[i].run);
+    }
+    free(streams->parts);
+    gb_origin_release_store(conn->http->origin, streams->reserved_bytes);
+    *streams = (struct gb_http_streams){0};
+}

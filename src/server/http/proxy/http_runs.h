@@ -1,0 +1,74 @@
+/*
+ * Finds the pages that a response lacks, and requests runs for them (origin_run.h): the one that it
+ * needs, parallel ones, and those that complete the pages at the ends of a first range.
+ *
+ * Threads: the connection's event loop.
+ */
+#ifndef GB_SERVER_HTTP_RUNS_H
+#define GB_SERVER_HTTP_RUNS_H
+
+#include "server/http/message/http_conn.h"
+#include "server/origin/origin_run.h"
+
+/* Size of a buffer for a Range header line. */
+#define GB_HTTP_RUNS_RANGE_MAX 64u
+
+/* Writes a Range header line for the span, and returns it. An end of INT64_MAX is left open. */
+struct gb_http_text gb_http_runs_range(char text[GB_HTTP_RUNS_RANGE_MAX],
+                                       struct gb_origin_span span);
+
+/* Returns the bytes of `span` from its first missing page to its last; empty if none is missing. */
+struct gb_origin_span gb_http_runs_find_missing(struct gb_loop *loop,
+                                                const struct gb_origin_record *record,
+                                                struct gb_origin_span span);
+
+/* Returns the span, widened to whole pages within the object. */
+struct gb_origin_span gb_http_runs_align(const struct gb_origin_record *record,
+                                         struct gb_origin_span span);
+
+/* Returns whether the cache may choose the range that it sends for this client. */
+bool gb_http_runs_are_allowed(const struct gb_http_conn *conn);
+
+/* Starts or joins a run of the record that is the request's object. The caller sets `pages`,
+ * `purpose`, `unshared` and `unstored` in `args`. A signed request is sent with its own range,
+ * which must be `pages.requested`. Errors: as gb_http_origin_fetch. */
+int gb_http_runs_request(struct gb_http_conn *conn, struct gb_origin_fetch_args *args,
+                         struct gb_origin_follower **out);
+
+/* Fetches, in the background, the pages that a run for `body` leaves incomplete. */
+void gb_http_runs_complete_edges(struct gb_http_conn *conn, struct gb_origin_span body);
+
+/* A part of a response that a parallel run fetches. */
+struct gb_http_part {
+    struct gb_origin_span span;
+    /* NULL: the part is stored, if its span is empty; otherwise it has no run. */
+    struct gb_origin_follower *run;
+};
+
+/* The parallel runs of a response, in addition to the request's follower. Initially zero. */
+struct gb_http_streams {
+    struct gb_http_part *parts; /* owned; `count` parts in their order */
+    unsigned count;
+    uint64_t first;          /* the offset at which the first part begins */
+    uint64_t reserved_bytes; /* see gb_origin_reserve_store */
+    /* When the client began to keep up with the origin, and its position then; 0: it does not. */
+    int64_t since_ms;
+    uint64_t since_at;
+    int64_t delivered; /* 1 + gb_conn_delivered when the client first kept up; 0: it never has */
+};
+
+/* Reports that the client has all that its run has received, and still needs `rest`. Starts
+ * parallel runs if the origin has been the slower of the two for a while. */
+void gb_http_streams_consider(struct gb_http_conn *conn, struct gb_http_streams *streams,
+                              struct gb_origin_span rest);
+/* Reports that the client needs `rest` to the request's follower and to the parallel runs, and
+ * leaves those that have become useless. Returns the run that is closest to delivering the first
+ * byte, or NULL, and sets *place. */
+struct gb_origin_follower *gb_http_streams_want(struct gb_http_conn *conn,
+                                                struct gb_http_streams *streams,
+                                                struct gb_origin_span rest,
+                                                enum gb_origin_place *place);
+/* Leaves all parallel runs. */
+void gb_http_streams_end(struct gb_http_conn *conn, struct gb_http_streams *streams);
+
+#endif

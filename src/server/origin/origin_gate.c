@@ -1,0 +1,515 @@
+/*
+ * Admits work for the origin. See origin_gate.h.
+ *
+ * Problem: An origin may be slow or silent, and so may the clients that read its responses. Their
+ * transfers and the requests that wait for one must not take the memory, descriptors or connections
+ * that hits need, nor exceed --memory.
+ *
+ * Method: A request is counted as a *client* when it first needs the origin, and a transfer pays
+ * for its smallest buffers and its connection before anything is allocated. Both succeed only if
+ * the network pool is, or can grow, large enough for the shares of needed_pool. A transfer that
+ * cannot pay waits in a lane that depends on its client and its route, and the lanes take turns.
+ * The end of a transfer calls the next ticket. A timer finds the resources that other loops have
+ * freed, and closes the transfers that have been paused longest.
+ *
+ * Invariants: Work for the origin holds at most half of the pool. Neither clients nor transfers can
+ * take all of that half, so a queue has space and keeps moving. No new transfer passes a waiting
+ * ticket of its loop, and no ticket waits longer than the timeout.
+ */
+#include "server/origin/origin_gate.h"
+
+#include <errno.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+
+#include "base/assert.h"
+#include "base/bits.h"
+#include "base/macros.h"
+
+/* A client's connection and smallest buffers. They are counted here, but paid at its admission. */
+#define CONNECTION_BYTES (16 * GB_KIB)
+
+/* Idle connections outlast all requests, so they count as the program's own memory. */
+#define IDLE_BYTES_MAX (4 * GB_MIB)
+
+#define POLL_MS       20
+#define PAUSE_POLL_MS 250
+#define PAUSE_MIN_MS  1000 /* a shorter pause is not worth a new request */
+#define CALL_MS       250  /* how long a price stays set aside */
+
+/* The kernel doubles the size that is requested for a socket's buffer. */
+#define SOCKET_MIN_BYTES (64 * GB_KIB)
+#define SOCKET_MAX_BYTES (8 * GB_MIB)
+
+/* ---- the share ------------------------------------------------------------------------------ */
+
+/* Returns the smallest pool in which everything takes at most a half, transfers at most five
+ * sixteenths, and clients at most three eighths. */
+static uint64_t needed_pool(const struct gb_origin_share *share)
+{
+    const uint64_t clients = share->bytes[GB_ORIGIN_MEMORY_CLIENTS];
+    const uint64_t transfers = share->bytes[GB_ORIGIN_MEMORY_TRANSFERS];
+    const uint64_t total = clients + transfers + share->bytes[GB_ORIGIN_MEMORY_BUFFERS];
+    return gb_max(2 * total, gb_max(transfers / 5 * 16, clients / 3 * 8));
+}
+
+static void uncount_locked(struct gb_origin_share *share, struct gb_loop *loop,
+                           enum gb_origin_memory kind, uint64_t bytes)
+{
+    GB_ASSERT(share->bytes[kind] >= bytes);
+    share->bytes[kind] -= bytes;
+    atomic_store(&loop->limits->origin_pool_bytes, needed_pool(share));
+}
+
+/* Counts `counted` bytes in the share, and takes `taken` of them from the pool. Returns false, with
+ * nothing changed, if the pool cannot grow enough. */
+static bool take_locked(struct gb_origin_share *share, struct gb_loop *loop,
+                        enum gb_origin_memory kind, uint64_t counted, uint64_t taken)
+{
+    GB_ASSERT_LOCKED(&share->lock);
+    share->bytes[kind] += counted;
+    atomic_store(&loop->limits->origin_pool_bytes, needed_pool(share));
+    if (gb_loop_grow_pool(loop, needed_pool(share)) && gb_loop_take_fixed(loop, taken)) {
+        return true;
+    }
+    uncount_locked(share, loop, kind, counted);
+    return false;
+}
+
+bool gb_origin_share_is_awaited(const struct gb_origin_share *share, const struct gb_loop *loop)
+{
+    return atomic_load_explicit(&share->waiting, memory_order_relaxed) > 0 ||
+           atomic_load_explicit(&loop->limits->waiters, memory_order_relaxed) > 0;
+}
+
+/* Buffers get at most half of what clients and transfers leave of the share, so that some new
+ * transfers always fit. For them the pool grows to at most three times its floor. */
+bool gb_origin_share_take_buffer(struct gb_origin_share *share, struct gb_loop *loop,
+                                 uint64_t bytes)
+{
+    if (gb_origin_share_is_awaited(share, loop)) {
+        return false;
+    }
+    (void)pthread_mutex_lock(&share->lock);
+    const uint64_t pool =
+        2 * (share->bytes[GB_ORIGIN_MEMORY_CLIENTS] + share->bytes[GB_ORIGIN_MEMORY_TRANSFERS]) +
+        4 * (share->bytes[GB_ORIGIN_MEMORY_BUFFERS] + bytes);
+    const bool taken =
+        pool <= gb_max(gb_limits_budget(loop->limits), 3 * loop->limits->set.network_bytes) &&
+        gb_loop_grow_pool(loop, pool) &&
+        gb_limits_take_spare(loop->limits, bytes, GB_LIMITS_FOR_COPY);
+    if (taken) {
+        share->bytes[GB_ORIGIN_MEMORY_BUFFERS] += bytes;
+        atomic_store(&loop->limits->origin_pool_bytes, gb_max(pool, needed_pool(share)));
+    }
+    (void)pthread_mutex_unlock(&share->lock);
+    return taken;
+}
+
+void gb_origin_share_give(struct gb_origin_share *share, struct gb_loop *loop,
+                          enum gb_origin_memory kind, uint64_t bytes)
+{
+    GB_DEV_ASSERT(kind != GB_ORIGIN_MEMORY_CLIENTS);
+    if (bytes == 0) {
+        return;
+    }
+    (void)pthread_mutex_lock(&share->lock);
+    uncount_locked(share, loop, kind, bytes);
+    (void)pthread_mutex_unlock(&share->lock);
+    (kind == GB_ORIGIN_MEMORY_BUFFERS ? gb_loop_give_bytes : gb_loop_give_fixed)(loop, bytes);
+}
+
+/* ---- transfers and their connections -------------------------------------------------------- */
+
+/* Makes libcurl keep no more connections than are paid for. It applies the second limit when a
+ * transfer ends, before the gate hears of that. */
+static void publish_counts(struct gb_origin_gate *gate)
+{
+    const unsigned kept = gate->running + gate->idle_max - 1;
+    atomic_store_explicit(&gate->share->loops[gate->loop->number].running, gate->running,
+                          memory_order_relaxed);
+    (void)curl_multi_setopt(gate->multi, CURLMOPT_MAX_TOTAL_CONNECTIONS, (long)gate->connections);
+    (void)curl_multi_setopt(gate->multi, CURLMOPT_MAXCONNECTS, (long)gb_max(kept, 1));
+}
+
+/* Returns whether another loop has waiting tickets, and fewer transfers than this one. */
+static bool should_yield(const struct gb_origin_gate *gate)
+{
+    const struct gb_origin_share *share = gate->share;
+    if (atomic_load_explicit(&share->waiting, memory_order_relaxed) == gate->waiting) {
+        return false;
+    }
+    for (unsigned i = 0; i < gate->loop->context->loop_count; i++) {
+        if (atomic_load_explicit(&share->loops[i].waiting, memory_order_relaxed) > 0 &&
+            atomic_load_explicit(&share->loops[i].running, memory_order_relaxed) < gate->running) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns what a new connection would lack, apart from its memory in the pool. Every loop may have
+ * one, however low the limits are. */
+static enum gb_origin_shortage check_connection_locked(const struct gb_origin_gate *gate)
+{
+    const struct gb_limits_options *set = &gate->loop->limits->set;
+    const uint64_t count = gate->share->connections + 1;
+    if (gate->connections > 0 && count * gate->terms.descriptors > set->origin_descriptors) {
+        return GB_ORIGIN_SHORT_OF_DESCRIPTORS;
+    }
+    return gate->connections > 0 && count * SOCKET_MIN_BYTES > set->origin_socket_bytes / 4 * 3
+               ? GB_ORIGIN_SHORT_OF_SOCKET_MEMORY
+               : GB_ORIGIN_SHORT_OF_NOTHING;
+}
+
+/* Pays for a transfer of `bytes`, and for a connection unless an idle one is paid for. Returns the
+ * resource that is short, if any. */
+static enum gb_origin_shortage pay(struct gb_origin_gate *gate, uint64_t bytes)
+{
+    struct gb_origin_share *share = gate->share;
+    if (gate->running >= gate->terms.running_max) {
+        return GB_ORIGIN_SHORT_OF_TRANSFERS;
+    }
+    const bool connects = gate->running == gate->connections;
+    bytes += connects && gate->connections >= gate->idle_max ? gate->terms.bytes : 0;
+    (void)pthread_mutex_lock(&share->lock);
+    enum gb_origin_shortage shortage =
+        connects ? check_connection_locked(gate) : GB_ORIGIN_SHORT_OF_NOTHING;
+    if (shortage == GB_ORIGIN_SHORT_OF_NOTHING &&
+        (should_yield(gate) ||
+         !take_locked(share, gate->loop, GB_ORIGIN_MEMORY_TRANSFERS, bytes, bytes))) {
+        shortage = GB_ORIGIN_SHORT_OF_MEMORY;
+    }
+    share->connections += connects && shortage == GB_ORIGIN_SHORT_OF_NOTHING;
+    (void)pthread_mutex_unlock(&share->lock);
+    if (shortage == GB_ORIGIN_SHORT_OF_NOTHING) {
+        gate->connections += connects;
+        gate->running++;
+        publish_counts(gate);
+    }
+    return shortage;
+}
+
+/* Returns `bytes`, and the price of the connections that libcurl no longer keeps. */
+static void refund(struct gb_origin_gate *gate, uint64_t bytes)
+{
+    const unsigned kept = gate->running + gate->idle_max;
+    const unsigned closed = gate->connections - (unsigned)gb_min(gate->connections, kept);
+    if (closed > 0) {
+        gate->connections -= closed;
+        (void)pthread_mutex_lock(&gate->share->lock);
+        gate->share->connections -= closed;
+        (void)pthread_mutex_unlock(&gate->share->lock);
+    }
+    gb_origin_share_give(gate->share, gate->loop, GB_ORIGIN_MEMORY_TRANSFERS,
+                         bytes + closed * gate->terms.bytes);
+}
+
+/* The nth of the open sockets gets 1/n of a constant, so that together they take little more than
+ * their minimum sizes and a quarter of the budget. At most n open sockets have a rank up to n. */
+void gb_origin_gate_limit_socket(struct gb_origin_gate *gate, int fd)
+{
+    (void)pthread_mutex_lock(&gate->share->lock);
+    const uint64_t rank = gb_max(gate->share->connections, 1);
+    (void)pthread_mutex_unlock(&gate->share->lock);
+    const uint64_t share = gate->loop->limits->set.origin_socket_bytes / 16 / rank;
+    const uint64_t bytes = gb_min(gb_max(share, SOCKET_MIN_BYTES), SOCKET_MAX_BYTES);
+    const int receive = (int)(bytes / 2);
+    const int send = (int)(bytes / 4);
+    (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &receive, sizeof(receive));
+    (void)setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &send, sizeof(send));
+}
+
+/* ---- the queue ------------------------------------------------------------------------------ */
+
+static void arm_poll(struct gb_origin_gate *gate)
+{
+    const bool is_awaited = atomic_load_explicit(&gate->share->waiting, memory_order_relaxed) > 0;
+    const int64_t at_ms = gate->loop->now_ms + (is_awaited ? POLL_MS : PAUSE_POLL_MS);
+    if ((gate->waiting > 0 || !TAILQ_EMPTY(&gate->paused)) &&
+        (!gb_wheel_is_armed(&gate->poll) || gate->poll.at_ms > at_ms)) {
+        gb_loop_arm(gate->loop, &gate->poll, at_ms);
+    }
+}
+
+static void count_waiting(struct gb_origin_gate *gate, unsigned waiting)
+{
+    atomic_fetch_add_explicit(&gate->share->waiting, waiting - gate->waiting, memory_order_relaxed);
+    atomic_store_explicit(&gate->share->loops[gate->loop->number].waiting, waiting,
+                          memory_order_relaxed);
+    gate->waiting = waiting;
+}
+
+static void dequeue(struct gb_origin_ticket *ticket, enum gb_origin_ticket_state state)
+{
+    struct gb_origin_gate *gate = ticket->gate;
+    GB_DEV_ASSERT(ticket->state == GB_ORIGIN_TICKET_WAITING);
+    TAILQ_REMOVE(&gate->lanes[ticket->lane % GB_ORIGIN_GATE_LANES], ticket, link);
+    count_waiting(gate, gate->waiting - 1);
+    ticket->state = state;
+}
+
+/* Sets the price aside for the first ticket of each lane in turn, for as long as it can be paid. */
+static void call_tickets(struct gb_origin_gate *gate)
+{
+    while (gate->waiting > 0) {
+        struct gb_origin_ticket *ticket = TAILQ_FIRST(&gate->lanes[gate->next_lane]);
+        if (ticket != NULL) {
+            const enum gb_origin_shortage shortage = pay(gate, ticket->price_bytes);
+            if (shortage != GB_ORIGIN_SHORT_OF_NOTHING) {
+                gate->shortage = shortage;
+                return;
+            }
+            dequeue(ticket, GB_ORIGIN_TICKET_CALLED);
+            gb_loop_arm(gate->loop, &ticket->deadline, gate->loop->now_ms + CALL_MS);
+            ticket->wake(ticket->arg);
+        }
+        gate->next_lane = (gate->next_lane + 1) % GB_ORIGIN_GATE_LANES;
+    }
+}
+
+void gb_origin_gate_leave(struct gb_origin_gate *gate, uint64_t bytes)
+{
+    GB_ASSERT(gate->running > 0);
+    gate->running--;
+    refund(gate, bytes);
+    publish_counts(gate);
+    call_tickets(gate);
+}
+
+/* Closes this loop's part of as many paused transfers as tickets wait, and calls tickets. */
+static void on_poll(struct gb_deadline *poll)
+{
+    struct gb_origin_gate *gate = GB_CONTAINER_OF(poll, struct gb_origin_gate, poll);
+    call_tickets(gate);
+    const unsigned loops = gate->loop->context->loop_count;
+    const unsigned waiting = atomic_load_explicit(&gate->share->waiting, memory_order_relaxed);
+    for (unsigned count = (waiting + loops - 1) / loops; count > 0; count--) {
+        struct gb_origin_pause *pause = TAILQ_FIRST(&gate->paused);
+        if (pause == NULL || pause->since_ms + PAUSE_MIN_MS > gate->loop->now_ms) {
+            break;
+        }
+        void (*close)(struct gb_origin_pause *) = pause->close;
+        gb_origin_gate_end_pause(gate, pause);
+        close(pause);
+    }
+    arm_poll(gate);
+}
+
+void gb_origin_gate_begin_pause(struct gb_origin_gate *gate, struct gb_origin_pause *pause,
+                                void (*close)(struct gb_origin_pause *pause))
+{
+    if (pause->close == NULL) {
+        pause->close = close;
+        pause->since_ms = gate->loop->now_ms;
+        TAILQ_INSERT_TAIL(&gate->paused, pause, link);
+        arm_poll(gate);
+    }
+}
+
+void gb_origin_gate_end_pause(struct gb_origin_gate *gate, struct gb_origin_pause *pause)
+{
+    if (pause->close != NULL) {
+        pause->close = NULL;
+        TAILQ_REMOVE(&gate->paused, pause, link);
+    }
+}
+
+/* ---- tickets -------------------------------------------------------------------------------- */
+
+const char *gb_origin_shortage_text(enum gb_origin_shortage shortage)
+{
+    switch (shortage) {
+    case GB_ORIGIN_SHORT_OF_DESCRIPTORS:
+        return "out of file descriptors for requests to the origin; raise the open-file limit";
+    case GB_ORIGIN_SHORT_OF_SOCKET_MEMORY:
+        return "out of socket memory for requests to the origin";
+    case GB_ORIGIN_SHORT_OF_TRANSFERS:
+        return "all connections to the origin are in use; see --origin-connections";
+    case GB_ORIGIN_SHORT_OF_CONNECTIONS:
+        return "too many connections are waiting for the origin; see --connections";
+    default:
+        return "out of memory for requests to the origin; see --memory";
+    }
+}
+
+/* Records and logs why the ticket's request waits or is refused. */
+static void note_shortage(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket,
+                          enum gb_origin_shortage shortage)
+{
+    ticket->shortage = shortage;
+    if (shortage == GB_ORIGIN_SHORT_OF_MEMORY || shortage == GB_ORIGIN_SHORT_OF_SOCKET_MEMORY) {
+        gb_metrics_add(gate->loop->metrics, GB_METRICS_waits_bytes, 1);
+        gb_loop_report_limit(gate->loop, GB_LIMITS_MEMORY);
+    } else if (shortage != GB_ORIGIN_SHORT_OF_TRANSFERS) {
+        gb_loop_report_limit(gate->loop, shortage == GB_ORIGIN_SHORT_OF_DESCRIPTORS
+                                             ? GB_LIMITS_FILES
+                                             : GB_LIMITS_CONNECTIONS);
+    }
+}
+
+/* Clients leave an eighth of the connections to hits. */
+int gb_origin_gate_admit_client(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket)
+{
+    struct gb_origin_share *share = gate->share;
+    const unsigned slots = gate->loop->limits->set.connections;
+    enum gb_origin_shortage shortage = GB_ORIGIN_SHORT_OF_NOTHING;
+    if (ticket->gate != NULL) {
+        return GOBLIN_OK;
+    }
+    (void)pthread_mutex_lock(&share->lock);
+    if (share->clients >= slots - slots / 8) {
+        shortage = GB_ORIGIN_SHORT_OF_CONNECTIONS;
+    } else if (!take_locked(share, gate->loop, GB_ORIGIN_MEMORY_CLIENTS,
+                            CONNECTION_BYTES + ticket->request_bytes, ticket->request_bytes)) {
+        shortage = GB_ORIGIN_SHORT_OF_MEMORY;
+    } else {
+        share->clients++;
+        ticket->gate = gate;
+    }
+    (void)pthread_mutex_unlock(&share->lock);
+    if (ticket->gate == NULL) {
+        note_shortage(gate, ticket, shortage);
+    }
+    return ticket->gate != NULL ? GOBLIN_OK : -EBUSY;
+}
+
+/* Ends a wait at its timeout, or takes back a price that the request has not used. */
+static void on_deadline(struct gb_deadline *deadline)
+{
+    struct gb_origin_ticket *ticket = GB_CONTAINER_OF(deadline, struct gb_origin_ticket, deadline);
+    if (ticket->state == GB_ORIGIN_TICKET_WAITING) {
+        dequeue(ticket, GB_ORIGIN_TICKET_EXPIRED);
+        ticket->wake(ticket->arg);
+    } else {
+        ticket->state = GB_ORIGIN_TICKET_USED;
+        gb_origin_gate_leave(ticket->gate, ticket->price_bytes);
+    }
+}
+
+/* Returns whether waiting clients have taken so much that more would keep transfers from starting.
+ * An empty lane always has space, so that one client or route cannot fill the queue for all. */
+static bool is_full(struct gb_origin_gate *gate, const struct gb_origin_ticket *ticket)
+{
+    if (ticket->state != GB_ORIGIN_TICKET_NEW || ticket->shortage != GB_ORIGIN_SHORT_OF_MEMORY ||
+        TAILQ_EMPTY(&gate->lanes[ticket->lane % GB_ORIGIN_GATE_LANES])) {
+        return false;
+    }
+    (void)pthread_mutex_lock(&gate->share->lock);
+    const uint64_t clients = gate->share->bytes[GB_ORIGIN_MEMORY_CLIENTS];
+    (void)pthread_mutex_unlock(&gate->share->lock);
+    return clients > gb_limits_budget(gate->loop->limits) / 6;
+}
+
+/* Puts the ticket at the end of its lane, unless it is refused. */
+static int enqueue(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket, uint64_t bytes)
+{
+    if (is_full(gate, ticket)) {
+        return -EBUSY;
+    }
+    if (ticket->until_ms == 0) {
+        ticket->until_ms = gate->loop->now_ms + gate->terms.timeout_ms;
+    }
+    ticket->state = GB_ORIGIN_TICKET_WAITING;
+    ticket->price_bytes = bytes;
+    ticket->deadline.fire = on_deadline;
+    TAILQ_INSERT_TAIL(&gate->lanes[ticket->lane % GB_ORIGIN_GATE_LANES], ticket, link);
+    count_waiting(gate, gate->waiting + 1);
+    gb_loop_arm(gate->loop, &ticket->deadline, ticket->until_ms);
+    arm_poll(gate);
+    return -EAGAIN;
+}
+
+int gb_origin_gate_enter(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket,
+                         uint64_t *bytes)
+{
+    if (ticket == NULL) {
+        return atomic_load_explicit(&gate->share->waiting, memory_order_relaxed) == 0 &&
+                       pay(gate, *bytes) == GB_ORIGIN_SHORT_OF_NOTHING
+                   ? GOBLIN_OK
+                   : -EBUSY;
+    }
+    GB_DEV_ASSERT(ticket->gate == gate);
+    const enum gb_origin_ticket_state state = ticket->state;
+    if (state == GB_ORIGIN_TICKET_WAITING) {
+        return -EAGAIN;
+    }
+    if (state == GB_ORIGIN_TICKET_CALLED) {
+        gb_wheel_drop(&gate->loop->wheel, &ticket->deadline);
+        *bytes = ticket->price_bytes;
+    } else if (state != GB_ORIGIN_TICKET_EXPIRED) {
+        const enum gb_origin_shortage shortage =
+            gate->waiting > 0 ? gate->shortage : pay(gate, *bytes);
+        if (shortage != GB_ORIGIN_SHORT_OF_NOTHING) {
+            gate->shortage = shortage;
+            note_shortage(gate, ticket, shortage);
+            return enqueue(gate, ticket, *bytes);
+        }
+    }
+    ticket->state = GB_ORIGIN_TICKET_USED;
+    ticket->until_ms = 0;
+    return state == GB_ORIGIN_TICKET_EXPIRED ? -EBUSY : GOBLIN_OK;
+}
+
+void gb_origin_ticket_cancel(struct gb_origin_ticket *ticket)
+{
+    const enum gb_origin_ticket_state state = ticket->state;
+    if (state == GB_ORIGIN_TICKET_NEW) {
+        return;
+    }
+    gb_wheel_drop(&ticket->gate->loop->wheel, &ticket->deadline);
+    if (state == GB_ORIGIN_TICKET_WAITING) {
+        dequeue(ticket, GB_ORIGIN_TICKET_USED);
+    }
+    ticket->state = GB_ORIGIN_TICKET_USED;
+    ticket->until_ms = 0;
+    if (state == GB_ORIGIN_TICKET_CALLED) {
+        gb_origin_gate_leave(ticket->gate, ticket->price_bytes);
+    }
+}
+
+void gb_origin_ticket_fini(struct gb_origin_ticket *ticket)
+{
+    struct gb_origin_gate *gate = ticket->gate;
+    if (gate == NULL) {
+        return;
+    }
+    gb_origin_ticket_cancel(ticket);
+    (void)pthread_mutex_lock(&gate->share->lock);
+    gate->share->clients--;
+    uncount_locked(gate->share, gate->loop, GB_ORIGIN_MEMORY_CLIENTS,
+                   CONNECTION_BYTES + ticket->request_bytes);
+    (void)pthread_mutex_unlock(&gate->share->lock);
+    gb_loop_give_fixed(gate->loop, ticket->request_bytes);
+    ticket->gate = NULL;
+}
+
+/* ---- the gate ------------------------------------------------------------------------------- */
+
+/* Idle connections get less memory in a small server, and a quarter of the descriptors. */
+void gb_origin_gate_init(struct gb_origin_gate *gate, struct gb_origin_share *share,
+                         struct gb_loop *loop, CURLM *multi, struct gb_origin_terms terms)
+{
+    const struct gb_limits_options *set = &loop->limits->set;
+    const uint64_t affordable = gb_min(gb_min(set->network_bytes / 8, IDLE_BYTES_MAX) / terms.bytes,
+                                       set->origin_descriptors / 4 / terms.descriptors);
+    GB_ASSERT(loop->context->loop_count <= GB_ORIGIN_GATE_LOOPS_MAX);
+    *gate = (struct gb_origin_gate){
+        .share = share,
+        .loop = loop,
+        .multi = multi,
+        .terms = terms,
+        .idle_max = (unsigned)gb_max(affordable / loop->context->loop_count, 1),
+        .poll.fire = on_poll,
+    };
+    for (unsigned i = 0; i < GB_ORIGIN_GATE_LANES; i++) {
+        TAILQ_INIT(&gate->lanes[i]);
+    }
+    TAILQ_INIT(&gate->paused);
+}
+
+void gb_origin_gate_fini(struct gb_origin_gate *gate)
+{
+    GB_ASSERT(gate->running == 0 && gate->waiting == 0 && TAILQ_EMPTY(&gate->paused));
+    gb_wheel_drop(&gate->loop->wheel, &gate->poll);
+}

@@ -1,0 +1,151 @@
+/*
+ * Admits work for the origin at its whole price, and queues or refuses the rest. origin_gate.c
+ * describes the method, and docs/adr/0054-one-gate.md the reasons.
+ *
+ * A *transfer* is one request to the origin. A request that needs a transfer and cannot have one
+ * waits with only its *ticket*. It is woken when the price has been set aside for it, and then
+ * tries again: it may no longer need the transfer.
+ *
+ * Threads: a gate and its tickets belong to one loop. Any thread may use the share.
+ */
+#ifndef GB_SERVER_ORIGIN_GATE_H
+#define GB_SERVER_ORIGIN_GATE_H
+
+#include <pthread.h>
+#include <sys/queue.h>
+
+#include <curl/curl.h>
+
+#include "server/loop/loop.h"
+
+#define GB_ORIGIN_GATE_LANES     64u
+#define GB_ORIGIN_GATE_LOOPS_MAX 64u
+
+/* The resource for which a request waits, or was refused. */
+enum gb_origin_shortage {
+    GB_ORIGIN_SHORT_OF_NOTHING,
+    GB_ORIGIN_SHORT_OF_MEMORY,
+    GB_ORIGIN_SHORT_OF_SOCKET_MEMORY,
+    GB_ORIGIN_SHORT_OF_DESCRIPTORS,
+    GB_ORIGIN_SHORT_OF_TRANSFERS,   /* --origin-connections */
+    GB_ORIGIN_SHORT_OF_CONNECTIONS, /* --connections */
+};
+
+/* The kinds of memory that work for the origin holds. */
+enum gb_origin_memory {
+    GB_ORIGIN_MEMORY_CLIENTS,   /* requests that need the origin, with their connections */
+    GB_ORIGIN_MEMORY_TRANSFERS, /* the smallest buffers, and the state of libcurl */
+    GB_ORIGIN_MEMORY_BUFFERS,   /* larger buffers, which only add speed */
+    GB_ORIGIN_MEMORY_KINDS,
+};
+
+/* The part of the server's resources that work for the origin holds, on all loops. */
+struct gb_origin_share {
+    pthread_mutex_t lock; /* guards `bytes`, `clients` and `connections` */
+    uint64_t bytes[GB_ORIGIN_MEMORY_KINDS];
+    unsigned clients;
+    unsigned connections; /* to the origin, running or idle */
+    /* Each loop writes its own entry. Relaxed: they only make the loops take turns. */
+    struct {
+        _Atomic unsigned running;
+        _Atomic unsigned waiting;
+    } loops[GB_ORIGIN_GATE_LOOPS_MAX];
+    _Atomic unsigned waiting; /* the sum over the loops */
+};
+
+enum gb_origin_ticket_state {
+    GB_ORIGIN_TICKET_NEW,     /* the request has never had a transfer */
+    GB_ORIGIN_TICKET_WAITING, /* in a lane of the queue */
+    GB_ORIGIN_TICKET_CALLED,  /* its price has been set aside, for a short time */
+    GB_ORIGIN_TICKET_EXPIRED,
+    GB_ORIGIN_TICKET_USED, /* it may queue again, even if the queue is full */
+};
+
+/* A request's admission. The request embeds it, zeroed except for the last four fields. */
+struct gb_origin_ticket {
+    TAILQ_ENTRY(gb_origin_ticket) link;
+    struct gb_origin_gate *gate; /* NULL: the request is not counted as a client */
+    enum gb_origin_ticket_state state;
+    enum gb_origin_shortage shortage; /* why it last had to wait, or was refused */
+    struct gb_deadline deadline;
+    int64_t until_ms;        /* the end of its wait; 0: it is not waiting for a transfer */
+    uint64_t price_bytes;    /* of the transfer that it waits for */
+    uint64_t request_bytes;  /* memory that the request needs in order to use the origin */
+    unsigned lane;           /* any number; requests with different ones take turns */
+    void (*wake)(void *arg); /* must not call the gate's functions */
+    void *arg;
+};
+
+/* A transfer that is paused, and that its client can replace by a later one. */
+struct gb_origin_pause {
+    TAILQ_ENTRY(gb_origin_pause) link;
+    int64_t since_ms;
+    void (*close)(struct gb_origin_pause *pause); /* NULL: not paused */
+};
+
+/* The price of one connection to the origin, and the limits on their number. */
+struct gb_origin_terms {
+    uint64_t bytes;
+    unsigned descriptors;
+    unsigned running_max; /* on this loop */
+    int64_t timeout_ms;   /* of a wait in the queue */
+};
+
+struct gb_origin_gate {
+    struct gb_origin_share *share;
+    struct gb_loop *loop;
+    CURLM *multi;
+    struct gb_origin_terms terms;
+    unsigned running;     /* transfers, including those of called tickets */
+    unsigned connections; /* one for each transfer, and the idle ones */
+    unsigned idle_max;    /* also the number of connections that need no memory of the pool */
+    unsigned waiting;
+    enum gb_origin_shortage shortage; /* what the waiting tickets lack */
+    unsigned next_lane;
+    TAILQ_HEAD(, gb_origin_ticket) lanes[GB_ORIGIN_GATE_LANES];
+    TAILQ_HEAD(, gb_origin_pause) paused; /* the longest pause first */
+    struct gb_deadline poll;
+};
+
+void gb_origin_gate_init(struct gb_origin_gate *gate, struct gb_origin_share *share,
+                         struct gb_loop *loop, CURLM *multi, struct gb_origin_terms terms);
+/* No transfer may be running, and no ticket in use. */
+void gb_origin_gate_fini(struct gb_origin_gate *gate);
+
+/* Counts the ticket's request as a client of the origin, unless it is one already.
+ * Errors: -EBUSY, with the reason in the ticket. */
+int gb_origin_gate_admit_client(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket);
+/* Admits a transfer that costs *bytes in addition to its connection, and sets *bytes to what was
+ * paid. Without a ticket the transfer is optional: it is admitted only if no request waits.
+ * Errors: -EAGAIN if the ticket waits and will be woken; -EBUSY, with the reason in the ticket. */
+int gb_origin_gate_enter(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket,
+                         uint64_t *bytes);
+/* Ends a transfer and returns `bytes` of its price. Return the rest with gb_origin_share_give. */
+void gb_origin_gate_leave(struct gb_origin_gate *gate, uint64_t bytes);
+
+/* Gives up the ticket's place in the queue, or the price that was set aside for it. */
+void gb_origin_ticket_cancel(struct gb_origin_ticket *ticket);
+/* Does the same at the end of the request, and stops counting it as a client. */
+void gb_origin_ticket_fini(struct gb_origin_ticket *ticket);
+/* Returns a text for the client that names the resource. */
+const char *gb_origin_shortage_text(enum gb_origin_shortage shortage);
+
+/* Lets the gate call `close` while other requests wait. The pause has ended by then. */
+void gb_origin_gate_begin_pause(struct gb_origin_gate *gate, struct gb_origin_pause *pause,
+                                void (*close)(struct gb_origin_pause *pause));
+/* Does nothing if the transfer is not paused. */
+void gb_origin_gate_end_pause(struct gb_origin_gate *gate, struct gb_origin_pause *pause);
+
+/* Limits the kernel's buffers of a new socket, so that all stay within their budget. */
+void gb_origin_gate_limit_socket(struct gb_origin_gate *gate, int fd);
+
+/* Takes memory for a buffer that only adds speed. Returns false if none is spare. */
+bool gb_origin_share_take_buffer(struct gb_origin_share *share, struct gb_loop *loop,
+                                 uint64_t bytes);
+/* Returns the memory of a transfer or a buffer. `loop` is the caller's. */
+void gb_origin_share_give(struct gb_origin_share *share, struct gb_loop *loop,
+                          enum gb_origin_memory kind, uint64_t bytes);
+/* Returns whether a request waits for a transfer, or a connection for memory. */
+bool gb_origin_share_is_awaited(const struct gb_origin_share *share, const struct gb_loop *loop);
+
+#endif

@@ -1,0 +1,641 @@
+/*
+ * Cuts one response of the origin into pages. See origin_run.h.
+ *
+ * Problem: A direct download is one response, which the origin has authorised and versioned once.
+ * The cache must deliver all of it at each reader's pace and store its pages, in a window that may
+ * be smaller than a page, and whether or not the store accepts them.
+ *
+ * Method: The run handles one page at a time. At the start of a page it stops if no reader wants
+ * more, pauses if it is too far ahead of its fastest reader, and otherwise chooses a window and a
+ * plan. The window is a ring, and new bytes overwrite the oldest that are not needed. Needed are
+ * bytes that the store has yet to take, unstored bytes that a reader has yet to read, and, for up
+ * to HURRY_MS, bytes that the fastest reader has yet to read: sending them from the window is
+ * cheaper than reading them back. A run that pauses between pages frees its window.
+ *
+ * Invariants: Each byte before window.stored is in the store, or was never going to be. The window
+ * changes its size only between pages, and not while it holds unstored bytes for a reader. Only
+ * complete pages are stored, and the last one only after the response has ended properly.
+ */
+#include "server/origin/origin_run.h"
+
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/bits.h"
+#include "base/macros.h"
+#include "server/backend/count_get.h"
+#include "server/origin/origin_internal.h"
+
+#define HURRY_MS 50
+
+/* A reader wakes a paused run after this many bytes, or when it has caught up. */
+#define WAKE_BYTES (128 * GB_KIB)
+
+/* ---- readers -------------------------------------------------------------------------------- */
+
+static bool is_failed_locked(const struct gb_origin_follower *reader)
+{
+    const struct gb_origin_fill *fill = reader->fill;
+    return reader->excluded || (fill->audience.state != GB_ORIGIN_REQUESTING &&
+                                (fill->audience.state != GB_ORIGIN_RESPONDED ||
+                                 fill->paging.role != GB_ORIGIN_ROLE_RUN));
+}
+
+static enum gb_origin_place find_place_locked(const struct gb_origin_follower *reader,
+                                              uint64_t offset)
+{
+    const struct gb_origin_fill *fill = reader->fill;
+    const struct gb_origin_run *run = &fill->paging.run;
+    GB_ASSERT_LOCKED(&fill->lock);
+    if (is_failed_locked(reader)) {
+        return GB_ORIGIN_PLACE_NOWHERE;
+    }
+    if (fill->audience.state == GB_ORIGIN_REQUESTING) {
+        return GB_ORIGIN_PLACE_COMING;
+    }
+    if (offset < run->body.first || offset >= run->body.end) {
+        return GB_ORIGIN_PLACE_NOWHERE;
+    }
+    if (offset >= fill->window.received) {
+        return fill->window.error == 0 ? GB_ORIGIN_PLACE_COMING : GB_ORIGIN_PLACE_NOWHERE;
+    }
+    if (offset >= gb_origin_window_start(&fill->window)) {
+        return GB_ORIGIN_PLACE_WINDOW;
+    }
+    if (offset < run->page.first || run->plan != GB_ORIGIN_PLAN_STREAM) {
+        return GB_ORIGIN_PLACE_PASSED;
+    }
+    return GB_ORIGIN_PLACE_COMING;
+}
+
+enum gb_origin_place gb_origin_run_want(struct gb_origin_follower *reader,
+                                        struct gb_origin_span wanted)
+{
+    struct gb_origin_fill *fill = reader->fill;
+    struct gb_origin_reading *reading = &reader->reading;
+    (void)pthread_mutex_lock(&fill->lock);
+    const bool is_news =
+        wanted.end != reading->end ||
+        (wanted.first != reading->reported &&
+         (wanted.first - reading->reported >= WAKE_BYTES || wanted.first >= fill->window.received));
+    reading->start = gb_min(reading->start, wanted.first);
+    reading->end = wanted.end;
+    reader->position = wanted.first;
+    if (is_news && fill->window.flow == GB_ORIGIN_FLOW_PAUSED) {
+        reading->reported = wanted.first;
+        gb_origin_fill_wake_home_locked(fill);
+    }
+    const enum gb_origin_place place = find_place_locked(reader, wanted.first);
+    reader->wants_wake = reader->wants_wake || place == GB_ORIGIN_PLACE_COMING;
+    (void)pthread_mutex_unlock(&fill->lock);
+    return place;
+}
+
+bool gb_origin_run_holds(const struct gb_origin_follower *reader, uint64_t offset)
+{
+    (void)pthread_mutex_lock(&reader->fill->lock);
+    const bool holds = find_place_locked(reader, offset) == GB_ORIGIN_PLACE_WINDOW;
+    (void)pthread_mutex_unlock(&reader->fill->lock);
+    return holds;
+}
+
+struct gb_origin_span gb_origin_run_span(const struct gb_origin_follower *reader)
+{
+    struct gb_origin_fill *fill = reader->fill;
+    struct gb_origin_span span = {0, 0};
+    (void)pthread_mutex_lock(&fill->lock);
+    if (!is_failed_locked(reader) && fill->audience.state == GB_ORIGIN_RESPONDED &&
+        fill->window.error == 0) {
+        span = fill->paging.run.body;
+    }
+    (void)pthread_mutex_unlock(&fill->lock);
+    return span;
+}
+
+static bool delivers_locked(const struct gb_origin_fill *fill, struct gb_origin_span missing)
+{
+    const struct gb_origin_run *run = &fill->paging.run;
+    const struct gb_origin_window *window = &fill->window;
+    const uint64_t oldest =
+        run->plan == GB_ORIGIN_PLAN_STREAM ? run->page.first : gb_origin_window_start(window);
+    const uint64_t latest = gb_max(window->received, run->body.first);
+    GB_ASSERT_LOCKED(&fill->lock);
+    return window->error == 0 && run->plan != GB_ORIGIN_PLAN_STOP && missing.end <= run->body.end &&
+           missing.first >= gb_max(oldest, run->body.first) &&
+           missing.first <= latest + GB_ORIGIN_RUN_AHEAD_PAGES * fill->paging.record.page_bytes;
+}
+
+/* Earlier pages may have been stored since the caller looked. */
+bool gb_origin_run_delivers(const struct gb_origin_follower *reader, struct gb_origin_span missing)
+{
+    struct gb_origin_fill *fill = reader->fill;
+    const struct gb_origin_run *run = &fill->paging.run;
+    (void)pthread_mutex_lock(&fill->lock);
+    const bool is_passed =
+        missing.first < gb_origin_window_start(&fill->window) && missing.first < run->unstored.end;
+    const uint64_t latest = fill->window.received;
+    const bool delivers =
+        missing.first >= run->body.first && missing.end <= run->body.end &&
+        (reader->first ||
+         (!is_passed && fill->window.error == 0 && run->plan != GB_ORIGIN_PLAN_STOP &&
+          missing.first <= latest + GB_ORIGIN_RUN_AHEAD_PAGES * fill->paging.record.page_bytes));
+    (void)pthread_mutex_unlock(&fill->lock);
+    return delivers;
+}
+
+bool gb_origin_run_is_spent(const struct gb_origin_follower *reader)
+{
+    struct gb_origin_fill *fill = reader->fill;
+    const struct gb_origin_run *run = &fill->paging.run;
+    (void)pthread_mutex_lock(&fill->lock);
+    /* After a break, the window has the beginning of a page that the store lacks. */
+    const uint64_t unstored_end =
+        run->plan == GB_ORIGIN_PLAN_PUT ? fill->window.received : run->unstored.end;
+    const bool is_spent = fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED &&
+                          fill->audience.state == GB_ORIGIN_RESPONDED &&
+                          (fill->window.size == 0 || reader->position >= unstored_end);
+    (void)pthread_mutex_unlock(&fill->lock);
+    return is_spent;
+}
+
+int gb_origin_run_status(const struct gb_origin_follower *reader)
+{
+    return reader->fill->paging.run.status;
+}
+
+bool gb_origin_run_may_join(struct gb_origin_fill *fill, uint64_t record_id,
+                            struct gb_origin_span missing)
+{
+    (void)pthread_mutex_lock(&fill->lock);
+    const enum gb_origin_role role = fill->paging.role;
+    const bool is_pending =
+        role == GB_ORIGIN_ROLE_PAGES && fill->audience.state == GB_ORIGIN_REQUESTING;
+    const bool may_join =
+        (is_pending || role == GB_ORIGIN_ROLE_RUN) && fill->paging.record.id == record_id &&
+        fill->audience.access != GB_ORIGIN_ACCESS_FIRST && delivers_locked(fill, missing);
+    (void)pthread_mutex_unlock(&fill->lock);
+    return may_join;
+}
+
+struct gb_origin_follower *gb_origin_run_follow_earlier(const struct gb_origin_follower *reader,
+                                                        struct gb_origin_span missing)
+{
+    const struct gb_origin_fill *own = reader->fill;
+    struct gb_origin_follower *earlier = NULL;
+    (void)pthread_mutex_lock(&own->origin->lock);
+    for (struct gb_origin_fill *fill = *gb_origin_bucket(own->origin, own->request.base);
+         fill != NULL && earlier == NULL; fill = fill->entry.chain) {
+        if (fill->entry.number < own->entry.number && !gb_origin_is_doomed(fill) &&
+            gb_origin_has_responded(fill) &&
+            gb_origin_run_may_join(fill, own->paging.record.id, missing) &&
+            (earlier = gb_origin_follower_create(fill, reader->loop)) != NULL) {
+            gb_origin_ref(fill);
+            gb_origin_set_wake(earlier, reader->wake, reader->arg);
+        }
+    }
+    (void)pthread_mutex_unlock(&own->origin->lock);
+    return earlier;
+}
+
+/* What the readers need from the run, as offsets in the object. */
+struct demand {
+    uint64_t end;     /* none wants a byte from here on */
+    uint64_t paced;   /* the run may be some pages ahead of this */
+    uint64_t fastest; /* the position of the fastest reader */
+    uint64_t held;    /* the first unstored byte that a reader has yet to read, if any */
+    bool has_readers;
+};
+
+/* A reader's pace also counts the bytes that it was sent before it reached the run, so that the
+ * origin's connection is not idle meanwhile. */
+static struct demand find_demand_locked(const struct gb_origin_fill *fill)
+{
+    const struct gb_origin_run *run = &fill->paging.run;
+    struct demand demand = {.held = UINT64_MAX};
+    GB_ASSERT_LOCKED(&fill->lock);
+    if (fill->request.purpose == GB_ORIGIN_FOR_STORE && fill->paging.wanted_end > 0) {
+        demand.end = demand.paced = fill->paging.wanted_end;
+    }
+    for (const struct gb_origin_follower *reader = fill->audience.followers; reader != NULL;
+         reader = reader->next) {
+        const struct gb_origin_reading *reading = &reader->reading;
+        const uint64_t at = gb_max(reader->position, run->body.first);
+        const uint64_t sent = reader->position - gb_min(reading->start, reader->position);
+        if (reader->excluded || at >= reading->end) {
+            continue;
+        }
+        demand.has_readers = true;
+        demand.end = gb_max(demand.end, reading->end);
+        demand.paced = gb_max(demand.paced, gb_max(at, run->body.first + sent));
+        demand.fastest = gb_max(demand.fastest, at);
+        if (!reader->dropped && at < run->unstored.end && reading->end > run->unstored.first) {
+            demand.held = gb_min(demand.held, gb_max(at, run->unstored.first));
+        }
+    }
+    return demand;
+}
+
+/* Returns how many more bytes the window can take now. */
+static size_t find_space_locked(const struct gb_origin_fill *fill)
+{
+    const struct gb_origin_window *window = &fill->window;
+    const struct demand demand = find_demand_locked(fill);
+    const uint64_t start = gb_origin_window_start(window);
+    uint64_t oldest = gb_min(window->stored, gb_max(demand.held, start));
+    if (demand.has_readers && demand.fastest >= start &&
+        window->received >= fill->paging.run.hurried_until) {
+        oldest = gb_min(oldest, demand.fastest);
+    }
+    GB_DEV_ASSERT(oldest <= window->received && window->received - oldest <= window->size);
+    return window->size - (size_t)(window->received - oldest);
+}
+
+/* ---- storing a page ------------------------------------------------------------------------- */
+
+/* Sets the plan, and wakes the readers, who may now find the page in the store. */
+static void set_plan(struct gb_origin_fill *fill, enum gb_origin_plan plan)
+{
+    struct gb_origin_run *run = &fill->paging.run;
+    (void)pthread_mutex_lock(&fill->lock);
+    run->plan = plan;
+    if (plan == GB_ORIGIN_PLAN_PASS) {
+        const uint64_t start = gb_origin_window_start(&fill->window);
+        /* Earlier unstored bytes that are still in the window stay held. */
+        run->unstored.first = run->unstored.end > start ? run->unstored.first : run->page.first;
+        run->unstored.end = run->page.end;
+    }
+    if (plan != GB_ORIGIN_PLAN_PUT && plan != GB_ORIGIN_PLAN_STREAM) {
+        fill->window.stored = fill->window.received;
+    }
+    gb_origin_wake_followers_locked(fill);
+    (void)pthread_mutex_unlock(&fill->lock);
+}
+
+/* Ends the storing of the page. After an error, its bytes in the window pass to the readers. */
+static void end_storing(struct gb_origin_fill *fill, int result)
+{
+    gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_unstored, result != GOBLIN_OK);
+    set_plan(fill, result == GOBLIN_OK ? GB_ORIGIN_PLAN_SKIP : GB_ORIGIN_PLAN_PASS);
+}
+
+static void on_put_done(struct gb_change *change)
+{
+    struct gb_origin_fill *fill = change->arg;
+    fill->object.step = GB_ORIGIN_WRITE_NONE;
+    end_storing(fill, change->result);
+    gb_origin_run_advance(fill);
+}
+
+static struct goblin_slice page_key(struct gb_origin_fill *fill)
+{
+    const struct gb_origin_record *record = &fill->paging.record;
+    return gb_origin_page_key(fill->paging.run.key, record,
+                              fill->paging.run.page.first / record->page_bytes);
+}
+
+static void put_page(struct gb_origin_fill *fill)
+{
+    const struct gb_origin_span page = fill->paging.run.page;
+    fill->object.change = (struct gb_change){
+        .kind = GB_CHANGE_PUT,
+        .key = page_key(fill),
+        .value = {fill->window.bytes + page.first % fill->window.size, page.end - page.first},
+        .done = on_put_done,
+        .arg = fill,
+    };
+    if (gb_backend_change(fill->loop, &fill->object.change) == GB_PENDING) {
+        fill->object.step = GB_ORIGIN_WRITE_PUT;
+    } else {
+        end_storing(fill, fill->object.change.result);
+    }
+}
+
+/* May run within gb_backend_stream_abort, so the run continues in a later step. */
+static void on_stream_gone(struct gb_stream *stream)
+{
+    struct gb_origin_fill *fill = stream->arg;
+    fill->stream.state = GB_ORIGIN_STREAM_NONE;
+    end_storing(fill, -ECANCELED);
+    (void)pthread_mutex_lock(&fill->lock);
+    fill->window.writing = 0;
+    gb_origin_fill_wake_home_locked(fill);
+    (void)pthread_mutex_unlock(&fill->lock);
+}
+
+static void abort_stream(struct gb_origin_fill *fill)
+{
+    fill->stream.state = GB_ORIGIN_STREAM_ABORTING;
+    gb_backend_stream_abort(&fill->stream.backend);
+}
+
+static void on_stream_done(struct gb_stream *stream)
+{
+    struct gb_origin_fill *fill = stream->arg;
+    const enum gb_origin_stream_state call = fill->stream.state;
+    fill->stream.state = GB_ORIGIN_STREAM_IDLE;
+    (void)pthread_mutex_lock(&fill->lock);
+    fill->window.stored += fill->window.writing;
+    fill->window.writing = 0;
+    (void)pthread_mutex_unlock(&fill->lock);
+    /* A commit or a failed open ends the stream. After any other error it must be aborted. */
+    if (call == GB_ORIGIN_STREAM_COMMITTING ||
+        (call == GB_ORIGIN_STREAM_OPENING && stream->result < 0)) {
+        fill->stream.state = GB_ORIGIN_STREAM_NONE;
+        end_storing(fill, stream->result);
+    } else if (stream->result < 0) {
+        abort_stream(fill);
+    }
+    gb_origin_run_advance(fill);
+}
+
+/* Other streams can last as long as their clients like, so the wait for one is limited. */
+static void on_open_timeout(struct gb_deadline *deadline)
+{
+    struct gb_origin_fill *fill = GB_CONTAINER_OF(deadline, struct gb_origin_fill, stream.deadline);
+    if (fill->stream.state == GB_ORIGIN_STREAM_OPENING) {
+        abort_stream(fill);
+    }
+}
+
+static void begin_stream(struct gb_origin_fill *fill)
+{
+    const struct gb_origin_span page = fill->paging.run.page;
+    fill->stream.deadline.fire = on_open_timeout;
+    gb_loop_arm(fill->loop, &fill->stream.deadline, fill->loop->now_ms + GB_ORIGIN_OPEN_MS);
+    fill->stream.backend = (struct gb_stream){
+        .key = page_key(fill),
+        .size = page.end - page.first,
+        .done = on_stream_done,
+        .gone = on_stream_gone,
+        .arg = fill,
+    };
+    fill->stream.state = GB_ORIGIN_STREAM_OPENING;
+    gb_backend_stream_begin(fill->loop, &fill->stream.backend);
+}
+
+/* Starts the next call on an idle stream: a write of half a window or more, or the commit. */
+static void pump_stream(struct gb_origin_fill *fill, bool is_complete)
+{
+    struct gb_origin_window *window = &fill->window;
+    const uint64_t unwritten = window->received - window->stored;
+    if (is_complete && unwritten == 0) {
+        fill->stream.state = GB_ORIGIN_STREAM_COMMITTING;
+        gb_backend_stream_commit(&fill->stream.backend);
+    } else if (is_complete || unwritten >= window->size / 2) {
+        const size_t offset = (size_t)(window->stored % window->size);
+        (void)pthread_mutex_lock(&fill->lock);
+        window->writing = (size_t)gb_min(unwritten, window->size - offset);
+        (void)pthread_mutex_unlock(&fill->lock);
+        fill->stream.state = GB_ORIGIN_STREAM_WRITING;
+        gb_backend_stream_write(&fill->stream.backend, window->bytes + offset, window->writing);
+    }
+}
+
+/* Starts whatever the store has to do for the current page, and ends the page once nothing is
+ * left. */
+static void pump_page(struct gb_origin_fill *fill)
+{
+    struct gb_origin_run *run = &fill->paging.run;
+    const bool has_arrived = fill->window.received == run->page.end;
+    const bool is_complete = has_arrived && (run->page.end < run->body.end ||
+                                             fill->window.flow == GB_ORIGIN_FLOW_COMPLETE);
+    const bool is_cut = !is_complete && fill->phase != GB_ORIGIN_PHASE_TRANSFER;
+    if (run->plan == GB_ORIGIN_PLAN_PUT && fill->object.step == GB_ORIGIN_WRITE_NONE) {
+        if (is_complete) {
+            put_page(fill);
+        }
+    } else if (run->plan == GB_ORIGIN_PLAN_STREAM) {
+        if (is_cut && fill->stream.state != GB_ORIGIN_STREAM_ABORTING) {
+            abort_stream(fill);
+        } else if (fill->stream.state == GB_ORIGIN_STREAM_IDLE) {
+            pump_stream(fill, is_complete);
+        }
+    }
+    if (has_arrived && (run->plan == GB_ORIGIN_PLAN_SKIP || run->plan == GB_ORIGIN_PLAN_PASS)) {
+        set_plan(fill, GB_ORIGIN_PLAN_NONE);
+    }
+}
+
+/* ---- beginning a page ----------------------------------------------------------------------- */
+
+/* Returns the plan for a page, except that GB_ORIGIN_PLAN_PUT stands for either way of storing. */
+static enum gb_origin_plan choose_plan(struct gb_origin_fill *fill)
+{
+    const struct gb_origin_record *record = &fill->paging.record;
+    const struct gb_origin_run *run = &fill->paging.run;
+    const uint64_t number = run->page.first / record->page_bytes;
+    const bool is_whole =
+        run->page.first == number * record->page_bytes &&
+        run->page.end == gb_min(run->page.first + record->page_bytes, record->size);
+    if (fill->storing != GB_ORIGIN_STORING_CHOSEN || gb_origin_is_doomed(fill)) {
+        return GB_ORIGIN_PLAN_PASS;
+    }
+    if (run->damaged != number + 1 && gb_origin_paging_find(fill->loop, record, number, NULL)) {
+        return GB_ORIGIN_PLAN_SKIP;
+    }
+    return is_whole ? GB_ORIGIN_PLAN_PUT : GB_ORIGIN_PLAN_PASS;
+}
+
+/* Gives the run a window for the page. It keeps the one that it has, unless a window for a whole
+ * page has become available or other requests need the memory. Returns false if malloc fails. */
+static bool fit_window(struct gb_origin_fill *fill, enum gb_origin_plan plan, bool may_change)
+{
+    const struct gb_origin_run *run = &fill->paging.run;
+    const size_t page_bytes = fill->paging.record.page_bytes;
+    if (may_change && fill->window.charge > 0 &&
+        gb_origin_share_is_awaited(&fill->origin->share, fill->loop)) {
+        gb_origin_window_free(fill, fill->loop);
+    }
+    if (may_change && plan == GB_ORIGIN_PLAN_PUT && fill->window.size < page_bytes &&
+        gb_origin_window_replace(fill, page_bytes)) {
+        return true;
+    }
+    return fill->window.size > 0 ||
+           gb_origin_window_create(fill, gb_min(run->body.end - run->page.first, page_bytes));
+}
+
+static void on_closed_by_gate(struct gb_origin_pause *pause)
+{
+    gb_origin_fill_abort(GB_CONTAINER_OF(pause, struct gb_origin_fill, paging.run.pause),
+                         -ECANCELED);
+}
+
+/* Begins the next page. Returns false if the run has to pause, or if its plan is now
+ * GB_ORIGIN_PLAN_STOP. */
+static bool begin_page(struct gb_origin_fill *fill)
+{
+    struct gb_origin_run *run = &fill->paging.run;
+    const uint64_t page_bytes = fill->paging.record.page_bytes;
+    const uint64_t at = fill->window.received;
+    (void)pthread_mutex_lock(&fill->lock);
+    run->page =
+        (struct gb_origin_span){at, gb_min(at - at % page_bytes + page_bytes, run->body.end)};
+    const struct demand demand = find_demand_locked(fill);
+    (void)pthread_mutex_unlock(&fill->lock);
+    enum gb_origin_plan plan =
+        at < gb_min(demand.end, run->body.end) ? choose_plan(fill) : GB_ORIGIN_PLAN_STOP;
+    if (plan == GB_ORIGIN_PLAN_STOP || (plan == GB_ORIGIN_PLAN_PASS && !demand.has_readers)) {
+        set_plan(fill, GB_ORIGIN_PLAN_STOP);
+        return false;
+    }
+    const bool is_held = demand.held != UINT64_MAX;
+    /* Bytes that only pass would occupy the window until a reader has come to them. */
+    const bool is_early = plan == GB_ORIGIN_PLAN_PASS && at > run->body.first &&
+                          demand.fastest < gb_origin_window_start(&fill->window);
+    /* A parallel run is far ahead as it is, and all that it fetches may be in vain. */
+    const bool is_parallel =
+        fill->request.purpose == GB_ORIGIN_FOR_SPEED && demand.fastest == run->body.first;
+    if (is_early ||
+        at >= demand.paced + (is_parallel ? 1 : GB_ORIGIN_RUN_AHEAD_PAGES) * page_bytes) {
+        if (!is_held) {
+            gb_origin_window_free(fill, fill->loop);
+            gb_origin_gate_begin_pause(&fill->home->gate, &run->pause, on_closed_by_gate);
+        }
+        return false;
+    }
+    /* A window that is too small for the page is replaced once its unstored bytes have been read. */
+    if (is_held && plan == GB_ORIGIN_PLAN_PUT && fill->window.size < page_bytes) {
+        return false;
+    }
+    gb_origin_gate_end_pause(&fill->home->gate, &run->pause);
+    if (!fit_window(fill, plan, !is_held)) {
+        set_plan(fill, GB_ORIGIN_PLAN_STOP);
+        return false;
+    }
+    /* The lookup of the record has counted as the miss of the first page. */
+    if (plan == GB_ORIGIN_PLAN_PUT && fill->request.purpose != GB_ORIGIN_FOR_STORE &&
+        (at > run->body.first || fill->paging.wanted_end > 0)) {
+        gb_count_get(fill->loop, page_key(fill));
+    }
+    if (plan == GB_ORIGIN_PLAN_PUT &&
+        at % fill->window.size + (run->page.end - at) > fill->window.size) {
+        plan = GB_ORIGIN_PLAN_STREAM;
+        begin_stream(fill);
+    }
+    set_plan(fill, plan);
+    return true;
+}
+
+/* ---- the transfer --------------------------------------------------------------------------- */
+
+/* Stops waiting for the fastest reader until a window's worth of bytes has arrived. By then a slow
+ * reader is behind the window, and reads from the store. */
+static void on_hurry(struct gb_deadline *deadline)
+{
+    struct gb_origin_fill *fill =
+        GB_CONTAINER_OF(deadline, struct gb_origin_fill, paging.run.hurry);
+    fill->paging.run.hurried_until = fill->window.received + fill->window.size;
+    gb_origin_run_advance(fill);
+}
+
+/* Returns how many bytes the run can take now, and begins a page if necessary. If there are fewer
+ * than `min_bytes` and the page has more, returns 0 and marks the transfer as paused. */
+static size_t make_space(struct gb_origin_fill *fill, size_t min_bytes)
+{
+    struct gb_origin_run *run = &fill->paging.run;
+    struct gb_origin_window *window = &fill->window;
+    /* Set first, so that a reader that advances from now on wakes the run. */
+    (void)pthread_mutex_lock(&fill->lock);
+    window->flow = GB_ORIGIN_FLOW_PAUSED;
+    (void)pthread_mutex_unlock(&fill->lock);
+    if (run->plan == GB_ORIGIN_PLAN_STOP ||
+        (run->plan == GB_ORIGIN_PLAN_NONE && !begin_page(fill))) {
+        return 0;
+    }
+    const uint64_t rest = run->page.end - window->received;
+    (void)pthread_mutex_lock(&fill->lock);
+    size_t space = (size_t)gb_min(find_space_locked(fill), rest);
+    space = space < gb_min(min_bytes, rest) ? 0 : space;
+    window->flow = space > 0 ? GB_ORIGIN_FLOW_RUNNING : GB_ORIGIN_FLOW_PAUSED;
+    (void)pthread_mutex_unlock(&fill->lock);
+    if (space == 0 && !gb_wheel_is_armed(&run->hurry) && window->received >= run->hurried_until) {
+        run->hurry.fire = on_hurry;
+        gb_loop_arm(fill->loop, &run->hurry, fill->loop->now_ms + HURRY_MS);
+    }
+    return space;
+}
+
+size_t gb_origin_run_receive(struct gb_origin_fill *fill, const char *bytes, size_t len)
+{
+    struct gb_origin_run *run = &fill->paging.run;
+    size_t taken = gb_min(run->accepted, len);
+    run->accepted -= taken;
+    while (taken < len) {
+        const size_t part = gb_min(make_space(fill, 1), len - taken);
+        if (run->plan == GB_ORIGIN_PLAN_STOP || fill->window.received == run->body.end) {
+            return len + 1;
+        }
+        if (part == 0) {
+            run->accepted = taken;
+            gb_wheel_drop(&fill->loop->wheel, &fill->transfer.deadline);
+            gb_origin_pace_watch(fill);
+            return CURL_WRITEFUNC_PAUSE;
+        }
+        (void)pthread_mutex_lock(&fill->lock);
+        gb_origin_window_append_locked(fill, bytes + taken, part);
+        if (run->plan == GB_ORIGIN_PLAN_SKIP || run->plan == GB_ORIGIN_PLAN_PASS) {
+            fill->window.stored = fill->window.received;
+        }
+        (void)pthread_mutex_unlock(&fill->lock);
+        gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_bytes, part);
+        taken += part;
+        pump_page(fill);
+    }
+    gb_origin_fill_reset_timeout(fill);
+    return len;
+}
+
+/* Returns whether neither the store nor a reader wants the rest of the current page. */
+static bool is_page_unwanted(struct gb_origin_fill *fill)
+{
+    const struct gb_origin_run *run = &fill->paging.run;
+    if (run->plan == GB_ORIGIN_PLAN_PUT || run->plan == GB_ORIGIN_PLAN_STREAM ||
+        fill->window.received == run->body.end) {
+        return false;
+    }
+    (void)pthread_mutex_lock(&fill->lock);
+    const bool is_unwanted = find_demand_locked(fill).end <= fill->window.received;
+    (void)pthread_mutex_unlock(&fill->lock);
+    return is_unwanted;
+}
+
+void gb_origin_run_advance(struct gb_origin_fill *fill)
+{
+    struct gb_origin_run *run = &fill->paging.run;
+    struct gb_loop *loop = fill->loop;
+    pump_page(fill);
+    if (fill->phase != GB_ORIGIN_PHASE_TRANSFER) {
+        gb_origin_store_maybe_finish(fill);
+        return;
+    }
+    /* Resume only when a quarter of the window is free. */
+    const bool resumes =
+        fill->window.flow == GB_ORIGIN_FLOW_PAUSED && make_space(fill, fill->window.size / 4) > 0;
+    if (run->plan == GB_ORIGIN_PLAN_STOP || is_page_unwanted(fill)) {
+        gb_origin_fill_abort(fill, -ECANCELED);
+    } else if (resumes) {
+        gb_wheel_drop(&loop->wheel, &run->hurry);
+        gb_origin_ref(fill);
+        gb_origin_request_unpause(fill);
+        gb_origin_unref(fill, loop);
+    }
+}
+
+void gb_origin_run_begin(struct gb_origin_fill *fill, struct gb_origin_record record,
+                         struct gb_origin_span body)
+{
+    (void)pthread_mutex_lock(&fill->lock);
+    fill->paging.role = GB_ORIGIN_ROLE_RUN;
+    fill->paging.record = record;
+    fill->paging.run.body = body;
+    fill->paging.run.status = fill->head.cache.status;
+    fill->window.mode = GB_ORIGIN_MODE_PAGES;
+    fill->window.start = fill->window.received = fill->window.stored = body.first;
+    (void)pthread_mutex_unlock(&fill->lock);
+}
+
+void gb_origin_run_close(struct gb_origin_fill *fill)
+{
+    gb_wheel_drop(&fill->loop->wheel, &fill->paging.run.hurry);
+    gb_origin_gate_end_pause(&fill->home->gate, &fill->paging.run.pause);
+}

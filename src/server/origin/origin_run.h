@@ -1,0 +1,98 @@
+/*
+ * A *run* is a fill whose response is cut into pages as it passes. origin_run.c describes the
+ * method, origin_paging.h the records, and docs/adr/0036-pages.md the reasons.
+ *
+ * The followers of a run are its *readers*. Their positions, and those of the window, are offsets
+ * in the object. A reader takes the latest bytes from the window, and earlier ones from the store.
+ *
+ * Threads: the functions that take a follower run on its loop, the others on the fill's home loop.
+ */
+#ifndef GB_SERVER_ORIGIN_RUN_H
+#define GB_SERVER_ORIGIN_RUN_H
+
+#include "server/origin/origin.h"
+#include "server/origin/origin_keys.h"
+
+/* How many pages a run may be ahead of its fastest reader, or a new reader ahead of the run. */
+#define GB_ORIGIN_RUN_AHEAD_PAGES 8u
+
+struct gb_origin_fill;
+
+/* What happens to the bytes of the current page. */
+enum gb_origin_plan {
+    GB_ORIGIN_PLAN_NONE,   /* the run is between two pages */
+    GB_ORIGIN_PLAN_PUT,    /* they are collected in the window, and stored by one put */
+    GB_ORIGIN_PLAN_STREAM, /* they are stored through a stream, because the window is small */
+    GB_ORIGIN_PLAN_SKIP,   /* the store has the page already */
+    GB_ORIGIN_PLAN_PASS,   /* they only pass to the readers */
+    GB_ORIGIN_PLAN_STOP,   /* no reader wants them, so the transfer is ending */
+};
+
+/* The state of a run. The home loop writes it; other threads may read the first four fields under
+ * the fill's lock. */
+struct gb_origin_run {
+    struct gb_origin_span body; /* the bytes that were requested, and then those of the response */
+    enum gb_origin_plan plan;
+    struct gb_origin_span page;     /* the part of `body` that is in the current page */
+    struct gb_origin_span unstored; /* the latest bytes that readers cannot get from the store */
+    int status;
+    uint64_t damaged; /* 1 + a page that is stored again, although it exists; or 0 */
+    /* The window does not wait for the fastest reader before it has received this offset. */
+    uint64_t hurried_until;
+    struct gb_deadline hurry;
+    struct gb_origin_pause pause;
+    size_t accepted; /* bytes that libcurl will offer again after a pause, and that were taken */
+    char key[GB_ORIGIN_PAGE_KEY_MAX];
+};
+
+/* ---- for readers ---------------------------------------------------------------------------- */
+
+/* Where a run has a byte of the object. */
+enum gb_origin_place {
+    GB_ORIGIN_PLACE_WINDOW,  /* gb_origin_read returns it now */
+    GB_ORIGIN_PLACE_COMING,  /* the headers, the byte or its page are pending; `wake` follows */
+    GB_ORIGIN_PLACE_PASSED,  /* it has left the window, and is either in the store or lost */
+    GB_ORIGIN_PLACE_NOWHERE, /* the run does not cover it, or has ended before it */
+};
+
+/* Reports that the reader needs the bytes from `wanted.first` on, and none from `wanted.end` on.
+ * That sets the run's pace. Returns the place of the first such byte. Accepts any follower of a
+ * request for pages, in any state. */
+enum gb_origin_place gb_origin_run_want(struct gb_origin_follower *reader,
+                                        struct gb_origin_span wanted);
+/* Returns whether the window holds the byte at `offset`. */
+bool gb_origin_run_holds(const struct gb_origin_follower *reader, uint64_t offset);
+/* Returns the bytes that the run has delivered or will deliver. Empty before its headers have
+ * matched, and after it has failed. */
+struct gb_origin_span gb_origin_run_span(const struct gb_origin_follower *reader);
+
+/* Returns whether the run will deliver all of these bytes, in its window or through the store. */
+bool gb_origin_run_delivers(const struct gb_origin_follower *reader, struct gb_origin_span missing);
+/* Follows an earlier run of the same record that has matched and will deliver these bytes, with the
+ * reader's `wake`. Returns NULL if there is none. */
+struct gb_origin_follower *gb_origin_run_follow_earlier(const struct gb_origin_follower *reader,
+                                                        struct gb_origin_span missing);
+/* Returns whether the run has ended, and has nothing for the reader that the store lacks. */
+bool gb_origin_run_is_spent(const struct gb_origin_follower *reader);
+/* Returns the status of the run's response. Its `head` describes the whole object instead. */
+int gb_origin_run_status(const struct gb_origin_follower *reader);
+
+/* ---- for the fill --------------------------------------------------------------------------- */
+
+/* Returns whether a reader that lacks these bytes may join the fill. The caller holds the table's
+ * lock. Threads: any. */
+bool gb_origin_run_may_join(struct gb_origin_fill *fill, uint64_t record_id,
+                            struct gb_origin_span missing);
+/* Makes the fill a run for `body`, the bytes of its response. */
+void gb_origin_run_begin(struct gb_origin_fill *fill, struct gb_origin_record record,
+                         struct gb_origin_span body);
+/* Takes body bytes from libcurl. Returns `len`, CURL_WRITEFUNC_PAUSE, or another number to end the
+ * transfer. */
+size_t gb_origin_run_receive(struct gb_origin_fill *fill, const char *bytes, size_t len);
+/* Continues after a reader, the store or the transfer has made progress. May resume or end the
+ * transfer, so never call it from a callback of libcurl. The fill may be freed on return. */
+void gb_origin_run_advance(struct gb_origin_fill *fill);
+/* Stops the run's timers, when its transfer ends. */
+void gb_origin_run_close(struct gb_origin_fill *fill);
+
+#endif

@@ -1,0 +1,54 @@
+/*
+ * The memory of a fill's window: a ring buffer of the latest bytes of the body.
+ *
+ * The price of a transfer covers a window of GB_ORIGIN_WINDOW_MIN. A larger one comes from spare
+ * memory. Each loop keeps the freed windows of a page's size, because a new one is a new mapping,
+ * whose page faults cost more than the bytes that pass through it. A kept window stays charged. It
+ * is freed if no fill has needed it for a period, and none is kept while a request waits for memory.
+ *
+ * Threads: the fill's home loop, unless a function takes the caller's loop.
+ */
+#ifndef GB_SERVER_ORIGIN_WINDOW_H
+#define GB_SERVER_ORIGIN_WINDOW_H
+
+#include "server/origin/origin_gate.h"
+
+#define GB_ORIGIN_WINDOW_BYTES 262144u /* the usual size, unless the body is shorter */
+#define GB_ORIGIN_WINDOW_MIN   32768u  /* two chunks from libcurl */
+#define GB_ORIGIN_WINDOWS_MAX  32u
+
+struct gb_origin_fill;
+struct gb_origin_window;
+
+/* The kept windows of a loop, as a stack. */
+struct gb_origin_windows {
+    struct gb_origin_share *share;
+    struct gb_loop *loop;
+    size_t size;
+    unsigned char *kept[GB_ORIGIN_WINDOWS_MAX];
+    unsigned count;
+    unsigned unneeded; /* the lowest `count` in this period */
+    struct gb_deadline period;
+};
+
+void gb_origin_windows_init(struct gb_origin_windows *windows, struct gb_origin_share *share,
+                            struct gb_loop *loop, size_t size);
+/* Frees the kept windows, and keeps no more. */
+void gb_origin_windows_fini(struct gb_origin_windows *windows);
+
+/* Gives the fill a window for a body of `length` bytes, and a small one if memory is short. Returns
+ * false if malloc fails. */
+bool gb_origin_window_create(struct gb_origin_fill *fill, uint64_t length);
+/* Replaces the window, if any, by an empty one of `size`. Returns false, with nothing changed, if
+ * the memory is not available. */
+bool gb_origin_window_replace(struct gb_origin_fill *fill, size_t size);
+/* Frees the window, if any. Followers then find all bytes behind it. */
+void gb_origin_window_free(struct gb_origin_fill *fill, struct gb_loop *loop);
+
+/* Returns the position of the oldest byte that is still in the window. */
+uint64_t gb_origin_window_start(const struct gb_origin_window *window);
+/* Appends bytes for which there is space, and wakes the followers. The caller holds the fill's
+ * lock. */
+void gb_origin_window_append_locked(struct gb_origin_fill *fill, const char *bytes, size_t len);
+
+#endif

@@ -1,0 +1,214 @@
+"""A download is one response of the origin, unless that breaks or the origin is slow."""
+import http.client
+import socket
+import threading
+import time
+import unittest
+
+from pages import MIB, Paged, content
+
+
+class Downloads(Paged):
+    more = *Paged.more, "--origin-ahead", "1"
+
+    def setUp(self):
+        super().setUp()
+        self.size = 40 * MIB
+
+    def allow(self, count):
+        """Makes the origin refuse all requests after the next `count`."""
+        left = iter(range(count))
+        self.intercept = lambda o, _: next(left, None) is None and not o.head(410, 0)
+
+    def test_a_link_that_works_once(self):
+        for control in "private, no-store", "max-age=600":
+            self.lines[0] = f"Cache-Control: {control}"
+            for fields, first in ({}, 0), ({"Range": "bytes=0-"}, 0), ({"Range": "bytes=77-"}, 77):
+                self.path += "/next"
+                self.allow(1)
+                self.assertTrue(self.ask(self.path, fields).body == content(1, first, self.size))
+                self.settle()
+
+    def test_a_slow_client_needs_no_second_request_either(self):
+        self.read(10 * MIB, MIB)
+        self.allow(1)
+        response, body = self.begin(self.path, {"Range": f"bytes=5-{self.size - 6}"}), b""
+        for _ in range(3):
+            body += response.read(3 * MIB)
+            time.sleep(0.3)
+        self.assertTrue(body + response.read() == content(1, 5, self.size - 5))
+
+    def test_an_origin_that_refuses_ranges(self):
+        self.intercept = lambda o, _: o.headers["Range"] and not o.head(403, 0)
+        response = self.begin(self.path)
+        response.read(MIB)
+        response.close()
+        self.fetched()
+        self.assertTrue(self.ask(self.path).body == content(1, 0, self.size))
+        self.assertEqual(self.fetched()[1:], ["GET"])
+        self.assertEqual(self.ask(self.path).getheader("Cache-Status"), "goblin; hit")
+
+    def test_a_resumed_download_makes_a_record_if_it_has_all_headers(self):
+        self.read(MIB, MIB, "/bare", **{"If-Range": '"1"'})
+        self.lines.append("Content-Type: video/mp4")
+        self.read(MIB, MIB, **{"If-Range": '"1"'})
+        self.settle()
+        self.assertEqual((self.has_page(1), self.has_page(1, "/bare")), (True, False))
+
+    def test_an_origin_that_sends_less_than_the_range(self):
+        def shorten(o, _):
+            o.head(206, 2 * MIB, 'ETag: "1"', *self.lines, f"Content-Range: bytes 0-{2 * MIB - 1}/{self.size}")
+            return o.wfile.write(content(1, 0, 2 * MIB))
+        self.intercept = shorten
+        response = self.ask(self.path, {"Range": "bytes=0-"})
+        self.assertEqual(response.getheader("Content-Range"), f"bytes 0-{2 * MIB - 1}/{self.size}")
+        self.assertTrue(response.body == content(1, 0, 2 * MIB))
+
+    def test_a_run_stays_near_its_client_and_ends_with_it(self):
+        self.size = 100 << 30
+        before = self.metric("server_origin_bytes_total")
+        with socket.socket() as client:
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 16384)
+            client.connect(("127.0.0.1", self.ports[0]))
+            client.sendall(f"GET {self.path} HTTP/1.0\r\nRange: bytes=0-\r\n\r\n".encode())
+            self.until(lambda: self.has_page(7), "the run to get ahead")
+            time.sleep(0.5)
+            self.assertEqual(self.metric("server_origin_transfers"), 1)
+        self.settle()
+        self.assertLessEqual(self.metric("server_origin_bytes_total") - before, 13 * MIB)
+
+    def test_a_run_proceeds_while_a_stored_prefix_is_sent(self):
+        self.size = 100 * MIB
+        self.read(0, 30 * MIB)
+        response = self.begin(self.path)
+        body = response.read(20 * MIB)
+        self.until(lambda: self.has_page(50), "the run to keep the client's pace")
+        self.assertTrue(body + response.read() == content(1, 0, self.size))
+
+    def test_a_later_client_joins_the_run(self):
+        go = threading.Event()
+        self.addCleanup(go.set)
+        self.breaks = lambda o, at: at == 3 * MIB and not go.wait(60)
+        first = self.begin(self.path, {"Range": "bytes=0-"})
+        self.until(lambda: self.has_page(2))
+        second = self.begin(self.path, {"Range": f"bytes={MIB + 1}-"})
+        first.close()
+        go.set()
+        self.assertTrue(second.read() == content(1, MIB + 1, self.size))
+        self.assertEqual(self.fetched(), ["bytes=0-"])
+
+
+class Repairs(Paged):
+    def setUp(self):
+        super().setUp()
+        self.size = 6 * MIB
+
+    def break_once(self, offset, then=lambda: None):
+        def breaks(_, at):
+            if at == offset:
+                self.breaks = lambda *_: False
+                then()
+            return at == offset
+        self.breaks = breaks
+
+    def test_a_broken_response_is_finished_by_a_range(self):
+        for self.size in 6 * MIB, 3 * MIB:  # in pages, and whole
+            self.path += "/next"
+            self.break_once(2 * MIB)
+            self.assertTrue(self.ask(self.path).body == content(1, 0, self.size))
+            self.assertEqual(len(self.fetched()), 2)
+
+    def test_a_repair_outlasts_errors(self):
+        for self.size in 6 * MIB, 3 * MIB:
+            self.path += "/next"
+            errors = [500, 403, 503]
+            def refuse(errors=errors):
+                self.intercept = lambda o, _: errors and not o.head(errors.pop(), 0)
+            self.break_once(2 * MIB, refuse)
+            self.assertTrue(self.ask(self.path).body == content(1, 0, self.size))
+            self.assertEqual(len(self.fetched()), 5)
+
+    def test_an_origin_that_breaks_every_connection_within_a_page(self):
+        def answer(o, _):
+            first = int(o.headers["Range"][6:].split("-")[0])
+            o.head(206, self.size - first, 'ETag: "1"', *self.lines,
+                   f"Content-Range: bytes {first}-{self.size - 1}/{self.size}")
+            o.close_connection = True
+            return o.wfile.write(content(1, first, min(first + 700000, self.size)))
+        self.intercept = answer
+        self.read(0, self.size)
+
+    def test_a_change_before_the_repair_cuts_the_response(self):
+        for self.size in 6 * MIB, 3 * MIB:
+            self.path += "/next"
+            old = self.version
+            self.break_once(2 * MIB, lambda: setattr(self, "version", self.version + 1))
+            with self.assertRaises(http.client.IncompleteRead) as cut:
+                self.ask(self.path)
+            self.assertTrue(content(old, 0, 2 * MIB).startswith(cut.exception.partial))
+            self.assertEqual(len(self.fetched()), 7)
+            self.read(0, MIB)
+
+    def test_a_replica_with_another_etag_is_passed_over(self):
+        tags = [None, '"other"', '"other"']
+        def choose(*_):
+            self.etag = tags.pop() if tags else None
+        self.break_once(2 * MIB, lambda: setattr(self, "intercept", choose))
+        self.read(0, self.size)
+
+
+class Streams(Paged):
+    size_option, more = "1G", ("--admin", "0", "--memory", "128M", "--origin-ahead", "4")
+
+    def setUp(self):
+        super().setUp()
+        self.size = 72 * MIB
+
+    def test_a_slow_origin_is_read_in_parts_at_once(self):
+        together, waited = threading.Barrier(3), set()
+        def pace(o, at):
+            if o.headers["Range"] != "bytes=0-" and o not in waited:
+                waited.add(o)
+                together.wait(60)
+            time.sleep(0.05)
+        self.breaks = pace
+        before = self.metric("server_origin_bytes_total")
+        self.assertTrue(self.ask(self.path, {"Range": "bytes=0-"}).body == content(1, 0, self.size))
+        self.assertEqual(len(self.fetched()), 4)
+        self.assertLess(self.metric("server_origin_bytes_total") - before, self.size + 12 * MIB)
+        self.read(0, self.size)
+        self.assertEqual(self.fetched(), [])
+
+    def test_refused_parts_change_nothing(self):
+        for refused in range(1, 3), range(99):
+            self.path += "/next"
+            numbers = iter(range(99))
+            self.intercept = lambda o, _, refused=refused, numbers=numbers: (
+                o.headers["Range"] != "bytes=0-" and next(numbers) in refused and not o.head(429, 0))
+            self.breaks = lambda *_: time.sleep(0.02)
+            self.assertTrue(self.ask(self.path, {"Range": "bytes=0-"}).body == content(1, 0, self.size))
+            self.assertEqual(len(self.fetched()), 4)
+
+
+class StoreThatRefuses(Paged):
+    size_option, more = "64M", ("--admin", "0", "--mode", "store", "--origin-object", "4M", "--origin-page", "1M",
+                                "--origin-ahead", "1")
+
+    def test_the_bytes_pass_through(self):
+        self.size = 96 * MIB
+        response, body = self.begin(self.path), b""
+        while piece := response.read(8 * MIB):
+            body += piece
+            time.sleep(0.1)
+        self.assertTrue(body == content(1, 0, self.size))
+        self.assertEqual(self.fetched(), ["GET"])
+        self.assertGreater(self.metric("server_origin_unstored_total"), 0)
+
+
+class SmallWindows(Downloads):
+    """No window can hold a page, so each goes through a stream."""
+    more = "--admin", "0", "--network-memory", "2M", "--origin-object", "4M", "--origin-page", "1M", "--origin-ahead", "1"
+
+
+if __name__ == "__main__":
+    unittest.main()
