@@ -39,7 +39,7 @@
 #define REQUEST_BYTES 9216u /* the engine's approximate memory per request of a reader */
 #define READ_THREADS  8u    /* per loop, where io_uring is unavailable */
 
-#define LOOP_FILES      12u /* 6 for libuv, 2 for the reader, 4 spare */
+#define LOOP_FILES      12u /* 6 for libuv, 2 for the reader, 1 for refusals, 3 spare */
 #define ORIGIN_FILES    4u  /* per loop: libcurl's wake-up pair and the resolver */
 #define ADDRESS_FILES   2u  /* per loop: an IPv4 and an IPv6 socket */
 #define STORE_FILES     512u

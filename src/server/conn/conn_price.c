@@ -1,5 +1,5 @@
 /*
- * What connections and their requests pay to the pool (docs/adr/0024).
+ * The prices that connections and their requests pay to the pool (docs/adr/0024).
  *
  * A connection's price is its state, its TLS session and its *standing* bytes: the part of its
  * account that it keeps while idle. A session that admits its requests itself needs those to read a

@@ -10,7 +10,7 @@
  * to what the transfer has used. Output is limited by writing no more than the allowance leaves.
  * Input is limited by watching the receive buffer, which the kernel enlarges only when it is read.
  * In both directions the kernel sizes the buffer until the budget refuses; only then is it set. A
- * tight budget cannot absorb one step of the kernel's, so there the receive buffer starts set, and
+ * tight budget cannot absorb one step of that tuning, so there the receive buffer starts set, and
  * is left to the kernel only once it is large.
  *
  * Invariants: An allowance is at least limits.socket_bytes, and the excess is counted in

@@ -15,7 +15,7 @@ struct gb_conn;
 
 /* One direction of a socket. */
 struct gb_conn_flow {
-    uint32_t allowance_bytes; /* the most that the kernel may hold */
+    uint32_t allowance_bytes; /* the limit on the bytes in the kernel */
     uint32_t buffer_bytes;    /* the size that the buffer was set to; 0: the kernel chooses it */
     /* The bytes that had been delivered or received at the last check, and when the current period
      * began. */

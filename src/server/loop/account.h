@@ -26,7 +26,7 @@ bool gb_account_raise(struct gb_account *account, uint64_t bytes, enum gb_limits
 /* Returns the unspent bytes beyond `bytes` to the pool. */
 void gb_account_lower(struct gb_account *account, uint64_t bytes);
 
-/* Spends bytes. What exceeds the price, such as a rare long reply, comes from the pool's last
+/* Spends bytes. Any excess over the price, such as a rare long reply, comes from the pool's last
  * eighth. Returns false if that is used up too. */
 bool gb_account_spend(struct gb_account *account, uint64_t bytes);
 /* Raises the account by `bytes` and spends them, so that its unspent bytes remain. Returns false if

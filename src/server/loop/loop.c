@@ -463,6 +463,7 @@ static void init_fields(struct gb_loop *loop, const struct gb_loop_options *opti
     internal->options = *options;
     internal->posts_last = &internal->posts;
     internal->tick_ms = INT64_MAX;
+    internal->spare_fd = -1;
     loop->context = options->context;
     loop->number = options->number;
     loop->store = options->store;

@@ -15,6 +15,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/eventfd.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -221,7 +222,7 @@ static void refuse_client(struct gb_acceptor *acceptor, int fd, enum gb_limits_k
     gb_metrics_add(loop->metrics, GB_METRICS_rejected, 1);
     set_stopped(acceptor, true);
     (void)uv_timer_start(&acceptor->retry_timer, on_retry_timer, RETRY_MS, 0);
-    if (entry->protocol->refuse != NULL &&
+    if (entry->protocol->refuse != NULL && limit != GB_LIMITS_FILES &&
         entry->protocol->refuse(loop, entry->state, acceptor->listener, fd, limit)) {
         return;
     }
@@ -305,11 +306,38 @@ static void on_retry_timer(uv_timer_t *timer)
     }
 }
 
+/* Opens the loop's spare descriptor, if the acceptor's clients can be refused with it. */
+static void open_spare(const struct gb_acceptor *acceptor)
+{
+    struct gb_loop_internal *internal = acceptor->loop->internal;
+    if (internal->spare_fd < 0 && acceptor->listener->protocol->refuse != NULL) {
+        internal->spare_fd = eventfd(0, EFD_CLOEXEC);
+    }
+}
+
+/* Refuses a client for which there is no descriptor. Returns false if it stays in the backlog. */
+static bool refuse_with_spare(struct gb_acceptor *acceptor)
+{
+    struct gb_loop_internal *internal = acceptor->loop->internal;
+    if (internal->spare_fd < 0 || acceptor->listener->protocol->refuse == NULL) {
+        return false;
+    }
+    (void)close(internal->spare_fd);
+    internal->spare_fd = -1;
+    int fd = accept4(acceptor->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    if (fd >= 0) {
+        refuse_client(acceptor, fd, GB_LIMITS_FILES);
+    }
+    open_spare(acceptor); /* if another thread was faster, a later accept tries again */
+    return fd >= 0;
+}
+
 /* Frees capacity while the client stays in the backlog. The next attempt shows whether it
  * worked. */
 static void leave_in_backlog(struct gb_acceptor *acceptor, enum gb_limits_kind limit)
 {
-    if (try_free_capacity(acceptor, limit) == GB_CAPACITY_NONE) {
+    if (try_free_capacity(acceptor, limit) == GB_CAPACITY_NONE &&
+        (limit != GB_LIMITS_FILES || !refuse_with_spare(acceptor))) {
         stop_at_limit(acceptor, limit);
     }
 }
@@ -328,6 +356,7 @@ static bool accept_one(struct gb_acceptor *acceptor, bool first)
         }
         return false;
     }
+    open_spare(acceptor);
     int fd = accept4(acceptor->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
     acceptor->lacks_files = fd < 0 && (errno == EMFILE || errno == ENFILE);
     if (fd >= 0) {
@@ -386,6 +415,7 @@ int gb_loop_listen(struct gb_loop *loop, const struct gb_listener *listener, int
     (void)uv_timer_init(&loop->uv, &acceptor->retry_timer); /* cannot fail */
     acceptor->poll.data = acceptor->retry_timer.data = acceptor;
     internal->acceptor_count++;
+    open_spare(acceptor);
     gb_limits_add_listener(loop->limits, listener->number, listener->admin);
     return GOBLIN_OK;
 }
@@ -421,4 +451,8 @@ void gb_loop_accept_end(struct gb_loop *loop)
         uv_close((uv_handle_t *)&acceptor->poll, acceptor_closed);
     }
     internal->acceptor_count = 0;
+    if (internal->spare_fd >= 0) {
+        (void)close(internal->spare_fd);
+        internal->spare_fd = -1;
+    }
 }

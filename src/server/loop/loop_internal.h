@@ -110,6 +110,7 @@ struct gb_loop_internal {
     unsigned service_count;
     struct gb_acceptor acceptors[GB_LOOP_LISTENERS_MAX];
     unsigned acceptor_count;
+    int spare_fd; /* closed to accept a client for its refusal when descriptors run out; -1: none */
     _Atomic unsigned load; /* this loop's connections, including sockets in transit to it */
 
     struct gb_idle_entry idle_list; /* sentinel of a circular list, oldest first */

@@ -300,13 +300,13 @@ def check_refusal(answer):
 
 
 def fill_http_port(server, port, held):
-    """Begins uploads until one is refused."""
+    """Begins uploads until one is refused, and returns the refusal."""
     while True:
         request = head("PUT", f"/{len(held)}", 1)[:-2] + b"Expect: 100-continue\r\n\r\n"
         s, answer = send_head(server, port, request)
         if not answer.startswith(b"HTTP/1.1 100"):
             check_refusal(answer)
-            return
+            return answer + s.recv(1000) if answer.endswith(b"\r\n\r\n") else answer
         held.append(s)
 
 
@@ -326,6 +326,20 @@ def a_full_port_refuses_and_leaves_the_others(*limit):
         assert response(held[0]).status == 201
         for s in held:
             s.close()
+
+
+def a_refusal_names_its_resource():
+    for resource_name, options in ((b"connections", ("--connections", "60")),
+                                   (b"memory", ("--network-memory", "1M", "--threads", "1")),
+                                   (b"descriptors", ("--connections", "5000"))):
+        with serve(*options) as server:
+            if resource_name == b"descriptors":
+                limit = len(os.listdir(f"/proc/{server.pid}/fd")) + 50
+                resource.prlimit(server.pid, resource.RLIMIT_NOFILE, (limit, limit))
+            held = []
+            assert fill_http_port(server, server.http, held).endswith(b": " + resource_name + b"\n")
+            for s in held:
+                s.close()
 
 
 def measure(name, gather):
@@ -362,6 +376,7 @@ def main():
         crowds_keep_nobody_out()
         a_full_port_refuses_and_leaves_the_others("--connections", "60")
         a_full_port_refuses_and_leaves_the_others("--network-memory", "4M")
+        a_refusal_names_its_resource()
         return 0
     crowds = {"nobody": lambda server: [],
               "idle": lambda server: idle_crowd(server, True),

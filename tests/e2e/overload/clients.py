@@ -1,6 +1,6 @@
-"""The protocols of the overload test, and a client that moves only as fast as it is told to.
+"""The protocols of the overload test, and a client that moves at a given pace.
 
-A protocol formats `get` and `put`, and its `outcome` judges the bytes that a client has received:
+A protocol formats `get` and `put`, and its `outcome` checks the bytes that a client has received:
 None while they are incomplete, "served", "refused", "timed out", or an AssertionError.
 """
 import contextlib
@@ -15,7 +15,7 @@ import ssl
 import time
 
 CONTENT_BYTES = 4 << 20
-PATIENCE_S = 120
+TIMEOUT_S = 120
 ACCESS_KEY, SECRET_KEY = "overload", "dummy-overload"
 WOULD_BLOCK = BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError
 TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -122,7 +122,7 @@ class Client:
         self.unsent = [memoryview(part) for part in parts]
         self.received, self.ended, self.may_time_out = bytearray(), False, False
         self.socket = socket.socket()
-        self.socket.settimeout(PATIENCE_S)
+        self.socket.settimeout(TIMEOUT_S)
         if narrow:
             self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 16384)
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1400)
@@ -163,7 +163,7 @@ class Client:
 
     def finish(self):
         """Completes the request at full speed, and returns its outcome."""
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + TIMEOUT_S
         while not (outcome := self.protocol.outcome(self.received, self.size)) and not self.ended:
             assert time.monotonic() < deadline, f"stuck after {len(self.received)} bytes"
             self.send(CONTENT_BYTES)

@@ -20,7 +20,7 @@ import time
 import urllib.request
 
 sys.path.append(os.path.join(os.path.dirname(__file__), "../lib"))
-from clients import ACCESS_KEY, CONTENT_BYTES, PATIENCE_S, S3, SECRET_KEY, Client, Http, Memcached, content
+from clients import ACCESS_KEY, CONTENT_BYTES, TIMEOUT_S, S3, SECRET_KEY, Client, Http, Memcached, content
 from container import MIB, Container, Unavailable
 from launch import Process, metric_in, scratch, until
 
@@ -67,6 +67,12 @@ def slow_head(site, protocol, _number):
     return Client(protocol, [protocol.get(site.small, 30000)], 1000, (SLOW, FAST))
 
 
+def repeated_field(site, protocol, _number):
+    """A download whose head has a list in a thousand lines."""
+    head = protocol.get(site.large)[:-2] + b"If-None-Match: \"0123456789\"\r\n" * 1000 + b"\r\n"
+    return Client(protocol, [head], CONTENT_BYTES, (FAST, SLOW))
+
+
 def miss(behaviour, size, pace, padding=0):
     def open_client(_site, protocol, number):
         client = Client(protocol, [protocol.get(f"bucket/{behaviour}/{size}/{number}", padding)], size,
@@ -77,7 +83,8 @@ def miss(behaviour, size, pace, padding=0):
     return open_client
 
 
-READS = [idle, slow_download, unread_pipeline, unread_small_pipeline, slow_head]
+READS = [idle, slow_download, unread_pipeline, unread_small_pipeline]
+HEADS = [slow_head, repeated_field]
 WRITES = [slow_upload, large_upload]
 MISSES = [miss("silent", 1000, FAST, 1000), miss("slow", 40_000, FAST), miss("large", CONTENT_BYTES, SLOW),
           miss("private", CONTENT_BYTES, STILL)]
@@ -121,7 +128,7 @@ class Deployment:
         return found + ([Memcached(self.process.ports["memcache"])] if self.has_memcached else [])
 
     def behaviours(self, protocol):
-        return [b for b in READS + WRITES if b is not slow_head or isinstance(protocol, Http)]
+        return READS + WRITES + (HEADS if isinstance(protocol, Http) else [])
 
     def store_objects(self):
         protocol = self.protocols()[0]
@@ -135,7 +142,7 @@ class Deployment:
         sets = b"".join(b"set fill%016d 0 0 %d noreply\r\n%s\r\n" % (i, value_bytes, value)
                         for i in range(count))
         client = Client(Memcached(self.process.ports["memcache"]), [], narrow=False)
-        client.socket.settimeout(PATIENCE_S)
+        client.socket.settimeout(TIMEOUT_S)
         client.socket.sendall(sets + b"mn\r\n")
         while not client.socket.recv(1 << 16).endswith(b"MN\r\n"):
             pass
@@ -150,7 +157,7 @@ class Deployment:
     def metric(self, name):
         url = f"http://{self.process.addresses['admin']}/metrics"
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        with opener.open(url, timeout=PATIENCE_S) as response:
+        with opener.open(url, timeout=TIMEOUT_S) as response:
             return metric_in(response.read().decode(), "goblin_server_" + name)
 
 
@@ -171,7 +178,7 @@ class Proxy(Deployment):
         return super().protocols()[:2]
 
     def behaviours(self, _protocol):
-        return MISSES * 3 + READS
+        return MISSES * 3 + READS + HEADS
 
     def store_objects(self):
         protocol = self.protocols()[0]
@@ -285,7 +292,7 @@ def run_round(seed, number):
             outcomes = overload(rng, site, mix)
             # A client is closed without a response only if the server has counted its refusal.
             assert outcomes["closed"] <= site.metric("rejected_total"), outcomes
-            until(lambda: site.metric("connections") == 1, "all connections to close", PATIENCE_S, 0.1)
+            until(lambda: site.metric("connections") == 1, "all connections to close", TIMEOUT_S, 0.1)
             check_service(site, True)
         finally:
             print("   ", ", ".join(f"{name} {peak:.1f} MiB" for name, peak in container.peaks.items()),
@@ -293,6 +300,24 @@ def run_round(seed, number):
             check_memory(site)
         site.process.stop()
         print("   ", dict(outcomes), flush=True)
+
+
+def slow_downloads_are_all_admitted(kind, behaviour, count):
+    """In a cache that has --memory 32M and is full of keys."""
+    with contextlib.ExitStack() as stack:
+        directory = stack.enter_context(scratch("overload"))
+        site = kind(stack, directory, stack.enter_context(contextlib.closing(Container(64))))
+        site.prepare(STORES["full of keys"])
+        site.container.watch(site.process.pid)
+        crowd = [behaviour(site, site.protocols()[0], number) for number in range(count)]
+        for client in crowd:
+            stack.callback(client.close)
+        until(lambda: [client.step() for client in crowd] and all(c.received or c.ended for c in crowd),
+              "the downloads to begin", TIMEOUT_S, STEP_S)
+        statuses = collections.Counter(bytes(client.received[9:12]) for client in crowd)
+        assert statuses == {b"200": count}, statuses
+        check_service(site, True)
+        check_memory(site)
 
 
 def start_and_restore_fit_the_container():
@@ -329,6 +354,8 @@ def main():
         for number in map(int, chosen.split()) if chosen else rounds:
             run_round(seed, number)
         if not chosen:
+            slow_downloads_are_all_admitted(Deployment, slow_download, 700)
+            slow_downloads_are_all_admitted(Deployment, repeated_field, 20)
             start_and_restore_fit_the_container()
     except Unavailable as reason:
         print("SKIPPED:", reason)

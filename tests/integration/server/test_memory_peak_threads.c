@@ -80,6 +80,50 @@ static void clients__are_refused_if_the_peak_lasts(void **state)
     gb_limits_give(&serve->server->limits, bytes);
 }
 
+/* Opens an HTTP connection, and then fills the pool up to the level of requests. */
+static int open_before_peak(struct gb_serve *serve, uint64_t *bytes)
+{
+    static const struct gb_http_options http = {0};
+    *bytes = start_at_peak(serve, &gb_http_protocol, &http);
+    gb_limits_give(&serve->server->limits, *bytes);
+    int fd = gb_client_open(serve);
+    gb_await(gb_serve_counter(serve, GB_METRICS_accepted) == 1);
+    assert_true(gb_limits_take(&serve->server->limits, *bytes));
+    gb_client_say(fd, "GET /k HTTP/1.1\r\nHost: a\r\n\r\n");
+    gb_await(gb_serve_counter(serve, GB_METRICS_waits_bytes) == 1);
+    return fd;
+}
+
+static int64_t stopped_clock(void *arg)
+{
+    (void)arg;
+    return 1;
+}
+
+static void a_request__waits_for_its_price(void **state)
+{
+    struct gb_serve *serve = *state;
+    uint64_t bytes = 0;
+    serve->options.clock = stopped_clock;
+    int fd = open_before_peak(serve, &bytes);
+    /* Closing a connection wakes the waiters, which gb_limits_give does not. */
+    gb_limits_give(&serve->server->limits, bytes);
+    (void)close(gb_client_open(serve));
+    gb_client_expect(fd, "HTTP/1.1 404");
+    (void)close(fd);
+}
+
+static void a_request__is_refused_if_its_price_stays_unavailable(void **state)
+{
+    struct gb_serve *serve = *state;
+    uint64_t bytes = 0;
+    serve->options.clock = NULL;
+    int fd = open_before_peak(serve, &bytes);
+    gb_client_expect(fd, "HTTP/1.1 503");
+    (void)close(fd);
+    gb_limits_give(&serve->server->limits, bytes);
+}
+
 int main(void)
 {
 #define ON_SERVER(test) cmocka_unit_test_setup_teardown(test, gb_serve_setup, tear_down)
@@ -87,6 +131,8 @@ int main(void)
         ON_SERVER(a_memcached_client__waits_for_a_short_peak),
         ON_SERVER(an_http_client__waits_for_a_short_peak),
         ON_SERVER(clients__are_refused_if_the_peak_lasts),
+        ON_SERVER(a_request__waits_for_its_price),
+        ON_SERVER(a_request__is_refused_if_its_price_stays_unavailable),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
