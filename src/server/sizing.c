@@ -204,7 +204,7 @@ static void plan_sockets(struct gb_sizing *sizing, const struct gb_server_option
                        limits->connections, fitting);
     }
     /* Beyond their minimum, the connections get no more than half of the budget. */
-    uint64_t each = gb_max(budget / 2 / limits->connections, SOCKET_OVERHEAD_BYTES);
+    uint64_t each = gb_max(budget / 2 / gb_max(limits->connections, 1), SOCKET_OVERHEAD_BYTES);
     limits->socket_bytes = (uint32_t)gb_min(
         gb_max((each - SOCKET_OVERHEAD_BYTES) / 2, SOCKET_MIN_BYTES), GB_LIMITS_SOCKET_BYTES);
     each = 2 * (uint64_t)limits->socket_bytes + SOCKET_OVERHEAD_BYTES;

@@ -254,9 +254,6 @@ bool gb_conn_is_short_of_memory(const struct gb_conn *conn);
 bool gb_conn_is_blocked(const struct gb_conn *conn);
 /* Returns a counter that grows by the bytes that reach the peer. Costs a system call. */
 int64_t gb_conn_delivered(const struct gb_conn *conn);
-/* Makes the socket count as full once the kernel has `bytes` that it has not sent; 0 restores the
- * system's limit, which is usually the whole send buffer. Costs a system call. */
-void gb_conn_limit_unsent(struct gb_conn *conn, int bytes);
 
 /* Schedules a call of on_flush before the loop sleeps. */
 void gb_conn_flush_soon(struct gb_conn *conn);

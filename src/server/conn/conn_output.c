@@ -8,8 +8,6 @@
  * short remainder and drops a longer one, which conn_send.c reads again later.
  */
 #include <errno.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/sendfile.h>
@@ -326,12 +324,12 @@ static void consume_sent(struct gb_conn *conn, size_t n)
 static ssize_t write_out(struct gb_conn *conn, struct iovec *iov, size_t count, size_t total)
 {
     size_t space = gb_conn_socket_space(conn, total);
-    for (; total > space && total - space >= iov[count - 1].iov_len; count--) {
-        total -= iov[count - 1].iov_len;
+    size_t used = 0;
+    for (total = 0; used < count && total < space; used++) {
+        iov[used].iov_len = (size_t)gb_min(iov[used].iov_len, space - total);
+        total += iov[used].iov_len;
     }
-    if (total > space) {
-        iov[count - 1].iov_len -= total - space;
-    }
+    count = used;
     if (conn->tls != NULL) {
         return gb_conn_tls_send(conn, iov, count);
     }
@@ -429,13 +427,6 @@ void gb_conn_flush(struct gb_conn *conn)
 bool gb_conn_is_blocked(const struct gb_conn *conn)
 {
     return conn->closed || conn->blocked;
-}
-
-void gb_conn_limit_unsent(struct gb_conn *conn, int bytes)
-{
-    if (!conn->closed && !conn->listener->is_unix) {
-        (void)setsockopt(conn->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof(bytes));
-    }
 }
 
 /* Prepares a direct write: sets `part` to the appended output, after flushing it if it has several

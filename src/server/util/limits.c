@@ -148,11 +148,6 @@ uint64_t gb_limits_spare(const struct gb_limits *limits, enum gb_limits_need nee
     return limit - gb_min(limit, used_bytes(limits));
 }
 
-void gb_limits_take_anyway(struct gb_limits *limits, uint64_t bytes)
-{
-    atomic_fetch_add_explicit(&limits->used_bytes, bytes, memory_order_relaxed);
-}
-
 void gb_limits_give(struct gb_limits *limits, uint64_t bytes)
 {
     uint64_t used = atomic_fetch_sub_explicit(&limits->used_bytes, bytes, memory_order_relaxed);

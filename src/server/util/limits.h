@@ -155,7 +155,6 @@ bool gb_limits_take(struct gb_limits *limits, uint64_t bytes);
 bool gb_limits_take_spare(struct gb_limits *limits, uint64_t bytes, enum gb_limits_need need);
 /* Returns how many bytes gb_limits_take_spare could take at this moment. */
 uint64_t gb_limits_spare(const struct gb_limits *limits, enum gb_limits_need need);
-void gb_limits_take_anyway(struct gb_limits *limits, uint64_t bytes);
 /* Returns bytes to the budget. Unlike gb_loop_give_bytes, it wakes no waiter. */
 void gb_limits_give(struct gb_limits *limits, uint64_t bytes);
 
