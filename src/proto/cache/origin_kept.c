@@ -13,10 +13,11 @@
 
 /* The entry GB_HTTP_META_RESPONSE: the status (2), the flags below (1), and the seconds of
  * stale-while-revalidate and stale-if-error (4 each; all bits set: absent). */
-#define RESPONSE_BYTES  11u
-#define NO_CACHE        1u
-#define MUST_REVALIDATE 2u
-#define HAS_S_MAXAGE    4u
+#define RESPONSE_BYTES   11u
+#define NO_CACHE         1u
+#define MUST_REVALIDATE  2u
+#define HAS_S_MAXAGE     4u
+#define COVERS_REDIRECTS 8u
 
 /* The entry GB_HTTP_META_PAGES: the id (8), the object's size (8) and the page size (4). */
 #define PAGES_BYTES 20u
@@ -46,7 +47,7 @@ static void put_caching_entries(const struct gb_origin_head *head,
                        (struct gb_http_text){(const char *)bytes, ORIGIN_BYTES});
     gb_store_le16(bytes, (uint16_t)head->cache.status);
     bytes[2] =
-        (unsigned char)((control->no_cache ? NO_CACHE : 0) |
+        (unsigned char)(COVERS_REDIRECTS | (control->no_cache ? NO_CACHE : 0) |
                         (control->must_revalidate || control->proxy_revalidate ? MUST_REVALIDATE
                                                                                : 0) |
                         (control->s_maxage_s != GB_CACHE_CONTROL_ABSENT ? HAS_S_MAXAGE : 0));
@@ -174,6 +175,7 @@ static void read_response_entry(struct gb_origin_kept *kept, struct gb_http_text
     struct gb_cache_control *control = &kept->cache.control;
     unsigned flags = (unsigned char)entry.at[2];
     kept->is_old = false;
+    kept->covers_redirects = (flags & COVERS_REDIRECTS) != 0;
     kept->cache.status = status;
     control->no_cache = (flags & NO_CACHE) != 0;
     control->must_revalidate = (flags & MUST_REVALIDATE) != 0;

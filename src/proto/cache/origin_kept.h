@@ -43,6 +43,8 @@ struct gb_origin_kept {
     struct gb_origin_record record;
     /* Each page was fully compared with the record. Release 0.3 did not do that. */
     bool record_is_checked;
+    /* It has the caching rules of any redirects that led to it. Releases up to 0.4 ignored them. */
+    bool covers_redirects;
     /* The creation time, and from then on how long the response is kept and how long it is
      * fresh. */
     int64_t birth_s;

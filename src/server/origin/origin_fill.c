@@ -174,6 +174,7 @@ void gb_origin_fill_free(struct gb_origin_fill *fill, struct gb_loop *loop)
     free(fill->object.key);
     free(fill->object.full_meta);
     free(fill->response.vary);
+    free(fill->response.redirects);
     free(fill->transfer.body.bytes);
     free(fill->s3.body);
     free(fill);
@@ -520,15 +521,6 @@ static bool on_head(struct gb_origin_fill *fill, int status)
     return true;
 }
 
-/* Returns whether libcurl will follow this response, as it does any 3xx with a Location when
- * redirects are enabled. */
-static bool will_be_followed(const struct gb_origin_fill *fill, long status)
-{
-    const struct gb_http_text lines = {fill->response.bytes, fill->response.len};
-    return fill->origin->options.redirects > 0 && status >= 300 && status <= 399 &&
-           gb_origin_head_find(lines, GB_HTTP_TEXT("Location")).at != NULL;
-}
-
 static bool is_blank(const char *bytes, size_t len)
 {
     return len == 0 || bytes[0] == '\n' || (len > 1 && bytes[0] == '\r' && bytes[1] == '\n');
@@ -590,8 +582,12 @@ static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
         gb_origin_pass_interim(fill, (int)status,
                                (struct gb_http_text){fill->response.bytes, fill->response.len});
     }
-    if (status < 200 || will_be_followed(fill, status)) {
+    if (status < 200) {
         return len;
+    }
+    const int followed = gb_origin_redirects_on_head(fill, (int)status);
+    if (followed != 0) {
+        return followed > 0 ? len : 0;
     }
     gb_origin_ref(fill);
     bool continues = on_head(fill, (int)status) && !is_expectation_refused(fill);

@@ -17,6 +17,7 @@
 #include "server/origin/origin_keys.h"
 #include "server/origin/origin_orphan.h"
 #include "server/origin/origin_paging.h"
+#include "server/origin/origin_redirects.h"
 #include "server/origin/origin_report.h"
 #include "server/origin/origin_s3.h"
 
@@ -105,7 +106,8 @@ struct gb_origin_response {
     char *bytes; /* owned: the header lines */
     size_t len;
     size_t capacity;
-    char *vary; /* owned: the names in Vary, as one list */
+    struct gb_origin_chain *redirects; /* owned; NULL: none was followed */
+    char *vary;                        /* owned: the names in Vary, as one list */
     size_t vary_len;
     struct gb_origin_variant variant;
 };

@@ -394,6 +394,9 @@ static bool merge_headers(struct gb_origin_fill *fill)
     char lines[GB_ORIGIN_HEAD_MAX];
     int64_t len =
         gb_origin_head_update(fill->request.old.lines, fill->head.lines, lines, sizeof(lines));
+    if (len >= 0) {
+        len = gb_origin_redirects_restrict(fill, fill->request.old.cache.status, lines, (size_t)len);
+    }
     if (len < 0 || is_of_another_version(fill)) {
         return false;
     }

@@ -18,12 +18,14 @@ static bool is_heuristic(const struct gb_origin_kept *kept)
 }
 
 /* Rejects the responses of a former origin, and heuristically fresh ones for a client with cookies.
- * Also rejects two faulty forms that earlier releases stored: a record whose pages may have another
- * encoding or variant, and a part stored as the whole. */
+ * Also rejects three faulty forms that earlier releases stored: a record whose pages may have
+ * another encoding or variant, a part stored as the whole, and a response that a private redirect
+ * may have led to. */
 bool gb_http_reuse_applies(const struct gb_http_conn *conn, const struct gb_origin_kept *kept)
 {
     return gb_origin_source_owns(conn->http->origin, kept) &&
            (kept->record.id == 0 || kept->record_is_checked) &&
+           (kept->covers_redirects || gb_origin_options(conn->http->origin)->redirects == 0) &&
            !(kept->cache.status == 200 && gb_origin_head_has_range(kept->lines)) &&
            !(conn->request.origin->client.has_cookie && is_heuristic(kept));
 }

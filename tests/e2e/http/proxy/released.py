@@ -75,6 +75,32 @@ class Proxy(Cache):
             self.assertEqual(len(self.seen), 1 if archive.parent.name == "0.3" else 0)
 
 
+class Origin(Cache):
+    mode, more = "--origin", ("--admin", "0")
+
+    def record(self):
+        self.restart(lambda: None, "--origin-redirects", "1")
+        self.script(lambda o: o.reply(b"", "Location: /file", status=302, control=f"max-age={FOREVER_S}")
+                    if o.target == "/moved" else answer(o))
+        for target in "/whole", "/moved":
+            self.ask(target)
+            self.stored(target)
+        self.pack("origin.txz")
+
+    def test_all_is_served_from_the_store_if_no_redirects_are_followed(self):
+        for archive in RELEASES.glob("*/origin.txz"):
+            self.unpack(archive)
+            self.script(answer)
+            self.assertEqual((self.ask("/whole").body, self.seen), (DATA, []))
+
+    def test_what_a_redirect_may_have_led_0_4_to_is_fetched_again(self):
+        self.unpack(RELEASES / "0.4/origin.txz", "--origin-redirects", "1")
+        self.script(lambda o: o.reply(b"members only", status=401) if o.target == "/moved" else answer(o))
+        self.assertEqual((self.ask("/moved").status, self.ask("/whole").body), (401, DATA))
+        self.assertEqual(self.stored("/whole").body, DATA)
+        self.assertEqual([fields["If-None-Match"] for _, _, fields in self.seen], [None, None])
+
+
 class S3(Cache):
     mode = "--s3"
 
@@ -122,5 +148,5 @@ if __name__ == "__main__":
             f"[cy]\naws_access_key_id = cy\naws_secret_access_key = {KEYS['cy'].secret_key}\n")
         if sys.argv[1:2] == ["record"]:
             os.environ["OUTPUT"] = os.path.abspath(sys.argv[2])
-            sys.argv[1:] = ["Proxy.record", "S3.record"]
+            sys.argv[1:] = ["Proxy.record", "Origin.record", "S3.record"]
         unittest.main(warnings="ignore")
