@@ -57,6 +57,9 @@ static const struct shape *shape_of(const struct gb_option *row)
         {"CHAIN:KEY", SPLIT_PAIRS, .delimiter = ':', .is_path = true},
         {"[HOST]/PATH=KEY", SPLIT_PAIRS, .delimiter = '='},
         {"HEADER", .split = SPLIT_WORDS},
+        {"PREFIX", .split = SPLIT_WORDS},
+        {"PREFIX=TIME", SPLIT_PAIRS, .delimiter = '='},
+        {"PARAMETER", .split = SPLIT_WORDS},
         {"ORIGINS", SPLIT_WORDS, .joiner = ' '},
     };
     static const struct shape single = {.split = SPLIT_NEVER};

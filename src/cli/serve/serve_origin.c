@@ -88,6 +88,10 @@ int gb_serve_origin_fill(struct gb_origin_options *out,
         .trusted_proxy_count = settings->trusted_proxies.count,
         .s3_domains = {settings->s3_domains.items, settings->s3_domains.count},
     };
+    for (size_t kind = 0; kind < GB_PATH_RULE_KINDS; kind++) {
+        const struct gb_option_list *given = &settings->path_rules[kind];
+        out->path_rules.of[kind] = (struct gb_path_rule_list){given->items, given->count};
+    }
     if ((settings->s3_ttl_ms != 0 || settings->s3_domains.count > 0) && !out->s3) {
         return gb_explain_option(error, "--s3-%s needs --s3",
                                  settings->s3_ttl_ms != 0 ? "ttl" : "domain");

@@ -25,6 +25,7 @@ struct gb_serve_origin_settings {
     uint64_t pages_ahead;
     uint64_t redirects;
     struct gb_option_list bypass_cookies;
+    struct gb_option_list path_rules[GB_PATH_RULE_KINDS];
     struct gb_option_list trusted_proxies;
     struct gb_option_list s3_domains;
     bool drop_1xx;

@@ -203,6 +203,9 @@ int64_t gb_cache_control_lifetime(const struct gb_cache_response *response)
     if (response->expires_s != GB_CACHE_CONTROL_ABSENT) {
         return not_negative(response->expires_s - date_of(response));
     }
+    if (response->assumed_lifetime_s > 0) {
+        return response->assumed_lifetime_s;
+    }
     if (response->modified_s == GB_CACHE_CONTROL_ABSENT ||
         !(control->is_public || is_cacheable_by_default(response->status))) {
         return 0;

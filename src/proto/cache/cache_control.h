@@ -74,6 +74,8 @@ struct gb_cache_response {
     int64_t age_s;       /* Age, or ABSENT */
     int64_t requested_s; /* when its request was sent, by this cache's clock */
     int64_t received_s;  /* when its header arrived */
+    /* The lifetime if the response states none, in place of the estimate; 0: estimate it. */
+    int64_t assumed_lifetime_s;
 };
 
 /* Parses an Age field. Of a list, the first member counts (5.1). Returns GB_CACHE_CONTROL_ABSENT if

@@ -19,6 +19,7 @@
 #include "base/explain.h"
 #include "base/rng.h"
 #include "server/origin/origin_internal.h"
+#include "server/origin/origin_path_rules.h"
 #include "server/s3/s3_keys.h"
 
 #define TIMEOUT_MS          30000
@@ -127,6 +128,7 @@ int gb_origin_check(const struct gb_origin_options *options, struct goblin_error
 {
     int rc = check_proxy(options, error);
     rc = rc < 0 ? rc : check_trusted(options, error);
+    rc = rc < 0 ? rc : gb_origin_path_rules_check(options, error);
     if (rc >= 0 && options->moved_from != NULL) {
         rc = options->url == NULL
                  ? gb_explain_option(error, "--origin-moved-from needs --proxy or --origin")

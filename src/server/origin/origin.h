@@ -21,6 +21,7 @@
 #include <sys/types.h>
 
 #include "proto/cache/origin_kept.h"
+#include "proto/cache/path_rules.h"
 #include "server/loop/loop.h"
 #include "server/origin/origin_gate.h"
 #include "server/origin/origin_match.h"
@@ -51,6 +52,7 @@ struct gb_origin_options {
     unsigned bypass_cookie_count;
     const char *const *trusted_proxies; /* ranges (cidr.h) whose X-Forwarded-Proto is trusted */
     unsigned trusted_proxy_count;
+    struct gb_path_rules path_rules; /* of a proxy */
     /* Names served in addition to localhost. If there are any, no other name is served. */
     struct gb_s3_domains s3_domains;
 };

@@ -27,6 +27,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "server/origin/origin_internal.h"
+#include "server/origin/origin_path_rules.h"
 
 #define HEAD_MIN_BYTES 1024u
 
@@ -409,7 +410,10 @@ void gb_origin_fill_parse_head(const struct gb_origin_fill *fill, struct gb_orig
     if (fill->origin->options.s3) {
         gb_origin_s3_adjust(&fill->origin->options, head);
     } else if (fill->origin->options.proxy) {
+        const struct gb_http_text key = {fill->request.base.data, fill->request.base.len};
         gb_origin_head_for_gateway(head);
+        gb_path_rules_apply_ttl(&fill->origin->options.path_rules, key, fill->request.lines,
+                                &head->cache);
     }
 }
 
@@ -578,6 +582,7 @@ static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
     /* A blank line ends the headers. */
     long status = 0;
     (void)curl_easy_getinfo(fill->transfer.easy, CURLINFO_RESPONSE_CODE, &status);
+    gb_origin_path_rules_drop_cookies(fill);
     if (status > 101 && status < 200 && !fill->origin->options.drop_1xx) {
         gb_origin_pass_interim(fill, (int)status,
                                (struct gb_http_text){fill->response.bytes, fill->response.len});

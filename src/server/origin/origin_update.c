@@ -113,6 +113,7 @@ static void purge_target(struct gb_origin_fill *fill, size_t prefix_len, struct 
         len =
             site_len(fill) + gb_origin_url_remove_dots(key + site_len(fill), len - site_len(fill));
     }
+    len = gb_path_rules_drop_query(&fill->origin->options.path_rules, key, len);
     gb_origin_update_purge(fill, (struct goblin_slice){key, len}, 0);
     if (site_len(fill) > 0) {
         gb_origin_update_purge(fill, (struct goblin_slice){key, gb_origin_site_switch(key, len)},
@@ -395,7 +396,8 @@ static bool merge_headers(struct gb_origin_fill *fill)
     int64_t len =
         gb_origin_head_update(fill->request.old.lines, fill->head.lines, lines, sizeof(lines));
     if (len >= 0) {
-        len = gb_origin_redirects_restrict(fill, fill->request.old.cache.status, lines, (size_t)len);
+        len =
+            gb_origin_redirects_restrict(fill, fill->request.old.cache.status, lines, (size_t)len);
     }
     if (len < 0 || is_of_another_version(fill)) {
         return false;

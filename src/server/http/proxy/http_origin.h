@@ -6,6 +6,7 @@
  *     http_reuse.c           whether a stored or shared response may serve a request
  *     http_origin_request.c  builds the key and starts fetches
  *     http_origin_headers.c  builds the headers that are sent to the origin
+ *     http_path_rules.c      applies the rules by path to the request
  *     http_origin_respond.c  relays the origin's response while it arrives
  *     http_origin_fields.c   adds the origin's headers to a response
  *     http_origin_apart.c    reads headers that are stored in a separate object

@@ -93,6 +93,9 @@ static unsigned choose_block(const struct gb_http_conn *conn, struct gb_http_tex
                    ? LINES
                    : ALL;
     }
+    if (is_name(name, "Cookie") && conn->request.s3 == NULL && !origin->client.has_cookie) {
+        return ALL; /* by --drop-cookies */
+    }
     if (is_name(name, "Expect") ||
         is_name(name, "Content-Length")) { /* libcurl frames the body itself */
         bool framed = is_name(name, "Content-Length") && origin->use == GB_HTTP_CACHE_PASS &&

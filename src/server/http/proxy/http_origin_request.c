@@ -12,6 +12,7 @@
 #include "base/macros.h"
 #include "proto/cache/origin_site.h"
 #include "server/http/proxy/http_origin.h"
+#include "server/http/proxy/http_path_rules.h"
 
 #define STATE_BYTES 1024u /* a follower, the state of a paged response, and short headers */
 
@@ -122,6 +123,7 @@ int gb_http_origin_create(struct gb_http_conn *conn)
         for (size_t i = 0; i < request->head->count; i++) {
             inspect_header(conn, request->head->headers[i].name, request->head->headers[i].value);
         }
+        gb_http_path_rules_apply(conn);
     }
     /* Bypass the cache if the key would be too long or ambiguous. With --origin the key is the
      * decoded path, which may look like a path with a query, or like a variant's key. */

@@ -21,8 +21,8 @@ struct gb_http_origin_client {
      * unchanged. */
     enum gb_origin_signed signed_parts;
     bool authorized; /* its Authorization header is meant for the origin */
-    bool has_cookie;
-    bool bypasses; /* it has a cookie named by --bypass-cookie */
+    bool has_cookie; /* which the origin gets */
+    bool bypasses;   /* by --bypass-cookie or a rule by path */
 };
 
 /* The headers for the origin, in the four groups that gb_origin_fetch_args describes. */

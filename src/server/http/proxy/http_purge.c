@@ -280,6 +280,16 @@ static int make_s3_key(struct gb_http_conn *conn, const struct gb_http_target *u
     return request->key != NULL ? GOBLIN_OK : -ENOMEM;
 }
 
+/* Applies --drop-query to the request's key. A prefix that loses all of its query would match
+ * longer paths too, so it then stands for that one URL. */
+static void drop_query(struct gb_http_conn *conn, struct scope *scope)
+{
+    struct gb_http_request *request = &conn->request;
+    request->key_len = gb_path_rules_drop_query(&gb_origin_options(conn->http->origin)->path_rules,
+                                                (char *)request->key, request->key_len);
+    scope->by_prefix = scope->by_prefix && memchr(request->key, '?', request->key_len) != NULL;
+}
+
 /* Sets the request's key to the key that a GET of the URL would have. refuse_request explains the
  * errors. */
 static int make_key(struct gb_http_conn *conn, struct gb_http_text url, struct scope *scope)
@@ -308,7 +318,11 @@ static int make_key(struct gb_http_conn *conn, struct gb_http_text url, struct s
         return scope->by_prefix ? -EINVAL : GOBLIN_OK;
     }
     rc = append_to_key(&conn->request, GB_HTTP_TEXT("?"));
-    return rc < 0 ? rc : append_to_key(&conn->request, target.query);
+    rc = rc < 0 ? rc : append_to_key(&conn->request, target.query);
+    if (rc >= 0) {
+        drop_query(conn, scope);
+    }
+    return rc;
 }
 
 /* Parses the single parameter, url or prefix, into the request's key and *scope. */

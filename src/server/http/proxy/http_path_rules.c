@@ -1,0 +1,27 @@
+/* Applies the rules by path to a request: see http_path_rules.h. */
+#include "server/http/proxy/http_path_rules.h"
+
+#include "server/http/proxy/http_origin.h"
+
+void gb_http_path_rules_apply(struct gb_http_conn *conn)
+{
+    const struct gb_path_rules *rules = &gb_origin_options(conn->http->origin)->path_rules;
+    struct gb_http_request *request = &conn->request;
+    struct gb_http_origin_client *client = &request->origin->client;
+    const struct gb_http_text key = {(const char *)request->key, request->key_len};
+    if (gb_path_rules_bypass(rules, key)) {
+        client->bypasses = true;
+        return;
+    }
+    /* A signature may cover the query and the cookies, so both stay. A response stored under such a
+     * key would be out of reach of purges, which cannot see that a header was signed. */
+    if (client->signed_parts != GB_ORIGIN_SIGNED_NOTHING) {
+        client->bypasses |= gb_path_rules_has_dropped_query(rules, key);
+        return;
+    }
+    if (client->has_cookie && gb_path_rules_drop_cookies(rules, key)) {
+        client->has_cookie = client->bypasses = false;
+    }
+    request->key_len = gb_path_rules_drop_query(rules, (char *)request->key, request->key_len);
+    request->origin->base_len = request->key_len;
+}
