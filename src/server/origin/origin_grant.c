@@ -10,6 +10,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/macros.h"
+#include "server/loop/context.h"
 #include "server/origin/origin_internal.h"
 
 /* Byte offsets in the metadata entry GB_HTTP_META_GRANT. Numbers are little-endian. */
@@ -139,6 +140,16 @@ bool gb_origin_grant_from_store(struct gb_origin_grant *grant, const struct gb_o
 
 /* ---- storing ------------------------------------------------------------------------------- */
 
+static _Atomic uint64_t *endings_of(struct gb_origin *origin, struct goblin_slice key)
+{
+    return &origin->grant_endings[gb_origin_hash(key) % GB_ARRAY_LEN(origin->grant_endings)];
+}
+
+uint64_t gb_origin_grant_epoch(struct gb_origin *origin, struct goblin_slice key)
+{
+    return gb_origin_epoch(origin, key) + atomic_load(endings_of(origin, key));
+}
+
 /* The state of one gb_origin_grant_store: an edit of the marker, followed by a put of the grant. */
 struct grant_write {
     struct gb_origin *origin;
@@ -251,15 +262,15 @@ static void on_grant_stored(struct gb_change *change)
 }
 
 /*
- * Stores the grant, unless the key has been purged. Returns whether the put is pending.
+ * Stores the grant, unless the object's epoch has changed. Returns whether the put is pending.
  *
- * The epoch is compared after the marker has been written. Any later purge deletes that marker, and
- * so ends the grant.
+ * The epoch is compared after the marker has been written. Whatever changes the epoch later finds
+ * that marker, and deletes or rewrites it to end the grant.
  */
 static bool put_grant(struct grant_write *grant_write)
 {
     if (grant_write->grant_len == 0 || grant_write->marker_version == 0 ||
-        gb_origin_epoch(grant_write->origin, grant_write->update.key) !=
+        gb_origin_grant_epoch(grant_write->origin, grant_write->update.key) !=
             grant_write->update.epoch) {
         return false;
     }
@@ -410,6 +421,7 @@ static void on_ended(struct gb_edit *edit)
 
 int gb_origin_grant_end(struct gb_loop *loop, const struct gb_origin_grant_end *end)
 {
+    (void)atomic_fetch_add(endings_of(loop->context->origin, end->key), 1);
     struct grant_ending *grant_ending = calloc(1, sizeof(*grant_ending) + end->key.len);
     if (grant_ending == NULL) {
         return -ENOMEM;

@@ -76,12 +76,16 @@ bool gb_origin_grant_from_store(struct gb_origin_grant *grant, const struct gb_o
                                 struct goblin_slice meta, struct gb_origin_grant_owner owner);
 void gb_origin_grant_clear(struct gb_origin_grant *grant);
 
+/* Returns a counter that grows whenever the object is purged or its grants are ended, and with the
+ * same events for some other objects. */
+uint64_t gb_origin_grant_epoch(struct gb_origin *origin, struct goblin_slice key);
+
 /* The arguments of gb_origin_grant_store, which copies all of them. */
 struct gb_origin_grant_update {
     struct goblin_slice key; /* the object's key */
     const struct gb_origin_grant *grant;
     const struct gb_origin_marker *marker; /* as it was before the request to the origin */
-    uint64_t epoch;                        /* gb_origin_epoch at that time */
+    uint64_t epoch;                        /* gb_origin_grant_epoch at that time */
     struct gb_http_text reader;
     bool is_current; /* the request named no version */
     /* Called only if gb_origin_grant_store returns GB_PENDING. */
@@ -89,8 +93,8 @@ struct gb_origin_grant_update {
     void *arg;
 };
 
-/* Lists the grant's version in the marker. Also stores the grant, if it has a lifetime and the key
- * has not been purged since `epoch`. Returns GB_PENDING or GOBLIN_OK. Errors are ignored, since
+/* Lists the grant's version in the marker. Also stores the grant, if it has a lifetime and the
+ * object's epoch is still `epoch`. Returns GB_PENDING or GOBLIN_OK. Errors are ignored, since
  * they cost only another request to the origin. */
 int gb_origin_grant_store(struct gb_origin *origin, struct gb_loop *loop,
                           const struct gb_origin_grant_update *update);
@@ -103,7 +107,8 @@ struct gb_origin_grant_end {
     void *arg;
 };
 
-/* Ends all stored grants of an object, but keeps its copies. Returns as gb_backend_edit does. */
+/* Ends all stored grants of an object, but keeps its copies. Grants that have been requested and
+ * not yet stored are not stored. Returns as gb_backend_edit does. */
 int gb_origin_grant_end(struct gb_loop *loop, const struct gb_origin_grant_end *end);
 
 #endif

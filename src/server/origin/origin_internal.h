@@ -64,6 +64,7 @@ struct gb_origin {
     struct gb_cidr *trusted; /* owned: the parsed trusted_proxies */
     struct gb_origin_s3_unsettled unsettled;
     struct gb_origin_downloads downloads;
+    _Atomic uint64_t grant_endings[GB_ORIGIN_BUCKETS]; /* see gb_origin_grant_epoch */
 
     pthread_mutex_t lock; /* the table's lock */
     struct gb_origin_fill *buckets[GB_ORIGIN_BUCKETS];

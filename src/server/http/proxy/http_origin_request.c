@@ -13,6 +13,7 @@
 #include "proto/cache/origin_site.h"
 #include "server/http/proxy/http_origin.h"
 #include "server/http/proxy/http_path_rules.h"
+#include "server/http/proxy/http_s3_versions.h"
 
 #define STATE_BYTES 1024u /* a follower, the state of a paged response, and short headers */
 
@@ -474,6 +475,7 @@ void gb_http_origin_clean(struct gb_http_conn *conn)
     gb_origin_ticket_fini(&origin->ticket);
     gb_http_pages_clean(conn);
     gb_http_s3_read_clean(conn);
+    gb_http_s3_versions_clean(conn);
     gb_http_origin_drop_head(origin);
     free(origin->path);
     free(origin->headers.memory);

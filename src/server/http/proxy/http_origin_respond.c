@@ -254,8 +254,8 @@ enum gb_http_outcome gb_http_origin_respond(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
-    if (conn->request.s3 != NULL && gb_http_s3_versions_observe(conn) == GB_HTTP_RESPONDED) {
-        return GB_HTTP_RESPONDED;
+    if (conn->request.s3 != NULL && !gb_http_s3_versions_observe(conn)) {
+        return conn->request.responded ? GB_HTTP_RESPONDED : GB_HTTP_PENDING;
     }
     origin->status.stored = facts.storing;
     origin->status.collapsed = !facts.first;

@@ -14,6 +14,7 @@
 #include "server/origin/origin_keys.h"
 
 struct gb_http_origin_apart;
+struct gb_http_s3_ending;
 
 /* The credentials and cookies of a request, which limit the sharing of its response. */
 struct gb_http_origin_client {
@@ -148,8 +149,9 @@ struct gb_http_origin {
     struct gb_origin_ticket ticket;
     struct gb_http_relay relay;
     struct gb_http_repair repair;
-    struct gb_http_pages *pages;     /* owned; NULL: no paged object is being served */
-    struct gb_http_s3_read *s3_read; /* owned; NULL: not a cacheable S3 read */
+    struct gb_http_pages *pages;         /* owned; NULL: no paged object is being served */
+    struct gb_http_s3_read *s3_read;     /* owned; NULL: not a cacheable S3 read */
+    struct gb_http_s3_ending *s3_ending; /* owned; NULL: the request has awaited no end of grants */
     struct gb_http_cache_status status;
     /* The selected variant. It must be the last member, because its bytes are not zeroed. */
     struct gb_origin_variant variant;

@@ -54,7 +54,7 @@ struct gb_http_s3_read {
     enum phase phase;
     enum phase after_storing;
     struct gb_origin_marker marker;
-    uint64_t epoch; /* gb_origin_epoch before the marker was read; detects a purge */
+    uint64_t epoch; /* gb_origin_grant_epoch before the marker was read */
     struct gb_origin_grant grant;
     enum grant_source source;
     /* Lookups that find_copy has finished without a usable copy. */
@@ -268,7 +268,7 @@ static enum gb_http_outcome start_read(struct gb_http_s3_read *read)
     gb_origin_grant_clear(&read->grant);
     read->source = GRANT_NONE;
     read->old_copies_tried = 0; /* it refers to the previous marker */
-    read->epoch = gb_origin_epoch(conn->http->origin, base_key(conn));
+    read->epoch = gb_origin_grant_epoch(conn->http->origin, base_key(conn));
     conn->request.origin->stamp = gb_origin_stamp(conn->http->origin);
     conn->request.key_len = conn->request.origin->base_len;
     return enter_phase(read, PHASE_MARKER);

@@ -1,6 +1,9 @@
 /* Keeps an S3 download on one version: see http_s3_versions.h. */
 #include "server/http/proxy/http_s3_versions.h"
 
+#include <errno.h>
+#include <stdlib.h>
+
 #include "base/bits.h"
 #include "server/http/proxy/http_origin.h"
 #include "server/http/proxy/http_s3_rules.h"
@@ -88,7 +91,61 @@ enum gb_http_outcome gb_http_s3_versions_refuse(struct gb_http_conn *conn)
                                 "the object has changed; send If-Match, or retry in a minute");
 }
 
-enum gb_http_outcome gb_http_s3_versions_observe(struct gb_http_conn *conn)
+/* ---- ending contradicted grants ------------------------------------------------------------- */
+
+/* If the request ends while this is pending, on_grants_ended frees it. */
+struct gb_http_s3_ending {
+    struct gb_http_conn *conn; /* NULL: the request has ended */
+    enum { ENDING_PENDING, ENDING_DONE } state;
+};
+
+static void on_grants_ended(void *arg, int result)
+{
+    struct gb_http_s3_ending *ending = arg;
+    (void)result;
+    if (ending->conn == NULL) {
+        free(ending);
+        return;
+    }
+    ending->state = ENDING_DONE;
+    gb_http_resume(ending->conn);
+}
+
+/* The request's step until the grants have ended. */
+static enum gb_http_outcome await_ending(struct gb_http_conn *conn, struct gb_http_input *input)
+{
+    (void)input;
+    if (conn->request.origin->s3_ending->state == ENDING_PENDING) {
+        gb_http_suspend(conn);
+        return GB_HTTP_PENDING;
+    }
+    return gb_http_origin_respond(conn);
+}
+
+/* Ends the object's grants, unless `version` is the current one. Returns as gb_origin_grant_end. */
+static int end_grants(struct gb_http_conn *conn, const char *version)
+{
+    struct gb_http_s3_ending *ending = malloc(sizeof(*ending));
+    if (ending == NULL) {
+        return -ENOMEM;
+    }
+    *ending = (struct gb_http_s3_ending){conn, ENDING_PENDING};
+    const struct gb_origin_grant_end end = {
+        .key = {conn->request.key, conn->request.origin->base_len},
+        .unless_current = version,
+        .done = on_grants_ended,
+        .arg = ending,
+    };
+    int rc = gb_origin_grant_end(conn->http->loop, &end);
+    if (rc == GB_PENDING) {
+        conn->request.origin->s3_ending = ending;
+    } else {
+        free(ending);
+    }
+    return rc;
+}
+
+bool gb_http_s3_versions_observe(struct gb_http_conn *conn)
 {
     const struct gb_http_origin *origin = conn->request.origin;
     const int status = gb_origin_head(origin->follower)->cache.status;
@@ -96,12 +153,27 @@ enum gb_http_outcome gb_http_s3_versions_observe(struct gb_http_conn *conn)
     const bool has_version = (status == 200 || status == 206) && version.len > 0;
     if (!tracks_versions(conn) || origin->base_len > GOBLIN_KEY_MAX ||
         !(has_version || status == 404 || status == 412)) {
-        return GB_HTTP_PENDING;
+        return true;
     }
-    const struct gb_origin_grant_end end = {.key = {conn->request.key, origin->base_len},
-                                            .unless_current = has_version ? version.at : NULL};
-    (void)gb_origin_grant_end(conn->http->loop, &end);
-    return has_version && gb_http_s3_versions_would_mix(conn, version)
-               ? gb_http_s3_versions_refuse(conn)
-               : GB_HTTP_PENDING;
+    if (origin->s3_ending == NULL &&
+        end_grants(conn, has_version ? version.at : NULL) == GB_PENDING) {
+        conn->request.step = await_ending;
+        gb_http_suspend(conn);
+        return false;
+    }
+    if (has_version && gb_http_s3_versions_would_mix(conn, version)) {
+        (void)gb_http_s3_versions_refuse(conn);
+        return false;
+    }
+    return true;
+}
+
+void gb_http_s3_versions_clean(struct gb_http_conn *conn)
+{
+    struct gb_http_s3_ending *ending = conn->request.origin->s3_ending;
+    if (ending != NULL && ending->state == ENDING_PENDING) {
+        ending->conn = NULL;
+    } else {
+        free(ending);
+    }
 }

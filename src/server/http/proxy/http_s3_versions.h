@@ -25,9 +25,12 @@ bool gb_http_s3_versions_would_mix(const struct gb_http_conn *conn, struct gb_ht
 /* Refuses such a request with 412. */
 enum gb_http_outcome gb_http_s3_versions_refuse(struct gb_http_conn *conn);
 
-/* Inspects the follower's response before it is relayed unchanged. Ends the object's stored grants
- * if the response contradicts them. Refuses the request if the response would mix versions, and
- * otherwise returns GB_HTTP_PENDING. */
-enum gb_http_outcome gb_http_s3_versions_observe(struct gb_http_conn *conn);
+/* Inspects the follower's response, and returns whether it may be relayed now. If it contradicts
+ * the object's stored grants, they end first, so that the client's next request cannot get an older
+ * version: the request is then suspended, and its new step calls gb_http_origin_respond again. A
+ * response that would mix versions is refused. */
+bool gb_http_s3_versions_observe(struct gb_http_conn *conn);
+/* Releases the state of gb_http_s3_versions_observe, at the end of the request. */
+void gb_http_s3_versions_clean(struct gb_http_conn *conn);
 
 #endif

@@ -6,6 +6,8 @@ import os
 import pathlib
 import random
 import re
+import socket
+import struct
 import tempfile
 import threading
 import time
@@ -385,6 +387,49 @@ class WithTtl(Common, Readers):
             self.bucket.versions.append(blob(seed))
             self.request("ann", fields, query="?response-content-type=x")
             self.assertEqual(self.request("ann", method="HEAD").getheader("ETag"), etag_of(blob(seed)))
+
+    def test_the_read_after_one_that_passed_through_does_not_get_the_old_version(self):
+        """After a restart, ending an object's confirmations must wait for the drive."""
+        keys, data = [f"{self.key}/{n}" for n in range(5)], b"old"
+        self.script(lambda o: o.reply(data, f"ETag: {etag_of(data)}"))
+        for key in keys:
+            self.ask(key)
+        data = b"new"
+        for key in keys:
+            self.stop()
+            self.start(*self.more)
+            with socket.create_connection(("127.0.0.1", self.ports[0]), 60) as client, client.makefile("rb") as stream:
+                client.sendall("".join(f"GET {key}{query} HTTP/1.1\r\nHost: localhost\r\n\r\n"
+                                       for query in ("?response-content-type=x", "")).encode())
+                for _ in range(2):
+                    while stream.readline().strip():
+                        pass
+                    self.assertEqual(stream.read(3), b"new")
+
+    def test_a_client_may_leave_while_confirmations_are_ended(self):
+        self.script(lambda o: o.reply(b"", status=404) if "?" in o.target else o.reply(b"old", 'ETag: "1"'))
+        keys = [f"{self.key}/{n}" for n in range(50)]
+        for key in keys:
+            self.ask(key)
+        self.stop()
+        self.start(*self.more)
+        for key in keys:
+            with socket.create_connection(("127.0.0.1", self.ports[0]), 60) as client:
+                client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                count = len(self.seen)
+                client.sendall(f"GET {key}?partNumber=1 HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
+                self.until(lambda count=count: len(self.seen) > count, pause_s=0)
+        self.assertEqual(self.ask(keys[0]).body, b"old")
+
+    def test_an_answer_that_a_passed_read_has_overtaken_is_not_remembered(self):
+        def overtake(o):
+            self.script(self.bucket.answer)
+            self.bucket.versions.append(blob(2))
+            self.request("bob", query="?response-content-type=x")
+            o.head(200, 3 * MIB, f"ETag: {etag_of(blob(1))}")
+        self.script(overtake)
+        self.request("ann", method="HEAD")
+        self.assertEqual(self.request("ann", method="HEAD").getheader("ETag"), etag_of(blob(2)))
 
     def test_a_write_through_the_cache_is_read_back_in_any_range(self):
         self.part("ann", 0)
