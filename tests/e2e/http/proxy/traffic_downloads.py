@@ -73,10 +73,10 @@ def parts_of(connection):
 def check_response(download, connection, is_whole):
     """Oracles 1 and 3."""
     file, headers, status = download.file, connection.begun, connection.status
-    asked = spans_of(download.fields["Range"], file.size) if "Range" in download.fields else None
+    requested = spans_of(download.fields["Range"], file.size) if "Range" in download.fields else None
     if status >= 400:
         is_passed_on = headers.get("x-refused") == download.id or (status in (429, 503) and "x-refused" in headers)
-        is_excused = (status == 416 and asked == []) or (status == 502 and file.broken)
+        is_excused = (status == 416 and requested == []) or (status == 502 and file.broken)
         expect(is_passed_on or is_excused, 3, f"{status} is not the response to this request", download)
         expect(file.kind != "one-time" or status == 416, 3, "the cache has spent the link", download)
         return
@@ -91,21 +91,21 @@ def check_response(download, connection, is_whole):
     if status == 206:
         expect(download.fields.get("If-Range") in (None, headers["etag"]), 1, "another version's range", download)
     if is_whole:
-        expect([part[:2] for part in parts] == (asked if status == 206 else [(0, file.size)]),
+        expect([part[:2] for part in parts] == (requested if status == 206 else [(0, file.size)]),
                1, "other bytes than those requested", download)
 
 
 def check_cost(download, streams):
     """Oracles 4 and 5, once the origin has seen all that a request causes."""
-    file, fetches, asked = download.file, download.fetches, download.fields.get("Range")
+    file, fetches, requested = download.file, download.fetches, download.fields.get("Range")
     if file.broken:  # repairs are extra
         return
-    wanted = sum(end - first for first, end in spans_of(asked, file.size)) if asked else file.size
+    wanted = sum(end - first for first, end in spans_of(requested, file.size)) if requested else file.size
     if any(fetch.unchanged and fetch.status == 200 for fetch in fetches) or "If-Range" in download.fields:
         wanted = file.size
 
     def is_whole_fetch(fetch):
-        return asked and not fetch.range and file.size <= WHOLE_MAX
+        return requested and not fetch.range and file.size <= WHOLE_MAX
 
     def is_edge(fetch):
         return fetch.range and sum(end - first for first, end in spans_of(fetch.range, file.size)) <= 2 * PAGE
@@ -113,8 +113,8 @@ def check_cost(download, streams):
     background = [fetch for fetch in fetches[1:] if not fetch.unchanged and (is_whole_fetch(fetch) or is_edge(fetch))]
     parallel = streams - 1 if wanted + 2 * PAGE >= SPLIT_MIN else 0
     expect(len(fetches) - min(2, len(background)) <= 2 + parallel, 4, "too many origin requests", download)
-    if file.kind == "signed" and asked:
-        expect(all(fetch.range == asked for fetch in fetches), 4, "a signed range was changed", download)
+    if file.kind == "signed" and requested:
+        expect(all(fetch.range == requested for fetch in fetches), 4, "a signed range was changed", download)
     is_first_discarded = any(fetch.unchanged for fetch in fetches[1:])
     cost = sum(fetch.cost for fetch in fetches[is_first_discarded:] if not is_whole_fetch(fetch))
     expect(parallel or cost <= wanted + 2 * PAGE, 5, "more than its range and two pages", download)

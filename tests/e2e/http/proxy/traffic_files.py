@@ -111,7 +111,7 @@ class FileOrigin(Origin):
     @staticmethod
     def refusal_of(request, download):
         """The status of a refusal, or None. Counts the request, and spends its link."""
-        file, asked = download.file, request.headers["Range"]
+        file, requested = download.file, request.headers["Range"]
         file.requests += 1
         is_used = request.target in file.used_links
         file.used_links.add(request.target)
@@ -120,8 +120,8 @@ class FileOrigin(Origin):
         if file.kind == "limited" and file.requests > REQUESTS_MAX:
             return 429
         is_refused = (file.expired or (file.refuses_late and download.begun)
-                      or (file.kind == "no-ranges" and asked)
-                      or (file.kind == "signed" and asked != download.fields.get("Range")))
+                      or (file.kind == "no-ranges" and requested)
+                      or (file.kind == "signed" and requested != download.fields.get("Range")))
         return 403 if is_refused else None
 
     def read(self, request, download):
