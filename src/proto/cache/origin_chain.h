@@ -1,8 +1,8 @@
 /*
  * Applies the caching rules of followed redirects to the response at the end of their chain.
  *
- * Problem: That response is stored under the first URL, but only the redirects know which clients may
- * have it there, and for how long. A private redirect may lead to a public file.
+ * Problem: That response is stored under the first URL, but only the redirects know which clients
+ * may have it there, and for how long. A private redirect may lead to a public file.
  *
  * Method: A chain collects the strictest rules of its redirects, and writes them into the final
  * response's field lines. Storing, sharing, revalidation and downstream caches then need no other

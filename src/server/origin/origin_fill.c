@@ -28,6 +28,7 @@
 #include "base/bits.h"
 #include "server/origin/origin_internal.h"
 #include "server/origin/origin_path_rules.h"
+#include "server/origin/origin_redirects.h"
 
 #define HEAD_MIN_BYTES 1024u
 

@@ -17,7 +17,6 @@
 #include "server/origin/origin_keys.h"
 #include "server/origin/origin_orphan.h"
 #include "server/origin/origin_paging.h"
-#include "server/origin/origin_redirects.h"
 #include "server/origin/origin_report.h"
 #include "server/origin/origin_s3.h"
 

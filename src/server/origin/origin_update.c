@@ -12,6 +12,7 @@
 #include "proto/cache/origin_site.h"
 #include "proto/cache/origin_url.h"
 #include "server/origin/origin_internal.h"
+#include "server/origin/origin_redirects.h"
 
 /* A marker outlives its variants by this long, so that revalidating them need not rewrite it. */
 #define MARKER_GRACE_MS (INT64_C(4000) * GB_ORIGIN_HEAD_KEEP_S)
