@@ -95,6 +95,12 @@ def check_response(download, connection, is_whole):
                1, "other bytes than those requested", download)
 
 
+def is_probe(download, fetch):
+    """Several ranges do not show the size, so a background fetch may find that the file is too large."""
+    return ("," in download.fields.get("Range", "") and not fetch.range and fetch is not download.fetches[0]
+            and download.file.size > WHOLE_MAX)
+
+
 def check_cost(download, streams):
     """Oracles 4 and 5, once the origin has seen all that a request causes."""
     file, fetches, requested = download.file, download.fetches, download.fields.get("Range")
@@ -105,7 +111,7 @@ def check_cost(download, streams):
         wanted = file.size
 
     def is_whole_fetch(fetch):
-        return requested and not fetch.range and file.size <= WHOLE_MAX
+        return (requested and not fetch.range and file.size <= WHOLE_MAX) or is_probe(download, fetch)
 
     def is_edge(fetch):
         return fetch.range and sum(end - first for first, end in spans_of(fetch.range, file.size)) <= 2 * PAGE
@@ -261,6 +267,17 @@ def run_round(site, number, streams):
         check_cost(download, streams)
 
 
+def check_probe_is_discarded(site):
+    """Oracle 5 excuses a probe only as a discarded response, which the origin cannot observe."""
+    file = File("/probed", "plain", 7_000_000)
+    download = Download(file, "GET", file.path, {"Range": "bytes=0-9,3000000-3000099"})
+    before = site.gauges.read()["server_origin_bytes_total"]
+    site.read(download)
+    site.await_rest()
+    received = site.gauges.read()["server_origin_bytes_total"] - before
+    expect(received <= 2 * PAGE, 5, "a file above --origin-object was fetched in the background", download)
+
+
 def check_memory(site, download):
     now = site.gauges.read()
     expect(now["server_network_bytes"] <= now["server_network_budget_bytes"], 7, "network memory above its budget", download)
@@ -300,6 +317,7 @@ def main():
             with serve(origin, "--memory", "256M", "--origin-ahead", str(streams)) as site:
                 for number in range(first, min(ROUNDS, first + ROUNDS_OF_A_SERVER)):
                     run_round(site, number, streams)
+                check_probe_is_discarded(site)
                 assert site.gauges.read()["left_disk_total"] == 0, "the store has evicted"
         with serve(origin, "--memory", str(PAUSED_MEMORY), "--origin-connections", "8") as site:
             run_paused_clients(site)
