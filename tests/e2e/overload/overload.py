@@ -10,10 +10,12 @@ GOBLIN_SEED. GOBLIN_ROUNDS sets their number, and GOBLIN_ROUND selects some. To 
 a class in clients.py; to add a deployment, such as a cluster, subclass Deployment.
 """
 import collections
+import concurrent.futures
 import contextlib
 import os
 import random
 import resource
+import signal
 import subprocess
 import sys
 import time
@@ -26,6 +28,7 @@ from launch import Process, metric_in, scratch, until
 
 CONSTANT_MIB = 24
 CLIENTS_MAX = 2000
+ARRIVING = 32  # clients that connect at once
 STEPS, STEP_S = 12, 0.2
 FINISHED = 12  # clients of each behaviour that complete their request
 ANY_PORT = "127.0.0.1:0"
@@ -246,11 +249,17 @@ def overload(rng, site, mix):
     arrivals = [kind for kind, (_, _, count) in enumerate(mix) for _ in range(count)]
     rng.shuffle(arrivals)
     crowds = [[] for _ in mix]
-    for number, kind in enumerate(arrivals):
-        behaviour, protocol, _ = mix[kind]
-        crowds[kind].append(behaviour(site, protocol, number))
-        site.stack.callback(crowds[kind][-1].close)
-        crowds[kind][-1].step()
+
+    def arrive(number):
+        behaviour, protocol, _ = mix[arrivals[number]]
+        client = behaviour(site, protocol, number)
+        client.step()
+        return client
+    # In parallel, because a TLS handshake blocks until the server has admitted or refused it.
+    with concurrent.futures.ThreadPoolExecutor(ARRIVING) as pool:
+        for kind, client in zip(arrivals, pool.map(arrive, range(len(arrivals)))):
+            site.stack.callback(client.close)
+            crowds[kind].append(client)
     has_only_misses = all(behaviour in MISSES for behaviour, _, _ in mix)
     for _ in range(STEPS):
         time.sleep(STEP_S)
@@ -346,6 +355,7 @@ def main():
         print(f"SKIPPED: the limit of {hard} open files is too low")
         return 77
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))  # removes the cgroup and the store
     seed = os.environ.get("GOBLIN_SEED", "1")
     print("seed", seed, flush=True)
     chosen = os.environ.get("GOBLIN_ROUND")
