@@ -311,14 +311,17 @@ def run_round(seed, number):
         print("   ", dict(outcomes), flush=True)
 
 
-def slow_downloads_are_all_admitted(kind, behaviour, count):
-    """In a cache that has --memory 32M and is full of keys."""
+def slow_downloads_are_all_admitted(kind, store, behaviour, count):
+    """With --memory 32M. In an empty store, the file is soon in RAM as a whole."""
     with contextlib.ExitStack() as stack:
         directory = stack.enter_context(scratch("overload"))
         site = kind(stack, directory, stack.enter_context(contextlib.closing(Container(64))))
-        site.prepare(STORES["full of keys"])
+        site.prepare(STORES[store])
         site.container.watch(site.process.pid)
-        crowd = [behaviour(site, site.protocols()[0], number) for number in range(count)]
+        protocol = site.protocols()[0]
+        for _ in range(5):
+            assert request(protocol, [protocol.get(site.large)], CONTENT_BYTES) == "served"
+        crowd = [behaviour(site, protocol, number) for number in range(count)]
         for client in crowd:
             stack.callback(client.close)
         until(lambda: [client.step() for client in crowd] and all(c.received or c.ended for c in crowd),
@@ -364,8 +367,9 @@ def main():
         for number in map(int, chosen.split()) if chosen else rounds:
             run_round(seed, number)
         if not chosen:
-            slow_downloads_are_all_admitted(Deployment, slow_download, 700)
-            slow_downloads_are_all_admitted(Deployment, repeated_field, 20)
+            slow_downloads_are_all_admitted(Deployment, "full of keys", slow_download, 700)
+            slow_downloads_are_all_admitted(Proxy, "empty", slow_download, 700)
+            slow_downloads_are_all_admitted(Deployment, "full of keys", repeated_field, 20)
             start_and_restore_fit_the_container()
     except Unavailable as reason:
         print("SKIPPED:", reason)

@@ -177,6 +177,7 @@ struct gb_http {
     bool warned_of_host;           /* warned that an S3 request's host name may contain a bucket */
     struct gb_tls *tls;            /* NULL: no certificates */
     unsigned refs;                 /* one for each connection, and one until the protocol stops */
+    unsigned kept_bodies;          /* that occupy a request of the reader: GB_HTTP_WHOLE_KEPT */
     const struct gb_http_hooks *hooks;
     struct gb_http_hot *hot;          /* memory files of hot objects; owned */
     struct gb_http_response response; /* the response under construction */

@@ -50,6 +50,15 @@ typedef bool (*gb_http_locate_fn)(struct gb_http_conn *conn, uint64_t offset,
 
 #define GB_HTTP_NO_PAGE 1 /* the error of a body whose `locate` has returned false */
 
+/* Whether a whole body is one resident chunk. */
+enum gb_http_residence {
+    GB_HTTP_IN_PARTS,
+    GB_HTTP_WHOLE,
+    /* It also has no pin, and so is held until it has been sent, even for a slow client. Counted in
+     * gb_http.kept_bodies. */
+    GB_HTTP_WHOLE_KEPT,
+};
+
 /* A response body that is read from the store and sent, one range after another. */
 struct gb_http_body {
     struct gb_http_source source; /* of the latest read */
@@ -91,9 +100,7 @@ struct gb_http_body {
     bool waiting;   /* `waiter` is queued */
     bool rereading; /* `request` counts against the limit of gb_loop_begin_reread */
     bool from_disk;
-    /* The whole body is one resident chunk. It is held until it has been sent, even for a slow
-     * client. */
-    bool single_resident;
+    enum gb_http_residence residence;
 };
 
 /* The description of an object, from which preconditions are evaluated and response headers

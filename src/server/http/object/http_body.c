@@ -39,8 +39,10 @@
 #include "server/loop/context.h"
 
 /* The initial and the maximum length of a reread for a slow client. */
-#define WINDOW_MIN (64 * GB_KIB)
-#define WINDOW_MAX (8 * GB_MIB)
+#define WINDOW_MIN      (64 * GB_KIB)
+#define WINDOW_MAX      (8 * GB_MIB)
+/* Keeping a resident body saves its pin, but occupies one of the reader's 16 or more requests. */
+#define KEPT_BODIES_MAX 8u
 
 static struct gb_http_conn *conn_of(struct gb_http_body *body)
 {
@@ -132,6 +134,13 @@ static void free_chunk(struct gb_http_conn *conn, struct gb_http_chunk *chunk)
     }
 }
 
+static void set_residence(struct gb_http_conn *conn, enum gb_http_residence residence)
+{
+    conn->http->kept_bodies -= conn->request.body.residence == GB_HTTP_WHOLE_KEPT;
+    conn->http->kept_bodies += residence == GB_HTTP_WHOLE_KEPT;
+    conn->request.body.residence = residence;
+}
+
 static void drop_first(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
@@ -139,6 +148,7 @@ static void drop_first(struct gb_http_conn *conn)
     body->first = (body->first + 1) % GB_HTTP_HELD_MAX;
     body->count--;
     free_chunk(conn, &chunk);
+    set_residence(conn, GB_HTTP_IN_PARTS);
 }
 
 /* Appends the reader's chunk to the ring, which must have a free slot, and returns the new
@@ -235,7 +245,7 @@ static void on_hold_timer(struct gb_deadline *deadline)
     struct gb_http_body *body = GB_CONTAINER_OF(deadline, struct gb_http_body, hold_timer);
     struct gb_http_conn *conn = conn_of(body);
     struct gb_loop *loop = conn->http->loop;
-    if (body->single_resident) {
+    if (body->residence == GB_HTTP_WHOLE_KEPT) {
         return;
     }
     if (body->count == 0) {
@@ -273,8 +283,11 @@ int gb_http_body_chunk(void *arg, const struct goblin_chunk *chunk)
     uint64_t chunk_end = body->source.start + chunk->offset + chunk->len;
     bool ends_body =
         chunk->last && !body->multipart && (body->locate == NULL || chunk_end == range_end(body));
-    body->single_resident = ends_body && chunk->resident && body->pin == NULL && body->count == 0;
-    bool never_reread = body->single_resident || (ends_body && chunk->len <= GB_HTTP_COPY_BYTES);
+    bool is_whole = ends_body && chunk->resident && body->pin == NULL && body->count == 0;
+    bool is_kept = is_whole && conn->http->kept_bodies < KEPT_BODIES_MAX;
+    set_residence(conn, is_kept ? GB_HTTP_WHOLE_KEPT : is_whole ? GB_HTTP_WHOLE : GB_HTTP_IN_PARTS);
+    bool never_reread = is_kept || (ends_body && chunk->len <= GB_HTTP_COPY_BYTES &&
+                                    !gb_conn_is_short_of_memory(conn->socket));
     if (body->pin == NULL && !never_reread &&
         goblin_pin(loop->reader, body->active, &body->pin) < 0) {
         body->pin = NULL; /* reread by key, which works unless the value changes */
@@ -294,7 +307,7 @@ int gb_http_body_chunk(void *arg, const struct goblin_chunk *chunk)
     if (chunk->len <= GB_HTTP_COPY_BYTES && copy_chunk(loop, entry, chunk->len)) {
         return GOBLIN_CHUNK_DONE;
     }
-    if (!body->single_resident && !gb_wheel_is_armed(&body->hold_timer)) {
+    if (!is_kept && !gb_wheel_is_armed(&body->hold_timer)) {
         body->hold_timer.fire = on_hold_timer;
         body->seen_send_offset = body->send_offset;
         gb_loop_arm(loop, &body->hold_timer, loop->now_ms + loop->limits->set.hold_ms);
@@ -497,7 +510,7 @@ void gb_http_body_use_hot_copy(struct gb_http_conn *conn)
         .version = body->source.version,
         .size = body->size,
     };
-    if (body->single_resident && !conn->listener->tls &&
+    if (body->residence != GB_HTTP_IN_PARTS && body->count > 0 && !conn->listener->tls &&
         body->ranges[0].len >= GB_HTTP_HOT_MIN_BYTES) {
         body->hot = gb_http_hot_acquire(conn->http->hot, &value);
     }
@@ -568,7 +581,7 @@ static bool send_range(struct gb_http_conn *conn)
     struct gb_http_body *body = &conn->request.body;
     while (body->send_offset < range_end(body)) {
         if (gb_conn_is_blocked(conn->socket)) {
-            if (body->count > 0 && !body->single_resident &&
+            if (body->count > 0 && body->residence != GB_HTTP_WHOLE_KEPT &&
                 gb_loop_has_slow_clients(conn->http->loop)) {
                 park_body(conn);
             }
@@ -638,7 +651,7 @@ void gb_http_body_reset(struct gb_http_conn *conn)
     body->read_offset = body->send_offset = 0;
     body->error = 0;
     body->text_len = 0;
-    body->single_resident = false;
+    set_residence(conn, GB_HTTP_IN_PARTS);
 }
 
 void gb_http_body_clean(struct gb_http_conn *conn)
@@ -649,6 +662,7 @@ void gb_http_body_clean(struct gb_http_conn *conn)
     gb_loop_leave(&loop->reader_queue, &body->waiter);
     gb_loop_leave(&loop->reread_queue, &body->waiter);
     gb_http_hot_release(&body->hot);
+    set_residence(conn, GB_HTTP_IN_PARTS);
     body->waiting = false;
     while (body->count > 0) {
         drop_first(conn);
