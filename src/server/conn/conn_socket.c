@@ -34,9 +34,9 @@
 #define FAST_BYTES        (256 * GB_KIB)
 #define UNKNOWN_MAX_BYTES (512 * GB_KIB) /* the largest allowance of any other transfer */
 #define FAST_MAX_BYTES    (64 * GB_MIB)
-/* A window that was offered cannot be withdrawn, and the kernel accepts one packet of up to this
- * size whatever its buffer. So a receive allowance does not shrink below it. */
-#define PACKET_MAX_BYTES  (64 * GB_KIB)
+/* A receive buffer does not shrink below this. Its peer may have begun to send packets of 64 KiB,
+ * and would wait 200 ms before each one that the window does not admit whole. */
+#define SHRUNK_MIN_BYTES  (192 * GB_KIB)
 #define TIGHT_BYTES       (32 * GB_KIB) /* a budget is tight if allowances start below this */
 /* A receive buffer that was set grows if half of it arrives within a long round trip. */
 #define ROUND_TRIP_MS     400
@@ -159,19 +159,22 @@ void gb_conn_socket_received(struct gb_conn *conn)
         return;
     }
     in->checked_bytes = (int64_t)conn->bytes_in;
+    int bytes = 0;
+    if (getsockopt(conn->fd, SOL_SOCKET, SO_RCVBUF, &bytes, &(socklen_t){sizeof(bytes)}) != 0) {
+        return;
+    }
     if (in->buffer_bytes != 0) {
         if (conn->loop->now_ms - conn->socket.checked_ms < ROUND_TRIP_MS) {
             grow(conn, in, 4 * (uint64_t)in->allowance_bytes);
         }
-        if (in->allowance_bytes > in->buffer_bytes) {
+        /* A client that connected before its listener was limited has a larger buffer already. */
+        if (in->allowance_bytes > gb_max(in->buffer_bytes, (uint32_t)bytes)) {
             enlarge_buffer(conn, in);
         }
         conn->socket.checked_ms = conn->loop->now_ms;
         return;
     }
-    int bytes = 0;
-    if (getsockopt(conn->fd, SOL_SOCKET, SO_RCVBUF, &bytes, &(socklen_t){sizeof(bytes)}) != 0 ||
-        (uint32_t)bytes <= in->allowance_bytes) {
+    if ((uint32_t)bytes <= in->allowance_bytes) {
         return;
     }
     /* The kernel has seen the transfer's speed, or it would not have enlarged the buffer. */
@@ -190,10 +193,10 @@ static void shrink_input(struct gb_conn *conn)
     uint64_t received = conn->bytes_in - (uint64_t)in->period_bytes;
     int unread = 0;
     in->period_bytes = (int64_t)conn->bytes_in;
-    if (received < in->allowance_bytes / 2 && in->allowance_bytes > PACKET_MAX_BYTES &&
+    if (received < in->allowance_bytes / 2 && in->allowance_bytes > SHRUNK_MIN_BYTES &&
         gb_limits_are_sockets_short(conn->loop->limits) && ioctl(conn->fd, SIOCINQ, &unread) == 0) {
         /* Packets take up to twice the memory of their contents. */
-        shrink(conn, in, gb_max(gb_max(received, 2 * (uint64_t)unread), PACKET_MAX_BYTES));
+        shrink(conn, in, gb_max(gb_max(received, 2 * (uint64_t)unread), SHRUNK_MIN_BYTES));
         set_buffer(conn, in);
     }
 }
@@ -212,7 +215,7 @@ static void on_period(struct gb_deadline *deadline)
     out->period_bytes = out->checked_bytes;
     shrink_input(conn);
     if (out->allowance_bytes > min_bytes ||
-        conn->socket.in.allowance_bytes > gb_max(min_bytes, PACKET_MAX_BYTES)) {
+        conn->socket.in.allowance_bytes > gb_max(min_bytes, SHRUNK_MIN_BYTES)) {
         begin_period(conn);
     }
 }

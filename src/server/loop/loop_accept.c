@@ -20,7 +20,6 @@
 #include <unistd.h>
 
 #include "base/assert.h"
-#include "server/loop/listen.h"
 #include "server/loop/log.h"
 #include "server/loop/loop_internal.h"
 #include "server/loop/protocol.h"
@@ -399,9 +398,6 @@ int gb_loop_listen(struct gb_loop *loop, const struct gb_listener *listener, int
     *acceptor =
         (struct gb_acceptor){.loop = loop, .listener = listener, .fd = fd, .pending_fd = -1};
     acceptor->price_bytes = internal->options.conns->price(loop, listener);
-    if (!listener->is_unix) {
-        gb_listen_limit_buffers(fd, loop->limits->set.socket_bytes);
-    }
     while (acceptor->service < internal->service_count &&
            internal->services[acceptor->service].protocol != listener->protocol) {
         acceptor->service++;
