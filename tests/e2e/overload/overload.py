@@ -299,8 +299,9 @@ def run_round(seed, number):
             for behaviour, protocol, count in mix), flush=True)
         try:
             outcomes = overload(rng, site, mix)
-            # A client is closed without a response only if the server has counted its refusal.
-            assert outcomes["closed"] <= site.metric("rejected_total"), outcomes
+            # A client is closed without a response only if it was refused, or evicted before its request.
+            excused = site.metric("rejected_total") + site.metric('closed_total{why="evicted"}')
+            assert outcomes["closed"] <= excused, outcomes
             until(lambda: site.metric("connections") == 1, "all connections to close", TIMEOUT_S, 0.1)
             check_service(site, True)
         finally:
