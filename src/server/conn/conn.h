@@ -150,6 +150,8 @@ bool gb_conn_admit(struct gb_conn *conn, uint64_t bytes);
 /* Keeps only `bytes` for the request from now on. */
 void gb_conn_lower_price(struct gb_conn *conn, uint64_t bytes);
 struct gb_account *gb_conn_account(struct gb_conn *conn);
+/* Returns the prices that the connection and its requests have paid. */
+uint64_t gb_conn_paid_bytes(const struct gb_conn *conn);
 
 /* Sets the stage; call from on_bytes or on_flush. A connection that finishes in GB_CONN_RECEIVING
  * discards input for a few seconds, so that a TCP reset does not destroy its response. */

@@ -125,6 +125,12 @@ void gb_conn_lower_price(struct gb_conn *conn, uint64_t bytes)
     conn->request_bytes = gb_min(conn->request_bytes, bytes);
 }
 
+uint64_t gb_conn_paid_bytes(const struct gb_conn *conn)
+{
+    return state_bytes(conn->loop, conn->listener) + conn->account.spent_bytes +
+           conn->account.unspent_bytes;
+}
+
 struct gb_account *gb_conn_account(struct gb_conn *conn)
 {
     return &conn->account;

@@ -19,6 +19,7 @@
 #include "server/origin/origin_paging.h"
 #include "server/origin/origin_report.h"
 #include "server/origin/origin_s3.h"
+#include "server/origin/origin_window.h"
 
 enum gb_origin_range {
     GB_ORIGIN_RANGE_NONE,
@@ -162,42 +163,6 @@ struct gb_origin_object {
     struct gb_edit edit;
     unsigned char head_meta[8]; /* `version`, as the metadata of separately stored headers */
     uint64_t displaced;         /* the id of the variant that the marker dropped; 0: none */
-};
-
-/* Where the body goes, and therefore who frees space in the window. */
-enum gb_origin_mode {
-    GB_ORIGIN_MODE_PASS,   /* not stored: the slowest follower frees space */
-    GB_ORIGIN_MODE_BUFFER, /* no space is freed: a body that fits is stored by one put */
-    GB_ORIGIN_MODE_STREAM, /* streamed: each write to the store frees space */
-    GB_ORIGIN_MODE_PAGES,  /* a run: see origin_run.c */
-};
-
-/* Whether followers that have fallen behind will find the body in the store. */
-enum gb_origin_store_result {
-    GB_ORIGIN_STORE_PENDING,
-    GB_ORIGIN_STORE_DONE,
-    GB_ORIGIN_STORE_NEVER,
-};
-
-enum gb_origin_flow {
-    GB_ORIGIN_FLOW_RUNNING,
-    GB_ORIGIN_FLOW_PAUSED, /* the window is full */
-    GB_ORIGIN_FLOW_COMPLETE,
-};
-
-/* A ring buffer of the latest body bytes. Guarded by the fill's lock; the home loop writes it. */
-struct gb_origin_window {
-    unsigned char *bytes;
-    size_t size;
-    size_t charge;     /* what it takes from the spare memory */
-    uint64_t start;    /* no earlier byte is in this buffer */
-    uint64_t received; /* body bytes so far; byte N is at N % size */
-    uint64_t stored;   /* how many of them have been written to the stream */
-    size_t writing;    /* bytes after `stored` that a pending write is using */
-    enum gb_origin_mode mode;
-    enum gb_origin_flow flow;
-    enum gb_origin_store_result result;
-    int error; /* why the body ended early; 0: it did not */
 };
 
 enum gb_origin_access {

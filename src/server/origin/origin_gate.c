@@ -12,22 +12,18 @@
  * The end of a transfer calls the next ticket. A timer finds the resources that other loops have
  * freed, and closes the transfers that have been paused longest.
  *
- * Invariants: Work for the origin holds at most half of the pool. Neither clients nor transfers can
+ * Invariants: The prices of clients and transfers are at most half of the pool. Neither kind can
  * take all of that half, so a queue has space and keeps moving. No new transfer passes a waiting
  * ticket of its loop, and no ticket waits longer than the timeout.
  */
 #include "server/origin/origin_gate.h"
 
 #include <errno.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
+#include <sys/socket.h>
 
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/macros.h"
-
-/* A client's connection and smallest buffers. They are counted here, but paid at its admission. */
-#define CONNECTION_BYTES (16 * GB_KIB)
 
 /* Idle connections outlast all requests, so they count as the program's own memory. */
 #define IDLE_BYTES_MAX (4 * GB_MIB)
@@ -37,20 +33,32 @@
 #define PAUSE_MIN_MS  1000 /* a shorter pause is not worth a new request */
 #define CALL_MS       250  /* how long a price stays set aside */
 
-/* The kernel doubles the size that is requested for a socket's buffer. */
-#define SOCKET_MIN_BYTES (64 * GB_KIB)
-#define SOCKET_MAX_BYTES (8 * GB_MIB)
+#define SOCKET_MIN_BYTES (48 * GB_KIB) /* the two buffers of a socket together */
 
 /* ---- the share ------------------------------------------------------------------------------ */
 
-/* Returns the smallest pool in which everything takes at most a half, transfers at most five
- * sixteenths, and clients at most three eighths. */
+/* Returns the smallest pool of which clients and transfers take at most a half together, transfers
+ * at most a quarter, and clients at most three eighths. */
 static uint64_t needed_pool(const struct gb_origin_share *share)
 {
     const uint64_t clients = share->bytes[GB_ORIGIN_MEMORY_CLIENTS];
     const uint64_t transfers = share->bytes[GB_ORIGIN_MEMORY_TRANSFERS];
-    const uint64_t total = clients + transfers + share->bytes[GB_ORIGIN_MEMORY_BUFFERS];
-    return gb_max(2 * total, gb_max(transfers / 5 * 16, clients / 3 * 8));
+    return gb_max(2 * (clients + transfers), gb_max(4 * transfers, clients / 3 * 8));
+}
+
+/* Returns the smallest pool in which buffers take a third of what clients and transfers leave of
+ * their half. Buffers delay no admission, so they can later be in addition to that half. */
+static uint64_t pool_for_buffers(const struct gb_origin_share *share, uint64_t more_bytes)
+{
+    return 2 * (share->bytes[GB_ORIGIN_MEMORY_CLIENTS] + share->bytes[GB_ORIGIN_MEMORY_TRANSFERS]) +
+           6 * (share->bytes[GB_ORIGIN_MEMORY_BUFFERS] + more_bytes);
+}
+
+/* Keeps the pool from shrinking below what the share needs. */
+static void hold_pool(const struct gb_origin_share *share, struct gb_loop *loop)
+{
+    atomic_store(&loop->limits->origin_pool_bytes,
+                 gb_max(needed_pool(share), pool_for_buffers(share, 0)));
 }
 
 static void uncount_locked(struct gb_origin_share *share, struct gb_loop *loop,
@@ -58,7 +66,7 @@ static void uncount_locked(struct gb_origin_share *share, struct gb_loop *loop,
 {
     GB_ASSERT(share->bytes[kind] >= bytes);
     share->bytes[kind] -= bytes;
-    atomic_store(&loop->limits->origin_pool_bytes, needed_pool(share));
+    hold_pool(share, loop);
 }
 
 /* Counts `counted` bytes in the share, and takes `taken` of them from the pool. Returns false, with
@@ -68,7 +76,7 @@ static bool take_locked(struct gb_origin_share *share, struct gb_loop *loop,
 {
     GB_ASSERT_LOCKED(&share->lock);
     share->bytes[kind] += counted;
-    atomic_store(&loop->limits->origin_pool_bytes, needed_pool(share));
+    hold_pool(share, loop);
     if (gb_loop_grow_pool(loop, needed_pool(share)) && gb_loop_take_fixed(loop, taken)) {
         return true;
     }
@@ -82,8 +90,7 @@ bool gb_origin_share_is_awaited(const struct gb_origin_share *share, const struc
            atomic_load_explicit(&loop->limits->waiters, memory_order_relaxed) > 0;
 }
 
-/* Buffers get at most half of what clients and transfers leave of the share, so that some new
- * transfers always fit. For them the pool grows to at most three times its floor. */
+/* For buffers the pool grows to at most three times its floor. */
 bool gb_origin_share_take_buffer(struct gb_origin_share *share, struct gb_loop *loop,
                                  uint64_t bytes)
 {
@@ -91,16 +98,14 @@ bool gb_origin_share_take_buffer(struct gb_origin_share *share, struct gb_loop *
         return false;
     }
     (void)pthread_mutex_lock(&share->lock);
-    const uint64_t pool =
-        2 * (share->bytes[GB_ORIGIN_MEMORY_CLIENTS] + share->bytes[GB_ORIGIN_MEMORY_TRANSFERS]) +
-        4 * (share->bytes[GB_ORIGIN_MEMORY_BUFFERS] + bytes);
+    const uint64_t pool = pool_for_buffers(share, bytes);
     const bool taken =
         pool <= gb_max(gb_limits_budget(loop->limits), 3 * loop->limits->set.network_bytes) &&
         gb_loop_grow_pool(loop, pool) &&
         gb_limits_take_spare(loop->limits, bytes, GB_LIMITS_FOR_COPY);
     if (taken) {
         share->bytes[GB_ORIGIN_MEMORY_BUFFERS] += bytes;
-        atomic_store(&loop->limits->origin_pool_bytes, gb_max(pool, needed_pool(share)));
+        hold_pool(share, loop);
     }
     (void)pthread_mutex_unlock(&share->lock);
     return taken;
@@ -157,7 +162,7 @@ static enum gb_origin_shortage check_connection_locked(const struct gb_origin_ga
     if (gate->connections > 0 && count * gate->terms.descriptors > set->origin_descriptors) {
         return GB_ORIGIN_SHORT_OF_DESCRIPTORS;
     }
-    return gate->connections > 0 && count * SOCKET_MIN_BYTES > set->origin_socket_bytes / 4 * 3
+    return gate->connections > 0 && count * SOCKET_MIN_BYTES > set->origin_socket_bytes / 8 * 5
                ? GB_ORIGIN_SHORT_OF_SOCKET_MEMORY
                : GB_ORIGIN_SHORT_OF_NOTHING;
 }
@@ -205,19 +210,26 @@ static void refund(struct gb_origin_gate *gate, uint64_t bytes)
                          bytes + closed * gate->terms.bytes);
 }
 
-/* The nth of the open sockets gets 1/n of a constant, so that together they take little more than
- * their minimum sizes and a quarter of the budget. At most n open sockets have a rank up to n. */
+/* A socket's rank is the number of connections when it is opened, so at most n open sockets have a
+ * rank up to n. The kernel sizes the buffers of as many as fit a quarter of the budget. A later one
+ * gets 1/rank of a constant, so that together they exceed their minimum by about an eighth. */
 void gb_origin_gate_limit_socket(struct gb_origin_gate *gate, int fd)
 {
+    const uint64_t budget = gate->loop->limits->set.origin_socket_bytes;
     (void)pthread_mutex_lock(&gate->share->lock);
     const uint64_t rank = gb_max(gate->share->connections, 1);
     (void)pthread_mutex_unlock(&gate->share->lock);
-    const uint64_t share = gate->loop->limits->set.origin_socket_bytes / 16 / rank;
-    const uint64_t bytes = gb_min(gb_max(share, SOCKET_MIN_BYTES), SOCKET_MAX_BYTES);
-    const int receive = (int)(bytes / 2);
-    const int send = (int)(bytes / 4);
-    (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &receive, sizeof(receive));
-    (void)setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &send, sizeof(send));
+    const uint64_t unlimited = budget / 4 / gate->terms.socket_max_bytes;
+    if (rank > unlimited) {
+        const uint64_t share = budget / (unlimited > 0 ? 32 : 12) / (rank - unlimited);
+        const uint64_t bytes =
+            gb_min(gb_max(share, SOCKET_MIN_BYTES), gate->terms.socket_max_bytes);
+        /* The kernel doubles these. */
+        const int receive = (int)(bytes / 3);
+        const int send = (int)(bytes / 6);
+        (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &receive, sizeof(receive));
+        (void)setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &send, sizeof(send));
+    }
 }
 
 /* ---- the queue ------------------------------------------------------------------------------ */
@@ -361,7 +373,7 @@ int gb_origin_gate_admit_client(struct gb_origin_gate *gate, struct gb_origin_ti
     if (share->clients >= slots - slots / 8) {
         shortage = GB_ORIGIN_SHORT_OF_CONNECTIONS;
     } else if (!take_locked(share, gate->loop, GB_ORIGIN_MEMORY_CLIENTS,
-                            CONNECTION_BYTES + ticket->request_bytes, ticket->request_bytes)) {
+                            ticket->paid_bytes + ticket->request_bytes, ticket->request_bytes)) {
         shortage = GB_ORIGIN_SHORT_OF_MEMORY;
     } else {
         share->clients++;
@@ -398,7 +410,7 @@ static bool is_full(struct gb_origin_gate *gate, const struct gb_origin_ticket *
     (void)pthread_mutex_lock(&gate->share->lock);
     const uint64_t clients = gate->share->bytes[GB_ORIGIN_MEMORY_CLIENTS];
     (void)pthread_mutex_unlock(&gate->share->lock);
-    return clients > gb_limits_budget(gate->loop->limits) / 6;
+    return clients > gb_limits_budget(gate->loop->limits) / 64 * 15;
 }
 
 /* Puts the ticket at the end of its lane, unless it is refused. */
@@ -478,7 +490,7 @@ void gb_origin_ticket_fini(struct gb_origin_ticket *ticket)
     (void)pthread_mutex_lock(&gate->share->lock);
     gate->share->clients--;
     uncount_locked(gate->share, gate->loop, GB_ORIGIN_MEMORY_CLIENTS,
-                   CONNECTION_BYTES + ticket->request_bytes);
+                   ticket->paid_bytes + ticket->request_bytes);
     (void)pthread_mutex_unlock(&gate->share->lock);
     gb_loop_give_fixed(gate->loop, ticket->request_bytes);
     ticket->gate = NULL;

@@ -61,7 +61,7 @@ enum gb_origin_ticket_state {
     GB_ORIGIN_TICKET_USED, /* it may queue again, even if the queue is full */
 };
 
-/* A request's admission. The request embeds it, zeroed except for the last four fields. */
+/* A request's admission. The request embeds it, zeroed except for the last five fields. */
 struct gb_origin_ticket {
     TAILQ_ENTRY(gb_origin_ticket) link;
     struct gb_origin_gate *gate; /* NULL: the request is not counted as a client */
@@ -70,6 +70,7 @@ struct gb_origin_ticket {
     struct gb_deadline deadline;
     int64_t until_ms;        /* the end of its wait; 0: it is not waiting for a transfer */
     uint64_t price_bytes;    /* of the transfer that it waits for */
+    uint64_t paid_bytes;     /* what the request and its connection have taken already */
     uint64_t request_bytes;  /* memory that the request needs in order to use the origin */
     unsigned lane;           /* any number; requests with different ones take turns */
     void (*wake)(void *arg); /* must not call the gate's functions */
@@ -86,6 +87,7 @@ struct gb_origin_pause {
 /* The price of one connection to the origin, and the limits on their number. */
 struct gb_origin_terms {
     uint64_t bytes;
+    uint64_t socket_max_bytes; /* what the kernel would let its buffers grow to */
     unsigned descriptors;
     unsigned running_max; /* on this loop */
     int64_t timeout_ms;   /* of a wait in the queue */

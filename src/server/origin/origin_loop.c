@@ -16,6 +16,7 @@
 #include "base/bits.h"
 #include "server/loop/loop_internal.h"
 #include "server/origin/origin_internal.h"
+#include "server/util/host.h"
 
 #define CONNECTION_BYTES (20 * GB_KIB) /* libcurl's handle and connection, and our socket */
 #define TLS_BYTES        (80 * GB_KIB) /* a session, its records, and libcurl's upload buffer */
@@ -416,6 +417,7 @@ static struct gb_origin_terms choose_terms(const struct gb_origin *origin)
     const bool may_use_tls = strncasecmp(origin->base, "https:", 6) == 0 || options->redirects > 0;
     return (struct gb_origin_terms){
         .bytes = CONNECTION_BYTES + (may_use_tls ? TLS_BYTES : 0),
+        .socket_max_bytes = gb_host_socket_max_bytes(),
         /* A socket and its duplicate. A name adds the resolver's pair, or a second address. */
         .descriptors = is_address && options->redirects == 0 ? 2 : 4,
         .running_max = options->connections == 0

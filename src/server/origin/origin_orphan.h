@@ -1,10 +1,11 @@
 /*
  * Decides when to end an *orphan*: a fill whose followers have all left.
  *
- * A response of known length is fetched to its end, for the store; a run ends after its page. But a long poll or an endless
- * stream would hold its connection to the origin to no purpose. So an orphan of unknown length must
- * receive GB_LIMITS_PROGRESS_BYTES in every GB_ORIGIN_ORPHAN_MS. An orphan whose request has not
- * been sent yet, or whose response is unlikely to be stored, ends at once.
+ * A response of known length is fetched to its end, for the store, and a run to the end of its
+ * page. But a long poll or an endless stream would hold its connection to the origin to no purpose.
+ * So an orphan of unknown length must receive GB_LIMITS_PROGRESS_BYTES in every
+ * GB_ORIGIN_ORPHAN_MS. An orphan whose request has not been sent yet, or whose response is unlikely
+ * to be stored, ends at once.
  *
  * An origin may limit the connections of a client, and orphans count towards that limit. So when
  * the origin refuses a request, the orphans of the same object are ended too

@@ -313,7 +313,7 @@ static enum gb_origin_paging_verdict on_pages_head(struct gb_origin_fill *fill)
     struct gb_origin_span body = paging->run.body;
     paging->match = match_span(fill, gb_origin_match_kept(&fill->request.old, 0), body);
     if (paging->match == GB_ORIGIN_MATCH_WHOLE) {
-        /* All earlier bytes would arrive first, which only a reader that needs these can justify. */
+        /* All earlier bytes would arrive first, which an optional request does not justify. */
         if (purpose >= GB_ORIGIN_FOR_SPEED && body.first > 0) {
             return GB_ORIGIN_PAGING_ABORT;
         }

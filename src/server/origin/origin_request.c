@@ -17,10 +17,10 @@
 #define UPLOAD_BYTES 16384u /* the smallest buffer from which libcurl sends */
 
 /* The size of libcurl's receive buffer. When a transfer pauses, libcurl copies that buffer into one
- * whose size is the next power of two. The first few transfers of a loop get a larger one. */
-#define RECEIVE_BYTES       16000u
+ * whose size is the next power of two. The first transfers of a loop get more from spare memory. */
+#define RECEIVE_BYTES       8000u
 #define LARGE_RECEIVE_BYTES 65000u
-#define LARGE_RECEIVERS     16u
+#define LARGE_RECEIVERS     16u /* twice as many get half of that */
 
 /* ---- headers -------------------------------------------------------------------------------- */
 
@@ -130,7 +130,7 @@ static size_t on_read_body(char *to, size_t size, size_t count, void *arg)
     return len;
 }
 
-/* Takes spare memory for buffers that last as long as the transfer. Returns whether there is any. */
+/* Takes spare memory for buffers until the transfer ends. Returns whether there is any. */
 static bool take_buffers(struct gb_origin_fill *fill, size_t bytes)
 {
     const bool taken = gb_origin_share_take_buffer(&fill->origin->share, fill->loop, bytes);
@@ -384,10 +384,12 @@ int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origi
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FRESH_CONNECT, is_repair);
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FORBID_REUSE, is_repair);
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_HTTPHEADER, fill->transfer.fields);
-    const bool is_large = fill->home->gate.running <= LARGE_RECEIVERS &&
-                          take_buffers(fill, 2 * (size_t)(LARGE_RECEIVE_BYTES - RECEIVE_BYTES));
+    const unsigned running = fill->home->gate.running;
+    const size_t receive_bytes = LARGE_RECEIVE_BYTES / (running <= LARGE_RECEIVERS ? 1 : 2);
+    const bool is_spare =
+        running <= 2 * LARGE_RECEIVERS && take_buffers(fill, 2 * (receive_bytes - RECEIVE_BYTES));
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_BUFFERSIZE,
-                           (long)(is_large ? LARGE_RECEIVE_BYTES : RECEIVE_BYTES));
+                           (long)(is_spare ? receive_bytes : RECEIVE_BYTES));
     if (strcmp(gb_origin_method(args), "HEAD") == 0) {
         (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_NOBODY, 1L);
     } else if (args->method != NULL && curl_easy_setopt(fill->transfer.easy, CURLOPT_CUSTOMREQUEST,

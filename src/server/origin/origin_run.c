@@ -493,7 +493,7 @@ static bool begin_page(struct gb_origin_fill *fill)
         }
         return false;
     }
-    /* A window that is too small for the page is replaced once its unstored bytes have been read. */
+    /* A window that is too small is replaced once its unstored bytes have been read. */
     if (is_held && plan == GB_ORIGIN_PLAN_PUT && fill->window.size < page_bytes) {
         return false;
     }

@@ -4,7 +4,7 @@
  * The price of a transfer covers a window of GB_ORIGIN_WINDOW_MIN. A larger one comes from spare
  * memory. Each loop keeps the freed windows of a page's size, because a new one is a new mapping,
  * whose page faults cost more than the bytes that pass through it. A kept window stays charged. It
- * is freed if no fill has needed it for a period, and none is kept while a request waits for memory.
+ * is freed if no fill has needed it for a period, and none is kept while memory is awaited.
  *
  * Threads: the fill's home loop, unless a function takes the caller's loop.
  */
@@ -14,11 +14,46 @@
 #include "server/origin/origin_gate.h"
 
 #define GB_ORIGIN_WINDOW_BYTES 262144u /* the usual size, unless the body is shorter */
-#define GB_ORIGIN_WINDOW_MIN   32768u  /* two chunks from libcurl */
+#define GB_ORIGIN_WINDOW_MIN   16384u  /* the largest chunk from libcurl */
 #define GB_ORIGIN_WINDOWS_MAX  32u
 
 struct gb_origin_fill;
-struct gb_origin_window;
+
+/* Where the body goes, and therefore who frees space in the window. */
+enum gb_origin_mode {
+    GB_ORIGIN_MODE_PASS,   /* not stored: the slowest follower frees space */
+    GB_ORIGIN_MODE_BUFFER, /* no space is freed: a body that fits is stored by one put */
+    GB_ORIGIN_MODE_STREAM, /* streamed: each write to the store frees space */
+    GB_ORIGIN_MODE_PAGES,  /* a run: see origin_run.c */
+};
+
+/* Whether followers that have fallen behind will find the body in the store. */
+enum gb_origin_store_result {
+    GB_ORIGIN_STORE_PENDING,
+    GB_ORIGIN_STORE_DONE,
+    GB_ORIGIN_STORE_NEVER,
+};
+
+enum gb_origin_flow {
+    GB_ORIGIN_FLOW_RUNNING,
+    GB_ORIGIN_FLOW_PAUSED, /* the window is full */
+    GB_ORIGIN_FLOW_COMPLETE,
+};
+
+/* A ring buffer of the latest body bytes. Guarded by the fill's lock; the home loop writes it. */
+struct gb_origin_window {
+    unsigned char *bytes;
+    size_t size;
+    size_t charge;     /* what it takes from the spare memory */
+    uint64_t start;    /* no earlier byte is in this buffer */
+    uint64_t received; /* body bytes so far; byte N is at N % size */
+    uint64_t stored;   /* how many of them have been written to the stream */
+    size_t writing;    /* bytes after `stored` that a pending write is using */
+    enum gb_origin_mode mode;
+    enum gb_origin_flow flow;
+    enum gb_origin_store_result result;
+    int error; /* why the body ended early; 0: it did not */
+};
 
 /* The kept windows of a loop, as a stack. */
 struct gb_origin_windows {

@@ -37,9 +37,6 @@
 /* After this many restarts, a request makes a fetch of its own that is not shared. */
 #define RESTARTS_MAX 4u
 
-/* Time for orphans to end and for the origin to notice. It quadruples with each restart. */
-#define CLOSE_PAUSE_MS 100
-
 static enum gb_http_outcome origin_step(struct gb_http_conn *conn, struct gb_http_input *input);
 static enum gb_http_outcome fall_back_to_stale(struct gb_http_conn *conn);
 
@@ -291,6 +288,15 @@ static enum gb_http_outcome serve_validated(struct gb_http_conn *conn)
     return object->meta != NULL ? serve_object(conn) : gb_http_respond_error(conn, -ENOMEM);
 }
 
+/* Returns whether a 304 has confirmed this version of the object. A run may have renewed a record
+ * since then. */
+static bool is_validated(const struct gb_http_origin *origin, const struct gb_http_object *object)
+{
+    return origin->stored.state == GB_HTTP_STORED_VALIDATED &&
+           (object->info.version == origin->stored.version ||
+            (object->record.id != 0 && object->record.id == origin->stored.kept.record.id));
+}
+
 /* Acts on a finished lookup: serves the object, selects a variant, revalidates, or fetches. */
 static enum gb_http_outcome handle_lookup(struct gb_http_conn *conn)
 {
@@ -307,9 +313,7 @@ static enum gb_http_outcome handle_lookup(struct gb_http_conn *conn)
         origin->stored.version = 0;
         return handle_miss(conn);
     }
-    /* A 304 confirms only the version that it revalidated. */
-    if (origin->stored.state == GB_HTTP_STORED_VALIDATED &&
-        object->info.version == origin->stored.version) {
+    if (is_validated(origin, object)) {
         return serve_validated(conn);
     }
     if (origin->stored.state == GB_HTTP_STORED_VALIDATED) {
@@ -521,8 +525,7 @@ static enum gb_http_outcome handle_response(struct gb_http_conn *conn)
         return fall_back_to_stale(conn);
     }
     /* The origin may have refused because orphans use up its connection limit: retry later. */
-    if (origin->restarts + 1 < RESTARTS_MAX && gb_http_origin_end_orphans(conn)) {
-        gb_http_resume_after(conn, (int64_t)CLOSE_PAUSE_MS << 2 * origin->restarts);
+    if (gb_http_origin_end_orphans(conn)) {
         return reset_request(conn);
     }
     /* The shared response is another variant. Stay in its fill meanwhile: facts.vary points into
@@ -607,8 +610,13 @@ static enum gb_http_outcome handle_not_shared(struct gb_http_conn *conn)
     if (!gb_origin_may_regroup(origin->follower, origin->client.has_cookie)) {
         return fetch_unshared(conn);
     }
-    origin->scope =
-        gb_http_origin_may_fetch_whole(conn) ? GB_HTTP_SCOPE_WHOLE : GB_HTTP_SCOPE_CLIENT;
+    /* A range stays a range, unless the response has shown that the object is not paged. */
+    const bool may_be_paged = gb_http_pages_are_usable(conn) &&
+                              conn->request.fields.range.at != NULL &&
+                              (gb_origin_head(origin->follower)->cache.status != 206 ||
+                               !gb_origin_head_has_range(gb_origin_head(origin->follower)->lines));
+    origin->scope = !may_be_paged && gb_http_origin_may_fetch_whole(conn) ? GB_HTTP_SCOPE_WHOLE
+                                                                          : GB_HTTP_SCOPE_CLIENT;
     return start_over(conn);
 }
 
@@ -695,7 +703,6 @@ enum gb_http_outcome gb_http_origin_repeat_lookup(struct gb_http_conn *conn)
 
 enum gb_http_outcome gb_http_origin_forward(struct gb_http_conn *conn)
 {
-    conn->request.origin->paging = GB_HTTP_PAGING_OFF;
     gb_http_origin_restrict(conn->request.origin, GB_HTTP_CACHE_BYPASS);
     return reset_request(conn);
 }

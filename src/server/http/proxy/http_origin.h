@@ -77,8 +77,8 @@ int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args 
 /* Handles an error of gb_http_origin_fetch: suspends a request that waits for admission, whose step
  * must then try again, and otherwise responds. */
 enum gb_http_outcome gb_http_origin_handle_error(struct gb_http_conn *conn, int error);
-/* Moves the request's follower to `parked`, and sends the client's request again, without its range
- * and conditions. The new fetch is neither shared nor stored. `etag` is sent as If-None-Match.
+/* Moves the request's follower to `parked`, and sends the client's request again, with `etag` as
+ * If-None-Match in place of its range and conditions. The new fetch is neither shared nor stored.
  * Errors: as gb_http_origin_fetch. */
 int gb_http_origin_refetch(struct gb_http_conn *conn, struct gb_http_text etag);
 /* Fetches or revalidates the whole object for the store, unless the request forbids storing. The
@@ -92,8 +92,8 @@ void gb_http_origin_prefetch_whole(struct gb_http_conn *conn, const struct gb_or
  * the parked follower. */
 bool gb_http_origin_matches_parked(const struct gb_http_conn *conn);
 /* Ends the object's orphans (fills without clients) if they may have made the origin refuse the
- * follower's request as one connection too many. Returns true if the request is worth repeating
- * after a pause. */
+ * follower's request as one connection too many. Returns true if the request is worth repeating,
+ * which it is only once; the connection is then paused until the origin can have noticed. */
 bool gb_http_origin_end_orphans(struct gb_http_conn *conn);
 /* Saves the Set-Cookie headers of the follower's response, so that the client gets them even if its
  * body is served from the store or from another fill. */

@@ -15,7 +15,8 @@
 #include "server/http/proxy/http_path_rules.h"
 #include "server/http/proxy/http_s3_versions.h"
 
-#define STATE_BYTES 1024u /* a follower, the state of a paged response, and short headers */
+#define ORPHANS_PAUSE_MS 500   /* for orphans to end, and for the origin to notice */
+#define STATE_BYTES      1024u /* a follower, the state of a paged response, and short headers */
 
 /* ---- the client's credentials and cookies --------------------------------------------------- */
 
@@ -231,6 +232,7 @@ static void prepare_ticket(struct gb_http_conn *conn, const struct gb_origin_fet
                    gb_origin_hash((struct goblin_slice){peer, port ? (size_t)(port - peer) : 0}));
     origin->ticket.request_bytes = STATE_BYTES + strlen(origin->path) + origin->headers.lines.len +
                                    origin->headers.extra.len + 2 * args->meta.len;
+    origin->ticket.paid_bytes = gb_conn_paid_bytes(conn->socket);
     origin->ticket.wake = wake;
     origin->ticket.arg = conn;
 }
@@ -438,14 +440,13 @@ enum gb_http_outcome gb_http_origin_handle_error(struct gb_http_conn *conn, int 
 bool gb_http_origin_end_orphans(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
-    if (conn->request.s3 != NULL || origin->orphans == GB_HTTP_ORPHANS_AWAITED ||
-        !gb_origin_may_be_limited(origin->follower)) {
+    if (conn->request.s3 != NULL || origin->paging != GB_HTTP_PAGING_ON ||
+        !gb_origin_may_be_limited(origin->follower) || !gb_origin_end_orphans(origin->follower)) {
         return false;
     }
-    if (gb_origin_end_orphans(origin->follower)) {
-        origin->orphans = GB_HTTP_ORPHANS_ENDED;
-    }
-    return origin->orphans == GB_HTTP_ORPHANS_ENDED;
+    origin->paging = GB_HTTP_PAGING_RESTARTED;
+    gb_http_resume_after(conn, ORPHANS_PAUSE_MS);
+    return true;
 }
 
 void gb_http_origin_keep_cookies(struct gb_http_origin *origin)

@@ -119,14 +119,6 @@ enum gb_http_confirmation {
     GB_HTTP_CONFIRMED,
 };
 
-/* Whether the request has ended orphans (origin_orphan.h), because they may have made the origin
- * refuse it. */
-enum gb_http_orphans {
-    GB_HTTP_ORPHANS_NONE,
-    GB_HTTP_ORPHANS_ENDED,   /* the origin may take a while to notice, so a retry is worthwhile */
-    GB_HTTP_ORPHANS_AWAITED, /* the request has paused for that, and is not repeated again */
-};
-
 struct gb_http_origin {
     struct gb_http_origin_client client;
     struct gb_http_origin_headers headers;
@@ -136,7 +128,6 @@ struct gb_http_origin {
     enum gb_http_cache_use use;
     enum gb_http_origin_scope scope;
     enum gb_http_paging paging;
-    enum gb_http_orphans orphans;
     unsigned restarts; /* how often the request has started over */
     struct gb_http_origin_stored stored;
     struct gb_http_origin_apart_state apart;

@@ -30,8 +30,6 @@
 /* After the store has lost this many pages, the rest of the response bypasses it. */
 #define LOSSES_MAX 2u
 
-#define ORPHANS_PAUSE_MS 400 /* for orphans to end, and for the origin to notice */
-
 enum state {
     STATE_IDLE,    /* no read of the store is in progress */
     STATE_READING, /* the request's body reads stored pages, from `rest.first` on */
@@ -60,7 +58,7 @@ bool gb_http_pages_are_usable(const struct gb_http_conn *conn)
 {
     const struct gb_http_origin *origin = conn->request.origin;
     return gb_origin_options(conn->http->origin)->page_bytes > 0 &&
-           origin->paging != GB_HTTP_PAGING_OFF && origin->use < GB_HTTP_CACHE_UNSTORED;
+           origin->use < GB_HTTP_CACHE_UNSTORED;
 }
 
 bool gb_http_pages_accepts_encoding(const struct gb_http_conn *conn, struct gb_http_text lines)
@@ -334,13 +332,15 @@ static bool send_next(struct gb_http_pages *pages)
         return true;
     }
     if (place == GB_ORIGIN_PLACE_COMING) {
-        if (run == origin->follower && pages->losses < LOSSES_MAX) {
+        if (run == origin->follower && pages->losses < LOSSES_MAX &&
+            gb_origin_run_span(run).end > 0) {
             gb_http_streams_consider(conn, &pages->streams, pages->rest);
         }
         return false;
     }
     pages->losses += place == GB_ORIGIN_PLACE_PASSED;
     if (conn->request.s3 != NULL && origin->follower != NULL &&
+        gb_origin_state(origin->follower) == GB_ORIGIN_FAILED &&
         gb_origin_page_result(origin->follower) == GB_ORIGIN_MATCH_OTHER_VERSION) {
         end_grants(pages);
     }
@@ -395,8 +395,6 @@ static enum gb_http_outcome handle_failed_run(struct gb_http_pages *pages,
     }
     /* The origin may have refused because orphans use up its connection limit. */
     if (gb_http_origin_end_orphans(conn)) {
-        gb_http_resume_after(conn, ORPHANS_PAUSE_MS);
-        origin->orphans = GB_HTTP_ORPHANS_AWAITED;
         return fall_back(conn);
     }
     if (state == GB_ORIGIN_RESPONDED) {

@@ -15,9 +15,8 @@ struct gb_http_pages;
 /* How far a request has fallen back from using pages. */
 enum gb_http_paging {
     GB_HTTP_PAGING_ON,
-    /* A request for pages has failed. The client's own request follows; with --s3, one more try. */
+    /* A request has failed, and only the client's own may follow; with --s3, one more try. */
     GB_HTTP_PAGING_RESTARTED,
-    GB_HTTP_PAGING_OFF,
 };
 
 /* Returns whether the request may be served from pages, and may create a record. */

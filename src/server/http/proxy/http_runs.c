@@ -14,6 +14,8 @@
  * missing: the run skips it again. */
 #define SCANNED_MAX 65536u
 
+#define JOINED_MS 250 /* that a client waits for another client's run to reach its range */
+
 #define PART_MIN_BYTES      (16 * GB_MIB)
 /* Parallel runs start once one has delivered less than this rate for SLOW_MS. Above it the server's
  * own work is the limit, and parts that go through the store would only add to that. */
@@ -139,7 +141,7 @@ int gb_http_runs_request(struct gb_http_conn *conn, struct gb_origin_fetch_args 
  * missing, and sets *out to the run's follower, or to NULL. */
 static struct gb_origin_span request_optional(struct gb_http_conn *conn,
                                               enum gb_origin_purpose purpose,
-                                              struct gb_origin_span span,
+                                              struct gb_origin_span span, bool may_join,
                                               struct gb_origin_follower **out)
 {
     const struct gb_origin_record *record = &conn->request.lookup.object.record;
@@ -148,6 +150,7 @@ static struct gb_origin_span request_optional(struct gb_http_conn *conn,
     if (missing.first < missing.end) {
         struct gb_origin_fetch_args args = {
             .purpose = purpose,
+            .unshared = !may_join,
             .pages = {.requested = gb_http_runs_align(record, missing), .missing = missing},
         };
         (void)gb_http_runs_request(conn, &args, out);
@@ -172,7 +175,7 @@ void gb_http_runs_complete_edges(struct gb_http_conn *conn, struct gb_origin_spa
         struct gb_origin_follower *run = NULL;
         if (edges[i].first < edges[i].end) {
             (void)request_optional(conn, GB_ORIGIN_FOR_STORE, gb_http_runs_align(record, edges[i]),
-                                   &run);
+                                   true, &run);
             gb_origin_leave(run);
         }
     }
@@ -206,7 +209,32 @@ static void split(struct gb_http_conn *conn, struct gb_http_streams *streams,
         const struct gb_origin_span span = {
             first + pages * i / count * page_bytes,
             i + 1 < count ? first + pages * (i + 1) / count * page_bytes : rest.end};
-        part->span = request_optional(conn, GB_ORIGIN_FOR_SPEED, span, &part->run);
+        part->span = request_optional(conn, GB_ORIGIN_FOR_SPEED, span, true, &part->run);
+    }
+}
+
+/* Starts a run for all of `rest`, which takes over if it matches. */
+static void overtake(struct gb_http_conn *conn, struct gb_http_streams *streams,
+                     struct gb_origin_span rest)
+{
+    streams->parts = calloc(1, sizeof(*streams->parts));
+    if (streams->parts != NULL) {
+        streams->count = 1;
+        streams->first = rest.first;
+        streams->parts[0].span =
+            request_optional(conn, GB_ORIGIN_FOR_SPEED, rest, false, &streams->parts[0].run);
+    }
+}
+
+/* Handles a client that has joined a run before that run has reached its range. */
+static void await_joined(struct gb_http_conn *conn, struct gb_http_streams *streams,
+                         struct gb_origin_span rest)
+{
+    if (streams->joined_ms == 0) {
+        streams->joined_ms = conn->http->loop->now_ms;
+        gb_http_resume_after(conn, JOINED_MS);
+    } else if (!gb_http_is_paused(conn)) {
+        overtake(conn, streams, rest);
     }
 }
 
@@ -215,7 +243,16 @@ void gb_http_streams_consider(struct gb_http_conn *conn, struct gb_http_streams 
 {
     const struct gb_http_origin *origin = conn->request.origin;
     const int64_t now_ms = conn->http->loop->now_ms;
-    if (streams->count > 0 || rest.end - rest.first < 2 * PART_MIN_BYTES) {
+    if (streams->count > 0 || !gb_http_runs_are_allowed(conn)) {
+        return;
+    }
+    const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
+    if (!facts.first && rest.first >= facts.received + facts.record.page_bytes) {
+        await_joined(conn, streams, rest);
+        return;
+    }
+    /* Only one reader of a run divides it. The others then find those parts in the store. */
+    if (rest.end - rest.first < 2 * PART_MIN_BYTES || !facts.storing || !facts.first) {
         return;
     }
     if (streams->since_ms != 0 && now_ms - streams->since_ms < SLOW_MS) {
@@ -225,9 +262,7 @@ void gb_http_streams_consider(struct gb_http_conn *conn, struct gb_http_streams 
     const uint64_t slow_bytes = (uint64_t)(now_ms - streams->since_ms) * SLOW_BYTES_PER_MS;
     streams->delivered = streams->delivered != 0 ? streams->delivered : delivered;
     if (streams->since_ms != 0 && rest.first - streams->since_at < slow_bytes &&
-        delivered - streams->delivered >= (int64_t)DELIVERED_MIN_BYTES &&
-        origin->follower != NULL && gb_http_runs_are_allowed(conn) &&
-        gb_origin_facts(origin->follower).storing) {
+        delivered - streams->delivered >= (int64_t)DELIVERED_MIN_BYTES) {
         rest.end = gb_min(rest.end, gb_origin_run_span(origin->follower).end);
         split(conn, streams, (struct gb_origin_span){gb_min(rest.first, rest.end), rest.end});
     }

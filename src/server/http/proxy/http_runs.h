@@ -54,11 +54,13 @@ struct gb_http_streams {
     /* When the client began to keep up with the origin, and its position then; 0: it does not. */
     int64_t since_ms;
     uint64_t since_at;
+    int64_t joined_ms; /* when it began to wait for a run that is pages behind it; 0: never */
     int64_t delivered; /* 1 + gb_conn_delivered when the client first kept up; 0: it never has */
 };
 
 /* Reports that the client has all that its run has received, and still needs `rest`. Starts
- * parallel runs if the origin has been the slower of the two for a while. */
+ * parallel runs if the origin has been the slower of the two for a while, or a run of its own if
+ * another client's is slow to reach it. The request's follower must have matched. */
 void gb_http_streams_consider(struct gb_http_conn *conn, struct gb_http_streams *streams,
                               struct gb_origin_span rest);
 /* Reports that the client needs `rest` to the request's follower and to the parallel runs, and

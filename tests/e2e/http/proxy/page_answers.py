@@ -235,9 +235,10 @@ class Answers(Paged):
                 o.wfile.write(content(1, at, at + 1024))
                 time.sleep(0.01)
             return True
-        self.size, self.intercept = 4 * MIB, limit
+        self.intercept = limit
         ranged = {"Range": "bytes=0-"}
         for number, (status, fields) in enumerate([(503, ranged), (403, ranged), (429, {})]):
+            self.size = (20 if fields else 4) * MIB  # too far to join the run; small enough to be whole
             downloads, served = [], self.metric("server_served_bytes_total")
             with socket.create_connection(("127.0.0.1", self.ports[0]), 60) as client:
                 lines = "".join(f"{name}: {value}\r\n" for name, value in fields.items())
@@ -247,7 +248,7 @@ class Answers(Paged):
                     self.until(lambda: client.recv(4096, socket.MSG_PEEK).partition(b"\r\n\r\n")[2])
             if status == 403:  # this status ends only a download whose client is known to have left
                 self.until(lambda: self.metric("server_served_bytes_total") > served)
-            self.read(3 * MIB, 100, str(number))
+            self.read(self.size - MIB, 100, str(number))
 
     def test_a_date_that_moves_with_the_clock_cuts_no_download(self):
         public, dates = self.lines, itertools.count(1_700_000_000)

@@ -178,6 +178,7 @@ class Pages(Paged):
     def test_versions_never_mix(self):
         """A download that has begun keeps its version, and a later one gets the new version whole."""
         self.read(0, MIB)
+        self.settle()
         begun = threading.Event()
         self.breaks = lambda o, at: at == 2 * MIB and not begun.wait(60)
         response = self.begin(self.path, {"Range": f"bytes=0-{3 * MIB - 1}"})

@@ -40,9 +40,9 @@ class Downloads(Paged):
 
     def test_an_origin_that_refuses_ranges(self):
         self.intercept = lambda o, _: o.headers["Range"] and not o.head(403, 0)
-        response = self.begin(self.path)
-        response.read(MIB)
-        response.close()
+        with socket.create_connection(("127.0.0.1", self.ports[0]), 60) as client:
+            client.sendall(f"GET {self.path} HTTP/1.0\r\n\r\n".encode())
+            self.until(lambda: self.has_page(0))
         self.fetched()
         self.assertTrue(self.ask(self.path).body == content(1, 0, self.size))
         self.assertEqual(self.fetched()[1:], ["GET"])
@@ -89,13 +89,20 @@ class Downloads(Paged):
         go = threading.Event()
         self.addCleanup(go.set)
         self.breaks = lambda o, at: at == 3 * MIB and not go.wait(60)
-        first = self.begin(self.path, {"Range": "bytes=0-"})
-        self.until(lambda: self.has_page(2))
-        second = self.begin(self.path, {"Range": f"bytes={MIB + 1}-"})
-        first.close()
+        with socket.create_connection(("127.0.0.1", self.ports[0]), 60) as first:
+            first.sendall(f"GET {self.path} HTTP/1.0\r\nRange: bytes=0-\r\n\r\n".encode())
+            self.until(lambda: self.has_page(2))
+            second = self.begin(self.path, {"Range": f"bytes={MIB + 1}-"})
         go.set()
         self.assertTrue(second.read() == content(1, MIB + 1, self.size))
         self.assertEqual(self.fetched(), ["bytes=0-"])
+
+    def test_a_client_does_not_wait_for_a_slow_run_to_come_to_its_range(self):
+        go = threading.Event()
+        self.addCleanup(go.set)
+        self.breaks = lambda o, at: o.headers["Range"] == "bytes=0-" and at == MIB and not go.wait(120)
+        self.begin(self.path, {"Range": "bytes=0-"})
+        self.read(6 * MIB + 1, 100)
 
 
 class Repairs(Paged):
@@ -191,7 +198,7 @@ class Streams(Paged):
 
 
 class StoreThatRefuses(Paged):
-    size_option, more = "64M", ("--admin", "0", "--mode", "store", "--origin-object", "4M", "--origin-page", "1M",
+    size_option, more = "64M", ("--admin", "0", "--store-mode", "store", "--origin-object", "4M", "--origin-page", "1M",
                                 "--origin-ahead", "1")
 
     def test_the_bytes_pass_through(self):

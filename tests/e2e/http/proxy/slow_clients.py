@@ -1,11 +1,14 @@
 """Crowds of slow clients whose objects a proxy has not cached."""
+import os
 import re
 import resource
+import select
 import socket
 import threading
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import pages
 import rig
@@ -36,13 +39,35 @@ class Crowd(pages.Paged):
             client.sendall(request(number).encode())
         return clients
 
-    def downloads(self, count):
-        """Begins downloads that cannot be stored, and waits until the proxy has taken all of them."""
-        self.size, self.lines = 64 * MIB, ["Cache-Control: no-store"]
-        before = self.metric("server_origin_requests_total")
-        clients = self.crowd(count, lambda number: f"GET {self.path}{number} HTTP/1.0\r\n\r\n")
-        self.until(lambda: self.metric("server_origin_requests_total") == before + count)
+    def admit(self, count, request):
+        """Connects clients, and waits until each has a transfer, waits for one, or has been refused."""
+        def taken():
+            return self.metric("server_origin_requests_total") + self.metric("server_origin_waiting")
+        before = taken()
+        clients = self.crowd(count, request)
+        self.until(lambda: taken() + len(self.refused(clients)) == before + count)
         return clients
+
+    def refused(self, clients):
+        """Returns the responses of the clients that have got a 503."""
+        poll = select.poll()
+        for client in clients:
+            poll.register(client, select.POLLIN)
+        ready = {fd for fd, _ in poll.poll(0)}
+        responses = (client.recv(1000, socket.MSG_PEEK) for client in clients if client.fileno() in ready)
+        return [response for response in responses if response.startswith(b"HTTP/1.1 503")]
+
+    def downloads(self, count):
+        """Begins downloads that cannot be stored."""
+        self.size, self.lines = 64 * MIB, ["Cache-Control: no-store"]
+        return self.admit(count, lambda number: f"GET {self.path}{number} HTTP/1.0\r\n\r\n")
+
+    def silence(self):
+        """Makes the origin hold every request until the returned semaphore lets it pass."""
+        turns = threading.Semaphore(0)
+        self.addCleanup(turns.release, 10000)
+        self.intercept = lambda *_: not turns.acquire(timeout=120)
+        return turns
 
     def wait_until_stalled(self):
         def is_stalled():
@@ -63,26 +88,27 @@ class LittleMemory(Crowd):
         with open(f"/proc/{self.server.pid}/status", encoding="ascii") as file:
             return int(re.search(name + r":\s+(\d+) kB", file.read())[1]) << 10
 
-    def counted(self):
-        """The network's own eighth of the memory as far as it is used, and all loans."""
-        return min(self.metric("server_network_bytes"), 8 * MIB) + self.metric("memory_other_bytes")
-
     def test_transfers_and_their_queue_count_against_the_memory(self):
         self.size = 10
         self.ask(self.path)
         self.stored(self.path)
-        counted, resident = self.counted(), self.status("RssAnon")
+        counted, resident = self.metric("server_network_bytes"), self.status("RssAnon")
         clients = self.downloads(900)
         self.wait_until_stalled()
         self.assertEqual(self.ask(self.path).body, content(1, 0, 10))
-        growth = self.status("RssAnon") - resident
-        print("RSS grew by", growth >> 20, "MiB; counted:", (self.counted() - counted) >> 20)
+        self.assertGreater(self.metric("server_origin_waiting"), 100)
+        self.assertTrue(all(b"memory" in response for response in self.refused(clients)))
+        self.assertGreater(len(self.refused(clients)), 100)
+        growth, taken = self.status("RssAnon") - resident, self.metric("server_network_bytes") - counted
+        print("RSS grew by", growth >> 20, "MiB; counted:", taken >> 20)
+        self.assertLess(taken, self.metric("server_network_budget_bytes") * (1 / 2 + 1 / 6), "prices, and buffers")
         if self.status("VmPeak") < 1 << 40:  # a sanitizer maps terabytes, and has memory of its own
-            self.assertLess(growth, self.counted() - counted + 20 * MIB, "uncharged transfers and the allocator")
+            self.assertLess(growth, taken + 4 * MIB, "idle connections and the allocator")
         for client in clients:
             client.close()
+        self.until(lambda: self.metric("server_origin_transfers") + self.metric("server_origin_waiting") == 0)
         self.assert_miss_is_served()
-        self.until(lambda: self.counted() < counted + MIB, "the memory to be returned")
+        self.until(lambda: self.metric("server_network_budget_bytes") < 10 * MIB, "the memory to be returned")
 
 
 class DefaultConnections(Crowd):
@@ -134,41 +160,37 @@ class DefaultConnections(Crowd):
             self.until(lambda: self.arrived() == count, "the upload to reach the origin", pause_s=0.001)
         self.assert_miss_is_served()
 
-    def test_requests_that_await_the_origin_stay_limited(self):
-        go = threading.Event()
-        self.addCleanup(go.set)
-        self.intercept = lambda *_: not go.wait(60)
-        self.downloads(600)
-        self.until(lambda: self.arrived() >= 256)
-        time.sleep(0.5)
-        self.assertEqual(self.arrived(), 256)
-
-
-class LongQueue(Crowd):
-    more = *PATIENT, "--threads", "1", "--memory", "32M", "--network-memory", "16M"
-
-    def test_the_default_number_of_transfers_runs_without_a_loan(self):
-        go = threading.Event()
-        self.addCleanup(go.set)
-        self.intercept = lambda *_: not go.wait(60)
-        self.downloads(600)
-        self.until(lambda: self.arrived() == 256, "the transfers to start")
+    def test_a_slow_route_leaves_connections_for_a_miss(self):
+        self.silence()
+        self.downloads(400)
+        self.until(lambda: self.arrived() == 400, "all requests to reach the origin")
+        self.intercept = lambda *_: False
+        self.assert_miss_is_served()
 
 
 class QueueBesideDownloads(Crowd):
-    more = *PATIENT, "--threads", "1"
+    more = *PATIENT, "--threads", "2"
 
-    def test_a_queue_that_takes_the_rest_of_the_loan_still_drains(self):
-        self.downloads(270)
-        self.until(lambda: self.arrived() == 270, "all downloads to reach the origin")
-        go = threading.Event()
-        self.addCleanup(go.set)
-        self.intercept = lambda o, _: "small" in o.path and go.wait(60) and [o.reply(b"x")]
-        before = self.metric("server_origin_requests_total")
-        self.crowd(600, lambda number: f"GET {self.path}small{number} HTTP/1.0\r\n\r\n")
-        self.until(lambda: self.metric("server_origin_requests_total") == before + 600)
-        go.set()
-        self.until(lambda: self.arrived() == 870, "the queue to drain")
+    def test_a_full_queue_drains(self):
+        self.downloads(40)
+        turns = self.silence()
+        self.size = 10
+        clients = self.admit(800, lambda number: f"GET {self.path}small{number} HTTP/1.0\r\n\r\n")
+        refused = len(self.refused(clients))
+        self.assertGreater(min(refused, self.metric("server_origin_waiting")), 100)
+        turns.release(1000)
+        self.until(lambda: self.arrived() == 840 - refused, "the queue to drain")
+
+    def test_a_crowd_behind_one_silent_request_leaves_memory_for_hits(self):
+        self.size = 10
+        self.ask(self.path)
+        self.stored(self.path)
+        self.silence()
+        collapsed = self.metric("server_origin_collapsed_total")
+        clients = self.crowd(3000, lambda _: f"GET {self.path}cold HTTP/1.0\r\n\r\n")
+        self.until(lambda: self.metric("server_origin_collapsed_total") - collapsed + len(self.refused(clients)) == 2999)
+        self.assertGreater(len(self.refused(clients)), 0)
+        self.assertEqual(self.ask(self.path).body, content(1, 0, 10))
 
 
 class ManyKeys(Crowd):
@@ -192,7 +214,7 @@ class ManyKeys(Crowd):
 class GivenConnections(Crowd):
     more = *PATIENT, "--threads", "1", "--origin-connections", "5"
 
-    def test_the_limit_includes_long_transfers(self):
+    def test_the_limit_includes_slow_downloads(self):
         clients = self.downloads(8)
         self.until(lambda: self.arrived() >= 5)
         self.wait_until_stalled()
@@ -201,22 +223,72 @@ class GivenConnections(Crowd):
         self.until(lambda: self.arrived() == 6)
 
 
-class QueuedPages(Crowd):
-    size_option, more = "1G", (*PATIENT, "--threads", "1")
+class OneTransfer(Crowd):
+    more = *PATIENT, "--threads", "1", "--origin-connections", "1"
 
-    def test_a_short_range_does_not_wait_for_a_page_of_every_download(self):
-        count, go = 80, threading.Event()
-        self.addCleanup(go.set)
-        self.read(0, 1)
-        self.fetched()
-        self.intercept = lambda *_: not go.wait(60)
-        self.crowd(count, lambda n: f"GET {self.path} HTTP/1.0\r\nRange: bytes={(n + 1) << 30}-\r\n\r\n")
-        short, = self.crowd(1, lambda _: f"GET {self.path} HTTP/1.0\r\nRange: bytes={MIB}-{MIB + 9}\r\n\r\n")
-        self.until(lambda: self.metric("server_connections") > count + 1)
-        go.set()
-        with short.makefile("rb") as file:
-            self.assertTrue(file.read().endswith(content(1, MIB, MIB + 10)))
-        self.assertLess(self.fetched().index(1), count / 2)
+    def test_routes_take_turns_and_each_keeps_its_order(self):
+        self.size, self.path = 10, "/"
+        turns = self.silence()
+        for target in [f"/slow/{number}" for number in range(6)] + ["/quick/0", "/quick/1"]:
+            self.admit(1, lambda _, target=target: f"GET {target} HTTP/1.0\r\n\r\n")
+        turns.release(8)
+        self.until(lambda: self.arrived() == 8)
+        order = [target for _, target, _ in self.seen]
+        self.assertEqual([target for target in order if "slow" in target], [f"/slow/{number}" for number in range(6)])
+        self.assertLess(order.index("/quick/1"), 5, order)
+
+    def test_an_upload_waits_with_its_body(self):
+        self.size = 10
+        turns = self.silence()
+        self.admit(1, lambda _: f"GET {self.path} HTTP/1.0\r\n\r\n")
+        self.until(lambda: self.arrived() == 1)
+        self.intercept = lambda o, _: [o.reply(o.body())]
+        with ThreadPoolExecutor() as pool:
+            upload = pool.submit(self.ask, self.path, {}, "POST", content(1, 0, MIB))
+            self.until(lambda: self.metric("server_origin_waiting") == 1)
+            turns.release()
+            self.assertTrue(upload.result().body == content(1, 0, MIB))
+
+    def test_a_paused_run_yields_its_connection_and_is_repaired(self):
+        self.size = 30 * MIB
+        paused = self.begin(self.path, {"Range": "bytes=0-"})
+        self.read(0, MIB, "other")
+        self.assertTrue(paused.read() == content(1, 0, self.size))
+        self.assertEqual(len(self.fetched()), 2)
+
+
+class Deadline(Crowd):
+    more = "--admin", "0", "--threads", "1", "--origin-connections", "1", "--origin-timeout", "1s"
+
+    def test_a_request_that_gets_no_turn_is_told_what_it_lacks(self):
+        self.downloads(1)
+        for fields in {}, {"Range": "bytes=0-9"}:
+            response = self.ask(self.path + "miss", fields)
+            self.assertEqual((response.status, response.getheader("Retry-After")), (503, "1"))
+            self.assertIn(b"--origin-connections", response.body)
+        self.assertEqual(self.arrived(), 1)
+
+
+class FewDescriptors(Crowd):
+    more = *PATIENT, "--threads", "2"
+
+    @classmethod
+    def start(cls, *more):
+        wrapper = cls.work + "/goblin"
+        with open(wrapper, "w", encoding="utf-8") as file:
+            file.write(f'#!/bin/sh\nulimit -n 512\nexec "{os.environ["GOBLIN"]}" "$@"\n')
+        os.chmod(wrapper, 0o755)
+        with mock.patch.dict(os.environ, GOBLIN=wrapper):
+            super().start(*more)
+
+    def test_misses_wait_for_descriptors_and_do_not_blame_the_origin(self):
+        self.size = 10
+        turns = self.silence()
+        clients = self.admit(90, lambda number: f"GET {self.path}{number} HTTP/1.0\r\n\r\n")
+        self.assertGreater(self.metric("server_origin_waiting"), 0)
+        turns.release(90)
+        self.assertEqual({client.recv(12) for client in clients}, {b"HTTP/1.1 200"})
+        self.assertEqual(self.metric("server_origin_failures_total"), 0)
 
 
 if __name__ == "__main__":
