@@ -69,7 +69,8 @@ bool gb_http_origin_is_encoded_range(const struct gb_http_conn *conn, struct gb_
  * prescribe, and sets the request's follower. Errors: as gb_http_origin_fetch. */
 int gb_http_origin_start_fetch(struct gb_http_conn *conn);
 /* Starts or joins the fill that `args` describes, after adding the client's path to `args`, and its
- * headers unless `args` has some. The follower in *out resumes the connection when the fill makes progress.
+ * headers unless `args` has some. The follower in *out resumes the connection when the fill makes
+ * progress.
  * Errors: those of gb_origin_follow and gb_http_origin_build_headers; -ELOOP if the request has
  * already passed through this server. */
 int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args *args,
