@@ -315,8 +315,8 @@ static const struct gb_option serve_options[] = {
      .value = "N",
      .least = 1,
      .most = 65536,
-     .help = "maximum connections to the origin; other requests wait (default: 64; 256 with "
-             "--proxy; long transfers are extra)"},
+     .help = "maximum connections to the origin; other requests wait (default: as many as memory "
+             "allows)"},
     {.name = "origin-object",
      .kind = GB_OPTION_SIZE,
      .offset = AT(origin.object_bytes),
@@ -326,7 +326,7 @@ static const struct gb_option serve_options[] = {
     GB_OPTION_LIMITED(SIZE, "origin-page", serve_settings, origin.page_bytes, 0, 64 << 20, "SIZE",
                       "page size for ranges and huge objects; 0: no pages (default: 1M)"),
     GB_OPTION_LIMITED(COUNT, "origin-ahead", serve_settings, origin.pages_ahead, 1, 64, "N",
-                      "pages fetched at once for one response (default: 8)"),
+                      "maximum parallel streams for one long download (default: 8)"),
     {.name = "origin-redirects",
      .kind = GB_OPTION_COUNT,
      .offset = AT(origin.redirects),
