@@ -454,6 +454,28 @@ static bool fit_window(struct gb_origin_fill *fill, enum gb_origin_plan plan, bo
            gb_origin_window_create(fill, gb_min(run->body.end - run->page.first, page_bytes));
 }
 
+/* Stops waiting for the fastest reader until a window's worth of bytes has arrived. By then a slow
+ * reader is behind the window, and reads from the store. */
+static void on_hurry(struct gb_deadline *deadline)
+{
+    struct gb_origin_fill *fill =
+        GB_CONTAINER_OF(deadline, struct gb_origin_fill, paging.run.hurry);
+    fill->paging.run.hurried_until = fill->window.received + fill->window.size;
+    gb_origin_run_advance(fill);
+}
+
+/* Returns whether the run may still wait for a reader only to save work, and limits that wait. */
+static bool may_linger(struct gb_origin_fill *fill)
+{
+    struct gb_origin_run *run = &fill->paging.run;
+    const bool may = fill->window.received >= run->hurried_until;
+    if (may && !gb_wheel_is_armed(&run->hurry)) {
+        run->hurry.fire = on_hurry;
+        gb_loop_arm(fill->loop, &run->hurry, fill->loop->now_ms + HURRY_MS);
+    }
+    return may;
+}
+
 static void on_closed_by_gate(struct gb_origin_pause *pause)
 {
     gb_origin_fill_abort(GB_CONTAINER_OF(pause, struct gb_origin_fill, paging.run.pause),
@@ -494,7 +516,7 @@ static bool begin_page(struct gb_origin_fill *fill)
         return false;
     }
     /* A window that is too small is replaced once its unstored bytes have been read. */
-    if (is_held && plan == GB_ORIGIN_PLAN_PUT && fill->window.size < page_bytes) {
+    if (is_held && plan == GB_ORIGIN_PLAN_PUT && fill->window.size < page_bytes && may_linger(fill)) {
         return false;
     }
     gb_origin_gate_end_pause(&fill->home->gate, &run->pause);
@@ -518,16 +540,6 @@ static bool begin_page(struct gb_origin_fill *fill)
 
 /* ---- the transfer --------------------------------------------------------------------------- */
 
-/* Stops waiting for the fastest reader until a window's worth of bytes has arrived. By then a slow
- * reader is behind the window, and reads from the store. */
-static void on_hurry(struct gb_deadline *deadline)
-{
-    struct gb_origin_fill *fill =
-        GB_CONTAINER_OF(deadline, struct gb_origin_fill, paging.run.hurry);
-    fill->paging.run.hurried_until = fill->window.received + fill->window.size;
-    gb_origin_run_advance(fill);
-}
-
 /* Returns how many bytes the run can take now, and begins a page if necessary. If there are fewer
  * than `min_bytes` and the page has more, returns 0 and marks the transfer as paused. */
 static size_t make_space(struct gb_origin_fill *fill, size_t min_bytes)
@@ -548,9 +560,8 @@ static size_t make_space(struct gb_origin_fill *fill, size_t min_bytes)
     space = space < gb_min(min_bytes, rest) ? 0 : space;
     window->flow = space > 0 ? GB_ORIGIN_FLOW_RUNNING : GB_ORIGIN_FLOW_PAUSED;
     (void)pthread_mutex_unlock(&fill->lock);
-    if (space == 0 && !gb_wheel_is_armed(&run->hurry) && window->received >= run->hurried_until) {
-        run->hurry.fire = on_hurry;
-        gb_loop_arm(fill->loop, &run->hurry, fill->loop->now_ms + HURRY_MS);
+    if (space == 0) {
+        (void)may_linger(fill);
     }
     return space;
 }

@@ -113,6 +113,7 @@ static enum gb_http_outcome begin_fetch(struct gb_http_conn *conn)
         return gb_http_origin_look_again(conn);
     }
     if (rc == -EBUSY && gb_http_reuse_allows_stale(conn, true)) {
+        origin->phase = GB_HTTP_ORIGIN_RESOLVE;
         return fall_back_to_stale(conn);
     }
     /* A request that has waited for admission repeats its lookup, unless its fetch is its own. */
@@ -242,8 +243,9 @@ static enum gb_http_outcome check_freshness(struct gb_http_conn *conn,
     if (kept->record.id != 0 && !control->only_if_cached && (use != GB_CACHE_FRESH || is_head) &&
         gb_http_pages_are_missing(conn)) {
         origin->status.forward = use == GB_CACHE_FRESH ? "partial" : "stale";
-        origin->stored.state =
-            use == GB_CACHE_FRESH ? GB_HTTP_STORED_PARTIAL : GB_HTTP_STORED_PARTIAL_STALE;
+        /* A HEAD revalidates nothing, and many origins refuse it. */
+        origin->stored.state = use == GB_CACHE_FRESH || is_head ? GB_HTTP_STORED_PARTIAL
+                                                                : GB_HTTP_STORED_PARTIAL_STALE;
         return is_head ? gb_http_origin_request_own(conn) : serve_object(conn);
     }
     origin->stored.state = GB_HTTP_STORED_NONE;
@@ -441,7 +443,9 @@ static enum gb_http_outcome serve_record(struct gb_http_conn *conn,
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_origin *origin = request->origin;
-    if (!facts->first && !gb_http_pages_are_usable(conn)) {
+    if (!facts->first &&
+        !(gb_http_pages_are_usable(conn) &&
+          gb_http_pages_accepts_encoding(conn, gb_origin_head(origin->follower)->lines))) {
         return start_over(conn);
     }
     request->key_len =

@@ -10,8 +10,8 @@
 #include "server/http/proxy/http_origin.h"
 #include "server/origin/origin_paging.h"
 
-/* Stored pages that one search skips, which takes some milliseconds. Any further page counts as
- * missing: the run skips it again. */
+/* Stored pages that one search skips, which takes some milliseconds. After so many in a row, the
+ * rest counts as stored, and a hole there needs a repair. */
 #define SCANNED_MAX 65536u
 
 #define JOINED_MS 250 /* that a client waits for another client's run to reach its range */
@@ -44,11 +44,11 @@ struct gb_origin_span gb_http_runs_find_missing(struct gb_loop *loop,
     const uint64_t page_bytes = record->page_bytes;
     uint64_t first = span.first / page_bytes;
     uint64_t end = span.first < span.end ? (span.end - 1) / page_bytes + 1 : first;
-    for (unsigned i = 0;
-         first < end && i < SCANNED_MAX && gb_origin_paging_find(loop, record, first, NULL); i++) {
+    const uint64_t limit = gb_min(end, first + SCANNED_MAX);
+    while (first < limit && gb_origin_paging_find(loop, record, first, NULL)) {
         first++;
     }
-    if (first == end) {
+    if (first == limit) {
         return (struct gb_origin_span){span.end, span.end};
     }
     for (unsigned i = 0;

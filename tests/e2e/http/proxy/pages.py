@@ -217,6 +217,8 @@ class Pages(Paged):
         self.fetched()
         self.assertIn("fwd-status=304", self.read(0, 2 * MIB).getheader("Cache-Status"))
         self.assertEqual(self.fetched(), [(0, 1)])
+        self.assertEqual(self.ask(self.path, method="HEAD").status, 405)
+        self.assertIn("fwd-status=304", self.read(0, 2 * MIB).getheader("Cache-Status"))
 
     def test_purged_pages_stay_away_and_weak_tags_join_none(self):
         self.etag = '"same"'
