@@ -110,8 +110,10 @@ void gb_origin_chain_add(struct gb_origin_chain *chain, const struct gb_origin_h
     control->no_cache |= own->no_cache;
     control->must_revalidate |= own->must_revalidate;
     control->proxy_revalidate |= own->proxy_revalidate;
-    control->is_private |=
-        own->is_private || redirect->sets_cookie || is_for_authorized_only(&redirect->cache);
+    control->is_private |= own->is_private || redirect->sets_cookie;
+    if (states_lifetime(&redirect->cache) || own->no_cache) {
+        control->is_private |= is_for_authorized_only(&redirect->cache);
+    }
     if (states_lifetime(&redirect->cache)) {
         add_limits(&chain->until, redirect);
         control->s_maxage_s = own->s_maxage_s != ABSENT ? 0 : control->s_maxage_s;

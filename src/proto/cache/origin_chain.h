@@ -9,8 +9,8 @@
  * knowledge of it.
  *
  * Invariants: The rewritten response may be stored only if the original may, and is never fresh or
- * usable for longer. A redirect without caching fields changes nothing, unless its request had
- * Authorization: like any response, it then needs a directive that permits sharing.
+ * usable for longer. A redirect without caching fields changes nothing. One that states a lifetime
+ * for a request with Authorization needs, like any response, a directive that permits sharing.
  *
  * Units: seconds; times count from 1970-01-01 UTC.
  * Threads: pure functions, any thread. Nothing is allocated.

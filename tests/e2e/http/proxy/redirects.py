@@ -66,14 +66,15 @@ class Redirects(Rig):
                 self.assertIsNone(self.first.getheader("Set-Cookie"))
 
     def test_a_members_file_needs_permission_from_every_response(self):
-        for hop, file in (([], PUBLIC), (["Cache-Control: max-age=600"], PUBLIC),
+        for hop, file in (([], "Cache-Control: max-age=600"), (["Cache-Control: max-age=600"], PUBLIC),
                           (["Cache-Control: s-maxage=60, must-revalidate"], "Cache-Control: max-age=600")):
             self.hops, self.file_lines = [hop], [file]
             self.assertFalse(self.is_reused(MEMBER), hop)
-            self.assertIn("private", directives(self.first))
-        self.hops, self.file_lines = [["Cache-Control: public"]], [PUBLIC]
-        self.ask(self.path + "/shared", MEMBER)
-        self.assertIn("hit", self.stored(self.path + "/shared").getheader("Cache-Status"))
+            self.assertEqual("private" in directives(self.first), bool(hop))
+        for name, hop in ("/shared", ["Cache-Control: public"]), ("/bare", []):
+            self.hops, self.file_lines = [hop], [PUBLIC]
+            self.ask(self.path + name, MEMBER)
+            self.assertIn("hit", self.stored(self.path + name).getheader("Cache-Status"))
 
     def test_the_shortest_lifetime_applies(self):
         self.hops = [["Cache-Control: max-age=5000"], ["Cache-Control: max-age=1000", "Age: 400"]]
