@@ -197,7 +197,7 @@ struct gb_origin_follower *gb_origin_run_follow_earlier(const struct gb_origin_f
     return earlier;
 }
 
-/* What the readers need from the run, as offsets in the object. */
+/* The demand of the readers, as offsets in the object. */
 struct demand {
     uint64_t end;     /* none wants a byte from here on */
     uint64_t paced;   /* the run may be some pages ahead of this */
@@ -501,10 +501,10 @@ static bool begin_page(struct gb_origin_fill *fill)
         return false;
     }
     const bool is_held = demand.held != UINT64_MAX;
-    /* Bytes that only pass would occupy the window until a reader has come to them. */
+    /* Bytes that only pass would occupy the window until a reader reaches them. */
     const bool is_early = plan == GB_ORIGIN_PLAN_PASS && at > run->body.first &&
                           demand.fastest < gb_origin_window_start(&fill->window);
-    /* A parallel run is far ahead as it is, and all that it fetches may be in vain. */
+    /* A parallel run is far ahead as it is, and all that it fetches may be wasted. */
     const bool is_parallel =
         fill->request.purpose == GB_ORIGIN_FOR_SPEED && demand.fastest == run->body.first;
     if (is_early ||
@@ -516,7 +516,8 @@ static bool begin_page(struct gb_origin_fill *fill)
         return false;
     }
     /* A window that is too small is replaced once its unstored bytes have been read. */
-    if (is_held && plan == GB_ORIGIN_PLAN_PUT && fill->window.size < page_bytes && may_linger(fill)) {
+    if (is_held && plan == GB_ORIGIN_PLAN_PUT && fill->window.size < page_bytes &&
+        may_linger(fill)) {
         return false;
     }
     gb_origin_gate_end_pause(&fill->home->gate, &run->pause);

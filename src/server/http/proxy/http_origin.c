@@ -110,7 +110,7 @@ static enum gb_http_outcome begin_fetch(struct gb_http_conn *conn)
     }
     int rc = gb_http_origin_start_fetch(conn);
     if (rc == -EEXIST) {
-        return gb_http_origin_look_again(conn);
+        return gb_http_origin_start_over(conn);
     }
     if (rc == -EBUSY && gb_http_reuse_allows_stale(conn, true)) {
         origin->phase = GB_HTTP_ORIGIN_RESOLVE;
@@ -711,7 +711,7 @@ enum gb_http_outcome gb_http_origin_forward(struct gb_http_conn *conn)
     return reset_request(conn);
 }
 
-enum gb_http_outcome gb_http_origin_look_again(struct gb_http_conn *conn)
+enum gb_http_outcome gb_http_origin_start_over(struct gb_http_conn *conn)
 {
     return reset_request(conn);
 }

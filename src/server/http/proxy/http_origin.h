@@ -120,7 +120,7 @@ bool gb_http_origin_discard_lookup(struct gb_http_conn *conn);
  * already discarded the previous result. */
 enum gb_http_outcome gb_http_origin_repeat_lookup(struct gb_http_conn *conn);
 /* Starts the request again with a lookup, because the store has changed. */
-enum gb_http_outcome gb_http_origin_look_again(struct gb_http_conn *conn);
+enum gb_http_outcome gb_http_origin_start_over(struct gb_http_conn *conn);
 /* Sends the client's own request in place of one for pages. The response may replace or delete the
  * record, which is the request's object. */
 enum gb_http_outcome gb_http_origin_request_own(struct gb_http_conn *conn);

@@ -2,7 +2,7 @@
  * Serves an object that is cached in pages (docs/adr/0036-pages.md).
  *
  * Problem: a download must work through the cache whenever it works directly. An origin may
- * authorise, count and version each request anew, so the response must not depend on a request that
+ * authorise, count and version each request again, so the response must not depend on a request that
  * is sent after it has begun.
  *
  * Method: one run covers the response from its first missing page to its last, and the response
@@ -450,7 +450,7 @@ static bool await_run(struct gb_http_pages *pages, enum gb_http_outcome *outcome
     const bool is_own = gb_origin_is_first(origin->follower);
     if (!is_own && origin->stored.state == GB_HTTP_STORED_PARTIAL_STALE) {
         gb_http_pages_clean(conn);
-        *outcome = gb_http_origin_look_again(conn);
+        *outcome = gb_http_origin_start_over(conn);
         return false;
     }
     origin->status.forward_status = gb_origin_run_status(origin->follower);
@@ -508,7 +508,7 @@ static bool secure_bytes(struct gb_http_pages *pages, enum gb_http_outcome *outc
         *outcome = gb_http_respond_text(conn, 504, "not in the cache");
     } else if (missing.first == missing.end) {
         gb_http_pages_clean(conn);
-        *outcome = gb_http_origin_look_again(conn);
+        *outcome = gb_http_origin_start_over(conn);
     } else if (!gb_http_runs_are_allowed(conn) ||
                (origin->paging == GB_HTTP_PAGING_RESTARTED && conn->request.s3 == NULL)) {
         *outcome = fall_back(conn);

@@ -166,7 +166,7 @@ void gb_http_runs_complete_edges(struct gb_http_conn *conn, struct gb_origin_spa
         {whole.first, whole.first < body.first ? whole.first + 1 : whole.first},
         {body.end < whole.end ? whole.end - 1 : whole.end, whole.end},
     };
-    /* One request serves for both if no complete page lies between them. */
+    /* One request serves for both if no complete page is between them. */
     if (edges[0].first < edges[0].end && edges[1].first < edges[1].end &&
         whole.end - whole.first <= 2 * record->page_bytes) {
         edges[0].end = edges[1].first = whole.end;

@@ -1,7 +1,6 @@
 """Origins whose answers to page requests are not simply the page."""
 import email.utils
 import gzip
-import http.client
 import itertools
 import random
 import select
