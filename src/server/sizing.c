@@ -46,7 +46,9 @@
 #define CONNECTIONS_MAX 65536u
 
 /* Memory limits the transfers from an origin to about one for twice this much of --memory. */
-#define ORIGIN_BYTES_PER_FILE (64 * GB_KIB)
+#define ORIGIN_BYTES_PER_FILE   (64 * GB_KIB)
+#define ORIGIN_POOL_BYTES       (192 * GB_KIB) /* the pool has at least this much for each transfer */
+#define ORIGIN_SOCKET_MIN_BYTES (24 * GB_KIB) /* for each direction */
 
 static struct goblin_error *next_warning(struct gb_sizing *sizing)
 {
@@ -178,15 +180,27 @@ static uint64_t socket_budget(const struct gb_sizing *sizing,
                   SOCKETS_MIN_BYTES);
 }
 
-/* Divides the socket budget. Connections to an origin get a quarter, and larger buffers a sixth of
- * the rest. The remainder is the smallest buffers of all connections, which limits their number. */
+/* Divides `bytes` among as many connections to an origin as the largest pool can pay for. */
+static void plan_origin_sockets(struct gb_limits_options *limits, uint64_t bytes)
+{
+    const uint64_t count = (limits->network_bytes + limits->loan_bytes) / ORIGIN_POOL_BYTES + 1;
+    const uint64_t each =
+        gb_min(gb_max(bytes / count / 2, ORIGIN_SOCKET_MIN_BYTES), GB_LIMITS_SOCKET_BYTES);
+    limits->origin_socket_bytes = (uint32_t)each;
+    limits->origin_sockets = (unsigned)gb_min(bytes / each / 2, CONNECTIONS_MAX);
+}
+
+/* Divides the socket budget. Connections to an origin get a quarter. Three eighths of that and a
+ * sixth of the rest are for the larger buffers of any socket. The remainder is the smallest buffers
+ * of all connections, which limits their number. */
 static void plan_sockets(struct gb_sizing *sizing, const struct gb_server_options *options,
                          const struct gb_host *host)
 {
     struct gb_limits_options *limits = &sizing->limits;
     uint64_t budget = socket_budget(sizing, options, host);
-    limits->origin_socket_bytes = budget / 4;
-    budget -= options->origin.url != NULL ? limits->origin_socket_bytes : 0;
+    const uint64_t for_origin = options->origin.url != NULL ? budget / 4 : 0;
+    plan_origin_sockets(limits, for_origin / 8 * 5);
+    budget -= for_origin;
     uint64_t shared = budget - budget / 6;
     unsigned fitting =
         (unsigned)gb_min(shared / (2 * SOCKET_MIN_BYTES + SOCKET_OVERHEAD_BYTES), UINT32_MAX);
@@ -208,7 +222,8 @@ static void plan_sockets(struct gb_sizing *sizing, const struct gb_server_option
     limits->socket_bytes = (uint32_t)gb_min(
         gb_max((each - SOCKET_OVERHEAD_BYTES) / 2, SOCKET_MIN_BYTES), GB_LIMITS_SOCKET_BYTES);
     each = 2 * (uint64_t)limits->socket_bytes + SOCKET_OVERHEAD_BYTES;
-    limits->socket_spare_bytes = budget - gb_min(each * limits->connections, shared);
+    limits->socket_spare_bytes =
+        budget + for_origin / 8 * 3 - gb_min(each * limits->connections, shared);
 }
 
 /* Divides the descriptors that the store and the loops leave. Connections to an origin get up to a

@@ -286,7 +286,12 @@ static void start_conn(struct gb_conn *conn)
 {
     struct gb_loop *loop = conn->loop;
     gb_conn_price_init(conn);
-    gb_conn_socket_init(conn);
+    conn->socket = (struct gb_allowance){.loop = conn->loop,
+                                         .fd = conn->fd,
+                                         .min_bytes = conn->loop->limits->set.socket_bytes,
+                                         .out.total_bytes = &conn->bytes_out,
+                                         .in.total_bytes = &conn->bytes_in};
+    gb_allowance_init(&conn->socket);
     conn->refs = 2; /* one is dropped by gb_conn_abort, the other by on_handle_closed */
     conn->poll.data = conn;
     gb_conn_deadline_start(conn);
@@ -378,7 +383,7 @@ static void release_slot(struct gb_conn *conn)
         return;
     }
     (void)close(conn->fd);
-    gb_conn_socket_fini(conn);
+    gb_allowance_fini(&conn->socket);
     if (conn->slot == GB_CONN_SLOT_REFUSED) {
         gb_limits_end_refusal(conn->loop->limits);
     } else {

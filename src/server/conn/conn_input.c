@@ -364,7 +364,9 @@ static size_t receive(struct gb_conn *conn, unsigned char *to, size_t space)
         conn->bytes_in += (uint64_t)n;
         conn->input_bytes_out = conn->bytes_out;
         gb_metrics_add(conn->loop->metrics, GB_METRICS_bytes_in, (uint64_t)n);
-        gb_conn_socket_received(conn);
+        if (!conn->listener->is_unix) { /* whose input is charged to the sender */
+            gb_allowance_received(&conn->socket);
+        }
         return (size_t)n;
     }
     if (n == 0) {

@@ -9,7 +9,7 @@
 
 #include "server/conn/conn.h"
 #include "server/conn/conn_pieces.h"
-#include "server/conn/conn_socket.h"
+#include "server/loop/allowance.h"
 #include "server/tls/tls.h"
 
 /* The bounds of a loop's scratch buffer for input, whose size is 1/512 of the network budget. */
@@ -56,7 +56,7 @@ struct gb_conn {
     uint64_t charge;            /* the price of the connection itself, without its account */
     struct gb_account account;
     uint64_t request_bytes; /* the price of the request from gb_conn_admit; 0: none */
-    struct gb_conn_socket socket;
+    struct gb_allowance socket;
     uv_poll_t poll;
     int fd;
     int events;                 /* the libuv events being polled for */

@@ -323,7 +323,7 @@ static void consume_sent(struct gb_conn *conn, size_t n)
 /* Writes as much of the `total` bytes as the socket and its allowance accept. Changes `iov`. */
 static ssize_t write_out(struct gb_conn *conn, struct iovec *iov, size_t count, size_t total)
 {
-    size_t space = gb_conn_socket_space(conn, total);
+    size_t space = gb_allowance_space(&conn->socket, total);
     size_t used = 0;
     for (total = 0; used < count && total < space; used++) {
         iov[used].iov_len = (size_t)gb_min(iov[used].iov_len, space - total);
@@ -481,7 +481,7 @@ size_t gb_conn_write_file(struct gb_conn *conn, int file, uint64_t offset, size_
     struct iovec head;
     GB_ASSERT(conn->tls == NULL && len > 0);
     if (begin_write(conn, &head) && head.iov_len > 0) {
-        ssize_t n = send(conn->fd, head.iov_base, gb_conn_socket_space(conn, head.iov_len),
+        ssize_t n = send(conn->fd, head.iov_base, gb_allowance_space(&conn->socket, head.iov_len),
                          MSG_NOSIGNAL | MSG_MORE);
         (void)end_write(conn, n, head.iov_len, 0);
     }
@@ -489,7 +489,7 @@ size_t gb_conn_write_file(struct gb_conn *conn, int file, uint64_t offset, size_
         return 0;
     }
     off64_t from = (off64_t)offset;
-    size_t space = gb_conn_socket_space(conn, len);
+    size_t space = gb_allowance_space(&conn->socket, len);
     return end_write(conn, sendfile64(conn->fd, file, &from, space), 0, len);
 }
 

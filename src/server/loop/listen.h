@@ -59,8 +59,8 @@ void gb_listen_close(struct gb_listen_place *place);
 /* Removes the path of a unix socket. Call after closing the socket. */
 void gb_listen_remove(const char *address);
 
-/* Limits the buffers of the connections that a TCP listener accepts: their receive buffer starts at
- * `receive_bytes` at most, and they queue little output that the peer is not ready for. */
+/* Limits the buffers of a TCP socket before it connects, or of those that a listener accepts. The
+ * receive buffer starts at `receive_bytes` at most, and little output waits for the peer's window. */
 void gb_listen_limit_buffers(int fd, uint32_t receive_bytes);
 
 /* Lets the kernel size a socket's buffer again after SO_SNDBUF or SO_RCVBUF, which `option` names,

@@ -226,8 +226,10 @@ static int append_to_window(struct gb_origin_fill *fill, const char *bytes, size
  * libcurl end the transfer. After a pause, libcurl offers the same bytes again. */
 static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
 {
-    struct gb_origin_fill *fill = ((struct gb_origin_handle *)arg)->fill;
+    const struct gb_origin_handle *handle = arg;
+    struct gb_origin_fill *fill = handle->fill;
     size_t len = size * count;
+    gb_origin_buffers_received(&fill->home->buffers, handle->polled_fd, len);
     if (!gb_origin_has_head(fill)) {
         return len; /* discard a redirect's body */
     }

@@ -19,7 +19,6 @@
 #include "server/origin/origin_gate.h"
 
 #include <errno.h>
-#include <sys/socket.h>
 
 #include "base/assert.h"
 #include "base/bits.h"
@@ -32,8 +31,6 @@
 #define PAUSE_POLL_MS 250
 #define PAUSE_MIN_MS  1000 /* a shorter pause is not worth a new request */
 #define CALL_MS       250  /* how long a price stays set aside */
-
-#define SOCKET_MIN_BYTES (48 * GB_KIB) /* the two buffers of a socket together */
 
 /* ---- the share ------------------------------------------------------------------------------ */
 
@@ -162,9 +159,8 @@ static enum gb_origin_shortage check_connection_locked(const struct gb_origin_ga
     if (gate->connections > 0 && count * gate->terms.descriptors > set->origin_descriptors) {
         return GB_ORIGIN_SHORT_OF_DESCRIPTORS;
     }
-    return gate->connections > 0 && count * SOCKET_MIN_BYTES > set->origin_socket_bytes / 8 * 5
-               ? GB_ORIGIN_SHORT_OF_SOCKET_MEMORY
-               : GB_ORIGIN_SHORT_OF_NOTHING;
+    return gate->connections > 0 && count > set->origin_sockets ? GB_ORIGIN_SHORT_OF_SOCKET_MEMORY
+                                                                : GB_ORIGIN_SHORT_OF_NOTHING;
 }
 
 /* Pays for a transfer of `bytes`, and for a connection unless an idle one is paid for. Returns the
@@ -208,28 +204,6 @@ static void refund(struct gb_origin_gate *gate, uint64_t bytes)
     }
     gb_origin_share_give(gate->share, gate->loop, GB_ORIGIN_MEMORY_TRANSFERS,
                          bytes + closed * gate->terms.bytes);
-}
-
-/* A socket's rank is the number of connections when it is opened, so at most n open sockets have a
- * rank up to n. The kernel sizes the buffers of as many as fit a quarter of the budget. A later one
- * gets 1/rank of a constant, so that together they exceed their minimum by about an eighth. */
-void gb_origin_gate_limit_socket(struct gb_origin_gate *gate, int fd)
-{
-    const uint64_t budget = gate->loop->limits->set.origin_socket_bytes;
-    (void)pthread_mutex_lock(&gate->share->lock);
-    const uint64_t rank = gb_max(gate->share->connections, 1);
-    (void)pthread_mutex_unlock(&gate->share->lock);
-    const uint64_t unlimited = budget / 4 / gate->terms.socket_max_bytes;
-    if (rank > unlimited) {
-        const uint64_t share = budget / (unlimited > 0 ? 32 : 12) / (rank - unlimited);
-        const uint64_t bytes =
-            gb_min(gb_max(share, SOCKET_MIN_BYTES), gate->terms.socket_max_bytes);
-        /* The kernel doubles these. */
-        const int receive = (int)(bytes / 3);
-        const int send = (int)(bytes / 6);
-        (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &receive, sizeof(receive));
-        (void)setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &send, sizeof(send));
-    }
 }
 
 /* ---- the queue ------------------------------------------------------------------------------ */

@@ -87,7 +87,6 @@ struct gb_origin_pause {
 /* The price of one connection to the origin, and the limits on their number. */
 struct gb_origin_terms {
     uint64_t bytes;
-    uint64_t socket_max_bytes; /* what the kernel would let its buffers grow to */
     unsigned descriptors;
     unsigned running_max; /* on this loop */
     int64_t timeout_ms;   /* of a wait in the queue */
@@ -137,9 +136,6 @@ void gb_origin_gate_begin_pause(struct gb_origin_gate *gate, struct gb_origin_pa
                                 void (*close)(struct gb_origin_pause *pause));
 /* Does nothing if the transfer is not paused. */
 void gb_origin_gate_end_pause(struct gb_origin_gate *gate, struct gb_origin_pause *pause);
-
-/* Limits the kernel's buffers of a new socket, so that all stay within their budget. */
-void gb_origin_gate_limit_socket(struct gb_origin_gate *gate, int fd);
 
 /* Takes memory for a buffer that only adds speed. Returns false if none is spare. */
 bool gb_origin_share_take_buffer(struct gb_origin_share *share, struct gb_loop *loop,

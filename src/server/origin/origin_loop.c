@@ -14,9 +14,9 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "server/loop/listen.h"
 #include "server/loop/loop_internal.h"
 #include "server/origin/origin_internal.h"
-#include "server/util/host.h"
 
 #define CONNECTION_BYTES (20 * GB_KIB) /* libcurl's handle and connection, and our socket */
 #define TLS_BYTES        (80 * GB_KIB) /* a session, its records, and libcurl's upload buffer */
@@ -289,7 +289,7 @@ static curl_socket_t create_socket(void *arg, curlsocktype purpose, struct curl_
         return CURL_SOCKET_BAD;
     }
     (void)close(duplicate);
-    gb_origin_gate_limit_socket(&fill->home->gate, fd);
+    gb_listen_limit_buffers(fd, fill->loop->limits->set.origin_socket_bytes);
     return fd;
 }
 
@@ -325,6 +325,7 @@ static int close_connection(void *arg, curl_socket_t fd)
         *link = socket->chain;
         close_socket(socket);
     }
+    gb_origin_buffers_close(&home->buffers, fd);
     return close(fd);
 }
 
@@ -356,9 +357,8 @@ void gb_origin_loop_destroy_handle(struct gb_origin_handle *handle)
 
 /* Handles libcurl's request to stop polling a socket. A socket that has carried a response becomes
  * or stays kept; any other duplicate is closed. */
-static void unwatch_socket(struct gb_origin_socket *socket, CURL *easy)
+static void unwatch_socket(struct gb_origin_socket *socket, const struct gb_origin_handle *handle)
 {
-    const struct gb_origin_handle *handle = gb_origin_loop_handle(easy);
     struct gb_origin_fill *fill = handle != NULL ? handle->fill : NULL;
     struct gb_origin_loop *home = socket->at;
     const curl_socket_t fd = socket->fd;
@@ -380,13 +380,17 @@ static int watch_socket(CURL *easy, curl_socket_t fd, int what, void *arg, void 
 {
     struct gb_origin_loop *home = arg;
     struct gb_origin_socket *socket = find_socket(home, fd);
+    struct gb_origin_handle *handle = gb_origin_loop_handle(easy);
     (void)unused;
+    if (handle != NULL && (what != CURL_POLL_REMOVE || handle->polled_fd == fd)) {
+        handle->polled_fd = what != CURL_POLL_REMOVE ? fd : CURL_SOCKET_BAD;
+    }
     if (what != CURL_POLL_REMOVE) {
         const int in = (what & CURL_POLL_IN) != 0 ? UV_READABLE : 0;
         const int out = (what & CURL_POLL_OUT) != 0 ? UV_WRITABLE : 0;
         set_wanted_events(socket != NULL ? socket : open_duplicate(home, fd), in | out);
     } else if (socket != NULL) {
-        unwatch_socket(socket, easy);
+        unwatch_socket(socket, handle);
     }
     return 0;
 }
@@ -417,7 +421,6 @@ static struct gb_origin_terms choose_terms(const struct gb_origin *origin)
     const bool may_use_tls = strncasecmp(origin->base, "https:", 6) == 0 || options->redirects > 0;
     return (struct gb_origin_terms){
         .bytes = CONNECTION_BYTES + (may_use_tls ? TLS_BYTES : 0),
-        .socket_max_bytes = gb_host_socket_max_bytes(),
         /* A socket and its duplicate. A name adds the resolver's pair, or a second address. */
         .descriptors = is_address && options->redirects == 0 ? 2 : 4,
         .running_max = options->connections == 0
@@ -434,7 +437,7 @@ int gb_origin_start(struct gb_origin *origin, struct gb_loop *loop)
         return -ENOMEM;
     }
     home->origin = origin;
-    home->loop = loop;
+    home->loop = home->buffers.loop = loop;
     home->multi = curl_multi_init();
     if (home->multi == NULL) {
         free(home);

@@ -17,6 +17,7 @@
 
 #include <curl/curl.h>
 
+#include "server/origin/origin_buffers.h"
 #include "server/origin/origin_gate.h"
 #include "server/origin/origin_window.h"
 
@@ -45,6 +46,7 @@ struct gb_origin_handle {
     struct gb_origin_fill *fill; /* NULL: the handle is spare */
     enum gb_origin_connection connection;
     int local_port;
+    curl_socket_t polled_fd; /* the socket that its request is using; CURL_SOCKET_BAD: unknown */
     char error[CURL_ERROR_SIZE];
 };
 
@@ -61,6 +63,7 @@ struct gb_origin_loop {
     CURLM *multi;
     uv_timer_t timer;
     struct gb_origin_sockets sockets;
+    struct gb_origin_buffers buffers;
     struct gb_origin_spare_handles spare;
     struct gb_origin_gate gate;
     struct gb_origin_windows windows; /* for whole pages */

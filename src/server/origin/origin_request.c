@@ -117,6 +117,8 @@ static size_t on_read_body(char *to, size_t size, size_t count, void *arg)
         gb_wheel_drop(&fill->loop->wheel, &fill->transfer.deadline);
         return CURL_READFUNC_PAUSE;
     }
+    len = gb_origin_buffers_send(&fill->home->buffers,
+                                 gb_origin_loop_handle(fill->transfer.easy)->polled_fd, len);
     memcpy(to, body->bytes + body->offset, len);
     body->offset += len;
     gb_origin_fill_reset_timeout(fill);
@@ -223,6 +225,15 @@ static bool is_retry_on_idle_connection(const struct gb_origin_fill *fill)
     return new_connections == 0;
 }
 
+/* Until a request is sent, libcurl may also poll a resolver's socket, or one for another address. */
+static bool is_bound_to(curl_socket_t fd, int port)
+{
+    struct sockaddr_in6 address = {0}; /* IPv4 has the port at the same offset */
+    return fd != CURL_SOCKET_BAD &&
+           getsockname(fd, (struct sockaddr *)&address, &(socklen_t){sizeof(address)}) == 0 &&
+           ntohs(address.sin6_port) == port;
+}
+
 /*
  * Runs just before each attempt to send the request (CURLOPT_PREREQFUNCTION), and aborts the
  * attempt in three cases:
@@ -244,6 +255,9 @@ static int before_sending(void *arg, char *peer, char *local, int peer_port, int
     (void)local;
     (void)peer_port;
     handle->local_port = local_port;
+    if (!is_bound_to(handle->polled_fd, local_port)) {
+        handle->polled_fd = CURL_SOCKET_BAD;
+    }
     if (attempt->sent) {
         long sent_bytes = 1;
         attempt->reusable = false;
@@ -354,6 +368,7 @@ static CURL *acquire_handle(struct gb_origin_fill *fill)
     }
     GB_DEV_ASSERT(handle->fill == NULL);
     handle->fill = fill;
+    handle->polled_fd = CURL_SOCKET_BAD;
     return handle->easy;
 }
 

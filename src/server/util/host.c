@@ -14,8 +14,6 @@
 
 #define CPU_SETS 8u /* Sets of 1,024 CPUs each. The kernel refuses a mask smaller than its own. */
 
-#define SOCKET_MAX_BYTES (36 * GB_MIB) /* the largest default of any kernel */
-
 /* A mounted cgroup hierarchy. The strings point into a line of mountinfo. */
 struct mount {
     char *group; /* the group that appears at the mount point */
@@ -43,7 +41,7 @@ static uint64_t read_number(const char *dir, const char *name, unsigned index)
     (void)fclose(file);
     const char *word = NULL;
     for (unsigned i = 0; i <= index; i++) {
-        word = strsep(&rest, " \t");
+        word = strsep(&rest, " ");
     }
     return word != NULL && word[0] >= '0' && word[0] <= '9' ? strtoull(word, NULL, 10) : 0;
 }
@@ -231,11 +229,4 @@ void gb_host_read(struct gb_host *host)
         host->files = limit.rlim_cur;
     }
     gb_host_apply_cgroups(host, "");
-}
-
-uint64_t gb_host_socket_max_bytes(void)
-{
-    const uint64_t receive = read_number("/proc/sys/net/ipv4", "tcp_rmem", 2);
-    const uint64_t send = read_number("/proc/sys/net/ipv4", "tcp_wmem", 2);
-    return receive > 0 && send > 0 ? receive + send : SOCKET_MAX_BYTES;
 }

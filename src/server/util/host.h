@@ -21,7 +21,4 @@ void gb_host_read(struct gb_host *host);
 /* Lowers `host` to the cgroup limits. `root` is prepended to every path: "" outside of tests. */
 void gb_host_apply_cgroups(struct gb_host *host, const char *root);
 
-/* Returns the size to which the kernel lets the two buffers of a TCP socket grow together. */
-uint64_t gb_host_socket_max_bytes(void);
-
 #endif

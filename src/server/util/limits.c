@@ -58,7 +58,8 @@ void gb_limits_init(struct gb_limits *limits, const struct gb_limits_options *op
         default_bytes(&set->loan_bytes, memory_bytes / 8 * 5);
     }
     default_bytes(&set->network_bytes, gb_max(memory_bytes / 8, GB_MIB));
-    default_bytes(&set->origin_socket_bytes, set->network_bytes + set->loan_bytes);
+    default_count(&set->origin_socket_bytes, GB_LIMITS_SOCKET_BYTES);
+    default_count(&set->origin_sockets, UINT32_MAX);
     default_count(&set->socket_bytes, GB_LIMITS_SOCKET_BYTES);
     default_bytes(&set->socket_spare_bytes, GB_GIB);
     /* Limit one transfer's share, so that a few uploads leave memory for other clients. */

@@ -40,8 +40,9 @@ struct gb_limits_options {
      * more for all of them together (1 GiB). sizing.h fits both to the host. */
     uint32_t socket_bytes;
     uint64_t socket_spare_bytes;
-    /* The kernel's buffers of all connections to an origin may hold this much (as the budget). */
-    uint64_t origin_socket_bytes;
+    /* The same for a connection to an origin (128 KiB), and how many of those fit (any number). */
+    uint32_t origin_socket_bytes;
+    unsigned origin_sockets;
     /* A value up to this size is collected in memory and stored at once; a larger one is streamed
      * (256 KiB, less in a small budget). */
     uint64_t whole_bytes;

@@ -14,6 +14,7 @@ import concurrent.futures
 import contextlib
 import os
 import random
+import re
 import resource
 import signal
 import subprocess
@@ -333,6 +334,25 @@ def slow_downloads_are_all_admitted(kind, store, behaviour, count):
         check_memory(site)
 
 
+def a_fast_origin_gets_a_large_window_beside_a_crowd():
+    """A transfer moves one receive buffer in a round trip, so a distant origin needs a large one."""
+    with contextlib.ExitStack() as stack:
+        directory = stack.enter_context(scratch("overload"))
+        site = Proxy(stack, directory, stack.enter_context(contextlib.closing(Container(256))))
+        origin = site.origin()
+        site.start("--proxy", origin, "--origin-timeout", "10m", "--memcache", ANY_PORT)
+        protocol = site.protocols()[0]
+        for number in range(100):
+            client = MISSES[0](site, protocol, number)
+            stack.callback(client.close)
+            client.step()
+        until(lambda: site.metric("origin_transfers") == 100, "the silent transfers", TIMEOUT_S)
+        assert request(protocol, [protocol.get(site.large)], CONTENT_BYTES) == "served"
+        sockets = subprocess.check_output(["ss", "-tnmiOH", "dst", origin.split("/")[-1]], text=True)
+        buffers = [int(size) for size in re.findall(r",rb(\d+),.* bytes_received:\d{7}", sockets)]
+        assert len(buffers) == 1 and buffers[0] >= 256 << 10, buffers
+
+
 def start_and_restore_fit_the_container():
     """A resize at the start of a full cache, and a restore of its backup, with their default memory."""
     with contextlib.ExitStack() as stack:
@@ -371,6 +391,7 @@ def main():
             slow_downloads_are_all_admitted(Deployment, "full of keys", slow_download, 700)
             slow_downloads_are_all_admitted(Proxy, "empty", slow_download, 700)
             slow_downloads_are_all_admitted(Deployment, "full of keys", repeated_field, 20)
+            a_fast_origin_gets_a_large_window_beside_a_crowd()
             start_and_restore_fit_the_container()
     except Unavailable as reason:
         print("SKIPPED:", reason)

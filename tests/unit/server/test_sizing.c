@@ -85,11 +85,11 @@ static void sizing__lowers_explicit_connections_only_on_request(void **state)
 }
 
 /* Returns the most that the sockets' buffers can hold, without the kernel's overhead. */
-static uint64_t socket_bytes(const struct gb_sizing *sizing, bool has_origin)
+static uint64_t socket_bytes(const struct gb_sizing *sizing)
 {
     const struct gb_limits_options *limits = &sizing->limits;
     return 2 * (uint64_t)limits->socket_bytes * limits->connections + limits->socket_spare_bytes +
-           (has_origin ? limits->origin_socket_bytes : 0);
+           2 * (uint64_t)limits->origin_socket_bytes * limits->origin_sockets;
 }
 
 static void sizing__fits_the_sockets_into_any_container(void **state)
@@ -103,7 +103,7 @@ static void sizing__fits_the_sockets_into_any_container(void **state)
                 (struct gb_server_options){.origin.url = has_origin ? "http://a" : NULL}, host);
             assert_int_equal(sizing.warning_count, 0);
             assert_true(sizing.limits.connections >= 250);
-            assert_true(sizing.memory_bytes + 8 * GB_MIB + socket_bytes(&sizing, has_origin) <=
+            assert_true(sizing.memory_bytes + 8 * GB_MIB + socket_bytes(&sizing) <=
                         host.memory_bytes);
         }
     }

@@ -1,0 +1,245 @@
+/*
+ * Keeps the kernel's socket buffers within their budget.
+ *
+ * Problem: The kernel lets each socket hold megabytes, and a container is charged for them. Fixed
+ * small buffers would bound that, but would also limit fast transfers over long distances.
+ *
+ * Method: Each direction of a connection has an *allowance*. It starts at `min_bytes`,
+ * which the connection's slot pays for, and grows from the budget's spare part. A transfer that has
+ * shown its speed may take more of that than one that has not. Once a second, an allowance shrinks
+ * to what the transfer has used. Output is limited by writing no more than the allowance leaves.
+ * Input is limited by watching the receive buffer, which the kernel enlarges only when it is read.
+ * In both directions the kernel sizes the buffer until the budget refuses; only then is it set. A
+ * tight budget cannot absorb one step of that tuning, so there the receive buffer starts set, and
+ * is left to the kernel only once it is large.
+ *
+ * Invariants: An allowance is at least `min_bytes`, and the excess is counted in
+ * limits.socket_extra_bytes. The send queue is no longer than its allowance.
+ */
+#include "server/loop/allowance.h"
+
+#include <linux/sockios.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <stdlib.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
+
+#include "base/bits.h"
+#include "base/macros.h"
+#include "server/loop/listen.h"
+
+#define PERIOD_MS         1000
+/* A transfer is fast once it has moved this much in a period: more than the buffers of a peer that
+ * does not read. */
+#define FAST_BYTES        (256 * GB_KIB)
+#define UNKNOWN_MAX_BYTES (512 * GB_KIB) /* the largest allowance of any other transfer */
+#define FAST_MAX_BYTES    (64 * GB_MIB)
+/* A receive buffer keeps space for this many packets, which have 64 KiB on loopback. Its peer would
+ * wait 200 ms before each one that the window does not admit whole. */
+#define SHRUNK_PACKETS    3u
+#define TIGHT_BYTES       (32 * GB_KIB) /* a budget is tight if allowances start below this */
+/* A receive buffer that was set grows if half of it arrives within a long round trip. */
+#define ROUND_TRIP_MS     400
+
+static void on_period(struct gb_deadline *deadline);
+
+static void begin_period(struct gb_allowance *socket)
+{
+    if (!gb_wheel_is_armed(&socket->period)) {
+        gb_loop_arm(socket->loop, &socket->period, socket->loop->now_ms + PERIOD_MS);
+    }
+}
+
+/* Raises an allowance towards `wanted`, as far as the budget can spare. */
+static void grow(struct gb_allowance *socket, struct gb_allowance_flow *flow, uint64_t wanted)
+{
+    bool is_fast = flow->checked_bytes - flow->period_bytes >= (int64_t)FAST_BYTES;
+    enum gb_limits_flow kind = flow == &socket->out ? GB_LIMITS_FLOW_OUT : GB_LIMITS_FLOW_IN;
+    wanted = gb_min(wanted, is_fast ? FAST_MAX_BYTES : UNKNOWN_MAX_BYTES);
+    if (wanted > flow->allowance_bytes) {
+        flow->allowance_bytes +=
+            (uint32_t)gb_limits_take_socket(socket->loop->limits, flow->allowance_bytes, wanted,
+                                            is_fast ? kind : GB_LIMITS_FLOW_NEW);
+        begin_period(socket);
+    }
+}
+
+static void shrink(struct gb_allowance *socket, struct gb_allowance_flow *flow, uint64_t bytes)
+{
+    bytes = gb_max(bytes, socket->min_bytes);
+    if (bytes < flow->allowance_bytes) {
+        gb_limits_give_socket(socket->loop->limits, flow->allowance_bytes - bytes);
+        flow->allowance_bytes = (uint32_t)bytes;
+    }
+}
+
+/* Sets the buffer to the allowance, which stops the kernel from sizing it. */
+static void set_buffer(const struct gb_allowance *socket, struct gb_allowance_flow *flow)
+{
+    if (flow->buffer_bytes == flow->allowance_bytes) {
+        return;
+    }
+    flow->buffer_bytes = flow->allowance_bytes;
+    const int bytes = (int)flow->buffer_bytes;
+    const int half = bytes / 2; /* the kernel doubles the value */
+    if (flow == &socket->out) {
+        (void)setsockopt(socket->fd, SOL_SOCKET, SO_SNDBUF, &half, sizeof(half));
+    } else {
+        (void)setsockopt(socket->fd, SOL_SOCKET, SO_RCVBUF, &half, sizeof(half));
+        (void)setsockopt(socket->fd, IPPROTO_TCP, TCP_WINDOW_CLAMP, &bytes, sizeof(bytes));
+    }
+}
+
+/* Applies an allowance that has grown to a buffer that was set. A large one is left to the kernel
+ * again, because net.core.wmem_max and rmem_max, which limit a set buffer, are usually small. */
+static void enlarge_buffer(const struct gb_allowance *socket, struct gb_allowance_flow *flow)
+{
+    int option = flow == &socket->out ? SO_SNDBUF : SO_RCVBUF;
+    set_buffer(socket, flow);
+    if (flow->allowance_bytes >= FAST_BYTES && gb_listen_unlock_buffer(socket->fd, option)) {
+        flow->buffer_bytes = 0;
+    }
+}
+
+/* ---- output -------------------------------------------------------------------------------- */
+
+/* Returns the length of the send queue. */
+static uint64_t check_output(struct gb_allowance *socket)
+{
+    int queued = 0;
+    if (ioctl(socket->fd, SIOCOUTQ, &queued) != 0) {
+        queued = 0;
+    }
+    socket->out.checked_bytes = (int64_t)*socket->out.total_bytes - queued;
+    return (uint64_t)queued;
+}
+
+size_t gb_allowance_space(struct gb_allowance *socket, size_t len)
+{
+    struct gb_allowance_flow *out = &socket->out;
+    /* The queue holds at most what was not delivered at the last check. */
+    if ((int64_t)(*socket->out.total_bytes + len) - out->checked_bytes <=
+        (int64_t)out->allowance_bytes) {
+        return len;
+    }
+    uint64_t queued = check_output(socket);
+    uint32_t before = out->allowance_bytes;
+    /* Twice the need, so that the next writes need no check. */
+    grow(socket, out, 2 * (queued + len));
+    /* The listener's small limit on unsent output would wake the loop too often for a fast peer. */
+    if (out->allowance_bytes > gb_max(before, UNKNOWN_MAX_BYTES)) {
+        const int bytes = (int)out->allowance_bytes;
+        (void)setsockopt(socket->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof(bytes));
+    }
+    if (out->buffer_bytes != 0 && out->allowance_bytes > before) {
+        enlarge_buffer(socket, out);
+    }
+    uint64_t space = out->allowance_bytes - gb_min(out->allowance_bytes, queued);
+    /* With a larger buffer the socket would stay writable, and the loop would spin. */
+    if (space < len && space < out->allowance_bytes / 4) {
+        set_buffer(socket, out);
+    }
+    return (size_t)gb_min(len, space);
+}
+
+void gb_allowance_discard(struct gb_allowance *socket, uint64_t kept_bytes)
+{
+    const struct linger reset = {.l_onoff = 1};
+    if (check_output(socket) > kept_bytes) {
+        (void)setsockopt(socket->fd, SOL_SOCKET, SO_LINGER, &reset, sizeof(reset));
+    }
+}
+
+/* ---- input --------------------------------------------------------------------------------- */
+
+void gb_allowance_received(struct gb_allowance *socket)
+{
+    struct gb_allowance_flow *in = &socket->in;
+    if ((int64_t)*in->total_bytes - in->checked_bytes < in->allowance_bytes / 2) {
+        return;
+    }
+    in->checked_bytes = (int64_t)*in->total_bytes;
+    int bytes = 0;
+    if (getsockopt(socket->fd, SOL_SOCKET, SO_RCVBUF, &bytes, &(socklen_t){sizeof(bytes)}) != 0) {
+        return;
+    }
+    if (in->buffer_bytes != 0) {
+        if (socket->loop->now_ms - socket->checked_ms < ROUND_TRIP_MS) {
+            grow(socket, in, 4 * (uint64_t)in->allowance_bytes);
+        }
+        /* A client that connected before its listener was limited has a larger buffer already. */
+        if (in->allowance_bytes > gb_max(in->buffer_bytes, (uint32_t)bytes)) {
+            enlarge_buffer(socket, in);
+        }
+        socket->checked_ms = socket->loop->now_ms;
+        return;
+    }
+    if ((uint32_t)bytes <= in->allowance_bytes) {
+        return;
+    }
+    /* The kernel has seen the transfer's speed, or it would not have enlarged the buffer. */
+    in->allowance_bytes += (uint32_t)gb_limits_take_socket(
+        socket->loop->limits, in->allowance_bytes, (uint64_t)bytes, GB_LIMITS_FLOW_IN);
+    begin_period(socket);
+    if (in->allowance_bytes < (uint32_t)bytes) {
+        set_buffer(socket, in);
+    }
+}
+
+/* Shrinks the receive buffer of a transfer that has slowed down, if others need the memory. */
+static void shrink_input(struct gb_allowance *socket)
+{
+    struct gb_allowance_flow *in = &socket->in;
+    uint64_t received = *in->total_bytes - (uint64_t)in->period_bytes;
+    int unread = 0;
+    struct tcp_info info;
+    in->period_bytes = (int64_t)*in->total_bytes;
+    if (received >= in->allowance_bytes / 2 || in->allowance_bytes == socket->min_bytes ||
+        !gb_limits_are_sockets_short(socket->loop->limits) ||
+        ioctl(socket->fd, SIOCINQ, &unread) != 0 ||
+        getsockopt(socket->fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){sizeof(info)}) != 0) {
+        return;
+    }
+    /* Packets take up to twice the memory of their contents. */
+    shrink(socket, in,
+           gb_max(gb_max(received, 2 * (uint64_t)unread),
+                  (uint64_t)SHRUNK_PACKETS * info.tcpi_advmss));
+    set_buffer(socket, in);
+}
+
+/* ---- lifecycle ------------------------------------------------------------------------------ */
+
+static void on_period(struct gb_deadline *deadline)
+{
+    struct gb_allowance *socket = GB_CONTAINER_OF(deadline, struct gb_allowance, period);
+    struct gb_allowance_flow *out = &socket->out;
+    uint64_t min_bytes = socket->min_bytes;
+    if (out->allowance_bytes > min_bytes) {
+        uint64_t queued = check_output(socket);
+        shrink(socket, out,
+               gb_max(queued, (uint64_t)llabs(out->checked_bytes - out->period_bytes)));
+    }
+    out->period_bytes = out->checked_bytes;
+    shrink_input(socket);
+    if (out->allowance_bytes > min_bytes || socket->in.allowance_bytes > min_bytes) {
+        begin_period(socket);
+    }
+}
+
+void gb_allowance_init(struct gb_allowance *socket)
+{
+    socket->out.allowance_bytes = socket->in.allowance_bytes = socket->min_bytes;
+    socket->checked_ms = socket->loop->now_ms;
+    socket->period.fire = on_period;
+    if (socket->min_bytes < TIGHT_BYTES && gb_listen_lock_receive_buffer(socket->fd)) {
+        socket->in.buffer_bytes = socket->min_bytes;
+    }
+}
+
+void gb_allowance_fini(struct gb_allowance *socket)
+{
+    gb_wheel_drop(&socket->loop->wheel, &socket->period);
+    shrink(socket, &socket->out, 0);
+    shrink(socket, &socket->in, 0);
+}

@@ -1,0 +1,76 @@
+/* The socket allowances of libcurl's connections. See origin_buffers.h. */
+#include "server/origin/origin_buffers.h"
+
+#include <stdlib.h>
+
+#include "base/bits.h"
+#include "server/loop/allowance.h"
+
+/* libcurl gets this much even if the socket is full, so that it tries to send and then waits. */
+#define SEND_MIN_BYTES 1024u
+#define ALERT_BYTES    256u /* enough for the message that closes a TLS session */
+
+struct gb_origin_buffers_entry {
+    LIST_ENTRY(gb_origin_buffers_entry) link;
+    struct gb_allowance socket;
+    uint64_t sent_bytes;
+    uint64_t received_bytes;
+};
+
+static struct gb_origin_buffers_entry *find(const struct gb_origin_buffers *buffers, int fd)
+{
+    struct gb_origin_buffers_entry *entry =
+        LIST_FIRST(&buffers->buckets[(unsigned)fd % GB_ORIGIN_BUFFERS_BUCKETS]);
+    while (entry != NULL && entry->socket.fd != fd) {
+        entry = LIST_NEXT(entry, link);
+    }
+    return entry;
+}
+
+/* Returns NULL if `fd` is negative or malloc fails. */
+static struct gb_origin_buffers_entry *find_or_add(struct gb_origin_buffers *buffers, int fd)
+{
+    struct gb_origin_buffers_entry *entry = find(buffers, fd);
+    if (entry == NULL && fd >= 0 && (entry = calloc(1, sizeof(*entry))) != NULL) {
+        entry->socket =
+            (struct gb_allowance){.loop = buffers->loop,
+                                  .fd = fd,
+                                  .min_bytes = buffers->loop->limits->set.origin_socket_bytes,
+                                  .out.total_bytes = &entry->sent_bytes,
+                                  .in.total_bytes = &entry->received_bytes};
+        gb_allowance_init(&entry->socket);
+        LIST_INSERT_HEAD(&buffers->buckets[(unsigned)fd % GB_ORIGIN_BUFFERS_BUCKETS], entry, link);
+    }
+    return entry;
+}
+
+void gb_origin_buffers_received(struct gb_origin_buffers *buffers, int fd, size_t len)
+{
+    struct gb_origin_buffers_entry *entry = find_or_add(buffers, fd);
+    if (entry != NULL) {
+        entry->received_bytes += len;
+        gb_allowance_received(&entry->socket);
+    }
+}
+
+size_t gb_origin_buffers_send(struct gb_origin_buffers *buffers, int fd, size_t len)
+{
+    struct gb_origin_buffers_entry *entry = find_or_add(buffers, fd);
+    if (entry == NULL) {
+        return (size_t)gb_min(len, buffers->loop->limits->set.origin_socket_bytes / 2);
+    }
+    len = (size_t)gb_max(gb_allowance_space(&entry->socket, len), gb_min(len, SEND_MIN_BYTES));
+    entry->sent_bytes += len;
+    return len;
+}
+
+void gb_origin_buffers_close(struct gb_origin_buffers *buffers, int fd)
+{
+    struct gb_origin_buffers_entry *entry = find(buffers, fd);
+    if (entry != NULL) {
+        gb_allowance_discard(&entry->socket, ALERT_BYTES);
+        gb_allowance_fini(&entry->socket);
+        LIST_REMOVE(entry, link);
+        free(entry);
+    }
+}

@@ -1,0 +1,32 @@
+/*
+ * Gives libcurl's connections the same socket allowances as those of clients (loop/allowance.h).
+ *
+ * A connection is registered when it first carries a body. libcurl reports the close of such a
+ * socket, but not that of every failed attempt to connect.
+ *
+ * Threads: the thread of the loop.
+ */
+#ifndef GB_SERVER_ORIGIN_BUFFERS_H
+#define GB_SERVER_ORIGIN_BUFFERS_H
+
+#include <sys/queue.h>
+
+#include "server/loop/loop.h"
+
+#define GB_ORIGIN_BUFFERS_BUCKETS 256u
+
+/* The connections of one loop, hashed by descriptor. Its owner sets `loop` and zeroes the rest. */
+struct gb_origin_buffers {
+    struct gb_loop *loop;
+    LIST_HEAD(, gb_origin_buffers_entry) buckets[GB_ORIGIN_BUFFERS_BUCKETS];
+};
+
+/* Reports that `len` bytes of a body have arrived. `fd` is negative if it is not known. */
+void gb_origin_buffers_received(struct gb_origin_buffers *buffers, int fd, size_t len);
+/* Returns how many of `len` bytes libcurl may send now, and counts them as sent. Returns 0 only if
+ * `len` is 0. `fd` is negative if it is not known. */
+size_t gb_origin_buffers_send(struct gb_origin_buffers *buffers, int fd, size_t len);
+/* Call before any socket of libcurl is closed. */
+void gb_origin_buffers_close(struct gb_origin_buffers *buffers, int fd);
+
+#endif
