@@ -110,10 +110,9 @@ struct gb_http_object {
     char etag[GB_HTTP_ETAG_BYTES];
     int64_t modified_ms; /* -1: unknown */
     unsigned char *meta; /* an owned copy of the metadata, of info.meta_len bytes */
-    int status;          /* 200, or the status of a cached response from an origin */
-    /* Locates the pages of an object that is cached in pages; otherwise its id is 0. */
-    struct gb_origin_record record;
-    bool from_origin; /* the object is a cached response from an origin */
+    /* What `meta` says of a response from an origin. Any other object has the status 200, and no
+     * record. */
+    struct gb_origin_kept kept;
 };
 
 /* A lookup of the request's key: a read of the object's metadata, and optionally of its value. */

@@ -104,8 +104,9 @@ enum gb_http_outcome gb_http_dav_propfind(struct gb_http_conn *conn, struct gb_h
     if (request->lookup.result != GOBLIN_OK) {
         return gb_http_respond_read_error(conn, request->lookup.result);
     }
-    return request->lookup.object.status == 200 ? respond_properties(conn, &request->lookup.object)
-                                                : gb_http_respond_error(conn, GOBLIN_MISS);
+    return request->lookup.object.kept.cache.status == 200
+               ? respond_properties(conn, &request->lookup.object)
+               : gb_http_respond_error(conn, GOBLIN_MISS);
 }
 
 static enum gb_http_outcome make_collection(struct gb_http_conn *conn, struct gb_http_input *input)

@@ -22,7 +22,7 @@ static enum gb_http_outcome respond_head(struct gb_http_conn *conn)
     const struct gb_http_object *object = &conn->request.lookup.object;
     struct gb_http_response *response = gb_http_response_bodiless(conn, object->info.size);
     gb_http_add_object(conn, response, object, "");
-    return gb_http_respond(conn, object->status, response);
+    return gb_http_respond(conn, object->kept.cache.status, response);
 }
 
 /* Responds with 416. */
@@ -45,8 +45,8 @@ static enum gb_http_outcome respond_unsatisfiable(struct gb_http_conn *conn)
 static bool respond_to_conditions(struct gb_http_conn *conn, enum gb_http_outcome *result)
 {
     const struct gb_http_object *object = &conn->request.lookup.object;
-    switch (object->status < 300 ? gb_http_evaluate_conditions(conn, object, true)
-                                 : GB_HTTP_PROCEED) {
+    switch (object->kept.cache.status < 300 ? gb_http_evaluate_conditions(conn, object, true)
+                                            : GB_HTTP_PROCEED) {
     case GB_HTTP_PROCEED:
     case GB_HTTP_BAD_CONDITION:
         return false;
@@ -100,7 +100,7 @@ enum gb_http_outcome gb_http_get_select(struct gb_http_conn *conn, struct gb_htt
         return respond_head(conn);
     }
     /* Range applies only to a 200 response, and only if any If-Range matches. */
-    if (object->status == 200 &&
+    if (object->kept.cache.status == 200 &&
         gb_http_range_if(request->fields.if_range, gb_http_text_of(object->etag),
                          object->modified_ms, conn->http->loop->wall_ms / 1000)) {
         selection = gb_http_range_resolve(request->fields.range, object->info.size, ranges);
@@ -108,7 +108,7 @@ enum gb_http_outcome gb_http_get_select(struct gb_http_conn *conn, struct gb_htt
     if (selection == GB_HTTP_RANGE_NONE) {
         return respond_unsatisfiable(conn);
     }
-    request->status = selection == GB_HTTP_RANGE_PART ? 206 : object->status;
+    request->status = selection == GB_HTTP_RANGE_PART ? 206 : object->kept.cache.status;
     if (selection == GB_HTTP_RANGE_WHOLE) {
         ranges->at[0] = (struct gb_http_range){0, object->info.size};
         ranges->count = 1;
@@ -216,7 +216,7 @@ static enum gb_http_outcome advance_get(struct gb_http_conn *conn)
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
     }
-    if (request->lookup.object.record.id != 0) { /* only a proxy can serve a paged object */
+    if (request->lookup.object.kept.record.id != 0) { /* only a proxy can serve a paged object */
         request->lookup.result = GOBLIN_MISS;
     }
     if (request->lookup.result != GOBLIN_OK) {

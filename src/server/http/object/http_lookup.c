@@ -37,23 +37,19 @@ void gb_http_object_clear(struct gb_http_object *object)
     *object = (struct gb_http_object){.modified_ms = -1};
 }
 
-/* Sets the status, entity tag and page record from the metadata of a cached origin response.
- * Returns false if the object is not such a response. */
-static bool read_cached_response(struct gb_http_object *object)
+/* Parses the metadata, and sets the entity tag. */
+static void read_meta(struct gb_http_object *object)
 {
-    struct gb_origin_kept kept;
-    gb_origin_kept_read(&kept, object->meta, object->info.meta_len, object->info.expires_ms);
-    if (!kept.is_object) {
-        return false;
+    struct gb_origin_kept *kept = &object->kept;
+    gb_origin_kept_read(kept, object->meta, object->info.meta_len, object->info.expires_ms);
+    if (!kept->is_object) {
+        kept->cache.status = 200;
+        kept->record = (struct gb_origin_record){0};
+        gb_http_etag(object->etag, object->info.version, object->info.size);
+    } else if (kept->etag.len > 0 && kept->etag.len < sizeof(object->etag)) {
+        memcpy(object->etag, kept->etag.at, kept->etag.len); /* the rest is zero */
     }
-    size_t len = kept.etag.len < sizeof(object->etag) ? kept.etag.len : 0;
-    if (len > 0) {
-        memcpy(object->etag, kept.etag.at, len);
-    }
-    object->etag[len] = '\0';
-    object->record = kept.record;
-    object->status = kept.cache.status;
-    return true;
+    object->modified_ms = kept->modified_ms;
 }
 
 /* If memory is short, the metadata is omitted and info.meta_len is 0. */
@@ -68,12 +64,7 @@ void gb_http_object_fill(struct gb_http_object *object, const struct goblin_info
         memcpy(object->meta, meta.data, meta.len);
         object->info.meta_len = (uint16_t)meta.len;
     }
-    object->status = 200;
-    object->from_origin = read_cached_response(object);
-    if (!object->from_origin) {
-        gb_http_etag(object->etag, info->version, info->size);
-    }
-    object->modified_ms = gb_http_meta_modified_ms(object->meta, object->info.meta_len);
+    read_meta(object);
 }
 
 bool gb_http_has_conditions(const struct gb_http_conn *conn)
@@ -294,7 +285,7 @@ void gb_http_add_object(struct gb_http_conn *conn, struct gb_http_response *resp
 {
     int64_t now_ms = conn->http->loop->wall_ms;
     /* A cached response that has its origin's header lines is served with those. */
-    if (object->from_origin &&
+    if (object->kept.is_object &&
         conn->http->hooks->add_origin_headers(conn, response, object, type)) {
         return;
     }

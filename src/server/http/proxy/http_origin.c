@@ -175,7 +175,7 @@ static int save_stale_meta(struct gb_http_conn *conn)
 static enum gb_http_outcome serve_object(struct gb_http_conn *conn)
 {
     conn->request.origin->phase = GB_HTTP_ORIGIN_SERVE;
-    if (conn->request.lookup.object.record.id != 0) {
+    if (conn->request.lookup.object.kept.record.id != 0) {
         return gb_http_pages_serve(conn);
     }
     gb_origin_ticket_cancel(&conn->request.origin->ticket);
@@ -296,7 +296,8 @@ static bool is_validated(const struct gb_http_origin *origin, const struct gb_ht
 {
     return origin->stored.state == GB_HTTP_STORED_VALIDATED &&
            (object->info.version == origin->stored.version ||
-            (object->record.id != 0 && object->record.id == origin->stored.kept.record.id));
+            (object->kept.record.id != 0 &&
+             object->kept.record.id == origin->stored.kept.record.id));
 }
 
 /* Acts on a finished lookup: serves the object, selects a variant, revalidates, or fetches. */
@@ -304,7 +305,6 @@ static enum gb_http_outcome handle_lookup(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     const struct gb_http_object *object = &conn->request.lookup.object;
-    struct gb_origin_kept kept;
     /* A cache treats any failed lookup as a miss. Store mode reports a read error, since the store
      * may hold the only copy. */
     if (gb_backend_classify_read(conn->request.lookup.result) != GB_READ_FAILURE_OTHER &&
@@ -321,12 +321,12 @@ static enum gb_http_outcome handle_lookup(struct gb_http_conn *conn)
     if (origin->stored.state == GB_HTTP_STORED_VALIDATED) {
         origin->stored.state = GB_HTTP_STORED_NONE;
     }
-    if (object->from_origin && (object->info.flags & GB_ORIGIN_HEAD_APART) != 0 &&
+    if (object->kept.is_object && (object->info.flags & GB_ORIGIN_HEAD_APART) != 0 &&
         !gb_http_origin_load_head(conn)) {
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
     }
-    gb_origin_kept_read(&kept, object->meta, object->info.meta_len, object->info.expires_ms);
+    const struct gb_origin_kept kept = object->kept; /* a new lookup clears the original */
     origin->stored.version = object->info.version;
     if (kept.is_vary && origin->variant.len == 0) {
         return choose_variant(conn, kept.vary, &kept);
@@ -459,8 +459,8 @@ static enum gb_http_outcome serve_record(struct gb_http_conn *conn,
     origin->status.forward_status = gb_origin_run_status(origin->follower);
     origin->status.stored = facts->version != 0;
     origin->status.collapsed = !facts->first;
-    return request->lookup.object.record.id != 0 ? serve_object(conn)
-                                                 : gb_http_respond_error(conn, -ENOMEM);
+    return request->lookup.object.kept.record.id != 0 ? serve_object(conn)
+                                                      : gb_http_respond_error(conn, -ENOMEM);
 }
 
 /* Handles another client's response that this client may use only after validation. Sends a

@@ -63,7 +63,9 @@ bool gb_http_origin_load_head(struct gb_http_conn *conn)
         return origin->apart.pending == NULL;
     }
     /* The object's own headers are out of date, so it counts as stale until the others are read. */
-    request->lookup.object.info.expires_ms = 0;
+    struct gb_http_object *object = &request->lookup.object;
+    object->info.expires_ms = 0;
+    gb_origin_kept_read(&object->kept, object->meta, object->info.meta_len, 0);
     struct gb_http_origin_apart *apart =
         malloc(sizeof(*apart) + request->key_len + GB_ORIGIN_SUFFIX_MAX);
     if (apart == NULL) {

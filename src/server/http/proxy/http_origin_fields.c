@@ -15,11 +15,6 @@ static bool is_name(struct gb_http_text name, struct gb_http_text other)
     return name.len == other.len && gb_http_text_same_name(name, other);
 }
 
-static void read_kept(struct gb_origin_kept *kept, const struct gb_http_object *object)
-{
-    gb_origin_kept_read(kept, object->meta, object->info.meta_len, object->info.expires_ms);
-}
-
 /* ---- redirects ----------------------------------------------------------------------------- */
 
 static bool begins_with(struct gb_http_text text, const char *prefix)
@@ -162,31 +157,29 @@ static void add_age(struct gb_http_conn *conn, struct gb_http_response *response
 bool gb_http_origin_add_object(struct gb_http_conn *conn, struct gb_http_response *response,
                                const struct gb_http_object *object, const char *type)
 {
-    struct gb_origin_kept kept;
-    read_kept(&kept, object);
-    if (kept.lines.at == NULL) {
+    const struct gb_origin_kept *kept = &object->kept;
+    if (kept->lines.at == NULL) {
         return false;
     }
-    if (!add_origin_lines(conn, response, kept.lines, type, true) && type != NULL &&
-        object->status == 200) {
+    if (!add_origin_lines(conn, response, kept->lines, type, true) && type != NULL &&
+        kept->cache.status == 200) {
         gb_http_add_field(response, "Accept-Ranges", "bytes");
     }
     add_cookies(conn->request.origin, response);
-    add_age(conn, response, &kept);
+    add_age(conn, response, kept);
     return true;
 }
 
 bool gb_http_origin_add_age(struct gb_http_conn *conn, struct gb_http_response *response,
                             const struct gb_http_object *object)
 {
-    struct gb_origin_kept kept;
-    read_kept(&kept, object);
-    if (!kept.is_object) {
+    const struct gb_origin_kept *kept = &object->kept;
+    if (!kept->is_object) {
         return false;
     }
-    add_age(conn, response, &kept);
-    if (kept.has_expires) {
-        gb_http_add_date(response, "Expires", (kept.birth_s + kept.lifetime_s) * 1000);
+    add_age(conn, response, kept);
+    if (kept->has_expires) {
+        gb_http_add_date(response, "Expires", (kept->birth_s + kept->lifetime_s) * 1000);
     }
     return true;
 }

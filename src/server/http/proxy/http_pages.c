@@ -85,13 +85,11 @@ static bool is_beyond_encoded_size(const struct gb_http_conn *conn)
 {
     const struct gb_http_object *object = &conn->request.lookup.object;
     struct gb_http_ranges ranges;
-    struct gb_origin_kept record;
-    if (gb_http_range_resolve(conn->request.fields.range, object->record.size, &ranges) !=
+    if (gb_http_range_resolve(conn->request.fields.range, object->kept.record.size, &ranges) !=
         GB_HTTP_RANGE_NONE) {
         return false;
     }
-    gb_origin_kept_read(&record, object->meta, object->info.meta_len, 0);
-    return gb_http_origin_is_encoded_range(conn, record.lines);
+    return gb_http_origin_is_encoded_range(conn, object->kept.lines);
 }
 
 static struct gb_origin_span span_of(struct gb_http_range range)
@@ -103,7 +101,7 @@ static bool lacks_pages(struct gb_http_conn *conn, const struct gb_http_ranges *
 {
     for (size_t i = 0; i < ranges->count; i++) {
         const struct gb_origin_span missing = gb_http_runs_find_missing(
-            conn->http->loop, &conn->request.lookup.object.record, span_of(ranges->at[i]));
+            conn->http->loop, &conn->request.lookup.object.kept.record, span_of(ranges->at[i]));
         if (missing.first < missing.end) {
             return true;
         }
@@ -124,10 +122,10 @@ bool gb_http_pages_are_missing(struct gb_http_conn *conn)
     }
     if (is_get && gb_http_range_if(request->fields.if_range, gb_http_text_of(object->etag),
                                    object->modified_ms, conn->http->loop->wall_ms / 1000)) {
-        selection = gb_http_range_resolve(request->fields.range, object->record.size, &ranges);
+        selection = gb_http_range_resolve(request->fields.range, object->kept.record.size, &ranges);
     }
     if (selection == GB_HTTP_RANGE_WHOLE) {
-        ranges.at[0] = (struct gb_http_range){0, object->record.size};
+        ranges.at[0] = (struct gb_http_range){0, object->kept.record.size};
         ranges.count = 1;
     }
     return selection != GB_HTTP_RANGE_NONE && lacks_pages(conn, &ranges);
@@ -424,7 +422,7 @@ static bool adopt_headers(struct gb_http_conn *conn)
     gb_http_origin_keep_cookies(origin);
     gb_http_object_fill(object, &info, facts.meta);
     origin->stored.state = GB_HTTP_STORED_NONE;
-    return object->meta != NULL && object->record.id != 0;
+    return object->meta != NULL && object->kept.record.id != 0;
 }
 
 /* Waits for the headers of the request's run. Returns true if they have matched. Otherwise sets
@@ -557,7 +555,7 @@ static enum gb_http_outcome begin_paging(struct gb_http_conn *conn)
     struct gb_http_origin *origin = request->origin;
     struct gb_http_object *object = &request->lookup.object;
     struct gb_http_ranges ranges;
-    object->info.size = object->record.size;
+    object->info.size = object->kept.record.size;
     if (gb_http_get_select(conn, &ranges) == GB_HTTP_RESPONDED) {
         return GB_HTTP_RESPONDED;
     }
@@ -566,7 +564,7 @@ static enum gb_http_outcome begin_paging(struct gb_http_conn *conn)
         return gb_http_respond_error(conn, -ENOMEM);
     }
     *pages = (struct gb_http_pages){
-        .conn = conn, .record = object->record, .range = span_of(ranges.at[0])};
+        .conn = conn, .record = object->kept.record, .range = span_of(ranges.at[0])};
     if (origin->follower != NULL && gb_origin_is_first(origin->follower)) {
         const struct gb_origin_span body = pages->fetched = gb_origin_run_span(origin->follower);
         /* An origin may send less than the range that was requested. */

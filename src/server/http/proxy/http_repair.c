@@ -49,9 +49,8 @@ bool gb_http_repair_may_try(struct gb_http_conn *conn, uint64_t at)
 
 /* ---- whole responses ------------------------------------------------------------------------ */
 
-/* Returns the bytes that the response still needs, and the representation that it has begun with.
- * `kept` provides memory for the result. */
-static struct gb_origin_part find_rest(const struct gb_http_conn *conn, struct gb_origin_kept *kept)
+/* Returns the bytes that the response still needs, and the representation that it has begun with. */
+static struct gb_origin_part find_rest(const struct gb_http_conn *conn)
 {
     const struct gb_http_origin *origin = conn->request.origin;
     const struct gb_http_object *object = &conn->request.lookup.object;
@@ -61,8 +60,7 @@ static struct gb_origin_part find_rest(const struct gb_http_conn *conn, struct g
         part.of = gb_origin_match_head(gb_origin_head(origin->parked),
                                        gb_origin_facts(origin->parked).variant);
     } else {
-        gb_origin_kept_read(kept, object->meta, object->info.meta_len, 0);
-        part.of = gb_origin_match_kept(kept, object->info.size);
+        part.of = gb_origin_match_kept(&object->kept, object->info.size);
     }
     return part;
 }
@@ -73,8 +71,7 @@ static void request_rest(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     struct gb_http_origin *origin = request->origin;
-    struct gb_origin_kept kept;
-    const struct gb_origin_part part = find_rest(conn, &kept);
+    const struct gb_origin_part part = find_rest(conn);
     char range[GB_HTTP_RUNS_RANGE_MAX];
     struct gb_origin_fetch_args args = {
         .key = {request->key, request->key_len},
@@ -96,9 +93,8 @@ static bool check_response(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     struct gb_http_repair *repair = &origin->repair;
-    struct gb_origin_kept kept;
     if (repair->offset == UINT64_MAX && gb_origin_state(origin->follower) == GB_ORIGIN_RESPONDED) {
-        const struct gb_origin_part part = find_rest(conn, &kept);
+        const struct gb_origin_part part = find_rest(conn);
         repair->result = gb_origin_match(gb_origin_options(conn->http->origin), &part,
                                          gb_origin_head(origin->follower));
         if (repair->result == GB_ORIGIN_MATCH_PART || repair->result == GB_ORIGIN_MATCH_WHOLE) {
@@ -142,10 +138,10 @@ bool gb_http_repair_begin(struct gb_http_conn *conn)
     struct gb_http_request *request = &conn->request;
     struct gb_http_origin *origin = request->origin;
     GB_DEV_ASSERT(origin->parked == NULL);
-    const bool is_whole =
-        origin->follower != NULL
-            ? gb_origin_head(origin->follower)->cache.status == 200
-            : request->lookup.object.from_origin && request->lookup.object.status == 200;
+    const bool is_whole = origin->follower != NULL
+                              ? gb_origin_head(origin->follower)->cache.status == 200
+                              : request->lookup.object.kept.is_object &&
+                                    request->lookup.object.kept.cache.status == 200;
     if (!is_whole || request->lookup.object.etag[0] != '"' ||
         !gb_http_origin_may_fetch_whole(conn) || gb_http_origin_build_headers(conn) < 0) {
         return false;

@@ -144,7 +144,7 @@ static struct gb_origin_span request_optional(struct gb_http_conn *conn,
                                               struct gb_origin_span span, bool may_join,
                                               struct gb_origin_follower **out)
 {
-    const struct gb_origin_record *record = &conn->request.lookup.object.record;
+    const struct gb_origin_record *record = &conn->request.lookup.object.kept.record;
     const struct gb_origin_span missing = gb_http_runs_find_missing(conn->http->loop, record, span);
     *out = NULL;
     if (missing.first < missing.end) {
@@ -160,7 +160,7 @@ static struct gb_origin_span request_optional(struct gb_http_conn *conn,
 
 void gb_http_runs_complete_edges(struct gb_http_conn *conn, struct gb_origin_span body)
 {
-    const struct gb_origin_record *record = &conn->request.lookup.object.record;
+    const struct gb_origin_record *record = &conn->request.lookup.object.kept.record;
     const struct gb_origin_span whole = gb_http_runs_align(record, body);
     struct gb_origin_span edges[] = {
         {whole.first, whole.first < body.first ? whole.first + 1 : whole.first},
@@ -190,7 +190,7 @@ static void split(struct gb_http_conn *conn, struct gb_http_streams *streams,
                   struct gb_origin_span rest)
 {
     struct gb_origin *origin = conn->http->origin;
-    const uint64_t page_bytes = conn->request.lookup.object.record.page_bytes;
+    const uint64_t page_bytes = conn->request.lookup.object.kept.record.page_bytes;
     const uint64_t first = rest.first - rest.first % page_bytes;
     const uint64_t bytes = gb_origin_reserve_store(origin, conn->http->loop, rest.end - first);
     const uint64_t count =

@@ -60,7 +60,7 @@ bool gb_http_s3_copy_matches(const struct gb_http_conn *conn, const struct gb_or
 
 bool gb_http_s3_copy_lacks_pages(const struct gb_http_conn *conn)
 {
-    const struct gb_origin_record *record = &conn->request.lookup.object.record;
+    const struct gb_origin_record *record = &conn->request.lookup.object.kept.record;
     struct gb_http_ranges ranges;
     if (gb_http_range_resolve(conn->request.fields.range, record->size, &ranges) !=
         GB_HTTP_RANGE_PART) {

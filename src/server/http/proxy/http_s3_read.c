@@ -489,7 +489,7 @@ static enum gb_http_outcome find_copy(struct gb_http_s3_read *read)
         return gb_http_origin_discard_lookup(conn) ? enter_phase(read, PHASE_FETCH)
                                                    : GB_HTTP_PENDING;
     }
-    const struct gb_origin_record record = object->record;
+    const struct gb_origin_record record = object->kept.record;
     gb_metrics_add(conn->http->loop->metrics, GB_METRICS_origin_revalidated,
                    read->source == GRANT_ORIGIN);
     return gb_http_s3_copy_apply_grant(conn, &read->grant, object->info, &record)
@@ -503,7 +503,7 @@ static enum gb_http_outcome serve_copy(struct gb_http_s3_read *read)
     GB_DEV_ASSERT(read->source != GRANT_NONE && (read->grant.scope & GB_ORIGIN_GRANT_READ) != 0);
     struct gb_http_conn *conn = read->conn;
     conn->request.origin->phase = GB_HTTP_ORIGIN_SERVE;
-    enum gb_http_outcome outcome = conn->request.lookup.object.record.id != 0
+    enum gb_http_outcome outcome = conn->request.lookup.object.kept.record.id != 0
                                        ? gb_http_pages_serve(conn)
                                        : gb_http_get(conn, NULL);
     if (outcome == GB_HTTP_RESPONDED && conn->request.origin->use < GB_HTTP_CACHE_BYPASS) {

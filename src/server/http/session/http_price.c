@@ -123,7 +123,7 @@ void gb_http_price_lower(struct gb_http_conn *conn)
     /* The head of the response has been queued, and the metadata is known. With an origin there are
      * up to two copies of it, and the state of a response in pages. */
     const struct gb_http_object *object = &request->lookup.object;
-    bool is_stored = request->origin == NULL || (!request->fetched && object->record.id == 0);
+    bool is_stored = request->origin == NULL || (!request->fetched && object->kept.record.id == 0);
     uint64_t meta_bytes = (uint64_t)object->info.meta_len * (request->origin != NULL ? 2 : 1);
     if (is_stored && meta_bytes < GOBLIN_META_MAX) {
         gb_account_refund(gb_conn_account(conn->socket), GOBLIN_META_MAX - meta_bytes);

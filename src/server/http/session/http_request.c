@@ -334,7 +334,7 @@ static bool is_bad_request(const struct gb_http_request *request)
 {
     return request->status >= 400 && request->status < 500 && request->status != 404 &&
            request->status != 412 && request->status != 416 && !request->fetched &&
-           request->status != request->lookup.object.status;
+           request->status != request->lookup.object.kept.cache.status;
 }
 
 /* Updates the metrics for a finished request, and writes its line of the access log. */
