@@ -18,6 +18,7 @@
 #include "base/bits.h"
 #include "base/explain.h"
 #include "base/rng.h"
+#include "proto/cache/origin_url.h"
 #include "server/origin/origin_internal.h"
 #include "server/origin/origin_path_rules.h"
 #include "server/s3/s3_keys.h"
@@ -183,6 +184,7 @@ static int apply_options(struct gb_origin *origin, const struct gb_origin_option
     while (len > 0 && origin->base[len - 1] == '/') {
         origin->base[--len] = '\0';
     }
+    origin->path = gb_origin_url_path(gb_origin_base(origin));
     uint64_t random = 0;
     if (getrandom(&random, sizeof(random), 0) != (ssize_t)sizeof(random)) {
         return -errno;
@@ -275,6 +277,11 @@ const struct gb_origin_options *gb_origin_options(const struct gb_origin *origin
 struct gb_http_text gb_origin_base(const struct gb_origin *origin)
 {
     return gb_http_text_of(origin->base);
+}
+
+struct gb_http_text gb_origin_path(const struct gb_origin *origin)
+{
+    return origin->path;
 }
 
 void gb_origin_count(const struct gb_origin *origin, uint64_t *running, uint64_t *waiting)

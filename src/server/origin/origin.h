@@ -81,6 +81,8 @@ bool gb_origin_trusts(const struct gb_origin *origin, struct gb_http_text addres
 const struct gb_origin_options *gb_origin_options(const struct gb_origin *origin);
 /* Returns the origin's URL without a trailing slash. */
 struct gb_http_text gb_origin_base(const struct gb_origin *origin);
+/* Returns the path of that URL, which may be empty. */
+struct gb_http_text gb_origin_path(const struct gb_origin *origin);
 
 /* The numbers of transfers that are running, and of requests that wait for one. Threads: any. */
 void gb_origin_count(const struct gb_origin *origin, uint64_t *running, uint64_t *waiting);

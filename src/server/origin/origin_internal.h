@@ -52,7 +52,8 @@
 
 struct gb_origin {
     struct gb_origin_options options;
-    char *base; /* the prefix of every URL, without a trailing slash */
+    char *base;               /* the prefix of every URL, without a trailing slash */
+    struct gb_http_text path; /* the end of `base` */
     /* Random; see gb_origin_name. */
     char name[32];
     /* By loop number; an entry is NULL while that loop is not started. */

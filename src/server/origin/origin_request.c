@@ -8,7 +8,6 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
-#include "proto/cache/origin_url.h"
 #include "proto/http/http_date.h"
 #include "server/origin/origin_internal.h"
 
@@ -334,7 +333,7 @@ static int set_target(struct gb_origin_fill *fill, const char *path)
         if (curl_easy_setopt(fill->transfer.easy, CURLOPT_URL, origin->base) != CURLE_OK) {
             return -ENOMEM;
         }
-        prefix = strcmp(path, "*") == 0 ? "" : gb_origin_url_path(gb_origin_base(origin)).at;
+        prefix = strcmp(path, "*") == 0 ? "" : origin->path.at;
         option = CURLOPT_REQUEST_TARGET;
     }
     char *text = NULL;

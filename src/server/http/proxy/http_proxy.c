@@ -92,7 +92,7 @@ static int make_key(struct gb_http_conn *conn)
     struct gb_http_request *request = &conn->request;
     const struct gb_http_text path = request->parts.path;
     /* If the origin's URL has a path, a request must not climb out of it. */
-    bool confined = gb_origin_url_path(gb_origin_base(conn->http->origin)).len > 0;
+    bool confined = gb_origin_path(conn->http->origin).len > 0;
     if (!is_valid_path(path) || (confined && gb_origin_url_climbs(path)) ||
         (path.at[0] == '*' && request->method != GB_HTTP_OPTIONS)) {
         return -EINVAL;
