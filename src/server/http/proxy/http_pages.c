@@ -355,7 +355,7 @@ static bool produce_body(struct gb_http_conn *conn)
     if (pages->state == STATE_READING || gb_conn_is_blocked(conn->socket)) {
         enum gb_origin_place place;
         (void)gb_http_streams_want(conn, &pages->streams, pages->rest, &place);
-        pages->streams.since_ms = 0;
+        pages->streams.since.ms = 0;
     }
     return pages->rest.first == pages->rest.end;
 }

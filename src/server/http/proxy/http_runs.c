@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "base/bits.h"
 #include "server/http/proxy/http_origin.h"
@@ -17,8 +18,9 @@
 #define JOINED_MS 250 /* that a client waits for another client's run to reach its range */
 
 #define PART_MIN_BYTES      (16 * GB_MIB)
-/* Parallel runs start once one has delivered less than this rate for SLOW_MS. Above it the server's
- * own work is the limit, and parts that go through the store would only add to that. */
+/* Parallel runs start once one has delivered less than this rate for SLOW_MS, while the loop had a
+ * quarter of its time left. Otherwise the server's own work is the limit, and parts that go through
+ * the store would only add to that. */
 #define SLOW_BYTES_PER_MS   (150 * GB_KIB)
 #define SLOW_MS             50
 /* The client must also have received this much, which a socket that is not read does not accept. */
@@ -238,6 +240,20 @@ static void await_joined(struct gb_http_conn *conn, struct gb_http_streams *stre
     }
 }
 
+static int64_t thread_cpu_ms(void)
+{
+    struct timespec used = {0};
+    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
+    return (int64_t)used.tv_sec * 1000 + used.tv_nsec / 1000000;
+}
+
+static bool is_origin_slow(struct gb_http_progress since, struct gb_http_progress now)
+{
+    const int64_t elapsed_ms = now.ms - since.ms;
+    return since.ms != 0 && now.at - since.at < (uint64_t)elapsed_ms * SLOW_BYTES_PER_MS &&
+           now.cpu_ms - since.cpu_ms < elapsed_ms / 4 * 3;
+}
+
 void gb_http_streams_consider(struct gb_http_conn *conn, struct gb_http_streams *streams,
                               struct gb_origin_span rest)
 {
@@ -255,19 +271,18 @@ void gb_http_streams_consider(struct gb_http_conn *conn, struct gb_http_streams 
     if (rest.end - rest.first < 2 * PART_MIN_BYTES || !facts.storing || !facts.first) {
         return;
     }
-    if (streams->since_ms != 0 && now_ms - streams->since_ms < SLOW_MS) {
+    if (streams->since.ms != 0 && now_ms - streams->since.ms < SLOW_MS) {
         return;
     }
     const int64_t delivered = 1 + gb_conn_delivered(conn->socket);
-    const uint64_t slow_bytes = (uint64_t)(now_ms - streams->since_ms) * SLOW_BYTES_PER_MS;
+    const struct gb_http_progress now = {now_ms, thread_cpu_ms(), rest.first};
     streams->delivered = streams->delivered != 0 ? streams->delivered : delivered;
-    if (streams->since_ms != 0 && rest.first - streams->since_at < slow_bytes &&
+    if (is_origin_slow(streams->since, now) &&
         delivered - streams->delivered >= (int64_t)DELIVERED_MIN_BYTES) {
         rest.end = gb_min(rest.end, gb_origin_run_span(origin->follower).end);
         split(conn, streams, (struct gb_origin_span){gb_min(rest.first, rest.end), rest.end});
     }
-    streams->since_ms = now_ms;
-    streams->since_at = rest.first;
+    streams->since = now;
 }
 
 /* Returns whether the part is stored, or a run that has matched is storing it. */

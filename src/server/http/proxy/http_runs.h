@@ -45,15 +45,19 @@ struct gb_http_part {
     struct gb_origin_follower *run;
 };
 
+struct gb_http_progress {
+    int64_t ms;
+    int64_t cpu_ms; /* that the loop's thread has used */
+    uint64_t at;    /* the client's position */
+};
+
 /* The parallel runs of a response, in addition to the request's follower. Initially zero. */
 struct gb_http_streams {
     struct gb_http_part *parts; /* owned; `count` parts in their order */
     unsigned count;
-    uint64_t first;          /* the offset at which the first part begins */
-    uint64_t reserved_bytes; /* see gb_origin_reserve_store */
-    /* When the client began to keep up with the origin, and its position then; 0: it does not. */
-    int64_t since_ms;
-    uint64_t since_at;
+    uint64_t first;                /* the offset at which the first part begins */
+    uint64_t reserved_bytes;       /* see gb_origin_reserve_store */
+    struct gb_http_progress since; /* when the client began to keep up; `ms` is 0 if it does not */
     int64_t joined_ms; /* when it began to wait for a run that is pages behind it; 0: never */
     int64_t delivered; /* 1 + gb_conn_delivered when the client first kept up; 0: it never has */
 };
