@@ -229,7 +229,22 @@ static int run_ranges_rounds(struct gb_net_fixture *fixture, uint64_t range_byte
     return rc < 0 ? rc : gb_net_fixture_run_rounds(fixture, &scattered, 1, error);
 }
 
-/* One half of the case `ranges`, with servers of its own. */
+/* Measures one cold range from an origin that limits each connection, under a new URL each time. */
+static int run_limited_rounds(struct gb_net_fixture *fixture, uint64_t range_bytes,
+                              struct goblin_error *error)
+{
+    const struct gb_net_workload limited = {
+        .name = "cold, limited origin",
+        .connections = 1,
+        .requests = 1,
+        .http = {.prefix = GB_NET_ORIGIN_RATE, .unique = true, .range_bytes = range_bytes},
+        .verify_all = true,
+        .syncs = true,
+    };
+    return gb_net_fixture_run_rounds(fixture, &limited, 1, error);
+}
+
+/* One part of the case `ranges`, with servers of its own. */
 struct ranges_part {
     uint64_t object_bytes; /* a whole number of ranges */
     uint64_t range_bytes;
@@ -274,9 +289,15 @@ int gb_net_case_ranges(struct gb_net *net, struct goblin_error *error)
         .range_bytes = range_bytes,
         .run = run_ranges_rounds,
     };
-    /* Both parts get one size of store, because with --keep the second reopens the first's. */
+    const struct ranges_part limited = {
+        .object_bytes = FETCH_CONNECTIONS * range_bytes,
+        .range_bytes = FETCH_CONNECTIONS * range_bytes,
+        .run = run_limited_rounds,
+    };
+    /* All parts get one size of store, because with --keep the others reopen the first's. */
     const uint64_t stored_bytes = gb_max((options->rounds + 1) * cold.object_bytes,
                                          rest.object_bytes + options->rounds * range_bytes);
     int rc = run_ranges_part(net, &cold, stored_bytes, error);
+    rc = rc < 0 ? rc : run_ranges_part(net, &limited, stored_bytes, error);
     return rc < 0 ? rc : run_ranges_part(net, &rest, stored_bytes, error);
 }

@@ -2,9 +2,11 @@
 #include "bench/net/net_origin.h"
 
 #include "base/bits.h"
+#include "base/clock.h"
 #include "base/explain.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/net_socket.h"
+#include "bench/util/pace.h"
 #include "bench/util/scratch.h"
 #include "proto/http/http_range.h"
 
@@ -23,6 +25,7 @@
 #define ETAG "\"1\""
 
 enum { PIECE_BYTES = 256 << 10, HEAD_BYTES = 512, SLOW_NS = 30 * 1000 * 1000 };
+enum { RATE_BYTES_PER_S = 32 << 20 };
 
 /* One client connection, owned by the thread that serves it. */
 struct connection {
@@ -35,6 +38,7 @@ struct response {
     uint64_t object;
     uint64_t size;
     struct gb_http_range range;
+    uint64_t bytes_per_s; /* 0: unlimited */
     bool is_part;
     bool is_cacheable;
 };
@@ -99,11 +103,14 @@ static bool send_head(int fd, const struct response *response, int flags)
 static bool send_body(struct connection *connection, const struct response *response)
 {
     uint64_t end = response->range.first + response->range.len;
+    struct gb_pace pace = {.started_ns = (uint64_t)gb_now_ns(), .per_s = response->bytes_per_s};
     bool ok = true;
     for (uint64_t at = response->range.first; at < end && ok; at += PIECE_BYTES) {
         uint64_t len = gb_min(end - at, PIECE_BYTES);
         const void *data = gb_payload_window_prepare(&connection->window, response->object,
                                                      response->size, at, len);
+        pace.taken += len;
+        (void)gb_pace_wait(&pace, UINT64_MAX);
         /* Count before sending, so that the counter includes every byte that a client has
          * received. */
         atomic_fetch_add_explicit(connection->origin->body_bytes, len, memory_order_relaxed);
@@ -126,6 +133,7 @@ static bool handle_request(void *arg, int fd, const char *request)
         nanosleep(&(struct timespec){.tv_nsec = SLOW_NS}, NULL);
     }
     struct response response = {.is_cacheable = !skip_prefix(&path, GB_NET_ORIGIN_PASS)};
+    response.bytes_per_s = skip_prefix(&path, GB_NET_ORIGIN_RATE) ? RATE_BYTES_PER_S : 0;
     if (!find_object(&connection->origin->set->corpus, path, &response)) {
         return send_error(fd, "404 Not Found");
     }

@@ -6,6 +6,7 @@
  *     /KEY        may be cached for a day
  *     /pass/KEY   must not be stored
  *     /slow/KEY   like /KEY, after a delay of 30 ms
+ *     /rate/KEY   like /KEY, at 32 MiB/s on each connection
  */
 #ifndef GB_BENCH_NET_ORIGIN_H
 #define GB_BENCH_NET_ORIGIN_H
@@ -18,6 +19,7 @@
 
 #define GB_NET_ORIGIN_PASS "pass/"
 #define GB_NET_ORIGIN_SLOW "slow/"
+#define GB_NET_ORIGIN_RATE "rate/"
 
 /* The fields must not change while the origin runs. */
 struct gb_net_origin {

@@ -275,6 +275,7 @@ for peer in ${proxies/,/ }; do
         fail "wrk's figures for $peer were misread"
     above proxy fetch "$peer" origin_bytes $(((1 + 16 + 128 + 1024) * 1024 - 1))
     above ranges 'cold, sequential' "$peer" origin_bytes $(((2 << 20) - 1))
+    above ranges 'cold, limited origin' "$peer" origin_bytes $(((8 << 20) - 1))
     above ranges 'cold, four connections' "$peer" origin_bytes $(((8 << 20) - 1))
     [ "$(figure ranges 'cold, four connections' "$peer" got_bytes)" = $((8 << 20)) ] ||
         fail "$peer did not send the cold object once"
