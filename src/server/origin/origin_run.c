@@ -177,21 +177,26 @@ bool gb_origin_run_may_join(struct gb_origin_fill *fill, uint64_t record_id,
     return may_join;
 }
 
+/* Only the earliest will last: the readers of the others are about to leave them for it. */
 struct gb_origin_follower *gb_origin_run_follow_earlier(const struct gb_origin_follower *reader,
                                                         struct gb_origin_span missing)
 {
     const struct gb_origin_fill *own = reader->fill;
-    struct gb_origin_follower *earlier = NULL;
+    struct gb_origin_fill *earliest = NULL;
     (void)pthread_mutex_lock(&own->origin->lock);
     for (struct gb_origin_fill *fill = *gb_origin_bucket(own->origin, own->request.base);
-         fill != NULL && earlier == NULL; fill = fill->entry.chain) {
-        if (fill->entry.number < own->entry.number && !gb_origin_is_doomed(fill) &&
-            gb_origin_has_responded(fill) &&
-            gb_origin_run_may_join(fill, own->paging.record.id, missing) &&
-            (earlier = gb_origin_follower_create(fill, reader->loop)) != NULL) {
-            gb_origin_ref(fill);
-            gb_origin_set_wake(earlier, reader->wake, reader->arg);
+         fill != NULL; fill = fill->entry.chain) {
+        if (fill->entry.number < (earliest != NULL ? earliest : own)->entry.number &&
+            !gb_origin_is_doomed(fill) && gb_origin_has_responded(fill) &&
+            gb_origin_run_may_join(fill, own->paging.record.id, missing)) {
+            earliest = fill;
         }
+    }
+    struct gb_origin_follower *earlier =
+        earliest != NULL ? gb_origin_follower_create(earliest, reader->loop) : NULL;
+    if (earlier != NULL) {
+        gb_origin_ref(earliest);
+        gb_origin_set_wake(earlier, reader->wake, reader->arg);
     }
     (void)pthread_mutex_unlock(&own->origin->lock);
     return earlier;

@@ -462,14 +462,22 @@ static bool await_run(struct gb_http_pages *pages, enum gb_http_outcome *outcome
 
 /* Replaces the client's own run by an earlier one that delivers the same bytes. Clients that must
  * each be validated or authorized by the origin then still share one transfer. */
-static void prefer_earlier_run(struct gb_http_pages *pages, struct gb_origin_span missing)
+static void prefer_earlier_run(struct gb_http_pages *pages)
 {
     struct gb_http_origin *origin = pages->conn->request.origin;
+    struct gb_origin_span missing = find_missing(pages);
     if (missing.end - missing.first <= pages->record.page_bytes || pages->losses > 0 ||
         !gb_origin_facts(origin->follower).storing) {
         return;
     }
-    struct gb_origin_follower *earlier = gb_origin_run_follow_earlier(origin->follower, missing);
+    /* A run on another loop may have stored and passed the first missing page since the search. */
+    struct gb_origin_follower *earlier = NULL;
+    uint64_t tried = 0;
+    do {
+        tried = missing.first;
+        earlier = gb_origin_run_follow_earlier(origin->follower, missing);
+        missing = earlier == NULL ? find_missing(pages) : missing;
+    } while (missing.first > tried);
     if (earlier != NULL && gb_origin_run_delivers(earlier, missing)) {
         gb_http_origin_leave(origin);
         origin->follower = earlier;
@@ -487,10 +495,10 @@ static bool secure_bytes(struct gb_http_pages *pages, enum gb_http_outcome *outc
     if (origin->follower != NULL && !await_run(pages, outcome)) {
         return false;
     }
-    const struct gb_origin_span missing = find_missing(pages);
     if (origin->follower != NULL && gb_origin_is_first(origin->follower)) {
-        prefer_earlier_run(pages, missing);
+        prefer_earlier_run(pages);
     }
+    const struct gb_origin_span missing = find_missing(pages);
     if (origin->follower != NULL &&
         (missing.first == missing.end || gb_origin_run_delivers(origin->follower, missing))) {
         pages->fetched = pages->fetched.end > 0 ? pages->fetched : missing;

@@ -345,6 +345,16 @@ class Sharing(Paged):
                 self.assertTrue(bodies == [content(self.version, 0, self.size)] * 6)
                 self.assertLess(sum(sent), 2 * self.size, (target, state))
 
+    def test_readers_that_validate_at_once_all_change_to_the_first_run(self):
+        sent = self.count_bytes()
+        self.size, self.lines[0] = 30 * MIB, "Cache-Control: no-cache"
+        for number in range(6):
+            sent.clear()
+            with ThreadPoolExecutor(8) as pool:
+                for response in pool.map(self.ask, [f"{self.path}/{number}"] * 8, [{"Range": "bytes=0-"}] * 8):
+                    self.assertEqual(len(response.body), self.size)
+            self.assertLess(sum(sent), 2 * self.size)
+
     def test_a_client_that_the_origin_refuses_does_not_read_along(self):
         self.size, self.lines[0] = 32 * MIB, "Cache-Control: no-cache"
         self.count_bytes()
