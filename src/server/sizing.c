@@ -47,8 +47,8 @@
 
 /* Memory limits the transfers from an origin to about one for twice this much of --memory. */
 #define ORIGIN_BYTES_PER_FILE   (64 * GB_KIB)
-#define ORIGIN_POOL_BYTES       (192 * GB_KIB) /* the pool has at least this much for each transfer */
-#define ORIGIN_SOCKET_MIN_BYTES (24 * GB_KIB) /* for each direction */
+#define ORIGIN_POOL_BYTES       (192 * GB_KIB) /* the minimum pool for each transfer */
+#define ORIGIN_SOCKET_MIN_BYTES (24 * GB_KIB)  /* for each direction */
 
 static struct goblin_error *next_warning(struct gb_sizing *sizing)
 {

@@ -325,7 +325,7 @@ static const struct gb_option serve_options[] = {
      .help = "largest response to cache (default: 1G whole, and any size in pages)"},
     GB_OPTION_LIMITED(SIZE, "origin-page", serve_settings, origin.page_bytes, 0, 64 << 20, "SIZE",
                       "page size for ranges and huge objects; 0: no pages (default: 1M)"),
-    GB_OPTION_LIMITED(COUNT, "origin-ahead", serve_settings, origin.pages_ahead, 1, 64, "N",
+    GB_OPTION_LIMITED(COUNT, "origin-ahead", serve_settings, origin.streams, 1, 64, "N",
                       "maximum parallel streams for one long download (default: 8)"),
     {.name = "origin-redirects",
      .kind = GB_OPTION_COUNT,

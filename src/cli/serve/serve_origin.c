@@ -46,7 +46,7 @@ static int fill_pages(struct gb_origin_options *out,
     out->page_bytes = given ? settings->page_bytes : default_bytes;
     /* Without --origin-page, --origin-object also limits the objects that are cached in pages. */
     out->paged_object_bytes = given ? 0 : settings->object_bytes;
-    out->streams = (unsigned)settings->pages_ahead;
+    out->streams = (unsigned)settings->streams;
     if (!out->proxy && (out->page_bytes > 0 || out->streams > 0)) {
         return gb_explain_option(error, "--origin-%s needs --proxy",
                                  out->page_bytes > 0 ? "page" : "ahead");

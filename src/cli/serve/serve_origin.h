@@ -22,7 +22,7 @@ struct gb_serve_origin_settings {
     uint64_t connections;
     uint64_t object_bytes;
     uint64_t page_bytes; /* or GB_SERVE_ORIGIN_NOT_GIVEN */
-    uint64_t pages_ahead;
+    uint64_t streams;
     uint64_t redirects;
     struct gb_option_list bypass_cookies;
     struct gb_option_list path_rules[GB_PATH_RULE_KINDS];

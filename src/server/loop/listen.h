@@ -60,7 +60,7 @@ void gb_listen_close(struct gb_listen_place *place);
 void gb_listen_remove(const char *address);
 
 /* Limits the buffers of a TCP socket before it connects, or of those that a listener accepts. The
- * receive buffer starts at `receive_bytes` at most, and little output waits for the peer's window. */
+ * receive buffer starts at `receive_bytes` at most, and little output waits for the peer. */
 void gb_listen_limit_buffers(int fd, uint32_t receive_bytes);
 
 /* Lets the kernel size a socket's buffer again after SO_SNDBUF or SO_RCVBUF, which `option` names,

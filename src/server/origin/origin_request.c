@@ -224,7 +224,7 @@ static bool is_retry_on_idle_connection(const struct gb_origin_fill *fill)
     return new_connections == 0;
 }
 
-/* Until a request is sent, libcurl may also poll a resolver's socket, or one for another address. */
+/* Until a request is sent, libcurl may also poll a resolver's socket, or another address's. */
 static bool is_bound_to(curl_socket_t fd, int port)
 {
     struct sockaddr_in6 address = {0}; /* IPv4 has the port at the same offset */

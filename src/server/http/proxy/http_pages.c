@@ -2,8 +2,8 @@
  * Serves an object that is cached in pages (docs/adr/0036-pages.md).
  *
  * Problem: a download must work through the cache whenever it works directly. An origin may
- * authorise, count and version each request again, so the response must not depend on a request that
- * is sent after it has begun.
+ * authorise, count and version each request again, so the response must not depend on a request
+ * that is sent after it has begun.
  *
  * Method: one run covers the response from its first missing page to its last, and the response
  * waits for that run's headers. If they do not match the record, the client's own request is sent

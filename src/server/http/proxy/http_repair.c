@@ -49,7 +49,7 @@ bool gb_http_repair_may_try(struct gb_http_conn *conn, uint64_t at)
 
 /* ---- whole responses ------------------------------------------------------------------------ */
 
-/* Returns the bytes that the response still needs, and the representation that it has begun with. */
+/* Returns the bytes that the response still needs, and the representation that it began with. */
 static struct gb_origin_part find_rest(const struct gb_http_conn *conn)
 {
     const struct gb_http_origin *origin = conn->request.origin;
