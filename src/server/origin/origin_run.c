@@ -432,7 +432,8 @@ static enum gb_origin_plan choose_plan(struct gb_origin_fill *fill)
     const bool is_whole =
         run->page.first == number * record->page_bytes &&
         run->page.end == gb_min(run->page.first + record->page_bytes, record->size);
-    if (fill->storing != GB_ORIGIN_STORING_CHOSEN || gb_origin_is_doomed(fill)) {
+    /* After a purge no new request can reach the pages, but slower readers still need them. */
+    if (fill->storing != GB_ORIGIN_STORING_CHOSEN) {
         return GB_ORIGIN_PLAN_PASS;
     }
     if (run->damaged != number + 1 && gb_origin_paging_find(fill->loop, record, number, NULL)) {

@@ -104,6 +104,18 @@ class Downloads(Paged):
         self.begin(self.path, {"Range": "bytes=0-"})
         self.read(6 * MIB + 1, 100)
 
+    def test_a_purge_does_not_cut_the_slower_of_two_clients(self):
+        self.allow(1)
+        slow = self.begin(self.path, {"Range": "bytes=0-"})
+        self.until(lambda: self.has_page(7))
+        fast = self.begin(self.path)
+        self.assertEqual(self.ask("/purge?prefix=/", method="POST", port=1).status, 200)
+        for response in fast, slow:
+            self.assertTrue(response.read() == content(1, 0, self.size))
+        self.allow(1)
+        self.read(0, MIB)
+        self.assertFalse(self.has_page(30))
+
 
 class Repairs(Paged):
     def setUp(self):
