@@ -320,8 +320,11 @@ static enum gb_origin_paging_verdict on_pages_head(struct gb_origin_fill *fill)
         body = (struct gb_origin_span){0, paging->record.size};
     }
     if (is_match(paging->match)) {
-        return begin_run(fill, paging->record, body,
-                         purpose == GB_ORIGIN_FOR_CLIENT && !fill->origin->options.s3);
+        /* A record with a shorter Vary would give this variant's pages to other clients. */
+        const bool renews =
+            purpose == GB_ORIGIN_FOR_CLIENT && !fill->origin->options.s3 &&
+            gb_http_text_equal(fill->request.old.variant, representation_of(fill).variant);
+        return begin_run(fill, paging->record, body, renews);
     }
     if (purpose == GB_ORIGIN_FOR_CLIENT && (status == 429 || status == 503)) {
         fill->storing = GB_ORIGIN_STORING_FORBIDDEN;

@@ -116,6 +116,14 @@ class Downloads(Paged):
         self.read(0, MIB)
         self.assertFalse(self.has_page(30))
 
+    def test_a_run_without_vary_does_not_give_a_variant_to_all(self):
+        self.lines.append("Vary: Cookie")
+        self.read(0, MIB, Cookie="ann")
+        self.lines.pop()
+        self.read(5 * MIB, MIB, Cookie="ann")
+        self.settle()
+        self.assertFalse(self.has_page(0))
+
 
 class Repairs(Paged):
     def setUp(self):
