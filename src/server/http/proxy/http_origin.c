@@ -236,7 +236,7 @@ static enum gb_http_outcome check_freshness(struct gb_http_conn *conn,
         return serve_stale(conn);
     }
     const struct gb_cache_control *control = &conn->request.fields.cache_control;
-    const enum gb_cache_use use = gb_cache_control_use(&kept->cache, control, now_s);
+    const enum gb_cache_use use = gb_http_reuse_evaluate(conn, &kept->cache, kept->lines);
     const bool is_head = conn->request.method == GB_HTTP_HEAD;
     /* Without its pages, a record can neither be served stale nor be confirmed by a 304. Nor does
      * it respond to a HEAD: the ranges that follow would show the origin's present version. */
@@ -585,7 +585,7 @@ static enum gb_http_outcome handle_not_modified(struct gb_http_conn *conn)
      * one. */
     if (!facts.first &&
         !(gb_http_reuse_matches_variant(origin, &facts) && gb_http_reuse_applies(conn, &kept) &&
-          gb_http_reuse_is_usable(conn, &kept.cache))) {
+          gb_http_reuse_is_usable(conn, &kept.cache, kept.lines))) {
         return fetch_unshared(conn);
     }
     if (save_meta(origin, facts.meta, facts.expires_ms) >= 0) {

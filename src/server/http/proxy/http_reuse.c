@@ -7,14 +7,45 @@
 /* A client waits for a range that begins at most this far beyond the bytes that have arrived. */
 #define NEAR_BYTES GB_MIB
 
+/* Returns the rules that the origin has stated in these headers. */
+static struct gb_cache_response read_stated(const struct gb_cache_response *cache,
+                                            struct gb_http_text lines)
+{
+    struct gb_origin_head head;
+    gb_origin_head_read(&head, cache->status, lines, cache->received_s, cache->received_s);
+    gb_origin_head_for_gateway(&head);
+    return head.cache;
+}
+
+/* Returns a response's rules without --path-ttl, if that does not apply to this client. */
+static struct gb_cache_response rules_for_client(const struct gb_http_conn *conn,
+                                                 const struct gb_cache_response *cache,
+                                                 struct gb_http_text lines)
+{
+    const struct gb_path_rules *rules = &gb_origin_options(conn->http->origin)->path_rules;
+    const struct gb_http_origin *origin = conn->request.origin;
+    const struct gb_http_text key = {(const char *)conn->request.key, origin->base_len};
+    const bool has_credentials =
+        origin->client.authorized || origin->client.signed_parts != GB_ORIGIN_SIGNED_NOTHING;
+    struct gb_cache_response own = *cache;
+    if ((has_credentials || origin->client.has_cookie) &&
+        gb_path_rules_ttl_s(rules, key) != GB_CACHE_CONTROL_ABSENT) {
+        struct gb_cache_response stated = read_stated(cache, lines);
+        stated.authorized = has_credentials;
+        stated.with_cookie = origin->client.has_cookie;
+        gb_path_rules_apply_ttl(rules, key, GB_HTTP_TEXT(""), &stated);
+        own.control = stated.control;
+        own.control.max_age_s = gb_cache_control_lifetime(&stated);
+    }
+    return own;
+}
+
 /* Returns whether the cache estimated the response's lifetime (RFC 9111, 4.2.2). The metadata has
  * the lifetime, but only the headers show whether the origin stated it. */
 static bool is_heuristic(const struct gb_origin_kept *kept)
 {
-    struct gb_origin_head head;
-    gb_origin_head_read(&head, kept->cache.status, kept->lines, kept->birth_s, kept->birth_s);
-    gb_origin_head_for_gateway(&head);
-    return gb_cache_control_is_heuristic(&head.cache);
+    const struct gb_cache_response stated = read_stated(&kept->cache, kept->lines);
+    return gb_cache_control_is_heuristic(&stated);
 }
 
 /* Rejects the responses of a former origin, and heuristically fresh ones for a client with cookies.
@@ -35,10 +66,14 @@ bool gb_http_reuse_allows_stale(const struct gb_http_conn *conn, bool offline)
     const struct gb_http_origin *origin = conn->request.origin;
     const struct gb_cache_control *request = &conn->request.fields.cache_control;
     int64_t now_s = conn->http->loop->wall_ms / 1000;
-    return origin->stored.state == GB_HTTP_STORED_STALE && origin->stored.fallback_version == 0 &&
-           (gb_cache_control_use_on_error(&origin->stored.kept.cache, request, now_s) ||
-            (offline && gb_origin_is_proxy(conn->http->origin) &&
-             gb_cache_control_use_offline(&origin->stored.kept.cache, request, now_s)));
+    if (origin->stored.state != GB_HTTP_STORED_STALE || origin->stored.fallback_version != 0) {
+        return false;
+    }
+    const struct gb_cache_response cache =
+        rules_for_client(conn, &origin->stored.kept.cache, origin->stored.kept.lines);
+    return gb_cache_control_use_on_error(&cache, request, now_s) ||
+           (offline && gb_origin_is_proxy(conn->http->origin) &&
+            gb_cache_control_use_offline(&cache, request, now_s));
 }
 
 bool gb_http_reuse_matches_variant(const struct gb_http_origin *origin,
@@ -50,10 +85,19 @@ bool gb_http_reuse_matches_variant(const struct gb_http_origin *origin,
             gb_http_text_equal((struct gb_http_text){own.bytes, own.len}, facts->variant));
 }
 
-bool gb_http_reuse_is_usable(const struct gb_http_conn *conn, const struct gb_cache_response *cache)
+enum gb_cache_use gb_http_reuse_evaluate(const struct gb_http_conn *conn,
+                                         const struct gb_cache_response *cache,
+                                         struct gb_http_text lines)
 {
-    enum gb_cache_use use = gb_cache_control_use(cache, &conn->request.fields.cache_control,
-                                                 conn->http->loop->wall_ms / 1000);
+    const struct gb_cache_response own = rules_for_client(conn, cache, lines);
+    return gb_cache_control_use(&own, &conn->request.fields.cache_control,
+                                conn->http->loop->wall_ms / 1000);
+}
+
+bool gb_http_reuse_is_usable(const struct gb_http_conn *conn, const struct gb_cache_response *cache,
+                             struct gb_http_text lines)
+{
+    const enum gb_cache_use use = gb_http_reuse_evaluate(conn, cache, lines);
     return use == GB_CACHE_FRESH || use == GB_CACHE_BEHIND;
 }
 
@@ -64,7 +108,7 @@ bool gb_http_reuse_may_share(const struct gb_http_conn *conn, const struct gb_or
     if (head->cache.status >= 400 && !head->gateway && !facts->late) {
         return true;
     }
-    return gb_http_reuse_is_usable(conn, &head->cache) &&
+    return gb_http_reuse_is_usable(conn, &head->cache, head->lines) &&
            !(origin->client.has_cookie && gb_cache_control_is_heuristic(&head->cache));
 }
 

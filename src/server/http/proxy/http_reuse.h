@@ -22,9 +22,14 @@ bool gb_http_reuse_allows_stale(const struct gb_http_conn *conn, bool offline);
 bool gb_http_reuse_matches_variant(const struct gb_http_origin *origin,
                                    const struct gb_origin_facts *facts);
 
+/* Returns how the request may use a response with these rules and headers now. */
+enum gb_cache_use gb_http_reuse_evaluate(const struct gb_http_conn *conn,
+                                         const struct gb_cache_response *cache,
+                                         struct gb_http_text lines);
+
 /* Returns whether the request may be served this response without waiting for a validation. */
-bool gb_http_reuse_is_usable(const struct gb_http_conn *conn,
-                             const struct gb_cache_response *cache);
+bool gb_http_reuse_is_usable(const struct gb_http_conn *conn, const struct gb_cache_response *cache,
+                             struct gb_http_text lines);
 
 /* Returns whether the request may have the response of another client's fill. It may if the store
  * could serve that response without validation. With --origin, the clients that waited for the

@@ -164,6 +164,14 @@ class Ttl(Rules):
         for target in "/ttl/a?Signature=made-up", "/ttl/../account", "/ttl/a;b", "/ttl/a%2fb", "/ttl/a\\b", "/TTL/a":
             self.assert_fetched_twice(target)
 
+    def test_a_member_does_not_get_the_page_that_it_keeps_for_visitors(self):
+        for number, member in enumerate((ANN, {"Authorization": "Bearer member"}, {"Signature": "made-up"})):
+            for control in "no-cache", "max-age=0", None:
+                self.serve(control=control)
+                target = f"/ttl/member/{number}/{control}"
+                self.assert_cached(target)
+                self.assertIn("fwd-status=200", self.ask(target, member).getheader("Cache-Status"), target)
+
 
 class DropQuery(Rules):
     site = ""
