@@ -64,6 +64,22 @@ static struct path_byte next_byte(struct gb_http_text *rest)
     return byte;
 }
 
+/* Returns whether decoding the path leaves an escape, as it does with %25%32%65. */
+static bool hides_escape(struct gb_http_text path)
+{
+    char last[3] = {0};
+    char decoded;
+    while (path.len > 0) {
+        memmove(last, last + 1, 2);
+        last[2] = next_byte(&path).value;
+        if (last[0] == '%' &&
+            gb_http_path_decode((struct gb_http_text){last, 3}, &decoded, 1) == 1) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Where the parameters of a segment, which begin at a semicolon, end. That depends on whether a
  * server removes them before or after it decodes the path. */
 enum parameters_end { AT_RAW_SLASH, AT_ANY_SEPARATOR };
@@ -121,6 +137,9 @@ static struct gb_http_text text_of(const struct normal_path *path)
  * encoded slash or twice encoded byte. */
 static bool is_plain(struct gb_http_text path)
 {
+    if (hides_escape(path)) {
+        return false;
+    }
     for (char previous = '/'; path.len > 0;) {
         const struct path_byte byte = next_byte(&path);
         if (byte.escapes > (byte.value != '/') || (unsigned char)byte.value < ' ' ||
@@ -263,7 +282,7 @@ bool gb_path_rules_bypass(const struct gb_path_rules *rules, struct gb_http_text
         return false;
     }
     const struct gb_http_text path = path_of(key);
-    if (path.len == 0 || path.len > PATH_MAX_BYTES) {
+    if (path.len == 0 || path.len > PATH_MAX_BYTES || hides_escape(path)) {
         return true;
     }
     return may_mean_any(prefixes, path, AT_ANY_SEPARATOR) ||

@@ -172,6 +172,11 @@ class Ttl(Rules):
                 self.assert_cached(target)
                 self.assertIn("fwd-status=200", self.ask(target, member).getheader("Cache-Status"), target)
 
+    def test_an_escape_whose_digits_are_encoded_too(self):
+        for target, control in ("/ttl/%25%32%65%25%32%65/account", None), ("/%25%36%31dmin/a", "max-age=600"):
+            self.serve(control=control)
+            self.assert_fetched_twice(target)
+
 
 class DropQuery(Rules):
     site = ""
