@@ -211,8 +211,8 @@ static const char *diagnose_prefix(struct gb_http_text prefix)
     if (prefix.len == 0 || prefix.at[0] != '/' || prefix.len > PATH_MAX_BYTES) {
         return "expected the start of a path, such as /assets/";
     }
-    if (has_any(prefix, "*?#")) {
-        return "expected the start of a path, without a wildcard, query or fragment";
+    if (has_any(prefix, "*?#|^") || prefix.at[prefix.len - 1] == '$') {
+        return "expected the start of a path, without a wildcard, pattern, query or fragment";
     }
     if (has_blank_or_control(prefix) || memmem(prefix.at, prefix.len, ",/", 2) != NULL) {
         return "expected one prefix; repeat the option for several, and write a blank as %20";
@@ -235,7 +235,8 @@ static int64_t parse_ttl(const char *text, struct gb_http_text *prefix)
 
 static const char *diagnose_parameter(struct gb_http_text name)
 {
-    if (name.len == 0 || has_blank_or_control(name) || has_any(name, "=&?#,/")) {
+    if (name.len == 0 || has_blank_or_control(name) || has_any(name, "=&?#,/;|^") ||
+        memmem(name.at, name.len, "_.*", 3) != NULL) {
         return "expected the name of one query parameter, such as fbclid or utm_*";
     }
     return text_before(name, '*').len + 1 < name.len ? "only the last character may be *" : NULL;

@@ -118,6 +118,16 @@ static void diagnose__accepts_the_rules_of_these_tests(void **state)
     }
 }
 
+static void diagnose__refuses_regular_expressions(void **state)
+{
+    (void)state;
+    assert_non_null(gb_path_rules_diagnose(GB_PATH_RULE_BYPASS, "/(admin|cart)/"));
+    assert_non_null(gb_path_rules_diagnose(GB_PATH_RULE_BYPASS, "/login$"));
+    assert_non_null(gb_path_rules_diagnose(GB_PATH_RULE_DROP_QUERY, "gclid|fbclid"));
+    assert_non_null(gb_path_rules_diagnose(GB_PATH_RULE_DROP_QUERY, "utm_.*"));
+    assert_null(gb_path_rules_diagnose(GB_PATH_RULE_DROP_QUERY, "WT.*"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -128,6 +138,7 @@ int main(void)
         cmocka_unit_test(ttl__is_that_of_the_longest_and_last_prefix),
         cmocka_unit_test(drop_query__changes_nothing_else),
         cmocka_unit_test(diagnose__accepts_the_rules_of_these_tests),
+        cmocka_unit_test(diagnose__refuses_regular_expressions),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
