@@ -22,6 +22,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/macros.h"
+#include "server/origin/origin_grant.h"
 #include "server/origin/origin_internal.h"
 
 bool gb_origin_paging_find(struct gb_loop *loop, const struct gb_origin_record *record,
@@ -303,6 +304,22 @@ static enum gb_origin_paging_verdict begin_run(struct gb_origin_fill *fill,
     return GB_ORIGIN_PAGING_RUN;
 }
 
+/* Keeps later requests from getting the record's version. An S3 record stays, since a versionId may
+ * still name it. */
+static void retire_version(struct gb_origin_fill *fill)
+{
+    const struct gb_origin_grant_end end = {
+        .key = fill->request.base, .done = gb_origin_update_done, .arg = fill};
+    if (!fill->origin->options.s3) {
+        if (fill->request.old_version != 0) {
+            gb_origin_update_purge(fill, fill->request.key, fill->request.old_version);
+        }
+    } else if (gb_origin_grant_end(fill->loop, &end) == GB_PENDING) {
+        fill->updates++;
+        gb_origin_ref(fill);
+    }
+}
+
 /* Handles the response to a request for pages. It must be those pages, or the whole of the same
  * version. A client gets the origin's word that it is busy, as it would without the cache. */
 static enum gb_origin_paging_verdict on_pages_head(struct gb_origin_fill *fill)
@@ -330,9 +347,13 @@ static enum gb_origin_paging_verdict on_pages_head(struct gb_origin_fill *fill)
         fill->storing = GB_ORIGIN_STORING_FORBIDDEN;
         return GB_ORIGIN_PAGING_PLAIN;
     }
-    if (purpose == GB_ORIGIN_FOR_REPAIR && paging->match == GB_ORIGIN_MATCH_OTHER_VERSION &&
-        fill->request.old_version != 0) {
-        gb_origin_update_purge(fill, fill->request.key, fill->request.old_version);
+    /* A client's own request follows, and decides. An optional request may get 404 or 410 only
+     * because its link is spent. */
+    const bool is_conclusive = fill->origin->options.s3 || purpose == GB_ORIGIN_FOR_REPAIR ||
+                               (purpose != GB_ORIGIN_FOR_CLIENT && status < 300 &&
+                                !gb_http_text_equal(fill->head.etag, fill->request.old.etag));
+    if (paging->match == GB_ORIGIN_MATCH_OTHER_VERSION && is_conclusive) {
+        retire_version(fill);
     }
     return GB_ORIGIN_PAGING_ABORT;
 }

@@ -19,32 +19,23 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "base/assert.h"
 #include "base/bits.h"
 #include "proto/http/http_encoding.h"
 #include "server/http/proxy/http_origin.h"
 #include "server/http/proxy/http_runs.h"
-#include "server/origin/origin_grant.h"
 #include "server/origin/origin_paging.h"
 
 /* After the store has lost this many pages, the rest of the response bypasses it. */
 #define LOSSES_MAX 2u
 
-enum state {
-    STATE_IDLE,    /* no read of the store is in progress */
-    STATE_READING, /* the request's body reads stored pages, from `rest.first` on */
-    STATE_ENDING,  /* --s3: the object has changed, and its grants are being ended */
-    STATE_CHANGED, /* --s3: they have been */
-};
-
-/* The state of a paged response. If the request ends during STATE_ENDING, on_ended frees it. */
+/* The state of a paged response. */
 struct gb_http_pages {
-    struct gb_http_conn *conn; /* NULL: the request has ended */
+    struct gb_http_conn *conn;
     struct gb_origin_record record;
     struct gb_origin_span range;   /* the response's bytes; with several ranges, the first */
     struct gb_origin_span rest;    /* those that have not been sent */
     struct gb_origin_span fetched; /* those that have counted as misses */
-    enum state state;
+    bool is_reading;               /* the request's body reads stored pages, from `rest.first` on */
     unsigned losses;  /* pages that the store could not read, or evicted right after their run */
     uint64_t damaged; /* 1 + an unreadable page that has yet to be requested again; 0: none */
     unsigned joins;   /* runs of other clients that have failed this one */
@@ -169,7 +160,7 @@ static bool begin_reading(struct gb_http_pages *pages)
     }
     conn->request.body.source = source;
     conn->request.body.locate = locate_page;
-    pages->state = STATE_READING;
+    pages->is_reading = true;
     return true;
 }
 
@@ -186,7 +177,7 @@ static bool end_reading(struct gb_http_pages *pages)
         pages->damaged = body->source.start / pages->record.page_bytes + 1;
         pages->losses++;
     }
-    pages->state = STATE_IDLE;
+    pages->is_reading = false;
     return true;
 }
 
@@ -243,29 +234,6 @@ static int request_run(struct gb_http_pages *pages, struct gb_origin_span missin
     return rc;
 }
 
-static void on_ended(void *arg, int result)
-{
-    struct gb_http_pages *pages = arg;
-    (void)result;
-    GB_DEV_ASSERT(pages->state == STATE_ENDING);
-    pages->state = STATE_CHANGED;
-    if (pages->conn == NULL) {
-        free(pages);
-    } else {
-        gb_http_resume(pages->conn);
-    }
-}
-
-/* Ends the grants of an S3 object, after a run has shown that their version is not current. */
-static void end_grants(struct gb_http_pages *pages)
-{
-    const struct gb_http_request *request = &pages->conn->request;
-    const struct gb_origin_grant_end end = {
-        .key = {request->key, request->origin->base_len}, .done = on_ended, .arg = pages};
-    pages->state = gb_origin_grant_end(pages->conn->http->loop, &end) == GB_PENDING ? STATE_ENDING
-                                                                                    : STATE_CHANGED;
-}
-
 /* Requests the missing bytes again, during the response. Returns false if the request has to wait,
  * or its connection has been closed. */
 static bool repair(struct gb_http_pages *pages)
@@ -306,11 +274,8 @@ static bool send_next(struct gb_http_pages *pages)
 {
     struct gb_http_conn *conn = pages->conn;
     struct gb_http_origin *origin = conn->request.origin;
-    if (pages->state == STATE_READING) {
+    if (pages->is_reading) {
         return send_stored(pages);
-    }
-    if (pages->state != STATE_IDLE) {
-        return pages->state == STATE_CHANGED && repair(pages);
     }
     enum gb_origin_place place;
     struct gb_origin_follower *run =
@@ -337,12 +302,7 @@ static bool send_next(struct gb_http_pages *pages)
         return false;
     }
     pages->losses += place == GB_ORIGIN_PLACE_PASSED;
-    if (conn->request.s3 != NULL && origin->follower != NULL &&
-        gb_origin_state(origin->follower) == GB_ORIGIN_FAILED &&
-        gb_origin_page_result(origin->follower) == GB_ORIGIN_MATCH_OTHER_VERSION) {
-        end_grants(pages);
-    }
-    return pages->state != STATE_ENDING && repair(pages);
+    return repair(pages);
 }
 
 /* Writes as much of the body as possible. Returns true when the body is complete. */
@@ -352,7 +312,7 @@ static bool produce_body(struct gb_http_conn *conn)
     while (pages->rest.first < pages->rest.end && !gb_conn_is_closed(conn->socket) &&
            send_next(pages)) {
     }
-    if (pages->state == STATE_READING || gb_conn_is_blocked(conn->socket)) {
+    if (pages->is_reading || gb_conn_is_blocked(conn->socket)) {
         enum gb_origin_place place;
         (void)gb_http_streams_want(conn, &pages->streams, pages->rest, &place);
         pages->streams.since.ms = 0;
@@ -402,8 +362,8 @@ static enum gb_http_outcome handle_failed_run(struct gb_http_pages *pages,
     if (conn->request.s3 != NULL &&
         gb_origin_page_result(origin->follower) == GB_ORIGIN_MATCH_OTHER_VERSION) {
         gb_http_origin_leave(origin);
-        end_grants(pages);
-        return GB_HTTP_PENDING;
+        gb_http_pages_clean(conn);
+        return gb_http_origin_restart(conn);
     }
     return fall_back(conn);
 }
@@ -596,7 +556,7 @@ static bool await_first_bytes(struct gb_http_pages *pages, enum gb_http_outcome 
     struct gb_http_origin *origin = conn->request.origin;
     enum gb_origin_place place;
     (void)gb_http_streams_want(conn, &pages->streams, pages->rest, &place);
-    if (pages->state == STATE_IDLE && (place == GB_ORIGIN_PLACE_WINDOW || !begin_reading(pages))) {
+    if (!pages->is_reading && (place == GB_ORIGIN_PLACE_WINDOW || !begin_reading(pages))) {
         if (place <= GB_ORIGIN_PLACE_COMING) {
             return true;
         }
@@ -626,14 +586,7 @@ enum gb_http_outcome gb_http_pages_serve(struct gb_http_conn *conn)
     if (request->body.multipart) {
         return serve_ranges(conn);
     }
-    if (pages->state == STATE_ENDING) {
-        return suspend(conn);
-    }
-    if (pages->state == STATE_CHANGED) {
-        gb_http_pages_clean(conn);
-        return gb_http_origin_restart(conn);
-    }
-    if ((pages->state == STATE_IDLE && !secure_bytes(pages, &outcome)) ||
+    if ((!pages->is_reading && !secure_bytes(pages, &outcome)) ||
         !await_first_bytes(pages, &outcome)) {
         return outcome;
     }
@@ -654,8 +607,5 @@ void gb_http_pages_clean(struct gb_http_conn *conn)
     conn->request.body.locate = NULL;
     conn->request.body.multipart = false;
     conn->request.origin->pages = NULL;
-    pages->conn = NULL;
-    if (pages->state != STATE_ENDING) {
-        free(pages);
-    }
+    free(pages);
 }

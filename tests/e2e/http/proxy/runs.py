@@ -124,6 +124,12 @@ class Downloads(Paged):
         self.settle()
         self.assertFalse(self.has_page(0))
 
+    def test_another_version_in_the_background_deletes_the_record(self):
+        self.intercept = lambda o, _: setattr(self, "version", len(self.requests()))
+        self.assertTrue(self.ask(self.path, {"Range": f"bytes=5-{2 * MIB - 1}"}).body == content(1, 5, 2 * MIB))
+        self.settle()
+        self.assertFalse(self.has_page(1))
+
 
 class Repairs(Paged):
     def setUp(self):

@@ -475,6 +475,15 @@ class WithTtl(Common, Readers):
         self.request("bob", method="HEAD")
         self.assertEqual(etag_of(blob(2)), self.request("bob", method="HEAD").getheader("ETag"))
 
+    def test_another_version_in_a_parallel_run_ends_the_confirmations(self):
+        old = blob(3, 48 * MIB)
+        self.bucket.versions.append(old)
+        self.bucket.pause_s = 0.05
+        response = self.start_request("ann", {"Range": "bytes=0-"})
+        self.bucket.versions.append(blob(4, 48 * MIB))
+        self.assertTrue(response.read() == old)
+        self.assertNotEqual(self.part("ann", 0).getheader("ETag"), etag_of(old))
+
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory(prefix="goblin-s3.") as home:
