@@ -28,6 +28,9 @@
 
 #define HURRY_MS 50
 
+/* Unread pages take this fraction of the store, so that runs do not evict each other's. */
+#define LEAD_DIVISOR 32u
+
 /* A reader wakes a paused run after this many bytes, or when it has caught up. */
 #define WAKE_BYTES (128 * GB_KIB)
 
@@ -488,6 +491,22 @@ static void on_closed_by_gate(struct gb_origin_pause *pause)
                          -ECANCELED);
 }
 
+/* Returns how far the run may be ahead of its readers' pace. */
+static uint64_t find_lead_bytes(const struct gb_origin_fill *fill, struct demand demand)
+{
+    const uint64_t page_bytes = fill->paging.record.page_bytes;
+    uint64_t running;
+    uint64_t waiting;
+    /* A parallel run is far ahead as it is, and all that it fetches may be wasted. */
+    if (fill->request.purpose == GB_ORIGIN_FOR_SPEED &&
+        demand.fastest == fill->paging.run.body.first) {
+        return page_bytes;
+    }
+    gb_origin_count(fill->origin, &running, &waiting);
+    const uint64_t share = fill->loop->context->disk_bytes / LEAD_DIVISOR / gb_max(running, 1);
+    return gb_max(1, gb_min(share / page_bytes, GB_ORIGIN_RUN_AHEAD_PAGES)) * page_bytes;
+}
+
 /* Begins the next page. Returns false if the run has to pause, or if its plan is now
  * GB_ORIGIN_PLAN_STOP. */
 static bool begin_page(struct gb_origin_fill *fill)
@@ -510,11 +529,7 @@ static bool begin_page(struct gb_origin_fill *fill)
     /* Bytes that only pass would occupy the window until a reader reaches them. */
     const bool is_early = plan == GB_ORIGIN_PLAN_PASS && at > run->body.first &&
                           demand.fastest < gb_origin_window_start(&fill->window);
-    /* A parallel run is far ahead as it is, and all that it fetches may be wasted. */
-    const bool is_parallel =
-        fill->request.purpose == GB_ORIGIN_FOR_SPEED && demand.fastest == run->body.first;
-    if (is_early ||
-        at >= demand.paced + (is_parallel ? 1 : GB_ORIGIN_RUN_AHEAD_PAGES) * page_bytes) {
+    if (is_early || at >= demand.paced + find_lead_bytes(fill, demand)) {
         if (!is_held) {
             gb_origin_window_free(fill, fill->loop);
             gb_origin_gate_begin_pause(&fill->home->gate, &run->pause, on_closed_by_gate);

@@ -243,5 +243,26 @@ class SmallWindows(Downloads):
     more = "--admin", "0", "--network-memory", "2M", "--origin-object", "4M", "--origin-page", "1M", "--origin-ahead", "1"
 
 
+class SmallStore(Paged):
+    """Downloads must not evict the pages that they have yet to send."""
+    size_option, allow = "64M", Downloads.allow
+    more = Downloads.more
+
+    def test_many_slow_clients(self):
+        self.size = 16 * MIB
+        self.allow(12)
+        responses = []
+        for number in range(12):
+            client = self.enterContext(socket.create_connection(("127.0.0.1", self.ports[0]), 60))
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 131072)  # so that all keep one pace
+            client.sendall(f"GET {self.path}/{number} HTTP/1.0\r\n\r\n".encode())
+            responses.append(self.enterContext(http.client.HTTPResponse(client)))
+            responses[-1].begin()
+        for at in range(0, self.size, MIB):
+            time.sleep(0.2)
+            for response in responses:
+                self.assertTrue(response.read(MIB) == content(1, at, at + MIB))
+
+
 if __name__ == "__main__":
     unittest.main()
