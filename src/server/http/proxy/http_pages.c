@@ -217,6 +217,12 @@ static int request_run(struct gb_http_pages *pages, struct gb_origin_span missin
                     origin->repair.tries > 0,
         .unstored = bypasses,
     };
+    /* So long a run could evict the stored pages of its own response. */
+    const uint64_t store_bytes = conn->http->loop->context->disk_bytes;
+    if (missing.end - missing.first > store_bytes / 4 &&
+        pages->rest.end - pages->rest.first > store_bytes / 2) {
+        args.pages.requested = gb_http_runs_align(&pages->record, pages->rest);
+    }
     /* After a try without progress, do not risk the bytes before the missing one again. */
     if (bypasses || origin->repair.tries > 0) {
         args.pages.requested.first = missing.first;

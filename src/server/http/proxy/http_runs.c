@@ -139,25 +139,22 @@ int gb_http_runs_request(struct gb_http_conn *conn, struct gb_origin_fetch_args 
     return rc;
 }
 
-/* Starts or joins an optional run for the missing pages of `span`. Returns the bytes that were
- * missing, and sets *out to the run's follower, or to NULL. */
-static struct gb_origin_span request_optional(struct gb_http_conn *conn,
-                                              enum gb_origin_purpose purpose,
-                                              struct gb_origin_span span, bool may_join,
-                                              struct gb_origin_follower **out)
+/* Starts or joins an optional run. Returns NULL if that is impossible, or `span` is empty. */
+static struct gb_origin_follower *request_optional(struct gb_http_conn *conn,
+                                                   enum gb_origin_purpose purpose,
+                                                   struct gb_origin_span span, bool may_join)
 {
     const struct gb_origin_record *record = &conn->request.lookup.object.kept.record;
-    const struct gb_origin_span missing = gb_http_runs_find_missing(conn->http->loop, record, span);
-    *out = NULL;
-    if (missing.first < missing.end) {
+    struct gb_origin_follower *run = NULL;
+    if (span.first < span.end) {
         struct gb_origin_fetch_args args = {
             .purpose = purpose,
             .unshared = !may_join,
-            .pages = {.requested = gb_http_runs_align(record, missing), .missing = missing},
+            .pages = {.requested = gb_http_runs_align(record, span), .missing = span},
         };
-        (void)gb_http_runs_request(conn, &args, out);
+        (void)gb_http_runs_request(conn, &args, &run);
     }
-    return missing;
+    return run;
 }
 
 void gb_http_runs_complete_edges(struct gb_http_conn *conn, struct gb_origin_span body)
@@ -174,11 +171,11 @@ void gb_http_runs_complete_edges(struct gb_http_conn *conn, struct gb_origin_spa
         edges[0].end = edges[1].first = whole.end;
     }
     for (size_t i = 0; i < 2 && gb_http_runs_are_allowed(conn); i++) {
-        struct gb_origin_follower *run = NULL;
-        if (edges[i].first < edges[i].end) {
-            (void)request_optional(conn, GB_ORIGIN_FOR_STORE, gb_http_runs_align(record, edges[i]),
-                                   true, &run);
-            gb_origin_leave(run);
+        const struct gb_origin_span missing =
+            gb_http_runs_find_missing(conn->http->loop, record, edges[i]);
+        if (missing.first < missing.end) {
+            gb_origin_leave(request_optional(conn, GB_ORIGIN_FOR_STORE,
+                                             gb_http_runs_align(record, missing), true));
         }
     }
 }
@@ -192,7 +189,10 @@ static void split(struct gb_http_conn *conn, struct gb_http_streams *streams,
                   struct gb_origin_span rest)
 {
     struct gb_origin *origin = conn->http->origin;
-    const uint64_t page_bytes = conn->request.lookup.object.kept.record.page_bytes;
+    const struct gb_origin_record *record = &conn->request.lookup.object.kept.record;
+    /* The runs of a larger object may evict its stored pages before the client gets there. */
+    const bool fits = record->size <= conn->http->loop->context->disk_bytes / 2;
+    const uint64_t page_bytes = record->page_bytes;
     const uint64_t first = rest.first - rest.first % page_bytes;
     const uint64_t bytes = gb_origin_reserve_store(origin, conn->http->loop, rest.end - first);
     const uint64_t count =
@@ -211,7 +211,8 @@ static void split(struct gb_http_conn *conn, struct gb_http_streams *streams,
         const struct gb_origin_span span = {
             first + pages * i / count * page_bytes,
             i + 1 < count ? first + pages * (i + 1) / count * page_bytes : rest.end};
-        part->span = request_optional(conn, GB_ORIGIN_FOR_SPEED, span, true, &part->run);
+        part->span = fits ? gb_http_runs_find_missing(conn->http->loop, record, span) : span;
+        part->run = request_optional(conn, GB_ORIGIN_FOR_SPEED, part->span, fits);
     }
 }
 
@@ -223,8 +224,8 @@ static void overtake(struct gb_http_conn *conn, struct gb_http_streams *streams,
     if (streams->parts != NULL) {
         streams->count = 1;
         streams->first = rest.first;
-        streams->parts[0].span =
-            request_optional(conn, GB_ORIGIN_FOR_SPEED, rest, false, &streams->parts[0].run);
+        streams->parts[0] =
+            (struct gb_http_part){rest, request_optional(conn, GB_ORIGIN_FOR_SPEED, rest, false)};
     }
 }
 
@@ -263,6 +264,7 @@ void gb_http_streams_consider(struct gb_http_conn *conn, struct gb_http_streams 
         return;
     }
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
+    rest.end = gb_max(rest.first, gb_min(rest.end, gb_origin_run_span(origin->follower).end));
     if (!facts.first && rest.first >= facts.received + facts.record.page_bytes) {
         await_joined(conn, streams, rest);
         return;
@@ -279,8 +281,7 @@ void gb_http_streams_consider(struct gb_http_conn *conn, struct gb_http_streams 
     streams->delivered = streams->delivered != 0 ? streams->delivered : delivered;
     if (is_origin_slow(streams->since, now) &&
         delivered - streams->delivered >= (int64_t)DELIVERED_MIN_BYTES) {
-        rest.end = gb_min(rest.end, gb_origin_run_span(origin->follower).end);
-        split(conn, streams, (struct gb_origin_span){gb_min(rest.first, rest.end), rest.end});
+        split(conn, streams, rest);
     }
     streams->since = now;
 }

@@ -263,6 +263,15 @@ class SmallStore(Paged):
             for response in responses:
                 self.assertTrue(response.read(MIB) == content(1, at, at + MIB))
 
+    def test_a_partly_stored_file_that_is_larger_than_the_store(self):
+        self.size = 120 * MIB
+        for first in 0, 85 * MIB:
+            self.path += "/next"
+            self.allow(2)
+            self.read(first, 35 * MIB)
+            self.settle()
+            self.read(0, self.size)
+
 
 if __name__ == "__main__":
     unittest.main()
