@@ -15,7 +15,7 @@
  * rest counts as stored, and a hole there needs a repair. */
 #define SCANNED_MAX 65536u
 
-#define JOINED_MS 250 /* that a client waits for another client's run to reach its range */
+#define DISTANT_MS 250 /* that a client waits for a run to reach its position */
 
 #define PART_MIN_BYTES      (16 * GB_MIB)
 /* Parallel runs start once one has delivered less than this rate for SLOW_MS, while the loop had a
@@ -229,13 +229,13 @@ static void overtake(struct gb_http_conn *conn, struct gb_http_streams *streams,
     }
 }
 
-/* Handles a client that has joined a run before that run has reached its range. */
-static void await_joined(struct gb_http_conn *conn, struct gb_http_streams *streams,
-                         struct gb_origin_span rest)
+/* Handles a client that is far ahead of its run. */
+static void await_distant(struct gb_http_conn *conn, struct gb_http_streams *streams,
+                          struct gb_origin_span rest)
 {
-    if (streams->joined_ms == 0) {
-        streams->joined_ms = conn->http->loop->now_ms;
-        gb_http_resume_after(conn, JOINED_MS);
+    if (streams->ahead_ms == 0) {
+        streams->ahead_ms = conn->http->loop->now_ms;
+        gb_http_resume_after(conn, DISTANT_MS);
     } else if (!gb_http_is_paused(conn)) {
         overtake(conn, streams, rest);
     }
@@ -265,8 +265,11 @@ void gb_http_streams_consider(struct gb_http_conn *conn, struct gb_http_streams 
     }
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
     rest.end = gb_max(rest.first, gb_min(rest.end, gb_origin_run_span(origin->follower).end));
-    if (!facts.first && rest.first >= facts.received + facts.record.page_bytes) {
-        await_joined(conn, streams, rest);
+    /* A client gets ahead of its own run by reading the stored pages between two holes. */
+    const uint64_t far_bytes = gb_max(facts.first ? PART_MIN_BYTES : 0, facts.record.page_bytes);
+    if (rest.first >= facts.received + far_bytes &&
+        (!facts.first || gb_origin_options(conn->http->origin)->streams > 1)) {
+        await_distant(conn, streams, rest);
         return;
     }
     /* Only one reader of a run divides it. The others then find those parts in the store. */

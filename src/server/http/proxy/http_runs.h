@@ -58,13 +58,13 @@ struct gb_http_streams {
     uint64_t first;                /* the offset at which the first part begins */
     uint64_t reserved_bytes;       /* see gb_origin_reserve_store */
     struct gb_http_progress since; /* when the client began to keep up; `ms` is 0 if it does not */
-    int64_t joined_ms; /* when it began to wait for a run that is pages behind it; 0: never */
+    int64_t ahead_ms;  /* when it began to wait for a run that is pages behind it; 0: never */
     int64_t delivered; /* 1 + gb_conn_delivered when the client first kept up; 0: it never has */
 };
 
 /* Reports that the client has all that its run has received, and still needs `rest`. Starts
- * parallel runs if the origin has been the slower of the two for a while, or a run of its own if
- * another client's is slow to reach it. The request's follower must have matched. */
+ * parallel runs if the origin has been the slower of the two for a while, or a new run if the
+ * present one is slow to reach it. The request's follower must have matched. */
 void gb_http_streams_consider(struct gb_http_conn *conn, struct gb_http_streams *streams,
                               struct gb_origin_span rest);
 /* Reports that the client needs `rest` to the request's follower and to the parallel runs, and

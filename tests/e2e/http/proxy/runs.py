@@ -222,6 +222,17 @@ class Streams(Paged):
             self.assertTrue(self.ask(self.path, {"Range": "bytes=0-"}).body == content(1, 0, self.size))
             self.assertEqual(len(self.fetched()), 4)
 
+    def test_a_client_does_not_wait_for_stored_pages_to_arrive_again(self):
+        self.size = 30 * MIB
+        self.read(MIB, 28 * MIB)
+        self.settle()
+        go = threading.Event()
+        self.addCleanup(go.set)
+        self.breaks = lambda o, at: at == 2 * MIB and not go.wait(60)
+        failures = self.metric("server_origin_failures_total")
+        self.read(0, self.size)
+        self.assertEqual(self.metric("server_origin_failures_total"), failures)
+
 
 class StoreThatRefuses(Paged):
     size_option, more = "64M", ("--admin", "0", "--store-mode", "store", "--origin-object", "4M", "--origin-page", "1M",
