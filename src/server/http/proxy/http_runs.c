@@ -299,6 +299,24 @@ static bool is_covered(const struct gb_http_part *part)
            gb_origin_facts(part->run).storing;
 }
 
+/* Leaves all parallel runs if the origin has refused one, and the first run can still deliver
+ * everything. They would keep the origin at its limit, at the expense of other clients. */
+static void yield_if_refused(struct gb_http_streams *streams,
+                             const struct gb_origin_follower *first)
+{
+    bool is_refused = false;
+    for (unsigned i = 0; i < streams->count; i++) {
+        const struct gb_origin_follower *run = streams->parts[i].run;
+        is_refused = is_refused || (run != NULL && gb_origin_failure_status(run) != 0);
+    }
+    if (is_refused && first != NULL && gb_origin_run_span(first).end > 0) {
+        for (unsigned i = 0; i < streams->count; i++) {
+            gb_origin_leave(streams->parts[i].run);
+            streams->parts[i].run = NULL;
+        }
+    }
+}
+
 /* Reports `wanted` to a run, and leaves it if it has nothing more for the client. Makes it *best if
  * it is closer to the first byte than *place. */
 static void want(struct gb_http_conn *conn, struct gb_origin_follower **run,
@@ -326,9 +344,11 @@ struct gb_origin_follower *gb_http_streams_want(struct gb_http_conn *conn,
     struct gb_http_origin *origin = conn->request.origin;
     struct gb_origin_follower *best = NULL;
     *place = GB_ORIGIN_PLACE_NOWHERE;
+    yield_if_refused(streams, origin->follower);
     /* The run of the last part takes over when the client reaches it. */
     struct gb_http_part *last = streams->count > 0 ? &streams->parts[streams->count - 1] : NULL;
-    if (last != NULL && last->run != NULL && rest.first >= last->span.first && is_covered(last)) {
+    if (streams->count > 0 && last->run != NULL && rest.first >= last->span.first &&
+        is_covered(last)) {
         gb_http_origin_leave(origin);
         origin->follower = last->run;
         last->run = NULL;

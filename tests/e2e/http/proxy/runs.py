@@ -233,6 +233,14 @@ class Streams(Paged):
         self.read(0, self.size)
         self.assertEqual(self.metric("server_origin_failures_total"), failures)
 
+    def test_a_refused_part_frees_the_connections_of_the_others(self):
+        self.intercept = lambda o, page: page > 50 and not o.head(503, 0)
+        self.breaks = lambda *_: time.sleep(0.05)
+        before = self.metric("server_origin_bytes_total")
+        self.read(0, self.size)
+        self.assertEqual(len(self.fetched()), 4)
+        self.assertLess(self.metric("server_origin_bytes_total") - before, self.size + 16 * MIB)
+
 
 class StoreThatRefuses(Paged):
     size_option, more = "64M", ("--admin", "0", "--store-mode", "store", "--origin-object", "4M", "--origin-page", "1M",
