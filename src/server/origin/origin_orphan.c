@@ -109,11 +109,17 @@ bool gb_origin_end_orphans(const struct gb_origin_follower *follower)
     bool found = false;
     (void)pthread_mutex_lock(&origin->lock);
     const struct goblin_slice base = refused->request.base;
-    for (struct gb_origin_fill *fill = *gb_origin_bucket(origin, base); fill != NULL;
-         fill = fill->entry.chain) {
-        if (fill != refused && fill->request.base.len == base.len &&
-            memcmp(fill->request.base.data, base.data, base.len) == 0) {
-            found = mark_unwanted_locked(fill, status) || found;
+    /* A busy origin also ends the background runs of other objects, which are in any bucket. */
+    const bool is_busy = status != 403;
+    struct gb_origin_fill **buckets = is_busy ? origin->buckets : gb_origin_bucket(origin, base);
+    for (size_t i = 0; i < (is_busy ? GB_ORIGIN_BUCKETS : 1); i++) {
+        for (struct gb_origin_fill *fill = buckets[i]; fill != NULL; fill = fill->entry.chain) {
+            const bool is_same = fill->request.base.len == base.len &&
+                                 memcmp(fill->request.base.data, base.data, base.len) == 0;
+            if (fill != refused &&
+                (is_same || (is_busy && is_background(fill) && fill->paging.wanted_end > 0))) {
+                found = mark_unwanted_locked(fill, status) || found;
+            }
         }
     }
     (void)pthread_mutex_unlock(&origin->lock);

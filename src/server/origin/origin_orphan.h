@@ -8,7 +8,7 @@
  * to be stored, ends at once.
  *
  * An origin may limit the connections of a client, and orphans count towards that limit. So when
- * the origin refuses a request, the orphans of the same object are ended too
+ * the origin refuses a request, the orphans of the same object and background runs are ended too
  * (gb_origin_end_orphans).
  *
  * Threads: the fill's home loop.

@@ -1,5 +1,6 @@
 """A download is one response of the origin, unless that breaks or the origin is slow."""
 import http.client
+import select
 import socket
 import threading
 import time
@@ -129,6 +130,19 @@ class Downloads(Paged):
         self.assertTrue(self.ask(self.path, {"Range": f"bytes=5-{2 * MIB - 1}"}).body == content(1, 5, 2 * MIB))
         self.settle()
         self.assertFalse(self.has_page(1))
+
+    def test_a_background_page_gives_up_the_origins_only_connection(self):
+        held = []
+        def limit(o, _):
+            if o.path == self.path and o.headers["Range"] != "bytes=5-9":
+                held.append(o.connection.dup())
+                self.addCleanup(held[0].close)
+                return not o.rfile.read(1)
+            return held and not select.select(held, [], [], 0)[0] and not o.head(503, 0)
+        self.intercept = limit
+        self.read(5, 5)
+        self.until(lambda: held)
+        self.read(0, MIB, "/other")
 
 
 class Repairs(Paged):
