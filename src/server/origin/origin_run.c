@@ -532,8 +532,8 @@ static bool begin_page(struct gb_origin_fill *fill)
     if (is_early || at >= demand.paced + find_lead_bytes(fill, demand)) {
         if (!is_held) {
             gb_origin_window_free(fill, fill->loop);
-            gb_origin_gate_begin_pause(&fill->home->gate, &run->pause, on_closed_by_gate);
         }
+        gb_origin_gate_begin_pause(&fill->home->gate, &run->pause, on_closed_by_gate);
         return false;
     }
     /* A window that is too small is replaced once its unstored bytes have been read. */
@@ -541,7 +541,6 @@ static bool begin_page(struct gb_origin_fill *fill)
         may_linger(fill)) {
         return false;
     }
-    gb_origin_gate_end_pause(&fill->home->gate, &run->pause);
     if (!fit_window(fill, plan, !is_held)) {
         set_plan(fill, GB_ORIGIN_PLAN_STOP);
         return false;
@@ -581,7 +580,13 @@ static size_t make_space(struct gb_origin_fill *fill, size_t min_bytes)
     size_t space = (size_t)gb_min(find_space_locked(fill), rest);
     space = space < gb_min(min_bytes, rest) ? 0 : space;
     window->flow = space > 0 ? GB_ORIGIN_FLOW_RUNNING : GB_ORIGIN_FLOW_PAUSED;
+    const bool is_held = space == 0 && find_demand_locked(fill).held != UINT64_MAX;
     (void)pthread_mutex_unlock(&fill->lock);
+    if (is_held) {
+        gb_origin_gate_begin_pause(&fill->home->gate, &run->pause, on_closed_by_gate);
+    } else {
+        gb_origin_gate_end_pause(&fill->home->gate, &run->pause);
+    }
     if (space == 0) {
         (void)may_linger(fill);
     }

@@ -306,5 +306,15 @@ class SmallStore(Paged):
             self.read(0, self.size)
 
 
+class OneConnection(Paged):
+    more = *Paged.more, "--origin-page", "16M", "--origin-connections", "1", "--threads", "1"
+
+    def test_a_client_that_pauses_within_an_incomplete_page_delays_no_other(self):
+        self.size = 40 * MIB
+        paused = self.begin(self.path, {"Range": "bytes=999-"})
+        self.read(0, 5, "/other")
+        self.assertTrue(paused.read() == content(1, 999, self.size))
+
+
 if __name__ == "__main__":
     unittest.main()
