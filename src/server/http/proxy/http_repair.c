@@ -47,6 +47,11 @@ bool gb_http_repair_may_try(struct gb_http_conn *conn, uint64_t at)
     return !gb_http_is_paused(conn);
 }
 
+bool gb_http_repair_omits_range(const struct gb_http_repair *repair)
+{
+    return repair->tries == 1 && repair->at <= SKIP_MAX_BYTES;
+}
+
 /* ---- whole responses ------------------------------------------------------------------------ */
 
 /* Returns the bytes that the response still needs, and the representation that it began with. */
@@ -82,7 +87,7 @@ static void request_rest(struct gb_http_conn *conn)
     };
     const bool is_encoded = request->s3 == NULL && gb_origin_match_encoding(part.of.lines).len > 0;
     if (gb_http_runs_are_allowed(conn) && part.end > 0 && !is_encoded &&
-        (origin->repair.tries != 1 || part.first > SKIP_MAX_BYTES)) {
+        !gb_http_repair_omits_range(&origin->repair)) {
         args.range = gb_http_runs_range(range, (struct gb_origin_span){part.first, part.end});
     }
     origin->repair.tries += gb_http_origin_fetch(conn, &args, &origin->follower) != -EAGAIN;

@@ -32,6 +32,9 @@ struct gb_http_repair {
  * follower, which is that of the previous try. */
 bool gb_http_repair_may_try(struct gb_http_conn *conn, uint64_t at);
 
+/* Returns whether the try that may start now requests the whole object. */
+bool gb_http_repair_omits_range(const struct gb_http_repair *repair);
+
 /* Makes the origin supply the remainder of a whole response, from `relay.at` to `relay.end`. The
  * response's producer calls it, and is replaced. The bytes must match the response of the request's
  * follower, if it has one, and otherwise the request's object. Returns false if that is impossible:

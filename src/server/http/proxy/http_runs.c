@@ -125,11 +125,15 @@ int gb_http_runs_request(struct gb_http_conn *conn, struct gb_origin_fetch_args 
     args->control = request->fields.cache_control;
     args->authorized = origin->client.authorized;
     args->with_cookie = origin->client.has_cookie;
-    if (gb_http_runs_are_allowed(conn)) {
-        args->range = gb_http_runs_range(range, args->pages.requested);
-    } else {
+    /* The origin has sent the whole object before, but may refuse ranges. */
+    const bool is_whole = args->purpose == GB_ORIGIN_FOR_REPAIR &&
+                          origin->status.forward_status == 200 &&
+                          gb_http_repair_omits_range(&origin->repair);
+    if (!gb_http_runs_are_allowed(conn)) {
         args->range = origin->headers.range;
         args->conditions = origin->headers.conditions;
+    } else if (!is_whole) {
+        args->range = gb_http_runs_range(range, args->pages.requested);
     }
     char *lines = omit_accept_encoding(conn, args->meta);
     args->lines = gb_http_text_of(lines);

@@ -203,6 +203,13 @@ class Repairs(Paged):
         self.break_once(2 * MIB, lambda: setattr(self, "intercept", choose))
         self.read(0, self.size)
 
+    def test_an_origin_that_refuses_ranges(self):
+        self.intercept = lambda o, _: o.headers["Range"] and not o.head(403, 0)
+        for self.size in 6 * MIB, 3 * MIB:
+            self.path += "/next"
+            self.break_once(2 * MIB)
+            self.assertTrue(self.ask(self.path).body == content(1, 0, self.size))
+
 
 class Streams(Paged):
     size_option, more = "1G", ("--admin", "0", "--memory", "128M", "--origin-ahead", "4")
