@@ -416,7 +416,11 @@ static enum gb_http_outcome reset_request(struct gb_http_conn *conn)
  * fallback, since another response may replace it before the next lookup. */
 static enum gb_http_outcome fall_back_to_stale(struct gb_http_conn *conn)
 {
-    conn->request.origin->stored.fallback_version = conn->request.origin->stored.version;
+    struct gb_http_origin *origin = conn->request.origin;
+    origin->stored.fallback_version = origin->stored.version;
+    if (origin->use == GB_HTTP_CACHE_PASS) { /* the HEAD of an incomplete object */
+        origin->use = GB_HTTP_CACHE_UNSHARED;
+    }
     return leave_and_resolve(conn);
 }
 

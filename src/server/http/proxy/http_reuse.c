@@ -66,7 +66,11 @@ bool gb_http_reuse_allows_stale(const struct gb_http_conn *conn, bool offline)
     const struct gb_http_origin *origin = conn->request.origin;
     const struct gb_cache_control *request = &conn->request.fields.cache_control;
     int64_t now_s = conn->http->loop->wall_ms / 1000;
-    if (origin->stored.state != GB_HTTP_STORED_STALE || origin->stored.fallback_version != 0) {
+    /* A HEAD needs none of the missing pages. */
+    const bool is_complete =
+        origin->stored.state == GB_HTTP_STORED_STALE ||
+        (origin->stored.state == GB_HTTP_STORED_PARTIAL && conn->request.method == GB_HTTP_HEAD);
+    if (!is_complete || origin->stored.fallback_version != 0) {
         return false;
     }
     const struct gb_cache_response cache =

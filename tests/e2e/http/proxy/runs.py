@@ -144,6 +144,12 @@ class Downloads(Paged):
         self.until(lambda: held)
         self.read(0, MIB, "/other")
 
+    def test_the_record_responds_to_a_head_while_the_origin_is_down(self):
+        self.read(0, MIB)
+        self.intercept = lambda o, _: not setattr(o, "close_connection", True)
+        response = self.ask(self.path, method="HEAD")
+        self.assertEqual((response.status, response.getheader("Content-Length")), (200, str(self.size)))
+
 
 class Repairs(Paged):
     def setUp(self):
