@@ -182,9 +182,9 @@ struct gb_origin_audience {
     struct gb_origin_follower *followers;
     enum gb_origin_access access;
     enum gb_origin_state state;
-    int failure;         /* the HTTP status for GB_ORIGIN_FAILED */
-    uint64_t tickets;    /* the last ticket issued for a backlog; 0: none waits */
-    struct gb_post post; /* wakes the home loop; `mailbox` is its state */
+    int failure;               /* the HTTP status for GB_ORIGIN_FAILED */
+    uint64_t backlog_requests; /* the highest backlog_number; 0: none waits */
+    struct gb_post post;       /* wakes the home loop; `mailbox` is its state */
     enum gb_origin_mailbox mailbox;
 };
 

@@ -2,7 +2,7 @@
  * Followers: the clients that read a fill's response, each on its own loop and at its own pace.
  *
  * A follower copies bytes from the fill's window. If the bytes that it needs have left the window,
- * it takes a ticket and waits for a *backlog*, which the home loop reads back from the store's
+ * it waits in line for a *backlog*, which the home loop reads back from the store's
  * stream. After the commit it reads the stored object instead. Functions named `_locked` need the
  * fill's lock. See origin.h and origin_fill.c.
  */
@@ -362,8 +362,8 @@ static ssize_t read_behind_locked(struct gb_origin_follower *follower)
     if (fill->window.result != GB_ORIGIN_STORE_PENDING) {
         return GB_ORIGIN_LOST;
     }
-    if (follower->ticket == 0 && !follower->backlog_pending) {
-        follower->ticket = ++fill->audience.tickets;
+    if (follower->backlog_number == 0 && !follower->backlog_pending) {
+        follower->backlog_number = ++fill->audience.backlog_requests;
         gb_origin_fill_wake_home_locked(fill);
     }
     follower->wants_wake = true;
@@ -527,20 +527,21 @@ bool gb_origin_next_slow_follower(struct gb_origin_fill *fill, uint64_t *positio
 {
     struct gb_origin_follower *next = NULL;
     (void)pthread_mutex_lock(&fill->lock);
-    /* Find the lowest ticket. The list is not searched if no ticket has been issued. */
+    /* Find the earliest request. The list is not searched if there is none. */
     for (struct gb_origin_follower *follower = fill->audience.followers;
-         fill->audience.tickets > 0 && follower != NULL; follower = follower->next) {
+         fill->audience.backlog_requests > 0 && follower != NULL; follower = follower->next) {
         follower->backlog_pending = false;
-        if (follower->ticket != 0 && (next == NULL || follower->ticket < next->ticket)) {
+        if (follower->backlog_number != 0 &&
+            (next == NULL || follower->backlog_number < next->backlog_number)) {
             next = follower;
         }
     }
     if (next != NULL) {
-        next->ticket = 0;
+        next->backlog_number = 0;
         next->backlog_pending = true;
         *position = next->position;
     } else {
-        fill->audience.tickets = 0;
+        fill->audience.backlog_requests = 0;
     }
     (void)pthread_mutex_unlock(&fill->lock);
     return next != NULL;

@@ -38,7 +38,7 @@ struct gb_origin_follower {
     uint64_t position; /* of the next body byte that it needs */
     struct gb_origin_reading reading;
     struct gb_origin_backlog *backlog; /* owned; NULL: none */
-    uint64_t ticket;                   /* its place in the line for a backlog; 0: not waiting */
+    uint64_t backlog_number;           /* its place in the line for a backlog; 0: not waiting */
     bool backlog_pending;              /* the backlog that is being read is for this follower */
     bool first;                        /* it started the fill */
     bool late;                         /* it joined after the outcome was published */
