@@ -408,10 +408,9 @@ static void pump_page(struct gb_origin_fill *fill)
     const bool is_complete = has_arrived && (run->page.end < run->body.end ||
                                              fill->window.flow == GB_ORIGIN_FLOW_COMPLETE);
     const bool is_cut = !is_complete && fill->phase != GB_ORIGIN_PHASE_TRANSFER;
-    if (run->plan == GB_ORIGIN_PLAN_PUT && fill->object.step == GB_ORIGIN_WRITE_NONE) {
-        if (is_complete) {
-            put_page(fill);
-        }
+    if (run->plan == GB_ORIGIN_PLAN_PUT && fill->object.step == GB_ORIGIN_WRITE_NONE &&
+        is_complete) {
+        put_page(fill);
     } else if (run->plan == GB_ORIGIN_PLAN_STREAM) {
         if (is_cut && fill->stream.state != GB_ORIGIN_STREAM_ABORTING) {
             abort_stream(fill);

@@ -395,9 +395,7 @@ static enum gb_http_outcome start_over(struct gb_http_conn *conn)
     return leave_and_resolve(conn);
 }
 
-/* Like start_over, but first forgets all results so far and makes origin_step the request's
- * step. */
-static enum gb_http_outcome reset_request(struct gb_http_conn *conn)
+enum gb_http_outcome gb_http_origin_start_over(struct gb_http_conn *conn)
 {
     GB_DEV_ASSERT(!conn->request.responded);
     struct gb_http_origin *origin = conn->request.origin;
@@ -534,7 +532,7 @@ static enum gb_http_outcome handle_response(struct gb_http_conn *conn)
     }
     /* The origin may have refused because orphans use up its connection limit: retry later. */
     if (gb_http_origin_end_orphans(conn)) {
-        return reset_request(conn);
+        return gb_http_origin_start_over(conn);
     }
     /* The shared response is another variant. Stay in its fill meanwhile: facts.vary points into
      * it. */
@@ -712,12 +710,7 @@ enum gb_http_outcome gb_http_origin_repeat_lookup(struct gb_http_conn *conn)
 enum gb_http_outcome gb_http_origin_forward(struct gb_http_conn *conn)
 {
     gb_http_origin_restrict(conn->request.origin, GB_HTTP_CACHE_BYPASS);
-    return reset_request(conn);
-}
-
-enum gb_http_outcome gb_http_origin_start_over(struct gb_http_conn *conn)
-{
-    return reset_request(conn);
+    return gb_http_origin_start_over(conn);
 }
 
 enum gb_http_outcome gb_http_origin_request_own(struct gb_http_conn *conn)
