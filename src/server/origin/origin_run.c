@@ -244,10 +244,9 @@ static struct demand find_demand_locked(const struct gb_origin_fill *fill)
 }
 
 /* Returns how many more bytes the window can take now. */
-static size_t find_space_locked(const struct gb_origin_fill *fill)
+static size_t find_space_locked(const struct gb_origin_fill *fill, struct demand demand)
 {
     const struct gb_origin_window *window = &fill->window;
-    const struct demand demand = find_demand_locked(fill);
     const uint64_t start = gb_origin_window_start(window);
     uint64_t oldest = gb_min(window->stored, gb_max(demand.held, start));
     if (demand.has_readers && demand.fastest >= start &&
@@ -490,6 +489,18 @@ static void on_closed_by_gate(struct gb_origin_pause *pause)
                          -ECANCELED);
 }
 
+/* Lets the gate close the run. The pause begins anew when a reader has advanced: its download has
+ * been admitted, and the origin might refuse a repair. */
+static void wait_for_readers(struct gb_origin_fill *fill, struct demand demand)
+{
+    struct gb_origin_run *run = &fill->paging.run;
+    if (demand.paced >= run->paused_at + WAKE_BYTES) {
+        run->paused_at = demand.paced;
+        gb_origin_gate_end_pause(&fill->home->gate, &run->pause);
+    }
+    gb_origin_gate_begin_pause(&fill->home->gate, &run->pause, on_closed_by_gate);
+}
+
 /* Returns how far the run may be ahead of its readers' pace. */
 static uint64_t find_lead_bytes(const struct gb_origin_fill *fill, struct demand demand)
 {
@@ -532,7 +543,7 @@ static bool begin_page(struct gb_origin_fill *fill)
         if (!is_held) {
             gb_origin_window_free(fill, fill->loop);
         }
-        gb_origin_gate_begin_pause(&fill->home->gate, &run->pause, on_closed_by_gate);
+        wait_for_readers(fill, demand);
         return false;
     }
     /* A window that is too small is replaced once its unstored bytes have been read. */
@@ -576,13 +587,13 @@ static size_t make_space(struct gb_origin_fill *fill, size_t min_bytes)
     }
     const uint64_t rest = run->page.end - window->received;
     (void)pthread_mutex_lock(&fill->lock);
-    size_t space = (size_t)gb_min(find_space_locked(fill), rest);
+    const struct demand demand = find_demand_locked(fill);
+    size_t space = (size_t)gb_min(find_space_locked(fill, demand), rest);
     space = space < gb_min(min_bytes, rest) ? 0 : space;
     window->flow = space > 0 ? GB_ORIGIN_FLOW_RUNNING : GB_ORIGIN_FLOW_PAUSED;
-    const bool is_held = space == 0 && find_demand_locked(fill).held != UINT64_MAX;
     (void)pthread_mutex_unlock(&fill->lock);
-    if (is_held) {
-        gb_origin_gate_begin_pause(&fill->home->gate, &run->pause, on_closed_by_gate);
+    if (space == 0 && demand.held != UINT64_MAX) {
+        wait_for_readers(fill, demand);
     } else {
         gb_origin_gate_end_pause(&fill->home->gate, &run->pause);
     }

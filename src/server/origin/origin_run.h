@@ -41,7 +41,8 @@ struct gb_origin_run {
     uint64_t hurried_until;
     struct gb_deadline hurry;
     struct gb_origin_pause pause;
-    size_t accepted; /* bytes that libcurl will offer again after a pause, and that were taken */
+    uint64_t paused_at; /* the readers' pace when that began */
+    size_t accepted;    /* bytes that libcurl will offer again after a pause, and that were taken */
     char key[GB_ORIGIN_PAGE_KEY_MAX];
 };
 

@@ -5,6 +5,7 @@ import socket
 import threading
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 from pages import MIB, Paged, content
 
@@ -327,6 +328,24 @@ class OneConnection(Paged):
         paused = self.begin(self.path, {"Range": "bytes=999-"})
         self.read(0, 5, "/other")
         self.assertTrue(paused.read() == content(1, 999, self.size))
+
+    def read_steadily_while_another_waits(self):
+        """Returns the number of requests that the steady reader has cost the origin."""
+        self.path += "/next"
+        response, pieces = self.begin(self.path, {"Range": "bytes=0-"}), []
+        with ThreadPoolExecutor(1) as pool:
+            other = pool.submit(self.ask, self.path + "/other", {"Range": "bytes=0-4", "Cache-Control": "no-store"})
+            while piece := response.read(MIB // 8):
+                pieces.append(piece)
+                time.sleep(0.025 * (len(pieces) < 128))
+            self.assertEqual(other.result().status, 206)
+        self.assertTrue(b"".join(pieces) == content(1, 0, self.size))
+        return len(self.fetched())
+
+    def test_a_client_that_keeps_reading_keeps_its_run(self):
+        self.size = 40 * MIB
+        # A stall of this process is a pause, so it gets further tries.
+        self.assertIn(1, (self.read_steadily_while_another_waits() for _ in range(3)))
 
 
 if __name__ == "__main__":
