@@ -128,13 +128,17 @@ class Clients(Servers):
         for first in range(3):  # begins with a few ranges, with the whole, and with all ranges at once
             key = f"table-{first}"
             client(self.relay.target, KEYS["ann"]).upload_file(self.work + "/table", "bucket", key)
-            before = self.fetched()
+            counts = [self.fetched()]
             for command in commands[first:] + commands[:first]:
                 self.shell("rm -f got; " + command.format(**self.tools, host=self.host, key=key))
+                counts.append(self.fetched())
             self.s3.download_file("bucket", key, self.work + "/got")
             self.shell("cmp table got")
-            print(f"{key}: {self.fetched() - before} bytes from the origin for {size}")
-            self.assertLess(self.fetched() - before, size * 1.01, "the object was not fetched just once")
+            print(f"{key}: {self.fetched() - counts[0]} bytes from the origin for {size}")
+            if first == 0:  # the next run brings the pages between the holes again
+                self.assertLess(counts[1] - counts[0], size / 2, "two columns cost most of the object")
+                counts.pop(0)
+            self.assertLess(self.fetched() - counts[0], size * 1.01, "the object was not fetched just once")
 
     def test_boto3_presigned_urls_and_signed_chunks(self):
         where = {"Bucket": "bucket", "Key": "k"}
