@@ -28,6 +28,10 @@
 /* The kernel charges whole pages, and keeps some bookkeeping with each packet. */
 #define SOCKET_OVERHEAD_BYTES (8 * GB_KIB)
 
+/* A worker takes about 200 KiB: its stack, its cache of freed blocks and the kernel's state. */
+#define MEMORY_PER_WORKER (2 * GB_MIB)
+#define WORKERS_MIN       8u
+
 #define LOOPS_MAX          64u
 /* Minimum network budget per loop, so that idle pools stay a small part of the budget. */
 #define LOOP_NETWORK_BYTES (256 * GB_KIB)
@@ -166,6 +170,20 @@ static void plan_floor(struct gb_sizing *sizing, const struct gb_server_options 
     limits->network_bytes = share + extra - loops;
 }
 
+/* Limits the memory that no budget counts: the workers' stacks and the heap's free lists. */
+static void plan_overhead(struct gb_sizing *sizing, const struct gb_server_options *options)
+{
+    struct gb_limits_options *limits = &sizing->limits;
+    if (options->create_backend != NULL) {
+        return; /* a node's own parts have no strict limit */
+    }
+    limits->resident_bytes = sizing->memory_bytes + PROCESS_BYTES / 2;
+    if (options->limits.workers == 0) {
+        limits->workers = (unsigned)gb_min(
+            limits->workers, gb_max(sizing->memory_bytes / MEMORY_PER_WORKER, WORKERS_MIN));
+    }
+}
+
 /* Returns the budget for socket buffers: what the process leaves of the host's memory, but no more
  * than half of a large host's. */
 static uint64_t socket_budget(const struct gb_sizing *sizing,
@@ -258,6 +276,7 @@ void gb_sizing_plan(struct gb_sizing *sizing, const struct gb_server_options *op
     plan_loops(sizing, options, host, memory_bytes);
     plan_reader(sizing, options, memory_bytes);
     plan_floor(sizing, options);
+    plan_overhead(sizing, options);
     plan_connections(sizing, options, host);
     plan_sockets(sizing, options, host);
 }

@@ -215,7 +215,8 @@ static const struct gb_option serve_options[] = {
      .value = "N",
      .least = 1,
      .most = 1024,
-     .help = "maximum threads for blocking disk operations (default: 32)"},
+     .help =
+         "maximum threads for blocking disk operations (default: 32; fewer below 64M of memory)"},
     {.name = "uploads",
      .kind = GB_OPTION_COUNT,
      .offset = AT(uploads),

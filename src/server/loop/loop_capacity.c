@@ -17,6 +17,7 @@
 #include "base/bits.h"
 #include "base/macros.h"
 #include "server/loop/loop_internal.h"
+#include "server/util/host.h"
 
 #define LONG_IDLE_MS   1000
 #define SHORT_IDLE_MS  50   /* below this, the next request is probably in transit */
@@ -29,6 +30,9 @@
  * much. */
 #define TRIM_DELAY_MS  250
 #define TRIM_BYTES     GB_MIB
+
+#define RESIDENT_CHECK_MS 25
+#define TRIM_TIME_SHARE   20 /* a loop spends at most 1/20 of its time in malloc_trim */
 
 /* ---- idle connections ---------------------------------------------------------------------- */
 
@@ -248,6 +252,27 @@ static void on_trim_due(struct gb_deadline *deadline)
     }
 }
 
+/* Returns free heap memory at once if the process has grown too large. A steady use of the pool can
+ * cause that, because memory that was freed in another thread's heap or in small pieces does not
+ * serve the next buffer. The workers' queue is long at such times, so the loop does this itself. */
+static void limit_resident(struct gb_loop *loop)
+{
+    struct gb_limits *limits = loop->limits;
+    int64_t now_ms = (int64_t)uv_now(&loop->uv);
+    int64_t due_ms = atomic_load_explicit(&limits->resident_check_ms, memory_order_relaxed);
+    if (limits->set.resident_bytes == 0 || now_ms < due_ms ||
+        atomic_load_explicit(&limits->used_bytes, memory_order_relaxed) < TRIM_BYTES ||
+        !atomic_compare_exchange_strong(&limits->resident_check_ms, &due_ms,
+                                        now_ms + RESIDENT_CHECK_MS) ||
+        gb_host_resident_bytes() <= limits->set.resident_bytes) {
+        return;
+    }
+    uint64_t start_ns = uv_hrtime();
+    (void)malloc_trim(0);
+    atomic_fetch_add(&limits->resident_check_ms,
+                     (int64_t)((uv_hrtime() - start_ns) * TRIM_TIME_SHARE / 1000000));
+}
+
 void gb_loop_balance_loan(struct gb_loop *loop)
 {
     struct gb_limits *limits = loop->limits;
@@ -261,6 +286,7 @@ void gb_loop_balance_loan(struct gb_loop *loop)
     if (is_short && borrow_step(loop)) {
         atomic_store(&loop->internal->wake_bytes, true);
     }
+    limit_resident(loop);
     if (loop->internal->stopping) {
         gb_wheel_drop(&loop->wheel, &trim->delay);
     } else if ((has_peak_passed(limits) || can_return_step(limits, budget)) &&

@@ -230,3 +230,10 @@ void gb_host_read(struct gb_host *host)
     }
     gb_host_apply_cgroups(host, "");
 }
+
+uint64_t gb_host_resident_bytes(void)
+{
+    const uint64_t pages = read_number("/proc/self", "statm", 1);
+    const uint64_t file_pages = read_number("/proc/self", "statm", 2);
+    return (pages - gb_min(pages, file_pages)) * (uint64_t)sysconf(_SC_PAGESIZE);
+}

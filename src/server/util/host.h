@@ -21,4 +21,7 @@ void gb_host_read(struct gb_host *host);
 /* Lowers `host` to the cgroup limits. `root` is prepended to every path: "" outside of tests. */
 void gb_host_apply_cgroups(struct gb_host *host, const char *root);
 
+/* Returns the anonymous memory that the process has in RAM, or 0 if that is unknown. */
+uint64_t gb_host_resident_bytes(void);
+
 #endif

@@ -36,6 +36,8 @@ struct gb_limits_options {
     /* Maximum that may be borrowed from the store on top of the floor (5/8 of --memory, or nothing
      * if network_bytes is given). */
     uint64_t loan_bytes;
+    /* A process with more anonymous memory returns free heap pages even under load (never). */
+    uint64_t resident_bytes;
     /* The kernel may hold this much for each direction of every connection (128 KiB), and this much
      * more for all of them together (1 GiB). sizing.h fits both to the host. */
     uint32_t socket_bytes;
@@ -102,6 +104,7 @@ struct gb_limits {
     _Atomic bool overdrawn; /* one connection has a buffer beyond the GB_LIMITS_FOR_COPY share */
     /* The highest used_bytes seen since free memory was last returned to the system. */
     _Atomic uint64_t peak_bytes;
+    _Atomic int64_t resident_check_ms;   /* when to compare with set.resident_bytes again */
     _Atomic uint64_t socket_extra_bytes; /* the part of set.socket_spare_bytes that is in use */
     /* Waiters for memory in all loops' queues. Giving bytes back wakes the loops only if there are
      * any. */

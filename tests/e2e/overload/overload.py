@@ -28,6 +28,7 @@ from container import MIB, Container, Unavailable
 from launch import Process, metric_in, scratch, until
 
 CONSTANT_MIB = 24
+KERNEL_MIB = 4  # for threads, sockets and page tables, which a container is charged for too
 CLIENTS_MAX = 2000
 ARRIVING = 32  # clients that connect at once
 STEPS, STEP_S = 12, 0.2
@@ -75,6 +76,10 @@ def repeated_field(site, protocol, _number):
     """A download whose head has a list in a thousand lines."""
     head = protocol.get(site.large)[:-2] + b"If-None-Match: \"0123456789\"\r\n" * 1000 + b"\r\n"
     return Client(protocol, [head], CONTENT_BYTES, (FAST, SLOW))
+
+
+def command(line):
+    return lambda _site, protocol, _number: Client(protocol, [line], None, (FAST, STILL))
 
 
 def miss(behaviour, size, pace, padding=0):
@@ -353,6 +358,45 @@ def a_fast_origin_gets_a_large_window_beside_a_crowd():
         assert len(buffers) == 1 and buffers[0] >= 256 << 10, buffers
 
 
+@contextlib.contextmanager
+def full_site(kind, mib):
+    with contextlib.ExitStack() as stack:
+        directory = stack.enter_context(scratch("overload"))
+        site = kind(stack, directory, stack.enter_context(contextlib.closing(Container(mib))))
+        site.prepare(STORES["full of keys"])
+        site.container.watch(site.process.pid)
+        yield site
+
+
+@contextlib.contextmanager
+def wave(site, behaviour, protocol, count):
+    """Yields after the clients have run for a second, and then closes them."""
+    with contextlib.ExitStack() as stack:
+        crowd = [stack.enter_context(contextlib.closing(behaviour(site, protocol, number)))
+                 for number in range(count)]
+        for _ in range(5):
+            for client in crowd:
+                client.step()
+            time.sleep(STEP_S)
+        yield
+
+
+def waves_fit_the_container():
+    """Each wave leaves worker threads and free heap memory that the next one cannot use."""
+    with full_site(Deployment, 32) as site:
+        http, _, memcached = site.protocols()
+        admin = Http(site.process.ports["admin"])
+        assert request(http, http.put("log", 900_000)) == "served"
+        waves = [(command(b"get " + b"small " * 70000 + b"\r\n"), memcached),
+                 (command(b"append log 0 0 1\r\nx\r\n"), memcached), (command(b"stats\r\n" * 500), memcached),
+                 (command(http.get("?limit=10000") * 20), http), (command(admin.get("metrics") * 50), admin),
+                 (large_upload, http)]
+        for behaviour, protocol in 2 * waves:
+            with wave(site, behaviour, protocol, 250):
+                check_memory(site)
+        assert site.container.peaks["charged"] <= 32 - KERNEL_MIB, site.container.peaks
+
+
 def start_and_restore_fit_the_container():
     """A resize at the start of a full cache, and a restore of its backup, with their default memory."""
     with contextlib.ExitStack() as stack:
@@ -392,6 +436,7 @@ def main():
             slow_downloads_are_all_admitted(Proxy, "empty", slow_download, 700)
             slow_downloads_are_all_admitted(Deployment, "full of keys", repeated_field, 20)
             a_fast_origin_gets_a_large_window_beside_a_crowd()
+            waves_fit_the_container()
             start_and_restore_fit_the_container()
     except Unavailable as reason:
         print("SKIPPED:", reason)
