@@ -1,6 +1,8 @@
 /* Computes a server's memory, loops, reader buffers and connection limit: see sizing.h. */
 #include "server/sizing.h"
 
+#include <strings.h>
+
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/explain.h"
@@ -21,6 +23,9 @@
 /* It covers the stacks and state of FREE_LOOPS loops. Each further one is paid from the floor. */
 #define FREE_LOOPS        4u
 #define LOOP_BYTES        (192 * GB_KIB)
+/* libcurl parses the system's CA certificates once for each loop. PROCESS_BYTES covers two. */
+#define FREE_CA_LOOPS     2u
+#define CA_BYTES          (1152 * GB_KIB)
 
 #define SOCKETS_MIN_BYTES     (8 * GB_MIB)
 #define SOCKETS_AMPLE_BYTES   (2 * GB_GIB) /* enough for CONNECTIONS_MAX */
@@ -109,6 +114,12 @@ static uint64_t files_per_loop(const struct gb_server_options *options)
            (options->origin.url != NULL ? ORIGIN_FILES : 0);
 }
 
+static bool loads_certificates(const struct gb_server_options *options)
+{
+    const char *url = options->origin.url;
+    return url != NULL && (strncasecmp(url, "https:", 6) == 0 || options->origin.redirects > 0);
+}
+
 /* Chooses the number of loops. Their readers may take a third of the memory (the engine allows
  * half), and the loops a quarter of the descriptors. */
 static void plan_loops(struct gb_sizing *sizing, const struct gb_server_options *options,
@@ -124,6 +135,9 @@ static void plan_loops(struct gb_sizing *sizing, const struct gb_server_options 
         {LOOPS_MAX, "the supported maximum"},
         {memory_bytes / 3 / smallest_reader, "limited by memory"},
         {sizing->limits.network_bytes / LOOP_NETWORK_BYTES, "limited by network memory"},
+        {loads_certificates(options) ? FREE_CA_LOOPS + sizing->limits.network_bytes / 4 / CA_BYTES
+                                     : LOOPS_MAX,
+         "limited by memory for the origin's CA certificates"},
         {host->files / 4 / files_per_loop(options), "limited by the open-file limit"},
     };
     const char *reason = NULL;
@@ -167,6 +181,9 @@ static void plan_floor(struct gb_sizing *sizing, const struct gb_server_options 
     uint64_t extra =
         gb_min(FLOOR_EXTRA_BYTES, FLOOR_SMALL_BYTES - gb_min(FLOOR_SMALL_BYTES, share));
     uint64_t loops = (sizing->loops - gb_min(sizing->loops, FREE_LOOPS)) * LOOP_BYTES;
+    if (loads_certificates(options)) {
+        loops += (sizing->loops - gb_min(sizing->loops, FREE_CA_LOOPS)) * CA_BYTES;
+    }
     limits->network_bytes = share + extra - loops;
 }
 

@@ -157,6 +157,15 @@ static void sizing__keeps_readers_within_the_engines_limit(void **state)
     }
 }
 
+static void sizing__pays_for_the_certificates_of_each_loop(void **state)
+{
+    (void)state;
+    const struct gb_sizing sizing =
+        plan((struct gb_server_options){.origin.url = "https://origin.test"}, large);
+    assert_int_equal(sizing.loops, 9);
+    assert_in_range(sizing.limits.network_bytes, 22 * GB_MIB, 24 * GB_MIB);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -168,6 +177,7 @@ int main(void)
         cmocka_unit_test(sizing__warns_of_connections_whose_sockets_do_not_fit),
         cmocka_unit_test(sizing__raises_a_small_floor_without_the_stores_memory),
         cmocka_unit_test(sizing__keeps_readers_within_the_engines_limit),
+        cmocka_unit_test(sizing__pays_for_the_certificates_of_each_loop),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
