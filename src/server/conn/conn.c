@@ -586,7 +586,8 @@ static bool evict_idle(struct gb_idle_entry *entry)
     struct gb_conn *conn = GB_CONTAINER_OF(entry, struct gb_conn, idle_entry);
     GB_DEV_ASSERT(!conn->closed && conn->slot == GB_CONN_SLOT_ADMITTED);
     char byte = 0;
-    if (gb_conn_tls_has_more(conn) || recv(conn->fd, &byte, 1, MSG_PEEK) > 0) {
+    if (!conn->lingering &&
+        (gb_conn_tls_has_more(conn) || recv(conn->fd, &byte, 1, MSG_PEEK) > 0)) {
         return false;
     }
     /* The kernel still holds the end of a response, which only the slot pays for. */
@@ -609,7 +610,7 @@ static bool is_between_requests(const struct gb_conn *conn)
 static void mark_if_idle(struct gb_conn *conn)
 {
     if (conn->ops->evictable && conn->idle_entry.next == NULL &&
-        conn->slot == GB_CONN_SLOT_ADMITTED && is_between_requests(conn)) {
+        conn->slot == GB_CONN_SLOT_ADMITTED && (conn->lingering || is_between_requests(conn))) {
         conn->idle_entry.close = evict_idle;
         gb_loop_idle_begin(conn->loop, &conn->idle_entry);
     }
@@ -647,6 +648,10 @@ void gb_conn_update_state(struct gb_conn *conn)
     }
     if (conn->lingering || should_close(conn)) {
         if (linger(conn)) {
+            /* Refused uploads must not keep what they were refused for. */
+            gb_conn_free_input(conn);
+            gb_conn_price_settle(conn, true);
+            mark_if_idle(conn);
             return;
         }
         gb_conn_abort(conn, close_reason(conn));

@@ -199,6 +199,7 @@ static bool can_return_step(const struct gb_limits *limits, uint64_t budget)
     uint64_t step = loan_step(limits);
     return budget > limits->set.network_bytes &&
            gb_limits_fits(limits, step, GB_LIMITS_LEVEL_CONNECTION, budget - step) &&
+           gb_limits_may_read(limits, step) &&
            budget - step >= atomic_load(&limits->origin_pool_bytes);
 }
 

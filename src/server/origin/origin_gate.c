@@ -74,7 +74,8 @@ static bool take_locked(struct gb_origin_share *share, struct gb_loop *loop,
     GB_ASSERT_LOCKED(&share->lock);
     share->bytes[kind] += counted;
     hold_pool(share, loop);
-    if (gb_loop_grow_pool(loop, needed_pool(share)) && gb_loop_take_fixed(loop, taken)) {
+    if (gb_loop_grow_pool(loop, needed_pool(share)) &&
+        gb_loop_take_price(loop, taken, GB_LIMITS_LEVEL_ORIGIN)) {
         return true;
     }
     uncount_locked(share, loop, kind, counted);
@@ -334,11 +335,11 @@ static void note_shortage(struct gb_origin_gate *gate, struct gb_origin_ticket *
     }
 }
 
-/* Clients leave an eighth of the connections to hits. */
+/* Clients leave the listeners' reserves and an eighth of the other connections to hits. */
 int gb_origin_gate_admit_client(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket)
 {
     struct gb_origin_share *share = gate->share;
-    const unsigned slots = gate->loop->limits->set.connections;
+    const unsigned slots = gb_limits_shared_slots(gate->loop->limits);
     enum gb_origin_shortage shortage = GB_ORIGIN_SHORT_OF_NOTHING;
     if (ticket->gate != NULL) {
         return GOBLIN_OK;

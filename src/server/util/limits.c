@@ -106,10 +106,13 @@ static uint64_t used_bytes(const struct gb_limits *limits)
     return atomic_load_explicit(&limits->used_bytes, memory_order_relaxed);
 }
 
-/* Returns the usage up to which new requests are read in bulk: the upper end of the headroom. */
+/* Returns the usage up to which new requests are read in bulk: the upper end of the headroom.
+ * Work for an origin holds its buffers for long, so it lowers this to leave memory for hits. */
 static uint64_t bulk_limit(const struct gb_limits *limits)
 {
-    return gb_limits_budget(limits) / 8 * 7;
+    uint64_t budget = gb_limits_budget(limits);
+    uint64_t origin = atomic_load_explicit(&limits->origin_pool_bytes, memory_order_relaxed);
+    return budget / 8 * 7 - gb_min(origin, budget) / 32 * 3;
 }
 
 /* Returns the usage up to which bytes are granted for `need`. */
@@ -159,7 +162,8 @@ void gb_limits_give(struct gb_limits *limits, uint64_t bytes)
  * of requests, so the level of connections applies only to the fixed bytes. */
 static uint64_t price_limit(enum gb_limits_level level, uint64_t budget_bytes)
 {
-    return budget_bytes / 32 * gb_max(level, GB_LIMITS_LEVEL_REQUEST);
+    return budget_bytes / 32 *
+           (level == GB_LIMITS_LEVEL_CONNECTION ? GB_LIMITS_LEVEL_REQUEST : level);
 }
 
 bool gb_limits_fits(const struct gb_limits *limits, uint64_t bytes, enum gb_limits_level level,
@@ -232,6 +236,11 @@ bool gb_limits_are_sockets_short(const struct gb_limits *limits)
 }
 
 /* ---- connections --------------------------------------------------------------------------- */
+
+unsigned gb_limits_shared_slots(const struct gb_limits *limits)
+{
+    return limits->set.connections - limits->listeners * limits->reserve;
+}
 
 static unsigned unused_reserve(const struct gb_limits *limits, unsigned listener)
 {

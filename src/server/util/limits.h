@@ -129,6 +129,7 @@ enum gb_limits_need {
 /* The kind of a price. The value is how full the pool may become with it, in 32nds. */
 enum gb_limits_level {
     GB_LIMITS_LEVEL_CONNECTION = 24,
+    GB_LIMITS_LEVEL_ORIGIN = 26, /* a request that needs the origin, and its transfer */
     GB_LIMITS_LEVEL_REQUEST = 28,
     GB_LIMITS_LEVEL_INPUT = 29,   /* a short head or command, which can then wait for its price */
     GB_LIMITS_LEVEL_RESERVE = 31, /* anything within a listener's reserve */
@@ -169,6 +170,9 @@ bool gb_limits_fits(const struct gb_limits *limits, uint64_t bytes, enum gb_limi
 bool gb_limits_take_fixed(struct gb_limits *limits, uint64_t bytes, enum gb_limits_level level);
 /* Reclassifies fixed bytes as ordinary used bytes, which the caller then gives back. */
 void gb_limits_unfix(struct gb_limits *limits, uint64_t bytes);
+
+/* Returns the connection slots that are in no listener's reserve. */
+unsigned gb_limits_shared_slots(const struct gb_limits *limits);
 
 /* Returns whether `bytes` of new requests may be read at this moment. */
 bool gb_limits_may_read(const struct gb_limits *limits, uint64_t bytes);

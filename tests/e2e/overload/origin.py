@@ -1,7 +1,8 @@
 """An origin for the proxy and for S3: origin.py PORT_FILE
 
 /bucket/BEHAVIOUR/SIZE/NAME has the first SIZE bytes of content(). A `silent` one is never answered,
-a `slow` one arrives in small pieces, and a `private` one may not be cached.
+a `slow` one arrives in small pieces, and a `private` one may not be cached. Nor may a `verbose` one,
+which has long headers.
 """
 import asyncio
 import contextlib
@@ -23,8 +24,9 @@ async def respond(head, reader, writer):
     first, end = (int(part[1]), min(int(part[2] or size) + 1, size)) if part else (0, size)
     fields = [f"HTTP/1.1 {206 if part else 200} OK", f"Content-Length: {end - first}", 'ETag: "1"',
               "Accept-Ranges: bytes",
-              f"Cache-Control: {'no-store' if behaviour == 'private' else 'max-age=3600'}"]
+              f"Cache-Control: {'no-store' if behaviour in ('private', 'verbose') else 'max-age=3600'}"]
     fields += [f"Content-Range: bytes {first}-{end - 1}/{size}"] if part else []
+    fields += ["Content-Security-Policy: " + "x" * 100] * 200 if behaviour == "verbose" else []
     writer.write("\r\n".join([*fields, "", ""]).encode())
     step = 4096 if behaviour == "slow" else 65536
     for at in range(first, end if method == "GET" else first, step):

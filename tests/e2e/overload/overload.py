@@ -78,6 +78,10 @@ def repeated_field(site, protocol, _number):
     return Client(protocol, [head], CONTENT_BYTES, (FAST, SLOW))
 
 
+def forwarded_upload(_site, protocol, number):
+    return Client(protocol, protocol.put(f"bucket/silent/0/{number}", CONTENT_BYTES), narrow=False)
+
+
 def command(line):
     return lambda _site, protocol, _number: Client(protocol, [line], None, (FAST, STILL))
 
@@ -397,6 +401,19 @@ def waves_fit_the_container():
         assert site.container.peaks["charged"] <= 32 - KERNEL_MIB, site.container.peaks
 
 
+def buffers_of_misses_leave_memory_for_hits(behaviour):
+    with full_site(Proxy, 64) as site:
+        protocol = site.protocols()[0]
+        with wave(site, behaviour, protocol, 300):
+            assert site.metric("network_bytes") <= site.metric("network_budget_bytes") * 27 / 32
+            hits = [slow_download(site, protocol, number) for number in range(10)]
+            for hit in hits:
+                site.stack.callback(hit.close)
+                hit.step()
+            assert {hit.finish() for hit in hits} == {"served"}
+            check_memory(site)
+
+
 def start_and_restore_fit_the_container():
     """A resize at the start of a full cache, and a restore of its backup, with their default memory."""
     with contextlib.ExitStack() as stack:
@@ -436,6 +453,8 @@ def main():
             slow_downloads_are_all_admitted(Proxy, "empty", slow_download, 700)
             slow_downloads_are_all_admitted(Deployment, "full of keys", repeated_field, 20)
             a_fast_origin_gets_a_large_window_beside_a_crowd()
+            buffers_of_misses_leave_memory_for_hits(forwarded_upload)
+            buffers_of_misses_leave_memory_for_hits(miss("verbose", CONTENT_BYTES, STILL))
             waves_fit_the_container()
             start_and_restore_fit_the_container()
     except Unavailable as reason:

@@ -134,6 +134,10 @@ enum gb_http_outcome gb_http_respond(struct gb_http_conn *conn, int status,
         (is_own && (status == 400 || status == 411 || status == 413 || status == 501))) {
         request->output.closes = true;
     }
+    /* A refused miss gives up its connection slot, which a hit may need. */
+    if (is_own && status == 503 && request->origin != NULL) {
+        request->output.closes = true;
+    }
     request->status = status;
     request->responded = true;
     gb_http_response_send(conn, status, response);

@@ -211,6 +211,19 @@ class ManyKeys(Crowd):
         self.assertEqual(self.ask(self.path).body, content(1, 0, 10))
 
 
+class FewSlots(Crowd):
+    more = *PATIENT, "--threads", "2", "--memory", "256M", "--connections", "96"
+
+    def test_misses_leave_slots_for_hits_beside_the_reserves(self):
+        self.size = 10
+        self.ask(self.path)
+        self.stored(self.path)
+        self.silence()
+        clients = self.admit(120, lambda number: f"GET {self.path}{number} HTTP/1.1\r\nHost: a\r\n\r\n")
+        self.assertEqual(self.ask(self.path).status, 200)
+        self.assertTrue(all(b"Connection: close" in response for response in self.refused(clients)))
+
+
 class GivenConnections(Crowd):
     more = *PATIENT, "--threads", "1", "--origin-connections", "5"
 
