@@ -61,6 +61,7 @@ struct gb_edit_work {
     unsigned repeats;          /* consecutive restarts that found that same version */
 
     unsigned char *bytes; /* buffer for the value, or for one window of it */
+    bool overdrawn;       /* it is the one buffer allowed by gb_limits.edit_overdrawn */
     size_t capacity;
     size_t len;
     unsigned char meta[GOBLIN_META_MAX];
@@ -82,11 +83,38 @@ static void run_attempts(struct gb_edit_work *work);
 
 /* ---- finishing and restarting --------------------------------------------------------------- */
 
+/* A large buffer comes from the share for copies. Waiting commands may have filled that, so one
+ * edit at a time may use the rest of the pool. */
+static bool take_memory(struct gb_edit_work *work)
+{
+    struct gb_limits *limits = work->loop->limits;
+    if (work->capacity <= GB_LIMITS_BUFFER_MIN_BYTES) {
+        return gb_limits_take(limits, work->capacity);
+    }
+    if (gb_limits_take_spare(limits, work->capacity, GB_LIMITS_FOR_COPY)) {
+        return true;
+    }
+    if (!atomic_exchange(&limits->edit_overdrawn, true)) {
+        work->overdrawn = gb_limits_take(limits, work->capacity);
+        atomic_store(&limits->edit_overdrawn, work->overdrawn);
+    }
+    return work->overdrawn;
+}
+
+static void give_memory(struct gb_edit_work *work)
+{
+    if (work->overdrawn) {
+        work->overdrawn = false;
+        atomic_store(&work->loop->limits->edit_overdrawn, false);
+    }
+    gb_loop_give_bytes(work->loop, work->capacity);
+}
+
 static void free_buffer(struct gb_edit_work *work)
 {
     if (work->bytes != NULL) {
         free(work->bytes);
-        gb_loop_give_bytes(work->loop, work->capacity);
+        give_memory(work);
         work->bytes = NULL;
         work->capacity = work->len = 0;
     }
@@ -161,14 +189,14 @@ static void reserve_buffer(struct gb_edit_work *work, size_t bytes)
 {
     GB_ASSERT(work->bytes == NULL);
     work->capacity = bytes;
-    if (bytes > 0 && !gb_limits_take(work->loop->limits, bytes)) {
+    if (bytes > 0 && !take_memory(work)) {
         work->waiter.wake = on_budget_available;
         gb_loop_wait(&work->loop->memory_queue, &work->waiter);
         return;
     }
     work->bytes = bytes > 0 ? malloc(bytes) : NULL;
     if (bytes > 0 && work->bytes == NULL) {
-        gb_loop_give_bytes(work->loop, bytes);
+        give_memory(work);
         finish(work, -ENOMEM);
         return;
     }

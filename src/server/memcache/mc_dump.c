@@ -143,7 +143,7 @@ void gb_mc_dump_begin(struct gb_mc_session *session, enum gb_mc_dump_form form, 
 {
     struct gb_limits *limits = session->mc_loop->loop->limits;
     struct gb_mc_dump *dump = NULL;
-    if (gb_limits_take(limits, sizeof(*dump))) {
+    if (gb_loop_take_or_borrow(session->mc_loop->loop, sizeof(*dump))) {
         dump = malloc(sizeof(*dump));
         if (dump == NULL) {
             gb_limits_give(limits, sizeof(*dump));

@@ -102,6 +102,7 @@ struct gb_limits {
     _Atomic unsigned refusals;
     _Atomic unsigned descriptors; /* see gb_limits_take_descriptor */
     _Atomic bool overdrawn; /* one connection has a buffer beyond the GB_LIMITS_FOR_COPY share */
+    _Atomic bool edit_overdrawn; /* and so has one edit */
     /* The highest used_bytes seen since free memory was last returned to the system. */
     _Atomic uint64_t peak_bytes;
     _Atomic int64_t resident_check_ms;   /* when to compare with set.resident_bytes again */

@@ -414,6 +414,13 @@ def buffers_of_misses_leave_memory_for_hits(behaviour):
             check_memory(site)
 
 
+def appends_leave_memory_for_hits():
+    with full_site(Deployment, 64) as site:
+        with wave(site, command(b"append large 0 0 1\r\nx\r\n"), site.protocols()[2], 100):
+            assert site.metric("network_bytes") <= site.metric("network_budget_bytes") * 7 / 8
+            check_service(site, True)
+
+
 def start_and_restore_fit_the_container():
     """A resize at the start of a full cache, and a restore of its backup, with their default memory."""
     with contextlib.ExitStack() as stack:
@@ -455,6 +462,7 @@ def main():
             a_fast_origin_gets_a_large_window_beside_a_crowd()
             buffers_of_misses_leave_memory_for_hits(forwarded_upload)
             buffers_of_misses_leave_memory_for_hits(miss("verbose", CONTENT_BYTES, STILL))
+            appends_leave_memory_for_hits()
             waves_fit_the_container()
             start_and_restore_fit_the_container()
     except Unavailable as reason:
