@@ -12,9 +12,12 @@
  * The end of a transfer calls the next ticket. A timer finds the resources that other loops have
  * freed, and closes the transfers that have been paused longest.
  *
+ * A route is *dominant* while it has more than half of the clients that were granted a transfer. It
+ * leaves an eighth of each resource, which other routes take without waiting for it.
+ *
  * Invariants: The prices of clients and transfers are at most half of the pool. Neither kind can
  * take all of that half, so a queue has space and keeps moving. No new transfer passes a waiting
- * ticket of its loop, and no ticket waits longer than the timeout.
+ * ticket of its lane, and no ticket waits longer than the timeout.
  */
 #include "server/origin/origin_gate.h"
 
@@ -32,15 +35,21 @@
 #define PAUSE_MIN_MS  1000 /* a shorter pause is not worth a new request */
 #define CALL_MS       250  /* how long a price stays set aside */
 
+#define NO_ROUTE GB_ORIGIN_GATE_ROUTES
+
 /* ---- the share ------------------------------------------------------------------------------ */
 
 /* Returns the smallest pool of which clients and transfers take at most a half together, transfers
  * at most a quarter, and clients at most three eighths. */
+static uint64_t pool_for(uint64_t clients, uint64_t transfers)
+{
+    return gb_max(2 * (clients + transfers), gb_max(4 * transfers, clients / 3 * 8));
+}
+
 static uint64_t needed_pool(const struct gb_origin_share *share)
 {
-    const uint64_t clients = share->bytes[GB_ORIGIN_MEMORY_CLIENTS];
-    const uint64_t transfers = share->bytes[GB_ORIGIN_MEMORY_TRANSFERS];
-    return gb_max(2 * (clients + transfers), gb_max(4 * transfers, clients / 3 * 8));
+    return pool_for(share->bytes[GB_ORIGIN_MEMORY_CLIENTS],
+                    share->bytes[GB_ORIGIN_MEMORY_TRANSFERS]);
 }
 
 /* Returns the smallest pool in which buffers take a third of what clients and transfers leave of
@@ -151,36 +160,81 @@ static bool should_yield(const struct gb_origin_gate *gate)
     return false;
 }
 
-/* Returns what a new connection would lack, apart from its memory in the pool. Every loop may have
- * one, however low the limits are. */
-static enum gb_origin_shortage check_connection_locked(const struct gb_origin_gate *gate)
+/* Returns what `count` connections would lack, apart from their memory in the pool. */
+static enum gb_origin_shortage check_connections(const struct gb_origin_gate *gate, uint64_t count)
 {
     const struct gb_limits_options *set = &gate->loop->limits->set;
-    const uint64_t count = gate->share->connections + 1;
-    if (gate->connections > 0 && count * gate->terms.descriptors > set->origin_descriptors) {
+    if (count * gate->terms.descriptors > set->origin_descriptors) {
         return GB_ORIGIN_SHORT_OF_DESCRIPTORS;
     }
-    return gate->connections > 0 && count > set->origin_sockets ? GB_ORIGIN_SHORT_OF_SOCKET_MEMORY
-                                                                : GB_ORIGIN_SHORT_OF_NOTHING;
+    return count > set->origin_sockets ? GB_ORIGIN_SHORT_OF_SOCKET_MEMORY
+                                       : GB_ORIGIN_SHORT_OF_NOTHING;
+}
+
+static unsigned route_of(const struct gb_origin_ticket *ticket)
+{
+    return ticket->lane % GB_ORIGIN_GATE_ROUTES;
+}
+
+/* Returns the dominant route, or NO_ROUTE. */
+static unsigned find_dominant(struct gb_origin_share *share)
+{
+    unsigned route = 0;
+    (void)pthread_mutex_lock(&share->lock);
+    while (route < NO_ROUTE && share->served_by_route[route] <= share->served / 2) {
+        route++;
+    }
+    (void)pthread_mutex_unlock(&share->lock);
+    return route;
+}
+
+/* Returns the resource of which another transfer of `bytes` would leave less than an eighth. */
+static enum gb_origin_shortage check_margin_locked(const struct gb_origin_gate *gate,
+                                                   uint64_t bytes)
+{
+    const struct gb_origin_share *share = gate->share;
+    const uint64_t transfers = share->bytes[GB_ORIGIN_MEMORY_TRANSFERS];
+    uint64_t running = 0;
+    for (unsigned i = 0; i < gate->loop->context->loop_count; i++) {
+        running += atomic_load_explicit(&share->loops[i].running, memory_order_relaxed);
+    }
+    const enum gb_origin_shortage shortage = check_connections(gate, running * 8 / 7 + 1);
+    const uint64_t pool =
+        pool_for(share->bytes[GB_ORIGIN_MEMORY_CLIENTS], transfers * 8 / 7 + bytes);
+    return shortage != GB_ORIGIN_SHORT_OF_NOTHING || gb_loop_grow_pool(gate->loop, pool)
+               ? shortage
+               : GB_ORIGIN_SHORT_OF_MEMORY;
 }
 
 /* Pays for a transfer of `bytes`, and for a connection unless an idle one is paid for. Returns the
- * resource that is short, if any. */
-static enum gb_origin_shortage pay(struct gb_origin_gate *gate, uint64_t bytes)
+ * resource that is short, if any. Every loop may have one connection, whatever the limits. */
+static enum gb_origin_shortage pay(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket,
+                                   unsigned dominant, uint64_t bytes)
 {
     struct gb_origin_share *share = gate->share;
     if (gate->running >= gate->terms.running_max) {
         return GB_ORIGIN_SHORT_OF_TRANSFERS;
     }
+    const bool leaves_margin = ticket == NULL || route_of(ticket) == dominant;
     const bool connects = gate->running == gate->connections;
+    enum gb_origin_shortage shortage = GB_ORIGIN_SHORT_OF_NOTHING;
     bytes += connects && gate->connections >= gate->idle_max ? gate->terms.bytes : 0;
     (void)pthread_mutex_lock(&share->lock);
-    enum gb_origin_shortage shortage =
-        connects ? check_connection_locked(gate) : GB_ORIGIN_SHORT_OF_NOTHING;
+    if (connects && gate->connections > 0) {
+        shortage = check_connections(gate, share->connections + 1);
+    }
+    if (shortage == GB_ORIGIN_SHORT_OF_NOTHING && leaves_margin && gate->connections > 0) {
+        shortage = check_margin_locked(gate, bytes);
+    }
     if (shortage == GB_ORIGIN_SHORT_OF_NOTHING &&
-        (should_yield(gate) ||
+        (((leaves_margin || dominant == NO_ROUTE) && should_yield(gate)) ||
          !take_locked(share, gate->loop, GB_ORIGIN_MEMORY_TRANSFERS, bytes, bytes))) {
         shortage = GB_ORIGIN_SHORT_OF_MEMORY;
+    }
+    if (shortage == GB_ORIGIN_SHORT_OF_NOTHING && ticket != NULL && !ticket->is_served) {
+        ticket->is_served = true;
+        share->served++;
+        share->served_by_route[route_of(ticket)]++;
     }
     share->connections += connects && shortage == GB_ORIGIN_SHORT_OF_NOTHING;
     (void)pthread_mutex_unlock(&share->lock);
@@ -239,19 +293,31 @@ static void dequeue(struct gb_origin_ticket *ticket, enum gb_origin_ticket_state
 /* Sets the price aside for the first ticket of each lane in turn, for as long as it can be paid. */
 static void call_tickets(struct gb_origin_gate *gate)
 {
-    while (gate->waiting > 0) {
-        struct gb_origin_ticket *ticket = TAILQ_FIRST(&gate->lanes[gate->next_lane]);
-        if (ticket != NULL) {
-            const enum gb_origin_shortage shortage = pay(gate, ticket->price_bytes);
-            if (shortage != GB_ORIGIN_SHORT_OF_NOTHING) {
-                gate->shortage = shortage;
+    unsigned blocked = NO_ROUTE;
+    unsigned lane = gate->next_lane;
+    unsigned passed = 0; /* lanes since the last call */
+    while (gate->waiting > 0 && passed < GB_ORIGIN_GATE_LANES) {
+        struct gb_origin_ticket *ticket = TAILQ_FIRST(&gate->lanes[lane]);
+        lane = (lane + 1) % GB_ORIGIN_GATE_LANES;
+        passed++;
+        if (ticket == NULL || route_of(ticket) == blocked) {
+            continue;
+        }
+        const unsigned dominant = find_dominant(gate->share);
+        const enum gb_origin_shortage shortage = pay(gate, ticket, dominant, ticket->price_bytes);
+        if (shortage != GB_ORIGIN_SHORT_OF_NOTHING) {
+            gate->shortage = shortage;
+            if (route_of(ticket) != dominant) {
                 return;
             }
-            dequeue(ticket, GB_ORIGIN_TICKET_CALLED);
-            gb_loop_arm(gate->loop, &ticket->deadline, gate->loop->now_ms + CALL_MS);
-            ticket->wake(ticket->arg);
+            blocked = dominant;
+            continue;
         }
-        gate->next_lane = (gate->next_lane + 1) % GB_ORIGIN_GATE_LANES;
+        dequeue(ticket, GB_ORIGIN_TICKET_CALLED);
+        gb_loop_arm(gate->loop, &ticket->deadline, gate->loop->now_ms + CALL_MS);
+        ticket->wake(ticket->arg);
+        gate->next_lane = lane;
+        passed = 0;
     }
 }
 
@@ -336,16 +402,21 @@ static void note_shortage(struct gb_origin_gate *gate, struct gb_origin_ticket *
 }
 
 /* Clients leave the listeners' reserves and an eighth of the other connections to hits. */
+static unsigned clients_max(const struct gb_origin_gate *gate)
+{
+    const unsigned shared = gb_limits_shared_slots(gate->loop->limits);
+    return shared - shared / 8;
+}
+
 int gb_origin_gate_admit_client(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket)
 {
     struct gb_origin_share *share = gate->share;
-    const unsigned slots = gb_limits_shared_slots(gate->loop->limits);
     enum gb_origin_shortage shortage = GB_ORIGIN_SHORT_OF_NOTHING;
     if (ticket->gate != NULL) {
         return GOBLIN_OK;
     }
     (void)pthread_mutex_lock(&share->lock);
-    if (share->clients >= slots - slots / 8) {
+    if (share->clients >= clients_max(gate)) {
         shortage = GB_ORIGIN_SHORT_OF_CONNECTIONS;
     } else if (!take_locked(share, gate->loop, GB_ORIGIN_MEMORY_CLIENTS,
                             ticket->paid_bytes + ticket->request_bytes, ticket->request_bytes)) {
@@ -374,18 +445,26 @@ static void on_deadline(struct gb_deadline *deadline)
     }
 }
 
-/* Returns whether waiting clients have taken so much that more would keep transfers from starting.
- * An empty lane always has space, so that one client or route cannot fill the queue for all. */
+static bool is_lane_empty(const struct gb_origin_gate *gate, const struct gb_origin_ticket *ticket)
+{
+    return TAILQ_EMPTY(&gate->lanes[ticket->lane % GB_ORIGIN_GATE_LANES]);
+}
+
+/* Returns whether clients have nearly used up their slots or their memory. The rest is for empty
+ * lanes, so that one client or route cannot fill the queue for all. */
 static bool is_full(struct gb_origin_gate *gate, const struct gb_origin_ticket *ticket)
 {
-    if (ticket->state != GB_ORIGIN_TICKET_NEW || ticket->shortage != GB_ORIGIN_SHORT_OF_MEMORY ||
-        TAILQ_EMPTY(&gate->lanes[ticket->lane % GB_ORIGIN_GATE_LANES])) {
+    struct gb_origin_share *share = gate->share;
+    if (ticket->state != GB_ORIGIN_TICKET_NEW || is_lane_empty(gate, ticket)) {
         return false;
     }
-    (void)pthread_mutex_lock(&gate->share->lock);
-    const uint64_t clients = gate->share->bytes[GB_ORIGIN_MEMORY_CLIENTS];
-    (void)pthread_mutex_unlock(&gate->share->lock);
-    return clients > gb_limits_budget(gate->loop->limits) / 64 * 15;
+    (void)pthread_mutex_lock(&share->lock);
+    const unsigned count = share->clients + share->clients / 16;
+    const uint64_t clients = share->bytes[GB_ORIGIN_MEMORY_CLIENTS] / 16 * 17;
+    const uint64_t transfers = share->bytes[GB_ORIGIN_MEMORY_TRANSFERS] / 7 * 8;
+    (void)pthread_mutex_unlock(&share->lock);
+    return count > clients_max(gate) ||
+           !gb_loop_grow_pool(gate->loop, gb_max(2 * (clients + transfers), pool_for(clients, 0)));
 }
 
 /* Puts the ticket at the end of its lane, unless it is refused. */
@@ -412,7 +491,7 @@ int gb_origin_gate_enter(struct gb_origin_gate *gate, struct gb_origin_ticket *t
 {
     if (ticket == NULL) {
         return atomic_load_explicit(&gate->share->waiting, memory_order_relaxed) == 0 &&
-                       pay(gate, *bytes) == GB_ORIGIN_SHORT_OF_NOTHING
+                       pay(gate, NULL, NO_ROUTE, *bytes) == GB_ORIGIN_SHORT_OF_NOTHING
                    ? GOBLIN_OK
                    : -EBUSY;
     }
@@ -425,8 +504,11 @@ int gb_origin_gate_enter(struct gb_origin_gate *gate, struct gb_origin_ticket *t
         gb_wheel_drop(&gate->loop->wheel, &ticket->deadline);
         *bytes = ticket->price_bytes;
     } else if (state != GB_ORIGIN_TICKET_EXPIRED) {
+        const unsigned dominant = find_dominant(gate->share);
+        const bool may_pass =
+            dominant != NO_ROUTE && dominant != route_of(ticket) && is_lane_empty(gate, ticket);
         const enum gb_origin_shortage shortage =
-            gate->waiting > 0 ? gate->shortage : pay(gate, *bytes);
+            gate->waiting > 0 && !may_pass ? gate->shortage : pay(gate, ticket, dominant, *bytes);
         if (shortage != GB_ORIGIN_SHORT_OF_NOTHING) {
             gate->shortage = shortage;
             note_shortage(gate, ticket, shortage);
@@ -464,6 +546,9 @@ void gb_origin_ticket_fini(struct gb_origin_ticket *ticket)
     gb_origin_ticket_cancel(ticket);
     (void)pthread_mutex_lock(&gate->share->lock);
     gate->share->clients--;
+    gate->share->served -= ticket->is_served;
+    gate->share->served_by_route[route_of(ticket)] -= ticket->is_served;
+    ticket->is_served = false;
     uncount_locked(gate->share, gate->loop, GB_ORIGIN_MEMORY_CLIENTS,
                    ticket->paid_bytes + ticket->request_bytes);
     (void)pthread_mutex_unlock(&gate->share->lock);

@@ -18,7 +18,8 @@
 
 #include "server/loop/loop.h"
 
-#define GB_ORIGIN_GATE_LANES     64u
+#define GB_ORIGIN_GATE_ROUTES    32u
+#define GB_ORIGIN_GATE_LANES     (16u * GB_ORIGIN_GATE_ROUTES)
 #define GB_ORIGIN_GATE_LOOPS_MAX 64u
 
 /* The resource for which a request waits, or was refused. */
@@ -41,10 +42,12 @@ enum gb_origin_memory {
 
 /* The part of the server's resources that work for the origin holds, on all loops. */
 struct gb_origin_share {
-    pthread_mutex_t lock; /* guards `bytes`, `clients` and `connections` */
+    pthread_mutex_t lock; /* guards the fields that are not atomic */
     uint64_t bytes[GB_ORIGIN_MEMORY_KINDS];
     unsigned clients;
     unsigned connections; /* to the origin, running or idle */
+    unsigned served;      /* clients that have been granted a transfer */
+    unsigned served_by_route[GB_ORIGIN_GATE_ROUTES];
     /* Each loop writes its own entry. Relaxed: they only make the loops take turns. */
     struct {
         _Atomic unsigned running;
@@ -67,12 +70,13 @@ struct gb_origin_ticket {
     struct gb_origin_gate *gate; /* NULL: the request is not counted as a client */
     enum gb_origin_ticket_state state;
     enum gb_origin_shortage shortage; /* why it last had to wait, or was refused */
+    bool is_served;                   /* counted in the share's `served` */
     struct gb_deadline deadline;
     int64_t until_ms;        /* the end of its wait; 0: it is not waiting for a transfer */
     uint64_t price_bytes;    /* of the transfer that it waits for */
     uint64_t paid_bytes;     /* what the request and its connection have taken already */
     uint64_t request_bytes;  /* memory that the request needs in order to use the origin */
-    unsigned lane;           /* any number; requests with different ones take turns */
+    unsigned lane;           /* lanes take turns; modulo GB_ORIGIN_GATE_ROUTES, the route */
     void (*wake)(void *arg); /* must not call the gate's functions */
     void *arg;
 };

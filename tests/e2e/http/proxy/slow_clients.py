@@ -193,6 +193,20 @@ class QueueBesideDownloads(Crowd):
         self.assertEqual(self.ask(self.path).body, content(1, 0, 10))
 
 
+class SlowRoute(Crowd):
+    more = *PATIENT, "--threads", "2"
+
+    def test_a_route_with_a_full_queue_leaves_transfers_to_others(self):
+        self.path = "/slow/"
+        self.silence()
+        self.assertTrue(self.refused(self.downloads(800)))
+        self.until(lambda: self.arrived() == self.metric("server_origin_transfers"))
+        self.intercept, self.path = lambda *_: False, "/quick/"
+        clients = self.admit(4, lambda number: f"GET {self.path}{number} HTTP/1.0\r\n\r\n")
+        self.assertEqual(self.refused(clients), [])
+        self.until(lambda: self.arrived() == 4, "the other route's requests to reach the origin")
+
+
 class ManyKeys(Crowd):
     more = *PATIENT, "--threads", "2", "--memcache", "127.0.0.1:0"
 
