@@ -34,8 +34,11 @@
 
 /* The price of a transfer covers response headers of this size. Each byte exists several times: in
  * libcurl, in a buffer that grows by doubling, and in the metadata. */
-#define HEAD_USUAL_BYTES 2048u
-#define HEAD_COPIES      6u
+#define HEAD_USUAL_BYTES    2048u
+#define HEAD_COPIES         6u
+#define LINE_BYTES          96u /* libcurl's record of each line */
+/* libcurl also keeps interim responses, redirects and trailers until the transfer ends. */
+#define ALL_HEADS_MAX_BYTES (512 * GB_KIB)
 
 /* Returns the fill that contains `member` at this offset. */
 static struct gb_origin_fill *fill_of(void *member, size_t offset)
@@ -534,11 +537,14 @@ static bool is_blank(const char *bytes, size_t len)
 }
 
 /* Takes memory for a header line, once the response has more than its price covers. Returns false
- * if there is none. */
+ * if there is none, or the lines do not end. */
 static bool charge_header(struct gb_origin_fill *fill, size_t len)
 {
     struct gb_origin_charge *charge = &fill->charge;
-    charge->header_bytes += len;
+    charge->header_bytes += len + LINE_BYTES / HEAD_COPIES;
+    if (charge->header_bytes > ALL_HEADS_MAX_BYTES) {
+        return false;
+    }
     const uint64_t excess = charge->header_bytes - gb_min(charge->header_bytes, HEAD_USUAL_BYTES);
     const uint64_t more = HEAD_COPIES * excess - charge->headers;
     if (more > 0 && !gb_loop_take_or_borrow(fill->loop, more)) {
@@ -639,6 +645,7 @@ static void close_transfer(struct gb_origin_fill *fill)
     struct gb_loop *loop = fill->loop;
     gb_wheel_drop(&loop->wheel, &fill->transfer.deadline);
     gb_wheel_drop(&loop->wheel, &fill->transfer.orphan.deadline);
+    gb_origin_gate_end_pause(&fill->home->gate, &fill->transfer.orphan.pause);
     gb_wheel_drop(&loop->wheel, &fill->transfer.pace_deadline);
     gb_origin_run_close(fill);
     if (fill->transfer.easy != NULL) {

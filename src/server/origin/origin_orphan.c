@@ -49,6 +49,11 @@ static void on_deadline(struct gb_deadline *deadline)
     }
 }
 
+static void on_closed_by_gate(struct gb_origin_pause *pause)
+{
+    abort_unless_followed(GB_CONTAINER_OF(pause, struct gb_origin_fill, transfer.orphan.pause));
+}
+
 void gb_origin_orphan_watch(struct gb_origin_fill *fill)
 {
     GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_TRANSFER);
@@ -63,6 +68,10 @@ void gb_origin_orphan_watch(struct gb_origin_fill *fill)
     if (is_useless || atomic_load(&fill->transfer.orphan.fate) == GB_ORIGIN_ORPHAN_UNWANTED) {
         abort_unless_followed(fill);
         return;
+    }
+    if (!is_background(fill)) {
+        gb_origin_gate_begin_pause(&fill->home->gate, &fill->transfer.orphan.pause,
+                                   on_closed_by_gate);
     }
     fill->transfer.orphan.received = fill->window.received;
     fill->transfer.orphan.deadline.fire = on_deadline;

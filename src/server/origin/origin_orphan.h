@@ -16,6 +16,7 @@
 #ifndef GB_SERVER_ORIGIN_ORPHAN_H
 #define GB_SERVER_ORIGIN_ORPHAN_H
 
+#include "server/origin/origin_gate.h"
 #include "server/util/wheel.h"
 
 #define GB_ORIGIN_ORPHAN_MS 10000
@@ -30,7 +31,8 @@ enum gb_origin_orphan_fate {
 struct gb_origin_orphan {
     _Atomic enum gb_origin_orphan_fate fate; /* set by any loop, which then wakes the home loop */
     struct gb_deadline deadline;
-    uint64_t received; /* window.received when the deadline was armed */
+    struct gb_origin_pause pause; /* lets the gate end it while requests wait */
+    uint64_t received;            /* window.received when the deadline was armed */
 };
 
 /* Ends the fill, or arms its progress deadline. Called when the last follower has left. */

@@ -20,6 +20,10 @@ async def respond(head, reader, writer):
     if behaviour == "silent":
         await reader.read()
         raise EOFError
+    if behaviour == "trailers":
+        writer.write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n" + b"a:b\r\n" * size)
+        await reader.read()
+        raise EOFError
     part = re.search(r"(?i)\nrange: bytes=(\d+)-(\d*)", head)
     first, end = (int(part[1]), min(int(part[2] or size) + 1, size)) if part else (0, size)
     fields = [f"HTTP/1.1 {206 if part else 200} OK", f"Content-Length: {end - first}", 'ETag: "1"',

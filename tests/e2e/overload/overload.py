@@ -363,11 +363,11 @@ def a_fast_origin_gets_a_large_window_beside_a_crowd():
 
 
 @contextlib.contextmanager
-def full_site(kind, mib):
+def full_site(kind, mib, store="full of keys"):
     with contextlib.ExitStack() as stack:
         directory = stack.enter_context(scratch("overload"))
         site = kind(stack, directory, stack.enter_context(contextlib.closing(Container(mib))))
-        site.prepare(STORES["full of keys"])
+        site.prepare(STORES[store])
         site.container.watch(site.process.pid)
         yield site
 
@@ -421,6 +421,13 @@ def appends_leave_memory_for_hits():
             check_service(site, True)
 
 
+def endless_trailers_fit_the_memory():
+    with full_site(Proxy, 128, "full of values") as site:
+        with wave(site, miss("trailers", 5_000_000, FAST), site.protocols()[0], 1):
+            until(lambda: site.metric("origin_transfers") == 0, "the transfer to end", TIMEOUT_S, STEP_S)
+            check_memory(site)
+
+
 def start_and_restore_fit_the_container():
     """A resize at the start of a full cache, and a restore of its backup, with their default memory."""
     with contextlib.ExitStack() as stack:
@@ -463,6 +470,7 @@ def main():
             buffers_of_misses_leave_memory_for_hits(forwarded_upload)
             buffers_of_misses_leave_memory_for_hits(miss("verbose", CONTENT_BYTES, STILL))
             appends_leave_memory_for_hits()
+            endless_trailers_fit_the_memory()
             waves_fit_the_container()
             start_and_restore_fit_the_container()
     except Unavailable as reason:

@@ -228,8 +228,9 @@ static void prepare_ticket(struct gb_http_conn *conn, const struct gb_origin_fet
     /* The files of the root are one route. */
     const size_t route_len = origin->path[segment_len] == '/' ? segment_len : 0;
     origin->ticket.lane =
-        (unsigned)(gb_origin_hash((struct goblin_slice){origin->path, route_len}) ^
-                   gb_origin_hash((struct goblin_slice){peer, port ? (size_t)(port - peer) : 0}));
+        (unsigned)(gb_origin_hash((struct goblin_slice){origin->path, route_len}) +
+                   GB_ORIGIN_GATE_ROUTES * gb_origin_hash((struct goblin_slice){
+                                               peer, port ? (size_t)(port - peer) : 0}));
     origin->ticket.request_bytes = STATE_BYTES + strlen(origin->path) + origin->headers.lines.len +
                                    origin->headers.extra.len + 2 * args->meta.len;
     origin->ticket.paid_bytes = gb_conn_paid_bytes(conn->socket);

@@ -23,6 +23,8 @@ def setUpModule():
 
 
 class Crowd(pages.Paged):
+    addresses = 1  # from which a crowd connects
+
     def arrived(self):
         """Returns how many requests of this test the origin has seen."""
         return sum(target.startswith(self.path) for _, target, _ in list(self.seen))
@@ -35,6 +37,7 @@ class Crowd(pages.Paged):
             client.settimeout(300)
             client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 16384)
             client.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1400)  # for small send buffers
+            client.bind((f"127.0.0.{1 + number % self.addresses}", 0))
             client.connect(("127.0.0.1", self.ports[0]))
             client.sendall(request(number).encode())
         return clients
@@ -207,6 +210,10 @@ class SlowRoute(Crowd):
         self.until(lambda: self.arrived() == 4, "the other route's requests to reach the origin")
 
 
+class SlowRouteOfManyClients(SlowRoute):
+    addresses = 200
+
+
 class ManyKeys(Crowd):
     more = *PATIENT, "--threads", "2", "--memcache", "127.0.0.1:0"
 
@@ -263,6 +270,15 @@ class OneTransfer(Crowd):
         order = [target for _, target, _ in self.seen]
         self.assertEqual([target for target in order if "slow" in target], [f"/slow/{number}" for number in range(6)])
         self.assertLess(order.index("/quick/1"), 5, order)
+
+    def test_a_transfer_without_clients_yields_its_connection(self):
+        go = threading.Event()
+        self.addCleanup(go.set)
+        self.intercept = lambda o, _: o.path == self.path and [
+            o.head(200, 1000, "Cache-Control: max-age=60"), o.wfile.write(b"x"), go.wait(120)]
+        with self.crowd(1, lambda _: f"GET {self.path} HTTP/1.0\r\n\r\n")[0] as client:
+            client.recv(1)
+        self.assert_miss_is_served()
 
     def test_an_upload_waits_with_its_body(self):
         self.size = 10
