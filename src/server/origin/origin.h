@@ -267,8 +267,10 @@ ssize_t gb_origin_read(struct gb_origin_follower *follower, uint64_t position, v
 /* Returns the body bytes from `position` on without copying them, or none if the caller must use
  * gb_origin_read. They stay valid until the follower leaves or its loop runs another callback. */
 struct goblin_slice gb_origin_peek(struct gb_origin_follower *follower, uint64_t position);
-/* After GB_ORIGIN_STORED: sets the object's key (valid until the follower leaves) and `info`.
- * Returns a pin of the object, which the caller must release, or NULL. */
+/* Returns whether the fill has finished, and its object is pinned in the store. */
+bool gb_origin_is_pinned(struct gb_origin_follower *follower);
+/* After that or GB_ORIGIN_STORED: sets the object's key (valid until the follower leaves) and
+ * `info`. Returns a pin of the object, which the caller must release, or NULL. */
 struct goblin_pin *gb_origin_stored(struct gb_origin_follower *follower, struct goblin_slice *key,
                                     struct goblin_info *info);
 

@@ -684,9 +684,10 @@ void gb_origin_fill_finish(struct gb_origin_fill *fill)
     if (fill->window.result == GB_ORIGIN_STORE_PENDING) {
         fill->window.result = GB_ORIGIN_STORE_NEVER;
     }
-    /* The readers of a run leave it now if they no longer need its window. */
+    /* Slow followers leave now if the store has the rest of their bytes. */
     for (struct gb_origin_follower *reader = fill->audience.followers;
-         fill->window.mode == GB_ORIGIN_MODE_PAGES && reader != NULL; reader = reader->next) {
+         (fill->window.mode == GB_ORIGIN_MODE_PAGES || fill->object.pin != NULL) && reader != NULL;
+         reader = reader->next) {
         reader->wants_wake = true;
     }
     gb_origin_wake_followers_locked(fill);

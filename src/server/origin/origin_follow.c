@@ -496,6 +496,16 @@ struct goblin_pin *gb_origin_pin(const struct gb_origin_fill *fill, struct gb_lo
     return rc < 0 ? NULL : pin_request.pin;
 }
 
+bool gb_origin_is_pinned(struct gb_origin_follower *follower)
+{
+    struct gb_origin_fill *fill = follower->fill;
+    (void)pthread_mutex_lock(&fill->lock);
+    const bool is_pinned = fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED &&
+                           fill->window.result == GB_ORIGIN_STORE_DONE && fill->object.pin != NULL;
+    (void)pthread_mutex_unlock(&fill->lock);
+    return is_pinned;
+}
+
 struct goblin_pin *gb_origin_stored(struct gb_origin_follower *follower, struct goblin_slice *key,
                                     struct goblin_info *info)
 {

@@ -21,8 +21,8 @@
 
 /* ---- sending the body ----------------------------------------------------------------------- */
 
-/* Switches the relay to the stored object, after the client has fallen behind the fill's window and
- * the whole body has been stored. Errors: -ENOMEM. */
+/* Switches the relay of a slow client to the stored object, and leaves the fill, whose memory other
+ * transfers need. Errors: -ENOMEM. */
 static int switch_to_store(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
@@ -43,6 +43,7 @@ static int switch_to_store(struct gb_http_conn *conn)
                                        gb_min(origin->relay.end, info.size) - origin->relay.at};
     origin->relay.source = GB_HTTP_RELAY_STORE;
     request->body.counted_end = info.size; /* the request was a miss, and is no hit as well */
+    gb_http_origin_leave(origin);
     return gb_http_body_init(conn, &rest, 1, "");
 }
 
@@ -101,7 +102,9 @@ static bool produce_body(struct gb_http_conn *conn)
     const ssize_t rc =
         gb_http_origin_relay(conn, origin->follower, &position, relay->end - relay->offset);
     origin->relay.at = relay->offset + position;
-    switch (rc) {
+    const bool is_slow = rc == GB_ORIGIN_WAIT && gb_origin_is_pinned(origin->follower) &&
+                         relay->at < gb_origin_facts(origin->follower).received;
+    switch (is_slow ? GB_ORIGIN_STORED : rc) {
     case GB_ORIGIN_END:
         return true;
     case GB_ORIGIN_WAIT:

@@ -114,6 +114,21 @@ class LittleMemory(Crowd):
         self.until(lambda: self.metric("server_network_budget_bytes") < 10 * MIB, "the memory to be returned")
 
 
+class FewTransfers(Crowd):
+    more = *PATIENT, "--threads", "2", "--network-memory", "8M"
+
+    def test_stored_responses_keep_no_transfer_for_their_paused_clients(self):
+        self.size, clients = MIB, []
+        for number in range(80):
+            clients += self.crowd(1, lambda _, number=number: f"GET {self.path}{number} HTTP/1.0\r\n\r\n")
+            self.until(lambda: self.arrived() == len(clients) and self.metric("server_origin_transfers") == 0,
+                       "the next download to be stored")
+        for client in clients:
+            with client.makefile("rb") as response:
+                self.assertTrue(response.read().endswith(content(1, 0, MIB)))
+        self.assertEqual(self.arrived(), len(clients))
+
+
 class DefaultConnections(Crowd):
     more = *PATIENT, "--threads", "2", "--memory", "256M"
 
