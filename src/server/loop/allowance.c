@@ -51,12 +51,15 @@ static void begin_period(struct gb_allowance *socket)
     }
 }
 
-/* Raises an allowance towards `wanted`, as far as the budget can spare. */
+/* Raises an allowance towards `wanted`, as far as the budget can spare. More than twice the bytes
+ * of this period would add no speed, and would hide a slow reader's progress for seconds. */
 static void grow(struct gb_allowance *socket, struct gb_allowance_flow *flow, uint64_t wanted)
 {
-    bool is_fast = flow->checked_bytes - flow->period_bytes >= (int64_t)FAST_BYTES;
+    const int64_t moved = flow->checked_bytes - flow->period_bytes;
+    bool is_fast = moved >= (int64_t)FAST_BYTES;
     enum gb_limits_flow kind = flow == &socket->out ? GB_LIMITS_FLOW_OUT : GB_LIMITS_FLOW_IN;
-    wanted = gb_min(wanted, is_fast ? FAST_MAX_BYTES : UNKNOWN_MAX_BYTES);
+    wanted =
+        gb_min(wanted, is_fast ? gb_min(2 * (uint64_t)moved, FAST_MAX_BYTES) : UNKNOWN_MAX_BYTES);
     if (wanted > flow->allowance_bytes) {
         flow->allowance_bytes +=
             (uint32_t)gb_limits_take_socket(socket->loop->limits, flow->allowance_bytes, wanted,
@@ -129,7 +132,7 @@ size_t gb_allowance_space(struct gb_allowance *socket, size_t len)
     grow(socket, out, 2 * (queued + len));
     /* The listener's small limit on unsent output would wake the loop too often for a fast peer. */
     if (out->allowance_bytes > gb_max(before, UNKNOWN_MAX_BYTES)) {
-        const int bytes = (int)out->allowance_bytes;
+        const int bytes = (int)out->allowance_bytes / 2;
         (void)setsockopt(socket->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof(bytes));
     }
     if (out->buffer_bytes != 0 && out->allowance_bytes > before) {
