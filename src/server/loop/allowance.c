@@ -35,9 +35,10 @@
 #define FAST_BYTES        (256 * GB_KIB)
 #define UNKNOWN_MAX_BYTES (512 * GB_KIB) /* the largest allowance of any other transfer */
 #define FAST_MAX_BYTES    (64 * GB_MIB)
-/* A receive buffer keeps space for this many packets, which have 64 KiB on loopback. Its peer would
- * wait 200 ms before each one that the window does not admit whole. */
-#define SHRUNK_PACKETS    3u
+/* A buffer has space for this many packets. A peer would wait 200 ms before each one that the
+ * receive window does not admit whole. */
+#define PACKETS_MIN       3u
+#define PACKET_MAX_BYTES  (64 * GB_KIB) /* on loopback */
 #define TIGHT_BYTES       (32 * GB_KIB) /* a budget is tight if allowances start below this */
 /* A receive buffer that was set grows if half of it arrives within a long round trip. */
 #define ROUND_TRIP_MS     400
@@ -118,18 +119,26 @@ static uint64_t check_output(struct gb_allowance *socket)
     return (uint64_t)queued;
 }
 
+/* Returns the longest write. A peer delays its acknowledgement of a lone packet by 40 ms, so one
+ * packet must not fill the allowance. */
+static uint64_t write_max_bytes(const struct gb_allowance_flow *out)
+{
+    const uint64_t bytes = out->allowance_bytes / PACKETS_MIN;
+    return bytes < PACKET_MAX_BYTES ? bytes : UINT64_MAX;
+}
+
 size_t gb_allowance_space(struct gb_allowance *socket, size_t len)
 {
     struct gb_allowance_flow *out = &socket->out;
     /* The queue holds at most what was not delivered at the last check. */
-    if ((int64_t)(*socket->out.total_bytes + len) - out->checked_bytes <=
-        (int64_t)out->allowance_bytes) {
+    if (len <= write_max_bytes(out) &&
+        (int64_t)(*out->total_bytes + len) - out->checked_bytes <= (int64_t)out->allowance_bytes) {
         return len;
     }
     uint64_t queued = check_output(socket);
     uint32_t before = out->allowance_bytes;
     /* Twice the need, so that the next writes need no check. */
-    grow(socket, out, 2 * (queued + len));
+    grow(socket, out, gb_max(2 * (queued + len), PACKETS_MIN * gb_min(len, PACKET_MAX_BYTES)));
     /* The listener's small limit on unsent output would wake the loop too often for a fast peer. */
     if (out->allowance_bytes > gb_max(before, UNKNOWN_MAX_BYTES)) {
         const int bytes = (int)out->allowance_bytes / 2;
@@ -143,7 +152,7 @@ size_t gb_allowance_space(struct gb_allowance *socket, size_t len)
     if (space < len && space < out->allowance_bytes / 4) {
         set_buffer(socket, out);
     }
-    return (size_t)gb_min(len, space);
+    return (size_t)gb_min(gb_min(len, space), write_max_bytes(out));
 }
 
 void gb_allowance_discard(struct gb_allowance *socket, uint64_t kept_bytes)
@@ -205,9 +214,9 @@ static void shrink_input(struct gb_allowance *socket)
         return;
     }
     /* Packets take up to twice the memory of their contents. */
-    shrink(socket, in,
-           gb_max(gb_max(received, 2 * (uint64_t)unread),
-                  (uint64_t)SHRUNK_PACKETS * info.tcpi_advmss));
+    shrink(
+        socket, in,
+        gb_max(gb_max(received, 2 * (uint64_t)unread), (uint64_t)PACKETS_MIN * info.tcpi_advmss));
     set_buffer(socket, in);
 }
 

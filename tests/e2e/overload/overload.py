@@ -12,6 +12,7 @@ a class in clients.py; to add a deployment, such as a cluster, subclass Deployme
 import collections
 import concurrent.futures
 import contextlib
+import http.client
 import os
 import random
 import re
@@ -421,6 +422,21 @@ def appends_leave_memory_for_hits():
             check_service(site, True)
 
 
+def small_allowances_wait_for_no_delayed_acknowledgement():
+    """That would add 40 ms to every response after a connection's first."""
+    with full_site(Deployment, 32, "empty") as site:
+        protocol = site.protocols()[0]
+        with wave(site, slow_download, protocol, 200), contextlib.closing(
+                http.client.HTTPConnection("127.0.0.1", protocol.port, TIMEOUT_S)) as connection:
+            times = []
+            for _ in range(20):
+                began = time.monotonic()
+                connection.request("GET", "/" + site.large, headers={"Range": "bytes=0-9999"})
+                assert connection.getresponse().read() == content(10000)
+                times.append(time.monotonic() - began)
+            assert min(times[2:]) < 0.04, times
+
+
 def endless_trailers_fit_the_memory():
     with full_site(Proxy, 128, "full of values") as site:
         with wave(site, miss("trailers", 5_000_000, FAST), site.protocols()[0], 1):
@@ -470,6 +486,7 @@ def main():
             buffers_of_misses_leave_memory_for_hits(forwarded_upload)
             buffers_of_misses_leave_memory_for_hits(miss("verbose", CONTENT_BYTES, STILL))
             appends_leave_memory_for_hits()
+            small_allowances_wait_for_no_delayed_acknowledgement()
             endless_trailers_fit_the_memory()
             waves_fit_the_container()
             start_and_restore_fit_the_container()
