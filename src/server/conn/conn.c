@@ -76,6 +76,7 @@ static void destroy_pools(struct gb_loop *loop)
 {
     GB_DEV_ASSERT(loop->conns == NULL);
     gb_limits_give(loop->limits, empty_pools(loop));
+    free(loop->pools->spare_send);
     free(loop->pools);
     loop->pools = NULL;
 }

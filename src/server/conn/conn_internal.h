@@ -150,6 +150,7 @@ struct gb_conn_pools {
     struct gb_piece_out *blocks; /* free output blocks, still charged to the budget */
     unsigned block_count;
     unsigned blocks_max;
+    struct gb_send *spare_send; /* owned, or NULL; saves a malloc for each hit in RAM */
     /* Connections that need an iteration, oldest first. */
     struct gb_conn *ready;
     struct gb_conn *ready_last;

@@ -156,16 +156,10 @@ void gb_conn_splice(struct gb_pieces *to, struct gb_pieces *from)
 
 /* ---- appending ----------------------------------------------------------------------------- */
 
-/* Returns the last piece of the list if it has `min_space` free bytes, and otherwise appends a new
- * one for `len` bytes. Aborts the connection and returns NULL if there is no memory. */
-static struct gb_piece_out *get_block_with_space(struct gb_conn *conn, struct gb_pieces *pieces,
-                                                 size_t min_space, size_t len)
+/* Appends a piece for `len` bytes. Aborts the connection and returns NULL if there is no memory. */
+static struct gb_piece_out *add_block(struct gb_conn *conn, struct gb_pieces *pieces, size_t len)
 {
-    struct gb_piece_out *piece = pieces->last;
-    if (piece != NULL && piece->kind != GB_PIECE_HELD && piece->space >= min_space) {
-        return piece;
-    }
-    piece = alloc_owned(conn, GB_CONN_BLOCK_BYTES);
+    struct gb_piece_out *piece = alloc_owned(conn, GB_CONN_BLOCK_BYTES);
     piece = piece != NULL ? piece : alloc_paid(conn, (size_t)gb_max(len, PAID_MIN_BYTES));
     if (piece == NULL) {
         gb_conn_abort(conn, GB_CONN_END_session);
@@ -173,6 +167,17 @@ static struct gb_piece_out *get_block_with_space(struct gb_conn *conn, struct gb
     }
     append_piece(pieces, piece);
     return piece;
+}
+
+/* Returns the last piece of the list if it has `min_space` free bytes, and otherwise add_block. */
+static inline struct gb_piece_out *get_block_with_space(struct gb_conn *conn,
+                                                        struct gb_pieces *pieces, size_t min_space,
+                                                        size_t len)
+{
+    struct gb_piece_out *piece = pieces->last;
+    return piece != NULL && piece->kind != GB_PIECE_HELD && piece->space >= min_space
+               ? piece
+               : add_block(conn, pieces, len);
 }
 
 /* Schedules a flush. An iteration needs none, because it flushes when it ends. */

@@ -72,14 +72,20 @@ static void free_send(struct gb_send *send)
     leave_queues(send);
     free(send->key);
     goblin_unpin(conn->loop->reader, send->pin);
-    free(send);
+    if (conn->loop->pools->spare_send == NULL) {
+        conn->loop->pools->spare_send = send;
+    } else {
+        free(send);
+    }
     gb_account_refund(&conn->account, GB_CONN_SEND_CHARGE);
     gb_conn_unref(conn);
 }
 
 static struct gb_send *new_send(struct gb_conn *conn)
 {
-    struct gb_send *send = malloc(sizeof(*send));
+    struct gb_conn_pools *pools = conn->loop->pools;
+    struct gb_send *send = pools->spare_send != NULL ? pools->spare_send : malloc(sizeof(*send));
+    pools->spare_send = NULL;
     if (send != NULL && !gb_account_spend(&conn->account, GB_CONN_SEND_CHARGE)) {
         free(send);
         return NULL;

@@ -41,27 +41,10 @@ void gb_account_lower(struct gb_account *account, uint64_t bytes)
     }
 }
 
-bool gb_account_spend(struct gb_account *account, uint64_t bytes)
-{
-    if (!gb_account_raise(account, bytes, GB_LIMITS_LEVEL_RUNNING)) {
-        return false;
-    }
-    account->unspent_bytes -= bytes;
-    account->spent_bytes += bytes;
-    return true;
-}
-
 bool gb_account_spend_more(struct gb_account *account, uint64_t bytes, enum gb_limits_level level)
 {
     return gb_account_raise(account, account->unspent_bytes + bytes, level) &&
            gb_account_spend(account, bytes);
-}
-
-void gb_account_refund(struct gb_account *account, uint64_t bytes)
-{
-    GB_ASSERT(account->spent_bytes >= bytes);
-    account->spent_bytes -= bytes;
-    account->unspent_bytes += bytes;
 }
 
 void gb_account_settle(struct gb_loop *loop)

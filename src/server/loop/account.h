@@ -11,6 +11,7 @@
 #ifndef GB_SERVER_ACCOUNT_H
 #define GB_SERVER_ACCOUNT_H
 
+#include "base/assert.h"
 #include "server/loop/loop.h"
 
 /* Embedded in its owner, which sets `loop` and zeroes the rest. */
@@ -28,12 +29,27 @@ void gb_account_lower(struct gb_account *account, uint64_t bytes);
 
 /* Spends bytes. Any excess over the price, such as a rare long reply, comes from the pool's last
  * eighth. Returns false if that is used up too. */
-bool gb_account_spend(struct gb_account *account, uint64_t bytes);
+static inline bool gb_account_spend(struct gb_account *account, uint64_t bytes)
+{
+    if (account->unspent_bytes < bytes &&
+        !gb_account_raise(account, bytes, GB_LIMITS_LEVEL_RUNNING)) {
+        return false;
+    }
+    account->unspent_bytes -= bytes;
+    account->spent_bytes += bytes;
+    return true;
+}
+
 /* Raises the account by `bytes` and spends them, so that its unspent bytes remain. Returns false if
  * the pool would be filled beyond `level`. */
 bool gb_account_spend_more(struct gb_account *account, uint64_t bytes, enum gb_limits_level level);
 /* Makes spent bytes available to the account again. */
-void gb_account_refund(struct gb_account *account, uint64_t bytes);
+static inline void gb_account_refund(struct gb_account *account, uint64_t bytes)
+{
+    GB_ASSERT(account->spent_bytes >= bytes);
+    account->spent_bytes -= bytes;
+    account->unspent_bytes += bytes;
+}
 
 /* Returns to the pool what the loop's accounts have released. The loop calls it before it
  * sleeps. */

@@ -51,7 +51,9 @@ enum tag {
  * NULL if there is no memory. */
 static struct gb_mc_answer *new_response(struct gb_mc_session *session)
 {
-    struct gb_mc_answer *response = malloc(sizeof(*response));
+    struct gb_mc_answer **spare = &session->mc_loop->spare_response;
+    struct gb_mc_answer *response = *spare != NULL ? *spare : malloc(sizeof(*response));
+    *spare = NULL;
     if (response == NULL || !gb_account_spend(gb_conn_account(session->conn), sizeof(*response))) {
         free(response);
         return NULL;
@@ -72,7 +74,12 @@ static struct gb_mc_answer *new_response(struct gb_mc_session *session)
 static void release_response(struct gb_mc_answer *response)
 {
     gb_account_refund(gb_conn_account(response->session->conn), sizeof(*response));
-    free(response);
+    struct gb_mc_answer **spare = &response->session->mc_loop->spare_response;
+    if (*spare == NULL) {
+        *spare = response;
+    } else {
+        free(response);
+    }
 }
 
 /* Unlinks a response from its session's list. */

@@ -70,9 +70,9 @@ struct gb_mc_loop {
     struct gb_loop *loop;
     struct gb_mc_loop *next; /* under memcache->lock */
     struct gb_mc_counts counts;
-    /* Unused responses, kept for reuse and still charged to the network budget. */
-    struct gb_mc_auth *auth; /* NULL: no login is required */
-    struct gb_tls *tls;      /* NULL: no listener uses TLS */
+    struct gb_mc_answer *spare_response; /* owned, or NULL; saves a malloc for each hit in RAM */
+    struct gb_mc_auth *auth;             /* NULL: no login is required */
+    struct gb_tls *tls;                  /* NULL: no listener uses TLS */
     struct gb_mc_watcher *watchers;
     /* The topics of these watchers. Written under memcache->lock; read under it, or as a hint. */
     _Atomic unsigned topics;

@@ -182,6 +182,7 @@ static void stop_loop(struct gb_loop *loop, void *state)
     }
     *at = mc_loop->next;
     (void)pthread_mutex_unlock(&memcache->lock);
+    free(mc_loop->spare_response);
     gb_mc_auth_free(mc_loop->auth);
     gb_tls_unref(mc_loop->tls);
     free(mc_loop);
