@@ -41,6 +41,8 @@ function(goblin_room name)
     target_include_directories(goblin_${name} PUBLIC ${PROJECT_SOURCE_DIR}/src
         ${PROJECT_SOURCE_DIR}/include)
     set_target_properties(goblin_${name} PROPERTIES POSITION_INDEPENDENT_CODE ON)
+    # Lets gcc inline a function within its file although the code is position-independent.
+    target_compile_options(goblin_${name} PRIVATE -fno-semantic-interposition)
     foreach(dep ${ARGN})
         if(dep STREQUAL "base")
             target_link_libraries(goblin_${name} PUBLIC goblin_base)

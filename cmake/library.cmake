@@ -8,8 +8,6 @@ set(dependencies PkgConfig::GOBLIN_URING PkgConfig::GOBLIN_URCU PkgConfig::GOBLI
 
 goblin_room(base)
 goblin_room(engine base ${dependencies})
-# Lets gcc inline a function within its file although the code is position-independent.
-target_compile_options(goblin_engine PRIVATE -fno-semantic-interposition)
 goblin_room(backup goblin_engine)
 set(objects $<TARGET_OBJECTS:goblin_engine> $<TARGET_OBJECTS:goblin_base>
     $<TARGET_OBJECTS:goblin_backup>)
