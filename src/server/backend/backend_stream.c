@@ -7,10 +7,10 @@
  *
  * Method: at most half of the writers go to *direct* streams, which keep theirs while their bytes
  * arrive. Other streams collect their bytes in the spool (spool.h), and need a writer only while
- * these are copied at commit. When the spool has no space, a stream waits in a queue to become
- * direct. If the engine has no write block, or no space for another uncommitted value, the stream
- * returns to the queue until another stream ends. If no other stream has a writer, the error is
- * reported instead.
+ * these are copied at commit. When the spool has no space, a stream waits in a queue until it can
+ * become direct or the spool has space again. If the engine has no write block, or no space for
+ * another uncommitted value, the stream returns to the queue until another stream ends. If no other
+ * stream has a writer, the error is reported instead.
  *
  * Invariants: active <= streams_max and direct <= direct_max. Each stream is counted according to
  * its `usage`, which changes only in set_usage_locked. A stream has at most one job pending. All
@@ -64,6 +64,8 @@ static struct gb_local *local_of(const struct gb_stream *stream)
 
 static void run_begin(struct gb_job *job);
 static void end_begin(struct gb_job *job);
+static void run_spool(struct gb_job *job);
+static void end_spool(struct gb_job *job);
 
 /* ---- the queue for writers ------------------------------------------------------------------ */
 
@@ -128,6 +130,25 @@ static void start_next_locked(struct gb_local *local)
     }
 }
 
+/* Repeats a write that the spool has refused. Takes the last such stream, which loses no place in
+ * the queue if it is refused again. A success leads to the next. */
+static void retry_spool(struct gb_local *local)
+{
+    (void)pthread_mutex_lock(&local->lock);
+    struct gb_stream *stream = local->queue.prev;
+    while (stream != &local->queue && stream->resume_state != STATE_WRITING) {
+        stream = stream->prev;
+    }
+    if (stream != &local->queue) {
+        dequeue_locked(stream);
+        stream->state = STATE_WRITING;
+        stream->job.run = run_spool;
+        stream->job.done = end_spool;
+        gb_work_submit(local->work, stream->loop, &stream->job);
+    }
+    (void)pthread_mutex_unlock(&local->lock);
+}
+
 /* Marks the stream as finished. If it had a writer, the next stream in the queue may start. */
 static void finish_stream(struct gb_stream *stream)
 {
@@ -140,6 +161,7 @@ static void finish_stream(struct gb_stream *stream)
         start_next_locked(local);
     }
     (void)pthread_mutex_unlock(&local->lock);
+    retry_spool(local);
 }
 
 /* Queues a spooling stream for a writer. `resume_state` names the call that continues once it has
@@ -303,6 +325,7 @@ static void end_spool(struct gb_job *job)
     if (stream->result < 0 && !stream->aborted) {
         request_writer(stream, STATE_WRITING);
     } else {
+        retry_spool(local_of(stream));
         end_write(job);
     }
 }
@@ -320,6 +343,7 @@ static void end_begin(struct gb_job *job)
         /* A commit ends the stream even if the open or the copy failed. */
         submit_job(stream, stream->result < 0 ? run_abort : run_commit, end_commit);
     } else if (stream->resume_state == STATE_WRITING && stream->result >= 0) {
+        retry_spool(local_of(stream)); /* its spooled bytes are gone */
         submit_job(stream, run_write, end_write);
     } else if (stream->resume_state == STATE_WRITING || stream->result >= 0) {
         /* Report a write that failed, or a begin that succeeded. */

@@ -437,6 +437,22 @@ def small_allowances_wait_for_no_delayed_acknowledgement():
             assert min(times[2:]) < 0.04, times
 
 
+def an_upload_continues_when_the_spool_has_space_again():
+    with contextlib.ExitStack() as stack:
+        directory = stack.enter_context(scratch("overload"))
+        site = Deployment(stack, directory, stack.enter_context(contextlib.closing(Container(128))))
+        site.start(*site.options(), "--store-size", "64M", "--uploads", "2")
+        protocol, crowd = site.protocols()[0], []
+        while len(crowd) < 80:  # the first keeps the only writer, and the others fill the spool
+            crowd.append(large_upload(site, protocol, len(crowd)))
+            stack.callback(crowd[-1].close)
+            until(lambda: site.metric("streams") + site.metric("streams_waiting") == len(crowd),
+                  "the upload to become a stream", TIMEOUT_S)
+        for client in crowd[1:-1]:
+            client.close()
+        assert crowd[-1].finish() == "served"
+
+
 def endless_trailers_fit_the_memory():
     with full_site(Proxy, 128, "full of values") as site:
         with wave(site, miss("trailers", 5_000_000, FAST), site.protocols()[0], 1):
@@ -487,6 +503,7 @@ def main():
             buffers_of_misses_leave_memory_for_hits(miss("verbose", CONTENT_BYTES, STILL))
             appends_leave_memory_for_hits()
             small_allowances_wait_for_no_delayed_acknowledgement()
+            an_upload_continues_when_the_spool_has_space_again()
             endless_trailers_fit_the_memory()
             waves_fit_the_container()
             start_and_restore_fit_the_container()
