@@ -12,8 +12,8 @@
  * The end of a transfer calls the next ticket. A timer finds the resources that other loops have
  * freed, and closes the transfers that have been paused longest.
  *
- * A route is *dominant* while it has more than half of the clients that were granted a transfer. It
- * leaves an eighth of each resource, which other routes take without waiting for it.
+ * A route is *dominant* while it has more than half of the transfers. It leaves an eighth of each
+ * resource, which other routes take without waiting for it.
  *
  * Invariants: The prices of clients and transfers are at most half of the pool. Neither kind can
  * take all of that half, so a queue has space and keeps moving. No new transfer passes a waiting
@@ -171,9 +171,9 @@ static enum gb_origin_shortage check_connections(const struct gb_origin_gate *ga
                                        : GB_ORIGIN_SHORT_OF_NOTHING;
 }
 
-static unsigned route_of(const struct gb_origin_ticket *ticket)
+unsigned gb_origin_ticket_route(const struct gb_origin_ticket *ticket)
 {
-    return ticket->lane % GB_ORIGIN_GATE_ROUTES;
+    return ticket != NULL ? ticket->lane % GB_ORIGIN_GATE_ROUTES : NO_ROUTE;
 }
 
 /* Returns the dominant route, or NO_ROUTE. */
@@ -215,7 +215,7 @@ static enum gb_origin_shortage pay(struct gb_origin_gate *gate, struct gb_origin
     if (gate->running >= gate->terms.running_max) {
         return GB_ORIGIN_SHORT_OF_TRANSFERS;
     }
-    const bool leaves_margin = ticket == NULL || route_of(ticket) == dominant;
+    const bool leaves_margin = ticket == NULL || gb_origin_ticket_route(ticket) == dominant;
     const bool connects = gate->running == gate->connections;
     enum gb_origin_shortage shortage = GB_ORIGIN_SHORT_OF_NOTHING;
     bytes += connects && gate->connections >= gate->idle_max ? gate->terms.bytes : 0;
@@ -231,10 +231,9 @@ static enum gb_origin_shortage pay(struct gb_origin_gate *gate, struct gb_origin
          !take_locked(share, gate->loop, GB_ORIGIN_MEMORY_TRANSFERS, bytes, bytes))) {
         shortage = GB_ORIGIN_SHORT_OF_MEMORY;
     }
-    if (shortage == GB_ORIGIN_SHORT_OF_NOTHING && ticket != NULL && !ticket->is_served) {
-        ticket->is_served = true;
+    if (shortage == GB_ORIGIN_SHORT_OF_NOTHING && ticket != NULL) {
         share->served++;
-        share->served_by_route[route_of(ticket)]++;
+        share->served_by_route[gb_origin_ticket_route(ticket)]++;
     }
     share->connections += connects && shortage == GB_ORIGIN_SHORT_OF_NOTHING;
     (void)pthread_mutex_unlock(&share->lock);
@@ -300,14 +299,14 @@ static void call_tickets(struct gb_origin_gate *gate)
         struct gb_origin_ticket *ticket = TAILQ_FIRST(&gate->lanes[lane]);
         lane = (lane + 1) % GB_ORIGIN_GATE_LANES;
         passed++;
-        if (ticket == NULL || route_of(ticket) == blocked) {
+        if (ticket == NULL || gb_origin_ticket_route(ticket) == blocked) {
             continue;
         }
         const unsigned dominant = find_dominant(gate->share);
         const enum gb_origin_shortage shortage = pay(gate, ticket, dominant, ticket->price_bytes);
         if (shortage != GB_ORIGIN_SHORT_OF_NOTHING) {
             gate->shortage = shortage;
-            if (route_of(ticket) != dominant) {
+            if (gb_origin_ticket_route(ticket) != dominant) {
                 return;
             }
             blocked = dominant;
@@ -321,9 +320,15 @@ static void call_tickets(struct gb_origin_gate *gate)
     }
 }
 
-void gb_origin_gate_leave(struct gb_origin_gate *gate, uint64_t bytes)
+void gb_origin_gate_leave(struct gb_origin_gate *gate, unsigned route, uint64_t bytes)
 {
     GB_ASSERT(gate->running > 0);
+    if (route != NO_ROUTE) {
+        (void)pthread_mutex_lock(&gate->share->lock);
+        gate->share->served--;
+        gate->share->served_by_route[route]--;
+        (void)pthread_mutex_unlock(&gate->share->lock);
+    }
     gate->running--;
     refund(gate, bytes);
     publish_counts(gate);
@@ -441,7 +446,7 @@ static void on_deadline(struct gb_deadline *deadline)
         ticket->wake(ticket->arg);
     } else {
         ticket->state = GB_ORIGIN_TICKET_USED;
-        gb_origin_gate_leave(ticket->gate, ticket->price_bytes);
+        gb_origin_gate_leave(ticket->gate, gb_origin_ticket_route(ticket), ticket->price_bytes);
     }
 }
 
@@ -505,8 +510,8 @@ int gb_origin_gate_enter(struct gb_origin_gate *gate, struct gb_origin_ticket *t
         *bytes = ticket->price_bytes;
     } else if (state != GB_ORIGIN_TICKET_EXPIRED) {
         const unsigned dominant = find_dominant(gate->share);
-        const bool may_pass =
-            dominant != NO_ROUTE && dominant != route_of(ticket) && is_lane_empty(gate, ticket);
+        const bool may_pass = dominant != NO_ROUTE && dominant != gb_origin_ticket_route(ticket) &&
+                              is_lane_empty(gate, ticket);
         const enum gb_origin_shortage shortage =
             gate->waiting > 0 && !may_pass ? gate->shortage : pay(gate, ticket, dominant, *bytes);
         if (shortage != GB_ORIGIN_SHORT_OF_NOTHING) {
@@ -533,7 +538,7 @@ void gb_origin_ticket_cancel(struct gb_origin_ticket *ticket)
     ticket->state = GB_ORIGIN_TICKET_USED;
     ticket->until_ms = 0;
     if (state == GB_ORIGIN_TICKET_CALLED) {
-        gb_origin_gate_leave(ticket->gate, ticket->price_bytes);
+        gb_origin_gate_leave(ticket->gate, gb_origin_ticket_route(ticket), ticket->price_bytes);
     }
 }
 
@@ -546,9 +551,6 @@ void gb_origin_ticket_fini(struct gb_origin_ticket *ticket)
     gb_origin_ticket_cancel(ticket);
     (void)pthread_mutex_lock(&gate->share->lock);
     gate->share->clients--;
-    gate->share->served -= ticket->is_served;
-    gate->share->served_by_route[route_of(ticket)] -= ticket->is_served;
-    ticket->is_served = false;
     uncount_locked(gate->share, gate->loop, GB_ORIGIN_MEMORY_CLIENTS,
                    ticket->paid_bytes + ticket->request_bytes);
     (void)pthread_mutex_unlock(&gate->share->lock);

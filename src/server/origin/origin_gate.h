@@ -46,7 +46,7 @@ struct gb_origin_share {
     uint64_t bytes[GB_ORIGIN_MEMORY_KINDS];
     unsigned clients;
     unsigned connections; /* to the origin, running or idle */
-    unsigned served;      /* clients that have been granted a transfer */
+    unsigned served;      /* running transfers that had a ticket */
     unsigned served_by_route[GB_ORIGIN_GATE_ROUTES];
     /* Each loop writes its own entry. Relaxed: they only make the loops take turns. */
     struct {
@@ -70,7 +70,6 @@ struct gb_origin_ticket {
     struct gb_origin_gate *gate; /* NULL: the request is not counted as a client */
     enum gb_origin_ticket_state state;
     enum gb_origin_shortage shortage; /* why it last had to wait, or was refused */
-    bool is_served;                   /* counted in the share's `served` */
     struct gb_deadline deadline;
     int64_t until_ms;        /* the end of its wait; 0: it is not waiting for a transfer */
     uint64_t price_bytes;    /* of the transfer that it waits for */
@@ -126,7 +125,9 @@ int gb_origin_gate_admit_client(struct gb_origin_gate *gate, struct gb_origin_ti
 int gb_origin_gate_enter(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket,
                          uint64_t *bytes);
 /* Ends a transfer and returns `bytes` of its price. Return the rest with gb_origin_share_give. */
-void gb_origin_gate_leave(struct gb_origin_gate *gate, uint64_t bytes);
+void gb_origin_gate_leave(struct gb_origin_gate *gate, unsigned route, uint64_t bytes);
+/* Returns the route for gb_origin_gate_leave. `ticket` may be NULL. */
+unsigned gb_origin_ticket_route(const struct gb_origin_ticket *ticket);
 
 /* Gives up the ticket's place in the queue, or the price that was set aside for it. */
 void gb_origin_ticket_cancel(struct gb_origin_ticket *ticket);

@@ -229,6 +229,15 @@ class SlowRouteOfManyClients(SlowRoute):
     addresses = 200
 
 
+class SlowRouteAfterStoredDownloads(SlowRoute):
+    def setUp(self):
+        super().setUp()
+        self.path, self.size = "/files/", MIB // 2
+        self.crowd(200, lambda number: f"GET {self.path}{number} HTTP/1.0\r\n\r\n")
+        self.until(lambda: self.arrived() == 200)
+        self.settle()
+
+
 class ManyKeys(Crowd):
     more = *PATIENT, "--threads", "2", "--memcache", "127.0.0.1:0"
 
