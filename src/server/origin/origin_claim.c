@@ -134,3 +134,34 @@ void gb_origin_claim_update(struct gb_origin_fill *fill)
     fill->entry.claim = GB_ORIGIN_CLAIM_WRITE;
     (void)pthread_mutex_unlock(&fill->origin->lock);
 }
+
+/* Returns a hash of the strong ETag of a 200 that all clients would get, and otherwise 0. */
+static uint64_t hash_version(const struct gb_origin_head *head)
+{
+    return head->cache.status == 200 && !head->varies && head->etag.len > 0 &&
+                   head->etag.at[0] == '"'
+               ? gb_origin_hash((struct goblin_slice){head->etag.at, head->etag.len})
+               : 0;
+}
+
+void gb_origin_claim_note_version(struct gb_origin_fill *fill)
+{
+    const struct goblin_slice key = fill->request.key;
+    (void)pthread_mutex_lock(&fill->origin->lock);
+    for (struct gb_origin_fill *other = *gb_origin_bucket(fill->origin, fill->request.base);
+         other != NULL && fill->request.arriving_version == 0; other = other->entry.chain) {
+        if (other->request.key.len == key.len &&
+            memcmp(other->request.key.data, key.data, key.len) == 0 &&
+            !gb_origin_is_doomed(other) && gb_origin_has_responded(other) &&
+            other->paging.role != GB_ORIGIN_ROLE_RUN) {
+            fill->request.arriving_version = hash_version(&other->head);
+        }
+    }
+    (void)pthread_mutex_unlock(&fill->origin->lock);
+}
+
+bool gb_origin_claim_is_contradicted(const struct gb_origin_fill *fill)
+{
+    const uint64_t version = fill->request.arriving_version != 0 ? hash_version(&fill->head) : 0;
+    return version != 0 && version != fill->request.arriving_version;
+}

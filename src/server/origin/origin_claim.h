@@ -32,4 +32,10 @@ bool gb_origin_claim_take(struct gb_origin_fill *fill, enum gb_origin_claim want
 /* Replaces any claim by GB_ORIGIN_CLAIM_WRITE, which lasts until the fill leaves the table. */
 void gb_origin_claim_update(struct gb_origin_fill *fill);
 
+/* A forwarded HEAD may show another version than a fill of its key that is under way. The ranges
+ * that follow it would then get either. Call the first function before the HEAD is sent. The second
+ * returns whether its response contradicts such a fill, even one that has been stored since. */
+void gb_origin_claim_note_version(struct gb_origin_fill *fill);
+bool gb_origin_claim_is_contradicted(const struct gb_origin_fill *fill);
+
 #endif

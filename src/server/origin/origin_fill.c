@@ -403,6 +403,9 @@ void gb_origin_fill_publish_head(struct gb_origin_fill *fill)
     if (fill->storing != GB_ORIGIN_STORING_CHOSEN && fill->head.cache.status != 304) {
         gb_origin_drop_old(fill);
     }
+    if (gb_origin_claim_is_contradicted(fill)) {
+        fill->invalidation = GB_ORIGIN_INVALIDATION_DUE;
+    }
     gb_origin_invalidate(fill);
     fill->outcome = GB_ORIGIN_RESPONDED;
     gb_origin_fill_publish(fill);
@@ -631,6 +634,8 @@ int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_fet
     gb_origin_fill_reset_timeout(fill);
     if (args->unsafe && fill->origin->options.s3) {
         gb_origin_s3_begin_write(fill, args);
+    } else if (!fill->origin->options.s3 && strcmp(gb_origin_method(args), "HEAD") == 0) {
+        gb_origin_claim_note_version(fill);
     }
     fill->request.sent_s = loop->wall_ms / 1000;
     gb_metrics_add(loop->metrics, GB_METRICS_origin_requests, 1);

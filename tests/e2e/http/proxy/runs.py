@@ -145,6 +145,22 @@ class Downloads(Paged):
         self.until(lambda: held)
         self.read(0, MIB, "/other")
 
+    def test_ranges_get_the_version_of_a_head_that_overtook_a_whole_response(self):
+        self.size = 3 * MIB
+        for change in 0, 1:
+            self.path += "/next"
+            go = threading.Event()
+            self.addCleanup(go.set)
+            self.breaks = lambda _, at, go=go: at == MIB and not go.wait(60)
+            download = self.begin(self.path)
+            self.version += change
+            self.assertEqual(self.ask(self.path, method="HEAD").getheader("ETag"), f'"{self.version}"')
+            go.set()
+            self.assertTrue(download.read() == content(1, 0, self.size))
+            self.settle()
+            self.read(0, MIB)
+            self.assertEqual(len(self.fetched()), 2 + change)
+
     def test_the_record_responds_to_a_head_while_the_origin_is_down(self):
         self.read(0, MIB)
         self.intercept = lambda o, _: not setattr(o, "close_connection", True)
