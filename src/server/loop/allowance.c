@@ -39,6 +39,9 @@
  * receive window does not admit whole. */
 #define PACKETS_MIN       3u
 #define PACKET_MAX_BYTES  (64 * GB_KIB) /* on loopback */
+/* A receive buffer shrinks only after this many periods of little use. TCP cannot take back a
+ * window, so the peer's next burst may lose packets. */
+#define SLOW_PERIODS      30u
 #define TIGHT_BYTES       (32 * GB_KIB) /* a budget is tight if allowances start below this */
 /* A receive buffer that was set grows if half of it arrives within a long round trip. */
 #define ROUND_TRIP_MS     400
@@ -119,26 +122,33 @@ static uint64_t check_output(struct gb_allowance *socket)
     return (uint64_t)queued;
 }
 
-/* Returns the longest write. A peer delays its acknowledgement of a lone packet by 40 ms, so one
- * packet must not fill the allowance. */
+/* Returns the longest write of output that has to wait for acknowledgements. A peer delays that of
+ * a lone packet by 40 ms, so one packet must not fill the allowance. */
 static uint64_t write_max_bytes(const struct gb_allowance_flow *out)
 {
     const uint64_t bytes = out->allowance_bytes / PACKETS_MIN;
     return bytes < PACKET_MAX_BYTES ? bytes : UINT64_MAX;
 }
 
+/* Returns the allowance for a queue of this length: twice as much, so that the next writes need no
+ * check, unless others need the memory. */
+static uint64_t allowance_for(const struct gb_allowance *socket, uint64_t bytes)
+{
+    return bytes + (gb_limits_are_sockets_short(socket->loop->limits) ? bytes / 8 : bytes);
+}
+
 size_t gb_allowance_space(struct gb_allowance *socket, size_t len)
 {
     struct gb_allowance_flow *out = &socket->out;
     /* The queue holds at most what was not delivered at the last check. */
-    if (len <= write_max_bytes(out) &&
-        (int64_t)(*out->total_bytes + len) - out->checked_bytes <= (int64_t)out->allowance_bytes) {
+    if ((int64_t)(*out->total_bytes + len) - out->checked_bytes < (int64_t)out->allowance_bytes) {
         return len;
     }
     uint64_t queued = check_output(socket);
     uint32_t before = out->allowance_bytes;
-    /* Twice the need, so that the next writes need no check. */
-    grow(socket, out, gb_max(2 * (queued + len), PACKETS_MIN * gb_min(len, PACKET_MAX_BYTES)));
+    socket->needed_bytes =
+        (uint32_t)gb_min(gb_max(socket->needed_bytes, queued + len), FAST_MAX_BYTES);
+    grow(socket, out, allowance_for(socket, queued + len));
     /* The listener's small limit on unsent output would wake the loop too often for a fast peer. */
     if (out->allowance_bytes > gb_max(before, UNKNOWN_MAX_BYTES)) {
         const int bytes = (int)out->allowance_bytes / 2;
@@ -152,7 +162,7 @@ size_t gb_allowance_space(struct gb_allowance *socket, size_t len)
     if (space < len && space < out->allowance_bytes / 4) {
         set_buffer(socket, out);
     }
-    return (size_t)gb_min(gb_min(len, space), write_max_bytes(out));
+    return len < space ? len : (size_t)gb_min(space, write_max_bytes(out));
 }
 
 void gb_allowance_discard(struct gb_allowance *socket, uint64_t kept_bytes)
@@ -207,7 +217,8 @@ static void shrink_input(struct gb_allowance *socket)
     int unread = 0;
     struct tcp_info info;
     in->period_bytes = (int64_t)*in->total_bytes;
-    if (received >= in->allowance_bytes / 2 || in->allowance_bytes == socket->min_bytes ||
+    socket->slow_periods = received < in->allowance_bytes / 2 ? socket->slow_periods + 1 : 0;
+    if (socket->slow_periods < SLOW_PERIODS || in->allowance_bytes == socket->min_bytes ||
         !gb_limits_are_sockets_short(socket->loop->limits) ||
         ioctl(socket->fd, SIOCINQ, &unread) != 0 ||
         getsockopt(socket->fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){sizeof(info)}) != 0) {
@@ -229,9 +240,11 @@ static void on_period(struct gb_deadline *deadline)
     uint64_t min_bytes = socket->min_bytes;
     if (out->allowance_bytes > min_bytes) {
         uint64_t queued = check_output(socket);
+        uint64_t moved = (uint64_t)llabs(out->checked_bytes - out->period_bytes);
         shrink(socket, out,
-               gb_max(queued, (uint64_t)llabs(out->checked_bytes - out->period_bytes)));
+               gb_max(queued, gb_min(moved, allowance_for(socket, socket->needed_bytes))));
     }
+    socket->needed_bytes = 0;
     out->period_bytes = out->checked_bytes;
     shrink_input(socket);
     if (out->allowance_bytes > min_bytes || socket->in.allowance_bytes > min_bytes) {

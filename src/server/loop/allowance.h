@@ -26,6 +26,8 @@ struct gb_allowance {
     uint32_t min_bytes; /* what the socket's slot has paid for, in each direction */
     struct gb_allowance_flow out;
     struct gb_allowance_flow in;
+    uint32_t needed_bytes;     /* the longest send queue that a check of this period has seen */
+    uint32_t slow_periods;     /* in a row, in which less than half the input's allowance arrived */
     int64_t checked_ms;        /* when the input was last checked */
     struct gb_deadline period; /* armed while an allowance may have to shrink */
 };

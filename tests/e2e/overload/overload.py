@@ -18,6 +18,8 @@ import random
 import re
 import resource
 import signal
+import socket
+import struct
 import subprocess
 import sys
 import time
@@ -35,6 +37,7 @@ ARRIVING = 32  # clients that connect at once
 STEPS, STEP_S = 12, 0.2
 FINISHED = 12  # clients of each behaviour that complete their request
 ANY_PORT = "127.0.0.1:0"
+DATA_PACKETS_IN = 152  # the offset of tcpi_data_segs_in
 FAST, SLOW, STILL = 1 << 16, 2000, 0
 
 
@@ -453,6 +456,36 @@ def an_upload_continues_when_the_spool_has_space_again():
         assert crowd[-1].finish() == "served"
 
 
+def pooled_connections_keep_their_windows_and_get_whole_packets():
+    def count(connection, offset):  # of struct tcp_info
+        return struct.unpack_from("I", connection.sock.getsockopt(socket.SOL_TCP, socket.TCP_INFO, 160), offset)[0]
+
+    def exchange(*request):
+        for connection in pool:
+            connection.request(*request)
+            response = connection.getresponse()
+            assert response.read() == b"" or response.status == 200
+
+    def receive_buffers():
+        sockets = subprocess.check_output(["ss", "-tnmH", "src", f"127.0.0.1:{port}"], text=True)
+        return sum(map(int, re.findall(r",rb(\d+),", sockets)))
+
+    with full_site(Deployment, 64, "empty") as site:
+        port = site.protocols()[0].port
+        pool = [http.client.HTTPConnection("127.0.0.1", port, TIMEOUT_S) for _ in range(20)]
+        for connection in pool:
+            site.stack.callback(connection.close)
+        exchange("PUT", "/pooled", content(900_000))
+        before = receive_buffers()
+        time.sleep(2.5)
+        assert receive_buffers() >= before, "a window was taken back after a short rest"
+        exchange("PUT", "/pooled", content(4000))
+        before = [count(connection, DATA_PACKETS_IN) for connection in pool]
+        exchange("GET", "/pooled")
+        packets = [count(connection, DATA_PACKETS_IN) - earlier for connection, earlier in zip(pool, before)]
+        assert packets.count(1) > len(pool) / 2, packets
+
+
 def endless_trailers_fit_the_memory():
     with full_site(Proxy, 128, "full of values") as site:
         with wave(site, miss("trailers", 5_000_000, FAST), site.protocols()[0], 1):
@@ -504,6 +537,7 @@ def main():
             appends_leave_memory_for_hits()
             small_allowances_wait_for_no_delayed_acknowledgement()
             an_upload_continues_when_the_spool_has_space_again()
+            pooled_connections_keep_their_windows_and_get_whole_packets()
             endless_trailers_fit_the_memory()
             waves_fit_the_container()
             start_and_restore_fit_the_container()
