@@ -335,6 +335,19 @@ void gb_origin_gate_leave(struct gb_origin_gate *gate, unsigned route, uint64_t 
     call_tickets(gate);
 }
 
+/* Returns the longest pause that may be closed, or NULL. A dominant route does not gain at the
+ * expense of others. */
+static struct gb_origin_pause *find_closable(struct gb_origin_gate *gate)
+{
+    const unsigned dominant = find_dominant(gate->share);
+    struct gb_origin_pause *pause = TAILQ_FIRST(&gate->paused);
+    while (pause != NULL && dominant != NO_ROUTE && pause->route != dominant &&
+           pause->route != NO_ROUTE) {
+        pause = TAILQ_NEXT(pause, link);
+    }
+    return pause != NULL && pause->since_ms + PAUSE_MIN_MS <= gate->loop->now_ms ? pause : NULL;
+}
+
 /* Closes this loop's part of as many paused transfers as tickets wait, and calls tickets. */
 static void on_poll(struct gb_deadline *poll)
 {
@@ -343,8 +356,8 @@ static void on_poll(struct gb_deadline *poll)
     const unsigned loops = gate->loop->context->loop_count;
     const unsigned waiting = atomic_load_explicit(&gate->share->waiting, memory_order_relaxed);
     for (unsigned count = (waiting + loops - 1) / loops; count > 0; count--) {
-        struct gb_origin_pause *pause = TAILQ_FIRST(&gate->paused);
-        if (pause == NULL || pause->since_ms + PAUSE_MIN_MS > gate->loop->now_ms) {
+        struct gb_origin_pause *pause = find_closable(gate);
+        if (pause == NULL) {
             break;
         }
         void (*close)(struct gb_origin_pause *) = pause->close;
@@ -355,10 +368,11 @@ static void on_poll(struct gb_deadline *poll)
 }
 
 void gb_origin_gate_begin_pause(struct gb_origin_gate *gate, struct gb_origin_pause *pause,
-                                void (*close)(struct gb_origin_pause *pause))
+                                unsigned route, void (*close)(struct gb_origin_pause *pause))
 {
     if (pause->close == NULL) {
         pause->close = close;
+        pause->route = route;
         pause->since_ms = gate->loop->now_ms;
         TAILQ_INSERT_TAIL(&gate->paused, pause, link);
         arm_poll(gate);

@@ -84,6 +84,7 @@ struct gb_origin_ticket {
 struct gb_origin_pause {
     TAILQ_ENTRY(gb_origin_pause) link;
     int64_t since_ms;
+    unsigned route;
     void (*close)(struct gb_origin_pause *pause); /* NULL: not paused */
 };
 
@@ -138,7 +139,7 @@ const char *gb_origin_shortage_text(enum gb_origin_shortage shortage);
 
 /* Lets the gate call `close` while other requests wait. The pause has ended by then. */
 void gb_origin_gate_begin_pause(struct gb_origin_gate *gate, struct gb_origin_pause *pause,
-                                void (*close)(struct gb_origin_pause *pause));
+                                unsigned route, void (*close)(struct gb_origin_pause *pause));
 /* Does nothing if the transfer is not paused. */
 void gb_origin_gate_end_pause(struct gb_origin_gate *gate, struct gb_origin_pause *pause);
 

@@ -498,7 +498,8 @@ static void wait_for_readers(struct gb_origin_fill *fill, struct demand demand)
         run->paused_at = demand.paced;
         gb_origin_gate_end_pause(&fill->home->gate, &run->pause);
     }
-    gb_origin_gate_begin_pause(&fill->home->gate, &run->pause, on_closed_by_gate);
+    gb_origin_gate_begin_pause(&fill->home->gate, &run->pause, fill->charge.route,
+                               on_closed_by_gate);
 }
 
 /* Returns how far the run may be ahead of its readers' pace. */

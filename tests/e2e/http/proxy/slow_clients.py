@@ -225,6 +225,20 @@ class SlowRoute(Crowd):
         self.until(lambda: self.arrived() == 4, "the other route's requests to reach the origin")
 
 
+class DownloadDuringSlowRoute(Crowd):
+    more = *PATIENT, "--threads", "1", "--origin-ahead", "1"
+
+    def test_a_slow_route_closes_no_run_of_another(self):
+        self.path, self.size = "/slow/", 40 * MIB
+        download = self.begin("/files/a", {"Range": "bytes=0-"})
+        self.silence()
+        self.admit(300, lambda number: f"GET {self.path}{number} HTTP/1.0\r\n\r\n")
+        self.assertGreater(self.metric("server_origin_waiting"), 0)
+        time.sleep(2)
+        self.assertTrue(download.read() == content(1, 0, self.size))
+        self.assertEqual([target for _, target, _ in list(self.seen)].count("/files/a"), 1)
+
+
 class SlowRouteOfManyClients(SlowRoute):
     addresses = 200
 
