@@ -9,9 +9,9 @@
  * shown its speed may take more of that than one that has not. Once a second, an allowance shrinks
  * to what the transfer has used. Output is limited by writing no more than the allowance leaves.
  * Input is limited by watching the receive buffer, which the kernel enlarges only when it is read.
- * In both directions the kernel sizes the buffer until the budget refuses; only then is it set. A
- * tight budget cannot absorb one step of that tuning, so there the receive buffer starts set, and
- * is left to the kernel only once it is large.
+ * The kernel sizes a send buffer until the budget refuses; only then is it set. A receive buffer
+ * starts set, and is left to the kernel only once it is large, because a peer that has seen a
+ * large window stalls at a small one.
  *
  * Invariants: An allowance is at least `min_bytes`, and the excess is counted in
  * limits.socket_extra_bytes. The send queue is no longer than its allowance.
@@ -42,7 +42,6 @@
 /* A receive buffer shrinks only after this many periods of little use. TCP cannot take back a
  * window, so the peer's next burst may lose packets. */
 #define SLOW_PERIODS      30u
-#define TIGHT_BYTES       (32 * GB_KIB) /* a budget is tight if allowances start below this */
 /* A receive buffer that was set grows if half of it arrives within a long round trip. */
 #define ROUND_TRIP_MS     400
 
@@ -81,13 +80,14 @@ static void shrink(struct gb_allowance *socket, struct gb_allowance_flow *flow, 
     }
 }
 
-/* Sets the buffer to the allowance, which stops the kernel from sizing it. */
-static void set_buffer(const struct gb_allowance *socket, struct gb_allowance_flow *flow)
+/* Sets the buffer's size, which stops the kernel from choosing it. */
+static void set_buffer(const struct gb_allowance *socket, struct gb_allowance_flow *flow,
+                       uint64_t size)
 {
-    if (flow->buffer_bytes == flow->allowance_bytes) {
+    if (flow->buffer_bytes == size) {
         return;
     }
-    flow->buffer_bytes = flow->allowance_bytes;
+    flow->buffer_bytes = (uint32_t)size;
     const int bytes = (int)flow->buffer_bytes;
     const int half = bytes / 2; /* the kernel doubles the value */
     if (flow == &socket->out) {
@@ -103,7 +103,7 @@ static void set_buffer(const struct gb_allowance *socket, struct gb_allowance_fl
 static void enlarge_buffer(const struct gb_allowance *socket, struct gb_allowance_flow *flow)
 {
     int option = flow == &socket->out ? SO_SNDBUF : SO_RCVBUF;
-    set_buffer(socket, flow);
+    set_buffer(socket, flow, flow->allowance_bytes);
     if (flow->allowance_bytes >= FAST_BYTES && gb_listen_unlock_buffer(socket->fd, option)) {
         flow->buffer_bytes = 0;
     }
@@ -160,7 +160,7 @@ size_t gb_allowance_space(struct gb_allowance *socket, size_t len)
     uint64_t space = out->allowance_bytes - gb_min(out->allowance_bytes, queued);
     /* With a larger buffer the socket would stay writable, and the loop would spin. */
     if (space < len && space < out->allowance_bytes / 4) {
-        set_buffer(socket, out);
+        set_buffer(socket, out, out->allowance_bytes);
     }
     return len < space ? len : (size_t)gb_min(space, write_max_bytes(out));
 }
@@ -205,7 +205,8 @@ void gb_allowance_received(struct gb_allowance *socket)
         socket->loop->limits, in->allowance_bytes, (uint64_t)bytes, GB_LIMITS_FLOW_IN);
     begin_period(socket);
     if (in->allowance_bytes < (uint32_t)bytes) {
-        set_buffer(socket, in);
+        /* The allowance can be the smaller only before Linux 5.14. */
+        set_buffer(socket, in, gb_max(in->allowance_bytes, PACKETS_MIN * PACKET_MAX_BYTES));
     }
 }
 
@@ -225,10 +226,12 @@ static void shrink_input(struct gb_allowance *socket)
         return;
     }
     /* Packets take up to twice the memory of their contents. */
-    shrink(
-        socket, in,
-        gb_max(gb_max(received, 2 * (uint64_t)unread), (uint64_t)PACKETS_MIN * info.tcpi_advmss));
-    set_buffer(socket, in);
+    const uint64_t bytes =
+        gb_max(gb_max(received, 2 * (uint64_t)unread), (uint64_t)PACKETS_MIN * info.tcpi_advmss);
+    if (bytes < in->allowance_bytes) {
+        shrink(socket, in, bytes);
+        set_buffer(socket, in, in->allowance_bytes);
+    }
 }
 
 /* ---- lifecycle ------------------------------------------------------------------------------ */
@@ -257,7 +260,7 @@ void gb_allowance_init(struct gb_allowance *socket)
     socket->out.allowance_bytes = socket->in.allowance_bytes = socket->min_bytes;
     socket->checked_ms = socket->loop->now_ms;
     socket->period.fire = on_period;
-    if (socket->min_bytes < TIGHT_BYTES && gb_listen_lock_receive_buffer(socket->fd)) {
+    if (gb_listen_lock_receive_buffer(socket->fd)) {
         socket->in.buffer_bytes = socket->min_bytes;
     }
 }

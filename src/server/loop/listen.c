@@ -165,7 +165,10 @@ bool gb_listen_unlock_buffer(int fd, int option)
 
 bool gb_listen_lock_receive_buffer(int fd)
 {
-    return setsockopt(fd, SOL_SOCKET, SO_BUF_LOCK, &(int){RECEIVE_BUFFER_LOCK}, sizeof(int)) == 0;
+    int locks = 0;
+    return getsockopt(fd, SOL_SOCKET, SO_BUF_LOCK, &locks, &(socklen_t){sizeof(locks)}) == 0 &&
+           setsockopt(fd, SOL_SOCKET, SO_BUF_LOCK, &(int){locks | RECEIVE_BUFFER_LOCK},
+                      sizeof(int)) == 0;
 }
 
 void gb_listen_limit_buffers(int fd, uint32_t receive_bytes)

@@ -388,6 +388,11 @@ static int watch_socket(CURL *easy, curl_socket_t fd, int what, void *arg, void 
     if (what != CURL_POLL_REMOVE) {
         const int in = (what & CURL_POLL_IN) != 0 ? UV_READABLE : 0;
         const int out = (what & CURL_POLL_OUT) != 0 ? UV_WRITABLE : 0;
+        /* Before the first read, but after the connect, which has chosen the window's scale. */
+        if (socket == NULL && handle != NULL && handle->fill != NULL &&
+            !gb_origin_has_head(handle->fill)) {
+            (void)gb_listen_lock_receive_buffer(fd);
+        }
         set_wanted_events(socket != NULL ? socket : open_duplicate(home, fd), in | out);
     } else if (socket != NULL) {
         unwatch_socket(socket, handle);

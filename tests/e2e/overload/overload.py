@@ -486,6 +486,23 @@ def pooled_connections_keep_their_windows_and_get_whole_packets():
         assert packets.count(1) > len(pool) / 2, packets
 
 
+def a_receive_buffer_holds_the_packets_of_its_peer():
+    """Otherwise the peer waits 200 ms before each. Few connections give each a larger buffer at first."""
+    with contextlib.ExitStack() as stack:
+        directory = stack.enter_context(scratch("overload"))
+        site = Deployment(stack, directory, stack.enter_context(contextlib.closing(Container(128))))
+        site.start(*site.options(), "--connections", "256")
+        protocol = site.protocols()[-1]
+        for _ in range(150):
+            client = stack.enter_context(contextlib.closing(Client(protocol, protocol.put("key", 900_000), narrow=False)))
+            assert client.finish() == "served"
+            port = client.socket.getsockname()[1]
+            state = subprocess.check_output(["ss", "-tnmH", "src", f"127.0.0.1:{protocol.port}", "dst", f"127.0.0.1:{port}"],
+                                            text=True)
+            packet = client.socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG)
+            assert int(re.search(r",rb(\d+),", state)[1]) >= 2 * packet, (state, packet)
+
+
 def endless_trailers_fit_the_memory():
     with full_site(Proxy, 128, "full of values") as site:
         with wave(site, miss("trailers", 5_000_000, FAST), site.protocols()[0], 1):
@@ -538,6 +555,7 @@ def main():
             small_allowances_wait_for_no_delayed_acknowledgement()
             an_upload_continues_when_the_spool_has_space_again()
             pooled_connections_keep_their_windows_and_get_whole_packets()
+            a_receive_buffer_holds_the_packets_of_its_peer()
             endless_trailers_fit_the_memory()
             waves_fit_the_container()
             start_and_restore_fit_the_container()
