@@ -503,6 +503,21 @@ def a_receive_buffer_holds_the_packets_of_its_peer():
             assert int(re.search(r",rb(\d+),", state)[1]) >= 2 * packet, (state, packet)
 
 
+def a_new_tls_client_is_not_evicted_before_its_request():
+    with contextlib.ExitStack() as stack:
+        directory = stack.enter_context(scratch("overload"))
+        site = Deployment(stack, directory, stack.enter_context(contextlib.closing(Container(64))))
+        site.start(*site.options(), "--connections", "1")
+        protocol = site.protocols()[1]
+
+        def is_served():
+            with contextlib.closing(Client(protocol, protocol.put("key", 10))) as first:
+                time.sleep(STEP_S)
+                request(protocol, protocol.put("key", 10))
+                return first.finish() == "served"
+        until(is_served, "a try without a stall of this process", TIMEOUT_S, STEP_S)
+
+
 def endless_trailers_fit_the_memory():
     with full_site(Proxy, 128, "full of values") as site:
         with wave(site, miss("trailers", 5_000_000, FAST), site.protocols()[0], 1):
@@ -556,6 +571,7 @@ def main():
             an_upload_continues_when_the_spool_has_space_again()
             pooled_connections_keep_their_windows_and_get_whole_packets()
             a_receive_buffer_holds_the_packets_of_its_peer()
+            a_new_tls_client_is_not_evicted_before_its_request()
             endless_trailers_fit_the_memory()
             waves_fit_the_container()
             start_and_restore_fit_the_container()
