@@ -237,6 +237,12 @@ static enum gb_http_outcome check_freshness(struct gb_http_conn *conn,
     }
     const struct gb_cache_control *control = &conn->request.fields.cache_control;
     const enum gb_cache_use use = gb_http_reuse_evaluate(conn, &kept->cache, kept->lines);
+    /* A client that --path-ttl excludes leaves the response in the store for the others. */
+    if (use != GB_CACHE_FRESH &&
+        gb_cache_control_use(&kept->cache, control, now_s) == GB_CACHE_FRESH) {
+        gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSTORED);
+        return handle_miss(conn);
+    }
     const bool is_head = conn->request.method == GB_HTTP_HEAD;
     /* Without its pages, a record can neither be served stale nor be confirmed by a 304. Nor does
      * it respond to a HEAD: the ranges that follow would show the origin's present version. */

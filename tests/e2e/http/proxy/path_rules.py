@@ -171,6 +171,7 @@ class Ttl(Rules):
                 target = f"/ttl/member/{number}/{control}"
                 self.assert_cached(target)
                 self.assertIn("fwd-status=200", self.ask(target, member).getheader("Cache-Status"), target)
+                self.assertEqual(self.ask(target).getheader("Cache-Status"), "goblin; hit", target)
 
     def test_an_escape_whose_digits_are_encoded_too(self):
         for target, control in ("/ttl/%25%32%65%25%32%65/account", None), ("/%25%36%31dmin/a", "max-age=600"):
