@@ -15,17 +15,20 @@
 
 /* The pool's floor is raised by up to FLOOR_EXTRA_BYTES, to at most FLOOR_SMALL_BYTES. That memory
  * is on top of --memory, so that the store keeps its seven eighths. */
-#define FLOOR_EXTRA_BYTES (3 * GB_MIB)
-#define FLOOR_SMALL_BYTES (7 * GB_MIB)
+#define FLOOR_EXTRA_BYTES   (3 * GB_MIB)
+#define FLOOR_SMALL_BYTES   (7 * GB_MIB)
 /* The anonymous memory on top of --memory: that part of the floor, stacks, the libraries' data and
  * the allocator's free lists. */
-#define PROCESS_BYTES     (8 * GB_MIB)
+#define PROCESS_BYTES       (8 * GB_MIB)
 /* It covers the stacks and state of FREE_LOOPS loops. Each further one is paid from the floor. */
-#define FREE_LOOPS        4u
-#define LOOP_BYTES        (192 * GB_KIB)
+#define FREE_LOOPS          4u
+#define LOOP_BYTES          (192 * GB_KIB)
 /* libcurl parses the system's CA certificates once for each loop. PROCESS_BYTES covers two. */
-#define FREE_CA_LOOPS     2u
-#define CA_BYTES          (1152 * GB_KIB)
+#define FREE_CA_LOOPS       2u
+#define CA_BYTES            (1152 * GB_KIB)
+/* A third of a floor beyond the first size keeps idle TLS connections, which save handshakes. */
+#define IDLE_TLS_FROM_BYTES (16 * GB_MIB)
+#define IDLE_TLS_MAX_BYTES  (22 * GB_MIB)
 
 #define SOCKETS_MIN_BYTES     (8 * GB_MIB)
 #define SOCKETS_AMPLE_BYTES   (2 * GB_GIB) /* enough for CONNECTIONS_MAX */
@@ -183,8 +186,10 @@ static void plan_floor(struct gb_sizing *sizing, const struct gb_server_options 
     uint64_t loops = (sizing->loops - gb_min(sizing->loops, FREE_LOOPS)) * LOOP_BYTES;
     if (loads_certificates(options)) {
         loops += (sizing->loops - gb_min(sizing->loops, FREE_CA_LOOPS)) * CA_BYTES;
+        limits->origin_idle_bytes =
+            gb_min((share - gb_min(share, IDLE_TLS_FROM_BYTES)) / 3, IDLE_TLS_MAX_BYTES);
     }
-    limits->network_bytes = share + extra - loops;
+    limits->network_bytes = share + extra - loops - limits->origin_idle_bytes;
 }
 
 /* Limits the memory that no budget counts: the workers' stacks and the heap's free lists. */

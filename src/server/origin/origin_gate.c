@@ -579,8 +579,9 @@ void gb_origin_gate_init(struct gb_origin_gate *gate, struct gb_origin_share *sh
                          struct gb_loop *loop, CURLM *multi, struct gb_origin_terms terms)
 {
     const struct gb_limits_options *set = &loop->limits->set;
-    const uint64_t affordable = gb_min(gb_min(set->network_bytes / 8, IDLE_BYTES_MAX) / terms.bytes,
-                                       set->origin_descriptors / 4 / terms.descriptors);
+    const uint64_t affordable = gb_min(
+        (gb_min(set->network_bytes / 8, IDLE_BYTES_MAX) + set->origin_idle_bytes) / terms.bytes,
+        set->origin_descriptors / 4 / terms.descriptors);
     GB_ASSERT(loop->context->loop_count <= GB_ORIGIN_GATE_LOOPS_MAX);
     *gate = (struct gb_origin_gate){
         .share = share,

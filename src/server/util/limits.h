@@ -45,6 +45,8 @@ struct gb_limits_options {
     /* The same for a connection to an origin (128 KiB), and how many of those fit (any number). */
     uint32_t origin_socket_bytes;
     unsigned origin_sockets;
+    /* For more idle connections to an origin; sizing.h takes it from the pool's floor (none). */
+    uint64_t origin_idle_bytes;
     /* A value up to this size is collected in memory and stored at once; a larger one is streamed
      * (256 KiB, less in a small budget). */
     uint64_t whole_bytes;

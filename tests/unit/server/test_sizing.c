@@ -163,7 +163,9 @@ static void sizing__pays_for_the_certificates_of_each_loop(void **state)
     const struct gb_sizing sizing =
         plan((struct gb_server_options){.origin.url = "https://origin.test"}, large);
     assert_int_equal(sizing.loops, 9);
-    assert_in_range(sizing.limits.network_bytes, 22 * GB_MIB, 24 * GB_MIB);
+    assert_in_range(sizing.limits.origin_idle_bytes, 5 * GB_MIB, 6 * GB_MIB);
+    assert_in_range(sizing.limits.network_bytes + sizing.limits.origin_idle_bytes, 22 * GB_MIB,
+                    24 * GB_MIB);
 }
 
 int main(void)
