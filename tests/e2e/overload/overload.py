@@ -122,6 +122,7 @@ class Deployment:
                         "-nodes", "-subj", "/CN=localhost", "-keyout", directory + "/key", "-out",
                         directory + "/pem"], check=True, capture_output=True)
         self.process = None
+        self.waiting = []  # hits that must finish once the crowd has left
 
     def start(self, *options):
         d = self.directory
@@ -229,12 +230,28 @@ def request(protocol, parts, size=None):
         return client.finish()
 
 
+def waits_for_memory(site, client):
+    """memcached has no 503 for a command, so one that finds the pool full waits in turn."""
+    def is_full():
+        return site.metric("network_bytes") > site.metric("network_budget_bytes") * 27 / 32
+    if not isinstance(client.protocol, Memcached):
+        return False
+    until(lambda: client.step() or client.received or client.ended or is_full(), "a response", TIMEOUT_S)
+    return not client.received and not client.ended
+
+
 def check_service(site, has_only_misses):
     """Any crowd leaves the admin port alone, and misses also leave memory for hits."""
     admin = Http(site.process.ports["admin"])
     assert request(admin, [admin.get("healthz")]) == "served", "no health check"
     for protocol in site.protocols():
-        outcome = request(protocol, [protocol.get(site.small)], 1000)
+        client = Client(protocol, [protocol.get(site.small)], 1000, narrow=False)
+        site.stack.callback(client.close)
+        if not has_only_misses and waits_for_memory(site, client):
+            site.waiting.append(client)
+            continue
+        outcome = client.finish()
+        client.close()
         assert outcome == "served" or not has_only_misses, f"a hit was {outcome} during slow misses"
 
 
@@ -291,7 +308,7 @@ def overload(rng, site, mix):
     waiting = [client for client in chosen if not client.received]
     for client in (client for crowd in crowds for client in crowd if client not in waiting):
         client.close()
-    for client in waiting:
+    for client in waiting + site.waiting:
         outcomes[client.finish()] += 1
         client.close()
     return outcomes
