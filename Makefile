@@ -199,6 +199,7 @@ overload: need-test ## OVERLOAD_ROUNDS (60) mixes of slow clients and origins in
 	@scripts/build dev goblin
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(OVERLOAD_ROUNDS) \
 	    $(SOAK) bash tests/e2e/overload/overload.sh
+	GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/overload/overload_scenarios.sh
 
 jitter: need-test-all ## run the tests matching TESTS (all) ROUNDS (1) times, with random thread delays
 	@scripts/build dev
