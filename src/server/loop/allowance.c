@@ -44,6 +44,7 @@
 #define SLOW_PERIODS      30u
 /* A receive buffer that was set grows if half of it arrives within a long round trip. */
 #define ROUND_TRIP_MS     400
+#define LINK_BYTES_PER_US 1250u /* 10 Gbit/s */
 
 static void on_period(struct gb_deadline *deadline);
 
@@ -98,13 +99,26 @@ static void set_buffer(const struct gb_allowance *socket, struct gb_allowance_fl
     }
 }
 
+/* Returns whether the kernel should size a large receive buffer. One step of its tuning can exceed
+ * a small budget, and taking that back loses packets. But rmem_max may cap a set buffer. */
+static bool should_tune_input(const struct gb_allowance *socket)
+{
+    const struct gb_limits *limits = socket->loop->limits;
+    int bytes = 0;
+    (void)getsockopt(socket->fd, SOL_SOCKET, SO_RCVBUF, &bytes, &(socklen_t){sizeof(bytes)});
+    return (uint32_t)bytes < socket->in.allowance_bytes / 2 ||
+           (limits->set.socket_spare_bytes >= FAST_MAX_BYTES &&
+            !gb_limits_are_sockets_short(limits));
+}
+
 /* Applies an allowance that has grown to a buffer that was set. A large one is left to the kernel
  * again, because net.core.wmem_max and rmem_max, which limit a set buffer, are usually small. */
 static void enlarge_buffer(const struct gb_allowance *socket, struct gb_allowance_flow *flow)
 {
     int option = flow == &socket->out ? SO_SNDBUF : SO_RCVBUF;
     set_buffer(socket, flow, flow->allowance_bytes);
-    if (flow->allowance_bytes >= FAST_BYTES && gb_listen_unlock_buffer(socket->fd, option)) {
+    if (flow->allowance_bytes >= FAST_BYTES && (option == SO_SNDBUF || should_tune_input(socket)) &&
+        gb_listen_unlock_buffer(socket->fd, option)) {
         flow->buffer_bytes = 0;
     }
 }
@@ -175,6 +189,15 @@ void gb_allowance_discard(struct gb_allowance *socket, uint64_t kept_bytes)
 
 /* ---- input --------------------------------------------------------------------------------- */
 
+/* Returns what a fast link delivers in a round trip. A near peer gains nothing from more, and would
+ * keep it while idle. */
+static uint64_t useful_window(const struct gb_allowance *socket)
+{
+    struct tcp_info info = {0};
+    (void)getsockopt(socket->fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){sizeof(info)});
+    return gb_max((uint64_t)info.tcpi_rtt * LINK_BYTES_PER_US, UNKNOWN_MAX_BYTES);
+}
+
 void gb_allowance_received(struct gb_allowance *socket)
 {
     struct gb_allowance_flow *in = &socket->in;
@@ -188,7 +211,7 @@ void gb_allowance_received(struct gb_allowance *socket)
     }
     if (in->buffer_bytes != 0) {
         if (socket->loop->now_ms - socket->checked_ms < ROUND_TRIP_MS) {
-            grow(socket, in, 4 * (uint64_t)in->allowance_bytes);
+            grow(socket, in, gb_min(4 * (uint64_t)in->allowance_bytes, useful_window(socket)));
         }
         /* A client that connected before its listener was limited has a larger buffer already. */
         if (in->allowance_bytes > gb_max(in->buffer_bytes, (uint32_t)bytes)) {
