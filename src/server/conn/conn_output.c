@@ -41,7 +41,8 @@ static void append_piece(struct gb_pieces *pieces, struct gb_piece_out *piece)
 static struct gb_piece_out *init_piece(struct gb_piece_out *piece, enum gb_piece_kind kind,
                                        size_t space)
 {
-    *piece = (struct gb_piece_out){.space = space, .charge = sizeof(*piece) + space, .kind = kind};
+    *piece = (struct gb_piece_out){
+        .space = space, .charge = sizeof(*piece) + space, .kind = (uint8_t)kind};
     piece->data = piece->bytes;
     return piece;
 }
