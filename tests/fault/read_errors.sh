@@ -30,6 +30,7 @@ for io in uring sync; do
     bad=$((bad + $(field failed)))
     pass test "$bad" -ge 10
     tell read 1000 60 && whole && holds ok -eq 60
+    await grep -q 'reads are failing' said # a background thread decides that
     tell stats read_errors reads_failing left_bad checksum_errors
     holds read_errors -ge "$bad"
     holds reads_failing -eq 1
