@@ -159,11 +159,16 @@ void gb_limits_give(struct gb_limits *limits, uint64_t bytes)
 }
 
 /* Returns the usage up to which a price is granted. Optional buffers may fill the pool to the level
- * of requests, so the level of connections applies only to the fixed bytes. */
-static uint64_t price_limit(enum gb_limits_level level, uint64_t budget_bytes)
+ * of requests, so the level of connections applies only to the fixed bytes. During work for an
+ * origin the buffers stop earlier, and connections leave memory for their own requests. */
+static uint64_t price_limit(const struct gb_limits *limits, enum gb_limits_level level,
+                            uint64_t budget_bytes)
 {
-    return budget_bytes / 32 *
-           (level == GB_LIMITS_LEVEL_CONNECTION ? GB_LIMITS_LEVEL_REQUEST : level);
+    if (level != GB_LIMITS_LEVEL_CONNECTION) {
+        return budget_bytes / 32 * level;
+    }
+    uint64_t origin = atomic_load_explicit(&limits->origin_pool_bytes, memory_order_relaxed);
+    return budget_bytes / 32 * GB_LIMITS_LEVEL_REQUEST - gb_min(origin, budget_bytes) / 32;
 }
 
 bool gb_limits_fits(const struct gb_limits *limits, uint64_t bytes, enum gb_limits_level level,
@@ -171,14 +176,14 @@ bool gb_limits_fits(const struct gb_limits *limits, uint64_t bytes, enum gb_limi
 {
     uint64_t fixed = atomic_load_explicit(&limits->fixed_bytes, memory_order_relaxed);
     return fixed + bytes <= budget_bytes / 32 * level &&
-           used_bytes(limits) + bytes <= price_limit(level, budget_bytes);
+           used_bytes(limits) + bytes <= price_limit(limits, level, budget_bytes);
 }
 
 bool gb_limits_take_fixed(struct gb_limits *limits, uint64_t bytes, enum gb_limits_level level)
 {
     uint64_t budget = gb_limits_budget(limits);
     if (!gb_limits_fits(limits, bytes, level, budget) ||
-        !take_up_to(limits, bytes, price_limit(level, budget))) {
+        !take_up_to(limits, bytes, price_limit(limits, level, budget))) {
         return false;
     }
     atomic_fetch_add_explicit(&limits->fixed_bytes, bytes, memory_order_relaxed);

@@ -105,12 +105,14 @@ def buffers_of_misses_leave_memory_for_hits(behaviour):
     with full_site(Proxy, 64) as site:
         protocol = site.protocols()[0]
         with wave(site, behaviour, protocol, 300):
-            assert site.metric("network_bytes") <= site.metric("network_budget_bytes") * 27 / 32
             hits = [slow_download(site, protocol, number) for number in range(10)]
             for hit in hits:
                 site.stack.callback(hit.close)
                 hit.step()
             assert {hit.finish() for hit in hits} == {"served"}
+            # Refused uploads linger for 5 s, unless a new client needs their memory.
+            until(lambda: site.metric("network_bytes") <= site.metric("network_budget_bytes") * 27 / 32,
+                  "the misses to leave memory for hits", 6, STEP_S)
             check_memory(site)
 
 
