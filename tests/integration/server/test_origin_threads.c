@@ -462,7 +462,8 @@ static void a_server__ends_in_the_middle_of_fills(void **state)
 static void a_network__short_of_bytes_makes_all_wait_and_nobody_for_ever(void **state)
 {
     struct gb_serve *serve = *state;
-    serve->options.limits.network_bytes = 1200 * GB_KIB;
+    /* Too little for all eight transfers, but the queue holds every client: a full one refuses. */
+    serve->options.limits.network_bytes = 1536 * GB_KIB;
     gb_serve_start(serve);
     int fds[CLIENTS];
     /* All connect first: once the fills have taken the budget, a new client would get 503. */
