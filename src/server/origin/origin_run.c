@@ -489,7 +489,7 @@ static void on_closed_by_gate(struct gb_origin_pause *pause)
                          -ECANCELED);
 }
 
-/* Lets the gate close the run. The pause begins anew when a reader has advanced: its download has
+/* Lets the gate close the run. The pause restarts when a reader has advanced: its download has
  * been admitted, and the origin might refuse a repair. */
 static void wait_for_readers(struct gb_origin_fill *fill, struct demand demand)
 {
