@@ -26,19 +26,12 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "server/origin/origin_head_price.h"
 #include "server/origin/origin_internal.h"
 #include "server/origin/origin_path_rules.h"
 #include "server/origin/origin_redirects.h"
 
 #define HEAD_MIN_BYTES 1024u
-
-/* The price of a transfer covers response headers of this size. Each byte exists several times: in
- * libcurl, in a buffer that grows by doubling, and in the metadata. */
-#define HEAD_USUAL_BYTES    2048u
-#define HEAD_COPIES         6u
-#define LINE_BYTES          96u /* libcurl's record of each line */
-/* libcurl also keeps interim responses, redirects and trailers until the transfer ends. */
-#define ALL_HEADS_MAX_BYTES (512 * GB_KIB)
 
 /* Returns the fill that contains `member` at this offset. */
 static struct gb_origin_fill *fill_of(void *member, size_t offset)
@@ -148,8 +141,8 @@ int gb_origin_fill_admit(struct gb_origin_fill **out, struct gb_origin_loop *hom
                          const struct gb_origin_fetch_args *args)
 {
     const uint64_t own = sizeof(struct gb_origin_fill) + GB_ORIGIN_WINDOW_MIN +
-                         (uint64_t)HEAD_COPIES * HEAD_USUAL_BYTES + 3 * args->key.len +
-                         args->lines.len + args->meta.len;
+                         GB_ORIGIN_HEAD_PRICE_BYTES + 3 * args->key.len + args->lines.len +
+                         args->meta.len;
     uint64_t price = own + gb_origin_request_price(args);
     int rc = gb_origin_gate_enter(&home->gate, args->ticket, &price);
     if (rc < 0) {
@@ -540,25 +533,6 @@ static bool is_blank(const char *bytes, size_t len)
     return len == 0 || bytes[0] == '\n' || (len > 1 && bytes[0] == '\r' && bytes[1] == '\n');
 }
 
-/* Takes memory for a header line, once the response has more than its price covers. Returns false
- * if there is none, or the lines do not end. */
-static bool charge_header(struct gb_origin_fill *fill, size_t len)
-{
-    struct gb_origin_charge *charge = &fill->charge;
-    charge->header_bytes += len + LINE_BYTES / HEAD_COPIES;
-    if (charge->header_bytes > ALL_HEADS_MAX_BYTES) {
-        return false;
-    }
-    const uint64_t excess = charge->header_bytes - gb_min(charge->header_bytes, HEAD_USUAL_BYTES);
-    const uint64_t more = HEAD_COPIES * excess - charge->headers;
-    if (more > 0 && !gb_loop_take_or_borrow(fill->loop, more)) {
-        fill->transfer.attempt.local_error = ENOMEM;
-        return false;
-    }
-    charge->headers += more;
-    return true;
-}
-
 /* Collects the response's headers, one line per call (CURLOPT_HEADERFUNCTION). libcurl also passes
  * the lines of interim responses, of redirects and of trailers. Returning 0 ends the transfer. */
 static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
@@ -566,7 +540,7 @@ static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
     struct gb_origin_fill *fill = ((struct gb_origin_handle *)arg)->fill;
     size_t len = size * count;
     gb_origin_fill_reset_timeout(fill);
-    if (!charge_header(fill, len)) {
+    if (!gb_origin_head_price_add_line(fill, len)) {
         return 0;
     }
     /* Ignore trailers. */
@@ -621,6 +595,7 @@ void gb_origin_fill_attach(struct gb_origin_handle *handle)
     (void)curl_easy_setopt(handle->easy, CURLOPT_HEADERDATA, handle);
     (void)curl_easy_setopt(handle->easy, CURLOPT_WRITEFUNCTION, on_bytes);
     (void)curl_easy_setopt(handle->easy, CURLOPT_WRITEDATA, handle);
+    gb_origin_head_price_attach(handle);
 }
 
 int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args)

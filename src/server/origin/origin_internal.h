@@ -5,6 +5,7 @@
  *     origin_loop.c       libcurl's sockets and timer on an event loop
  *     origin_fill.c       the life of a fill: start, headers, body, end
  *     origin_request.c    the headers and body that are sent
+ *     origin_head_price.c the memory of the headers that are received
  *     origin_store.c      storing the body, by one put or as a stream
  *     origin_update.c     other writes: separate headers, markers, invalidation, 304s
  *     origin_keys.c       variants and their keys

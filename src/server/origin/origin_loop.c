@@ -16,6 +16,7 @@
 #include "base/bits.h"
 #include "server/loop/listen.h"
 #include "server/loop/loop_internal.h"
+#include "server/origin/origin_head_price.h"
 #include "server/origin/origin_internal.h"
 
 #define CONNECTION_BYTES (20 * GB_KIB) /* libcurl's handle and connection, and our socket */
@@ -73,6 +74,7 @@ static void run_curl(struct gb_origin_loop *home, curl_socket_t fd, int events)
 {
     int running = 0;
     gb_loop_update_time(home->loop);
+    gb_origin_head_price_begin_step();
     (void)curl_multi_socket_action(home->multi, fd, events, &running);
     handle_finished_transfers(home);
 }
