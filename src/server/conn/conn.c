@@ -432,8 +432,8 @@ void gb_conn_abort(struct gb_conn *conn, enum gb_conn_end why)
     }
     struct gb_loop *loop = conn->loop;
     /* Let the session send a last message, unless unfinished sends would precede it. */
-    bool notify_session =
-        why == GB_CONN_END_idle || why == GB_CONN_END_request || why == GB_CONN_END_drained;
+    bool notify_session = why == GB_CONN_END_idle || why == GB_CONN_END_request ||
+                          why == GB_CONN_END_memory || why == GB_CONN_END_drained;
     if (notify_session && conn->ops->on_cut != NULL && conn->sends == NULL) {
         conn->ops->on_cut(conn, why);
         gb_conn_flush(conn);
@@ -449,6 +449,7 @@ void gb_conn_abort(struct gb_conn *conn, enum gb_conn_end why)
     gb_wheel_drop(&loop->wheel, &conn->stall_deadline);
     gb_wheel_drop(&loop->wheel, &conn->hold_deadline);
     gb_wheel_drop(&loop->wheel, &conn->buffer_deadline);
+    gb_wheel_drop(&loop->wheel, &conn->memory_deadline);
     gb_loop_leave(&loop->memory_queue, &conn->memory_waiter);
     gb_loop_leave_listing(loop, &conn->listing_waiter);
     gb_loop_idle_end(loop, &conn->idle_entry);

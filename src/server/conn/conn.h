@@ -16,7 +16,7 @@
  * of progress.
  *
  * Memory. A connection pays for its state when it is accepted, and for its requests before it reads
- * them; without that price it waits in turn. The price stays in its account (loop/account.h) until
+ * them; without that price it waits in turn, for up to request_ms. The price stays in its account (loop/account.h) until
  * the connection is idle again. A session that uses stages admits each request itself, with
  * gb_conn_admit, and the connection can always read a little and send a short refusal for it.
  *
@@ -54,7 +54,8 @@ struct gb_tls;
     X(broken)    /* a read failed after part of the value had been sent */                         \
     X(drained)   /* the server is shutting down */                                                 \
     X(handshake) /* the TLS handshake failed */                                                    \
-    X(evicted)   /* closed while idle, to admit a new connection */
+    X(evicted)   /* closed while idle, to admit a new connection */                                \
+    X(memory)    /* a command got no memory within request_ms */
 
 enum gb_conn_end {
 #define GB_X(name) GB_CONN_END_##name,
@@ -99,7 +100,7 @@ struct gb_conn_ops {
     /* Called when unsent output falls below half its limit after gb_conn_full returned true. */
     void (*on_drained)(struct gb_conn *conn);
 
-    /* Called just before gb_conn_abort closes the connection with the reason idle, request or
+    /* Called just before gb_conn_abort closes the connection with the reason idle, request, memory or
      * drained. The session may append a last message, which is sent if the socket accepts it at
      * once. */
     void (*on_cut)(struct gb_conn *conn, enum gb_conn_end why);

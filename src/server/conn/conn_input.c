@@ -87,6 +87,29 @@ bool gb_conn_wants_input(const struct gb_conn *conn)
 /* ---- waiting for memory --------------------------------------------------------------------- */
 
 static void on_memory_available(struct gb_waiter *waiter);
+static void arm_memory_deadline(struct gb_conn *conn);
+
+/* Refuses the waiting command. Earlier ones have been admitted, so they finish first. */
+static void on_memory_deadline(struct gb_deadline *deadline)
+{
+    struct gb_conn *conn = GB_CONTAINER_OF(deadline, struct gb_conn, memory_deadline);
+    GB_DEV_ASSERT(conn->awaits_memory);
+    if (!is_open_for_commands(conn) || has_output(conn) || gb_conn_can_dispatch(conn) ||
+        gb_conn_is_busy(conn) || gb_conn_deadline_has_unsent(conn)) {
+        arm_memory_deadline(conn);
+    } else {
+        gb_conn_abort(conn, GB_CONN_END_memory);
+    }
+}
+
+static void arm_memory_deadline(struct gb_conn *conn)
+{
+    const int64_t timeout_ms = conn->loop->limits->set.request_ms;
+    if (timeout_ms > 0 && !gb_wheel_is_armed(&conn->memory_deadline)) {
+        conn->memory_deadline.fire = on_memory_deadline;
+        gb_loop_arm(conn->loop, &conn->memory_deadline, conn->loop->now_ms + timeout_ms);
+    }
+}
 
 static void wait_for_memory(struct gb_conn *conn)
 {
@@ -97,6 +120,16 @@ static void wait_for_memory(struct gb_conn *conn)
     conn->awaits_memory = true;
     conn->memory_waiter.wake = on_memory_available;
     gb_loop_wait(&conn->loop->memory_queue, &conn->memory_waiter);
+    arm_memory_deadline(conn);
+}
+
+static void stop_waiting(struct gb_conn *conn)
+{
+    if (conn->awaits_memory) {
+        conn->awaits_memory = false;
+        gb_loop_leave(&conn->loop->memory_queue, &conn->memory_waiter);
+        gb_wheel_drop(&conn->loop->wheel, &conn->memory_deadline);
+    }
 }
 
 /* Returns the loop's scratch buffer, allocating it if necessary, or NULL if memory is short. */
@@ -299,11 +332,9 @@ static bool try_reserve_buffer(struct gb_conn *conn)
  * it now holds. */
 static void reserve_buffer_or_wait(struct gb_conn *conn)
 {
-    bool found = try_reserve_buffer(conn);
-    if (found && conn->awaits_memory) {
-        gb_loop_leave(&conn->loop->memory_queue, &conn->memory_waiter);
-        conn->awaits_memory = false;
-    } else if (!found && !conn->awaits_memory) {
+    if (try_reserve_buffer(conn)) {
+        stop_waiting(conn);
+    } else if (!conn->awaits_memory) {
         wait_for_memory(conn);
     }
 }
@@ -326,6 +357,7 @@ static void save_input(struct gb_conn *conn)
         return;
     }
     if (conn->len == 0) {
+        stop_waiting(conn);
         gb_conn_free_input(conn);
     } else {
         reserve_buffer_or_wait(conn);
@@ -345,6 +377,9 @@ static void on_memory_available(struct gb_waiter *waiter)
         wait_for_memory(conn);
     } else if (gb_conn_wants_input(conn)) {
         gb_conn_read(conn); /* at once, or it would return the price and lose its turn */
+    }
+    if (!conn->awaits_memory) {
+        gb_wheel_drop(&conn->loop->wheel, &conn->memory_deadline);
     }
     /* The wait does not count against the client's timeouts. */
     conn->progress_ms = conn->command_ms = conn->loop->now_ms;

@@ -102,6 +102,7 @@ struct gb_conn {
     uint64_t swallow;
     struct gb_upload *upload;
     struct gb_waiter memory_waiter;
+    struct gb_deadline memory_deadline; /* limits that wait, over all its turns */
 
     /* Output: `main` can be written now, and the sends follow it in request order. */
     struct gb_pieces main;

@@ -624,11 +624,22 @@ static void on_free(struct gb_conn *conn)
     gb_mc_gather_end(gb_conn_state(conn));
 }
 
+/* A binary error would have to repeat fields of a command that may not have been read. */
+static void on_cut(struct gb_conn *conn, enum gb_conn_end why)
+{
+    static const char error[] = "SERVER_ERROR out of memory reading request\r\n";
+    const struct gb_mc_session *session = gb_conn_state(conn);
+    if (why == GB_CONN_END_memory && !session->parser.binary) {
+        gb_conn_append(conn, error, sizeof(error) - 1);
+    }
+}
+
 const struct gb_conn_ops gb_mc_session_ops = {
     .state_bytes = sizeof(struct gb_mc_session),
     .on_open = on_open,
     .on_bytes = on_bytes,
     .on_drained = on_drained,
+    .on_cut = on_cut,
     .on_close = on_close,
     .on_free = on_free,
 };
