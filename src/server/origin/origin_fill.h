@@ -19,6 +19,7 @@
 #include "server/origin/origin_paging.h"
 #include "server/origin/origin_report.h"
 #include "server/origin/origin_s3.h"
+#include "server/origin/origin_stream.h"
 #include "server/origin/origin_window.h"
 
 enum gb_origin_range {
@@ -119,25 +120,6 @@ enum gb_origin_storing {
     GB_ORIGIN_STORING_FORBIDDEN,
     GB_ORIGIN_STORING_ALLOWED, /* by the request; the response may still rule it out */
     GB_ORIGIN_STORING_CHOSEN,
-};
-
-/* The pending call on the store's stream. */
-enum gb_origin_stream_state {
-    GB_ORIGIN_STREAM_NONE, /* there is no stream */
-    GB_ORIGIN_STREAM_OPENING,
-    GB_ORIGIN_STREAM_IDLE,
-    GB_ORIGIN_STREAM_WRITING,
-    GB_ORIGIN_STREAM_READING, /* reading back a backlog for a slow follower */
-    GB_ORIGIN_STREAM_COMMITTING,
-    GB_ORIGIN_STREAM_ABORTING, /* only in a run */
-};
-
-struct gb_origin_stream {
-    struct gb_stream backend;
-    enum gb_origin_stream_state state;
-    enum gb_origin_stream_state previous; /* the last read or write; they alternate */
-    struct gb_origin_backlog *backlog;    /* the buffer of the pending read; NULL: none */
-    struct gb_deadline deadline;          /* limits the wait for the stream to open */
 };
 
 /* The pending write to the store. The steps run in this order (origin_update.c). */

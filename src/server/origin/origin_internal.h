@@ -7,6 +7,7 @@
  *     origin_request.c    the headers and body that are sent
  *     origin_head_price.c the memory of the headers that are received
  *     origin_store.c      storing the body, by one put or as a stream
+ *     origin_stream.c     the calls that write a window to a stream
  *     origin_update.c     other writes: separate headers, markers, invalidation, 304s
  *     origin_keys.c       variants and their keys
  *     origin_purge.c      deleting a key with its variants and headers
@@ -47,7 +48,6 @@
 #include "server/util/cidr.h"
 #include "server/util/metrics.h"
 
-#define GB_ORIGIN_OPEN_MS     1000   /* how long a fill waits for the store to open a stream */
 #define GB_ORIGIN_FLUSH_BYTES 65536u /* unwritten bytes that trigger a write to the stream */
 #define GB_ORIGIN_BUCKETS     1024u
 

@@ -321,12 +321,8 @@ static void put_page(struct gb_origin_fill *fill)
 static void on_stream_gone(struct gb_stream *stream)
 {
     struct gb_origin_fill *fill = stream->arg;
-    fill->stream.state = GB_ORIGIN_STREAM_NONE;
+    gb_origin_stream_release(fill);
     end_storing(fill, -ECANCELED);
-    (void)pthread_mutex_lock(&fill->lock);
-    fill->window.writing = 0;
-    gb_origin_fill_wake_home_locked(fill);
-    (void)pthread_mutex_unlock(&fill->lock);
 }
 
 static void abort_stream(struct gb_origin_fill *fill)
@@ -338,16 +334,7 @@ static void abort_stream(struct gb_origin_fill *fill)
 static void on_stream_done(struct gb_stream *stream)
 {
     struct gb_origin_fill *fill = stream->arg;
-    const enum gb_origin_stream_state call = fill->stream.state;
-    fill->stream.state = GB_ORIGIN_STREAM_IDLE;
-    (void)pthread_mutex_lock(&fill->lock);
-    fill->window.stored += fill->window.writing;
-    fill->window.writing = 0;
-    (void)pthread_mutex_unlock(&fill->lock);
-    /* A commit or a failed open ends the stream. After any other error it must be aborted. */
-    if (call == GB_ORIGIN_STREAM_COMMITTING ||
-        (call == GB_ORIGIN_STREAM_OPENING && stream->result < 0)) {
-        fill->stream.state = GB_ORIGIN_STREAM_NONE;
+    if (gb_origin_stream_end_call(fill)) {
         end_storing(fill, stream->result);
     } else if (stream->result < 0) {
         abort_stream(fill);
@@ -367,8 +354,6 @@ static void on_open_timeout(struct gb_deadline *deadline)
 static void begin_stream(struct gb_origin_fill *fill)
 {
     const struct gb_origin_span page = fill->paging.run.page;
-    fill->stream.deadline.fire = on_open_timeout;
-    gb_loop_arm(fill->loop, &fill->stream.deadline, fill->loop->now_ms + GB_ORIGIN_OPEN_MS);
     fill->stream.backend = (struct gb_stream){
         .key = page_key(fill),
         .size = page.end - page.first,
@@ -376,25 +361,19 @@ static void begin_stream(struct gb_origin_fill *fill)
         .gone = on_stream_gone,
         .arg = fill,
     };
-    fill->stream.state = GB_ORIGIN_STREAM_OPENING;
-    gb_backend_stream_begin(fill->loop, &fill->stream.backend);
+    gb_origin_stream_open(fill, on_open_timeout);
 }
 
 /* Starts the next call on an idle stream: a write of half a window or more, or the commit. */
 static void pump_stream(struct gb_origin_fill *fill, bool is_complete)
 {
-    struct gb_origin_window *window = &fill->window;
+    const struct gb_origin_window *window = &fill->window;
     const uint64_t unwritten = window->received - window->stored;
     if (is_complete && unwritten == 0) {
         fill->stream.state = GB_ORIGIN_STREAM_COMMITTING;
         gb_backend_stream_commit(&fill->stream.backend);
-    } else if (is_complete || unwritten >= window->size / 2) {
-        const size_t offset = (size_t)(window->stored % window->size);
-        (void)pthread_mutex_lock(&fill->lock);
-        window->writing = (size_t)gb_min(unwritten, window->size - offset);
-        (void)pthread_mutex_unlock(&fill->lock);
-        fill->stream.state = GB_ORIGIN_STREAM_WRITING;
-        gb_backend_stream_write(&fill->stream.backend, window->bytes + offset, window->writing);
+    } else if (is_complete || unwritten >= (window->size + 1) / 2) {
+        gb_origin_stream_write(fill);
     }
 }
 

@@ -145,14 +145,9 @@ static void put_whole(struct gb_origin_fill *fill)
 static void on_stream_gone(struct gb_stream *stream)
 {
     struct gb_origin_fill *fill = stream->arg;
-    GB_DEV_ASSERT(fill->stream.state != GB_ORIGIN_STREAM_NONE);
-    (void)pthread_mutex_lock(&fill->lock);
-    fill->window.writing = 0;
-    gb_origin_fill_wake_home_locked(fill);
-    (void)pthread_mutex_unlock(&fill->lock);
+    gb_origin_stream_release(fill);
     gb_origin_free_backlog(fill->loop, fill->stream.backlog);
     fill->stream.backlog = NULL;
-    fill->stream.state = GB_ORIGIN_STREAM_NONE;
     gb_origin_store_maybe_finish(fill);
 }
 
@@ -169,18 +164,8 @@ static void on_stream_done(struct gb_stream *stream)
 {
     struct gb_origin_fill *fill = stream->arg;
     struct gb_loop *loop = fill->loop;
-    const enum gb_origin_stream_state call = fill->stream.state;
-    GB_DEV_ASSERT(call != GB_ORIGIN_STREAM_NONE && call != GB_ORIGIN_STREAM_IDLE);
     gb_origin_ref(fill);
-    fill->stream.state = GB_ORIGIN_STREAM_IDLE;
-    (void)pthread_mutex_lock(&fill->lock);
-    fill->window.stored += stream->result < 0 ? 0 : fill->window.writing;
-    fill->window.writing = 0;
-    (void)pthread_mutex_unlock(&fill->lock);
-    /* A commit or a failed open ends the stream. After any other error it must be aborted. */
-    if (call == GB_ORIGIN_STREAM_COMMITTING ||
-        (call == GB_ORIGIN_STREAM_OPENING && stream->result < 0)) {
-        fill->stream.state = GB_ORIGIN_STREAM_NONE;
+    if (gb_origin_stream_end_call(fill)) {
         on_store_result(fill, stream->result, stream->version);
     } else if (stream->result < 0) {
         stop_storing(fill);
@@ -213,10 +198,8 @@ static void on_open_timeout(struct gb_deadline *deadline)
 
 static void begin_stream(struct gb_origin_fill *fill)
 {
-    GB_DEV_ASSERT(fill->stream.state == GB_ORIGIN_STREAM_NONE && fill->window.stored == 0);
+    GB_DEV_ASSERT(fill->window.stored == 0);
     GB_DEV_ASSERT(fill->entry.claim == GB_ORIGIN_CLAIM_STREAM);
-    fill->stream.deadline.fire = on_open_timeout;
-    gb_loop_arm(fill->loop, &fill->stream.deadline, fill->loop->now_ms + GB_ORIGIN_OPEN_MS);
     (void)pthread_mutex_lock(&fill->lock);
     fill->window.mode = GB_ORIGIN_MODE_STREAM;
     (void)pthread_mutex_unlock(&fill->lock);
@@ -229,22 +212,7 @@ static void begin_stream(struct gb_origin_fill *fill)
         .gone = on_stream_gone,
         .arg = fill,
     };
-    fill->stream.state = GB_ORIGIN_STREAM_OPENING;
-    gb_backend_stream_begin(fill->loop, &fill->stream.backend);
-}
-
-/* Writes the `unwritten` bytes of the window to the stream, up to the end of the ring. */
-static void write_stream(struct gb_origin_fill *fill, uint64_t unwritten)
-{
-    GB_DEV_ASSERT(fill->stream.state == GB_ORIGIN_STREAM_IDLE && fill->window.writing == 0);
-    GB_DEV_ASSERT(unwritten > 0 && unwritten <= fill->window.size);
-    size_t offset = (size_t)(fill->window.stored % fill->window.size);
-    (void)pthread_mutex_lock(&fill->lock);
-    fill->window.writing = (size_t)gb_min(unwritten, fill->window.size - offset);
-    (void)pthread_mutex_unlock(&fill->lock);
-    fill->stream.state = fill->stream.previous = GB_ORIGIN_STREAM_WRITING;
-    gb_backend_stream_write(&fill->stream.backend, fill->window.bytes + offset,
-                            fill->window.writing);
+    gb_origin_stream_open(fill, on_open_timeout);
 }
 
 /* Lets the followers that got no backlog request one again. */
@@ -350,7 +318,7 @@ static void pump_stream(struct gb_origin_fill *fill)
     } else if (((write_due && fill->stream.previous == GB_ORIGIN_STREAM_READING) ||
                 !read_stream(fill)) &&
                write_due) {
-        write_stream(fill, unwritten);
+        gb_origin_stream_write(fill);
     }
 }
 
