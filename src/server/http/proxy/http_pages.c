@@ -427,14 +427,15 @@ static bool await_run(struct gb_http_pages *pages, enum gb_http_outcome *outcome
 }
 
 /* Replaces the client's own run by an earlier one that delivers the same bytes. Clients that must
- * each be validated or authorized by the origin then still share one transfer. */
-static void prefer_earlier_run(struct gb_http_pages *pages)
+ * each be validated or authorized by the origin then still share one transfer. Returns what is
+ * missing by then. */
+static struct gb_origin_span prefer_earlier_run(struct gb_http_pages *pages)
 {
     struct gb_http_origin *origin = pages->conn->request.origin;
     struct gb_origin_span missing = find_missing(pages);
     if (missing.end - missing.first <= pages->record.page_bytes || pages->losses > 0 ||
         !gb_origin_facts(origin->follower).storing) {
-        return;
+        return missing;
     }
     /* A run on another loop may have stored and passed the first missing page since the search. */
     struct gb_origin_follower *earlier = NULL;
@@ -450,6 +451,7 @@ static void prefer_earlier_run(struct gb_http_pages *pages)
     } else {
         gb_origin_leave(earlier);
     }
+    return missing;
 }
 
 /* Makes sure that a run whose headers have matched covers the missing bytes. Returns true if one
@@ -461,10 +463,8 @@ static bool secure_bytes(struct gb_http_pages *pages, enum gb_http_outcome *outc
     if (origin->follower != NULL && !await_run(pages, outcome)) {
         return false;
     }
-    if (origin->follower != NULL && gb_origin_is_first(origin->follower)) {
-        prefer_earlier_run(pages);
-    }
-    const struct gb_origin_span missing = find_missing(pages);
+    const bool is_own = origin->follower != NULL && gb_origin_is_first(origin->follower);
+    const struct gb_origin_span missing = is_own ? prefer_earlier_run(pages) : find_missing(pages);
     if (origin->follower != NULL &&
         (missing.first == missing.end || gb_origin_run_delivers(origin->follower, missing))) {
         pages->fetched = pages->fetched.end > 0 ? pages->fetched : missing;
