@@ -16,9 +16,10 @@
  * of progress.
  *
  * Memory. A connection pays for its state when it is accepted, and for its requests before it reads
- * them; without that price it waits in turn, for up to request_ms. The price stays in its account (loop/account.h) until
- * the connection is idle again. A session that uses stages admits each request itself, with
- * gb_conn_admit, and the connection can always read a little and send a short refusal for it.
+ * them; without that price it waits in turn, for up to request_ms. The price stays in its account
+ * (loop/account.h) until the connection is idle again. A session that uses stages admits each
+ * request itself, with gb_conn_admit, and the connection can always read a little and send a short
+ * refusal for it.
  *
  * A TLS connection (tls.h) behaves in the same way after its handshake.
  *
@@ -100,8 +101,8 @@ struct gb_conn_ops {
     /* Called when unsent output falls below half its limit after gb_conn_full returned true. */
     void (*on_drained)(struct gb_conn *conn);
 
-    /* Called just before gb_conn_abort closes the connection with the reason idle, request, memory or
-     * drained. The session may append a last message, which is sent if the socket accepts it at
+    /* Called just before gb_conn_abort closes the connection with the reason idle, request, memory
+     * or drained. The session may append a last message, which is sent if the socket accepts it at
      * once. */
     void (*on_cut)(struct gb_conn *conn, enum gb_conn_end why);
 
