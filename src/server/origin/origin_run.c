@@ -497,6 +497,20 @@ static uint64_t find_lead_bytes(const struct gb_origin_fill *fill, struct demand
     return gb_max(1, gb_min(share / page_bytes, GB_ORIGIN_RUN_AHEAD_PAGES)) * page_bytes;
 }
 
+/* Stops the run if its next bytes, which would have this plan, are of no use. Returns the demand.
+ * One lock covers both, so a reader that joins either keeps the run or sees that it has stopped. */
+static struct demand stop_if_unwanted(struct gb_origin_fill *fill, enum gb_origin_plan plan)
+{
+    (void)pthread_mutex_lock(&fill->lock);
+    const struct demand demand = find_demand_locked(fill);
+    if (plan == GB_ORIGIN_PLAN_STOP || demand.end <= fill->window.received ||
+        (plan == GB_ORIGIN_PLAN_PASS && !demand.has_readers)) {
+        fill->paging.run.plan = GB_ORIGIN_PLAN_STOP;
+    }
+    (void)pthread_mutex_unlock(&fill->lock);
+    return demand;
+}
+
 /* Begins the next page. Returns false if the run has to pause, or if its plan is now
  * GB_ORIGIN_PLAN_STOP. */
 static bool begin_page(struct gb_origin_fill *fill)
@@ -507,12 +521,10 @@ static bool begin_page(struct gb_origin_fill *fill)
     (void)pthread_mutex_lock(&fill->lock);
     run->page =
         (struct gb_origin_span){at, gb_min(at - at % page_bytes + page_bytes, run->body.end)};
-    const struct demand demand = find_demand_locked(fill);
     (void)pthread_mutex_unlock(&fill->lock);
-    enum gb_origin_plan plan =
-        at < gb_min(demand.end, run->body.end) ? choose_plan(fill) : GB_ORIGIN_PLAN_STOP;
-    if (plan == GB_ORIGIN_PLAN_STOP || (plan == GB_ORIGIN_PLAN_PASS && !demand.has_readers)) {
-        set_plan(fill, GB_ORIGIN_PLAN_STOP);
+    enum gb_origin_plan plan = at < run->body.end ? choose_plan(fill) : GB_ORIGIN_PLAN_STOP;
+    const struct demand demand = stop_if_unwanted(fill, plan);
+    if (run->plan == GB_ORIGIN_PLAN_STOP) {
         return false;
     }
     const bool is_held = demand.held != UINT64_MAX;
@@ -613,20 +625,6 @@ size_t gb_origin_run_receive(struct gb_origin_fill *fill, const char *bytes, siz
     return len;
 }
 
-/* Returns whether neither the store nor a reader wants the rest of the current page. */
-static bool is_page_unwanted(struct gb_origin_fill *fill)
-{
-    const struct gb_origin_run *run = &fill->paging.run;
-    if (run->plan == GB_ORIGIN_PLAN_PUT || run->plan == GB_ORIGIN_PLAN_STREAM ||
-        fill->window.received == run->body.end) {
-        return false;
-    }
-    (void)pthread_mutex_lock(&fill->lock);
-    const bool is_unwanted = find_demand_locked(fill).end <= fill->window.received;
-    (void)pthread_mutex_unlock(&fill->lock);
-    return is_unwanted;
-}
-
 void gb_origin_run_advance(struct gb_origin_fill *fill)
 {
     struct gb_origin_run *run = &fill->paging.run;
@@ -639,7 +637,12 @@ void gb_origin_run_advance(struct gb_origin_fill *fill)
     /* Resume only when a quarter of the window is free. */
     const bool resumes =
         fill->window.flow == GB_ORIGIN_FLOW_PAUSED && make_space(fill, fill->window.size / 4) > 0;
-    if (run->plan == GB_ORIGIN_PLAN_STOP || is_page_unwanted(fill)) {
+    /* A page that is being stored is finished, even without readers. */
+    if (run->plan != GB_ORIGIN_PLAN_PUT && run->plan != GB_ORIGIN_PLAN_STREAM &&
+        fill->window.received < run->body.end) {
+        (void)stop_if_unwanted(fill, run->plan);
+    }
+    if (run->plan == GB_ORIGIN_PLAN_STOP) {
         gb_origin_fill_abort(fill, -ECANCELED);
     } else if (resumes) {
         gb_wheel_drop(&loop->wheel, &run->hurry);
