@@ -30,6 +30,8 @@
 #include "server/http/message/http_transfer.h"
 #include "server/util/metrics.h"
 
+#define GB_HTTP_MEMORY_WAIT_MS 2000 /* before a request is refused */
+
 /* The phases of a request, in order: receive the head (the request line and the headers), pay the
  * request's price, prepare
  * for the body, receive the body, run the step until it responds, and send the response. The

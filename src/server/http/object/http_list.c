@@ -172,6 +172,7 @@ static bool submit_job(struct gb_http_list *list)
         gb_loop_wait(&loop->memory_queue, &list->waiter);
         return false;
     }
+    gb_wheel_drop(&loop->wheel, &conn->session.pause);
     list->charge = charge;
     list->running = true;
     list->job.run = build_page;
@@ -288,7 +289,12 @@ enum gb_http_outcome gb_http_list(struct gb_http_conn *conn, struct gb_http_inpu
                 conn, 400,
                 "a listing accepts only the parameters prefix, after, limit, details and hot");
         }
-        (void)submit_job(list);
+        if (!submit_job(list)) {
+            gb_http_resume_after(conn, GB_HTTP_MEMORY_WAIT_MS);
+        }
+    } else if (list->charge == 0 && !gb_http_is_paused(conn)) {
+        gb_http_list_clean(conn);
+        return gb_http_respond_busy(conn, GB_LIMITS_MEMORY);
     }
     if (list->done) {
         return respond_with_page(conn);

@@ -13,7 +13,6 @@
 #include "server/http/message/http_respond.h"
 #include "server/http/proxy/http_origin.h"
 
-#define WAIT_MS          2000 /* for the price, before the request is refused */
 /* Longer heads are refused first, so that they cannot crowd out short requests. */
 #define SHORT_HEAD_BYTES 4096u
 
@@ -110,7 +109,7 @@ bool gb_http_price_admit(struct gb_http_conn *conn)
     waiter->wake = on_memory_available;
     gb_loop_wait(&loop->memory_queue, waiter);
     gb_http_suspend(conn);
-    gb_http_resume_after(conn, WAIT_MS);
+    gb_http_resume_after(conn, GB_HTTP_MEMORY_WAIT_MS);
     return false;
 }
 
