@@ -64,7 +64,7 @@ struct gb_edit_work {
     bool overdrawn;       /* it is the one buffer allowed by gb_limits.edit_overdrawn */
     size_t capacity;
     size_t len;
-    unsigned char meta[GOBLIN_META_MAX];
+    void *meta; /* owned; most objects have none, and thousands of edits may be pending */
     size_t meta_len;
 
     uint64_t old_offset; /* in a long join: the offset of the next window in the old value */
@@ -125,6 +125,7 @@ static void deliver_result(struct gb_post *post)
 {
     struct gb_edit_work *work = (struct gb_edit_work *)(void *)post;
     struct gb_edit *edit = work->edit;
+    free(work->meta);
     free(work);
     edit->work = NULL;
     edit->done(edit);
@@ -191,7 +192,7 @@ static void reserve_buffer(struct gb_edit_work *work, size_t bytes)
     work->capacity = bytes;
     if (bytes > 0 && !take_memory(work)) {
         work->waiter.wake = on_budget_available;
-        gb_loop_wait(&work->loop->memory_queue, &work->waiter);
+        gb_loop_wait(&work->loop->edit_queue, &work->waiter);
         return;
     }
     work->bytes = bytes > 0 ? malloc(bytes) : NULL;
@@ -214,7 +215,9 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
         work->found = true;
         work->info = *chunk->info;
         work->meta_len = chunk->meta.len;
-        if (chunk->meta.len > 0) {
+        free(work->meta);
+        work->meta = malloc(chunk->meta.len + 1);
+        if (work->meta != NULL && chunk->meta.len > 0) {
             memcpy(work->meta, chunk->meta.data, chunk->meta.len);
         }
     }
@@ -490,8 +493,8 @@ static void begin_join(struct gb_edit_work *work)
 static void on_object_read(struct gb_edit_work *work, int result)
 {
     struct gb_edit *edit = work->edit;
-    if (result < 0) {
-        finish(work, result);
+    if (result < 0 || (work->found && work->meta == NULL)) {
+        finish(work, result < 0 ? result : -ENOMEM);
         return;
     }
     bool has_value = work->found && work->info.size <= edit->value_bytes;
@@ -500,7 +503,7 @@ static void on_object_read(struct gb_edit_work *work, int result)
     edit->keeps = 0;
     enum gb_edit_answer action =
         edit->decide(edit, work->found ? &work->info : NULL,
-                     (struct goblin_slice){work->meta, work->meta_len}, value);
+                     (struct goblin_slice){work->found ? work->meta : "", work->meta_len}, value);
     switch (action) {
     case GB_EDIT_STORE:
         store_value(work, edit->value);
@@ -560,6 +563,7 @@ int gb_local_edit(struct gb_backend *backend, struct gb_loop *loop, struct gb_ed
         return GB_PENDING;
     }
     edit->work = NULL;
+    free(work->meta);
     free(work);
     return edit->result;
 }

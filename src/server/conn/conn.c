@@ -449,8 +449,7 @@ void gb_conn_abort(struct gb_conn *conn, enum gb_conn_end why)
     gb_wheel_drop(&loop->wheel, &conn->stall_deadline);
     gb_wheel_drop(&loop->wheel, &conn->hold_deadline);
     gb_wheel_drop(&loop->wheel, &conn->buffer_deadline);
-    gb_wheel_drop(&loop->wheel, &conn->memory_deadline);
-    gb_loop_leave(&loop->memory_queue, &conn->memory_waiter);
+    gb_conn_stop_waiting(conn);
     gb_loop_leave_listing(loop, &conn->listing_waiter);
     gb_loop_idle_end(loop, &conn->idle_entry);
     unlink_conn(conn);
@@ -526,7 +525,7 @@ static bool should_close(const struct gb_conn *conn)
         return true;
     }
     /* Any remaining input is an incomplete command, or it would have been dispatched. */
-    bool stuck = !conn->is_ready && !conn->awaits_memory && !gb_conn_can_dispatch(conn);
+    bool stuck = !conn->is_ready && conn->memory_queue == NULL && !gb_conn_can_dispatch(conn);
     return (conn->input_ended && stuck) ||
            (conn->loop->draining && stuck && conn->len == 0 && conn->swallow == 0 &&
             conn->stage == GB_CONN_BETWEEN && !gb_conn_is_busy(conn));
@@ -611,7 +610,7 @@ static bool evict_idle(struct gb_idle_entry *entry)
 
 static bool is_between_requests(const struct gb_conn *conn)
 {
-    return conn->stage == GB_CONN_BETWEEN && conn->len == 0 && is_quiet(conn);
+    return conn->stage == GB_CONN_BETWEEN && conn->len == 0 && conn->want == 0 && is_quiet(conn);
 }
 
 /* Adds the connection to the loop's idle list if it may be evicted now. */

@@ -68,7 +68,9 @@ enum gb_conn_end {
 #define GB_CONN_CLOSE (-1)
 
 /* Every request has paid for this much unsent output. */
-#define GB_CONN_REPLY_BYTES 512u
+#define GB_CONN_REPLY_BYTES         512u
+/* Every command has paid for this much state of an upload or an edit, without spending it. */
+#define GB_CONN_COMMAND_STATE_BYTES 1024u
 
 /* The progress of a session that consumes one request in many calls and keeps no pointers into the
  * input, as HTTP does. */
@@ -195,7 +197,8 @@ void gb_conn_unref(struct gb_conn *conn);
 /* Defers the next on_bytes call until `len` contiguous bytes, counted from `data`, have arrived or
  * the input has ended. Call from on_bytes before returning 0. The buffer is reserved whole, and the
  * connection waits until the budget has it. `len` is at most limits.whole_bytes plus 64 KiB for the
- * command; stream larger values. */
+ * command; stream larger values. At the end of an upload, a `len` of 1 marks its command as
+ * incomplete, so that it keeps its price and its timeout. */
 void gb_conn_want(struct gb_conn *conn, size_t len);
 
 /* Waits for the end of the line that starts at `data`; call from on_bytes. Returns true if the

@@ -23,7 +23,7 @@ static bool is_waiting_for_server(const struct gb_conn *conn)
 {
     bool upload_waits = conn->upload != NULL && !gb_conn_wants_input(conn);
     return !conn->handshaking &&
-           (conn->sends != NULL || conn->main.first != NULL || conn->awaits_memory ||
+           (conn->sends != NULL || conn->main.first != NULL || conn->memory_queue != NULL ||
             upload_waits || (conn->pauses > 0 && conn->upload == NULL) || conn->is_ready ||
             conn->push_only || conn->stage == GB_CONN_WORKING || gb_conn_is_busy(conn));
 }

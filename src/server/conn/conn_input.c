@@ -12,11 +12,11 @@
  * the loop allocates another. New input is read in bulk only while an eighth of the budget is free,
  * and otherwise in short reads. A large buffer comes from the budget's spare share. If that share
  * is exhausted or the client is slow, the session must stream the value if it can. A connection
- * that gets no buffer, or cannot pay for its commands, waits in the loop's memory_queue.
+ * that gets no buffer, or cannot pay for its commands, waits in a queue of the loop.
  *
  * Invariants: Between iterations no open connection points into the loop's scratch buffer. Input
  * does not move while a paused session may refer to it. A buffer that a connection owns is charged
- * to its account or, if it is large, to the pool (in_charge). A connection in the memory_queue does
+ * to its account or, if it is large, to the pool (in_charge). A connection that waits for memory does
  * not read.
  */
 #include <errno.h>
@@ -75,7 +75,7 @@ bool gb_conn_can_dispatch(const struct gb_conn *conn)
 
 bool gb_conn_wants_input(const struct gb_conn *conn)
 {
-    if (conn->closed || conn->input_ended || conn->awaits_memory) {
+    if (conn->closed || conn->input_ended || conn->memory_queue != NULL) {
         return false;
     }
     if (conn->upload != NULL) {
@@ -93,7 +93,7 @@ static void arm_memory_deadline(struct gb_conn *conn);
 static void on_memory_deadline(struct gb_deadline *deadline)
 {
     struct gb_conn *conn = GB_CONTAINER_OF(deadline, struct gb_conn, memory_deadline);
-    GB_DEV_ASSERT(conn->awaits_memory);
+    GB_DEV_ASSERT(conn->memory_queue != NULL);
     if (!is_open_for_commands(conn) || has_output(conn) || gb_conn_can_dispatch(conn) ||
         gb_conn_is_busy(conn) || gb_conn_deadline_has_unsent(conn)) {
         arm_memory_deadline(conn);
@@ -113,22 +113,21 @@ static void arm_memory_deadline(struct gb_conn *conn)
 
 static void wait_for_memory(struct gb_conn *conn)
 {
-    if (!conn->awaits_memory) {
-        gb_metrics_add(conn->loop->metrics, GB_METRICS_waits_bytes, 1);
-        gb_loop_report_limit(conn->loop, GB_LIMITS_MEMORY);
-    }
-    conn->awaits_memory = true;
+    struct gb_loop *loop = conn->loop;
+    gb_metrics_add(loop->metrics, GB_METRICS_waits_bytes, 1);
+    gb_loop_report_limit(loop, GB_LIMITS_MEMORY);
+    conn->memory_queue = conn->len > 0 ? &loop->input_queue : &loop->memory_queue;
     conn->memory_waiter.wake = on_memory_available;
-    gb_loop_wait(&conn->loop->memory_queue, &conn->memory_waiter);
+    gb_loop_wait(conn->memory_queue, &conn->memory_waiter);
     arm_memory_deadline(conn);
 }
 
-static void stop_waiting(struct gb_conn *conn)
+void gb_conn_stop_waiting(struct gb_conn *conn)
 {
-    if (conn->awaits_memory) {
-        conn->awaits_memory = false;
-        gb_loop_leave(&conn->loop->memory_queue, &conn->memory_waiter);
+    if (conn->memory_queue != NULL) {
+        gb_loop_leave(conn->memory_queue, &conn->memory_waiter);
         gb_wheel_drop(&conn->loop->wheel, &conn->memory_deadline);
+        conn->memory_queue = NULL;
     }
 }
 
@@ -159,15 +158,14 @@ static void keep_scratch(struct gb_conn *conn)
 
 /* ---- buffers ------------------------------------------------------------------------------- */
 
-/* Takes the memory for a buffer without which the command cannot continue. */
+/* Takes the memory for an input buffer. Leaves the reserves, and the price of the response. */
 static bool take_memory(struct gb_conn *conn, size_t bytes)
 {
     if (bytes > PAID_MAX_BYTES) {
-        return gb_limits_take(conn->loop->limits, bytes);
+        return gb_loop_take_or_borrow(conn->loop, bytes);
     }
-    /* Leave the price for the command's response, if the pool allows. */
     return gb_account_spend_more(&conn->account, bytes, GB_LIMITS_LEVEL_INPUT) ||
-           gb_account_spend(&conn->account, bytes);
+           (bytes <= GB_CONN_SHORT_READ_BYTES && gb_account_spend(&conn->account, bytes));
 }
 
 static void give_memory(struct gb_conn *conn, uint64_t bytes)
@@ -251,10 +249,10 @@ static void arm_buffer_deadline(struct gb_conn *conn)
 }
 
 /*
- * Takes a buffer of `need` bytes beyond the budget's share for copies. Returns false if another
+ * Takes a buffer of `need` bytes beyond its share of the budget. Returns false if another
  * connection is doing so, or the whole budget is short.
  *
- * Incomplete values that cannot be streamed may fill that share, and would then all wait for each
+ * Incomplete lines, and values that cannot be streamed, may fill that share and then wait for each
  * other. So one connection of the server at a time may use the rest of the budget.
  */
 static bool overdraw(struct gb_conn *conn, size_t need)
@@ -265,6 +263,7 @@ static bool overdraw(struct gb_conn *conn, size_t need)
     }
     /* Cleared for now, so that freeing the old buffer does not reset the server-wide flag. */
     conn->overdrawn = false;
+    need = gb_max(need, PAID_MAX_BYTES + 1); /* so that it is returned to the pool */
     if (!gb_limits_take(limits, need)) {
         atomic_store(&limits->overdrawn, false);
         return false;
@@ -290,23 +289,19 @@ static bool try_reserve_buffer(struct gb_conn *conn)
         }
         return true;
     }
-    /* The session did not give the command's length, as with an unfinished line. */
-    if (conn->want <= conn->len + 1) {
+    /* The session cannot give the length of an unfinished line. */
+    const bool has_length = conn->want > conn->len + 1;
+    if (!has_length) {
         /* Leave space for the line to grow. */
         need = (size_t)gb_max(need, gb_min(2 * conn->len, PAID_MAX_BYTES));
     }
-    /* A large buffer of known size comes from the share for copies, others from the whole
-     * budget. */
-    bool large = need > GB_LIMITS_BUFFER_MIN_BYTES && conn->want > conn->len + 1;
+    /* A large buffer of known size comes from the share for copies. */
+    const bool large = has_length && need > GB_LIMITS_BUFFER_MIN_BYTES;
     if (large ? gb_limits_take_spare(limits, need, GB_LIMITS_FOR_COPY) : take_memory(conn, need)) {
         if (large) {
             arm_buffer_deadline(conn);
         }
         move_to_new_buffer(conn, need);
-        return true;
-    }
-    /* Streaming was requested, but the session still wants the whole value. */
-    if (large && conn->should_stream && overdraw(conn, need)) {
         return true;
     }
     /* No buffer is available, but the bytes received so far must leave the loop's scratch
@@ -319,22 +314,22 @@ static bool try_reserve_buffer(struct gb_conn *conn)
             keep_scratch(conn);
         }
     }
-    if (large && !conn->should_stream) {
+    if (has_length && !conn->should_stream) {
         request_streaming(conn);
         return true;
     }
-    return conn->closed;
+    return conn->closed || conn->start + need <= conn->in_capacity || overdraw(conn, need);
 }
 
-/* Calls try_reserve_buffer, and joins or leaves the memory_queue accordingly. A queued
+/* Calls try_reserve_buffer, and joins or leaves the input_queue accordingly. A queued
  * connection can still get an iteration. If it obtains its buffer then, it must leave the queue:
  * it would not read while queued, and connections ahead of it may be waiting for the memory that
  * it now holds. */
 static void reserve_buffer_or_wait(struct gb_conn *conn)
 {
     if (try_reserve_buffer(conn)) {
-        stop_waiting(conn);
-    } else if (!conn->awaits_memory) {
+        gb_conn_stop_waiting(conn);
+    } else if (conn->memory_queue == NULL) {
         wait_for_memory(conn);
     }
 }
@@ -357,19 +352,19 @@ static void save_input(struct gb_conn *conn)
         return;
     }
     if (conn->len == 0) {
-        stop_waiting(conn);
+        gb_conn_stop_waiting(conn);
         gb_conn_free_input(conn);
     } else {
         reserve_buffer_or_wait(conn);
     }
 }
 
-/* Retries the allocation of a connection that was waiting in the memory_queue. */
+/* Retries the allocation of a connection that was waiting for memory. */
 static void on_memory_available(struct gb_waiter *waiter)
 {
     struct gb_conn *conn = GB_CONTAINER_OF(waiter, struct gb_conn, memory_waiter);
-    GB_DEV_ASSERT(conn->awaits_memory && !conn->closed);
-    conn->awaits_memory = false;
+    GB_DEV_ASSERT(conn->memory_queue != NULL && !conn->closed);
+    conn->memory_queue = NULL;
     gb_conn_ref(conn);
     if (conn->len > 0) {
         save_input(conn); /* if the session has paused, the iteration after the pause retries */
@@ -378,7 +373,7 @@ static void on_memory_available(struct gb_waiter *waiter)
     } else if (gb_conn_wants_input(conn)) {
         gb_conn_read(conn); /* at once, or it would return the price and lose its turn */
     }
-    if (!conn->awaits_memory) {
+    if (conn->memory_queue == NULL) {
         gb_wheel_drop(&conn->loop->wheel, &conn->memory_deadline);
     }
     /* The wait does not count against the client's timeouts. */
@@ -419,7 +414,7 @@ static bool begin_input(struct gb_conn *conn)
 {
     GB_DEV_ASSERT(conn->in == NULL && conn->in_charge == 0);
     conn->start = conn->len = 0;
-    bool is_paid = gb_conn_price_pay(conn);
+    bool is_paid = conn->want > 0 || gb_conn_price_pay(conn);
     if (is_paid && get_scratch(conn) != NULL) {
         conn->in = conn->loop->pools->scratch;
         conn->in_capacity = conn->loop->pools->scratch_bytes;
@@ -437,7 +432,7 @@ static bool begin_input(struct gb_conn *conn)
 
 void gb_conn_read(struct gb_conn *conn)
 {
-    GB_DEV_ASSERT(!conn->awaits_memory && !conn->handshaking);
+    GB_DEV_ASSERT(conn->memory_queue == NULL && !conn->handshaking);
     /* An upload receives directly into its own buffers. */
     if (conn->upload != NULL) {
         unsigned char *to = NULL;
@@ -549,7 +544,7 @@ static void dispatch_commands(struct gb_conn *conn)
 void gb_conn_update_partial(struct gb_conn *conn)
 {
     bool partial = conn->stage == GB_CONN_RECEIVING || conn->upload != NULL || conn->swallow > 0 ||
-                   (conn->len > 0 && conn->len < conn->want);
+                   conn->len < conn->want;
     if (!partial || conn->partial) {
         conn->partial = partial;
         return;
@@ -599,7 +594,7 @@ void gb_conn_run_iteration(struct gb_conn *conn)
 
 void gb_conn_want(struct gb_conn *conn, size_t len)
 {
-    GB_ASSERT(conn->in_iteration && len <= conn->loop->limits->set.whole_bytes + 64 * GB_KIB);
+    GB_ASSERT(len <= conn->loop->limits->set.whole_bytes + 64 * GB_KIB);
     conn->want = len;
 }
 

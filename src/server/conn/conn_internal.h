@@ -80,9 +80,8 @@ struct gb_conn {
     bool is_ready;
     bool is_dirty;
     bool in_iteration;
-    bool pipelined;     /* a command has been processed in this iteration */
-    bool awaits_memory; /* in the loop's memory_queue */
-    bool full;          /* gb_conn_full returned true, and on_drained is due */
+    bool pipelined; /* a command has been processed in this iteration */
+    bool full;      /* gb_conn_full returned true, and on_drained is due */
     bool handle_closed;
     bool overdrawn;     /* `in` is the one buffer allowed by gb_limits.overdrawn */
     bool should_stream; /* the current command was denied a large buffer */
@@ -101,6 +100,7 @@ struct gb_conn {
     /* Input bytes still to discard. */
     uint64_t swallow;
     struct gb_upload *upload;
+    struct gb_wait_queue *memory_queue; /* in which it waits for memory; NULL: none */
     struct gb_waiter memory_waiter;
     struct gb_deadline memory_deadline; /* limits that wait, over all its turns */
 
@@ -207,6 +207,8 @@ void gb_conn_read(struct gb_conn *conn);
 /* Runs one iteration: dispatches buffered commands, keeps leftover input, flushes output. */
 void gb_conn_run_iteration(struct gb_conn *conn);
 void gb_conn_free_input(struct gb_conn *conn);
+/* Ends the connection's wait for memory, if any. */
+void gb_conn_stop_waiting(struct gb_conn *conn);
 /* Returns whether the buffered input may be passed to on_bytes, or discarded, now. */
 bool gb_conn_can_dispatch(const struct gb_conn *conn);
 /* Updates `partial`, and starts the request_ms timeout if a request has just become incomplete. */

@@ -13,9 +13,10 @@
 
 /* The text that surrounds an object in a response, in up to three pieces. */
 #define SEND_TEXT_BYTES 1024u
-/* A command needs a short read, and then either the buffers of an upload, or a send with its text
- * and the session's state for it. */
-#define COMMAND_BYTES   (GB_CONN_SHORT_READ_BYTES + 2 * GB_FEED_PAID_BYTES)
+/* A command needs a short read, and then either the state and buffers of an upload, or a send with
+ * its text and the session's state for it. */
+#define COMMAND_BYTES                                                                              \
+    (GB_CONN_SHORT_READ_BYTES + GB_CONN_COMMAND_STATE_BYTES + 2 * GB_FEED_PAID_BYTES)
 
 static bool admits_itself(const struct gb_conn_ops *ops)
 {

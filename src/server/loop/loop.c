@@ -329,6 +329,8 @@ static void finish_iteration(struct gb_loop *loop)
     run_deferred(loop);
     run_hooks(loop);
     if (atomic_exchange(&internal->wake_bytes, false)) {
+        wake_queue(&loop->edit_queue);
+        wake_queue(&loop->input_queue);
         wake_queue(&loop->memory_queue);
     }
     /* Writing output frees reader buffers, and polling the reader produces output, so alternate. */
@@ -473,6 +475,8 @@ static void init_fields(struct gb_loop *loop, const struct gb_loop_options *opti
     loop->log = options->log;
     loop->uv.data = loop;
     init_queue(&loop->memory_queue, loop, &options->limits->waiters);
+    init_queue(&loop->input_queue, loop, &options->limits->waiters);
+    init_queue(&loop->edit_queue, loop, &options->limits->waiters);
     init_queue(&loop->reader_queue, loop, NULL);
     init_queue(&loop->reread_queue, loop, NULL);
     init_queue(&internal->listing.current, loop, NULL);

@@ -109,7 +109,11 @@ struct gb_loop {
     int64_t wall_ms; /* the store's clock at that time, in ms since 1970 */
     struct gb_wheel wheel;
 
-    struct gb_wait_queue memory_queue; /* waiters for network memory (gb_limits_take) */
+    /* Waiters for network memory. Each later step of a command has its own queue, because it holds
+     * memory for which the earlier steps wait. */
+    struct gb_wait_queue memory_queue; /* for a price, or the first buffer */
+    struct gb_wait_queue input_queue;  /* for a buffer that takes the rest of a command */
+    struct gb_wait_queue edit_queue;   /* for the buffer of an edit */
     struct gb_wait_queue reader_queue; /* waiters whose gb_backend_read returned -EAGAIN */
     struct gb_wait_queue reread_queue; /* waiters that gb_loop_begin_reread has queued */
 

@@ -95,7 +95,7 @@ struct gb_loop_internal {
     struct gb_post **posts_last;
     bool ended;
 
-    /* memory_queue should be woken. Any thread sets this (release); the loop's thread clears it
+    /* Waiters for memory are due. Any thread sets this (release); the loop's thread clears it
      * (acquire) before it wakes the queue. */
     _Atomic bool wake_bytes;
     int64_t clocks_read_ms; /* libuv time when the clocks were last read */

@@ -19,14 +19,14 @@
  * connection has closed, and a failed command needs its texts after the stream has ended. */
 struct gb_mc_upload {
     struct gb_stream stream; /* must be first */
-    struct gb_loop *loop;
-    unsigned refs; /* one for the stream, and one while it is session->failed_upload */
+    unsigned refs;           /* one for the stream, and one while it is session->failed_upload */
     struct gb_mc_session *session; /* invalid once the connection has aborted the stream */
     struct gb_mc_request request;  /* a copy; its texts point to the arrays below */
     uint64_t begun_ns;
     char key[GB_MC_KEY_MAX];
     char opaque[GB_MC_OPAQUE_MAX];
 };
+_Static_assert(sizeof(struct gb_mc_upload) <= GB_CONN_COMMAND_STATE_BYTES, "the price covers it");
 
 /* ---- conditions and responses --------------------------------------------------------------- */
 
@@ -125,7 +125,6 @@ static void reply_put(struct gb_mc_session *session, int result, uint64_t versio
 static void unref_upload(struct gb_mc_upload *upload)
 {
     if (--upload->refs == 0) {
-        gb_loop_give_fixed(upload->loop, sizeof(*upload));
         free(upload);
     }
 }
@@ -284,12 +283,13 @@ static void on_upload_committed(struct gb_stream *stream)
 static void on_upload_received(struct gb_conn *conn, struct gb_stream *stream, int result)
 {
     struct gb_mc_session *session = restore_command(upload_of(stream));
-    (void)conn;
     gb_mc_parser_taken(&session->parser);
     if (result == GOBLIN_OK) {
         session->awaits_terminator = true;
         if (session->event.request.binary) { /* a packet has no terminator */
             gb_mc_put_end(session, gb_mc_parser_finish_value(&session->parser, NULL));
+        } else {
+            gb_conn_want(conn, 1);
         }
         return;
     }
@@ -323,15 +323,12 @@ void gb_mc_put_upload(struct gb_mc_session *session)
 {
     struct gb_mc_upload *upload = calloc(1, sizeof(*upload));
     struct gb_loop *loop = session->mc_loop->loop;
-    /* The upload can outlive its connection, so that one's account cannot pay for it. */
-    if (upload == NULL || !gb_loop_take_price(loop, sizeof(*upload), GB_LIMITS_LEVEL_RUNNING)) {
-        free(upload);
+    if (upload == NULL) {
         gb_mc_parser_swallow(&session->parser);
         gb_mc_put_refuse(session, -ENOMEM);
         return;
     }
     upload->refs = 1;
-    upload->loop = loop;
     upload->session = session;
     upload->begun_ns = session->begun_ns;
     upload->request = session->event.request;

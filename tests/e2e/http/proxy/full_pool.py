@@ -2,7 +2,9 @@
 import select
 import socket
 import threading
+import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 import slow_clients
 from pages import MIB
@@ -66,6 +68,67 @@ class Commands(Crowd):
         self.until(lambda: self.metric("server_connections") == 2)
         idle.sendall(b"mn\r\n")
         self.assertEqual(idle.recv(100), b"MN\r\n")
+
+    def test_the_request_timeout_covers_the_terminator_of_a_streamed_value(self):
+        with socket.create_connection(("127.0.0.1", self.server.ports["memcache"]), 60) as client:
+            client.sendall(b"set open 0 0 %d\r\n%s" % (MIB, bytes(MIB)))
+            self.assertEqual(client.recv(100), b"")
+
+
+class UnfinishedCommands(Crowd):
+    more = *PATIENT, "--threads", "2", "--network-memory", "1M", "--memcache", "127.0.0.1:0"
+
+    def check(self, count, pieces, reply):
+        """All clients send a piece before any sends the next. The pieces get the client's number."""
+        self.ports = [self.server.ports[name] for name in ("memcache", "admin")]
+        self.until(lambda: self.metric("server_connections") == 1)
+        clients = self.crowd(count, lambda _: "")
+        for number, client in enumerate(clients):
+            client.settimeout(60)
+            client.sendall(b"set %d 0 0 1\r\nx\r\n" % number)
+            self.assertEqual(client.recv(100), b"STORED\r\n")
+        for piece in pieces[:-1]:
+            for number, client in enumerate(clients):
+                client.sendall(piece.format(number).encode())
+            time.sleep(0.2)
+            self.assertEqual(self.poll("/healthz", port=1).status, 200)
+
+        def finish(client):
+            with client:
+                client.sendall(pieces[-1].encode())
+                return client.recv(100)
+        with ThreadPoolExecutor(count) as pool:
+            self.assertEqual(set(pool.map(finish, clients)), {reply})
+
+    def test_short_values_leave_memory_for_their_replies(self):
+        for verb in "set", "append":
+            for size in 1400, 1900, 8000:
+                self.check(250, [verb + " {} 0 0 ", f"{size}\r\nx", "x" * (size - 1) + "\r\n"], b"STORED\r\n")
+
+    def test_lines_leave_memory_for_their_replies(self):
+        self.check(250, ["get", 100 * " none", 100 * " none", 180 * " none", "\r\n"], b"END\r\n")
+
+
+class SyncedCommands(UnfinishedCommands):
+    """An edit holds its buffer during a sync, so others have to wait for theirs."""
+    more = *UnfinishedCommands.more, "--threads", "1", "--durability", "synced"
+
+    def test_appends_that_have_their_value_pass_those_that_wait_for_a_buffer(self):
+        self.check(60, ["append {} 0 0 60000\r\nx", "x" * 59999 + "\r\n"], b"STORED\r\n")
+
+
+class Listings(Crowd):
+    more = *PATIENT, "--threads", "1", "--network-memory", "1M", "--memcache", "127.0.0.1:0"
+
+    def test_a_listing_without_memory_is_refused(self):
+        self.ports = [self.server.ports[name] for name in ("memcache", "admin")]
+        # The values leave enough for the request's price, but not for its page.
+        while self.metric("server_network_bytes") < MIB * 13 // 16:
+            client = self.crowd(1, lambda _: "mn\r\nappend a 0 0 7000\r\nx")[0]
+            self.assertEqual(client.recv(100), b"MN\r\n")
+        response = self.ask("/", port=1)
+        self.assertEqual((response.status, response.getheader("Retry-After")), (503, "1"))
+        self.assertIn(b"memory", response.body)
 
 
 if __name__ == "__main__":
