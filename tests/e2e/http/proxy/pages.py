@@ -72,12 +72,6 @@ class Paged(Rig):
         """The headers of the requests for one object. Those of an earlier test may arrive late."""
         return [fields for _, path, fields in list(self.seen) if path == self.path + suffix]
 
-    def settle(self):
-        """Waits until all transfers have ended, and their pages are stored."""
-        self.until(lambda: self.metric("server_origin_transfers") == 0, "the transfers to end")
-        self.until(lambda: self.metric("server_streams") + self.metric("server_jobs_waiting") == 0 and
-                   self.metric("server_workers") == self.metric("server_workers_idle"), "the writes to end")
-
     def fetched(self, page=MIB):
         """What the origin was asked since the last call: a page's number, a run's first and last
         page, any other range, or the method."""

@@ -32,9 +32,6 @@ class Rules(Rig):
                 o.reply(f"{o.target} {o.headers['Cookie']}".encode(), *lines, status=status, control=control)
         self.script(answer)
 
-    def rest(self):
-        self.until(lambda: self.metric("server_origin_transfers") + self.metric("server_streams") == 0)
-
     def assert_cached(self, target, fields=None):
         self.ask(target, fields)
         self.stored(target, fields)
@@ -42,7 +39,7 @@ class Rules(Rig):
 
     def assert_fetched_twice(self, target, first=None, second=None):
         self.ask(target, first)
-        self.rest()
+        self.settle()
         before = len(self.seen)
         response = self.ask(target, second)
         self.assertGreater(len(self.seen), before, target)

@@ -43,7 +43,7 @@ class Redirects(Rig):
         """Whether a second request is served without the origin."""
         self.path += "x"
         self.first = self.ask(self.path, fields)
-        self.until(lambda: self.metric("server_origin_transfers") + self.metric("server_streams") == 0)
+        self.settle()
         before = self.fetches()
         self.assertEqual(self.ask(self.path).status, self.status)
         return self.fetches() == before

@@ -17,6 +17,12 @@ def attempts():
     raise AssertionError("every attempt was too slow")
 
 
+def are_writes_done(metrics):
+    streams, jobs, workers, idle = (metric_in(metrics, "goblin_server_" + name)
+                                    for name in ("streams", "jobs_waiting", "workers", "workers_idle"))
+    return streams + jobs == 0 and workers == idle
+
+
 class Handler(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
@@ -125,6 +131,11 @@ class Rig(unittest.TestCase):
 
     def metric(self, name):
         return int(metric_in(self.poll("/metrics", port=1).body.decode(), "goblin_" + name))
+
+    def settle(self):
+        """Waits until no transfer and no write to the store is in progress."""
+        self.until(lambda: self.metric("server_origin_transfers") == 0, "the transfers to end")
+        self.until(lambda: are_writes_done(self.poll("/metrics", port=1).body.decode()), "the writes to end")
 
     def stored(self, target, fields=None):
         """Waits until the fill of the target is over, and returns the hit."""

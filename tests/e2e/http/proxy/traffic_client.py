@@ -74,7 +74,7 @@ class Connection:
 
 class Gauges:
     """The metrics of a server that has had no client yet."""
-    BUSY = ("server_origin_transfers", "server_origin_waiting", "server_streams")
+    BUSY = ("server_origin_transfers", "server_origin_waiting", "server_streams", "server_jobs_waiting")
 
     def __init__(self, admin_port):
         self.url = f"http://127.0.0.1:{admin_port}/metrics"
@@ -88,7 +88,7 @@ class Gauges:
 
     def is_at_rest(self):
         now = self.read()
-        return not any(now.get(name) for name in self.BUSY)
+        return not any(now[name] for name in self.BUSY) and now["server_workers"] == now["server_workers_idle"]
 
     def check_nothing_remains(self):
         """No run, ticket or page buffer outlives the clients."""
