@@ -238,6 +238,8 @@ class Answers(Paged):
         ranged = {"Range": "bytes=0-"}
         for number, (status, fields) in enumerate([(503, ranged), (403, ranged), (429, {})]):
             self.size = (20 if fields else 4) * MIB  # too far to join the run; small enough to be whole
+            self.doCleanups()  # closes the earlier clients
+            self.await_idle()
             downloads, served = [], self.metric("server_served_bytes_total")
             with socket.create_connection(("127.0.0.1", self.ports[0]), 60) as client:
                 lines = "".join(f"{name}: {value}\r\n" for name, value in fields.items())

@@ -26,6 +26,7 @@ class Paged(Rig):
     more = "--admin", "0", "--network-memory", "32M", "--origin-object", "4M", "--origin-page", "1M"
 
     def setUp(self):
+        self.await_idle()
         self.path = "/" + self.id()
         self.size, self.version, self.etag = 100 << 30, 1, None
         self.lines = ["Cache-Control: max-age=600", "Accept-Ranges: bytes"]
@@ -33,6 +34,11 @@ class Paged(Rig):
         self.intercept = lambda o, page: False
         self.breaks = lambda o, at: False  # called before each MiB of a body
         self.script(self.answer)
+
+    def await_idle(self):
+        """Waits until earlier clients hold no memory or transfer, and have been counted."""
+        self.until(lambda: self.metric("server_connections") == 1, "earlier clients to be gone")
+        self.settle()
 
     def answer(self, o):
         first, end = 0, self.size
@@ -352,7 +358,8 @@ class Damage(Paged):
 
 
 class PagesLargerThanWindows(Paged):
-    more = "--network-memory", "4M", "--origin-object", "4M", "--origin-page", "4M", "--origin-timeout", "10m"
+    more = ("--admin", "0", "--network-memory", "4M", "--origin-object", "4M", "--origin-page", "4M",
+            "--origin-timeout", "10m")
 
     def test_a_page_is_stored_through_a_stream_although_its_client_leaves(self):
         for number in range(16):

@@ -255,9 +255,12 @@ class SlowRouteAfterStoredDownloads(SlowRoute):
 class ManyKeys(Crowd):
     more = *PATIENT, "--threads", "2", "--memcache", "127.0.0.1:0"
 
+    def setUp(self):
+        self.ports = [self.server.ports[name] for name in ("http", "admin", "memcache")]
+        super().setUp()
+
     def test_transfers_leave_the_network_enough_memory_for_hits(self):
         """The keys leave the engine little to lend."""
-        self.ports = [self.server.ports[name] for name in ("http", "admin", "memcache")]
         with socket.create_connection(("127.0.0.1", self.ports[2]), 300) as client:
             client.sendall(b"".join(b"set %0200d 0 3600 1 noreply\r\nx\r\n" % n for n in range(50000)))
             client.sendall(b"version\r\n")
