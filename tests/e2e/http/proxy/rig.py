@@ -5,6 +5,7 @@ import http.server
 import os
 import sys
 import threading
+import time
 import unittest
 
 sys.path.append(os.path.join(os.path.dirname(__file__), "../../lib"))
@@ -15,6 +16,12 @@ def attempts():
     """Numbers the tries of a step. The caller tries again only if a stall has spoiled the step."""
     yield from range(5)
     raise AssertionError("every attempt was too slow")
+
+
+def read_into(received, response):
+    """Adds the body to a bytearray as it arrives."""
+    while piece := response.read1(1 << 20):
+        received += piece
 
 
 def are_writes_done(metrics):
@@ -142,6 +149,19 @@ class Rig(unittest.TestCase):
         only = {**(fields or {}), "Cache-Control": "only-if-cached"}
         self.until(lambda: self.poll(target, only, "HEAD").status != 504)
         return self.ask(target, fields)
+
+    def send_until_divided(self, o, body, received):
+        """Sends `body` slowly until the proxy starts parallel runs, and returns how much that took.
+
+        The proxy does that only while its client waits, and the bytes that are left decide the number
+        of runs. So each piece waits until the client has added the previous one to `received`.
+        """
+        sent, piece, requests = 0, 64 << 10, self.metric("server_origin_requests_total")
+        while sent < len(body) and self.metric("server_origin_requests_total") == requests:
+            sent += o.wfile.write(body[sent:sent + piece])
+            self.until(lambda sent=sent: len(received) == sent, "the client to catch up")
+            time.sleep(0.01)
+        return sent
 
     def await_stale(self, target):
         """Waits until a response that was stale on arrival is stored."""

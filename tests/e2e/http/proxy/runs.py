@@ -8,6 +8,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 
 from pages import MIB, Paged, content
+from rig import read_into
 
 
 class Downloads(Paged):
@@ -241,29 +242,51 @@ class Streams(Paged):
         super().setUp()
         self.size = 72 * MIB
 
+    def download_in_parts(self, refusals, pause_s, last=""):
+        """Checks a download whose three parallel parts get these statuses; None accepts a part.
+
+        A refusal cancels the other parts, so none is answered before all have arrived. The first run
+        waits for those answers, because they decide how far it goes.
+        """
+        body, received = content(1, 0, self.size), bytearray()
+        pages, arrived, answered = [], threading.Barrier(3), threading.Barrier(4)
+        def answer(o, page):
+            first, end = page * MIB, int(o.headers["Range"].split("-")[1] or self.size - 1) + 1
+            if page > 0:
+                pages.append(page)
+                arrived.wait(60)
+            if page > 0 and (status := refusals[sorted(pages).index(page)]):
+                o.head(status, 0)
+                end = first
+            else:
+                o.head(206, end - first, 'ETag: "1"', *self.lines,
+                       f"Content-Range: bytes {first}-{end - 1}/{self.size}")
+            if page == 0:
+                first = self.send_until_divided(o, body[:8 * MIB], received)
+            answered.wait(60)
+            for at in range(first, end, MIB):
+                time.sleep(pause_s)
+                o.wfile.write(body[at:min(at + MIB, end)])
+            return True
+        self.intercept = answer
+        response = self.begin(self.path, {"Range": f"bytes=0-{last}"})
+        self.assertEqual((response.status, response.getheader("Content-Range")),
+                         (206, f"bytes 0-{self.size - 1}/{self.size}"))
+        read_into(received, response)
+        self.assertTrue(received == body)
+
     def test_a_slow_origin_is_read_in_parts_at_once(self):
-        together, waited = threading.Barrier(3), set()
-        def pace(o, at):
-            if o.headers["Range"] != "bytes=0-" and o not in waited:
-                waited.add(o)
-                together.wait(60)
-            time.sleep(0.05)
-        self.breaks = pace
         before = self.metric("server_origin_bytes_total")
-        self.assertTrue(self.ask(self.path, {"Range": "bytes=0-"}).body == content(1, 0, self.size))
+        self.download_in_parts((None, None, None), 0.05)
         self.assertEqual(len(self.fetched()), 4)
         self.assertLess(self.metric("server_origin_bytes_total") - before, self.size + 12 * MIB)
         self.read(0, self.size)
         self.assertEqual(self.fetched(), [])
 
     def test_refused_parts_change_nothing(self):
-        for refused in range(1, 3), range(99):
+        for refusals in (None, 429, 429), (429, 429, 429):
             self.path += "/next"
-            numbers = iter(range(99))
-            self.intercept = lambda o, _, refused=refused, numbers=numbers: (
-                o.headers["Range"] != "bytes=0-" and next(numbers) in refused and not o.head(429, 0))
-            self.breaks = lambda *_: time.sleep(0.02)
-            self.assertTrue(self.ask(self.path, {"Range": "bytes=0-"}).body == content(1, 0, self.size))
+            self.download_in_parts(refusals, 0.02)
             self.assertEqual(len(self.fetched()), 4)
 
     def test_a_client_does_not_wait_for_stored_pages_to_arrive_again(self):
@@ -278,10 +301,8 @@ class Streams(Paged):
         self.assertEqual(self.metric("server_origin_failures_total"), failures)
 
     def test_a_refused_part_frees_the_connections_of_the_others(self):
-        self.intercept = lambda o, page: page > 50 and not o.head(503, 0)
-        self.breaks = lambda *_: time.sleep(0.05)
         before = self.metric("server_origin_bytes_total")
-        self.read(0, self.size)
+        self.download_in_parts((None, None, 503), 0.05, self.size - 1)
         self.assertEqual(len(self.fetched()), 4)
         self.assertLess(self.metric("server_origin_bytes_total") - before, self.size + 16 * MIB)
 
