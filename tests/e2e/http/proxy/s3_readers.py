@@ -14,7 +14,7 @@ import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
-from rig import Rig
+from rig import Rig, read_into
 from s3_origin import KEYS, Signer, digest, isolate
 
 MIB = 1 << 20
@@ -476,12 +476,21 @@ class WithTtl(Common, Readers):
         self.assertEqual(etag_of(blob(2)), self.request("bob", method="HEAD").getheader("ETag"))
 
     def test_another_version_in_a_parallel_run_ends_the_confirmations(self):
-        old = blob(3, 48 * MIB)
+        old, new, received = blob(3, 48 * MIB), blob(4, 48 * MIB), bytearray()
+        def change_in_first_run(o):
+            if o.command != "GET":
+                return self.bucket.answer(o)
+            self.script(self.bucket.answer)
+            self.bucket.versions.append(new)
+            o.head(206, len(old), f"ETag: {etag_of(old)}", f"Content-Range: bytes 0-{len(old) - 1}/{len(old)}")
+            sent = self.send_until_divided(o, old[:16 * MIB], received)
+            self.until(lambda: self.metric("server_origin_transfers") == 1, "the parallel runs to end")
+            return o.wfile.write(old[sent:])
         self.bucket.versions.append(old)
-        self.bucket.pause_s = 0.05
-        response = self.start_request("ann", {"Range": "bytes=0-"})
-        self.bucket.versions.append(blob(4, 48 * MIB))
-        self.assertTrue(response.read() == old)
+        self.script(change_in_first_run)
+        read_into(received, self.start_request("ann", {"Range": "bytes=0-"}))
+        self.assertTrue(received == old)
+        self.settle()
         self.assertNotEqual(self.part("ann", 0).getheader("ETag"), etag_of(old))
 
 
