@@ -84,6 +84,7 @@ class Readers(Rig):
     mode, more = "--s3", ("--admin", "0")
 
     def setUp(self):
+        self.settle()  # or a late request of the previous test would count for this bucket
         self.key = "/bucket/" + self.id()
         self.bucket = Versioned()
         self.bucket.versions.append(blob(1))
@@ -118,9 +119,10 @@ class Readers(Rig):
         """Reads until that costs no bytes, and returns the last response."""
         responses = []
         def is_free():
-            self.until(lambda: self.metric("server_streams") == 0, "earlier fetches to be stored")
+            self.settle()
             before = self.bucket.sent
             responses.append(self.request(user, fields, query=query))
+            self.settle()
             return self.bucket.sent - before <= 1
         self.until(is_free)
         return responses[-1]
