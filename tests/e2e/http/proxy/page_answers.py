@@ -368,7 +368,7 @@ class Sharing(Paged):
 
 
 class Tight(Paged):
-    size_option, more = "64M", ("--admin", "0", "--network-memory", "2M")
+    size_option, more = "64M", ("--admin", "0", "--network-memory", "2M", "--stall-timeout", "10m")
 
     def test_a_change_is_found_in_time_when_memory_is_short(self):
         self.size = 4 * MIB

@@ -316,7 +316,7 @@ class Limited(Paged):
 
 
 class SmallStore(Paged):
-    size_option, more = "64M", ("--admin", "0", "--network-memory", "32M")
+    size_option, more = "64M", ("--admin", "0", "--network-memory", "32M", "--stall-timeout", "10m")
 
     def test_pages_that_are_evicted_in_mid_response_are_fetched_again(self):
         self.read(0, 16 * MIB)

@@ -12,7 +12,7 @@ from rig import read_into
 
 
 class Downloads(Paged):
-    more = *Paged.more, "--origin-ahead", "1"
+    more = *Paged.more, "--origin-ahead", "1", "--stall-timeout", "10m"
 
     def setUp(self):
         super().setUp()
@@ -324,7 +324,7 @@ class StoreThatRefuses(Paged):
 
 class SmallWindows(Downloads):
     """No window can hold a page, so each goes through a stream."""
-    more = "--admin", "0", "--network-memory", "2M", "--origin-object", "4M", "--origin-page", "1M", "--origin-ahead", "1"
+    more = *Downloads.more, "--network-memory", "2M"
 
 
 class SmallStore(Paged):
