@@ -345,7 +345,10 @@ class Deadline(Crowd):
     more = "--admin", "0", "--threads", "1", "--origin-connections", "1", "--origin-timeout", "1s"
 
     def test_a_request_that_gets_no_turn_is_told_what_it_lacks(self):
-        self.downloads(1)
+        # While an upload waits for its client, the origin's timeout does not run.
+        self.intercept = lambda o, _: [o.body()]
+        self.crowd(1, lambda _: f"POST {self.path} HTTP/1.0\r\nContent-Length: 2\r\n\r\na")
+        self.until(self.arrived, "the upload to reach the origin")
         for fields in {}, {"Range": "bytes=0-9"}:
             response = self.ask(self.path + "miss", fields)
             self.assertEqual((response.status, response.getheader("Retry-After")), (503, "1"))
