@@ -326,7 +326,8 @@ class OneTransfer(Crowd):
         turns = self.silence()
         self.admit(1, lambda _: f"GET {self.path} HTTP/1.0\r\n\r\n")
         self.until(lambda: self.arrived() == 1)
-        self.intercept = lambda o, _: [o.reply(o.body())]
+        hold = self.intercept
+        self.intercept = lambda o, page: [o.reply(o.body())] if o.command == "POST" else hold(o, page)
         with ThreadPoolExecutor() as pool:
             upload = pool.submit(self.ask, self.path, {}, "POST", content(1, 0, MIB))
             self.until(lambda: self.metric("server_origin_waiting") == 1)
