@@ -358,7 +358,7 @@ class SmallStore(Paged):
 
 
 class OneConnection(Paged):
-    more = *Paged.more, "--origin-page", "16M", "--origin-connections", "1", "--threads", "1"
+    more = *Paged.more, "--origin-page", "16M", "--origin-connections", "1", "--threads", "1", "--origin-timeout", "10m"
 
     def test_a_client_that_pauses_within_an_incomplete_page_delays_no_other(self):
         self.size = 40 * MIB
