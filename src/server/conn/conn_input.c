@@ -16,8 +16,8 @@
  *
  * Invariants: Between iterations no open connection points into the loop's scratch buffer. Input
  * does not move while a paused session may refer to it. A buffer that a connection owns is charged
- * to its account or, if it is large, to the pool (in_charge). A connection that waits for memory does
- * not read.
+ * to its account or, if it is large, to the pool (in_charge). A connection that waits for memory
+ * does not read.
  */
 #include <errno.h>
 #include <stdlib.h>

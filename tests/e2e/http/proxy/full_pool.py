@@ -34,23 +34,36 @@ class UnfinishedHeaders(Crowd):
             end.set()
             for client in clients:
                 client.close()
-            self.settle()
-            self.until(lambda: self.metric("server_connections") == 1)
+            self.await_idle()
             self.until(lambda before=before: self.metric("server_network_bytes") < before, "their memory to be returned")
 
 
-class Commands(Crowd):
-    more = *PATIENT, "--threads", "1", "--network-memory", "1M", "--memcache", "127.0.0.1:0", "--request-timeout", "5s"
+class SmallPool(Crowd):
+    """Its crowds connect to the memcached listener."""
+    more = *PATIENT, "--threads", "1", "--network-memory", "1M", "--memcache", "127.0.0.1:0"
+
+    def setUp(self):
+        self.ports = [self.server.ports[name] for name in ("memcache", "admin")]
+        super().setUp()
+
+    def connect(self, count):
+        """Returns admitted clients. Each has stored its number as a key."""
+        clients = self.crowd(count, lambda _: "")
+        for number, client in enumerate(clients):
+            client.settimeout(60)
+            client.sendall(b"set %d 0 0 1\r\nx\r\n" % number)
+            self.assertEqual(client.recv(100), b"STORED\r\n")
+        return clients
+
+
+class Commands(SmallPool):
+    more = *SmallPool.more, "--request-timeout", "5s"
 
     def test_a_wait_for_memory_ends_at_the_request_timeout(self):
-        self.ports = [self.server.ports[name] for name in ("memcache", "admin")]
         with socket.create_connection(("127.0.0.1", self.ports[0]), 60) as writer:
             writer.sendall(b"set large 0 0 %d\r\n%s\r\n" % (MIB, bytes(MIB)))
             self.assertEqual(writer.recv(100), b"STORED\r\n")
-        idle, *clients = self.crowd(300, lambda _: "")
-        for client in idle, *clients:
-            client.sendall(b"mn\r\n")
-            self.assertEqual(client.recv(100), b"MN\r\n")
+        idle, *clients = self.connect(300)
         poll = select.poll()
         for client in clients:
             client.sendall(b"get large\r\n" * 40)
@@ -75,18 +88,13 @@ class Commands(Crowd):
             self.assertEqual(client.recv(100), b"")
 
 
-class UnfinishedCommands(Crowd):
-    more = *PATIENT, "--threads", "2", "--network-memory", "1M", "--memcache", "127.0.0.1:0"
+class UnfinishedCommands(SmallPool):
+    more = *SmallPool.more, "--threads", "2"
 
     def check(self, count, pieces, reply):
         """All clients send a piece before any sends the next. The pieces get the client's number."""
-        self.ports = [self.server.ports[name] for name in ("memcache", "admin")]
-        self.until(lambda: self.metric("server_connections") == 1)
-        clients = self.crowd(count, lambda _: "")
-        for number, client in enumerate(clients):
-            client.settimeout(60)
-            client.sendall(b"set %d 0 0 1\r\nx\r\n" % number)
-            self.assertEqual(client.recv(100), b"STORED\r\n")
+        self.await_idle()
+        clients = self.connect(count)
         for piece in pieces[:-1]:
             for number, client in enumerate(clients):
                 client.sendall(piece.format(number).encode())
@@ -105,23 +113,32 @@ class UnfinishedCommands(Crowd):
             for size in 1400, 1900, 8000:
                 self.check(250, [verb + " {} 0 0 ", f"{size}\r\nx", "x" * (size - 1) + "\r\n"], b"STORED\r\n")
 
+    def test_an_upload_keeps_its_price_for_its_terminator(self):
+        upload, *clients = self.connect(300)
+        upload.sendall(b"set upload 0 0 %d\r\n%s" % (MIB, bytes(MIB)))
+        self.until(lambda: self.metric("server_streams") == 1)
+        waits = self.metric("server_waits_bytes_total")
+        time.sleep(0.2)
+        for client in clients:
+            client.sendall(b"append a 0 0 1400\r\nx")
+        self.until(lambda: self.metric("server_waits_bytes_total") > waits, "the pool to fill")
+        upload.sendall(b"\r\n")
+        self.assertEqual(upload.recv(100), b"STORED\r\n")
+
     def test_lines_leave_memory_for_their_replies(self):
         self.check(250, ["get", 100 * " none", 100 * " none", 180 * " none", "\r\n"], b"END\r\n")
 
 
 class SyncedCommands(UnfinishedCommands):
     """An edit holds its buffer during a sync, so others have to wait for theirs."""
-    more = *UnfinishedCommands.more, "--threads", "1", "--durability", "synced"
+    more = *SmallPool.more, "--durability", "synced"
 
     def test_appends_that_have_their_value_pass_those_that_wait_for_a_buffer(self):
         self.check(60, ["append {} 0 0 60000\r\nx", "x" * 59999 + "\r\n"], b"STORED\r\n")
 
 
-class Listings(Crowd):
-    more = *PATIENT, "--threads", "1", "--network-memory", "1M", "--memcache", "127.0.0.1:0"
-
+class Listings(SmallPool):
     def test_a_listing_without_memory_is_refused(self):
-        self.ports = [self.server.ports[name] for name in ("memcache", "admin")]
         # The values leave enough for the request's price, but not for its page.
         while self.metric("server_network_bytes") < MIB * 13 // 16:
             client = self.crowd(1, lambda _: "mn\r\nappend a 0 0 7000\r\nx")[0]
