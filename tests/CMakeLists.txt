@@ -260,6 +260,10 @@ add_library(failing_reads MODULE e2e/cluster/rig/failing_reads.c)
 set_target_properties(failing_reads PROPERTIES COMPILE_OPTIONS -fno-sanitize=all LINK_OPTIONS -fno-sanitize=all)
 add_dependencies(quick failing_reads)
 
+# The same for e2e/http/proxy/runs.py.
+add_library(slow_close MODULE e2e/http/proxy/slow_close.c)
+set_target_properties(slow_close PROPERTIES COMPILE_OPTIONS -fno-sanitize=all LINK_OPTIONS -fno-sanitize=all)
+
 # The same for e2e/cli/read_failures.sh.
 add_library(failing_io MODULE e2e/cli/failing_io.c)
 set_target_properties(failing_io PROPERTIES COMPILE_OPTIONS -fno-sanitize=all LINK_OPTIONS -fno-sanitize=all)
@@ -274,7 +278,7 @@ target_link_libraries(jitter PRIVATE ${CMAKE_DL_LIBS})
 set(script_environment GOBLIN_BUILD=${CMAKE_BINARY_DIR} GOBLIN_SOURCE=${CMAKE_SOURCE_DIR}
     FAULTLOAD=$<TARGET_FILE:faultload> CONFINE=$<TARGET_FILE:confine>
     FAULTDAMAGE=$<TARGET_FILE:faultdamage> GOBLIN_WRONG_CLOCK=$<TARGET_FILE:wrong_clock>
-    GOBLIN_FAILING_READS=$<TARGET_FILE:failing_reads>
+    GOBLIN_FAILING_READS=$<TARGET_FILE:failing_reads> GOBLIN_SLOW_CLOSE=$<TARGET_FILE:slow_close>
     GOBLIN_FAILING_IO=$<TARGET_FILE:failing_io>)
 if(TARGET goblin)
     list(APPEND script_environment GOBLIN=$<TARGET_FILE:goblin>)

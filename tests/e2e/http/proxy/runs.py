@@ -1,11 +1,13 @@
 """A download is one response of the origin, unless that breaks or the origin is slow."""
 import http.client
+import os
 import select
 import socket
 import threading
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 from pages import MIB, Paged, content
 from rig import read_into
@@ -305,6 +307,31 @@ class Streams(Paged):
         self.download_in_parts((None, None, 503), 0.05, self.size - 1)
         self.assertEqual(len(self.fetched()), 4)
         self.assertLess(self.metric("server_origin_bytes_total") - before, self.size + 16 * MIB)
+
+
+class EndingRuns(Paged):
+    """A loop takes 200 ms to end a transfer. About half of the clients reach the other loop."""
+    more = *Downloads.more, "--threads", "2"
+
+    @classmethod
+    def start(cls, *more):
+        with mock.patch.dict(os.environ, LD_PRELOAD=os.environ["GOBLIN_SLOW_CLOSE"]):
+            super().start(*more)
+
+    def test_a_client_keeps_its_run_if_an_earlier_one_is_ending(self):
+        self.size = 20 * MIB
+        for _ in range(8):
+            self.path += "/next"
+            go = threading.Event()  # the second client may also be in time to keep the first run
+            self.addCleanup(go.set)
+            self.intercept = lambda _, page, go=go: page > 0 and go.set()
+            self.breaks = lambda _, at, go=go: at == 3 * MIB and not go.wait(60)
+            with socket.create_connection(("127.0.0.1", self.ports[0]), 60) as first:
+                first.sendall(f"GET {self.path} HTTP/1.0\r\nRange: bytes=0-\r\n\r\n".encode())
+                self.until(lambda: self.has_page(2))
+            time.sleep(0.05)
+            self.read(0, self.size, **{"Cache-Control": "no-cache"})
+            self.assertEqual(len(self.fetched()), 2)
 
 
 class StoreThatRefuses(Paged):
