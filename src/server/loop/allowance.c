@@ -90,34 +90,30 @@ static void set_buffer(const struct gb_allowance *socket, struct gb_allowance_fl
     }
     flow->buffer_bytes = (uint32_t)size;
     const int bytes = (int)flow->buffer_bytes;
-    const int half = bytes / 2; /* the kernel doubles the value */
     if (flow == &socket->out) {
+        const int half = bytes / 2; /* the kernel doubles the value */
         (void)setsockopt(socket->fd, SOL_SOCKET, SO_SNDBUF, &half, sizeof(half));
     } else {
-        (void)setsockopt(socket->fd, SOL_SOCKET, SO_RCVBUF, &half, sizeof(half));
+        gb_listen_set_receive_buffer(socket->fd, flow->buffer_bytes);
         (void)setsockopt(socket->fd, IPPROTO_TCP, TCP_WINDOW_CLAMP, &bytes, sizeof(bytes));
     }
 }
 
 /* Returns whether the kernel should size a large receive buffer. One step of its tuning can exceed
- * a small budget, and taking that back loses packets. But rmem_max may cap a set buffer. */
-static bool should_tune_input(const struct gb_allowance *socket)
+ * a small budget, and taking that back loses packets. */
+static bool should_tune_input(const struct gb_limits *limits)
 {
-    const struct gb_limits *limits = socket->loop->limits;
-    int bytes = 0;
-    (void)getsockopt(socket->fd, SOL_SOCKET, SO_RCVBUF, &bytes, &(socklen_t){sizeof(bytes)});
-    return (uint32_t)bytes < socket->in.allowance_bytes / 2 ||
-           (limits->set.socket_spare_bytes >= FAST_MAX_BYTES &&
-            !gb_limits_are_sockets_short(limits));
+    return limits->set.socket_spare_bytes >= FAST_MAX_BYTES && !gb_limits_are_sockets_short(limits);
 }
 
 /* Applies an allowance that has grown to a buffer that was set. A large one is left to the kernel
- * again, because net.core.wmem_max and rmem_max, which limit a set buffer, are usually small. */
+ * again. */
 static void enlarge_buffer(const struct gb_allowance *socket, struct gb_allowance_flow *flow)
 {
     int option = flow == &socket->out ? SO_SNDBUF : SO_RCVBUF;
     set_buffer(socket, flow, flow->allowance_bytes);
-    if (flow->allowance_bytes >= FAST_BYTES && (option == SO_SNDBUF || should_tune_input(socket)) &&
+    if (flow->allowance_bytes >= FAST_BYTES &&
+        (option == SO_SNDBUF || should_tune_input(socket->loop->limits)) &&
         gb_listen_unlock_buffer(socket->fd, option)) {
         flow->buffer_bytes = 0;
     }
@@ -205,29 +201,26 @@ void gb_allowance_received(struct gb_allowance *socket)
         return;
     }
     in->checked_bytes = (int64_t)*in->total_bytes;
-    int bytes = 0;
-    if (getsockopt(socket->fd, SOL_SOCKET, SO_RCVBUF, &bytes, &(socklen_t){sizeof(bytes)}) != 0) {
-        return;
-    }
+    const uint32_t bytes = gb_listen_buffer_bytes(socket->fd, SO_RCVBUF);
     if (in->buffer_bytes != 0) {
         if (socket->loop->now_ms - socket->checked_ms < ROUND_TRIP_MS) {
             grow(socket, in, gb_min(4 * (uint64_t)in->allowance_bytes, useful_window(socket)));
         }
         /* A client that connected before its listener was limited has a larger buffer already. */
-        if (in->allowance_bytes > gb_max(in->buffer_bytes, (uint32_t)bytes)) {
+        if (in->allowance_bytes > gb_max(in->buffer_bytes, bytes)) {
             enlarge_buffer(socket, in);
         }
         socket->checked_ms = socket->loop->now_ms;
         return;
     }
-    if ((uint32_t)bytes <= in->allowance_bytes) {
+    if (bytes <= in->allowance_bytes) {
         return;
     }
     /* The kernel has seen the transfer's speed, or it would not have enlarged the buffer. */
     in->allowance_bytes += (uint32_t)gb_limits_take_socket(
-        socket->loop->limits, in->allowance_bytes, (uint64_t)bytes, GB_LIMITS_FLOW_IN);
+        socket->loop->limits, in->allowance_bytes, bytes, GB_LIMITS_FLOW_IN);
     begin_period(socket);
-    if (in->allowance_bytes < (uint32_t)bytes) {
+    if (in->allowance_bytes < bytes) {
         /* The allowance can be the smaller only before Linux 5.14. */
         set_buffer(socket, in, gb_max(in->allowance_bytes, PACKETS_MIN * PACKET_MAX_BYTES));
     }

@@ -171,16 +171,50 @@ bool gb_listen_lock_receive_buffer(int fd)
                       sizeof(int)) == 0;
 }
 
+uint32_t gb_listen_buffer_bytes(int fd, int option)
+{
+    int bytes = 0;
+    (void)getsockopt(fd, SOL_SOCKET, option, &bytes, &(socklen_t){sizeof(bytes)});
+    return (uint32_t)bytes;
+}
+
+/* Sets an option that affects the receive buffer, and returns the buffer's size. */
+static uint32_t resize_with(int fd, int option, uint64_t value)
+{
+    (void)setsockopt(fd, SOL_SOCKET, option, &(int){(int)value}, sizeof(int));
+    return gb_listen_buffer_bytes(fd, SO_RCVBUF);
+}
+
+void gb_listen_set_receive_buffer(int fd, uint32_t bytes)
+{
+    const uint32_t half = bytes / 2; /* the kernel doubles the value */
+    const uint32_t capped = resize_with(fd, SO_RCVBUF, half);
+    if (capped >= 2 * half || !gb_listen_unlock_buffer(fd, SO_RCVBUF)) {
+        return;
+    }
+    /* TCP enlarges an unlocked buffer to hold its low-water mark. The factor depends on the kernel
+     * and on the overhead of the packets, so a first mark measures it. */
+    const uint64_t measured = resize_with(fd, SO_RCVLOWAT, capped);
+    if (measured > bytes) {
+        (void)resize_with(fd, SO_RCVBUF, half);
+        (void)gb_listen_unlock_buffer(fd, SO_RCVBUF);
+    }
+    /* The kernel has rounded `measured` down. */
+    (void)resize_with(fd, SO_RCVLOWAT, (uint64_t)capped * bytes / (measured + 1));
+    (void)gb_listen_lock_receive_buffer(fd);
+    if (resize_with(fd, SO_RCVLOWAT, 1) > bytes) { /* a packet has changed the factor */
+        (void)resize_with(fd, SO_RCVBUF, half);
+    }
+}
+
 void gb_listen_limit_buffers(int fd, uint32_t receive_bytes)
 {
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){UNSENT_BYTES}, sizeof(int));
     /* A listener whose buffer stays set would limit the window of its connections permanently. So
      * the buffer is set only if the kernel can unlock it. */
-    int bytes = 0;
-    if (getsockopt(fd, SOL_SOCKET, SO_RCVBUF, &bytes, &(socklen_t){sizeof(bytes)}) == 0 &&
-        (uint32_t)bytes > receive_bytes && gb_listen_unlock_buffer(fd, SO_RCVBUF)) {
-        bytes = (int)(receive_bytes / 2); /* the kernel doubles the value */
-        (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &bytes, sizeof(bytes));
+    if (gb_listen_buffer_bytes(fd, SO_RCVBUF) > receive_bytes &&
+        gb_listen_unlock_buffer(fd, SO_RCVBUF)) {
+        (void)resize_with(fd, SO_RCVBUF, receive_bytes / 2); /* the kernel doubles the value */
         (void)gb_listen_unlock_buffer(fd, SO_RCVBUF);
     }
 }

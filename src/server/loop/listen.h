@@ -63,6 +63,12 @@ void gb_listen_remove(const char *address);
  * receive buffer starts at `receive_bytes` at most, and little output waits for the peer. */
 void gb_listen_limit_buffers(int fd, uint32_t receive_bytes);
 
+/* Returns the size of the buffer that `option` names, SO_SNDBUF or SO_RCVBUF, or 0 on error. */
+uint32_t gb_listen_buffer_bytes(int fd, int option);
+/* Sets and locks the receive buffer of a TCP connection, at `bytes` at most. From Linux 5.14 on it
+ * can exceed net.core.rmem_max, as far as net.ipv4.tcp_rmem allows. */
+void gb_listen_set_receive_buffer(int fd, uint32_t bytes);
+
 /* Lets the kernel size a socket's buffer again after SO_SNDBUF or SO_RCVBUF, which `option` names,
  * has set it. Returns false before Linux 5.14. */
 bool gb_listen_unlock_buffer(int fd, int option);
