@@ -169,8 +169,14 @@ size_t gb_allowance_space(struct gb_allowance *socket, size_t len)
     }
     uint64_t space = out->allowance_bytes - gb_min(out->allowance_bytes, queued);
     /* With a larger buffer the socket would stay writable, and the loop would spin. */
-    if (space < len && space < out->allowance_bytes / 4) {
+    if (space < len && space < out->allowance_bytes / 4 &&
+        out->buffer_bytes != out->allowance_bytes) {
         set_buffer(socket, out, out->allowance_bytes);
+        /* If net.core.wmem_max has capped it, let the next acknowledgement enlarge it again. */
+        if (gb_listen_buffer_bytes(socket->fd, SO_SNDBUF) < out->allowance_bytes / 4 * 3 &&
+            gb_listen_unlock_buffer(socket->fd, SO_SNDBUF)) {
+            out->buffer_bytes = 0;
+        }
     }
     return len < space ? len : (size_t)gb_min(space, write_max_bytes(out));
 }
