@@ -42,8 +42,13 @@
 /* A receive buffer shrinks only after this many periods of little use. TCP cannot take back a
  * window, so the peer's next burst may lose packets. */
 #define SLOW_PERIODS      30u
-/* A receive buffer that was set grows if half of it arrives within a long round trip. */
-#define ROUND_TRIP_MS     400
+/* A receive buffer that was set grows if half of it arrives within these round trips plus the
+ * delay. The window of a small buffer can be less than a quarter of it. */
+#define ROUND_TRIPS       3
+#define PEER_DELAY_MS     400
+/* A period has few round trips of a distant peer, so its input counts once more for each of these
+ * in a round trip. */
+#define DISTANCE_MS       100
 #define LINK_BYTES_PER_US 1250u /* 10 Gbit/s */
 
 static void on_period(struct gb_deadline *deadline);
@@ -56,10 +61,12 @@ static void begin_period(struct gb_allowance *socket)
 }
 
 /* Raises an allowance towards `wanted`, as far as the budget can spare. More than twice the bytes
- * of this period would add no speed, and would hide a slow reader's progress for seconds. */
-static void grow(struct gb_allowance *socket, struct gb_allowance_flow *flow, uint64_t wanted)
+ * of this period would add no speed, and would hide a slow reader's progress for seconds. Those
+ * bytes count `weight` times. */
+static void grow(struct gb_allowance *socket, struct gb_allowance_flow *flow, uint64_t wanted,
+                 int64_t weight)
 {
-    const int64_t moved = flow->checked_bytes - flow->period_bytes;
+    const int64_t moved = (flow->checked_bytes - flow->period_bytes) * weight;
     bool is_fast = moved >= (int64_t)FAST_BYTES;
     enum gb_limits_flow kind = flow == &socket->out ? GB_LIMITS_FLOW_OUT : GB_LIMITS_FLOW_IN;
     wanted =
@@ -158,7 +165,7 @@ size_t gb_allowance_space(struct gb_allowance *socket, size_t len)
     uint32_t before = out->allowance_bytes;
     socket->needed_bytes =
         (uint32_t)gb_min(gb_max(socket->needed_bytes, queued + len), FAST_MAX_BYTES);
-    grow(socket, out, allowance_for(socket, queued + len));
+    grow(socket, out, allowance_for(socket, queued + len), 1);
     /* The listener's small limit on unsent output would wake the loop too often for a fast peer. */
     if (out->allowance_bytes > gb_max(before, UNKNOWN_MAX_BYTES)) {
         const int bytes = (int)out->allowance_bytes / 2;
@@ -191,13 +198,19 @@ void gb_allowance_discard(struct gb_allowance *socket, uint64_t kept_bytes)
 
 /* ---- input --------------------------------------------------------------------------------- */
 
-/* Returns what a fast link delivers in a round trip. A near peer gains nothing from more, and would
- * keep it while idle. */
-static uint64_t useful_window(const struct gb_allowance *socket)
+/* Raises the allowance of a receive buffer that was set, if the buffer limits the transfer. */
+static void grow_input(struct gb_allowance *socket)
 {
     struct tcp_info info = {0};
     (void)getsockopt(socket->fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){sizeof(info)});
-    return gb_max((uint64_t)info.tcpi_rtt * LINK_BYTES_PER_US, UNKNOWN_MAX_BYTES);
+    const int64_t round_trip_ms = info.tcpi_rtt / 1000;
+    /* A near peer gains nothing from more than a fast link delivers in a round trip, and would keep
+     * it while idle. */
+    const uint64_t useful = gb_max((uint64_t)info.tcpi_rtt * LINK_BYTES_PER_US, UNKNOWN_MAX_BYTES);
+    if (socket->loop->now_ms - socket->checked_ms < ROUND_TRIPS * round_trip_ms + PEER_DELAY_MS) {
+        grow(socket, &socket->in, gb_min(4 * (uint64_t)socket->in.allowance_bytes, useful),
+             1 + round_trip_ms / DISTANCE_MS);
+    }
 }
 
 void gb_allowance_received(struct gb_allowance *socket)
@@ -209,9 +222,7 @@ void gb_allowance_received(struct gb_allowance *socket)
     in->checked_bytes = (int64_t)*in->total_bytes;
     const uint32_t bytes = gb_listen_buffer_bytes(socket->fd, SO_RCVBUF);
     if (in->buffer_bytes != 0) {
-        if (socket->loop->now_ms - socket->checked_ms < ROUND_TRIP_MS) {
-            grow(socket, in, gb_min(4 * (uint64_t)in->allowance_bytes, useful_window(socket)));
-        }
+        grow_input(socket);
         /* A client that connected before its listener was limited has a larger buffer already. */
         if (in->allowance_bytes > gb_max(in->buffer_bytes, bytes)) {
             enlarge_buffer(socket, in);
