@@ -153,6 +153,8 @@ target_link_options(engine_page_sizes PRIVATE
     LINKER:--wrap=gb_huge_page_bytes,--wrap=gb_huge_pages_are_enabled)
 goblin_tests(unit/proto/test_*.c proto unit)
 goblin_tests(unit/server/test_*.c server unit)
+target_link_options(server_allowance PRIVATE
+    LINKER:--wrap=getsockopt,--wrap=setsockopt,--wrap=ioctl,--wrap=gb_loop_arm)
 goblin_tests(unit/client/test_*.c client unit)
 goblin_tests(integration/test_*.c integration integration)
 goblin_tests(fault/test_*.c fault fault)
