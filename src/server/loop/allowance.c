@@ -60,6 +60,14 @@ static void begin_period(struct gb_allowance *socket)
     }
 }
 
+/* Returns zeros for a unix socket. */
+static struct tcp_info get_info(const struct gb_allowance *socket)
+{
+    struct tcp_info info = {0};
+    (void)getsockopt(socket->fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){sizeof(info)});
+    return info;
+}
+
 /* Raises an allowance towards `wanted`, as far as the budget can spare. More than twice the bytes
  * of this period would add no speed, and would hide a slow reader's progress for seconds. Those
  * bytes count `weight` times. */
@@ -154,6 +162,20 @@ static uint64_t allowance_for(const struct gb_allowance *socket, uint64_t bytes)
     return bytes + (gb_limits_are_sockets_short(socket->loop->limits) ? bytes / 8 : bytes);
 }
 
+/* Sets the send buffer to its allowance. If net.core.wmem_max caps it below what the round trip
+ * needs, the kernel may enlarge it again, which it does only on an acknowledgement. */
+static void block_output(struct gb_allowance *socket)
+{
+    struct gb_allowance_flow *out = &socket->out;
+    set_buffer(socket, out, out->allowance_bytes);
+    const uint32_t bytes = gb_listen_buffer_bytes(socket->fd, SO_SNDBUF);
+    if (bytes < out->allowance_bytes / 4 * 3 &&
+        bytes < (uint64_t)get_info(socket).tcpi_rtt * LINK_BYTES_PER_US &&
+        gb_listen_unlock_buffer(socket->fd, SO_SNDBUF)) {
+        out->buffer_bytes = 0;
+    }
+}
+
 size_t gb_allowance_space(struct gb_allowance *socket, size_t len)
 {
     struct gb_allowance_flow *out = &socket->out;
@@ -178,12 +200,7 @@ size_t gb_allowance_space(struct gb_allowance *socket, size_t len)
     /* With a larger buffer the socket would stay writable, and the loop would spin. */
     if (space < len && space < out->allowance_bytes / 4 &&
         out->buffer_bytes != out->allowance_bytes) {
-        set_buffer(socket, out, out->allowance_bytes);
-        /* If net.core.wmem_max has capped it, let the next acknowledgement enlarge it again. */
-        if (gb_listen_buffer_bytes(socket->fd, SO_SNDBUF) < out->allowance_bytes / 4 * 3 &&
-            gb_listen_unlock_buffer(socket->fd, SO_SNDBUF)) {
-            out->buffer_bytes = 0;
-        }
+        block_output(socket);
     }
     return len < space ? len : (size_t)gb_min(space, write_max_bytes(out));
 }
@@ -201,8 +218,7 @@ void gb_allowance_discard(struct gb_allowance *socket, uint64_t kept_bytes)
 /* Raises the allowance of a receive buffer that was set, if the buffer limits the transfer. */
 static void grow_input(struct gb_allowance *socket)
 {
-    struct tcp_info info = {0};
-    (void)getsockopt(socket->fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){sizeof(info)});
+    const struct tcp_info info = get_info(socket);
     const int64_t round_trip_ms = info.tcpi_rtt / 1000;
     /* A near peer gains nothing from more than a fast link delivers in a round trip, and would keep
      * it while idle. */

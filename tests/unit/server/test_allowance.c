@@ -248,16 +248,26 @@ static void fill_send_queue(void)
     }
 }
 
-static void allowance__lets_a_send_queue_fill_it_beyond_the_cap(void **state)
+static void download(void)
 {
-    (void)state;
-    open_socket(12 * GB_MIB, (struct kernel){.round_trip_ms = 50});
     for (int i = 0; i < 40; i++) {
         kernel.queued_bytes = 0;
         tune(OUT, 8 * GB_MIB);
         fill_send_queue();
     }
+}
+
+static void allowance__lets_only_distant_output_exceed_the_cap(void **state)
+{
+    (void)state;
+    open_socket(12 * GB_MIB, (struct kernel){.round_trip_ms = 50});
+    download();
     assert_in_range(kernel.queued_bytes, 2 * GB_MIB, 3 * GB_MIB);
+    close_socket();
+
+    open_socket(12 * GB_MIB, (struct kernel){.round_trip_ms = 0});
+    download();
+    assert_in_range(kernel.queued_bytes, 1, CAP_BYTES);
     close_socket();
 }
 
@@ -271,7 +281,7 @@ int main(void)
         cmocka_unit_test(allowance__limits_a_receive_buffer_without_buf_lock),
         cmocka_unit_test(allowance__enlarges_the_receive_buffer_at_any_distance),
         cmocka_unit_test(allowance__keeps_the_receive_buffer_of_a_slow_peer_small),
-        cmocka_unit_test(allowance__lets_a_send_queue_fill_it_beyond_the_cap),
+        cmocka_unit_test(allowance__lets_only_distant_output_exceed_the_cap),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
