@@ -59,7 +59,7 @@ static ptrdiff_t on_bytes(struct gb_conn *conn, const unsigned char *data, size_
         seen.command = data;
         gb_conn_pause(conn);
         gb_loop_give_bytes(loop, seen.taken_bytes);
-        atomic_store(&seen.paused_in_queue, conn->awaits_memory);
+        atomic_store(&seen.paused_in_queue, conn->memory_queue != NULL);
         break;
     case 'r': /* report the paused command, and resume its connection */
         gb_conn_append(conn, seen.command, 1);
