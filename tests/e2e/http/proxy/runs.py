@@ -324,13 +324,14 @@ class EndingRuns(Paged):
             self.path += "/next"
             go = threading.Event()  # the second client may also be in time to keep the first run
             self.addCleanup(go.set)
-            self.intercept = lambda _, page, go=go: page > 0 and go.set()
             self.breaks = lambda _, at, go=go: at == 3 * MIB and not go.wait(60)
             with socket.create_connection(("127.0.0.1", self.ports[0]), 60) as first:
                 first.sendall(f"GET {self.path} HTTP/1.0\r\nRange: bytes=0-\r\n\r\n".encode())
                 self.until(lambda: self.has_page(2))
             time.sleep(0.05)
-            self.read(0, self.size, **{"Cache-Control": "no-cache"})
+            second = self.begin(self.path, {"Range": "bytes=0-", "Cache-Control": "no-cache"})
+            go.set()
+            self.assertTrue(second.read() == content(1, 0, self.size))
             self.assertEqual(len(self.fetched()), 2)
 
 
