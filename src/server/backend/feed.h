@@ -17,7 +17,7 @@
 #include "server/loop/account.h"
 
 /* The size of each buffer when the pool has nothing left. The owner's price must cover two. */
-#define GB_FEED_PAID_BYTES 768u
+#define GB_FEED_PAID_BYTES 512u
 
 /* Embedded in its owner, which sets the first four members and zeroes the others. */
 struct gb_feed {

@@ -69,8 +69,8 @@ enum gb_conn_end {
 
 /* Every request has paid for this much unsent output. */
 #define GB_CONN_REPLY_BYTES         512u
-/* Every command has paid for this much state of an upload or an edit, without spending it. */
-#define GB_CONN_COMMAND_STATE_BYTES 1024u
+/* Every command has paid for this much state of an upload, without spending it. */
+#define GB_CONN_COMMAND_STATE_BYTES 768u
 
 /* The progress of a session that consumes one request in many calls and keeps no pointers into the
  * input, as HTTP does. */
