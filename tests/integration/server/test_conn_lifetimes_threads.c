@@ -33,10 +33,15 @@ static void abort_in_callback(struct gb_send *send)
     atomic_store(&seen.send_was_freed, conn->account.spent_bytes < GB_CONN_SEND_CHARGE);
 }
 
-/* Gives the connection its next iteration before the memory queue is woken, as a busy loop does. */
+/* Makes the connection wait for a larger buffer. Then gives it its next iteration before the queue
+ * is woken, as a busy loop does. */
 static void run_again(struct gb_post *post)
 {
     (void)post;
+    seen.paused->should_stream = true;
+    gb_conn_want(seen.paused, seen.paused->in_capacity + 1);
+    gb_conn_run_iteration(seen.paused);
+    gb_conn_want(seen.paused, 0);
     gb_conn_run_iteration(seen.paused);
 }
 
