@@ -10,6 +10,7 @@
 
 #include "base/rng.h"
 #include "engine/core/store.h"
+#include "engine/gc/reclaim.h"
 #include "lib/fixture.h"
 #include "lib/pattern.h"
 #include "lib/sanitized.h"
@@ -52,7 +53,8 @@ static uint64_t put_bytes(struct gb_fixture *fixture, uint64_t first, uint64_t b
 /* Waits until enough segments are free that nothing more leaves. */
 static void await_quiet(struct gb_fixture *fixture)
 {
-    for (unsigned i = 0; gb_fixture_stats(fixture).segments_free <= fixture->options.lanes; i++) {
+    for (unsigned i = 0;
+         gb_fixture_stats(fixture).segments_free < gb_reclaim_target(fixture->store); i++) {
         const struct timespec pause = {.tv_nsec = 2000000};
         assert_true(i < 5000);
         (void)nanosleep(&pause, NULL);
