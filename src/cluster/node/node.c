@@ -375,7 +375,8 @@ bool gb_node_tick(struct gb_node *node)
     sync_journal(node);
     /* New entries are sent while the leader's own sync runs (Raft thesis, section 10.2.1). */
     more |= gb_replicate_tick(node);
-    more |= gb_read_tick(node);
+    gb_read_tick(node);
+    more |= gb_serve_tick(node);
     gb_copy_receive_tick(node);
     more |= gb_copy_send_tick(node);
     GB_ASSERT(node->failed || (node->journal.head.snapshot.index <= node->applied.index &&

@@ -42,7 +42,7 @@ void gb_route_complete_writes(struct gb_node *node);
 /* Responds with an error to all calls whose deadline is at or before `now_ms`. */
 void gb_route_expire(struct gb_node *node, int64_t now_ms);
 
-/* ---- read.c, range.c ----------------------------------------------------------------------- */
+/* ---- read.c, serve.c, range.c -------------------------------------------------------------- */
 
 void gb_read_init(struct gb_node *node);
 /* Queues a read until it has a read index and the node has applied that index. */
@@ -51,8 +51,8 @@ void gb_read_call(struct gb_node *node, struct gb_call *call);
  * after this function returns. */
 uint64_t gb_read_request_ticket(struct gb_node *node);
 void gb_read_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
-/* Sends rounds or queries, and serves reads. Returns true if more can be served at once. */
-bool gb_read_tick(struct gb_node *node);
+/* Sends rounds or queries, and gives out read indexes. */
+void gb_read_tick(struct gb_node *node);
 /* Ends the lease. Only a round that is sent later can start a new one. */
 void gb_read_revoke_lease(struct gb_node *node);
 /* Returns the highest value that a majority of the voters has reached. `own` is this node's value,
@@ -66,6 +66,8 @@ bool gb_read_has_majority(struct gb_node *node, uint64_t without);
 /* Returns whether the peer has confirmed a round within half an election timeout. */
 bool gb_read_is_live(const struct gb_node *node, const struct gb_peer *peer);
 
+/* Serves the reads whose index is applied. Returns true if more can be served at once. */
+bool gb_serve_tick(struct gb_node *node);
 /* Fills in the response to a GB_CALL_RANGE from the applied state. Its status is -EAGAIN if the
  * scan would have to skip too many expired keys. */
 void gb_range_read(struct gb_node *node, struct gb_call *call);

@@ -1,5 +1,5 @@
 /*
- * Serves linearizable reads, with read indexes and leases.
+ * Makes reads linearizable, with read indexes and leases.
  *
  * Problem: A read must see every write that was acknowledged before it began. A follower may lag,
  * and a leader may have been deposed without knowing it (Raft paper, section 8).
@@ -19,13 +19,10 @@
  * Invariants: Without a lease, a read's ticket is sent after the read has arrived. A leader gives
  * out no read index before an entry of its own term is committed.
  */
-#include <errno.h>
-
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/rng.h"
 #include "cluster/node/consensus.h"
-#include "cluster/node/slice.h"
 
 /* With this many tickets outstanding, the next one is sent only at the next heartbeat. */
 #define ROUNDS_IN_FLIGHT 4u
@@ -327,122 +324,11 @@ static void send_ticket(struct gb_node *node)
     }
 }
 
-/* ---- serving ------------------------------------------------------------------------------- */
-
-/* Returns whether the call must be served by the leader, and another node leads. */
-static bool must_redirect(struct gb_node *node, const struct gb_call *call)
+void gb_read_tick(struct gb_node *node)
 {
-    return call->leader_only && !gb_node_leads(node) && gb_route_reaches_leader(node);
-}
-
-/* Refuses the unconfirmed reads that only the leader may serve, once another node leads. */
-static void redirect_reads(struct gb_node *node)
-{
-    struct gb_calls all = node->reads.unconfirmed;
-    node->reads.unconfirmed = (struct gb_calls){.first = NULL};
-    for (struct gb_call *call = NULL; (call = gb_route_pop(&all)) != NULL;) {
-        if (must_redirect(node, call)) {
-            gb_route_respond_status(node, call, GB_KV_ENOTLEADER);
-        } else {
-            gb_route_push(&node->reads.unconfirmed, call);
-        }
-    }
-}
-
-static bool can_serve(const struct gb_node *node, const struct gb_call *call)
-{
-    return node->ready && node->applied.index >= call->index &&
-           node->now_ms >= call->not_before_ms &&
-           (!call->allow_stale || node->applied.state.version >= call->known_version) &&
-           (!call->leader_only || gb_node_leads(node));
-}
-
-/* Serves a read, or returns it to the queue if it cannot be served yet. */
-static void serve_read(struct gb_node *node, struct gb_call *call)
-{
-    const struct gb_node_host *host = &node->options.host;
-    if (must_redirect(node, call)) {
-        gb_route_respond_status(node, call, GB_KV_ENOTLEADER);
-    } else if (!can_serve(node, call)) {
-        gb_route_push(&node->reads.unapplied, call);
-    } else if (call->kind == GB_CALL_FENCE) {
-        gb_route_respond_status(node, call, GOBLIN_OK);
-    } else if (host->is_busy(host->arg)) {
-        gb_route_respond_status(node, call, -EBUSY);
-    } else if (call->kind == GB_CALL_ADMIN) {
-        gb_backup_source_serve(node, call);
-    } else {
-        gb_slice_begin_attempt(node);
-        if (call->kind == GB_CALL_RANGE) {
-            gb_range_read(node, call);
-        } else {
-            gb_evaluate_read(node, call);
-        }
-        /* A range with too many expired keys is retried after the sweep has had some time. */
-        if (gb_call_status(call) == -EAGAIN) {
-            gb_codec_free(&call->response);
-            call->not_before_ms = node->now_ms + gb_node_heartbeat_ms(node);
-            gb_route_push(&node->reads.unapplied, call);
-        } else {
-            gb_route_end_attempt(node, call);
-        }
-    }
-}
-
-/* Serves the queued reads for one time slice. A fence only permits an event loop to read the store
- * and costs nothing, so fences are served after the slice too. Returns true if calls that could be
- * served remain. */
-static bool serve_queue(struct gb_node *node)
-{
-    struct gb_calls all = node->reads.unapplied;
-    bool expired = false;
-    bool more = false;
-    node->reads.unapplied = (struct gb_calls){.first = NULL};
-    gb_slice_begin(node, GB_SLICE_US);
-    for (struct gb_call *call = NULL; (call = gb_route_pop(&all)) != NULL;) {
-        const enum gb_call_kind kind = call->kind;
-        if (kind == GB_CALL_FENCE || !can_serve(node, call)) {
-            serve_read(node, call);
-        } else if (expired) {
-            gb_route_push(&node->reads.unapplied, call);
-            more = true;
-        } else {
-            serve_read(node, call);
-            /* A page of a backup takes a whole slice of its own. */
-            expired = kind == GB_CALL_ADMIN || gb_slice_has_expired(node);
-        }
-    }
-    return more;
-}
-
-/* Gives the first long call another attempt if it is a read. Returns whether it did. */
-static bool resume_long_read(struct gb_node *node)
-{
-    const struct gb_call *call = node->slices.long_calls.first;
-    if (call == NULL || call->kind == GB_CALL_WRITE) {
-        return false;
-    }
-    gb_slice_resume(node, serve_read);
-    return true;
-}
-
-bool gb_read_tick(struct gb_node *node)
-{
-    const struct gb_node_host *host = &node->options.host;
-    if (!gb_node_leads(node)) {
-        redirect_reads(node);
-    }
     send_ticket(node);
     if (gb_node_leads(node)) {
         resolve_as_leader(node);
         send_ticket(node); /* a confirmed round may allow the next one to be sent */
     }
-    if (node->reads.unapplied.first == NULL && node->slices.long_calls.first == NULL) {
-        return false;
-    }
-    if (host->flush != NULL) {
-        host->flush(host->arg);
-    }
-    bool more = serve_queue(node);
-    return resume_long_read(node) || more;
 }
