@@ -371,6 +371,7 @@ void gb_consensus_receive(struct gb_node *node, uint64_t from, const struct gb_m
     if (from_leader && message->term >= node->journal.head.term) {
         node->leader_heard_ms = node->now_ms;
         redraw_timeout(node);
+        gb_health_on_leader(node, from, message->term);
     }
     if (message->type == GB_MESSAGE_APPEND) {
         receive_append(node, from, message);

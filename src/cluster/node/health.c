@@ -102,15 +102,20 @@ static void log_state(struct gb_node *node, enum gb_health_state state)
     }
 }
 
+/* node->leader does not serve here: libraft keeps the old leader when a vote raises the term. */
+void gb_health_on_leader(struct gb_node *node, uint64_t leader, uint64_t term)
+{
+    if (node->health.term < term) {
+        node->health.term = term;
+        gb_node_log(node, GOBLIN_LOG_INFO, "node %llu is the leader of term %llu",
+                    (unsigned long long)leader, (unsigned long long)term);
+    }
+}
+
 void gb_health_tick(struct gb_node *node)
 {
     struct gb_health *health = &node->health;
     enum gb_health_state state = find_state(node);
-    if (gb_route_reaches_leader(node) && health->term != node->journal.head.term) {
-        health->term = node->journal.head.term;
-        gb_node_log(node, GOBLIN_LOG_INFO, "node %llu is the leader of term %llu",
-                    (unsigned long long)node->leader, (unsigned long long)health->term);
-    }
     if (state != health->state) {
         log_state(node, state);
         health->state = state;

@@ -138,6 +138,8 @@ bool gb_log_gap_exists(const struct gb_node *node);
 bool gb_log_gap_allows_vote(const struct gb_node *node, const struct gb_message *vote);
 
 void gb_health_tick(struct gb_node *node);
+/* Logs, once for each term, the sender of a message that only the term's leader sends. */
+void gb_health_on_leader(struct gb_node *node, uint64_t leader, uint64_t term);
 /* Returns how long the node has been held up by a running sync, or 0. */
 int64_t gb_health_stalled_ms(const struct gb_node *node);
 /* Logs the differences and records removals, after a membership entry was applied. */
