@@ -216,6 +216,7 @@ void machine_start(struct machine *machine)
     int rc = machine_open(machine, GB_NODE_JOURNAL);
     rc = rc < 0 ? rc : machine_open(machine, GB_NODE_DATA);
     struct gb_node_options options = world->node;
+    options.election_ms = machine->election_ms != 0 ? machine->election_ms : options.election_ms;
     options.host = (struct gb_node_host){
         machine, is_connected, can_send,    send_message, begin_sync, answer, is_busy,
         changed, passed,       set_members, log_line,     NULL,       now_us, NULL};

@@ -31,6 +31,7 @@ struct machine {
     uint64_t id;
     uint64_t incarnation;
     unsigned format;         /* that its greeting names */
+    uint32_t election_ms;    /* from the next start; 0: that of the world */
     struct gb_quota resized; /* its capacity from the next start; 0: that of the world */
     struct gb_io *disk;
     struct goblin *stores[2]; /* by enum gb_node_store */

@@ -19,7 +19,9 @@ static struct link *link_of(const struct machine *from, const struct machine *to
 
 static struct gb_sender sender_of(const struct machine *machine)
 {
-    return (struct gb_sender){machine->id, machine->incarnation, machine->format};
+    uint32_t election_ms =
+        machine->node != NULL ? machine->node->options.election_ms : machine->election_ms;
+    return (struct gb_sender){machine->id, machine->incarnation, machine->format, election_ms};
 }
 
 bool network_is_connected(const struct machine *from, uint64_t to)

@@ -42,9 +42,9 @@ void tell(struct scene *scene, struct machine *to, const struct machine *from,
 {
     unsigned char bytes[GB_MESSAGE_HEADER];
     gb_message_encode_header(bytes, &message);
-    assert_true(gb_node_receive(to->node,
-                                &(struct gb_sender){from->id, from->incarnation, from->format},
-                                (struct goblin_slice){bytes, sizeof(bytes)}));
+    assert_true(gb_node_receive(
+        to->node, &(struct gb_sender){from->id, from->incarnation, from->format, from->election_ms},
+        (struct goblin_slice){bytes, sizeof(bytes)}));
     to->has_events = true;
     step(scene);
 }

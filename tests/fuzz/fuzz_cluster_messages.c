@@ -25,7 +25,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         uint64_t pick = gb_codec_get(&in, 1);
         const struct goblin_slice bytes = gb_codec_get_raw(&in, gb_codec_get(&in, 1));
         const struct machine *peer = &machines[1 - pick % 2];
-        const struct gb_sender from = {peer->id + pick / 4, peer->incarnation + pick / 2 % 2, 2};
+        const struct gb_sender from = {peer->id + pick / 4, peer->incarnation + pick / 2 % 2, 2, 0};
         if (bytes.len > 0 && *(const uint8_t *)bytes.data >= GB_MESSAGE_CONFIRM) {
             (void)gb_node_receive(machines[pick % 2].node, &from, bytes);
             pass_time(world, GB_NODE_TICK_MS);

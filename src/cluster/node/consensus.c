@@ -79,6 +79,7 @@ static void update_members(struct gb_node *node, bool entries_changed)
         node->members.list[i].voter = raft->configuration.servers[i].role == RAFT_VOTER;
     }
     gb_read_revoke_lease(node);
+    gb_timeouts_update(node);
     node->options.host.members(node->options.host.arg, &node->members);
 }
 
@@ -418,6 +419,7 @@ static bool may_campaign(const struct gb_node *node)
 void gb_consensus_tick(struct gb_node *node)
 {
     struct gb_step step = {.event = {.type = RAFT_TIMEOUT}};
+    raft_set_heartbeat_timeout(&node->consensus->raft, (unsigned)gb_node_heartbeat_ms(node));
     if (!node->failed && (raft_time)node->now_ms >= raft_timeout(&node->consensus->raft) &&
         (gb_node_leads(node) || may_campaign(node))) {
         gb_consensus_step(node, &step);

@@ -34,6 +34,16 @@ struct gb_contacts {
     uint64_t removed_term;
 };
 
+/* The members' election timeouts, and the length of this node's promises (timeouts.c). */
+struct gb_timeouts {
+    /* Among this node and the members that it has heard from. */
+    uint32_t shortest_ms;
+    uint32_t longest_ms;
+    int64_t started_ms;
+    uint32_t previous_ms; /* the length that was recorded at the start; 0: none */
+    uint32_t recorded_ms;
+};
+
 /* The latest report from each other member (reports.c). */
 struct gb_reports {
     struct gb_report {

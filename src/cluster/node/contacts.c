@@ -63,6 +63,7 @@ static void save_roster(struct gb_node *node)
     int rc = gb_roster_save(&node->roster, node->journal.store, node->journal.head.cluster_id);
     (void)gb_node_check(node, rc, "writing the journal");
     node->contacts.send_at_ms = 0;
+    gb_timeouts_update(node); /* another incarnation may count now */
 }
 
 void gb_contacts_init(struct gb_node *node)
@@ -115,6 +116,7 @@ static struct gb_contact *find_or_add_contact(struct gb_node *node, const struct
         contact = list[i].heard_ms < contact->heard_ms ? &list[i] : contact;
     }
     *contact = (struct gb_contact){.sender = *sender};
+    gb_timeouts_update(node);
     return contact;
 }
 
@@ -153,6 +155,17 @@ static bool is_recreated(struct gb_node *node, const struct gb_sender *sender)
     return entry != NULL && entry->known && entry->incarnation != sender->incarnation;
 }
 
+uint32_t gb_contacts_election_ms(struct gb_node *node, uint64_t id)
+{
+    for (unsigned i = 0; i < GB_CONTACTS_MAX; i++) {
+        const struct gb_sender *sender = &node->contacts.list[i].sender;
+        if (sender->id == id && sender->election_ms != 0 && !is_recreated(node, sender)) {
+            return sender->election_ms;
+        }
+    }
+    return node->options.election_ms;
+}
+
 static bool is_removed(struct gb_node *node, uint64_t id)
 {
     const struct gb_roster_entry *entry = find_entry(&node->roster, id);
@@ -185,6 +198,10 @@ bool gb_contacts_admit(struct gb_node *node, const struct gb_sender *sender)
     struct gb_contact *contact = find_or_add_contact(node, sender);
     contact->sender.format = sender->format;
     contact->heard_ms = node->now_ms;
+    if (contact->sender.election_ms != sender->election_ms) {
+        contact->sender.election_ms = sender->election_ms;
+        gb_timeouts_update(node);
+    }
     if (is_recreated(node, sender)) {
         /* Format 1 has no roster message, in which gb_contacts_receive would set the state. */
         if (sender->format == 1) {
@@ -222,7 +239,8 @@ static enum gb_phase own_phase(const struct gb_node *node)
 void gb_node_fill_greeting(const struct gb_node *node, struct gb_greeting *greeting)
 {
     *greeting = (struct gb_greeting){
-        .sender = {node->id, node->roster.incarnation, GB_MESSAGE_FORMAT},
+        .sender = {node->id, node->roster.incarnation, GB_MESSAGE_FORMAT,
+                   node->options.election_ms},
         .cluster_id = node->journal.head.cluster_id,
         .phase = own_phase(node),
     };
@@ -291,7 +309,7 @@ void gb_contacts_tick(struct gb_node *node)
     if (node->now_ms < node->contacts.send_at_ms) {
         return;
     }
-    node->contacts.send_at_ms = node->now_ms + node->options.election_ms;
+    node->contacts.send_at_ms = node->now_ms + node->timeouts.shortest_ms;
     for (unsigned i = 0; i < GB_CONTACTS_MAX; i++) {
         struct gb_contact *contact = &node->contacts.list[i];
         const struct gb_sender *to = &contact->sender;

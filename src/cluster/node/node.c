@@ -182,6 +182,7 @@ int gb_node_create(struct gb_node **out, const struct gb_node_options *options,
         node->damaged = node->journal.head.data_is_empty;
         node->health.quorum_ms = node->now_ms;
         gb_read_init(node);
+        gb_timeouts_init(node);
         gb_clock_init(node);
         gb_apply_rewind(node);
         gb_consensus_start(node);
@@ -358,6 +359,7 @@ bool gb_node_tick(struct gb_node *node)
     }
     gb_consensus_tick(node);
     gb_contacts_tick(node);
+    gb_timeouts_tick(node);
     gb_health_tick(node);
     gb_clock_compare_wall(node);
     gb_clock_publish(node);

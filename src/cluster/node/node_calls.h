@@ -55,6 +55,8 @@ void gb_read_receive(struct gb_node *node, uint64_t from, const struct gb_messag
 void gb_read_tick(struct gb_node *node);
 /* Ends the lease. Only a round that is sent later can start a new one. */
 void gb_read_revoke_lease(struct gb_node *node);
+/* Keeps this node from voting and campaigning until at least `until_ms`. */
+void gb_read_extend_promise(struct gb_node *node, int64_t until_ms);
 /* Returns the highest value that a majority of the voters has reached. `own` is this node's value,
  * and `of_peer` returns a peer's. For leaders only. */
 uint64_t gb_read_majority_value(struct gb_node *node, uint64_t own,

@@ -32,15 +32,27 @@ struct gb_peer *gb_node_peer(struct gb_node *node, uint64_t id);
 /* Updates `leading` after libraft may have changed the role, the term or the members. */
 void gb_node_update_role(struct gb_node *node);
 
+#define GB_NODE_HEARTBEATS 10 /* in an election timeout */
+
+/* Returns the interval between heartbeats, which suits the member with the shortest timeout. */
 static inline int64_t gb_node_heartbeat_ms(const struct gb_node *node)
 {
-    return node->options.election_ms / 10;
+    return node->timeouts.shortest_ms / GB_NODE_HEARTBEATS;
 }
 
 static inline bool gb_node_leads(const struct gb_node *node)
 {
     return node->leading.term != 0;
 }
+
+/* ---- timeouts.c ---------------------------------------------------------------------------- */
+
+/* Takes over the promise of the previous process. An error fails the node. */
+void gb_timeouts_init(struct gb_node *node);
+/* Call after a change of the members, or of a contact's timeout. */
+void gb_timeouts_update(struct gb_node *node);
+void gb_timeouts_tick(struct gb_node *node);
+bool gb_timeouts_differ(const struct gb_node *node);
 
 /* ---- journal_outage.c ---------------------------------------------------------------------- */
 
@@ -118,6 +130,8 @@ void gb_contacts_tick(struct gb_node *node);
 void gb_contacts_record_removal(struct gb_node *node, uint64_t id, uint64_t index);
 /* Returns the latest message format that a node reads, or 1 if it has not been heard from. */
 unsigned gb_contacts_format(const struct gb_node *node, uint64_t id);
+/* Returns a node's election timeout, or this node's own if that is unknown. */
+uint32_t gb_contacts_election_ms(struct gb_node *node, uint64_t id);
 /* Returns whether another node is known to have lost its votes or entries. */
 bool gb_contacts_is_excluded(const struct gb_node *node, uint64_t id);
 /* Returns a text that explains why this node must not vote or serve, with the remedy. Returns NULL

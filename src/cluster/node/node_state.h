@@ -109,6 +109,7 @@ struct gb_node {
 
     struct gb_roster roster;
     struct gb_contacts contacts;
+    struct gb_timeouts timeouts;
     struct gb_reports reports;
     struct gb_health health;
     struct gb_clock clock;

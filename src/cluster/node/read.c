@@ -35,10 +35,12 @@ void gb_read_init(struct gb_node *node)
     reads->first = (gb_rng_mix(node->options.seed) >> 2) + 1;
     reads->next = reads->first;
     reads->resolved = reads->first - 1;
-    /* The previous process may have made a promise just before it ended. */
-    if (node->options.lease_reads) {
-        reads->promised_until_ms = node->now_ms + node->options.election_ms;
-        reads->promised_term = node->journal.head.term;
+}
+
+void gb_read_extend_promise(struct gb_node *node, int64_t until_ms)
+{
+    if (node->reads.promised_until_ms < until_ms) {
+        node->reads.promised_until_ms = until_ms;
     }
 }
 
@@ -167,7 +169,7 @@ static void extend_lease(struct gb_node *node)
 {
     GB_DEV_ASSERT(node->reads.confirmed >= node->leading.first_ticket);
     struct gb_reads *reads = &node->reads;
-    if (node->options.lease_reads && !node->leading.transferred &&
+    if (node->options.lease_reads && !gb_timeouts_differ(node) && !node->leading.transferred &&
         reads->confirmed >= reads->lease_from && reads->next - reads->confirmed <= GB_READ_ROUNDS) {
         node->view->lease_until_ms =
             reads->sent_ms[reads->confirmed % GB_READ_ROUNDS] + node->options.election_ms / 2;
@@ -223,7 +225,7 @@ static void confirm_round(struct gb_node *node, uint64_t from, const struct gb_m
         return;
     }
     if (node->options.lease_reads) {
-        node->reads.promised_until_ms = node->now_ms + node->options.election_ms;
+        gb_read_extend_promise(node, node->now_ms + node->options.election_ms);
         node->reads.promised_term = round->term;
     }
     if (round->hint != 0 && !gb_node_leads(node)) {

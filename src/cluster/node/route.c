@@ -26,6 +26,12 @@
 #define LIVE_HEARTBEATS 3
 #define CALL_BYTES      512u /* charged for a call from another node, in addition to its request */
 
+/* The leader may not know the member with the shortest timeout, so this node's own one counts. */
+static int64_t live_ms(const struct gb_node *node)
+{
+    return LIVE_HEARTBEATS * (int64_t)(node->options.election_ms / GB_NODE_HEARTBEATS);
+}
+
 void gb_route_push(struct gb_calls *calls, struct gb_call *call)
 {
     GB_DEV_ASSERT((calls->first == NULL) == (calls->last == NULL));
@@ -134,7 +140,7 @@ void gb_route_expire(struct gb_node *node, int64_t now_ms)
      * deadlines of the calls that were forwarded in an earlier term. */
     const struct gb_node_host *host = &node->options.host;
     for (struct gb_call *call = node->forwarded.first; call != NULL; call = call->next) {
-        int64_t soon_ms = node->now_ms + LIVE_HEARTBEATS * gb_node_heartbeat_ms(node);
+        int64_t soon_ms = node->now_ms + live_ms(node);
         if (call->term < node->journal.head.term && call->deadline_ms > soon_ms) {
             call->deadline_ms = host->can_send(host->arg, call->to) ? soon_ms : node->now_ms;
         }
@@ -189,7 +195,7 @@ bool gb_route_reaches_leader(struct gb_node *node)
 {
     const struct gb_node_host *host = &node->options.host;
     return node->leader != 0 && node->leader != node->id &&
-           node->now_ms - node->leader_heard_ms < LIVE_HEARTBEATS * gb_node_heartbeat_ms(node) &&
+           node->now_ms - node->leader_heard_ms < live_ms(node) &&
            host->is_connected(host->arg, node->leader);
 }
 

@@ -302,7 +302,7 @@ static void send_greeting(struct gb_peers *peers, struct gb_link *link)
     struct gb_outbuf out = {.data = NULL};
     peers->options.fill_greeting(peers->options.arg, &greeting);
     greeting.lease_reads = peers->options.settings->lease_reads;
-    greeting.election_ms = peers->options.settings->election_ms;
+    greeting.sender.election_ms = peers->options.settings->election_ms;
     gb_greeting_encode(&out, &greeting);
     gb_link_queue(link, gb_codec_slice(&out), (struct goblin_slice){NULL, 0});
     link->broken |= out.failed;
@@ -347,9 +347,12 @@ static const char *check_greeting(const struct gb_peers *peers, const struct con
         (connection->origin != ORIGIN_ACCEPTED && id != connection->id)) {
         return "it has another id than expected";
     }
-    if (greeting->lease_reads != settings->lease_reads ||
-        (greeting->lease_reads && greeting->election_ms != settings->election_ms)) {
-        return "with leases, --leader-reads and --election-timeout must be the same on all nodes";
+    if (greeting->lease_reads != settings->lease_reads) {
+        return "--leader-reads must be the same on all nodes";
+    }
+    if (greeting->lease_reads && greeting->sender.format < 4 &&
+        greeting->sender.election_ms != settings->election_ms) {
+        return "with leases, its release needs the same --election-timeout; upgrade it first";
     }
     return NULL;
 }

@@ -12,7 +12,7 @@ void gb_greeting_encode(struct gb_outbuf *out, const struct gb_greeting *greetin
     gb_codec_put(out, MAGIC, 8);
     gb_codec_put(out, GB_MESSAGE_FORMAT, 1);
     gb_codec_put(out, greeting->lease_reads, 1);
-    gb_codec_put(out, greeting->election_ms, 4);
+    gb_codec_put(out, greeting->sender.election_ms, 4);
     gb_codec_put(out, greeting->cluster_id, 8);
     gb_codec_put(out, greeting->sender.id, 8);
     gb_codec_put(out, greeting->sender.incarnation, 8);
@@ -32,7 +32,7 @@ bool gb_greeting_decode(struct gb_greeting *greeting, struct goblin_slice bytes)
     unsigned format = (unsigned)gb_codec_get(&in, 1);
     *greeting = (struct gb_greeting){.sender.format = format};
     greeting->lease_reads = gb_codec_get(&in, 1) != 0;
-    greeting->election_ms = (uint32_t)gb_codec_get(&in, 4);
+    greeting->sender.election_ms = (uint32_t)gb_codec_get(&in, 4);
     greeting->cluster_id = gb_codec_get(&in, 8);
     greeting->sender.id = gb_codec_get_bounded(&in, 8, INT32_MAX);
     greeting->sender.incarnation = format >= 2 ? gb_codec_get(&in, 8) : 0;

@@ -22,7 +22,6 @@ enum gb_phase {
 struct gb_greeting {
     struct gb_sender sender;
     bool lease_reads;
-    uint32_t election_ms;
     uint64_t cluster_id;
 
     /* The remaining fields exist from format 3 on. */

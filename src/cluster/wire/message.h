@@ -49,13 +49,14 @@
 
 /* A node reads the message formats from 1 to this one, and announces this number in its greeting.
  * It sends a message of a format above 1 only to a peer that reads that format. */
-#define GB_MESSAGE_FORMAT 3u
+#define GB_MESSAGE_FORMAT 4u
 
 /* The sender of a message, as identified by its greeting. */
 struct gb_sender {
     uint64_t id;
     uint64_t incarnation;
-    unsigned format; /* the latest message format that the sender reads */
+    unsigned format;      /* the latest message format that the sender reads */
+    uint32_t election_ms; /* its election timeout; 0: unknown */
 };
 
 enum gb_message_type {

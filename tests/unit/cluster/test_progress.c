@@ -73,8 +73,8 @@ static void long_message__that_arrives_slowly_causes_no_election(void **state)
 {
     struct scene *scene = *state;
     uint64_t term = scene->leader->node->leading.term;
-    const struct gb_sender from = {scene->leader->id, scene->leader->incarnation,
-                                   GB_MESSAGE_FORMAT};
+    const struct gb_sender from = {scene->leader->id, scene->leader->incarnation, GB_MESSAGE_FORMAT,
+                                   WORLD_ELECTION_MS};
     scene->lost[from.id][scene->follower->id] = scene->lost[from.id][scene->other->id] = ALL;
     for (unsigned ms = 0; ms < 10 * WORLD_ELECTION_MS; ms += 5) {
         scene->follower->heard_ms = scene->other->heard_ms = scene->world->now_ms;
