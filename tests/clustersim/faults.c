@@ -1,6 +1,7 @@
 /* One millisecond of a run, with the faults of the rough time. */
 #include <stdio.h>
 
+#include "base/bits.h"
 #include "clustersim/world.h"
 
 #define WRONG_MS INT64_C(86400000)
@@ -11,6 +12,9 @@ void faults_draw_world(struct world *world)
     world->node.lease_reads = world_one_in(world, 2);
     world->node.journal_entries = 32u << world_below(world, 5);
     world->node.batch_bytes = 256u << world_below(world, 5);
+    /* Little space is left for an archive in some runs, and none in others, so that copies occur. */
+    uint64_t entries_bytes = world->node.journal_entries * gb_journal_cost(0);
+    world->node.retained_bytes = gb_min(entries_bytes * world_below(world, 3), 4u << 20);
     world->changes_members = !world_one_in(world, 3);
     world->wipes = world_one_in(world, 4);
     world->cold = world_one_in(world, 2);

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/bits.h"
 #include "clustersim/world.h"
 
 #define ROOM_BYTES 8192 /* on their way, up to which a link takes bulk */
@@ -115,6 +116,9 @@ void network_send(const struct machine *from, uint64_t to, struct goblin_slice h
         copies = lost ? 0 : 1u + (type != GB_MESSAGE_FORWARD && world_one_in(world, 30));
     }
     link->entry_bytes += type == GB_MESSAGE_APPEND ? body.len : 0;
+    world->result->archived_appends +=
+        type == GB_MESSAGE_APPEND && body.len > 0 &&
+        gb_load_le64((const char *)header.data + 10) + 1 < from->node->journal.first;
     for (; copies > 0; copies--) {
         size_t len = header.len + body.len;
         struct packet *packet = malloc(sizeof(*packet) + len);

@@ -201,6 +201,10 @@ static int trim_journal(struct resize *resize, struct goblin_error *error)
     }
     struct gb_journal journal;
     rc = gb_journal_init(&journal, store, 0);
+    if (rc >= 0 && journal.bytes + journal.archive.bytes > resize->to.journal_bytes &&
+        resize->to.journal_bytes < resize->from.journal_bytes) {
+        gb_archive_clear(&journal.archive);
+    }
     if (rc >= 0 && (journal.bytes > resize->to.journal_bytes ||
                     journal.last + 1 - journal.first > resize->to.journal_entries)) {
         rc = gb_journal_trim(&journal, journal.head.snapshot.index + 1);

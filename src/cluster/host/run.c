@@ -355,6 +355,7 @@ static int create_node(struct gb_cluster *cluster, struct goblin_error *error)
         .offered = gb_layout_offered_quota(plan),
         .journal_bytes = plan->journal_bytes,
         .journal_entries = plan->journal_entries,
+        .retained_bytes = plan->retained_bytes,
         .window_bytes = plan->window_bytes,
         .batch_bytes = BATCH_BYTES,
         .range_expired_max = EXPIRED_MAX,

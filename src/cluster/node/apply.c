@@ -32,7 +32,7 @@
 #define SNAPSHOT_BYTES (64 * GB_MIB)
 /* Trimming keeps this share of the journal's limit, for followers that lag. */
 #define KEPT_PERCENT   50u
-#define NEEDED_PERCENT 80u /* the share kept if an outgoing copy needs the entries */
+#define NEEDED_PERCENT 80u /* the share kept if a member or a copy needs the entries */
 /* From this share on, snapshots and trimming no longer wait. */
 #define FULL_PERCENT   90u
 /* The route version omits these low bits of the object version. Its high bits make it rise when a
@@ -134,18 +134,21 @@ const struct gb_snapshot *gb_apply_boundary(const struct gb_node *node)
 }
 
 /* Returns the first entry that trimming keeps. Old entries are dropped until the journal is within
- * its share of the limit and the damaged entry is gone, but never an entry after the snapshot. */
+ * its share of the limit and the damaged entry is gone, but never an entry after the snapshot.
+ * Entries that the archive has are dropped too, which leaves it their space. */
 static uint64_t first_to_keep(const struct gb_node *node)
 {
     const struct gb_journal *journal = &node->journal;
     uint64_t first = journal->first;
     uint64_t bytes = journal->bytes;
-    uint64_t needed = gb_copy_first_needed(node);
+    uint64_t needed = gb_retain_first_needed(node);
     /* Unsynced entries stay too, because libraft looks them up when it learns that they are
      * synced. */
     while (first <= gb_min(journal->head.snapshot.index, journal->synced)) {
         uint64_t percent = first < needed ? KEPT_PERCENT : NEEDED_PERCENT;
-        if (first > node->damaged_entry && bytes * 100 <= node->options.journal_bytes * percent &&
+        bool is_archived = gb_archive_find(&journal->archive, first) != NULL;
+        if (!is_archived && first > node->damaged_entry &&
+            bytes * 100 <= node->options.journal_bytes * percent &&
             (journal->last + 1 - first) * 100 <= node->options.journal_entries * percent) {
             break;
         }
@@ -213,7 +216,7 @@ static void maybe_snapshot(struct gb_node *node)
 
 int gb_apply_add_effects(struct gb_node *node, uint64_t *index, size_t bytes)
 {
-    GB_ASSERT(*index + 1 >= node->journal.first);
+    GB_ASSERT(*index + 1 >= gb_journal_oldest(&node->journal));
     while (*index < node->applied.index && node->body.len < bytes) {
         struct gb_message_entry entry;
         if (!gb_journal_outage_read(node, *index + 1, &entry)) {

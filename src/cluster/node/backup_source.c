@@ -162,7 +162,7 @@ static const char *check_token(const struct gb_node *node, uint64_t token)
         return "the backup was interrupted: the node's disk failed a read, the node restarted or "
                "repaired its data, or another backup began";
     }
-    return backup->index + 1 < node->journal.first
+    return backup->index + 1 < gb_journal_oldest(&node->journal)
                ? "the backup fell too far behind the cluster's writes"
                : NULL;
 }

@@ -370,6 +370,38 @@ static void start_from_journal(struct gb_node *node, struct raft_entry *entries)
     }
 }
 
+/* Extends libraft's view of the log to the archive. Its start takes an array of all entries, which
+ * may be millions there, although it keeps only a ring with the last index of each term. So that
+ * ring is built here. */
+static void announce_archive(struct gb_node *node)
+{
+    const struct gb_journal *journal = &node->journal;
+    struct raft_trail *trail = &node->consensus->raft.trail;
+    uint64_t oldest = gb_journal_oldest(journal);
+    if (node->failed || oldest == journal->first) {
+        return;
+    }
+    unsigned size = trail->size + (unsigned)journal->archive.count + 1;
+    void *records = raft_calloc(size, sizeof(*trail->records));
+    if (records == NULL) {
+        (void)gb_node_check(node, -ENOMEM, "starting consensus");
+        return;
+    }
+    raft_free(trail->records);
+    trail->records = records;
+    trail->size = size;
+    trail->front = trail->back = 0;
+    trail->offset = oldest - 1;
+    for (uint64_t index = oldest; index <= journal->last; index++) {
+        const struct gb_archive_bundle *bundle = gb_archive_find(&journal->archive, index);
+        uint64_t term = gb_journal_term(journal, index);
+        index = bundle != NULL ? bundle->last : index;
+        trail->back += trail->back == 0 || trail->records[trail->back - 1].term != term;
+        trail->records[trail->back - 1].index = index;
+        trail->records[trail->back - 1].term = term;
+    }
+}
+
 void gb_consensus_start(struct gb_node *node)
 {
     struct gb_consensus *consensus = calloc(1, sizeof(*consensus));
@@ -392,6 +424,7 @@ void gb_consensus_start(struct gb_node *node)
     raft_set_max_inflight_entries(raft, GB_CONSENSUS_INFLIGHT);
     raft_set_capacity_threshold(raft, 0);
     start_from_journal(node, entries);
+    announce_archive(node);
     free(entries);
 }
 
@@ -448,7 +481,7 @@ void gb_consensus_on_snapshot(struct gb_node *node)
     }
     step.event.snapshot.metadata = describe_snapshot(node);
     step.event.snapshot.trailing =
-        (unsigned)(node->journal.head.snapshot.index + 1 - node->journal.first);
+        (unsigned)(node->journal.head.snapshot.index + 1 - gb_journal_oldest(&node->journal));
     gb_consensus_step(node, &step);
 }
 
@@ -497,6 +530,11 @@ uint64_t gb_consensus_match(const struct gb_node *node, uint64_t id)
 {
     raft_index index = 0;
     return raft_match_index(&node->consensus->raft, id, &index) == 0 ? index : 0;
+}
+
+uint64_t gb_consensus_oldest(const struct gb_node *node)
+{
+    return node->consensus->raft.trail.offset + 1;
 }
 
 bool gb_consensus_is_transferring(const struct gb_node *node)

@@ -40,6 +40,8 @@ enum gb_kv_role gb_consensus_role(const struct gb_node *node);
 /* Returns the last entry that a member is known to have (Raft's matchIndex), or 0 if this node does
  * not lead. */
 uint64_t gb_consensus_match(const struct gb_node *node, uint64_t id);
+/* Returns the oldest entry that libraft believes to be in the log. */
+uint64_t gb_consensus_oldest(const struct gb_node *node);
 bool gb_consensus_is_transferring(const struct gb_node *node);
 /* Returns whether the latest membership change is not committed yet. */
 bool gb_consensus_is_changing(const struct gb_node *node);

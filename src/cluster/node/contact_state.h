@@ -51,10 +51,12 @@ struct gb_reports {
         int64_t heard_ms;
         bool ready;
         uint64_t last_index;
+        uint64_t resume_index; /* the highest that the member has reported (retain.c) */
         uint64_t lag; /* committed entries that the member lacked when the report arrived */
         struct gb_quota offered;
         struct gb_message_reach reach;
     } list[GB_KV_MEMBERS_MAX];
+    uint64_t unheard_index; /* the resume index that is assumed for a member without a report */
     struct gb_message_reach own_reach;
     int64_t send_at_ms;
     bool sent_ready;

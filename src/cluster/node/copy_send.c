@@ -125,7 +125,7 @@ uint64_t gb_copy_first_needed(const struct gb_node *node)
     /* After the walk, the receiver needs the entries after its log, if the journal still has
      * them. */
     uint64_t match = gb_consensus_match(node, out->to);
-    return match + 1 >= node->journal.first ? match + 1 : UINT64_MAX;
+    return match + 1 >= gb_journal_oldest(&node->journal) ? match + 1 : UINT64_MAX;
 }
 
 bool gb_copy_carries_log(struct gb_node *node, uint64_t to)
@@ -234,7 +234,7 @@ static const char *check_end(struct gb_node *node)
     if (delivered && !lacks_snapshot(node) && caught_up) {
         return "is complete";
     }
-    if (!out->walk.ended && (out->with_log ? out->index + 1 < node->journal.first
+    if (!out->walk.ended && (out->with_log ? out->index + 1 < gb_journal_oldest(&node->journal)
                                            : out->index < node->journal.head.snapshot.index)) {
         return "fell behind the cluster's writes and starts again";
     }

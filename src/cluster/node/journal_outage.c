@@ -83,7 +83,8 @@ static bool is_on_bad_sector(struct gb_node *node, uint64_t index)
 
 bool gb_journal_outage_read(struct gb_node *node, uint64_t index, struct gb_message_entry *entry)
 {
-    GB_DEV_ASSERT(node->failed || (index >= node->journal.first && index <= node->journal.last));
+    GB_DEV_ASSERT(node->failed ||
+                  (index >= gb_journal_oldest(&node->journal) && index <= node->journal.last));
     if (gb_journal_outage_blocks(node, index)) {
         return false;
     }

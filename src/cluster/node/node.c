@@ -184,6 +184,7 @@ int gb_node_create(struct gb_node **out, const struct gb_node_options *options,
         gb_read_init(node);
         gb_timeouts_init(node);
         gb_clock_init(node);
+        gb_retain_init(node);
         gb_apply_rewind(node);
         gb_consensus_start(node);
         gb_contacts_init(node);
@@ -379,6 +380,7 @@ bool gb_node_tick(struct gb_node *node)
     more |= gb_replicate_tick(node);
     gb_read_tick(node);
     more |= gb_serve_tick(node);
+    more |= gb_retain_tick(node);
     gb_copy_receive_tick(node);
     more |= gb_copy_send_tick(node);
     GB_ASSERT(node->failed || (node->journal.head.snapshot.index <= node->applied.index &&
@@ -446,11 +448,11 @@ void gb_node_status(const struct gb_node *node, struct gb_kv_status *status)
     status->commit_index = node->commit;
     status->applied_index = node->applied.index;
     status->floor_index = node->journal.head.snapshot.index;
-    status->first_index = node->journal.first;
+    status->first_index = gb_journal_oldest(&node->journal);
     status->last_index = node->journal.last;
     status->last_term = gb_journal_term(&node->journal, node->journal.last);
     status->version = node->applied.state.version;
-    status->journal_bytes = node->journal.bytes;
+    status->journal_bytes = node->journal.bytes + node->journal.archive.bytes;
     status->keys = node->data.totals.keys - node->data.internal.keys;
     status->bytes = node->data.totals.bytes - node->data.internal.bytes;
     status->key_bytes = node->data.totals.key_bytes - node->data.internal.key_bytes;

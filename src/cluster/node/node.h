@@ -94,6 +94,7 @@ struct gb_node_options {
     struct gb_quota offered;  /* the part of `capacity` to which the quota may rise; 0: none */
     uint64_t journal_bytes;   /* a leader's limit for its journal; a follower allows 50% more */
     uint64_t journal_entries; /* the same limit, in entries */
+    uint64_t retained_bytes;  /* the limit for the journal with its archive; 0: no archive */
     /* Limits the effects that are evaluated but not applied, and also the journal's cache. */
     uint64_t window_bytes;
     uint64_t batch_bytes; /* the size at which an entry closes; the unit of message sizes */

@@ -7,7 +7,7 @@
 
 #include "cluster/node/node_state.h"
 
-/* ---- apply.c, copy_*.c, repair.c, backup_source.c, replicate.c ----------------------------- */
+/* ---- apply.c, retain.c, copy_*.c, repair.c, backup_source.c, replicate.c ------------------- */
 
 /* Applies committed entries and takes snapshots. Returns true if more can be applied at once. */
 bool gb_apply_tick(struct gb_node *node);
@@ -31,6 +31,12 @@ bool gb_apply_journal_is_at(const struct gb_node *node, unsigned percent);
  * `bytes` bytes, and advances *index. Returns 0, or GB_KV_EREAD if it stopped at an entry that
  * cannot be read. */
 int gb_apply_add_effects(struct gb_node *node, uint64_t *index, size_t bytes);
+
+void gb_retain_init(struct gb_node *node);
+/* Returns the first entry that a lagging member or the outgoing copy needs, or UINT64_MAX. */
+uint64_t gb_retain_first_needed(const struct gb_node *node);
+/* Extends and shortens the archive. Returns true if more work can be done at once. */
+bool gb_retain_tick(struct gb_node *node);
 
 /* Returns whether the store can continue from an offered snapshot that the log does not reach. If
  * it cannot, the node will request a full copy. */

@@ -19,6 +19,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "cluster/node/consensus.h"
+#include "cluster/node/slice.h"
 
 #define MESSAGE_BATCHES 4u /* a message ends when it reaches this many times batch_bytes */
 
@@ -100,11 +101,12 @@ static void send_append(struct gb_node *node, struct gb_peer *peer)
         .log_term = peer->previous_term,
         .commit = node->commit,
     };
-    if (peer->previous + 1 < node->journal.first) {
+    if (peer->previous + 1 < gb_journal_oldest(&node->journal)) {
         /* The entries were trimmed meanwhile. libraft will offer its snapshot. */
         peer->send_to = peer->previous;
     }
     gb_codec_reset(&node->body);
+    gb_slice_begin(node, GB_SLICE_US);
     while (peer->previous < peer->send_to && !must_hold_back(node, peer) &&
            node->body.len < MESSAGE_BATCHES * node->options.batch_bytes) {
         struct gb_message_entry entry;
@@ -115,6 +117,9 @@ static void send_append(struct gb_node *node, struct gb_peer *peer)
         gb_message_put_entry(&node->body, &entry);
         peer->previous++;
         peer->previous_term = entry.term;
+        if (!gb_journal_is_cached(&node->journal, peer->previous) && gb_slice_has_expired(node)) {
+            break;
+        }
     }
     /* Start a new in-flight range, unless these entries continue the current one. */
     if (node->body.len > 0 && message.index != peer->sent_to) {

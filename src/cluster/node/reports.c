@@ -14,6 +14,7 @@
  * current. */
 #define REPORTS_PER_ELECTION 2
 #define CURRENT_ELECTIONS    2
+#define UNCERTAIN_ENTRIES    512u
 
 /* Returns the position of a member's report, or -1. */
 static int find_report(const struct gb_node *node, uint64_t id)
@@ -44,12 +45,22 @@ void gb_reports_on_greeting(struct gb_node *node, uint64_t id)
     }
 }
 
+/* Releases before 0.5 report no resume index. Their last entries may be unsynced or uncommitted. */
+static uint64_t resume_index_of(const struct gb_message *report)
+{
+    return report->resume_index != 0 ? report->resume_index
+                                     : report->index - gb_min(report->index, UNCERTAIN_ENTRIES);
+}
+
 void gb_reports_receive(struct gb_node *node, uint64_t from, const struct gb_message *message)
 {
     if (gb_effect_find_member(&node->members, from) == NULL) {
         return;
     }
     int at = find_report(node, from);
+    /* A restarted member reports its snapshot until it learns the commit index again. */
+    uint64_t resume_index =
+        gb_max(at >= 0 ? node->reports.list[at].resume_index : 0, resume_index_of(message));
     /* Take a slot that belongs to no member. There is one, because this node needs none for
      * itself. */
     for (int i = 0; at < 0; i++) {
@@ -61,6 +72,7 @@ void gb_reports_receive(struct gb_node *node, uint64_t from, const struct gb_mes
         .heard_ms = node->now_ms,
         .ready = (message->flags & GB_MESSAGE_READY) != 0,
         .last_index = message->index,
+        .resume_index = resume_index,
         .lag = lag_behind(node, message->index),
         .offered = {.keys = message->step, .bytes = message->hint},
     };
@@ -112,6 +124,7 @@ void gb_reports_tick(struct gb_node *node)
     gb_message_put_reach(&node->body, &reports->own_reach);
     struct gb_message message = {.type = GB_MESSAGE_REPORT,
                                  .flags = ready ? GB_MESSAGE_READY : 0u,
+                                 .resume_index = gb_min(node->commit, node->journal.synced),
                                  .index = node->journal.last,
                                  .step = node->options.offered.keys,
                                  .hint = node->options.offered.bytes};
@@ -125,6 +138,12 @@ void gb_reports_tick(struct gb_node *node)
             gb_node_send(node, id, &message);
         }
     }
+}
+
+const struct gb_report *gb_reports_latest(const struct gb_node *node, uint64_t id)
+{
+    int at = find_report(node, id);
+    return at >= 0 ? &node->reports.list[at] : NULL;
 }
 
 const struct gb_report *gb_reports_current(const struct gb_node *node, uint64_t id)

@@ -332,11 +332,26 @@ static int visit_orphan(void *arg, struct goblin_slice key, const struct goblin_
     return 0;
 }
 
+/* Loads the archive, and keeps it if its last entry is also in the journal or directly before it. */
+static int load_archive(struct gb_journal *journal)
+{
+    struct gb_archive *archive = &journal->archive;
+    *archive = (struct gb_archive){.store = journal->store, .reader = journal->reader};
+    int rc = gb_archive_load(archive, journal->last);
+    const struct gb_archive_bundle *end = gb_archive_find(archive, gb_archive_last(archive));
+    if (rc == 0 && end != NULL &&
+        (end->last + 1 < journal->first || gb_journal_term(journal, end->last) != end->term)) {
+        gb_archive_clear(archive);
+    }
+    return rc;
+}
+
 int gb_journal_drop_tail(struct gb_journal *journal)
 {
     struct orphan_scan orphan_scan = {.journal = journal, .remove = true};
     uint64_t cursor = 0;
     int rc = goblin_iterate(journal->store, &cursor, 0, visit_orphan, &orphan_scan);
+    rc = rc < 0 ? rc : load_archive(journal);
     rc = rc < 0 ? rc : sync_store(journal);
     journal->synced = journal->last;
     journal->cached_from = journal->last + 1;
@@ -368,6 +383,7 @@ void gb_journal_fini(struct gb_journal *journal)
         free(journal->slots[i].cached);
     }
     free(journal->slots);
+    gb_archive_fini(&journal->archive);
     goblin_reader_destroy(journal->reader);
     gb_codec_free(&journal->buffer);
     *journal = (struct gb_journal){.store = NULL};
@@ -380,11 +396,22 @@ uint64_t gb_journal_term(const struct gb_journal *journal, uint64_t index)
     if (index >= journal->first && index <= journal->last) {
         return gb_journal_slot(journal, index)->term;
     }
-    return index == journal->head.snapshot.index ? journal->head.snapshot.term : 0;
+    if (index == journal->head.snapshot.index) {
+        return journal->head.snapshot.term;
+    }
+    const struct gb_archive_bundle *bundle = gb_archive_find(&journal->archive, index);
+    return bundle != NULL ? bundle->term : 0;
 }
 
 int gb_journal_read(struct gb_journal *journal, uint64_t index, struct gb_message_entry *entry)
 {
+    /* Prefer the archive, in which one read brings many entries. */
+    if (!gb_journal_is_cached(journal, index)) {
+        int rc = gb_archive_read(&journal->archive, index, &journal->buffer, entry);
+        if (rc == 0 || index < journal->first) {
+            return rc;
+        }
+    }
     const struct gb_journal_slot *slot = gb_journal_slot(journal, index);
     *entry = (struct gb_message_entry){slot->type, slot->term, {slot->cached, slot->len}};
     if (gb_journal_is_cached(journal, index)) {
@@ -418,6 +445,22 @@ static void cache_last_entry(struct gb_journal *journal, struct goblin_slice pay
     }
 }
 
+/* Shrinks the archive so that the entry fits into the journal's space. */
+static void make_space(struct gb_journal *journal, const struct gb_message_entry *entry)
+{
+    uint64_t taken = journal->bytes + gb_journal_cost(entry->payload.len);
+    gb_archive_shrink(&journal->archive, journal->space_bytes - gb_min(journal->space_bytes, taken),
+                      UINT64_MAX);
+}
+
+void gb_journal_archive(struct gb_journal *journal, uint64_t index,
+                        const struct gb_message_entry *entry)
+{
+    GB_DEV_ASSERT(index >= journal->first && index <= journal->synced);
+    make_space(journal, entry);
+    gb_archive_add(&journal->archive, index, entry);
+}
+
 int gb_journal_append(struct gb_journal *journal, const struct gb_message_entry *entry)
 {
     GB_DEV_ASSERT(journal->synced <= journal->last);
@@ -433,6 +476,7 @@ int gb_journal_append(struct gb_journal *journal, const struct gb_message_entry 
     const struct gb_journal_slot slot = {
         .term = entry->term, .len = (uint32_t)entry->payload.len, .type = entry->type};
     unsigned char key[KEY_BYTES];
+    make_space(journal, entry);
     int rc = put_with_retry(journal, entry_key(key, index), entry->payload, &options);
     rc = rc < 0 ? rc : add_slot(journal, &slot);
     if (rc == 0) {
@@ -458,6 +502,11 @@ int gb_journal_trim(struct gb_journal *journal, uint64_t first)
 {
     GB_DEV_ASSERT(first >= journal->first && first <= journal->head.snapshot.index + 1);
     uint64_t from = journal->first;
+    if (first > gb_archive_last(&journal->archive) + 1) {
+        gb_archive_clear(&journal->archive);
+    } else if (first > journal->archive.open.first) {
+        gb_archive_flush(&journal->archive);
+    }
     journal->first = first;
     int rc = save_head(journal, 0);
     return rc < 0 ? rc : remove_entries(journal, from, first);
@@ -467,6 +516,7 @@ int gb_journal_install_snapshot(struct gb_journal *journal, const struct gb_snap
 {
     uint64_t from = journal->first;
     uint64_t end = journal->last + 1;
+    gb_archive_clear(&journal->archive);
     journal->head.snapshot = *snapshot;
     journal->first = snapshot->index + 1;
     journal->last = journal->synced = snapshot->index;

@@ -16,7 +16,7 @@
 
 #include <goblin/reader.h>
 
-#include "cluster/wire/message.h"
+#include "cluster/store/archive.h"
 
 /* The persistent state other than the entries. */
 struct gb_journal_head {
@@ -65,6 +65,10 @@ struct gb_journal {
     uint64_t cached_bytes;
     uint64_t cache_limit_bytes;
     struct gb_outbuf buffer;
+
+    /* Extends the log to the entries before `first`. Unless it is empty, it reaches first - 1. */
+    struct gb_archive archive;
+    uint64_t space_bytes; /* the archive gets what `bytes` leaves of this; set by the owner */
 
     /* Called when a write finds no space because reads are failing (gb_data_is_starved). The write
      * is repeated if this returns true. May be NULL. */
@@ -120,23 +124,37 @@ static inline struct gb_journal_slot *gb_journal_slot(const struct gb_journal *j
 /* Returns whether the entry can be read without I/O. */
 static inline bool gb_journal_is_cached(const struct gb_journal *journal, uint64_t index)
 {
+    if (index < journal->first) {
+        return false;
+    }
     const struct gb_journal_slot *slot = gb_journal_slot(journal, index);
     return slot->cached != NULL || slot->len == 0;
 }
 
+/* Returns the log's first entry, including those of the archive. */
+static inline uint64_t gb_journal_oldest(const struct gb_journal *journal)
+{
+    const struct gb_archive *archive = &journal->archive;
+    bool is_archived = archive->count > 0 && archive->bundles[0].first < journal->first;
+    return is_archived ? archive->bundles[0].first : journal->first;
+}
+
 /* Returns the term of the entry or snapshot at `index`, or 0 if it is unknown. */
 uint64_t gb_journal_term(const struct gb_journal *journal, uint64_t index);
-/* Reads an entry between `first` and `last`. Its payload stays valid until the next call on the
+/* Reads an entry from the oldest to `last`. Its payload stays valid until the next call on the
  * journal. Returns 0, GOBLIN_ECORRUPT if the entry is damaged or missing, or another error. */
 int gb_journal_read(struct gb_journal *journal, uint64_t index, struct gb_message_entry *entry);
 
 /* Appends the entry at index last + 1, without syncing. Returns 0 or an error. */
 int gb_journal_append(struct gb_journal *journal, const struct gb_message_entry *entry);
+/* Adds an entry from `first` on, which is committed and synced, to the archive. */
+void gb_journal_archive(struct gb_journal *journal, uint64_t index,
+                        const struct gb_message_entry *entry);
 /* Removes the entries from `index` on, as when they conflict with the leader's log (Raft paper,
  * section 5.3). A crash leaves either all of them or none. */
 int gb_journal_truncate(struct gb_journal *journal, uint64_t index);
 /* Saves the head and removes the entries before `first`. Only entries that the snapshot covers may
- * be removed. */
+ * be removed. Those in the archive stay, unless a gap would follow them. */
 int gb_journal_trim(struct gb_journal *journal, uint64_t first);
 /* Removes all entries and adopts `snapshot`, which did not come from this log. The next entry
  * follows the snapshot. */

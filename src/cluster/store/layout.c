@@ -21,7 +21,7 @@
 /* The share of the journal's store that a leader fills with entries. A follower may use half as
  * much again, plus one entry. */
 #define JOURNAL_PERCENT 35u
-#define DATA_PERCENT    70u /* of the data store; the rest is left for garbage collection */
+#define DATA_PERCENT    70u /* of a store; the rest is left for garbage collection */
 #define INDEX_PERCENT   45u /* of the server's memory, for keys */
 /* The memory assumed for a key of average length. */
 #define KEY_MEMORY      (96u + GB_QUOTA_KEY_BYTES)
@@ -51,6 +51,7 @@ static void plan_stores(struct gb_layout_plan *plan, uint64_t memory_bytes)
         .preallocate = true,
     };
     plan->journal_bytes = journal_size * JOURNAL_PERCENT / 100;
+    plan->retained_bytes = journal_size * DATA_PERCENT / 100;
     plan->journal_entries = plan->journal.memory_bytes / 512;
     plan->window_bytes = clamp(memory_bytes / 64, GB_MIB, 4 * GB_MIB);
     plan->call_bytes = clamp(memory_bytes / 16, 2 * (uint64_t)GB_KV_BYTES_MAX, 64 * GB_MIB);

@@ -39,6 +39,7 @@ struct gb_layout_plan {
     struct gb_quota capacity;
     uint64_t journal_bytes; /* this and the next two: see struct gb_node_options */
     uint64_t journal_entries;
+    uint64_t retained_bytes;
     uint64_t window_bytes;
     uint64_t call_bytes; /* memory for pending requests and responses */
     uint64_t node_bytes; /* the memory that the server does not get */

@@ -108,11 +108,14 @@ enum gb_message_flag {
     GB_MESSAGE_DAMAGE = 1u << 0,
 };
 
-/* A decoded message. The table at the top of this file explains the three unions. */
+/* A decoded message. The table at the top of this file explains the unions. */
 struct gb_message {
     enum gb_message_type type;
     unsigned flags;
-    uint64_t term;
+    union {
+        uint64_t term;
+        uint64_t resume_index; /* REPORT: the sender needs the log from here on; 0: unknown */
+    };
     union {
         uint64_t index;
         uint64_t id;
