@@ -13,7 +13,7 @@
  * they have filled grants the same readers again after a restart.
  *
  * Invariants: The arena has given up the memory before an account is charged. Meanwhile the bytes
- * count as `incoming`.
+ * count as `incoming`. The memory for keys does not change while the cleaner takes its reserve.
  */
 #include "engine/core/budget.h"
 
@@ -58,36 +58,55 @@ static bool has_reserves(const struct goblin *store)
     return store->budget.reserved.read > 0;
 }
 
+/* One reading of the accounts. */
+struct charges {
+    uint64_t incoming;
+    uint64_t write;
+    uint64_t read;
+    uint64_t other;
+};
+
+static struct charges load_charges(const struct gb_budget *budget)
+{
+    /* Read this first: its bytes move to another account, and must not be missed in both. */
+    uint64_t incoming = atomic_load(&budget->incoming);
+    return (struct charges){incoming, atomic_load(&budget->write), atomic_load(&budget->read),
+                            atomic_load(&budget->other)};
+}
+
+static uint64_t total_of(struct charges charges)
+{
+    return charges.incoming + charges.write + charges.read + charges.other;
+}
+
 /* Returns the part of the reserves that is not charged. */
-static struct gb_reserves unused_reserves(const struct gb_budget *budget)
+static struct gb_reserves unused_reserves(const struct gb_budget *budget, struct charges charges)
 {
     uint64_t lanes = atomic_load(&budget->lanes);
-    uint64_t streams = excess(atomic_load(&budget->write), lanes);
-    uint64_t other = excess(atomic_load(&budget->other), atomic_load(&budget->lent));
+    uint64_t streams = excess(charges.write, lanes);
+    uint64_t other = excess(charges.other, atomic_load(&budget->lent));
     bool restoring = atomic_load_explicit(&budget->restoring, memory_order_relaxed);
     uint64_t read = gb_min(budget->reserved.read, restoring ? GB_SMALL_READER_BYTES : UINT64_MAX);
     return (struct gb_reserves){
         .lanes = excess(budget->reserved.lanes, lanes),
         .streams = excess(budget->reserved.streams, streams),
-        .read = excess(read, atomic_load(&budget->read)),
+        .read = excess(read, charges.read),
         .other = restoring ? 0 : excess(budget->reserved.other, other),
     };
 }
 
 uint64_t gb_budget_charged_bytes(const struct goblin *store)
 {
-    const struct gb_budget *budget = &store->budget;
-    /* Read this first: its bytes move to another account, and must not be missed in both. */
-    uint64_t incoming = atomic_load(&budget->incoming);
-    return incoming + atomic_load(&budget->write) + atomic_load(&budget->read) +
-           atomic_load(&budget->other);
+    uint64_t from_reserve = atomic_load(&store->budget.incoming_reserved);
+    return from_reserve + total_of(load_charges(&store->budget));
 }
 
 uint64_t gb_budget_remaining_bytes(const struct goblin *store)
 {
-    const struct gb_reserves unused = unused_reserves(&store->budget);
-    return excess(store->budget.total, gb_budget_charged_bytes(store) + unused.lanes +
-                                           unused.streams + unused.read + unused.other);
+    const struct charges charges = load_charges(&store->budget);
+    const struct gb_reserves unused = unused_reserves(&store->budget, charges);
+    return excess(store->budget.total,
+                  total_of(charges) + unused.lanes + unused.streams + unused.read + unused.other);
 }
 
 /* ---- the arena's limit ----------------------------------------------------------------------- */
@@ -151,7 +170,7 @@ static enum verdict ask_keys(struct goblin *store, const _Atomic uint64_t *accou
 {
     int64_t more = announced ? 0 : (int64_t)bytes;
     const struct gb_budget *budget = &store->budget;
-    const struct gb_reserves unused = unused_reserves(budget);
+    const struct gb_reserves unused = unused_reserves(budget, load_charges(budget));
     uint64_t reserve = account == &budget->read    ? unused.read
                        : account == &budget->write ? unused.streams
                                                    : 0;
@@ -192,7 +211,12 @@ bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint6
     }
     /* Free only these bytes, and leave an earlier deficit to the thread that caused it. */
     uint64_t deficit = gb_residency_deficit(store);
-    atomic_fetch_add(&store->budget.incoming, bytes);
+    struct gb_budget *budget = &store->budget;
+    uint64_t reserved = forced && account == &budget->other
+                            ? gb_min(bytes, unused_reserves(budget, load_charges(budget)).other)
+                            : 0;
+    atomic_fetch_add(&budget->incoming_reserved, reserved);
+    atomic_fetch_add(&budget->incoming, bytes - reserved);
     enum verdict verdict = forced ? ALLOWED : ask_keys(store, account, bytes, true);
     bool granted = verdict != REFUSED;
     if (granted) {
@@ -206,7 +230,8 @@ bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint6
     while (granted && taken + bytes <= max_bytes &&
            !atomic_compare_exchange_weak(account, &taken, taken + bytes)) {
     }
-    atomic_fetch_sub(&store->budget.incoming, bytes);
+    atomic_fetch_sub(&budget->incoming, bytes - reserved);
+    atomic_fetch_sub(&budget->incoming_reserved, reserved);
     gb_store_rebudget(store);
     return granted && taken + bytes <= max_bytes;
 }

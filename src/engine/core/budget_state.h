@@ -21,11 +21,12 @@ struct gb_budget {
     _Atomic uint64_t write;
     _Atomic uint64_t read;
     _Atomic uint64_t other;
-    _Atomic uint64_t lent;       /* the part of `other` that the application has borrowed */
-    _Atomic uint64_t lanes;      /* the part of `write` that holds the lanes' write blocks */
-    _Atomic uint64_t incoming;   /* being freed by the arena for an account; not yet charged */
-    struct gb_reserves reserved; /* all 0 during recovery, and in a read-only store */
-    _Atomic bool tight;          /* see gb_budget_is_tight */
+    _Atomic uint64_t lent;     /* the part of `other` that the application has borrowed */
+    _Atomic uint64_t lanes;    /* the part of `write` that holds the lanes' write blocks */
+    _Atomic uint64_t incoming; /* being freed by the arena for an account; not yet charged */
+    _Atomic uint64_t incoming_reserved; /* likewise, but covered by `reserved.other` */
+    struct gb_reserves reserved;        /* all 0 during recovery, and in a read-only store */
+    _Atomic bool tight;                 /* see gb_budget_is_tight */
     _Atomic bool warmer_must_stop;
     _Atomic bool has_last_reader; /* see budget.c; until any reader is destroyed */
     _Atomic bool restoring;       /* see gb_budget_is_restoring */

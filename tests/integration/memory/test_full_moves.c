@@ -5,6 +5,7 @@
  */
 #include <errno.h>
 #include <malloc.h>
+#include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,6 +15,7 @@
 
 #include "base/rng.h"
 #include "base/units.h"
+#include "engine/core/budget.h"
 #include "engine/core/store.h"
 #include "engine/keeper.h"
 #include "lib/fixture.h"
@@ -204,6 +206,50 @@ static void resize__keeps_what_fits_of_a_cache_within_its_memory(void **state)
     }
 }
 
+struct taking {
+    struct goblin *store;
+    uint64_t bytes;
+};
+
+static void *take_as_cleaner(void *arg)
+{
+    const struct taking *taking = arg;
+    struct goblin *store = taking->store;
+    (void)gb_store_take_memory(store, &store->budget.other, taking->bytes, UINT64_MAX);
+    return NULL;
+}
+
+/* The new store of a resize has less memory to spare than the cleaner's reserve. */
+static void keys__keep_their_memory_while_the_cleaner_takes_its_reserve(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    create(fixture, GOBLIN_MODE_STORE, GOBLIN_INDEX_HASHED);
+    struct goblin *store = fixture->store;
+    uint64_t used = 0;
+    for (uint64_t i = 0; used < MEMORY / 2; i++) {
+        assert_int_equal(put(fixture, i), GOBLIN_OK);
+        used = (uint64_t)store->arena.used * store->arena.block_bytes;
+    }
+    gb_keeper_stop(store);
+    /* The reserve is so large that the taker needs the clock hand, and waits for its lock. */
+    used = (uint64_t)store->arena.used * store->arena.block_bytes;
+    struct taking taking = {store, (uint64_t)gb_budget_arena_bytes(store) - used + GB_KIB};
+    gb_budget_reserve(store, 1, taking.bytes);
+    uint64_t before = gb_budget_remaining_bytes(store);
+    pthread_t thread;
+    assert_int_equal(pthread_mutex_lock(&store->residency.lock), 0);
+    assert_int_equal(pthread_create(&thread, NULL, take_as_cleaner, &taking), 0);
+    while (store->residency.waiting_callers == 0) {
+        (void)sched_yield();
+    }
+    uint64_t during = gb_budget_remaining_bytes(store);
+    assert_int_equal(pthread_mutex_unlock(&store->residency.lock), 0);
+    assert_int_equal(pthread_join(thread, NULL), 0);
+    store->budget.other -= taking.bytes;
+    assert_true(before > 0);
+    assert_int_equal(during, before);
+}
+
 /* ---- restoring ------------------------------------------------------------------------------- */
 
 static int write_file(void *arg, const void *data, size_t len)
@@ -314,6 +360,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(resize__keeps_all_keys_of_a_store_within_its_memory),
         TEST(resize__keeps_what_fits_of_a_cache_within_its_memory),
+        TEST(keys__keep_their_memory_while_the_cleaner_takes_its_reserve),
         TEST(restore__needs_no_more_memory_than_the_source),
         TEST(open__names_the_memory_that_the_keys_need),
     };
