@@ -189,13 +189,15 @@ static bool walk_until(struct goblin *store, int64_t target, uint64_t enough_byt
             return true;
         }
         bool urgent = waits > PINNED_TRIES;
+        /* Another thread may release these blocks just after they have stopped the hand. */
+        bool had_limbo = atomic_load(&store->arena.limbo) > 0;
         residency->urgent = urgent;
         bool walked = take_slice(store, &effort);
         residency->urgent = false;
         if (walked) {
             continue;
         }
-        if (urgent || atomic_load(&store->arena.limbo) == 0) {
+        if (urgent || !had_limbo) {
             break;
         }
         waits++;
