@@ -51,7 +51,8 @@ int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *clu
 struct gb_cluster_resizing {
     const char *dir;
     uint64_t size_bytes;
-    uint64_t memory_bytes; /* 0: keep the recorded value */
+    uint64_t memory_bytes;            /* 0: keep the recorded value */
+    void (*report)(const char *text); /* receives lines of progress; may be NULL */
 
     /* Output, as are the fields below: the quota that the node can hold after the resize.
      * `capacity_keys` is 0 if the node's memory was never recorded. */

@@ -4,7 +4,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
+#include "base/address.h"
 #include "base/explain.h"
 
 #define SEPARATORS " ,\t\r\n"
@@ -72,4 +74,85 @@ int gb_cluster_hosts_position(const char *host_name)
     size_t digits = dash != NULL ? strspn(dash + 1, "0123456789") : 0;
     return digits > 0 && digits <= 6 && dash + 1 + digits == end ? (int)strtol(dash + 1, NULL, 10)
                                                                  : -1;
+}
+
+void gb_cluster_hosts_name(char host[GB_KV_ADDRESS_MAX], const struct gb_kv_member *member)
+{
+    struct gb_address parts = {.host = ""};
+    (void)gb_address_split(&parts, member->peer, strlen(member->peer));
+    (void)snprintf(host, GB_KV_ADDRESS_MAX, "%.*s", parts.host_len, parts.host);
+}
+
+/* How closely two host names agree, in ascending order. */
+enum likeness { UNLIKE, SAME_FIRST_LABEL, ABBREVIATED, SAME_NAME };
+
+static enum likeness compare_names(const char *a, const char *b)
+{
+    bool is_numeric = a[strspn(a, "0123456789.")] == '\0';
+    enum likeness likeness = UNLIKE;
+    while (*a != '\0' && *b != '\0') {
+        size_t len = strcspn(a, ".");
+        if (len != strcspn(b, ".") || strncasecmp(a, b, len) != 0) {
+            return likeness;
+        }
+        likeness = is_numeric ? UNLIKE : SAME_FIRST_LABEL;
+        a += len + (a[len] == '.');
+        b += len + (b[len] == '.');
+    }
+    if (*a == *b) {
+        return SAME_NAME;
+    }
+    return likeness == UNLIKE ? UNLIKE : ABBREVIATED;
+}
+
+/* Returns whether the first labels differ only in their final numbers, as db-1 and db-2 do.
+ * `numbered` has such a number. */
+static bool is_sibling(const char *numbered, const char *other)
+{
+    const char *dash = memrchr(numbered, '-', strcspn(numbered, "."));
+    int position = gb_cluster_hosts_position(other);
+    size_t stem = (size_t)(dash + 1 - numbered);
+    return position >= 0 && position != gb_cluster_hosts_position(numbered) &&
+           strncasecmp(numbered, other, stem) == 0 &&
+           stem + strspn(other + stem, "0123456789") == strcspn(other, ".");
+}
+
+int gb_cluster_hosts_find(const struct gb_kv_members *members, const char *host_name,
+                          struct goblin_error *error)
+{
+    char host[GB_KV_ADDRESS_MAX];
+    enum likeness best = UNLIKE;
+    unsigned ties = 0;
+    int position = gb_cluster_hosts_position(host_name);
+    for (unsigned i = 0; i < members->count; i++) {
+        gb_cluster_hosts_name(host, &members->list[i]);
+        enum likeness likeness = compare_names(host, host_name);
+        ties += likeness == best;
+        if (likeness > best) {
+            best = likeness;
+            position = (int)i;
+            ties = 0;
+        }
+    }
+    if (best != UNLIKE) {
+        return ties == 0 ? position
+                         : gb_explain_option(
+                               error,
+                               "the host name %.200s matches several entries of --hosts: give --id",
+                               host_name);
+    }
+    if (position < 0 || position >= (int)members->count) {
+        return gb_explain_option(error,
+                                 "the host name %.200s is not listed, and does not end in a "
+                                 "position in --hosts, from -0 to -%u: give --id",
+                                 host_name, members->count - 1);
+    }
+    gb_cluster_hosts_name(host, &members->list[position]);
+    if (is_sibling(host_name, host)) {
+        return gb_explain_option(error,
+                                 "the host name %.200s is not in --hosts, and its position there "
+                                 "belongs to %.200s: list it, or give --id",
+                                 host_name, host);
+    }
+    return position;
 }

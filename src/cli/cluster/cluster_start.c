@@ -18,6 +18,7 @@
 #include "base/macros.h"
 #include "cli/cluster/cluster.h"
 #include "cli/cluster/cluster_hosts.h"
+#include "cli/cluster/cluster_loopback.h"
 #include "cli/serve/serve_cluster.h"
 
 struct start_settings {
@@ -36,7 +37,7 @@ static const struct gb_option start_options[] = {
     GB_OPTION_ROW(NAME, "hosts", start_settings, hosts, "LIST",
                   "every member's host, as HOST or ID=HOST, between spaces or commas"),
     GB_OPTION_LIMITED(COUNT, "id", start_settings, id, 1, INT32_MAX, "ID",
-                      "this node's id (default: on the host NAME-0 the first entry's, and so on)"),
+                      "this node's id (default: that of the entry with this host's name)"),
     GB_OPTION_ROW(NAME, "name", start_settings, name, "NAME",
                   "the cluster's name (default: goblin)"),
     GB_OPTION_LIMITED(SIZE, "size", start_settings, size_bytes, 1, 0, "SIZE",
@@ -65,6 +66,8 @@ static void set_defaults(void *arg)
 struct start {
     struct gb_cluster_init_options init;
     struct gb_kv_member self; /* this host's entry in init.members */
+    struct gb_loopback loopback;
+    const char *peer_listen; /* unless an option of `serve` replaces it */
 };
 
 static int check_port(const char *option, const char *text, struct goblin_error *error)
@@ -76,8 +79,7 @@ static int check_port(const char *option, const char *text, struct goblin_error 
                : gb_explain_option(error, "--%s %s: expected :PORT", option, text);
 }
 
-/* Selects this node among the members: by `id`, or if that is 0, by the position that ends the host
- * name. */
+/* Selects this node among the members: by `id`, or if that is 0, by the host name. */
 static int find_self(struct start *start, uint64_t id, struct goblin_error *error)
 {
     const struct gb_kv_members *members = &start->init.members;
@@ -87,7 +89,7 @@ static int find_self(struct start *start, uint64_t id, struct goblin_error *erro
         (void)gethostname(own_name, sizeof(own_name) - 1);
         name = own_name;
     }
-    int position = gb_cluster_hosts_position(name);
+    int position = id == 0 ? gb_cluster_hosts_find(members, name, error) : 0;
     for (unsigned i = 0; i < members->count; i++) {
         if (id != 0 ? members->list[i].id == id : (int)i == position) {
             start->self = members->list[i];
@@ -96,10 +98,7 @@ static int find_self(struct start *start, uint64_t id, struct goblin_error *erro
         }
     }
     return id != 0 ? gb_explain_option(error, "--hosts has no entry with the id %" PRIu64, id)
-                   : gb_explain_option(error,
-                                       "the host name %.200s does not end in a position in "
-                                       "--hosts, from -0 to -%u: give --id",
-                                       name, members->count - 1);
+                   : position;
 }
 
 /* Validates the options and fills *start from them. */
@@ -127,7 +126,7 @@ static int describe_node(struct start *start, const struct gb_verb_call *call,
 
 /* ---- the node's directory ------------------------------------------------------------------- */
 
-static void print_wait_reason(const char *text)
+static void print_line(const char *text)
 {
     (void)gb_print_error(GB_EXIT_OK, "cluster start: %s", text);
 }
@@ -155,17 +154,39 @@ static int prepare_directory(struct start *start, const struct gb_cluster_option
 {
     struct gb_cluster_init_options *init = &start->init;
     uint64_t cluster_id = 0;
-    int result = gb_cluster_discover(init, node, print_wait_reason, error);
+    int result = gb_cluster_discover(init, node, print_line, error);
     result = result < 0 ? result : gb_cluster_init(init, &cluster_id, error);
     if (result == GOBLIN_OK) {
         print_created(start, cluster_id);
     } else if (result == GOBLIN_EXISTS) {
-        struct gb_cluster_resizing resizing = {
-            .dir = init->dir, .size_bytes = init->size_bytes, .memory_bytes = init->memory_bytes};
+        struct gb_cluster_resizing resizing = {.dir = init->dir,
+                                               .size_bytes = init->size_bytes,
+                                               .memory_bytes = init->memory_bytes,
+                                               .report = print_line};
         result = gb_cluster_resize(&resizing, error);
         gb_cluster_warn_of_resize(&resizing);
     }
     return result;
+}
+
+static void warn_of_loopback(const struct start *start)
+{
+    const struct gb_loopback *loopback = &start->loopback;
+    char host[GB_KV_ADDRESS_MAX];
+    gb_cluster_hosts_name(host, &start->self);
+    if (loopback->outward[0] != '\0') {
+        (void)gb_print_error(GB_EXIT_OK,
+                             "cluster start: %s is the loopback address %s on this host, so the "
+                             "node listens at %s, which leads to the other hosts; if they know it "
+                             "by another address, put that in /etc/hosts",
+                             host, loopback->resolved, loopback->outward);
+    } else if (loopback->resolved[0] != '\0') {
+        (void)gb_print_error(GB_EXIT_OK,
+                             "cluster start: %s is the loopback address %s on this host, where no "
+                             "other host reaches the node: correct /etc/hosts, or give "
+                             "--peer-listen, --grpc and --http after --",
+                             host, loopback->resolved);
+    }
 }
 
 /* Blocks SIGHUP, which requests a reload. The signal then stays pending until the server handles
@@ -189,6 +210,10 @@ static enum gb_exit prepare_and_serve(const struct gb_verb_call *call)
     int result = gb_serve_cluster_check(serving, &error);
     if (result >= 0 && strcmp(node.dir, start->init.dir) != 0) {
         result = gb_explain_option(&error, "--cluster %s: the directory is DIR", node.dir);
+    }
+    if (result >= 0 && node.peer_listen != NULL &&
+        strcmp(node.peer_listen, start->peer_listen) == 0) {
+        warn_of_loopback(start);
     }
     if (result >= 0 && !call->config->check) {
         defer_reload();
@@ -243,9 +268,19 @@ static enum gb_exit run_start(const struct gb_verb_call *call)
     (void)snprintf(http, sizeof(http), "%.*s%s", host_len, start.self.peer, settings->http_port);
     const char *grpc_option = settings->tls ? "grpc-tls" : "grpc";
     const char *http_option = settings->tls ? "https" : "http";
+    /* If the name leads to loopback, clients on this host still use it there. */
+    start.loopback = gb_cluster_loopback_detect(&start.init.members, &start.self);
+    const char *const ports[] = {settings->peer_port, settings->grpc_port, settings->http_port};
+    char outward[GB_ARRAY_LEN(ports)][GB_LOOPBACK_TEXT + 8];
+    for (size_t i = 0; i < GB_ARRAY_LEN(ports); i++) {
+        (void)snprintf(outward[i], sizeof(outward[i]), "%s%s", start.loopback.outward, ports[i]);
+    }
+    bool has_outward = start.loopback.outward[0] != '\0';
+    start.peer_listen = has_outward ? outward[0] : start.self.peer;
     const char *const listeners[] = {
-        grpc_option, start.self.grpc, http_option, http, "peer-listen", start.self.peer, NULL,
-    };
+        grpc_option, start.self.grpc, http_option, http, "peer-listen", start.peer_listen,
+        /* Without an outward address, the list ends here. */
+        has_outward ? grpc_option : NULL, outward[1], http_option, outward[2], NULL};
     return run_serve(call, listeners, &start);
 }
 

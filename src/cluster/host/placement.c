@@ -190,6 +190,19 @@ static void warn_misplaced(const struct gb_cluster *cluster, struct gb_placement
     }
 }
 
+/* Returns whether the listener is on loopback, and no other has its port at an outward address. */
+static bool is_loopback_only(const struct gb_placement *placement,
+                             const struct gb_placement_listener *listener)
+{
+    bool only = true;
+    for (unsigned i = 0; i < placement->grpc_count; i++) {
+        const struct sockaddr_storage *other = &placement->grpc_listeners[i].address;
+        only &= endpoint_of(other).port != endpoint_of(&listener->address).port ||
+                gb_lookup_is_loopback((const void *)other);
+    }
+    return only;
+}
+
 /* Returns the best result that any gRPC listener achieves for the resolved address. */
 static enum gb_placement_result match_grpc(const struct gb_placement *placement,
                                            const struct gb_lookup_result *lookup)
@@ -204,8 +217,7 @@ static enum gb_placement_result match_grpc(const struct gb_placement *placement,
         if (listener->tls && placement->certs != NULL &&
             !gb_certs_cover_host(placement->certs, lookup->host, is_ip_address(lookup->host))) {
             own = GB_PLACEMENT_UNCERTIFIED;
-        } else if (gb_lookup_is_loopback((const void *)&listener->address) ||
-                   means_own_host(lookup)) {
+        } else if (is_loopback_only(placement, listener) || means_own_host(lookup)) {
             own = GB_PLACEMENT_LOOPBACK;
         }
         result = own > result ? own : result;

@@ -14,18 +14,31 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include <goblin/resize.h>
 
 #include "base/bits.h"
+#include "base/clock.h"
 #include "base/explain.h"
 #include "base/units.h"
 #include "cluster/host/directory.h"
 #include "cluster/host/founding.h"
 #include "cluster/host/space.h"
 #include "cluster/host/summary.h"
+
+#define PROGRESS_PERCENT 10u /* a line is reported after this much of a store, or this long */
+#define PROGRESS_MS      10000
+
+/* The latest line about the store that is being copied. */
+struct progress {
+    const char *store;
+    uint64_t percent;
+    int64_t at_ms;
+};
 
 /* How much a resize has to do. */
 enum work {
@@ -47,7 +60,51 @@ struct resize {
     /* As in struct gb_cluster_resizing. */
     uint64_t damaged;
     bool sparse;
+    void (*report)(const char *text);
+    struct progress progress;
 };
+
+/* ---- progress ------------------------------------------------------------------------------ */
+
+__attribute__((format(printf, 2, 3))) static void report(struct resize *resize, const char *format,
+                                                         ...)
+{
+    char text[256];
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(text, sizeof(text), format, arguments);
+    va_end(arguments);
+    resize->progress.at_ms = gb_clock_read_ms(CLOCK_MONOTONIC);
+    if (resize->report != NULL) {
+        resize->report(text);
+    }
+}
+
+static void report_plan(struct resize *resize)
+{
+    char from[GB_UNITS_TEXT];
+    char to[GB_UNITS_TEXT];
+    bool memory = resize->work == WORK_RECORD;
+    (void)gb_units_format_size(from, sizeof(from),
+                               memory ? resize->from.record.memory_bytes : resize->from.size_bytes);
+    (void)gb_units_format_size(to, sizeof(to),
+                               memory ? resize->to.record.memory_bytes : resize->to.size_bytes);
+    report(resize, "resizing the node's %s from %s to %s", memory ? "memory" : "disk", from, to);
+}
+
+static void on_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
+{
+    struct resize *resize = arg;
+    struct progress *progress = &resize->progress;
+    char total[GB_UNITS_TEXT];
+    uint64_t percent = done_bytes * 100 / gb_max(total_bytes, 1);
+    if (done_bytes == 0 || percent >= progress->percent + PROGRESS_PERCENT ||
+        gb_clock_read_ms(CLOCK_MONOTONIC) - progress->at_ms >= PROGRESS_MS) {
+        progress->percent = percent;
+        report(resize, "resizing the %s: %" PRIu64 "%% of %s copied", progress->store, percent,
+               gb_units_format_size(total, sizeof(total), total_bytes));
+    }
+}
 
 /* ---- checking ------------------------------------------------------------------------------ */
 
@@ -223,7 +280,9 @@ static int resize_stores(struct resize *resize, const struct gb_layout_plan *pla
                          struct goblin_error *error)
 {
     struct goblin_resize_result result = {0};
-    struct goblin_resize_options options = {.store = &plan->journal, .result = &result};
+    struct goblin_resize_options options = {
+        .store = &plan->journal, .result = &result, .on_progress = on_progress, .arg = resize};
+    resize->progress.store = "journal";
     int rc = goblin_resize(&options, error);
     resize->damaged += result.damaged;
     /* Skip a data store that was deleted. The next start creates it. */
@@ -233,6 +292,7 @@ static int resize_stores(struct resize *resize, const struct gb_layout_plan *pla
     }
     result = (struct goblin_resize_result){0};
     options.store = &plan->data;
+    resize->progress.store = "data";
     rc = rc < 0 ? rc : goblin_resize(&options, error);
     resize->damaged += result.damaged;
     return rc;
@@ -292,6 +352,7 @@ static int undo_resize(struct resize *resize, int code, struct goblin_error *err
 static int execute_resize(struct resize *resize, struct goblin_error *error)
 {
     int dir_fd = resize->directory.fd;
+    report_plan(resize);
     int rc = write_marker(resize, error);
     rc = rc < 0 ? rc : trim_journal(resize, error);
     if (resize->work != WORK_RECORD) {
@@ -308,12 +369,13 @@ static int execute_resize(struct resize *resize, struct goblin_error *error)
         return gb_explain_fail(error, -errno, "%s: %s. The resize is unfinished: run it again",
                                resize->directory.path, strerror(errno));
     }
+    report(resize, "the resize is finished");
     return GOBLIN_OK;
 }
 
 int gb_cluster_resize(struct gb_cluster_resizing *resizing, struct goblin_error *error)
 {
-    struct resize resize = {.damaged = 0};
+    struct resize resize = {.report = resizing->report};
     int rc = gb_directory_lock(&resize.directory, resizing->dir, error);
     if (rc < 0) {
         return rc;
