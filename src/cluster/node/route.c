@@ -205,8 +205,10 @@ static void forward_call(struct gb_node *node, struct gb_call *call)
     call->ticket = node->next_id++;
     call->to = node->leader;
     call->term = node->journal.head.term;
-    const struct gb_message message = {
-        .type = GB_MESSAGE_FORWARD, .id = call->ticket, .body = gb_codec_slice(&call->request)};
+    const struct gb_message message = {.type = GB_MESSAGE_FORWARD,
+                                       .term = call->term,
+                                       .id = call->ticket,
+                                       .body = gb_codec_slice(&call->request)};
     gb_node_send(node, node->leader, &message);
     gb_route_push(&node->forwarded, call);
 }
@@ -257,6 +259,17 @@ static bool can_evaluate(struct gb_node *node, const struct gb_call *call)
            gb_parts_has_space(node, call->request.len);
 }
 
+/* A forwarded write is valid only in the term in which it was sent. After that its sender may have
+ * given it up, and its client may have written again. Before format 4, the term is 0. */
+static void evaluate_write(struct gb_node *node, struct gb_call *call)
+{
+    if (call->from != 0 && call->term != 0 && call->term != node->leading.term) {
+        gb_route_respond_status(node, call, GB_KV_ENOTLEADER);
+    } else {
+        gb_propose_call(node, call);
+    }
+}
+
 /* Gives the first long call another attempt if it is a write, or requeues it if this node is no
  * longer evaluating. Returns whether it did either. It runs before the other writes, which could
  * otherwise take all the space in every tick. */
@@ -267,7 +280,7 @@ static bool resume_long_write(struct gb_node *node)
         return false;
     }
     if (can_evaluate(node, call)) {
-        gb_slice_resume(node, gb_propose_call);
+        gb_slice_resume(node, evaluate_write);
     } else if (!gb_propose_is_evaluating(node)) {
         gb_slice_resume(node, gb_route_enqueue);
     } else {
@@ -293,7 +306,7 @@ bool gb_route_tick(struct gb_node *node)
         if (call->kind == GB_CALL_PART) {
             gb_parts_call(node, call);
         } else {
-            gb_propose_call(node, call);
+            evaluate_write(node, call);
         }
         if (gb_slice_has_expired(node)) {
             return true;
@@ -316,6 +329,7 @@ static void receive_forwarded_call(struct gb_node *node, uint64_t from,
     int rc = node->remote_bytes < limit ? gb_call_init_forwarded(call, message->body) : -EBUSY;
     call->from = from;
     call->ticket = message->id;
+    call->term = message->term;
     node->remote_bytes += CALL_BYTES + call->request.len;
     if (rc < 0) {
         /* Report overload as GB_KV_ENOTLEADER, which makes the sender retry. */
