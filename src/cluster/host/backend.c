@@ -158,7 +158,15 @@ static void destroy(struct gb_backend *backend)
     gb_run_stop(gb_run_cluster_of(backend));
 }
 
+static const struct gb_batch_ops batch_ops = {
+    .describe_change = gb_backend_op_of,
+    .describe_edit = gb_backend_describe_edit,
+    .finish_change = gb_backend_finish_change,
+    .finish_edit = gb_backend_finish_edit,
+};
+
 static const struct gb_replicated_ops replicated_ops = {
+    .batch = &batch_ops,
     .transact = gb_backend_transact,
     .unwatch = unwatch,
     .fence = gb_backend_cluster_fence,

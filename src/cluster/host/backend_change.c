@@ -74,6 +74,14 @@ void gb_backend_set_change_result(struct gb_change *change, const struct gb_kv_r
     }
 }
 
+int gb_backend_finish_change(struct gb_loop *loop, struct gb_change *change,
+                             const struct gb_kv_response *response)
+{
+    change->loop = loop;
+    gb_backend_set_change_result(change, response);
+    return change->result;
+}
+
 static void on_change_done(struct gb_transaction *transaction,
                            const struct gb_kv_response *response)
 {

@@ -37,19 +37,22 @@ static void on_fence_done(struct gb_fence *fence, int result)
     }
 }
 
-/* Runs the edit on this node, after a fence so that it reads the latest value. Takes ownership of
- * `work`. Returns the same results as gb_backend_edit. */
-static int edit_locally(struct node_edit *work)
+/* Runs the edit on this node, after a fence so that it reads the latest value. Returns the same
+ * results as gb_backend_edit. */
+static int edit_locally(struct gb_loop *loop, struct gb_edit *edit)
 {
-    const struct node_edit saved = *work;
-    work->fence = (struct gb_fence){on_fence_done, work};
-    int rc = gb_backend_cluster_fence(saved.loop, &work->fence);
+    struct node_edit *work = malloc(sizeof(*work));
+    int rc = -ENOMEM;
+    if (work != NULL) {
+        *work = (struct node_edit){.edit = edit, .loop = loop, .fence = {on_fence_done, work}};
+        rc = gb_backend_cluster_fence(loop, &work->fence);
+    }
     if (rc == GB_PENDING) {
         return rc;
     }
     free(work);
-    saved.edit->result = rc;
-    return rc < 0 ? rc : gb_local_edit(saved.loop->backend, saved.loop, saved.edit);
+    edit->result = rc;
+    return rc < 0 ? rc : gb_local_edit(loop->backend, loop, edit);
 }
 
 /* ---- editing at the leader ------------------------------------------------------------------ */
@@ -58,9 +61,9 @@ static int edit_locally(struct node_edit *work)
  * first result belongs to the edit, and the second to the put that creates a missing object.
  * Returns false if the leader stored nothing although `decide` would store a value; the edit must
  * then run locally. */
-static bool apply_leader_results(struct node_edit *work, const struct gb_kv_response *response)
+static bool apply_leader_results(struct gb_loop *loop, struct gb_edit *edit,
+                                 const struct gb_kv_response *response)
 {
-    struct gb_edit *edit = work->edit;
     const struct gb_kv_result *found = &response->results[0];
     struct goblin_info info = found->info;
     bool missed = found->result == GOBLIN_MISS;
@@ -69,7 +72,7 @@ static bool apply_leader_results(struct node_edit *work, const struct gb_kv_resp
      * it too. */
     info.version = edit->rule->if_version != 0 && stored ? edit->rule->if_version : info.version;
     bool has_value = found->value.len > 0 && found->value.len == info.size;
-    gb_effect_shift_expiry(&info, gb_run_cluster_of(work->loop->backend)->view.clock_offset_ms);
+    gb_effect_shift_expiry(&info, gb_run_cluster_of(loop->backend)->view.clock_offset_ms);
     /* `decide` may overwrite the value, so it gets a copy. */
     edit->scratch = has_value ? malloc(found->value.len) : NULL;
     if (has_value && edit->scratch == NULL) {
@@ -92,76 +95,84 @@ static bool apply_leader_results(struct node_edit *work, const struct gb_kv_resp
 
 /* Finishes the edit with the leader's response, or falls back to editing locally if the leader does
  * not support the edit or declined it. */
-static void on_leader_response(struct gb_transaction *transaction,
-                               const struct gb_kv_response *response)
+int gb_backend_finish_edit(struct gb_loop *loop, struct gb_edit *edit,
+                           const struct gb_kv_response *response)
 {
-    struct node_edit *work = transaction->arg;
-    struct gb_edit *edit = work->edit;
     bool has_all_results =
         response->status == GOBLIN_OK && response->result_count == 1u + edit->rule->creates;
     edit->result = response->status < 0 ? response->status : GB_KV_EUNKNOWN;
-    if (has_all_results ? apply_leader_results(work, response) : response->status != -ENOTSUP) {
-        free(work);
-    } else if (edit_locally(work) == GB_PENDING) {
-        return;
-    }
-    edit->done(edit);
+    bool finished =
+        has_all_results ? apply_leader_results(loop, edit, response) : response->status != -ENOTSUP;
+    return finished ? edit->result : edit_locally(loop, edit);
 }
 
-/* Sends the edit's rule to the leader. If the rule creates missing objects, a second operation puts
- * the initial value if the key is absent. Returns GB_PENDING or an error. */
-static int edit_at_leader(struct node_edit *work)
+static void on_leader_response(struct gb_transaction *transaction,
+                               const struct gb_kv_response *response)
 {
-    const struct gb_edit_rule *rule = work->edit->rule;
-    unsigned char amount[8];
+    const struct node_edit saved = *(struct node_edit *)transaction->arg;
+    free(transaction->arg);
+    if (gb_backend_finish_edit(saved.loop, saved.edit, response) != GB_PENDING) {
+        saved.edit->done(saved.edit);
+    }
+}
+
+/* If the rule creates missing objects, a second operation puts the initial value if the key is
+ * absent. */
+size_t gb_backend_describe_edit(const struct gb_loop *loop, const struct gb_edit *edit,
+                                struct gb_kv_op ops[GB_REPLICATED_EDIT_OPS],
+                                unsigned char amount[8])
+{
+    const struct gb_edit_rule *rule = edit->rule;
     gb_store_le64(amount, rule->amount);
     /* enum gb_edit_kind and the edit operations of enum gb_kv_op_kind have the same order. In those
      * operations, `flags` limits the length of the old value. */
-    struct gb_kv_op ops[2] = {{
+    ops[0] = (struct gb_kv_op){
         .kind = (enum gb_kv_op_kind)(GB_KV_INCREASE + rule->kind),
         .options = rule->sets_expiry ? GB_KV_SET_TTL : 0,
-        .key = work->edit->key,
+        .key = edit->key,
         .value = rule->kind <= GB_EDIT_DECREASE ? (struct goblin_slice){amount, 8} : rule->piece,
         .condition = rule->if_version != 0 ? GOBLIN_IF_VERSION : GOBLIN_ALWAYS,
         .number = rule->if_version,
-        .ttl_ms = gb_backend_ttl_of(work->loop, rule->expires_ms),
+        .ttl_ms = gb_backend_ttl_of(loop, rule->expires_ms),
         .flags = (uint32_t)gb_min(rule->old_bytes_max, GB_KV_BYTES_MAX),
-    }};
+    };
     ops[1] = (struct gb_kv_op){
         .kind = GB_KV_PUT,
         .options = GB_KV_SET_TTL,
-        .key = work->edit->key,
+        .key = edit->key,
         .value = rule->piece,
         .condition = GOBLIN_IF_ABSENT,
-        .ttl_ms = gb_backend_ttl_of(work->loop, rule->created_expires_ms),
+        .ttl_ms = gb_backend_ttl_of(loop, rule->created_expires_ms),
         .flags = rule->created_flags,
     };
-    work->transaction =
-        (struct gb_transaction){.request = {.ops = ops, .op_count = 1u + rule->creates},
-                                .done = on_leader_response,
-                                .arg = work};
-    int rc = gb_backend_transact(work->loop, &work->transaction);
+    return 1u + rule->creates;
+}
+
+/* Sends the edit's rule to the leader. Returns GB_PENDING or an error. */
+static int edit_at_leader(struct gb_loop *loop, struct gb_edit *edit)
+{
+    struct node_edit *work = malloc(sizeof(*work));
+    if (work == NULL) {
+        return -ENOMEM;
+    }
+    unsigned char amount[8];
+    struct gb_kv_op ops[GB_REPLICATED_EDIT_OPS];
+    size_t count = gb_backend_describe_edit(loop, edit, ops, amount);
+    *work = (struct node_edit){.edit = edit, .loop = loop};
+    work->transaction = (struct gb_transaction){
+        .request = {.ops = ops, .op_count = count}, .done = on_leader_response, .arg = work};
+    int rc = gb_backend_transact(loop, &work->transaction);
     work->transaction.request.ops = NULL;
+    if (rc != GB_PENDING) {
+        free(work);
+    }
     return rc;
 }
 
 int gb_backend_cluster_edit(struct gb_backend *backend, struct gb_loop *loop, struct gb_edit *edit)
 {
-    struct node_edit *work = malloc(sizeof(*work));
     (void)backend;
-    edit->result = -ENOMEM;
-    if (work == NULL) {
-        return edit->result;
-    }
-    *work = (struct node_edit){.edit = edit, .loop = loop};
     /* An edit without a rule runs locally, like an edit that is too large for a request. */
-    int rc = edit->rule != NULL ? edit_at_leader(work) : GOBLIN_ETOOBIG;
-    if (rc == GOBLIN_ETOOBIG) {
-        return edit_locally(work);
-    }
-    if (rc != GB_PENDING) {
-        free(work);
-        edit->result = rc;
-    }
-    return rc;
+    edit->result = edit->rule != NULL ? edit_at_leader(loop, edit) : GOBLIN_ETOOBIG;
+    return edit->result == GOBLIN_ETOOBIG ? edit_locally(loop, edit) : edit->result;
 }

@@ -191,6 +191,13 @@ int gb_backend_cluster_fence(struct gb_loop *loop, struct gb_fence *fence);
 int gb_backend_cluster_change(struct gb_backend *backend, struct gb_loop *loop,
                               struct gb_change *change);
 int gb_backend_cluster_edit(struct gb_backend *backend, struct gb_loop *loop, struct gb_edit *edit);
+size_t gb_backend_describe_edit(const struct gb_loop *loop, const struct gb_edit *edit,
+                                struct gb_kv_op ops[GB_REPLICATED_EDIT_OPS],
+                                unsigned char amount[8]);
+int gb_backend_finish_change(struct gb_loop *loop, struct gb_change *change,
+                             const struct gb_kv_response *response);
+int gb_backend_finish_edit(struct gb_loop *loop, struct gb_edit *edit,
+                           const struct gb_kv_response *response);
 /* Converts an expiry time to a TTL, because this node's clock may differ from cluster time. Returns
  * 0 for no expiry, and -1 for a time that has passed. */
 int64_t gb_backend_ttl_of(const struct gb_loop *loop, int64_t expires_ms);

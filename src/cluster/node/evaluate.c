@@ -11,7 +11,8 @@
  * code on the applied state only.
  *
  * Invariants: A request yields all of its effects or none: an error restores the open entry, the
- * overlay and the totals. All puts of one request have the same version.
+ * overlay and the totals. All puts of one request have the same version, unless
+ * GB_KV_NEXT_WRITE separates them.
  */
 #include "cluster/node/evaluate.h"
 
@@ -125,6 +126,13 @@ static int evaluate_request(struct gb_evaluation *eval)
     int status = gb_evaluate_conditions(eval);
     gb_call_set_status(eval->call, status);
     for (size_t i = 0; status == GOBLIN_OK && i < eval->request->op_count; i++) {
+        if ((eval->request->ops[i].options & GB_KV_NEXT_WRITE) != 0) {
+            /* The sender makes a declined edit in another way, before the writes after it. */
+            if (eval->declined_edits > 0) {
+                break;
+            }
+            eval->version += eval->wrote;
+        }
         int rc = gb_evaluate_op(eval, i);
         status = rc < 0 ? rc : status;
     }

@@ -14,7 +14,8 @@ struct gb_evaluation {
      * applied state. */
     bool writes;
     int64_t time_ms;
-    uint64_t version; /* the version that the request's writes get */
+    uint64_t version;        /* the version that the request's writes get */
+    unsigned declined_edits; /* with the result GOBLIN_EXISTS */
     bool wrote;
     /* Deletes that were added for expired objects before their keys were put again. */
     unsigned expired_deletes;

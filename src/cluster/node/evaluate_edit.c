@@ -54,6 +54,7 @@ int gb_evaluate_edit(struct gb_evaluation *eval, const struct gb_kv_op *op,
     /* For an edit, op->flags limits the old value's size. Beyond a limit, the result is
      * GOBLIN_EXISTS. */
     if (object->info.size > op->flags || eval->read_bytes + bytes > GB_KV_BYTES_MAX) {
+        eval->declined_edits++;
         gb_call_add_result(eval->call, &result);
         return 0;
     }
@@ -71,6 +72,7 @@ int gb_evaluate_edit(struct gb_evaluation *eval, const struct gb_kv_op *op,
         result.result = GOBLIN_OK;
         result.info.version = eval->version;
     }
+    eval->declined_edits += result.result != GOBLIN_OK;
     /* An increase or decrease returns the old value. */
     result.value = is_arithmetic ? old.value : result.value;
     gb_call_add_result(eval->call, &result);

@@ -50,6 +50,15 @@ static void encode_op(struct gb_outbuf *out, const struct gb_kv_op *op)
     gb_codec_put_sized(out, op->value);
 }
 
+/* Returns the message format that a leader needs for the operation; 0: any. */
+static unsigned format_of(const struct gb_kv_op *op)
+{
+    if ((op->options & GB_KV_NEXT_WRITE) != 0) {
+        return 4;
+    }
+    return op->kind > GB_KV_TRANSFER ? 2 : 0;
+}
+
 static void decode_op(struct gb_inbuf *in, struct gb_kv_op *op)
 {
     op->kind = (enum gb_kv_op_kind)gb_codec_get_bounded(in, 1, GB_KV_PREPEND);
@@ -124,8 +133,7 @@ int gb_call_init(struct gb_call *call, const struct gb_kv_request *request)
     }
     for (size_t i = 0; i < request->op_count; i++) {
         encode_op(out, &request->ops[i]);
-        /* Format 1 has no edit operations. */
-        call->format = request->ops[i].kind > GB_KV_TRANSFER ? 2 : call->format;
+        call->format = (unsigned)gb_max(call->format, format_of(&request->ops[i]));
     }
     return out->failed ? -ENOMEM : 0;
 }

@@ -97,6 +97,9 @@ enum gb_kv_op_option {
     GB_KV_TO_ZERO = 1u << 8,
     GB_KV_KEEP_TTL = 1u << 9,    /* PUT: an existing key keeps its expiry */
     GB_KV_KEEP_MARKS = 1u << 10, /* PUT: an existing key's marks are added to `marks` */
+    /* Any: begins the next of several pipelined writes, which has a version of its own. After an
+     * edit with the result GOBLIN_EXISTS the request ends here, with only the results so far. */
+    GB_KV_NEXT_WRITE = 1u << 11,
 };
 
 struct gb_kv_op {

@@ -73,6 +73,23 @@ struct gb_transaction {
     void *arg;
 };
 
+#define GB_REPLICATED_EDIT_OPS 2u /* the most operations for one edit */
+
+/* The two halves of gb_backend_change and gb_backend_edit, for a caller that sends several writes
+ * in one transaction (GB_KV_NEXT_WRITE). A change must have a key, and an edit a rule. */
+struct gb_batch_ops {
+    struct gb_kv_op (*describe_change)(const struct gb_loop *loop, const struct gb_change *change);
+    /* Fills in the operations, which may point to `amount`, and returns their number. */
+    size_t (*describe_edit)(const struct gb_loop *loop, const struct gb_edit *edit,
+                            struct gb_kv_op ops[GB_REPLICATED_EDIT_OPS], unsigned char amount[8]);
+    /* These take the write's part of the response, and return like gb_backend_change. Only an edit
+     * that the leader has declined can be pending. */
+    int (*finish_change)(struct gb_loop *loop, struct gb_change *change,
+                         const struct gb_kv_response *response);
+    int (*finish_edit)(struct gb_loop *loop, struct gb_edit *edit,
+                       const struct gb_kv_response *response);
+};
+
 /* ---- fences -------------------------------------------------------------------------------- */
 
 /* A fence makes reads of the local store linearizable. Once it is done, gb_backend_read,
@@ -98,6 +115,7 @@ struct gb_replicated_ops {
     /* Starts a transaction. Returns GB_PENDING, or an error (-ENOMEM, -EBUSY, or one of
      * gb_kv_check), in which case `done` is not called. */
     int (*transact)(struct gb_loop *loop, struct gb_transaction *transaction);
+    const struct gb_batch_ops *batch; /* NULL: each write needs its own transaction */
     /* Ends an active watch, even one that has lost events. No event is delivered afterwards. */
     void (*unwatch)(struct gb_loop *loop, struct gb_watch *watch);
     /* Starts a fence. Returns GOBLIN_OK if reading may start at once; otherwise like `transact`. */

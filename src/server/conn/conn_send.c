@@ -539,6 +539,16 @@ bool gb_conn_await_sends(struct gb_conn *conn, struct goblin_slice key)
     return conn->awaited != NULL;
 }
 
+bool gb_conn_is_sending(const struct gb_conn *conn, struct goblin_slice key)
+{
+    for (const struct gb_send *send = conn->sends; send != NULL; send = send->next) {
+        if (!is_final(send) && has_key(send, key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 struct gb_send *gb_conn_last_send(const struct gb_conn *conn)
 {
     return conn->sends_last;

@@ -66,6 +66,8 @@ void gb_conn_send(struct gb_conn *conn, const struct gb_send_request *request);
  * (empty: every key). Returns true if a send of that key may still read from the store. on_bytes
  * must then return 0, and gets the same bytes again when that send has finished. */
 bool gb_conn_await_sends(struct gb_conn *conn, struct goblin_slice key);
+/* Returns whether gb_conn_await_sends would wait for this key, which is not empty. */
+bool gb_conn_is_sending(const struct gb_conn *conn, struct goblin_slice key);
 
 struct gb_send *gb_conn_last_send(const struct gb_conn *conn); /* NULL: none is in progress */
 struct gb_conn *gb_send_conn(const struct gb_send *send);

@@ -156,6 +156,10 @@ enum gb_mc_cluster_action gb_mc_cluster_prepare(struct gb_mc_session *session, c
         gb_mc_session_done(session, GB_METRICS_OP_other, "FAILED");
         return GB_MC_RESPONDED;
     }
+    enum gb_mc_batching batching = gb_mc_batch_prepare(session, data, len, *used);
+    if (batching != GB_MC_BATCH_NONE) {
+        return batching == GB_MC_BATCH_PENDING ? GB_MC_WAIT : GB_MC_RUN;
+    }
     if (request->key.len > 0 && request->verb != GB_MC_MG && !reads_first(request)) {
         session->fenced_bytes = 0; /* a write: the next read needs a new fence */
     }

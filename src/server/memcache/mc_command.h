@@ -59,6 +59,9 @@ void gb_mc_gather_end(struct gb_mc_session *session);
 
 /* ---- mc_edit.c ----------------------------------------------------------------------------- */
 
+/* The longest old value that the first attempt of incr, decr or ma reads. */
+#define GB_MC_COUNTER_BYTES 64u
+
 /* Handles append, prepend, and ms in mode A or P. `value` must stay valid until the command
  * ends. */
 void gb_mc_edit_join(struct gb_mc_session *session, struct goblin_slice value);
@@ -111,5 +114,24 @@ bool gb_mc_cluster_await_keys(struct gb_mc_session *session);
 /* Calls session->next_step with the result of a change, after a fence if that step reads the
  * store. */
 void gb_mc_cluster_on_change(struct gb_mc_session *session, int result);
+
+/* ---- mc_batch.c: for sessions with `replicated` set ----------------------------------------- */
+
+enum gb_mc_batching {
+    GB_MC_BATCH_NONE,     /* the command runs on its own */
+    GB_MC_BATCH_PENDING,  /* parse the command again later */
+    GB_MC_BATCH_FINISHED, /* execute the command: its write already has a result */
+};
+
+/* Sends the current write, parsed from the first `used` bytes of `data`, together with those that
+ * follow it, unless an earlier batch has included it. */
+enum gb_mc_batching gb_mc_batch_prepare(struct gb_mc_session *session, const char *data, size_t len,
+                                        size_t used);
+/* Offer session->change or session->edit to session->batch, which must be set. They return false if
+ * the caller must pass it to the backend. */
+bool gb_mc_batch_change(struct gb_mc_session *session);
+bool gb_mc_batch_edit(struct gb_mc_session *session);
+/* Frees session->batch, if there is one. */
+void gb_mc_batch_free(struct gb_mc_session *session);
 
 #endif

@@ -15,10 +15,9 @@
 #include "base/bits.h"
 
 /* A counter's value can be long, because anything may follow the number after a blank. The first
- * attempt reads only values of up to NUMBER_BYTES, which covers nearly all counters; a longer value
+ * attempt reads only values of up to GB_MC_COUNTER_BYTES, which covers nearly all counters; a longer value
  * needs a second attempt. Like memcached, Goblin treats an item above NUMBER_ITEM_BYTES as not a
  * number. */
-#define NUMBER_BYTES      64u
 #define NUMBER_ITEM_BYTES (512 * GB_KIB)
 
 enum outcome {
@@ -59,6 +58,9 @@ static void run_edit(struct gb_mc_session *session, gb_mc_step *step)
     session->edit.awaits_listing = true;
     session->edit.done = on_edit_done;
     session->next_step = step;
+    if (session->batch != NULL && gb_mc_batch_edit(session)) {
+        return;
+    }
     int result = gb_backend_edit(session->mc_loop->loop, &session->edit);
     if (result == GB_PENDING) {
         gb_conn_pause(session->conn);
@@ -405,5 +407,5 @@ static void begin_delta(struct gb_mc_session *session, uint64_t value_bytes)
 
 void gb_mc_edit_delta(struct gb_mc_session *session)
 {
-    begin_delta(session, NUMBER_BYTES);
+    begin_delta(session, GB_MC_COUNTER_BYTES);
 }

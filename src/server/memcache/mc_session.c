@@ -155,6 +155,9 @@ void gb_mc_session_change(struct gb_mc_session *session, gb_mc_step *step)
     session->change.done = on_change_done;
     session->change.arg = session;
     session->next_step = step;
+    if (session->batch != NULL && gb_mc_batch_change(session)) {
+        return;
+    }
     int result = gb_backend_change(session->mc_loop->loop, &session->change);
     if (result == GB_PENDING) {
         gb_conn_pause(session->conn);
@@ -283,8 +286,7 @@ static void run_admin(struct gb_mc_session *session)
     }
 }
 
-/* Executes a command that is neither a storage command nor a get or gat. */
-static void run_command(struct gb_mc_session *session)
+void gb_mc_session_run(struct gb_mc_session *session)
 {
     switch (session->event.request.verb) {
     case GB_MC_MG:
@@ -399,9 +401,8 @@ static ptrdiff_t handle_storage_command(struct gb_mc_session *session,
     return (ptrdiff_t)total_len;
 }
 
-/* Returns whether the command may change objects, and must therefore wait for earlier reads.
- * flush_all has an empty key, so it waits for all of them. */
-static bool may_change(const struct gb_mc_request *request)
+/* flush_all has an empty key, so it waits for all reads. */
+bool gb_mc_session_may_change(const struct gb_mc_request *request)
 {
     switch (request->verb) {
     case GB_MC_GET:
@@ -424,7 +425,8 @@ static ptrdiff_t execute_request(struct gb_mc_session *session, const struct gb_
 {
     const struct gb_mc_request *request = &session->event.request;
     enum gb_mc_verb verb = request->verb;
-    if (may_change(request) && gb_conn_await_sends(session->conn, gb_mc_slice(request->key))) {
+    if (gb_mc_session_may_change(request) &&
+        gb_conn_await_sends(session->conn, gb_mc_slice(request->key))) {
         session->parser = *before;
         return 0;
     }
@@ -449,7 +451,7 @@ static ptrdiff_t execute_request(struct gb_mc_session *session, const struct gb_
         gb_mc_get_key(session, end > 0);
         return (ptrdiff_t)(used + end);
     }
-    run_command(session);
+    gb_mc_session_run(session);
     return (ptrdiff_t)used;
 }
 
@@ -621,6 +623,7 @@ static void on_close(struct gb_conn *conn)
 static void on_free(struct gb_conn *conn)
 {
     gb_mc_put_free(gb_conn_state(conn));
+    gb_mc_batch_free(gb_conn_state(conn));
     gb_mc_gather_end(gb_conn_state(conn));
 }
 

@@ -11,6 +11,7 @@
  *     mc_change.c    delete, md, touch, flush_all
  *     mc_gather.c    collects long values that cannot be streamed
  *     mc_cluster.c   read fences on a cluster node
+ *     mc_batch.c     shared commits for pipelined writes on a cluster node
  *     mc_stats.c, mc_dump.c, mc_watch.c, mc_auth.c: statistics, listings, events, logins
  *
  * A command runs in steps. Each step calls the backend and names the next step, which runs at once
@@ -44,6 +45,7 @@
 #define GB_MC_TOKEN_SENT 0x02u /* a client has already won */
 
 struct gb_mc_auth;
+struct gb_mc_batch;
 struct gb_mc_dump;
 struct gb_mc_gather;
 struct gb_mc_watch_batch;
@@ -145,10 +147,12 @@ struct gb_mc_session {
     const struct gb_replicated_ops *replicated; /* NULL: standalone, without rule or fence */
     struct gb_edit_rule rule;
     struct gb_fence fence;
-    uint64_t fenced_bytes; /* input bytes that had arrived when the last fence began */
-    int fence_result;      /* the result of that fence, or GB_PENDING */
-    int keys_error;        /* an error that kept a key of the current line from being read */
-    bool keys_begun;       /* in a cluster: the current key line has had a key */
+    struct gb_mc_batch *batch; /* writes that were sent ahead of their commands, or NULL */
+    uint64_t scanned_bytes;    /* input bytes in which no further batch begins */
+    uint64_t fenced_bytes;     /* input bytes that had arrived when the last fence began */
+    int fence_result;          /* the result of that fence, or GB_PENDING */
+    int keys_error;            /* an error that kept a key of the current line from being read */
+    bool keys_begun;           /* in a cluster: the current key line has had a key */
 };
 
 /* ---- mc_session.c -------------------------------------------------------------------------- */
@@ -182,6 +186,12 @@ static inline struct goblin_slice gb_mc_slice(struct gb_mc_text text)
 
 /* Executes the current storage command with its complete value. */
 void gb_mc_session_store(struct gb_mc_session *session, struct goblin_slice value);
+
+/* Executes the current command, which is neither a storage command nor a get or gat. */
+void gb_mc_session_run(struct gb_mc_session *session);
+
+/* Returns whether the command may change objects, and must therefore wait for earlier reads. */
+bool gb_mc_session_may_change(const struct gb_mc_request *request);
 
 /* Copies the text into `buffer` and points it there, so that it outlives the input. */
 void gb_mc_session_copy_text(struct gb_mc_text *text, char *buffer);
