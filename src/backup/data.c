@@ -6,9 +6,6 @@
 #include "backup/restore.h"
 #include "base/assert.h"
 
-/* Keys that a walk fetches at once. */
-#define WALK_OBJECTS 256u
-
 void gb_data_update_totals(struct gb_data *data, struct goblin_slice key,
                            const struct goblin_info *before, const struct goblin_info *after)
 {
@@ -274,82 +271,4 @@ int gb_data_read(struct gb_data *data, struct goblin_slice key, bool with_value,
                  struct gb_effect *object)
 {
     return gb_data_read_into(data->reader, &data->buffer, key, with_value, object);
-}
-
-/* ---- walking ------------------------------------------------------------------------------- */
-
-static int collect_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
-{
-    (void)info;
-    gb_codec_put_sized(arg, key);
-    return 0;
-}
-
-/* Replaces the walk's keys with the next ones from the store. */
-static int fetch_keys(struct gb_data *data, struct gb_walk *walk)
-{
-    GB_DEV_ASSERT(walk->keys_at == walk->keys.len && walk->offset == 0 && !walk->has_last_keys);
-    gb_codec_reset(&walk->keys);
-    walk->keys_at = 0;
-    int rc = goblin_iterate(data->store, &walk->cursor, WALK_OBJECTS, collect_key, &walk->keys);
-    /* The cursor is also 0 if the first bucket has failed. */
-    walk->has_last_keys = rc >= 0 && walk->cursor == 0;
-    return walk->keys.failed ? -ENOMEM : rc;
-}
-
-/* Appends the next PUT or PIECE of the current key to `out`, and moves to the next key once the
- * value is complete or the key is gone. An object that was replaced between two of its pieces is
- * read again from its start. */
-static int add_object(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *out,
-                      size_t max_bytes)
-{
-    GB_DEV_ASSERT(walk->keys_at < walk->keys.len);
-    struct gb_inbuf in = {.at = walk->keys.data + walk->keys_at,
-                          .left = walk->keys.len - walk->keys_at};
-    struct gb_effect object;
-    int rc = gb_data_read_piece(data, gb_codec_get_sized(&in), walk->offset, max_bytes, &object);
-    if (rc < 0) {
-        return rc;
-    }
-    walk->offset = 0;
-    if (rc == GOBLIN_OK && object.offset > 0 && object.info.version != walk->version) {
-        return rc;
-    }
-    if (rc == GOBLIN_OK) {
-        gb_effect_encode(out, &object);
-        walk->version = object.info.version;
-        walk->offset = gb_effect_ends_value(&object) ? 0 : object.offset + object.value.len;
-    }
-    if (walk->offset == 0) {
-        walk->keys_at = walk->keys.len - in.left;
-    }
-    return out->failed ? -ENOMEM : rc;
-}
-
-struct goblin_slice gb_data_walk_key(const struct gb_walk *walk)
-{
-    struct gb_inbuf in = gb_codec_reader(gb_codec_slice(&walk->keys));
-    (void)gb_codec_get_raw(&in, walk->keys_at);
-    return gb_codec_get_sized(&in);
-}
-
-void gb_data_walk_skip(struct gb_walk *walk)
-{
-    GB_DEV_ASSERT(walk->keys_at < walk->keys.len);
-    walk->keys_at += sizeof(uint32_t) + gb_data_walk_key(walk).len;
-    walk->offset = 0;
-    walk->ended = walk->has_last_keys && walk->keys_at == walk->keys.len;
-}
-
-int gb_data_walk(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *out, size_t bytes)
-{
-    const size_t first_len = out->len;
-    int rc = 0;
-    while (rc >= 0 && !walk->ended && out->len < first_len + bytes &&
-           (out->len == first_len || data->should_stop == NULL || !data->should_stop(data->arg))) {
-        rc = walk->keys_at == walk->keys.len ? fetch_keys(data, walk)
-                                             : add_object(data, walk, out, bytes);
-        walk->ended = walk->has_last_keys && walk->keys_at == walk->keys.len;
-    }
-    return rc < 0 ? rc : 0;
 }

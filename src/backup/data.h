@@ -31,8 +31,6 @@ struct gb_data {
     struct gb_data_partial pieces;
     /* Called before each change of an object. May be NULL. */
     void (*on_change)(void *arg, const struct gb_effect *effect);
-    /* Returns true to end a gb_data_walk early. May be NULL. */
-    bool (*should_stop)(void *arg);
     void *arg;
 };
 
@@ -69,28 +67,5 @@ int gb_data_read_into(struct goblin_reader *reader, struct gb_outbuf *buffer,
  * length from `offset` on. A value that does not extend beyond `offset` is read from its start. */
 int gb_data_read_piece(struct gb_data *data, struct goblin_slice key, uint64_t offset,
                        size_t max_bytes, struct gb_effect *piece);
-
-/* A resumable walk over a store that may change meanwhile. It visits every object that exists
- * throughout. Zero it before use, and free `keys` afterwards. */
-struct gb_walk {
-    uint64_t cursor;
-    /* The last keys found, with their lengths; those from keys_at on are unread. */
-    struct gb_outbuf keys;
-    size_t keys_at;
-    uint64_t offset;    /* bytes already read of the value of the key at keys_at */
-    uint64_t version;   /* that value's version, while `offset` is not 0 */
-    bool has_last_keys; /* no keys follow those in `keys` */
-    bool ended;
-};
-
-/* Appends about `bytes` bytes of effects to `out`, or fewer at the end of the walk: PUTs, and
- * PIECEs of values that are longer than `bytes`. If `should_stop` returns true, it stops early, but
- * only after it has appended something. Returns 0 or an error. After a failed read, the walk stays
- * at that object. */
-int gb_data_walk(struct gb_data *data, struct gb_walk *walk, struct gb_outbuf *out, size_t bytes);
-/* Returns the key of the object at which the walk has failed. */
-struct goblin_slice gb_data_walk_key(const struct gb_walk *walk);
-/* Moves the walk past that object. */
-void gb_data_walk_skip(struct gb_walk *walk);
 
 #endif

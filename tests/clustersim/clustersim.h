@@ -38,7 +38,8 @@ struct clustersim_options {
     X(writes) X(reads) X(lease_reads) X(unknown) X(retries) X(crashes) X(elections) X(copies) \
     X(damages) X(changes) X(repairs) X(long_writes) X(locks) X(expiries) X(counts) X(events) \
     X(idle_spells) X(wipes) X(rollbacks) X(quota_refusals) X(refusals) X(recoveries) X(restores) \
-    X(ranges) X(renewals) X(prefix_events) X(outages) X(lost_values) X(archived_appends)
+    X(ranges) X(renewals) X(prefix_events) X(outages) X(lost_values) X(archived_appends) \
+    X(fetches) X(resumed_copies)
 /* clang-format on */
 
 struct clustersim_result {

@@ -121,6 +121,18 @@ static void begin_sync(void *arg, enum gb_node_store store)
         machine->syncs[store].sync_at_ms + (int64_t)world_below(world, 3);
 }
 
+static void start_job(void *arg, enum gb_node_job kind)
+{
+    struct machine *machine = arg;
+    struct world *world = machine->world;
+    uint64_t most_ms = world->rough && world_one_in(world, 10) ? WORLD_ELECTION_MS / 2 : 2;
+    GB_ASSERT(machine->jobs[kind].end_at_ms == 0);
+    machine->jobs[kind].run_at_ms = world->now_ms + (int64_t)world_below(world, most_ms);
+    machine->jobs[kind].end_at_ms =
+        machine->jobs[kind].run_at_ms + (int64_t)world_below(world, most_ms);
+    world->result->fetches += kind == GB_JOB_FETCH;
+}
+
 static void answer(void *arg, struct gb_call *call)
 {
     (void)arg;
@@ -176,6 +188,13 @@ static void log_line(void *arg, enum goblin_log_level level, const char *text, b
     struct machine *machine = arg;
     world_trace(machine->world, "node %llu: %s", (unsigned long long)machine->id, text);
     machine->ended |= fatal;
+    bool resumes = strstr(text, "continuing the copy") != NULL;
+    if (resumes || strstr(text, "receiving a copy") != NULL) {
+        const struct machine *source = world_machine(machine->world, machine->node->copy_in.source);
+        machine->copy_is_hurt =
+            (resumes && machine->copy_is_hurt) || (source != NULL && source->hurt);
+        machine->world->result->resumed_copies += resumes;
+    }
     if (strstr(text, "new id") != NULL && machine->world->mistakes == 0) {
         world_fail(machine->world, "node %llu, without a mistake: %s",
                    (unsigned long long)machine->id, text);
@@ -218,8 +237,8 @@ void machine_start(struct machine *machine)
     struct gb_node_options options = world->node;
     options.election_ms = machine->election_ms != 0 ? machine->election_ms : options.election_ms;
     options.host = (struct gb_node_host){
-        machine, is_connected, can_send,    send_message, begin_sync, answer, is_busy,
-        changed, passed,       set_members, log_line,     NULL,       now_us, NULL};
+        machine, is_connected, can_send, send_message, begin_sync, answer, is_busy,  changed,
+        passed,  set_members,  log_line, NULL,         now_us,     NULL,   start_job};
     if (machine->resized.bytes != 0) {
         options.capacity = options.offered = machine->resized;
     }
@@ -268,6 +287,7 @@ void machine_crash(struct machine *machine, bool power)
         }
         machine->syncs[store].sync_at_ms = machine->syncs[store].tell_at_ms = 0;
     }
+    memset(machine->jobs, 0, sizeof(machine->jobs));
     simdisk_restart(machine->disk);
     for (unsigned kind = 0; kind < SIMDISK_KINDS; kind++) {
         simdisk_cut_at_nth(machine->disk, (enum simdisk_kind)kind, 0);
@@ -292,6 +312,24 @@ static void go_on_syncing(struct machine *machine, enum gb_node_store store)
     }
 }
 
+/* The store changes both before a job reads it and before the node gets the result. A job's reads
+ * take a quarter of their time, since they overlap. */
+static void continue_job(struct machine *machine, enum gb_node_job kind)
+{
+    int64_t now = machine->world->now_ms;
+    if (machine->jobs[kind].run_at_ms != 0 && machine->jobs[kind].run_at_ms <= now) {
+        int64_t began_us = now_us(machine);
+        gb_node_run_job(machine->node, kind);
+        machine->jobs[kind].run_at_ms = 0;
+        machine->jobs[kind].end_at_ms += (now_us(machine) - began_us) / 4000;
+    }
+    if (machine->jobs[kind].end_at_ms != 0 && machine->jobs[kind].end_at_ms <= now) {
+        machine->jobs[kind].end_at_ms = 0;
+        machine->has_events = true;
+        gb_node_end_job(machine->node, kind);
+    }
+}
+
 void machine_turn(struct machine *machine)
 {
     struct world *world = machine->world;
@@ -299,6 +337,9 @@ void machine_turn(struct machine *machine)
     machine_set_time(machine);
     go_on_syncing(machine, GB_NODE_JOURNAL);
     go_on_syncing(machine, GB_NODE_DATA);
+    for (unsigned kind = 0; kind < GB_NODE_JOBS; kind++) {
+        continue_job(machine, (enum gb_node_job)kind);
+    }
     if (world->now_ms % 16 == 0) { /* the cleaners' probes */
         gb_health_probe_round(machine->stores[GB_NODE_JOURNAL]);
         gb_health_probe_round(machine->stores[GB_NODE_DATA]);
@@ -321,7 +362,7 @@ void machine_turn(struct machine *machine)
         /* A leader that cannot get ready gives its store unverified, with any damage. */
         const struct machine *source = world_machine(world, machine->node->copy_in.source);
         world->result->copies++;
-        machine->hurt = source != NULL && source->hurt;
+        machine->hurt = machine->copy_is_hurt || (source != NULL && source->hurt);
     }
     world->result->repairs += machine->node->counts.repairs - machine->repairs;
     machine->repairs = machine->node->counts.repairs;

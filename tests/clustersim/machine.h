@@ -37,14 +37,15 @@ struct machine {
     struct goblin *stores[2]; /* by enum gb_node_store */
     struct gb_node *node;     /* NULL: down */
     struct gb_view view;
-    bool ended;     /* by itself */
-    bool doomed;    /* its disk is to fail */
-    bool hurt;      /* its data has lost a key, and it has not had a copy since */
-    bool member;    /* at some time */
-    bool barred;    /* it was wiped or rolled back, and must not serve again */
-    bool scripted;  /* a test speaks for it, so it counts as connected */
-    bool empty;     /* when it last ran, it was in the middle of a copy */
-    bool unordered; /* a test has dropped its ordered keys */
+    bool ended;        /* by itself */
+    bool doomed;       /* its disk is to fail */
+    bool hurt;         /* its data has lost a key, and it has not had a copy since */
+    bool copy_is_hurt; /* so was a source of its latest copy */
+    bool member;       /* at some time */
+    bool barred;       /* it was wiped or rolled back, and must not serve again */
+    bool scripted;     /* a test speaks for it, so it counts as connected */
+    bool empty;        /* when it last ran, it was in the middle of a copy */
+    bool unordered;    /* a test has dropped its ordered keys */
     bool has_events;
     int64_t heard_ms; /* its last message */
     int64_t up_at_ms; /* of one that is down or paused */
@@ -57,6 +58,10 @@ struct machine {
         int64_t tell_at_ms;
         int result;
     } syncs[2];
+    struct {
+        int64_t run_at_ms; /* 0: none is due */
+        int64_t end_at_ms;
+    } jobs[GB_NODE_JOBS];
     struct {
         unsigned kinds; /* of operations that fail now; 0: none */
         int64_t until_ms;

@@ -9,12 +9,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <goblin/scan.h>
-
 #include "base/assert.h"
 #include "base/macros.h"
 #include "cluster/host/run.h"
-#include "server/loop/work.h"
 
 /* ---- fences -------------------------------------------------------------------------------- */
 
@@ -78,56 +75,6 @@ static void on_transaction_done(struct gb_local_call *local_call)
     transaction->done(transaction, &response);
     gb_call_scratch_free(&scratch);
     gb_local_call_destroy(local_call);
-}
-
-/* ---- ranges -------------------------------------------------------------------------------- */
-
-/* A job that scans one key on a worker before a range is sent to the node. A store's first scan
- * sorts all its keys, which on the node's thread would delay heartbeats. */
-struct sort_job {
-    struct gb_job job; /* must be first */
-    struct gb_local_call *local_call;
-    int result;
-};
-
-static int skip_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
-{
-    (void)arg;
-    (void)key;
-    (void)info;
-    return 0;
-}
-
-static void sort_keys(struct gb_job *job)
-{
-    struct sort_job *sort_job = (void *)job;
-    sort_job->result = goblin_scan(sort_job->local_call->cluster->data,
-                                   &(struct goblin_range){.limit = 1}, skip_key, NULL);
-}
-
-/* Sends the range to the node after the worker's scan. Runs on the loop. */
-static void send_range(struct gb_job *job)
-{
-    struct sort_job *sort_job = (void *)job;
-    struct gb_local_call *local_call = sort_job->local_call;
-    int rc = sort_job->result < 0 ? GOBLIN_EUNORDERED : gb_local_call_send(local_call);
-    free(sort_job);
-    if (rc != GB_PENDING) {
-        gb_call_set_status(&local_call->call, rc);
-        on_transaction_done(local_call);
-    }
-}
-
-static int begin_range(struct gb_local_call *local_call)
-{
-    struct sort_job *sort_job = malloc(sizeof(*sort_job));
-    if (sort_job == NULL) {
-        return -ENOMEM;
-    }
-    *sort_job =
-        (struct sort_job){.job = {.run = sort_keys, .done = send_range}, .local_call = local_call};
-    gb_work_submit(local_call->loop->work, local_call->loop, &sort_job->job);
-    return GB_PENDING;
 }
 
 /* ---- reading one key on the loop ------------------------------------------------------------ */
@@ -332,10 +279,12 @@ int gb_backend_transact(struct gb_loop *loop, struct gb_transaction *transaction
         struct gb_watch *watch = transaction->watch;
         local_call->watcher =
             watch->internal != NULL ? watch->internal : gb_watch_create(loop, watch, request);
+        local_call->call.watch =
+            watch->internal != NULL ? GB_CALL_CONTINUES_WATCH : GB_CALL_STARTS_WATCH;
         rc = local_call->watcher == NULL ? -ENOMEM : 0;
     }
     if (rc == 0) {
-        rc = request->range != NULL ? begin_range(local_call) : gb_local_call_send(local_call);
+        rc = gb_local_call_send(local_call);
     }
     if (rc != GB_PENDING) {
         drop_new_watcher(local_call);

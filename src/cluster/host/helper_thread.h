@@ -1,6 +1,6 @@
 /*
  * A thread that runs one blocking function on request, so that its owner never blocks. The node's
- * thread uses helper threads for syncs, and the stall monitor uses one for its probe.
+ * thread uses helper threads for syncs and jobs, and the stall monitor uses one for its probe.
  *
  * Threads: one owner calls all these functions. From gb_helper_thread_begin until
  * gb_helper_thread_poll returns true, `arg` belongs to the running function.

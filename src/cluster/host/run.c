@@ -23,9 +23,10 @@
 #include "cluster/peer/peers.h"
 
 /* The size at which the node closes a log entry or a message. */
-#define BATCH_BYTES (64 * GB_KIB)
-#define EXPIRED_MAX 40000u /* expired keys that one range may skip, which takes about 20 ms */
-#define EXIT_FAILED 3      /* the same exit status as for any other error of a store */
+#define BATCH_BYTES  (64 * GB_KIB)
+#define EXPIRED_MAX  40000u /* expired keys that one range may skip, which takes about 20 ms */
+#define READ_THREADS 8u
+#define EXIT_FAILED  3 /* the same exit status as for any other error of a store */
 
 int64_t gb_run_now_ms(void)
 {
@@ -128,6 +129,11 @@ static int64_t now_us(void *arg)
 static void begin_sync(void *arg, enum gb_node_store store)
 {
     gb_helper_thread_begin(&((struct gb_cluster *)arg)->syncs[store]);
+}
+
+static void start_job(void *arg, enum gb_node_job kind)
+{
+    gb_helper_thread_begin(&((struct gb_cluster *)arg)->jobs[kind].helper);
 }
 
 static void on_changed(void *arg, const struct gb_effect *effect)
@@ -261,9 +267,9 @@ static void publish_status(struct gb_cluster *cluster)
     gb_summary_write(&cluster->summary, &summary, cluster->options.dir);
 }
 
-/* Gives the node the time, followed by this tick's events: finished syncs, peer messages, local
- * calls and the server's requests. `last` closes the queue of local calls. The clock is read after
- * all of this tick's messages and calls have arrived; leases depend on that order. */
+/* Gives the node the time, followed by this tick's events: finished syncs and jobs, peer messages,
+ * local calls and the server's requests. `last` closes the queue of local calls. The clock is read
+ * after all of this tick's messages and calls have arrived; leases depend on that order. */
 static void deliver_events(struct gb_cluster *cluster, bool last)
 {
     struct gb_call *calls = gb_local_call_take_all(cluster, last);
@@ -272,6 +278,12 @@ static void deliver_events(struct gb_cluster *cluster, bool last)
         int result = 0;
         if (gb_helper_thread_poll(&cluster->syncs[store], &result)) {
             gb_node_synced(cluster->node, (enum gb_node_store)store, result);
+        }
+    }
+    for (struct gb_job_thread *job = cluster->jobs; job < cluster->jobs + GB_NODE_JOBS; job++) {
+        int result = 0;
+        if (gb_helper_thread_poll(&job->helper, &result)) {
+            gb_node_end_job(cluster->node, job->kind);
         }
     }
     gb_peers_deliver(cluster->peers);
@@ -323,6 +335,7 @@ static void *run_node(void *arg)
             gb_placement_tick(cluster);
             publish_status(cluster);
             update_founding(cluster);
+            cluster->stall.read_wait_ms = gb_node_read_wait_ms(cluster->node);
         }
         /* Show the stall monitor that this thread is making progress. */
         cluster->stall.ticks++;
@@ -337,13 +350,36 @@ static int sync_store(void *arg)
     return goblin_sync(arg);
 }
 
+static int run_job(void *arg)
+{
+    const struct gb_job_thread *job = arg;
+    gb_node_run_job(job->node, job->kind);
+    return 0;
+}
+
+static int start_job_threads(struct gb_cluster *cluster)
+{
+    static const char *const names[GB_NODE_JOBS] = {"goblin-fetch", "goblin-copy", "goblin-backup",
+                                                    "goblin-sort"};
+    int rc = 0;
+    for (unsigned kind = 0; rc == 0 && kind < GB_NODE_JOBS; kind++) {
+        struct gb_job_thread *job = &cluster->jobs[kind];
+        *job = (struct gb_job_thread){
+            .helper = {.run = run_job, .arg = job, .wake_fd = cluster->wake_fd},
+            .node = cluster->node,
+            .kind = (enum gb_node_job)kind};
+        rc = gb_helper_thread_start(&job->helper, names[kind]);
+    }
+    return rc;
+}
+
 static int create_node(struct gb_cluster *cluster, struct goblin_error *error)
 {
     const struct gb_layout_plan *plan = &cluster->plan;
     struct gb_node_options options = {
         .host = {cluster, is_connected, can_send, send_message, begin_sync, gb_local_call_complete,
                  gb_run_is_busy, on_changed, on_entry_applied, set_members, log_node_message,
-                 wait_for_disk, now_us, flush_peers},
+                 wait_for_disk, now_us, flush_peers, start_job},
         .journal = cluster->journal,
         .data = cluster->data,
         .view = &cluster->view,
@@ -358,6 +394,7 @@ static int create_node(struct gb_cluster *cluster, struct goblin_error *error)
         .retained_bytes = plan->retained_bytes,
         .window_bytes = plan->window_bytes,
         .batch_bytes = BATCH_BYTES,
+        .read_threads = READ_THREADS,
         .range_expired_max = EXPIRED_MAX,
     };
     if (getrandom(&options.seed, sizeof(options.seed), 0) != (ssize_t)sizeof(options.seed)) {
@@ -435,6 +472,7 @@ int gb_run_start(struct gb_cluster *cluster, struct goblin_error *error)
         rc = gb_helper_thread_start(helper, names[store]);
     }
     rc = rc < 0 ? rc : create_node(cluster, error);
+    rc = rc < 0 ? rc : start_job_threads(cluster);
     if (rc >= 0) {
         publish_status(cluster);
         rc = create_peers(cluster, error);
@@ -455,6 +493,9 @@ void gb_run_stop(struct gb_cluster *cluster)
     gb_stall_stop(&cluster->stall);
     gb_helper_thread_stop(&cluster->syncs[GB_NODE_JOURNAL]);
     gb_helper_thread_stop(&cluster->syncs[GB_NODE_DATA]);
+    for (unsigned kind = 0; kind < GB_NODE_JOBS; kind++) {
+        gb_helper_thread_stop(&cluster->jobs[kind].helper);
+    }
     gb_node_destroy(cluster->node);
     cluster->node = NULL;
     if (cluster->peers != NULL) {

@@ -70,6 +70,13 @@ struct gb_watch_entry {
     uint64_t events;
 };
 
+/* The thread for one kind of the node's jobs. */
+struct gb_job_thread {
+    struct gb_helper_thread helper;
+    struct gb_node *node;
+    enum gb_node_job kind;
+};
+
 struct gb_cluster {
     struct gb_backend backend; /* must be first */
     struct gb_cluster_options options;
@@ -120,6 +127,7 @@ struct gb_cluster {
     /* The data store lacked keys at the start, and the node has not been ready since. */
     bool lacks_keys;
     struct gb_helper_thread syncs[2]; /* indexed by enum gb_node_store */
+    struct gb_job_thread jobs[GB_NODE_JOBS];
 };
 
 static inline struct gb_cluster *gb_run_cluster_of(struct gb_backend *backend)

@@ -108,7 +108,7 @@ static enum gb_stall_cause find_cause_locked(struct gb_cluster *cluster,
         stall->cause = GB_STALL_NONE;
     }
     stall->seen_ticks = ticks;
-    if (durations->probe_ms >= limit_ms) {
+    if (durations->probe_ms >= limit_ms || stall->read_wait_ms >= limit_ms) {
         return GB_STALL_READ;
     }
     (void)pthread_mutex_lock(&cluster->lock);

@@ -28,7 +28,7 @@ enum gb_stall_cause {
     GB_STALL_NONE,
     GB_STALL_TICK,  /* the node's thread does not finish its tick */
     GB_STALL_SYNC,  /* a sync does not finish, as the node reports in its status */
-    GB_STALL_READ,  /* the probe's read does not return */
+    GB_STALL_READ,  /* a read of the probe or of a job does not return */
     GB_STALL_SPOOL, /* a job on a spool file is overdue */
 };
 
@@ -60,7 +60,8 @@ struct gb_stall {
     bool stopping;
     struct gb_probe probe;
 
-    _Atomic uint64_t ticks; /* the number of ticks that the node's thread has finished */
+    _Atomic uint64_t ticks;       /* the number of ticks that the node's thread has finished */
+    _Atomic int64_t read_wait_ms; /* gb_node_read_wait_ms as of the latest tick */
 };
 
 void gb_stall_init(struct gb_stall *stall);

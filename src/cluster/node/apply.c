@@ -59,6 +59,7 @@ void gb_apply_set_ready(struct gb_node *node, bool ready)
     GB_DEV_ASSERT((node->view->epoch % 2 == 1) == ready);
     if (!ready) {
         node->leading.evaluating = false;
+        gb_value_cache_invalidate(&node->fetches.values);
         node->options.host.changed(node->options.host.arg, NULL);
     }
 }
@@ -180,6 +181,8 @@ void gb_apply_synced(struct gb_node *node)
     node->data_sync = GB_DATA_SYNC_NONE;
     if (purpose == GB_DATA_SYNC_COPY) {
         gb_copy_synced(node);
+    } else if (purpose == GB_DATA_SYNC_PROGRESS) {
+        gb_copy_save_progress(node);
     } else if (purpose == GB_DATA_SYNC_SNAPSHOT) {
         GB_ASSERT(node->next_snapshot.index > node->journal.head.snapshot.index);
         node->journal.head.snapshot = node->next_snapshot;
@@ -213,24 +216,6 @@ static void maybe_snapshot(struct gb_node *node)
 }
 
 /* ---- applying ------------------------------------------------------------------------------ */
-
-int gb_apply_add_effects(struct gb_node *node, uint64_t *index, size_t bytes)
-{
-    GB_ASSERT(*index + 1 >= gb_journal_oldest(&node->journal));
-    while (*index < node->applied.index && node->body.len < bytes) {
-        struct gb_message_entry entry;
-        if (!gb_journal_outage_read(node, *index + 1, &entry)) {
-            return GB_KV_EREAD;
-        }
-        ++*index;
-        if (entry.type == GB_ENTRY_EFFECTS) {
-            struct gb_inbuf in = gb_codec_reader(entry.payload);
-            (void)gb_codec_get_raw(&in, GB_STATE_BYTES);
-            gb_codec_put_raw(&node->body, gb_codec_get_raw(&in, in.left));
-        }
-    }
-    return 0;
-}
 
 /* Applies one entry, and advances node->applied even if that fails. Returns 0 or an error. */
 static int apply_entry(struct gb_node *node, const struct gb_message_entry *entry)

@@ -4,13 +4,12 @@
  * Problem: A backup must show the data at one moment, but the store has no snapshots and writes
  * must not wait.
  *
- * Method: Each page has the effects applied since the previous page, followed by the next objects
- * of a walk over the store. The journal therefore need only reach back one page, and a client that
- * disappears costs nothing. The walk waits for the repair of a damaged value. A key whose value is
- * lost is omitted: the last page counts it as lost, and has the totals without it (ADR 45).
+ * Method: Each page has the next part of an export (export.c), which is read while the client takes
+ * the previous page. The journal therefore need only reach back one page, and a client that
+ * disappears costs the memory of one. The walk waits for the repair of a damaged value. A key whose
+ * value is lost is omitted: the last page counts it as lost, and has the totals without it (ADR 45).
  *
  * Invariants: Applying all pages in order to an empty store gives the totals of the last page.
- * Objects are added only after the effects have caught up with the applied index.
  */
 #include <errno.h>
 #include <string.h>
@@ -18,7 +17,7 @@
 #include "backup/backup.h"
 #include "base/assert.h"
 #include "base/rng.h"
-#include "cluster/node/slice.h"
+#include "cluster/node/export.h"
 
 /* Size limits for a page's effects and for its objects, in units of batch_bytes. Nothing more is
  * added once a limit is reached. */
@@ -28,11 +27,14 @@
 static void begin_backup(struct gb_node *node)
 {
     struct gb_backup_source *backup = &node->backup;
-    gb_codec_free(&backup->walk.keys);
+    const struct gb_store_walk walk = {.piece_bytes = OBJECT_BATCHES * node->options.batch_bytes,
+                                       .sections = 1};
+    bool began =
+        gb_export_begin(node, &node->backup_export, &walk, gb_apply_boundary(node)->index, true);
+    GB_ASSERT(began);
     gb_codec_free(&backup->omitted);
     *backup = (struct gb_backup_source){.id = gb_rng_mix(node->next_id++) | 1,
-                                        .epoch = node->view->epoch,
-                                        .index = gb_apply_boundary(node)->index};
+                                        .epoch = node->view->epoch};
 }
 
 /* Returns the number with which the client requests the next page. It is never 0, which requests a
@@ -74,7 +76,7 @@ static void omit_lost_object(struct gb_node *node, struct goblin_slice key)
     gb_effect_encode(&node->body, &removal);
     forget_omitted(&backup->omitted, key);
     gb_codec_put_sized(&backup->omitted, key);
-    gb_data_walk_skip(&backup->walk);
+    gb_store_walk_skip(&node->backup_export.walk);
 }
 
 /* Subtracts the omitted objects from the last page's totals, and adds an effect that counts the
@@ -99,19 +101,20 @@ static void account_for_omitted(struct gb_node *node, struct gb_state *state)
 
 /* ---- pages --------------------------------------------------------------------------------- */
 
-/* Adds the next objects of the walk to node->body. Returns 0, GB_KV_EUNAVAILABLE if the next object
- * is being repaired, GB_KV_EREAD or -ENOMEM. */
+/* Adds the next part of the export to node->body. Returns 0, GB_KV_EUNAVAILABLE if the next object
+ * is being read or repaired, GB_KV_EREAD or -ENOMEM. */
 static int add_objects(struct gb_node *node)
 {
-    GB_DEV_ASSERT(node->backup.index == node->applied.index);
     struct gb_backup_source *backup = &node->backup;
-    gb_slice_begin(node, gb_slice_bulk_us(node));
-    int rc = gb_data_walk(&node->data, &backup->walk, &node->body,
-                          OBJECT_BATCHES * node->options.batch_bytes);
-    if (rc == 0 || node->body.failed || backup->walk.keys.failed) {
+    struct gb_export *export = &node->backup_export;
+    if (!gb_export_advance(node, export)) {
+        return GB_KV_EUNAVAILABLE;
+    }
+    int rc = gb_export_take(node, export, LOG_BATCHES * node->options.batch_bytes);
+    if (rc == 0 || rc == GB_KV_EREAD || rc == -ENOMEM) {
         return rc;
     }
-    const struct goblin_slice key = gb_data_walk_key(&backup->walk);
+    const struct goblin_slice key = gb_store_walk_key(&export->walk);
     rc = gb_repair_queue_report(&node->view->repairs, key, rc);
     if (rc != GOBLIN_ECORRUPT) {
         return rc;
@@ -125,32 +128,35 @@ static int add_objects(struct gb_node *node)
 static int add_page(struct gb_node *node, struct gb_outbuf *out)
 {
     struct gb_backup_source *backup = &node->backup;
-    uint64_t batch_bytes = node->options.batch_bytes;
+    struct gb_export *export = &node->backup_export;
     gb_codec_reset(&node->body);
     /* The first page records the offset from cluster time to the wall clock. */
     if (backup->pages == 0 && node->clock.majority_offset_ms != 0) {
         const struct gb_effect offset = gb_backup_offset_effect(node->clock.majority_offset_ms);
         gb_effect_encode(&node->body, &offset);
     }
-    int rc = gb_apply_add_effects(node, &backup->index, LOG_BATCHES * batch_bytes);
-    if (rc == 0 && node->body.len < LOG_BATCHES * batch_bytes) {
-        rc = add_objects(node);
-    }
+    int rc = add_objects(node);
     /* Wait for a repair only if the page would be empty, and is not the first. */
-    if (rc == GB_KV_EUNAVAILABLE && node->body.len == 0 && backup->pages > 0) {
+    if (export->state == GB_EXPORT_READING ||
+        (rc == GB_KV_EUNAVAILABLE && node->body.len == 0 && backup->pages > 0)) {
         return rc;
     }
     rc = rc == GB_KV_EUNAVAILABLE ? 0 : rc;
     struct gb_backup_page page = {
         .id = backup->id, .number = backup->pages++, .state = node->applied.state};
-    bool last = backup->walk.ended && backup->index == node->applied.index;
+    bool last = export->state == GB_EXPORT_COMPLETE;
     if (last) {
         account_for_omitted(node, &page.state);
     }
     page.effects = gb_codec_slice(&node->body);
     page.next = last ? 0 : next_token(backup);
-    backup->id = last || rc < 0 ? 0 : backup->id;
     gb_backup_encode(out, &page);
+    if (last || rc < 0) {
+        backup->id = 0;
+        gb_export_end(node, export);
+    } else {
+        (void)gb_export_advance(node, export);
+    }
     return node->body.failed || out->failed ? -ENOMEM : rc;
 }
 
@@ -162,29 +168,32 @@ static const char *check_token(const struct gb_node *node, uint64_t token)
         return "the backup was interrupted: the node's disk failed a read, the node restarted or "
                "repaired its data, or another backup began";
     }
-    return backup->index + 1 < gb_journal_oldest(&node->journal)
+    return node->backup_export.index + 1 < gb_journal_oldest(&node->journal)
                ? "the backup fell too far behind the cluster's writes"
                : NULL;
 }
 
 void gb_backup_source_serve(struct gb_node *node, struct gb_call *call)
 {
-    GB_DEV_ASSERT(node->ready);
+    GB_DEV_ASSERT(node->ready && !node->jobs[GB_JOB_BACKUP].running);
     struct gb_kv_admin admin;
     struct gb_outbuf page = {.data = NULL};
     (void)gb_call_decode_admin(&admin, gb_codec_slice(&call->request));
-    /* The request carries the token in member.id. */
-    const char *why = admin.member.id == 0 ? NULL : check_token(node, admin.member.id);
+    /* The request carries the token in member.id. That of the first page is kept in the call. */
+    if (admin.member.id == 0 && call->backup_token == 0) {
+        begin_backup(node);
+        call->backup_token = (uint32_t)next_token(&node->backup);
+    }
+    const char *why =
+        check_token(node, admin.member.id != 0 ? admin.member.id : call->backup_token);
     if (why != NULL) {
         gb_route_respond_error(node, call, -EINVAL, why);
         return;
     }
-    if (admin.member.id == 0) {
-        begin_backup(node);
-    }
     int rc = add_page(node, &page);
     if (rc == GB_KV_EUNAVAILABLE) {
-        call->not_before_ms = node->now_ms + GB_NODE_TICK_MS;
+        call->not_before_ms =
+            node->now_ms + (node->jobs[GB_JOB_BACKUP].running ? 0 : GB_NODE_TICK_MS);
         gb_route_push(&node->reads.unapplied, call);
         return;
     }

@@ -2,9 +2,12 @@
  * Requests and receives a full copy of the data, at a node that is new, damaged or behind the
  * leader's journal. copy_send.c describes the method.
  *
- * The first chunk clears the store. Chunks are numbered; after a lost chunk, the copy stalls and
- * starts again. After the last chunk the store is synced, and the node can install the leader's
- * snapshot or continue from its own.
+ * The first chunk clears the store, unless it resumes an interrupted copy. Chunks are numbered;
+ * after a lost chunk, the copy stalls and is requested again. After the last chunk the store is
+ * synced, and the node can install the leader's snapshot or continue from its own.
+ *
+ * Each request names the complete sections and the last entry whose effects have arrived. The
+ * journal records both after each sync of the store, so any source can continue, also after a crash.
  *
  * Each key arrives with the value that it had at the last chunk's index or at some later moment.
  * Replaying the log from any snapshot up to that index makes the store consistent.
@@ -19,6 +22,15 @@
 #define TRANSFER_ELECTIONS 3
 /* The store is synced after this many times batch_bytes, so that the final sync is short. */
 #define SYNC_BATCHES       256u
+
+void gb_copy_receive_init(struct gb_node *node)
+{
+    struct gb_copy_in *copy = &node->copy_in;
+    /* An empty store may have been deleted since. */
+    if (node->journal.head.data_is_empty && node->data.totals.keys > 0) {
+        copy->reached = copy->saved = gb_journal_get_copy(&node->journal);
+    }
+}
 
 bool gb_copy_has_stalled(const struct gb_node *node, int64_t progress_ms)
 {
@@ -93,10 +105,12 @@ static void request_copy(struct gb_node *node)
     if (copy->complete) {
         return;
     }
-    if (copy->chunks > 0 && !gb_copy_has_stalled(node, copy->progress_ms)) {
+    bool is_deposed =
+        copy->chunks > 0 && gb_route_reaches_leader(node) && copy->source != node->leader;
+    if (copy->chunks > 0 && !is_deposed && !gb_copy_has_stalled(node, copy->progress_ms)) {
         return;
     }
-    /* Abandon a copy that has stalled, or a request that is no longer needed. */
+    /* Abandon a copy that has stalled or lost its source, or a request that is no longer needed. */
     if (copy->chunks > 0 || !needs_copy(node)) {
         copy->id = 0;
         copy->chunks = 0;
@@ -115,29 +129,53 @@ static void request_copy(struct gb_node *node)
     copy->progress_ms = node->now_ms;
     const struct gb_message message = {
         .type = GB_MESSAGE_ASK_COPY,
-        .flags = gb_contacts_format(node, copy->source) > 1 ? GB_MESSAGE_LOGGED | GB_MESSAGE_DAMAGE
-                                                            : GB_MESSAGE_DAMAGE,
+        .flags = gb_contacts_format(node, copy->source) > 1
+                     ? GB_MESSAGE_LOGGED | GB_MESSAGE_DAMAGE | GB_MESSAGE_RESUME
+                     : GB_MESSAGE_DAMAGE,
         .id = copy->id,
-        .hint = node->journal.head.snapshot.index,
+        .resume_index = copy->reached.index,
+        .sections = copy->reached.sections,
+        .snapshot_index = node->journal.head.snapshot.index,
     };
     gb_node_send(node, copy->source, &message);
 }
 
-/* Empties the store for the first chunk. The journal first records that the store is incomplete, so
- * that the node is still damaged after a crash. Returns 0 or an error. */
-static int clear_store(struct gb_node *node)
+/* Saves the journal's head, and deletes its record of the copy's progress. Returns 0 or an error. */
+static int save_without_progress(struct gb_node *node)
 {
-    gb_node_log(node, GOBLIN_LOG_INFO, "receiving a copy of the data from node %llu",
-                (unsigned long long)node->copy_in.source);
+    node->copy_in.saved = (struct gb_journal_copy){.sections = 0};
+    int rc = gb_journal_put_copy(&node->journal, node->copy_in.saved);
+    return rc < 0 ? rc : gb_journal_save(&node->journal);
+}
+
+/* Empties the store for the first chunk, unless that resumes a copy. The journal first records that
+ * the store is incomplete, so that the node is still damaged after a crash. It also forgets the
+ * progress until the next sync, because a source may start before that point. Returns 0 or an
+ * error. */
+static int prepare_store(struct gb_node *node, bool resumes)
+{
+    struct gb_copy_in *copy = &node->copy_in;
+    if (resumes) {
+        gb_node_log(
+            node, GOBLIN_LOG_INFO, "continuing the copy of the data at %u%%, from node %llu",
+            100 * copy->reached.sections / GB_MESSAGE_SECTIONS, (unsigned long long)copy->source);
+    } else {
+        gb_node_log(node, GOBLIN_LOG_INFO, "receiving a copy of the data from node %llu",
+                    (unsigned long long)copy->source);
+    }
     /* Setting the flag first keeps gb_apply_mark_damaged from logging an error. */
     node->damaged = true;
     gb_apply_mark_damaged(node, "a copy has begun");
-    node->copy_in.valid_through = 0;
+    copy->valid_through = 0;
     node->log_gap.stored_version = 0;
     node->journal.head.data_is_empty = true;
-    int rc = gb_journal_save(&node->journal);
-    gb_repair_reset(node);
-    rc = rc < 0 ? rc : gb_data_clear(&node->data);
+    int rc = save_without_progress(node);
+    gb_data_abort(&node->data.pieces);
+    if (!resumes) {
+        copy->reached = copy->saved;
+        gb_repair_reset(node);
+        rc = rc < 0 ? rc : gb_data_clear(&node->data);
+    }
     gb_apply_rewind(node);
     return rc;
 }
@@ -174,39 +212,59 @@ static int store_chunk(struct gb_node *node, const struct gb_message *chunk)
 }
 
 /* Returns whether the chunk belongs to a different walk than the earlier chunks. A delayed request
- * can make the source start another walk under the same id. `term` identifies the walk; a source of
- * format 1 sends 0 there, and its start index (`hint`) is compared instead. */
+ * can make the source start another walk under the same id. A source of format 1 sends no walk id,
+ * so its start index is compared instead. */
 static bool is_of_another_walk(const struct gb_copy_in *copy, const struct gb_message *chunk)
 {
-    return chunk->step > 0 &&
-           (chunk->term != copy->walk_id || (chunk->term == 0 && chunk->hint != copy->index));
+    return chunk->chunks > 0 && (chunk->walk_id != copy->walk_id ||
+                                 (chunk->walk_id == 0 && chunk->applied_index != copy->index));
+}
+
+/* A copy cannot resume within the parts of a long value. The earlier point then stays, unless this
+ * source has set keys back to before it. */
+static void update_progress(struct gb_node *node, const struct gb_message *chunk)
+{
+    struct gb_journal_copy *reached = &node->copy_in.reached;
+    if (node->data.parts.writer == NULL) {
+        *reached = (struct gb_journal_copy){chunk->applied_index, chunk->sections};
+    } else if (chunk->applied_index < reached->index) {
+        *reached = (struct gb_journal_copy){.sections = 0};
+    }
+}
+
+void gb_copy_save_progress(struct gb_node *node)
+{
+    node->copy_in.saved = node->copy_in.syncing;
+    (void)gb_node_check(node, gb_journal_put_copy(&node->journal, node->copy_in.saved),
+                        "writing the journal");
 }
 
 void gb_copy_on_chunk(struct gb_node *node, uint64_t from, const struct gb_message *chunk)
 {
     struct gb_copy_in *copy = &node->copy_in;
     if (copy->id == 0 || chunk->id != copy->id || from != copy->source ||
-        chunk->step != copy->chunks || copy->complete || is_of_another_walk(copy, chunk)) {
+        chunk->chunks != copy->chunks || copy->complete || is_of_another_walk(copy, chunk)) {
         return;
     }
-    if (chunk->hint < node->journal.head.snapshot.index) {
+    if (chunk->applied_index < node->journal.head.snapshot.index) {
         /* The snapshot has advanced past the copy since the request, so request a new copy. */
         copy->id = 0;
         return;
     }
-    int rc = chunk->step == 0 ? clear_store(node) : 0;
+    int rc = chunk->chunks == 0 ? prepare_store(node, (chunk->flags & GB_MESSAGE_RESUME) != 0) : 0;
     if (!gb_node_check(node, rc < 0 ? rc : store_chunk(node, chunk), "storing a copy")) {
         return;
     }
     copy->chunks++;
-    copy->walk_id = chunk->term;
-    copy->index = chunk->hint;
+    copy->walk_id = chunk->walk_id;
+    copy->index = chunk->applied_index;
+    update_progress(node, chunk);
     copy->unsynced_bytes += chunk->body.len;
     copy->progress_ms = node->now_ms;
     copy->complete = (chunk->flags & GB_MESSAGE_LAST) != 0;
     node->counts.copy_received_bytes += chunk->body.len;
     const struct gb_message message = {
-        .type = GB_MESSAGE_COPIED, .id = copy->id, .step = copy->chunks};
+        .type = GB_MESSAGE_COPIED, .id = copy->id, .chunks = copy->chunks};
     gb_node_send(node, from, &message);
 }
 
@@ -216,7 +274,8 @@ void gb_copy_synced(struct gb_node *node)
     struct gb_copy_in *copy = &node->copy_in;
     gb_data_abort(&node->data.pieces);
     node->journal.head.data_is_empty = false;
-    if (gb_node_check(node, gb_journal_save(&node->journal), "ending a copy")) {
+    copy->reached = (struct gb_journal_copy){.sections = 0};
+    if (gb_node_check(node, save_without_progress(node), "ending a copy")) {
         node->damaged = false;
         node->counts.copies++;
         gb_node_log(node, GOBLIN_LOG_INFO, "received a copy of the data, with %llu keys",
@@ -236,9 +295,13 @@ void gb_copy_receive_tick(struct gb_node *node)
         copy->damaged_leader_ms = node->now_ms;
     }
     request_copy(node);
-    bool due = copy->complete || copy->unsynced_bytes >= SYNC_BATCHES * node->options.batch_bytes;
+    bool due = copy->complete || copy->unsynced_bytes >= SYNC_BATCHES * node->options.batch_bytes ||
+               copy->reached.sections != copy->saved.sections ||
+               (copy->reached.index != copy->saved.index &&
+                node->now_ms - node->data_sync_ms >= (int64_t)node->options.election_ms);
     if (due && node->data_sync == GB_DATA_SYNC_NONE && !node->failed) {
         copy->unsynced_bytes = 0;
-        gb_apply_sync(node, copy->complete ? GB_DATA_SYNC_COPY : GB_DATA_SYNC_PLAIN);
+        copy->syncing = copy->reached;
+        gb_apply_sync(node, copy->complete ? GB_DATA_SYNC_COPY : GB_DATA_SYNC_PROGRESS);
     }
 }

@@ -6,21 +6,22 @@
  * Raft paper, section 7). But a snapshot here holds no objects, and writes must continue during the
  * copy.
  *
- * Method: Each chunk has the effects applied since the previous chunk, followed by the next objects
- * of a walk over the live store, like a page of a backup. The receiver thus ends up with the data
- * as of the last chunk, and the journal need only reach back one chunk. The leader then offers its
- * snapshot, and normal replication resumes. A receiver of format 1 gets only the walk, and needs a
- * snapshot from before the walk's start. After a failed read, the copy pauses and resumes at the
- * same place. An object with a damaged value is sent marked as damaged, and the receiver fetches
- * the value from other nodes (ADR 45).
+ * Method: Each chunk has the next part of an export (export.c), like a page of a backup. The
+ * receiver thus ends up with the data as of the last chunk, and the journal need only reach back one
+ * chunk. The leader then offers its snapshot, and normal replication resumes. A receiver that has
+ * some sections from an interrupted copy gets the effects since then, and the other sections. A
+ * receiver of format 1 gets only the walk, and needs a snapshot from before the walk's start. After
+ * a failed read, the copy pauses and resumes at the same place. An object with a damaged value is
+ * sent marked as damaged, and the receiver fetches the value from other nodes (ADR 45).
  *
  * Invariants: Writes never wait for a copy; a copy that falls behind the journal starts again.
- * Objects are added to a chunk only after its effects have caught up with the applied index.
  */
+#include <errno.h>
+
 #include "base/assert.h"
 #include "base/bits.h"
 #include "cluster/node/consensus.h"
-#include "cluster/node/slice.h"
+#include "cluster/node/export.h"
 
 /* A chunk has up to this many times batch_bytes of effects, and as much of objects. */
 #define CHUNK_BATCHES   4u
@@ -52,12 +53,30 @@ static bool can_send_copy(struct gb_node *node, uint64_t to)
     return node->ready || (member->voter && stuck && usable);
 }
 
-/* Starts a copy. The request is ignored if this node has not applied up to the receiver's snapshot
- * (`hint`), if a copy to another node is running, or if it repeats the current request. */
+/* Begins the export for a request, and sets the flags of its chunks. Returns false if the previous
+ * export has not ended yet. A node that has applied less than the receiver repeats some effects. */
+static bool begin_export(struct gb_node *node, const struct gb_message *request, unsigned *flags)
+{
+    bool with_log = (request->flags & GB_MESSAGE_LOGGED) != 0;
+    bool has_sections = with_log && (request->flags & GB_MESSAGE_RESUME) != 0;
+    uint64_t index = with_log ? gb_apply_boundary(node)->index : node->applied.index;
+    bool resumes = has_sections && request->sections > 0 &&
+                   request->resume_index + 1 >= gb_journal_oldest(&node->journal);
+    const struct gb_store_walk walk = {.piece_bytes = CHUNK_BATCHES * node->options.batch_bytes,
+                                       .sections = has_sections ? GB_MESSAGE_SECTIONS : 1,
+                                       .section = resumes ? request->sections : 0};
+    *flags = (with_log ? GB_MESSAGE_LOGGED : 0u) | (resumes ? GB_MESSAGE_RESUME : 0u);
+    return gb_export_begin(node, &node->copy_export, &walk,
+                           resumes ? gb_min(index, request->resume_index) : index, with_log);
+}
+
+/* Starts a copy. The request is ignored if this node has not applied up to the receiver's snapshot,
+ * if a copy to another node is running, or if it repeats the current request. */
 static void begin_copy(struct gb_node *node, uint64_t to, const struct gb_message *request)
 {
     struct gb_copy_out *out = &node->copy_out;
-    if (!can_send_copy(node, to) || node->applied.index < request->hint ||
+    unsigned flags = 0;
+    if (!can_send_copy(node, to) || node->applied.index < request->snapshot_index ||
         (out->to != 0 && (out->to != to || out->id == request->id))) {
         return;
     }
@@ -65,19 +84,21 @@ static void begin_copy(struct gb_node *node, uint64_t to, const struct gb_messag
         gb_node_log(node, GOBLIN_LOG_INFO, "node %llu asks for its copy again",
                     (unsigned long long)to);
     }
-    bool with_log = (request->flags & GB_MESSAGE_LOGGED) != 0;
-    gb_codec_free(&out->walk.keys);
+    out->to = 0;
+    if (!begin_export(node, request, &flags)) {
+        return; /* the receiver repeats its request */
+    }
     *out = (struct gb_copy_out){
         .to = to,
         .id = request->id,
         .walk_id = node->next_id++,
-        .with_log = with_log,
+        .flags = flags,
         .accepts_damage = (request->flags & GB_MESSAGE_DAMAGE) != 0,
         .window = WINDOW_MAX,
-        .index = with_log ? gb_apply_boundary(node)->index : node->applied.index,
         .progress_ms = node->now_ms,
     };
-    gb_node_log(node, GOBLIN_LOG_INFO, "sending a copy of the data to node %llu",
+    gb_node_log(node, GOBLIN_LOG_INFO, "sending %s of the data to node %llu",
+                (flags & GB_MESSAGE_RESUME) != 0 ? "the rest of a copy" : "a copy",
                 (unsigned long long)to);
 }
 
@@ -86,16 +107,21 @@ void gb_copy_send_on_message(struct gb_node *node, uint64_t from, const struct g
     struct gb_copy_out *out = &node->copy_out;
     if (message->type == GB_MESSAGE_ASK_COPY) {
         begin_copy(node, from, message);
-    } else if (from == out->to && message->id == out->id && message->step > out->acknowledged &&
-               message->step <= out->sent) {
+    } else if (from == out->to && message->id == out->id && message->chunks > out->acknowledged &&
+               message->chunks <= out->sent) {
         bool slow = node->now_ms - out->progress_ms > gb_node_heartbeat_ms(node);
         out->window = slow ? WINDOW_MIN : gb_min(out->window + 1, WINDOW_MAX);
-        out->acknowledged = message->step;
+        out->acknowledged = message->chunks;
         out->progress_ms = node->now_ms;
     }
 }
 
 /* ---- the copy's needs for the journal ------------------------------------------------------- */
+
+static bool has_sent_all(const struct gb_node *node)
+{
+    return node->copy_export.state == GB_EXPORT_COMPLETE;
+}
 
 /* Returns whether the receiver has yet to install a snapshot, and can install the current one.
  * It can install only one snapshot, and none beyond its copy; otherwise it would request another
@@ -104,13 +130,14 @@ static bool lacks_snapshot(const struct gb_node *node)
 {
     const struct gb_copy_out *out = &node->copy_out;
     return gb_node_leads(node) && gb_consensus_match(node, out->to) < out->snapshot_index &&
-           node->journal.head.snapshot.index <= out->index;
+           node->journal.head.snapshot.index <= node->copy_export.index;
 }
 
 bool gb_copy_holds_snapshot(const struct gb_node *node)
 {
     const struct gb_copy_out *out = &node->copy_out;
-    return out->to != 0 && (out->with_log ? out->walk.ended && lacks_snapshot(node) : true);
+    return out->to != 0 &&
+           (node->copy_export.with_log ? has_sent_all(node) && lacks_snapshot(node) : true);
 }
 
 uint64_t gb_copy_first_needed(const struct gb_node *node)
@@ -119,8 +146,8 @@ uint64_t gb_copy_first_needed(const struct gb_node *node)
     if (out->to == 0) {
         return UINT64_MAX;
     }
-    if (!out->walk.ended) {
-        return out->index + 1;
+    if (!has_sent_all(node)) {
+        return node->copy_export.index + 1;
     }
     /* After the walk, the receiver needs the entries after its log, if the journal still has
      * them. */
@@ -131,7 +158,8 @@ uint64_t gb_copy_first_needed(const struct gb_node *node)
 bool gb_copy_carries_log(struct gb_node *node, uint64_t to)
 {
     const struct gb_copy_out *out = &node->copy_out;
-    return out->to == to && out->with_log && !out->walk.ended && gb_read_has_majority(node, to);
+    return out->to == to && node->copy_export.with_log && !has_sent_all(node) &&
+           gb_read_has_majority(node, to);
 }
 
 /* ---- sending ------------------------------------------------------------------------------- */
@@ -152,7 +180,7 @@ static void offer_snapshot(struct gb_node *node)
 static int handle_failed_object(struct gb_node *node, int error)
 {
     struct gb_copy_out *out = &node->copy_out;
-    const struct goblin_slice key = gb_data_walk_key(&out->walk);
+    const struct goblin_slice key = gb_store_walk_key(&node->copy_export.walk);
     struct goblin_info info;
     int status = gb_repair_queue_report(&node->view->repairs, key, error);
     if ((error != GOBLIN_ECORRUPT && status != GOBLIN_ECORRUPT) || !out->accepts_damage ||
@@ -160,7 +188,7 @@ static int handle_failed_object(struct gb_node *node, int error)
         return status;
     }
     gb_effect_encode_damaged(&node->body, key, &info);
-    gb_data_walk_skip(&out->walk);
+    gb_store_walk_skip(&node->copy_export.walk);
     return GB_MESSAGE_DAMAGE;
 }
 
@@ -168,47 +196,43 @@ static int handle_failed_object(struct gb_node *node, int error)
  * that ended it early. */
 static int fill_chunk(struct gb_node *node)
 {
-    struct gb_copy_out *out = &node->copy_out;
-    size_t bytes = CHUNK_BATCHES * node->options.batch_bytes;
     gb_codec_reset(&node->body);
-    int rc = out->with_log ? gb_apply_add_effects(node, &out->index, bytes) : 0;
-    if (rc < 0 || node->body.len >= bytes) {
-        return rc;
-    }
-    GB_ASSERT(!out->with_log || out->index == node->applied.index);
-    gb_slice_begin(node, gb_slice_bulk_us(node));
-    rc = gb_data_walk(&node->data, &out->walk, &node->body, bytes);
-    return rc < 0 && !node->body.failed && !out->walk.keys.failed ? handle_failed_object(node, rc)
-                                                                  : rc;
+    int rc = gb_export_take(node, &node->copy_export, CHUNK_BATCHES * node->options.batch_bytes);
+    return rc == 0 || rc == GB_KV_EREAD || rc == -ENOMEM ? rc : handle_failed_object(node, rc);
 }
 
 /* Builds and sends a chunk. A chunk that a failed read has cut short is sent too, so that the
  * receiver keeps waiting. Returns false if memory ran out. */
 static bool send_chunk(struct gb_node *node)
 {
-    GB_DEV_ASSERT(!node->damaged && !node->copy_out.walk.ended);
+    GB_DEV_ASSERT(!node->damaged);
     struct gb_copy_out *out = &node->copy_out;
+    struct gb_export *export = &node->copy_export;
+    bool has_objects = export->objects.len > 0;
     out->snapshot_index = node->journal.head.snapshot.index;
     /* The offer must precede the last chunk, so that the receiver waits for the snapshot. */
     offer_snapshot(node);
     int rc = fill_chunk(node);
-    if (node->body.failed || out->walk.keys.failed) {
+    if (node->body.failed) {
         return false;
     }
     if (rc < 0) {
         out->paused_until_ms = node->now_ms + gb_node_heartbeat_ms(node);
     }
-    if (rc < 0 && out->sent == 0 && node->body.len == 0) {
-        return true; /* an empty first chunk would only erase the receiver's data */
+    if (rc < 0 && out->sent == 0 && !has_objects && (out->flags & GB_MESSAGE_RESUME) == 0) {
+        /* A first chunk without objects would only erase the receiver's data. */
+        export->index = export->with_log ? gb_apply_boundary(node)->index : export->index;
+        return true;
     }
     const struct gb_message message = {
         .type = GB_MESSAGE_COPY,
-        .flags = (out->walk.ended ? GB_MESSAGE_LAST : 0u) |
-                 (out->with_log ? GB_MESSAGE_LOGGED : 0u) | (rc > 0 ? (unsigned)rc : 0u),
-        .term = out->walk_id,
+        .flags =
+            out->flags | (has_sent_all(node) ? GB_MESSAGE_LAST : 0u) | (rc > 0 ? (unsigned)rc : 0u),
+        .walk_id = out->walk_id,
         .id = out->id,
-        .step = out->sent++,
-        .hint = out->index,
+        .chunks = out->sent++,
+        .sections = (unsigned)gb_min(export->walk.section, export->walk.sections - 1),
+        .applied_index = export->index,
         .body = gb_codec_slice(&node->body),
     };
     node->counts.copy_sent_bytes += message.body.len;
@@ -225,7 +249,7 @@ static const char *check_end(struct gb_node *node)
         return "was interrupted";
     }
     uint64_t match = gb_consensus_match(node, out->to);
-    bool delivered = out->walk.ended && out->acknowledged == out->sent;
+    bool delivered = has_sent_all(node) && out->acknowledged == out->sent;
     if (delivered && match > out->match) {
         out->match = match;
         out->progress_ms = node->now_ms;
@@ -234,8 +258,10 @@ static const char *check_end(struct gb_node *node)
     if (delivered && !lacks_snapshot(node) && caught_up) {
         return "is complete";
     }
-    if (!out->walk.ended && (out->with_log ? out->index + 1 < gb_journal_oldest(&node->journal)
-                                           : out->index < node->journal.head.snapshot.index)) {
+    if (!has_sent_all(node) &&
+        (node->copy_export.with_log
+             ? node->copy_export.index + 1 < gb_journal_oldest(&node->journal)
+             : node->copy_export.index < node->journal.head.snapshot.index)) {
         return "fell behind the cluster's writes and starts again";
     }
     return gb_copy_has_stalled(node, out->progress_ms) ? "has stalled" : NULL;
@@ -250,8 +276,9 @@ bool gb_copy_send_tick(struct gb_node *node)
     }
     GB_DEV_ASSERT(out->acknowledged <= out->sent && out->sent - out->acknowledged <= WINDOW_MAX);
     const char *end = check_end(node);
-    if (end == NULL && !out->walk.ended && out->sent - out->acknowledged < out->window &&
-        node->now_ms >= out->paused_until_ms && host->can_send(host->arg, out->to)) {
+    if (end == NULL && node->now_ms >= out->paused_until_ms &&
+        gb_export_advance(node, &node->copy_export) &&
+        out->sent - out->acknowledged < out->window && host->can_send(host->arg, out->to)) {
         if (send_chunk(node)) {
             return true;
         }
@@ -260,9 +287,9 @@ bool gb_copy_send_tick(struct gb_node *node)
     if (end != NULL) {
         gb_node_log(node, GOBLIN_LOG_INFO, "the copy to node %llu %s", (unsigned long long)out->to,
                     end);
-        gb_codec_free(&out->walk.keys);
+        gb_export_end(node, &node->copy_export);
         out->to = 0;
-    } else if (out->walk.ended && node->now_ms - out->offered_ms >= gb_node_heartbeat_ms(node)) {
+    } else if (has_sent_all(node) && node->now_ms - out->offered_ms >= gb_node_heartbeat_ms(node)) {
         offer_snapshot(node);
     }
     return false;

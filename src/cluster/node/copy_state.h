@@ -2,7 +2,33 @@
 #ifndef GB_CLUSTER_COPY_STATE_H
 #define GB_CLUSTER_COPY_STATE_H
 
-#include "cluster/store/data.h"
+#include "cluster/node/node.h"
+#include "cluster/store/journal.h"
+#include "cluster/store/store_walk.h"
+
+enum gb_export_state {
+    GB_EXPORT_NONE,
+    GB_EXPORT_IDLE, /* the next job may start */
+    GB_EXPORT_READING,
+    GB_EXPORT_READY,    /* objects or effects wait to be taken */
+    GB_EXPORT_COMPLETE, /* all has been taken */
+};
+
+/* The stream of a copy or a backup (export.c). */
+struct gb_export {
+    enum gb_node_job job;
+    enum gb_export_state state;
+    bool with_log; /* the stream includes the log's effects */
+    /* With `with_log`, the last entry included so far. Otherwise the applied index at the start. */
+    uint64_t index;
+    struct gb_outbuf
+        rewritten; /* hashes of the keys that got long values since the last job began */
+
+    /* While the job runs, it owns these, except for the constant walk.piece_bytes. */
+    struct gb_store_walk walk;
+    struct gb_outbuf objects;
+    int error; /* that ended the job, or 0 */
+};
 
 /* The copy that this node receives. */
 struct gb_copy_in {
@@ -12,6 +38,10 @@ struct gb_copy_in {
     /* The number of chunks received. All must have the same `walk_id`. */
     uint64_t chunks;
     uint64_t index; /* every key received is at least as new as this entry */
+    /* Where an interrupted copy continues: now, after the running sync, and after a crash. */
+    struct gb_journal_copy reached;
+    struct gb_journal_copy syncing;
+    struct gb_journal_copy saved;
     uint64_t unsynced_bytes;
     int64_t progress_ms;
     bool complete; /* all chunks have arrived, and the store is being synced */
@@ -29,9 +59,7 @@ struct gb_copy_out {
     uint64_t to; /* the receiver; 0: no copy is being sent */
     uint64_t id;
     uint64_t walk_id;
-    bool with_log; /* the chunks include the log's effects */
-    /* With `with_log`, the last entry included so far. Otherwise the applied index at the start. */
-    uint64_t index;
+    unsigned flags;          /* that every chunk has */
     uint64_t snapshot_index; /* the leader's snapshot when the last chunk was sent */
     /* The numbers of chunks sent and acknowledged. */
     uint64_t sent;
@@ -43,7 +71,6 @@ struct gb_copy_out {
     int64_t offered_ms;
     int64_t paused_until_ms; /* set after a failed read */
     bool accepts_damage;     /* the receiver can store an object as damaged */
-    struct gb_walk walk;
 };
 
 /* The backup that this node serves. A new backup replaces it. */
@@ -51,9 +78,7 @@ struct gb_backup_source {
     uint64_t id;    /* 0: none */
     uint64_t epoch; /* the view's epoch at the start; a change interrupts the backup */
     uint64_t pages;
-    uint64_t index;           /* the last entry whose effects the pages include */
     struct gb_outbuf omitted; /* the keys whose values are lost, each with a length prefix */
-    struct gb_walk walk;
 };
 
 #endif

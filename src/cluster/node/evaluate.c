@@ -19,7 +19,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
-#include "cluster/node/slice.h"
+#include "cluster/node/fetch.h"
 
 bool gb_evaluate_find(struct gb_evaluation *eval, struct goblin_slice key,
                       struct gb_overlay_object *object)
@@ -40,11 +40,11 @@ int gb_evaluate_fetch(struct gb_evaluation *eval, struct goblin_slice key,
     struct gb_node *node = eval->node;
     /* The bytes are in the data store if their put has been applied. */
     if (object->put_index <= node->applied.index) {
-        /* The last part of a long value cannot be postponed, so it bypasses the time slice. It has
-         * only one key. */
+        /* The last part of a long value cannot be postponed, so it is not fetched. It has only one
+         * key. */
         int rc = eval->part.upload != 0 ? gb_data_read(&node->data, key, with_value, put)
-                                        : gb_slice_read(node, key, &object->info, with_value, put);
-        if (rc == GOBLIN_OK || rc == GB_SLICE_INTERRUPTED || rc == -EBUSY) {
+                                        : gb_fetch_read(node, key, &object->info, with_value, put);
+        if (rc == GOBLIN_OK || rc == GB_FETCH_INTERRUPTED) {
             return rc == GOBLIN_OK ? 0 : rc;
         }
         return rc == GOBLIN_MISS ? GB_KV_EUNAVAILABLE
@@ -218,7 +218,7 @@ bool gb_evaluate_write(struct gb_node *node, struct gb_call *call)
         gb_call_set_status(call, rc);
         /* Local failures can be reported at once. Other errors may depend on uncommitted writes. */
         return rc != -ENOMEM && rc != GB_KV_EUNAVAILABLE && rc != GB_KV_EREAD &&
-               rc != GB_SLICE_INTERRUPTED;
+               rc != GB_FETCH_INTERRUPTED;
     }
     leading->state.version = eval.wrote ? eval.version : leading->state.version;
     gb_call_stamp(call, leading->state.version, node->id);

@@ -12,7 +12,8 @@
 #include "base/explain.h"
 #include "base/rng.h"
 #include "cluster/node/consensus.h"
-#include "cluster/node/slice.h"
+#include "cluster/node/export.h"
+#include "cluster/node/fetch.h"
 
 void gb_node_log(struct gb_node *node, enum goblin_log_level level, const char *format, ...)
 {
@@ -123,14 +124,12 @@ static void on_data_change(void *arg, const struct gb_effect *effect)
     struct gb_node *node = arg;
     gb_repair_changed(node, effect);
     gb_backup_source_changed(node, effect);
+    gb_export_changed(&node->copy_export, effect);
+    gb_export_changed(&node->backup_export, effect);
+    gb_fetch_changed(node, effect);
     if (node->ready) {
         node->options.host.changed(node->options.host.arg, effect);
     }
-}
-
-static bool has_slice_expired(void *node)
-{
-    return gb_slice_has_expired(node);
 }
 
 /* Loads the journal and the roster, checks that the node can hold the quota, and computes the data
@@ -159,7 +158,6 @@ static int open_stores(struct gb_node *node, struct goblin_error *error)
     }
     rc = gb_data_init(&node->data, options->data);
     node->data.on_change = on_data_change;
-    node->data.should_stop = has_slice_expired;
     node->data.arg = node;
     return rc < 0 ? gb_explain_fail(error, rc, "reading the data: %s", goblin_strerror(rc)) : 0;
 }
@@ -174,6 +172,7 @@ int gb_node_create(struct gb_node **out, const struct gb_node_options *options,
     node->options = *options;
     node->view = options->view;
     gb_node_set_time(node, options->now_ms, options->wall_ms);
+    gb_jobs_init(node);
     int rc = open_stores(node, error);
     if (rc == 0) {
         node->id = node->journal.head.id;
@@ -184,6 +183,7 @@ int gb_node_create(struct gb_node **out, const struct gb_node_options *options,
         gb_read_init(node);
         gb_timeouts_init(node);
         gb_clock_init(node);
+        gb_copy_receive_init(node);
         gb_retain_init(node);
         gb_apply_rewind(node);
         gb_consensus_start(node);
@@ -207,15 +207,14 @@ void gb_node_destroy(struct gb_node *node)
     gb_apply_set_ready(node, false);
     gb_read_revoke_lease(node);
     gb_route_expire(node, INT64_MAX);
-    GB_DEV_ASSERT(node->remote_bytes == 0 && node->slices.cache.bytes == 0);
+    GB_DEV_ASSERT(node->remote_bytes == 0);
+    gb_jobs_fini(node);
     gb_consensus_stop(node);
     gb_overlay_fini(&node->overlay);
     gb_data_fini(&node->data);
     gb_journal_fini(&node->journal);
     gb_call_scratch_free(&node->scratch);
     gb_codec_free(&node->leading.open_entry);
-    gb_codec_free(&node->copy_out.walk.keys);
-    gb_codec_free(&node->backup.walk.keys);
     gb_codec_free(&node->backup.omitted);
     gb_codec_free(&node->body);
     free(node);
@@ -380,6 +379,7 @@ bool gb_node_tick(struct gb_node *node)
     more |= gb_replicate_tick(node);
     gb_read_tick(node);
     more |= gb_serve_tick(node);
+    more |= gb_fetch_tick(node);
     more |= gb_retain_tick(node);
     gb_copy_receive_tick(node);
     more |= gb_copy_send_tick(node);

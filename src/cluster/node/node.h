@@ -1,7 +1,7 @@
 /*
  * The logic of a cluster node, without threads, sockets or clocks. Its *host* passes events in, and
- * sends messages and runs syncs through the callbacks of struct gb_node_host. run.c is the host of
- * a real node; the simulator hosts a whole cluster in one thread.
+ * sends messages and runs syncs and jobs through the callbacks of struct gb_node_host. run.c is the
+ * host of a real node; the simulator hosts a whole cluster in one thread.
  *
  * The host sets the time, delivers the pending events, and then calls gb_node_tick. It does so at
  * least every GB_NODE_TICK_MS.
@@ -22,6 +22,15 @@
 #define GB_NODE_TICK_MS 10
 
 enum gb_node_store { GB_NODE_JOURNAL, GB_NODE_DATA };
+
+/* Work that the host runs beside the node's thread (jobs.c). */
+enum gb_node_job {
+    GB_JOB_FETCH,  /* reads values for calls */
+    GB_JOB_COPY,   /* reads the next objects of a full copy */
+    GB_JOB_BACKUP, /* likewise for a backup */
+    GB_JOB_SORT,   /* puts the keys in order, for ranges */
+    GB_NODE_JOBS
+};
 
 /* The host's callbacks. None of them may call back into the node. */
 struct gb_node_host {
@@ -54,11 +63,15 @@ struct gb_node_host {
      * stalled meanwhile. Returns true to retry the write, or false to fail the node. May be
      * NULL. */
     bool (*wait_for_disk)(void *arg);
-    /* Reads a monotonic clock that also advances within a tick. It only limits the tick's work. */
+    /* Reads a monotonic clock that also advances within a tick. It only limits work. Jobs call it
+     * too. */
     int64_t (*now_us)(void *arg);
     /* Sends the queued messages now, because the node is about to spend time on reads. May be
      * NULL. */
     void (*flush)(void *arg);
+    /* Starts gb_node_run_job in the background; the host calls gb_node_end_job when it has
+     * returned. The node starts one job of each kind at a time. */
+    void (*start_job)(void *arg, enum gb_node_job kind);
 };
 
 /* The workarounds for defects of libraft 0.22.1. Each is explained where consensus.c or
@@ -95,12 +108,14 @@ struct gb_node_options {
     uint64_t journal_bytes;   /* a leader's limit for its journal; a follower allows 50% more */
     uint64_t journal_entries; /* the same limit, in entries */
     uint64_t retained_bytes;  /* the limit for the journal with its archive; 0: no archive */
-    /* Limits the effects that are evaluated but not applied, and also the journal's cache. */
+    /* Limits the effects that are evaluated but not applied, and also the journal's cache and the
+     * values that stay cached after a fetch. */
     uint64_t window_bytes;
     uint64_t batch_bytes; /* the size at which an entry closes; the unit of message sizes */
     /* The number of expired keys that a range read may skip. With more, it waits for the sweep to
      * delete them. */
     uint64_t range_expired_max;
+    unsigned read_threads; /* for each job, where io_uring is unavailable */
     /* Bits of enum gb_node_guard to disable, for the tests that prove the guards necessary. */
     unsigned without_guards;
 };
@@ -129,6 +144,12 @@ bool gb_node_receive(struct gb_node *node, const struct gb_sender *sender,
 void gb_node_call(struct gb_node *node, struct gb_call *call);
 /* Reports the result of a sync that the node has started through its host. */
 void gb_node_synced(struct gb_node *node, enum gb_node_store store, int result);
+/* Does the work of a job that the node has started. Threads: any, beside all other calls except
+ * gb_node_destroy. */
+void gb_node_run_job(struct gb_node *node, enum gb_node_job kind);
+void gb_node_end_job(struct gb_node *node, enum gb_node_job kind);
+/* Returns for how long some job has seen no read end. It is as precise as its calls are frequent. */
+int64_t gb_node_read_wait_ms(struct gb_node *node);
 /* Runs one tick, in which each kind of pending work advances. Returns true if more work can be done
  * at once. */
 bool gb_node_tick(struct gb_node *node);

@@ -3,7 +3,7 @@
  * file.
  *
  * A function that takes a call takes ownership of it: it queues the call or responds to it. The
- * exceptions are gb_range_read, gb_evaluate_read and gb_evaluate_write, which only fill in the
+ * exceptions are gb_range_*, gb_evaluate_read and gb_evaluate_write, which only fill in the
  * response.
  */
 #ifndef GB_CLUSTER_NODE_CALLS_H
@@ -17,6 +17,8 @@
 void gb_route_push(struct gb_calls *calls, struct gb_call *call);
 /* Removes and returns the first call of a queue, or NULL. */
 struct gb_call *gb_route_pop(struct gb_calls *calls);
+/* Removes and returns a call that is in the queue. */
+struct gb_call *gb_route_remove(struct gb_calls *calls, struct gb_call *call);
 /* Queues a call to be evaluated here or forwarded to the leader. */
 void gb_route_enqueue(struct gb_node *node, struct gb_call *call);
 /* Delivers the call's response to the host, or to the node that forwarded the call. The call must
@@ -27,7 +29,7 @@ void gb_route_respond_status(struct gb_node *node, struct gb_call *call, int sta
 /* Responds with an error and a text that explains it. */
 void gb_route_respond_error(struct gb_node *node, struct gb_call *call, int status,
                             const char *why);
-/* Responds to the call, or postpones it if its attempt ended with GB_SLICE_INTERRUPTED. */
+/* Responds to the call, or postpones it if its attempt ended with GB_FETCH_INTERRUPTED. */
 void gb_route_end_attempt(struct gb_node *node, struct gb_call *call);
 /* Returns whether another node leads, is connected, and has been heard from recently. */
 bool gb_route_reaches_leader(struct gb_node *node);
@@ -73,6 +75,15 @@ bool gb_serve_tick(struct gb_node *node);
 /* Fills in the response to a GB_CALL_RANGE from the applied state. Its status is -EAGAIN if the
  * scan would have to skip too many expired keys. */
 void gb_range_read(struct gb_node *node, struct gb_call *call);
+/* Calls `visit` for the objects whose values gb_range_read would read, until it returns false. */
+typedef bool (*gb_range_visit_fn)(void *arg, struct goblin_slice key,
+                                  const struct goblin_info *info);
+void gb_range_list_values(struct gb_node *node, struct gb_call *call, gb_range_visit_fn visit,
+                          void *arg);
+/* Returns whether a range must wait until the keys are sorted, and starts that job if need be. */
+bool gb_range_awaits_sort(struct gb_node *node);
+/* Threads: the job's. */
+void gb_range_sort(struct goblin *store);
 
 /* ---- propose.c, parts.c, evaluate.c, members.c ---------------------------------------------- */
 

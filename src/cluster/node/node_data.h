@@ -27,10 +27,6 @@ const struct gb_snapshot *gb_apply_boundary(const struct gb_node *node);
 void gb_apply_rewind(struct gb_node *node);
 /* Returns whether the journal holds at least `percent` of a leader's limit, in bytes or entries. */
 bool gb_apply_journal_is_at(const struct gb_node *node, unsigned percent);
-/* Appends the effects of the applied entries after *index to node->body, until that has at least
- * `bytes` bytes, and advances *index. Returns 0, or GB_KV_EREAD if it stopped at an entry that
- * cannot be read. */
-int gb_apply_add_effects(struct gb_node *node, uint64_t *index, size_t bytes);
 
 void gb_retain_init(struct gb_node *node);
 /* Returns the first entry that a lagging member or the outgoing copy needs, or UINT64_MAX. */
@@ -42,6 +38,9 @@ bool gb_retain_tick(struct gb_node *node);
  * it cannot, the node will request a full copy. */
 bool gb_copy_covers_snapshot(struct gb_node *node, const struct gb_snapshot *snapshot);
 void gb_copy_on_chunk(struct gb_node *node, uint64_t from, const struct gb_message *chunk);
+void gb_copy_receive_init(struct gb_node *node);
+/* Records the progress of a received copy, after the data store has been synced. */
+void gb_copy_save_progress(struct gb_node *node);
 /* Finishes a received copy, after the data store has been synced. */
 void gb_copy_synced(struct gb_node *node);
 void gb_copy_receive_tick(struct gb_node *node);
@@ -70,7 +69,7 @@ void gb_repair_changed(struct gb_node *node, const struct gb_effect *effect);
 void gb_repair_reset(struct gb_node *node);
 
 /* Responds to a GB_KV_ADMIN_BACKUP with a page from the applied state, or requeues the call to wait
- * for a repair. */
+ * for its objects or for a repair. */
 void gb_backup_source_serve(struct gb_node *node, struct gb_call *call);
 /* Stops counting an object as lost if it is about to be replaced or deleted. */
 void gb_backup_source_changed(struct gb_node *node, const struct gb_effect *effect);

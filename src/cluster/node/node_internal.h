@@ -54,6 +54,13 @@ void gb_timeouts_update(struct gb_node *node);
 void gb_timeouts_tick(struct gb_node *node);
 bool gb_timeouts_differ(const struct gb_node *node);
 
+/* ---- jobs.c -------------------------------------------------------------------------------- */
+
+void gb_jobs_init(struct gb_node *node);
+/* Frees all that jobs and their modules hold. The host runs none any more. */
+void gb_jobs_fini(struct gb_node *node);
+void gb_jobs_start(struct gb_node *node, enum gb_node_job kind);
+
 /* ---- journal_outage.c ---------------------------------------------------------------------- */
 
 /* Reads an entry like gb_journal_read, and tracks failures. Returns false if the read failed; the

@@ -4,11 +4,11 @@
 
 #include "cluster/node/contact_state.h"
 #include "cluster/node/copy_state.h"
+#include "cluster/node/fetch_state.h"
 #include "cluster/node/leader_state.h"
 #include "cluster/node/node.h"
 #include "cluster/node/outage_state.h"
 #include "cluster/node/repair_state.h"
-#include "cluster/node/slice_state.h"
 #include "cluster/store/data.h"
 #include "cluster/store/journal.h"
 #include "cluster/store/overlay.h"
@@ -76,14 +76,23 @@ struct gb_log_gap {
     bool is_estimate; /* the entry could not be read, so logged_version is a lower bound */
 };
 
-/* The purpose of the running sync of the data store: to take a snapshot, or to finish a received
- * copy. A plain sync has no follow-up action. A snapshot or copy is cancelled by making its sync
- * plain. */
+/* The purpose of the running sync of the data store: to take a snapshot, to record the progress of
+ * a received copy, or to finish that copy. A plain sync has no follow-up action, so any other is
+ * cancelled by making it plain. */
 enum gb_data_sync {
     GB_DATA_SYNC_NONE,
     GB_DATA_SYNC_SNAPSHOT,
+    GB_DATA_SYNC_PROGRESS,
     GB_DATA_SYNC_COPY,
     GB_DATA_SYNC_PLAIN
+};
+
+struct gb_job_state {
+    bool running;
+    struct gb_bulk bulk;
+    uint64_t seen_ended; /* bulk.ended as of `progress_ms` */
+    /* When the job was last seen to advance. For a sort, when the keys were last known to need none. */
+    int64_t progress_ms;
 };
 
 struct gb_node {
@@ -140,13 +149,17 @@ struct gb_node {
     uint64_t ready_ticket;
     uint64_t ready_index; /* the read index for ready_ticket; 0: not known yet */
 
-    struct gb_slices slices;
+    int64_t slice_until_us;
+    struct gb_job_state jobs[GB_NODE_JOBS];
+    struct gb_fetches fetches;
     struct gb_reads reads;
     struct gb_leading leading;
     struct gb_overlay overlay;
     struct gb_copy_in copy_in;
     struct gb_copy_out copy_out;
+    struct gb_export copy_export;
     struct gb_backup_source backup;
+    struct gb_export backup_export;
     struct gb_repair repair;
 
     struct gb_calls waiting;   /* writes that are not evaluated or forwarded yet */

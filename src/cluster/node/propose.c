@@ -21,7 +21,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "cluster/node/consensus.h"
-#include "cluster/node/slice.h"
+#include "cluster/node/fetch.h"
 
 /* With this many uncommitted entries, the open entry is closed only when it is full. */
 #define ENTRIES_IN_FLIGHT 6u
@@ -110,7 +110,7 @@ void gb_propose_close_entry(struct gb_node *node)
 void gb_propose_call(struct gb_node *node, struct gb_call *call)
 {
     open_entry(node);
-    gb_slice_begin_attempt(node);
+    gb_fetch_begin_attempt(node, call);
     if (!gb_evaluate_write(node, call)) {
         gb_route_end_attempt(node, call);
         return;

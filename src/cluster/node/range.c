@@ -5,15 +5,19 @@
 #include <errno.h>
 
 #include <goblin/scan.h>
+#include <goblin/stats.h>
 
 #include "base/assert.h"
-#include "cluster/node/slice.h"
+#include "cluster/node/fetch.h"
 
 #define STOP_SCAN (GOBLIN_OK + 1) /* returned by the callback to end the scan */
 
 struct listing {
     struct gb_node *node;
     struct gb_call *call;
+    /* If set, it gets the objects with values, and the call gets no response. */
+    gb_range_visit_fn visit;
+    void *arg;
     struct gb_kv_range range;
     size_t count;
     uint64_t expired; /* the number of expired keys skipped */
@@ -43,15 +47,21 @@ static int add_key(void *arg, struct goblin_slice key, const struct goblin_info 
         .meta = key,
     };
     listing->bytes += GB_KV_RANGE_ENTRY_BYTES + key.len + (result.skipped ? 0 : info->size);
+    bool is_full = listing->count == listing->range.keys.limit ||
+                   (listing->count > 0 && listing->bytes > listing->range.max_bytes);
+    if (listing->visit != NULL) {
+        listing->count++;
+        return !is_full && (result.skipped || listing->visit(listing->arg, key, info)) ? 0
+                                                                                       : STOP_SCAN;
+    }
     /* At a limit, GOBLIN_EXISTS in the last result shows the client that more keys follow. */
-    if (listing->count == listing->range.keys.limit ||
-        (listing->count > 0 && listing->bytes > listing->range.max_bytes)) {
+    if (is_full) {
         gb_call_set_result(listing->call, listing->last_at, GOBLIN_EXISTS);
         return STOP_SCAN;
     }
     struct gb_effect put = {.value = {NULL, 0}};
-    int rc = result.skipped ? GOBLIN_OK : gb_slice_read(node, key, info, true, &put);
-    if (rc == GB_SLICE_INTERRUPTED || rc == -EBUSY) {
+    int rc = result.skipped ? GOBLIN_OK : gb_fetch_read(node, key, info, true, &put);
+    if (rc == GB_FETCH_INTERRUPTED) {
         listing->error = rc;
         return STOP_SCAN;
     }
@@ -97,4 +107,46 @@ void gb_range_read(struct gb_node *node, struct gb_call *call)
     if (rc < 0) {
         gb_call_set_status(call, rc);
     }
+}
+
+void gb_range_list_values(struct gb_node *node, struct gb_call *call, gb_range_visit_fn visit,
+                          void *arg)
+{
+    struct listing listing = {.node = node, .call = call, .visit = visit, .arg = arg};
+    if (gb_call_decode_range(&listing.range, gb_codec_slice(&call->request)) == 0) {
+        (void)scan_range(&listing); /* gb_range_read will meet the same error */
+    }
+}
+
+/* ---- sorting ------------------------------------------------------------------------------- */
+
+static int skip_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    (void)arg;
+    (void)key;
+    (void)info;
+    return 0;
+}
+
+/* A store's first scan sorts all its keys. If that fails, the ranges' own scans fail at once. */
+void gb_range_sort(struct goblin *store)
+{
+    int rc = goblin_scan(store, &(struct goblin_range){.limit = 1}, skip_key, NULL);
+    (void)rc;
+}
+
+/* A store that has dropped the order for lack of memory sorts again when it has lost a quarter of
+ * its keys. That takes longer than a heartbeat interval unless the keys are few. */
+bool gb_range_awaits_sort(struct gb_node *node)
+{
+    struct gb_job_state *job = &node->jobs[GB_JOB_SORT];
+    if (!job->running && node->now_ms - job->progress_ms >= gb_node_heartbeat_ms(node)) {
+        struct goblin_stats stats;
+        goblin_stats(node->data.store, &stats);
+        job->progress_ms = node->now_ms;
+        if (stats.ordered_keys < node->data.totals.keys) {
+            gb_jobs_start(node, GB_JOB_SORT);
+        }
+    }
+    return job->running;
 }

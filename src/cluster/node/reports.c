@@ -124,7 +124,9 @@ void gb_reports_tick(struct gb_node *node)
     gb_message_put_reach(&node->body, &reports->own_reach);
     struct gb_message message = {.type = GB_MESSAGE_REPORT,
                                  .flags = ready ? GB_MESSAGE_READY : 0u,
-                                 .resume_index = gb_min(node->commit, node->journal.synced),
+                                 .resume_index = node->copy_in.saved.sections > 0
+                                                     ? node->copy_in.saved.index
+                                                     : gb_min(node->commit, node->journal.synced),
                                  .index = node->journal.last,
                                  .step = node->options.offered.keys,
                                  .hint = node->options.offered.bytes};

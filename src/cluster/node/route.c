@@ -20,7 +20,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "cluster/node/consensus.h"
-#include "cluster/node/slice.h"
+#include "cluster/node/fetch.h"
 
 /* A leader counts as live for this many heartbeat intervals after its last message. */
 #define LIVE_HEARTBEATS 3
@@ -54,6 +54,16 @@ struct gb_call *gb_route_pop(struct gb_calls *calls)
     if (call != NULL) {
         unlink_call(calls, NULL, call);
     }
+    return call;
+}
+
+struct gb_call *gb_route_remove(struct gb_calls *calls, struct gb_call *call)
+{
+    struct gb_call *before = NULL;
+    for (struct gb_call *at = calls->first; at != call; at = at->next) {
+        before = at;
+    }
+    unlink_call(calls, before, call);
     return call;
 }
 
@@ -104,8 +114,8 @@ void gb_route_respond_status(struct gb_node *node, struct gb_call *call, int sta
 
 void gb_route_end_attempt(struct gb_node *node, struct gb_call *call)
 {
-    if (gb_call_status(call) == GB_SLICE_INTERRUPTED) {
-        gb_slice_postpone(node, call);
+    if (gb_call_status(call) == GB_FETCH_INTERRUPTED) {
+        gb_fetch_postpone(node, call);
     } else {
         gb_route_respond(node, call);
     }
@@ -120,14 +130,28 @@ void gb_route_respond_error(struct gb_node *node, struct gb_call *call, int stat
     gb_route_respond(node, call);
 }
 
-/* Responds with `status` to the calls in one queue that have reached their deadline. */
+/* Returns whether only other work has kept a queued call waiting. An administrative call may wait
+ * for a repair, and a stale read for a version that the cluster does not have. */
+static bool is_overloaded(struct gb_node *node, const struct gb_call *call)
+{
+    bool has_leader = gb_node_leads(node)
+                          ? node->leading.evaluating && gb_read_has_majority(node, 0)
+                          : gb_route_reaches_leader(node);
+    return node->ready && has_leader && node->health.state == GB_HEALTH_GOOD &&
+           call->kind != GB_CALL_ADMIN &&
+           (!call->allow_stale || call->known_version <= node->applied.state.version);
+}
+
+/* Responds with `status` to the calls in one queue that have reached their deadline. -EBUSY becomes
+ * GB_KV_EUNAVAILABLE unless overload is the cause. */
 static void expire_queue(struct gb_node *node, struct gb_calls *calls, int64_t now_ms, int status)
 {
     struct gb_calls all = *calls;
     *calls = (struct gb_calls){.first = NULL};
     for (struct gb_call *call = NULL; (call = gb_route_pop(&all)) != NULL;) {
         if (call->deadline_ms <= now_ms) {
-            gb_route_respond_status(node, call, status);
+            bool is_unavailable = status == -EBUSY && !is_overloaded(node, call);
+            gb_route_respond_status(node, call, is_unavailable ? GB_KV_EUNAVAILABLE : status);
         } else {
             gb_route_push(calls, call);
         }
@@ -145,19 +169,14 @@ void gb_route_expire(struct gb_node *node, int64_t now_ms)
             call->deadline_ms = host->can_send(host->arg, call->to) ? soon_ms : node->now_ms;
         }
     }
-    /* A long call is one that needs several time slices for its disk reads (slice.c). The values
-     * that the first long call has read are cached for its next attempt, and must not outlive
-     * it. */
-    const struct gb_call *long_call = node->slices.long_calls.first;
-    if (long_call != NULL && long_call->deadline_ms <= now_ms) {
-        gb_slice_clear_cache(node);
-    }
-    expire_queue(node, &node->slices.long_calls, now_ms, GB_KV_EUNAVAILABLE);
-    expire_queue(node, &node->waiting, now_ms, GB_KV_EUNAVAILABLE);
-    expire_queue(node, &node->urgent, now_ms, GB_KV_EUNAVAILABLE);
+    gb_fetch_dismiss(node, now_ms);
+    expire_queue(node, &node->fetches.new_calls, now_ms, -EBUSY);
+    expire_queue(node, &node->fetches.long_calls, now_ms, -EBUSY);
+    expire_queue(node, &node->waiting, now_ms, -EBUSY);
+    expire_queue(node, &node->urgent, now_ms, -EBUSY);
     expire_queue(node, &node->uploads, now_ms, -EAGAIN);
     expire_queue(node, &node->reads.unconfirmed, now_ms, GB_KV_EUNAVAILABLE);
-    expire_queue(node, &node->reads.unapplied, now_ms, GB_KV_EUNAVAILABLE);
+    expire_queue(node, &node->reads.unapplied, now_ms, -EBUSY);
     expire_queue(node, &node->pending, now_ms, GB_KV_EUNAVAILABLE);
     expire_queue(node, &node->proposed, now_ms, GB_KV_EUNKNOWN);
     expire_queue(node, &node->forwarded, now_ms, GB_KV_EUNKNOWN);
@@ -270,19 +289,18 @@ static void evaluate_write(struct gb_node *node, struct gb_call *call)
     }
 }
 
-/* Gives the first long call another attempt if it is a write, or requeues it if this node is no
- * longer evaluating. Returns whether it did either. It runs before the other writes, which could
- * otherwise take all the space in every tick. */
-static bool resume_long_write(struct gb_node *node)
+/* Evaluates a write whose values have been fetched, or requeues it if this node is no longer
+ * evaluating. Returns whether it did either. It runs before the other writes, which could otherwise
+ * take all the space in every tick. */
+static bool resume_write(struct gb_node *node, struct gb_call *call)
 {
-    const struct gb_call *call = node->slices.long_calls.first;
-    if (call == NULL || call->kind != GB_CALL_WRITE) {
+    if (gb_call_only_reads(call->kind)) {
         return false;
     }
     if (can_evaluate(node, call)) {
-        gb_slice_resume(node, evaluate_write);
+        evaluate_write(node, call);
     } else if (!gb_propose_is_evaluating(node)) {
-        gb_slice_resume(node, gb_route_enqueue);
+        gb_route_enqueue(node, call);
     } else {
         return false;
     }
@@ -291,7 +309,7 @@ static bool resume_long_write(struct gb_node *node)
 
 bool gb_route_tick(struct gb_node *node)
 {
-    bool more = resume_long_write(node);
+    bool more = gb_fetch_resume(node, resume_write);
     if (!gb_node_leads(node)) {
         forward_queue(node, &node->urgent);
         forward_queue(node, &node->waiting);

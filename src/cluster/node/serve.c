@@ -1,7 +1,7 @@
 /* Serves the reads that have a read index (read.c), once the node has applied that index. */
 #include <errno.h>
 
-#include "cluster/node/slice.h"
+#include "cluster/node/fetch.h"
 
 /* Returns whether the call must be served by the leader, and another node leads. */
 static bool must_redirect(struct gb_node *node, const struct gb_call *call)
@@ -23,12 +23,21 @@ static void redirect_reads(struct gb_node *node)
     }
 }
 
-static bool can_serve(const struct gb_node *node, const struct gb_call *call)
+static void flush_messages(const struct gb_node *node)
+{
+    if (node->options.host.flush != NULL) {
+        node->options.host.flush(node->options.host.arg);
+    }
+}
+
+static bool can_serve(struct gb_node *node, const struct gb_call *call)
 {
     return node->ready && node->applied.index >= call->index &&
            node->now_ms >= call->not_before_ms &&
            (!call->allow_stale || node->applied.state.version >= call->known_version) &&
-           (!call->leader_only || gb_node_leads(node));
+           (!call->leader_only || gb_node_leads(node)) &&
+           (call->kind != GB_CALL_RANGE || !gb_range_awaits_sort(node)) &&
+           (call->kind != GB_CALL_ADMIN || !node->jobs[GB_JOB_BACKUP].running);
 }
 
 /* Serves a read, or returns it to the queue if it cannot be served yet. */
@@ -46,7 +55,7 @@ static void serve_read(struct gb_node *node, struct gb_call *call)
     } else if (call->kind == GB_CALL_ADMIN) {
         gb_backup_source_serve(node, call);
     } else {
-        gb_slice_begin_attempt(node);
+        gb_fetch_begin_attempt(node, call);
         if (call->kind == GB_CALL_RANGE) {
             gb_range_read(node, call);
         } else {
@@ -89,29 +98,27 @@ static bool serve_queue(struct gb_node *node)
     return more;
 }
 
-/* Gives the first long call another attempt if it is a read. Returns whether it did. */
-static bool resume_long_read(struct gb_node *node)
+/* Serves a read whose values have been fetched. It waits while new ones would be refused. */
+static bool resume_read(struct gb_node *node, struct gb_call *call)
 {
-    const struct gb_call *call = node->slices.long_calls.first;
-    if (call == NULL || call->kind == GB_CALL_WRITE) {
+    const struct gb_node_host *host = &node->options.host;
+    if (!gb_call_only_reads(call->kind) || host->is_busy(host->arg)) {
         return false;
     }
-    gb_slice_resume(node, serve_read);
+    flush_messages(node);
+    serve_read(node, call);
     return true;
 }
 
 bool gb_serve_tick(struct gb_node *node)
 {
-    const struct gb_node_host *host = &node->options.host;
     if (!gb_node_leads(node)) {
         redirect_reads(node);
     }
-    if (node->reads.unapplied.first == NULL && node->slices.long_calls.first == NULL) {
-        return false;
+    bool more = gb_fetch_resume(node, resume_read);
+    if (node->reads.unapplied.first == NULL) {
+        return more;
     }
-    if (host->flush != NULL) {
-        host->flush(host->arg);
-    }
-    bool more = serve_queue(node);
-    return resume_long_read(node) || more;
+    flush_messages(node);
+    return serve_queue(node) || more;
 }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cluster/store/roster.h"
+#include "cluster/store/store_walk.h"
 
 /* Versions that are derived from the clock start here. New clusters count from below this
  * number. */
@@ -60,20 +61,22 @@ static int replay_journal(struct gb_journal *journal, struct gb_data *data, bool
 /* Reads every value in the store, and counts those that are damaged. */
 static int count_damaged(struct gb_data *data, uint64_t *damaged)
 {
-    struct gb_walk walk = {.cursor = 0};
+    struct gb_store_walk walk = {.piece_bytes = READ_BYTES, .sections = 1};
+    struct gb_bulk bulk = {.store = data->store};
     struct gb_outbuf values = {.data = NULL};
     int rc = 0;
-    while (!walk.ended && rc == 0) {
+    while (!gb_store_walk_has_ended(&walk) && rc == 0) {
         gb_codec_reset(&values);
-        rc = gb_data_walk(data, &walk, &values, READ_BYTES);
+        rc = gb_store_walk_step(&walk, &bulk, &values, READ_BYTES);
         if (rc == GOBLIN_ECORRUPT) {
-            gb_data_walk_skip(&walk);
+            gb_store_walk_skip(&walk);
             ++*damaged;
             rc = 0;
         }
     }
     gb_codec_free(&values);
     gb_codec_free(&walk.keys);
+    gb_bulk_fini(&bulk);
     return rc;
 }
 

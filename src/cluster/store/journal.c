@@ -34,6 +34,7 @@
 
 static const struct goblin_slice head_keys[2] = {{"head0", 5}, {"head1", 5}};
 static const struct goblin_slice clock_key = {"clock", 5};
+static const struct goblin_slice copy_key = {"copy", 4};
 static const struct goblin_slice mark_key = {"synced", 6};
 
 static struct goblin_slice entry_key(unsigned char key[KEY_BYTES], uint64_t index)
@@ -203,6 +204,25 @@ static int load_mark(struct gb_journal *journal)
         journal->synced = gb_max(journal->synced, gb_codec_get(&in, 8));
     }
     return 0;
+}
+
+/* The attributes hold all of it, so no read can fail. */
+int gb_journal_put_copy(struct gb_journal *journal, struct gb_journal_copy copy)
+{
+    const struct goblin_put_options options = {
+        .version = copy.index, .flags = copy.sections, .durability = GOBLIN_DURABILITY_SYNCED};
+    int rc = copy.sections > 0 ? put_with_retry(journal, copy_key, GOBLIN_LITERAL(""), &options)
+                               : delete_with_retry(journal, copy_key);
+    return rc < 0 ? rc : 0;
+}
+
+struct gb_journal_copy gb_journal_get_copy(const struct gb_journal *journal)
+{
+    struct goblin_info info;
+    if (goblin_stat(journal->store, copy_key, &info) != GOBLIN_OK) {
+        return (struct gb_journal_copy){.sections = 0};
+    }
+    return (struct gb_journal_copy){.index = info.version, .sections = info.flags};
 }
 
 /* ---- slots --------------------------------------------------------------------------------- */

@@ -43,6 +43,13 @@ struct gb_journal_clock {
     uint64_t term;     /* the term of the leader from which that time was taken */
 };
 
+/* The progress of an incomplete copy. The data store has all objects of the first `sections`
+ * (store_walk.h), and needs the effects after the entry `index`. */
+struct gb_journal_copy {
+    uint64_t index;
+    unsigned sections; /* 0: the copy must start again */
+};
+
 struct gb_journal {
     struct goblin *store;
     struct goblin_reader *reader;
@@ -107,6 +114,11 @@ int gb_journal_mark_synced(struct gb_journal *journal);
 
 /* Stores the clock, which is durable after the next sync. Returns 0 or an error. */
 int gb_journal_put_clock(struct goblin *store, struct gb_journal_clock clock);
+
+/* Stores the progress of a copy. Without sections it deletes the record, which is durable after the
+ * next sync. Returns 0 or an error. */
+int gb_journal_put_copy(struct gb_journal *journal, struct gb_journal_copy copy);
+struct gb_journal_copy gb_journal_get_copy(const struct gb_journal *journal);
 
 /* Returns the disk space that is charged for an entry. It includes a block of padding, since every
  * sync pads the store's log to a block. */

@@ -11,7 +11,7 @@ void gb_message_encode_header(unsigned char out[GB_MESSAGE_HEADER],
     out[1] = (unsigned char)message->flags;
     gb_store_le64(out + 2, message->term);
     gb_store_le64(out + 10, message->index);
-    gb_store_le64(out + 18, message->log_term);
+    gb_store_le64(out + 18, message->log_term | (uint64_t)message->sections << 56);
     gb_store_le64(out + 26, message->commit);
 }
 
@@ -105,6 +105,10 @@ bool gb_message_decode(struct gb_message *message, struct goblin_slice bytes)
     message->term = gb_codec_get_bounded(&in, 8, INT64_MAX);
     message->index = gb_codec_get_bounded(&in, 8, INT64_MAX);
     message->log_term = gb_codec_get_bounded(&in, 8, INT64_MAX);
+    bool has_sections = message->type == GB_MESSAGE_ASK_COPY || message->type == GB_MESSAGE_COPY;
+    message->sections = has_sections ? (unsigned)(message->step >> 56) : 0;
+    message->step -= (uint64_t)message->sections << 56;
+    in.failed |= message->sections >= GB_MESSAGE_SECTIONS;
     message->commit = gb_codec_get_bounded(&in, 8, INT64_MAX);
     message->body = (struct goblin_slice){in.at, in.left};
     /* Validate the body. Each branch must consume all of it; other types must have none. */

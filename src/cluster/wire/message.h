@@ -51,6 +51,8 @@
  * It sends a message of a format above 1 only to a peer that reads that format. */
 #define GB_MESSAGE_FORMAT 4u
 
+#define GB_MESSAGE_SECTIONS 16u /* of a copy that can be resumed (store/store_walk.h) */
+
 /* The sender of a message, as identified by its greeting. */
 struct gb_sender {
     uint64_t id;
@@ -106,6 +108,10 @@ enum gb_message_flag {
      * - FETCHED: the value is damaged at the sender.
      * - COPY: the last effect describes an object whose value is damaged at the sender. */
     GB_MESSAGE_DAMAGE = 1u << 0,
+    /* Shares its bit with DISRUPT.
+     * - ASK_COPY: the sender wants a walk in GB_MESSAGE_SECTIONS sections.
+     * - COPY: the walk continues where the request said, so the receiver keeps its data. */
+    GB_MESSAGE_RESUME = 1u << 1,
 };
 
 /* A decoded message. The table at the top of this file explains the unions. */
@@ -114,7 +120,9 @@ struct gb_message {
     unsigned flags;
     union {
         uint64_t term;
-        uint64_t resume_index; /* REPORT: the sender needs the log from here on; 0: unknown */
+        /* REPORT, ASK_COPY: the sender needs the entries after this one; 0: unknown. */
+        uint64_t resume_index;
+        uint64_t walk_id; /* COPY */
     };
     union {
         uint64_t index;
@@ -123,11 +131,15 @@ struct gb_message {
     union {
         uint64_t log_term;
         uint64_t step;
+        uint64_t chunks; /* COPY: those before this one. COPIED: those received */
     };
     union {
         uint64_t commit;
         uint64_t hint;
+        uint64_t snapshot_index; /* ASK_COPY */
+        uint64_t applied_index;  /* COPY */
     };
+    unsigned sections; /* ASK_COPY, COPY: those that are complete; the high byte of `step` */
     struct goblin_slice body;
 };
 

@@ -184,13 +184,14 @@ static void copy__sends_no_damaged_object_to_an_earlier_release(void **state)
 {
     struct scene *scene = *state;
     const struct gb_copy_out *out = &scene->leader->node->copy_out;
+    const struct gb_export *export = &scene->leader->node->copy_export;
     damage_everywhere(scene);
     tell(scene, scene->leader, scene->follower,
          (struct gb_message){.type = GB_MESSAGE_ASK_COPY, .flags = GB_MESSAGE_LOGGED, .id = 1});
     pass_time(scene, WORLD_ELECTION_MS);
-    assert_true(out->to == scene->follower->id && !out->walk.ended);
+    assert_true(out->to == scene->follower->id && export->state != GB_EXPORT_COMPLETE);
     put_everywhere(scene, KEY, NEW);
-    assert_true(out->walk.ended);
+    assert_int_equal(export->state, GB_EXPORT_COMPLETE);
 }
 
 /* Leaves the leader and a standby as the only members whose logs are current. The leader then

@@ -7,8 +7,7 @@
 
 #define KEYS        200u
 #define READ_US     500
-/* A slice each for a long call, new reads and new writes; a backup has half a heartbeat. */
-#define TURN_US_MAX (4 * (GB_SLICE_US + READ_US))
+#define TURN_US_MAX (GB_SLICE_US + READ_US) /* for the first attempt at a write */
 
 static char names[KEYS][8];
 
@@ -29,11 +28,18 @@ static struct client *begin_put_all(struct scene *scene, struct goblin_slice val
                          (struct gb_kv_op){.kind = GB_KV_PUT, .value = value});
 }
 
+/* Ranges with different numbers have different requests, and the same keys. */
+static struct client *begin_numbered_range(struct scene *scene, struct machine *at, unsigned number)
+{
+    const struct gb_kv_range range = {
+        .keys = {.prefix = GOBLIN_LITERAL("r/"), .limit = KEYS + number},
+        .max_bytes = GB_KV_RANGE_BYTES_MAX};
+    return begin(scene, at, (struct gb_kv_request){.range = &range});
+}
+
 static struct client *begin_range(struct scene *scene, struct machine *at)
 {
-    const struct gb_kv_range range = {.keys = {.prefix = GOBLIN_LITERAL("r/"), .limit = KEYS},
-                                      .max_bytes = GB_KV_RANGE_BYTES_MAX};
-    return begin(scene, at, (struct gb_kv_request){.range = &range});
+    return begin_numbered_range(scene, at, 0);
 }
 
 static void flush_values(struct scene *scene)
@@ -66,13 +72,28 @@ static void expect_all(struct scene *scene, const struct client *client, struct 
 static void expect_short_turns(const struct machine *machine)
 {
     assert_in_range(machine->longest_turn_us, READ_US, TURN_US_MAX);
-    assert_int_equal(machine->node->slices.cache.bytes, 0);
+}
+
+/* The node's thread has read nothing from the disk, and the fetched values are freed. */
+static void expect_no_reads(struct scene *scene, const struct machine *machine)
+{
+    pass_time(scene, 3 * WORLD_ELECTION_MS);
+    assert_int_equal(machine->longest_turn_us, 0);
+    assert_int_equal(machine->node->fetches.values.bytes, 0);
+}
+
+static uint64_t count_reads(const struct machine *machine)
+{
+    struct simdisk_counts counts;
+    simdisk_counts(machine->disk, &counts);
+    return counts.operations[SIMDISK_READ];
 }
 
 static void ranges__take_turns_and_let_short_calls_pass(void **state)
 {
     struct scene *scene = *state;
     const struct client *ranges[4];
+    scene->world->read_us = GB_SLICE_US;
     for (unsigned i = 0; i < 4; i++) {
         ranges[i] = begin_range(scene, scene->leader);
     }
@@ -82,14 +103,14 @@ static void ranges__take_turns_and_let_short_calls_pass(void **state)
     for (unsigned i = 0; i < 4; i++) {
         expect_all(scene, ranges[i], OLD);
     }
-    expect_short_turns(scene->leader);
+    expect_no_reads(scene, scene->leader);
 }
 
 static void range__shows_one_moment_if_its_keys_change_between_attempts(void **state)
 {
     struct scene *scene = *state;
     const struct client *range = begin_range(scene, scene->follower);
-    while (scene->follower->node->slices.cache.bytes == 0) {
+    while (scene->follower->node->fetches.values.bytes == 0) {
         assert_false(range->answered);
         step(scene);
     }
@@ -103,6 +124,7 @@ static void transactions__read_in_turns_and_write_once(void **state)
     struct scene *scene = *state;
     const struct gb_kv_op append = {.kind = GB_KV_APPEND, .value = NEW, .flags = 100};
     expect_all(scene, begin_for_all(scene, scene->leader, get), OLD);
+    expect_no_reads(scene, scene->leader);
     (void)expect_ok(scene, begin_for_all(scene, scene->follower, append));
     expect_all(scene, begin_range(scene, scene->leader), GOBLIN_LITERAL("oldnew"));
     expect_short_turns(scene->leader);
@@ -127,8 +149,8 @@ static void long_call__ends_at_its_deadline(void **state)
     scene->world->read_us = GB_SLICE_US;
     struct client *range = begin_range(scene, scene->leader);
     range->call.deadline_ms = scene->leader->node->now_ms + 20;
-    assert_int_equal(await(scene, range).status, GB_KV_EUNAVAILABLE);
-    expect_short_turns(scene->leader);
+    assert_int_equal(await(scene, range).status, -EBUSY);
+    expect_no_reads(scene, scene->leader);
 }
 
 static void long_calls__give_way_when_half_their_time_is_gone(void **state)
@@ -136,8 +158,8 @@ static void long_calls__give_way_when_half_their_time_is_gone(void **state)
     struct scene *scene = *state;
     struct client *ranges[3];
     for (unsigned i = 0; i < 3; i++) {
-        ranges[i] = begin_range(scene, scene->leader);
-        ranges[i]->call.deadline_ms -= TIMEOUT_MS / 2;
+        ranges[i] = begin_numbered_range(scene, scene->leader, i);
+        ranges[i]->call.deadline_ms -= i > 0 ? TIMEOUT_MS / 2 : 0;
     }
     expect_all(scene, ranges[0], OLD);
     assert_int_equal(await(scene, ranges[1]).status, -EBUSY);
@@ -162,12 +184,98 @@ static void range__waits_for_the_sweep_behind_too_many_expired_keys(void **state
     assert_int_equal(answer.result_count, 0);
 }
 
-static void backup__reads_in_short_pages(void **state)
+static void equal_ranges__share_their_reads(void **state)
 {
     struct scene *scene = *state;
-    const struct machine first_page = {.id = 0};
-    (void)expect_ok(scene, begin_admin(scene, scene->leader, GB_KV_ADMIN_BACKUP, &first_page));
-    expect_short_turns(scene->leader);
+    const struct client *ranges[6];
+    uint64_t reads = count_reads(scene->leader);
+    for (unsigned i = 0; i < 6; i++) {
+        ranges[i] = begin_range(scene, scene->leader);
+    }
+    for (unsigned i = 0; i < 6; i++) {
+        expect_all(scene, ranges[i], OLD);
+    }
+    assert_int_equal(count_reads(scene->leader) - reads, KEYS);
+}
+
+static void range__finishes_while_all_its_keys_keep_changing(void **state)
+{
+    struct scene *scene = *state;
+    scene->world->read_us = GB_SLICE_US;
+    const struct client *range = begin_range(scene, scene->leader);
+    for (unsigned i = 0; !range->answered; i++) {
+        assert_true(i < WORLD_CLIENTS - 2);
+        (void)expect_ok(scene, begin_put_all(scene, GOBLIN_LITERAL("longer")));
+        flush_values(scene);
+    }
+    expect_all(scene, range, GOBLIN_LITERAL("longer"));
+}
+
+static void watch__is_listed_before_another_starts(void **state)
+{
+    struct scene *scene = *state;
+    struct client *pages[3];
+    for (unsigned i = 0; i < 3; i++) {
+        pages[i] = begin_numbered_range(scene, scene->leader, i);
+        pages[i]->call.watch = i < 2 ? GB_CALL_STARTS_WATCH : GB_CALL_CONTINUES_WATCH;
+    }
+    while (scene->leader->node->fetches.list[0].call == NULL) {
+        step(scene);
+    }
+    assert_ptr_equal(scene->leader->node->fetches.list[0].call, &pages[2]->call);
+    for (unsigned i = 0; i < 3; i++) {
+        expect_all(scene, pages[i], OLD);
+    }
+}
+
+static void first_range__waits_for_the_sort_until_its_deadline(void **state)
+{
+    struct scene *scene = *state;
+    struct machine *at = scene->follower;
+    at->unordered = true; /* keeps the simulator's own watches from scanning */
+    restart(at);
+    const struct client *range = begin_range(scene, at);
+    while (at->jobs[GB_JOB_SORT].run_at_ms == 0) {
+        assert_false(range->answered);
+        step(scene);
+    }
+    at->jobs[GB_JOB_SORT].run_at_ms += (int64_t)TIMEOUT_MS;
+    at->jobs[GB_JOB_SORT].end_at_ms += (int64_t)TIMEOUT_MS + WORLD_ELECTION_MS;
+    expect_read(scene, begin_get(scene, at), OLD);
+    assert_int_equal(await(scene, range).status, -EBUSY);
+    expect_all(scene, begin_range(scene, at), OLD);
+}
+
+static void write__that_finds_no_space_in_time_reports_overload(void **state)
+{
+    struct scene *scene = *state;
+    scene->leader->node->options.window_bytes = 0;
+    assert_int_equal(await(scene, begin_put(scene, scene->leader, NEW)).status, -EBUSY);
+    assert_int_equal(await(scene, begin_put(scene, scene->follower, NEW)).status, -EBUSY);
+    lose(scene, scene->leader, ALL);
+    assert_int_equal(await(scene, begin_put(scene, scene->leader, NEW)).status, GB_KV_EUNAVAILABLE);
+}
+
+static void backup__reads_nothing_on_the_nodes_thread(void **state)
+{
+    struct scene *scene = *state;
+    uint64_t reads = count_reads(scene->leader);
+    for (unsigned ms = 0; !scene->world->backup.whole; ms++) {
+        assert_true(ms < TIMEOUT_MS);
+        ending_back_up(scene->world, scene->leader);
+        step(scene);
+    }
+    assert_int_equal(count_reads(scene->leader) - reads, KEYS + 1);
+    expect_no_reads(scene, scene->leader);
+}
+
+static void copy__reads_nothing_on_the_nodes_thread(void **state)
+{
+    struct scene *scene = *state;
+    scene->follower->hurt = true;
+    gb_apply_mark_damaged(scene->follower->node, "the script says so");
+    expect_all(scene, begin_range(scene, scene->follower), OLD);
+    expect_no_reads(scene, scene->leader);
 }
 
 int main(void)
@@ -180,7 +288,13 @@ int main(void)
         TEST(long_call__ends_at_its_deadline, on_slow_disks),
         TEST(long_calls__give_way_when_half_their_time_is_gone, on_slow_disks),
         TEST(range__waits_for_the_sweep_behind_too_many_expired_keys, on_slow_disks),
-        TEST(backup__reads_in_short_pages, on_slow_disks),
+        TEST(equal_ranges__share_their_reads, on_slow_disks),
+        TEST(range__finishes_while_all_its_keys_keep_changing, on_slow_disks),
+        TEST(watch__is_listed_before_another_starts, on_slow_disks),
+        TEST(first_range__waits_for_the_sort_until_its_deadline, on_slow_disks),
+        TEST(write__that_finds_no_space_in_time_reports_overload, on_slow_disks),
+        TEST(backup__reads_nothing_on_the_nodes_thread, on_slow_disks),
+        TEST(copy__reads_nothing_on_the_nodes_thread, on_slow_disks),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
