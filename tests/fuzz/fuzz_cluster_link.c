@@ -11,10 +11,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     int fds[2];
     struct gb_link link;
+    struct gb_link_group group = {.body = NULL};
     struct goblin_slice frame;
     size = gb_min(size, 16384);
     GB_ASSERT(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds) == 0);
-    gb_link_open(&link, fds[0], NULL, NULL);
+    gb_link_open(&link, &group, fds[0], NULL, NULL);
     for (size_t at = 0, len = size / 2; len > 0; at += len, len = size - at) {
         GB_ASSERT(write(fds[1], data + at, len) == (ssize_t)len);
         gb_link_read(&link);

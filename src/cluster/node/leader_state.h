@@ -73,6 +73,11 @@ struct gb_leading {
      * is none. */
     struct gb_outbuf open_entry;
     uint64_t window_bytes; /* the size of the entries that are closed but not applied */
+    /* The long responses that wait for a commit. All count until the last one's entry is applied. */
+    struct gb_long_responses {
+        uint64_t bytes;
+        uint64_t last_index;
+    } long_responses;
     struct gb_parts parts;
     uint64_t quota_index; /* the last quota entry that this leader has logged */
     /* The voter that is catching up to take over leadership; 0: none. */

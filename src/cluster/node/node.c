@@ -340,6 +340,14 @@ static void sync_journal(struct gb_node *node)
     }
 }
 
+/* Frees the scratch buffers that a long value has enlarged. */
+static void release_buffers(struct gb_node *node)
+{
+    gb_codec_reset(&node->body);
+    gb_codec_reset(&node->journal.buffer);
+    gb_codec_reset(&node->data.buffer);
+}
+
 bool gb_node_tick(struct gb_node *node)
 {
     if (node->now_ms - node->expired_ms >= GB_NODE_TICK_MS) {
@@ -366,6 +374,7 @@ bool gb_node_tick(struct gb_node *node)
     /* Apply committed entries, and respond to the calls that waited for them. */
     bool more = gb_apply_tick(node);
     more |= gb_repair_tick(node);
+    release_buffers(node);
     gb_route_complete_writes(node);
     gb_members_tick(node);
     /* Send reports, and evaluate or forward new calls. */
@@ -383,6 +392,7 @@ bool gb_node_tick(struct gb_node *node)
     more |= gb_retain_tick(node);
     gb_copy_receive_tick(node);
     more |= gb_copy_send_tick(node);
+    release_buffers(node);
     GB_ASSERT(node->failed || (node->journal.head.snapshot.index <= node->applied.index &&
                                node->applied.index <= node->journal.last &&
                                node->journal.synced <= node->journal.last));

@@ -32,11 +32,19 @@
 /* The overlay's memory for each effect, which counts against the window. */
 #define EFFECT_BYTES      128u
 
-/* Returns the memory used by effects that are evaluated but not applied. */
+#define LONG_RESPONSE_BYTES 1024u /* the charge for a call covers a shorter response */
+
+static uint64_t response_bytes(const struct gb_node *node)
+{
+    const struct gb_long_responses *responses = &node->leading.long_responses;
+    return node->applied.index < responses->last_index ? responses->bytes : 0;
+}
+
+/* Returns the memory used by effects that are not applied yet, and by their long responses. */
 static uint64_t window_used(const struct gb_node *node)
 {
     GB_DEV_ASSERT(node->overlay.dropped <= node->overlay.last);
-    return node->leading.window_bytes + node->leading.open_entry.len +
+    return response_bytes(node) + node->leading.window_bytes + node->leading.open_entry.len +
            (node->overlay.last - node->overlay.dropped) * EFFECT_BYTES;
 }
 
@@ -121,6 +129,11 @@ void gb_propose_call(struct gb_node *node, struct gb_call *call)
                   node->proposed.last->index <= call->index);
     gb_route_push(&node->proposed, call);
     node->counts.proposed_requests++;
+    if (call->response.len > LONG_RESPONSE_BYTES) {
+        node->leading.long_responses =
+            (struct gb_long_responses){response_bytes(node) + call->response.len, call->index};
+    }
+    gb_codec_reset(&node->data.buffer);
     if (node->leading.open_entry.len >= node->options.batch_bytes) {
         gb_propose_close_entry(node);
     }

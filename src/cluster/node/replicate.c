@@ -91,6 +91,51 @@ static void reduce_to_heartbeat(struct gb_node *node, struct gb_peer *peer)
     peer->send_to = peer->previous;
 }
 
+/* Sends an append whose body continues with a long entry, without copying that entry first. */
+static void send_long_entry(struct gb_node *node, uint64_t to, const struct gb_message *message,
+                            const struct gb_message_entry *entry)
+{
+    const struct gb_node_host *host = &node->options.host;
+    unsigned char header[GB_MESSAGE_HEADER];
+    struct gb_outbuf start = {.data = NULL};
+    gb_message_encode_header(header, message);
+    gb_codec_put_raw(&start, (struct goblin_slice){header, sizeof(header)});
+    gb_codec_put_raw(&start, message->body);
+    gb_message_put_entry_header(&start, entry);
+    int rc = start.failed || node->body.failed ? -ENOMEM : 0;
+    if (gb_node_check(node, rc, "sending entries") && !node->failed) {
+        host->send(host->arg, to, gb_codec_slice(&start), entry->payload);
+    }
+    gb_codec_free(&start);
+}
+
+/* Collects the next scheduled entries in node->body. Returns true if the last one is long, and is
+ * in *entry instead. */
+static bool collect_entries(struct gb_node *node, struct gb_peer *peer,
+                            struct gb_message_entry *entry)
+{
+    const uint64_t max_bytes = MESSAGE_BATCHES * node->options.batch_bytes;
+    gb_codec_reset(&node->body);
+    gb_slice_begin(node, GB_SLICE_US);
+    while (peer->previous < peer->send_to && !must_hold_back(node, peer) &&
+           node->body.len < max_bytes) {
+        if (!gb_journal_outage_read(node, peer->previous + 1, entry)) {
+            peer->send_to = peer->previous; /* libraft will schedule the rest again */
+            break;
+        }
+        peer->previous++;
+        peer->previous_term = entry->term;
+        if (entry->payload.len > max_bytes) {
+            return true;
+        }
+        gb_message_put_entry(&node->body, entry);
+        if (!gb_journal_is_cached(&node->journal, peer->previous) && gb_slice_has_expired(node)) {
+            break;
+        }
+    }
+    return false;
+}
+
 /* Sends one append with the next scheduled entries, or a heartbeat if there are none. */
 static void send_append(struct gb_node *node, struct gb_peer *peer)
 {
@@ -105,33 +150,22 @@ static void send_append(struct gb_node *node, struct gb_peer *peer)
         /* The entries were trimmed meanwhile. libraft will offer its snapshot. */
         peer->send_to = peer->previous;
     }
-    gb_codec_reset(&node->body);
-    gb_slice_begin(node, GB_SLICE_US);
-    while (peer->previous < peer->send_to && !must_hold_back(node, peer) &&
-           node->body.len < MESSAGE_BATCHES * node->options.batch_bytes) {
-        struct gb_message_entry entry;
-        if (!gb_journal_outage_read(node, peer->previous + 1, &entry)) {
-            peer->send_to = peer->previous; /* libraft will schedule the rest again */
-            break;
-        }
-        gb_message_put_entry(&node->body, &entry);
-        peer->previous++;
-        peer->previous_term = entry.term;
-        if (!gb_journal_is_cached(&node->journal, peer->previous) && gb_slice_has_expired(node)) {
-            break;
-        }
-    }
+    struct gb_message_entry entry;
+    bool is_long = collect_entries(node, peer, &entry);
+    bool has_entries = peer->previous > message.index;
     /* Start a new in-flight range, unless these entries continue the current one. */
-    if (node->body.len > 0 && message.index != peer->sent_to) {
+    if (has_entries && message.index != peer->sent_to) {
         peer->sent_from = message.index;
         peer->sent_ticket = gb_read_request_ticket(node);
     }
-    peer->sent_to = node->body.len > 0 ? peer->previous : peer->sent_to;
+    peer->sent_to = has_entries ? peer->previous : peer->sent_to;
     peer->has_append = peer->previous < peer->send_to;
     GB_DEV_ASSERT(peer->previous <= peer->send_to && peer->sent_from <= peer->sent_to);
     peer->commit_sent = gb_min(node->commit, peer->previous);
     message.body = gb_codec_slice(&node->body);
-    if (gb_node_check(node, node->body.failed ? -ENOMEM : 0, "sending entries")) {
+    if (is_long) {
+        send_long_entry(node, peer->id, &message, &entry);
+    } else if (gb_node_check(node, node->body.failed ? -ENOMEM : 0, "sending entries")) {
         gb_node_send(node, peer->id, &message);
     }
 }

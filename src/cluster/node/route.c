@@ -344,7 +344,9 @@ static void receive_forwarded_call(struct gb_node *node, uint64_t from,
     }
     bool is_write = message->body.len > 0 && *(const char *)message->body.data == GB_CALL_WRITE;
     uint64_t limit = (is_write ? 1 : 2) * node->options.window_bytes;
-    int rc = node->remote_bytes < limit ? gb_call_init_forwarded(call, message->body) : -EBUSY;
+    /* The body is missing if the host had no memory for it. */
+    bool fits = message->body.len > 0 && node->remote_bytes < limit;
+    int rc = fits ? gb_call_init_forwarded(call, message->body) : -EBUSY;
     call->from = from;
     call->ticket = message->id;
     call->term = message->term;

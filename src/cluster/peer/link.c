@@ -1,7 +1,21 @@
-/* Framing and TLS for one connection between two nodes. */
+/*
+ * Framing and TLS for one connection between two nodes.
+ *
+ * Problem: A frame can have megabytes. A leader sends each long entry to every peer, and every peer
+ * may forward a long call to it. It cannot stop reading a link, because the acknowledgements that
+ * would free its memory follow in the same stream.
+ *
+ * Method: Links share equal long bodies. While one link buffers a long forwarded call, the others
+ * *cut* theirs: they verify the frame but keep only its header, so that the node can ask for it
+ * again. A link whose sender has stopped loses its place to the next.
+ *
+ * Invariants: Only a frame with the right checksum is delivered, whether whole or cut.
+ */
 #include "cluster/peer/link.h"
 
 #include <errno.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,11 +29,23 @@
 #include "base/bits.h"
 #include "base/explain.h"
 #include "base/macros.h"
+#include "cluster/wire/message.h"
 
 #define FRAME_HEADER 12u
 #define READ_BYTES   (256 * GB_KIB)
 #define RECORD_BYTES (16 * GB_KIB) /* the maximum payload of a TLS record */
 #define PRIORITIES   "NORMAL:-VERS-ALL:+VERS-TLS1.3"
+
+#define SHARED_MIN_BYTES    (384 * GB_KIB)
+#define CUT_MIN_BYTES       (640 * GB_KIB) /* more than a part of a long value */
+#define KEPT_BYTES          (FRAME_HEADER + GB_MESSAGE_HEADER) /* of a frame that is cut */
+#define KERNEL_UNSENT_BYTES (512 << 10)
+
+struct gb_link_body {
+    unsigned references;
+    size_t len;
+    unsigned char bytes[];
+};
 
 struct gb_link_identity {
     gnutls_certificate_credentials_t credentials;
@@ -103,9 +129,12 @@ void gb_link_release_identity(struct gb_link_identity *identity)
     }
 }
 
-void gb_link_open(struct gb_link *link, int fd, struct gb_link_identity *identity, const char *host)
+void gb_link_open(struct gb_link *link, struct gb_link_group *group, int fd,
+                  struct gb_link_identity *identity, const char *host)
 {
-    *link = (struct gb_link){.fd = fd, .identity = identity, .handshaking = identity != NULL};
+    *link = (struct gb_link){
+        .fd = fd, .group = group, .identity = identity, .handshaking = identity != NULL};
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){KERNEL_UNSENT_BYTES}, sizeof(int));
     if (identity == NULL) {
         return;
     }
@@ -126,8 +155,29 @@ void gb_link_open(struct gb_link *link, int fd, struct gb_link_identity *identit
     gnutls_transport_set_int(link->session, fd);
 }
 
+static void release_body(struct gb_link *link)
+{
+    struct gb_link_body *body = link->shared.body;
+    link->shared.body = NULL;
+    if (body != NULL && --body->references == 0) {
+        link->group->body = link->group->body != body ? link->group->body : NULL;
+        free(body);
+    }
+}
+
+static void end_frame(struct gb_link *link)
+{
+    (void)XXH3_freeState(link->cut.checksum);
+    link->cut = (struct gb_link_cut){.checksum = NULL};
+    if (link->group->receiver == link) {
+        link->group->receiver = NULL;
+    }
+}
+
 void gb_link_close(struct gb_link *link)
 {
+    release_body(link);
+    end_frame(link);
     if (link->session != NULL) {
         gnutls_deinit(link->session);
     }
@@ -235,6 +285,18 @@ static bool advance_handshake(struct gb_link *link)
     return !link->handshaking && !link->broken;
 }
 
+/* Frees the space that a long frame has left. */
+static void shrink_buffer(struct gb_outbuf *buffer)
+{
+    size_t capacity = buffer->len + READ_BYTES;
+    unsigned char *data =
+        buffer->capacity > capacity + GB_MIB ? realloc(buffer->data, capacity) : NULL;
+    if (data != NULL) {
+        buffer->data = data;
+        buffer->capacity = capacity;
+    }
+}
+
 /* Drops the consumed bytes before `*at`. To limit copying, waits until they fill at least half of
  * the buffer. */
 static void compact_buffer(struct gb_outbuf *buffer, size_t *at)
@@ -247,6 +309,7 @@ static void compact_buffer(struct gb_outbuf *buffer, size_t *at)
         memmove(buffer->data, buffer->data + *at, buffer->len - *at);
         buffer->len -= *at;
         *at = 0;
+        shrink_buffer(buffer);
     }
 }
 
@@ -273,26 +336,128 @@ void gb_link_read(struct gb_link *link)
     link->in.len = len + got;
 }
 
-bool gb_link_next_frame(struct gb_link *link, size_t max_len, struct goblin_slice *frame)
+/* Discards the bytes of a cut frame that have arrived. */
+static void continue_cut(struct gb_link *link)
 {
-    GB_DEV_ASSERT(link->in_at <= link->in.len);
+    unsigned char *body = link->in.data + link->in_at + KEPT_BYTES;
+    size_t present = link->in.len - link->in_at - KEPT_BYTES;
+    size_t len = gb_min(present, link->cut.left_bytes);
+    (void)XXH3_64bits_update(link->cut.checksum, body, len);
+    memmove(body, body + len, present - len);
+    link->in.len -= len;
+    link->cut.left_bytes -= len;
+    shrink_buffer(&link->in);
+}
+
+static void begin_cut(struct gb_link *link)
+{
+    const unsigned char *at = link->in.data + link->in_at;
+    link->cut = (struct gb_link_cut){XXH3_createState(), gb_load_le32(at) - GB_MESSAGE_HEADER};
+    link->broken |= link->cut.checksum == NULL;
+    if (link->cut.checksum != NULL) {
+        (void)XXH3_64bits_reset(link->cut.checksum);
+        (void)XXH3_64bits_update(link->cut.checksum, at + FRAME_HEADER, GB_MESSAGE_HEADER);
+        continue_cut(link);
+    }
+}
+
+/* Decides whether the link buffers the long forwarded call that has begun to arrive. */
+static void admit_or_cut(struct gb_link *link)
+{
+    struct gb_link_group *group = link->group;
+    struct gb_link *other = group->receiver;
+    if (other != NULL && gb_link_progress(other) != group->receiver_bytes) {
+        group->receiver_bytes = gb_link_progress(other);
+        begin_cut(link);
+        return;
+    }
+    if (other != NULL) {
+        begin_cut(other);
+    }
+    group->receiver = link;
+    group->receiver_bytes = 0;
+}
+
+/* Returns whether the next frame is complete, or too long to wait for. */
+static bool has_frame(struct gb_link *link, size_t max_len)
+{
     size_t left = link->in.len - link->in_at;
+    if (link->cut.checksum != NULL) {
+        continue_cut(link);
+        return link->cut.left_bytes == 0;
+    }
     if (left < FRAME_HEADER) {
         return false;
     }
     const unsigned char *at = link->in.data + link->in_at;
     size_t len = gb_load_le32(at);
-    if (len <= max_len && left - FRAME_HEADER < len) {
+    if (len > max_len || left - FRAME_HEADER >= len) {
+        return true;
+    }
+    if (len >= CUT_MIN_BYTES && left >= KEPT_BYTES && at[FRAME_HEADER] == GB_MESSAGE_FORWARD &&
+        link->group->receiver != link) {
+        admit_or_cut(link);
+    }
+    return false;
+}
+
+bool gb_link_next_frame(struct gb_link *link, size_t max_len, struct goblin_slice *frame)
+{
+    GB_DEV_ASSERT(link->in_at <= link->in.len);
+    if (!has_frame(link, max_len)) {
+        compact_buffer(&link->in, &link->in_at);
         return false;
     }
-    if (len > max_len || XXH3_64bits(at + FRAME_HEADER, len) != gb_load_le64(at + 4)) {
+    const unsigned char *at = link->in.data + link->in_at;
+    const XXH3_state_t *cut = link->cut.checksum;
+    size_t len = cut != NULL ? GB_MESSAGE_HEADER : gb_load_le32(at);
+    if (len > max_len ||
+        (cut != NULL ? XXH3_64bits_digest(cut) : XXH3_64bits(at + FRAME_HEADER, len)) !=
+            gb_load_le64(at + 4)) {
         link->broken = true;
         link->why = "it does not speak the peer protocol, or only one side uses TLS";
         return false;
     }
     *frame = (struct goblin_slice){at + FRAME_HEADER, len};
     link->in_at += FRAME_HEADER + len;
+    end_frame(link);
     return true;
+}
+
+/* Returns a reference to a copy of `bytes`, or NULL if there is no memory. */
+static struct gb_link_body *acquire_body(struct gb_link_group *group, struct goblin_slice bytes)
+{
+    struct gb_link_body *body = group->body;
+    if (body != NULL && gb_codec_equal((struct goblin_slice){body->bytes, body->len}, bytes)) {
+        body->references++;
+        return body;
+    }
+    body = group->body = malloc(sizeof(*body) + bytes.len);
+    if (body != NULL) {
+        *body = (struct gb_link_body){.references = 1, .len = bytes.len};
+        memcpy(body->bytes, bytes.data, bytes.len);
+    }
+    return body;
+}
+
+/* Queues the body of a frame as a shared one. Returns the frame's checksum. */
+static uint64_t queue_shared(struct gb_link *link, struct goblin_slice header,
+                             struct goblin_slice body)
+{
+    XXH3_state_t *state = XXH3_createState();
+    uint64_t checksum = 0;
+    link->shared.body = state != NULL ? acquire_body(link->group, body) : NULL;
+    link->broken |= link->shared.body == NULL;
+    if (link->shared.body != NULL) {
+        link->shared.before_bytes = link->out.len - link->out_at;
+        link->shared.left_bytes = body.len;
+        (void)XXH3_64bits_reset(state);
+        (void)XXH3_64bits_update(state, header.data, header.len);
+        (void)XXH3_64bits_update(state, body.data, body.len);
+        checksum = XXH3_64bits_digest(state);
+    }
+    (void)XXH3_freeState(state);
+    return checksum;
 }
 
 void gb_link_queue(struct gb_link *link, struct goblin_slice header, struct goblin_slice body)
@@ -300,14 +465,43 @@ void gb_link_queue(struct gb_link *link, struct goblin_slice header, struct gobl
     GB_DEV_ASSERT(link->fd >= 0);
     size_t start = link->out.len;
     size_t len = header.len + body.len;
+    bool shares = body.len >= SHARED_MIN_BYTES && link->shared.body == NULL;
     gb_codec_put(&link->out, len, 4);
     gb_codec_put(&link->out, 0, 8);
     gb_codec_put_raw(&link->out, header);
-    gb_codec_put_raw(&link->out, body);
+    if (!shares) {
+        gb_codec_put_raw(&link->out, body);
+    }
     link->broken |= link->out.failed;
     if (!link->out.failed) {
         unsigned char *frame = link->out.data + start;
-        gb_store_le64(frame + 4, XXH3_64bits(frame + FRAME_HEADER, len));
+        gb_store_le64(frame + 4, shares ? queue_shared(link, header, body)
+                                        : XXH3_64bits(frame + FRAME_HEADER, len));
+    }
+}
+
+/* Returns the next unsent bytes that are contiguous. */
+static struct goblin_slice next_output(const struct gb_link *link)
+{
+    const struct gb_link_body *body = link->shared.body;
+    if (body != NULL && link->shared.before_bytes == 0) {
+        return (struct goblin_slice){body->bytes + body->len - link->shared.left_bytes,
+                                     link->shared.left_bytes};
+    }
+    return (struct goblin_slice){link->out.data + link->out_at,
+                                 body != NULL ? link->shared.before_bytes : gb_link_unsent(link)};
+}
+
+static void consume_output(struct gb_link *link, size_t len)
+{
+    if (link->shared.body == NULL || link->shared.before_bytes > 0) {
+        link->shared.before_bytes -= link->shared.body != NULL ? len : 0;
+        link->out_at += len;
+        return;
+    }
+    link->shared.left_bytes -= len;
+    if (link->shared.left_bytes == 0) {
+        release_body(link);
     }
 }
 
@@ -315,18 +509,17 @@ void gb_link_flush(struct gb_link *link)
 {
     size_t transferred = 1;
     while (transferred > 0 && advance_handshake(link) && gb_link_unsent(link) > 0) {
-        const unsigned char *from = link->out.data + link->out_at;
-        size_t len = gb_link_unsent(link);
+        const struct goblin_slice next = next_output(link);
         if (link->session == NULL) {
-            transferred = check_io_result(link, send(link->fd, from, len, MSG_NOSIGNAL));
+            transferred = check_io_result(link, send(link->fd, next.data, next.len, MSG_NOSIGNAL));
         } else {
             /* GnuTLS resumes an interrupted send when it is called without data. */
-            transferred = check_io_result(link, link->send_pending
-                                                    ? gnutls_record_send(link->session, NULL, 0)
-                                                    : gnutls_record_send(link->session, from, len));
+            transferred = check_io_result(
+                link, link->send_pending ? gnutls_record_send(link->session, NULL, 0)
+                                         : gnutls_record_send(link->session, next.data, next.len));
             link->send_pending = transferred == 0;
         }
-        link->out_at += transferred;
+        consume_output(link, transferred);
     }
     compact_buffer(&link->out, &link->out_at);
 }

@@ -40,7 +40,7 @@ struct connection {
     bool greeted;                /* the peer's greeting has been accepted */
     /* The node knows no other incarnation under the peer's id. */
     bool trusted;
-    size_t partial_bytes; /* the bytes of an incomplete message at the last gb_peers_deliver */
+    size_t partial_bytes; /* gb_link_progress at the last gb_peers_deliver */
     int64_t since_ms;
     /* The name that was dialled, or the numeric address of an incoming connection. */
     char host[GB_KV_ADDRESS_MAX];
@@ -62,6 +62,7 @@ struct target {
 struct gb_peers {
     struct gb_peers_options options;
     struct gb_link_identity *identity;
+    struct gb_link_group group;
     int listen_fd;
     int64_t now_ms;
     unsigned target_count;
@@ -327,7 +328,8 @@ static void add_connection(struct gb_peers *peers, int fd, uint64_t id, const ch
     *connection = (struct connection){
         .id = id, .origin = id != 0 ? ORIGIN_DIALLED : ORIGIN_ACCEPTED, .since_ms = peers->now_ms};
     (void)snprintf(connection->host, sizeof(connection->host), "%s", host);
-    gb_link_open(&connection->link, fd, peers->identity, id != 0 ? connection->host : NULL);
+    gb_link_open(&connection->link, &peers->group, fd, peers->identity,
+                 id != 0 ? connection->host : NULL);
     send_greeting(peers, &connection->link);
 }
 
@@ -690,9 +692,8 @@ void gb_peers_deliver(struct gb_peers *peers)
                 link->why = "it sent a malformed message";
             }
         }
-        /* Heartbeats queue behind a long message, so report its progress as a sign that the sender
-         * is alive. */
-        size_t partial_bytes = link->fd >= 0 ? link->in.len - link->in_at : 0;
+        /* Heartbeats queue behind a long message, so its progress shows that the sender lives. */
+        size_t partial_bytes = gb_link_progress(link);
         if (connection->greeted && partial_bytes > 0 &&
             partial_bytes != connection->partial_bytes) {
             peers->options.on_partial_message(peers->options.arg, &connection->greeting.sender);

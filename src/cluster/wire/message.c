@@ -15,11 +15,17 @@ void gb_message_encode_header(unsigned char out[GB_MESSAGE_HEADER],
     gb_store_le64(out + 26, message->commit);
 }
 
-void gb_message_put_entry(struct gb_outbuf *out, const struct gb_message_entry *entry)
+void gb_message_put_entry_header(struct gb_outbuf *out, const struct gb_message_entry *entry)
 {
     gb_codec_put(out, entry->type, 1);
     gb_codec_put(out, entry->term, 8);
-    gb_codec_put_sized(out, entry->payload);
+    gb_codec_put(out, entry->payload.len, 4);
+}
+
+void gb_message_put_entry(struct gb_outbuf *out, const struct gb_message_entry *entry)
+{
+    gb_message_put_entry_header(out, entry);
+    gb_codec_put_raw(out, entry->payload);
 }
 
 bool gb_message_next_entry(struct gb_inbuf *in, struct gb_message_entry *entry)

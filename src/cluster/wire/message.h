@@ -186,6 +186,8 @@ struct gb_message_entry {
 };
 
 void gb_message_put_entry(struct gb_outbuf *out, const struct gb_message_entry *entry);
+/* Appends only the bytes that precede the payload. */
+void gb_message_put_entry_header(struct gb_outbuf *out, const struct gb_message_entry *entry);
 /* Decodes the next entry without validating its payload. Returns false at the end of the input, or
  * if it is malformed; the latter sets in->failed. */
 bool gb_message_next_entry(struct gb_inbuf *in, struct gb_message_entry *entry);
