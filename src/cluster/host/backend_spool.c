@@ -106,7 +106,7 @@ void gb_backend_spool_begin(struct gb_backend *backend, struct gb_loop *loop,
 
 /* Completes a write to the spool file. A file error is logged and reported as -EBUSY, because
  * clients would take -ENOSPC to mean that the cluster's quota is used up. */
-static void on_file_written(void *arg, int result, struct goblin_slice bytes)
+static void on_file_written(void *arg, int result, struct gb_outbuf *bytes)
 {
     (void)bytes;
     struct gb_stream *stream = arg;

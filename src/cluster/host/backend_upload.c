@@ -5,6 +5,9 @@
  * response to the previous one. The first part is empty: it waits until the leader admits this
  * upload. Nothing is written until the last part is sent, so an upload that the leader drops, or
  * whose leader changes, starts again under a new id.
+ *
+ * The bytes are read straight into the request of their call. Until the call budget has space for
+ * them, the upload waits and holds no memory.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -12,11 +15,15 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/macros.h"
 #include "cluster/host/run.h"
 
 #define PART_BYTES         (512 * GB_KIB)
 /* An upload is not restarted once it is this old. */
 #define RESTART_TIMEOUT_MS 60000
+/* A waiting upload checks the budget more often as its time runs out, so older ones go first. */
+#define CHECK_MIN_MS       2
+#define CHECK_MAX_MS       20
 
 struct upload {
     struct gb_loop *loop;
@@ -25,6 +32,9 @@ struct upload {
     struct gb_call_part part; /* the current part; `part.upload` is 0 if the value is sent whole */
     size_t len;               /* the length of the current part */
     int64_t deadline_ms;
+    struct gb_local_call *local_call; /* while its bytes are being read */
+    struct gb_deadline check;
+    int64_t wait_until_ms;
 };
 
 static void on_response(struct gb_local_call *local_call);
@@ -37,50 +47,95 @@ static void finish_upload(struct upload *upload, int result)
     change->done(change);
 }
 
-/* Sends `bytes` to the node, as the whole value or as the current part. Returns GB_PENDING or an
- * error. */
-static int send_bytes(struct upload *upload, struct goblin_slice bytes)
+/* Creates the call for the whole value or the current part, without its bytes. */
+static int create_call(struct upload *upload)
 {
-    struct gb_local_call *local_call = gb_local_call_create(upload->loop, on_response, upload);
-    if (local_call == NULL) {
-        return -ENOMEM;
-    }
-    upload->change->value = bytes;
+    upload->change->value = GOBLIN_LITERAL("");
     const struct gb_kv_op op = gb_backend_op_of(upload->loop, upload->change);
     const struct gb_kv_request request = {.ops = &op, .op_count = 1};
     int rc = gb_kv_check(&request);
-    if (rc >= 0) {
-        rc = upload->part.upload != 0
-                 ? gb_call_init_part(&local_call->call, &upload->part, &request)
-                 : gb_call_init(&local_call->call, &request);
+    upload->local_call = rc >= 0 ? gb_local_call_create(upload->loop, on_response, upload) : NULL;
+    if (upload->local_call == NULL) {
+        return rc < 0 ? rc : -ENOMEM;
     }
-    rc = rc < 0 ? rc : gb_local_call_send(local_call);
-    if (rc != GB_PENDING) {
-        gb_local_call_destroy(local_call);
+    struct gb_call *call = &upload->local_call->call;
+    rc = upload->part.upload != 0 ? gb_call_init_part(call, &upload->part, &request)
+                                  : gb_call_init(call, &request);
+    if (rc < 0) {
+        gb_local_call_destroy(upload->local_call);
     }
     return rc;
 }
 
-static void on_bytes_read(void *arg, int result, struct goblin_slice bytes)
+/* Schedules another try to read the current part. Returns GB_PENDING or an error. */
+static int wait_for_budget(struct upload *upload)
+{
+    int64_t now_ms = upload->loop->now_ms;
+    int64_t left_ms = upload->wait_until_ms - now_ms;
+    if (left_ms <= 0 || upload->loop->draining) {
+        return -EBUSY;
+    }
+    gb_loop_arm(upload->loop, &upload->check,
+                now_ms + CHECK_MIN_MS + CHECK_MAX_MS * left_ms / GB_REPLICATED_TIMEOUT_MS);
+    return GB_PENDING;
+}
+
+static void on_bytes_read(void *arg, int result, struct gb_outbuf *bytes)
 {
     struct upload *upload = arg;
-    int rc = result < 0 ? result : send_bytes(upload, bytes);
+    if (result >= 0) {
+        upload->local_call->call.request = *bytes;
+        *bytes = (struct gb_outbuf){.data = NULL};
+        result = gb_local_call_send(upload->local_call);
+    }
+    if (result != GB_PENDING) {
+        gb_local_call_destroy(upload->local_call);
+        result = result == -EBUSY ? wait_for_budget(upload) : result;
+    }
+    if (result != GB_PENDING) {
+        finish_upload(upload, result);
+    }
+}
+
+/* Starts reading the current part, or waits. Returns GB_PENDING or an error. */
+static int read_or_wait(struct upload *upload)
+{
+    struct gb_cluster *cluster = gb_run_cluster_of(upload->loop->backend);
+    /* Whole values of all lengths wait for the same space, or the long ones would starve. */
+    uint64_t bytes = upload->part.upload != 0 ? upload->len : GB_KV_BYTES_MAX + PART_BYTES;
+    if (!gb_run_reserve_bytes(cluster, bytes)) {
+        return wait_for_budget(upload);
+    }
+    cluster->call_bytes -= bytes - upload->len;
+    int rc = create_call(upload);
+    if (rc >= 0) {
+        struct gb_call *call = &upload->local_call->call;
+        gb_call_announce_value(call, upload->len);
+        gb_spool_file_read(upload->file, call->request, upload->part.offset, upload->len,
+                           on_bytes_read, upload);
+        call->request = (struct gb_outbuf){.data = NULL};
+    }
+    cluster->call_bytes -= upload->len; /* the file counts them now */
+    return rc < 0 ? rc : GB_PENDING;
+}
+
+static void on_check_due(struct gb_deadline *deadline)
+{
+    struct upload *upload = GB_CONTAINER_OF(deadline, struct upload, check);
+    int rc = read_or_wait(upload);
     if (rc != GB_PENDING) {
         finish_upload(upload, rc);
     }
 }
 
-/* Starts reading the next `len` bytes of the file; on_bytes_read sends them. Returns GB_PENDING, or
- * -EBUSY if the call budget is used up. */
+/* Starts to send the next `len` bytes of the file. Returns GB_PENDING or an error. */
 static int read_next_part(struct upload *upload, size_t len)
 {
     GB_DEV_ASSERT(upload->part.offset + len <= upload->part.size);
-    if (gb_run_is_busy(gb_run_cluster_of(upload->loop->backend))) {
-        return -EBUSY;
-    }
     upload->len = len;
-    gb_spool_file_read(upload->file, upload->part.offset, len, on_bytes_read, upload);
-    return GB_PENDING;
+    upload->check.fire = on_check_due;
+    upload->wait_until_ms = upload->loop->now_ms + GB_REPLICATED_TIMEOUT_MS;
+    return read_or_wait(upload);
 }
 
 /* Starts or restarts an upload in parts: draws a new id and sends the empty first part. Returns
@@ -96,8 +151,7 @@ static int begin_parts(struct upload *upload)
     }
     upload->part.upload = id | 1;
     upload->part.offset = 0;
-    upload->len = 0;
-    return send_bytes(upload, GOBLIN_LITERAL(""));
+    return read_next_part(upload, 0);
 }
 
 /* Takes the next step after the response to a part. Returns GB_PENDING if the upload continues, and

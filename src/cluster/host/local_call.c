@@ -20,7 +20,8 @@
 #include "base/macros.h"
 #include "cluster/host/run.h"
 
-#define GRACE_MS 500 /* extra time for the node's own timeout response, which is more precise */
+#define CALL_SLACK_BYTES 256u /* the unused end of its request, and a short response */
+#define GRACE_MS         500 /* extra time for the node's own timeout response, which is more precise */
 
 struct gb_local_call *gb_local_call_create(struct gb_loop *loop,
                                            void (*done)(struct gb_local_call *local_call),
@@ -107,7 +108,7 @@ int gb_local_call_send(struct gb_local_call *local_call)
     GB_DEV_ASSERT(!gb_wheel_is_armed(&local_call->deadline));
     struct gb_cluster *cluster = local_call->cluster;
     int64_t due_ms = local_call->loop->now_ms + local_call->call.timeout_ms + GRACE_MS;
-    uint64_t bytes = sizeof(*local_call) + local_call->call.request.capacity;
+    uint64_t bytes = sizeof(*local_call) + local_call->call.request.len + CALL_SLACK_BYTES;
     bool reserved = gb_run_reserve_bytes(cluster, bytes);
     local_call->counted_bytes += reserved ? bytes : 0;
     local_call->kind = local_call->call.kind;

@@ -28,6 +28,10 @@
 #define READ_THREADS 8u
 #define EXIT_FAILED  3 /* the same exit status as for any other error of a store */
 
+/* Short calls have a reserve on top of the call budget. */
+#define SHORT_CALL_BYTES (8 * GB_KIB)
+#define RESERVE_BYTES    (512 * GB_KIB)
+
 int64_t gb_run_now_ms(void)
 {
     return gb_clock_read_ms(CLOCK_BOOTTIME);
@@ -82,10 +86,13 @@ bool gb_run_is_busy(void *arg)
 
 bool gb_run_reserve_bytes(struct gb_cluster *cluster, uint64_t bytes)
 {
-    if (gb_run_is_busy(cluster)) {
-        return false;
-    }
-    cluster->call_bytes += bytes;
+    uint64_t limit = cluster->plan.call_bytes + (bytes <= SHORT_CALL_BYTES ? RESERVE_BYTES : 0);
+    uint64_t used = cluster->call_bytes;
+    do {
+        if (used + bytes > limit) {
+            return false;
+        }
+    } while (!atomic_compare_exchange_weak(&cluster->call_bytes, &used, used + bytes));
     return true;
 }
 

@@ -43,6 +43,7 @@ struct gb_spool_file {
     int fd;
     uint64_t offset;
     struct gb_outbuf bytes;
+    size_t read_at; /* a read fills `bytes` from here on */
     int result;
 };
 
@@ -84,11 +85,11 @@ static void write_bytes(struct gb_job *job)
 static void read_bytes(struct gb_job *job)
 {
     struct gb_spool_file *file = file_of(job);
-    size_t len = file->bytes.len;
-    ssize_t got = pread(file->fd, file->bytes.data, len, (off_t)file->offset);
+    size_t len = file->bytes.len - file->read_at;
     if (file->bytes.failed) {
         file->result = -ENOMEM;
     } else {
+        ssize_t got = pread(file->fd, file->bytes.data + file->read_at, len, (off_t)file->offset);
         file->result = got != (ssize_t)len ? -EIO : 0;
     }
 }
@@ -113,7 +114,7 @@ static void on_deadline(struct gb_deadline *deadline)
         gb_loop_arm(file->loop, deadline, file->began_ms + GB_REPLICATED_TIMEOUT_MS);
     } else {
         file->state = FILE_TIMED_OUT;
-        file->done(file->arg, GB_KV_EUNAVAILABLE, (struct goblin_slice){NULL, 0});
+        file->done(file->arg, GB_KV_EUNAVAILABLE, NULL);
     }
 }
 
@@ -140,7 +141,7 @@ static void on_job_done(struct gb_job *job)
                file->rest[0].len + file->rest[1].len > 0) {
         append_piece(file);
     } else if (state != FILE_TIMED_OUT) {
-        file->done(file->arg, file->result, gb_codec_slice(&bytes));
+        file->done(file->arg, file->result, &bytes);
     }
     gb_codec_free(&bytes);
 }
@@ -185,10 +186,12 @@ void gb_spool_file_append(struct gb_spool_file *file, const struct goblin_slice 
     append_piece(file);
 }
 
-void gb_spool_file_read(struct gb_spool_file *file, uint64_t offset, size_t len,
-                        gb_spool_file_fn done, void *arg)
+void gb_spool_file_read(struct gb_spool_file *file, struct gb_outbuf start, uint64_t offset,
+                        size_t len, gb_spool_file_fn done, void *arg)
 {
     GB_ASSERT(file->state == FILE_IDLE);
+    file->bytes = start;
+    file->read_at = start.len;
     (void)gb_codec_extend(&file->bytes, len);
     file->offset = offset;
     file->done = done;

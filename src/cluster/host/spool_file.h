@@ -12,14 +12,15 @@
 #ifndef GB_CLUSTER_SPOOL_FILE_H
 #define GB_CLUSTER_SPOOL_FILE_H
 
+#include "base/codec.h"
 #include "server/loop/loop.h"
 
 struct gb_spool_file;
 
 /* Receives the result of an operation: 0, a negative errno, or GB_KV_EUNAVAILABLE if the disk has
- * not responded in time. After a read, `bytes` holds the data, which is valid only during the
- * callback. */
-typedef void (*gb_spool_file_fn)(void *arg, int result, struct goblin_slice bytes);
+ * not responded in time. After a read, `bytes` holds the data. The callback may take
+ * the buffer, and leave an empty one. */
+typedef void (*gb_spool_file_fn)(void *arg, int result, struct gb_outbuf *bytes);
 
 /* Allocates a spool file. The file on disk is created by the first append.
  * Errors: -ENOMEM; -EBUSY if the node has too many spool files. */
@@ -31,8 +32,9 @@ void gb_spool_file_destroy(struct gb_spool_file *file);
 /* Appends both parts, which are borrowed until `done` is called. */
 void gb_spool_file_append(struct gb_spool_file *file, const struct goblin_slice parts[2],
                           gb_spool_file_fn done, void *arg);
-/* Reads exactly `len` bytes at `offset`, and passes them to `done`. */
-void gb_spool_file_read(struct gb_spool_file *file, uint64_t offset, size_t len,
-                        gb_spool_file_fn done, void *arg);
+/* Reads exactly `len` bytes at `offset`, appends them to `start` and passes that to `done`.
+ * Owns: takes `start`. */
+void gb_spool_file_read(struct gb_spool_file *file, struct gb_outbuf start, uint64_t offset,
+                        size_t len, gb_spool_file_fn done, void *arg);
 
 #endif

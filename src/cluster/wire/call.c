@@ -138,6 +138,13 @@ int gb_call_init(struct gb_call *call, const struct gb_kv_request *request)
     return out->failed ? -ENOMEM : 0;
 }
 
+void gb_call_announce_value(struct gb_call *call, size_t len)
+{
+    unsigned char *field = call->request.data + call->request.len - 4;
+    GB_ASSERT(gb_load_le32(field) == 0);
+    gb_store_le32(field, (uint32_t)len);
+}
+
 /* Reuses the buffer for an array of `count` elements. Returns NULL if memory runs out. */
 static void *reset_array(struct gb_outbuf *array, size_t count, size_t size)
 {

@@ -90,6 +90,9 @@ int gb_call_init_admin(struct gb_call *call, const struct gb_kv_admin *admin);
  * Returns 0, -ENOMEM, or -EINVAL if this kind of call cannot be forwarded. The rest of the request
  * is checked when it is decoded. */
 int gb_call_init_forwarded(struct gb_call *call, struct goblin_slice request);
+/* Sets the length of the last operation's value, which is empty and ends the encoded request. The
+ * caller then appends its bytes. */
+void gb_call_announce_value(struct gb_call *call, size_t len);
 void gb_call_fini(struct gb_call *call);
 
 /* Storage for the arrays that decoding fills. It is reused by the next decoding. Zero it before the
