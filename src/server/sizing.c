@@ -30,6 +30,12 @@
 #define IDLE_TLS_FROM_BYTES (16 * GB_MIB)
 #define IDLE_TLS_MAX_BYTES  (22 * GB_MIB)
 
+/* A node's store keeps this much, and 1/32 of its memory, for its buffers other than the loops'. */
+#define NODE_STORE_BYTES   (6 * GB_MIB)
+/* The copies of long values that a node has at once, beyond those in its layout. */
+#define NODE_COPIES_BYTES  (16 * GB_MIB)
+#define NODE_SOCKETS_BYTES (16 * GB_MIB) /* for the connections to its peers */
+
 #define SOCKETS_MIN_BYTES     (8 * GB_MIB)
 #define SOCKETS_AMPLE_BYTES   (2 * GB_GIB) /* enough for CONNECTIONS_MAX */
 #define SOCKET_MIN_BYTES      (6 * GB_KIB) /* for each direction */
@@ -88,8 +94,7 @@ static uint64_t plan_memory(struct gb_sizing *sizing, const struct gb_server_opt
     sizing->memory_bytes = memory;
     sizing->limits = limits.set;
     if (options->create_backend != NULL) {
-        /* A node's store must accept everything that its cluster commits, so it lends nothing. */
-        sizing->limits.loan_bytes = 0;
+        sizing->limits.loan_bytes = 0; /* see plan_node */
     }
     sizing->store_memory_bytes = memory - gb_min(memory, limits.set.network_bytes);
     if (memory < host->memory_bytes) {
@@ -145,6 +150,11 @@ static void plan_loops(struct gb_sizing *sizing, const struct gb_server_options 
     };
     const char *reason = NULL;
     sizing->loops = options->threads != 0 ? options->threads : host->cpus;
+    if (options->threads == 0 && options->node_key_bytes != 0) {
+        /* Further readers would take the memory that plan_node divides. */
+        sizing->loops =
+            (unsigned)gb_min(sizing->loops, gb_max(memory_bytes / 10 / smallest_reader, 2));
+    }
     for (size_t i = 0; i < GB_ARRAY_LEN(bounds); i++) {
         uint64_t max_loops = gb_max(bounds[i].loops, 1);
         if (max_loops < sizing->loops) {
@@ -192,14 +202,33 @@ static void plan_floor(struct gb_sizing *sizing, const struct gb_server_options 
     limits->network_bytes = share + extra - loops - limits->origin_idle_bytes;
 }
 
+/* A node's store must accept every key that its cluster commits, so it gives up only the memory that
+ * its quota cannot need: a part permanently, for copies of long values, and a part as a loan. */
+static void plan_node(struct gb_sizing *sizing, const struct gb_server_options *options)
+{
+    if (options->node_key_bytes == 0) {
+        return;
+    }
+    uint64_t reader =
+        gb_align_up(sizing->reader.buffers * buffer_bytes(options), gb_buffer_page_bytes()) +
+        (uint64_t)sizing->reader.requests * REQUEST_BYTES;
+    uint64_t store = sizing->store_memory_bytes;
+    uint64_t needed =
+        options->node_key_bytes + sizing->loops * reader + NODE_STORE_BYTES + store / 32;
+    uint64_t spare = store - gb_min(store, needed);
+    uint64_t for_order = options->node_key_bytes / 4; /* which ranges need */
+    uint64_t copies = gb_min(spare - gb_min(spare, for_order), NODE_COPIES_BYTES);
+    sizing->store_memory_bytes -= copies;
+    if (options->limits.network_bytes == 0) {
+        sizing->limits.loan_bytes = gb_min(spare - copies, sizing->memory_bytes / 5);
+    }
+}
+
 /* Limits the memory that no budget counts: the workers' stacks and the heap's free lists. */
 static void plan_overhead(struct gb_sizing *sizing, const struct gb_server_options *options)
 {
     struct gb_limits_options *limits = &sizing->limits;
-    if (options->create_backend != NULL) {
-        return; /* a node's own parts have no strict limit */
-    }
-    limits->resident_bytes = sizing->memory_bytes + PROCESS_BYTES / 2;
+    limits->resident_bytes = sizing->memory_bytes + options->node_memory_bytes + PROCESS_BYTES / 2;
     if (options->limits.workers == 0) {
         limits->workers = (unsigned)gb_min(
             limits->workers, gb_max(sizing->memory_bytes / MEMORY_PER_WORKER, WORKERS_MIN));
@@ -215,6 +244,7 @@ static uint64_t socket_budget(const struct gb_sizing *sizing,
     /* A memory that does not fit has had its warning. It is not also punished with few sockets. */
     uint64_t process =
         PROCESS_BYTES + (memory < host->memory_bytes ? memory : host->memory_bytes / 2);
+    process += options->node_key_bytes != 0 ? PROCESS_BYTES + NODE_SOCKETS_BYTES : 0;
     uint64_t left = host->memory_bytes - gb_min(host->memory_bytes, process);
     return gb_max(gb_min(left, gb_max(host->memory_bytes / 2, SOCKETS_AMPLE_BYTES)),
                   SOCKETS_MIN_BYTES);
@@ -298,6 +328,7 @@ void gb_sizing_plan(struct gb_sizing *sizing, const struct gb_server_options *op
     plan_loops(sizing, options, host, memory_bytes);
     plan_reader(sizing, options, memory_bytes);
     plan_floor(sizing, options);
+    plan_node(sizing, options);
     plan_overhead(sizing, options);
     plan_connections(sizing, options, host);
     plan_sockets(sizing, options, host);

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <malloc.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -16,6 +17,8 @@
 #include "cluster/peer/peers.h"
 #include "server/server.h"
 
+#define MAPPED_MIN_BYTES (448 << 10)
+
 /* Starts the node. The server calls this once it has opened the data store, `store`. */
 static int create_backend(struct gb_backend **out, void *arg, struct goblin *store,
                           struct gb_log *log, struct goblin_error *error)
@@ -23,6 +26,10 @@ static int create_backend(struct gb_backend **out, void *arg, struct goblin *sto
     struct gb_cluster *cluster = arg;
     cluster->data = store;
     cluster->log = log;
+    /* Long values pass through several threads. By default each thread's heap would keep the memory
+     * of two of them. */
+    (void)mallopt(M_MMAP_THRESHOLD, MAPPED_MIN_BYTES);
+    (void)mallopt(M_TRIM_THRESHOLD, 2 * MAPPED_MIN_BYTES);
     cluster->plan.journal.log = gb_log_engine;
     cluster->plan.journal.log_arg = log;
     int rc = gb_run_start(cluster, error);
@@ -42,6 +49,7 @@ static void configure_server(struct gb_cluster *cluster, struct gb_server_option
     struct goblin_options *store = &server->store;
     server->memory_bytes = data->memory_bytes;
     server->node_memory_bytes = cluster->plan.node_bytes;
+    server->node_key_bytes = cluster->plan.key_bytes;
     server->create_backend = create_backend;
     server->create_backend_arg = cluster;
     server->on_ready = gb_placement_set_server;

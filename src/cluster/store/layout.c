@@ -72,7 +72,8 @@ static void plan_stores(struct gb_layout_plan *plan, uint64_t memory_bytes)
     uint64_t reserved =
         plan->journal_bytes * 3 / 2 + gb_max(16 * GB_MIB, plan->data.size_bytes / 16);
     plan->capacity.bytes = (plan->data.size_bytes - reserved) / 100 * DATA_PERCENT;
-    plan->capacity.keys = plan->data.memory_bytes / 100 * INDEX_PERCENT / KEY_MEMORY;
+    plan->key_bytes = plan->data.memory_bytes / 100 * INDEX_PERCENT;
+    plan->capacity.keys = plan->key_bytes / KEY_MEMORY;
 }
 
 /* Validates the sizes and completes the plan. The caller has set size_bytes and

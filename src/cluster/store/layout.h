@@ -43,6 +43,7 @@ struct gb_layout_plan {
     uint64_t window_bytes;
     uint64_t call_bytes; /* memory for pending requests and responses */
     uint64_t node_bytes; /* the memory that the server does not get */
+    uint64_t key_bytes;  /* the data store's memory for `capacity.keys` keys */
 };
 
 /* Makes the plan for a node of the given disk and memory size; 0 selects the default. The plan
