@@ -85,9 +85,12 @@ struct gb_cluster {
     struct goblin *journal;
     struct goblin *data;
     struct gb_view view;
-    /* The memory used by local calls, spools and watch events. Its limit, `plan.call_bytes`, is the
+    /* The memory used by local calls and spools. Its limit, `plan.call_bytes`, is the
      * call budget. */
     _Atomic uint64_t call_bytes;
+    /* The memory of watch events, until the last watcher has sent them. It has the same limit, but
+     * is counted apart so that watchers cannot keep writers out. */
+    _Atomic uint64_t event_bytes;
     _Atomic unsigned streams;
     _Atomic unsigned spool_files;
     _Atomic int64_t spool_log_period; /* the latest period in which a spool failure was logged */
@@ -159,8 +162,7 @@ void gb_run_status(struct gb_cluster *cluster, struct gb_kv_status *status);
 
 /* Returns whether the call budget is used up. This is the `is_busy` callback of gb_node_host. */
 bool gb_run_is_busy(void *arg);
-/* Charges `bytes` to the call budget, which may then be exceeded. Returns false, and charges
- * nothing, if the budget is already used up. */
+/* Charges `bytes` to the call budget. Returns false, and charges nothing, if they do not fit. */
 bool gb_run_reserve_bytes(struct gb_cluster *cluster, uint64_t bytes);
 /* Returns whether the data store may be read at once, without sending this fence to the node. */
 bool gb_run_fence_is_satisfied(const struct gb_cluster *cluster, const struct gb_call *fence);
@@ -238,6 +240,9 @@ struct gb_watcher *gb_watch_create(struct gb_loop *loop, struct gb_watch *watch,
                                    const struct gb_kv_request *request);
 /* Ends a watcher, even if it was never started. Threads: the watcher's loop. */
 void gb_watch_destroy(struct gb_watcher *watcher);
+/* `hold_event` and `release_event` of replicated.h. */
+void gb_watch_hold_event(const struct gb_watch_event *event);
+void gb_watch_release_event(struct gb_loop *loop, const struct gb_watch_event *event);
 /* Registers the watcher's keys, or the page of its prefix in the call's response. Called for each
  * successful response of a watch, which it may replace with an error. Threads: the node's thread,
  * between two entries. */

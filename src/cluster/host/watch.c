@@ -21,6 +21,7 @@
 /* The maximum number of events for one log entry. An entry's events are queued without a pause, so
  * more would delay heartbeats. */
 #define ENTRY_EVENTS_MAX 500000u
+#define SHORT_BYTES      (16u << 10)
 
 struct gb_watcher {
     struct gb_post loss; /* the post that reports a loss; must be first */
@@ -172,18 +173,34 @@ static void deliver_loss(struct gb_post *post)
 static void release_change(struct gb_cluster *cluster, struct change *change)
 {
     if (change != NULL && --change->references == 0) {
-        GB_DEV_ASSERT(cluster->call_bytes >= change->size);
-        cluster->call_bytes -= change->size;
+        GB_DEV_ASSERT(cluster->event_bytes >= change->size);
+        cluster->event_bytes -= change->size;
         free(change);
     }
 }
 
-/* Charges `bytes` for events to the call budget, or returns false. Events may use up to twice the
- * budget, because writers alone can fill the budget itself. */
+static struct change *change_of(const struct gb_watch_event *event)
+{
+    return (struct change *)((uintptr_t)event - offsetof(struct change, event));
+}
+
+void gb_watch_hold_event(const struct gb_watch_event *event)
+{
+    change_of(event)->references++;
+}
+
+void gb_watch_release_event(struct gb_loop *loop, const struct gb_watch_event *event)
+{
+    release_change(gb_run_cluster_of(loop->backend), change_of(event));
+}
+
+/* Charges `bytes` to the budget for events, or returns false. Long values, which slow watchers may
+ * hold, leave a part of it for short ones. */
 static bool reserve_event_bytes(struct gb_cluster *cluster, uint64_t bytes)
 {
-    bool fits = cluster->call_bytes < 2 * cluster->plan.call_bytes;
-    cluster->call_bytes += fits ? bytes : 0;
+    uint64_t limit = cluster->plan.call_bytes;
+    bool fits = cluster->event_bytes + bytes <= (bytes > SHORT_BYTES ? limit / 8 * 7 : limit);
+    cluster->event_bytes += fits ? bytes : 0;
     return fits;
 }
 
@@ -228,8 +245,8 @@ static void deliver_batch(struct gb_post *post)
         deliver_event(watcher, &batch->changes[i]->event);
         release_change(watcher->cluster, batch->changes[i]);
     }
-    GB_DEV_ASSERT(watcher->cluster->call_bytes >= batch_bytes(batch->capacity));
-    watcher->cluster->call_bytes -= batch_bytes(batch->capacity);
+    GB_DEV_ASSERT(watcher->cluster->event_bytes >= batch_bytes(batch->capacity));
+    watcher->cluster->event_bytes -= batch_bytes(batch->capacity);
     free(batch);
     release_watcher(watcher);
 }
@@ -262,7 +279,7 @@ static bool grow_batch(struct gb_watcher *watcher)
     }
     struct batch *grown = realloc(batch, batch_bytes(capacity));
     if (grown == NULL) {
-        cluster->call_bytes -= more;
+        cluster->event_bytes -= more;
         return false;
     }
     if (watcher->batch == NULL) {

@@ -225,6 +225,7 @@ enum gb_kv_role { GB_KV_FOLLOWER, GB_KV_CANDIDATE, GB_KV_LEADER };
     X(complete, "0 while this node is known to lack some of the data")                             \
     X(withdrawn, "1 if this node was removed, created again or rolled back")                       \
     X(stalled, "1 while this node's disk does not answer")                                         \
+    X(refusing, "1 for ten seconds after this node has refused a connection or a watch")           \
     X(copying, "1 while this node needs or receives a full copy")
 
 /* The state of a node, and its view of the other members. The arrays are in the order of

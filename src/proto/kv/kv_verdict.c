@@ -150,9 +150,12 @@ void gb_kv_verdict_from_status(struct gb_kv_verdict *verdict, const struct gb_kv
     if (full) {
         add_reason(verdict, "the quota is nearly used up");
     }
+    if (status->refusing != 0) {
+        add_reason(verdict, "this node refuses connections or watches");
+    }
     if (status->leader == 0) {
         verdict->word = "no quorum";
-    } else if (own != NULL || has_problem || full) {
+    } else if (own != NULL || has_problem || full || status->refusing != 0) {
         verdict->word = "degraded";
     } else {
         verdict->word = "healthy";

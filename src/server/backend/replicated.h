@@ -118,6 +118,9 @@ struct gb_replicated_ops {
     const struct gb_batch_ops *batch; /* NULL: each write needs its own transaction */
     /* Ends an active watch, even one that has lost events. No event is delivered afterwards. */
     void (*unwatch)(struct gb_loop *loop, struct gb_watch *watch);
+    /* These keep an event and its bytes valid after on_event has returned. */
+    void (*hold_event)(const struct gb_watch_event *event);
+    void (*release_event)(struct gb_loop *loop, const struct gb_watch_event *event);
     /* Starts a fence. Returns GOBLIN_OK if reading may start at once; otherwise like `transact`. */
     int (*fence)(struct gb_loop *loop, struct gb_fence *fence);
     /* Starts an administrative request, and returns like `transact`. A follower forwards the

@@ -387,6 +387,7 @@ static void release_slot(struct gb_conn *conn)
     }
     (void)close(conn->fd);
     gb_allowance_fini(&conn->socket);
+    gb_conn_end_watching(conn);
     if (conn->slot == GB_CONN_SLOT_REFUSED) {
         gb_limits_end_refusal(conn->loop->limits);
     } else {
@@ -433,7 +434,8 @@ void gb_conn_abort(struct gb_conn *conn, enum gb_conn_end why)
     struct gb_loop *loop = conn->loop;
     /* Let the session send a last message, unless unfinished sends would precede it. */
     bool notify_session = why == GB_CONN_END_idle || why == GB_CONN_END_request ||
-                          why == GB_CONN_END_memory || why == GB_CONN_END_drained;
+                          why == GB_CONN_END_memory || why == GB_CONN_END_evicted ||
+                          why == GB_CONN_END_drained;
     if (notify_session && conn->ops->on_cut != NULL && conn->sends == NULL) {
         conn->ops->on_cut(conn, why);
         gb_conn_flush(conn);
@@ -587,10 +589,10 @@ static bool linger(struct gb_conn *conn)
 static bool evict_idle(struct gb_idle_entry *entry)
 {
     struct gb_conn *conn = GB_CONTAINER_OF(entry, struct gb_conn, idle_entry);
-    GB_DEV_ASSERT(!conn->closed && conn->slot == GB_CONN_SLOT_ADMITTED);
+    GB_DEV_ASSERT(!conn->closed && conn->slot != GB_CONN_SLOT_REFUSED);
     char byte = 0;
-    if (!conn->lingering &&
-        (gb_conn_tls_has_more(conn) || recv(conn->fd, &byte, 1, MSG_PEEK) > 0)) {
+    if (!conn->lingering && (gb_conn_is_busy(conn) || gb_conn_tls_has_more(conn) ||
+                             recv(conn->fd, &byte, 1, MSG_PEEK) > 0)) {
         return false;
     }
     /* A crowd of TLS clients would evict each other, and do little but handshakes. */
@@ -617,7 +619,8 @@ static bool is_between_requests(const struct gb_conn *conn)
 static void mark_if_idle(struct gb_conn *conn)
 {
     if (conn->ops->evictable && conn->idle_entry.next == NULL &&
-        conn->slot == GB_CONN_SLOT_ADMITTED && (conn->lingering || is_between_requests(conn))) {
+        conn->slot == GB_CONN_SLOT_ADMITTED &&
+        (conn->lingering || (is_between_requests(conn) && !gb_conn_is_busy(conn)))) {
         conn->idle_entry.close = evict_idle;
         gb_loop_idle_begin(conn->loop, &conn->idle_entry);
     }

@@ -103,8 +103,8 @@ struct gb_conn_ops {
     /* Called when unsent output falls below half its limit after gb_conn_full returned true. */
     void (*on_drained)(struct gb_conn *conn);
 
-    /* Called just before gb_conn_abort closes the connection with the reason idle, request, memory
-     * or drained. The session may append a last message, which is sent if the socket accepts it at
+    /* Called just before gb_conn_abort closes the connection with the reason idle, request, memory,
+     * evicted or drained. The session may append a last message, which is sent if the socket accepts it at
      * once. */
     void (*on_cut)(struct gb_conn *conn, enum gb_conn_end why);
 
@@ -156,6 +156,10 @@ void gb_conn_lower_price(struct gb_conn *conn, uint64_t bytes);
 struct gb_account *gb_conn_account(struct gb_conn *conn);
 /* Returns the prices that the connection and its requests have paid. */
 uint64_t gb_conn_paid_bytes(const struct gb_conn *conn);
+uint64_t gb_conn_idle_bytes(const struct gb_conn *conn); /* the price without requests */
+/* See gb_limits_begin_watching. Ending does nothing once the connection has released its slot. */
+bool gb_conn_begin_watching(struct gb_conn *conn);
+void gb_conn_end_watching(struct gb_conn *conn);
 
 /* Sets the stage; call from on_bytes or on_flush. A connection that finishes in GB_CONN_RECEIVING
  * discards input for a few seconds, so that a TCP reset does not destroy its response. */
@@ -273,6 +277,9 @@ void gb_conn_await_listing(struct gb_conn *conn);
 /* Returns true if too much output is unsent. A session that produces output without further
  * commands (listings, events) must then stop until on_drained. */
 bool gb_conn_full(struct gb_conn *conn);
+
+/* Makes gb_conn_full true until the socket is writable and other connections have had a turn. */
+void gb_conn_yield_output(struct gb_conn *conn);
 
 /* The value for gb_loop_options.conns. */
 extern const struct gb_loop_conn_hooks gb_conn_hooks;

@@ -34,6 +34,7 @@ struct gb_upload;
 /* The kind of slot that a connection occupies in the limits; RELEASED: none any more. */
 enum gb_conn_slot {
     GB_CONN_SLOT_ADMITTED,
+    GB_CONN_SLOT_WATCHING, /* admitted, and outside its listener's reserve */
     GB_CONN_SLOT_REFUSED,
     GB_CONN_SLOT_RELEASED,
 };

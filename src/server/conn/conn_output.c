@@ -295,6 +295,14 @@ bool gb_conn_full(struct gb_conn *conn)
     return conn->full;
 }
 
+void gb_conn_yield_output(struct gb_conn *conn)
+{
+    conn->full = true;
+    if (!conn->blocked) {
+        gb_conn_mark_dirty(conn);
+    }
+}
+
 /* ---- sending ------------------------------------------------------------------------------- */
 
 /* Removes the `n` bytes that the socket has accepted from the front of `main`. */

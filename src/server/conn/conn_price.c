@@ -37,9 +37,9 @@ static uint64_t standing_bytes(const struct gb_listener *listener)
         return output_bytes(listener) + GB_CONN_SHORT_READ_BYTES + sizeof(struct gb_piece_out) +
                GB_CONN_REPLY_BYTES;
     }
-    /* A session with long replies multiplexes its requests, and admits each one itself. It must
+    /* A session with reply_bytes multiplexes its requests, and admits each one itself. It must
      * always be able to read the rest of those. */
-    return ops->reply_bytes > 0 ? output_bytes(listener) + COMMAND_BYTES : 0;
+    return ops->reply_bytes > 0 ? output_bytes(listener) + GB_CONN_SHORT_READ_BYTES : 0;
 }
 
 static uint64_t state_bytes(const struct gb_loop *loop, const struct gb_listener *listener)
@@ -82,6 +82,9 @@ static uint64_t needed_bytes(const struct gb_conn *conn)
         return standing_bytes(conn->listener) + conn->request_bytes;
     }
     uint64_t input_bytes = conn->in != NULL ? GB_CONN_SHORT_READ_BYTES : 0; /* already spent */
+    if (conn->ops->reply_bytes > 0) {
+        return standing_bytes(conn->listener) - input_bytes;
+    }
     return output_bytes(conn->listener) + COMMAND_BYTES - input_bytes +
            (uint64_t)conn->send_count * SEND_TEXT_BYTES;
 }
@@ -130,6 +133,29 @@ uint64_t gb_conn_paid_bytes(const struct gb_conn *conn)
 {
     return state_bytes(conn->loop, conn->listener) + conn->account.spent_bytes +
            conn->account.unspent_bytes;
+}
+
+uint64_t gb_conn_idle_bytes(const struct gb_conn *conn)
+{
+    return conn->charge;
+}
+
+bool gb_conn_begin_watching(struct gb_conn *conn)
+{
+    if (conn->slot != GB_CONN_SLOT_ADMITTED ||
+        !gb_limits_begin_watching(conn->loop->limits, conn->listener->number)) {
+        return false;
+    }
+    conn->slot = GB_CONN_SLOT_WATCHING;
+    return true;
+}
+
+void gb_conn_end_watching(struct gb_conn *conn)
+{
+    if (conn->slot == GB_CONN_SLOT_WATCHING) {
+        gb_limits_end_watching(conn->loop->limits, conn->listener->number);
+        conn->slot = GB_CONN_SLOT_ADMITTED;
+    }
 }
 
 struct gb_account *gb_conn_account(struct gb_conn *conn)

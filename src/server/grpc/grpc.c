@@ -7,6 +7,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <sys/socket.h>
 
 #include "base/explain.h"
 #include "server/grpc/grpc_session.h"
@@ -79,6 +80,29 @@ static void accept_socket(struct gb_loop *loop, void *state, const struct gb_lis
     }
 }
 
+/* Lets a client beyond the limits make one call, which fails with the reason. If too many such
+ * clients are connected, sends the reason in a GOAWAY frame (RFC 9113, 6.8) instead. */
+static bool refuse_socket(struct gb_loop *loop, void *state, const struct gb_listener *listener,
+                          int fd, enum gb_limits_kind limit)
+{
+    const struct gb_grpc_loop *loop_state = state;
+    if (gb_conn_open_refused(loop, listener, fd, listener->tls ? loop_state->tls : NULL, limit)) {
+        return true;
+    }
+    if (!listener->tls) {
+        const char *why = gb_grpc_session_explain(limit);
+        unsigned char settings[9] = {[3] = NGHTTP2_SETTINGS};
+        unsigned char goaway[17] = {[2] = (unsigned char)(8 + strlen(why)),
+                                    [3] = NGHTTP2_GOAWAY,
+                                    [16] = NGHTTP2_REFUSED_STREAM};
+        struct iovec parts[] = {{settings, sizeof(settings)},
+                                {goaway, sizeof(goaway)},
+                                {(void *)(uintptr_t)why, strlen(why)}};
+        (void)sendmsg(fd, &(struct msghdr){.msg_iov = parts, .msg_iovlen = 3}, MSG_NOSIGNAL);
+    }
+    return false;
+}
+
 static void for_each_session(struct gb_loop *loop, void (*visit)(struct gb_grpc_session *session))
 {
     struct gb_conn *next = NULL;
@@ -136,6 +160,8 @@ const struct gb_protocol gb_grpc_protocol = {
     .session = &gb_grpc_session_ops,
     .start = start,
     .accept = accept_socket,
+    .refusals = {"", "", ""}, /* HTTP/2 has no refusal in text */
+    .refuse = refuse_socket,
     .reload = reload,
     .drain = drain,
     .stop = stop,

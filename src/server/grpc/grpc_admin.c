@@ -173,6 +173,9 @@ static void poll_health(struct gb_grpc_call *call)
 static void watch_health(struct gb_grpc_call *call, const void *arg, struct gb_rpc_arena *arena)
 {
     (void)arena;
+    if (!gb_grpc_admit_watch(call, 0)) {
+        return;
+    }
     /* Set even if no tick follows, so that gb_grpc_call_is_endless is true. */
     call->on_tick = poll_health;
     if (is_known_service(arg)) {

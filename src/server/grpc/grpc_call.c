@@ -1,9 +1,8 @@
 /*
  * The lifetime, timeouts and responses of a gRPC call; see grpc_call.h.
  *
- * Responses are encoded into a queue of buffers, from which nghttp2 pulls bytes (read_output) as
- * flow control allows. The status follows in the trailers once the call is finished and the queue
- * is empty. One timer serves the call's three times: the client's deadline, the stall timeout and
+ * Responses are encoded into a queue (grpc_output.c), and sent as flow control allows. The status
+ * follows in the trailers once the call is finished and the queue is empty. One timer serves the call's three times: the client's deadline, the stall timeout and
  * the service's next tick.
  */
 #include <stdlib.h>
@@ -12,48 +11,52 @@
 #include "base/clock.h"
 #include "server/grpc/grpc_session.h"
 
-#define BACKLOG_BYTES (8 * GB_MIB) /* limit on a call's queued responses */
+#define BACKLOG_BYTES       (8 * GB_MIB) /* limit on a call's queued responses */
+#define SHORT_MESSAGE_BYTES (32 * GB_KIB)
 
 /* ---- buffers ------------------------------------------------------------------------------- */
 
-/* Allocates a buffer for which the caller has already taken `charge` bytes from the budget. On
- * failure, gives them back and returns NULL. */
-static struct gb_grpc_buffer *allocate_buffer(struct gb_loop *loop, size_t size, size_t charge)
+/* Takes memory for a short message. Only one that is no larger than a call may use the listeners'
+ * reserves. */
+static bool take_reserve(struct gb_loop *loop, size_t bytes)
 {
-    struct gb_grpc_buffer *buffer = malloc(sizeof(*buffer) + size);
-    if (buffer == NULL) {
-        gb_limits_give(loop->limits, charge);
-        return NULL;
-    }
-    *buffer = (struct gb_grpc_buffer){.size = size, .charge = charge};
-    return buffer;
+    enum gb_limits_level level =
+        bytes <= GB_GRPC_CALL_BYTES ? GB_LIMITS_LEVEL_RUNNING : GB_LIMITS_LEVEL_INPUT;
+    return gb_limits_fits(loop->limits, bytes, level, gb_limits_budget(loop->limits)) &&
+           gb_limits_take(loop->limits, bytes);
+}
+
+bool gb_grpc_call_take_bytes(struct gb_grpc_call *call, size_t bytes)
+{
+    /* The last eighth of the pool is for the short messages of calls other than watches. */
+    bool may_use_reserve = call->watch_bytes == 0 && bytes <= SHORT_MESSAGE_BYTES;
+    return gb_loop_take_or_borrow(call->loop, bytes) ||
+           (may_use_reserve && take_reserve(call->loop, bytes));
 }
 
 struct gb_grpc_buffer *gb_grpc_buffer_create(struct gb_loop *loop, size_t size)
 {
     size_t bytes = sizeof(struct gb_grpc_buffer) + size;
-    /* Reserve the last quarter of the budget for short messages. */
-    if (size > 4 * GB_KIB && !gb_limits_may_read(loop->limits, bytes)) {
+    if (!gb_loop_take_or_borrow(loop, bytes) &&
+        (bytes > SHORT_MESSAGE_BYTES || !take_reserve(loop, bytes))) {
         return NULL;
     }
-    return gb_limits_take(loop->limits, bytes) ? allocate_buffer(loop, size, bytes) : NULL;
+    struct gb_grpc_buffer *buffer = malloc(bytes);
+    if (buffer == NULL) {
+        gb_limits_give(loop->limits, bytes);
+        return NULL;
+    }
+    *buffer = (struct gb_grpc_buffer){.size = size};
+    return buffer;
 }
 
 void gb_grpc_buffer_destroy(struct gb_loop *loop, struct gb_grpc_buffer *buffer)
 {
     if (buffer != NULL) {
-        size_t bytes = buffer->charge;
+        size_t bytes = sizeof(*buffer) + buffer->size;
         free(buffer);
         gb_loop_give_bytes(loop, bytes);
     }
-}
-
-static void drop_first_output(struct gb_grpc_call *call)
-{
-    struct gb_grpc_buffer *buffer = call->output;
-    call->output = buffer->next;
-    call->output_bytes -= buffer->size;
-    gb_grpc_buffer_destroy(call->loop, buffer);
 }
 
 /* ---- deadlines ----------------------------------------------------------------------------- */
@@ -137,17 +140,73 @@ static void on_timer(struct gb_deadline *timer)
     arm_timer(call);
 }
 
+/* ---- the share of watches ------------------------------------------------------------------- */
+
+static bool refuse_watch(struct gb_grpc_call *call, enum gb_limits_kind limit)
+{
+    gb_metrics_add(call->loop->metrics, GB_METRICS_watches_refused, 1);
+    gb_loop_report_refusal(call->loop, limit);
+    gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED,
+                   limit == GB_LIMITS_MEMORY
+                       ? "watches have used up their share of this node's network memory"
+                       : "watches have used up their share of this node's connections");
+    return false;
+}
+
+bool gb_grpc_admit_watch(struct gb_grpc_call *call, size_t state_bytes)
+{
+    struct gb_grpc_session *session = call->session;
+    struct gb_loop *loop = call->loop;
+    size_t bytes = GB_GRPC_CALL_BYTES + state_bytes;
+    if (session->watch_count == 0) {
+        session->watch_bytes = gb_conn_idle_bytes(session->conn) + session->heap.extra_bytes;
+    }
+    size_t counted = bytes + (session->watch_count == 0 ? session->watch_bytes : 0);
+    if (!gb_loop_begin_watch(loop, counted, GB_LIMITS_WATCH_STATE)) {
+        return refuse_watch(call, GB_LIMITS_MEMORY);
+    }
+    bool is_paid = gb_loop_take_price(loop, state_bytes, GB_LIMITS_LEVEL_WATCH);
+    if (!is_paid || (session->watch_count == 0 && !gb_conn_begin_watching(session->conn))) {
+        gb_loop_give_fixed(loop, is_paid ? state_bytes : 0);
+        gb_limits_end_watch(loop->limits, counted, GB_LIMITS_WATCH_STATE);
+        return refuse_watch(call, is_paid ? GB_LIMITS_CONNECTIONS : GB_LIMITS_MEMORY);
+    }
+    session->watch_count++;
+    call->watch_bytes = bytes;
+    return true;
+}
+
+static void end_watch(struct gb_grpc_call *call)
+{
+    struct gb_grpc_session *session = call->session;
+    size_t counted = call->watch_bytes;
+    if (counted == 0) {
+        return;
+    }
+    if (--session->watch_count == 0) {
+        counted += session->watch_bytes;
+        gb_conn_end_watching(session->conn);
+    }
+    gb_limits_end_watch(call->loop->limits, counted, GB_LIMITS_WATCH_STATE);
+    gb_loop_give_fixed(call->loop, call->watch_bytes - GB_GRPC_CALL_BYTES);
+}
+
 /* ---- lifetime ------------------------------------------------------------------------------- */
 
 struct gb_grpc_call *gb_grpc_call_create(struct gb_grpc_session *session, int32_t stream_id)
 {
     struct gb_loop *loop = session->loop_state->loop;
-    if (!gb_limits_take(loop->limits, GB_GRPC_CALL_BYTES)) {
+    /* Connections with many calls must leave memory for the first call of the others. */
+    enum gb_limits_level level = session->call_count == session->watch_count
+                                     ? GB_LIMITS_LEVEL_RESERVE
+                                     : GB_LIMITS_LEVEL_INPUT;
+    if (!gb_loop_take_price(loop, GB_GRPC_CALL_BYTES, level)) {
+        gb_loop_report_limit(loop, GB_LIMITS_MEMORY);
         return NULL;
     }
     struct gb_grpc_call *call = malloc(sizeof(*call));
     if (call == NULL) {
-        gb_loop_give_bytes(loop, GB_GRPC_CALL_BYTES);
+        gb_loop_give_fixed(loop, GB_GRPC_CALL_BYTES);
         return NULL;
     }
     *call = (struct gb_grpc_call){
@@ -167,6 +226,7 @@ struct gb_grpc_call *gb_grpc_call_create(struct gb_grpc_session *session, int32_
     }
     session->calls = call;
     session->call_count++;
+    session->heap.paid_bytes += GB_GRPC_STREAM_BYTES;
     gb_conn_ref(session->conn);
     gb_grpc_call_set_stall_timeout(call, loop->limits->set.request_ms);
     return call;
@@ -186,7 +246,10 @@ void gb_grpc_release(struct gb_grpc_call *call)
     if (call->on_free != NULL) {
         call->on_free(call);
     }
-    gb_loop_give_bytes(call->loop, GB_GRPC_CALL_BYTES);
+    gb_grpc_output_drop(call, call->output_bytes);
+    end_watch(call);
+    gb_loop_give_fixed(call->loop, GB_GRPC_CALL_BYTES);
+    session->heap.paid_bytes -= GB_GRPC_STREAM_BYTES;
     free(call);
     session->call_count--;
     gb_conn_unref(session->conn);
@@ -198,8 +261,8 @@ void gb_grpc_call_close(struct gb_grpc_call *call)
     call->finished = true;
     arm_timer(call);
     gb_grpc_input_drop(call);
-    while (call->output != NULL) {
-        drop_first_output(call);
+    if (call->session->payload.call != call) {
+        gb_grpc_output_drop(call, call->output_bytes);
     }
     if (call->prev != NULL) {
         call->prev->next = call->next;
@@ -240,34 +303,30 @@ static size_t status_fields(const struct gb_grpc_call *call, nghttp2_nv fields[2
     return 2;
 }
 
-/* NOLINTNEXTLINE(readability-function-size): the signature is nghttp2's */
+void gb_grpc_call_on_sent(struct gb_grpc_call *call, size_t bytes)
+{
+    const struct gb_limits_options *limits = &call->loop->limits->set;
+    if (call->output != NULL) {
+        gb_grpc_call_progress(call, bytes, limits->stall_ms);
+    } else if (!call->finished) {
+        /* More responses may follow. Only a partly received request needs a timeout now. */
+        gb_grpc_call_set_stall_timeout(call, call->prefix_len > 0 ? limits->request_ms : 0);
+    }
+}
+
+/* NOLINTNEXTLINE(readability-function-size,readability-non-const-parameter): nghttp2's type */
 static ssize_t read_output(nghttp2_session *h2, int32_t stream_id, uint8_t *to, size_t capacity,
                            uint32_t *flags, nghttp2_data_source *source, void *arg)
 {
     (void)arg;
-    /* nghttp2 calls this for the payload of each DATA frame. Copy as many queued bytes as fit. */
+    (void)to;
+    /* nghttp2 calls this for the length of each DATA frame. */
     struct gb_grpc_call *call = source->ptr;
-    size_t filled = 0;
-    while (call->output != NULL && filled < capacity) {
-        struct gb_grpc_buffer *buffer = call->output;
-        size_t len = gb_min(capacity - filled, buffer->size - buffer->len);
-        memcpy(to + filled, buffer->bytes + buffer->len, len);
-        filled += len;
-        buffer->len += len;
-        if (buffer->len == buffer->size) {
-            drop_first_output(call);
-        }
-    }
-    const struct gb_limits_options *limits = &call->loop->limits->set;
-    if (call->output != NULL) {
-        gb_grpc_call_progress(call, filled, limits->stall_ms);
-        return (ssize_t)filled;
-    }
-    /* The queue is empty, but more responses may follow. Only a partly received request needs a
-     * timeout now. A deferred stream is resumed by submit_output. */
-    if (!call->finished) {
-        gb_grpc_call_set_stall_timeout(call, call->prefix_len > 0 ? limits->request_ms : 0);
-        return filled > 0 ? (ssize_t)filled : NGHTTP2_ERR_DEFERRED;
+    size_t filled = gb_min(capacity, call->output_bytes);
+    *flags |= NGHTTP2_DATA_FLAG_NO_COPY;
+    if (filled < call->output_bytes || !call->finished) {
+        /* A deferred stream is resumed by submit_output. */
+        return call->output != NULL ? (ssize_t)filled : NGHTTP2_ERR_DEFERRED;
     }
     /* All responses are sent: end the data, and let the trailers end the stream. */
     nghttp2_nv fields[2];
@@ -303,34 +362,28 @@ static void submit_output(struct gb_grpc_call *call)
 
 void gb_grpc_send(struct gb_grpc_call *call, const ProtobufCMessage *message)
 {
+    gb_grpc_send_event(call, message, NULL);
+}
+
+void gb_grpc_send_event(struct gb_grpc_call *call, const ProtobufCMessage *message,
+                        const struct gb_watch_event *event)
+{
     if (call->finished) {
         return;
     }
     size_t size = gb_rpc_encoded_bytes(message);
     uint64_t backlog_bytes = gb_min(BACKLOG_BYTES, call->loop->limits->set.network_bytes / 4);
-    struct gb_grpc_buffer *buffer = NULL;
     if (call->output != NULL && call->output_bytes + size > backlog_bytes) {
         gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "the client reads its responses too slowly");
         return;
     }
-    if (call->output == NULL && size <= GB_GRPC_SHORT_BYTES) {
-        buffer = allocate_buffer(call->loop, size, 0);
-    } else {
-        buffer = gb_grpc_buffer_create(call->loop, size);
-    }
-    if (buffer == NULL) {
+    if (!gb_grpc_output_add(call, message, size, event)) {
         gb_grpc_finish_no_memory(call);
         return;
     }
-    gb_rpc_encode(message, buffer->bytes);
-    if (call->output == NULL) {
-        call->output = buffer;
+    if (call->output_bytes == size) {
         gb_grpc_call_set_stall_timeout(call, call->loop->limits->set.stall_ms);
-    } else {
-        call->output_last->next = buffer;
     }
-    call->output_last = buffer;
-    call->output_bytes += size;
     submit_output(call);
 }
 

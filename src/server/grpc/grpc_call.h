@@ -11,11 +11,13 @@
  *
  *     grpc.c             the protocol's entry points; the state of each loop
  *     grpc_session.c     a connection: nghttp2, limits on streams and resets
+ *     grpc_heap.c        counts nghttp2's memory
  *     grpc_frames.c      filters out resets that must not reach nghttp2
  *     grpc_headers.c     request headers: method, deadline, encoding, token, retry identity
  *     grpc_input.c       request messages, and flow control by the network budget
  *     grpc_gzip.c        inflates compressed requests
  *     grpc_call.c        responses, deadlines, the lifetime of a call
+ *     grpc_output.c      the queue of responses, and the payloads of DATA frames
  *     grpc_kv.c          KVStore's unary calls, with grpc_translate.c
  *     grpc_watch.c       KVStore.Watch
  *     grpc_range.c       Coordination.Range and Renew
@@ -61,10 +63,8 @@ extern const struct gb_grpc_method gb_grpc_reflection_methods[];
 
 /* A message buffer whose memory is charged to the network budget. */
 struct gb_grpc_buffer {
-    struct gb_grpc_buffer *next;
     size_t size;
-    size_t charge; /* bytes taken from the budget; 0: the price of its call covers it */
-    size_t len;    /* bytes received so far (a request), or sent so far (a response) */
+    size_t len; /* bytes received so far */
     unsigned char bytes[];
 };
 
@@ -124,10 +124,11 @@ struct gb_grpc_call {
     bool waiting; /* a long request is waiting for the budget to allow its full buffer */
     /* Number of complete request messages so far. */
     unsigned requests;
-    /* Queue of encoded responses that nghttp2 has not yet taken; NULL: empty. */
-    struct gb_grpc_buffer *output;
-    struct gb_grpc_buffer *output_last;
-    size_t output_bytes;
+    /* Queue of encoded responses that are not completely sent; NULL: empty. */
+    struct gb_grpc_response *output;
+    struct gb_grpc_response *output_last;
+    size_t output_bytes;   /* unsent */
+    size_t watch_bytes;    /* its part of the share of watches; 0: it is no watch */
     size_t progress_bytes; /* bytes sent or received since stall_ms was set */
     bool responding;       /* the response headers have been submitted */
     bool finished;         /* the status is set; no more messages are accepted or queued */
@@ -138,9 +139,10 @@ struct gb_grpc_call {
 
 /* The memory that a call is charged in the network budget, including nghttp2's stream and
  * frames, and one short response. */
-#define GB_GRPC_SHORT_BYTES 256u
+#define GB_GRPC_STREAM_BYTES 768u
+#define GB_GRPC_SHORT_BYTES  320u
 #define GB_GRPC_CALL_BYTES                                                                         \
-    (sizeof(struct gb_grpc_call) + 768 + sizeof(struct gb_grpc_buffer) + GB_GRPC_SHORT_BYTES)
+    (sizeof(struct gb_grpc_call) + GB_GRPC_STREAM_BYTES + GB_GRPC_SHORT_BYTES)
 
 #define GB_GRPC_CALL_OF(pointer, member)                                                           \
     ((struct gb_grpc_call *)(void *)((char *)(pointer)-offsetof(struct gb_grpc_call, member)))
@@ -148,12 +150,21 @@ struct gb_grpc_call {
 /* Encodes and queues a response. If the network budget has no space, or the client has too many
  * unread responses, finishes the call with UNAVAILABLE instead. */
 void gb_grpc_send(struct gb_grpc_call *call, const ProtobufCMessage *message);
+/* Like gb_grpc_send, for a message with one field that is event->value. All watchers share those
+ * bytes. `event` may be NULL. */
+void gb_grpc_send_event(struct gb_grpc_call *call, const ProtobufCMessage *message,
+                        const struct gb_watch_event *event);
 /* Ends the call with a status, which is sent after the queued responses. Does nothing if the call
  * is already finished. `text` is a static ASCII string without '%', or NULL. */
 void gb_grpc_finish(struct gb_grpc_call *call, enum gb_rpc_status status, const char *text);
 void gb_grpc_finish_no_memory(struct gb_grpc_call *call);
 /* Sends the call's only response, and finishes it with status OK. */
 void gb_grpc_reply(struct gb_grpc_call *call, const ProtobufCMessage *message);
+
+/* Admits a call that lasts until its client ends it, and pays for its state until it is freed. The
+ * call and its connection then count in the share of watches. Returns false if it has finished the
+ * call with RESOURCE_EXHAUSTED. Use it before the first response. */
+bool gb_grpc_admit_watch(struct gb_grpc_call *call, size_t state_bytes);
 
 /* These take and release a reference, which keeps the call in memory while the backend works on it.
  * The release may free the call. */
@@ -167,6 +178,11 @@ void gb_grpc_tick_in(struct gb_grpc_call *call, int64_t delay_ms);
 /* Transfers the buffer with the encoded request to the handler, which must destroy it. Otherwise
  * the buffer is freed when the handler returns. */
 struct gb_grpc_buffer *gb_grpc_keep_request(struct gb_grpc_call *call);
+
+/* Call these around the use of a decoded message of `len` encoded bytes. Only one loop at a time
+ * has a long one. Blocks: the first, for the few milliseconds that another loop needs. */
+void gb_grpc_begin_decoding(struct gb_loop *loop, size_t len);
+void gb_grpc_end_decoding(struct gb_loop *loop, size_t len);
 
 /* Allocates a buffer. Returns NULL if the network budget or the memory is exhausted. */
 struct gb_grpc_buffer *gb_grpc_buffer_create(struct gb_loop *loop, size_t size);

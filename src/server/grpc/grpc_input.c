@@ -25,6 +25,8 @@
 /* The limit on a compressed message. It has a margin, because compression makes random bytes
  * slightly longer. */
 #define COMPRESSED_MAX (GB_RPC_REQUEST_MAX + GB_RPC_REQUEST_MAX / 64)
+#define GZIP_RATIO_MAX 1000u
+#define LONG_BYTES     (256 * GB_KIB)
 
 void gb_grpc_input_drop(struct gb_grpc_call *call)
 {
@@ -197,7 +199,7 @@ static bool inflate_input(struct gb_grpc_call *call)
 }
 
 /* Decodes a complete message, calls the method's handler, and prepares for the next message. */
-static void dispatch_message(struct gb_grpc_call *call)
+static void handle_message(struct gb_grpc_call *call)
 {
     if (is_compressed(call) && !inflate_input(call)) {
         return;
@@ -224,6 +226,28 @@ static void dispatch_message(struct gb_grpc_call *call)
     }
     gb_rpc_arena_fini(&arena);
     gb_grpc_input_drop(call);
+}
+
+void gb_grpc_begin_decoding(struct gb_loop *loop, size_t len)
+{
+    if (len >= LONG_BYTES) {
+        (void)pthread_mutex_lock(&loop->limits->decode_lock);
+    }
+}
+
+void gb_grpc_end_decoding(struct gb_loop *loop, size_t len)
+{
+    if (len >= LONG_BYTES) {
+        (void)pthread_mutex_unlock(&loop->limits->decode_lock);
+    }
+}
+
+static void dispatch_message(struct gb_grpc_call *call)
+{
+    size_t len = call->input->len * (is_compressed(call) ? GZIP_RATIO_MAX : 1);
+    gb_grpc_begin_decoding(call->loop, len);
+    handle_message(call);
+    gb_grpc_end_decoding(call->loop, len);
 }
 
 /* Copies bytes into the prefix or, once that is complete, into the message's buffer. Returns the

@@ -188,9 +188,13 @@ static void on_transaction_done(struct gb_transaction *transaction,
          * one. */
         gb_grpc_refuse(call, "this serial number was used for another request");
     } else if (gb_grpc_accept_response(call, kv_response, &response.header, leader)) {
+        const struct gb_grpc_buffer *kept = call->state;
+        size_t len = kept != NULL ? kept->len : 0;
+        gb_grpc_begin_decoding(call->loop, len);
         gb_rpc_arena_init(&response.arena, GB_RPC_REQUEST_MAX);
         respond[call->tag](&response);
         gb_rpc_arena_fini(&response.arena);
+        gb_grpc_end_decoding(call->loop, len);
     }
     gb_grpc_buffer_destroy(call->loop, call->state);
     gb_grpc_release(call);

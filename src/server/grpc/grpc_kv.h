@@ -88,7 +88,7 @@ void gb_grpc_from_range(struct Goblin__V1__Entry *out, const struct gb_kv_result
 /* Sets call->state to a buffer of `size` bytes from the share of the network budget that watches
  * may use. Returns false if it has finished the call for lack of memory. The second function frees
  * the buffer. */
-bool gb_grpc_watch_alloc_state(struct gb_grpc_call *call, size_t size);
+bool gb_grpc_watch_alloc_state(struct gb_grpc_call *call, size_t size, size_t key_count);
 void gb_grpc_watch_free_state(struct gb_grpc_call *call);
 
 #endif

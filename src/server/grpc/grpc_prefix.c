@@ -48,7 +48,8 @@ static void send_heartbeat(struct gb_grpc_call *call);
 
 /* Sends a response with these events. Once the listing is complete, also restarts the heartbeat
  * timer. */
-static void send_events(struct gb_grpc_call *call, Goblin__V1__Event **events, size_t count)
+static void send_events(struct gb_grpc_call *call, Goblin__V1__Event **events, size_t count,
+                        const struct gb_watch_event *change)
 {
     const struct watch *watch = watch_of(call);
     Goblin__Proto__ResponseHeader header = GOBLIN__PROTO__RESPONSE_HEADER__INIT;
@@ -58,7 +59,7 @@ static void send_events(struct gb_grpc_call *call, Goblin__V1__Event **events, s
     message.header = &header;
     message.n_events = count;
     message.events = events;
-    gb_grpc_send(call, &message.base);
+    gb_grpc_send_event(call, &message.base, change);
     gb_grpc_mark_event_queued(call);
     if (watch->phase == SYNCED) {
         call->on_tick = send_heartbeat;
@@ -68,7 +69,7 @@ static void send_events(struct gb_grpc_call *call, Goblin__V1__Event **events, s
 
 static void send_heartbeat(struct gb_grpc_call *call)
 {
-    send_events(call, NULL, 0);
+    send_events(call, NULL, 0, NULL);
 }
 
 /* ---- changes ------------------------------------------------------------------------------- */
@@ -109,7 +110,7 @@ static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event
                                                entry.size > GB_KV_RANGE_BYTES_MAX);
     entry.value = entry.value_omitted ? entry.value : gb_rpc_bytes(change->value);
     watch->latest_version = gb_max(watch->latest_version, change->version);
-    send_events(call, (Goblin__V1__Event *[]){&event}, 1);
+    send_events(call, (Goblin__V1__Event *[]){&event}, 1, entry.value_omitted ? NULL : change);
 }
 
 /* ---- listing the keys ----------------------------------------------------------------------- */
@@ -136,7 +137,7 @@ static void send_page(struct gb_grpc_call *call, const struct gb_kv_response *pa
     if (arena.exhausted) {
         gb_grpc_finish_no_memory(call);
     } else {
-        send_events(call, pointers, count);
+        send_events(call, pointers, count, NULL);
     }
     gb_rpc_arena_fini(&arena);
 }
@@ -240,7 +241,7 @@ static void handle_watch(struct gb_grpc_call *call, const void *arg, struct gb_r
         gb_grpc_refuse(call, "a prefix has at most 4,096 bytes");
         return;
     }
-    if (!gb_grpc_watch_alloc_state(call, sizeof(struct watch) + message->prefix.len)) {
+    if (!gb_grpc_watch_alloc_state(call, sizeof(struct watch) + message->prefix.len, 1)) {
         return;
     }
     struct watch *watch = watch_of(call);

@@ -11,9 +11,10 @@
 #include "base/clock.h"
 #include "rpc/glitches.h"
 
-/* The budget's charge for nghttp2's frame buffer and header tables. */
-#define SESSION_BYTES     (40 * GB_KIB)
-#define FRAME_BYTES       (16 * GB_KIB) /* the longest frame that it sends */
+/* The output that a connection may hold while memory is short: its limit, and one copied frame. */
+#define REPLY_BYTES       1536u
+/* After this much payload, other connections get their turn. */
+#define TURN_BYTES        (128 * GB_KIB)
 /* The flow-control window of the whole connection. The stream windows limit memory, so this one
  * only has to be large enough not to slow the client. */
 #define CONNECTION_WINDOW (8 << 20)
@@ -37,25 +38,43 @@ void gb_grpc_session_flush_soon(struct gb_grpc_session *session)
     gb_conn_flush_soon(session->conn);
 }
 
+/* Appends nghttp2's next frame, or begins its payload. Returns false if it has none. */
+static bool send_frame(struct gb_grpc_session *session)
+{
+    const uint8_t *data = NULL;
+    ssize_t len = nghttp2_session_mem_send(session->h2, &data);
+    if (len < 0) {
+        gb_conn_abort(session->conn, GB_CONN_END_session);
+    } else if (len > 0) {
+        gb_conn_append(session->conn, data, (size_t)len);
+    } else if (session->payload.call == NULL && !nghttp2_session_want_read(session->h2) &&
+               !nghttp2_session_want_write(session->h2)) {
+        gb_conn_finish(session->conn);
+    }
+    return len > 0 || session->payload.call != NULL;
+}
+
 void gb_grpc_session_flush(struct gb_grpc_session *session)
 {
+    struct gb_conn *conn = session->conn;
+    size_t sent = 0;
+    bool more = session->has_input; /* before that, a TLS handshake may be in progress */
     session->has_events = false;
-    /* Send nothing before the client's first bytes: a TLS handshake may still be in progress. */
-    while (session->has_input && session->h2 != NULL && !gb_conn_full(session->conn)) {
-        const uint8_t *data = NULL;
-        ssize_t len = nghttp2_session_mem_send(session->h2, &data);
-        if (len < 0) {
-            gb_conn_abort(session->conn, GB_CONN_END_session);
-        } else if (len > 0) {
-            gb_conn_append(session->conn, data, (size_t)len);
+    while (more && session->h2 != NULL && !gb_conn_full(conn)) {
+        if (session->payload.call == NULL) {
+            more = send_frame(session);
+        } else if (gb_conn_is_blocked(conn) || sent >= TURN_BYTES) {
+            gb_conn_yield_output(conn);
         } else {
-            if (!nghttp2_session_want_read(session->h2) &&
-                !nghttp2_session_want_write(session->h2)) {
-                gb_conn_finish(session->conn);
-            }
-            return;
+            sent += gb_grpc_output_send_payload(session);
         }
     }
+}
+
+const char *gb_grpc_session_explain(enum gb_limits_kind limit)
+{
+    return limit == GB_LIMITS_MEMORY ? "the node has no network memory for another connection"
+                                     : "the node has too many connections";
 }
 
 static void submit_goaway(struct gb_grpc_session *session)
@@ -159,9 +178,13 @@ static bool ends_stream(const nghttp2_frame *frame)
 
 static int on_frame_received(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
 {
-    (void)arg;
+    struct gb_grpc_session *session = arg;
     struct gb_grpc_call *call = call_of(h2, frame->hd.stream_id);
-    if (call != NULL && is_request(frame)) {
+    if (call != NULL && is_request(frame) && gb_conn_is_refused(session->conn)) {
+        gb_grpc_finish(call, GB_RPC_UNAVAILABLE,
+                       gb_grpc_session_explain(gb_conn_why_refused(session->conn)));
+        submit_goaway(session);
+    } else if (call != NULL && is_request(frame)) {
         gb_grpc_headers_end(call);
     }
     if (call != NULL && ends_stream(frame)) {
@@ -218,6 +241,7 @@ static int create_h2(struct gb_grpc_session *session)
     nghttp2_session_callbacks *callbacks = NULL;
     nghttp2_option *options = NULL;
     nghttp2_session *h2 = NULL;
+    nghttp2_mem allocator = gb_grpc_heap_init(&session->heap, gb_conn_loop(session->conn));
     int rc = nghttp2_session_callbacks_new(&callbacks);
     if (rc == 0) {
         rc = nghttp2_option_new(&options);
@@ -229,11 +253,12 @@ static int create_h2(struct gb_grpc_session *session)
         nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, on_frame_received);
         nghttp2_session_callbacks_set_on_frame_send_callback(callbacks, on_frame_sent);
         nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_stream_closed);
+        nghttp2_session_callbacks_set_send_data_callback(callbacks, gb_grpc_output_begin_payload);
         nghttp2_option_set_no_auto_window_update(options, 1);
         nghttp2_option_set_no_closed_streams(options, 1);
         nghttp2_option_set_stream_reset_rate_limit(options, RESET_FRAMES_BURST, RESET_FRAMES_PER_S);
         gb_glitches_raise_limit(options);
-        rc = nghttp2_session_server_new2(&h2, callbacks, session, options);
+        rc = nghttp2_session_server_new3(&h2, callbacks, session, options, &allocator);
     }
     nghttp2_option_del(options);
     nghttp2_session_callbacks_del(callbacks);
@@ -293,7 +318,7 @@ static void on_flush(struct gb_conn *conn)
 static void on_cut(struct gb_conn *conn, enum gb_conn_end why)
 {
     struct gb_grpc_session *session = gb_conn_state(conn);
-    if (why == GB_CONN_END_idle) {
+    if (why == GB_CONN_END_idle || why == GB_CONN_END_evicted) {
         submit_goaway(session);
         gb_grpc_session_flush(session);
     }
@@ -302,7 +327,7 @@ static void on_cut(struct gb_conn *conn, enum gb_conn_end why)
 static bool is_busy(const struct gb_conn *conn)
 {
     const struct gb_grpc_session *session = gb_conn_state((struct gb_conn *)(uintptr_t)conn);
-    return session->calls != NULL;
+    return session->calls != NULL || session->payload.call != NULL;
 }
 
 static void on_close(struct gb_conn *conn)
@@ -313,12 +338,14 @@ static void on_close(struct gb_conn *conn)
     while (session->calls != NULL) {
         gb_grpc_call_close(session->calls);
     }
+    gb_grpc_output_end_payload(session);
 }
 
 const struct gb_conn_ops gb_grpc_session_ops = {
     .state_bytes = sizeof(struct gb_grpc_session),
-    .library_bytes = SESSION_BYTES,
-    .reply_bytes = FRAME_BYTES,
+    .library_bytes = GB_GRPC_HEAP_BYTES,
+    .reply_bytes = REPLY_BYTES,
+    .evictable = true,
     .on_open = on_open,
     .on_bytes = on_bytes,
     .on_drained = on_flush,

@@ -13,6 +13,7 @@
 #include "server/grpc/grpc.h"
 #include "server/grpc/grpc_call.h"
 #include "server/grpc/grpc_frames.h"
+#include "server/grpc/grpc_heap.h"
 
 #define GB_GRPC_STREAMS_MAX  1024u  /* open streams on one connection */
 #define GB_GRPC_HEADERS_MAX  16384u /* size of a request's headers, as HTTP/2 counts it */
@@ -46,13 +47,25 @@ struct gb_grpc_resets {
     int64_t last_ms;
 };
 
+/* The DATA frame that is being sent. Its payload is at the front of its call's queue. */
+struct gb_grpc_payload {
+    struct gb_grpc_call *call; /* held; NULL: there is no such frame */
+    size_t left_bytes;
+    uint8_t header_len; /* 0 once the connection has the header */
+    unsigned char header[9];
+};
+
 struct gb_grpc_session {
     struct gb_conn *conn;
     struct gb_grpc_loop *loop_state; /* must not be used once the connection is closed */
     nghttp2_session *h2;             /* NULL once the connection is closed */
     /* List of the calls whose stream is open. */
     struct gb_grpc_call *calls;
-    unsigned call_count; /* includes calls that are closed but still held */
+    unsigned call_count;  /* includes calls that are closed but still held */
+    unsigned watch_count; /* those of them that gb_grpc_admit_watch has admitted */
+    size_t watch_bytes;   /* the connection's part of the share of watches, while it has any */
+    struct gb_grpc_heap heap;
+    struct gb_grpc_payload payload;
     struct gb_grpc_frames frames;
     struct gb_grpc_headers headers;
     struct gb_grpc_resets rapid_resets;
@@ -62,6 +75,9 @@ struct gb_grpc_session {
 };
 
 extern const struct gb_conn_ops gb_grpc_session_ops;
+
+/* Returns the reason that a client gets if its connection exceeds a limit. */
+const char *gb_grpc_session_explain(enum gb_limits_kind limit);
 
 /* Schedules a flush before the loop sleeps. */
 void gb_grpc_session_flush_soon(struct gb_grpc_session *session);
@@ -89,6 +105,24 @@ void gb_grpc_input_end(struct gb_grpc_call *call);
 /* Frees the input buffer, and ends any wait for the budget. */
 void gb_grpc_input_drop(struct gb_grpc_call *call);
 
+/* Queues a response of `size` encoded bytes; see gb_grpc_send_event. Returns false if there is no
+ * memory for it. */
+bool gb_grpc_output_add(struct gb_grpc_call *call, const ProtobufCMessage *message, size_t size,
+                        const struct gb_watch_event *event);
+/* Removes bytes from the front of the queue. */
+void gb_grpc_output_drop(struct gb_grpc_call *call, size_t bytes);
+/* nghttp2's send_data_callback. It only sets session->payload. */
+int gb_grpc_output_begin_payload(nghttp2_session *h2, nghttp2_frame *frame, const uint8_t *header,
+                                 size_t len, nghttp2_data_source *source, void *arg);
+/* Sends more of session->payload, and returns how many bytes. May close the connection. */
+size_t gb_grpc_output_send_payload(struct gb_grpc_session *session);
+/* Forgets session->payload, if there is one. */
+void gb_grpc_output_end_payload(struct gb_grpc_session *session);
+
+/* Takes the memory for a response from the pool, or returns false. */
+bool gb_grpc_call_take_bytes(struct gb_grpc_call *call, size_t bytes);
+/* Updates the stall timeout after bytes have left the queue. */
+void gb_grpc_call_on_sent(struct gb_grpc_call *call, size_t bytes);
 /* Creates the call for a new stream. Returns NULL if the network budget or the memory is
  * exhausted. */
 struct gb_grpc_call *gb_grpc_call_create(struct gb_grpc_session *session, int32_t stream_id);

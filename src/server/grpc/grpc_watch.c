@@ -9,10 +9,13 @@
  */
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/bits.h"
 #include "generated/goblin_kv.pb-c.h"
 #include "server/grpc/grpc_kv.h"
+
+#define BACKEND_KEY_BYTES 96u /* the backend's links and expiry for a watched key */
 
 struct key {
     struct goblin_slice key;
@@ -42,7 +45,7 @@ static struct watch *watch_of(const struct gb_grpc_call *call)
 
 /* Sends a response with these changes, and restarts the heartbeat timer. */
 static void send_changes(struct gb_grpc_call *call, Goblin__Proto__Watch__Change **changes,
-                         size_t count)
+                         size_t count, const struct gb_watch_event *event)
 {
     const struct watch *watch = watch_of(call);
     Goblin__Proto__ResponseHeader header = GOBLIN__PROTO__RESPONSE_HEADER__INIT;
@@ -53,7 +56,7 @@ static void send_changes(struct gb_grpc_call *call, Goblin__Proto__Watch__Change
     message.watchid = gb_rpc_text(watch->id);
     message.n_changes = count;
     message.changes = changes;
-    gb_grpc_send(call, &message.base);
+    gb_grpc_send_event(call, &message.base, event);
     gb_grpc_mark_event_queued(call);
     gb_grpc_tick_in(call, GB_GRPC_HEARTBEAT_MS);
 }
@@ -62,7 +65,7 @@ static void send_heartbeat(struct gb_grpc_call *call)
 {
     Goblin__Proto__Watch__Change change = GOBLIN__PROTO__WATCH__CHANGE__INIT;
     change.eventtype = GOBLIN__PROTO__WATCH__EVENT_TYPE__HEARTBEAT;
-    send_changes(call, (Goblin__Proto__Watch__Change *[]){&change}, 1);
+    send_changes(call, (Goblin__Proto__Watch__Change *[]){&change}, 1, NULL);
 }
 
 /* Returns whether the client already has this change, according to the versions in its request. A
@@ -102,7 +105,7 @@ static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event
     change.eventtype = event->deleted ? GOBLIN__PROTO__WATCH__EVENT_TYPE__DELETED
                                       : GOBLIN__PROTO__WATCH__EVENT_TYPE__OVERWRITTEN;
     watch->latest_version = gb_max(watch->latest_version, event->version);
-    send_changes(call, (Goblin__Proto__Watch__Change *[]){&change}, 1);
+    send_changes(call, (Goblin__Proto__Watch__Change *[]){&change}, 1, event);
 }
 
 /* Sends the first response. It has the state of every key if the client requested that, and
@@ -137,7 +140,7 @@ static void send_state(struct gb_grpc_call *call, const struct gb_kv_result *res
     if (arena.exhausted) {
         gb_grpc_finish_no_memory(call);
     } else {
-        send_changes(call, pointers, count);
+        send_changes(call, pointers, count, NULL);
     }
     gb_rpc_arena_fini(&arena);
 }
@@ -169,21 +172,17 @@ static void on_free(struct gb_grpc_call *call)
 
 void gb_grpc_watch_free_state(struct gb_grpc_call *call)
 {
-    const struct gb_grpc_buffer *buffer = call->state;
-    gb_limits_end_watch(call->loop->limits, GB_GRPC_CALL_BYTES + buffer->size);
-    gb_grpc_buffer_destroy(call->loop, call->state);
+    free(call->state);
 }
 
-bool gb_grpc_watch_alloc_state(struct gb_grpc_call *call, size_t size)
+bool gb_grpc_watch_alloc_state(struct gb_grpc_call *call, size_t size, size_t key_count)
 {
-    if (!gb_limits_begin_watch(call->loop->limits, GB_GRPC_CALL_BYTES + size)) {
-        gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED,
-                       "watches have used up their half of this node's network memory");
+    /* The backend has its own copy of the keys. */
+    if (!gb_grpc_admit_watch(call, 2 * size + (key_count + 1) * BACKEND_KEY_BYTES)) {
         return false;
     }
-    call->state = gb_grpc_buffer_create(call->loop, size);
+    call->state = malloc(sizeof(struct gb_grpc_buffer) + size);
     if (call->state == NULL) {
-        gb_limits_end_watch(call->loop->limits, GB_GRPC_CALL_BYTES + size);
         gb_grpc_finish_no_memory(call);
     }
     return call->state != NULL;
@@ -198,7 +197,7 @@ static struct watch *create_watch(struct gb_grpc_call *call,
     for (size_t i = 0; i < request->n_entries; i++) {
         size += request->entries[i]->key.len;
     }
-    if (!gb_grpc_watch_alloc_state(call, size)) {
+    if (!gb_grpc_watch_alloc_state(call, size, request->n_entries)) {
         return NULL;
     }
     struct watch *watch = watch_of(call);

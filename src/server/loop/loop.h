@@ -158,6 +158,8 @@ void gb_loop_give_bytes(struct gb_loop *loop, uint64_t bytes);
 /* Takes bytes for a long command line, like gb_limits_take_spare with GB_LIMITS_FOR_LINE, but
  * borrows from the store if necessary. Returns false if the bytes are unavailable. */
 bool gb_loop_take_or_borrow(struct gb_loop *loop, uint64_t bytes);
+/* Like gb_limits_begin_watch, but grows the pool if necessary. */
+bool gb_loop_begin_watch(struct gb_loop *loop, uint64_t bytes, enum gb_limits_watch use);
 
 /* Takes the price of work that is being admitted, and borrows from the store if necessary. Returns
  * false, and takes nothing, if that would leave too little for other clients. */
@@ -191,6 +193,9 @@ void gb_loop_end_reread(struct gb_loop *loop);
 
 /* Logs, at a limited rate, that clients are waiting or being refused because of a limit. */
 void gb_loop_report_limit(struct gb_loop *loop, enum gb_limits_kind kind);
+/* Likewise for a refused client or watch. gb_loop_is_refusing is then true for ten seconds. */
+void gb_loop_report_refusal(struct gb_loop *loop, enum gb_limits_kind kind);
+bool gb_loop_is_refusing(const struct gb_loop *loop);
 
 /* Adds a waiter to the end of the queue, or to the front if it is the one being woken. */
 void gb_loop_wait(struct gb_wait_queue *queue, struct gb_waiter *waiter);

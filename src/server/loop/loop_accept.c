@@ -31,6 +31,7 @@
 #define RETRY_SOON_MS         1
 #define CAPACITY_WAIT_MS      64   /* longest wait for connections to age or close */
 #define PEAK_WAIT_MS          1000 /* longest wait for requests to return their memory */
+#define REFUSING_MS           10000
 
 /* An accepted socket that is being handed to another loop. */
 struct handoff {
@@ -126,6 +127,19 @@ void gb_loop_report_limit(struct gb_loop *loop, enum gb_limits_kind kind)
     gb_log_always(loop->log, GOBLIN_LOG_WARN, "limit reached", fields, 3);
 }
 
+void gb_loop_report_refusal(struct gb_loop *loop, enum gb_limits_kind kind)
+{
+    atomic_store_explicit(&loop->limits->refusing_until_ms, loop->now_ms + REFUSING_MS,
+                          memory_order_relaxed);
+    gb_loop_report_limit(loop, kind);
+}
+
+bool gb_loop_is_refusing(const struct gb_loop *loop)
+{
+    return loop->now_ms <
+           atomic_load_explicit(&loop->limits->refusing_until_ms, memory_order_relaxed);
+}
+
 /* Records whether a limit is keeping this acceptor's clients out, for gb_limits_accepting. */
 static void set_stopped(struct gb_acceptor *acceptor, bool stopped)
 {
@@ -185,8 +199,7 @@ static int64_t capacity_wait_ms(const struct gb_acceptor *acceptor, enum gb_limi
         gb_limits_is_at_peak(acceptor->loop->limits)) {
         return PEAK_WAIT_MS;
     }
-    /* Wait for idle connections to age. Also wait before refusing an HTTP client, so that the loops
-     * can notice clients that have disconnected. */
+    /* Wait for idle connections to age. Also wait before refusing an HTTP or gRPC client, so that the loops can notice clients that have disconnected. */
     bool is_http = acceptor->listener->protocol->refuse != NULL;
     return capacity == GB_CAPACITY_AGING || is_http ? CAPACITY_WAIT_MS : 0;
 }
@@ -217,7 +230,7 @@ static void refuse_client(struct gb_acceptor *acceptor, int fd, enum gb_limits_k
 {
     struct gb_loop *loop = acceptor->loop;
     const struct gb_loop_service *entry = &loop->internal->services[acceptor->service];
-    gb_loop_report_limit(loop, limit);
+    gb_loop_report_refusal(loop, limit);
     gb_metrics_add(loop->metrics, GB_METRICS_rejected, 1);
     set_stopped(acceptor, true);
     (void)uv_timer_start(&acceptor->retry_timer, on_retry_timer, RETRY_MS, 0);

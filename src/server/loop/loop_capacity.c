@@ -169,6 +169,16 @@ bool gb_loop_take_price(struct gb_loop *loop, uint64_t bytes, enum gb_limits_lev
     return true;
 }
 
+bool gb_loop_begin_watch(struct gb_loop *loop, uint64_t bytes, enum gb_limits_watch use)
+{
+    while (!gb_limits_begin_watch(loop->limits, bytes, use)) {
+        if (!borrow_step(loop)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 bool gb_loop_take_fixed(struct gb_loop *loop, uint64_t bytes)
 {
     return gb_loop_take_price(loop, bytes, GB_LIMITS_LEVEL_REQUEST);
@@ -200,6 +210,8 @@ static bool can_return_step(const struct gb_limits *limits, uint64_t budget)
     return budget > limits->set.network_bytes &&
            gb_limits_fits(limits, step, GB_LIMITS_LEVEL_CONNECTION, budget - step) &&
            gb_limits_may_read(limits, step) &&
+           gb_limits_watches_fit(limits, 0, GB_LIMITS_WATCH_STATE, budget - step) &&
+           gb_limits_watches_fit(limits, 0, GB_LIMITS_WATCH_OUTPUT, budget - step) &&
            budget - step >= atomic_load(&limits->origin_pool_bytes);
 }
 

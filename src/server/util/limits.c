@@ -12,6 +12,8 @@
  * eighth is kept for requests that have begun, and for the listeners' *reserves*: a few connections
  * for each listener that other listeners cannot take.
  *
+ * Watches never finish, so their memory and their connections have shares, and no reserve.
+ *
  * A connection's slot includes its smallest socket buffers, so only larger ones are counted.
  *
  * Invariants: used_bytes includes fixed_bytes, and no take raises it above the budget.
@@ -31,6 +33,9 @@
 /* The parts of the free socket memory that one allowance may have. */
 #define NEW_FLOW_DIVISOR  32u
 #define FAST_FLOW_DIVISOR 4u
+
+/* Watches leave this much of a pool that is not small: the longest request, and read buffers. */
+#define WRITER_BYTES (4 * GB_MIB + 256 * GB_KIB)
 
 #define ADMIN_OVERDRAFT 4u /* keeps the metrics reachable where listeners have no reserves */
 
@@ -52,7 +57,7 @@ static void default_ms(int64_t *value, int64_t fallback)
 void gb_limits_init(struct gb_limits *limits, const struct gb_limits_options *options,
                     uint64_t memory_bytes)
 {
-    *limits = (struct gb_limits){.set = *options};
+    *limits = (struct gb_limits){.set = *options, .decode_lock = PTHREAD_MUTEX_INITIALIZER};
     struct gb_limits_options *set = &limits->set;
     if (set->network_bytes == 0) {
         default_bytes(&set->loan_bytes, memory_bytes / 8 * 5);
@@ -164,6 +169,9 @@ void gb_limits_give(struct gb_limits *limits, uint64_t bytes)
 static uint64_t price_limit(const struct gb_limits *limits, enum gb_limits_level level,
                             uint64_t budget_bytes)
 {
+    if (level == GB_LIMITS_LEVEL_WATCH) {
+        return budget_bytes / 32 * GB_LIMITS_LEVEL_INPUT;
+    }
     if (level != GB_LIMITS_LEVEL_CONNECTION) {
         return budget_bytes / 32 * level;
     }
@@ -363,19 +371,58 @@ void gb_limits_give_descriptor(struct gb_limits *limits)
     count_down(&limits->descriptors);
 }
 
-bool gb_limits_begin_watch(struct gb_limits *limits, uint64_t bytes)
+bool gb_limits_watches_fit(const struct gb_limits *limits, uint64_t bytes, enum gb_limits_watch use,
+                           uint64_t budget_bytes)
 {
-    uint64_t before = atomic_fetch_add_explicit(&limits->watch_bytes, bytes, memory_order_relaxed);
-    if (before + bytes > limits->set.network_bytes / 2) {
-        gb_limits_end_watch(limits, bytes);
+    uint64_t level = budget_bytes / 32 * GB_LIMITS_LEVEL_CONNECTION;
+    uint64_t share = gb_max(limits->set.network_bytes / 2, level - gb_min(level, WRITER_BYTES));
+    bytes +=
+        atomic_load_explicit(&limits->watch_bytes[GB_LIMITS_WATCH_STATE], memory_order_relaxed);
+    if (use == GB_LIMITS_WATCH_OUTPUT) {
+        bytes += atomic_load_explicit(&limits->watch_bytes[use], memory_order_relaxed);
+        share += budget_bytes / 8;
+    }
+    return bytes <= share;
+}
+
+bool gb_limits_begin_watch(struct gb_limits *limits, uint64_t bytes, enum gb_limits_watch use)
+{
+    atomic_fetch_add_explicit(&limits->watch_bytes[use], bytes, memory_order_relaxed);
+    if (!gb_limits_watches_fit(limits, 0, use, gb_limits_budget(limits))) {
+        gb_limits_end_watch(limits, bytes, use);
         return false;
     }
     return true;
 }
 
-void gb_limits_end_watch(struct gb_limits *limits, uint64_t bytes)
+void gb_limits_end_watch(struct gb_limits *limits, uint64_t bytes, enum gb_limits_watch use)
 {
-    atomic_fetch_sub_explicit(&limits->watch_bytes, bytes, memory_order_relaxed);
+    atomic_fetch_sub_explicit(&limits->watch_bytes[use], bytes, memory_order_relaxed);
+}
+
+bool gb_limits_begin_watching(struct gb_limits *limits, unsigned listener)
+{
+    unsigned slots = gb_limits_shared_slots(limits);
+    if (!count_up_to(&limits->watching, slots - (slots + 6) / 8)) {
+        return false;
+    }
+    count_down(&limits->listener_connections[listener]);
+    /* The slot that this returns to the reserve must exist. */
+    unsigned promised = atomic_load_explicit(&limits->connections, memory_order_relaxed);
+    for (unsigned i = 0; i < limits->listeners; i++) {
+        promised += unused_reserve(limits, i);
+    }
+    if (unused_reserve(limits, listener) > 0 && promised > limits->set.connections) {
+        gb_limits_end_watching(limits, listener);
+        return false;
+    }
+    return true;
+}
+
+void gb_limits_end_watching(struct gb_limits *limits, unsigned listener)
+{
+    atomic_fetch_add_explicit(&limits->listener_connections[listener], 1, memory_order_relaxed);
+    count_down(&limits->watching);
 }
 
 bool gb_limits_begin_refusal(struct gb_limits *limits, uint64_t bytes)

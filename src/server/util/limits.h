@@ -12,6 +12,7 @@
 #ifndef GB_SERVER_LIMITS_H
 #define GB_SERVER_LIMITS_H
 
+#include <pthread.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stddef.h>
@@ -85,17 +86,24 @@ enum gb_limits_kind {
     GB_LIMITS_KINDS,
 };
 
+/* The uses of the pool by watches. Each has a share of its own. */
+enum gb_limits_watch {
+    GB_LIMITS_WATCH_STATE,  /* the watches and their connections */
+    GB_LIMITS_WATCH_OUTPUT, /* their unsent responses */
+};
+
 struct gb_limits {
     struct gb_limits_options set;  /* constant after gb_limits_init */
     _Atomic uint64_t budget_bytes; /* set.network_bytes plus borrowed memory */
     _Atomic uint64_t used_bytes;
     _Atomic uint64_t fixed_bytes;      /* the part of used_bytes that is prices (limits.c) */
     _Atomic uint64_t connection_bytes; /* the part of fixed_bytes that idle connections keep */
-    _Atomic uint64_t watch_bytes;      /* the part of used_bytes that watches hold */
+    _Atomic uint64_t watch_bytes[2];   /* parts of used_bytes, by enum gb_limits_watch */
     /* The budget does not shrink below this, so that work for an origin stays within its share. */
     _Atomic uint64_t origin_pool_bytes;
     _Atomic unsigned connections;
-    _Atomic unsigned listener_connections[GB_LIMITS_LISTENERS_MAX];
+    _Atomic unsigned watching; /* those of them that have a watch */
+    _Atomic unsigned listener_connections[GB_LIMITS_LISTENERS_MAX]; /* the others */
     unsigned listeners; /* `listeners` and `reserve` are constant once the loops run */
     unsigned reserve;   /* connections guaranteed to each listener */
     /* By how many connections each listener may exceed the limit; also constant. */
@@ -105,6 +113,9 @@ struct gb_limits {
     _Atomic unsigned descriptors; /* see gb_limits_take_descriptor */
     _Atomic bool overdrawn; /* one connection has a buffer beyond the GB_LIMITS_FOR_COPY share */
     _Atomic bool edit_overdrawn; /* and so has one edit */
+    /* Held while a loop decodes a long gRPC message, whose copies are outside the pool. It comes
+     * before every other lock. */
+    pthread_mutex_t decode_lock;
     /* The highest used_bytes seen since free memory was last returned to the system. */
     _Atomic uint64_t peak_bytes;
     _Atomic int64_t resident_check_ms;   /* when to compare with set.resident_bytes again */
@@ -116,6 +127,7 @@ struct gb_limits {
     _Atomic unsigned stopped_sockets;
     /* No shortage of that kind is logged before this time. */
     _Atomic int64_t quiet_until_ms[GB_LIMITS_KINDS];
+    _Atomic int64_t refusing_until_ms; /* a client or a watch was refused shortly before this */
 };
 
 /* The purpose of an optional buffer. The value is its share of the headroom (limits.c), in thirds:
@@ -132,6 +144,7 @@ enum gb_limits_need {
 /* The kind of a price. The value is how full the pool may become with it, in 32nds. */
 enum gb_limits_level {
     GB_LIMITS_LEVEL_CONNECTION = 24,
+    GB_LIMITS_LEVEL_WATCH = 25,
     GB_LIMITS_LEVEL_ORIGIN = 26, /* a request that needs the origin, and its transfer */
     GB_LIMITS_LEVEL_REQUEST = 28,
     GB_LIMITS_LEVEL_INPUT = 29,   /* a short head or command, which can then wait for its price */
@@ -222,10 +235,16 @@ void gb_limits_give_descriptor(struct gb_limits *limits);
 bool gb_limits_begin_refusal(struct gb_limits *limits, uint64_t bytes);
 void gb_limits_end_refusal(struct gb_limits *limits);
 
+/* Returns whether watches would be within their share of `budget_bytes` with `bytes` more. */
+bool gb_limits_watches_fit(const struct gb_limits *limits, uint64_t bytes, enum gb_limits_watch use,
+                           uint64_t budget_bytes);
 /* Counts the bytes that a watch holds; the caller takes them from the budget separately. Returns
- * false if watches would hold more than half of network_bytes, and so leave too little for
- * requests. */
-bool gb_limits_begin_watch(struct gb_limits *limits, uint64_t bytes);
-void gb_limits_end_watch(struct gb_limits *limits, uint64_t bytes);
+ * false if they exceed the share. */
+bool gb_limits_begin_watch(struct gb_limits *limits, uint64_t bytes, enum gb_limits_watch use);
+void gb_limits_end_watch(struct gb_limits *limits, uint64_t bytes, enum gb_limits_watch use);
+/* Moves a connection out of its listener's reserve, because a watch will keep it open. Returns
+ * false if too few slots would remain for other clients. */
+bool gb_limits_begin_watching(struct gb_limits *limits, unsigned listener);
+void gb_limits_end_watching(struct gb_limits *limits, unsigned listener);
 
 #endif

@@ -38,6 +38,7 @@
     X(accepted, "connections accepted")                                                            \
     X(accept_stops, "times accepting paused for lack of connection slots, memory or descriptors")  \
     X(rejected, "connections turned away for lack of connection slots or memory")                  \
+    X(watches_refused, "watches turned away for lack of connection slots or memory")               \
     X(accept_errors, "accepts that failed")                                                        \
     X(bytes_in, "bytes received")                                                                  \
     X(bytes_out, "bytes sent")                                                                     \

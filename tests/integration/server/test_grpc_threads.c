@@ -272,6 +272,19 @@ static void session__refuses_more_streams_than_it_allows(void **state)
     expect_memory_returned(serve, fd);
 }
 
+static void session__pays_for_a_header_field_that_has_begun(void **state)
+{
+    /* The field "x", with the first byte of 60,000. */
+    static const unsigned char field[] = {0, 1, 'x', 0x7f, 0xe1, 0xd3, 0x03, 'y'};
+    struct gb_serve *serve = *state;
+    int fd = start(serve);
+    ping(fd);
+    uint64_t before = gb_serve_gauges(serve).network_bytes;
+    assert_true(gb_h2_send(fd, &(struct gb_h2_frame){GB_H2_HEADERS, 0, 1, sizeof(field), field}));
+    gb_await(gb_serve_gauges(serve).network_bytes > before + 50000);
+    expect_memory_returned(serve, fd);
+}
+
 static void drain__ends_watches_and_answers_calls_that_have_begun(void **state)
 {
     struct gb_serve *serve = *state;
@@ -302,6 +315,7 @@ int main(void)
         TEST(session__ignores_the_reset_of_a_call_that_was_never_sent),
         TEST(request__is_inflated_or_refused_with_the_right_status),
         TEST(session__refuses_more_streams_than_it_allows),
+        TEST(session__pays_for_a_header_field_that_has_begun),
         TEST(drain__ends_watches_and_answers_calls_that_have_begun),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

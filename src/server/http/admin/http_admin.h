@@ -35,6 +35,6 @@ bool gb_http_cluster_is_route(const struct gb_http_conn *conn);
 /* The step for those paths. */
 enum gb_http_outcome gb_http_cluster_route(struct gb_http_conn *conn, struct gb_http_input *input);
 /* Writes the metrics of a replicated backend in Prometheus' text format. */
-void gb_http_cluster_write_metrics(FILE *out, struct gb_backend *backend);
+void gb_http_cluster_write_metrics(FILE *out, const struct gb_loop *loop);
 
 #endif

@@ -113,10 +113,16 @@ static void write_member_metrics(FILE *out, const struct gb_kv_status *status)
     }
 }
 
-void gb_http_cluster_write_metrics(FILE *out, struct gb_backend *backend)
+static void read_status(const struct gb_loop *loop, struct gb_kv_status *status)
+{
+    loop->backend->ops->replicated->status(loop->backend, status);
+    status->refusing = gb_loop_is_refusing(loop);
+}
+
+void gb_http_cluster_write_metrics(FILE *out, const struct gb_loop *loop)
 {
     struct gb_kv_status status;
-    backend->ops->replicated->status(backend, &status);
+    read_status(loop, &status);
     write_metric_header(out, "role", "1 for the role that this node has", "gauge");
     for (unsigned i = 0; i < GB_ARRAY_LEN(role_names); i++) {
         (void)fprintf(out, "goblin_cluster_role{role=\"%s\"} %d\n", role_names[i],
@@ -174,13 +180,13 @@ static void write_members(struct gb_json *json, const struct gb_kv_status *statu
     gb_json_end(json);
 }
 
-static int write_status(FILE *out, struct gb_backend *backend)
+static int write_status(FILE *out, const struct gb_loop *loop)
 {
     struct gb_kv_status status;
     struct gb_json json;
     struct gb_kv_verdict verdict;
     char cluster_id[17];
-    backend->ops->replicated->status(backend, &status);
+    read_status(loop, &status);
     (void)snprintf(cluster_id, sizeof(cluster_id), "%016" PRIx64, status.cluster_id);
     gb_json_init(&json, out);
     gb_json_object(&json, NULL);
@@ -224,7 +230,7 @@ static enum gb_http_outcome respond_status(struct gb_http_conn *conn)
     if (out == NULL) {
         return gb_http_respond_error(conn, -ENOMEM);
     }
-    int written = write_status(out, conn->http->loop->backend);
+    int written = write_status(out, conn->http->loop);
     if (fclose(out) != 0 || written < 0) {
         free(text);
         return gb_http_respond_error(conn, -ENOMEM);

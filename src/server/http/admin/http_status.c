@@ -182,7 +182,7 @@ static int write_metrics(const struct gb_http *http, char **text, size_t *len)
     write_counters(out, snapshot);
     write_latencies(out, snapshot);
     if (gb_backend_is_replicated(loop->backend)) {
-        gb_http_cluster_write_metrics(out, loop->backend);
+        gb_http_cluster_write_metrics(out, loop);
     } else {
         gb_http_hit_ratio_write_metrics(out, loop, snapshot);
     }
