@@ -200,6 +200,8 @@ overload: need-test ## OVERLOAD_ROUNDS (60) mixes of slow clients and origins in
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(OVERLOAD_ROUNDS) \
 	    $(SOAK) bash tests/e2e/overload/overload.sh
 	GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/overload/overload_scenarios.sh
+	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$$(($(OVERLOAD_ROUNDS) / 5 + 1)) \
+	    $(SOAK) bash tests/e2e/overload/overload_cluster.sh
 
 jitter: need-test-all ## run the tests matching TESTS (all) ROUNDS (1) times, with random thread delays
 	@scripts/build dev

@@ -48,7 +48,7 @@ class Memcached(Protocol):
         line, end, rest = bytes(data[:300]).partition(b"\r\n")
         if not end:
             return None
-        if line == b"ERROR Too many open connections":
+        if line in (b"ERROR Too many open connections", b"SERVER_ERROR this node is overloaded"):
             return "refused"
         if size is None:
             assert line == b"STORED", line
@@ -83,7 +83,7 @@ class Http(Protocol):
             return None
         status, body = int(head[9:12]), data[len(head) + 4:][:int(length[1]) if length else 0]
         if status == 503:
-            assert re.search(rb"memory|connections|descriptors", body), bytes(body)
+            assert re.search(rb"memory|connections|descriptors|node is overloaded", body), bytes(body)
             assert b"\r\nRetry-After:" in head, head
             return "refused"
         if status == 504:

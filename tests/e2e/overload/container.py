@@ -1,5 +1,6 @@
 """A memory cgroup for one server, and a thread that records the most that the server has used."""
 import contextlib
+import itertools
 import os
 import pathlib
 import re
@@ -8,6 +9,7 @@ import threading
 from launch import until
 
 MIB = 1 << 20
+NUMBERS = itertools.count()
 
 
 class Unavailable(Exception):
@@ -33,7 +35,7 @@ def create_group(name):
 class Container:
     def __init__(self, mib):
         self.mib = mib
-        self.group, limit = create_group(f"goblin-overload-{os.getpid()}")
+        self.group, limit = create_group(f"goblin-overload-{os.getpid()}-{next(NUMBERS)}")
         (self.group / limit).write_text(str(mib * MIB))
         # Version 1 counts socket buffers separately, and only if they have a limit.
         self.tcp_usage = self.group / "memory.kmem.tcp.usage_in_bytes"

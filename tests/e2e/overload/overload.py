@@ -7,7 +7,7 @@ docs/sizing.md:
 
 A round is a deployment, a container, the state of the store and a mix of behaviours, all drawn from
 GOBLIN_SEED. GOBLIN_ROUNDS sets their number, and GOBLIN_ROUND selects some. To add a protocol, give it
-a class in clients.py; to add a deployment, such as a cluster, subclass Deployment.
+a class in clients.py; to add a deployment, subclass Deployment, as cluster.py does.
 """
 import collections
 import concurrent.futures
@@ -119,12 +119,14 @@ class Deployment:
         self.waiting = []  # hits that must finish once the crowd has left
 
     def start(self, *options):
+        self.launch("--store", self.directory + "/store", "--store-size", "1G", *options)
+
+    def launch(self, *options):
         d = self.directory
         environment = {**os.environ, "AWS_ACCESS_KEY_ID": ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": SECRET_KEY,
                        "AWS_SHARED_CREDENTIALS_FILE": os.devnull}
         self.process = Process(
-            [os.environ["GOBLIN"], "serve", "--quiet", "--store", d + "/store", "--store-size", "1G",
-             "--http", ANY_PORT, "--https", ANY_PORT, "--admin", ANY_PORT,
+            [os.environ["GOBLIN"], "serve", "--quiet", "--http", ANY_PORT, "--https", ANY_PORT, "--admin", ANY_PORT,
              "--certificate", f"{d}/pem:{d}/key", "--port-file", d + "/ports", "--drain-timeout", "1s",
              "--request-timeout", "10m", "--stall-timeout", "10m", "--log-file", d + "/log",
              "--access-log", d + "/access", *options],
@@ -166,11 +168,14 @@ class Deployment:
             self.fill(value_bytes)
         self.store_objects()
 
-    def metric(self, name):
-        url = f"http://{self.process.addresses['admin']}/metrics"
+    def page(self, path):
+        url = f"http://{self.process.addresses['admin']}/{path}"
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         with opener.open(url, timeout=TIMEOUT_S) as response:
-            return metric_in(response.read().decode(), "goblin_server_" + name)
+            return response.read().decode()
+
+    def metric(self, name):
+        return metric_in(self.page("metrics"), "goblin_server_" + name)
 
 
 class Proxy(Deployment):
@@ -308,6 +313,16 @@ def overload(rng, site, mix):
     return outcomes
 
 
+def describe(mix):
+    return ", ".join(f"{count} {type(protocol).__name__}{'+TLS' * protocol.tls} {behaviour.__name__}"
+                     for behaviour, protocol, count in mix)
+
+
+def print_peaks(site):
+    print("   ", ", ".join(f"{name} {peak:.1f} MiB" for name, peak in site.container.peaks.items()),
+          f"with --memory {site.memory_mib}M", flush=True)
+
+
 def run_round(seed, number):
     rng = random.Random(f"{seed}/{number}")
     kind = DEPLOYMENTS[number % len(DEPLOYMENTS)]
@@ -319,9 +334,7 @@ def run_round(seed, number):
         site.prepare(STORES[store])
         container.watch(site.process.pid)
         mix = draw_mix(rng, site)
-        print(f"round {number}: {kind.__name__}, {mib} MiB, {store}:", ", ".join(
-            f"{count} {type(protocol).__name__}{'+TLS' * protocol.tls} {behaviour.__name__}"
-            for behaviour, protocol, count in mix), flush=True)
+        print(f"round {number}: {kind.__name__}, {mib} MiB, {store}:", describe(mix), flush=True)
         try:
             outcomes = overload(rng, site, mix)
             # A client is closed without a response only if it was refused, or evicted before its request.
@@ -330,19 +343,18 @@ def run_round(seed, number):
             until(lambda: site.metric("connections") == 1, "all connections to close", TIMEOUT_S, 0.1)
             check_service(site, True)
         finally:
-            print("   ", ", ".join(f"{name} {peak:.1f} MiB" for name, peak in container.peaks.items()),
-                  f"with --memory {site.memory_mib}M", flush=True)
+            print_peaks(site)
             check_memory(site)
         site.process.stop()
         print("   ", dict(outcomes), flush=True)
 
 
-def run_rounds():
+def run_rounds(run=run_round, count=6):
     seed = os.environ.get("GOBLIN_SEED", "1")
     print("seed", seed, flush=True)
     chosen = os.environ.get("GOBLIN_ROUND")
-    for number in map(int, chosen.split()) if chosen else range(int(os.environ.get("GOBLIN_ROUNDS", 6))):
-        run_round(seed, number)
+    for number in map(int, chosen.split()) if chosen else range(int(os.environ.get("GOBLIN_ROUNDS", count))):
+        run(seed, number)
 
 
 def main(run):

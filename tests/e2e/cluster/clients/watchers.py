@@ -1,0 +1,158 @@
+"""A node with as many watchers as it admits, each on its own connection: watchers.py GOBLIN SCRATCH"""
+import contextlib
+import json
+import os
+import resource
+import socket
+import subprocess
+import sys
+import tempfile
+import urllib.request
+
+import grpc
+
+sys.path += [os.path.join(os.path.dirname(__file__), '../..', name) for name in ('lib', 'overload')]
+from clients import CONTENT_BYTES, TIMEOUT_S, content
+from grpc_client import KV, Call, entry, field, is_ok, opening, unary, watch_of
+from launch import Process, metric_in, reserved_port, until
+
+GOBLIN, WORK = sys.argv[1:3]
+FILES_MIN = 8192
+Status = grpc.StatusCode
+
+
+class Node:
+    def __init__(self, stack, memory, *options):
+        self.stack, self.work = stack, stack.enter_context(tempfile.TemporaryDirectory(dir=WORK))
+        peer, self.port = (stack.enter_context(reserved_port()) for _ in range(2))
+        self.address = f'127.0.0.1:{self.port}'
+        run('cluster', 'init', self.work + '/node', '--id=1', '--size=256M', '--memory', memory,
+            f'--member=1=127.0.0.1:{peer},{self.address}')
+        self.process = Process(
+            [GOBLIN, 'serve', '--quiet', '--cluster', self.work + '/node', '--memory', memory, '--grpc', self.address,
+             '--http', '127.0.0.1:0', '--memcache', '127.0.0.1:0', '--port-file', self.work + '/ports', '--threads', '2',
+             '--election-timeout', '10s', '--stall-timeout', '10m', '--request-timeout', '10m', *options], self.work + '/ports')
+        stack.callback(self.process.end)
+        until(lambda: json.loads(self.page('_cluster'))['ready'], 'the node', TIMEOUT_S)
+
+    def page(self, path):
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with opener.open(f'http://{self.process.addresses["http"]}/{path}', timeout=TIMEOUT_S) as response:
+            return response.read().decode()
+
+    def metric(self, name):
+        return metric_in(self.page('metrics'), 'goblin_server_' + name)
+
+    def channel(self):
+        return self.stack.enter_context(grpc.insecure_channel(
+            self.address, [('grpc.enable_http_proxy', 0), ('grpc.use_local_subchannel_pool', 1)]))
+
+    def connect(self, port):
+        return self.stack.enter_context(socket.create_connection(('127.0.0.1', port), TIMEOUT_S))
+
+    def put(self, key, size):
+        assert is_ok(unary(self.port, KV + 'Put', field(2, entry(key, size)))), (key, size)
+
+    def watch(self, is_prefix):
+        path, request = watch_of('config', is_prefix)
+        responses = self.channel().unary_stream(path)(request)
+        assert is_ok(next(responses))
+        return responses
+
+    def fill_with_watchers(self):
+        calls = []
+        while True:
+            call = Call(self.port, *watch_of('config', len(calls) % 2))
+            self.stack.callback(call.close)
+            if not is_ok(call.receive()):
+                return calls
+            calls.append(call)
+
+    def check_reserve(self):
+        self.put('other', 1000)
+        run('lock', '--grpc', self.address, 'job', '--', 'true')
+        run('cluster', 'status', '--server', self.process.addresses['http'])
+        assert unary(self.port, '/gringofts.app.protos.AppNetAdmin/GetAppliedIndex', b'')
+        self.page('healthz')
+
+
+def run(*words):
+    subprocess.run([GOBLIN, *words], check=True, stdout=subprocess.DEVNULL, timeout=TIMEOUT_S)
+
+
+def is_refused(node, status, reason):
+    try:
+        node.watch(True)
+    except grpc.RpcError as error:
+        assert error.code() == status and reason in error.details(), error
+        return True
+    return False
+
+
+def default_memory_holds_2000_of_a_library(stack):
+    node = Node(stack, '256M')
+    old = node.channel().unary_unary(KV + 'Put')
+    assert is_ok(old(field(2, entry('other', 1))))
+    watchers = [node.watch(number % 2) for number in range(2000)]
+    print(2000 + len(node.fill_with_watchers()), 'watchers take', node.metric('network_bytes'), 'bytes')
+    until(lambda: is_refused(node, Status.RESOURCE_EXHAUSTED, 'network memory')
+          and 'refuses' in json.loads(node.page('_cluster'))['reason'], 'the verdict')
+    assert node.metric('watches_refused_total') >= 2
+    for _ in range(1000):
+        node.connect(node.port)
+    node.check_reserve()
+    assert is_ok(old(field(2, entry('config', 100_000))))
+    assert all(bytes(content(100_000)) in next(responses) for responses in watchers)
+    node.put('other', CONTENT_BYTES - 200)
+
+
+def unread_events_keep_no_writer_out(stack):
+    node = Node(stack, '64M')
+    calls = node.fill_with_watchers()
+    assert len(calls) >= 150, len(calls)
+    sizes = 1_000_000, 1, 63, 64, 600, 20_000
+    for size in sizes:
+        node.put('config', size)
+    for call in calls[:10]:
+        assert all(content(size) in call.receive() for size in sizes)
+    for size in [40] * 200 + [CONTENT_BYTES - 200] * 4:
+        node.put('config', size)
+    node.check_reserve()
+    for call in calls:
+        call.close()
+    until(lambda: node.metric('network_bytes') < 1 << 19, 'the memory of the watchers', TIMEOUT_S)
+
+
+def watchers_and_idle_clients_leave_slots(stack):
+    node = Node(stack, '64M', '--connections', '64')
+    assert len(node.fill_with_watchers()) >= 40
+    assert is_refused(node, Status.RESOURCE_EXHAUSTED, 'connections')
+    for _ in range(64):
+        node.connect(node.process.ports['memcache'])
+    until(lambda: node.metric('accept_stops_total') > 0, 'the limit')
+    node.check_reserve()
+
+
+def a_connection_is_refused_with_a_reason(stack):
+    node = Node(stack, '64M', '--connections', '16')
+    while node.metric('rejected_total') == 0:
+        busy = node.connect(node.port)
+        busy.sendall(opening(KV + 'Put'))
+        busy.recv(100)
+    until(lambda: is_refused(node, Status.UNAVAILABLE, 'too many connections'), 'the reason', ignore=(AssertionError,))
+
+
+def main():
+    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    if hard < FILES_MIN:
+        print(f'SKIPPED: the limit of {hard} open files is too low')
+        sys.exit(77)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    for test in (default_memory_holds_2000_of_a_library, watchers_and_idle_clients_leave_slots,
+                 a_connection_is_refused_with_a_reason, unread_events_keep_no_writer_out):
+        with contextlib.ExitStack() as stack:
+            test(stack)
+        print('ok', test.__name__, flush=True)
+
+
+main()

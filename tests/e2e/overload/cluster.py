@@ -1,0 +1,153 @@
+"""The promises of overload.py for each node of a cluster.
+
+In a round, writers put values of every size at all nodes and through all protocols, while a follower is
+well, slow or absent. Meanwhile one node also has a crowd. The variables are those of overload.py.
+"""
+import collections
+import concurrent.futures
+import contextlib
+import json
+import os
+import random
+import signal
+import subprocess
+import sys
+import threading
+
+sys.path.append(os.path.join(os.path.dirname(__file__), "../lib"))
+from clients import CONTENT_BYTES, TIMEOUT_S, Client, Memcached, content
+from container import MIB, Container
+from grpc_client import KV, Grpc, entry, field, is_ok, unary, watch_of
+from launch import Process, reserved_port, scratch, until
+from overload import (ANY_PORT, FAST, STILL, Deployment, check_memory, check_service, describe, draw_mix, idle, main,
+                      overload, print_peaks, run_rounds, slow_download)
+
+WRITERS, KEYS, WRITES_MIN = 16, 12, 60
+LONGEST = CONTENT_BYTES - 200  # of one request
+SIZES = 100, 20_000, 250_000, 1_000_000, LONGEST, LONGEST, 2 * CONTENT_BYTES
+STORES = "full of values", "full of keys"
+FOLLOWERS = "slow", "well", "absent"
+
+
+def unread_watch(_site, protocol, number):
+    return Client(protocol, [protocol.call(*watch_of(f"key{number % KEYS:02}", False))], None, (FAST, STILL))
+
+
+class Node(Deployment):
+    """Its --memory is half of its container."""
+
+    def create(self, number, peers):
+        d = self.directory
+        memory = ["--memory", f"{self.memory_mib}M"]
+        subprocess.run([os.environ["GOBLIN"], "cluster", "init", d + "/node", f"--id={number}", "--size", "1G", *memory,
+                        *(f"--member={i}=127.0.0.1:{port}" for i, port in enumerate(peers, 1))],
+                       check=True, stdout=subprocess.DEVNULL)
+        self.launch("--cluster", d + "/node", *memory, "--grpc", ANY_PORT, "--election-timeout", "3s", *self.options())
+        self.container.watch(self.process.pid)
+
+    def status(self):
+        return json.loads(self.page("_cluster"))
+
+    def protocols(self):
+        return super().protocols() + [Grpc(self.process.ports["grpc"])]
+
+    def behaviours(self, protocol):
+        return [idle, slow_download, unread_watch] if isinstance(protocol, Grpc) else super().behaviours(protocol)
+
+    def put_many(self, numbers, size):
+        """With a TTL and keys of 32 bytes, which take the most memory that the quota allows."""
+        ttl = b"\x18\x01\x20\xff\x7f"
+        batch = b"".join(field(2, field(1, entry(f"fill{i:028}", size) + ttl)) for i in numbers)
+        until(lambda: is_ok(unary(self.process.ports["grpc"], KV + "ExeBatch", batch)), "a batch", TIMEOUT_S)
+
+    def fill_store(self, store):
+        self.store_objects()
+        count = self.status()["quota_keys"] - 3000 if store == "full of keys" else self.memory_mib * 500
+        size = self.memory_mib * MIB * 3 // 4 // count
+        step = min(4000, MIB // size)
+        for first in range(0, count, step):
+            self.put_many(range(first, min(first + step, count)), size)
+
+
+def start_cluster(stack, mib, count=3):
+    """Returns the nodes, the leader first."""
+    peers = [stack.enter_context(reserved_port()) for _ in range(count)]
+    nodes = [Node(stack, stack.enter_context(scratch("overload")), stack.enter_context(contextlib.closing(Container(mib))))
+             for _ in peers]
+    for number, node in enumerate(nodes, 1):
+        node.create(number, peers)
+    until(lambda: all(node.status()["ready"] for node in nodes), "the cluster", TIMEOUT_S, 0.1)
+    return sorted(nodes, key=lambda node: node.status()["role"] != "leader")
+
+
+def write(rng, node):
+    """Returns whether the value was stored. Crowds and faults make all kinds of refusal right."""
+    key, size, ports = f"key{rng.randrange(KEYS):02}", rng.choice(SIZES), node.process.ports
+    kind = rng.choice(("http", "memcache") + (("put", "gzip", "swap") if size <= LONGEST else ()))
+    if kind == "swap":  # a short request with a long response
+        return is_ok(unary(ports["grpc"], KV + "Transaction", field(3, field(2, entry(key))) + field(3, field(1, entry(key, 1)))))
+    if kind in ("put", "gzip"):
+        return is_ok(unary(ports["grpc"], KV + "Put", field(2, entry(key, size)), kind == "gzip"))
+    protocol = node.protocols()[0] if kind == "http" else Memcached(ports["memcache"])
+    head, _, *end = protocol.put(key, size)
+    with contextlib.closing(Client(protocol, [], narrow=False)) as client:
+        client.socket.settimeout(TIMEOUT_S)
+        for part in head, content(size), content(max(size - CONTENT_BYTES, 0)), *end:
+            client.socket.sendall(part)
+        return client.socket.recv(100).startswith((b"STORED", b"HTTP/1.1 20"))
+
+
+@contextlib.contextmanager
+def writers(rng, nodes, slow_node):
+    """Yields the counts of stored and of refused values."""
+    ended, stored = threading.Event(), collections.Counter()
+
+    def keep_writing(own_rng):
+        while not ended.wait(0.02):
+            with contextlib.suppress(ConnectionError):
+                stored[write(own_rng, own_rng.choice(nodes))] += 1
+
+    def keep_pausing():
+        while slow_node and not ended.wait(0.2):
+            slow_node.process.send_signal(signal.SIGSTOP)
+            ended.wait(1)
+            slow_node.process.send_signal(signal.SIGCONT)
+    with concurrent.futures.ThreadPoolExecutor(WRITERS + 1) as pool:
+        tasks = [pool.submit(keep_writing, random.Random(rng.random())) for _ in range(WRITERS)] + [pool.submit(keep_pausing)]
+        try:
+            yield stored
+        finally:
+            ended.set()
+        for task in tasks:
+            task.result()
+
+
+def run_round(seed, number):
+    rng = random.Random(f"{seed}/cluster/{number}")
+    mib = rng.choice((128, 128, 192, 256, 512)) if number > 1 else 128
+    store, follower = STORES[number % len(STORES)], FOLLOWERS[number % len(FOLLOWERS)]
+    with contextlib.ExitStack() as stack:
+        nodes = start_cluster(stack, mib)
+        nodes[0].fill_store(store)
+        if follower == "absent":
+            nodes.pop().process.end()
+        site = rng.choice(nodes[:2])
+        mix = draw_mix(rng, site)
+        print(f"round {number}: {mib} MiB, {store}, a follower is {follower}; at the {site.status()['role']}:",
+              describe(mix), flush=True)
+        try:
+            with writers(rng, nodes, nodes[2] if follower == "slow" else None) as stored:
+                until(lambda: stored[True] >= WRITES_MIN, "long writes", TIMEOUT_S)
+                outcomes = overload(rng, site, mix)
+            until(lambda: site.metric("connections") == 1, "all connections to close", TIMEOUT_S, 0.1)
+            check_service(site, True)
+        finally:
+            for node in nodes:
+                print_peaks(node)
+            for node in nodes:
+                check_memory(node)
+        print("   ", dict(outcomes), f"{stored[True]} values stored, {stored[False]} refused", flush=True)
+
+
+if __name__ == "__main__":
+    sys.exit(main(lambda: run_rounds(run_round, 2)))
