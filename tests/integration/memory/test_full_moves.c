@@ -209,13 +209,15 @@ static void resize__keeps_what_fits_of_a_cache_within_its_memory(void **state)
 struct taking {
     struct goblin *store;
     uint64_t bytes;
+    _Atomic bool ended;
 };
 
 static void *take_as_cleaner(void *arg)
 {
-    const struct taking *taking = arg;
+    struct taking *taking = arg;
     struct goblin *store = taking->store;
     (void)gb_store_take_memory(store, &store->budget.other, taking->bytes, UINT64_MAX);
+    taking->ended = true;
     return NULL;
 }
 
@@ -233,20 +235,22 @@ static void keys__keep_their_memory_while_the_cleaner_takes_its_reserve(void **s
     gb_keeper_stop(store);
     /* The reserve is so large that the taker needs the clock hand, and waits for its lock. */
     used = (uint64_t)store->arena.used * store->arena.block_bytes;
-    struct taking taking = {store, (uint64_t)gb_budget_arena_bytes(store) - used + GB_KIB};
+    struct taking taking = {store, (uint64_t)gb_budget_arena_bytes(store) - used + 2 * GB_MIB,
+                            false};
     gb_budget_reserve(store, 1, taking.bytes);
     uint64_t before = gb_budget_remaining_bytes(store);
     pthread_t thread;
     assert_int_equal(pthread_mutex_lock(&store->residency.lock), 0);
     assert_int_equal(pthread_create(&thread, NULL, take_as_cleaner, &taking), 0);
-    while (store->residency.waiting_callers == 0) {
+    while (store->residency.waiting_callers == 0 && !taking.ended) {
         (void)sched_yield();
     }
+    bool waited = !taking.ended;
     uint64_t during = gb_budget_remaining_bytes(store);
     assert_int_equal(pthread_mutex_unlock(&store->residency.lock), 0);
     assert_int_equal(pthread_join(thread, NULL), 0);
     store->budget.other -= taking.bytes;
-    assert_true(before > 0);
+    assert_true(waited && before > 0);
     assert_int_equal(during, before);
 }
 
