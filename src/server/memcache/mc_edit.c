@@ -15,9 +15,9 @@
 #include "base/bits.h"
 
 /* A counter's value can be long, because anything may follow the number after a blank. The first
- * attempt reads only values of up to GB_MC_COUNTER_BYTES, which covers nearly all counters; a longer value
- * needs a second attempt. Like memcached, Goblin treats an item above NUMBER_ITEM_BYTES as not a
- * number. */
+ * attempt reads only values of up to GB_MC_COUNTER_BYTES, which covers nearly all counters; a
+ * longer value needs a second attempt. Like memcached, Goblin treats an item above
+ * NUMBER_ITEM_BYTES as not a number. */
 #define NUMBER_ITEM_BYTES (512 * GB_KIB)
 
 enum outcome {
