@@ -458,6 +458,18 @@ void gb_grpc_mark_event_queued(struct gb_grpc_call *call)
     call->session->has_events = true;
 }
 
+void gb_grpc_end_event(struct gb_grpc_call *call)
+{
+    const struct gb_limits *limits = call->loop->limits;
+    uint64_t budget = gb_limits_budget(limits);
+    if (call->output_bytes > GB_GRPC_COPIED_BYTES && call->output != call->output_last &&
+        !gb_limits_watches_fit(limits, budget / 8, GB_LIMITS_WATCH_OUTPUT, budget)) {
+        gb_grpc_hold(call);
+        gb_grpc_session_flush(call->session);
+        gb_grpc_release(call);
+    }
+}
+
 void gb_grpc_flush_events(struct gb_grpc_call *call)
 {
     if (call->session->has_events) {

@@ -194,6 +194,9 @@ void gb_grpc_buffer_destroy(struct gb_loop *loop, struct gb_grpc_buffer *buffer)
  * backend. */
 void gb_grpc_mark_event_queued(struct gb_grpc_call *call);
 void gb_grpc_flush_events(struct gb_grpc_call *call);
+/* Call last in a watch's on_event, because it may free the call. The loop queues a burst for all
+ * watchers before it flushes any, so this sends the events at once if their memory runs short. */
+void gb_grpc_end_event(struct gb_grpc_call *call);
 
 static inline const struct gb_replicated_ops *gb_grpc_backend(const struct gb_grpc_call *call)
 {

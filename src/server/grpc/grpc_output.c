@@ -19,9 +19,8 @@
 #include "base/bits.h"
 #include "server/grpc/grpc_session.h"
 
-#define SHARED_MIN_BYTES 64u  /* a shorter value is copied */
-#define COPIED_MAX_BYTES 512u /* a longer payload may be written in place */
-#define PARTS            3u   /* before the shared value, the value, and after it */
+#define SHARED_MIN_BYTES 64u /* a shorter value is copied */
+#define PARTS            3u  /* before the shared value, the value, and after it */
 
 /* A message with its prefix. The bytes of `value` belong at the offset `value_at` of `bytes`. */
 struct gb_grpc_response {
@@ -190,7 +189,7 @@ void gb_grpc_output_end_payload(struct gb_grpc_session *session)
 static bool should_copy(const struct gb_grpc_session *session)
 {
     const struct gb_grpc_payload *payload = &session->payload;
-    return payload->left_bytes <= COPIED_MAX_BYTES ||
+    return payload->left_bytes <= GB_GRPC_COPIED_BYTES ||
            (payload->call->watch_bytes == 0 && !gb_conn_is_short_of_memory(session->conn));
 }
 

@@ -111,6 +111,7 @@ static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event
     entry.value = entry.value_omitted ? entry.value : gb_rpc_bytes(change->value);
     watch->latest_version = gb_max(watch->latest_version, change->version);
     send_events(call, (Goblin__V1__Event *[]){&event}, 1, entry.value_omitted ? NULL : change);
+    gb_grpc_end_event(call);
 }
 
 /* ---- listing the keys ----------------------------------------------------------------------- */

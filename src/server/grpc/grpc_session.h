@@ -19,6 +19,7 @@
 #define GB_GRPC_HEADERS_MAX  16384u /* size of a request's headers, as HTTP/2 counts it */
 /* HTTP/2's initial stream window: a client may send this much before its request has a buffer. */
 #define GB_GRPC_WINDOW_BYTES 65535u
+#define GB_GRPC_COPIED_BYTES 512u /* a longer payload may be written in place */
 
 /* The gRPC state of one event loop. */
 struct gb_grpc_loop {

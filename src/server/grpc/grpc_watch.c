@@ -106,6 +106,7 @@ static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event
                                       : GOBLIN__PROTO__WATCH__EVENT_TYPE__OVERWRITTEN;
     watch->latest_version = gb_max(watch->latest_version, event->version);
     send_changes(call, (Goblin__Proto__Watch__Change *[]){&change}, 1, event);
+    gb_grpc_end_event(call);
 }
 
 /* Sends the first response. It has the state of every key if the client requested that, and

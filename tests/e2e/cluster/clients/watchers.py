@@ -123,6 +123,13 @@ def unread_events_keep_no_writer_out(stack):
     until(lambda: node.metric('network_bytes') < 1 << 19, 'the memory of the watchers', TIMEOUT_S)
 
 
+def every_watcher_gets_a_batch_that_exceeds_the_pool(stack):
+    node = Node(stack, '64M')
+    calls = node.fill_with_watchers()
+    assert is_ok(unary(node.port, KV + 'ExeBatch', field(2, field(1, entry('config', 40))) * 300))
+    assert all(is_ok(call.receive()) for call in calls for _ in range(300))
+
+
 def watchers_and_idle_clients_leave_slots(stack):
     node = Node(stack, '64M', '--connections', '64')
     assert len(node.fill_with_watchers()) >= 40
@@ -149,7 +156,8 @@ def main():
         sys.exit(77)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     for test in (default_memory_holds_2000_of_a_library, watchers_and_idle_clients_leave_slots,
-                 a_connection_is_refused_with_a_reason, unread_events_keep_no_writer_out):
+                 a_connection_is_refused_with_a_reason, unread_events_keep_no_writer_out,
+                 every_watcher_gets_a_batch_that_exceeds_the_pool):
         with contextlib.ExitStack() as stack:
             test(stack)
         print('ok', test.__name__, flush=True)
