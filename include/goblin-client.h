@@ -306,6 +306,8 @@ static inline GOBLIN_NODISCARD int goblin_client_watch_prefix(
 /* Whether a node serves the watch, as of the last poll. If not, what it has reported may be out of
  * date. A node that hangs is noticed after a second and `attempt_ms`. */
 bool goblin_client_watch_is_connected(const struct goblin_client_watch *watch);
+/* Whether the watch is not connected because a node is overloaded. Since 0.5. */
+bool goblin_client_watch_is_refused(const struct goblin_client_watch *watch);
 
 void goblin_client_unwatch(struct goblin_client_watch *watch); /* accepts NULL */
 

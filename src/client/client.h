@@ -66,7 +66,13 @@ struct gb_client_call {
     struct gb_client_response *response;
     /* When the call fails, with all its retries; INT64_MAX for a stream. */
     int64_t deadline_ms;
-    int64_t wake_ms;     /* when the current attempt times out, or the next one starts */
+    int64_t wake_ms; /* when the current attempt times out, or the next one starts */
+    /* The latest refusal for load. Other nodes are tried in between, so it counts for a while. */
+    struct {
+        const char *text;
+        size_t node;
+        int64_t until_ms;
+    } overload;
     unsigned attempts;   /* attempts since the last response */
     uint64_t attempt_id; /* differs for each attempt, and so identifies a stream */
     /* One bit for each node that was found to lack the method since the last response. */

@@ -22,6 +22,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/macros.h"
 #include "client/client.h"
 #include "generated/goblin_kv.pb-c.h"
 
@@ -60,9 +61,12 @@ void gb_retry_finish(struct gb_client_call *call, int status)
         client->free_slots[client->free_slot_count++] = call->slot;
     }
     if (status < 0) {
+        bool is_overload =
+            status == GOBLIN_CLIENT_EUNAVAILABLE && gb_client_now_ms() < call->overload.until_ms;
         status = call->may_be_applied ? GOBLIN_CLIENT_EUNKNOWN : status;
         gb_explain_set(&client->last_error, "%s: %s: %s", goblin_client_strerror(status),
-                       client->channels[call->node].address, call->attempt.text);
+                       client->channels[is_overload ? call->overload.node : call->node].address,
+                       is_overload ? call->overload.text : call->attempt.text);
     }
     if (status != GOBLIN_OK) {
         drop_response(call);
@@ -89,10 +93,25 @@ static void retry_later(struct gb_client_call *call)
     set_timer(call, now_ms + pause_ms);
 }
 
+static void record_overload(struct gb_client_call *call)
+{
+    static const char *const texts[] = {GB_RPC_OVERLOADED, GB_RPC_NO_MEMORY,
+                                        GB_RPC_NO_CONNECTION_MEMORY, GB_RPC_NO_CONNECTION};
+    for (size_t i = 0; i < GB_ARRAY_LEN(texts); i++) {
+        if (strcmp(call->attempt.text, texts[i]) == 0) {
+            call->overload.text = texts[i];
+            call->overload.node = call->node;
+            call->overload.until_ms =
+                gb_client_now_ms() + 2 * (int64_t)call->client->options.attempt_ms;
+        }
+    }
+}
+
 /* Handles an attempt that the node did not serve, and schedules a retry. */
 static void handle_node_failure(struct gb_client_call *call)
 {
     call->may_be_applied |= call->writes && !call->attempt.unsent;
+    record_overload(call);
     gb_nodes_failed(call->client, call->node);
     retry_later(call);
 }

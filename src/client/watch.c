@@ -508,6 +508,12 @@ bool goblin_client_watch_is_connected(const struct goblin_client_watch *watch)
            watch->call.attempt.connection != NULL;
 }
 
+bool goblin_client_watch_is_refused(const struct goblin_client_watch *watch)
+{
+    return !goblin_client_watch_is_connected(watch) &&
+           gb_client_now_ms() < watch->call.overload.until_ms;
+}
+
 /* Only moves the watch to a list, because the caller may be the watch's own callback. The next poll
  * cancels its calls and frees it. */
 void goblin_client_unwatch(struct goblin_client_watch *watch)

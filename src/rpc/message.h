@@ -28,6 +28,12 @@
 #define GB_RPC_REQUEST_MAX  (4u << 20)
 #define GB_RPC_RESPONSE_MAX (5u << 20) /* 4 MiB of keys and values, plus encoding overhead */
 
+/* The texts of temporary refusals for load, by which clients tell them from an outage. */
+#define GB_RPC_OVERLOADED           "the node is overloaded"
+#define GB_RPC_NO_MEMORY            "the node is out of network memory"
+#define GB_RPC_NO_CONNECTION_MEMORY "the node has no network memory for another connection"
+#define GB_RPC_NO_CONNECTION        "the node has too many connections"
+
 enum gb_rpc_status {
     GB_RPC_OK = 0,
     GB_RPC_INVALID_ARGUMENT = 3,

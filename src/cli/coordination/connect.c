@@ -351,7 +351,8 @@ void gb_connect_report_outage(struct gb_connect_outage *outage,
         outage->since_ms = now_ms;
     } else if (!outage->reported && now_ms - outage->since_ms >= OUTAGE_MS) {
         outage->reported = true;
-        (void)gb_print_error(GB_EXIT_OK, "warning: %s: no leader can be reached; still trying",
-                             verb);
+        (void)gb_print_error(GB_EXIT_OK, "warning: %s: %s; still trying", verb,
+                             goblin_client_watch_is_refused(watch) ? "the cluster is overloaded"
+                                                                   : "no leader can be reached");
     }
 }

@@ -434,7 +434,7 @@ void gb_grpc_finish(struct gb_grpc_call *call, enum gb_rpc_status status, const 
 
 void gb_grpc_finish_no_memory(struct gb_grpc_call *call)
 {
-    gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "the node is out of network memory");
+    gb_grpc_finish(call, GB_RPC_UNAVAILABLE, GB_RPC_NO_MEMORY);
 }
 
 void gb_grpc_reply(struct gb_grpc_call *call, const ProtobufCMessage *message)

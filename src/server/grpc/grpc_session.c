@@ -73,8 +73,7 @@ void gb_grpc_session_flush(struct gb_grpc_session *session)
 
 const char *gb_grpc_session_explain(enum gb_limits_kind limit)
 {
-    return limit == GB_LIMITS_MEMORY ? "the node has no network memory for another connection"
-                                     : "the node has too many connections";
+    return limit == GB_LIMITS_MEMORY ? GB_RPC_NO_CONNECTION_MEMORY : GB_RPC_NO_CONNECTION;
 }
 
 static void submit_goaway(struct gb_grpc_session *session)
