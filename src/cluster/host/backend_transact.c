@@ -279,8 +279,6 @@ int gb_backend_transact(struct gb_loop *loop, struct gb_transaction *transaction
         struct gb_watch *watch = transaction->watch;
         local_call->watcher =
             watch->internal != NULL ? watch->internal : gb_watch_create(loop, watch, request);
-        local_call->call.watch =
-            watch->internal != NULL ? GB_CALL_CONTINUES_WATCH : GB_CALL_STARTS_WATCH;
         rc = local_call->watcher == NULL ? -ENOMEM : 0;
     }
     if (rc == 0) {

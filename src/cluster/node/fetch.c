@@ -11,8 +11,7 @@
  * have appeared meanwhile, as may a write at its first attempt; beyond that they are fetched too.
  *
  * One *long* call is admitted at a time. *Short* calls overtake it, and share each job with it.
- * Waiting calls with the same request are served from the same values. No watch starts while the
- * next page of another waits.
+ * Waiting calls with the same request are served from the same values.
  *
  * Invariants: A call that waits for admission holds no values. An admitted call keeps its values
  * until its response or its deadline.
@@ -160,20 +159,6 @@ bool gb_fetch_resume(struct gb_node *node, bool (*attempt)(struct gb_node *, str
 
 /* ---- admission ----------------------------------------------------------------------------- */
 
-/* Returns the long call that is next, or NULL. */
-static struct gb_call *choose_long_call(const struct gb_calls *calls)
-{
-    bool has_listing = false;
-    for (const struct gb_call *at = calls->first; at != NULL; at = at->next) {
-        has_listing |= at->watch == GB_CALL_CONTINUES_WATCH;
-    }
-    struct gb_call *call = calls->first;
-    while (has_listing && call->watch == GB_CALL_STARTS_WATCH) {
-        call = call->next;
-    }
-    return call;
-}
-
 /* Removes and returns the next long call, or NULL. Refuses those with less than half of their
  * timeout left, except for the last. Otherwise, under lasting overload, each call would start just
  * before its deadline and none would finish. */
@@ -181,7 +166,7 @@ static struct gb_call *take_long_call(struct gb_node *node)
 {
     struct gb_calls *calls = &node->fetches.long_calls;
     while (calls->first != NULL) {
-        struct gb_call *call = gb_route_remove(calls, choose_long_call(calls));
+        struct gb_call *call = gb_route_pop(calls);
         if (calls->first == NULL || call->deadline_ms - node->now_ms >= call->timeout_ms / 2) {
             return call;
         }

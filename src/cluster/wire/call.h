@@ -33,9 +33,6 @@ struct gb_call_probe {
     uint64_t index;
 };
 
-/* What a read means for a watch. */
-enum gb_call_watch { GB_CALL_NO_WATCH, GB_CALL_STARTS_WATCH, GB_CALL_CONTINUES_WATCH };
-
 struct gb_call {
     enum gb_call_kind kind;
     /* These four come from struct gb_kv_request. The timeout is capped. */
@@ -43,7 +40,6 @@ struct gb_call {
     bool leader_only;
     uint64_t known_version;
     uint32_t timeout_ms;
-    enum gb_call_watch watch;
     unsigned format;           /* the message format that the leader must support; 0: any */
     struct gb_outbuf request;  /* empty for a fence */
     struct gb_outbuf response; /* decode with gb_call_decode_response */

@@ -56,6 +56,7 @@ static int start(struct gb_loop *loop, const void *options, void **state,
         return gb_explain_fail(error, -ENOMEM, "grpc: %s", goblin_strerror(-ENOMEM));
     }
     *loop_state = (struct gb_grpc_loop){.loop = loop, .options = options};
+    gb_grpc_pages_init(&loop_state->pages);
     int rc = gb_tokens_load(&loop_state->tokens, loop_state->options->tokens_file, error);
     if (rc >= 0) {
         rc = load_tls(&loop_state->tls, loop_state->options, error);

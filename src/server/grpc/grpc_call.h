@@ -21,7 +21,7 @@
  *     grpc_kv.c          KVStore's unary calls, with grpc_translate.c
  *     grpc_watch.c       KVStore.Watch
  *     grpc_range.c       Coordination.Range and Renew
- *     grpc_prefix.c      Coordination.WatchPrefix
+ *     grpc_prefix.c      Coordination.WatchPrefix, with grpc_pages.c
  *     grpc_route.c       response headers, route checks, KVManager.Router
  *     grpc_admin.c       AppNetAdmin and health checks
  *     grpc_reflection.c  server reflection

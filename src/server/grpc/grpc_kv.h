@@ -46,6 +46,11 @@ void gb_grpc_refuse(struct gb_grpc_call *call, const char *why);
  * Returns false if it has finished the call with an error.
  */
 bool gb_grpc_submit(struct gb_grpc_call *call, const struct Goblin__Proto__RequestHeader *header);
+/* Like gb_grpc_submit, but leaves a call unfinished that the backend refuses as overloaded. */
+bool gb_grpc_try_submit(struct gb_grpc_call *call,
+                        const struct Goblin__Proto__RequestHeader *header);
+/* Finishes the call as if the backend had responded with this error. */
+void gb_grpc_fail(struct gb_grpc_call *call, int status);
 
 /* Checks the status of the backend's response. On success, fills in `header`, which points into
  * `leader`, and returns true; the caller then sends the results. Otherwise sends the error to the

@@ -8,19 +8,26 @@
  * Method: the keys are listed in pages, in key order, as fast as the client reads them. The
  * backend's watch starts with the first page, and pages and changes reach the loop in the order in
  * which the node produced them. A change to a key that has already been listed is sent. Any other
- * change is dropped, because a later page will show its outcome.
+ * change is dropped, because a later page will show its outcome. Pages wait for admission
+ * (grpc_pages.c), and one that is refused is requested again.
  *
  * Invariants: no change is buffered for the listing. The client's view of all keys up to last_key
  * is current, so with the last page it has the state of that moment. At most one page is being
  * read.
  */
+#include <errno.h>
+
 #include "base/bits.h"
 #include "generated/goblin_coordination.pb-c.h"
 #include "proto/kv/kv_range.h"
 #include "server/grpc/grpc_kv.h"
+#include "server/grpc/grpc_pages.h"
 
-#define PAGE_KEYS  1024u
-#define PAGE_BYTES (256 * GB_KIB)
+#define PAGE_KEYS 1024u
+/* A watch that waits for its first page gets a heartbeat after WAIT_MS, before its client gives the
+ * node up. A page that found no memory, or an overloaded node, is requested again after RETRY_MS. */
+#define WAIT_MS   1000
+#define RETRY_MS  50
 
 /* STARTING: the backend's watch is not active yet. LISTING: more pages follow. SYNCED: the last
  * page has arrived. */
@@ -33,6 +40,9 @@ struct watch {
     enum phase phase;
     bool keys_only;
     uint64_t latest_version;
+    struct gb_grpc_page page;
+    uint64_t route_version;          /* from the request's header */
+    int64_t heartbeat_ms;            /* when the next one is due, until SYNCED */
     struct gb_grpc_buffer *last_key; /* the last key listed so far; NULL unless LISTING */
     size_t prefix_len;
     unsigned char prefix[];
@@ -46,12 +56,11 @@ static struct watch *watch_of(const struct gb_grpc_call *call)
 
 static void send_heartbeat(struct gb_grpc_call *call);
 
-/* Sends a response with these events. Once the listing is complete, also restarts the heartbeat
- * timer. */
+/* Sends a response with these events. Restarts the heartbeat timer. */
 static void send_events(struct gb_grpc_call *call, Goblin__V1__Event **events, size_t count,
                         const struct gb_watch_event *change)
 {
-    const struct watch *watch = watch_of(call);
+    struct watch *watch = watch_of(call);
     Goblin__Proto__ResponseHeader header = GOBLIN__PROTO__RESPONSE_HEADER__INIT;
     Goblin__V1__WatchPrefixResponse message = GOBLIN__V1__WATCH_PREFIX_RESPONSE__INIT;
     header.code = GOBLIN__PROTO__RESPONSE_CODE__OK;
@@ -61,6 +70,7 @@ static void send_events(struct gb_grpc_call *call, Goblin__V1__Event **events, s
     message.events = events;
     gb_grpc_send_event(call, &message.base, change);
     gb_grpc_mark_event_queued(call);
+    watch->heartbeat_ms = call->loop->now_ms + GB_GRPC_HEARTBEAT_MS;
     if (watch->phase == SYNCED) {
         call->on_tick = send_heartbeat;
         gb_grpc_tick_in(call, GB_GRPC_HEARTBEAT_MS);
@@ -143,15 +153,34 @@ static void send_page(struct gb_grpc_call *call, const struct gb_kv_response *pa
     gb_rpc_arena_fini(&arena);
 }
 
-static void read_page(struct gb_grpc_call *call, const Goblin__Proto__RequestHeader *header);
-
-/* Reads the next page if no output is queued; otherwise checks again in a millisecond. */
-static void read_page_when_drained(struct gb_grpc_call *call)
+/* Sends a heartbeat if the node can serve. Otherwise the client should try another, and a watch
+ * that is still waiting fails after the usual timeout. */
+static void report_wait(struct gb_grpc_call *call)
 {
+    struct gb_kv_status status;
+    gb_grpc_backend(call)->status(call->loop->backend, &status);
+    if (status.ready) {
+        send_heartbeat(call);
+    } else if (call->loop->now_ms - watch_of(call)->heartbeat_ms >= GB_REPLICATED_TIMEOUT_MS) {
+        gb_grpc_fail(call, GB_KV_EUNAVAILABLE);
+    }
+}
+
+/* Runs until the last page. Requests the next page once the client has taken all output. */
+static void continue_listing(struct gb_grpc_call *call)
+{
+    struct watch *watch = watch_of(call);
+    bool is_idle = watch->page.state == GB_GRPC_PAGE_IDLE;
+    gb_grpc_tick_in(call, is_idle && call->output != NULL ? 1 : WAIT_MS);
     if (call->output != NULL) {
-        gb_grpc_tick_in(call, 1);
-    } else {
-        read_page(call, NULL);
+        return;
+    }
+    if (call->loop->now_ms >= watch->heartbeat_ms) {
+        report_wait(call);
+    }
+    if (is_idle) {
+        gb_grpc_pages_request(&watch->page);
+        gb_grpc_pages_admit(call);
     }
 }
 
@@ -178,11 +207,21 @@ static void process_page(struct gb_grpc_call *call, const struct gb_kv_response 
     send_page(call, page);
     /* Read one page ahead if the client had consumed all earlier output; otherwise wait for the
      * client. */
-    if (keeps_up && call->output_bytes <= PAGE_BYTES && !call->finished) {
-        read_page(call, NULL);
-    } else {
-        read_page_when_drained(call);
+    if (keeps_up && call->output_bytes <= GB_GRPC_PAGE_BYTES) {
+        gb_grpc_pages_request(&watch->page);
     }
+    gb_grpc_tick_in(call, watch->page.state == GB_GRPC_PAGE_IDLE ? 1 : WAIT_MS);
+}
+
+/* Returns about the length of the page's response. */
+static size_t measure_page(const struct gb_kv_response *page)
+{
+    size_t bytes = 0;
+    for (size_t i = 0; i < page->result_count; i++) {
+        bytes += GB_KV_RANGE_ENTRY_BYTES + gb_kv_range_key(&page->results[i]).len +
+                 page->results[i].value.len;
+    }
+    return bytes;
 }
 
 static void on_page_read(struct gb_transaction *transaction,
@@ -195,20 +234,24 @@ static void on_page_read(struct gb_transaction *transaction,
     if (watch->phase == STARTING && kv_response->status == GOBLIN_OK) {
         watch->phase = LISTING;
     }
-    if (gb_grpc_accept_response(call, kv_response, &header, leader)) {
+    if (!gb_grpc_pages_end(&watch->page, measure_page(kv_response)) ||
+        kv_response->status == -EBUSY) {
+        gb_grpc_tick_in(call, RETRY_MS);
+    } else if (gb_grpc_accept_response(call, kv_response, &header, leader)) {
         process_page(call, kv_response);
     }
+    gb_grpc_pages_admit(call);
     gb_grpc_release(call);
 }
 
 /* Submits the read of the next page. The first is a linearizable read. The others may be stale
  * reads, because they only have to follow the first on this node. */
-static void read_page(struct gb_grpc_call *call, const Goblin__Proto__RequestHeader *header)
+static bool read_page(struct gb_grpc_call *call, size_t bytes)
 {
     struct watch *watch = watch_of(call);
     struct gb_kv_range range = {
         .keys = {.prefix = {watch->prefix, watch->prefix_len}, .limit = PAGE_KEYS},
-        .max_bytes = PAGE_BYTES,
+        .max_bytes = (uint32_t)bytes,
         .keys_only = watch->keys_only,
     };
     if (watch->last_key != NULL) {
@@ -219,7 +262,13 @@ static void read_page(struct gb_grpc_call *call, const Goblin__Proto__RequestHea
         .watch = &watch->watch,
         .done = on_page_read,
     };
-    (void)gb_grpc_submit(call, header);
+    Goblin__Proto__RequestHeader header = GOBLIN__PROTO__REQUEST_HEADER__INIT;
+    header.routeversion = watch->route_version;
+    bool is_pending = bytes > 0 && !call->finished && gb_grpc_try_submit(call, &header);
+    if (!is_pending) {
+        gb_grpc_tick_in(call, RETRY_MS);
+    }
+    return is_pending;
 }
 
 /* ---- the call ------------------------------------------------------------------------------ */
@@ -227,6 +276,7 @@ static void read_page(struct gb_grpc_call *call, const Goblin__Proto__RequestHea
 static void on_free(struct gb_grpc_call *call)
 {
     struct watch *watch = watch_of(call);
+    gb_grpc_pages_cancel(&watch->page);
     if (watch->phase != STARTING) {
         gb_grpc_backend(call)->unwatch(call->loop, &watch->watch);
     }
@@ -249,14 +299,17 @@ static void handle_watch(struct gb_grpc_call *call, const void *arg, struct gb_r
     *watch = (struct watch){
         .watch = {.on_event = on_event, .arg = call},
         .keys_only = message->keys_only,
+        .page = {.call = call, .prefix = {watch->prefix, message->prefix.len}, .read = read_page},
+        .route_version = message->header != NULL ? message->header->routeversion : 0,
+        .heartbeat_ms = call->loop->now_ms + WAIT_MS,
         .prefix_len = message->prefix.len,
     };
     if (message->prefix.len > 0) {
         memcpy(watch->prefix, message->prefix.data, message->prefix.len);
     }
-    call->on_tick = read_page_when_drained;
+    call->on_tick = continue_listing;
     call->on_free = on_free;
-    read_page(call, message->header);
+    continue_listing(call);
 }
 
 const struct gb_grpc_method gb_grpc_prefix_methods[] = {

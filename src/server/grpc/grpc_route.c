@@ -112,7 +112,7 @@ static const char *explain_status(int status)
     case -EINVAL:
         return "a metadata condition or a transfer does not fit what is stored or written";
     case -EBUSY:
-        return "the node is overloaded";
+        return GB_RPC_OVERLOADED;
     default:
         return gb_backend_strerror(status);
     }
@@ -183,7 +183,15 @@ static bool check_route(struct gb_grpc_call *call, uint64_t client_version)
     return false;
 }
 
-bool gb_grpc_submit(struct gb_grpc_call *call, const Goblin__Proto__RequestHeader *header)
+void gb_grpc_fail(struct gb_grpc_call *call, int status)
+{
+    Goblin__Proto__ResponseHeader unused;
+    char leader[GB_GRPC_ID_TEXT];
+    (void)gb_grpc_accept_response(call, &(struct gb_kv_response){.status = status}, &unused,
+                                  leader);
+}
+
+bool gb_grpc_try_submit(struct gb_grpc_call *call, const Goblin__Proto__RequestHeader *header)
 {
     struct gb_kv_request *request = &call->transaction.request;
     bool reads = gb_kv_is_read_only(request);
@@ -208,11 +216,19 @@ bool gb_grpc_submit(struct gb_grpc_call *call, const Goblin__Proto__RequestHeade
         gb_grpc_hold(call);
         return true;
     }
-    /* The backend refused the transaction at once. Report that like an error in a response. */
-    Goblin__Proto__ResponseHeader unused;
-    char leader[GB_GRPC_ID_TEXT];
-    (void)gb_grpc_accept_response(call, &(struct gb_kv_response){.status = rc}, &unused, leader);
+    if (rc != -EBUSY) {
+        gb_grpc_fail(call, rc);
+    }
     return false;
+}
+
+bool gb_grpc_submit(struct gb_grpc_call *call, const Goblin__Proto__RequestHeader *header)
+{
+    bool is_pending = gb_grpc_try_submit(call, header);
+    if (!is_pending) {
+        gb_grpc_fail(call, -EBUSY);
+    }
+    return is_pending;
 }
 
 /* ---- Router -------------------------------------------------------------------------------- */

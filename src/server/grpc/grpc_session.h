@@ -14,6 +14,7 @@
 #include "server/grpc/grpc_call.h"
 #include "server/grpc/grpc_frames.h"
 #include "server/grpc/grpc_heap.h"
+#include "server/grpc/grpc_pages.h"
 
 #define GB_GRPC_STREAMS_MAX  1024u  /* open streams on one connection */
 #define GB_GRPC_HEADERS_MAX  16384u /* size of a request's headers, as HTTP/2 counts it */
@@ -28,6 +29,7 @@ struct gb_grpc_loop {
     struct gb_tokens *tokens; /* NULL: every call is allowed */
     struct gb_tls *tls;
     unsigned waiting; /* number of calls whose request is waiting for the network budget */
+    struct gb_grpc_pages pages;
 };
 
 /* The findings about the header block being received. HTTP/2 allows only one block at a time on a

@@ -211,23 +211,6 @@ static void range__finishes_while_all_its_keys_keep_changing(void **state)
     expect_all(scene, range, GOBLIN_LITERAL("longer"));
 }
 
-static void watch__is_listed_before_another_starts(void **state)
-{
-    struct scene *scene = *state;
-    struct client *pages[3];
-    for (unsigned i = 0; i < 3; i++) {
-        pages[i] = begin_numbered_range(scene, scene->leader, i);
-        pages[i]->call.watch = i < 2 ? GB_CALL_STARTS_WATCH : GB_CALL_CONTINUES_WATCH;
-    }
-    while (scene->leader->node->fetches.list[0].call == NULL) {
-        step(scene);
-    }
-    assert_ptr_equal(scene->leader->node->fetches.list[0].call, &pages[2]->call);
-    for (unsigned i = 0; i < 3; i++) {
-        expect_all(scene, pages[i], OLD);
-    }
-}
-
 static void first_range__waits_for_the_sort_until_its_deadline(void **state)
 {
     struct scene *scene = *state;
@@ -290,7 +273,6 @@ int main(void)
         TEST(range__waits_for_the_sweep_behind_too_many_expired_keys, on_slow_disks),
         TEST(equal_ranges__share_their_reads, on_slow_disks),
         TEST(range__finishes_while_all_its_keys_keep_changing, on_slow_disks),
-        TEST(watch__is_listed_before_another_starts, on_slow_disks),
         TEST(first_range__waits_for_the_sort_until_its_deadline, on_slow_disks),
         TEST(write__that_finds_no_space_in_time_reports_overload, on_slow_disks),
         TEST(backup__reads_nothing_on_the_nodes_thread, on_slow_disks),

@@ -1,0 +1,144 @@
+/*
+ * Admits the pages of prefix watches.
+ *
+ * Problem: After a failover thousands of watches start at once. Their pages would take the memory
+ * that writers and events need, and a watch whose page is refused would start again from nothing.
+ *
+ * Method: A page waits in a queue, without memory, until few others are being read and its bytes
+ * are reserved in the share of watches. Watches that have begun go first, except that one first
+ * page may always be in progress. Watches of the same prefix begin together and take turns, so the
+ * node reads each value once for all of them. While slow clients hold the share, pages are short.
+ *
+ * Invariants: The queues are empty unless a page is being read, whose end admits the next.
+ */
+#include "base/assert.h"
+#include "base/bits.h"
+#include "base/codec.h"
+#include "server/grpc/grpc_session.h"
+
+#define READING_MAX      8u
+#define SHORT_PAGE_BYTES 4096u
+/* These fractions of the pool stay free for events: beside a full page, and beside a short one. */
+#define FULL_MARGIN      12u
+#define SHORT_MARGIN     32u
+
+static struct gb_grpc_pages *pages_of(const struct gb_grpc_call *call)
+{
+    return &call->session->loop_state->pages;
+}
+
+void gb_grpc_pages_init(struct gb_grpc_pages *pages)
+{
+    TAILQ_INIT(&pages->queues[GB_GRPC_PAGES_FIRST]);
+    TAILQ_INIT(&pages->queues[GB_GRPC_PAGES_LATER]);
+}
+
+void gb_grpc_pages_request(struct gb_grpc_page *page)
+{
+    GB_ASSERT(page->state == GB_GRPC_PAGE_IDLE);
+    page->state = GB_GRPC_PAGE_QUEUED;
+    TAILQ_INSERT_TAIL(&pages_of(page->call)->queues[page->queue], page, link);
+}
+
+void gb_grpc_pages_cancel(struct gb_grpc_page *page)
+{
+    if (page->state == GB_GRPC_PAGE_QUEUED) {
+        page->state = GB_GRPC_PAGE_IDLE;
+        TAILQ_REMOVE(&pages_of(page->call)->queues[page->queue], page, link);
+    }
+}
+
+/* ---- memory -------------------------------------------------------------------------------- */
+
+static bool reserve(struct gb_grpc_page *page, size_t bytes, unsigned margin)
+{
+    struct gb_loop *loop = page->call->loop;
+    uint64_t spare = gb_limits_budget(loop->limits) / margin;
+    if (!gb_loop_begin_watch(loop, bytes + spare, GB_LIMITS_WATCH_OUTPUT)) {
+        return false;
+    }
+    gb_limits_end_watch(loop->limits, spare, GB_LIMITS_WATCH_OUTPUT);
+    page->reserved_bytes += bytes;
+    return true;
+}
+
+static void release(struct gb_grpc_page *page)
+{
+    gb_limits_end_watch(page->call->loop->limits, page->reserved_bytes, GB_LIMITS_WATCH_OUTPUT);
+    page->reserved_bytes = 0;
+}
+
+/* Returns whether waiting would free no memory. A page is then tried, whatever its length. */
+static bool is_alone(const struct gb_grpc_page *page)
+{
+    return page->call->loop->limits->watch_bytes[GB_LIMITS_WATCH_OUTPUT] == page->reserved_bytes;
+}
+
+bool gb_grpc_pages_end(struct gb_grpc_page *page, size_t bytes)
+{
+    GB_ASSERT(page->state == GB_GRPC_PAGE_READING);
+    bool fits = bytes <= page->reserved_bytes || is_alone(page) ||
+                reserve(page, bytes - page->reserved_bytes, SHORT_MARGIN);
+    release(page);
+    pages_of(page->call)->reading[page->queue]--;
+    page->state = GB_GRPC_PAGE_IDLE;
+    page->queue = GB_GRPC_PAGES_LATER;
+    /* Long values tend to follow each other. */
+    page->min_bytes = !fits || bytes > GB_GRPC_PAGE_BYTES ? bytes : 0;
+    return fits;
+}
+
+/* ---- admission ----------------------------------------------------------------------------- */
+
+/* Lets the waiting watches with this prefix count as begun. */
+static void promote_equals(struct gb_grpc_pages *pages, struct goblin_slice prefix)
+{
+    for (struct gb_grpc_page *at = TAILQ_FIRST(&pages->queues[GB_GRPC_PAGES_FIRST]), *next = NULL;
+         at != NULL; at = next) {
+        next = TAILQ_NEXT(at, link);
+        if (gb_codec_equal(at->prefix, prefix)) {
+            gb_grpc_pages_cancel(at);
+            at->queue = GB_GRPC_PAGES_LATER;
+            gb_grpc_pages_request(at);
+        }
+    }
+}
+
+/* Takes the next request out of its queue. Returns false if it must stay there, or there is none. */
+static bool admit_next(struct gb_grpc_pages *pages)
+{
+    struct gb_grpc_page *first = TAILQ_FIRST(&pages->queues[GB_GRPC_PAGES_FIRST]);
+    struct gb_grpc_page *page = TAILQ_FIRST(&pages->queues[GB_GRPC_PAGES_LATER]);
+    unsigned reading = pages->reading[GB_GRPC_PAGES_FIRST] + pages->reading[GB_GRPC_PAGES_LATER];
+    if (page == NULL || (first != NULL && pages->reading[GB_GRPC_PAGES_FIRST] == 0)) {
+        page = first;
+    }
+    if (page == NULL || reading == READING_MAX) {
+        return false;
+    }
+    size_t bytes = GB_GRPC_PAGE_BYTES;
+    if (!reserve(page, gb_max(bytes, page->min_bytes), FULL_MARGIN)) {
+        if (reading > 0) {
+            return false;
+        }
+        bool fits = reserve(page, gb_max(SHORT_PAGE_BYTES, page->min_bytes), SHORT_MARGIN);
+        bytes = fits || is_alone(page) ? SHORT_PAGE_BYTES : 0;
+    }
+    gb_grpc_pages_cancel(page);
+    if (!page->read(page->call, bytes)) {
+        release(page);
+        return true;
+    }
+    page->state = GB_GRPC_PAGE_READING;
+    pages->reading[page->queue]++;
+    if (page == first) {
+        promote_equals(pages, page->prefix);
+    }
+    return true;
+}
+
+void gb_grpc_pages_admit(struct gb_grpc_call *call)
+{
+    while (admit_next(pages_of(call))) {
+    }
+}

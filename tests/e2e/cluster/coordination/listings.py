@@ -1,0 +1,94 @@
+"""Prefix watches that start together all reach their marker: listings.py GOBLIN SCRATCH"""
+import os
+import signal
+import socket
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+import grpc
+
+import goblin_coordination_pb2 as co
+from nodes import PATIENCE_S, STEADY, Node, Program, expect, free_ports, settle
+
+program, work = Program(sys.argv[1]), sys.argv[2]
+node = Node(program, 1, f'{work}/node').configure(
+    free_ports(), 'grpc', memory='64M', threads=2, residency='fixed',
+    election_timeout=STEADY, stall_timeout='10m')
+OPTIONS = [('grpc.enable_http_proxy', 0), ('grpc.use_local_subchannel_pool', 1),
+           ('grpc.http2.bdp_probe', 0), ('grpc.http2.lookahead_bytes', 16384)]
+
+
+def fill(prefix, count, size):
+    values = {f'{prefix}{i:04}'.encode(): os.urandom(size) for i in range(count)}
+    for key, value in values.items():
+        node.put(key.decode(), value)
+    return values
+
+
+def watch(prefix):
+    channel = grpc.insecure_channel(node.at('grpc'), OPTIONS)
+    call = channel.unary_stream('/goblin.v1.Coordination/WatchPrefix',
+                                co.WatchPrefixRequest.SerializeToString,
+                                co.WatchPrefixResponse.FromString)
+    return channel, call(co.WatchPrefixRequest(prefix=prefix.encode()), timeout=5 * PATIENCE_S)
+
+
+def expect_listing(watcher, values):
+    """The one stream must bring every key once, in order, and then the marker."""
+    channel, stream = watcher
+    wanted = iter(values.items())
+    with channel:
+        for response in stream:
+            assert response.header.code == 200, response.header
+            for event in response.events:
+                if event.kind == co.Event.SYNCED:
+                    expect(next(wanted, None), None)
+                    return
+                expect((event.entry.key, event.entry.value), next(wanted))
+    raise AssertionError('the stream has ended')
+
+
+def a_crowd_is_served(prefix, count, size):
+    """The pages of all need several times the network memory, and none is read at first."""
+    values = fill(prefix, count, size)
+    few = fill('few-' + prefix, 3, 100)
+    crowd = [watch(prefix) for _ in range(60)]
+    expect_listing(watch('few-' + prefix), few)
+    expect(node.request('PUT', '/beside-' + prefix, bytes(100_000))[0], 201)
+    with ThreadPoolExecutor(len(crowd)) as pool:
+        list(pool.map(lambda watcher: expect_listing(watcher, values), crowd))
+
+
+def overload_is_not_called_a_lack_of_leader():
+    watcher = subprocess.Popen([program.path, 'watch', '--grpc', node.at('grpc'), '--prefix', 'x'],
+                               stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+    try:
+        assert 'synced' in watcher.stdout.readline()
+        watcher.send_signal(signal.SIGSTOP)
+        node.end(signal.SIGTERM)
+        node.start('--connections', '24')
+        settle([node])
+        idle = [socket.create_connection(('127.0.0.1', node.ports['grpc'])) for _ in range(24)]
+        for link in idle:
+            link.sendall(b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0')
+            link.recv(100)
+        watcher.send_signal(signal.SIGCONT)
+        line = watcher.stderr.readline()
+        assert 'overloaded' in line and 'no leader' not in line, line
+        for link in idle:
+            link.close()
+        assert 'connected again' in watcher.stderr.readline()
+    finally:
+        watcher.kill()
+        watcher.wait()
+
+
+node.init('--member', f'1={node.at("peer-listen")},{node.at("grpc")}', '--memory', '64M')
+node.start()
+settle([node])
+a_crowd_is_served('short/', 100, 8000)
+a_crowd_is_served('long/', 2, 900_000)
+overload_is_not_called_a_lack_of_leader()
+node.end(signal.SIGTERM)
+os._exit(0)  # grpcio's threads would keep the process alive
