@@ -273,7 +273,7 @@ int gb_backend_transact(struct gb_loop *loop, struct gb_transaction *transaction
     if (local_call == NULL) {
         return -ENOMEM;
     }
-    rc = gb_call_init(&local_call->call, request);
+    rc = gb_local_call_init(local_call, request);
     /* The first page of a watch creates its watcher, and later pages reuse that watcher. */
     if (rc == 0 && transaction->watch != NULL) {
         struct gb_watch *watch = transaction->watch;

@@ -20,6 +20,7 @@
 #include "base/macros.h"
 #include "cluster/host/run.h"
 
+#define LONG_BYTES       (64u << 10)
 #define CALL_SLACK_BYTES 256u /* the unused end of its request, and a short response */
 #define GRACE_MS         500 /* extra time for the node's own timeout response, which is more precise */
 
@@ -101,6 +102,22 @@ static void on_timeout(struct gb_deadline *deadline)
     } else {
         gb_local_call_destroy(substitute); /* the node has just completed the call */
     }
+}
+
+int gb_local_call_init(struct gb_local_call *local_call, const struct gb_kv_request *request)
+{
+    struct gb_cluster *cluster = local_call->cluster;
+    uint64_t bytes = 0;
+    for (size_t i = 0; i < request->op_count; i++) {
+        bytes += request->ops[i].value.len;
+    }
+    if (bytes < LONG_BYTES || cluster->call_bytes + bytes <= cluster->plan.call_bytes) {
+        return gb_call_init(&local_call->call, request);
+    }
+    (void)pthread_mutex_lock(&cluster->lock);
+    cluster->refusals.overload++;
+    (void)pthread_mutex_unlock(&cluster->lock);
+    return -EBUSY;
 }
 
 int gb_local_call_send(struct gb_local_call *local_call)

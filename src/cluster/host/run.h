@@ -175,6 +175,8 @@ struct gb_local_call *gb_local_call_create(struct gb_loop *loop,
                                            void (*done)(struct gb_local_call *local_call),
                                            void *owner);
 void gb_local_call_destroy(struct gb_local_call *local_call);
+/* Like gb_call_init, but returns -EBUSY instead of copying values that exceed the call budget. */
+int gb_local_call_init(struct gb_local_call *local_call, const struct gb_kv_request *request);
 /* Queues the call for the node's thread and returns GB_PENDING. Returns -EBUSY if the call
  * budget is used up, or GB_KV_EUNAVAILABLE if the node has stopped; the caller then still owns
  * the call. */

@@ -22,6 +22,7 @@
  * more would delay heartbeats. */
 #define ENTRY_EVENTS_MAX 500000u
 #define SHORT_BYTES      (16u << 10)
+#define RESERVE_BYTES    (3u << 20)
 
 struct gb_watcher {
     struct gb_post loss; /* the post that reports a loss; must be first */
@@ -199,7 +200,8 @@ void gb_watch_release_event(struct gb_loop *loop, const struct gb_watch_event *e
 static bool reserve_event_bytes(struct gb_cluster *cluster, uint64_t bytes)
 {
     uint64_t limit = cluster->plan.call_bytes;
-    bool fits = cluster->event_bytes + bytes <= (bytes > SHORT_BYTES ? limit / 8 * 7 : limit);
+    bool fits =
+        cluster->event_bytes + bytes <= (bytes > SHORT_BYTES ? limit - RESERVE_BYTES : limit);
     cluster->event_bytes += fits ? bytes : 0;
     return fits;
 }

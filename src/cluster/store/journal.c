@@ -448,20 +448,20 @@ int gb_journal_read(struct gb_journal *journal, uint64_t index, struct gb_messag
     return 0;
 }
 
-/* Caches the payload of the last entry if memory allows. Then evicts the oldest payloads until the
- * cache is within its limit, but never the new one. */
+/* Evicts the oldest payloads until that of the last entry fits the cache, or is alone in it. Then
+ * caches it if memory allows. */
 static void cache_last_entry(struct gb_journal *journal, struct goblin_slice payload)
 {
+    journal->cached_from = gb_max(gb_min(journal->cached_from, journal->last), journal->first);
+    while (journal->cached_bytes + payload.len > journal->cache_limit_bytes &&
+           journal->cached_from < journal->last) {
+        uncache_entry(journal, journal->cached_from++);
+    }
     struct gb_journal_slot *slot = gb_journal_slot(journal, journal->last);
     slot->cached = payload.len > 0 ? malloc(payload.len) : NULL;
     if (slot->cached != NULL) {
         memcpy(slot->cached, payload.data, payload.len);
         journal->cached_bytes += payload.len;
-    }
-    journal->cached_from = gb_max(gb_min(journal->cached_from, journal->last), journal->first);
-    while (journal->cached_bytes > journal->cache_limit_bytes &&
-           journal->cached_from < journal->last) {
-        uncache_entry(journal, journal->cached_from++);
     }
 }
 

@@ -63,7 +63,7 @@ class Node(Deployment):
     def fill_store(self, store):
         self.store_objects()
         count = self.status()["quota_keys"] - 3000 if store == "full of keys" else self.memory_mib * 500
-        size = self.memory_mib * MIB * 3 // 4 // count
+        size = self.memory_mib * MIB // count
         step = min(4000, MIB // size)
         for first in range(0, count, step):
             self.put_many(range(first, min(first + step, count)), size)
@@ -122,6 +122,15 @@ def writers(rng, nodes, slow_node):
             task.result()
 
 
+@contextlib.contextmanager
+def unread_values(node):
+    """Watchers of every key, which make the node hold their events."""
+    with contextlib.ExitStack() as stack:
+        for number in range(8 * KEYS):
+            stack.enter_context(contextlib.closing(unread_watch(node, node.protocols()[-1], number))).step()
+        yield
+
+
 def run_round(seed, number):
     rng = random.Random(f"{seed}/cluster/{number}")
     mib = rng.choice((128, 128, 192, 256, 512)) if number > 1 else 128
@@ -131,13 +140,14 @@ def run_round(seed, number):
         nodes[0].fill_store(store)
         if follower == "absent":
             nodes.pop().process.end()
-        site = rng.choice(nodes[:2])
+        site = nodes[number // 2 % 2]
         mix = draw_mix(rng, site)
         print(f"round {number}: {mib} MiB, {store}, a follower is {follower}; at the {site.status()['role']}:",
               describe(mix), flush=True)
         try:
             with writers(rng, nodes, nodes[2] if follower == "slow" else None) as stored:
-                until(lambda: stored[True] >= WRITES_MIN, "long writes", TIMEOUT_S)
+                with unread_values(nodes[0]):
+                    until(lambda: stored[True] >= WRITES_MIN, "long writes", TIMEOUT_S)
                 outcomes = overload(rng, site, mix)
             until(lambda: site.metric("connections") == 1, "all connections to close", TIMEOUT_S, 0.1)
             check_service(site, True)
