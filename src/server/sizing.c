@@ -202,8 +202,9 @@ static void plan_floor(struct gb_sizing *sizing, const struct gb_server_options 
     limits->network_bytes = share + extra - loops - limits->origin_idle_bytes;
 }
 
-/* A node's store must accept every key that its cluster commits, so it gives up only the memory that
- * its quota cannot need: a part permanently, for copies of long values, and a part as a loan. */
+/* A node's store must accept every key that its cluster commits, so it gives up only the memory
+ * that its quota cannot need: a part permanently, for copies of long values, and a part as a
+ * loan. */
 static void plan_node(struct gb_sizing *sizing, const struct gb_server_options *options)
 {
     if (options->node_key_bytes == 0) {

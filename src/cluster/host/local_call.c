@@ -22,7 +22,7 @@
 
 #define LONG_BYTES       (64u << 10)
 #define CALL_SLACK_BYTES 256u /* the unused end of its request, and a short response */
-#define GRACE_MS         500 /* extra time for the node's own timeout response, which is more precise */
+#define GRACE_MS         500  /* for the node's own timeout response, which is more precise */
 
 struct gb_local_call *gb_local_call_create(struct gb_loop *loop,
                                            void (*done)(struct gb_local_call *local_call),

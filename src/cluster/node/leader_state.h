@@ -73,7 +73,8 @@ struct gb_leading {
      * is none. */
     struct gb_outbuf open_entry;
     uint64_t window_bytes; /* the size of the entries that are closed but not applied */
-    /* The long responses that wait for a commit. All count until the last one's entry is applied. */
+    /* The long responses that wait for a commit. All count until the last one's entry is
+     * applied. */
     struct gb_long_responses {
         uint64_t bytes;
         uint64_t last_index;

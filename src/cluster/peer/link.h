@@ -89,8 +89,9 @@ short gb_link_events(const struct gb_link *link);
 /* Continues the TLS handshake, and reads available bytes into the input buffer. */
 void gb_link_read(struct gb_link *link);
 /* Sets *frame to the payload of the next complete frame, which is valid until the next call or
- * read. Returns false if there is none. A payload longer than `max_len`, or a wrong checksum, breaks
- * the link. A group buffers one long GB_MESSAGE_FORWARD at a time; others arrive without a body. */
+ * read. Returns false if there is none. A payload longer than `max_len`, or a wrong checksum,
+ * breaks the link. A group buffers one long GB_MESSAGE_FORWARD at a time; others arrive without a
+ * body. */
 bool gb_link_next_frame(struct gb_link *link, size_t max_len, struct goblin_slice *frame);
 /* Queues one frame whose payload is `header` followed by `body`. */
 void gb_link_queue(struct gb_link *link, struct goblin_slice header, struct goblin_slice body);

@@ -104,8 +104,8 @@ struct gb_conn_ops {
     void (*on_drained)(struct gb_conn *conn);
 
     /* Called just before gb_conn_abort closes the connection with the reason idle, request, memory,
-     * evicted or drained. The session may append a last message, which is sent if the socket accepts it at
-     * once. */
+     * evicted or drained. The session may append a last message, which is sent if the socket
+     * accepts it at once. */
     void (*on_cut)(struct gb_conn *conn, enum gb_conn_end why);
 
     /* Lets the session append more before the loop writes output and sleeps. See

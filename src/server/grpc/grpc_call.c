@@ -2,8 +2,8 @@
  * The lifetime, timeouts and responses of a gRPC call; see grpc_call.h.
  *
  * Responses are encoded into a queue (grpc_output.c), and sent as flow control allows. The status
- * follows in the trailers once the call is finished and the queue is empty. One timer serves the call's three times: the client's deadline, the stall timeout and
- * the service's next tick.
+ * follows in the trailers once the call is finished and the queue is empty. One timer serves the
+ * call's three times: the client's deadline, the stall timeout and the service's next tick.
  */
 #include <stdlib.h>
 
@@ -314,9 +314,10 @@ void gb_grpc_call_on_sent(struct gb_grpc_call *call, size_t bytes)
     }
 }
 
-/* NOLINTNEXTLINE(readability-function-size,readability-non-const-parameter): nghttp2's type */
-static ssize_t read_output(nghttp2_session *h2, int32_t stream_id, uint8_t *to, size_t capacity,
-                           uint32_t *flags, nghttp2_data_source *source, void *arg)
+/* NOLINTNEXTLINE(readability-function-size): the signature is nghttp2's */
+static ssize_t read_output(nghttp2_session *h2, int32_t stream_id,
+                           uint8_t *to, /* NOLINT(readability-non-const-parameter) */
+                           size_t capacity, uint32_t *flags, nghttp2_data_source *source, void *arg)
 {
     (void)arg;
     (void)to;

@@ -72,7 +72,7 @@ static void *allocate_zeroed(size_t count, size_t item_bytes, void *arg)
     return memory != NULL ? memset(memory, 0, bytes) : NULL;
 }
 
-/* Returns NULL if a mapping would save nothing, or if there is none to be had. */
+/* Returns NULL if a mapping would save nothing, or if it fails. */
 static void *map_frame_buffer(struct gb_grpc_heap *heap, size_t bytes)
 {
     if (gb_page_bytes() >= FRAME_BYTES || !charge(heap, gb_page_bytes())) {

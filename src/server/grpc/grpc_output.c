@@ -94,6 +94,7 @@ bool gb_grpc_output_add(struct gb_grpc_call *call, const ProtobufCMessage *messa
     bool shares = event != NULL && event->value.len >= SHARED_MIN_BYTES;
     size_t len = size - (shares ? event->value.len : 0);
     size_t bytes = sizeof(struct gb_grpc_response) + len;
+    GB_ASSERT(bytes > len);
     size_t charge = call->output == NULL && bytes <= GB_GRPC_SHORT_BYTES ? 0 : bytes;
     if (charge > 0 && !take_memory(call, charge)) {
         return false;

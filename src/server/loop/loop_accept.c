@@ -199,7 +199,8 @@ static int64_t capacity_wait_ms(const struct gb_acceptor *acceptor, enum gb_limi
         gb_limits_is_at_peak(acceptor->loop->limits)) {
         return PEAK_WAIT_MS;
     }
-    /* Wait for idle connections to age. Also wait before refusing an HTTP or gRPC client, so that the loops can notice clients that have disconnected. */
+    /* Wait for idle connections to age. Also wait before refusing an HTTP or gRPC client, so that
+     * the loops can notice clients that have disconnected. */
     bool is_http = acceptor->listener->protocol->refuse != NULL;
     return capacity == GB_CAPACITY_AGING || is_http ? CAPACITY_WAIT_MS : 0;
 }

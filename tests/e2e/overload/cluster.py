@@ -18,7 +18,7 @@ sys.path.append(os.path.join(os.path.dirname(__file__), "../lib"))
 from clients import CONTENT_BYTES, TIMEOUT_S, Client, Memcached, content
 from container import MIB, Container
 from grpc_client import KV, Grpc, entry, field, is_ok, unary, watch_of
-from launch import Process, reserved_port, scratch, until
+from launch import reserved_port, scratch, until
 from overload import (ANY_PORT, FAST, STILL, Deployment, check_memory, check_service, describe, draw_mix, idle, main,
                       overload, print_peaks, run_rounds, slow_download)
 
