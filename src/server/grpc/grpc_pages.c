@@ -18,9 +18,11 @@
 
 #define READING_MAX      8u
 #define SHORT_PAGE_BYTES 4096u
-/* These fractions of the pool stay free for events: beside a full page, and beside a short one. */
-#define FULL_MARGIN      12u
-#define SHORT_MARGIN     32u
+/* These fractions of the pool stay free for events: beside a full page, beside a short one, and
+ * beside a watch's first short one. So slow clients do not hold up the watch of a small prefix. */
+#define FULL_MARGIN      10u
+#define SHORT_MARGIN     20u
+#define FIRST_MARGIN     40u
 
 static struct gb_grpc_pages *pages_of(const struct gb_grpc_call *call)
 {
@@ -83,6 +85,7 @@ bool gb_grpc_pages_end(struct gb_grpc_page *page, size_t bytes)
     pages_of(page->call)->reading[page->queue]--;
     page->state = GB_GRPC_PAGE_IDLE;
     page->queue = GB_GRPC_PAGES_LATER;
+    page->reads++;
     /* Long values tend to follow each other. */
     page->min_bytes = !fits || bytes > GB_GRPC_PAGE_BYTES ? bytes : 0;
     return fits;
@@ -121,7 +124,8 @@ static bool admit_next(struct gb_grpc_pages *pages)
         if (reading > 0) {
             return false;
         }
-        bool fits = reserve(page, gb_max(SHORT_PAGE_BYTES, page->min_bytes), SHORT_MARGIN);
+        bool fits = reserve(page, gb_max(SHORT_PAGE_BYTES, page->min_bytes),
+                            page->reads == 0 ? FIRST_MARGIN : SHORT_MARGIN);
         bytes = fits || is_alone(page) ? SHORT_PAGE_BYTES : 0;
     }
     gb_grpc_pages_cancel(page);
