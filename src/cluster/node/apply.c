@@ -295,6 +295,8 @@ static size_t apply_next(struct gb_node *node)
         publish_applied(node);
         gb_overlay_drop(&node->overlay, index);
         node->bytes_since_snapshot += gb_journal_cost(entry.payload.len);
+        node->applied_space += gb_max(gb_journal_cost(entry.payload.len),
+                                      node->options.journal_bytes / node->options.journal_entries);
         node->counts.applied_entries++;
     }
     return entry.payload.len + GB_STATE_BYTES;

@@ -49,6 +49,7 @@ struct gb_reports {
     struct gb_report {
         uint64_t id; /* 0: unused */
         int64_t heard_ms;
+        uint64_t heard_space; /* the node's applied_space at that time */
         bool ready;
         uint64_t last_index;
         uint64_t resume_index; /* the highest that the member has reported (retain.c) */
@@ -59,6 +60,7 @@ struct gb_reports {
     uint64_t unheard_index; /* the resume index that is assumed for a member without a report */
     struct gb_message_reach own_reach;
     int64_t send_at_ms;
+    uint64_t sent_space;
     bool sent_ready;
 };
 

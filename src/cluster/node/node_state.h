@@ -136,6 +136,8 @@ struct gb_node {
     struct gb_snapshot applied;
     struct gb_snapshot before_parts; /* the state before the unfinished value in data.parts */
     uint64_t bytes_since_snapshot;
+    /* Grows by journal_bytes whenever a journal's worth of bytes or of entries has been applied. */
+    uint64_t applied_space;
     enum gb_data_sync data_sync;
     int64_t data_sync_ms; /* when the running sync began */
     /* Becomes the journal's snapshot when a GB_DATA_SYNC_SNAPSHOT ends. */

@@ -14,6 +14,8 @@
  * current. */
 #define REPORTS_PER_ELECTION 2
 #define CURRENT_ELECTIONS    2
+/* A busy cluster reports more often, so that its journals still reach the reported entries. */
+#define REPORTS_PER_JOURNAL  16u
 #define UNCERTAIN_ENTRIES    512u
 
 /* Returns the position of a member's report, or -1. */
@@ -70,6 +72,7 @@ void gb_reports_receive(struct gb_node *node, uint64_t from, const struct gb_mes
     node->reports.list[at] = (struct gb_report){
         .id = from,
         .heard_ms = node->now_ms,
+        .heard_space = node->applied_space,
         .ready = (message->flags & GB_MESSAGE_READY) != 0,
         .last_index = message->index,
         .resume_index = resume_index,
@@ -114,11 +117,14 @@ void gb_reports_tick(struct gb_node *node)
 {
     struct gb_reports *reports = &node->reports;
     bool ready = node->ready && gb_node_has_live_leader(node);
-    if (node->now_ms < reports->send_at_ms && ready == reports->sent_ready) {
+    if (node->now_ms < reports->send_at_ms && ready == reports->sent_ready &&
+        node->applied_space - reports->sent_space <
+            node->options.journal_bytes / REPORTS_PER_JOURNAL) {
         return;
     }
     reports->send_at_ms = node->now_ms + node->options.election_ms / REPORTS_PER_ELECTION;
     reports->sent_ready = ready;
+    reports->sent_space = node->applied_space;
     reports->own_reach.election_ms = node->options.election_ms;
     gb_codec_reset(&node->body);
     gb_message_put_reach(&node->body, &reports->own_reach);

@@ -5,8 +5,8 @@
  * of small writes. A member that is away for longer would need a full copy.
  *
  * Method: Each member reports its *resume index*, the entry after which it could continue after a
- * crash (reports.c). While a member is absent, not ready or far behind, every other node adds the
- * committed entries from the lowest resume index on to its archive (archive.h), since any of them
+ * crash (reports.c). While a member is absent, silent, not ready or far behind, every other node
+ * adds the committed entries from the lowest resume index on to its archive (archive.h), since any of them
  * may be leading when the member returns. The entries are recent, so they are mostly taken from
  * memory. Once the log no longer reaches a member, that member is ignored. An archive that is not
  * extended ends when the journal is trimmed beyond it.
@@ -19,12 +19,12 @@
 #include "cluster/node/slice.h"
 
 /* A ready member is far behind if it lacks 1/LAG_SHARE of the journal's limit of entries. */
-#define LAG_SHARE         16u
+#define LAG_SHARE      16u
 /* Bundles grow with the journal, up to BUNDLE_BATCHES times batch_bytes, to keep them few. */
-#define BUNDLES_WANTED    4096u
-#define BUNDLE_BATCHES    4u
-/* After its start, a node waits this many election timeouts for a member's first report. */
-#define UNHEARD_ELECTIONS 2
+#define BUNDLES_WANTED 4096u
+#define BUNDLE_BATCHES 4u
+/* A member is silent if 1/SILENT_SHARE of a journal has been applied since its last report. */
+#define SILENT_SHARE   4u
 
 void gb_retain_init(struct gb_node *node)
 {
@@ -52,13 +52,13 @@ static void add_member(const struct gb_node *node, uint64_t id, struct demand *d
     if (report != NULL) {
         resume = report->resume_index;
         last = gb_max(last, report->last_index);
-        is_at_risk = gb_reports_current(node, id) == NULL || !report->ready ||
-                     report->lag > node->options.journal_entries / LAG_SHARE;
+        is_at_risk =
+            gb_reports_current(node, id) == NULL || !report->ready ||
+            report->lag > node->options.journal_entries / LAG_SHARE ||
+            node->applied_space - report->heard_space > node->options.journal_bytes / SILENT_SHARE;
     } else {
         resume = gb_max(resume, last);
-        is_at_risk = !node->options.host.is_connected(node->options.host.arg, id) &&
-                     node->now_ms - node->options.now_ms >=
-                         UNHEARD_ELECTIONS * (int64_t)node->options.election_ms;
+        is_at_risk = node->ready && !node->options.host.is_connected(node->options.host.arg, id);
     }
     if (gb_max(resume, last) + 1 >= oldest) {
         demand->first = gb_min(demand->first, gb_max(resume, oldest));

@@ -68,6 +68,23 @@ static void absence__outlasts_restarts_and_terms_of_the_others(void **state)
     expect_return(scene, scene->other, 0);
 }
 
+/* The journal is filled many times within an election timeout. */
+static void absence__is_noticed_before_any_timeout(void **state)
+{
+    struct scene *scene = *state;
+    for (unsigned i = 0; i < 3; i++) {
+        scene->world->machines[i].node->options.election_ms = 1000 * WORLD_ELECTION_MS;
+    }
+    write_many(scene, scene->leader, WRITES / 3, 1);
+    assert_int_equal(gb_archive_last(&scene->leader->node->journal.archive), 0);
+    scene->other->scripted = true; /* its connections stay open */
+    machine_crash(scene->other, true);
+    write_many(scene, scene->leader, WRITES / 3, 1);
+    (void)expect_ok(scene,
+                    begin_admin(scene, scene->leader, GB_KV_ADMIN_TRANSFER, scene->follower));
+    expect_return(scene, scene->other, 0);
+}
+
 static void catch_up__reads_many_entries_at_once(void **state)
 {
     struct scene *scene = *state;
@@ -121,6 +138,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(rolling_restart__needs_no_copy, with_archives),
         TEST(absence__outlasts_restarts_and_terms_of_the_others, with_archives),
+        TEST(absence__is_noticed_before_any_timeout, with_archives),
         TEST(catch_up__reads_many_entries_at_once, with_archives),
         TEST(archive__ends_when_no_member_needs_it, with_archives),
         TEST(absence__beyond_the_space_costs_a_copy_and_ends_the_archive, with_archives),
