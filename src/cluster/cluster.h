@@ -121,7 +121,7 @@ int gb_cluster_attach(struct gb_cluster **out, const struct gb_cluster_options *
 int gb_cluster_check(const struct gb_cluster *cluster, char *peer, size_t peer_size,
                      struct goblin_error *error);
 /* Recreates the directory of the data store if it was deleted. Call it before the server starts. */
-int gb_cluster_prepare(const struct gb_cluster *cluster, struct goblin_error *error);
+int gb_cluster_prepare(struct gb_cluster *cluster, struct goblin_error *error);
 /* If `error` names the memory that the node's server needs, adds the node's own share. */
 void gb_cluster_add_needed_memory(const struct gb_cluster *cluster, struct goblin_error *error);
 void gb_cluster_destroy(struct gb_cluster *cluster);

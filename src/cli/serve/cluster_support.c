@@ -73,7 +73,7 @@ int gb_cluster_check(const struct gb_cluster *cluster, char *peer, size_t peer_s
     return gb_cluster_support_check(error);
 }
 
-int gb_cluster_prepare(const struct gb_cluster *cluster, struct goblin_error *error)
+int gb_cluster_prepare(struct gb_cluster *cluster, struct goblin_error *error)
 {
     (void)cluster;
     return gb_cluster_support_check(error);

@@ -99,7 +99,7 @@ int gb_serve_cluster_attach(struct gb_cluster **out,
     return gb_cluster_attach(out, &options, server, error);
 }
 
-int gb_serve_cluster_run(const struct gb_cluster *cluster, const struct gb_server_options *server,
+int gb_serve_cluster_run(struct gb_cluster *cluster, const struct gb_server_options *server,
                          bool only_check, struct goblin_error *error)
 {
     if (only_check) {

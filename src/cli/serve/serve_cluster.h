@@ -76,7 +76,7 @@ int gb_serve_cluster_attach(struct gb_cluster **out,
 
 /* Runs the attached node until it shuts down. With `only_check` (--check-config), only checks that
  * the node could start. */
-int gb_serve_cluster_run(const struct gb_cluster *cluster, const struct gb_server_options *server,
+int gb_serve_cluster_run(struct gb_cluster *cluster, const struct gb_server_options *server,
                          bool only_check, struct goblin_error *error);
 
 #endif

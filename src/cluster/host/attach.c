@@ -136,9 +136,11 @@ int gb_cluster_check(const struct gb_cluster *cluster, char *peer, size_t peer_s
     return rc < 0 || listen == NULL ? rc : gb_peers_check_address(&cluster->options, listen, error);
 }
 
-int gb_cluster_prepare(const struct gb_cluster *cluster, struct goblin_error *error)
+int gb_cluster_prepare(struct gb_cluster *cluster, struct goblin_error *error)
 {
-    return gb_directory_ensure_data(cluster->options.dir, error);
+    int rc = gb_directory_ensure_data(cluster->options.dir, error);
+    cluster->data_origin = rc == GOBLIN_OK ? GB_DATA_RECREATED : GB_DATA_KEPT;
+    return rc < 0 ? rc : GOBLIN_OK;
 }
 
 void gb_cluster_destroy(struct gb_cluster *cluster)

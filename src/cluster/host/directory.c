@@ -73,7 +73,10 @@ int gb_directory_ensure_data(const char *path, struct goblin_error *error)
     char data[PATH_MAX];
     (void)snprintf(data, sizeof(data), "%s/" GB_LAYOUT_DATA, path);
     int rc = make_directory(AT_FDCWD, data);
-    return rc < 0 && rc != -EEXIST ? fail_with_path(error, rc, data) : GOBLIN_OK;
+    if (rc == -EEXIST) {
+        return GOBLIN_EXISTS;
+    }
+    return rc < 0 ? fail_with_path(error, rc, data) : GOBLIN_OK;
 }
 
 /* ---- removing ------------------------------------------------------------------------------ */

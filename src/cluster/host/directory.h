@@ -44,7 +44,7 @@ void gb_directory_abort(struct gb_directory *directory);
  * `directory->fd`. */
 int gb_directory_lock(struct gb_directory *directory, const char *path, struct goblin_error *error);
 
-/* Creates the directory of the data store if it is missing. */
+/* Creates the directory of the data store. Returns GOBLIN_OK, GOBLIN_EXISTS or an error. */
 int gb_directory_ensure_data(const char *path, struct goblin_error *error);
 /* If the process runs as root, gives the new file `fd` the owner and group of the directory
  * `path`. */

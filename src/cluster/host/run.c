@@ -389,6 +389,7 @@ static int create_node(struct gb_cluster *cluster, struct goblin_error *error)
                  wait_for_disk, now_us, flush_peers, start_job},
         .journal = cluster->journal,
         .data = cluster->data,
+        .data_origin = cluster->data_origin,
         .view = &cluster->view,
         .now_ms = gb_run_now_ms(),
         .wall_ms = gb_wall_ms(),

@@ -129,6 +129,7 @@ struct gb_cluster {
     struct gb_summary summary; /* the contents last written to the summary file */
     /* The data store lacked keys at the start, and the node has not been ready since. */
     bool lacks_keys;
+    enum gb_data_origin data_origin;
     struct gb_helper_thread syncs[2]; /* indexed by enum gb_node_store */
     struct gb_job_thread jobs[GB_NODE_JOBS];
 };

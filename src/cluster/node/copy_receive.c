@@ -288,9 +288,24 @@ void gb_copy_synced(struct gb_node *node)
     }
 }
 
+/* A node without data would replay all that it has missed before its totals show that it needs a
+ * copy. It does so only while no leader can supply one, since the log may be enough. */
+static void check_origin(struct gb_node *node)
+{
+    bool was_ready = node->view->epoch > 0;
+    if (node->options.data_origin == GB_DATA_RECREATED && !was_ready && !node->damaged &&
+        node->counts.copies == 0 && gb_route_reaches_leader(node)) {
+        const struct gb_report *leader = gb_reports_current(node, node->leader);
+        if (leader != NULL && leader->ready) {
+            gb_apply_mark_damaged(node, "the data was deleted");
+        }
+    }
+}
+
 void gb_copy_receive_tick(struct gb_node *node)
 {
     struct gb_copy_in *copy = &node->copy_in;
+    check_origin(node);
     if (!gb_node_leads(node) || !node->damaged) {
         copy->damaged_leader_ms = node->now_ms;
     }

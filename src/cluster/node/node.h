@@ -89,11 +89,15 @@ enum gb_node_guard {
     GB_GUARD_FIRST_SNAPSHOT = 1u << 9,
 };
 
+/* Whether the data store is the one that the node last ran with. */
+enum gb_data_origin { GB_DATA_KEPT, GB_DATA_RECREATED };
+
 struct gb_node_options {
     struct gb_node_host host;
     struct goblin *journal; /* borrowed, like `data` and `view` */
     struct goblin *data;
     struct gb_view *view;
+    enum gb_data_origin data_origin;
     uint64_t seed;
     /* The cluster's versions count from here if this node evaluates the first write. */
     uint64_t version_base;

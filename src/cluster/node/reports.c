@@ -42,6 +42,7 @@ static uint64_t lag_behind(const struct gb_node *node, uint64_t index)
 void gb_reports_on_greeting(struct gb_node *node, uint64_t id)
 {
     int at = find_report(node, id);
+    node->reports.send_at_ms = 0;
     if (at >= 0) {
         node->reports.list[at].offered = (struct gb_quota){0, 0};
     }

@@ -120,6 +120,17 @@ static void absence__beyond_the_space_costs_a_copy_and_ends_the_archive(void **s
     expect_return(scene, scene->other, 1);
 }
 
+static void node__without_data_takes_a_copy_before_it_replays(void **state)
+{
+    struct scene *scene = *state;
+    machine_crash(scene->other, true);
+    write_many(scene, scene->leader, WRITES, 1);
+    scene->other->hurt = true;
+    scene->world->node.data_origin = GB_DATA_RECREATED;
+    expect_return(scene, scene->other, 1);
+    assert_true(scene->other->node->counts.applied_entries < WRITES / 4);
+}
+
 static void missing_bundle__costs_only_a_copy(void **state)
 {
     struct scene *scene = *state;
@@ -142,6 +153,7 @@ int main(void)
         TEST(catch_up__reads_many_entries_at_once, with_archives),
         TEST(archive__ends_when_no_member_needs_it, with_archives),
         TEST(absence__beyond_the_space_costs_a_copy_and_ends_the_archive, with_archives),
+        TEST(node__without_data_takes_a_copy_before_it_replays, with_archives),
         TEST(missing_bundle__costs_only_a_copy, with_archives),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
