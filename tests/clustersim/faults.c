@@ -12,7 +12,8 @@ void faults_draw_world(struct world *world)
     world->node.lease_reads = world_one_in(world, 2);
     world->node.journal_entries = 32u << world_below(world, 5);
     world->node.batch_bytes = 256u << world_below(world, 5);
-    /* Little space is left for an archive in some runs, and none in others, so that copies occur. */
+    /* Little space is left for an archive in some runs, and none in others, so that copies
+     * occur. */
     uint64_t entries_bytes = world->node.journal_entries * gb_journal_cost(0);
     world->node.retained_bytes = gb_min(entries_bytes * world_below(world, 3), 4u << 20);
     world->changes_members = !world_one_in(world, 3);

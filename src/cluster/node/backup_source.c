@@ -7,7 +7,8 @@
  * Method: Each page has the next part of an export (export.c), which is read while the client takes
  * the previous page. The journal therefore need only reach back one page, and a client that
  * disappears costs the memory of one. The walk waits for the repair of a damaged value. A key whose
- * value is lost is omitted: the last page counts it as lost, and has the totals without it (ADR 45).
+ * value is lost is omitted: the last page counts it as lost, and has the totals without it (ADR
+ * 45).
  *
  * Invariants: Applying all pages in order to an empty store gives the totals of the last page.
  */

@@ -7,7 +7,8 @@
  * synced, and the node can install the leader's snapshot or continue from its own.
  *
  * Each request names the complete sections and the last entry whose effects have arrived. The
- * journal records both after each sync of the store, so any source can continue, also after a crash.
+ * journal records both after each sync of the store, so any source can continue, also after a
+ * crash.
  *
  * Each key arrives with the value that it had at the last chunk's index or at some later moment.
  * Replaying the log from any snapshot up to that index makes the store consistent.
@@ -140,7 +141,8 @@ static void request_copy(struct gb_node *node)
     gb_node_send(node, copy->source, &message);
 }
 
-/* Saves the journal's head, and deletes its record of the copy's progress. Returns 0 or an error. */
+/* Saves the journal's head, and deletes its record of the copy's progress. Returns 0 or an
+ * error. */
 static int save_without_progress(struct gb_node *node)
 {
     node->copy_in.saved = (struct gb_journal_copy){.sections = 0};

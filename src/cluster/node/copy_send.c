@@ -7,9 +7,9 @@
  * copy.
  *
  * Method: Each chunk has the next part of an export (export.c), like a page of a backup. The
- * receiver thus ends up with the data as of the last chunk, and the journal need only reach back one
- * chunk. The leader then offers its snapshot, and normal replication resumes. A receiver that has
- * some sections from an interrupted copy gets the effects since then, and the other sections. A
+ * receiver thus ends up with the data as of the last chunk, and the journal need only reach back
+ * one chunk. The leader then offers its snapshot, and normal replication resumes. A receiver that
+ * has some sections from an interrupted copy gets the effects since then, and the other sections. A
  * receiver of format 1 gets only the walk, and needs a snapshot from before the walk's start. After
  * a failed read, the copy pauses and resumes at the same place. An object with a damaged value is
  * sent marked as damaged, and the receiver fetches the value from other nodes (ADR 45).

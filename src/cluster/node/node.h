@@ -152,7 +152,8 @@ void gb_node_synced(struct gb_node *node, enum gb_node_store store, int result);
  * gb_node_destroy. */
 void gb_node_run_job(struct gb_node *node, enum gb_node_job kind);
 void gb_node_end_job(struct gb_node *node, enum gb_node_job kind);
-/* Returns for how long some job has seen no read end. It is as precise as its calls are frequent. */
+/* Returns for how long some job has seen no read end. It is as precise as its calls are
+ * frequent. */
 int64_t gb_node_read_wait_ms(struct gb_node *node);
 /* Runs one tick, in which each kind of pending work advances. Returns true if more work can be done
  * at once. */

@@ -91,7 +91,8 @@ struct gb_job_state {
     bool running;
     struct gb_bulk bulk;
     uint64_t seen_ended; /* bulk.ended as of `progress_ms` */
-    /* When the job was last seen to advance. For a sort, when the keys were last known to need none. */
+    /* When the job was last seen to advance. For a sort, when the keys were last known to need
+     * none. */
     int64_t progress_ms;
 };
 

@@ -6,10 +6,10 @@
  *
  * Method: Each member reports its *resume index*, the entry after which it could continue after a
  * crash (reports.c). While a member is absent, silent, not ready or far behind, every other node
- * adds the committed entries from the lowest resume index on to its archive (archive.h), since any of them
- * may be leading when the member returns. The entries are recent, so they are mostly taken from
- * memory. Once the log no longer reaches a member, that member is ignored. An archive that is not
- * extended ends when the journal is trimmed beyond it.
+ * adds the committed entries from the lowest resume index on to its archive (archive.h), since any
+ * of them may be leading when the member returns. The entries are recent, so they are mostly taken
+ * from memory. Once the log no longer reaches a member, that member is ignored. An archive that is
+ * not extended ends when the journal is trimmed beyond it.
  *
  * Invariants: A healthy cluster writes no archive. Only entries that are committed and synced are
  * added, so none is ever replaced. After each tick, libraft knows the log's oldest entry.

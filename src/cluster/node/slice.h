@@ -1,7 +1,7 @@
 /*
  * Time slices limit the work of one tick, because the node's thread also sends heartbeats and
- * votes. Each kind of work (applying, evaluating, reading) gets one slice per tick, handles at least
- * one item, and leaves the rest to the next tick.
+ * votes. Each kind of work (applying, evaluating, reading) gets one slice per tick, handles at
+ * least one item, and leaves the rest to the next tick.
  */
 #ifndef GB_CLUSTER_SLICE_H
 #define GB_CLUSTER_SLICE_H

@@ -352,7 +352,8 @@ static int visit_orphan(void *arg, struct goblin_slice key, const struct goblin_
     return 0;
 }
 
-/* Loads the archive, and keeps it if its last entry is also in the journal or directly before it. */
+/* Loads the archive, and keeps it if its last entry is also in the journal or directly before
+ * it. */
 static int load_archive(struct gb_journal *journal)
 {
     struct gb_archive *archive = &journal->archive;

@@ -107,7 +107,8 @@ static void promote_equals(struct gb_grpc_pages *pages, struct goblin_slice pref
     }
 }
 
-/* Takes the next request out of its queue. Returns false if it must stay there, or there is none. */
+/* Takes the next request out of its queue. Returns false if it must stay there, or there is
+ * none. */
 static bool admit_next(struct gb_grpc_pages *pages)
 {
     struct gb_grpc_page *first = TAILQ_FIRST(&pages->queues[GB_GRPC_PAGES_FIRST]);

@@ -25,7 +25,8 @@
 
 #define PAGE_KEYS 1024u
 /* A watch that waits for its first page gets a heartbeat after WAIT_MS, before its client gives the
- * node up. A page that found no memory, or an overloaded node, is requested again after RETRY_MS. */
+ * node up. A page that found no memory, or an overloaded node, is requested again after
+ * RETRY_MS. */
 #define WAIT_MS   1000
 #define RETRY_MS  50
 
