@@ -18,11 +18,11 @@
 
 #define READING_MAX      8u
 #define SHORT_PAGE_BYTES 4096u
-/* These fractions of the pool stay free for events: beside a full page, beside a short one, and
- * beside a watch's first short one. So slow clients do not hold up the watch of a small prefix. */
-#define FULL_MARGIN      10u
-#define SHORT_MARGIN     20u
-#define FIRST_MARGIN     40u
+#define EVENT_DIVISOR    40u /* pages leave at least this fraction of the pool for events */
+
+/* How many times the watches' present output must stay free beside a page. So slow clients leave
+ * memory for more watches, and do not hold up the watch of a small prefix. */
+enum margin { FIRST_MARGIN, SHORT_MARGIN, FULL_MARGIN };
 
 static struct gb_grpc_pages *pages_of(const struct gb_grpc_call *call)
 {
@@ -52,10 +52,11 @@ void gb_grpc_pages_cancel(struct gb_grpc_page *page)
 
 /* ---- memory -------------------------------------------------------------------------------- */
 
-static bool reserve(struct gb_grpc_page *page, size_t bytes, unsigned margin)
+static bool reserve(struct gb_grpc_page *page, size_t bytes, enum margin margin)
 {
     struct gb_loop *loop = page->call->loop;
-    uint64_t spare = gb_limits_budget(loop->limits) / margin;
+    uint64_t spare = gb_limits_budget(loop->limits) / EVENT_DIVISOR +
+                     margin * loop->limits->watch_bytes[GB_LIMITS_WATCH_OUTPUT];
     if (!gb_loop_begin_watch(loop, bytes + spare, GB_LIMITS_WATCH_OUTPUT)) {
         return false;
     }
