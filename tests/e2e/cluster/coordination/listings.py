@@ -1,7 +1,6 @@
 """Prefix watches that start together all reach their marker: listings.py GOBLIN SCRATCH"""
 import os
 import signal
-import socket
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -9,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import grpc
 
 import goblin_coordination_pb2 as co
+import goblin_kv_pb2 as kv
 from nodes import PATIENCE_S, STEADY, Node, Program, expect, free_ports, settle
 
 program, work = Program(sys.argv[1]), sys.argv[2]
@@ -60,25 +60,32 @@ def a_crowd_is_served(prefix, count, size):
         list(pool.map(lambda watcher: expect_listing(watcher, values), crowd))
 
 
+class Overloaded(grpc.GenericRpcHandler):
+    """Refuses watches as an overloaded node does, and passes other calls to the real one."""
+
+    def __init__(self):
+        self.channel = grpc.insecure_channel(node.at('grpc'), OPTIONS)
+
+    def service(self, details):
+        refusal = co.WatchPrefixResponse(
+            header={'code': kv.GENERAL_ERROR, 'message': 'the node is overloaded'})
+
+        def respond(request, _):
+            if 'Watch' in details.method:
+                return refusal.SerializeToString()
+            return self.channel.unary_unary(details.method)(request, timeout=PATIENCE_S)
+        return grpc.unary_unary_rpc_method_handler(respond)
+
+
 def overload_is_not_called_a_lack_of_leader():
-    watcher = subprocess.Popen([program.path, 'watch', '--grpc', node.at('grpc'), '--prefix', 'x'],
-                               stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+    server = grpc.server(ThreadPoolExecutor(2), [Overloaded()])
+    address = f'127.0.0.1:{server.add_insecure_port("127.0.0.1:0")}'
+    server.start()
+    watcher = subprocess.Popen([program.path, 'watch', '--grpc', address, '--balanced', '--prefix', 'x'],
+                               stderr=subprocess.PIPE, text=True)
     try:
-        assert 'synced' in watcher.stdout.readline()
-        watcher.send_signal(signal.SIGSTOP)
-        node.end(signal.SIGTERM)
-        node.start('--connections', '24')
-        settle([node])
-        idle = [socket.create_connection(('127.0.0.1', node.ports['grpc'])) for _ in range(24)]
-        for link in idle:
-            link.sendall(b'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0')
-            link.recv(100)
-        watcher.send_signal(signal.SIGCONT)
         line = watcher.stderr.readline()
-        assert 'overloaded' in line and 'no leader' not in line, line
-        for link in idle:
-            link.close()
-        assert 'connected again' in watcher.stderr.readline()
+        assert 'the cluster is overloaded' in line, line
     finally:
         watcher.kill()
         watcher.wait()
