@@ -197,7 +197,7 @@ static bool walk_until(struct goblin *store, int64_t target, uint64_t enough_byt
         if (walked) {
             continue;
         }
-        if (urgent || !had_limbo) {
+        if (urgent || (!had_limbo && atomic_load(&store->arena.limbo) == 0)) {
             break;
         }
         waits++;
