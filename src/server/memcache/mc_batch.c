@@ -15,6 +15,7 @@
  * writes, with only plain reads between them, and no write to a key that an earlier command has yet
  * to read. Only its last executed write can need a further request.
  */
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
@@ -259,8 +260,8 @@ static void on_batch_done(struct gb_transaction *transaction, const struct gb_kv
     struct gb_mc_session *session = transaction->arg;
     struct gb_mc_batch *batch = session->batch;
     int64_t waited_ms = session->mc_loop->loop->now_ms - batch->sent_ms;
-    bool timed_out =
-        response->status == GB_KV_EUNAVAILABLE && waited_ms >= GB_REPLICATED_TIMEOUT_MS / 2;
+    bool timed_out = (response->status == GB_KV_EUNAVAILABLE || response->status == -EBUSY) &&
+                     waited_ms >= GB_REPLICATED_TIMEOUT_MS / 2;
     batch->status = response->status;
     session->fenced_bytes = 0;
     if (response->status == GOBLIN_OK) {
