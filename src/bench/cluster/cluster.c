@@ -12,6 +12,7 @@
  *     http.c                           single HTTP requests to a Goblin node
  *     watchers.c                       the cost of prefix watches
  *     overload.c                       writes concurrent with many range reads and watches
+ *     scale.c, scale_*.c               the cases with much data: copies, watchers, routers
  *     rows.c, tables.c, plots.c        the results and reports
  */
 #include "bench/cluster/cluster.h"
@@ -22,6 +23,7 @@
 
 #include "base/explain.h"
 #include "base/json.h"
+#include "bench/cluster/scale.h"
 #include "bench/report/report_parts.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/scratch.h"
@@ -32,6 +34,7 @@ struct bench {
     char scratch[1024];
     struct gb_wan wan;
     struct gb_cbench_rows rows;
+    struct gb_scale_runs scale;
 };
 
 /* Finds the executable of each selected system. Returns -ENOENT if one is not installed. */
@@ -51,10 +54,14 @@ static int find_programs(struct bench *bench, struct goblin_error *error)
     return 0;
 }
 
-static int run_cases(struct gb_cbench_nodes *nodes, unsigned cases, struct gb_cbench_rows *rows,
+static int run_cases(struct gb_cbench_nodes *nodes, unsigned cases, struct bench *bench,
                      struct goblin_error *error)
 {
+    struct gb_cbench_rows *rows = &bench->rows;
     switch (nodes->event_case) {
+    case GB_CBENCH_WATCH_START:
+        gb_scale_measure(nodes, &bench->scale);
+        return 0;
     case GB_CBENCH_FAILOVER:
         return gb_cbench_failover(nodes, rows, error);
     case GB_CBENCH_OVERLOAD:
@@ -75,6 +82,7 @@ static int run_cases(struct gb_cbench_nodes *nodes, unsigned cases, struct gb_cb
 static int run_cluster(struct bench *bench, struct gb_cbench_nodes nodes, unsigned cases,
                        struct goblin_error *error)
 {
+    cases &= gb_cbench_cases_of(&bench->options, nodes.system_id);
     if (cases == 0 || !gb_cbench_has(bench->options.systems, nodes.system_id)) {
         return 0;
     }
@@ -86,7 +94,7 @@ static int run_cluster(struct bench *bench, struct gb_cbench_nodes nodes, unsign
     nodes.size_bytes = nodes.event_case == GB_CBENCH_MEMORY ? gb_cbench_memory_size(&bench->options)
                                                             : bench->options.size_bytes;
     int rc = gb_cbench_nodes_start(&nodes, error);
-    rc = rc < 0 ? rc : run_cases(&nodes, cases, &bench->rows, error);
+    rc = rc < 0 ? rc : run_cases(&nodes, cases, bench, error);
     gb_cbench_nodes_stop(&nodes);
     if (rc < 0) {
         gb_explain_wrap(error, "%s, %s", gb_cbench_system_names[nodes.system_id],
@@ -114,8 +122,7 @@ static int run_event_case(struct bench *bench, enum gb_cbench_topology topology,
         rc = run_cluster(bench, nodes, cases, error);
     }
     nodes.system_id = GB_CBENCH_ETCD;
-    unsigned etcd_cases = which < GB_CBENCH_STALL ? cases : 0;
-    rc = rc < 0 ? rc : run_cluster(bench, nodes, etcd_cases, error);
+    rc = rc < 0 ? rc : run_cluster(bench, nodes, cases, error);
     if (rc < 0) {
         gb_explain_wrap(error, "%s", gb_cbench_case_names[which]);
     }
@@ -135,8 +142,12 @@ static int run_topology(struct bench *bench, enum gb_cbench_topology topology,
     rc = rc < 0 ? rc : run_cluster(bench, nodes, cases & 1u << GB_CBENCH_LEADER_READ, error);
     nodes.system_id = GB_CBENCH_ETCD;
     rc = rc < 0 ? rc : run_cluster(bench, nodes, cases, error);
-    for (unsigned which = GB_CBENCH_FAILOVER; rc >= 0 && which < GB_CBENCH_CASES; which++) {
+    for (unsigned which = GB_CBENCH_FAILOVER; rc >= 0 && which < GB_CBENCH_WATCH_START; which++) {
         rc = run_event_case(bench, topology, which, error);
+    }
+    nodes.event_case = GB_CBENCH_WATCH_START;
+    for (nodes.system_id = 0; rc >= 0 && nodes.system_id < GB_CBENCH_SYSTEMS; nodes.system_id++) {
+        rc = run_cluster(bench, nodes, GB_CBENCH_SCALE_CASES, error);
     }
     return rc;
 }
@@ -227,6 +238,7 @@ static int write_json(const struct bench *bench, struct goblin_error *error)
     for (size_t i = 0; i < bench->rows.count; i++) {
         write_row(&json, &bench->rows.list[i]);
     }
+    gb_scale_write_json(&json, &bench->scale);
     gb_json_end(&json);
     int rc = gb_json_finish(&json);
     return fclose(file) == 0 && rc >= 0
@@ -238,12 +250,14 @@ static int write_json(const struct bench *bench, struct goblin_error *error)
 static int write_reports(const struct bench *bench, struct goblin_error *error)
 {
     gb_cbench_print_tables(stdout, &bench->options, &bench->rows);
+    gb_scale_print(stdout, &bench->scale);
     int rc = bench->options.json != NULL ? write_json(bench, error) : 0;
     FILE *file = rc < 0 ? NULL : gb_report_create(bench->options.out, "cluster.md", error);
     if (file == NULL) {
         return -EIO;
     }
     gb_cbench_print_tables(file, &bench->options, &bench->rows);
+    gb_scale_print(file, &bench->scale);
     rc = gb_report_finish(bench->options.out, file, "cluster.md", error);
     return rc < 0 ? rc : gb_cbench_draw_plots(bench->options.out, &bench->rows, error);
 }
@@ -268,7 +282,10 @@ int gb_cmd_cluster(int argc, char **argv)
     gb_interrupt_catch();
     bool ok = check_result(find_programs(&bench, &error), &error) &&
               check_result(run_all(&bench, &error), &error);
-    if (bench.rows.count > 0) { /* report partial results even after a failure */
+    for (size_t i = 0; i < bench.scale.count; i++) {
+        ok = check_result(bench.scale.list[i].status, &bench.scale.list[i].error) && ok;
+    }
+    if (bench.rows.count + bench.scale.count > 0) { /* report partial results after a failure */
         ok = check_result(write_reports(&bench, &error), &error) && ok;
     }
     free(bench.rows.list);

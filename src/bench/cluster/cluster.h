@@ -4,7 +4,7 @@
  *
  * Errors: a function with an `error` parameter describes every failure there.
  *
- * Threads: the main thread, in addition to those of wan.h, stall.c and overload.c.
+ * Threads: the main thread, in addition to those of wan.h, stall.c, overload.c and scale.h.
  */
 #ifndef GB_BENCH_CLUSTER_H
 #define GB_BENCH_CLUSTER_H
@@ -13,84 +13,21 @@
 
 #include <goblin/goblin.h>
 
+#include "bench/cluster/options.h"
 #include "bench/cluster/overload.h"
 #include "bench/cluster/wan.h"
 #include "bench/cluster/watchers.h"
 #include "bench/util/net_server.h"
 
 #define GB_CBENCH_VALUE_BYTES        1024u
-#define GB_CBENCH_MEMORY_VALUE_BYTES 4096u /* value size in the case `memory` */
+#define GB_CBENCH_MEMORY_VALUE_BYTES 4096u /* value size in the case `memory`; the longest */
 #define GB_CBENCH_LOW_WRITERS        4u
 #define GB_CBENCH_CLIENTS_MAX        1024u
-#define GB_CBENCH_STEPS_MAX          16u
 #define GB_CBENCH_PORT               7001u /* gRPC, for clients */
 #define GB_CBENCH_PEER_PORT          7002u
 #define GB_CBENCH_HTTP_PORT          7003u
 
 int gb_cmd_cluster(int argc, char **argv);
-
-/* ---- options ------------------------------------------------------------------------------- */
-
-enum gb_cbench_system_id { GB_CBENCH_GOBLIN, GB_CBENCH_ETCD, GB_CBENCH_SYSTEMS };
-enum gb_cbench_topology { GB_CBENCH_CROSS_DC, GB_CBENCH_SAME_DC, GB_CBENCH_TOPOLOGIES };
-enum gb_cbench_pressure { GB_CBENCH_EXTREME, GB_CBENCH_LOW, GB_CBENCH_PRESSURES };
-enum gb_cbench_case {
-    GB_CBENCH_WRITE,
-    GB_CBENCH_LEADER_READ,
-    GB_CBENCH_FOLLOWER_READ,
-    GB_CBENCH_READ_EXISTING, /* this case and the next mix reads with writes */
-    GB_CBENCH_READ_ABSENT,
-    GB_CBENCH_DELETE,
-    GB_CBENCH_FAILOVER, /* from here on, a case runs only on request, on a fresh cluster */
-    GB_CBENCH_OVERLOAD,
-    GB_CBENCH_STALL, /* from here on, a case runs only on Goblin */
-    GB_CBENCH_MEMORY,
-    GB_CBENCH_WATCHERS,
-    GB_CBENCH_CASES,
-};
-#define GB_CBENCH_STEADY_CASES ((1u << GB_CBENCH_FAILOVER) - 1)
-
-enum gb_cbench_mode { GB_CBENCH_NO_READ, GB_CBENCH_LEASE, GB_CBENCH_QUORUM, GB_CBENCH_STALE };
-
-/* Names, indexed by the enums above. Each list ends with NULL. */
-extern const char *const gb_cbench_system_names[];
-extern const char *const gb_cbench_topology_names[];
-extern const char *const gb_cbench_pressure_names[];
-extern const char *const gb_cbench_case_names[];
-extern const char *const gb_cbench_mode_names[];
-
-struct gb_cbench_options {
-    const char *dir;
-    const char *out;
-    const char *json;
-    const char *programs[GB_CBENCH_SYSTEMS];
-    unsigned systems; /* this and the next three: masks with one bit per selected enum value */
-    unsigned topologies;
-    unsigned pressures;
-    unsigned cases;
-    unsigned clients[GB_CBENCH_STEPS_MAX]; /* client counts at extreme pressure, ascending */
-    size_t step_count;
-    uint64_t nodes;
-    uint64_t keys;
-    uint64_t memory_bytes;
-    uint64_t size_bytes;
-    uint64_t kills;
-    uint64_t watchers;
-    double overfill;
-    double duration_s;
-    double round_trip_ms;
-    bool retry_identity;
-};
-
-/* Returns whether bit `which` is set in the mask `chosen`. */
-static inline bool gb_cbench_has(unsigned chosen, unsigned which)
-{
-    return (chosen >> which & 1) != 0;
-}
-
-/* Parses the command line. Returns 0, 1 after printing the help, or -EINVAL. */
-int gb_cbench_options_parse(struct gb_cbench_options *options, int argc, char **argv,
-                            struct goblin_error *error);
 
 /* ---- systems ------------------------------------------------------------------------------- */
 
@@ -118,6 +55,7 @@ struct gb_cbench_system {
     uint64_t (*term)(unsigned id);
     struct gb_cbench_prefix_rpc range;
     struct gb_cbench_prefix_rpc watch;
+    const struct gb_scale_driver *scale;
 
     /* Connects to one node, or returns NULL if out of memory. close() ends pending requests. */
     void *(*connect)(const struct gb_cbench_options *options, const char *address);
@@ -141,7 +79,7 @@ struct gb_cbench_nodes {
     enum gb_cbench_system_id system_id;
     enum gb_cbench_topology topology;
     enum gb_cbench_mode leader_reads;
-    enum gb_cbench_case event_case; /* the one case to run; 0: the steady-load cases */
+    enum gb_cbench_case event_case; /* the one case to run, or the first of its group */
     struct gb_cbench_watches watches;
     uint64_t size_bytes;
     const char *program;
@@ -182,6 +120,9 @@ void gb_cbench_nodes_stop(struct gb_cbench_nodes *nodes);
  * of the raw response in `response`, or -EIO. */
 int gb_cbench_http(unsigned id, const char *request, struct goblin_slice body,
                    char response[GB_CBENCH_RESPONSE_TEXT], struct goblin_error *error);
+/* Returns the sum of the series `name` in the /metrics of node `id`, which may be etcd. That is 0
+ * if there are none, and NaN if the node does not respond. */
+double gb_cbench_http_metric(unsigned id, const char *name);
 /* Waits until node `id` has applied every write that was acknowledged before this call. */
 int gb_cbench_http_wait_applied(const struct gb_cbench_nodes *nodes, unsigned id,
                                 struct goblin_error *error);

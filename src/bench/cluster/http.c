@@ -1,6 +1,7 @@
-/* Single, blocking HTTP requests to a Goblin node. */
+/* Single, blocking HTTP requests to a node. */
 #include <arpa/inet.h>
 #include <errno.h>
+#include <math.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -14,6 +15,7 @@
 /* The timeout of each send and receive. */
 #define SOCKET_TIMEOUT_S    60
 #define CATCH_UP_TIMEOUT_NS (600 * INT64_C(1000000000)) /* how long a node may take to catch up */
+#define METRICS_BYTES       (1u << 20)
 
 static bool send_all(int fd, const void *bytes, size_t len)
 {
@@ -27,17 +29,17 @@ static bool send_all(int fd, const void *bytes, size_t len)
     return true;
 }
 
-int gb_cbench_http(unsigned id, const char *request, struct goblin_slice body,
-                   char response[GB_CBENCH_RESPONSE_TEXT], struct goblin_error *error)
+/* Uses HTTP/1.0, so that the response is not chunked. */
+static int exchange(unsigned id, const char *request, struct goblin_slice body, char *response,
+                    size_t capacity, struct goblin_error *error)
 {
-    static const char version[] = "HTTP/1.1 ";
     const struct timeval timeout = {.tv_sec = SOCKET_TIMEOUT_S};
     const struct sockaddr_in address = {.sin_family = AF_INET,
                                         .sin_port = htons(GB_CBENCH_HTTP_PORT),
                                         .sin_addr.s_addr = htonl(GB_WAN_NETWORK + id + 1)};
     char head[256];
     (void)snprintf(head, sizeof(head),
-                   "%s HTTP/1.1\r\nHost: node\r\nConnection: close\r\nContent-Length: %zu\r\n\r\n",
+                   "%s HTTP/1.0\r\nHost: node\r\nConnection: close\r\nContent-Length: %zu\r\n\r\n",
                    request, body.len);
     ssize_t len = -1;
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -48,17 +50,42 @@ int gb_cbench_http(unsigned id, const char *request, struct goblin_slice body,
         /* Ignore a send error: the node may reject the request early, and its response is more
          * informative. */
         (void)send_all(fd, body.data, body.len);
-        len = recv(fd, response, GB_CBENCH_RESPONSE_TEXT - 1, MSG_WAITALL);
+        len = recv(fd, response, capacity - 1, MSG_WAITALL);
     }
     const char *why = len < 0 ? strerror(errno) : "the answer is not HTTP";
     if (fd >= 0) {
         (void)close(fd);
     }
     response[len > 0 ? len : 0] = '\0';
-    if (!gb_has_prefix(response, version)) {
+    if (!gb_has_prefix(response, "HTTP/1.")) {
         return gb_explain_fail(error, -EIO, "%s at node %u: %s", request, id, why);
     }
-    return (uint16_t)strtoul(response + strlen(version), NULL, 10);
+    return (uint16_t)strtoul(response + strcspn(response, " "), NULL, 10);
+}
+
+int gb_cbench_http(unsigned id, const char *request, struct goblin_slice body,
+                   char response[GB_CBENCH_RESPONSE_TEXT], struct goblin_error *error)
+{
+    return exchange(id, request, body, response, GB_CBENCH_RESPONSE_TEXT, error);
+}
+
+double gb_cbench_http_metric(unsigned id, const char *name)
+{
+    struct goblin_error error;
+    char *text = malloc(METRICS_BYTES);
+    size_t len = strlen(name);
+    double total = NAN;
+    if (text != NULL && exchange(id, "GET /metrics", (struct goblin_slice){NULL, 0}, text,
+                                 METRICS_BYTES, &error) == 200) {
+        total = 0;
+        for (const char *at = text; (at = strstr(at + 1, name)) != NULL;) {
+            if (at[-1] == '\n' && (at[len] == ' ' || at[len] == '{')) {
+                total += strtod(at + strcspn(at, " "), NULL);
+            }
+        }
+    }
+    free(text);
+    return total;
 }
 
 int gb_cbench_http_wait_applied(const struct gb_cbench_nodes *nodes, unsigned id,

@@ -5,14 +5,24 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/bits.h"
 #include "base/clock.h"
-#include "bench/cluster/cluster.h"
+#include "base/explain.h"
+#include "bench/cluster/scale.h"
 #include "client/channel.h"
 #include "generated/etcd.pb-c.h"
 
 #define STATUS_TIMEOUT_NS 2000000000
+#define RETAINED_ENTRIES  5000u /* that etcd keeps in its log at a snapshot */
 
 static const char *const metadata[] = {"grpc-timeout", "10000m", NULL};
+
+/* Returns the entries between two snapshots in the scale cases. From 2 million keys on, that is
+ * etcd's default. */
+static unsigned snapshot_entries(const struct gb_cbench_options *options)
+{
+    return (unsigned)gb_min(options->keys / 20 + 1, 100000);
+}
 
 static int prepare(const struct gb_cbench_nodes *nodes, unsigned id, struct gb_net_argv *argv,
                    struct goblin_error *error)
@@ -39,6 +49,11 @@ static int prepare(const struct gb_cbench_nodes *nodes, unsigned id, struct gb_n
     gb_net_argv_add(argv, "--quota-backend-bytes=8589934592");
     gb_net_argv_add(argv, "--logger=zap");
     gb_net_argv_add(argv, "--log-level=error");
+    if (nodes->event_case == GB_CBENCH_WATCH_START) {
+        gb_net_argv_add(argv, "--snapshot-count=%u", snapshot_entries(nodes->options));
+        gb_net_argv_add(argv, "--listen-metrics-urls=http://%s",
+                        gb_cbench_address(address, id, GB_CBENCH_HTTP_PORT));
+    }
     return 0;
 }
 
@@ -225,6 +240,30 @@ static void on_end(struct gb_channel_call *attempt)
     free(call);
 }
 
+static int start_call(void *channel, struct gb_cbench_request *request, const char *path,
+                      const ProtobufCMessage *message)
+{
+    size_t size = gb_rpc_encoded_bytes(message);
+    struct call *call = malloc(sizeof(*call) + size);
+    if (call == NULL) {
+        return -ENOMEM;
+    }
+    *call = (struct call){
+        .call = {.path = path,
+                 .request = {call->body, size},
+                 .on_message = on_message,
+                 .on_end = on_end},
+        .request = request,
+        .status = -EPROTO,
+    };
+    gb_rpc_encode(message, call->body);
+    if (!gb_channel_start(channel, &call->call, metadata)) {
+        free(call);
+        return -ECONNRESET;
+    }
+    return 0;
+}
+
 static int submit(void *channel, struct gb_cbench_request *request)
 {
     static const char *const paths[] = {
@@ -237,26 +276,177 @@ static int submit(void *channel, struct gb_cbench_request *request)
     message.key = gb_rpc_bytes(request->key);
     message.value = gb_rpc_bytes(request->value);
     message.serializable = request->verb == GB_CBENCH_GET_STALE;
-    size_t size = gb_rpc_encoded_bytes(&message.base);
-    struct call *call = malloc(sizeof(*call) + size);
-    if (call == NULL) {
-        return -ENOMEM;
-    }
-    *call = (struct call){
-        .call = {.path = paths[request->verb],
-                 .request = {call->body, size},
-                 .on_message = on_message,
-                 .on_end = on_end},
-        .request = request,
-        .status = -EPROTO,
-    };
-    gb_rpc_encode(&message.base, call->body);
-    if (!gb_channel_start(channel, &call->call, metadata)) {
-        free(call);
-        return -ECONNRESET;
-    }
-    return 0;
+    return start_call(channel, request, paths[request->verb], &message.base);
 }
+
+/* ---- the scale cases ----------------------------------------------------------------------- */
+
+static int put_batch(void *channel, struct gb_cbench_request *request, size_t count)
+{
+    Etcd__Request requests[GB_SCALE_BATCH_KEYS];
+    Etcd__TxnRequest__Op ops[GB_SCALE_BATCH_KEYS];
+    Etcd__TxnRequest__Op *list[GB_SCALE_BATCH_KEYS];
+    for (size_t i = 0; i < count; i++) {
+        etcd__request__init(&requests[i]);
+        requests[i].key = gb_rpc_bytes(gb_scale_part(request->key, i, count));
+        requests[i].value = gb_rpc_bytes(gb_scale_part(request->value, i, count));
+        etcd__txn_request__op__init(&ops[i]);
+        ops[i].put = &requests[i];
+        list[i] = &ops[i];
+    }
+    Etcd__TxnRequest transaction = ETCD__TXN_REQUEST__INIT;
+    transaction.n_success = count;
+    transaction.success = list;
+    return start_call(channel, request, "/etcdserverpb.KV/Txn", &transaction.base);
+}
+
+/* A call that its caller waits for. */
+struct blocking_call {
+    struct gb_channel_call call;
+    unsigned char body[GB_CBENCH_PREFIX_REQUEST];
+    uint64_t received_bytes;
+    struct gb_scale_watch *watch;      /* this and the rest: only for sync_prefix */
+    int64_t revision;                  /* of the first page */
+    char next[GB_CBENCH_KEY_TEXT + 1]; /* the last key and a zero byte: the next page's start */
+    bool more;
+};
+
+/* Runs a call to its end, or a watch until it is created. Returns whether that succeeded. */
+static bool run_call(struct gb_channel *channel, struct blocking_call *blocking,
+                     const ProtobufCMessage *message, int64_t until_ns, struct goblin_error *error)
+{
+    struct gb_channel_call *call = &blocking->call;
+    gb_rpc_encode(message, blocking->body);
+    call->request = (struct goblin_slice){blocking->body, gb_rpc_encoded_bytes(message)};
+    call->on_end = on_status_end;
+    (void)gb_channel_start(channel, call, (const char *const[]){NULL});
+    while (call->connection != NULL) {
+        if (call->long_lived && blocking->watch->synced_ns != 0) {
+            return true;
+        }
+        if (gb_scale_is_late(until_ns)) {
+            gb_channel_drop(channel, "not finished within --timeout");
+        } else {
+            gb_channel_poll(channel, 1, 500);
+        }
+    }
+    if (call->status != GB_RPC_OK) {
+        gb_explain_set(error, "%s: %s", call->path, call->text);
+    }
+    return call->status == GB_RPC_OK;
+}
+
+static void count_bytes(struct gb_channel_call *call, struct goblin_slice bytes)
+{
+    ((struct blocking_call *)call)->received_bytes += bytes.len;
+}
+
+/* Makes one call to node `id`. Returns the length of its responses, or 0 if it failed. */
+static uint64_t call_node(unsigned id, const char *path, const char *key, int64_t until_ns,
+                          struct goblin_error *error)
+{
+    char address[GB_CBENCH_ADDRESS_TEXT];
+    struct gb_channel channel;
+    struct blocking_call blocking = {.call = {.path = path, .on_message = count_bytes}};
+    Etcd__Request request = ETCD__REQUEST__INIT;
+    request.key = gb_rpc_text(key);
+    gb_channel_init(&channel, gb_cbench_address(address, id, GB_CBENCH_PORT), NULL);
+    bool ok = run_call(&channel, &blocking, &request.base, until_ns, error);
+    gb_channel_drop(&channel, "closed");
+    return ok ? blocking.received_bytes : 0;
+}
+
+static bool is_current(unsigned id)
+{
+    struct goblin_error error;
+    return call_node(id, "/etcdserverpb.KV/Range", "absent", gb_now_ns() + STATUS_TIMEOUT_NS,
+                     &error) > 0;
+}
+
+/* A member cannot return without its data, so this writes until the log no longer reaches it. */
+static int force_copy(struct gb_scale_run *run, unsigned id)
+{
+    (void)id;
+    struct gb_scale_writer writer = {.in_flight_max = 256};
+    writer.keys =
+        snapshot_entries(run->nodes->options) + RETAINED_ENTRIES + 2 * writer.in_flight_max;
+    return gb_scale_writer_run(&writer, run);
+}
+
+static int backup(struct gb_scale_run *run, uint64_t *bytes)
+{
+    *bytes += call_node(run->nodes->leader, "/etcdserverpb.Maintenance/Snapshot", "",
+                        gb_scale_deadline(run), &run->error);
+    return *bytes > 0 ? 0 : -EIO;
+}
+
+static void on_page(struct gb_channel_call *call, struct goblin_slice bytes)
+{
+    struct blocking_call *blocking = (struct blocking_call *)call;
+    struct gb_rpc_arena arena;
+    gb_rpc_arena_init(&arena, bytes.len);
+    const Etcd__RangeResponse *page =
+        gb_rpc_decode(&arena, &etcd__range_response__descriptor, bytes);
+    if (page != NULL && page->header != NULL) {
+        blocking->more = page->more;
+        blocking->revision = blocking->revision != 0 ? blocking->revision : page->header->revision;
+        for (size_t i = 0; i < page->n_kvs; i++) {
+            struct goblin_slice key = gb_rpc_slice(page->kvs[i]->key);
+            gb_scale_digest_add(&blocking->watch->received, key, page->kvs[i]->value.len);
+            memcpy(blocking->next, key.data, gb_min(key.len, GB_CBENCH_KEY_TEXT));
+        }
+    }
+    gb_rpc_arena_fini(&arena);
+}
+
+static void on_watch_message(struct gb_channel_call *call, struct goblin_slice bytes)
+{
+    bool created = false;
+    if (count_events(bytes, &created) >= 0 && created) {
+        ((struct blocking_call *)call)->watch->synced_ns = gb_now_ns();
+    }
+}
+
+/* Reads the prefix in pages of one revision, and watches it from the next. */
+static void sync_prefix(struct gb_scale_watch *watch)
+{
+    const char end[] = {watch->prefix[0], (char)(watch->prefix[1] + 1), '\0'};
+    struct blocking_call blocking = {.watch = watch};
+    Etcd__Request request = ETCD__REQUEST__INIT;
+    request.key = gb_rpc_text(watch->prefix);
+    request.value = gb_rpc_text(end);
+    request.limit = GB_CBENCH_PAGE_KEYS;
+    do {
+        blocking.call =
+            (struct gb_channel_call){.path = gb_cbench_etcd.range.path, .on_message = on_page};
+        blocking.more = false;
+        if (!run_call(watch->connection, &blocking, &request.base, watch->until_ns,
+                      &watch->error)) {
+            return;
+        }
+        request.key = gb_rpc_bytes((struct goblin_slice){blocking.next, sizeof(blocking.next)});
+        request.revision = blocking.revision;
+    } while (blocking.more);
+    request.key = gb_rpc_text(watch->prefix);
+    request.limit = blocking.revision + 1;
+    request.revision = 0;
+    Etcd__WatchRequest creation = ETCD__WATCH_REQUEST__INIT;
+    creation.create_request = &request;
+    blocking.call = (struct gb_channel_call){
+        .path = gb_cbench_etcd.watch.path, .long_lived = true, .on_message = on_watch_message};
+    (void)run_call(watch->connection, &blocking, &creation.base, watch->until_ns, &watch->error);
+    gb_channel_cancel(&blocking.call);
+}
+
+static const struct gb_scale_driver scale_driver = {
+    .put_batch = put_batch,
+    .is_current = is_current,
+    .force_copy = force_copy,
+    .backup = backup,
+    .sync = sync_prefix,
+    .copy_begun_metric = "etcd_network_snapshot_receive_inflights_total",
+    .copies_metric = "etcd_network_snapshot_receive_success",
+};
 
 const struct gb_cbench_system gb_cbench_etcd = {
     .prepare = prepare,
@@ -264,6 +454,7 @@ const struct gb_cbench_system gb_cbench_etcd = {
     .term = get_term,
     .range = {"/etcdserverpb.KV/Range", encode_range, count_entries},
     .watch = {"/etcdserverpb.Watch/Watch", encode_watch, count_events},
+    .scale = &scale_driver,
     .connect = connect_to,
     .submit = submit,
     .poll = poll_channel,

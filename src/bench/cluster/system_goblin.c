@@ -3,16 +3,21 @@
  * libgoblin-client.
  */
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
+#include <poll.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #include <goblin-client.h>
 
 #include "base/bits.h"
+#include "base/clock.h"
 #include "base/explain.h"
-#include "bench/cluster/cluster.h"
+#include "bench/cluster/scale.h"
 #include "bench/util/process.h"
+#include "bench/util/scratch.h"
 #include "generated/goblin_coordination.pb-c.h"
 #include "rpc/message.h"
 
@@ -58,7 +63,13 @@ static int prepare(const struct gb_cbench_nodes *nodes, unsigned id, struct gb_n
     gb_net_argv_add(argv, "--grpc=%s", gb_cbench_address(grpc, id, GB_CBENCH_PORT));
     gb_net_argv_add(argv, "--memory=%" PRIu64, memory_bytes);
     gb_net_argv_add(argv, "--leader-reads=%s", gb_cbench_mode_names[nodes->leader_reads]);
-    gb_net_argv_add(argv, "--threads=1"); /* all load arrives over one connection */
+    if (nodes->event_case == GB_CBENCH_WATCH_START) {
+        char memcache[GB_CBENCH_ADDRESS_TEXT];
+        gb_net_argv_add(argv, "--memcache=%s",
+                        gb_cbench_address(memcache, id, GB_SCALE_MEMCACHE_PORT));
+    } else {
+        gb_net_argv_add(argv, "--threads=1"); /* all load arrives over one connection */
+    }
     gb_net_argv_add(argv, "--peer-plain");
     if (network_bytes > 0) {
         gb_net_argv_add(argv, "--network-memory=%" PRIu64, network_bytes);
@@ -193,12 +204,127 @@ static void close_client(void *client)
     goblin_client_close(client);
 }
 
+/* ---- the scale cases ----------------------------------------------------------------------- */
+
+static int put_batch(void *client, struct gb_cbench_request *request, size_t count)
+{
+    struct goblin_client_op ops[GB_SCALE_BATCH_KEYS];
+    for (size_t i = 0; i < count; i++) {
+        ops[i] = (struct goblin_client_op){.kind = GOBLIN_CLIENT_PUT,
+                                           .key = gb_scale_part(request->key, i, count),
+                                           .value = gb_scale_part(request->value, i, count)};
+    }
+    const struct goblin_client_request batch = {.ops = ops, .op_count = count};
+    return goblin_client_submit(client, &batch, on_response, request);
+}
+
+static bool is_current(unsigned id)
+{
+    const struct goblin_slice empty = {NULL, 0};
+    char response[GB_CBENCH_RESPONSE_TEXT];
+    struct goblin_error error;
+    return gb_cbench_http(id, "GET /readyz", empty, response, &error) == 200 &&
+           gb_cbench_http(id, "GET /absent", empty, response, &error) == 404;
+}
+
+static int force_copy(struct gb_scale_run *run, unsigned id)
+{
+    char store[PATH_MAX + 16];
+    (void)snprintf(store, sizeof(store), "%s/data/data", run->nodes->servers[id].dir);
+    int rc = gb_scratch_remove(store);
+    return rc < 0 ? gb_explain_fail(&run->error, rc, "cannot remove the data of node %u", id) : 0;
+}
+
+/* Counts and discards the bytes of `fd`. Returns whether they ended in time. */
+static bool drain(int fd, int64_t until_ns, uint64_t *bytes)
+{
+    char buffer[64 * GB_KIB];
+    while (!gb_scale_is_late(until_ns)) {
+        if (poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, 100) > 0) {
+            ssize_t len = read(fd, buffer, sizeof(buffer));
+            if (len <= 0) {
+                return len == 0;
+            }
+            *bytes += (uint64_t)len;
+        }
+    }
+    return false;
+}
+
+static int backup(struct gb_scale_run *run, uint64_t *bytes)
+{
+    char address[GB_CBENCH_ADDRESS_TEXT];
+    struct gb_net_argv argv = {0};
+    int ends[2];
+    pid_t pid = 0;
+    gb_net_argv_add(&argv, "%s", run->nodes->program);
+    gb_net_argv_add(&argv, "cluster");
+    gb_net_argv_add(&argv, "backup");
+    gb_net_argv_add(&argv, "-");
+    gb_net_argv_add(&argv, "--server=%s",
+                    gb_cbench_address(address, run->nodes->leader, GB_CBENCH_HTTP_PORT));
+    if (pipe2(ends, O_CLOEXEC) < 0) {
+        return gb_explain_fail(&run->error, -EIO, "pipe: %s", strerror(errno));
+    }
+    const struct gb_process process = {
+        .arguments = argv.words, .variable = "no_proxy=*", .out = ends[1]};
+    int rc = gb_process_start(&process, &pid);
+    (void)close(ends[1]);
+    bool is_late = rc == 0 && !drain(ends[0], gb_scale_deadline(run), bytes);
+    if (is_late) {
+        (void)kill(pid, SIGKILL);
+    }
+    (void)close(ends[0]);
+    if (rc < 0 || gb_process_wait(pid) != 0) {
+        return gb_explain_fail(&run->error, -EIO, "goblin cluster backup %s",
+                               is_late ? "did not end within --timeout" : "failed");
+    }
+    return 0;
+}
+
+static void on_watch_event(void *arg, const struct goblin_client_event *event)
+{
+    struct gb_scale_watch *watch = arg;
+    if (event->status == GOBLIN_CLIENT_SYNCED) {
+        watch->synced_ns = gb_now_ns();
+    } else if (event->status < 0) {
+        gb_explain_set(&watch->error, "%s", goblin_client_strerror(event->status));
+    } else {
+        gb_scale_digest_add(&watch->received, event->key, event->value.len);
+    }
+}
+
+static void sync_prefix(struct gb_scale_watch *watch)
+{
+    const struct goblin_client_prefix prefix = {.prefix = {watch->prefix, strlen(watch->prefix)}};
+    struct goblin_client_watch *handle = NULL; /* freed with the client */
+    int rc = goblin_client_watch_prefix(&handle, watch->connection, &prefix, on_watch_event, watch);
+    if (rc < 0) {
+        gb_explain_set(&watch->error, "%s", goblin_client_strerror(rc));
+    }
+    while (watch->synced_ns == 0 && watch->error.text[0] == '\0' &&
+           !gb_scale_is_late(watch->until_ns)) {
+        poll_client(watch->connection, 500);
+    }
+}
+
+static const struct gb_scale_driver scale_driver = {
+    .put_batch = put_batch,
+    .is_current = is_current,
+    .force_copy = force_copy,
+    .backup = backup,
+    .sync = sync_prefix,
+    .copy_begun_metric = "goblin_cluster_copy_received_bytes_total",
+    .copies_metric = "goblin_cluster_copies_total",
+};
+
 const struct gb_cbench_system gb_cbench_goblin = {
     .prepare = prepare,
     .find_leader = find_leader,
     .term = get_term,
     .range = {"/goblin.v1.Coordination/Range", encode_range, count_entries},
     .watch = {"/goblin.v1.Coordination/WatchPrefix", encode_watch, count_events},
+    .scale = &scale_driver,
     .connect = connect_to,
     .submit = submit,
     .poll = poll_client,

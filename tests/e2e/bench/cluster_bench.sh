@@ -17,7 +17,7 @@ ends_with() { # exit code, part of the message, flags...
 # The benchmark's errors when a stall has caused an election or used up a whole measurement.
 disturbed='the leader keeps changing|a watch was interrupted|answered with status 503'
 disturbed+='|: 0 answers were wrong and [1-9]|no node could serve the request in time|may or may not have been'
-disturbed+='|etcdserver: (leader changed|no leader|request timed out)'
+disturbed+='|etcdserver: (leader changed|no leader|request timed out)|too short to measure'
 
 # Runs the benchmark into NAME.json and NAME.printed. A disturbed run is repeated at most twice, and
 # the last one is checked like any other.
@@ -44,6 +44,8 @@ ends_with 2 '"moon" is unknown' --dir "$work" --topology cross-dc,moon
 ends_with 2 'rising numbers' --dir "$work" --clients 8,4
 ends_with 2 'need the system goblin' --dir "$work" --systems etcd --cases stall
 ends_with 2 'need the system goblin' --dir "$work" --systems etcd --cases watchers
+ends_with 2 'need the system goblin' --dir "$work" --systems etcd --cases routers
+ends_with 2 'run the others separately' --dir "$work" --cases write,copy
 ends_with 1 'is not installed' --dir "$work" --etcd "$work/none"
 
 { [ -w /dev/net/tun ] && unshare -rn true; } || skip 'no network namespaces or TUN devices'
@@ -128,4 +130,43 @@ for row in rows:
     assert row['max_ms'] >= row['p50_ms'] > 0 and row['rss_peak_bytes'] > 0, row
     # No follower stands for election this early, so a shorter time means that no leader died.
     assert row['max_ms'] > 300 if row['case'] == 'failover' else row['qps'] > 0, row
+PYTHON
+
+# A scale case that fails is reported, and the next one still runs.
+cat >"$work/empty-backup" <<SCRIPT
+#!/bin/sh
+[ "\$2" = backup ] || exec "$GOBLIN" "\$@"
+SCRIPT
+chmod +x "$work/empty-backup"
+ends_with 1 'the backup has only 0 bytes' "${small[@]}" --systems goblin --cases backup,restart \
+    --goblin "$work/empty-backup" --duration 0.05 --down 0 --rate 200
+grep -q '| backup | FAILED | the backup has only' "$work/cluster.md"
+grep -q '| restart | restarted_nodes | 3 |' "$work/cluster.md"
+
+cases=watch-start,backup,copy,idle-copy,restart
+have haproxy 'the case routers' && have nutcracker 'the case routers' && cases=scale
+measure scale False --dir "$work/scratch" --out "$work" --cases "$cases" --keys 40000 \
+    --duration 0.2 --down 0.2 --rate 200
+cmp "$work/scale.printed" "$work/cluster.md"
+[ -z "$(ls -A "$work/scratch")" ]
+/usr/bin/python3 - "$work/scale.json" "$cases" <<'PYTHON'
+import json
+import sys
+
+with open(sys.argv[1], encoding='utf-8') as file:
+    rows = {(row['system'], row['case']): row for row in json.load(file)}
+assert not any('error' in row for row in rows.values()), rows
+for system in 'goblin', 'etcd':
+    row = rows[system, 'watch-start']
+    assert row['distinct_synced'] == row['shared_synced'] == 200, row
+    assert row['distinct_keys'] > 100 * row['shared_keys'] > 0, row
+    for row in rows[system, 'backup'], rows[system, 'copy']:
+        assert row['during_writes'] > 0 and row['p50_ratio'] > 0 and row['objects_per_s'] > 0, row
+    row = rows[system, 'restart']
+    assert row['restarted_nodes'] == 3 and row['catch_up_max_s'] > 0, row
+    assert 0 < row['writes_per_s'] < 210, row
+assert rows['goblin', 'restart']['full_copies'] == 0, rows
+assert rows['goblin', 'watch-start']['distinct_reads_ratio'] > 0, rows
+assert 0 < rows['goblin', 'idle-copy']['resident_share'] < 1, rows
+assert sys.argv[2] != 'scale' or rows['goblin', 'routers']['sets_ratio'] > 0, rows
 PYTHON
