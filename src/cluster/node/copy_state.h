@@ -21,8 +21,9 @@ struct gb_export {
     bool with_log; /* the stream includes the log's effects */
     /* With `with_log`, the last entry included so far. Otherwise the applied index at the start. */
     uint64_t index;
-    struct gb_outbuf
-        rewritten; /* hashes of the keys that got long values since the last job began */
+    unsigned gentle_jobs; /* so many more jobs make way for writes */
+    /* Hashes of the keys that got long values since the last job began. */
+    struct gb_outbuf rewritten;
 
     /* While the job runs, it owns these, except for the constant walk.piece_bytes. */
     struct gb_store_walk walk;

@@ -23,6 +23,10 @@
 
 /* Far more than are put while a chunk is on its way. */
 #define REWRITTEN_BYTES_MAX 65536u
+/* The journal's syncs queue behind a job's reads in the drive. So for GENTLE_JOBS jobs after a
+ * write, only GENTLE_READS are in flight. */
+#define GENTLE_JOBS         8u
+#define GENTLE_READS        8u
 
 void gb_export_end(struct gb_node *node, struct gb_export *export)
 {
@@ -52,10 +56,11 @@ bool gb_export_begin(struct gb_node *node, struct gb_export *export,
     return true;
 }
 
-/* ---- long values that change between their pieces ------------------------------------------- */
+/* ---- changes during the export -------------------------------------------------------------- */
 
 void gb_export_changed(struct gb_export *export, const struct gb_effect *effect)
 {
+    export->gentle_jobs = GENTLE_JOBS;
     bool puts = effect->kind == GB_EFFECT_PUT || gb_effect_is_partial(effect);
     if (export->state != GB_EXPORT_NONE && puts && effect->info.size > export->walk.piece_bytes) {
         export->rewritten.failed |= export->rewritten.len == REWRITTEN_BYTES_MAX;
@@ -92,6 +97,8 @@ bool gb_export_advance(struct gb_node *node, struct gb_export *export)
 {
     if (export->state == GB_EXPORT_IDLE) {
         drop_rewritten_value(export);
+        export->walk.reads_max = export->gentle_jobs > 0 ? GENTLE_READS : GB_BULK_ITEMS_MAX;
+        export->gentle_jobs -= export->gentle_jobs > 0;
         export->state = GB_EXPORT_READING;
         gb_jobs_start(node, export->job);
     }

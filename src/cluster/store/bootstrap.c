@@ -61,7 +61,8 @@ static int replay_journal(struct gb_journal *journal, struct gb_data *data, bool
 /* Reads every value in the store, and counts those that are damaged. */
 static int count_damaged(struct gb_data *data, uint64_t *damaged)
 {
-    struct gb_store_walk walk = {.piece_bytes = READ_BYTES, .sections = 1};
+    struct gb_store_walk walk = {
+        .piece_bytes = READ_BYTES, .sections = 1, .reads_max = GB_BULK_ITEMS_MAX};
     struct gb_bulk bulk = {.store = data->store};
     struct gb_outbuf values = {.data = NULL};
     int rc = 0;

@@ -71,7 +71,7 @@ static size_t plan_reads(const struct gb_store_walk *walk, struct gb_bulk_item *
     struct gb_inbuf in = unread_keys(walk);
     uint64_t total = 0;
     size_t count = 0;
-    while (count < GB_BULK_ITEMS_MAX && in.left > 0) {
+    while (count < walk->reads_max && in.left > 0) {
         const struct goblin_slice key = gb_codec_get_sized(&in);
         uint64_t size = gb_codec_get(&in, 8);
         total += key.len + size;

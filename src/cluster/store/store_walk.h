@@ -14,11 +14,12 @@
 
 #include "cluster/store/bulk.h"
 
-/* Zero it and set the first three fields. Free `keys` afterwards. */
+/* Zero it and set the first four fields. Free `keys` afterwards. */
 struct gb_store_walk {
     size_t piece_bytes; /* a longer value is read as PIECEs of this length */
     unsigned sections;  /* at least 1 */
     unsigned section;   /* the earlier ones are complete */
+    size_t reads_max;   /* in one step, up to GB_BULK_ITEMS_MAX */
 
     uint64_t cursor;
     /* The last keys found, each with its length and its object's size. Those from keys_at on are
