@@ -31,10 +31,11 @@
 #define IDLE_TLS_MAX_BYTES  (22 * GB_MIB)
 
 /* A node's store keeps this much, and 1/32 of its memory, for its buffers other than the loops'. */
-#define NODE_STORE_BYTES   (6 * GB_MIB)
+#define NODE_STORE_BYTES      (4 * GB_MIB)
 /* The copies of long values that a node has at once, beyond those in its layout. */
-#define NODE_COPIES_BYTES  (16 * GB_MIB)
-#define NODE_SOCKETS_BYTES (16 * GB_MIB) /* for the connections to its peers */
+#define NODE_COPIES_BYTES     (16 * GB_MIB)
+#define NODE_COPIES_MIN_BYTES (5 * GB_MIB)
+#define NODE_SOCKETS_BYTES    (16 * GB_MIB) /* for the connections to its peers */
 
 #define SOCKETS_MIN_BYTES     (8 * GB_MIB)
 #define SOCKETS_AMPLE_BYTES   (2 * GB_GIB) /* enough for CONNECTIONS_MAX */
@@ -217,8 +218,9 @@ static void plan_node(struct gb_sizing *sizing, const struct gb_server_options *
     uint64_t needed =
         options->node_key_bytes + sizing->loops * reader + NODE_STORE_BYTES + store / 32;
     uint64_t spare = store - gb_min(store, needed);
-    uint64_t for_order = options->node_key_bytes / 4; /* which ranges need */
+    uint64_t for_order = options->node_key_bytes / 3; /* which ranges need */
     uint64_t copies = gb_min(spare - gb_min(spare, for_order), NODE_COPIES_BYTES);
+    copies = gb_max(copies, gb_min(spare, NODE_COPIES_MIN_BYTES));
     sizing->store_memory_bytes -= copies;
     if (options->limits.network_bytes == 0) {
         sizing->limits.loan_bytes = gb_min(spare - copies, sizing->memory_bytes / 5);

@@ -101,8 +101,8 @@ static void on_bytes_read(void *arg, int result, struct gb_outbuf *bytes)
 static int read_or_wait(struct upload *upload)
 {
     struct gb_cluster *cluster = gb_run_cluster_of(upload->loop->backend);
-    /* Whole values of all lengths wait for the same space, or the long ones would starve. */
-    uint64_t bytes = upload->part.upload != 0 ? upload->len : GB_KV_BYTES_MAX + PART_BYTES;
+    /* All values longer than a part wait for the same space, or the longest would starve. */
+    uint64_t bytes = upload->len <= PART_BYTES ? upload->len : GB_KV_BYTES_MAX;
     if (!gb_run_reserve_bytes(cluster, bytes)) {
         return wait_for_budget(upload);
     }

@@ -111,7 +111,7 @@ int gb_local_call_init(struct gb_local_call *local_call, const struct gb_kv_requ
     for (size_t i = 0; i < request->op_count; i++) {
         bytes += request->ops[i].value.len;
     }
-    if (bytes < LONG_BYTES || cluster->call_bytes + bytes <= cluster->plan.call_bytes) {
+    if (bytes < LONG_BYTES || cluster->call_bytes + bytes <= gb_run_call_limit(cluster, bytes)) {
         return gb_call_init(&local_call->call, request);
     }
     (void)pthread_mutex_lock(&cluster->lock);

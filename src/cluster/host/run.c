@@ -28,7 +28,9 @@
 #define READ_THREADS 8u
 #define EXIT_FAILED  3 /* the same exit status as for any other error of a store */
 
-/* Short calls have a reserve on top of the call budget. */
+/* Short calls have a reserve on top of the call budget, and long ones leave a margin of it. */
+#define LONG_CALL_BYTES  (640 * GB_KIB)
+#define MARGIN_BYTES     (2560 * GB_KIB)
 #define SHORT_CALL_BYTES (8 * GB_KIB)
 #define RESERVE_BYTES    (512 * GB_KIB)
 
@@ -84,9 +86,17 @@ bool gb_run_is_busy(void *arg)
     return cluster->call_bytes >= cluster->plan.call_bytes;
 }
 
+uint64_t gb_run_call_limit(const struct gb_cluster *cluster, uint64_t bytes)
+{
+    if (bytes > LONG_CALL_BYTES) {
+        return cluster->plan.call_bytes - MARGIN_BYTES;
+    }
+    return cluster->plan.call_bytes + (bytes <= SHORT_CALL_BYTES ? RESERVE_BYTES : 0);
+}
+
 bool gb_run_reserve_bytes(struct gb_cluster *cluster, uint64_t bytes)
 {
-    uint64_t limit = cluster->plan.call_bytes + (bytes <= SHORT_CALL_BYTES ? RESERVE_BYTES : 0);
+    uint64_t limit = gb_run_call_limit(cluster, bytes);
     uint64_t used = cluster->call_bytes;
     do {
         if (used + bytes > limit) {

@@ -163,6 +163,8 @@ void gb_run_status(struct gb_cluster *cluster, struct gb_kv_status *status);
 
 /* Returns whether the call budget is used up. This is the `is_busy` callback of gb_node_host. */
 bool gb_run_is_busy(void *arg);
+/* Returns how high a call of `bytes` may raise `call_bytes`. */
+uint64_t gb_run_call_limit(const struct gb_cluster *cluster, uint64_t bytes);
 /* Charges `bytes` to the call budget. Returns false, and charges nothing, if they do not fit. */
 bool gb_run_reserve_bytes(struct gb_cluster *cluster, uint64_t bytes);
 /* Returns whether the data store may be read at once, without sending this fence to the node. */

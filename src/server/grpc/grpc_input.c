@@ -94,7 +94,8 @@ static void refuse_too_large(struct gb_grpc_call *call)
  * get one later either. */
 static void refuse_if_it_never_fits(struct gb_grpc_call *call, size_t len)
 {
-    if (len > call->loop->limits->set.network_bytes / 2) {
+    const struct gb_limits_options *set = &call->loop->limits->set;
+    if (len > (set->network_bytes + set->loan_bytes) / 2) {
         gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED,
                        "the request is too large for this node's network memory");
     }
