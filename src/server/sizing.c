@@ -231,7 +231,10 @@ static void plan_node(struct gb_sizing *sizing, const struct gb_server_options *
 static void plan_overhead(struct gb_sizing *sizing, const struct gb_server_options *options)
 {
     struct gb_limits_options *limits = &sizing->limits;
-    limits->resident_bytes = sizing->memory_bytes + options->node_memory_bytes + PROCESS_BYTES / 2;
+    /* A node starts earlier, because its copies of long values arrive in bursts. */
+    limits->resident_bytes = options->node_memory_bytes != 0
+                                 ? sizing->memory_bytes + options->node_memory_bytes - PROCESS_BYTES
+                                 : sizing->memory_bytes + PROCESS_BYTES / 2;
     if (options->limits.workers == 0) {
         limits->workers = (unsigned)gb_min(
             limits->workers, gb_max(sizing->memory_bytes / MEMORY_PER_WORKER, WORKERS_MIN));

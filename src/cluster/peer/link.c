@@ -40,6 +40,12 @@
 #define CUT_MIN_BYTES       (640 * GB_KIB) /* more than a part of a long value */
 #define KEPT_BYTES          (FRAME_HEADER + GB_MESSAGE_HEADER) /* of a frame that is cut */
 #define KERNEL_UNSENT_BYTES (512 << 10)
+#define KERNEL_INPUT_BYTES  (4 << 20)
+
+#ifndef SO_BUF_LOCK
+#define SO_BUF_LOCK 72 /* Linux 5.14 */
+#endif
+#define RECEIVE_LOCK 2
 
 struct gb_link_body {
     unsigned references;
@@ -313,6 +319,17 @@ static void compact_buffer(struct gb_outbuf *buffer, size_t *at)
     }
 }
 
+/* Ends the kernel's tuning of a receive buffer that is large enough, or a follower that catches up
+ * would get tens of megabytes. Setting a size instead would cap it at net.core.rmem_max. */
+static void limit_receive_buffer(int fd)
+{
+    int bytes = 0;
+    socklen_t len = sizeof(bytes);
+    if (getsockopt(fd, SOL_SOCKET, SO_RCVBUF, &bytes, &len) == 0 && bytes >= KERNEL_INPUT_BYTES) {
+        (void)setsockopt(fd, SOL_SOCKET, SO_BUF_LOCK, &(int){RECEIVE_LOCK}, sizeof(int));
+    }
+}
+
 void gb_link_read(struct gb_link *link)
 {
     compact_buffer(&link->in, &link->in_at);
@@ -334,6 +351,9 @@ void gb_link_read(struct gb_link *link)
         more = check_io_result(link, gnutls_record_recv(link->session, to + got, RECORD_BYTES));
     }
     link->in.len = len + got;
+    if (got >= READ_BYTES / 8) {
+        limit_receive_buffer(link->fd);
+    }
 }
 
 /* Discards the bytes of a cut frame that have arrived. */
