@@ -238,6 +238,9 @@ GOBLIN_NODISCARD int goblin_checkpoint(struct goblin *store);
  * Blocks:  only while it frees memory, for a few milliseconds at most; never for the disk.
  * Errors:  -ENOMEM if the store cannot spare so much; -EROFS. */
 GOBLIN_NODISCARD int goblin_borrow_memory(struct goblin *store, uint64_t bytes);
+/* Like goblin_borrow_memory, for a caller that limits the number of keys itself: the store keeps no
+ * margin for keys that may arrive during the loan. Since 0.5. */
+GOBLIN_NODISCARD int goblin_borrow_margin(struct goblin *store, uint64_t bytes);
 /* Returns some or all of the borrowed memory. Since 0.2. */
 void goblin_return_memory(struct goblin *store, uint64_t bytes);
 

@@ -9,10 +9,12 @@
 /* The borrower frees this much itself. An event loop cannot wait for more. */
 #define PROMPT_BYTES (8 * GB_MIB)
 
+enum margin { KEEPS_MARGIN, LENDS_MARGIN };
+
 /* Returns whether the arena can give up `bytes`. Objects are evicted once their headers and keys
  * fill half of the arena, so a loan stops short of that. The arena also keeps at least a quarter of
  * the budget. */
-static bool can_spare(struct goblin *store, uint64_t bytes)
+static bool can_spare(struct goblin *store, uint64_t bytes, enum margin margin)
 {
     uint64_t headers = gb_catalog_fixed_arena_bytes(store);
     uint64_t capacity = (uint64_t)atomic_load(&store->arena.allowed) * store->arena.block_bytes;
@@ -20,10 +22,14 @@ static bool can_spare(struct goblin *store, uint64_t bytes)
     /* Store mode cannot evict, so it also keeps space for the keys that arrive during the loan. */
     uint64_t needed = store->options.mode == GOBLIN_MODE_CACHE ? gb_max(2 * headers, min_bytes)
                                                                : 2 * headers + min_bytes;
+    /* The ordered set is dropped when headers fill three quarters. */
+    if (margin == LENDS_MARGIN && store->options.mode != GOBLIN_MODE_CACHE) {
+        needed = gb_max(headers / 2 * 3, min_bytes);
+    }
     return capacity > needed && capacity - needed >= bytes;
 }
 
-int goblin_borrow_memory(struct goblin *store, uint64_t bytes)
+static int lend(struct goblin *store, uint64_t bytes, enum margin margin)
 {
     if (gb_store_is_inherited(store)) {
         return GOBLIN_EFORKED;
@@ -32,7 +38,7 @@ int goblin_borrow_memory(struct goblin *store, uint64_t bytes)
         return -EROFS;
     }
     uint64_t prompt = gb_min(bytes, PROMPT_BYTES);
-    if (!can_spare(store, bytes) ||
+    if (!can_spare(store, bytes, margin) ||
         !gb_store_take_memory(store, &store->budget.other, prompt, store->budget.total)) {
         return -ENOMEM;
     }
@@ -41,6 +47,16 @@ int goblin_borrow_memory(struct goblin *store, uint64_t bytes)
     gb_store_rebudget(store);
     gb_store_wake(store, GB_MAINTENANCE);
     return GOBLIN_OK;
+}
+
+int goblin_borrow_memory(struct goblin *store, uint64_t bytes)
+{
+    return lend(store, bytes, KEEPS_MARGIN);
+}
+
+int goblin_borrow_margin(struct goblin *store, uint64_t bytes)
+{
+    return lend(store, bytes, LENDS_MARGIN);
 }
 
 void goblin_return_memory(struct goblin *store, uint64_t bytes)

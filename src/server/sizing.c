@@ -222,6 +222,7 @@ static void plan_node(struct gb_sizing *sizing, const struct gb_server_options *
     uint64_t copies = gb_min(spare - gb_min(spare, for_order), NODE_COPIES_BYTES);
     copies = gb_max(copies, gb_min(spare, NODE_COPIES_MIN_BYTES));
     sizing->store_memory_bytes -= copies;
+    sizing->limits.keys = GB_LIMITS_KEYS_BOUNDED;
     if (options->limits.network_bytes == 0) {
         sizing->limits.loan_bytes = gb_min(spare - copies, sizing->memory_bytes / 5);
     }

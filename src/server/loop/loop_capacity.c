@@ -135,7 +135,8 @@ static bool borrow_step(struct gb_loop *loop)
     uint64_t step = loan_step(limits);
     uint64_t budget = gb_limits_budget(limits);
     if (step == 0 || budget + step > limits->set.network_bytes + limits->set.loan_bytes ||
-        goblin_borrow_memory(loop->store, step) < 0) {
+        (limits->set.keys == GB_LIMITS_KEYS_BOUNDED ? goblin_borrow_margin : goblin_borrow_memory)(
+            loop->store, step) < 0) {
         return false;
     }
     if (!atomic_compare_exchange_strong(&limits->budget_bytes, &budget, budget + step)) {

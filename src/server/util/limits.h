@@ -37,6 +37,8 @@ struct gb_limits_options {
     /* Maximum that may be borrowed from the store on top of the floor (5/8 of --memory, or nothing
      * if network_bytes is given). */
     uint64_t loan_bytes;
+    /* Bounded: a quota keeps the store's keys from needing that loan. */
+    enum { GB_LIMITS_KEYS_UNBOUNDED, GB_LIMITS_KEYS_BOUNDED } keys;
     /* A process with more anonymous memory returns free heap pages even under load (never). */
     uint64_t resident_bytes;
     /* The kernel may hold this much for each direction of every connection (128 KiB), and this much

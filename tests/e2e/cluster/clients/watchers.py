@@ -18,7 +18,15 @@ from launch import Process, metric_in, reserved_port, until
 
 GOBLIN, WORK = sys.argv[1:3]
 FILES_MIN = 8192
+HEARTBEAT_BYTES_MAX = 100
 Status = grpc.StatusCode
+
+
+def first_events(receive):
+    """Skips the heartbeats of a prefix watch that waits, which have only a header."""
+    while (response := receive()) and is_ok(response) and len(response) == 2 + response[1]:
+        pass
+    return response
 
 
 class Node:
@@ -26,7 +34,7 @@ class Node:
         self.stack, self.work = stack, stack.enter_context(tempfile.TemporaryDirectory(dir=WORK))
         peer, self.port = (stack.enter_context(reserved_port()) for _ in range(2))
         self.address = f'127.0.0.1:{self.port}'
-        run('cluster', 'init', self.work + '/node', '--id=1', '--size=256M', '--memory', memory,
+        run('cluster', 'init', self.work + '/node', '--id=1', '--size=1G' if memory == '256M' else '--size=256M', '--memory', memory,
             f'--member=1=127.0.0.1:{peer},{self.address}')
         self.process = Process(
             [GOBLIN, 'serve', '--quiet', '--cluster', self.work + '/node', '--memory', memory, '--grpc', self.address,
@@ -56,7 +64,7 @@ class Node:
     def watch(self, is_prefix):
         path, request = watch_of('config', is_prefix)
         responses = self.channel().unary_stream(path)(request)
-        assert is_ok(next(responses))
+        assert is_ok(first_events(lambda: next(responses)))
         return responses
 
     def fill_with_watchers(self):
@@ -64,7 +72,7 @@ class Node:
         while True:
             call = Call(self.port, *watch_of('config', len(calls) % 2))
             self.stack.callback(call.close)
-            if not is_ok(call.receive()):
+            if not is_ok(first_events(call.receive)):
                 return calls
             calls.append(call)
 
@@ -102,8 +110,24 @@ def default_memory_holds_2000_of_a_library(stack):
         node.connect(node.port)
     node.check_reserve()
     assert is_ok(old(field(2, entry('config', 100_000))))
-    assert all(bytes(content(100_000)) in next(responses) for responses in watchers)
+    value = bytes(content(100_000))
+    assert all(value in next(r for r in responses if len(r) > HEARTBEAT_BYTES_MAX) for responses in watchers)
     node.put('other', CONTENT_BYTES - 200)
+
+
+def a_full_quota_of_keys_leaves_memory_for_2000(stack):
+    node = Node(stack, '256M')
+    count = json.loads(node.page('_cluster'))['quota_keys'] - 100
+    link = node.connect(node.process.ports['memcache'])
+    for first in range(0, count, 10_000):
+        numbers = range(first, min(count, first + 10_000))
+        link.sendall(b''.join(b'set %032d 0 86400 1 noreply\r\nx\r\n' % n for n in numbers) + b'mn\r\n')
+        assert link.recv(100) == b'MN\r\n'
+    assert json.loads(node.page('_cluster'))['keys'] == count
+    watchers = len(node.fill_with_watchers())
+    print(watchers, 'watchers beside', count, 'keys')
+    assert watchers >= 2000
+    node.check_reserve()
 
 
 def unread_events_keep_no_writer_out(stack):
@@ -155,7 +179,8 @@ def main():
         print(f'SKIPPED: the limit of {hard} open files is too low')
         sys.exit(77)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    for test in (default_memory_holds_2000_of_a_library, watchers_and_idle_clients_leave_slots,
+    for test in (default_memory_holds_2000_of_a_library, a_full_quota_of_keys_leaves_memory_for_2000,
+                 watchers_and_idle_clients_leave_slots,
                  a_connection_is_refused_with_a_reason, unread_events_keep_no_writer_out,
                  every_watcher_gets_a_batch_that_exceeds_the_pool):
         with contextlib.ExitStack() as stack:
