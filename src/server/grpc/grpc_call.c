@@ -14,6 +14,10 @@
 #define BACKLOG_BYTES       (8 * GB_MIB) /* limit on a call's queued responses */
 #define SHORT_MESSAGE_BYTES (32 * GB_KIB)
 
+/* While others lack memory, a watcher may stall for only this fraction of the stall timeout. */
+#define SHORTAGE_DIVISOR  15
+#define SHORTAGE_CHECK_MS 500
+
 /* ---- buffers ------------------------------------------------------------------------------- */
 
 /* Takes memory for a short message. Only one that is no larger than a call may use the listeners'
@@ -62,13 +66,17 @@ void gb_grpc_buffer_destroy(struct gb_loop *loop, struct gb_grpc_buffer *buffer)
 /* ---- deadlines ----------------------------------------------------------------------------- */
 
 /* Sets the timer to the earliest of the stall timeout, the tick and the deadline. For a finished
- * call only the stall timeout counts. */
+ * call only the stall timeout counts. A watch with output is also checked for a shortage. */
 static void arm_timer(struct gb_grpc_call *call)
 {
     int64_t at_ms = call->stall_ms;
     if (!call->finished) {
         at_ms = call->tick_ms < at_ms ? call->tick_ms : at_ms;
         at_ms = call->deadline_ms < at_ms ? call->deadline_ms : at_ms;
+    }
+    if (call->watch_bytes > 0 && call->output != NULL) {
+        int64_t check_ms = (call->loop->now_ms / SHORTAGE_CHECK_MS + 1) * SHORTAGE_CHECK_MS;
+        at_ms = check_ms < at_ms ? check_ms : at_ms;
     }
     if (at_ms == INT64_MAX || call->closed) {
         gb_wheel_drop(&call->loop->wheel, &call->timer);
@@ -115,6 +123,23 @@ bool gb_grpc_call_is_endless(const struct gb_grpc_call *call)
     return call->on_tick != NULL || (call->method != NULL && call->method->streams);
 }
 
+void gb_grpc_report_watch_shortage(struct gb_grpc_call *call)
+{
+    call->loop->limits->watch_shortage_ms = call->loop->now_ms;
+}
+
+/* Returns whether a watch holds unread output that others have lacked memory for since. */
+static bool blocks_other_watches(const struct gb_grpc_call *call)
+{
+    const struct gb_limits *limits = call->loop->limits;
+    if (call->watch_bytes == 0 || call->output == NULL || call->stall_ms == INT64_MAX) {
+        return false;
+    }
+    int64_t since_ms = call->stall_ms - limits->set.stall_ms;
+    return call->output_bytes > GB_GRPC_SHORT_BYTES && limits->watch_shortage_ms >= since_ms &&
+           call->loop->now_ms - since_ms >= limits->set.stall_ms / SHORTAGE_DIVISOR;
+}
+
 /* Handles the first of these that is due: the stall timeout, the deadline, the tick. A stall means
  * that the client is not reading, that the request is still waiting for the budget, or that the
  * client is not sending. */
@@ -122,7 +147,14 @@ static void on_timer(struct gb_deadline *timer)
 {
     struct gb_grpc_call *call = GB_GRPC_CALL_OF(timer, timer);
     int64_t now_ms = call->loop->now_ms;
-    if (now_ms >= call->stall_ms && (call->finished || call->output != NULL)) {
+    if (blocks_other_watches(call)) {
+        gb_loop_report_limit(call->loop, GB_LIMITS_MEMORY);
+        if (call->session->payload.call != NULL) { /* the socket takes no reset either */
+            gb_conn_abort(call->session->conn, GB_CONN_END_stalled);
+            return;
+        }
+        reset_stream(call, NGHTTP2_REFUSED_STREAM);
+    } else if (now_ms >= call->stall_ms && (call->finished || call->output != NULL)) {
         /* The client is not reading. Trailers cannot follow a partly sent message, so reset the
          * stream. REFUSED_STREAM is the only code that clients report as UNAVAILABLE, but it also
          * allows them to repeat the call, so it must not be used for a call that may write. */
@@ -435,6 +467,7 @@ void gb_grpc_finish(struct gb_grpc_call *call, enum gb_rpc_status status, const 
 
 void gb_grpc_finish_no_memory(struct gb_grpc_call *call)
 {
+    gb_grpc_report_watch_shortage(call);
     gb_grpc_finish(call, GB_RPC_UNAVAILABLE, GB_RPC_NO_MEMORY);
 }
 

@@ -158,6 +158,8 @@ void gb_grpc_send_event(struct gb_grpc_call *call, const ProtobufCMessage *messa
  * is already finished. `text` is a static ASCII string without '%', or NULL. */
 void gb_grpc_finish(struct gb_grpc_call *call, enum gb_rpc_status status, const char *text);
 void gb_grpc_finish_no_memory(struct gb_grpc_call *call);
+/* Reports a lack of memory that watchers may hold. Those that do not read are then ended early. */
+void gb_grpc_report_watch_shortage(struct gb_grpc_call *call);
 /* Sends the call's only response, and finishes it with status OK. */
 void gb_grpc_reply(struct gb_grpc_call *call, const ProtobufCMessage *message);
 

@@ -7,7 +7,8 @@
  * Method: A page waits in a queue, without memory, until few others are being read and its bytes
  * are reserved in the share of watches. Watches that have begun go first, except that one first
  * page may always be in progress. Watches of the same prefix begin together and take turns, so the
- * node reads each value once for all of them. While slow clients hold the share, pages are short.
+ * node reads each value once for all of them. While slow clients hold the share, pages are short,
+ * and those that do not read are ended early.
  *
  * Invariants: The queues are empty unless a page is being read, whose end admits the next.
  */
@@ -126,6 +127,7 @@ static bool admit_next(struct gb_grpc_pages *pages)
         if (reading > 0) {
             return false;
         }
+        gb_grpc_report_watch_shortage(page->call);
         bool fits = reserve(page, gb_max(SHORT_PAGE_BYTES, page->min_bytes),
                             page->reads == 0 ? FIRST_MARGIN : SHORT_MARGIN);
         bytes = fits || is_alone(page) ? SHORT_PAGE_BYTES : 0;

@@ -102,6 +102,7 @@ static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event
     struct gb_grpc_call *call = backend_watch->arg;
     struct watch *watch = watch_of(call);
     if (change == NULL) {
+        gb_grpc_report_watch_shortage(call);
         gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "this node cannot continue the watch");
         return;
     }
@@ -172,7 +173,10 @@ static void continue_listing(struct gb_grpc_call *call)
 {
     struct watch *watch = watch_of(call);
     bool is_idle = watch->page.state == GB_GRPC_PAGE_IDLE;
-    gb_grpc_tick_in(call, is_idle && call->output != NULL ? 1 : WAIT_MS);
+    /* The longer the client takes, the less often it is checked. */
+    int64_t waited_ms = call->loop->now_ms - (watch->heartbeat_ms - GB_GRPC_HEARTBEAT_MS);
+    int64_t check_ms = 1 + (int64_t)gb_min((uint64_t)waited_ms / 8, RETRY_MS);
+    gb_grpc_tick_in(call, is_idle && call->output != NULL ? check_ms : WAIT_MS);
     if (call->output != NULL) {
         return;
     }

@@ -92,6 +92,7 @@ static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event
     struct gb_grpc_call *call = backend_watch->arg;
     struct watch *watch = watch_of(call);
     if (event == NULL) {
+        gb_grpc_report_watch_shortage(call);
         gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "this node cannot continue the watch");
         return;
     }

@@ -129,6 +129,7 @@ struct gb_limits {
     _Atomic unsigned stopped_sockets;
     /* No shortage of that kind is logged before this time. */
     _Atomic int64_t quiet_until_ms[GB_LIMITS_KINDS];
+    _Atomic int64_t watch_shortage_ms; /* when a watch last found no memory for its output */
     _Atomic int64_t refusing_until_ms; /* a client or a watch was refused shortly before this */
 };
 

@@ -123,7 +123,7 @@ def a_full_quota_of_keys_leaves_memory_for_2000(stack):
         numbers = range(first, min(count, first + 10_000))
         link.sendall(b''.join(b'set %032d 0 86400 1 noreply\r\nx\r\n' % n for n in numbers) + b'mn\r\n')
         assert link.recv(100) == b'MN\r\n'
-    assert json.loads(node.page('_cluster'))['keys'] == count
+    until(lambda: json.loads(node.page('_cluster'))['keys'] == count, 'all keys', TIMEOUT_S)
     watchers = len(node.fill_with_watchers())
     print(watchers, 'watchers beside', count, 'keys')
     assert watchers >= 2000

@@ -9,7 +9,8 @@ import grpc
 
 import goblin_coordination_pb2 as co
 import goblin_kv_pb2 as kv
-from nodes import PATIENCE_S, STEADY, Node, Program, expect, free_ports, settle
+from nodes import PATIENCE_S, STEADY, Node, Program, expect, free_ports, settle, until
+from observe import metric
 
 program, work = Program(sys.argv[1]), sys.argv[2]
 node = Node(program, 1, f'{work}/node').configure(
@@ -26,12 +27,12 @@ def fill(prefix, count, size):
     return values
 
 
-def watch(prefix):
+def watch(prefix, timeout=5 * PATIENCE_S):
     channel = grpc.insecure_channel(node.at('grpc'), OPTIONS)
     call = channel.unary_stream('/goblin.v1.Coordination/WatchPrefix',
                                 co.WatchPrefixRequest.SerializeToString,
                                 co.WatchPrefixResponse.FromString)
-    return channel, call(co.WatchPrefixRequest(prefix=prefix.encode()), timeout=5 * PATIENCE_S)
+    return channel, call(co.WatchPrefixRequest(prefix=prefix.encode()), timeout=timeout)
 
 
 def expect_listing(watcher, values):
@@ -58,6 +59,20 @@ def a_crowd_is_served(prefix, count, size):
     expect(node.request('PUT', '/beside-' + prefix, bytes(100_000))[0], 201)
     with ThreadPoolExecutor(len(crowd)) as pool:
         list(pool.map(lambda watcher: expect_listing(watcher, values), crowd))
+
+
+def watchers_that_do_not_read_make_way():
+    """The stall timeout alone would take longer than the watch's deadline."""
+    node.end(signal.SIGTERM)
+    node.start('--stall-timeout', '130s')
+    settle([node])
+    fill('unread/', 8, 2_000_000)
+    values = fill('read/', 2, 2_000_000)
+    channel, unread = watch('unread/')
+    until('an unread page', lambda: metric(node, 'goblin_server_network_bytes') > 2_000_000)
+    expect_listing(watch('read/', PATIENCE_S), values)
+    unread.cancel()
+    channel.close()
 
 
 class Overloaded(grpc.GenericRpcHandler):
@@ -96,6 +111,7 @@ node.start()
 settle([node])
 a_crowd_is_served('short/', 100, 8000)
 a_crowd_is_served('long/', 2, 900_000)
+watchers_that_do_not_read_make_way()
 overload_is_not_called_a_lack_of_leader()
 node.end(signal.SIGTERM)
 os._exit(0)  # grpcio's threads would keep the process alive
