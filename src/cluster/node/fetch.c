@@ -159,6 +159,18 @@ bool gb_fetch_resume(struct gb_node *node, bool (*attempt)(struct gb_node *, str
 
 /* ---- admission ----------------------------------------------------------------------------- */
 
+/* Every second long call is a write if one waits, since a pipeline of writes may wait behind it. */
+static struct gb_call *choose_long_call(struct gb_fetches *fetches)
+{
+    struct gb_call *call = fetches->long_kind != GB_CALL_WRITE ? fetches->long_calls.first : NULL;
+    while (call != NULL && call->kind != GB_CALL_WRITE) {
+        call = call->next;
+    }
+    call = call != NULL ? call : fetches->long_calls.first;
+    fetches->long_kind = call->kind;
+    return call;
+}
+
 /* Removes and returns the next long call, or NULL. Refuses those with less than half of their
  * timeout left, except for the last. Otherwise, under lasting overload, each call would start just
  * before its deadline and none would finish. */
@@ -166,7 +178,7 @@ static struct gb_call *take_long_call(struct gb_node *node)
 {
     struct gb_calls *calls = &node->fetches.long_calls;
     while (calls->first != NULL) {
-        struct gb_call *call = gb_route_pop(calls);
+        struct gb_call *call = gb_route_remove(calls, choose_long_call(&node->fetches));
         if (calls->first == NULL || call->deadline_ms - node->now_ms >= call->timeout_ms / 2) {
             return call;
         }

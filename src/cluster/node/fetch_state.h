@@ -28,8 +28,9 @@ struct gb_fetches {
     struct gb_calls new_calls;  /* their values have not been counted yet */
     struct gb_calls long_calls; /* they need the first fetch */
     struct gb_fetch
-        list[GB_FETCHES_MAX]; /* the first is for a long call, the rest for short ones */
-    unsigned turn;            /* rotates their order, so that none is always last */
+        list[GB_FETCHES_MAX];    /* the first is for a long call, the rest for short ones */
+    unsigned turn;               /* rotates their order, so that none is always last */
+    enum gb_call_kind long_kind; /* of the latest long call */
     struct gb_value_cache values;
     int64_t used_ms; /* when a call last wanted a value that is not resident */
 

@@ -211,6 +211,25 @@ static void range__finishes_while_all_its_keys_keep_changing(void **state)
     expect_all(scene, range, GOBLIN_LITERAL("longer"));
 }
 
+static void long_write__does_not_wait_for_all_ranges(void **state)
+{
+    struct scene *scene = *state;
+    const struct gb_kv_op append = {.kind = GB_KV_APPEND, .value = NEW, .flags = 100};
+    const struct client *range = NULL;
+    for (unsigned i = 0; i < 6; i++) {
+        range = begin_numbered_range(scene, scene->leader, i);
+    }
+    while (scene->leader->node->fetches.long_calls.first == NULL) {
+        step(scene);
+    }
+    const struct client *write = begin_for_all(scene, scene->leader, append);
+    while (scene->leader->node->proposed.first == NULL) {
+        step(scene);
+    }
+    assert_false(range->answered);
+    (void)expect_ok(scene, write);
+}
+
 static void first_range__waits_for_the_sort_until_its_deadline(void **state)
 {
     struct scene *scene = *state;
@@ -273,6 +292,7 @@ int main(void)
         TEST(range__waits_for_the_sweep_behind_too_many_expired_keys, on_slow_disks),
         TEST(equal_ranges__share_their_reads, on_slow_disks),
         TEST(range__finishes_while_all_its_keys_keep_changing, on_slow_disks),
+        TEST(long_write__does_not_wait_for_all_ranges, on_slow_disks),
         TEST(first_range__waits_for_the_sort_until_its_deadline, on_slow_disks),
         TEST(write__that_finds_no_space_in_time_reports_overload, on_slow_disks),
         TEST(backup__reads_nothing_on_the_nodes_thread, on_slow_disks),
