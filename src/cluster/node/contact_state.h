@@ -57,7 +57,7 @@ struct gb_reports {
         struct gb_quota offered;
         struct gb_message_reach reach;
     } list[GB_KV_MEMBERS_MAX];
-    uint64_t unheard_index; /* the resume index that is assumed for a member without a report */
+    uint64_t unheard_index; /* the last entry that a member without a report may have */
     struct gb_message_reach own_reach;
     int64_t send_at_ms;
     uint64_t sent_space;

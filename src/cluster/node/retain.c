@@ -33,7 +33,7 @@ void gb_retain_init(struct gb_node *node)
     node->journal.archive.bundle_bytes =
         gb_min(gb_max(options->retained_bytes / BUNDLES_WANTED, options->batch_bytes),
                BUNDLE_BATCHES * options->batch_bytes);
-    node->reports.unheard_index = gb_journal_oldest(&node->journal);
+    node->reports.unheard_index = node->journal.last;
 }
 
 /* What the other members need of the log. */
@@ -46,7 +46,7 @@ static void add_member(const struct gb_node *node, uint64_t id, struct demand *d
 {
     const struct gb_report *report = gb_reports_latest(node, id);
     uint64_t oldest = gb_journal_oldest(&node->journal);
-    uint64_t resume = node->reports.unheard_index;
+    uint64_t resume = 0;
     uint64_t last = gb_consensus_match(node, id);
     bool is_at_risk = false;
     if (report != NULL) {
@@ -57,7 +57,8 @@ static void add_member(const struct gb_node *node, uint64_t id, struct demand *d
             report->lag > node->options.journal_entries / LAG_SHARE ||
             node->applied_space - report->heard_space > node->options.journal_bytes / SILENT_SHARE;
     } else {
-        resume = gb_max(resume, last);
+        resume = last;
+        last = gb_max(last, node->reports.unheard_index);
         is_at_risk = node->ready && !node->options.host.is_connected(node->options.host.arg, id);
     }
     if (gb_max(resume, last) + 1 >= oldest) {

@@ -68,6 +68,19 @@ static void absence__outlasts_restarts_and_terms_of_the_others(void **state)
     expect_return(scene, scene->other, 0);
 }
 
+/* They no longer know that the member has the entries before its absence. */
+static void absence__keeps_its_space_if_the_others_restart(void **state)
+{
+    struct scene *scene = *state;
+    write_many(scene, scene->leader, 200, 10000);
+    machine_crash(scene->other, true);
+    restart(scene->leader);
+    restart(scene->follower);
+    write_many(scene, scene->leader, 210, 10000);
+    expect_return(scene, scene->other, 0);
+    assert_true(world_leader(scene->world)->node->journal.archive.count > 0);
+}
+
 /* The journal is filled many times within an election timeout. */
 static void absence__is_noticed_before_any_timeout(void **state)
 {
@@ -150,6 +163,7 @@ int main(void)
         TEST(rolling_restart__needs_no_copy, with_archives),
         TEST(absence__outlasts_restarts_and_terms_of_the_others, with_archives),
         TEST(absence__is_noticed_before_any_timeout, with_archives),
+        TEST(absence__keeps_its_space_if_the_others_restart, with_archives),
         TEST(catch_up__reads_many_entries_at_once, with_archives),
         TEST(archive__ends_when_no_member_needs_it, with_archives),
         TEST(absence__beyond_the_space_costs_a_copy_and_ends_the_archive, with_archives),
