@@ -68,6 +68,7 @@ void gb_apply_mark_damaged(struct gb_node *node, const char *why)
 {
     if (!node->damaged) {
         gb_node_log(node, GOBLIN_LOG_ERROR, "%s: this node needs a full copy of the data", why);
+        (void)gb_copy_forget(node);
     }
     gb_propose_close_entry(node);
     gb_apply_set_ready(node, false);
@@ -258,7 +259,7 @@ static size_t apply_next(struct gb_node *node)
     struct gb_message_entry entry;
     uint64_t index = node->applied.index + 1;
     GB_ASSERT(index >= node->journal.first && index <= node->journal.last);
-    if (!gb_journal_outage_read(node, index, &entry)) {
+    if (!gb_journal_outage_read(node, index, &entry) || !gb_copy_forget(node)) {
         return 0;
     }
     /* Announce the entry before the store changes; the event loops read the store concurrently. */
@@ -270,8 +271,6 @@ static size_t apply_next(struct gb_node *node)
         node->view->version = state.version;
         node->leading.window_bytes -= gb_min(node->leading.window_bytes, entry.payload.len);
     }
-    /* Once an entry is applied to a received copy, the copy can no longer skip to a snapshot. */
-    node->copy_in.valid_through = 0;
     bool at_boundary = node->data.parts.writer == NULL;
     const struct gb_state state_before = node->applied.state;
     uint64_t term_before = node->applied.term;

@@ -9,6 +9,7 @@
  * Each request names the complete sections and the last entry whose effects have arrived. The
  * journal records both after each sync of the store, so any source can continue, also after a
  * crash.
+ * That lasts until an entry is applied, since the next snapshot on offer may be beyond the copy.
  *
  * Each key arrives with the value that it had at the last chunk's index or at some later moment.
  * Replaying the log from any snapshot up to that index makes the store consistent.
@@ -27,9 +28,11 @@
 void gb_copy_receive_init(struct gb_node *node)
 {
     struct gb_copy_in *copy = &node->copy_in;
+    copy->saved = gb_journal_get_copy(&node->journal);
     /* An empty store may have been deleted since. */
-    if (node->journal.head.data_is_empty && node->data.totals.keys > 0) {
-        copy->reached = copy->saved = gb_journal_get_copy(&node->journal);
+    if (node->data.totals.keys > 0) {
+        copy->reached = copy->saved;
+        copy->valid_through = node->journal.head.data_is_empty ? 0 : copy->saved.index;
     }
 }
 
@@ -135,7 +138,8 @@ static void request_copy(struct gb_node *node)
                      : GB_MESSAGE_DAMAGE,
         .id = copy->id,
         .resume_index = copy->reached.index,
-        .sections = copy->reached.sections,
+        .sections =
+            copy->reached.index >= node->journal.head.snapshot.index ? copy->reached.sections : 0,
         .snapshot_index = node->journal.head.snapshot.index,
     };
     gb_node_send(node, copy->source, &message);
@@ -148,6 +152,15 @@ static int save_without_progress(struct gb_node *node)
     node->copy_in.saved = (struct gb_journal_copy){.sections = 0};
     int rc = gb_journal_put_copy(&node->journal, node->copy_in.saved);
     return rc < 0 ? rc : gb_journal_save(&node->journal);
+}
+
+bool gb_copy_forget(struct gb_node *node)
+{
+    struct gb_copy_in *copy = &node->copy_in;
+    copy->valid_through = 0;
+    copy->reached = (struct gb_journal_copy){.sections = 0};
+    return gb_node_check(node, copy->saved.sections > 0 ? save_without_progress(node) : 0,
+                         "writing the journal");
 }
 
 /* Empties the store for the first chunk, unless that resumes a copy. The journal first records that
@@ -275,9 +288,9 @@ void gb_copy_synced(struct gb_node *node)
     GB_DEV_ASSERT(node->copy_in.complete && node->damaged);
     struct gb_copy_in *copy = &node->copy_in;
     gb_data_abort(&node->data.pieces);
-    node->journal.head.data_is_empty = false;
-    copy->reached = (struct gb_journal_copy){.sections = 0};
-    if (gb_node_check(node, save_without_progress(node), "ending a copy")) {
+    gb_copy_save_progress(node);
+    node->journal.head.data_is_empty = node->failed;
+    if (gb_node_check(node, gb_journal_save(&node->journal), "ending a copy")) {
         node->damaged = false;
         node->counts.copies++;
         gb_node_log(node, GOBLIN_LOG_INFO, "received a copy of the data, with %llu keys",
@@ -316,7 +329,7 @@ void gb_copy_receive_tick(struct gb_node *node)
                copy->reached.sections != copy->saved.sections ||
                (copy->reached.index != copy->saved.index &&
                 node->now_ms - node->data_sync_ms >= (int64_t)node->options.election_ms);
-    if (due && node->data_sync == GB_DATA_SYNC_NONE && !node->failed) {
+    if (due && node->damaged && node->data_sync == GB_DATA_SYNC_NONE && !node->failed) {
         copy->unsynced_bytes = 0;
         copy->syncing = copy->reached;
         gb_apply_sync(node, copy->complete ? GB_DATA_SYNC_COPY : GB_DATA_SYNC_PROGRESS);

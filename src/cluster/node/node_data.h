@@ -41,6 +41,9 @@ void gb_copy_on_chunk(struct gb_node *node, uint64_t from, const struct gb_messa
 void gb_copy_receive_init(struct gb_node *node);
 /* Records the progress of a received copy, after the data store has been synced. */
 void gb_copy_save_progress(struct gb_node *node);
+/* Ends the use of the last copy to skip to a snapshot or to resume from. It must precede any other
+ * change of the store. Returns false if the node has failed. */
+bool gb_copy_forget(struct gb_node *node);
 /* Finishes a received copy, after the data store has been synced. */
 void gb_copy_synced(struct gb_node *node);
 void gb_copy_receive_tick(struct gb_node *node);

@@ -43,7 +43,7 @@ struct gb_journal_clock {
     uint64_t term;     /* the term of the leader from which that time was taken */
 };
 
-/* The progress of an incomplete copy. The data store has all objects of the first `sections`
+/* The progress of a received copy. The data store has all objects of the first `sections`
  * (store_walk.h), and needs the effects after the entry `index`. */
 struct gb_journal_copy {
     uint64_t index;

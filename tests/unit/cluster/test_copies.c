@@ -102,6 +102,24 @@ static void copy__continues_after_all_nodes_have_restarted(void **state)
     expect_rest(scene, 10, 45);
 }
 
+/* The leader's next snapshot is beyond the copy. */
+static void copy__continues_if_its_receiver_stops_before_the_snapshot(void **state)
+{
+    struct scene *scene = *state;
+    lose(scene, scene->follower, ALL);
+    change_keys(scene, 400);
+    lose(scene, scene->follower, 0);
+    while (!scene->follower->node->copy_in.complete) {
+        step(scene);
+    }
+    lose(scene, scene->follower, ALL);
+    change_keys(scene, 80);
+    assert_int_equal(scene->follower->node->counts.copies, 1);
+    restart(scene->follower);
+    lose(scene, scene->follower, 0);
+    expect_rest(scene, 1, 25);
+}
+
 static void copy__starts_again_if_the_log_no_longer_reaches_it(void **state)
 {
     struct scene *scene = *state;
@@ -142,6 +160,7 @@ int main(void)
         TEST(copy__continues_after_a_power_failure_of_its_receiver, three_quarters_copied),
         TEST(copy__continues_from_a_new_leader, three_quarters_copied),
         TEST(copy__continues_after_all_nodes_have_restarted, three_quarters_copied),
+        TEST(copy__continues_if_its_receiver_stops_before_the_snapshot, three_quarters_copied),
         TEST(copy__starts_again_if_the_log_no_longer_reaches_it, three_quarters_copied),
         TEST(copy__starts_again_if_the_data_was_deleted, three_quarters_copied),
         TEST(copy__passes_a_long_value_that_is_put_again_and_again, of_three),
