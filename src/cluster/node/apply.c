@@ -303,11 +303,15 @@ static size_t apply_next(struct gb_node *node)
 
 /* Returns whether the next entry can be applied now. A node with a fresh copy waits for the
  * leader's snapshot offer: replaying old entries would set keys back to older values, and the node
- * could then no longer skip ahead to the snapshot. */
+ * could then no longer skip ahead to the snapshot. Without a recent offer, it waits until its log
+ * reaches the last one or is full. */
 static bool can_apply(const struct gb_node *node)
 {
+    const struct gb_copy_in *copy = &node->copy_in;
     bool awaits_offer =
-        node->copy_in.valid_through != 0 && node->now_ms < node->copy_in.offered_until_ms;
+        copy->valid_through != 0 &&
+        (node->now_ms < copy->offered_until_ms ||
+         (node->journal.last < copy->offered_index && !gb_apply_journal_is_at(node, 100)));
     return node->applied.index < node->commit && !node->damaged && !node->failed && !awaits_offer &&
            !gb_journal_outage_blocks(node, node->applied.index + 1) && !gb_data_outage_blocks(node);
 }
