@@ -198,10 +198,15 @@ bool gb_grpc_admit_watch(struct gb_grpc_call *call, size_t state_bytes)
         return refuse_watch(call, GB_LIMITS_MEMORY);
     }
     bool is_paid = gb_loop_take_price(loop, state_bytes, GB_LIMITS_LEVEL_WATCH);
-    if (!is_paid || (session->watch_count == 0 && !gb_conn_begin_watching(session->conn))) {
-        gb_loop_give_fixed(loop, is_paid ? state_bytes : 0);
+    if (!is_paid) { /* requests hold the pool, which will pass */
         gb_limits_end_watch(loop->limits, counted, GB_LIMITS_WATCH_STATE);
-        return refuse_watch(call, is_paid ? GB_LIMITS_CONNECTIONS : GB_LIMITS_MEMORY);
+        gb_grpc_finish_no_memory(call);
+        return false;
+    }
+    if (session->watch_count == 0 && !gb_conn_begin_watching(session->conn)) {
+        gb_loop_give_fixed(loop, state_bytes);
+        gb_limits_end_watch(loop->limits, counted, GB_LIMITS_WATCH_STATE);
+        return refuse_watch(call, GB_LIMITS_CONNECTIONS);
     }
     session->watch_count++;
     call->watch_bytes = bytes;

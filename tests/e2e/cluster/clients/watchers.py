@@ -8,6 +8,7 @@ import subprocess
 import sys
 import tempfile
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 
@@ -67,11 +68,15 @@ class Node:
         assert is_ok(first_events(lambda: next(responses)))
         return responses
 
+    def call(self, path, request):
+        call = Call(self.port, path, request)
+        self.stack.callback(call.close)
+        return call
+
     def fill_with_watchers(self):
         calls = []
         while True:
-            call = Call(self.port, *watch_of('config', len(calls) % 2))
-            self.stack.callback(call.close)
+            call = self.call(*watch_of('config', len(calls) % 2))
             if not is_ok(first_events(call.receive)):
                 return calls
             calls.append(call)
