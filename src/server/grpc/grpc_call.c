@@ -30,12 +30,37 @@ static bool take_reserve(struct gb_loop *loop, size_t bytes)
            gb_limits_take(loop->limits, bytes);
 }
 
+/* Takes memory for a watch's output. Once watches hold more than a little, they leave a margin. */
+static bool take_for_watch(struct gb_loop *loop, size_t bytes)
+{
+    bool holds_little = loop->limits->watch_bytes[GB_LIMITS_WATCH_OUTPUT] + bytes <=
+                        gb_limits_budget(loop->limits) / 32;
+    uint64_t margin = holds_little ? 0 : gb_limits_writer_bytes(loop->limits);
+    if (gb_limits_spare(loop->limits, GB_LIMITS_FOR_LINE) >= bytes + margin) {
+        margin = 0;
+    }
+    bool taken = gb_loop_take_or_borrow(loop, bytes + margin);
+    gb_limits_give(loop->limits, taken ? margin : 0);
+    return taken;
+}
+
+bool gb_grpc_watch_has_space(struct gb_grpc_call *call, size_t bytes)
+{
+    bool fits = take_for_watch(call->loop, bytes);
+    gb_limits_give(call->loop->limits, fits ? bytes : 0);
+    return fits;
+}
+
 bool gb_grpc_call_take_bytes(struct gb_grpc_call *call, size_t bytes)
 {
-    /* The last eighth of the pool is for the short messages of calls other than watches. */
-    bool may_use_reserve = call->watch_bytes == 0 && bytes <= SHORT_MESSAGE_BYTES;
+    if (call->watch_bytes > 0) {
+        return take_for_watch(call->loop, bytes);
+    }
+    /* The last eighth of the pool is for short messages, and for the responses to writes, which
+     * cannot be refused any more. */
     return gb_loop_take_or_borrow(call->loop, bytes) ||
-           (may_use_reserve && take_reserve(call->loop, bytes));
+           (bytes <= SHORT_MESSAGE_BYTES && take_reserve(call->loop, bytes)) ||
+           (call->effect == GB_GRPC_WRITES && gb_limits_take(call->loop->limits, bytes));
 }
 
 struct gb_grpc_buffer *gb_grpc_buffer_create(struct gb_loop *loop, size_t size)
@@ -502,7 +527,9 @@ void gb_grpc_end_event(struct gb_grpc_call *call)
     const struct gb_limits *limits = call->loop->limits;
     uint64_t budget = gb_limits_budget(limits);
     if (call->output_bytes > GB_GRPC_COPIED_BYTES && call->output != call->output_last &&
-        !gb_limits_watches_fit(limits, budget / 8, GB_LIMITS_WATCH_OUTPUT, budget)) {
+        (!gb_limits_watches_fit(limits, budget / 8, GB_LIMITS_WATCH_OUTPUT, budget) ||
+         gb_limits_spare(limits, GB_LIMITS_FOR_LINE) <
+             gb_limits_writer_bytes(limits) + budget / 8)) {
         gb_grpc_hold(call);
         gb_grpc_session_flush(call->session);
         gb_grpc_release(call);

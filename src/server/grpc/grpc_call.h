@@ -99,6 +99,7 @@ struct gb_grpc_call {
     };
     void *state;
     uint64_t tag;
+    enum { GB_GRPC_ONLY_READS, GB_GRPC_WRITES } effect; /* of the submitted transaction */
     enum gb_metrics_tier tier; /* for the metrics and the access log; initially `none` */
     void (*on_tick)(struct gb_grpc_call *call); /* see gb_grpc_tick_in */
     /* Called when the client has sent its last request. */
@@ -158,6 +159,8 @@ void gb_grpc_send_event(struct gb_grpc_call *call, const ProtobufCMessage *messa
  * is already finished. `text` is a static ASCII string without '%', or NULL. */
 void gb_grpc_finish(struct gb_grpc_call *call, enum gb_rpc_status status, const char *text);
 void gb_grpc_finish_no_memory(struct gb_grpc_call *call);
+/* Returns whether the pool could take `bytes` of output from this watch now. */
+bool gb_grpc_watch_has_space(struct gb_grpc_call *call, size_t bytes);
 /* Reports a lack of memory that watchers may hold. Those that do not read are then ended early. */
 void gb_grpc_report_watch_shortage(struct gb_grpc_call *call);
 /* Sends the call's only response, and finishes it with status OK. */

@@ -84,6 +84,8 @@ bool gb_grpc_pages_end(struct gb_grpc_page *page, size_t bytes)
     bool fits = bytes <= page->reserved_bytes || is_alone(page) ||
                 reserve(page, bytes - page->reserved_bytes, SHORT_MARGIN);
     release(page);
+    fits = fits && (bytes == 0 || gb_grpc_watch_has_space(page->call, bytes + bytes / 8) ||
+                    (is_alone(page) && bytes > GB_GRPC_PAGE_BYTES));
     pages_of(page->call)->reading[page->queue]--;
     page->state = GB_GRPC_PAGE_IDLE;
     page->queue = GB_GRPC_PAGES_LATER;

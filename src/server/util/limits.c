@@ -371,6 +371,11 @@ void gb_limits_give_descriptor(struct gb_limits *limits)
     count_down(&limits->descriptors);
 }
 
+uint64_t gb_limits_writer_bytes(const struct gb_limits *limits)
+{
+    return gb_min(WRITER_BYTES, (limits->set.network_bytes + limits->set.loan_bytes) / 10 * 3);
+}
+
 bool gb_limits_watches_fit(const struct gb_limits *limits, uint64_t bytes, enum gb_limits_watch use,
                            uint64_t budget_bytes)
 {

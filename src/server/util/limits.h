@@ -238,6 +238,8 @@ void gb_limits_give_descriptor(struct gb_limits *limits);
 bool gb_limits_begin_refusal(struct gb_limits *limits, uint64_t bytes);
 void gb_limits_end_refusal(struct gb_limits *limits);
 
+/* Returns the memory that the output of watches must leave free for other calls. */
+uint64_t gb_limits_writer_bytes(const struct gb_limits *limits);
 /* Returns whether watches would be within their share of `budget_bytes` with `bytes` more. */
 bool gb_limits_watches_fit(const struct gb_limits *limits, uint64_t bytes, enum gb_limits_watch use,
                            uint64_t budget_bytes);

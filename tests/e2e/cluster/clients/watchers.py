@@ -159,6 +159,16 @@ def every_watcher_gets_a_batch_that_exceeds_the_pool(stack):
     assert all(is_ok(call.receive()) for call in calls for _ in range(300))
 
 
+def unread_events_leave_memory_for_long_responses(stack):
+    node = Node(stack, '256M')
+    node.fill_with_watchers()
+    for _ in range(60):
+        assert is_ok(unary(node.port, KV + 'ExeBatch', field(2, field(1, entry('config', 1000))) * 10))
+    for size in 40_000, 3_000_000:
+        node.put('job', size)
+        assert len(unary(node.port, KV + 'Delete', field(2, field(1, b'job')) + field(3, 1))) > size
+
+
 def watchers_and_idle_clients_leave_slots(stack):
     node = Node(stack, '64M', '--connections', '64')
     assert len(node.fill_with_watchers()) >= 40
@@ -184,7 +194,8 @@ def main():
         print(f'SKIPPED: the limit of {hard} open files is too low')
         sys.exit(77)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    for test in (default_memory_holds_2000_of_a_library, a_full_quota_of_keys_leaves_memory_for_2000,
+    for test in (unread_events_leave_memory_for_long_responses,
+                 default_memory_holds_2000_of_a_library, a_full_quota_of_keys_leaves_memory_for_2000,
                  watchers_and_idle_clients_leave_slots,
                  a_connection_is_refused_with_a_reason, unread_events_keep_no_writer_out,
                  every_watcher_gets_a_batch_that_exceeds_the_pool):
