@@ -18,9 +18,9 @@
 #include "base/assert.h"
 #include "cluster/host/run.h"
 
-/* The maximum number of events for one log entry. An entry's events are queued without a pause, so
- * more would delay heartbeats. */
-#define ENTRY_EVENTS_MAX 500000u
+/* The maximum number of events for one log entry: the longest request for each of 2,500 watchers.
+ * An entry's events are queued without a pause, so more would delay heartbeats. */
+#define ENTRY_EVENTS_MAX 10000000u
 #define SHORT_BYTES      (16u << 10)
 #define RESERVE_BYTES    (3u << 20)
 
@@ -45,17 +45,26 @@ struct gb_watcher {
 struct change {
     _Atomic unsigned references;
     size_t size;
+    struct change *next; /* in the runs that continue after this change; set once */
     struct gb_watch_event event;
     unsigned char bytes[];
 };
 
-/* The events of one log entry for one watcher. */
+/* Consecutive changes of a batch, linked by `next`. Watchers of the same keys have the same runs,
+ * so their memory does not grow with changes times watchers. */
+struct run {
+    struct change *first;
+    size_t count;
+};
+
+/* The events of one log entry for one watcher. It holds a reference to each change. */
 struct batch {
     struct gb_post post; /* must be first */
     struct gb_watcher *watcher;
     size_t count;
     size_t capacity;
-    struct change *changes[];
+    struct change *last;
+    struct run runs[];
 };
 
 static void release_watcher(struct gb_watcher *watcher)
@@ -220,6 +229,7 @@ static struct change *create_change(struct gb_cluster *cluster, const struct gb_
     }
     change->references = 1;
     change->size = size;
+    change->next = NULL;
     if (value_len > 0) {
         memcpy(change->bytes + effect->key.len, effect->value.data, value_len);
     }
@@ -235,7 +245,7 @@ static struct change *create_change(struct gb_cluster *cluster, const struct gb_
 
 static size_t batch_bytes(size_t capacity)
 {
-    return sizeof(struct batch) + capacity * sizeof(struct change *);
+    return sizeof(struct batch) + capacity * sizeof(struct run);
 }
 
 /* Passes a batch's events to the watch and frees the batch. Runs on the watcher's loop. */
@@ -244,8 +254,12 @@ static void deliver_batch(struct gb_post *post)
     struct batch *batch = (void *)post;
     struct gb_watcher *watcher = batch->watcher;
     for (size_t i = 0; i < batch->count; i++) {
-        deliver_event(watcher, &batch->changes[i]->event);
-        release_change(watcher->cluster, batch->changes[i]);
+        for (struct run *run = &batch->runs[i]; run->count > 0; run->count--) {
+            struct change *change = run->first;
+            run->first = run->count > 1 ? change->next : NULL;
+            deliver_event(watcher, &change->event);
+            release_change(watcher->cluster, change);
+        }
     }
     GB_DEV_ASSERT(watcher->cluster->event_bytes >= batch_bytes(batch->capacity));
     watcher->cluster->event_bytes -= batch_bytes(batch->capacity);
@@ -265,7 +279,7 @@ static void post_batch(struct gb_watcher *watcher)
     }
 }
 
-/* Makes space for one more event in the watcher's batch. Creating the batch also adds the watcher
+/* Makes space for one more run in the watcher's batch. Creating the batch also adds the watcher
  * to the list that gb_watch_flush posts. Returns false if memory or the budget is exhausted. */
 static bool grow_batch(struct gb_watcher *watcher)
 {
@@ -274,7 +288,7 @@ static bool grow_batch(struct gb_watcher *watcher)
     if (batch != NULL && batch->count < batch->capacity) {
         return true;
     }
-    size_t capacity = batch != NULL ? 4 * batch->capacity : 2;
+    size_t capacity = batch != NULL ? 2 * batch->capacity : 1;
     size_t more = batch_bytes(capacity) - (batch != NULL ? batch_bytes(batch->capacity) : 0);
     if (!reserve_event_bytes(cluster, more)) {
         return false;
@@ -295,6 +309,24 @@ static bool grow_batch(struct gb_watcher *watcher)
     return true;
 }
 
+static bool add_to_batch(struct gb_watcher *watcher, struct change *change)
+{
+    struct change *last = watcher->batch != NULL ? watcher->batch->last : NULL;
+    if (last != NULL && last->next == NULL) {
+        last->next = change;
+    }
+    if (last != NULL && last->next == change) {
+        watcher->batch->runs[watcher->batch->count - 1].count++;
+    } else if (grow_batch(watcher)) {
+        watcher->batch->runs[watcher->batch->count++] = (struct run){change, 1};
+    } else {
+        return false;
+    }
+    watcher->batch->last = change;
+    change->references++;
+    return true;
+}
+
 /* Adds a change to the watcher's batch. If `change` is NULL or exceeds a limit, posts the events so
  * far followed by the loss, and marks the watcher as lost. */
 static void queue_change(struct gb_watcher *watcher, struct change *change)
@@ -304,10 +336,7 @@ static void queue_change(struct gb_watcher *watcher, struct change *change)
         return;
     }
     if (change != NULL && watcher->cluster->watch_entry.events++ < ENTRY_EVENTS_MAX &&
-        grow_batch(watcher)) {
-        GB_DEV_ASSERT(watcher->batch->count < watcher->batch->capacity);
-        watcher->batch->changes[watcher->batch->count++] = change;
-        change->references++;
+        add_to_batch(watcher, change)) {
         return;
     }
     post_batch(watcher);

@@ -169,6 +169,14 @@ def unread_events_leave_memory_for_long_responses(stack):
         assert len(unary(node.port, KV + 'Delete', field(2, field(1, b'job')) + field(3, 1))) > size
 
 
+def a_batch_reaches_2000_watchers(stack):
+    node = Node(stack, '256M')
+    calls = [node.call(*watch_of('config', True)) for _ in range(2000)]
+    assert all(is_ok(first_events(call.receive)) for call in calls)
+    assert is_ok(unary(node.port, KV + 'ExeBatch', field(2, field(1, entry('config', 1))) * 300))
+    assert all(is_ok(first_events(call.receive)) for call in calls[::100] for _ in range(300))
+
+
 def watchers_and_idle_clients_leave_slots(stack):
     node = Node(stack, '64M', '--connections', '64')
     assert len(node.fill_with_watchers()) >= 40
@@ -194,7 +202,8 @@ def main():
         print(f'SKIPPED: the limit of {hard} open files is too low')
         sys.exit(77)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    for test in (unread_events_leave_memory_for_long_responses,
+    for test in (a_batch_reaches_2000_watchers,
+                 unread_events_leave_memory_for_long_responses,
                  default_memory_holds_2000_of_a_library, a_full_quota_of_keys_leaves_memory_for_2000,
                  watchers_and_idle_clients_leave_slots,
                  a_connection_is_refused_with_a_reason, unread_events_keep_no_writer_out,
