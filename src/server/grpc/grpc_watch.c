@@ -7,15 +7,20 @@
  * heartbeat. This file also accounts for the memory of both kinds of watch; grpc_prefix.c has the
  * other.
  */
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/bits.h"
+#include "base/rng.h"
 #include "generated/goblin_kv.pb-c.h"
 #include "server/grpc/grpc_kv.h"
 
 #define BACKEND_KEY_BYTES 96u /* the backend's links and expiry for a watched key */
+/* A watch that finds the node overloaded starts again after a pause of up to RETRY_MS. */
+#define RETRY_MS          400u
+#define RETRIES_MAX       150u
 
 struct key {
     struct goblin_slice key;
@@ -30,7 +35,9 @@ struct watch {
     bool active;
     /* The client wants the initial state of every key. */
     bool sends_all_keys;
-    uint64_t newest_known; /* the highest version in `keys` */
+    uint16_t retries;
+    uint64_t route_version; /* from the request's header */
+    uint64_t newest_known;  /* the highest version in `keys` */
     uint64_t latest_version;
     char id[48];
     size_t key_count;
@@ -147,6 +154,40 @@ static void send_state(struct gb_grpc_call *call, const struct gb_kv_result *res
     gb_rpc_arena_fini(&arena);
 }
 
+static void retry_later(struct gb_grpc_call *call)
+{
+    struct watch *watch = watch_of(call);
+    if (watch->active) {
+        gb_grpc_backend(call)->unwatch(call->loop, &watch->watch);
+        watch->watch.internal = NULL;
+        watch->active = false;
+    }
+    if (++watch->retries > RETRIES_MAX) {
+        gb_grpc_fail(call, -EBUSY);
+    }
+    gb_grpc_tick_in(call, 1 + (int64_t)(gb_rng_mix(call->begun_ns + watch->retries) % RETRY_MS));
+}
+
+/* Returns whether the keys' state must wait until other watches have sent their output. */
+static bool must_wait_for_memory(struct gb_grpc_call *call, const struct gb_kv_response *state)
+{
+    struct gb_limits *limits = call->loop->limits;
+    size_t bytes = 0;
+    for (size_t i = 0; i < state->result_count; i++) {
+        bytes += state->results[i].value.len;
+    }
+    if (bytes < GB_GRPC_SHORT_BYTES / 4 || limits->watch_bytes[GB_LIMITS_WATCH_OUTPUT] == 0) {
+        return false;
+    }
+    bytes += gb_limits_budget(limits) / 32; /* for events */
+    if (gb_grpc_watch_has_space(call, bytes) &&
+        gb_limits_watches_fit(limits, bytes, GB_LIMITS_WATCH_OUTPUT, gb_limits_budget(limits))) {
+        return false;
+    }
+    gb_grpc_report_watch_shortage(call);
+    return true;
+}
+
 /* Handles the response to the transaction that reads the keys and starts the watch. */
 static void on_watch_started(struct gb_transaction *transaction,
                              const struct gb_kv_response *kv_response)
@@ -157,7 +198,10 @@ static void on_watch_started(struct gb_transaction *transaction,
     char leader[GB_GRPC_ID_TEXT];
     watch->active = kv_response->status == GOBLIN_OK;
     watch->latest_version = kv_response->latest_version;
-    if (gb_grpc_accept_response(call, kv_response, &header, leader)) {
+    if (kv_response->status == -EBUSY || must_wait_for_memory(call, kv_response)) {
+        retry_later(call);
+    } else if (gb_grpc_accept_response(call, kv_response, &header, leader)) {
+        call->on_tick = send_heartbeat;
         send_state(call, kv_response->results);
     }
     gb_grpc_release(call);
@@ -220,31 +264,16 @@ static struct watch *create_watch(struct gb_grpc_call *call,
         watch->newest_known = gb_max(watch->newest_known, entry->version);
         bytes += entry->key.len;
     }
-    call->on_tick = send_heartbeat;
     call->on_free = on_free;
     return watch;
 }
 
-static void handle_watch(struct gb_grpc_call *call, const void *arg, struct gb_rpc_arena *arena)
+static void start_watch(struct gb_grpc_call *call)
 {
-    const Goblin__Proto__Watch__Request *message = arg;
-    /* Any second request cancels the watch. */
-    if (call->requests > 1) {
-        gb_grpc_finish(call, GB_RPC_OK, NULL);
-        return;
-    }
-    if (message->kind_case != GOBLIN__PROTO__WATCH__REQUEST__KIND_CREATE_REQ ||
-        message->createreq->n_entries == 0 || message->createreq->n_entries > GB_KV_ITEMS_MAX) {
-        gb_grpc_refuse(call, "a watch starts with a createReq of 1 to 4,096 entries");
-        return;
-    }
-    struct gb_kv_op *ops = gb_rpc_alloc(arena, message->createreq->n_entries, sizeof(*ops));
+    struct watch *watch = watch_of(call);
+    struct gb_kv_op *ops = calloc(watch->key_count, sizeof(*ops));
     if (ops == NULL) {
         gb_grpc_finish_no_memory(call);
-        return;
-    }
-    struct watch *watch = create_watch(call, message->createreq);
-    if (watch == NULL) {
         return;
     }
     for (size_t i = 0; i < watch->key_count; i++) {
@@ -261,7 +290,34 @@ static void handle_watch(struct gb_grpc_call *call, const void *arg, struct gb_r
         .watch = &watch->watch,
         .done = on_watch_started,
     };
-    (void)gb_grpc_submit(call, message->header);
+    Goblin__Proto__RequestHeader header = GOBLIN__PROTO__REQUEST_HEADER__INIT;
+    header.routeversion = watch->route_version;
+    if (!gb_grpc_try_submit(call, &header)) {
+        retry_later(call);
+    }
+    free(ops);
+}
+
+static void handle_watch(struct gb_grpc_call *call, const void *arg, struct gb_rpc_arena *arena)
+{
+    (void)arena;
+    const Goblin__Proto__Watch__Request *message = arg;
+    /* Any second request cancels the watch. */
+    if (call->requests > 1) {
+        gb_grpc_finish(call, GB_RPC_OK, NULL);
+        return;
+    }
+    if (message->kind_case != GOBLIN__PROTO__WATCH__REQUEST__KIND_CREATE_REQ ||
+        message->createreq->n_entries == 0 || message->createreq->n_entries > GB_KV_ITEMS_MAX) {
+        gb_grpc_refuse(call, "a watch starts with a createReq of 1 to 4,096 entries");
+        return;
+    }
+    struct watch *watch = create_watch(call, message->createreq);
+    if (watch != NULL) {
+        watch->route_version = message->header != NULL ? message->header->routeversion : 0;
+        call->on_tick = start_watch;
+        start_watch(call);
+    }
 }
 
 const struct gb_grpc_method gb_grpc_watch_methods[] = {

@@ -177,6 +177,15 @@ def a_batch_reaches_2000_watchers(stack):
     assert all(is_ok(first_events(call.receive)) for call in calls[::100] for _ in range(300))
 
 
+def watchers_of_a_long_value_start_together(stack):
+    node = Node(stack, '64M')
+    node.put('config', 400_000)
+    request = field(2, field(1, field(1, b'config')) + field(2, 1))
+    calls = [node.call(KV + 'Watch', request) for _ in range(100)]
+    with ThreadPoolExecutor(len(calls)) as pool:
+        assert all(pool.map(lambda call: len(call.receive() or b'') > 400_000, calls))
+
+
 def watchers_and_idle_clients_leave_slots(stack):
     node = Node(stack, '64M', '--connections', '64')
     assert len(node.fill_with_watchers()) >= 40
@@ -202,7 +211,8 @@ def main():
         print(f'SKIPPED: the limit of {hard} open files is too low')
         sys.exit(77)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    for test in (a_batch_reaches_2000_watchers,
+    for test in (watchers_of_a_long_value_start_together,
+                 a_batch_reaches_2000_watchers,
                  unread_events_leave_memory_for_long_responses,
                  default_memory_holds_2000_of_a_library, a_full_quota_of_keys_leaves_memory_for_2000,
                  watchers_and_idle_clients_leave_slots,
