@@ -18,6 +18,8 @@
 #include "cli/coordination/guard.h"
 #include "cli/coordination/process_one.h"
 
+#define UNWATCHED_PAUSE_NS 200000000
+
 #define TTL_MAX_MS   (24 * 3600 * 1000)
 #define WAIT_FOREVER (-1)
 #define TICK_MS      50 /* the interval between updates to the guard */
@@ -78,6 +80,11 @@ static int await_change(struct goblin_client *client, struct goblin_slice key, i
         latest = outage.reported ? GOBLIN_CLIENT_EUNAVAILABLE : GOBLIN_MISS;
     }
     goblin_client_unwatch(watch);
+    /* A node that admits no more watches still takes writes, so try again after a pause. */
+    if (latest == -ENOSPC) {
+        (void)nanosleep(&(struct timespec){.tv_nsec = UNWATCHED_PAUSE_NS}, NULL);
+        latest = GOBLIN_MISS;
+    }
     return result < 0 ? result : latest;
 }
 

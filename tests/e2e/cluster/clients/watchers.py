@@ -83,7 +83,8 @@ class Node:
 
     def check_reserve(self):
         self.put('other', 1000)
-        run('lock', '--grpc', self.address, 'job', '--', 'true')
+        with ThreadPoolExecutor(2) as pool:
+            list(pool.map(lambda _: run('lock', '--grpc', self.address, 'job', '--', 'sleep', '0.3'), range(2)))
         run('cluster', 'status', '--server', self.process.addresses['http'])
         assert unary(self.port, '/gringofts.app.protos.AppNetAdmin/GetAppliedIndex', b'')
         self.page('healthz')
