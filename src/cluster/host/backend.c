@@ -96,6 +96,12 @@ static void unwatch(struct gb_loop *loop, struct gb_watch *watch)
     gb_watch_destroy(watch->internal);
 }
 
+static bool has_space(struct gb_backend *backend, uint64_t bytes)
+{
+    const struct gb_cluster *cluster = gb_run_cluster_of(backend);
+    return cluster->call_bytes + bytes <= gb_run_call_limit(cluster, bytes);
+}
+
 static uint64_t route_version(struct gb_backend *backend)
 {
     return gb_run_cluster_of(backend)->view.route_version;
@@ -170,6 +176,7 @@ static const struct gb_replicated_ops replicated_ops = {
     .transact = gb_backend_transact,
     .hold_event = gb_watch_hold_event,
     .release_event = gb_watch_release_event,
+    .has_space = has_space,
     .unwatch = unwatch,
     .fence = gb_backend_cluster_fence,
     .admin = begin_admin,

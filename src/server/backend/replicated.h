@@ -131,6 +131,8 @@ struct gb_replicated_ops {
     /* Returns the route version, which rises with every membership change. Cheap enough to call for
      * every request. Threads: any. */
     uint64_t (*route_version)(struct gb_backend *backend);
+    /* Returns whether a request of about `bytes` would be admitted now. May be NULL. */
+    bool (*has_space)(struct gb_backend *backend, uint64_t bytes);
     /* Copies the node's status, which is at most a few milliseconds old. Threads: any. */
     void (*status)(struct gb_backend *backend, struct gb_kv_status *status);
 

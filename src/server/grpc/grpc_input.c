@@ -19,6 +19,7 @@
 #include <stdlib.h>
 
 #include "base/bits.h"
+#include "base/clock.h"
 #include "server/grpc/grpc_gzip.h"
 #include "server/grpc/grpc_session.h"
 
@@ -27,6 +28,11 @@
 #define COMPRESSED_MAX (GB_RPC_REQUEST_MAX + GB_RPC_REQUEST_MAX / 64)
 #define GZIP_RATIO_MAX 1000u
 #define LONG_BYTES     (256 * GB_KIB)
+/* A request above SHORT_BYTES waits up to WAIT_MS for space in the backend. There it may take
+ * GROWTH_BYTES more, and another loop may add one below LONG_BYTES meanwhile. */
+#define SHORT_BYTES    (8 * GB_KIB)
+#define GROWTH_BYTES   (160 * GB_KIB)
+#define WAIT_MS        5000
 
 void gb_grpc_input_drop(struct gb_grpc_call *call)
 {
@@ -196,13 +202,34 @@ static bool inflate_input(struct gb_grpc_call *call)
         gb_grpc_finish_no_memory(call);
     }
     free(scratch);
+    call->prefix[0] = 0;
     return !call->finished;
+}
+
+static void dispatch_message(struct gb_grpc_call *call);
+
+/* Returns whether the request is dispatched again later. Older ones check more often, and so tend
+ * to go first. */
+static bool waits_for_backend(struct gb_grpc_call *call)
+{
+    const struct gb_replicated_ops *ops = gb_grpc_backend(call);
+    if (call->method->streams || call->input->len <= SHORT_BYTES || ops->has_space == NULL) {
+        return false;
+    }
+    int64_t left_ms = WAIT_MS - (int64_t)((gb_clock_ns() - call->begun_ns) / 1000000);
+    bool waits = left_ms > 0 &&
+                 !ops->has_space(call->loop->backend, call->input->len + GROWTH_BYTES + LONG_BYTES);
+    call->on_tick = waits ? dispatch_message : NULL;
+    if (waits) {
+        gb_grpc_tick_in(call, 1 + left_ms / 500);
+    }
+    return waits;
 }
 
 /* Decodes a complete message, calls the method's handler, and prepares for the next message. */
 static void handle_message(struct gb_grpc_call *call)
 {
-    if (is_compressed(call) && !inflate_input(call)) {
+    if ((is_compressed(call) && !inflate_input(call)) || waits_for_backend(call)) {
         return;
     }
     struct gb_rpc_arena arena;
