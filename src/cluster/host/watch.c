@@ -238,6 +238,9 @@ static struct change *create_change(struct gb_cluster *cluster, const struct gb_
         .value = {change->bytes + effect->key.len, value_len},
         .size = deleted ? 0 : effect->info.size,
         .version = effect->info.version,
+        .spare_bytes = size > SHORT_BYTES
+                           ? cluster->plan.call_bytes - RESERVE_BYTES + 1 - cluster->event_bytes
+                           : 0,
         .deleted = deleted,
     };
     return change;

@@ -43,6 +43,7 @@ struct gb_watch_event {
     struct goblin_slice value; /* empty for a delete, and for a value that was written in parts */
     uint64_t size;             /* of the whole value */
     uint64_t version;          /* the new version, or for a delete the removed one */
+    uint64_t spare_bytes; /* what this event has left of the memory for long ones; 0: unknown */
     bool deleted;
 };
 

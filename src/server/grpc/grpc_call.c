@@ -436,7 +436,12 @@ void gb_grpc_send_event(struct gb_grpc_call *call, const ProtobufCMessage *messa
     }
     size_t size = gb_rpc_encoded_bytes(message);
     uint64_t backlog_bytes = gb_min(BACKLOG_BYTES, call->loop->limits->set.network_bytes / 4);
+    /* The slow watchers end before the memory for events does, which would end the others. */
+    if (event != NULL && event->spare_bytes != 0) {
+        backlog_bytes = gb_min(backlog_bytes, event->spare_bytes + size);
+    }
     if (call->output != NULL && call->output_bytes + size > backlog_bytes) {
+        gb_grpc_output_truncate(call);
         gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "the client reads its responses too slowly");
         return;
     }

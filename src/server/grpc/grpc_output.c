@@ -117,23 +117,50 @@ bool gb_grpc_output_add(struct gb_grpc_call *call, const ProtobufCMessage *messa
     return true;
 }
 
+static size_t unsent_bytes(const struct gb_grpc_response *response)
+{
+    return response->len + response->value.len - response->sent_bytes;
+}
+
+static void free_response(struct gb_grpc_call *call, struct gb_grpc_response *response)
+{
+    if (response->event != NULL) {
+        gb_grpc_backend(call)->release_event(call->loop, response->event);
+    }
+    give_memory(call, response->charge);
+    free(response);
+}
+
 void gb_grpc_output_drop(struct gb_grpc_call *call, size_t bytes)
 {
     call->output_bytes -= bytes;
     while (bytes > 0) {
         struct gb_grpc_response *response = call->output;
-        size_t left = response->len + response->value.len - response->sent_bytes;
+        size_t left = unsent_bytes(response);
         if (bytes < left) {
             response->sent_bytes += bytes;
             return;
         }
         bytes -= left;
         call->output = response->next;
-        if (response->event != NULL) {
-            gb_grpc_backend(call)->release_event(call->loop, response->event);
-        }
-        give_memory(call, response->charge);
-        free(response);
+        free_response(call, response);
+    }
+}
+
+void gb_grpc_output_truncate(struct gb_grpc_call *call)
+{
+    const struct gb_grpc_payload *payload = &call->session->payload;
+    struct gb_grpc_response *last = call->output;
+    call->output_bytes = unsent_bytes(last);
+    while (payload->call == call && call->output_bytes < payload->left_bytes) {
+        last = last->next;
+        call->output_bytes += unsent_bytes(last);
+    }
+    call->output_last = last;
+    while (last->next != NULL) {
+        struct gb_grpc_response *response = last->next;
+        last->next = response->next;
+        free_response(call, response);
     }
 }
 

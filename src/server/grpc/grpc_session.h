@@ -114,6 +114,8 @@ bool gb_grpc_output_add(struct gb_grpc_call *call, const ProtobufCMessage *messa
                         const struct gb_watch_event *event);
 /* Removes bytes from the front of the queue. */
 void gb_grpc_output_drop(struct gb_grpc_call *call, size_t bytes);
+/* Frees the queued responses after the first, except those of the frame that is being sent. */
+void gb_grpc_output_truncate(struct gb_grpc_call *call);
 /* nghttp2's send_data_callback. It only sets session->payload. */
 int gb_grpc_output_begin_payload(nghttp2_session *h2, nghttp2_frame *frame, const uint8_t *header,
                                  size_t len, nghttp2_data_source *source, void *arg);

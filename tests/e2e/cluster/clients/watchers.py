@@ -187,6 +187,17 @@ def watchers_of_a_long_value_start_together(stack):
         assert all(pool.map(lambda call: len(call.receive() or b'') > 400_000, calls))
 
 
+def watchers_that_do_not_read_end_first(stack):
+    node = Node(stack, '256M')
+    keys = 'a', 'b', 'c', 'read'
+    calls = [node.call(*watch_of(key, True)) for key in keys]
+    assert all(is_ok(first_events(call.receive)) for call in calls)
+    for _ in range(25):
+        for key in keys:
+            node.put(key, 500_000)
+        assert len(first_events(calls[-1].receive) or b'') > 500_000
+
+
 def watchers_and_idle_clients_leave_slots(stack):
     node = Node(stack, '64M', '--connections', '64')
     assert len(node.fill_with_watchers()) >= 40
@@ -212,7 +223,8 @@ def main():
         print(f'SKIPPED: the limit of {hard} open files is too low')
         sys.exit(77)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    for test in (watchers_of_a_long_value_start_together,
+    for test in (watchers_that_do_not_read_end_first,
+                 watchers_of_a_long_value_start_together,
                  a_batch_reaches_2000_watchers,
                  unread_events_leave_memory_for_long_responses,
                  default_memory_holds_2000_of_a_library, a_full_quota_of_keys_leaves_memory_for_2000,
