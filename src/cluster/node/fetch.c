@@ -271,9 +271,8 @@ bool gb_fetch_tick(struct gb_node *node)
         start_job(node);
     }
     /* Unused values serve retries and the calls of a crowd, which arrive soon or never. */
-    if (node->now_ms - fetches->used_ms >= (int64_t)node->options.election_ms) {
-        gb_value_cache_shrink(&fetches->values, 0);
-    }
+    bool is_idle = node->now_ms - fetches->used_ms >= (int64_t)node->options.election_ms;
+    gb_value_cache_shrink(&fetches->values, is_idle ? 0 : node->options.window_bytes);
     return moved;
 }
 

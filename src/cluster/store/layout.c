@@ -24,7 +24,7 @@
 #define DATA_PERCENT    70u /* of a store; the rest is left for garbage collection */
 #define INDEX_PERCENT   45u /* of the server's memory, for keys */
 /* The memory assumed for a key of average length. */
-#define KEY_MEMORY      (96u + GB_QUOTA_KEY_BYTES)
+#define KEY_MEMORY      (GB_LAYOUT_KEY_OVERHEAD + GB_QUOTA_KEY_BYTES)
 
 static uint64_t clamp(uint64_t value, uint64_t min, uint64_t max)
 {

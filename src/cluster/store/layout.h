@@ -46,6 +46,8 @@ struct gb_layout_plan {
     uint64_t key_bytes;  /* the data store's memory for `capacity.keys` keys */
 };
 
+#define GB_LAYOUT_KEY_OVERHEAD 96u /* the planned memory for a key, without its bytes */
+
 /* Makes the plan for a node of the given disk and memory size; 0 selects the default. The plan
  * contains pointers into itself, so it must not be moved. Returns GOBLIN_OK, or GOBLIN_EOPTION with
  * a message. */
