@@ -18,6 +18,8 @@ def varint(number):
 
 
 def field(number, value):
+    if isinstance(value, int):
+        return varint(number << 3) + varint(value)
     return varint(number << 3 | 2) + varint(len(value)) + value
 
 
