@@ -261,7 +261,7 @@ struct gb_grpc_call *gb_grpc_call_create(struct gb_grpc_session *session, int32_
     /* Connections with many calls must leave memory for the first call of the others. */
     enum gb_limits_level level = session->call_count == session->watch_count
                                      ? GB_LIMITS_LEVEL_RESERVE
-                                     : GB_LIMITS_LEVEL_INPUT;
+                                     : GB_LIMITS_LEVEL_REQUEST;
     if (!gb_loop_take_price(loop, GB_GRPC_CALL_BYTES, level)) {
         gb_loop_report_limit(loop, GB_LIMITS_MEMORY);
         return NULL;

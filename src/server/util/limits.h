@@ -151,6 +151,7 @@ enum gb_limits_level {
     GB_LIMITS_LEVEL_ORIGIN = 26, /* a request that needs the origin, and its transfer */
     GB_LIMITS_LEVEL_REQUEST = 28,
     GB_LIMITS_LEVEL_INPUT = 29,   /* a short head or command, which can then wait for its price */
+    GB_LIMITS_LEVEL_SESSION = 30, /* what an HTTP/2 session needs to refuse further calls */
     GB_LIMITS_LEVEL_RESERVE = 31, /* anything within a listener's reserve */
     GB_LIMITS_LEVEL_RUNNING = 32, /* a request that has been admitted */
 };
