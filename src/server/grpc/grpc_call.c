@@ -14,8 +14,9 @@
 #define BACKLOG_BYTES       (8 * GB_MIB) /* limit on a call's queued responses */
 #define SHORT_MESSAGE_BYTES (32 * GB_KIB)
 
-/* While others lack memory, a watcher may stall for only this fraction of the stall timeout. */
-#define SHORTAGE_DIVISOR  15
+/* While others lack memory, a watcher may stall for only this fraction of the stall timeout.
+ * Libraries buffer megabytes, so even a client that keeps reading can be silent for seconds. */
+#define SHORTAGE_DIVISOR  3
 #define SHORTAGE_CHECK_MS 500
 
 /* ---- buffers ------------------------------------------------------------------------------- */

@@ -129,10 +129,12 @@ static bool admit_next(struct gb_grpc_pages *pages)
         if (reading > 0) {
             return false;
         }
-        gb_grpc_report_watch_shortage(page->call);
         bool fits = reserve(page, gb_max(SHORT_PAGE_BYTES, page->min_bytes),
                             page->reads == 0 ? FIRST_MARGIN : SHORT_MARGIN);
         bytes = fits || is_alone(page) ? SHORT_PAGE_BYTES : 0;
+    }
+    if (bytes == 0) {
+        gb_grpc_report_watch_shortage(page->call);
     }
     gb_grpc_pages_cancel(page);
     if (!page->read(page->call, bytes)) {

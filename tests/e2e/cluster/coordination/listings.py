@@ -10,7 +10,7 @@ import grpc
 import goblin_coordination_pb2 as co
 import goblin_kv_pb2 as kv
 from nodes import PATIENCE_S, STEADY, Node, Program, expect, free_ports, settle, until
-from observe import metric
+from observe import log_lines, metric
 
 program, work = Program(sys.argv[1]), sys.argv[2]
 node = Node(program, 1, f'{work}/node').configure(
@@ -27,12 +27,12 @@ def fill(prefix, count, size):
     return values
 
 
-def watch(prefix, timeout=5 * PATIENCE_S):
+def watch(prefix):
     channel = grpc.insecure_channel(node.at('grpc'), OPTIONS)
     call = channel.unary_stream('/goblin.v1.Coordination/WatchPrefix',
                                 co.WatchPrefixRequest.SerializeToString,
                                 co.WatchPrefixResponse.FromString)
-    return channel, call(co.WatchPrefixRequest(prefix=prefix.encode()), timeout=timeout)
+    return channel, call(co.WatchPrefixRequest(prefix=prefix.encode()), timeout=5 * PATIENCE_S)
 
 
 def expect_listing(watcher, values):
@@ -62,15 +62,16 @@ def a_crowd_is_served(prefix, count, size):
 
 
 def watchers_that_do_not_read_make_way():
-    """The stall timeout alone would take longer than the watch's deadline."""
     node.end(signal.SIGTERM)
-    node.start('--stall-timeout', '130s')
+    node.start('--stall-timeout', '30s')
     settle([node])
     fill('unread/', 8, 2_000_000)
     values = fill('read/', 2, 2_000_000)
+    warnings = len(log_lines(node, 'limit reached'))
     channel, unread = watch('unread/')
     until('an unread page', lambda: metric(node, 'goblin_server_network_bytes') > 2_000_000)
-    expect_listing(watch('read/', PATIENCE_S), values)
+    expect_listing(watch('read/'), values)
+    until('an end before the stall timeout', lambda: len(log_lines(node, 'limit reached')) > warnings)
     unread.cancel()
     channel.close()
 
