@@ -114,6 +114,14 @@ void gb_node_set_reach(struct gb_node *node, const struct gb_kv_reach *reach)
     }
 }
 
+/* After its copy, a node continues from the snapshot on offer, which is older than the copy. */
+static uint64_t own_resume_index(const struct gb_node *node)
+{
+    const struct gb_copy_in *copy = &node->copy_in;
+    return gb_max(gb_min(node->commit, node->journal.synced),
+                  gb_min(copy->saved.index, copy->offered_index));
+}
+
 void gb_reports_tick(struct gb_node *node)
 {
     struct gb_reports *reports = &node->reports;
@@ -131,9 +139,7 @@ void gb_reports_tick(struct gb_node *node)
     gb_message_put_reach(&node->body, &reports->own_reach);
     struct gb_message message = {.type = GB_MESSAGE_REPORT,
                                  .flags = ready ? GB_MESSAGE_READY : 0u,
-                                 .resume_index = node->copy_in.saved.sections > 0
-                                                     ? node->copy_in.saved.index
-                                                     : gb_min(node->commit, node->journal.synced),
+                                 .resume_index = own_resume_index(node),
                                  .index = node->journal.last,
                                  .step = node->options.offered.keys,
                                  .hint = node->options.offered.bytes};
