@@ -31,6 +31,20 @@ static bool take_reserve(struct gb_loop *loop, size_t bytes)
            gb_limits_take(loop->limits, bytes);
 }
 
+/* Takes memory for a message, and closes idle connections if they leave too little for it. */
+static bool take_for_message(struct gb_loop *loop, size_t bytes)
+{
+    const struct gb_limits *limits = loop->limits;
+    while (!gb_loop_take_or_borrow(loop, bytes)) {
+        uint64_t usable = gb_limits_budget(limits) / 32 * GB_LIMITS_LEVEL_WATCH;
+        if (bytes <= SHORT_MESSAGE_BYTES || limits->connection_bytes + bytes <= usable ||
+            !gb_loop_close_idle(loop)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Takes memory for a watch's output. Once watches hold more than a little, they leave a margin. */
 static bool take_for_watch(struct gb_loop *loop, size_t bytes)
 {
@@ -59,7 +73,7 @@ bool gb_grpc_call_take_bytes(struct gb_grpc_call *call, size_t bytes)
     }
     /* The last eighth of the pool is for short messages, and for the responses to writes, which
      * cannot be refused any more. */
-    return gb_loop_take_or_borrow(call->loop, bytes) ||
+    return take_for_message(call->loop, bytes) ||
            (bytes <= SHORT_MESSAGE_BYTES && take_reserve(call->loop, bytes)) ||
            (call->effect == GB_GRPC_WRITES && gb_limits_take(call->loop->limits, bytes));
 }
@@ -67,7 +81,7 @@ bool gb_grpc_call_take_bytes(struct gb_grpc_call *call, size_t bytes)
 struct gb_grpc_buffer *gb_grpc_buffer_create(struct gb_loop *loop, size_t size)
 {
     size_t bytes = sizeof(struct gb_grpc_buffer) + size;
-    if (!gb_loop_take_or_borrow(loop, bytes) &&
+    if (!take_for_message(loop, bytes) &&
         (bytes > SHORT_MESSAGE_BYTES || !take_reserve(loop, bytes))) {
         return NULL;
     }

@@ -158,6 +158,9 @@ void gb_loop_give_bytes(struct gb_loop *loop, uint64_t bytes);
 /* Takes bytes for a long command line, like gb_limits_take_spare with GB_LIMITS_FOR_LINE, but
  * borrows from the store if necessary. Returns false if the bytes are unavailable. */
 bool gb_loop_take_or_borrow(struct gb_loop *loop, uint64_t bytes);
+/* Closes an idle connection, and asks the other loops to do so. Returns false if this one has
+ * none. */
+bool gb_loop_close_idle(struct gb_loop *loop);
 /* Like gb_limits_begin_watch, but grows the pool if necessary. */
 bool gb_loop_begin_watch(struct gb_loop *loop, uint64_t bytes, enum gb_limits_watch use);
 

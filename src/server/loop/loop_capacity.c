@@ -4,7 +4,8 @@
  *
  * Connections that have been idle for a second are closed first, oldest first, on whichever loop
  * they are. Next, the network budget grows by a loan from the store. Connections that have only
- * just become idle are closed last.
+ * just become idle are closed last. A node borrows first, because gRPC clients keep idle
+ * connections, and fail the calls that meet a close.
  *
  * The pool grows only by memory that the store has released, and the store gets back only memory
  * that the allocator has released. Neither therefore uses memory that the other still holds.
@@ -109,6 +110,18 @@ static enum gb_capacity evict_from(struct gb_loop *loop, struct gb_loop *owner, 
         gb_loop_post(owner, &owner->internal->evict_post);
     }
     return GB_CAPACITY_PENDING;
+}
+
+bool gb_loop_close_idle(struct gb_loop *loop)
+{
+    const struct gb_context *context = loop->context;
+    bool is_freed = false;
+    for (unsigned i = 0; i < context->loop_count; i++) {
+        if (oldest_idle_since(context->loops[i]) <= (int64_t)uv_now(&loop->uv) - SHORT_IDLE_MS) {
+            is_freed |= evict_from(loop, context->loops[i], SHORT_IDLE_MS) == GB_CAPACITY_FREED;
+        }
+    }
+    return is_freed;
 }
 
 void gb_loop_capacity_init(struct gb_loop *loop)
@@ -325,6 +338,10 @@ enum gb_capacity gb_loop_free_capacity(struct gb_loop *loop, enum gb_limits_kind
             owner = context->loops[i];
             oldest_ms = since_ms;
         }
+    }
+    if (limit == GB_LIMITS_MEMORY && loop->limits->set.keys == GB_LIMITS_KEYS_BOUNDED &&
+        borrow_step(loop)) {
+        return GB_CAPACITY_FREED;
     }
     int64_t now_ms = (int64_t)uv_now(&loop->uv);
     if (oldest_ms <= now_ms - LONG_IDLE_MS) {

@@ -7,6 +7,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
@@ -198,6 +199,17 @@ def watchers_that_do_not_read_end_first(stack):
         assert len(first_events(calls[-1].receive) or b'') > 500_000
 
 
+def idle_connections_stay_while_they_fit_and_yield_to_a_long_put(stack):
+    for memory, count in ('256M', 1000), ('64M', 200):
+        node = Node(stack, memory)
+        for _ in range(2):
+            for _ in range(count):
+                node.connect(node.port)
+            time.sleep(1.1)  # only connections of this age are closed early
+        node.put('other', 3_000_000)
+        assert memory == '64M' or node.metric('connections') >= 2 * count
+
+
 def watchers_and_idle_clients_leave_slots(stack):
     node = Node(stack, '64M', '--connections', '64')
     assert len(node.fill_with_watchers()) >= 40
@@ -223,7 +235,8 @@ def main():
         print(f'SKIPPED: the limit of {hard} open files is too low')
         sys.exit(77)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    for test in (watchers_that_do_not_read_end_first,
+    for test in (idle_connections_stay_while_they_fit_and_yield_to_a_long_put,
+                 watchers_that_do_not_read_end_first,
                  watchers_of_a_long_value_start_together,
                  a_batch_reaches_2000_watchers,
                  unread_events_leave_memory_for_long_responses,
