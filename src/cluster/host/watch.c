@@ -34,7 +34,9 @@ struct gb_watcher {
     bool lost; /* it has missed a change. The watch lock guards this field and the next two. */
     /* The number of its latest change, to skip duplicates if it watches a key twice. */
     uint64_t last_number;
-    struct batch *batch;              /* the events that have not been posted yet, or NULL */
+    struct batch *batch; /* the events that have not been posted yet, or NULL */
+    /* The batch that was posted last, while later events may join it. Also under the watch lock. */
+    struct batch *posted;
     struct gb_watcher *next_notified; /* the link in the list of struct gb_watch_entry */
     struct gb_prefix_watch prefix;    /* `prefix.owner` is NULL in a watch of keys */
     size_t count;
@@ -57,7 +59,7 @@ struct run {
     size_t count;
 };
 
-/* The events of one log entry for one watcher. It holds a reference to each change. */
+/* The events of whole log entries for one watcher. It holds a reference to each change. */
 struct batch {
     struct gb_post post; /* must be first */
     struct gb_watcher *watcher;
@@ -136,6 +138,7 @@ void gb_watch_start(struct gb_watcher *watcher, struct gb_call *call)
     struct gb_cluster *cluster = watcher->cluster;
     GB_ASSERT_LOCKED(&cluster->stall.lock);
     (void)pthread_mutex_lock(&cluster->watch_lock);
+    watcher->posted = NULL; /* later events must follow this response */
     int rc = watcher->prefix.owner != NULL ? add_page_locked(watcher, call) : 0;
     if (rc < 0) {
         gb_call_set_status(call, rc);
@@ -256,6 +259,9 @@ static void deliver_batch(struct gb_post *post)
 {
     struct batch *batch = (void *)post;
     struct gb_watcher *watcher = batch->watcher;
+    (void)pthread_mutex_lock(&watcher->cluster->watch_lock);
+    watcher->posted = watcher->posted != batch ? watcher->posted : NULL;
+    (void)pthread_mutex_unlock(&watcher->cluster->watch_lock);
     for (size_t i = 0; i < batch->count; i++) {
         for (struct run *run = &batch->runs[i]; run->count > 0; run->count--) {
             struct change *change = run->first;
@@ -270,15 +276,39 @@ static void deliver_batch(struct gb_post *post)
     release_watcher(watcher);
 }
 
+/* Appends a run to the last one of a batch, which may be NULL. Returns false if it does not
+ * follow. */
+static bool extend_run(struct batch *batch, struct run run, struct change *last)
+{
+    if (batch == NULL) {
+        return false;
+    }
+    if (batch->last->next == NULL) {
+        batch->last->next = run.first;
+    }
+    if (batch->last->next != run.first) {
+        return false;
+    }
+    batch->runs[batch->count - 1].count += run.count;
+    batch->last = last;
+    return true;
+}
+
 /* Posts the watcher's batch, if it has one, to its loop. The post holds a reference to the
- * watcher. */
+ * watcher. While the loop lags, the events join the batch that it has yet to deliver. */
 static void post_batch(struct gb_watcher *watcher)
 {
     GB_ASSERT_LOCKED(&watcher->cluster->watch_lock);
-    if (watcher->batch != NULL) {
+    struct batch *batch = watcher->batch;
+    watcher->batch = NULL;
+    if (batch != NULL && batch->count == 1 &&
+        extend_run(watcher->posted, batch->runs[0], batch->last)) {
+        watcher->cluster->event_bytes -= batch_bytes(batch->capacity);
+        free(batch);
+    } else if (batch != NULL) {
         watcher->references++;
-        gb_loop_post(watcher->loop, &watcher->batch->post);
-        watcher->batch = NULL;
+        watcher->posted = batch;
+        gb_loop_post(watcher->loop, &batch->post);
     }
 }
 
@@ -314,18 +344,14 @@ static bool grow_batch(struct gb_watcher *watcher)
 
 static bool add_to_batch(struct gb_watcher *watcher, struct change *change)
 {
-    struct change *last = watcher->batch != NULL ? watcher->batch->last : NULL;
-    if (last != NULL && last->next == NULL) {
-        last->next = change;
+    const struct run run = {change, 1};
+    if (!extend_run(watcher->batch, run, change)) {
+        if (!grow_batch(watcher)) {
+            return false;
+        }
+        watcher->batch->runs[watcher->batch->count++] = run;
+        watcher->batch->last = change;
     }
-    if (last != NULL && last->next == change) {
-        watcher->batch->runs[watcher->batch->count - 1].count++;
-    } else if (grow_batch(watcher)) {
-        watcher->batch->runs[watcher->batch->count++] = (struct run){change, 1};
-    } else {
-        return false;
-    }
-    watcher->batch->last = change;
     change->references++;
     return true;
 }
