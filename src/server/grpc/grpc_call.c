@@ -452,10 +452,9 @@ void gb_grpc_send_event(struct gb_grpc_call *call, const ProtobufCMessage *messa
     size_t size = gb_rpc_encoded_bytes(message);
     uint64_t backlog_bytes = gb_min(BACKLOG_BYTES, call->loop->limits->set.network_bytes / 4);
     /* The slow watchers end before the memory for events does, which would end the others. */
-    if (event != NULL && event->spare_bytes != 0) {
-        backlog_bytes = gb_min(backlog_bytes, event->spare_bytes + size);
-    }
-    if (call->output != NULL && call->output_bytes + size > backlog_bytes) {
+    bool holds_spare =
+        event != NULL && event->spare_bytes != 0 && call->output_bytes > event->spare_bytes;
+    if (call->output != NULL && (holds_spare || gb_grpc_output_backlog(call) > backlog_bytes)) {
         gb_grpc_output_truncate(call);
         gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "the client reads its responses too slowly");
         return;
@@ -546,10 +545,11 @@ void gb_grpc_end_event(struct gb_grpc_call *call)
 {
     const struct gb_limits *limits = call->loop->limits;
     uint64_t budget = gb_limits_budget(limits);
-    if (call->output_bytes > GB_GRPC_COPIED_BYTES && call->output != call->output_last &&
-        (!gb_limits_watches_fit(limits, budget / 8, GB_LIMITS_WATCH_OUTPUT, budget) ||
-         gb_limits_spare(limits, GB_LIMITS_FOR_LINE) <
-             gb_limits_writer_bytes(limits) + budget / 8)) {
+    /* A few short events wait for more, unless the next one would hardly fit. */
+    bool is_bulk = call->output_bytes > GB_GRPC_COPIED_BYTES && call->output != call->output_last;
+    uint64_t margin = is_bulk ? budget / 8 : budget / 64;
+    if (!gb_limits_watches_fit(limits, margin, GB_LIMITS_WATCH_OUTPUT, budget) ||
+        gb_limits_spare(limits, GB_LIMITS_FOR_LINE) < gb_limits_writer_bytes(limits) + margin) {
         gb_grpc_hold(call);
         gb_grpc_session_flush(call->session);
         gb_grpc_release(call);

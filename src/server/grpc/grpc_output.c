@@ -122,6 +122,11 @@ static size_t unsent_bytes(const struct gb_grpc_response *response)
     return response->len + response->value.len - response->sent_bytes;
 }
 
+size_t gb_grpc_output_backlog(const struct gb_grpc_call *call)
+{
+    return call->output_bytes - unsent_bytes(call->output);
+}
+
 static void free_response(struct gb_grpc_call *call, struct gb_grpc_response *response)
 {
     if (response->event != NULL) {

@@ -114,6 +114,8 @@ bool gb_grpc_output_add(struct gb_grpc_call *call, const ProtobufCMessage *messa
                         const struct gb_watch_event *event);
 /* Removes bytes from the front of the queue. */
 void gb_grpc_output_drop(struct gb_grpc_call *call, size_t bytes);
+/* Returns the bytes that are queued after the first response, which must exist. */
+size_t gb_grpc_output_backlog(const struct gb_grpc_call *call);
 /* Frees the queued responses after the first, except those of the frame that is being sent. */
 void gb_grpc_output_truncate(struct gb_grpc_call *call);
 /* nghttp2's send_data_callback. It only sets session->payload. */

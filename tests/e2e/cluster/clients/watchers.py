@@ -210,6 +210,15 @@ def idle_connections_stay_while_they_fit_and_yield_to_a_long_put(stack):
         assert memory == '64M' or node.metric('connections') >= 2 * count
 
 
+def a_long_value_is_no_backlog(stack):
+    node = Node(stack, '64M')
+    call = node.call(*watch_of('config', True))
+    assert is_ok(first_events(call.receive))
+    sizes = 3_000_000, 1, 2
+    assert is_ok(unary(node.port, KV + 'ExeBatch', b''.join(field(2, field(1, entry('config', n))) for n in sizes)))
+    assert all(is_ok(first_events(call.receive)) for _ in sizes)
+
+
 def watchers_and_idle_clients_leave_slots(stack):
     node = Node(stack, '64M', '--connections', '64')
     assert len(node.fill_with_watchers()) >= 40
@@ -235,7 +244,8 @@ def main():
         print(f'SKIPPED: the limit of {hard} open files is too low')
         sys.exit(77)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    for test in (idle_connections_stay_while_they_fit_and_yield_to_a_long_put,
+    for test in (a_long_value_is_no_backlog,
+                 idle_connections_stay_while_they_fit_and_yield_to_a_long_put,
                  watchers_that_do_not_read_end_first,
                  watchers_of_a_long_value_start_together,
                  a_batch_reaches_2000_watchers,
