@@ -73,6 +73,11 @@ struct gb_client_call {
         size_t node;
         int64_t until_ms;
     } overload;
+    /* A watch that a full node has refused tries all nodes in turn, followers too. */
+    struct {
+        unsigned refusals; /* since the last response */
+        bool was_served;
+    } placement;
     unsigned attempts;   /* attempts since the last response */
     uint64_t attempt_id; /* differs for each attempt, and so identifies a stream */
     /* One bit for each node that was found to lack the method since the last response. */

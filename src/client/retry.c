@@ -26,8 +26,9 @@
 #include "client/client.h"
 #include "generated/goblin_kv.pb-c.h"
 
-#define PAUSE_MAX_MS 50    /* longest pause between attempts */
-#define SILENCE_MS   45000 /* timeout of a silent stream; the server sends heartbeats every 30 s */
+#define PAUSE_MAX_MS  50    /* longest pause between attempts */
+#define FULL_PAUSE_MS 1000  /* after all nodes have refused a watch */
+#define SILENCE_MS    45000 /* timeout of a silent stream; the server sends heartbeats every 30 s */
 
 /* Sets the call's timer to `at_ms`, or to its deadline if that is earlier. */
 static void set_timer(struct gb_client_call *call, int64_t at_ms)
@@ -116,6 +117,23 @@ static void handle_node_failure(struct gb_client_call *call)
     retry_later(call);
 }
 
+/* Handles RESOURCE_EXHAUSTED. If a node is full of watches, a new watch fails only after as many
+ * refusals as there are nodes, and one that has been served keeps trying. */
+static void handle_exhaustion(struct gb_client_call *call)
+{
+    bool is_full = strncmp(call->attempt.text, GB_RPC_NO_WATCH, strlen(GB_RPC_NO_WATCH)) == 0;
+    bool has_tried_all = ++call->placement.refusals >= call->client->node_count;
+    if (!is_full || (has_tried_all && !call->placement.was_served)) {
+        gb_retry_finish(call, -ENOSPC);
+        return;
+    }
+    int64_t now_ms = gb_client_now_ms();
+    call->overload.text = GB_RPC_OVERLOADED;
+    call->overload.node = call->node;
+    call->overload.until_ms = now_ms + 2 * (int64_t)FULL_PAUSE_MS;
+    set_timer(call, now_ms + (has_tried_all ? FULL_PAUSE_MS : 0));
+}
+
 static void finish_unsupported(struct gb_client_call *call)
 {
     (void)snprintf(call->attempt.text, sizeof(call->attempt.text),
@@ -192,7 +210,7 @@ static void on_end(struct gb_channel_call *attempt)
         gb_retry_finish(call, -EACCES);
         break;
     case GB_RPC_RESOURCE_EXHAUSTED:
-        gb_retry_finish(call, -ENOSPC);
+        handle_exhaustion(call);
         break;
     case GB_RPC_DATA_LOSS:
         gb_retry_finish(call, GOBLIN_ECORRUPT);
@@ -239,6 +257,8 @@ static void on_message(struct gb_channel_call *attempt, struct goblin_slice byte
     /* The stream works: reset the retry state and restart the silence timer. */
     if (call->on_response != NULL && header->code == GOBLIN__PROTO__RESPONSE_CODE__OK) {
         call->attempts = 0;
+        call->placement.refusals = 0;
+        call->placement.was_served = true;
         call->unsupported_nodes = 0;
         call->deadline_ms = INT64_MAX;
         call->node_received_bytes = client->channels[call->node].received_bytes;
@@ -259,7 +279,8 @@ static void begin_attempt(struct gb_client_call *call, int64_t now_ms)
     char timeout[24];
     char slot[12];
     char serial[24];
-    call->node = gb_nodes_choose(client, call->any_node);
+    call->node = call->placement.refusals > 0 ? (call->node + 1) % client->node_count
+                                              : gb_nodes_choose(client, call->any_node);
     call->node_received_bytes = client->channels[call->node].received_bytes;
     call->attempts++;
     call->attempt_id++;
@@ -274,7 +295,7 @@ static void begin_attempt(struct gb_client_call *call, int64_t now_ms)
         *at++ = "authorization";
         *at++ = client->authorization;
     }
-    if (gb_client_is_balanced(client)) {
+    if (gb_client_is_balanced(client) || call->placement.refusals > 0) {
         *at++ = "goblin-any-node";
         *at++ = "1";
     }

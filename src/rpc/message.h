@@ -28,6 +28,8 @@
 #define GB_RPC_REQUEST_MAX  (4u << 20)
 #define GB_RPC_RESPONSE_MAX (5u << 20) /* 4 MiB of keys and values, plus encoding overhead */
 
+#define GB_RPC_NO_WATCH "watches have used up their share of this node's " /* and the resource */
+
 /* The texts of temporary refusals for load, by which clients tell them from an outage. */
 #define GB_RPC_OVERLOADED           "the node is overloaded"
 #define GB_RPC_NO_MEMORY            "the node is out of network memory"

@@ -219,9 +219,8 @@ static bool refuse_watch(struct gb_grpc_call *call, enum gb_limits_kind limit)
     gb_metrics_add(call->loop->metrics, GB_METRICS_watches_refused, 1);
     gb_loop_report_refusal(call->loop, limit);
     gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED,
-                   limit == GB_LIMITS_MEMORY
-                       ? "watches have used up their share of this node's network memory"
-                       : "watches have used up their share of this node's connections");
+                   limit == GB_LIMITS_MEMORY ? GB_RPC_NO_WATCH "network memory"
+                                             : GB_RPC_NO_WATCH "connections");
     return false;
 }
 

@@ -17,6 +17,8 @@ sys.path += [os.path.join(os.path.dirname(__file__), '../..', name) for name in 
 from clients import CONTENT_BYTES, TIMEOUT_S, content
 from grpc_client import KV, Call, entry, field, is_ok, opening, unary, watch_of
 from launch import Process, metric_in, reserved_port, until
+from nodes import Program
+from setups import steady_cluster
 
 GOBLIN, WORK = sys.argv[1:3]
 FILES_MIN = 8192
@@ -219,6 +221,19 @@ def a_long_value_is_no_backlog(stack):
     assert all(is_ok(first_events(call.receive)) for _ in sizes)
 
 
+def a_watch_leaves_a_full_leader_for_a_follower(stack):
+    leader = stack.enter_context(steady_cluster(Program(GOBLIN), WORK, '128M'))[0]
+    while True:
+        call = Call(leader.ports['grpc'], *watch_of('config', True))
+        stack.callback(call.close)
+        if not is_ok(first_events(call.receive)):
+            break
+    watcher = stack.enter_context(subprocess.Popen(
+        [GOBLIN, 'watch', '--grpc', leader.at('grpc'), '--prefix', 'config'], stdout=subprocess.PIPE))
+    stack.callback(watcher.kill)
+    assert b'synced' in watcher.stdout.readline()
+
+
 def watchers_and_idle_clients_leave_slots(stack):
     node = Node(stack, '64M', '--connections', '64')
     assert len(node.fill_with_watchers()) >= 40
@@ -244,7 +259,8 @@ def main():
         print(f'SKIPPED: the limit of {hard} open files is too low')
         sys.exit(77)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    for test in (a_long_value_is_no_backlog,
+    for test in (a_watch_leaves_a_full_leader_for_a_follower,
+                 a_long_value_is_no_backlog,
                  idle_connections_stay_while_they_fit_and_yield_to_a_long_put,
                  watchers_that_do_not_read_end_first,
                  watchers_of_a_long_value_start_together,
