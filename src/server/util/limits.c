@@ -380,7 +380,10 @@ bool gb_limits_watches_fit(const struct gb_limits *limits, uint64_t bytes, enum 
                            uint64_t budget_bytes)
 {
     uint64_t level = budget_bytes / 32 * GB_LIMITS_LEVEL_CONNECTION;
-    uint64_t share = gb_max(limits->set.network_bytes / 8 * 5, level - gb_min(level, WRITER_BYTES));
+    uint64_t share = level - gb_min(level, WRITER_BYTES);
+    /* A pool that could never hold the longest write beside watches keeps only an eighth. */
+    bool is_small = limits->set.network_bytes + limits->set.loan_bytes < 2 * WRITER_BYTES;
+    share = gb_max(share, limits->set.network_bytes / 8 * (is_small ? 5 : 4));
     bytes +=
         atomic_load_explicit(&limits->watch_bytes[GB_LIMITS_WATCH_STATE], memory_order_relaxed);
     if (use == GB_LIMITS_WATCH_OUTPUT) {
