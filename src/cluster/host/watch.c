@@ -23,6 +23,7 @@
 #define ENTRY_EVENTS_MAX 10000000u
 #define SHORT_BYTES      (16u << 10)
 #define RESERVE_BYTES    (3u << 20)
+#define CHAINS           4u /* overlapping sets of keys whose changes can form runs */
 
 struct gb_watcher {
     struct gb_post loss; /* the post that reports a loss; must be first */
@@ -47,7 +48,7 @@ struct gb_watcher {
 struct change {
     _Atomic unsigned references;
     size_t size;
-    struct change *next; /* in the runs that continue after this change; set once */
+    struct change *next[CHAINS]; /* in the runs that continue after this change; each is set once */
     struct gb_watch_event event;
     unsigned char bytes[];
 };
@@ -56,7 +57,8 @@ struct change {
  * so their memory does not grow with changes times watchers. */
 struct run {
     struct change *first;
-    size_t count;
+    uint32_t count;
+    uint32_t chain; /* the index into `next`, once `count` exceeds 1 */
 };
 
 /* The events of whole log entries for one watcher. It holds a reference to each change. */
@@ -232,7 +234,7 @@ static struct change *create_change(struct gb_cluster *cluster, const struct gb_
     }
     change->references = 1;
     change->size = size;
-    change->next = NULL;
+    memset((void *)change->next, 0, sizeof(change->next));
     if (value_len > 0) {
         memcpy(change->bytes + effect->key.len, effect->value.data, value_len);
     }
@@ -265,7 +267,7 @@ static void deliver_batch(struct gb_post *post)
     for (size_t i = 0; i < batch->count; i++) {
         for (struct run *run = &batch->runs[i]; run->count > 0; run->count--) {
             struct change *change = run->first;
-            run->first = run->count > 1 ? change->next : NULL;
+            run->first = run->count > 1 ? change->next[run->chain] : NULL;
             deliver_event(watcher, &change->event);
             release_change(watcher->cluster, change);
         }
@@ -280,18 +282,22 @@ static void deliver_batch(struct gb_post *post)
  * follow. */
 static bool extend_run(struct batch *batch, struct run run, struct change *last)
 {
-    if (batch == NULL) {
-        return false;
+    for (uint32_t chain = 0; batch != NULL && chain < CHAINS; chain++) {
+        struct run *tail = &batch->runs[batch->count - 1];
+        struct change **next = &batch->last->next[chain];
+        if ((tail->count > 1 && tail->chain != chain) || (run.count > 1 && run.chain != chain)) {
+            continue;
+        }
+        if (*next == NULL) {
+            *next = run.first;
+        }
+        if (*next == run.first) {
+            *tail = (struct run){tail->first, tail->count + run.count, chain};
+            batch->last = last;
+            return true;
+        }
     }
-    if (batch->last->next == NULL) {
-        batch->last->next = run.first;
-    }
-    if (batch->last->next != run.first) {
-        return false;
-    }
-    batch->runs[batch->count - 1].count += run.count;
-    batch->last = last;
-    return true;
+    return false;
 }
 
 /* Posts the watcher's batch, if it has one, to its loop. The post holds a reference to the
@@ -344,7 +350,7 @@ static bool grow_batch(struct gb_watcher *watcher)
 
 static bool add_to_batch(struct gb_watcher *watcher, struct change *change)
 {
-    const struct run run = {change, 1};
+    const struct run run = {.first = change, .count = 1};
     if (!extend_run(watcher->batch, run, change)) {
         if (!grow_batch(watcher)) {
             return false;
@@ -353,6 +359,7 @@ static bool add_to_batch(struct gb_watcher *watcher, struct change *change)
         watcher->batch->last = change;
     }
     change->references++;
+    change->event.watchers++;
     return true;
 }
 

@@ -44,6 +44,7 @@ struct gb_watch_event {
     uint64_t size;             /* of the whole value */
     uint64_t version;          /* the new version, or for a delete the removed one */
     uint64_t spare_bytes; /* what this event has left of the memory for long ones; 0: unknown */
+    unsigned watchers;    /* that receive this event */
     bool deleted;
 };
 

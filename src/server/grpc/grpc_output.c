@@ -20,7 +20,8 @@
 #include "server/grpc/grpc_session.h"
 
 #define SHARED_MIN_BYTES 64u /* a shorter value is copied */
-#define PARTS            3u  /* before the shared value, the value, and after it */
+#define FEW_WATCHERS     2u
+#define PARTS            3u /* before the shared value, the value, and after it */
 
 /* A message with its prefix. The bytes of `value` belong at the offset `value_at` of `bytes`. */
 struct gb_grpc_response {
@@ -88,10 +89,24 @@ static void give_memory(struct gb_grpc_call *call, size_t bytes)
     gb_loop_give_bytes(call->loop, bytes);
 }
 
+/* Returns whether a response should refer to the value of its event. When the memory for events is
+ * short, a value with few watchers moves to the pool, where a stalled client keeps no event out. */
+static bool should_share(struct gb_grpc_call *call, const struct gb_watch_event *event, size_t size)
+{
+    if (event == NULL || event->value.len < SHARED_MIN_BYTES) {
+        return false;
+    }
+    bool is_short = event->spare_bytes != 0 && event->spare_bytes < 2 * (uint64_t)GB_KV_BYTES_MAX;
+    /* Twice the size, to leave memory for the responses that have no choice. */
+    bool copies = is_short && event->watchers <= FEW_WATCHERS && take_memory(call, 2 * size);
+    give_memory(call, copies ? 2 * size : 0);
+    return !copies;
+}
+
 bool gb_grpc_output_add(struct gb_grpc_call *call, const ProtobufCMessage *message, size_t size,
                         const struct gb_watch_event *event)
 {
-    bool shares = event != NULL && event->value.len >= SHARED_MIN_BYTES;
+    bool shares = should_share(call, event, size);
     size_t len = size - (shares ? event->value.len : 0);
     size_t bytes = sizeof(struct gb_grpc_response) + len;
     GB_ASSERT(bytes > len);
