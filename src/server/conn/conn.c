@@ -29,8 +29,6 @@
 _Static_assert(GB_CONN_END_COUNT <= GB_METRICS_ENDS, "every way to end is counted");
 
 /* Time to discard the rest of a request that already has its response. */
-#define NEW_TLS_MS       2000 /* for a handshake, and again for the first request */
-#define USED_TLS_MS      500  /* for each further request */
 #define UNREAD_LINGER_MS 5000
 /* A connection that has sent this much since its last input is in a long response. */
 #define BULK_BYTES       (256 * GB_KIB)
@@ -595,10 +593,7 @@ static bool evict_idle(struct gb_idle_entry *entry)
                              recv(conn->fd, &byte, 1, MSG_PEEK) > 0)) {
         return false;
     }
-    /* A crowd of TLS clients would evict each other, and do little but handshakes. */
-    const int64_t safe_ms = conn->bytes_in == 0 ? NEW_TLS_MS : USED_TLS_MS;
-    const bool is_safe =
-        conn->tls != NULL && !conn->lingering && conn->loop->now_ms - conn->command_ms < safe_ms;
+    bool is_safe = !conn->lingering && gb_conn_deadline_expects_request(conn);
     /* The kernel may still hold the end of a response, which only the slot pays for. */
     if (is_safe || gb_conn_deadline_has_unsent(conn)) {
         gb_loop_idle_begin(conn->loop, entry);

@@ -116,6 +116,9 @@ struct gb_conn_ops {
      * connection is not idle, and a draining server waits for gb_conn_finish. */
     bool (*is_busy)(const struct gb_conn *conn);
 
+    /* Returns whether the client has made no request yet; see first_request_ms in protocol.h. */
+    bool (*is_unused)(struct gb_conn *conn);
+
     /* Called when the peer closes its half during GB_CONN_WORKING; the peer may still be
      * reading. Called at most once each time the stage is entered. Required if the session uses
      * that stage. */

@@ -6,12 +6,16 @@
  * connection.
  */
 #include <linux/sockios.h>
+#include <netinet/tcp.h>
 #include <sys/ioctl.h>
 
 #include "server/conn/conn_internal.h"
+#include "server/loop/protocol.h"
 
 #define REFUSED_MS      2000 /* time for a refused client's handshake and request */
 #define LINGER_CHECK_MS 250  /* lets a draining server close as soon as the output is sent */
+#define NEW_TLS_MS      2000 /* for a handshake, and again for the first request */
+#define USED_TLS_MS     500  /* for each further request */
 #define STALL_CHECKS    4    /* progress checks within one stall_ms */
 
 #define FROM_DEADLINE(deadline, member)                                                            \
@@ -75,6 +79,28 @@ bool gb_conn_deadline_has_unsent(const struct gb_conn *conn)
     /* After a reset the count remains, but the output and the peer are gone. */
     return !conn->listener->is_unix && ioctl(conn->fd, SIOCOUTQNSD, &unsent) == 0 && unsent > 0 &&
            getpeername(conn->fd, (struct sockaddr *)&peer, &(socklen_t){sizeof(peer)}) == 0;
+}
+
+/* Returns how long the client has been silent. If it has sent nothing, that includes its time in
+ * the kernel's backlog, so that a queue of such clients expires at once. */
+static int64_t silent_ms(const struct gb_conn *conn)
+{
+    struct tcp_info info;
+    if (conn->bytes_in == 0 && (conn->tls == NULL || conn->handshaking) &&
+        getsockopt(conn->fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){sizeof(info)}) == 0) {
+        return info.tcpi_last_data_recv;
+    }
+    return gb_conn_idle_ms(conn);
+}
+
+bool gb_conn_deadline_expects_request(struct gb_conn *conn)
+{
+    if (conn->tls != NULL &&
+        gb_conn_idle_ms(conn) < (conn->bytes_in == 0 ? NEW_TLS_MS : USED_TLS_MS)) {
+        return true;
+    }
+    return conn->ops->is_unused != NULL && conn->ops->is_unused(conn) &&
+           silent_ms(conn) < conn->listener->protocol->first_request_ms;
 }
 
 static void arm_stall(struct gb_conn *conn)

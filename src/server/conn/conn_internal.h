@@ -196,6 +196,10 @@ void gb_conn_deadline_start(struct gb_conn *conn);
 void gb_conn_deadline_watch_output(struct gb_conn *conn);
 /* Returns whether the kernel holds output that it has not yet transmitted even once. */
 bool gb_conn_deadline_has_unsent(const struct gb_conn *conn);
+
+/* Returns whether an idle connection is too young to be evicted. Otherwise the clients of a crowd
+ * would evict each other, and do little but handshakes. */
+bool gb_conn_deadline_expects_request(struct gb_conn *conn);
 /* Schedules the connection to close after `ms` at the latest. Only the first call counts. */
 void gb_conn_deadline_close_after(struct gb_conn *conn, int64_t ms);
 

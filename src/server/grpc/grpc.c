@@ -159,6 +159,7 @@ const struct gb_protocol gb_grpc_protocol = {
     .name = "grpc",
     .example = "grpcurl -plaintext ADDRESS list",
     .session = &gb_grpc_session_ops,
+    .first_request_ms = 3000,
     .start = start,
     .accept = accept_socket,
     .refusals = {"", "", ""}, /* HTTP/2 has no refusal in text */

@@ -106,7 +106,8 @@ void gb_grpc_buffer_destroy(struct gb_loop *loop, struct gb_grpc_buffer *buffer)
 /* ---- deadlines ----------------------------------------------------------------------------- */
 
 /* Sets the timer to the earliest of the stall timeout, the tick and the deadline. For a finished
- * call only the stall timeout counts. A watch with output is also checked for a shortage. */
+ * call only the stall timeout counts. A watch with output is also checked for a shortage, and a
+ * waiting request for memory. */
 static void arm_timer(struct gb_grpc_call *call)
 {
     int64_t at_ms = call->stall_ms;
@@ -114,7 +115,7 @@ static void arm_timer(struct gb_grpc_call *call)
         at_ms = call->tick_ms < at_ms ? call->tick_ms : at_ms;
         at_ms = call->deadline_ms < at_ms ? call->deadline_ms : at_ms;
     }
-    if (call->watch_bytes > 0 && call->output != NULL) {
+    if (call->waiting || (call->watch_bytes > 0 && call->output != NULL)) {
         int64_t check_ms = (call->loop->now_ms / SHORTAGE_CHECK_MS + 1) * SHORTAGE_CHECK_MS;
         at_ms = check_ms < at_ms ? check_ms : at_ms;
     }
@@ -208,6 +209,9 @@ static void on_timer(struct gb_deadline *timer)
     } else if (now_ms >= call->tick_ms && !call->finished) {
         call->tick_ms = INT64_MAX;
         call->on_tick(call);
+    } else if (call->waiting) { /* idle connections may have become old enough to close */
+        gb_loop_leave(&call->loop->memory_queue, &call->waiter);
+        call->waiter.wake(&call->waiter);
     }
     arm_timer(call);
 }
@@ -221,6 +225,7 @@ static bool refuse_watch(struct gb_grpc_call *call, enum gb_limits_kind limit)
     gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED,
                    limit == GB_LIMITS_MEMORY ? GB_RPC_NO_WATCH "network memory"
                                              : GB_RPC_NO_WATCH "connections");
+    gb_grpc_session_dismiss(call->session);
     return false;
 }
 
@@ -240,6 +245,7 @@ bool gb_grpc_admit_watch(struct gb_grpc_call *call, size_t state_bytes)
     if (!is_paid) { /* requests hold the pool, which will pass */
         gb_limits_end_watch(loop->limits, counted, GB_LIMITS_WATCH_STATE);
         gb_grpc_finish_no_memory(call);
+        gb_grpc_session_dismiss(session);
         return false;
     }
     if (session->watch_count == 0 && !gb_conn_begin_watching(session->conn)) {

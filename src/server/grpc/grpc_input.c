@@ -163,6 +163,7 @@ static void begin_message(struct gb_grpc_call *call)
     call->session->loop_state->waiting++;
     call->waiter.wake = on_budget_available;
     gb_loop_wait(&call->loop->memory_queue, &call->waiter);
+    gb_grpc_call_set_stall_timeout(call, call->loop->limits->set.request_ms);
 }
 
 static bool is_complete(const struct gb_grpc_call *call)

@@ -83,6 +83,13 @@ static void submit_goaway(struct gb_grpc_session *session)
                                 NGHTTP2_NO_ERROR, NULL, 0);
 }
 
+void gb_grpc_session_dismiss(struct gb_grpc_session *session)
+{
+    if (nghttp2_session_get_last_proc_stream_id(session->h2) == 1) {
+        submit_goaway(session);
+    }
+}
+
 void gb_grpc_session_revoke(struct gb_grpc_session *session)
 {
     for (struct gb_grpc_call *call = session->calls; call != NULL; call = call->next) {
@@ -329,6 +336,12 @@ static bool is_busy(const struct gb_conn *conn)
     return session->calls != NULL || session->payload.call != NULL;
 }
 
+static bool is_unused(struct gb_conn *conn)
+{
+    const struct gb_grpc_session *session = gb_conn_state(conn);
+    return nghttp2_session_get_last_proc_stream_id(session->h2) == 0;
+}
+
 static void on_close(struct gb_conn *conn)
 {
     struct gb_grpc_session *session = gb_conn_state(conn);
@@ -351,5 +364,6 @@ const struct gb_conn_ops gb_grpc_session_ops = {
     .on_flush = on_flush,
     .on_cut = on_cut,
     .is_busy = is_busy,
+    .is_unused = is_unused,
     .on_close = on_close,
 };

@@ -90,6 +90,9 @@ void gb_grpc_session_flush(struct gb_grpc_session *session);
 /* Begins a graceful shutdown: sends GOAWAY, and finishes the calls that would never end by
  * themselves. */
 void gb_grpc_session_drain(struct gb_grpc_session *session);
+
+/* Ends the connection after a refused call, if that was its first. Its memory can admit others. */
+void gb_grpc_session_dismiss(struct gb_grpc_session *session);
 /* Handles the revocation of a token. Among the calls that need a token, finishes the endless ones
  * and those whose request has not arrived yet. A call does not remember its token, so every client
  * has to call again and present its own. */

@@ -193,6 +193,9 @@ static bool can_refuse(const struct gb_acceptor *acceptor)
 static int64_t capacity_wait_ms(const struct gb_acceptor *acceptor, enum gb_limits_kind limit,
                                 enum gb_capacity capacity)
 {
+    if (capacity == GB_CAPACITY_AGING && acceptor->listener->protocol->first_request_ms > 0) {
+        return acceptor->listener->protocol->first_request_ms + PEAK_WAIT_MS;
+    }
     /* A burst of requests can fill the pool for a moment, although the connections fit. Once
      * clients are being refused, the peak has lasted too long to wait for. */
     if (limit == GB_LIMITS_MEMORY && can_refuse(acceptor) && !acceptor->stopped &&

@@ -34,6 +34,10 @@ struct gb_protocol {
      * disconnected. NULL: such clients wait in the kernel's backlog. */
     const char *refusals[GB_LIMITS_KINDS];
 
+    /* How long a client has for its first request. Until then it is not closed to
+     * admit another, which waits instead. */
+    int64_t first_request_ms;
+
     /* Creates the protocol's state for one loop, before any socket is accepted. Called once per
      * loop if the protocol has a listener. `options` are those of its first listener; each
      * gb_listener also carries its own. `*state` is passed to the other callbacks. Returns

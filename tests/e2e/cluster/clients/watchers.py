@@ -1,4 +1,4 @@
-"""A node with as many watchers as it admits, each on its own connection: watchers.py GOBLIN SCRATCH"""
+"""A node with as many watchers as it admits, each on its own connection: watchers.py GOBLIN SCRATCH [TEST...]"""
 import contextlib
 import json
 import os
@@ -23,6 +23,7 @@ from setups import steady_cluster
 GOBLIN, WORK = sys.argv[1:3]
 FILES_MIN = 8192
 HEARTBEAT_BYTES_MAX = 100
+FIRST_CALL_S = 2.9
 Status = grpc.StatusCode
 
 
@@ -201,6 +202,37 @@ def watchers_that_do_not_read_end_first(stack):
         assert len(first_events(calls[-1].receive) or b'') > 500_000
 
 
+def one_unread_event_each_ends_no_other_watcher(stack):
+    node = Node(stack, '256M')
+    keys = 'a', 'b', 'c', 'd', 'read'
+    calls = [node.call(*watch_of(key, True)) for key in keys]
+    assert all(is_ok(first_events(call.receive)) for call in calls)
+    for _ in range(4):
+        for key in keys:
+            node.put(key, 3_500_000)
+        assert len(first_events(calls[-1].receive) or b'') > 3_500_000
+
+
+def a_wider_watch_ends_no_narrow_one(stack):
+    node = Node(stack, '256M')
+    calls = [node.call(*watch_of(key, True)) for key in [''] + ['config'] * 1000]
+    assert all(is_ok(first_events(call.receive)) for call in calls)
+    pair = b''.join(field(2, field(1, entry(key, 1))) for key in ('config', 'other'))
+    assert is_ok(unary(node.port, KV + 'ExeBatch', pair * 1100))
+    assert all(is_ok(first_events(call.receive)) for call in calls[::100] for _ in range(1100))
+
+
+def new_connections_do_not_evict_each_other(stack):
+    node = Node(stack, '64M')
+    began = time.monotonic()
+    for _ in range(800):
+        node.connect(node.port)
+    time.sleep(0.5)
+    evicted = node.metric('closed_total{why="evicted"}')
+    assert evicted == 0 or time.monotonic() - began > FIRST_CALL_S, evicted
+    node.check_reserve()
+
+
 def idle_connections_stay_while_they_fit_and_yield_to_a_long_put(stack):
     for memory, count in ('256M', 1000), ('64M', 200):
         node = Node(stack, memory)
@@ -261,6 +293,9 @@ def main():
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     for test in (a_watch_leaves_a_full_leader_for_a_follower,
                  a_long_value_is_no_backlog,
+                 one_unread_event_each_ends_no_other_watcher,
+                 a_wider_watch_ends_no_narrow_one,
+                 new_connections_do_not_evict_each_other,
                  idle_connections_stay_while_they_fit_and_yield_to_a_long_put,
                  watchers_that_do_not_read_end_first,
                  watchers_of_a_long_value_start_together,
@@ -270,6 +305,8 @@ def main():
                  watchers_and_idle_clients_leave_slots,
                  a_connection_is_refused_with_a_reason, unread_events_keep_no_writer_out,
                  every_watcher_gets_a_batch_that_exceeds_the_pool):
+        if sys.argv[3:] and test.__name__ not in sys.argv[3:]:
+            continue
         with contextlib.ExitStack() as stack:
             test(stack)
         print('ok', test.__name__, flush=True)
