@@ -55,6 +55,17 @@ void gb_backup_find_loss(const struct gb_effect *effect, uint64_t *count)
     }
 }
 
+/* Fills in the length and the checksum of the page that begins at `start`. */
+static void seal_page(struct gb_outbuf *out, size_t start)
+{
+    if (!out->failed) {
+        unsigned char *prefix = out->data + start;
+        size_t len = out->len - start - GB_BACKUP_PREFIX;
+        gb_store_le32(prefix + LENGTH_AT, (uint32_t)len);
+        gb_store_le64(prefix + CHECKSUM_AT, checksum(prefix, len));
+    }
+}
+
 void gb_backup_encode(struct gb_outbuf *out, const struct gb_backup_page *page)
 {
     size_t start = out->len;
@@ -70,12 +81,16 @@ void gb_backup_encode(struct gb_outbuf *out, const struct gb_backup_page *page)
         gb_codec_put(out, page->unreadable, 8);
     }
     gb_codec_put_raw(out, page->effects);
-    if (!out->failed) {
-        unsigned char *prefix = out->data + start;
-        size_t len = out->len - start - GB_BACKUP_PREFIX;
-        gb_store_le32(prefix + LENGTH_AT, (uint32_t)len);
-        gb_store_le64(prefix + CHECKSUM_AT, checksum(prefix, len));
-    }
+    seal_page(out, start);
+}
+
+void gb_backup_encode_taking(struct gb_outbuf *out, const struct gb_backup_page *page,
+                             struct gb_outbuf *effects)
+{
+    size_t start = out->len;
+    gb_backup_encode(out, page);
+    gb_codec_join(out, effects);
+    seal_page(out, start);
 }
 
 int gb_backup_page_length(const unsigned char prefix[GB_BACKUP_PREFIX], size_t *len)

@@ -39,6 +39,9 @@ void gb_backup_find_loss(const struct gb_effect *effect, uint64_t *count);
 
 /* Appends the encoded page to `out`. */
 void gb_backup_encode(struct gb_outbuf *out, const struct gb_backup_page *page);
+/* The same, but takes further effects from a buffer, which it leaves empty. */
+void gb_backup_encode_taking(struct gb_outbuf *out, const struct gb_backup_page *page,
+                             struct gb_outbuf *effects);
 
 /* Sets *len to the whole length of the page that starts with `prefix`.
  * Errors: GOBLIN_ENOTSTORE if it is not a backup; GOBLIN_EFORMAT if its version is unknown;

@@ -53,6 +53,19 @@ void gb_codec_put_sized(struct gb_outbuf *out, struct goblin_slice raw)
     gb_codec_put_raw(out, raw);
 }
 
+void gb_codec_join(struct gb_outbuf *out, struct gb_outbuf *tail)
+{
+    size_t len = tail->len;
+    tail->failed |= out->failed;
+    if (out->len > 0 && gb_codec_extend(tail, out->len) != NULL) {
+        memmove(tail->data + out->len, tail->data, len);
+        memcpy(tail->data, out->data, out->len);
+    }
+    free(out->data);
+    *out = *tail;
+    *tail = (struct gb_outbuf){.data = NULL};
+}
+
 void gb_codec_reset(struct gb_outbuf *out)
 {
     if (out->capacity > CAPACITY_KEPT) {

@@ -26,6 +26,8 @@ void gb_codec_put(struct gb_outbuf *out, uint64_t value, unsigned bytes);
 void gb_codec_put_raw(struct gb_outbuf *out, struct goblin_slice raw);
 /* Appends a 4-byte length and then the bytes. */
 void gb_codec_put_sized(struct gb_outbuf *out, struct goblin_slice raw);
+/* Appends a long buffer to a short one without holding it twice, and leaves `tail` empty. */
+void gb_codec_join(struct gb_outbuf *out, struct gb_outbuf *tail);
 /* Empties the buffer and clears `failed`. Frees the memory if the buffer has grown large. */
 void gb_codec_reset(struct gb_outbuf *out);
 void gb_codec_free(struct gb_outbuf *out);

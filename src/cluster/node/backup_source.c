@@ -17,6 +17,7 @@
 
 #include "backup/backup.h"
 #include "base/assert.h"
+#include "base/bits.h"
 #include "base/rng.h"
 #include "cluster/node/export.h"
 
@@ -28,8 +29,10 @@
 static void begin_backup(struct gb_node *node)
 {
     struct gb_backup_source *backup = &node->backup;
-    const struct gb_store_walk walk = {.piece_bytes = OBJECT_BATCHES * node->options.batch_bytes,
-                                       .sections = 1};
+    const struct gb_store_walk walk = {
+        .piece_bytes =
+            gb_min(OBJECT_BATCHES * node->options.batch_bytes, node->options.window_bytes / 2),
+        .sections = 1};
     bool began =
         gb_export_begin(node, &node->backup_export, &walk, gb_apply_boundary(node)->index, true);
     GB_ASSERT(began);
@@ -149,16 +152,15 @@ static int add_page(struct gb_node *node, struct gb_outbuf *out)
     if (last) {
         account_for_omitted(node, &page.state);
     }
-    page.effects = gb_codec_slice(&node->body);
     page.next = last ? 0 : next_token(backup);
-    gb_backup_encode(out, &page);
+    gb_backup_encode_taking(out, &page, &node->body);
     if (last || rc < 0) {
         backup->id = 0;
         gb_export_end(node, export);
     } else {
         (void)gb_export_advance(node, export);
     }
-    return node->body.failed || out->failed ? -ENOMEM : rc;
+    return out->failed ? -ENOMEM : rc;
 }
 
 /* Returns the reason why the backup cannot continue with this token, or NULL. */
@@ -200,9 +202,8 @@ void gb_backup_source_serve(struct gb_node *node, struct gb_call *call)
     }
     gb_call_set_status(call, rc < 0 ? rc : GOBLIN_OK);
     if (rc == 0) {
-        gb_call_add_result(call, &(struct gb_kv_result){.value = gb_codec_slice(&page)});
+        gb_call_take_value(call, &page);
     }
     gb_codec_free(&page);
-    gb_codec_reset(&node->body);
     gb_route_respond(node, call);
 }

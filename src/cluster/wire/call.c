@@ -296,6 +296,17 @@ void gb_call_add_result(struct gb_call *call, const struct gb_kv_result *result)
     gb_codec_put_sized(out, result->value);
 }
 
+void gb_call_take_value(struct gb_call *call, struct gb_outbuf *value)
+{
+    struct gb_outbuf *out = &call->response;
+    gb_call_add_result(call, &(struct gb_kv_result){.result = GOBLIN_OK});
+    if (!out->failed) {
+        gb_store_le32(out->data + out->len - 4, (uint32_t)value->len);
+        gb_codec_join(out, value);
+    }
+    gb_codec_free(value);
+}
+
 void gb_call_set_result(struct gb_call *call, size_t at, int result)
 {
     GB_DEV_ASSERT(call->response.failed || at >= RESPONSE_HEADER);

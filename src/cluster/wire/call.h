@@ -115,6 +115,8 @@ int gb_call_decode_response(struct gb_kv_response *response, struct goblin_slice
 void gb_call_set_status(struct gb_call *call, int status);
 /* Appends a result to the response. gb_call_status reports a lack of memory. */
 void gb_call_add_result(struct gb_call *call, const struct gb_kv_result *result);
+/* Appends a result that has only a value, and leaves `value` empty. */
+void gb_call_take_value(struct gb_call *call, struct gb_outbuf *value);
 /* Changes the code of the result that starts at offset `at` of the encoded response. */
 void gb_call_set_result(struct gb_call *call, size_t at, int result);
 /* Raises the response's latest version to at least `version`, and sets the leader's id. */
