@@ -23,7 +23,10 @@ void gb_headroom_tick(struct gb_cluster *cluster, int64_t now_ms)
     uint64_t for_keys = (status->keys + 2 * status->stored_answers) * GB_LAYOUT_KEY_OVERHEAD +
                         status->key_bytes + TICK_BYTES;
     uint64_t unused = cluster->plan.key_bytes - gb_min(cluster->plan.key_bytes, for_keys);
-    uint64_t wanted = now_ms < headroom->needed_until_ms ? gb_min(unused, HEADROOM_BYTES) : 0;
+    /* A larger node has planned for those copies, and its watchers need the same loan. */
+    bool is_small = cluster->plan.window_bytes < GB_KV_BYTES_MAX;
+    uint64_t wanted =
+        is_small && now_ms < headroom->needed_until_ms ? gb_min(unused, HEADROOM_BYTES) : 0;
     wanted = gb_align_down(wanted, STEP_BYTES);
     if (wanted < headroom->bytes) {
         goblin_return_memory(cluster->data, headroom->bytes - wanted);

@@ -383,7 +383,9 @@ bool gb_limits_watches_fit(const struct gb_limits *limits, uint64_t bytes, enum 
     uint64_t share = level - gb_min(level, WRITER_BYTES);
     /* A pool that could never hold the longest write beside watches keeps only an eighth. */
     bool is_small = limits->set.network_bytes + limits->set.loan_bytes < 2 * WRITER_BYTES;
-    share = gb_max(share, limits->set.network_bytes / 8 * (is_small ? 5 : 4));
+    uint64_t bulk = budget_bytes / 8 * 7;
+    uint64_t half = gb_min(limits->set.network_bytes / 2, bulk - gb_min(bulk, WRITER_BYTES));
+    share = gb_max(share, is_small ? limits->set.network_bytes / 8 * 5 : half);
     bytes +=
         atomic_load_explicit(&limits->watch_bytes[GB_LIMITS_WATCH_STATE], memory_order_relaxed);
     if (use == GB_LIMITS_WATCH_OUTPUT) {

@@ -1,5 +1,6 @@
 """A node with as many watchers as it admits, each on its own connection: watchers.py GOBLIN SCRATCH [TEST...]"""
 import contextlib
+import hashlib
 import json
 import os
 import resource
@@ -125,15 +126,40 @@ def default_memory_holds_2000_of_a_library(stack):
     node.put('other', CONTENT_BYTES - 200)
 
 
-def a_full_quota_of_keys_leaves_memory_for_2000(stack):
-    node = Node(stack, '256M')
-    count = json.loads(node.page('_cluster'))['quota_keys'] - 100
+def fill_with_keys(node, share, key_of):
+    count = int(json.loads(node.page('_cluster'))['quota_keys'] * share) - 100
     link = node.connect(node.process.ports['memcache'])
     for first in range(0, count, 10_000):
         numbers = range(first, min(count, first + 10_000))
-        link.sendall(b''.join(b'set %032d 0 86400 1 noreply\r\nx\r\n' % n for n in numbers) + b'mn\r\n')
+        link.sendall(b''.join(b'set %s 0 86400 1 noreply\r\nx\r\n' % key_of(n) for n in numbers) + b'mn\r\n')
         assert link.recv(100) == b'MN\r\n'
     until(lambda: json.loads(node.page('_cluster'))['keys'] == count, 'all keys', TIMEOUT_S)
+    return count
+
+
+def hashed(number):
+    return hashlib.sha256(b'%d' % number).hexdigest()[:32].encode()
+
+
+def a_pool_without_a_loan_keeps_the_reserve(stack):
+    node = Node(stack, '64M')
+    fill_with_keys(node, 1, hashed)
+    node.put('job', 4_000_000)
+    assert len(node.fill_with_watchers()) >= 40
+    assert len(unary(node.port, KV + 'Delete', field(2, field(1, b'job')) + field(3, 1))) > 4_000_000
+
+
+def long_values_leave_the_loan_to_watchers(stack):
+    node = Node(stack, '256M')
+    fill_with_keys(node, 0.7, hashed)
+    for _ in range(10):
+        node.put('job', 3_000_000)
+    assert len(node.fill_with_watchers()) >= 2000
+
+
+def a_full_quota_of_keys_leaves_memory_for_2000(stack):
+    node = Node(stack, '256M')
+    count = fill_with_keys(node, 1, lambda number: b'%032d' % number)
     watchers = len(node.fill_with_watchers())
     print(watchers, 'watchers beside', count, 'keys')
     assert watchers >= 2000
@@ -293,6 +319,8 @@ def main():
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     for test in (a_watch_leaves_a_full_leader_for_a_follower,
                  a_long_value_is_no_backlog,
+                 a_pool_without_a_loan_keeps_the_reserve,
+                 long_values_leave_the_loan_to_watchers,
                  one_unread_event_each_ends_no_other_watcher,
                  a_wider_watch_ends_no_narrow_one,
                  new_connections_do_not_evict_each_other,
