@@ -13,6 +13,10 @@
 #include "base/macros.h"
 #include "cluster/host/run.h"
 
+/* A get whose value exceeds the free call budget waits, in this many pauses at most. */
+#define PAUSE_MS   10
+#define PAUSES_MAX 500u
+
 /* ---- fences -------------------------------------------------------------------------------- */
 
 static void on_fence_done(struct gb_local_call *local_call)
@@ -86,6 +90,9 @@ struct get {
     struct goblin_request request;
     /* Queues the read while the loop's reader has no free request. */
     struct gb_waiter waiter;
+    struct gb_deadline pause;
+    unsigned pauses;
+    uint64_t needed_bytes;
     struct gb_transaction *transaction;
     struct gb_kv_result result;
     struct gb_outbuf bytes; /* the metadata, followed by the value */
@@ -156,6 +163,7 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
         uint64_t bytes = chunk->meta.len + (get->request.offset == 0 ? chunk->info->size : 0);
         bool fits = bytes <= GB_KV_BYTES_MAX + GOBLIN_META_MAX;
         if (!fits || !gb_run_reserve_bytes(get->local_call->cluster, bytes)) {
+            get->needed_bytes = bytes;
             get->result.result = fits ? -EBUSY : GOBLIN_ETOOBIG;
             return GOBLIN_CHUNK_STOP;
         }
@@ -173,11 +181,35 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
     return GOBLIN_CHUNK_DONE;
 }
 
+static void submit_read(struct gb_waiter *waiter);
+
+static void on_pause_end(struct gb_deadline *pause)
+{
+    struct get *get = GB_CONTAINER_OF(pause, struct get, pause);
+    const struct gb_cluster *cluster = get->local_call->cluster;
+    struct gb_loop *loop = get->local_call->loop;
+    if (++get->pauses > PAUSES_MAX || loop->draining) {
+        finish_get(get, -EBUSY);
+    } else if (cluster->call_bytes + get->needed_bytes <=
+               gb_run_call_limit(cluster, get->needed_bytes)) {
+        get->result.result = GOBLIN_OK;
+        submit_read(&get->waiter);
+    } else {
+        gb_loop_arm(loop, pause, loop->now_ms + PAUSE_MS);
+    }
+}
+
 static void on_read_done(void *arg, int result, const struct goblin_info *info)
 {
     (void)info;
     struct get *get = arg;
-    gb_loop_request_ended(get->local_call->loop);
+    struct gb_loop *loop = get->local_call->loop;
+    gb_loop_request_ended(loop);
+    if (get->result.result == -EBUSY && !loop->draining) {
+        get->pause.fire = on_pause_end;
+        gb_loop_arm(loop, &get->pause, loop->now_ms + PAUSE_MS);
+        return;
+    }
     if (get->result.result < 0 || get->bytes.failed) {
         result = get->bytes.failed ? -ENOMEM : get->result.result;
     } else if (result < 0 && result != GOBLIN_ECORRUPT && result != GB_KV_EREAD) {

@@ -270,6 +270,16 @@ def idle_connections_stay_while_they_fit_and_yield_to_a_long_put(stack):
         assert memory == '64M' or node.metric('connections') >= 2 * count
 
 
+def long_calls_wait_for_each_other(stack):
+    node = Node(stack, '256M')
+    node.watch(True)
+    with ThreadPoolExecutor(6) as pool:
+        list(pool.map(lambda _: node.put('job', 4_000_000), range(18)))
+    for _ in range(10):
+        calls = [node.call(KV + 'Get', field(2, entry('job'))) for _ in range(8)]
+        assert all(is_ok(call.receive()) for call in calls)
+
+
 def a_long_value_is_no_backlog(stack):
     node = Node(stack, '64M')
     call = node.call(*watch_of('config', True))
@@ -319,6 +329,7 @@ def main():
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     for test in (a_watch_leaves_a_full_leader_for_a_follower,
                  a_long_value_is_no_backlog,
+                 long_calls_wait_for_each_other,
                  a_pool_without_a_loan_keeps_the_reserve,
                  long_values_leave_the_loan_to_watchers,
                  one_unread_event_each_ends_no_other_watcher,
