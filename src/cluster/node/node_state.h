@@ -173,6 +173,7 @@ struct gb_node {
     struct gb_calls pending;   /* administrative calls that wait for a transfer or a snapshot */
     uint64_t next_id;      /* for forwarded calls, copies, repairs and backups; starts at random */
     uint64_t remote_bytes; /* memory charged for calls that other nodes have forwarded here */
+    uint64_t remote_short_bytes; /* the part of it for short calls */
 
     struct gb_call_scratch scratch;
     struct gb_outbuf body; /* scratch buffer, mostly for the body of an outgoing message */

@@ -24,6 +24,7 @@
 
 /* A leader counts as live for this many heartbeat intervals after its last message. */
 #define LIVE_HEARTBEATS 3
+#define SHORT_DIVISOR   64u  /* a short call has at most this fraction of the window */
 #define CALL_BYTES      512u /* charged for a call from another node, in addition to its request */
 
 /* The leader may not know the member with the shortest timeout, so this node's own one counts. */
@@ -74,6 +75,12 @@ void gb_route_enqueue(struct gb_node *node, struct gb_call *call)
 
 /* ---- responses ------------------------------------------------------------------------------ */
 
+/* Returns the charge for a forwarded request of this length if it is short, and otherwise 0. */
+static uint64_t short_bytes(const struct gb_node *node, size_t len)
+{
+    return len <= node->options.window_bytes / SHORT_DIVISOR ? CALL_BYTES + len : 0;
+}
+
 /* Sends the response to the node that forwarded the call, and frees the call. */
 static void respond_to_peer(struct gb_node *node, struct gb_call *call)
 {
@@ -86,6 +93,7 @@ static void respond_to_peer(struct gb_node *node, struct gb_call *call)
     }
     GB_ASSERT(node->remote_bytes >= CALL_BYTES + call->request.len);
     node->remote_bytes -= CALL_BYTES + call->request.len;
+    node->remote_short_bytes -= short_bytes(node, call->request.len);
     gb_call_fini(call);
     free(call);
 }
@@ -334,7 +342,8 @@ bool gb_route_tick(struct gb_node *node)
 }
 
 /* Accepts a call that another node has forwarded. Such calls may take window_bytes of memory;
- * administrative calls and parts are accepted up to twice that. */
+ * administrative calls and parts are accepted up to twice that. Short calls always have a quarter
+ * of it. */
 static void receive_forwarded_call(struct gb_node *node, uint64_t from,
                                    const struct gb_message *message)
 {
@@ -344,13 +353,16 @@ static void receive_forwarded_call(struct gb_node *node, uint64_t from,
     }
     bool is_write = message->body.len > 0 && *(const char *)message->body.data == GB_CALL_WRITE;
     uint64_t limit = (is_write ? 1 : 2) * node->options.window_bytes;
+    bool has_reserve = short_bytes(node, message->body.len) > 0 &&
+                       node->remote_short_bytes < node->options.window_bytes / 4;
     /* The body is missing if the host had no memory for it. */
-    bool fits = message->body.len > 0 && node->remote_bytes < limit;
+    bool fits = message->body.len > 0 && (node->remote_bytes < limit || has_reserve);
     int rc = fits ? gb_call_init_forwarded(call, message->body) : -EBUSY;
     call->from = from;
     call->ticket = message->id;
     call->term = message->term;
     node->remote_bytes += CALL_BYTES + call->request.len;
+    node->remote_short_bytes += short_bytes(node, call->request.len);
     if (rc < 0) {
         /* Report overload as GB_KV_ENOTLEADER, which makes the sender retry. */
         gb_route_respond_status(node, call, rc == -EBUSY ? GB_KV_ENOTLEADER : rc);

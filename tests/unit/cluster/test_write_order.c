@@ -50,12 +50,23 @@ static void forwarded_write__takes_no_effect_in_a_later_term(void **state)
     expect_read(scene, begin_get(scene, scene->leader), NEW);
 }
 
+static void short_forwarded_write__passes_when_long_ones_fill_the_window(void **state)
+{
+    struct scene *scene = *state;
+    struct gb_node *leader = scene->leader->node;
+    leader->remote_bytes += 4 * leader->options.window_bytes;
+    int status = await(scene, begin_put(scene, scene->follower, NEW)).status;
+    leader->remote_bytes -= 4 * leader->options.window_bytes;
+    assert_int_equal(status, GOBLIN_OK);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(batch__has_a_version_for_each_write_and_ends_at_a_declined_edit, of_three),
         TEST(batch__is_not_sent_to_an_earlier_release, of_three_in_format_1),
         TEST(forwarded_write__takes_no_effect_in_a_later_term, of_three),
+        TEST(short_forwarded_write__passes_when_long_ones_fill_the_window, of_three),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
