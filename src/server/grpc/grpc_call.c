@@ -12,6 +12,7 @@
 #include "server/grpc/grpc_session.h"
 
 #define BACKLOG_BYTES       (8 * GB_MIB) /* limit on a call's queued responses */
+#define FAILED_SENDS_MAX    20u          /* in a row; the response may never fit */
 #define SHORT_MESSAGE_BYTES (32 * GB_KIB)
 
 /* While others lack memory, a watcher may stall for only this fraction of the stall timeout.
@@ -443,6 +444,32 @@ static void submit_output(struct gb_grpc_call *call)
     }
 }
 
+static bool queue_response(struct gb_grpc_call *call, const ProtobufCMessage *message,
+                           const struct gb_watch_event *event)
+{
+    size_t size = gb_rpc_encoded_bytes(message);
+    if (!gb_grpc_output_add(call, message, size, event)) {
+        return false;
+    }
+    if (call->output_bytes == size) {
+        gb_grpc_call_set_stall_timeout(call, call->loop->limits->set.stall_ms);
+    }
+    submit_output(call);
+    return true;
+}
+
+bool gb_grpc_try_send(struct gb_grpc_call *call, const ProtobufCMessage *message)
+{
+    if (call->finished || queue_response(call, message, NULL)) {
+        call->failed_sends = 0;
+        return true;
+    }
+    if (++call->failed_sends > FAILED_SENDS_MAX) {
+        gb_grpc_finish_no_memory(call);
+    }
+    return false;
+}
+
 void gb_grpc_send(struct gb_grpc_call *call, const ProtobufCMessage *message)
 {
     gb_grpc_send_event(call, message, NULL);
@@ -454,7 +481,6 @@ void gb_grpc_send_event(struct gb_grpc_call *call, const ProtobufCMessage *messa
     if (call->finished) {
         return;
     }
-    size_t size = gb_rpc_encoded_bytes(message);
     uint64_t backlog_bytes = gb_min(BACKLOG_BYTES, call->loop->limits->set.network_bytes / 4);
     /* The slow watchers end before the memory for events does, which would end the others. */
     bool holds_spare =
@@ -464,14 +490,9 @@ void gb_grpc_send_event(struct gb_grpc_call *call, const ProtobufCMessage *messa
         gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "the client reads its responses too slowly");
         return;
     }
-    if (!gb_grpc_output_add(call, message, size, event)) {
+    if (!queue_response(call, message, event)) {
         gb_grpc_finish_no_memory(call);
-        return;
     }
-    if (call->output_bytes == size) {
-        gb_grpc_call_set_stall_timeout(call, call->loop->limits->set.stall_ms);
-    }
-    submit_output(call);
 }
 
 /* Counts a finished call in the metrics. Unless it is a long-lived stream, also records its

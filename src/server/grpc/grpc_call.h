@@ -114,8 +114,9 @@ struct gb_grpc_call {
     unsigned holds;
     uint64_t begun_ns;
     struct gb_deadline timer;
-    int64_t tick_ms;  /* when to call on_tick; INT64_MAX: never */
-    int64_t stall_ms; /* deadline for the client to send or read more bytes; INT64_MAX: none */
+    uint64_t failed_sends; /* see gb_grpc_try_send */
+    int64_t tick_ms;       /* when to call on_tick; INT64_MAX: never */
+    int64_t stall_ms;      /* deadline for the client to send or read more bytes; INT64_MAX: none */
     /* The prefix (compressed flag and length) of the request message being received. prefix_len
      * counts its bytes so far, and is 0 between messages. */
     unsigned char prefix[GB_RPC_PREFIX_BYTES];
@@ -151,6 +152,8 @@ struct gb_grpc_call {
 /* Encodes and queues a response. If the network budget has no space, or the client has too many
  * unread responses, finishes the call with UNAVAILABLE instead. */
 void gb_grpc_send(struct gb_grpc_call *call, const ProtobufCMessage *message);
+/* Like gb_grpc_send, but returns false if memory is short and the caller should try again later. */
+bool gb_grpc_try_send(struct gb_grpc_call *call, const ProtobufCMessage *message);
 /* Like gb_grpc_send, for a message with one field that is event->value. All watchers share those
  * bytes. `event` may be NULL. */
 void gb_grpc_send_event(struct gb_grpc_call *call, const ProtobufCMessage *message,

@@ -55,10 +55,9 @@ static struct watch *watch_of(const struct gb_grpc_call *call)
     return (struct watch *)(void *)buffer->bytes;
 }
 
-static void send_heartbeat(struct gb_grpc_call *call);
-
-/* Sends a response with these events. Restarts the heartbeat timer. */
-static void send_events(struct gb_grpc_call *call, Goblin__V1__Event **events, size_t count,
+/* Sends a response with these events. Restarts the heartbeat timer. Returns false if it has no
+ * change, and found no memory. */
+static bool send_events(struct gb_grpc_call *call, Goblin__V1__Event **events, size_t count,
                         const struct gb_watch_event *change)
 {
     struct watch *watch = watch_of(call);
@@ -69,18 +68,23 @@ static void send_events(struct gb_grpc_call *call, Goblin__V1__Event **events, s
     message.header = &header;
     message.n_events = count;
     message.events = events;
-    gb_grpc_send_event(call, &message.base, change);
+    bool is_sent = true;
+    if (change != NULL) {
+        gb_grpc_send_event(call, &message.base, events[0]->entry->value_omitted ? NULL : change);
+    } else {
+        is_sent = gb_grpc_try_send(call, &message.base);
+    }
     gb_grpc_mark_event_queued(call);
     watch->heartbeat_ms = call->loop->now_ms + GB_GRPC_HEARTBEAT_MS;
     if (watch->phase == SYNCED) {
-        call->on_tick = send_heartbeat;
         gb_grpc_tick_in(call, GB_GRPC_HEARTBEAT_MS);
     }
+    return is_sent;
 }
 
 static void send_heartbeat(struct gb_grpc_call *call)
 {
-    send_events(call, NULL, 0, NULL);
+    (void)send_events(call, NULL, 0, NULL);
 }
 
 /* ---- changes ------------------------------------------------------------------------------- */
@@ -122,16 +126,17 @@ static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event
                                                entry.size > GB_KV_RANGE_BYTES_MAX);
     entry.value = entry.value_omitted ? entry.value : gb_rpc_bytes(change->value);
     watch->latest_version = gb_max(watch->latest_version, change->version);
-    send_events(call, (Goblin__V1__Event *[]){&event}, 1, entry.value_omitted ? NULL : change);
+    (void)send_events(call, (Goblin__V1__Event *[]){&event}, 1, change);
     gb_grpc_end_event(call);
 }
 
 /* ---- listing the keys ----------------------------------------------------------------------- */
 
-/* Sends the keys of a page as PUT events. The last page also gets the SYNCED event. */
-static void send_page(struct gb_grpc_call *call, const struct gb_kv_response *page)
+/* Sends the keys of a page as PUT events. The last page also gets the SYNCED event. Returns false
+ * for lack of memory. */
+static bool send_page(struct gb_grpc_call *call, const struct gb_kv_response *page, bool is_last)
 {
-    size_t count = page->result_count + (watch_of(call)->phase == SYNCED);
+    size_t count = page->result_count + is_last;
     struct gb_rpc_arena arena;
     gb_rpc_arena_init(&arena, GB_RPC_REQUEST_MAX);
     Goblin__V1__Entry *entries = gb_rpc_alloc(&arena, count, sizeof(*entries));
@@ -149,10 +154,10 @@ static void send_page(struct gb_grpc_call *call, const struct gb_kv_response *pa
     }
     if (arena.exhausted) {
         gb_grpc_finish_no_memory(call);
-    } else {
-        send_events(call, pointers, count, NULL);
     }
+    bool is_sent = !arena.exhausted && send_events(call, pointers, count, NULL);
     gb_rpc_arena_fini(&arena);
+    return is_sent;
 }
 
 /* Sends a heartbeat if the node can serve. Otherwise the client should try another, and a watch
@@ -196,20 +201,22 @@ static void process_page(struct gb_grpc_call *call, const struct gb_kv_response 
     struct watch *watch = watch_of(call);
     const struct goblin_slice last = gb_kv_range_continuation(page);
     bool keeps_up = call->output == NULL;
-    gb_grpc_buffer_destroy(call->loop, watch->last_key);
-    watch->last_key = last.len > 0 ? gb_grpc_buffer_create(call->loop, last.len) : NULL;
+    struct gb_grpc_buffer *key = last.len > 0 ? gb_grpc_buffer_create(call->loop, last.len) : NULL;
     watch->latest_version = page->latest_version;
-    if (last.len == 0) {
+    if ((last.len > 0 && key == NULL) || !send_page(call, page, last.len == 0)) {
+        gb_grpc_buffer_destroy(call->loop, key);
+        gb_grpc_tick_in(call, RETRY_MS);
+        return;
+    }
+    gb_grpc_buffer_destroy(call->loop, watch->last_key);
+    watch->last_key = key;
+    if (key == NULL) {
         watch->phase = SYNCED;
-        send_page(call, page);
+        call->on_tick = send_heartbeat;
+        gb_grpc_tick_in(call, GB_GRPC_HEARTBEAT_MS);
         return;
     }
-    if (watch->last_key == NULL) {
-        gb_grpc_finish_no_memory(call);
-        return;
-    }
-    memcpy(watch->last_key->bytes, last.data, last.len);
-    send_page(call, page);
+    memcpy(key->bytes, last.data, last.len);
     /* Read one page ahead if the client had consumed all earlier output; otherwise wait for the
      * client. */
     if (keeps_up && call->output_bytes <= GB_GRPC_PAGE_BYTES) {

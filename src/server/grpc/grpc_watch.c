@@ -50,8 +50,9 @@ static struct watch *watch_of(const struct gb_grpc_call *call)
     return (struct watch *)(void *)buffer->bytes;
 }
 
-/* Sends a response with these changes, and restarts the heartbeat timer. */
-static void send_changes(struct gb_grpc_call *call, Goblin__Proto__Watch__Change **changes,
+/* Sends a response with these changes, and restarts the heartbeat timer. Returns false if it has no
+ * event, and found no memory. */
+static bool send_changes(struct gb_grpc_call *call, Goblin__Proto__Watch__Change **changes,
                          size_t count, const struct gb_watch_event *event)
 {
     const struct watch *watch = watch_of(call);
@@ -63,16 +64,20 @@ static void send_changes(struct gb_grpc_call *call, Goblin__Proto__Watch__Change
     message.watchid = gb_rpc_text(watch->id);
     message.n_changes = count;
     message.changes = changes;
-    gb_grpc_send_event(call, &message.base, event);
     gb_grpc_mark_event_queued(call);
     gb_grpc_tick_in(call, GB_GRPC_HEARTBEAT_MS);
+    if (event == NULL) {
+        return gb_grpc_try_send(call, &message.base);
+    }
+    gb_grpc_send_event(call, &message.base, event);
+    return true;
 }
 
 static void send_heartbeat(struct gb_grpc_call *call)
 {
     Goblin__Proto__Watch__Change change = GOBLIN__PROTO__WATCH__CHANGE__INIT;
     change.eventtype = GOBLIN__PROTO__WATCH__EVENT_TYPE__HEARTBEAT;
-    send_changes(call, (Goblin__Proto__Watch__Change *[]){&change}, 1, NULL);
+    (void)send_changes(call, (Goblin__Proto__Watch__Change *[]){&change}, 1, NULL);
 }
 
 /* Returns whether the client already has this change, according to the versions in its request. A
@@ -113,9 +118,11 @@ static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event
     change.eventtype = event->deleted ? GOBLIN__PROTO__WATCH__EVENT_TYPE__DELETED
                                       : GOBLIN__PROTO__WATCH__EVENT_TYPE__OVERWRITTEN;
     watch->latest_version = gb_max(watch->latest_version, event->version);
-    send_changes(call, (Goblin__Proto__Watch__Change *[]){&change}, 1, event);
+    (void)send_changes(call, (Goblin__Proto__Watch__Change *[]){&change}, 1, event);
     gb_grpc_end_event(call);
 }
+
+static void retry_later(struct gb_grpc_call *call);
 
 /* Sends the first response. It has the state of every key if the client requested that, and
  * otherwise of the keys for which the client gave a version that is now outdated. */
@@ -148,8 +155,10 @@ static void send_state(struct gb_grpc_call *call, const struct gb_kv_result *res
     }
     if (arena.exhausted) {
         gb_grpc_finish_no_memory(call);
+    } else if (send_changes(call, pointers, count, NULL)) {
+        call->on_tick = send_heartbeat;
     } else {
-        send_changes(call, pointers, count, NULL);
+        retry_later(call);
     }
     gb_rpc_arena_fini(&arena);
 }
@@ -201,7 +210,6 @@ static void on_watch_started(struct gb_transaction *transaction,
     if (kv_response->status == -EBUSY || must_wait_for_memory(call, kv_response)) {
         retry_later(call);
     } else if (gb_grpc_accept_response(call, kv_response, &header, leader)) {
-        call->on_tick = send_heartbeat;
         send_state(call, kv_response->results);
     }
     gb_grpc_release(call);

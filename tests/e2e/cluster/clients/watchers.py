@@ -217,6 +217,14 @@ def watchers_of_a_long_value_start_together(stack):
         assert all(pool.map(lambda call: len(call.receive() or b'') > 400_000, calls))
 
 
+def prefix_watchers_of_a_long_value_start_together(stack):
+    node = Node(stack, '64M')
+    node.put('config', 2_000_000)
+    calls = [node.call(*watch_of('config', True)) for _ in range(120)]
+    with ThreadPoolExecutor(len(calls)) as pool:
+        assert all(pool.map(lambda call: len(first_events(call.receive) or b'') > 2_000_000, calls))
+
+
 def watchers_that_do_not_read_end_first(stack):
     node = Node(stack, '256M')
     keys = 'a', 'b', 'c', 'read'
@@ -329,6 +337,7 @@ def main():
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     for test in (a_watch_leaves_a_full_leader_for_a_follower,
                  a_long_value_is_no_backlog,
+                 prefix_watchers_of_a_long_value_start_together,
                  long_calls_wait_for_each_other,
                  a_pool_without_a_loan_keeps_the_reserve,
                  long_values_leave_the_loan_to_watchers,
