@@ -26,7 +26,7 @@
 /* The journal's syncs queue behind a job's reads in the drive. So for GENTLE_JOBS jobs after a
  * write, only GENTLE_READS are in flight. */
 #define GENTLE_JOBS         8u
-#define GENTLE_READS        8u
+#define GENTLE_READS        16u
 
 void gb_export_end(struct gb_node *node, struct gb_export *export)
 {
