@@ -183,11 +183,19 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 
 static void submit_read(struct gb_waiter *waiter);
 
+static void pause_get(struct get *get)
+{
+    struct gb_loop *loop = get->local_call->loop;
+    gb_loop_hold(loop);
+    gb_loop_arm(loop, &get->pause, loop->now_ms + PAUSE_MS);
+}
+
 static void on_pause_end(struct gb_deadline *pause)
 {
     struct get *get = GB_CONTAINER_OF(pause, struct get, pause);
     const struct gb_cluster *cluster = get->local_call->cluster;
     struct gb_loop *loop = get->local_call->loop;
+    gb_loop_release(loop);
     if (++get->pauses > PAUSES_MAX || loop->draining) {
         finish_get(get, -EBUSY);
     } else if (cluster->call_bytes + get->needed_bytes <=
@@ -195,7 +203,7 @@ static void on_pause_end(struct gb_deadline *pause)
         get->result.result = GOBLIN_OK;
         submit_read(&get->waiter);
     } else {
-        gb_loop_arm(loop, pause, loop->now_ms + PAUSE_MS);
+        pause_get(get);
     }
 }
 
@@ -207,7 +215,7 @@ static void on_read_done(void *arg, int result, const struct goblin_info *info)
     gb_loop_request_ended(loop);
     if (get->result.result == -EBUSY && !loop->draining) {
         get->pause.fire = on_pause_end;
-        gb_loop_arm(loop, &get->pause, loop->now_ms + PAUSE_MS);
+        pause_get(get);
         return;
     }
     if (get->result.result < 0 || get->bytes.failed) {

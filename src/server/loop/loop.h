@@ -133,6 +133,10 @@ struct gb_loop {
  * Threads: any. */
 void gb_loop_post(struct gb_loop *loop, struct gb_post *post);
 
+/* Between these two calls the loop does not end. For work that waits only for a deadline. */
+void gb_loop_hold(struct gb_loop *loop);
+void gb_loop_release(struct gb_loop *loop);
+
 /* Like gb_loop_post, for the loop's own thread. Needs no system call, and keeps no order. */
 void gb_loop_defer(struct gb_loop *loop, struct gb_post *post);
 
