@@ -133,7 +133,7 @@ struct gb_loop {
  * Threads: any. */
 void gb_loop_post(struct gb_loop *loop, struct gb_post *post);
 
-/* Between these two calls the loop does not end. For work that waits only for a deadline. */
+/* Between these two calls the loop does not end. For work that may outlive its connection. */
 void gb_loop_hold(struct gb_loop *loop);
 void gb_loop_release(struct gb_loop *loop);
 

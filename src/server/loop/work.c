@@ -33,8 +33,7 @@ static struct gb_job *job_of(struct gb_post *post)
 static void on_job_done(struct gb_post *post)
 {
     struct gb_job *job = job_of(post);
-    unsigned jobs = atomic_fetch_sub(&job->loop->internal->jobs, 1);
-    GB_ASSERT(jobs > 0);
+    gb_loop_release(job->loop);
     job->done(job);
 }
 
@@ -129,7 +128,7 @@ void gb_work_submit(struct gb_work *work, struct gb_loop *loop, struct gb_job *j
 {
     job->loop = loop;
     job->post.next = NULL;
-    atomic_fetch_add(&loop->internal->jobs, 1); /* keeps the loop running until on_job_done */
+    gb_loop_hold(loop); /* until on_job_done */
     (void)pthread_mutex_lock(&work->lock);
     GB_ASSERT(!work->ending);
     *work->last = &job->post;
