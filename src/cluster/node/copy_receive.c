@@ -131,10 +131,11 @@ static void request_copy(struct gb_node *node)
         copy->requested_ms = node->now_ms;
     }
     copy->progress_ms = node->now_ms;
+    unsigned intact = node->damaged ? 0u : GB_MESSAGE_INTACT;
     const struct gb_message message = {
         .type = GB_MESSAGE_ASK_COPY,
         .flags = gb_contacts_format(node, copy->source) > 1
-                     ? GB_MESSAGE_LOGGED | GB_MESSAGE_DAMAGE | GB_MESSAGE_RESUME
+                     ? GB_MESSAGE_LOGGED | GB_MESSAGE_DAMAGE | GB_MESSAGE_RESUME | intact
                      : GB_MESSAGE_DAMAGE,
         .id = copy->id,
         .resume_index = copy->reached.index,
@@ -250,6 +251,7 @@ static void update_progress(struct gb_node *node, const struct gb_message *chunk
 void gb_copy_save_progress(struct gb_node *node)
 {
     node->copy_in.saved = node->copy_in.syncing;
+    node->reports.send_at_ms = 0; /* so that the others keep the log from here on */
     (void)gb_node_check(node, gb_journal_put_copy(&node->journal, node->copy_in.saved),
                         "writing the journal");
 }

@@ -70,6 +70,13 @@ static bool begin_export(struct gb_node *node, const struct gb_message *request,
                            resumes ? gb_min(index, request->resume_index) : index, with_log);
 }
 
+/* Returns whether the request follows an outdated offer: the log has reached the member since. */
+static bool is_needless(const struct gb_node *node, uint64_t to, const struct gb_message *request)
+{
+    return (request->flags & GB_MESSAGE_INTACT) != 0 &&
+           gb_consensus_match(node, to) >= gb_journal_oldest(&node->journal);
+}
+
 /* Starts a copy. The request is ignored if this node has not applied up to the receiver's snapshot,
  * if a copy to another node is running, or if it repeats the current request. */
 static void begin_copy(struct gb_node *node, uint64_t to, const struct gb_message *request)
@@ -77,6 +84,7 @@ static void begin_copy(struct gb_node *node, uint64_t to, const struct gb_messag
     struct gb_copy_out *out = &node->copy_out;
     unsigned flags = 0;
     if (!can_send_copy(node, to) || node->applied.index < request->snapshot_index ||
+        is_needless(node, to, request) ||
         (out->to != 0 && (out->to != to || out->id == request->id))) {
         return;
     }

@@ -112,6 +112,8 @@ enum gb_message_flag {
      * - ASK_COPY: the sender wants a walk in GB_MESSAGE_SECTIONS sections.
      * - COPY: the walk continues where the request said, so the receiver keeps its data. */
     GB_MESSAGE_RESUME = 1u << 1,
+    /* Shares its bit with GRANTED. ASK_COPY: the sender asks only because of an offer. */
+    GB_MESSAGE_INTACT = 1u << 2,
 };
 
 /* A decoded message. The table at the top of this file explains the unions. */

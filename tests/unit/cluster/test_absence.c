@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "base/bits.h"
+#include "cluster/node/consensus.h"
 #include "clustersim/scene.h"
 
 #define WRITES 1500u /* six times the journal's limit of entries */
@@ -133,6 +134,37 @@ static void absence__beyond_the_space_costs_a_copy_and_ends_the_archive(void **s
     expect_return(scene, scene->other, 1);
 }
 
+static void short_copy__reports_the_entries_that_it_needs(void **state)
+{
+    struct scene *scene = *state;
+    machine_crash(scene->other, true);
+    write_many(scene, scene->leader, WRITES, 3000);
+    machine_start(scene->other);
+    scene->other->node->options.election_ms *= 100; /* no periodic report is due */
+    while (scene->other->node->counts.copies == 0) {
+        step(scene);
+    }
+    lose(scene, scene->other, ALL & ~ONLY(REPORT));
+    pass_time(scene, WORLD_ELECTION_MS / 4);
+    const struct gb_node *leader = scene->leader->node;
+    assert_true(gb_reports_latest(leader, scene->other->id)->resume_index >=
+                gb_journal_oldest(&leader->journal));
+}
+
+static void outdated_offer__starts_no_copy(void **state)
+{
+    struct scene *scene = *state;
+    scene->other->node->reads.promised_until_ms = INT64_MAX; /* it stays a follower */
+    lose(scene, scene->other, ONLY(APPEND) | ONLY(CONFIRM));
+    write_many(scene, scene->leader, WRITES / 3, 1);
+    gb_consensus_offer_snapshot(scene->leader->node, scene->other->id);
+    pass_time(scene, WORLD_ELECTION_MS);
+    assert_true(scene->sent[scene->other->id][GB_MESSAGE_ASK_COPY] > 0);
+    lose(scene, scene->other, 0);
+    expect_read(scene, begin_get(scene, scene->other), OLD);
+    assert_int_equal(scene->other->node->counts.copies, 0);
+}
+
 static void node__without_data_takes_a_copy_before_it_replays(void **state)
 {
     struct scene *scene = *state;
@@ -167,6 +199,8 @@ int main(void)
         TEST(catch_up__reads_many_entries_at_once, with_archives),
         TEST(archive__ends_when_no_member_needs_it, with_archives),
         TEST(absence__beyond_the_space_costs_a_copy_and_ends_the_archive, with_archives),
+        TEST(outdated_offer__starts_no_copy, with_archives),
+        TEST(short_copy__reports_the_entries_that_it_needs, with_archives),
         TEST(node__without_data_takes_a_copy_before_it_replays, with_archives),
         TEST(missing_bundle__costs_only_a_copy, with_archives),
     };
