@@ -1,5 +1,6 @@
 /* Finds the values on disk that a call will read, and holds them in the cache for it. */
 #include <stdlib.h>
+#include <string.h>
 
 #include "cluster/node/fetch.h"
 
@@ -87,7 +88,7 @@ struct gb_call *gb_fetch_release(struct gb_node *node, struct gb_fetch *fetch)
         gb_value_cache_release(&node->fetches.values, fetch->values[i]);
     }
     free(fetch->values);
-    *fetch = (struct gb_fetch){.call = NULL};
+    memset(fetch, 0, sizeof(*fetch));
     return call;
 }
 
