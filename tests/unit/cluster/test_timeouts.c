@@ -63,7 +63,7 @@ static void promise__outlives_restarts_with_a_shorter_timeout(void **state)
     struct scene *scene = *state;
     lengthen_all(scene);
     lose(scene, scene->leader, ALL);
-    scene->leader->up_at_ms = scene->world->now_ms + INT64_C(2) * LONG_MS;
+    scene->leader->up_at_ms = scene->world->now_ms + 2 * (int64_t)LONG_MS;
     for (unsigned i = 0; i < 2; i++) {
         restart_with(scene->follower, WORLD_ELECTION_MS);
         restart_with(scene->other, WORLD_ELECTION_MS);
