@@ -228,9 +228,12 @@ static bool send_chunk(struct gb_node *node)
         out->paused_until_ms = node->now_ms + gb_node_heartbeat_ms(node);
     }
     if (rc < 0 && out->sent == 0 && !has_objects && (out->flags & GB_MESSAGE_RESUME) == 0) {
-        /* A first chunk without objects would only erase the receiver's data. */
-        export->index = export->with_log ? gb_apply_boundary(node)->index : export->index;
-        return true;
+        /* A first chunk without objects would only erase the receiver's data. Its effects are
+         * dropped, so the walk must start again too. */
+        const struct gb_store_walk walk = {.piece_bytes = export->walk.piece_bytes,
+                                           .sections = export->walk.sections};
+        uint64_t index = export->with_log ? gb_apply_boundary(node)->index : export->index;
+        return gb_export_begin(node, export, &walk, index, export->with_log);
     }
     const struct gb_message message = {
         .type = GB_MESSAGE_COPY,
