@@ -89,11 +89,16 @@ static void check_traffic(struct world *world, const struct machine *leader, uin
     }
 }
 
-static uint64_t bytes_after(const struct gb_journal *journal, uint64_t index)
+static uint64_t bytes_after(struct gb_journal *journal, uint64_t index)
 {
     uint64_t bytes = 0;
     while (++index <= journal->last) {
-        bytes += 13 + gb_journal_slot(journal, index)->len;
+        struct gb_message_entry entry;
+        if (index >= journal->first) {
+            bytes += 13 + gb_journal_slot(journal, index)->len;
+        } else if (gb_journal_read(journal, index, &entry) == 0) {
+            bytes += 13 + entry.payload.len;
+        }
     }
     return bytes;
 }
@@ -110,8 +115,8 @@ void calm_run(struct world *world)
             least_match = gb_min(least_match, machine->node->journal.last);
         }
     }
-    logged_bytes =
-        bytes_after(&leader->node->journal, gb_max(least_match, leader->node->journal.first - 1));
+    logged_bytes = bytes_after(&leader->node->journal,
+                               gb_max(least_match, gb_journal_oldest(&leader->node->journal) - 1));
     for (unsigned i = 0; i < WORLD_MACHINES * WORLD_MACHINES; i++) {
         world->links[i / WORLD_MACHINES][i % WORLD_MACHINES] =
             (struct link){.bytes_per_ms = BYTES_PER_MS};
