@@ -67,9 +67,17 @@ static void add_member(const struct gb_node *node, uint64_t id, struct demand *d
     }
 }
 
+/* Returns the first entry that a copy or a backup needs, or UINT64_MAX. */
+static uint64_t first_for_exports(const struct gb_node *node)
+{
+    uint64_t next = node->backup_export.index + 1;
+    bool is_needed = node->backup.id != 0 && next >= gb_journal_oldest(&node->journal);
+    return gb_min(gb_copy_first_needed(node), is_needed ? next : UINT64_MAX);
+}
+
 static struct demand find_demand(const struct gb_node *node)
 {
-    struct demand demand = {.first = gb_copy_first_needed(node)};
+    struct demand demand = {.first = first_for_exports(node)};
     for (unsigned i = 0; i < node->members.count; i++) {
         if (node->members.list[i].id != node->id) {
             add_member(node, node->members.list[i].id, &demand);
@@ -82,7 +90,7 @@ uint64_t gb_retain_first_needed(const struct gb_node *node)
 {
     const struct demand demand = find_demand(node);
     return demand.is_at_risk && node->options.retained_bytes > 0 ? demand.first
-                                                                 : gb_copy_first_needed(node);
+                                                                 : first_for_exports(node);
 }
 
 /* Adds entries from `first` on to the archive, for one time slice. Returns true if more can be
@@ -110,7 +118,7 @@ bool gb_retain_tick(struct gb_node *node)
     const struct demand demand = find_demand(node);
     bool extends = demand.is_at_risk && node->options.retained_bytes > 0 && !node->failed;
     bool more = extends && extend_archive(node, demand.first);
-    /* Backups report no needs, so as much stays as the journal would keep without an archive. */
+    /* As much stays as the journal would keep without an archive. */
     gb_archive_shrink(archive, node->options.journal_bytes / 2, demand.first);
     const struct gb_archive_bundle *damaged = gb_archive_find(archive, node->damaged_entry);
     if (damaged != NULL) {
