@@ -136,9 +136,21 @@ static bool collect_entries(struct gb_node *node, struct gb_peer *peer,
     return false;
 }
 
+/* Skips the scheduled entries that the peer has acknowledged since a rejection. */
+static void skip_acknowledged(struct gb_node *node, struct gb_peer *peer)
+{
+    uint64_t index = gb_min(gb_consensus_match(node, peer->id), peer->send_to);
+    uint64_t term = index > peer->previous ? gb_journal_term(&node->journal, index) : 0;
+    if (term != 0) {
+        peer->previous = index;
+        peer->previous_term = term;
+    }
+}
+
 /* Sends one append with the next scheduled entries, or a heartbeat if there are none. */
 static void send_append(struct gb_node *node, struct gb_peer *peer)
 {
+    skip_acknowledged(node, peer);
     struct gb_message message = {
         .type = GB_MESSAGE_APPEND,
         .term = node->leading.term,
