@@ -154,6 +154,25 @@ static void copy__passes_a_long_value_that_is_put_again_and_again(void **state)
                 (struct goblin_slice){value, sizeof(value)});
 }
 
+/* The walk passes empty sections before its first read fails. */
+static void copy__has_the_keys_that_are_put_before_its_first_chunk(void **state)
+{
+    struct scene *scene = *state;
+    struct gb_node *leader = scene->leader->node;
+    memset(model, 0, sizeof(model));
+    assert_int_equal(goblin_sync(scene->leader->stores[GB_NODE_DATA]), GOBLIN_OK);
+    begin_copy(scene);
+    outages_set(scene->leader, 1u << SIMDISK_READ, -EIO);
+    while (leader->copy_out.paused_until_ms == 0) {
+        step(scene);
+    }
+    assert_int_equal(leader->copy_out.sent, 0);
+    assert_int_equal(leader->copy_export.walk.section, 0);
+    outages_set(scene->leader, 0, 0);
+    change_keys(scene, 40);
+    expect_rest(scene, 0, 10);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -164,6 +183,7 @@ int main(void)
         TEST(copy__starts_again_if_the_log_no_longer_reaches_it, three_quarters_copied),
         TEST(copy__starts_again_if_the_data_was_deleted, three_quarters_copied),
         TEST(copy__passes_a_long_value_that_is_put_again_and_again, of_three),
+        TEST(copy__has_the_keys_that_are_put_before_its_first_chunk, of_three_cold),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
