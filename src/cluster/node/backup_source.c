@@ -176,6 +176,21 @@ static const char *check_token(const struct gb_node *node, uint64_t token)
                : NULL;
 }
 
+/* Returns whether an unfinished value takes much of the journal. A new backup would start at its
+ * first part, which may be trimmed as soon as the value ends. */
+static bool would_fall_behind(const struct gb_node *node)
+{
+    uint64_t entries = node->applied.index - gb_apply_boundary(node)->index;
+    return gb_apply_journal_is_at(node, 50) &&
+           2 * entries > node->journal.last - node->journal.first;
+}
+
+static void retry_later(struct gb_node *node, struct gb_call *call)
+{
+    call->not_before_ms = node->now_ms + (node->jobs[GB_JOB_BACKUP].running ? 0 : GB_NODE_TICK_MS);
+    gb_route_push(&node->reads.unapplied, call);
+}
+
 void gb_backup_source_serve(struct gb_node *node, struct gb_call *call)
 {
     GB_DEV_ASSERT(node->ready && !node->jobs[GB_JOB_BACKUP].running);
@@ -184,6 +199,10 @@ void gb_backup_source_serve(struct gb_node *node, struct gb_call *call)
     (void)gb_call_decode_admin(&admin, gb_codec_slice(&call->request));
     /* The request carries the token in member.id. That of the first page is kept in the call. */
     if (admin.member.id == 0 && call->backup_token == 0) {
+        if (would_fall_behind(node)) {
+            retry_later(node, call);
+            return;
+        }
         begin_backup(node);
         call->backup_token = (uint32_t)next_token(&node->backup);
     }
@@ -195,9 +214,7 @@ void gb_backup_source_serve(struct gb_node *node, struct gb_call *call)
     }
     int rc = add_page(node, &page);
     if (rc == GB_KV_EUNAVAILABLE) {
-        call->not_before_ms =
-            node->now_ms + (node->jobs[GB_JOB_BACKUP].running ? 0 : GB_NODE_TICK_MS);
-        gb_route_push(&node->reads.unapplied, call);
+        retry_later(node, call);
         return;
     }
     gb_call_set_status(call, rc < 0 ? rc : GOBLIN_OK);
