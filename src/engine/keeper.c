@@ -314,11 +314,19 @@ static uint32_t wait_round(struct goblin *store, struct gb_worker *worker, uint3
     return woken_by;
 }
 
+/* Waits until all workers are marked as running, since each reads the marks of the others. */
+static struct goblin *await_start(struct goblin *store)
+{
+    (void)pthread_mutex_lock(&store->wake_lock);
+    (void)pthread_mutex_unlock(&store->wake_lock);
+    return store;
+}
+
 /* The maintenance thread. Puts wake it for every few arena blocks, but it visits the lanes only as
  * often as flush_ms requires, because puts need their locks. */
 static void *run_maintenance(void *arg)
 {
-    struct goblin *store = arg;
+    struct goblin *store = await_start(arg);
     int64_t trimmed = gb_now_ns();
     int64_t flushed = 0;
     /* A block is due at half of flush_ms, and a round finds it well before the other half ends. */
@@ -346,7 +354,7 @@ static void *run_maintenance(void *arg)
  * at growing intervals. Between these rounds it syncs the drives. */
 static void *run_sealer(void *arg)
 {
-    struct goblin *store = arg;
+    struct goblin *store = await_start(arg);
     int64_t pause_ns = SEAL_NS;
     int64_t until_ns = gb_now_ns() + pause_ns;
     while (!atomic_load(&store->stopping)) {
@@ -373,7 +381,7 @@ static void *run_sealer(void *arg)
 
 static void *run_cleaner(void *arg)
 {
-    struct goblin *store = arg;
+    struct goblin *store = await_start(arg);
     while (!atomic_load(&store->stopping)) {
         (void)wait_round(store, &store->cleaner, GB_CLEANER, ROUND_NS);
         maintain_disk(store);
@@ -391,7 +399,7 @@ static uint64_t written_bytes(struct goblin *store)
 /* The checkpointer thread. Once per period, writes a checkpoint if the log has grown enough. */
 static void *run_checkpointer(void *arg)
 {
-    struct goblin *store = arg;
+    struct goblin *store = await_start(arg);
     int64_t period_ns = (int64_t)store->options.checkpoint_s * 1000000000;
     uint64_t written = 0;
     uint64_t sequence = store->epoch_start_sequence;
@@ -411,7 +419,7 @@ static void *run_checkpointer(void *arg)
 
 static void *run_warmer(void *arg)
 {
-    gb_warm(arg);
+    gb_warm(await_start(arg));
     return NULL;
 }
 
@@ -428,12 +436,12 @@ static void join_worker(struct gb_worker *worker)
 {
     if (worker->running) {
         (void)pthread_join(worker->thread, NULL);
-        worker->running = false;
     }
 }
 
 int gb_keeper_start(struct goblin *store)
 {
+    (void)pthread_mutex_lock(&store->wake_lock);
     int rc = start_worker(&store->maintenance, store, run_maintenance, "goblin-keeper");
     rc = rc == 0 ? start_worker(&store->sealer, store, run_sealer, "goblin-sealer") : rc;
     rc = rc == 0 ? start_worker(&store->cleaner, store, run_cleaner, "goblin-cleaner") : rc;
@@ -444,6 +452,7 @@ int gb_keeper_start(struct goblin *store)
         atomic_store(&store->warming, true); /* the warmer clears this when it has finished */
         rc = start_worker(&store->warmer, store, run_warmer, "goblin-warmer");
     }
+    (void)pthread_mutex_unlock(&store->wake_lock);
     /* Start a first round at once, to have memory and segment files ready: other programs may fill
      * the file system at any time. */
     gb_store_wake(store, GB_MAINTENANCE | GB_CLEANER);
@@ -464,6 +473,8 @@ void gb_keeper_stop(struct goblin *store)
     join_worker(&store->cleaner);
     join_worker(&store->sealer);
     join_worker(&store->maintenance);
+    store->warmer.running = store->checkpointer.running = store->cleaner.running = false;
+    store->sealer.running = store->maintenance.running = false;
 }
 
 static bool has_write_errors(struct goblin *store)
