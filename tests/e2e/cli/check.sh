@@ -26,7 +26,8 @@ prints() { # pattern that standard output must hold
 }
 
 flip() { # file, offset
-    printf '\xff' | dd of="$1" bs=1 seek="$2" conv=notrunc status=none
+    local inverted=$((255 - $(od -An -tu1 -j"$2" -N1 "$1")))
+    printf '%b' "\\0$(printf %o "$inverted")" | dd of="$1" bs=1 seek="$2" conv=notrunc status=none
 }
 
 for i in $(seq 30); do
