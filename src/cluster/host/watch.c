@@ -386,6 +386,8 @@ static void queue_change(struct gb_watcher *watcher, struct change *change)
  * that all of its watchers share one copy. */
 struct notifier {
     struct gb_cluster *cluster;
+    /* The effect being applied, or NULL for expiries. Keys and prefixes each give it a number. */
+    const struct gb_effect *applied;
     /* The number of `change`; 0 before the first change. */
     uint64_t number;
     struct change *change;
@@ -398,7 +400,9 @@ static void notify_watcher(struct notifier *notifier, struct gb_watcher *watcher
 {
     const struct gb_cluster *cluster = notifier->cluster;
     uint64_t number = cluster->watchers.changes + cluster->prefixes.changes;
-    if (effect != NULL && notifier->number != number) {
+    bool is_copied =
+        effect == notifier->applied ? notifier->number != 0 : notifier->number == number;
+    if (effect != NULL && !is_copied) {
         release_change(notifier->cluster, notifier->change);
         notifier->number = number;
         notifier->change = create_change(notifier->cluster, effect);
@@ -453,7 +457,7 @@ static void end_notifying(struct notifier *notifier)
 
 void gb_watch_notify(struct gb_cluster *cluster, const struct gb_effect *effect)
 {
-    struct notifier notifier = {.cluster = cluster};
+    struct notifier notifier = {.cluster = cluster, .applied = effect};
     if (cluster->watcher_count > 0) {
         begin_notifying(&notifier);
         gb_watchers_on_change(&cluster->watchers, effect);

@@ -225,6 +225,15 @@ def prefix_watchers_of_a_long_value_start_together(stack):
         assert all(pool.map(lambda call: len(first_events(call.receive) or b'') > 2_000_000, calls))
 
 
+def watchers_of_a_key_and_of_its_prefix_share_a_long_value(stack):
+    node = Node(stack, '64M')
+    calls = [node.call(*watch_of('config', is_prefix)) for is_prefix in (False, True) * 3]
+    assert all(is_ok(first_events(call.receive)) for call in calls)
+    node.put('config', 4_000_000)
+    sizes = [len(first_events(call.receive) or b'') for call in calls]
+    assert min(sizes) > 4_000_000, sizes
+
+
 def watchers_that_do_not_read_end_first(stack):
     node = Node(stack, '256M')
     keys = 'a', 'b', 'c', 'read'
@@ -343,6 +352,7 @@ def main():
                  long_values_leave_the_loan_to_watchers,
                  one_unread_event_each_ends_no_other_watcher,
                  a_wider_watch_ends_no_narrow_one,
+                 watchers_of_a_key_and_of_its_prefix_share_a_long_value,
                  new_connections_do_not_evict_each_other,
                  idle_connections_stay_while_they_fit_and_yield_to_a_long_put,
                  watchers_that_do_not_read_end_first,
