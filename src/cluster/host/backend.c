@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <time.h>
 
 #include "cluster/host/run.h"
@@ -51,6 +52,16 @@ static int stat_key(struct gb_backend *backend, struct gb_loop *loop, struct gob
 
 /* ---- administration ------------------------------------------------------------------------ */
 
+/* Gives the caller the buffer that contains `page`, which may have megabytes. */
+static void take_page(struct gb_admin *admin, struct gb_outbuf *response, struct goblin_slice page)
+{
+    if (page.len > 0) {
+        admin->page = memmove(response->data, page.data, page.len);
+        admin->page_len = page.len;
+        *response = (struct gb_outbuf){.data = NULL};
+    }
+}
+
 /* Decodes the response to an administrative request and passes it to the caller. The value of the
  * first result is a page of a backup on success, and the error message otherwise. */
 static void on_admin_done(struct gb_local_call *local_call)
@@ -66,7 +77,7 @@ static void on_admin_done(struct gb_local_call *local_call)
     if (rc == response.status && response.result_count > 0) {
         const struct goblin_slice text = response.results[0].value;
         if (rc == GOBLIN_OK) {
-            admin->page = text;
+            take_page(admin, &local_call->call.response, text);
         } else {
             (void)snprintf(why, sizeof(why), "%.*s", (int)text.len, (const char *)text.data);
         }

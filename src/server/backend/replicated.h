@@ -110,7 +110,8 @@ struct gb_admin {
      * during the callback. */
     void (*done)(struct gb_admin *admin, int result, const char *why);
     void *arg;
-    struct goblin_slice page; /* a page of a backup; valid only during `done` */
+    char *page; /* a page of a backup, or NULL; `done` owns it, and releases it with free(3) */
+    size_t page_len;
 };
 
 struct gb_replicated_ops {

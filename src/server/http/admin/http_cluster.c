@@ -288,18 +288,14 @@ static bool parse_member(struct gb_http_text query, struct gb_kv_admin *request)
     return valid;
 }
 
-/* Completes an administrative call. Copies the error text or the backup page, because both are
- * valid only during this callback. */
+/* Completes an administrative call. The request keeps the error text or the backup page. */
 static void on_admin_done(struct gb_admin *admin, int result, const char *why)
 {
     struct gb_http_conn *conn = admin->arg;
     if (result != GOBLIN_OK && why != NULL && why[0] != '\0') {
         conn->request.cluster->text = strndup(why, 240);
-    } else if (result == GOBLIN_OK && admin->page.len > 0) {
-        char *page = malloc(admin->page.len);
-        conn->request.cluster->text =
-            page != NULL ? memcpy(page, admin->page.data, admin->page.len) : NULL;
-        result = page != NULL ? result : -ENOMEM;
+    } else {
+        conn->request.cluster->text = admin->page;
     }
     gb_http_fence_call_ended(conn, result);
 }
@@ -310,7 +306,7 @@ static enum gb_http_outcome respond_to_action(struct gb_http_conn *conn)
 {
     struct gb_http_cluster_call *call = conn->request.cluster;
     if (call->result == GOBLIN_OK && call->text != NULL) {
-        return respond_owned(conn, call->text, call->admin.page.len, "application/octet-stream");
+        return respond_owned(conn, call->text, call->admin.page_len, "application/octet-stream");
     }
     if (call->result == GOBLIN_OK) {
         return gb_http_respond(conn, 204, gb_http_response_empty(conn));
