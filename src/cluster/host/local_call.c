@@ -201,7 +201,7 @@ void gb_local_call_complete(void *arg, struct gb_call *call)
     }
     local_call->counted_bytes += call->response.len;
     cluster->call_bytes += call->response.len;
-    gb_headroom_notice(&cluster->headroom, call->response.len);
+    gb_margin_notice(&cluster->margin, call->response.len);
     local_call->post.run = on_response_posted;
     if (local_call->watcher == NULL || gb_call_status(call) != GOBLIN_OK) {
         gb_loop_post(local_call->loop, &local_call->post);

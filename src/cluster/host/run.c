@@ -98,7 +98,7 @@ bool gb_run_reserve_bytes(struct gb_cluster *cluster, uint64_t bytes)
 {
     uint64_t limit = gb_run_call_limit(cluster, bytes);
     uint64_t used = cluster->call_bytes;
-    gb_headroom_notice(&cluster->headroom, bytes);
+    gb_margin_notice(&cluster->margin, bytes);
     do {
         if (used + bytes > limit) {
             return false;
@@ -233,7 +233,7 @@ static void on_partial_message(void *arg, const struct gb_sender *from)
 static bool on_message(void *arg, const struct gb_sender *from, struct goblin_slice message)
 {
     struct gb_cluster *cluster = arg;
-    gb_headroom_notice(&cluster->headroom, message.len);
+    gb_margin_notice(&cluster->margin, message.len);
     if (gb_founding_on_message(&cluster->founding, from, message) < 0) {
         gb_run_log(cluster, GOBLIN_LOG_ERROR,
                    "cannot record in the node's directory that its cluster exists already");
@@ -354,7 +354,7 @@ static void *run_node(void *arg)
             gb_placement_tick(cluster);
             publish_status(cluster);
             update_founding(cluster);
-            gb_headroom_tick(cluster, now_ms);
+            gb_margin_tick(cluster, now_ms);
             cluster->stall.read_wait_ms = gb_node_read_wait_ms(cluster->node);
         }
         /* Show the stall monitor that this thread is making progress. */

@@ -13,8 +13,8 @@
 
 #include "cluster/cluster.h"
 #include "cluster/host/founding.h"
-#include "cluster/host/headroom.h"
 #include "cluster/host/helper_thread.h"
+#include "cluster/host/margin.h"
 #include "cluster/host/placement.h"
 #include "cluster/host/spool_file.h"
 #include "cluster/host/stall.h"
@@ -92,7 +92,7 @@ struct gb_cluster {
     /* The memory of watch events, until the last watcher has sent them. It has the same limit, but
      * is counted apart so that watchers cannot keep writers out. */
     _Atomic uint64_t event_bytes;
-    struct gb_headroom headroom;
+    struct gb_margin margin;
     _Atomic unsigned streams;
     _Atomic unsigned spool_files;
     _Atomic int64_t spool_log_period; /* the latest period in which a spool failure was logged */

@@ -1,5 +1,5 @@
 /*
- * Headroom is memory that the data store gives up while the node handles long values (ADR 56).
+ * The margin is memory that the data store gives up while the node handles long values (ADR 56).
  *
  * Problem: Calls, entries, links and events each need a copy or two of a long value, however small
  * the node is. The store cannot spare that permanently, because a full quota of keys must fit.
@@ -10,23 +10,23 @@
  *
  * Invariants: The loan leaves the store the planned memory for its keys and for those of one tick.
  */
-#ifndef GB_CLUSTER_HEADROOM_H
-#define GB_CLUSTER_HEADROOM_H
+#ifndef GB_CLUSTER_MARGIN_H
+#define GB_CLUSTER_MARGIN_H
 
 #include <stdatomic.h>
 #include <stdint.h>
 
 struct gb_cluster;
 
-struct gb_headroom {
+struct gb_margin {
     _Atomic int64_t needed_until_ms;
     uint64_t bytes; /* used only by the node's thread, like the next field */
     int64_t retry_at_ms;
 };
 
 /* Reports a request, response or message of this length. Threads: any. */
-void gb_headroom_notice(struct gb_headroom *headroom, uint64_t bytes);
+void gb_margin_notice(struct gb_margin *margin, uint64_t bytes);
 /* Adjusts the loan to the published status. Threads: the node's. */
-void gb_headroom_tick(struct gb_cluster *cluster, int64_t now_ms);
+void gb_margin_tick(struct gb_cluster *cluster, int64_t now_ms);
 
 #endif
