@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/bits.h"
 #include "cluster/host/run.h"
 
 /* The maximum number of events for one log entry: the longest request for each of 2,500 watchers.
@@ -220,6 +221,15 @@ static bool reserve_event_bytes(struct gb_cluster *cluster, uint64_t bytes)
     return fits;
 }
 
+/* Returns the unused memory for long values, but at least 1. After a short change, which can use
+ * the reserve, it is at least a part of that. */
+static uint64_t spare_event_bytes(const struct gb_cluster *cluster, uint64_t change_bytes)
+{
+    uint64_t unused = cluster->plan.call_bytes - cluster->event_bytes;
+    return 1 + gb_max(unused - gb_min(unused, RESERVE_BYTES),
+                      change_bytes <= SHORT_BYTES ? unused / 4 : 0);
+}
+
 /* Copies an effect into a change with one reference. The value is omitted if it was put in parts.
  * Returns NULL if memory or the budget is exhausted. */
 static struct change *create_change(struct gb_cluster *cluster, const struct gb_effect *effect)
@@ -243,9 +253,7 @@ static struct change *create_change(struct gb_cluster *cluster, const struct gb_
         .value = {change->bytes + effect->key.len, value_len},
         .size = deleted ? 0 : effect->info.size,
         .version = effect->info.version,
-        .spare_bytes = size > SHORT_BYTES
-                           ? cluster->plan.call_bytes - RESERVE_BYTES + 1 - cluster->event_bytes
-                           : 0,
+        .spare_bytes = spare_event_bytes(cluster, size),
         .deleted = deleted,
     };
     return change;

@@ -1,15 +1,11 @@
 """A node with as many watchers as it admits, each on its own connection: watchers.py GOBLIN SCRATCH [TEST...]"""
-import contextlib
 import hashlib
 import json
 import os
 import resource
-import socket
 import subprocess
 import sys
-import tempfile
 import time
-import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import grpc
@@ -17,86 +13,15 @@ import grpc
 sys.path += [os.path.join(os.path.dirname(__file__), '../..', name) for name in ('lib', 'overload')]
 from clients import CONTENT_BYTES, TIMEOUT_S, content
 from grpc_client import KV, Call, entry, field, is_ok, opening, unary, watch_of
-from launch import Process, metric_in, reserved_port, until
+from launch import until
 from nodes import Program
 from setups import steady_cluster
+from single_node import GOBLIN, WORK, Node, first_events, run_tests
 
-GOBLIN, WORK = sys.argv[1:3]
 FILES_MIN = 8192
 HEARTBEAT_BYTES_MAX = 100
 FIRST_CALL_S = 2.9
 Status = grpc.StatusCode
-
-
-def first_events(receive):
-    """Skips the heartbeats of a prefix watch that waits, which have only a header."""
-    while (response := receive()) and is_ok(response) and len(response) == 2 + response[1]:
-        pass
-    return response
-
-
-class Node:
-    def __init__(self, stack, memory, *options):
-        self.stack, self.work = stack, stack.enter_context(tempfile.TemporaryDirectory(dir=WORK))
-        peer, self.port = (stack.enter_context(reserved_port()) for _ in range(2))
-        self.address = f'127.0.0.1:{self.port}'
-        run('cluster', 'init', self.work + '/node', '--id=1', '--size=1G' if memory == '256M' else '--size=256M', '--memory', memory,
-            f'--member=1=127.0.0.1:{peer},{self.address}')
-        self.process = Process(
-            [GOBLIN, 'serve', '--quiet', '--cluster', self.work + '/node', '--memory', memory, '--grpc', self.address,
-             '--http', '127.0.0.1:0', '--memcache', '127.0.0.1:0', '--port-file', self.work + '/ports', '--threads', '2',
-             '--election-timeout', '10s', '--stall-timeout', '10m', '--request-timeout', '10m', *options], self.work + '/ports')
-        stack.callback(self.process.end)
-        until(lambda: json.loads(self.page('_cluster'))['ready'], 'the node', TIMEOUT_S)
-
-    def page(self, path):
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        with opener.open(f'http://{self.process.addresses["http"]}/{path}', timeout=TIMEOUT_S) as response:
-            return response.read().decode()
-
-    def metric(self, name):
-        return metric_in(self.page('metrics'), 'goblin_server_' + name)
-
-    def channel(self):
-        return self.stack.enter_context(grpc.insecure_channel(
-            self.address, [('grpc.enable_http_proxy', 0), ('grpc.use_local_subchannel_pool', 1)]))
-
-    def connect(self, port):
-        return self.stack.enter_context(socket.create_connection(('127.0.0.1', port), TIMEOUT_S))
-
-    def put(self, key, size):
-        assert is_ok(unary(self.port, KV + 'Put', field(2, entry(key, size)))), (key, size)
-
-    def watch(self, is_prefix):
-        path, request = watch_of('config', is_prefix)
-        responses = self.channel().unary_stream(path)(request)
-        assert is_ok(first_events(lambda: next(responses)))
-        return responses
-
-    def call(self, path, request):
-        call = Call(self.port, path, request)
-        self.stack.callback(call.close)
-        return call
-
-    def fill_with_watchers(self):
-        calls = []
-        while True:
-            call = self.call(*watch_of('config', len(calls) % 2))
-            if not is_ok(first_events(call.receive)):
-                return calls
-            calls.append(call)
-
-    def check_reserve(self):
-        self.put('other', 1000)
-        with ThreadPoolExecutor(2) as pool:
-            list(pool.map(lambda _: run('lock', '--grpc', self.address, 'job', '--', 'sleep', '0.3'), range(2)))
-        run('cluster', 'status', '--server', self.process.addresses['http'])
-        assert unary(self.port, '/gringofts.app.protos.AppNetAdmin/GetAppliedIndex', b'')
-        self.page('healthz')
-
-
-def run(*words):
-    subprocess.run([GOBLIN, *words], check=True, stdout=subprocess.DEVNULL, timeout=TIMEOUT_S)
 
 
 def is_refused(node, status, reason):
@@ -234,6 +159,17 @@ def watchers_of_a_key_and_of_its_prefix_share_a_long_value(stack):
     assert min(sizes) > 4_000_000, sizes
 
 
+def unread_short_values_end_no_other_watcher(stack):
+    node = Node(stack, '256M')
+    calls = [node.call(*watch_of(key, True)) for key in ('a', 'b', 'c', 'd', 'read')]
+    assert all(is_ok(first_events(call.receive)) for call in calls)
+    batch = b''.join(field(2, field(1, entry(key, 10_000))) for key in 'abcd' * 10)
+    for _ in range(140):
+        assert is_ok(unary(node.port, KV + 'ExeBatch', batch))
+        node.put('read', 20_000)
+        assert len(first_events(calls[-1].receive) or b'') > 20_000
+
+
 def watchers_that_do_not_read_end_first(stack):
     node = Node(stack, '256M')
     keys = 'a', 'b', 'c', 'read'
@@ -344,30 +280,26 @@ def main():
         print(f'SKIPPED: the limit of {hard} open files is too low')
         sys.exit(77)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    for test in (a_watch_leaves_a_full_leader_for_a_follower,
-                 a_long_value_is_no_backlog,
-                 prefix_watchers_of_a_long_value_start_together,
-                 long_calls_wait_for_each_other,
-                 a_pool_without_a_loan_keeps_the_reserve,
-                 long_values_leave_the_loan_to_watchers,
-                 one_unread_event_each_ends_no_other_watcher,
-                 a_wider_watch_ends_no_narrow_one,
-                 watchers_of_a_key_and_of_its_prefix_share_a_long_value,
-                 new_connections_do_not_evict_each_other,
-                 idle_connections_stay_while_they_fit_and_yield_to_a_long_put,
-                 watchers_that_do_not_read_end_first,
-                 watchers_of_a_long_value_start_together,
-                 a_batch_reaches_2000_watchers,
-                 unread_events_leave_memory_for_long_responses,
-                 default_memory_holds_2000_of_a_library, a_full_quota_of_keys_leaves_memory_for_2000,
-                 watchers_and_idle_clients_leave_slots,
-                 a_connection_is_refused_with_a_reason, unread_events_keep_no_writer_out,
-                 every_watcher_gets_a_batch_that_exceeds_the_pool):
-        if sys.argv[3:] and test.__name__ not in sys.argv[3:]:
-            continue
-        with contextlib.ExitStack() as stack:
-            test(stack)
-        print('ok', test.__name__, flush=True)
+    run_tests(a_watch_leaves_a_full_leader_for_a_follower,
+              a_long_value_is_no_backlog,
+              prefix_watchers_of_a_long_value_start_together,
+              long_calls_wait_for_each_other,
+              a_pool_without_a_loan_keeps_the_reserve,
+              long_values_leave_the_loan_to_watchers,
+              one_unread_event_each_ends_no_other_watcher,
+              a_wider_watch_ends_no_narrow_one,
+              unread_short_values_end_no_other_watcher,
+              watchers_of_a_key_and_of_its_prefix_share_a_long_value,
+              new_connections_do_not_evict_each_other,
+              idle_connections_stay_while_they_fit_and_yield_to_a_long_put,
+              watchers_that_do_not_read_end_first,
+              watchers_of_a_long_value_start_together,
+              a_batch_reaches_2000_watchers,
+              unread_events_leave_memory_for_long_responses,
+              default_memory_holds_2000_of_a_library, a_full_quota_of_keys_leaves_memory_for_2000,
+              watchers_and_idle_clients_leave_slots,
+              a_connection_is_refused_with_a_reason, unread_events_keep_no_writer_out,
+              every_watcher_gets_a_batch_that_exceeds_the_pool)
 
 
 main()
