@@ -22,9 +22,7 @@
 
 /* ---- buffers ------------------------------------------------------------------------------- */
 
-/* Takes memory for a short message. Only one that is no larger than a call may use the listeners'
- * reserves. */
-static bool take_reserve(struct gb_loop *loop, size_t bytes)
+bool gb_grpc_take_reserve(struct gb_loop *loop, size_t bytes)
 {
     enum gb_limits_level level =
         bytes <= GB_GRPC_CALL_BYTES ? GB_LIMITS_LEVEL_RUNNING : GB_LIMITS_LEVEL_INPUT;
@@ -32,8 +30,7 @@ static bool take_reserve(struct gb_loop *loop, size_t bytes)
            gb_limits_take(loop->limits, bytes);
 }
 
-/* Takes memory for a message, and closes idle connections if they leave too little for it. */
-static bool take_for_message(struct gb_loop *loop, size_t bytes)
+bool gb_grpc_take_for_message(struct gb_loop *loop, size_t bytes)
 {
     const struct gb_limits *limits = loop->limits;
     while (!gb_loop_take_or_borrow(loop, bytes)) {
@@ -72,18 +69,16 @@ bool gb_grpc_call_take_bytes(struct gb_grpc_call *call, size_t bytes)
     if (call->watch_bytes > 0) {
         return take_for_watch(call->loop, bytes);
     }
-    /* The last eighth of the pool is for short messages, and for the responses to writes, which
-     * cannot be refused any more. */
-    return take_for_message(call->loop, bytes) ||
-           (bytes <= SHORT_MESSAGE_BYTES && take_reserve(call->loop, bytes)) ||
-           (call->effect == GB_GRPC_WRITES && gb_limits_take(call->loop->limits, bytes));
+    /* The last eighth of the pool is for short messages. */
+    return gb_grpc_take_for_message(call->loop, bytes) ||
+           (bytes <= SHORT_MESSAGE_BYTES && gb_grpc_take_reserve(call->loop, bytes));
 }
 
 struct gb_grpc_buffer *gb_grpc_buffer_create(struct gb_loop *loop, size_t size)
 {
     size_t bytes = sizeof(struct gb_grpc_buffer) + size;
-    if (!take_for_message(loop, bytes) &&
-        (bytes > SHORT_MESSAGE_BYTES || !take_reserve(loop, bytes))) {
+    if (!gb_grpc_take_for_message(loop, bytes) &&
+        (bytes > SHORT_MESSAGE_BYTES || !gb_grpc_take_reserve(loop, bytes))) {
         return NULL;
     }
     struct gb_grpc_buffer *buffer = malloc(bytes);
@@ -330,6 +325,7 @@ void gb_grpc_release(struct gb_grpc_call *call)
         call->on_free(call);
     }
     gb_grpc_output_drop(call, call->output_bytes);
+    gb_grpc_reserve_release(call);
     end_watch(call);
     gb_loop_give_fixed(call->loop, GB_GRPC_CALL_BYTES);
     session->heap.paid_bytes -= GB_GRPC_STREAM_BYTES;

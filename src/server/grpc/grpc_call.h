@@ -17,6 +17,7 @@
  *     grpc_input.c       request messages, and flow control by the network budget
  *     grpc_gzip.c        inflates compressed requests
  *     grpc_call.c        responses, deadlines, the lifetime of a call
+ *     grpc_reserve.c     the memory for a unary response, reserved before the request runs
  *     grpc_output.c      the queue of responses, and the payloads of DATA frames
  *     grpc_kv.c          KVStore's unary calls, with grpc_translate.c
  *     grpc_watch.c       KVStore.Watch
@@ -32,6 +33,7 @@
 #define GB_SERVER_GRPC_CALL_H
 
 #include <stddef.h>
+#include <sys/queue.h>
 
 #include "rpc/message.h"
 #include "server/backend/replicated.h"
@@ -71,6 +73,14 @@ struct gb_grpc_buffer {
 /* The value of the grpc-encoding header. It applies only to messages that are flagged as
  * compressed. */
 enum gb_grpc_encoding { GB_GRPC_IDENTITY, GB_GRPC_GZIP, GB_GRPC_UNKNOWN_ENCODING };
+
+/* The memory for the response of a unary call. */
+struct gb_grpc_reservation {
+    size_t bytes;
+    size_t wanted_bytes; /* 0: the call is not waiting, and the next fields are unused */
+    int64_t since_ms;
+    TAILQ_ENTRY(gb_grpc_call) link;
+};
 
 struct gb_grpc_call {
     struct gb_loop *loop;
@@ -126,6 +136,7 @@ struct gb_grpc_call {
     bool waiting; /* a long request is waiting for the budget to allow its full buffer */
     /* Number of complete request messages so far. */
     unsigned requests;
+    struct gb_grpc_reservation reservation;
     /* Queue of encoded responses that are not completely sent; NULL: empty. */
     struct gb_grpc_response *output;
     struct gb_grpc_response *output_last;
@@ -148,6 +159,10 @@ struct gb_grpc_call {
 
 #define GB_GRPC_CALL_OF(pointer, member)                                                           \
     ((struct gb_grpc_call *)(void *)((char *)(pointer)-offsetof(struct gb_grpc_call, member)))
+
+/* Reserves memory for the response to `request`. If it returns false, the handler must return
+ * without any effect; it is called again when there is memory. */
+bool gb_grpc_reserve_response(struct gb_grpc_call *call, const struct gb_kv_request *request);
 
 /* Encodes and queues a response. If the network budget has no space, or the client has too many
  * unread responses, finishes the call with UNAVAILABLE instead. */

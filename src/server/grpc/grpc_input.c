@@ -36,6 +36,7 @@
 
 void gb_grpc_input_drop(struct gb_grpc_call *call)
 {
+    gb_grpc_reserve_end_wait(call);
     if (call->waiting) {
         gb_loop_leave(&call->loop->memory_queue, &call->waiter);
         call->session->loop_state->waiting--;
@@ -254,7 +255,9 @@ static void handle_message(struct gb_grpc_call *call)
         call->method->handle(call, request, &arena);
     }
     gb_rpc_arena_fini(&arena);
-    gb_grpc_input_drop(call);
+    if (!gb_grpc_reserve_is_waiting(call)) {
+        gb_grpc_input_drop(call);
+    }
 }
 
 void gb_grpc_begin_decoding(struct gb_loop *loop, size_t len)

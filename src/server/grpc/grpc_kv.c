@@ -212,6 +212,9 @@ static void submit_request(struct gb_grpc_call *call, enum kind kind,
         gb_grpc_refuse(call, error_text);
         return;
     }
+    if (!gb_grpc_reserve_response(call, request)) {
+        return;
+    }
     call->tag = kind;
     call->transaction = (struct gb_transaction){.request = *request, .done = on_transaction_done};
     if (gb_grpc_submit(call, header) && (kind == BATCH || kind == TRANSACTION)) {

@@ -31,7 +31,7 @@ struct gb_grpc_response {
     size_t value_at;
     size_t len; /* of `bytes` */
     size_t sent_bytes;
-    size_t charge; /* taken from the pool; 0: the price of its call covers it */
+    size_t charge; /* taken from the pool; 0: its call's price or reservation covers it */
     unsigned char bytes[];
 };
 
@@ -111,9 +111,11 @@ bool gb_grpc_output_add(struct gb_grpc_call *call, const ProtobufCMessage *messa
     size_t bytes = sizeof(struct gb_grpc_response) + len;
     GB_ASSERT(bytes > len);
     size_t charge = call->output == NULL && bytes <= GB_GRPC_SHORT_BYTES ? 0 : bytes;
-    if (charge > 0 && !take_memory(call, charge)) {
+    bool is_unary = call->watch_bytes == 0 && !gb_grpc_call_is_endless(call);
+    if (charge > 0 && !(is_unary ? gb_grpc_reserve_extend : take_memory)(call, charge)) {
         return false;
     }
+    charge = is_unary ? 0 : charge;
     struct gb_grpc_response *response = malloc(bytes);
     if (response == NULL) {
         give_memory(call, charge);

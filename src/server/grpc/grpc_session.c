@@ -281,6 +281,7 @@ static int on_open(struct gb_conn *conn)
     struct gb_grpc_session *session = gb_conn_state(conn);
     struct gb_loop *loop = gb_conn_loop(conn);
     session->conn = conn;
+    TAILQ_INIT(&session->reservations.waiting);
     gb_grpc_frames_init(&session->frames);
     session->loop_state = gb_loop_protocol_state(loop, gb_conn_listener(conn)->protocol);
     /* The settings are only queued here. They are sent in response to the client's preface, and
@@ -317,7 +318,12 @@ static ptrdiff_t on_bytes(struct gb_conn *conn, const unsigned char *data, size_
 
 static void on_flush(struct gb_conn *conn)
 {
-    gb_grpc_session_flush(gb_conn_state(conn));
+    struct gb_grpc_session *session = gb_conn_state(conn);
+    gb_grpc_session_flush(session);
+    if (!TAILQ_EMPTY(&session->reservations.waiting)) {
+        gb_grpc_reserve_admit(session);
+        gb_grpc_session_flush(session); /* for the calls that have failed */
+    }
 }
 
 /* Sends GOAWAY before the server closes an idle connection. */

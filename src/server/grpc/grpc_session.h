@@ -58,6 +58,12 @@ struct gb_grpc_payload {
     unsigned char header[9];
 };
 
+/* The memory that a connection's unary responses hold, and the calls that wait for theirs. */
+struct gb_grpc_reservations {
+    size_t bytes;
+    TAILQ_HEAD(, gb_grpc_call) waiting;
+};
+
 struct gb_grpc_session {
     struct gb_conn *conn;
     struct gb_grpc_loop *loop_state; /* must not be used once the connection is closed */
@@ -67,6 +73,7 @@ struct gb_grpc_session {
     unsigned call_count;  /* includes calls that are closed but still held */
     unsigned watch_count; /* those of them that gb_grpc_admit_watch has admitted */
     size_t watch_bytes;   /* the connection's part of the share of watches, while it has any */
+    struct gb_grpc_reservations reservations;
     struct gb_grpc_heap heap;
     struct gb_grpc_payload payload;
     struct gb_grpc_frames frames;
@@ -129,6 +136,24 @@ size_t gb_grpc_output_send_payload(struct gb_grpc_session *session);
 /* Forgets session->payload, if there is one. */
 void gb_grpc_output_end_payload(struct gb_grpc_session *session);
 
+static inline bool gb_grpc_reserve_is_waiting(const struct gb_grpc_call *call)
+{
+    return call->reservation.wanted_bytes > 0;
+}
+
+/* Runs the waiting calls that fit now. Must not be called from a handler. */
+void gb_grpc_reserve_admit(struct gb_grpc_session *session);
+void gb_grpc_reserve_end_wait(struct gb_grpc_call *call);
+/* Raises a unary call's reservation to at least `bytes`, or returns false. */
+bool gb_grpc_reserve_extend(struct gb_grpc_call *call, size_t bytes);
+/* Returns the reservation of a call that is being freed. */
+void gb_grpc_reserve_release(struct gb_grpc_call *call);
+
+/* Takes memory for a message, and closes idle connections if they leave too little for it. */
+bool gb_grpc_take_for_message(struct gb_loop *loop, size_t bytes);
+/* Takes memory from the last eighth of the pool. Only a message that is no larger than a call may
+ * use the listeners' reserves. */
+bool gb_grpc_take_reserve(struct gb_loop *loop, size_t bytes);
 /* Takes the memory for a response from the pool, or returns false. */
 bool gb_grpc_call_take_bytes(struct gb_grpc_call *call, size_t bytes);
 /* Updates the stall timeout after bytes have left the queue. */
