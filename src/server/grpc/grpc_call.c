@@ -150,7 +150,8 @@ static void reset_stream(struct gb_grpc_call *call, uint32_t code)
     call->stall_ms = INT64_MAX;
     if (nghttp2_submit_rst_stream(call->session->h2, NGHTTP2_FLAG_NONE, call->stream_id, code) !=
         0) {
-        (void)nghttp2_session_terminate_session(call->session->h2, NGHTTP2_INTERNAL_ERROR);
+        int rc = nghttp2_session_terminate_session(call->session->h2, NGHTTP2_INTERNAL_ERROR);
+        gb_grpc_session_check(call->session, rc);
     }
     gb_grpc_session_flush_soon(call->session);
 }
@@ -424,7 +425,7 @@ static void submit_output(struct gb_grpc_call *call)
     gb_grpc_session_flush_soon(call->session);
     if (call->responding) {
         /* Fails harmlessly unless deferred. */
-        (void)nghttp2_session_resume_data(h2, call->stream_id);
+        gb_grpc_session_check(call->session, nghttp2_session_resume_data(h2, call->stream_id));
         return;
     }
     nghttp2_nv fields[5] = {field(":status", "200"), field("content-type", "application/grpc"),

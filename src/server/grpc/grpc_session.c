@@ -38,6 +38,14 @@ void gb_grpc_session_flush_soon(struct gb_grpc_session *session)
     gb_conn_flush_soon(session->conn);
 }
 
+void gb_grpc_session_check(struct gb_grpc_session *session, int result)
+{
+    if (nghttp2_is_fatal(result)) {
+        session->fatal_error = result;
+        gb_grpc_session_flush_soon(session);
+    }
+}
+
 /* Appends nghttp2's next frame, or begins its payload. Returns false if it has none. */
 static bool send_frame(struct gb_grpc_session *session)
 {
@@ -68,6 +76,9 @@ void gb_grpc_session_flush(struct gb_grpc_session *session)
         } else {
             sent += gb_grpc_output_send_payload(session);
         }
+    }
+    if (session->fatal_error != 0 && session->h2 != NULL) {
+        gb_conn_abort(conn, GB_CONN_END_session);
     }
 }
 
@@ -221,7 +232,8 @@ static void count_rapid_reset(struct gb_grpc_session *session)
         gb_min(resets->count, (uint64_t)(now_ms - resets->last_ms) * RAPID_RESETS_PER_MS);
     resets->last_ms = now_ms;
     if (++resets->count > RAPID_RESET_BURST) {
-        (void)nghttp2_session_terminate_session(session->h2, NGHTTP2_ENHANCE_YOUR_CALM);
+        gb_grpc_session_check(
+            session, nghttp2_session_terminate_session(session->h2, NGHTTP2_ENHANCE_YOUR_CALM));
     }
 }
 

@@ -79,6 +79,7 @@ struct gb_grpc_session {
     struct gb_grpc_frames frames;
     struct gb_grpc_headers headers;
     struct gb_grpc_resets rapid_resets;
+    int fatal_error; /* of nghttp2, after which the next flush closes the connection; 0: none */
     /* Watch events have been queued since the last flush. */
     bool has_events;
     bool has_input; /* the client has sent bytes, so any TLS handshake is complete */
@@ -94,6 +95,9 @@ void gb_grpc_session_flush_soon(struct gb_grpc_session *session);
 /* Moves nghttp2's pending frames to the connection's output, until that is full. May close calls.
  * Ends the connection if nghttp2 has nothing more to read or write. */
 void gb_grpc_session_flush(struct gb_grpc_session *session);
+/* Takes the result of an nghttp2 function whose failure would leave the client waiting. A fatal one
+ * closes the connection soon. May be called from nghttp2's callbacks. */
+void gb_grpc_session_check(struct gb_grpc_session *session, int result);
 /* Begins a graceful shutdown: sends GOAWAY, and finishes the calls that would never end by
  * themselves. */
 void gb_grpc_session_drain(struct gb_grpc_session *session);

@@ -8,6 +8,7 @@
 
 #include "base/bits.h"
 #include "lib/kvmock.h"
+#include "server/server_internal.h"
 
 #define GET   "/goblin.proto.KVStore/Get"
 #define PUT   "/goblin.proto.KVStore/Put"
@@ -272,16 +273,46 @@ static void session__refuses_more_streams_than_it_allows(void **state)
     expect_memory_returned(serve, fd);
 }
 
-static void session__pays_for_a_header_field_that_has_begun(void **state)
+static void begin_long_field(struct gb_serve *serve, int fd, uint32_t stream)
 {
     /* The field "x", with the first byte of 60,000. */
     static const unsigned char field[] = {0, 1, 'x', 0x7f, 0xe1, 0xd3, 0x03, 'y'};
-    struct gb_serve *serve = *state;
-    int fd = start(serve);
     ping(fd);
     uint64_t before = gb_serve_gauges(serve).network_bytes;
-    assert_true(gb_h2_send(fd, &(struct gb_h2_frame){GB_H2_HEADERS, 0, 1, sizeof(field), field}));
+    assert_true(
+        gb_h2_send(fd, &(struct gb_h2_frame){GB_H2_HEADERS, 0, stream, sizeof(field), field}));
     gb_await(gb_serve_gauges(serve).network_bytes > before + 50000);
+}
+
+static void session__pays_for_a_header_field_that_has_begun(void **state)
+{
+    struct gb_serve *serve = *state;
+    int fd = start(serve);
+    begin_long_field(serve, fd, 1);
+    expect_memory_returned(serve, fd);
+}
+
+static void session__closes_if_it_has_no_memory_to_report_an_error(void **state)
+{
+    static const unsigned char no_window[] = {0, 4, 0, 0, 0, 0};
+    struct gb_serve *serve = *state;
+    serve->options.limits.network_bytes = 8 * GB_MIB; /* and no loan */
+    int fd = start(serve);
+    struct gb_limits *limits = &serve->server->limits;
+    assert_true(gb_h2_send(fd, &(struct gb_h2_frame){GB_H2_SETTINGS, 0, 0, 6, no_window}));
+    for (uint32_t stream = 1; stream < 25; stream += 2) {
+        assert_true(gb_h2_begin_call(fd, stream, GET));
+        send_data(fd, stream, get_k, sizeof(get_k), GB_H2_END_STREAM);
+        (void)expect(fd, GB_H2_HEADERS, stream);
+    }
+    begin_long_field(serve, fd, 25); /* uses up what the calls have paid for */
+    uint64_t taken = 0;
+    while (gb_limits_take(limits, 256)) {
+        taken += 256;
+    }
+    gb_serve_advance(serve, 60100);
+    gb_await(gb_serve_gauges(serve).connections == 0);
+    gb_limits_give(limits, taken);
     expect_memory_returned(serve, fd);
 }
 
@@ -316,6 +347,7 @@ int main(void)
         TEST(request__is_inflated_or_refused_with_the_right_status),
         TEST(session__refuses_more_streams_than_it_allows),
         TEST(session__pays_for_a_header_field_that_has_begun),
+        TEST(session__closes_if_it_has_no_memory_to_report_an_error),
         TEST(drain__ends_watches_and_answers_calls_that_have_begun),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
