@@ -13,6 +13,7 @@
 
 #define BACKLOG_BYTES       (8 * GB_MIB) /* limit on a call's queued responses */
 #define FAILED_SENDS_MAX    20u          /* in a row; the response may never fit */
+#define UNCOUNTED_BYTES     (4 * GB_KIB) /* by which a watching connection may grow */
 #define SHORT_MESSAGE_BYTES (32 * GB_KIB)
 
 /* While others lack memory, a watcher may stall for only this fraction of the stall timeout.
@@ -270,6 +271,29 @@ static void end_watch(struct gb_grpc_call *call)
     gb_loop_give_fixed(call->loop, call->watch_bytes - GB_GRPC_CALL_BYTES);
 }
 
+/* Other calls enlarge a connection for good, mostly through its table of header fields. Counts that
+ * in the share, or ends the connection's watches if the share is full. */
+static void count_growth(struct gb_grpc_session *session)
+{
+    if (session->h2 == NULL || session->watch_count == 0 ||
+        session->call_count > session->watch_count) {
+        return;
+    }
+    struct gb_loop *loop = session->loop_state->loop;
+    size_t bytes = gb_conn_idle_bytes(session->conn) + session->heap.extra_bytes;
+    if (bytes < session->watch_bytes + UNCOUNTED_BYTES) {
+        return;
+    }
+    if (gb_loop_begin_watch(loop, bytes - session->watch_bytes, GB_LIMITS_WATCH_STATE)) {
+        session->watch_bytes = bytes;
+        return;
+    }
+    gb_loop_report_refusal(loop, GB_LIMITS_MEMORY);
+    for (struct gb_grpc_call *call = session->calls; call != NULL; call = call->next) {
+        gb_grpc_finish(call, GB_RPC_UNAVAILABLE, GB_RPC_NO_MEMORY);
+    }
+}
+
 /* ---- lifetime ------------------------------------------------------------------------------- */
 
 struct gb_grpc_call *gb_grpc_call_create(struct gb_grpc_session *session, int32_t stream_id)
@@ -332,6 +356,7 @@ void gb_grpc_release(struct gb_grpc_call *call)
     session->heap.paid_bytes -= GB_GRPC_STREAM_BYTES;
     free(call);
     session->call_count--;
+    count_growth(session);
     gb_conn_unref(session->conn);
 }
 

@@ -33,6 +33,7 @@ static bool charge(struct gb_grpc_heap *heap, size_t bytes)
             gb_loop_report_limit(heap->loop, GB_LIMITS_MEMORY);
             return false;
         }
+        heap->loop->limits->connection_bytes += extra - heap->extra_bytes;
         heap->extra_bytes = extra;
     }
     heap->used_bytes += bytes;
@@ -45,6 +46,7 @@ static void refund(struct gb_grpc_heap *heap, size_t bytes)
     heap->used_bytes -= bytes;
     size_t extra = needed_extra(heap, heap->used_bytes + STEP_BYTES);
     if (extra < heap->extra_bytes) {
+        heap->loop->limits->connection_bytes -= heap->extra_bytes - extra;
         gb_loop_give_fixed(heap->loop, heap->extra_bytes - extra);
         heap->extra_bytes = extra;
     }

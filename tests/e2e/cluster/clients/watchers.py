@@ -170,6 +170,27 @@ def unread_short_values_end_no_other_watcher(stack):
         assert len(first_events(calls[-1].receive) or b'') > 20_000
 
 
+def connections_that_grow_keep_within_the_share(stack):
+    """Each new deadline adds an entry to the connection's table of header fields."""
+    node = Node(stack, '64M')
+    path, request = watch_of('config', False)
+    channels = [node.channel() for _ in range(200)]
+    watches = [channel.unary_stream(path)(request) for channel in channels]
+    assert all(is_ok(next(watch)) for watch in watches)
+    for channel in channels:
+        get = channel.unary_unary(KV + 'Get')
+        assert all(is_ok(get(field(2, entry('none')), TIMEOUT_S * 1.05 ** i)) for i in range(90))
+    node.put('other', 4_100_000)
+    node.put('config', 1)
+    served = 0
+    for watch in watches:
+        try:
+            served += is_ok(next(watch))
+        except grpc.RpcError as error:
+            assert error.code() == Status.UNAVAILABLE and 'network memory' in error.details(), error
+    assert served >= 100, served
+
+
 def watchers_that_do_not_read_end_first(stack):
     node = Node(stack, '256M')
     keys = 'a', 'b', 'c', 'read'
@@ -288,6 +309,7 @@ def main():
               long_values_leave_the_loan_to_watchers,
               one_unread_event_each_ends_no_other_watcher,
               a_wider_watch_ends_no_narrow_one,
+              connections_that_grow_keep_within_the_share,
               unread_short_values_end_no_other_watcher,
               watchers_of_a_key_and_of_its_prefix_share_a_long_value,
               new_connections_do_not_evict_each_other,
