@@ -22,7 +22,6 @@
 /* The maximum number of events for one log entry: the longest request for each of 2,500 watchers.
  * An entry's events are queued without a pause, so more would delay heartbeats. */
 #define ENTRY_EVENTS_MAX 10000000u
-#define SHORT_BYTES      (16u << 10)
 #define RESERVE_BYTES    (3u << 20)
 #define CHAINS           4u /* overlapping sets of keys whose changes can form runs */
 
@@ -215,8 +214,8 @@ void gb_watch_release_event(struct gb_loop *loop, const struct gb_watch_event *e
 static bool reserve_event_bytes(struct gb_cluster *cluster, uint64_t bytes)
 {
     uint64_t limit = cluster->plan.call_bytes;
-    bool fits =
-        cluster->event_bytes + bytes <= (bytes > SHORT_BYTES ? limit - RESERVE_BYTES : limit);
+    bool fits = cluster->event_bytes + bytes <=
+                (bytes > GB_WATCH_SHORT_BYTES ? limit - RESERVE_BYTES : limit);
     cluster->event_bytes += fits ? bytes : 0;
     return fits;
 }
@@ -227,7 +226,7 @@ static uint64_t spare_event_bytes(const struct gb_cluster *cluster, uint64_t cha
 {
     uint64_t unused = cluster->plan.call_bytes - cluster->event_bytes;
     return 1 + gb_max(unused - gb_min(unused, RESERVE_BYTES),
-                      change_bytes <= SHORT_BYTES ? unused / 4 : 0);
+                      change_bytes <= GB_WATCH_SHORT_BYTES ? unused / 4 : 0);
 }
 
 /* Copies an effect into a change with one reference. The value is omitted if it was put in parts.

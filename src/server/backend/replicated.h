@@ -38,6 +38,8 @@ bool gb_backend_is_visible(struct gb_backend *backend, struct goblin_slice key,
 
 /* ---- watches ------------------------------------------------------------------------------- */
 
+#define GB_WATCH_SHORT_BYTES (16u << 10) /* events up to this size have a reserve */
+
 struct gb_watch_event {
     struct goblin_slice key;
     struct goblin_slice value; /* empty for a delete, and for a value that was written in parts */

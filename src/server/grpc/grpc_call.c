@@ -497,6 +497,17 @@ void gb_grpc_send(struct gb_grpc_call *call, const ProtobufCMessage *message)
     gb_grpc_send_event(call, message, NULL);
 }
 
+/* Slow watchers end before the memory for events does, which would end the others. A short event
+ * may follow one response of any length. */
+static bool holds_spare(const struct gb_grpc_call *call, const struct gb_watch_event *event)
+{
+    if (event == NULL || event->spare_bytes == 0) {
+        return false;
+    }
+    bool is_short = event->value.len <= GB_WATCH_SHORT_BYTES;
+    return (is_short ? gb_grpc_output_backlog(call) : call->output_bytes) > event->spare_bytes;
+}
+
 void gb_grpc_send_event(struct gb_grpc_call *call, const ProtobufCMessage *message,
                         const struct gb_watch_event *event)
 {
@@ -504,10 +515,8 @@ void gb_grpc_send_event(struct gb_grpc_call *call, const ProtobufCMessage *messa
         return;
     }
     uint64_t backlog_bytes = gb_min(BACKLOG_BYTES, call->loop->limits->set.network_bytes / 4);
-    /* The slow watchers end before the memory for events does, which would end the others. */
-    bool holds_spare =
-        event != NULL && event->spare_bytes != 0 && call->output_bytes > event->spare_bytes;
-    if (call->output != NULL && (holds_spare || gb_grpc_output_backlog(call) > backlog_bytes)) {
+    if (call->output != NULL &&
+        (holds_spare(call, event) || gb_grpc_output_backlog(call) > backlog_bytes)) {
         gb_grpc_output_truncate(call);
         gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "the client reads its responses too slowly");
         return;
