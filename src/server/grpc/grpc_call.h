@@ -77,7 +77,10 @@ enum gb_grpc_encoding { GB_GRPC_IDENTITY, GB_GRPC_GZIP, GB_GRPC_UNKNOWN_ENCODING
 /* The memory for the response of a unary call. */
 struct gb_grpc_reservation {
     size_t bytes;
-    size_t wanted_bytes; /* 0: the call is not waiting, and the next fields are unused */
+    /* A kept request that is destroyed right after the response is encoded, or NULL. The response
+     * may take over its charge. */
+    struct gb_grpc_buffer *request;
+    size_t wanted_bytes; /* 0: the call is not waiting */
     int64_t since_ms;
     TAILQ_ENTRY(gb_grpc_call) link;
 };
@@ -161,7 +164,7 @@ struct gb_grpc_call {
     ((struct gb_grpc_call *)(void *)((char *)(pointer)-offsetof(struct gb_grpc_call, member)))
 
 /* Reserves memory for the response to `request`. If it returns false, the handler must return
- * without any effect; it is called again when there is memory. */
+ * without any effect; unless the call has failed, it is called again when there is memory. */
 bool gb_grpc_reserve_response(struct gb_grpc_call *call, const struct gb_kv_request *request);
 
 /* Encodes and queues a response. If the network budget has no space, or the client has too many

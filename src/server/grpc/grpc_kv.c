@@ -192,7 +192,9 @@ static void on_transaction_done(struct gb_transaction *transaction,
         size_t len = kept != NULL ? kept->len : 0;
         gb_grpc_begin_decoding(call->loop, len);
         gb_rpc_arena_init(&response.arena, GB_RPC_REQUEST_MAX);
+        call->reservation.request = call->state;
         respond[call->tag](&response);
+        call->reservation.request = NULL;
         gb_rpc_arena_fini(&response.arena);
         gb_grpc_end_decoding(call->loop, len);
     }

@@ -5,38 +5,56 @@
  * late to refuse it. And a client that stops reading must not hold the whole pool.
  *
  * Method: Before a request is submitted, it reserves the present size of the values that it
- * returns. It waits in its connection's queue while the pool lacks that much, or while the
- * connection holds its share. Only the first call in a queue polls. A response that is longer than
- * expected, as that of any range is, takes the rest when it is encoded.
+ * returns, less its own size: the response takes over the memory of a kept request. The call waits
+ * in its connection's queue while the pool lacks that much and a margin, or while the connection
+ * holds its share. Short reservations have a share of their own, and overtake the queue. A response
+ * that is longer than expected, as that of any range is, takes the rest when it is encoded.
  *
- * Invariants: A session's `bytes` are the sum of those of its calls, which keep them until they are
- * freed. A waiting call has no reservation, and has had no effect.
+ * Invariants: A call keeps its reservation until it is freed. A waiting call has none, and has had
+ * no effect. No write overtakes a waiting write.
  */
 #include "base/bits.h"
 #include "server/grpc/grpc_session.h"
 
 #define RESULT_BYTES 32u /* of an operation, without its value and metadata */
+#define SHORT_BYTES  (32 * GB_KIB)
 #define POLL_MS      5
 #define POOL_WAIT_MS 5000
 
-static bool holds_share(const struct gb_grpc_call *call)
+static enum gb_grpc_length length_of(size_t bytes)
+{
+    return bytes <= SHORT_BYTES ? GB_GRPC_SHORT : GB_GRPC_LONG;
+}
+
+/* Returns what the connection holds for responses like one of `bytes`. */
+static size_t held_bytes(const struct gb_grpc_call *call, size_t bytes)
+{
+    return call->session->reservations.bytes[length_of(bytes)];
+}
+
+static bool holds_share(const struct gb_grpc_call *call, size_t bytes)
 {
     const struct gb_limits_options *set = &call->loop->limits->set;
-    return call->session->reservations.bytes >= (set->network_bytes + set->loan_bytes) / 4;
+    unsigned divisor = length_of(bytes) == GB_GRPC_SHORT ? 8 : 4;
+    return held_bytes(call, bytes) >= (set->network_bytes + set->loan_bytes) / divisor;
 }
 
-static void add_bytes(struct gb_grpc_call *call, size_t bytes)
+static void set_bytes(struct gb_grpc_call *call, size_t bytes)
 {
-    call->reservation.bytes += bytes;
-    call->session->reservations.bytes += bytes;
+    size_t *held = call->session->reservations.bytes;
+    size_t long_before = held[GB_GRPC_LONG];
+    held[length_of(call->reservation.bytes)] -= call->reservation.bytes;
+    held[length_of(bytes)] += bytes;
+    call->reservation.bytes = bytes;
+    if (held[GB_GRPC_LONG] != long_before) {
+        call->loop->limits->long_response_bytes += (uint64_t)held[GB_GRPC_LONG] - long_before;
+    }
 }
 
-/* Takes memory only if that leaves some for new calls. */
-static bool take_with_margin(struct gb_loop *loop, size_t bytes)
+static bool take_with_margin(struct gb_loop *loop, size_t bytes, uint64_t margin_bytes)
 {
-    uint64_t margin = gb_limits_budget(loop->limits) / 8;
-    bool taken = gb_loop_take_or_borrow(loop, bytes + margin);
-    gb_limits_give(loop->limits, taken ? margin : 0);
+    bool taken = gb_loop_take_or_borrow(loop, bytes + margin_bytes);
+    gb_limits_give(loop->limits, taken ? margin_bytes : 0);
     return taken;
 }
 
@@ -48,8 +66,7 @@ static bool take_urgently(struct gb_loop *loop, size_t bytes)
 
 /* ---- before the request --------------------------------------------------------------------- */
 
-/* Results without values count only as far as they exceed the request, which they replace. */
-static size_t expected_bytes(const struct gb_grpc_call *call, const struct gb_kv_request *request)
+static size_t needed_bytes(const struct gb_grpc_call *call, const struct gb_kv_request *request)
 {
     uint64_t values = 0;
     for (size_t i = 0; i < request->op_count; i++) {
@@ -60,47 +77,85 @@ static size_t expected_bytes(const struct gb_grpc_call *call, const struct gb_kv
             values += info.size + info.meta_len;
         }
     }
-    size_t results = request->op_count * RESULT_BYTES;
     bool is_too_long = values > GB_KV_BYTES_MAX + GOBLIN_META_MAX; /* the backend will refuse it */
-    return (is_too_long ? 0 : values) + results - gb_min(results, call->input->len);
+    size_t bytes = (is_too_long ? 0 : values) + request->op_count * RESULT_BYTES;
+    return GB_GRPC_SHORT_BYTES + bytes - gb_min(bytes, call->input->len);
 }
 
+/* The margin is for new calls and long requests. A connection that holds nothing does without it
+ * if no other response will free memory, and with a small one after half of its wait. */
 static bool try_reserve(struct gb_grpc_call *call, size_t bytes)
 {
-    bool taken = call->session->reservations.bytes == 0
-                     ? take_urgently(call->loop, bytes)
-                     : !holds_share(call) && take_with_margin(call->loop, bytes);
-    add_bytes(call, taken ? bytes : 0);
+    struct gb_loop *loop = call->loop;
+    uint64_t budget = gb_limits_budget(loop->limits);
+    uint64_t for_requests = gb_min(4 * bytes, gb_limits_writer_bytes(loop->limits));
+    bool taken = false;
+    if (held_bytes(call, bytes) > 0) {
+        taken = !holds_share(call, bytes) &&
+                take_with_margin(loop, bytes, gb_max(for_requests, budget / 8));
+    } else if (length_of(bytes) == GB_GRPC_SHORT || loop->limits->long_response_bytes == 0) {
+        taken = take_urgently(loop, bytes);
+    } else {
+        bool is_late = loop->now_ms - call->reservation.since_ms >= POOL_WAIT_MS / 2;
+        taken = take_with_margin(loop, bytes, gb_max(is_late ? 0 : for_requests, budget / 32));
+    }
+    set_bytes(call, taken ? bytes : 0);
     return taken;
 }
 
-/* A call that only other connections can help gives up early. With a long request it does so at
- * once, because such requests could fill the memory that they all wait for. */
+/* A call that only other connections can help gives up early. */
 static bool has_waited_enough(const struct gb_grpc_call *call)
 {
     int64_t waited_ms = call->loop->now_ms - call->reservation.since_ms;
-    if (call->session->reservations.bytes == 0) {
-        return waited_ms >= POOL_WAIT_MS || call->input->len > GB_GRPC_WINDOW_BYTES;
-    }
-    int64_t limit_ms = call->loop->limits->set.request_ms;
+    int64_t limit_ms = held_bytes(call, call->reservation.wanted_bytes) == 0
+                           ? POOL_WAIT_MS
+                           : call->loop->limits->set.request_ms;
     return limit_ms > 0 && waited_ms >= limit_ms;
 }
 
+/* Only the first call in a queue polls. */
 static void poll_later(struct gb_grpc_reservations *all)
 {
-    if (!TAILQ_EMPTY(&all->waiting)) {
-        gb_grpc_tick_in(TAILQ_FIRST(&all->waiting), POLL_MS);
+    struct gb_grpc_call *first = TAILQ_FIRST(&all->waiting);
+    if (first != NULL && first->tick_ms == INT64_MAX) {
+        gb_grpc_tick_in(first, POLL_MS);
     }
+}
+
+static void on_poll(struct gb_grpc_call *first)
+{
+    gb_grpc_reserve_admit(first->session);
+}
+
+/* Waiting calls keep their requests, which must not fill the memory that they all wait for. */
+static void wait_or_refuse(struct gb_grpc_call *call, size_t bytes)
+{
+    struct gb_grpc_reservations *all = &call->session->reservations;
+    struct gb_limits *limits = call->loop->limits;
+    if (limits->waiting_request_bytes + call->input->len > gb_limits_budget(limits) / 2) {
+        gb_grpc_finish_no_memory(call);
+        return;
+    }
+    gb_metrics_add(call->loop->metrics, GB_METRICS_waits_bytes, 1);
+    limits->waiting_request_bytes += call->input->len;
+    all->waiting_writes += call->effect == GB_GRPC_WRITES;
+    call->reservation.wanted_bytes = bytes;
+    call->on_tick = on_poll;
+    TAILQ_INSERT_TAIL(&all->waiting, call, reservation.link);
+    poll_later(all);
 }
 
 void gb_grpc_reserve_end_wait(struct gb_grpc_call *call)
 {
+    struct gb_grpc_reservations *all = &call->session->reservations;
     if (gb_grpc_reserve_is_waiting(call)) {
-        TAILQ_REMOVE(&call->session->reservations.waiting, call, reservation.link);
+        TAILQ_REMOVE(&all->waiting, call, reservation.link);
+        call->loop->limits->waiting_request_bytes -= call->input->len;
+        all->waiting_writes -= call->effect == GB_GRPC_WRITES;
         call->reservation.wanted_bytes = 0;
         call->on_tick = NULL;
         call->tick_ms = INT64_MAX;
-        poll_later(&call->session->reservations);
+        poll_later(all);
     }
 }
 
@@ -121,54 +176,52 @@ void gb_grpc_reserve_admit(struct gb_grpc_session *session)
     poll_later(all);
 }
 
-static void on_poll(struct gb_grpc_call *first)
-{
-    gb_grpc_reserve_admit(first->session);
-}
-
 bool gb_grpc_reserve_response(struct gb_grpc_call *call, const struct gb_kv_request *request)
 {
-    struct gb_grpc_reservations *all = &call->session->reservations;
+    const struct gb_grpc_reservations *all = &call->session->reservations;
     if (call->reservation.bytes > 0) {
         return true;
     }
-    size_t bytes = GB_GRPC_SHORT_BYTES + expected_bytes(call, request);
-    if (bytes <= GB_GRPC_CALL_BYTES || (TAILQ_EMPTY(&all->waiting) && try_reserve(call, bytes))) {
-        return true;
-    }
-    gb_metrics_add(call->loop->metrics, GB_METRICS_waits_bytes, 1);
-    call->reservation.wanted_bytes = bytes;
+    size_t bytes = needed_bytes(call, request);
+    call->effect = gb_kv_is_read_only(request) ? GB_GRPC_ONLY_READS : GB_GRPC_WRITES;
     call->reservation.since_ms = call->loop->now_ms;
-    call->on_tick = on_poll;
-    TAILQ_INSERT_TAIL(&all->waiting, call, reservation.link);
-    poll_later(all);
-    return false;
+    bool overtakes = length_of(bytes) == GB_GRPC_SHORT &&
+                     (call->effect == GB_GRPC_ONLY_READS || all->waiting_writes == 0);
+    bool runs = (overtakes || TAILQ_EMPTY(&all->waiting)) &&
+                (bytes <= GB_GRPC_CALL_BYTES || try_reserve(call, bytes));
+    if (!runs) {
+        wait_or_refuse(call, bytes);
+    }
+    return runs;
 }
 
 /* ---- at the response ------------------------------------------------------------------------ */
 
-/* Takes memory that was not reserved. A write cannot be refused any more, so it may use the
- * listeners' reserves for as much as its request is about to free. A read beyond its connection's
- * share leaves a margin. */
+/* Takes memory that was not reserved. A read beyond its connection's share leaves a margin. */
 static bool take_excess(struct gb_grpc_call *call, size_t bytes)
 {
-    struct gb_loop *loop = call->loop;
     if (call->effect == GB_GRPC_WRITES) {
-        return take_urgently(loop, bytes) ||
-               (bytes <= gb_rpc_prefix_length(call->prefix) && gb_limits_take(loop->limits, bytes));
+        return take_urgently(call->loop, bytes);
     }
-    if (bytes <= GB_GRPC_CALL_BYTES || !holds_share(call)) {
+    if (bytes <= GB_GRPC_CALL_BYTES || !holds_share(call, bytes)) {
         return gb_grpc_call_take_bytes(call, bytes);
     }
-    return take_with_margin(loop, bytes);
+    return take_with_margin(call->loop, bytes, gb_limits_budget(call->loop->limits) / 8);
 }
 
 bool gb_grpc_reserve_extend(struct gb_grpc_call *call, size_t bytes)
 {
-    size_t excess = bytes - gb_min(bytes, call->reservation.bytes);
-    bool taken = excess == 0 || take_excess(call, excess);
-    add_bytes(call, taken ? excess : 0);
-    return taken;
+    struct gb_grpc_buffer *request = call->reservation.request;
+    size_t missing = bytes - gb_min(bytes, call->reservation.bytes);
+    size_t reused = request != NULL ? gb_min(missing, request->size) : 0;
+    if (missing > reused && !take_excess(call, missing - reused)) {
+        return false;
+    }
+    if (request != NULL) {
+        request->size -= reused;
+    }
+    set_bytes(call, call->reservation.bytes + missing);
+    return true;
 }
 
 void gb_grpc_reserve_release(struct gb_grpc_call *call)
@@ -177,8 +230,8 @@ void gb_grpc_reserve_release(struct gb_grpc_call *call)
     if (call->reservation.bytes == 0) {
         return;
     }
-    session->reservations.bytes -= call->reservation.bytes;
     gb_loop_give_bytes(call->loop, call->reservation.bytes);
+    set_bytes(call, 0);
     if (session->h2 != NULL && !TAILQ_EMPTY(&session->reservations.waiting)) {
         gb_grpc_session_flush_soon(session);
     }

@@ -58,10 +58,13 @@ struct gb_grpc_payload {
     unsigned char header[9];
 };
 
+enum gb_grpc_length { GB_GRPC_SHORT, GB_GRPC_LONG, GB_GRPC_LENGTHS };
+
 /* The memory that a connection's unary responses hold, and the calls that wait for theirs. */
 struct gb_grpc_reservations {
-    size_t bytes;
+    size_t bytes[GB_GRPC_LENGTHS];
     TAILQ_HEAD(, gb_grpc_call) waiting;
+    unsigned waiting_writes;
 };
 
 struct gb_grpc_session {

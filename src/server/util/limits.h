@@ -101,6 +101,9 @@ struct gb_limits {
     _Atomic uint64_t fixed_bytes;      /* the part of used_bytes that is prices (limits.c) */
     _Atomic uint64_t connection_bytes; /* the part of fixed_bytes that idle connections keep */
     _Atomic uint64_t watch_bytes[2];   /* parts of used_bytes, by enum gb_limits_watch */
+    /* Further parts: reserved for long gRPC responses, and requests that wait for a reservation. */
+    _Atomic uint64_t long_response_bytes;
+    _Atomic uint64_t waiting_request_bytes;
     /* The budget does not shrink below this, so that work for an origin stays within its share. */
     _Atomic uint64_t origin_pool_bytes;
     _Atomic unsigned connections;

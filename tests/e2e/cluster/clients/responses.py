@@ -5,7 +5,7 @@ import sys
 
 sys.path += [os.path.join(os.path.dirname(__file__), '../..', name) for name in ('overload', 'cluster/rig')]
 from clients import TIMEOUT_S, content
-from grpc_client import COORDINATION, END_HEADERS, END_STREAM, KV, entry, field, is_ok
+from grpc_client import COORDINATION, END_HEADERS, END_STREAM, KV, entry, field, is_ok, unary
 from http2 import DATA, HEADERS, PING, SETTINGS, frame, frames, header_block
 from single_node import Node, run_tests
 
@@ -18,6 +18,10 @@ def get(key):
 
 def get_and_put(key):
     return KV + 'Transaction', field(3, field(2, entry(key))) + field(3, field(1, entry('written', 1)))
+
+
+def put_and_get(key, size):
+    return KV + 'Transaction', field(3, field(1, entry(key, size))) + field(3, field(2, entry(key)))
 
 
 def list_prefix(key):
@@ -78,5 +82,41 @@ def cancelled_calls_leave_their_turn_to_the_next(stack):
         assert all(content(1_000_000) in call.result() for call in calls[1::2])
 
 
-run_tests(a_client_that_does_not_read_leaves_memory_for_others, a_burst_of_calls_gets_every_value,
+def a_response_takes_over_the_memory_of_its_request(stack):
+    node = Node(stack, '64M')
+    channels = [node.channel() for _ in range(12)]
+    served = 0
+    for turn in range(6):
+        keys = [f'{turn}/{i}' for i in range(len(channels))]
+        calls = [start(channel, *put_and_get(key, 1_000_000)) for channel, key in zip(channels, keys)]
+        for key, response in zip(keys, [b'' if call.exception() else call.result() for call in calls]):
+            is_written = len(unary(node.port, *get(key))) > 1_000_000
+            assert is_written == (content(1_000_000) in response), (key, response[:100])
+            served += is_written
+    assert served >= 24, served
+
+
+def many_readers_leave_memory_for_new_calls(stack):
+    node = Node(stack, '64M')
+    node.put('key', 100_000)
+    for _ in range(120):
+        call_without_reading(node, [get('key')])
+    channel = node.channel()
+    puts = [start(channel, KV + 'Put', field(2, entry('other', 1))) for _ in range(50)]
+    assert all(is_ok(put.result()) for put in puts)
+
+
+def short_reads_overtake_a_waiting_write_and_writes_do_not(stack):
+    node = Node(stack, '64M')
+    node.put('long', 4_000_000)
+    node.put('short', 4_000)
+    put = KV + 'Put', field(2, entry('written', 2))
+    call_without_reading(node, [get('long'), get_and_put('long'), get('short'), get('short'), put])
+    assert node.metric('waits_bytes_total') == 2
+    assert unary(node.port, *get('written')) == unary(node.port, *get('absent'))
+
+
+run_tests(a_response_takes_over_the_memory_of_its_request, many_readers_leave_memory_for_new_calls,
+          short_reads_overtake_a_waiting_write_and_writes_do_not,
+          a_client_that_does_not_read_leaves_memory_for_others, a_burst_of_calls_gets_every_value,
           cancelled_calls_leave_their_turn_to_the_next)
