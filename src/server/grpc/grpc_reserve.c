@@ -51,8 +51,10 @@ static void set_bytes(struct gb_grpc_call *call, size_t bytes)
     }
 }
 
-static bool take_with_margin(struct gb_loop *loop, size_t bytes, uint64_t margin_bytes)
+/* Leaves `min_bytes`, and at least an eighth of the pool for new connections and calls. */
+static bool take_with_margin(struct gb_loop *loop, size_t bytes, uint64_t min_bytes)
 {
+    uint64_t margin_bytes = gb_max(min_bytes, gb_limits_budget(loop->limits) / 8);
     bool taken = gb_loop_take_or_borrow(loop, bytes + margin_bytes);
     gb_limits_give(loop->limits, taken ? margin_bytes : 0);
     return taken;
@@ -82,23 +84,18 @@ static size_t needed_bytes(const struct gb_grpc_call *call, const struct gb_kv_r
     return GB_GRPC_SHORT_BYTES + bytes - gb_min(bytes, call->input->len);
 }
 
-/* The margin is for new calls and long requests. A connection that holds nothing does without it
- * if no other response will free memory, and with a small one after half of its wait. */
+/* For the first half of its wait, a call also leaves space for long requests. A connection that
+ * holds nothing needs no margin for a short response, or if no other response will free memory. */
 static bool try_reserve(struct gb_grpc_call *call, size_t bytes)
 {
     struct gb_loop *loop = call->loop;
-    uint64_t budget = gb_limits_budget(loop->limits);
-    uint64_t for_requests = gb_min(4 * bytes, gb_limits_writer_bytes(loop->limits));
-    bool taken = false;
-    if (held_bytes(call, bytes) > 0) {
-        taken = !holds_share(call, bytes) &&
-                take_with_margin(loop, bytes, gb_max(for_requests, budget / 8));
-    } else if (length_of(bytes) == GB_GRPC_SHORT || loop->limits->long_response_bytes == 0) {
-        taken = take_urgently(loop, bytes);
-    } else {
-        bool is_late = loop->now_ms - call->reservation.since_ms >= POOL_WAIT_MS / 2;
-        taken = take_with_margin(loop, bytes, gb_max(is_late ? 0 : for_requests, budget / 32));
-    }
+    bool is_late = loop->now_ms - call->reservation.since_ms >= POOL_WAIT_MS / 2;
+    uint64_t for_requests = is_late ? 0 : gb_min(4 * bytes, gb_limits_writer_bytes(loop->limits));
+    bool is_urgent = held_bytes(call, bytes) == 0 &&
+                     (length_of(bytes) == GB_GRPC_SHORT || loop->limits->long_response_bytes == 0);
+    bool taken = is_urgent
+                     ? take_urgently(loop, bytes)
+                     : !holds_share(call, bytes) && take_with_margin(loop, bytes, for_requests);
     set_bytes(call, taken ? bytes : 0);
     return taken;
 }
@@ -206,7 +203,7 @@ static bool take_excess(struct gb_grpc_call *call, size_t bytes)
     if (bytes <= GB_GRPC_CALL_BYTES || !holds_share(call, bytes)) {
         return gb_grpc_call_take_bytes(call, bytes);
     }
-    return take_with_margin(call->loop, bytes, gb_limits_budget(call->loop->limits) / 8);
+    return take_with_margin(call->loop, bytes, 0);
 }
 
 bool gb_grpc_reserve_extend(struct gb_grpc_call *call, size_t bytes)
