@@ -151,17 +151,20 @@ static bool is_overloaded(struct gb_node *node, const struct gb_call *call)
 }
 
 /* Responds with `status` to the calls in one queue that have reached their deadline. -EBUSY becomes
- * GB_KV_EUNAVAILABLE unless overload is the cause. */
+ * GB_KV_EUNAVAILABLE unless overload is the cause. An upload that has just got its turn still has
+ * the short deadline of its wait, and is asked for again. */
 static void expire_queue(struct gb_node *node, struct gb_calls *calls, int64_t now_ms, int status)
 {
     struct gb_calls all = *calls;
     *calls = (struct gb_calls){.first = NULL};
     for (struct gb_call *call = NULL; (call = gb_route_pop(&all)) != NULL;) {
-        if (call->deadline_ms <= now_ms) {
+        if (call->deadline_ms > now_ms) {
+            gb_route_push(calls, call);
+        } else if (calls == &node->waiting && call->kind == GB_CALL_PART) {
+            gb_route_respond_status(node, call, -EAGAIN);
+        } else {
             bool is_unavailable = status == -EBUSY && !is_overloaded(node, call);
             gb_route_respond_status(node, call, is_unavailable ? GB_KV_EUNAVAILABLE : status);
-        } else {
-            gb_route_push(calls, call);
         }
     }
 }

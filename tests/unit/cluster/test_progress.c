@@ -175,6 +175,24 @@ static void long_value__is_stored_among_other_writers(void **state)
     assert_int_equal(await(scene, begin_get(scene, scene->other)).results[0].info.size, part.size);
 }
 
+/* The first value ends just before the wait of the second, and fills the window. */
+static void long_value__whose_turn_comes_late_is_asked_for_again(void **state)
+{
+    struct scene *scene = *state;
+    struct client *first = &scene->world->backup.client;
+    struct client *second = scene->world->clients;
+    const struct gb_call_part part = {.upload = 1,
+                                      .size = scene->leader->node->options.window_bytes};
+    assert_true(part.size <= sizeof(bytes));
+    send_part(scene, first, &part, 0);
+    (void)expect_ok(scene, first);
+    send_part(scene, second, &(struct gb_call_part){.upload = 2, .size = 1000}, 0);
+    pass_time(scene, 2 * WORLD_ELECTION_MS - 2 * GB_NODE_TICK_MS);
+    lose(scene, scene->leader, ONLY(APPENDED));
+    send_part(scene, first, &part, part.size);
+    assert_int_equal(await(scene, second).status, -EAGAIN);
+}
+
 static void long_value__has_two_parts_in_flight_at_most(void **state)
 {
     struct scene *scene = *state;
@@ -350,6 +368,7 @@ int main(void)
         TEST(copy__takes_no_chunk_of_another_walk, of_three),
         TEST(backlog__crosses_a_slow_link_once, of_three),
         TEST(long_value__is_stored_among_other_writers, of_three),
+        TEST(long_value__whose_turn_comes_late_is_asked_for_again, of_three),
         TEST(long_value__has_two_parts_in_flight_at_most, of_three),
         TEST(long_value__whose_part_is_late_holds_no_write_for_long, of_three),
         TEST(removed_node__is_told_despite_a_longer_stale_log, of_three),
