@@ -60,14 +60,16 @@ static void draw_dead(struct world *world)
     }
 }
 
-/* No administration from the rough time is still to take effect. */
+/* No administration from the rough time is still to take effect. Nor is the handover of a leader
+ * whose probes, which back off, have yet to find that its disk works again. */
 static bool is_settled(struct world *world)
 {
     const struct machine *leader = world_leader(world);
     return leader != NULL && leader->node->leading.evaluating &&
-           leader->node->urgent.first == NULL && leader->node->leading.successor == 0 &&
-           !gb_consensus_is_transferring(leader->node) && !gb_consensus_is_changing(leader->node) &&
-           leader->node->copy_out.to == 0 && leader->node->leading.parts.upload == 0;
+           !gb_node_cannot_read(leader->node) && leader->node->urgent.first == NULL &&
+           leader->node->leading.successor == 0 && !gb_consensus_is_transferring(leader->node) &&
+           !gb_consensus_is_changing(leader->node) && leader->node->copy_out.to == 0 &&
+           leader->node->leading.parts.upload == 0;
 }
 
 static void heal(struct world *world)
