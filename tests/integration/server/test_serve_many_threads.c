@@ -190,8 +190,9 @@ static void half_finished_connections__by_the_thousand_leave_nothing(void **stat
         }
         expect_all_gone(serve);
         assert_int_equal(count_sockets(), sockets);
-        if (!GB_SANITIZED) {
-            gb_await(resident_bytes() < resident[0] + RSS_SLACK_BYTES);
+        for (int i = 0; !GB_SANITIZED && resident_bytes() >= resident[0] + RSS_SLACK_BYTES; i++) {
+            gb_serve_advance(serve, 1); /* the heap is trimmed after a delay */
+            gb_await_step(i, "the memory has returned to the system");
         }
         resident[round] = resident_bytes();
     }
