@@ -16,6 +16,7 @@
 #define LINGER_CHECK_MS 250  /* lets a draining server close as soon as the output is sent */
 #define NEW_TLS_MS      2000 /* for a handshake, and again for the first request */
 #define USED_TLS_MS     500  /* for each further request */
+#define NEW_RESERVED_MS 3000 /* for the first request of a connection in a reserve */
 #define STALL_CHECKS    4    /* progress checks within one stall_ms */
 
 #define FROM_DEADLINE(deadline, member)                                                            \
@@ -97,6 +98,12 @@ bool gb_conn_deadline_expects_request(struct gb_conn *conn)
 {
     if (conn->tls != NULL &&
         gb_conn_idle_ms(conn) < (conn->bytes_in == 0 ? NEW_TLS_MS : USED_TLS_MS)) {
+        return true;
+    }
+    /* The crowd of another listener must not take a place in this one's reserve. */
+    if (conn->bytes_in == 0 && gb_conn_idle_ms(conn) < NEW_RESERVED_MS &&
+        gb_limits_request_level(conn->loop->limits, conn->listener->number) ==
+            GB_LIMITS_LEVEL_RESERVE) {
         return true;
     }
     return conn->ops->is_unused != NULL && conn->ops->is_unused(conn) &&
