@@ -155,6 +155,7 @@ static void destroy_store(struct goblin *store)
         gb_index_destroy(store->index);
     }
     gb_catalog_close(store);
+    gb_cleared_fini(&store->cleared);
     gb_ordered_fini(&store->ordered);
     gb_arena_fini(&store->arena);
     gb_pool_fini(store);
@@ -362,6 +363,7 @@ static struct goblin *create_store(struct gb_io *io)
     gb_expire_init(&store->expiry);
     gb_pool_init(&store->pool);
     gb_slabs_init(&store->slabs);
+    gb_cleared_init(&store->cleared);
     gb_ordered_init(&store->ordered);
     gb_batches_init(&store->batches);
     gb_evict_init(&store->evictions);

@@ -34,6 +34,7 @@ void gb_catalog_close(struct goblin *store)
 
 void gb_catalog_maintain(struct goblin *store)
 {
+    gb_cleared_sweep(store, GB_CLEARED_SLICE_BUCKETS);
     if (store->packed != NULL) {
         gb_packed_maintain(store);
     } else {
@@ -43,8 +44,9 @@ void gb_catalog_maintain(struct goblin *store)
 
 uint64_t gb_catalog_count(const struct goblin *store)
 {
-    return store->packed != NULL ? gb_keymap_count(store->packed->tree)
-                                 : gb_index_count(store->index);
+    return store->packed != NULL
+               ? gb_keymap_count(store->packed->tree)
+               : atomic_load_explicit(&store->hashed.objects, memory_order_relaxed);
 }
 
 uint64_t gb_catalog_ordered_count(const struct goblin *store)
@@ -61,7 +63,7 @@ uint64_t gb_catalog_ordered_bytes(const struct goblin *store)
 
 /* ---- finding an object ----------------------------------------------------------------------- */
 
-struct gb_item *gb_catalog_lock(const struct goblin *store, const void *key, size_t key_len,
+struct gb_item *gb_catalog_lock(struct goblin *store, const void *key, size_t key_len,
                                 struct gb_lookup *lookup)
 {
     gb_index_lock(store->index, gb_index_hash(store->index, key, key_len), &lookup->locked);
@@ -102,6 +104,7 @@ uint64_t gb_catalog_reserved_bytes(const struct goblin *store)
     /* The table never shrinks, so it may already suffice for an arena of the smallest items. */
     uint64_t ample = gb_max(table, (used + more) * store->arena.block_bytes / 2);
     uint64_t bytes = gb_min(table + table * more / used, ample) + ordered + ordered * more / used;
+    bytes += atomic_load_explicit(&store->cleared.old_tree_bytes, memory_order_relaxed);
     return store->packed != NULL ? bytes + gb_packed_reserved_bytes(store->packed) : bytes;
 }
 
@@ -110,7 +113,7 @@ uint64_t gb_catalog_fixed_arena_bytes(const struct goblin *store)
     if (store->packed != NULL) {
         return atomic_load_explicit(&store->packed->extent_item_bytes, memory_order_relaxed);
     }
-    return atomic_load_explicit(&store->item_key_bytes, memory_order_relaxed);
+    return atomic_load_explicit(&store->hashed.key_bytes, memory_order_relaxed);
 }
 
 void gb_catalog_trim(struct goblin *store)
@@ -174,7 +177,7 @@ static inline void count_key_bytes(struct goblin *store, const struct gb_item *r
     uint64_t growth = added != NULL ? gb_item_fixed_bytes(added) : 0;
     growth -= removed != NULL ? gb_item_fixed_bytes(removed) : 0; /* may wrap around */
     if (growth != 0) {
-        atomic_fetch_add_explicit(&store->item_key_bytes, growth, memory_order_relaxed);
+        atomic_fetch_add_explicit(&store->hashed.key_bytes, growth, memory_order_relaxed);
     }
 }
 
@@ -194,9 +197,13 @@ static bool record_new_item(struct goblin *store, const struct gb_item *old_item
     const struct gb_item *old = old_item;
     if (store->packed != NULL) {
         old = gb_packed_replace(store->packed, old_item, item, &unpacked);
-    } else if (old == NULL && gb_ordered_is_active(&store->ordered)) {
-        gb_ordered_add(&store->ordered, gb_item_key_slice(item));
+    } else if (old == NULL) {
+        atomic_fetch_add_explicit(&store->hashed.objects, 1, memory_order_relaxed);
+        if (gb_ordered_is_active(&store->ordered)) {
+            gb_ordered_add(&store->ordered, gb_item_key_slice(item));
+        }
     }
+    GB_DEV_ASSERT(old == NULL || !gb_cleared_has(&store->cleared, old));
     count_key_bytes(store, old_item, item);
     note_expiry(store, item);
     if (gb_arena_contains(&store->arena, item)) {
@@ -235,16 +242,28 @@ bool gb_catalog_adopt_locked(struct goblin *store, const struct gb_item *item)
     return record_new_item(store, NULL, item);
 }
 
-void gb_catalog_remove_locked(struct goblin *store, struct gb_locked *locked,
-                              const struct gb_item *item)
+/* Takes the object out of the tree, and of all accounts but the arena's. */
+static void record_removal(struct goblin *store, const struct gb_item *item)
 {
     if (store->packed != NULL) {
         gb_packed_remove(store->packed, item);
-    } else if (gb_ordered_is_active(&store->ordered)) {
-        gb_ordered_remove(&store->ordered, gb_item_key_slice(item));
+    } else {
+        atomic_fetch_sub_explicit(&store->hashed.objects, 1, memory_order_relaxed);
+        if (gb_ordered_is_active(&store->ordered)) {
+            gb_ordered_remove(&store->ordered, gb_item_key_slice(item));
+        }
     }
     gb_store_disk_remove_live(store, item);
     count_key_bytes(store, item, NULL);
+}
+
+void gb_catalog_remove_locked(struct goblin *store, struct gb_locked *locked,
+                              const struct gb_item *item)
+{
+    if (gb_cleared_block(&store->cleared, item)) {
+        record_removal(store, item);
+    }
+    gb_cleared_unblock(&store->cleared);
     if (gb_arena_contains(&store->arena, item)) {
         gb_index_remove_locked(locked);
         gb_arena_remove_live(&store->arena, item);
@@ -253,6 +272,7 @@ void gb_catalog_remove_locked(struct goblin *store, struct gb_locked *locked,
 
 void gb_catalog_update_locked(struct goblin *store, const struct gb_item *item)
 {
+    GB_DEV_ASSERT(!gb_cleared_has(&store->cleared, item));
     if (store->packed != NULL) {
         gb_packed_update(store->packed, item);
     }
@@ -268,7 +288,12 @@ bool gb_catalog_replace_item_locked(struct goblin *store, struct gb_locked *lock
         return false;
     }
     gb_arena_add_live(&store->arena, copy);
-    count_key_bytes(store, item, copy);
+    if (gb_item_is_wide(item) != gb_item_is_wide(copy)) {
+        if (gb_cleared_block(&store->cleared, item)) {
+            count_key_bytes(store, item, copy);
+        }
+        gb_cleared_unblock(&store->cleared);
+    }
     if (in_arena) {
         gb_index_replace_locked(locked, place);
         gb_arena_remove_live(&store->arena, item);

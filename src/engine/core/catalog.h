@@ -19,10 +19,17 @@
 
 #include <goblin/goblin.h>
 
+#include "engine/core/cleared.h"
 #include "engine/core/ordered.h"
 #include "engine/index/arena.h"
 #include "engine/index/index.h"
 #include "engine/index/stub.h"
+
+/* Totals over the objects of the hashed index, without cleared items (cleared.h). */
+struct gb_hashed_totals {
+    _Atomic uint64_t objects;
+    _Atomic uint64_t key_bytes; /* see gb_catalog_fixed_arena_bytes */
+};
 
 /* Sets up the index that the options select. The arena, the hash table and the table of segments
  * must exist. Returns 0 or -ENOMEM. */
@@ -48,7 +55,7 @@ struct gb_lookup {
 };
 
 /* Locks the key's bucket and returns the key's item, or NULL. Unlock it in both cases. */
-struct gb_item *gb_catalog_lock(const struct goblin *store, const void *key, size_t key_len,
+struct gb_item *gb_catalog_lock(struct goblin *store, const void *key, size_t key_len,
                                 struct gb_lookup *lookup);
 
 static inline void gb_catalog_unlock(struct gb_lookup *lookup)
@@ -105,7 +112,8 @@ bool gb_catalog_needs_item(const struct goblin *store, const struct gb_shape *sh
 
 /* Makes `item` the object of its key, after a lookup with `locked`, and updates the live bytes of
  * the arena and the segments. The item may be outside the arena if it needs none there. Returns 1
- * if it replaced an object, 0 if the key is new, or -ENOMEM with nothing changed. */
+ * if it replaced an object, 0 if the key is new, or -ENOMEM with nothing changed. In a store that
+ * is in use, this call and gb_catalog_update_locked need the lock of the key's lane. */
 int gb_catalog_set_locked(struct goblin *store, struct gb_locked *locked,
                           const struct gb_item *item);
 

@@ -19,32 +19,45 @@ static inline void gb_catalog_prefetch(const struct goblin *store, uint64_t hash
 
 /* Returns the key's item, or NULL, without a lock. As with gb_index_find, the caller must be in an
  * RCU read-side section, and must check `lookup` after reading mutable fields. */
-static inline const struct gb_item *gb_catalog_find(const struct goblin *store, uint64_t hash,
+static inline const struct gb_item *gb_catalog_find(struct goblin *store, uint64_t hash,
                                                     struct goblin_slice key,
                                                     struct gb_glimpse *lookup,
                                                     struct gb_unpacked *unpacked)
 {
-    for (;;) {
-        const struct gb_item *item = gb_index_find(store->index, hash, key.data, key.len, lookup);
+    const struct gb_item *item = NULL;
+    do {
+        item = gb_index_find(store->index, hash, key.data, key.len, lookup);
         if (item != NULL || store->packed == NULL) {
-            return item;
+            break;
         }
         /* A writer that has locked the bucket meanwhile may have given the object an item, or may
          * be halfway through a batch. */
         item = gb_packed_find(store->packed, key, unpacked);
-        if (gb_index_unchanged(lookup)) {
-            return item;
-        }
+    } while (!gb_index_unchanged(lookup));
+    if (item != NULL && gb_cleared_has(&store->cleared, item)) {
+        gb_miss_causes_record(&store->evictions.miss_causes, hash, GB_MISS_CAUSE_CLEARED);
+        return NULL;
     }
+    return item;
+}
+
+/* Returns the key's item in the hash table, or NULL. The key's bucket must be locked. */
+static inline struct gb_item *gb_catalog_find_item_locked(struct goblin *store,
+                                                          struct gb_locked *locked,
+                                                          struct goblin_slice key)
+{
+    if (gb_cleared_is_sweeping(&store->cleared)) {
+        gb_cleared_sweep_locked(store, locked);
+    }
+    return gb_index_find_locked(locked, key.data, key.len);
 }
 
 /* Returns the key's item, or NULL. The key's bucket must be locked. */
-static inline struct gb_item *gb_catalog_find_locked(const struct goblin *store,
-                                                     struct gb_locked *locked,
+static inline struct gb_item *gb_catalog_find_locked(struct goblin *store, struct gb_locked *locked,
                                                      struct goblin_slice key,
                                                      struct gb_unpacked *unpacked)
 {
-    struct gb_item *item = gb_index_find_locked(locked, key.data, key.len);
+    struct gb_item *item = gb_catalog_find_item_locked(store, locked, key);
     return item != NULL || store->packed == NULL ? item
                                                  : gb_packed_find(store->packed, key, unpacked);
 }

@@ -12,6 +12,27 @@
 #define SAMPLE_STEPS_MAX   (UINT64_C(16) * GB_CATALOG_SAMPLES)
 #define GOLDEN_STEP        UINT64_C(0x9e3779b97f4a7c15) /* its multiples are spread evenly */
 
+struct visitor {
+    struct goblin *store;
+    gb_index_visit_fn visit;
+    void *arg;
+};
+
+static void visit_unless_cleared(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    const struct visitor *visitor = arg;
+    if (!gb_cleared_remove_locked(visitor->store, locked, item)) {
+        visitor->visit(visitor->arg, locked, item);
+    }
+}
+
+static void scan_bucket(struct goblin *store, uint64_t *position, gb_index_visit_fn visit,
+                        void *arg)
+{
+    gb_index_scan_bucket(store->index, position, visit_unless_cleared,
+                         &(struct visitor){store, visit, arg});
+}
+
 bool gb_catalog_step(struct goblin *store, struct gb_catalog_cursor *cursor,
                      gb_index_visit_fn visit, void *arg)
 {
@@ -19,7 +40,7 @@ bool gb_catalog_step(struct goblin *store, struct gb_catalog_cursor *cursor,
         const struct gb_packed_step step = {.max_stubs = STEP_OBJECTS, .visit = visit, .arg = arg};
         return gb_packed_step(store, &cursor->key, &step);
     }
-    gb_index_scan_bucket(store->index, &cursor->position, visit, arg);
+    scan_bucket(store, &cursor->position, visit, arg);
     return cursor->position != 0;
 }
 
@@ -114,7 +135,7 @@ void gb_catalog_sample(struct goblin *store, gb_catalog_sample_fn visit, void *a
     /* Neighbours in the hash table are no fair sample: warming puts them into the same block. */
     for (uint64_t i = 0; i < SAMPLE_STEPS_MAX && sampling.count < GB_CATALOG_SAMPLES; i++) {
         uint64_t position = i * GOLDEN_STEP;
-        gb_index_scan_bucket(store->index, &position, visit_unweighted, &sampling);
+        scan_bucket(store, &position, visit_unweighted, &sampling);
     }
 }
 

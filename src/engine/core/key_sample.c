@@ -433,7 +433,12 @@ void gb_key_sample_clear(struct gb_key_sample *sample)
     if (table != NULL) {
         (void)pthread_mutex_lock(&table->lock);
         for (uint32_t i = 0; i < table->capacity; i++) {
-            supersede_eviction(sample, &table->entries[GB_ZONES + i], GB_ABSENCE_DELETED);
+            struct entry *entry = &table->entries[GB_ZONES + i];
+            if (LOAD(entry->zone) != GB_ZONES && LOAD(entry->absence) == GB_ABSENCE_UNKNOWN) {
+                STORE(entry->absence, (uint8_t)GB_ABSENCE_DELETED);
+                move(sample, entry, GB_ZONE_BEYOND, 0);
+            }
+            supersede_eviction(sample, entry, GB_ABSENCE_DELETED);
         }
         (void)pthread_mutex_unlock(&table->lock);
     }

@@ -75,6 +75,15 @@ void gb_ordered_remove(struct gb_ordered *ordered, struct goblin_slice key)
     (void)pthread_rwlock_unlock(&ordered->lock);
 }
 
+void gb_ordered_reset(struct gb_ordered *ordered, struct gb_keypages *old)
+{
+    (void)pthread_rwlock_wrlock(&ordered->lock);
+    if (gb_ordered_is_active(ordered)) {
+        gb_keytree_reset(&ordered->tree, old);
+    }
+    (void)pthread_rwlock_unlock(&ordered->lock);
+}
+
 bool gb_ordered_copy(struct gb_ordered *ordered, const struct gb_ordered_request *request)
 {
     (void)pthread_rwlock_rdlock(&ordered->lock);
@@ -94,10 +103,11 @@ bool gb_ordered_copy(struct gb_ordered *ordered, const struct gb_ordered_request
 static void add_item(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)locked;
-    struct gb_ordered *ordered = arg;
-    if (gb_ordered_is_active(ordered)) {
-        gb_ordered_add(ordered, (struct goblin_slice){gb_item_key(item), gb_item_key_len(item)});
+    struct goblin *store = arg;
+    if (gb_cleared_block(&store->cleared, item) && gb_ordered_is_active(&store->ordered)) {
+        gb_ordered_add(&store->ordered, gb_item_key_slice(item));
     }
+    gb_cleared_unblock(&store->cleared);
 }
 
 /* Frees the tree of a dropped set and logs a warning. `building` must be held. No other thread uses
@@ -109,7 +119,7 @@ static void free_dropped_tree(struct goblin *store)
     if (gb_ordered_bytes(ordered) == 0) {
         return;
     }
-    ordered->failed_count = gb_index_count(store->index);
+    ordered->failed_count = gb_catalog_count(store);
     gb_store_log(store, GOBLIN_LOG_WARN,
                  "memory of %llu bytes is too small to keep %llu keys in order: scans are refused "
                  "until there are fewer; increase the memory limit%s",
@@ -129,7 +139,7 @@ static int begin_build(struct goblin *store)
     GB_DEV_ASSERT(state == GB_ORDERED_IDLE || state == GB_ORDERED_DROPPED);
     if (state == GB_ORDERED_DROPPED) {
         free_dropped_tree(store);
-        if (gb_index_count(store->index) > ordered->failed_count / 4 * 3) {
+        if (gb_catalog_count(store) > ordered->failed_count / 4 * 3) {
             return -ENOMEM;
         }
     }
@@ -173,7 +183,7 @@ static int build_slice(struct goblin *store)
     if (state_of(ordered) == GB_ORDERED_BUILDING) {
         uint32_t buckets = 0;
         do {
-            gb_index_scan_bucket(store->index, &ordered->cursor, add_item, ordered);
+            gb_index_scan_bucket(store->index, &ordered->cursor, add_item, store);
             buckets++;
         } while (ordered->cursor != 0 && buckets < SLICE_BUCKETS);
         shrink_arena_or_drop(store);

@@ -59,6 +59,8 @@ static inline bool gb_ordered_is_active(const struct gb_ordered *ordered)
  * Neither fails: if the key does not fit, the set is dropped. */
 void gb_ordered_add(struct gb_ordered *ordered, struct goblin_slice key);
 void gb_ordered_remove(struct gb_ordered *ordered, struct goblin_slice key);
+/* Removes all keys of an active set, as gb_keytree_reset does. */
+void gb_ordered_reset(struct gb_ordered *ordered, struct gb_keypages *old);
 
 uint64_t gb_ordered_bytes(const struct gb_ordered *ordered);
 uint64_t gb_ordered_count(const struct gb_ordered *ordered);

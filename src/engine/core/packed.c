@@ -41,6 +41,14 @@ void gb_packed_destroy(struct gb_packed *packed)
     }
 }
 
+void gb_packed_reset(struct gb_packed *packed, struct gb_keypages *old)
+{
+    gb_keymap_reset(packed->tree, old);
+    atomic_store(&packed->extent_item_bytes, 0);
+    atomic_store(&packed->full_entry_bytes, 0);
+    atomic_store(&packed->granted_bytes, 0);
+}
+
 /* ---- one object ------------------------------------------------------------------------------ */
 
 static struct gb_item *unpack_value(const struct gb_packed *packed, struct goblin_slice key,

@@ -73,6 +73,8 @@ struct gb_packed {
 /* Creates store->packed. Returns 0 or -ENOMEM. */
 int gb_packed_create(struct goblin *store);
 void gb_packed_destroy(struct gb_packed *packed);
+/* Removes all stubs, as gb_keytree_reset does. */
+void gb_packed_reset(struct gb_packed *packed, struct gb_keypages *old);
 
 /* Returns the unpacked item of the key's stub, or NULL. */
 struct gb_item *gb_packed_find(struct gb_packed *packed, struct goblin_slice key,

@@ -369,8 +369,9 @@ enum gb_step gb_residency_step(struct goblin *store, const struct gb_demand *dem
     residency->offset += bytes;
     struct gb_locked locked;
     gb_index_lock(store->index, hash, &locked);
-    /* An item is dead if the index no longer points to it. */
-    if (!gb_index_find_place_locked(&locked, place)) {
+    /* An item is dead if the index no longer points to it, or if it is cleared. */
+    if (!gb_index_find_place_locked(&locked, place) ||
+        gb_cleared_remove_locked(store, &locked, item)) {
         gb_index_unlock(&locked);
         *freed = bytes;
         return GB_STEP_DEAD;

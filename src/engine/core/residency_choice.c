@@ -23,6 +23,7 @@
 
 /* The best sealed block by each criterion; GB_NO_BLOCK where none qualifies. */
 struct ranking {
+    uint64_t cleared_stamp; /* blocks that were sealed by then count as empty (cleared.h) */
     /* The sparsest block, and its weighted live fraction. */
     uint32_t emptiest;
     double min_live;
@@ -79,7 +80,8 @@ static void rank_block(const struct gb_arena *arena, uint32_t number, struct ran
         }
         return;
     }
-    double live = weighted_live_bytes(block) / arena->block_bytes;
+    double live =
+        block->stamp <= best->cleared_stamp ? 0 : weighted_live_bytes(block) / arena->block_bytes;
     if (live < best->min_live) {
         best->min_live = live;
         best->emptiest = number;
@@ -113,9 +115,12 @@ static bool can_walk_at_once(const struct gb_block *block)
            atomic_load_explicit(&block->pins, memory_order_relaxed) == 0;
 }
 
-static struct ranking rank_blocks(struct gb_arena *arena, uint32_t wanted)
+static struct ranking rank_blocks(struct goblin *store)
 {
-    struct ranking best = {.emptiest = GB_NO_BLOCK,
+    struct gb_arena *arena = &store->arena;
+    uint32_t wanted = store->evictions.wanted_block;
+    struct ranking best = {.cleared_stamp = atomic_load(&store->cleared.block_stamp),
+                           .emptiest = GB_NO_BLOCK,
                            .min_live = GREEDY_LIVE,
                            .richest = GB_NO_BLOCK,
                            .max_gain = arena->block_bytes / MIN_GAIN_SHARE,
@@ -141,7 +146,7 @@ static uint32_t either(uint32_t first, uint32_t second)
 uint32_t gb_residency_choose_block(struct goblin *store, enum gb_aim aim)
 {
     struct gb_residency *residency = &store->residency;
-    const struct ranking best = rank_blocks(&store->arena, store->evictions.wanted_block);
+    const struct ranking best = rank_blocks(store);
     store->evictions.wanted_block = GB_NO_BLOCK;
     uint32_t hot = best.oldest[GB_BLOCK_HOT];
     uint32_t cold = best.oldest[GB_BLOCK_COLD];

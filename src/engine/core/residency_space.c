@@ -151,7 +151,7 @@ void gb_residency_release(struct goblin *store)
     if (atomic_load(&store->arena.limbo) == 0) {
         return;
     }
-    uint64_t stamp = gb_arena_limbo_stamp(&store->arena);
+    uint64_t stamp = gb_arena_stamp(&store->arena);
     gb_rcu_synchronize();
     (void)gb_arena_release(&store->arena, stamp);
 }

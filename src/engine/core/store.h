@@ -64,6 +64,7 @@ struct goblin {
     struct gb_index *index;
     unsigned forks; /* gb_forks_depth at open; next to `index` because every call reads both */
     struct gb_packed *packed; /* NULL with the hashed index; only the catalog uses it */
+    struct gb_cleared cleared;
     struct gb_ordered ordered;
     struct gb_segments segments;
     struct gb_residency residency;
@@ -79,7 +80,7 @@ struct goblin {
     bool closed_cleanly;            /* nothing was written after that checkpoint */
 
     _Atomic uint64_t sequence;        /* the last sequence number assigned */
-    _Atomic uint64_t item_key_bytes;  /* hashed index: see gb_catalog_fixed_arena_bytes */
+    struct gb_hashed_totals hashed;   /* zero with the packed index */
     _Atomic uint64_t next_stream;     /* source of stream numbers */
     _Atomic uint64_t streaming_bytes; /* reserved by uncommitted streams */
     _Atomic uint64_t pinned_bytes;    /* copied by pins of values in RAM only */
@@ -280,8 +281,7 @@ static inline void gb_store_note_unindexed(struct goblin *store, const struct gb
     }
 }
 
-/* These add or subtract the live bytes of the object's record and extents, or count a RAM-only
- * object. */
+/* These add or subtract the object's live bytes on disk, or count a RAM-only object. */
 void gb_store_disk_add_live(struct goblin *store, const struct gb_item *item);
 void gb_store_disk_remove_live(struct goblin *store, const struct gb_item *item);
 

@@ -9,3 +9,11 @@ uint64_t gb_segments_live_bytes(const struct gb_segments *segments)
     }
     return live;
 }
+
+void gb_segments_reset_live(struct gb_segments *segments)
+{
+    for (uint32_t i = 0; i < segments->count; i++) {
+        atomic_store_explicit(&segments->table[i].live_bytes, 0, memory_order_release);
+    }
+    atomic_store(&segments->live_user_bytes, 0);
+}

@@ -34,6 +34,8 @@ static inline void gb_segment_count_appended(struct gb_segment *segment,
 
 /* Adds up the live bytes of all segments. A running total would be extra work for every put. */
 uint64_t gb_segments_live_bytes(const struct gb_segments *segments);
+/* Counts all records as dead. No other thread may be changing the live bytes. */
+void gb_segments_reset_live(struct gb_segments *segments);
 
 /* Notes that `span` bytes of the segment at `place` expire at `expires_ms`, unless that is 0. */
 static inline void gb_segments_note_expiry(struct gb_segments *segments, uint64_t place,

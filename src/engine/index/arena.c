@@ -309,7 +309,7 @@ void gb_arena_walked(struct gb_arena *arena, uint32_t number)
     (void)pthread_mutex_unlock(&arena->lock);
 }
 
-uint64_t gb_arena_limbo_stamp(struct gb_arena *arena)
+uint64_t gb_arena_stamp(struct gb_arena *arena)
 {
     (void)pthread_mutex_lock(&arena->lock);
     uint64_t stamp = arena->next_stamp;

@@ -237,10 +237,10 @@ static inline bool gb_block_is_releasable(const struct gb_block *block, uint64_t
 bool gb_arena_walk(struct gb_arena *arena, uint32_t number);
 /* Ends the walk and puts the block in limbo. The index must no longer point into the block. */
 void gb_arena_walked(struct gb_arena *arena, uint32_t number);
-/* To free the blocks in limbo, get a stamp from gb_arena_limbo_stamp, wait for an RCU grace period,
+/* To free the blocks in limbo, get a stamp from gb_arena_stamp, wait for an RCU grace period,
  * and pass the stamp to gb_arena_release. That function frees the unpinned blocks and spans that
  * were in limbo at the stamp, and returns their number. */
-uint64_t gb_arena_limbo_stamp(struct gb_arena *arena);
+uint64_t gb_arena_stamp(struct gb_arena *arena);
 uint32_t gb_arena_release(struct gb_arena *arena, uint64_t before);
 
 /* Returns how many more blocks may be opened within `allowed`. */

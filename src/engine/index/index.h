@@ -119,6 +119,8 @@ void gb_index_remove_locked(struct gb_locked *locked);
 typedef void (*gb_index_visit_fn)(void *arg, struct gb_locked *locked, struct gb_item *item);
 void gb_index_scan_bucket(struct gb_index *index, uint64_t *cursor, gb_index_visit_fn visit,
                           void *arg);
+/* Does the same for a bucket that the caller has locked. Afterwards no slot is recorded. */
+void gb_index_visit_locked(struct gb_locked *locked, gb_index_visit_fn visit, void *arg);
 /* Returns the key's position in the scan order. Used as a cursor, it selects the key's bucket. */
 uint64_t gb_index_scan_position(const struct gb_index *index, const void *key, size_t key_len);
 

@@ -279,18 +279,23 @@ uint64_t gb_index_scan_position(const struct gb_index *index, const void *key, s
     return reverse_bits(gb_index_hash(index, key, key_len));
 }
 
+void gb_index_visit_locked(struct gb_locked *locked, gb_index_visit_fn visit, void *arg)
+{
+    /* Go backwards, because `visit` may remove the entry. The chain's last entry then fills the
+     * hole, and that entry has been visited already. */
+    for (unsigned i = chain_length(locked->index, locked->bucket); i-- > 0;) {
+        locked->slot = chain_slot(locked->index, locked->bucket, i);
+        visit(arg, locked, gb_index_item_locked(locked));
+    }
+    locked->slot = NULL;
+}
+
 void gb_index_scan_bucket(struct gb_index *index, uint64_t *cursor, gb_index_visit_fn visit,
                           void *arg)
 {
     struct gb_locked locked;
     gb_index_lock(index, reverse_bits(*cursor), &locked);
-    /* Go backwards, because `visit` may remove the entry. The chain's last entry then fills the
-     * hole, and that entry has been visited already. */
-    for (unsigned i = chain_length(index, locked.bucket); i-- > 0;) {
-        locked.slot = chain_slot(index, locked.bucket, i);
-        uint64_t value = atomic_load_explicit(locked.slot, memory_order_relaxed);
-        visit(arg, &locked, gb_index_item(index, value));
-    }
+    gb_index_visit_locked(&locked, visit, arg);
     /* Advance the cursor to the end of this bucket's interval. It wraps to 0 after the last. */
     uint64_t buckets = atomic_load_explicit(&index->buckets, memory_order_relaxed);
     uint64_t home = (uint64_t)(locked.bucket - index->table);

@@ -332,6 +332,17 @@ bool gb_keymap_remove(struct gb_keymap *map, struct goblin_slice key)
 
 /* ---- many keys ------------------------------------------------------------------------------- */
 
+void gb_keymap_reset(struct gb_keymap *map, struct gb_keypages *old)
+{
+    lock_exclusive(map);
+    gb_keytree_reset(&map->tree, old);
+    for (unsigned i = 0; i < GB_KEYMAP_SLOTS; i++) {
+        atomic_store(&map->slots[i].count, 0);
+        atomic_store(&map->slots[i].entry_bytes, 0);
+    }
+    unlock_exclusive(map);
+}
+
 void gb_keymap_forward(struct gb_keymap *map, struct goblin_slice from, bool exclusive,
                        uint32_t max_keys, struct gb_keybatch *batch)
 {

@@ -53,6 +53,9 @@ bool gb_keymap_remove(struct gb_keymap *map, struct goblin_slice key);
 
 /* ---- many keys ------------------------------------------------------------------------------ */
 
+/* Like gb_keytree_reset. No thread may be adding or removing a key. */
+void gb_keymap_reset(struct gb_keymap *map, struct gb_keypages *old);
+
 /* Like gb_keytree_forward and gb_keytree_backward. */
 void gb_keymap_forward(struct gb_keymap *map, struct goblin_slice from, bool exclusive,
                        uint32_t max_keys, struct gb_keybatch *batch);

@@ -10,9 +10,10 @@
 #include "base/mapping.h"
 #include "base/page_size.h"
 
-#define WORD_UNITS 64u
-#define WORD_BYTES ((uint64_t)WORD_UNITS * GB_KEYPAGES_UNIT)
-#define WORDS_MAX  (UINT32_MAX / WORD_UNITS)
+#define WORD_UNITS    64u
+#define WORD_BYTES    ((uint64_t)WORD_UNITS * GB_KEYPAGES_UNIT)
+#define WORDS_MAX     (UINT32_MAX / WORD_UNITS)
+#define DISCARD_BYTES (2 * GB_MIB)
 
 int gb_keypages_init(struct gb_keypages *pages, uint64_t max_bytes)
 {
@@ -39,16 +40,47 @@ int gb_keypages_init(struct gb_keypages *pages, uint64_t max_bytes)
     return 0;
 }
 
+/* Returns the used pages to the system. One call for all would keep the other threads from mapping
+ * memory until it ends. */
+static void discard_in_pieces(const struct gb_keypages *pages)
+{
+    uint64_t end = atomic_load(&pages->words_used) * WORD_BYTES;
+    for (uint64_t at = 0; at < end; at += DISCARD_BYTES) {
+        (void)gb_mapping_discard(pages->base + at, gb_min(end - at, DISCARD_BYTES));
+    }
+}
+
+static void reset_counts(struct gb_keypages *pages)
+{
+    atomic_store(&pages->bytes, 0);
+    atomic_store(&pages->units, 0);
+    atomic_store(&pages->words_used, 0);
+}
+
 void gb_keypages_fini(struct gb_keypages *pages)
 {
     if (pages->base != NULL) {
+        discard_in_pieces(pages);
         (void)munmap(pages->base, pages->range_bytes);
     }
     pages->base = NULL;
     pages->used = NULL;
-    atomic_store(&pages->bytes, 0);
-    atomic_store(&pages->units, 0);
-    atomic_store(&pages->words_used, 0);
+    reset_counts(pages);
+}
+
+void gb_keypages_reset(struct gb_keypages *pages, struct gb_keypages *old)
+{
+    const struct gb_keypages before = *pages;
+    uint64_t words = atomic_load(&pages->words_used);
+    /* A small range is emptied in place, and so is any if the address space has no second one. */
+    if (words * WORD_BYTES > DISCARD_BYTES && gb_keypages_init(pages, pages->max_bytes) == 0) {
+        *old = before;
+    } else {
+        discard_in_pieces(pages);
+        memset(pages->used, 0, words * sizeof(uint64_t));
+        memset(pages->search, 0, sizeof(pages->search));
+    }
+    reset_counts(pages);
 }
 
 uint64_t gb_keypages_bytes(const struct gb_keypages *pages)

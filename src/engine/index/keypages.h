@@ -39,6 +39,9 @@ struct gb_keypages {
 int gb_keypages_init(struct gb_keypages *pages, uint64_t max_bytes);
 /* Unmaps the range. Harmless if nothing is reserved. */
 void gb_keypages_fini(struct gb_keypages *pages);
+/* Frees all units. Returning their memory takes time, so it moves to `old`, which must be zeroed.
+ * The caller passes that to gb_keypages_fini when it holds no lock. */
+void gb_keypages_reset(struct gb_keypages *pages, struct gb_keypages *old);
 
 /* Allocates a run of `units`, which may contain old data. Returns the number of its first unit, or
  * GB_KEYPAGES_NONE if the range is full or `max_bytes` would be exceeded. */

@@ -79,6 +79,14 @@ void gb_keytree_fini(struct gb_keytree *tree)
     atomic_store(&tree->scratch_bytes, 0);
 }
 
+void gb_keytree_reset(struct gb_keytree *tree, struct gb_keypages *old)
+{
+    gb_keypages_reset(&tree->pages, old);
+    tree->root = GB_KEYPAGES_NONE;
+    tree->last_leaf = GB_KEYPAGES_NONE;
+    atomic_store(&tree->count, 0);
+}
+
 uint64_t gb_keytree_count(const struct gb_keytree *tree)
 {
     return atomic_load_explicit(&tree->count, memory_order_relaxed);

@@ -34,6 +34,8 @@ struct gb_keytree {
 int gb_keytree_init(struct gb_keytree *tree, uint64_t max_bytes);
 /* Frees the tree's memory. Harmless on a tree that is zeroed or already freed. */
 void gb_keytree_fini(struct gb_keytree *tree);
+/* Removes all keys without visiting them. For `old` see gb_keypages_reset. */
+void gb_keytree_reset(struct gb_keytree *tree, struct gb_keypages *old);
 
 /* Inserts a key. Returns 1 if it was added, 0 if it was present, or -ENOMEM. After -ENOMEM the tree
  * may be inconsistent, and only gb_keytree_fini may be called. */

@@ -544,10 +544,9 @@ static int append_records(struct batch *batch, uint64_t *first)
 /* ---- publishing ------------------------------------------------------------------------------ */
 
 /* Returns the item that the member's key has in the hash table, or NULL. */
-static struct gb_item *find_item(struct member *member)
+static struct gb_item *find_item(const struct batch *batch, struct member *member)
 {
-    const struct goblin_slice key = member->change->key;
-    return gb_index_find_locked(&member->locked, key.data, key.len);
+    return gb_catalog_find_item_locked(batch->store, &member->locked, member->change->key);
 }
 
 static uint64_t place_in_ram(const struct batch *batch, const struct member *member)
@@ -565,7 +564,7 @@ static int insert_new_keys(struct batch *batch)
     for (; rc == 0 && i < batch->count; i++) {
         struct member *member = &batch->members[i];
         member->inserted = false;
-        if (member->item != NULL && find_item(member) == NULL) {
+        if (member->item != NULL && find_item(batch, member) == NULL) {
             rc = gb_index_insert_locked(&member->locked, place_in_ram(batch, member));
             member->inserted = rc == 0;
         }
@@ -607,7 +606,7 @@ static void publish_put(struct batch *batch, struct member *member)
     if (member->inserted) {
         replaced = gb_catalog_adopt_locked(store, item);
     } else {
-        (void)find_item(member); /* other members may have moved its slot */
+        (void)find_item(batch, member); /* other members may have moved its slot */
         replaced = gb_catalog_set_locked(store, &member->locked, item);
         GB_ASSERT(replaced >= 0); /* it inserts nothing into the hash table */
     }

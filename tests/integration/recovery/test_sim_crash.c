@@ -26,6 +26,8 @@ static void run_seeds(uint64_t first, uint64_t count, struct simrun_result *sum)
             fail_msg("goblin-sim --seed %" PRIu64 ": %s", seed, result.why);
         }
         sum->operations += result.operations;
+        sum->crashes_in_sweeps += result.crashes_in_sweeps;
+        sum->clears_in_sweeps += result.clears_in_sweeps;
         sum->operations_full += result.operations_full;
         sum->evicted += result.evicted;
         sum->kills_in_calls += result.kills_in_calls;
@@ -70,6 +72,17 @@ static void store__keeps_its_promises_of_batches_through_fixed_crashes(void **st
     run_seeds(SIMRUN_WITH_BATCHES + 1, FIXED_SEEDS, &sum);
     assert_true(sum.batches_whole > 0);
     assert_true(sum.batches_gone > 0);
+}
+
+static void store__keeps_its_promises_through_clears_and_crashes_in_sweeps(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < 4; i++) {
+        struct simrun_result sum = {0};
+        run_seeds(SIMRUN_CLEARS + i % 2 * SIMRUN_PACKED + i / 2 * SIMRUN_WITH_BATCHES + 1, 6, &sum);
+        assert_true(sum.clears_in_sweeps > 0);
+        assert_true(sum.crashes_in_sweeps > 0);
+    }
 }
 
 /* Each of these has found a defect. */
@@ -364,6 +377,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(store__keeps_its_promises_through_fixed_crashes),
+        cmocka_unit_test(store__keeps_its_promises_through_clears_and_crashes_in_sweeps),
         cmocka_unit_test(store__keeps_its_promises_of_batches_through_fixed_crashes),
         cmocka_unit_test(store__keeps_its_promises_through_crashes_that_broke_them),
         cmocka_unit_test(store__keeps_its_promises_through_fresh_crashes),

@@ -4,7 +4,7 @@
  *   goblin-sim --seeds N [--first S] N of them; S is drawn and printed if not given
  *
  * High bits of a seed select batches, the packed index and a full store (simrun.h). Of the seeds
- * after a drawn one, half have each of those bits.
+ * after a drawn one, half have each of those bits, and an eighth have frequent clears.
  */
 #include <errno.h>
 #include <getopt.h>
@@ -124,6 +124,7 @@ static int run_many(uint64_t first, uint64_t count, bool both)
         uint64_t seed = (first + i) | (both && i % 2 == 1 ? SIMRUN_WITH_BATCHES : 0);
         seed |= both && i / 2 % 2 == 1 ? SIMRUN_PACKED : 0;
         seed |= both && i / 4 % 2 == 1 ? SIMRUN_FULL : 0;
+        seed |= both && i / 8 % 8 == 7 ? SIMRUN_CLEARS : 0;
         if (!run_seed(seed, false, &one)) {
             (void)printf("seed %" PRIu64 ": %s\n", seed, one.why);
             (void)fflush(stdout);

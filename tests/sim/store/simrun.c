@@ -402,6 +402,8 @@ static enum simcrash end_life(struct simrun *run)
         simrun_trace(run, crash == SIMCRASH_POWER ? "the power failed" : "killed within a call");
     }
     run->result->crashes++;
+    run->result->crashes_in_sweeps +=
+        run->store != NULL && gb_cleared_is_sweeping(&run->store->cleared);
     run->was_refused = run->faults.has_refused;
     take_apart(run);
     simoutage_end(run, crash);
@@ -475,9 +477,11 @@ bool simrun(uint64_t seed, bool trace, struct simrun_result *result)
     struct simrun *run = sim_alloc(sizeof(*run));
     bool packed = (seed & SIMRUN_PACKED) != 0;
     bool full = (seed & SIMRUN_FULL) != 0;
-    seed &= ~(SIMRUN_PACKED | SIMRUN_FULL);
+    bool clearing = (seed & SIMRUN_CLEARS) != 0;
+    seed &= ~(SIMRUN_PACKED | SIMRUN_FULL | SIMRUN_CLEARS);
     *run = (struct simrun){.seed = seed, .packed = packed, .trace = trace, .result = result};
     gb_rng_init(&run->rng, seed);
+    run->clearing = clearing;
     run->batching = seed >= SIMRUN_WITH_BATCHES;
     run->disk = simdisk_create(gb_rng_next(&run->rng));
     run->value = sim_alloc(SIMRUN_VALUE_MAX);

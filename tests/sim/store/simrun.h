@@ -17,6 +17,8 @@ struct simrun_result {
     uint64_t operations_full; /* of those: while the disk or the memory was full */
     unsigned crashes;
     unsigned kills_in_calls;
+    unsigned crashes_in_sweeps; /* of cleared items */
+    unsigned clears_in_sweeps;
     unsigned power_cuts;
     unsigned clean_closes;
     uint64_t reclaimed;   /* segments */
@@ -45,6 +47,8 @@ struct simrun_result {
 #define SIMRUN_PACKED       (UINT64_C(1) << 48)
 /* With this bit, the store is full for most of its life: see simfull.c. */
 #define SIMRUN_FULL         (UINT64_C(1) << 49)
+/* With this bit, clears are frequent, and their sweeps advance a little with each operation. */
+#define SIMRUN_CLEARS       (UINT64_C(1) << 50)
 
 /* Returns whether all promises were kept. `trace`: prints every step. */
 bool simrun(uint64_t seed, bool trace, struct simrun_result *result);

@@ -122,6 +122,7 @@ struct simrun {
     struct goblin_reader *reader;
     struct simstream streams[SIMRUN_STREAMS];
     bool batching;
+    bool clearing; /* SIMRUN_CLEARS */
     bool churning; /* values are large, so that garbage has to be collected */
     struct simbatch batches[SIMRUN_BATCHES]; /* the last ones, in a ring */
     unsigned batch_count;

@@ -502,6 +502,7 @@ bool simwork_sync(struct simrun *run)
 
 static bool step_clear(struct simrun *run)
 {
+    run->result->clears_in_sweeps += gb_cleared_is_sweeping(&run->store->cleared);
     int rc = goblin_clear(run->store);
     simrun_trace(run, "clear: %d", rc);
     if (!simoutage_explains(run, rc) && simwork_may_refuse(run, rc)) {
@@ -591,6 +592,12 @@ bool simwork_step(struct simrun *run)
     }
     if (run->full.kind != SIMFULL_NOT && simrun_chance(run, 1)) {
         return simlimits_step(run);
+    }
+    if (run->clearing) {
+        gb_cleared_sweep(run->store, (uint32_t)simrun_below(run, 4));
+        if (simrun_chance(run, 2)) {
+            return step_clear(run);
+        }
     }
     uint64_t roll = simrun_below(run, 1000);
     if (roll < 380) {

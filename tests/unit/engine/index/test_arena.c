@@ -38,7 +38,7 @@ static void use_blocks(struct gb_arena *arena, uint32_t count)
         assert_true(gb_arena_walk(arena, taken[i]));
         gb_arena_walked(arena, taken[i]);
     }
-    assert_int_equal(gb_arena_release(arena, gb_arena_limbo_stamp(arena)), count);
+    assert_int_equal(gb_arena_release(arena, gb_arena_stamp(arena)), count);
 }
 
 static uint32_t count_bytes(const struct gb_arena *arena)

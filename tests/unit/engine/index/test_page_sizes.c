@@ -268,7 +268,7 @@ static void free_block(struct gb_arena *arena, uint32_t number)
 {
     if (gb_arena_walk(arena, number)) {
         gb_arena_walked(arena, number);
-        assert_int_equal(gb_arena_release(arena, gb_arena_limbo_stamp(arena)), 1);
+        assert_int_equal(gb_arena_release(arena, gb_arena_stamp(arena)), 1);
     }
 }
 

@@ -20,7 +20,7 @@ static void free_span(struct gb_arena *arena, uint64_t place)
     atomic_store(&arena->blocks[number].fillers, 0);
     assert_true(gb_arena_walk(arena, number));
     gb_arena_walked(arena, number);
-    assert_int_equal(gb_arena_release(arena, gb_arena_limbo_stamp(arena)), 1);
+    assert_int_equal(gb_arena_release(arena, gb_arena_stamp(arena)), 1);
 }
 
 static void spans__count_by_their_pages_and_reuse_addresses(void **state)

@@ -1,0 +1,234 @@
+/*
+ * A clear does a bounded amount of work, and everything behaves as if the store were empty before
+ * the sweep has run. The stores have no background threads. Each test runs with both modes and both
+ * indexes.
+ */
+#include <errno.h>
+
+#include <goblin/batch.h>
+#include <goblin/scan.h>
+
+#include "base/rng.h"
+#include "engine/keeper.h"
+#include "engine/util/steps.h"
+#include "lib/simstore.h"
+
+#define KINDS     4u
+#define KEYS      30000u
+#define MAX_STEPS 20000u /* of one put: a few slices of the clock hand */
+
+struct key {
+    uint64_t words[8];
+};
+
+static struct goblin_slice key_at(struct key *key, uint64_t number)
+{
+    for (unsigned i = 0; i < 8; i++) {
+        key->words[i] = gb_rng_mix(number * 8 + i);
+    }
+    return (struct goblin_slice){key, sizeof(*key)};
+}
+
+#define KEY(number) key_at(&(struct key){{0}}, number)
+
+static struct gb_simstore *open_kind(void **state, unsigned kind, uint64_t memory_mib,
+                                     uint64_t size_mib)
+{
+    assert_int_equal(gb_simstore_teardown(state), 0);
+    assert_int_equal(gb_simstore_setup(state), 0);
+    struct gb_simstore *sim = *state;
+    sim->options.mode = kind % 2 == 0 ? GOBLIN_MODE_STORE : GOBLIN_MODE_CACHE;
+    sim->options.index = kind / 2 == 0 ? GOBLIN_INDEX_HASHED : GOBLIN_INDEX_PACKED;
+    sim->options.memory_bytes = memory_mib * GB_MIB;
+    sim->options.size_bytes = size_mib * GB_MIB;
+    gb_simstore_open(sim);
+    return sim;
+}
+
+static int put(struct gb_simstore *sim, uint64_t number, size_t size,
+               const struct goblin_put_options *options)
+{
+    static const char zeros[4000];
+    return goblin_put(sim->store, KEY(number), (struct goblin_slice){zeros, size}, options, NULL);
+}
+
+static void put_many(struct gb_simstore *sim, uint64_t first, uint64_t count, size_t size)
+{
+    for (uint64_t i = first; i < first + count; i++) {
+        assert_int_equal(put(sim, i, size, NULL), GOBLIN_OK);
+    }
+}
+
+static void clear(struct gb_simstore *sim)
+{
+    const struct gb_steps start = gb_steps_get();
+    assert_int_equal(goblin_clear(sim->store), GOBLIN_OK);
+    assert_in_range(gb_steps_since(start).steps, 0, 100);
+}
+
+static int count_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    (void)key;
+    (void)info;
+    ++*(uint64_t *)arg;
+    return 0;
+}
+
+static void expect_objects(struct gb_simstore *sim, uint64_t count)
+{
+    assert_int_equal(gb_simstore_stats(sim).objects, count);
+    uint64_t scanned = 0;
+    assert_int_equal(goblin_scan(sim->store, NULL, count_object, &scanned), GOBLIN_OK);
+    assert_int_equal(scanned, count);
+    assert_int_equal(gb_simstore_stats(sim).ordered_keys, count);
+    uint64_t iterated = 0;
+    uint64_t cursor = 0;
+    assert_int_equal(goblin_iterate(sim->store, &cursor, 0, count_object, &iterated), GOBLIN_OK);
+    assert_int_equal(iterated, count);
+}
+
+static void clear__resets_the_counters_at_once(void **state)
+{
+    for (unsigned kind = 0; kind < KINDS; kind++) {
+        struct gb_simstore *sim = open_kind(state, kind, 32, 64);
+        put_many(sim, 0, KEYS, 4);
+        expect_objects(sim, KEYS);
+        clear(sim);
+        put_many(sim, 0, 10, 4);
+        clear(sim);
+        struct goblin_stats stats = gb_simstore_stats(sim);
+        assert_int_equal(stats.left_cleared, KEYS + 10);
+        assert_int_equal(stats.left_overwritten, 0);
+        assert_int_equal(stats.objects + stats.ordered_keys, 0);
+        assert_int_equal(stats.live_bytes + stats.live_user_bytes, 0);
+        assert_in_range(stats.memory_fill_permille, 0, 10);
+        for (unsigned i = 0; i < 100; i++) {
+            gb_keeper_round(sim->store);
+        }
+        stats = gb_simstore_stats(sim);
+        assert_int_equal(stats.arena_live_bytes + gb_index_count(sim->store->index), 0);
+        assert_int_equal(stats.left_cleared, KEYS + 10);
+        assert_int_equal(stats.objects + stats.live_bytes + stats.live_user_bytes, 0);
+    }
+}
+
+static void expect_absent_for_reads(struct gb_simstore *sim, uint64_t number)
+{
+    struct goblin_info info;
+    struct goblin_buffer value = {.data = NULL};
+    assert_int_equal(goblin_stat(sim->store, KEY(number), &info), GOBLIN_MISS);
+    assert_int_equal(goblin_load(sim->reader, KEY(number), &value, NULL, NULL), GOBLIN_MISS);
+    goblin_buffer_free(&value);
+}
+
+static void cleared_objects__are_absent_for_every_call(void **state)
+{
+    for (unsigned kind = 0; kind < KINDS; kind++) {
+        struct gb_simstore *sim = open_kind(state, kind, 32, 64);
+        put_many(sim, 0, KEYS, 4);
+        struct goblin_info info;
+        assert_int_equal(goblin_stat(sim->store, KEY(1), &info), GOBLIN_OK);
+        clear(sim);
+        expect_absent_for_reads(sim, 0);
+        assert_int_equal(gb_simstore_stats(sim).misses_cleared, 1);
+        const struct goblin_put_options same = {.condition = GOBLIN_IF_VERSION,
+                                                .if_version = info.version};
+        const struct goblin_put_options present = {.condition = GOBLIN_IF_PRESENT};
+        const struct goblin_put_options absent = {.condition = GOBLIN_IF_ABSENT};
+        assert_int_equal(put(sim, 1, 4, &same), GOBLIN_MISS);
+        assert_int_equal(put(sim, 2, 4, &present), GOBLIN_MISS);
+        assert_int_equal(put(sim, 3, 4, &absent), GOBLIN_OK);
+        assert_int_equal(goblin_touch(sim->store, KEY(4), sim->now_ms + 9, 0), GOBLIN_MISS);
+        assert_int_equal(goblin_delete(sim->store, KEY(5), NULL), GOBLIN_MISS);
+        struct goblin_change changes[] = {
+            {.key = KEY(6)}, {.key = KEY(7), .options = &absent}, {.key = KEY(8), .remove = true}};
+        assert_int_equal(goblin_batch_commit(sim->store, changes, 3, 0, NULL), GOBLIN_OK);
+        const struct goblin_stats stats = gb_simstore_stats(sim);
+        assert_int_equal(stats.left_overwritten + stats.left_deleted, 0);
+        assert_int_equal(stats.live_user_bytes, 3 * sizeof(struct key) + 4);
+        expect_objects(sim, 3);
+    }
+}
+
+static void cleared_objects__stay_away_after_a_restart(void **state)
+{
+    for (unsigned i = 0; i < 3 * KINDS; i++) {
+        struct gb_simstore *sim = open_kind(state, i % KINDS, 32, 64);
+        put_many(sim, 0, KEYS / 2, 100);
+        assert_int_equal(goblin_checkpoint(sim->store), GOBLIN_OK);
+        clear(sim);
+        put_many(sim, 0, 5, 4);
+        if (i / KINDS == 0) {
+            gb_simstore_close(sim);
+            gb_simstore_open(sim);
+        } else {
+            assert_int_equal((i / KINDS == 1 ? goblin_sync : goblin_checkpoint)(sim->store),
+                             GOBLIN_OK);
+            gb_simstore_crash(sim);
+        }
+        expect_absent_for_reads(sim, 5);
+        expect_objects(sim, 5);
+    }
+}
+
+static uint64_t evictions(const struct gb_simstore *sim)
+{
+    const struct goblin_stats stats = gb_simstore_stats(sim);
+    return stats.left_ram + stats.left_disk;
+}
+
+/* Puts new keys until one is refused or a cache evicts. Returns their number. */
+static uint64_t fill(struct gb_simstore *sim, size_t size)
+{
+    uint64_t count = 0;
+    while (put(sim, count, size, NULL) == GOBLIN_OK && (++count % 64 != 0 || evictions(sim) == 0)) {
+    }
+    return count;
+}
+
+static void puts__get_the_cleared_memory(void **state)
+{
+    for (unsigned kind = 0; kind < KINDS; kind++) {
+        struct gb_simstore *sim = open_kind(state, kind, 10, 128);
+        uint64_t count = fill(sim, 4);
+        const struct goblin_stats full = gb_simstore_stats(sim);
+        clear(sim);
+        assert_int_equal(goblin_borrow_memory(sim->store, GB_MIB), GOBLIN_OK);
+        goblin_return_memory(sim->store, GB_MIB);
+        for (uint64_t i = 0; i < full.objects / 100 * 99; i++) {
+            const struct gb_steps start = gb_steps_get();
+            assert_int_equal(put(sim, count + i, 4, NULL), GOBLIN_OK);
+            assert_in_range(gb_steps_since(start).steps, 0, MAX_STEPS);
+        }
+        const struct goblin_stats stats = gb_simstore_stats(sim);
+        assert_int_equal(stats.left_ram, full.left_ram);
+        assert_in_range(stats.memory_used_bytes, 0, sim->options.memory_bytes);
+        assert_in_range(stats.memory_index_bytes, 0, full.memory_index_bytes / 20 * 21);
+    }
+}
+
+static void puts__get_the_cleared_disk_space(void **state)
+{
+    for (unsigned kind = 0; kind < KINDS; kind++) {
+        struct gb_simstore *sim = open_kind(state, kind, 32, 32);
+        uint64_t count = fill(sim, 4000);
+        uint64_t evicted = evictions(sim);
+        clear(sim);
+        put_many(sim, count, count / 10 * 9, 4000);
+        assert_int_equal(evictions(sim), evicted);
+        expect_absent_for_reads(sim, count - 1);
+        expect_objects(sim, count / 10 * 9);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        GB_ON_A_SIMULATED_DISK(clear__resets_the_counters_at_once),
+        GB_ON_A_SIMULATED_DISK(cleared_objects__are_absent_for_every_call),
+        GB_ON_A_SIMULATED_DISK(cleared_objects__stay_away_after_a_restart),
+        GB_ON_A_SIMULATED_DISK(puts__get_the_cleared_memory),
+        GB_ON_A_SIMULATED_DISK(puts__get_the_cleared_disk_space),
+    };
+    return cmocka_run_group_tests_name("clear", tests, NULL, NULL);
+}
