@@ -583,7 +583,7 @@ static int load_objects(struct input *input, const struct gb_chunk_header *heade
         count_packing(&input->store->segments, &entry, extents);
         entry.record.expires_ms =
             gb_run_state_adjust_expiry(input->store, input->head.sequence, entry.record.expires_ms);
-        const struct gb_remaining_log log = {input->covered, input->drive->identity.floor};
+        const struct gb_remaining_log log = {input->covered, input->drive->identity.floor, NULL};
         int rc = gb_recover_object(input->store, &entry, extents, log);
         if (rc < 0) {
             input->fatal = rc;

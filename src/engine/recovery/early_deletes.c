@@ -14,6 +14,7 @@
 struct pass {
     struct goblin *store;
     unsigned lane; /* of the segment that is being read */
+    struct gb_clears clears;
     uint64_t freed_bytes;
 };
 
@@ -27,8 +28,7 @@ static int apply_if_delete(void *arg, const struct gb_entry *entry)
         gb_recover_delete(store, entry);
         pass->freed_bytes += gb_catalog_count(store) < before ? record->key_len + OBJECT_BYTES : 0;
     } else if (record->type == GB_RECORD_CLEAR) {
-        gb_recover_clear(store, pass->lane, record->sequence);
-        pass->freed_bytes += gb_catalog_count(store) < before ? store->budget.total : 0;
+        gb_clears_note(&pass->clears, store, pass->lane, record);
     }
     return 0;
 }
@@ -47,6 +47,9 @@ static int read_segment(struct pass *pass, const struct gb_segment *segment)
     bool sealed = false;
     pass->lane = segment->lane;
     rc = gb_segment_reader_records(&reader, apply_if_delete, pass, &used, &sealed);
+    uint64_t before = gb_catalog_count(store);
+    (void)gb_clears_apply(&pass->clears, store);
+    pass->freed_bytes += gb_catalog_count(store) < before ? store->budget.total : 0;
     /* The replay decides whether the store may open with a bad block. */
     rc = reader.bad_block ? 0 : rc;
     gb_segment_reader_close(&reader);

@@ -16,12 +16,14 @@
 #define GB_ENGINE_EARLY_DELETES_H
 
 #include "engine/core/store.h"
+#include "engine/recovery/clears.h"
 
 /* The part of the log that has yet to be replayed: the segments from `generation` on that the
  * checkpoint does not cover. */
 struct gb_remaining_log {
     const bool *covered; /* by slot */
     uint64_t generation;
+    struct gb_clears *clears; /* those of the log before it; NULL: none */
 };
 
 /* Applies deletes from the remaining log until an eighth of the objects is gone. Returns 0 if the

@@ -119,28 +119,6 @@ void gb_recover_delete(struct goblin *store, const struct gb_entry *entry)
     gb_catalog_unlock(&lookup);
 }
 
-struct clear {
-    struct goblin *store;
-    const struct gb_lane *lane;
-    uint64_t before;
-};
-
-static void clear_item(void *arg, struct gb_locked *locked, struct gb_item *item)
-{
-    struct clear *clear = arg;
-    uint32_t key_len = gb_item_key_len(item);
-    if (gb_store_lane(clear->store, gb_item_key(item), key_len) == clear->lane &&
-        atomic_load(&item->sequence) < clear->before) {
-        gb_store_forget_locked(clear->store, locked, item);
-    }
-}
-
-void gb_recover_clear(struct goblin *store, unsigned lane, uint64_t before)
-{
-    struct clear clear = {.store = store, .lane = &store->lanes[lane], .before = before};
-    gb_catalog_walk(store, clear_item, &clear);
-}
-
 /* Adds the object, unless its key has a newer one. Returns 0 or GB_RECOVER_KEYS_DO_NOT_FIT. */
 static int add_object(struct goblin *store, const struct gb_entry *entry,
                       const unsigned char *extents)
@@ -171,6 +149,9 @@ static int add_object(struct goblin *store, const struct gb_entry *entry,
  * Returns 0 if the caller should try again, or an error. */
 static int free_memory(struct goblin *store, struct gb_remaining_log log)
 {
+    if (log.clears != NULL && gb_clears_apply(log.clears, store)) {
+        return 0;
+    }
     int rc = store->budget.sample_bits == 0 ? gb_early_deletes_apply(store, log)
                                             : GB_RECOVER_KEYS_DO_NOT_FIT;
     return rc == GB_RECOVER_KEYS_DO_NOT_FIT && gb_needed_memory_halve_sample(store) ? 0 : rc;
@@ -391,6 +372,7 @@ static int replay_entry(void *arg, const struct gb_entry *written)
     const struct gb_entry *entry = &adjusted;
     replay->max_sequence = gb_max(replay->max_sequence, entry->record.sequence);
     gb_segment_count_appended(replay->segment, &entry->record);
+    gb_clears_note(replay->log.clears, replay->store, replay->segment->lane, &entry->record);
     int rc = 0;
     switch (entry->record.type) {
     case GB_RECORD_PUT:
@@ -403,9 +385,6 @@ static int replay_entry(void *arg, const struct gb_entry *written)
         return rc < 0 ? rc : 0;
     case GB_RECORD_META:
         return replay_meta(replay, entry);
-    case GB_RECORD_CLEAR:
-        gb_recover_clear(replay->store, replay->segment->lane, entry->record.sequence);
-        return 0;
     case GB_RECORD_EXTENT:
         /* The PUT that lists the extent creates the object. Only avoid reusing the stream
          * number. */
@@ -416,6 +395,7 @@ static int replay_entry(void *arg, const struct gb_entry *written)
     case GB_RECORD_STANDIN:
         rc = check_batch(replay, entry);
         return rc < 0 ? rc : 0;
+    case GB_RECORD_CLEAR:
     case GB_RECORD_SUMMARY:
     default:
         return 0;
@@ -430,8 +410,9 @@ static int sync_unsealed(struct goblin *store, struct gb_segment *segment)
 }
 
 /* Replays all records of a segment, and recomputes its space accounting from them. */
-static int replay_segment(struct goblin *store, struct gb_segment *segment, const bool *covered,
-                          struct gb_discards **discards, struct gb_bad_blocks *bad_blocks)
+static int replay_segment(struct goblin *store, struct gb_segment *segment,
+                          struct gb_remaining_log log, struct gb_discards **discards,
+                          struct gb_bad_blocks *bad_blocks)
 {
     GB_DEV_ASSERT(segment->status == GB_SEGMENT_SEALED && segment->lane < store->lane_count);
     struct gb_segment_reader reader;
@@ -442,7 +423,7 @@ static int replay_segment(struct goblin *store, struct gb_segment *segment, cons
     struct replay replay = {.store = store,
                             .reader = &reader,
                             .segment = segment,
-                            .log = {covered, segment->generation},
+                            .log = log,
                             .discards = discards,
                             .bad_blocks = bad_blocks};
     gb_bad_blocks_attach(bad_blocks, &reader);
@@ -536,12 +517,16 @@ static int replay_uncovered(struct goblin *store, const bool *covered, uint64_t 
         }
     }
     qsort(order, count, sizeof(struct gb_segment *), compare_generations);
+    struct gb_clears clears;
+    gb_clears_init(&clears, store);
     int rc = 0;
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
         if (order[i]->generation >= first[order[i]->lane]) {
-            rc = replay_segment(store, order[i], covered, discards, &bad_blocks);
+            const struct gb_remaining_log log = {covered, order[i]->generation, &clears};
+            rc = replay_segment(store, order[i], log, discards, &bad_blocks);
         }
     }
+    (void)gb_clears_apply(&clears, store);
     free(order);
     return rc;
 }

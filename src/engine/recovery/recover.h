@@ -34,8 +34,6 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
                       const unsigned char *extents, struct gb_remaining_log log);
 /* Removes the key's object from the index if it is older than the entry. */
 void gb_recover_delete(struct goblin *store, const struct gb_entry *entry);
-/* Removes the lane's objects whose sequence is below `before`. */
-void gb_recover_clear(struct goblin *store, unsigned lane, uint64_t before);
 
 /* ---- checkpoint.c -------------------------------------------------------------------------- */
 

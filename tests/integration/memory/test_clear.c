@@ -221,6 +221,23 @@ static void puts__get_the_cleared_disk_space(void **state)
     }
 }
 
+static void recovery__does_not_walk_the_index_for_every_clear(void **state)
+{
+    for (unsigned kind = 0; kind < KINDS; kind++) {
+        struct gb_simstore *sim = open_kind(state, kind, 32, 64);
+        put_many(sim, 0, KEYS, 4);
+        for (unsigned i = 0; i < 200; i++) {
+            assert_int_equal(goblin_clear(sim->store), GOBLIN_OK);
+            put_many(sim, i, 3, 4);
+        }
+        assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+        const struct gb_steps start = gb_steps_get();
+        gb_simstore_crash(sim);
+        assert_in_range(gb_steps_since(start).steps, 0, 10 * KEYS);
+        expect_objects(sim, 3);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -229,6 +246,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(cleared_objects__stay_away_after_a_restart),
         GB_ON_A_SIMULATED_DISK(puts__get_the_cleared_memory),
         GB_ON_A_SIMULATED_DISK(puts__get_the_cleared_disk_space),
+        GB_ON_A_SIMULATED_DISK(recovery__does_not_walk_the_index_for_every_clear),
     };
     return cmocka_run_group_tests_name("clear", tests, NULL, NULL);
 }

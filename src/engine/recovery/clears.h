@@ -1,0 +1,34 @@
+/*
+ * Applies the CLEAR records of the log during recovery.
+ *
+ * Problem: Lanes are replayed one segment at a time, so a CLEAR applies to its own lane only, and
+ * needs a walk of the catalog. A log may hold thousands of them after millions of keys.
+ *
+ * Method: A CLEAR is only noted. One walk applies all that have been noted: once a lane with one has
+ * gained enough objects to pay for the walk, when memory is short, and at the end of the log.
+ *
+ * Invariants: Until then, a cleared object only takes memory: any later record of its key wins.
+ */
+#ifndef GB_ENGINE_CLEARS_H
+#define GB_ENGINE_CLEARS_H
+
+#include "engine/core/store.h"
+
+struct gb_lane_clear {
+    uint64_t before;  /* the sequence of the last CLEAR that has not been applied; 0: none */
+    uint64_t objects; /* an upper bound on those added since one was applied */
+};
+
+struct gb_clears {
+    struct gb_lane_clear lanes[GB_LANES_MAX];
+};
+
+/* Begins a replay on top of the objects that the catalog has. */
+void gb_clears_init(struct gb_clears *clears, const struct goblin *store);
+/* Call this before the replay of each record of `lane`. */
+void gb_clears_note(struct gb_clears *clears, struct goblin *store, unsigned lane,
+                    const struct gb_record *record);
+/* Applies the noted records. Returns whether there were any. */
+bool gb_clears_apply(struct gb_clears *clears, struct goblin *store);
+
+#endif
