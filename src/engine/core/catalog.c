@@ -16,6 +16,17 @@ int gb_catalog_open(struct goblin *store)
     return store->arena.holds_all_keys ? 0 : gb_packed_create(store);
 }
 
+/* The table never shrinks, so it is sized only for the objects that are sure to fit. */
+void gb_catalog_reserve(struct goblin *store, uint64_t objects, uint64_t bytes)
+{
+    if (store->packed == NULL && objects > 0) {
+        uint64_t each = bytes / objects + GB_HEADER_WIDE_BYTES + SLOT_BYTES;
+        gb_index_reserve(store->index,
+                         gb_min(objects, gb_budget_remaining_bytes(store) / 4 * 3 / each));
+        gb_index_form_huge_pages(store->index, UINT32_MAX);
+    }
+}
+
 void gb_catalog_end_recovery(struct goblin *store)
 {
     if (store->packed != NULL) {

@@ -34,6 +34,8 @@ struct gb_hashed_totals {
 /* Sets up the index that the options select. The arena, the hash table and the table of segments
  * must exist. Returns 0 or -ENOMEM. */
 int gb_catalog_open(struct goblin *store);
+/* Prepares an empty catalog for `objects` whose keys and extent lists take at most `bytes`. */
+void gb_catalog_reserve(struct goblin *store, uint64_t objects, uint64_t bytes);
 /* Call this once recovery has added the last object. */
 void gb_catalog_end_recovery(struct goblin *store);
 void gb_catalog_close(struct goblin *store);

@@ -30,6 +30,8 @@
 
 #define WINDOW             (1 * GB_MIB)
 #define WINDOW_NARROW      (128 * GB_KIB)
+/* Summaries are far apart. With the slack, this holds one. */
+#define WINDOW_SUMMARY     (4 * GB_KIB)
 /* Extra space, so that the largest request fits in the window at any alignment. */
 #define WINDOW_SLACK       (64 * GB_KIB + 2 * (uint64_t)GB_BLOCK)
 #define CHECKSUMS_AT_ONCE  256u /* units verified together: 4 MiB of payload */
@@ -327,9 +329,7 @@ static int load_piece(struct gb_segment_reader *reader, struct piece *piece)
     if (piece->entries == NULL) {
         return -ENOMEM;
     }
-    rc = gb_segment_reader_payload(reader, layout.payload_offset, piece->len, piece->entries);
-    return rc < 0 || reader->checked_before ? rc
-                                            : check_entries(reader, piece->entries, piece->len);
+    return gb_segment_reader_payload(reader, layout.payload_offset, piece->len, piece->entries);
 }
 
 /* Returns whether `rc` means that a footer or summary is corrupt or in a bad block, so that only a
@@ -380,6 +380,9 @@ static int verify_pieces(struct gb_segment_reader *reader, struct piece *pieces,
     uint64_t bytes = 0;
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
         rc = load_piece(reader, &pieces[i]);
+        if (rc == 0 && !reader->checked_before) {
+            rc = check_entries(reader, pieces[i].entries, pieces[i].len);
+        }
         bytes += pieces[i].len;
         if (bytes > KEPT_SUMMARY_BYTES) {
             unload_piece(&pieces[i]);
@@ -619,7 +622,10 @@ int gb_segment_reader_records(struct gb_segment_reader *reader, gb_segment_reade
      * loss. */
     const struct gb_segment_reader_losses *losses = reader->losses;
     reader->losses = NULL;
+    uint64_t window_bytes = reader->window_bytes;
+    reader->window_bytes = WINDOW_SUMMARY;
     int rc = visit_by_footer(reader, visit, arg, used_bytes, sealed);
+    reader->window_bytes = window_bytes;
     reader->losses = losses;
     if (rc != GOBLIN_ECORRUPT) {
         return rc;

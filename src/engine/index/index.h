@@ -130,6 +130,8 @@ void gb_index_form_huge_pages(struct gb_index *index, uint32_t max_pages);
 
 /* Empties every bucket. No other thread may be using the index. */
 void gb_index_reset(struct gb_index *index);
+/* Enlarges a new table for `count` entries. No other thread may be using the index. */
+void gb_index_reserve(struct gb_index *index, uint64_t count);
 /* Rebuilds the table if it is a sixteenth or more larger than its entries need, and returns whether
  * it did. Meanwhile it takes 8 bytes for each entry. No other thread may be using the index. */
 bool gb_index_shrink(struct gb_index *index);

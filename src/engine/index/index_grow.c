@@ -23,6 +23,7 @@
 /* At most one entry is added per unlock, so two splits per unlock always catch up. */
 #define SPLITS_PER_UNLOCK 2
 #define CONFIRM_BUCKETS   32u /* splits between two exact counts of the entries */
+#define SCAN_AHEAD        4u
 
 /* ---- overflow nodes ------------------------------------------------------------------------- */
 
@@ -290,6 +291,38 @@ void gb_index_visit_locked(struct gb_locked *locked, gb_index_visit_fn visit, vo
     locked->slot = NULL;
 }
 
+static void prefetch_items(const struct gb_index *index, const struct gb_bucket *bucket)
+{
+    uint64_t value = 0;
+    for (unsigned i = 0; i < GB_BUCKET_SLOTS && (value = gb_index_slot(bucket, i)) != 0; i++) {
+        const unsigned char *item = (const unsigned char *)gb_index_item(index, value);
+        __builtin_prefetch(item);
+        __builtin_prefetch(item + GB_HEADER_WIDE_BYTES + 8);
+    }
+}
+
+/* Consecutive buckets of a scan are far apart, and so are their items. For each of the narrowest
+ * intervals in the `width` that a scan has passed, this prefetches one bucket ahead, and the items
+ * of one that was prefetched earlier. The slots are only hints, so it takes no lock. */
+static void prefetch_scan(const struct gb_index *index, uint64_t cursor, uint64_t width)
+{
+    uint64_t buckets = atomic_load_explicit(&index->buckets, memory_order_relaxed);
+    uint64_t step = UINT64_C(1) << __builtin_clzll(buckets);
+    for (uint64_t back = 0; back < width && back < 2 * step; back += step) {
+        uint64_t near = cursor - back + SCAN_AHEAD * step;
+        uint64_t far = near + SCAN_AHEAD * step;
+        __builtin_prefetch(&index->table[gb_index_home(buckets, reverse_bits(far))]);
+        const struct gb_bucket *bucket = &index->table[gb_index_home(buckets, reverse_bits(near))];
+        prefetch_items(index, bucket);
+        __builtin_prefetch(gb_index_next(index, bucket));
+    }
+    const struct gb_bucket *node =
+        gb_index_next(index, &index->table[gb_index_home(buckets, reverse_bits(cursor))]);
+    if (node != NULL) {
+        prefetch_items(index, node);
+    }
+}
+
 void gb_index_scan_bucket(struct gb_index *index, uint64_t *cursor, gb_index_visit_fn visit,
                           void *arg)
 {
@@ -302,9 +335,28 @@ void gb_index_scan_bucket(struct gb_index *index, uint64_t *cursor, gb_index_vis
     uint64_t width = UINT64_C(1) << (64 - gb_index_level(buckets, home));
     *cursor = gb_align_down(*cursor, width) + width;
     gb_index_unlock(&locked);
+    prefetch_scan(index, *cursor, width);
 }
 
-/* ---- shrinking the table -------------------------------------------------------------------- */
+/* ---- sizing the table ----------------------------------------------------------------------- */
+
+static uint64_t buckets_for(uint64_t count)
+{
+    return count * 16 / GB_INDEX_LOAD_SIXTEENTHS + GB_INDEX_FIRST_BUCKETS;
+}
+
+static void set_size(struct gb_index *index, uint64_t buckets)
+{
+    GB_ASSERT(gb_index_count(index) == 0);
+    index->reserved = buckets;
+    atomic_store(&index->buckets, buckets);
+}
+
+void gb_index_reserve(struct gb_index *index, uint64_t count)
+{
+    uint64_t buckets = gb_min(buckets_for(count) - GB_INDEX_FIRST_BUCKETS, index->max_buckets / 2);
+    set_size(index, gb_max(buckets, atomic_load(&index->buckets)));
+}
 
 static void collect_item(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
@@ -316,7 +368,7 @@ static void collect_item(void *arg, struct gb_locked *locked, struct gb_item *it
 bool gb_index_shrink(struct gb_index *index)
 {
     uint64_t count = gb_index_count(index);
-    uint64_t needed = count * 16 / GB_INDEX_LOAD_SIXTEENTHS + GB_INDEX_FIRST_BUCKETS;
+    uint64_t needed = buckets_for(count);
     if (atomic_load(&index->buckets) < needed + needed / 16) {
         return false;
     }
@@ -332,8 +384,7 @@ bool gb_index_shrink(struct gb_index *index)
     GB_ASSERT(next == items + count);
     gb_index_reset(index);
     /* Set the size first: the scan's order would crowd a table that is still growing. */
-    index->reserved = needed;
-    atomic_store(&index->buckets, needed);
+    set_size(index, needed);
     for (uint64_t i = 0; i < count; i++) {
         struct gb_locked locked;
         gb_index_lock(index, gb_index_hash(index, gb_item_key(items[i]), gb_item_key_len(items[i])),

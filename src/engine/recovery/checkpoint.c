@@ -1,5 +1,5 @@
 /*
- * Writes and loads checkpoints. A checkpoint is a copy of the index on disk;
+ * Writes checkpoints; checkpoint_load.c reads them. A checkpoint is a copy of the index on disk, and
  * docs/internals/format.md defines its bytes.
  *
  * Problem: Rebuilding the index from the log means reading the summaries of every segment. After
@@ -25,23 +25,19 @@
 #include "base/assert.h"
 #include "engine/disk/drive.h"
 #include "engine/disk/drive_files.h"
-#include "engine/disk/drive_read.h"
 #include "engine/log/batches.h"
 #include "engine/recovery/heads.h"
 #include "engine/recovery/recover.h"
-#include "engine/recovery/run_state.h"
 #include "engine/util/error_kinds.h"
 
 #define CHUNK_TARGET (256 * GB_KIB)
 #define SYNC_BYTES   (8 * GB_MIB) /* sync this often, so that other syncs wait for little data */
 
-static int format_path(const struct gb_drive *drive, const char *suffix, char *path, size_t len)
+int gb_checkpoint_path(const struct gb_drive *drive, const char *suffix, char *path, size_t len)
 {
     int n = snprintf(path, len, "%s/" GB_CHECKPOINT_NAME "%s", drive->dir, suffix);
     return n > 0 && (size_t)n < len ? 0 : -ENAMETOOLONG;
 }
-
-/* ---- writing ------------------------------------------------------------------------------- */
 
 /* One copy of the checkpoint that is being written. A copy that fails is abandoned, and writing
  * continues as long as another copy is left. */
@@ -287,10 +283,10 @@ static int open_copy(struct goblin *store, struct copy *copy)
     GB_ASSERT_LOCKED(&store->checkpoint_lock);
     char path[4096];
     if (gb_checkpoint_must_replace(store, copy->drive) &&
-        format_path(copy->drive, "", path, sizeof(path)) == 0) {
+        gb_checkpoint_path(copy->drive, "", path, sizeof(path)) == 0) {
         (void)store->io->ops->unlink(store->io, path); /* a crash now means a longer recovery */
     }
-    int rc = format_path(copy->drive, GB_CHECKPOINT_NEW, path, sizeof(path));
+    int rc = gb_checkpoint_path(copy->drive, GB_CHECKPOINT_NEW, path, sizeof(path));
     if (rc == 0) {
         /* Remove any file that an outage left: its next sync would report the old error. */
         (void)store->io->ops->unlink(store->io, path);
@@ -316,12 +312,12 @@ static int finish_copy(struct goblin *store, struct copy *copy)
         ops->file_close(copy->file);
         copy->file = NULL;
     }
-    int path_rc = format_path(copy->drive, GB_CHECKPOINT_NEW, path_new, sizeof(path_new));
+    int path_rc = gb_checkpoint_path(copy->drive, GB_CHECKPOINT_NEW, path_new, sizeof(path_new));
     if (gb_error_is_no_space(rc) && path_rc == 0) {
         (void)ops->unlink(store->io, path_new); /* free the space for the log */
     }
     rc = rc < 0 ? rc : path_rc;
-    rc = rc < 0 ? rc : format_path(copy->drive, "", path, sizeof(path));
+    rc = rc < 0 ? rc : gb_checkpoint_path(copy->drive, "", path, sizeof(path));
     rc = rc < 0 ? rc : ops->rename(store->io, path_new, path);
     return rc < 0 ? rc : ops->sync_dir(store->io, copy->drive->dir);
 }
@@ -351,7 +347,7 @@ static void remove_older_copies(const struct output *output)
             written |= output->copies[c].drive == drive;
         }
         char path[4096];
-        if (!written && !drive->missing && format_path(drive, "", path, sizeof(path)) == 0) {
+        if (!written && !drive->missing && gb_checkpoint_path(drive, "", path, sizeof(path)) == 0) {
             (void)store->io->ops->unlink(store->io, path);
         }
     }
@@ -439,316 +435,4 @@ int goblin_checkpoint(struct goblin *store)
     }
     int rc = gb_checkpoint_write(store, GB_CHECKPOINT_RUNNING);
     return rc < 0 ? rc : GOBLIN_OK;
-}
-
-/* ---- loading ------------------------------------------------------------------------------- */
-
-/* State of a checkpoint that is being verified or loaded. */
-struct input {
-    struct goblin *store;
-    const struct gb_drive *drive;
-    struct gb_file *file;
-    int fatal; /* an error that does not show the checkpoint to be unusable, as of an outage */
-    uint64_t offset;
-    struct gb_checkpoint_head head;
-    bool *covered; /* see gb_checkpoint_load; NULL if the checkpoint is only verified */
-    unsigned char *body;
-    size_t capacity;
-};
-
-/* Reads the next `len` bytes. Returns 0, GOBLIN_ECORRUPT if the file ends early, or a read
- * error. */
-static int read_exactly(struct input *input, void *to, size_t len)
-{
-    bool bad_block = false;
-    int64_t n = gb_drive_read(input->drive, input->file, to, len, input->offset, &bad_block);
-    if (n < 0) {
-        input->fatal = bad_block ? input->fatal : (int)n;
-        return (int)n;
-    }
-    input->offset += len;
-    gb_store_count_read(input->store, (uint64_t)n);
-    return (size_t)n == len ? 0 : GOBLIN_ECORRUPT;
-}
-
-/* Reads the next chunk into `header` and `input->body`, and verifies its number and checksum. */
-static int read_chunk(struct input *input, uint64_t number, struct gb_chunk_header *header)
-{
-    unsigned char encoded[GB_CHUNK_HEADER];
-    int rc = read_exactly(input, encoded, sizeof(encoded));
-    if (rc == 0) {
-        rc = gb_chunk_decode(header, encoded);
-    }
-    if (rc != 0 || header->number != number) {
-        return rc < 0 ? rc : GOBLIN_ECORRUPT;
-    }
-    if (header->len > input->capacity || input->body == NULL) {
-        unsigned char *body = realloc(input->body, header->len + 1u);
-        if (body == NULL) {
-            return -ENOMEM;
-        }
-        input->body = body;
-        input->capacity = header->len;
-    }
-    rc = read_exactly(input, input->body, header->len);
-    if (rc == 0 && !gb_chunk_verify(header, input->body, input->head.salt)) {
-        rc = GOBLIN_ECORRUPT;
-    }
-    return rc;
-}
-
-/* Loads a chunk of segment states. A segment counts as covered if it still has the listed
- * generation; otherwise it has been freed, reused or lost since the checkpoint. */
-static int load_segments(struct input *input, const struct gb_chunk_header *header)
-{
-    struct gb_segments *segments = &input->store->segments;
-    if (header->count * GB_SEGMENT_STATE_SIZE != header->len) {
-        return GOBLIN_ECORRUPT;
-    }
-    for (uint64_t i = 0; i < header->count; i++) {
-        struct gb_segment_state state;
-        int rc = gb_segment_state_decode(&state, input->body + i * GB_SEGMENT_STATE_SIZE);
-        if (rc < 0 || state.slot >= segments->count) {
-            return GOBLIN_ECORRUPT;
-        }
-        struct gb_segment *segment = &segments->table[state.slot];
-        segment->at_open.in_checkpoint = true;
-        segment->at_open.live_in_checkpoint = state.live_bytes > 0;
-        if (segment->status == GB_SEGMENT_SEALED && segment->generation == state.generation) {
-            input->covered[state.slot] = true;
-            segment->used_bytes = state.used_bytes;
-            atomic_store(&segment->batch, input->head.settled); /* an upper bound */
-            /* The checkpoint does not record how many of the used bytes are records rather than
-             * padding. Assume that nearly all are. */
-            atomic_store(&segment->appended_bytes, state.used_bytes - state.used_bytes / 32);
-        }
-    }
-    return 0;
-}
-
-/* Adds a record to the segment's packing estimate (disk/packing.h). Its overhead also counts as
- * uncertain, because load_segments estimated the record bytes from a size that includes
- * overhead. */
-static void add_packing(struct gb_segment *segment, uint32_t key_len, uint64_t len, bool extent)
-{
-    struct gb_packing *packing = &segment->packing;
-    uint64_t before = packing->overhead_bytes;
-    gb_packing_add(packing, key_len, len, extent);
-    /* An extent's margin allows for splitting it later; it takes no disk space now. */
-    packing->uncertain_bytes += packing->overhead_bytes - before - (extent ? GB_EXTENT_MIN : 0);
-}
-
-/* Adds an object and its extents to the packing estimates of their segments. A checkpoint lists
- * only live objects, so these have to represent all records of a segment. */
-static void count_packing(struct gb_segments *segments, const struct gb_entry *entry,
-                          const unsigned char *extents)
-{
-    const struct gb_record *record = &entry->record;
-    add_packing(gb_segment_at(segments, entry->place), record->key_len,
-                gb_record_inline_len(record), false);
-    for (uint32_t i = 0; extents != NULL && i < record->extent_count; i++) {
-        struct gb_extent extent;
-        if (gb_extent_decode(&extent, extents + (size_t)i * GB_EXTENT_SIZE) == 0 &&
-            gb_place_slot(extent.place) < segments->count) {
-            add_packing(gb_segment_at(segments, extent.place), record->key_len, extent.len, true);
-        }
-    }
-}
-
-/* Loads a chunk of objects into the index. Skips the objects of segments that are not covered. */
-static int load_objects(struct input *input, const struct gb_chunk_header *header)
-{
-    size_t at = 0;
-    for (uint64_t i = 0; i < header->count; i++) {
-        struct gb_entry entry;
-        int n = gb_entry_decode(&entry, input->body + at, header->len - at);
-        if (n < 0) {
-            return n;
-        }
-        at += (size_t)n;
-        size_t list_bytes = (size_t)entry.record.extent_count * GB_EXTENT_SIZE;
-        if (entry.record.type != GB_RECORD_PUT || list_bytes > header->len - at ||
-            gb_place_slot(entry.place) >= input->store->segments.count ||
-            gb_place_offset(entry.place) >= input->store->segments.segment_bytes) {
-            return GOBLIN_ECORRUPT;
-        }
-        const unsigned char *extents = list_bytes > 0 ? input->body + at : NULL;
-        at += list_bytes;
-        if (!input->covered[gb_place_slot(entry.place)]) {
-            struct gb_segment *segment = gb_segment_at(&input->store->segments, entry.place);
-            segment->at_open.live_in_checkpoint |= segment->status == GB_SEGMENT_SEALED;
-            (void)gb_losses_count_object(input->store, gb_place_slot(entry.place));
-            continue; /* its segment is gone or will be replayed */
-        }
-        count_packing(&input->store->segments, &entry, extents);
-        entry.record.expires_ms =
-            gb_run_state_adjust_expiry(input->store, input->head.sequence, entry.record.expires_ms);
-        const struct gb_remaining_log log = {input->covered, input->drive->identity.floor, NULL};
-        int rc = gb_recover_object(input->store, &entry, extents, log);
-        if (rc < 0) {
-            input->fatal = rc;
-            return rc;
-        }
-    }
-    return at == header->len ? 0 : GOBLIN_ECORRUPT;
-}
-
-/* Reads and verifies all chunks up to the end chunk. With `load`, also loads their contents. */
-static int read_chunks(struct input *input, bool load)
-{
-    input->offset = GB_BLOCK;
-    for (uint64_t number = 0;; number++) {
-        struct gb_chunk_header header;
-        int rc = read_chunk(input, number, &header);
-        if (rc < 0) {
-            return rc;
-        }
-        if (header.kind == GB_CHUNK_END) {
-            return header.count == number ? 0 : GOBLIN_ECORRUPT;
-        }
-        if (load && header.kind == GB_CHUNK_SEGMENTS) {
-            rc = load_segments(input, &header);
-        } else if (load && header.kind == GB_CHUNK_OBJECTS) {
-            rc = load_objects(input, &header);
-        }
-        if (rc < 0) {
-            return rc;
-        }
-    }
-}
-
-/* Opens a drive's checkpoint and decodes its head. Returns 0, -ENOENT if the drive has none, or
- * another error. The caller calls close_input in every case. */
-static int open_input(struct input *input, const struct gb_drive *drive)
-{
-    GB_DEV_ASSERT(input->file == NULL);
-    struct goblin *store = input->store;
-    char path[4096];
-    unsigned char block[GB_BLOCK];
-    input->offset = 0;
-    input->drive = drive;
-    int rc = format_path(drive, "", path, sizeof(path));
-    if (rc == 0) {
-        rc = gb_drive_open_file(drive, path, GB_OPEN_READ_ONLY, &input->file);
-        if (rc < 0 && rc != -ENOENT && gb_drive_probe_read(drive) < 0) {
-            input->fatal = rc;
-        }
-    }
-    if (rc == 0) {
-        GB_ASSERT(input->file != NULL);
-        rc = read_exactly(input, block, sizeof(block));
-    }
-    if (rc == 0) {
-        rc = gb_checkpoint_head_decode(&input->head, block);
-    }
-    if (rc == 0 &&
-        memcmp(input->head.store_id, store->segments.store_id, sizeof(input->head.store_id)) != 0) {
-        rc = GOBLIN_EIDENTITY;
-    }
-    /* `floor` in the superblock is the replay start. */
-    if (rc == 0 && input->head.sequence < drive->identity.floor) {
-        rc = -ENOENT; /* it predates a data loss and is invalid; a crash can leave such a file */
-    }
-    return rc;
-}
-
-static void close_input(struct input *input)
-{
-    if (input->file != NULL) {
-        (void)input->file->io->ops->file_advise_away(input->file);
-        input->file->io->ops->file_close(input->file);
-        input->file = NULL;
-    }
-}
-
-/* Verifies a drive's checkpoint and adds its size to the store's statistics. Returns 0 if it is
- * complete, 1 if its sequence is below `min_sequence` (its chunks are then not read), or an
- * error. */
-static int verify_copy(struct input *input, const struct gb_drive *drive, uint64_t min_sequence)
-{
-    uint64_t bytes = 0;
-    int rc = open_input(input, drive);
-    if (input->file == NULL) {
-        return rc;
-    }
-    if (input->file->io->ops->file_size(input->file, &bytes) == 0) {
-        atomic_fetch_add(&input->store->checkpoint_bytes, bytes);
-    }
-    if (rc == 0) {
-        rc = input->head.sequence >= min_sequence ? read_chunks(input, false) : 1;
-    }
-    close_input(input);
-    return rc;
-}
-
-int gb_checkpoint_verify(struct goblin *store, const struct gb_drive *drive, uint64_t *offset)
-{
-    struct input input = {.store = store};
-    int rc = verify_copy(&input, drive, 0);
-    *offset = input.offset;
-    free(input.body);
-    return rc;
-}
-
-/* Returns the drive with the newest checkpoint that verifies completely, or NULL. Sets *rc to the
- * error of an unusable checkpoint, or to -ENOENT if there was no such error. */
-static const struct gb_drive *find_newest(struct input *input, int *rc)
-{
-    const struct goblin *store = input->store;
-    const struct gb_drive *newest = NULL;
-    uint64_t min_sequence = 0;
-    *rc = -ENOENT;
-    for (unsigned i = 0; i < store->drive_count; i++) {
-        const struct gb_drive *drive = &store->drives[i];
-        int found = drive->missing ? -ENOENT : verify_copy(input, drive, min_sequence);
-        if (gb_error_is_resource(found) || input->fatal < 0) {
-            *rc = found; /* stop: the checkpoint that could not be read may be the newest */
-            return NULL;
-        }
-        if (found == 0) {
-            newest = drive;
-            min_sequence = input->head.sequence + 1;
-        }
-        *rc = found < 0 && found != -ENOENT ? found : *rc;
-    }
-    return newest;
-}
-
-/* NOLINTNEXTLINE(readability-non-const-parameter): written through `input` */
-int gb_checkpoint_load(struct goblin *store, bool *covered, bool *exact, int *unusable)
-{
-    /* The horizons are loaded later: they must not filter the objects of a checkpoint. */
-    GB_DEV_ASSERT(gb_catalog_count(store) == 0 && store->unwritten == NULL);
-    struct input input = {.store = store, .covered = covered};
-    int rc = 0;
-    const struct gb_drive *drive = find_newest(&input, &rc);
-    if (drive != NULL) {
-        if (rc != -ENOENT) {
-            gb_store_log(store, GOBLIN_LOG_WARN, "a checkpoint %s (%s): using a copy",
-                         gb_error_is_errno(rc) ? "could not be read" : "is damaged",
-                         goblin_strerror(rc));
-        }
-        /* The whole file has been verified, so this second pass can change the index. */
-        rc = open_input(&input, drive);
-        rc = rc == 0 ? read_chunks(&input, true) : rc;
-    }
-    if (rc == 0) {
-        atomic_store(&store->sequence, gb_max(atomic_load(&store->sequence), input.head.sequence));
-        store->checkpoint_sequence = input.head.sequence;
-        gb_batches_load_checkpoint(store, input.head.settled);
-        store->heads_salt = input.head.heads ? input.head.salt : 0;
-        /* A clean checkpoint is exact if no later epoch has written anything. Several drives
-         * pass through an odd epoch together before anything is written, so that epoch does not
-         * count. */
-        uint64_t reached = gb_drives_epoch_reached(store->drives, store->drive_count);
-        *exact |= input.head.clean &&
-                  input.head.epoch + (store->drive_count > 1 && reached % 2 == 1) >= reached;
-    }
-    close_input(&input);
-    free(input.body);
-    /* An outage or a resource error ends the open. The checkpoint may be intact, and the log alone
-     * may give less information. */
-    bool fatal = input.fatal < 0 || gb_error_is_resource(rc);
-    *unusable = fatal ? 0 : rc;
-    return fatal ? rc : 0;
 }

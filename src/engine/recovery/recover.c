@@ -108,6 +108,16 @@ static struct gb_item *make_bare_item(struct goblin *store, const struct gb_entr
     return item;
 }
 
+void gb_recover_prefetch(const struct goblin *store, const struct gb_entry *entries, size_t count)
+{
+    uint64_t hashes[GB_INDEX_PREFETCH_MAX] = {0};
+    GB_ASSERT(count <= GB_INDEX_PREFETCH_MAX);
+    for (size_t i = 0; i < count; i++) {
+        hashes[i] = gb_index_hash(store->index, entries[i].key, entries[i].record.key_len);
+    }
+    gb_index_prefetch_many(store->index, hashes, count, true);
+}
+
 void gb_recover_delete(struct goblin *store, const struct gb_entry *entry)
 {
     const struct gb_record *record = &entry->record;
@@ -402,6 +412,13 @@ static int replay_entry(void *arg, const struct gb_entry *written)
     }
 }
 
+static uint32_t on_preview(void *arg, const struct gb_entry *entries, size_t count)
+{
+    const struct replay *replay = arg;
+    gb_recover_prefetch(replay->store, entries, count);
+    return 0;
+}
+
 /* Syncs a segment that has no footer. Its records may have been written after its last sync, but
  * from now on the store treats them as durable and lists them in checkpoints. */
 static int sync_unsealed(struct goblin *store, struct gb_segment *segment)
@@ -428,6 +445,8 @@ static int replay_segment(struct goblin *store, struct gb_segment *segment,
                             .bad_blocks = bad_blocks};
     gb_bad_blocks_attach(bad_blocks, &reader);
     reader.discarded = on_discard;
+    reader.preview = on_preview;
+    gb_index_form_huge_pages(store->index, UINT32_MAX);
     /* Drop the cached pages. If a sync failed in the last run, the page cache may hold records that
      * the device lacks. */
     (void)store->io->ops->file_advise_away(segment->file);

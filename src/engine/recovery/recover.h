@@ -32,10 +32,12 @@ int gb_recover(struct goblin *store, struct goblin_error *error);
  * Returns 0, GB_RECOVER_KEYS_DO_NOT_FIT or another error. */
 int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
                       const unsigned char *extents, struct gb_remaining_log log);
+/* Prefetches what the recovery of up to GB_INDEX_PREFETCH_MAX entries needs of the hash table. */
+void gb_recover_prefetch(const struct goblin *store, const struct gb_entry *entries, size_t count);
 /* Removes the key's object from the index if it is older than the entry. */
 void gb_recover_delete(struct goblin *store, const struct gb_entry *entry);
 
-/* ---- checkpoint.c -------------------------------------------------------------------------- */
+/* ---- checkpoint.c and checkpoint_load.c ---------------------------------------------------- */
 
 enum gb_checkpoint_kind {
     GB_CHECKPOINT_RUNNING, /* not exact: the store is in use */
@@ -44,6 +46,9 @@ enum gb_checkpoint_kind {
 };
 
 #define GB_CHECKPOINT_COPIES 2u
+
+/* Builds the path of the drive's checkpoint, with `suffix`. Returns 0 or -ENAMETOOLONG. */
+int gb_checkpoint_path(const struct gb_drive *drive, const char *suffix, char *path, size_t len);
 
 /* Returns the size of the item's entry in a checkpoint. The caller has locked its bucket. */
 size_t gb_checkpoint_entry_bytes(const struct gb_item *item);
