@@ -86,7 +86,7 @@ struct gb_expiry_scan {
     pthread_mutex_t lock;
     struct gb_expiry_walk pass;  /* over all objects */
     struct gb_expiry_walk probe; /* from the earliest object on, while it finds expired ones */
-    _Atomic bool hurried;        /* a write was refused, so the cleaner must not pause */
+    _Atomic bool hurried;        /* writes or scans suffer, so the cleaner must not pause */
 };
 
 /* The state that slows writers while free segments are short; see log/throttle.h. */

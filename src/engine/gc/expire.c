@@ -31,7 +31,9 @@
 #define SHORT_SEARCH_SHARE 8u /* of those steps, for each further search of a write */
 /* A write stops once it has removed these bytes of keys: each removal may merge two leaves. */
 #define WRITE_KEY_BYTES    (32 * GB_KIB)
-#define HURRIED_TIMES      16u /* CLEANER_STEPS in one call, after a write was refused */
+/* The cleaner repeats its steps within these limits, while it is hurried or each finds an object. */
+#define TIMES_MAX          16u
+#define REMOVALS_MAX       24000
 /* Buffer for a round's keys; exceeds the longest keys of one step. */
 #define ROUND_BYTES        (32 * GB_KIB)
 
@@ -295,14 +297,15 @@ int gb_expire_some(struct goblin *store)
     struct gb_expiry_scan *expiry = &store->expiry;
     const struct allowance allowance = {CLEANER_STEPS, UINT64_MAX};
     int rc = 0;
-    for (unsigned i = 0; rc >= 0 && i < HURRIED_TIMES; i++) {
+    int removed = 0;
+    bool more = true;
+    for (unsigned i = 0; more && i < TIMES_MAX && removed < REMOVALS_MAX; i++) {
         /* A writer that holds the lock may be waiting for the cleaner. */
         rc = pthread_mutex_trylock(&expiry->lock) == 0 ? expire_and_unlock(store, allowance) : 0;
-        if (!atomic_load(&expiry->hurried)) {
-            return rc < 0 ? rc : 0;
-        }
+        more = rc >= (int)CLEANER_STEPS || (rc >= 0 && atomic_load(&expiry->hurried));
+        removed += rc;
     }
-    if (rc >= 0) {
+    if (more && atomic_load(&expiry->hurried)) {
         gb_store_wake(store, GB_CLEANER); /* start the next round without a pause */
     }
     return rc < 0 ? rc : 0;

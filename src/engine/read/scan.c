@@ -10,6 +10,8 @@
 
 #include "engine/read/scan_internal.h"
 
+#define SKIPPED_MAX 1024u
+
 static bool is_valid_bound(struct goblin_slice slice)
 {
     return slice.len <= GOBLIN_KEY_MAX && (slice.len == 0 || slice.data != NULL);
@@ -93,6 +95,7 @@ int gb_scan_init(struct gb_scan *scan, struct goblin *store, const struct goblin
     scan->store = store;
     scan->reverse = range->reverse;
     scan->ended = false;
+    scan->skipped = 0;
     set_bounds(scan, range);
     return 0;
 }
@@ -150,6 +153,13 @@ int gb_scan_next(struct gb_scan *scan, struct gb_keybatch *batch, size_t max_key
     return (int)batch->count;
 }
 
+void gb_scan_count_skipped(struct gb_scan *scan)
+{
+    if (++scan->skipped == SKIPPED_MAX && atomic_load(&scan->store->expiring)) {
+        atomic_store(&scan->store->expiry.hurried, true);
+    }
+}
+
 /* ---- goblin_scan: keys with their object information ---------------------------------------- */
 
 /* The state of one goblin_scan. */
@@ -159,20 +169,32 @@ struct info_scan {
     size_t left; /* objects still to visit, within the range's limit */
 };
 
-/* Looks up and visits each key of the batch, after prefetching all their buckets. Returns 0 or the
- * callback's nonzero result. */
+static void prefetch_keys(const struct gb_index *index, const struct gb_keybatch *batch,
+                          uint32_t first)
+{
+    uint64_t hashes[GB_INDEX_PREFETCH_MAX] = {0};
+    uint32_t count = (uint32_t)gb_min(batch->count - first, GB_INDEX_PREFETCH_MAX);
+    for (uint32_t i = 0; i < count; i++) {
+        struct goblin_slice key = gb_keybatch_key(batch, first + i);
+        hashes[i] = gb_index_hash(index, key.data, key.len);
+    }
+    gb_index_prefetch_many(index, hashes, count, true);
+}
+
+/* Looks up and visits the keys of the batch, up to the limit. Returns 0 or the callback's nonzero
+ * result. */
 static int visit_batch(struct info_scan *info_scan, goblin_iterate_fn visit, void *arg)
 {
     struct goblin *store = info_scan->scan.store;
-    for (uint32_t i = 0; i < info_scan->batch.count; i++) {
-        struct goblin_slice key = gb_keybatch_key(&info_scan->batch, i);
-        gb_index_prefetch(store->index, gb_index_hash(store->index, key.data, key.len));
-    }
-    for (uint32_t i = 0; i < info_scan->batch.count; i++) {
+    for (uint32_t i = 0; i < info_scan->batch.count && info_scan->left > 0; i++) {
+        if (i % GB_INDEX_PREFETCH_MAX == 0) {
+            prefetch_keys(store->index, &info_scan->batch, i);
+        }
         struct goblin_slice key = gb_keybatch_key(&info_scan->batch, i);
         struct goblin_info info;
         if (gb_native_stat(store, key, &info) != GOBLIN_OK) {
-            continue; /* the object has gone since its key was copied */
+            gb_scan_count_skipped(&info_scan->scan);
+            continue;
         }
         int rc = visit(arg, key, &info);
         if (rc != 0) {
@@ -198,8 +220,10 @@ int gb_native_scan(struct goblin *store, const struct goblin_range *range, gobli
     atomic_fetch_add(&store->budget.other, sizeof(*info_scan));
     info_scan->left = gb_scan_limit(range);
     int rc = gb_scan_init(&info_scan->scan, store, range);
-    while (rc == 0) {
-        rc = gb_scan_next(&info_scan->scan, &info_scan->batch, info_scan->left);
+    while (rc == 0 && info_scan->left > 0) {
+        /* A small limit must not cost a descent of the tree for each expired key. */
+        rc = gb_scan_next(&info_scan->scan, &info_scan->batch,
+                          gb_max(info_scan->left, info_scan->scan.skipped));
         if (rc <= 0) {
             break;
         }

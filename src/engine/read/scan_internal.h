@@ -14,6 +14,7 @@
 
 struct gb_scan {
     struct goblin *store;
+    size_t skipped; /* keys without a live object */
     bool reverse;
     bool ended;
     bool exclude_low; /* `low` itself is not in the range */
@@ -33,6 +34,9 @@ int gb_scan_init(struct gb_scan *scan, struct goblin *store, const struct goblin
  * range or if `max_keys` is 0, or an error of gb_catalog_copy_keys.
  * Blocks: while the ordered set is being built. */
 int gb_scan_next(struct gb_scan *scan, struct gb_keybatch *batch, size_t max_keys);
+
+/* Counts a key that had no live object. Many of them hurry the removal of expired objects. */
+void gb_scan_count_skipped(struct gb_scan *scan);
 
 /* Returns the maximum number of objects to visit. A `limit` of 0 means no limit. */
 static inline size_t gb_scan_limit(const struct goblin_range *range)

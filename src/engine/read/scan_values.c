@@ -422,6 +422,9 @@ static int deliver_next(struct gb_value_scan *scan, struct batch *batch)
     drop_plan(entry);
     batch->next++;
     scan->left -= entry->delivered;
+    if (!entry->delivered) {
+        gb_scan_count_skipped(&scan->scan);
+    }
     /* In a cache a damaged value is no error: it has been dropped, as if evicted. */
     bool dropped =
         entry->result == GOBLIN_ECORRUPT && scan->reader->store->options.mode == GOBLIN_MODE_CACHE;

@@ -2,6 +2,7 @@
 #include <errno.h>
 
 #include <goblin/batch.h>
+#include <goblin/scan.h>
 
 #include "engine/keeper.h"
 #include "lib/simstore.h"
@@ -75,11 +76,58 @@ static void expired_keys__make_room_for_new_ones(void **state)
     assert_int_equal(gb_simstore_stats(sim).left_expired, 6000);
 }
 
+/* Stores `count` keys, of which the first `expired` then expire. */
+static void store_and_expire(struct gb_simstore *sim, uint64_t count, uint64_t expired)
+{
+    sim->options.memory_bytes = 64 * GB_MIB;
+    gb_simstore_open(sim);
+    for (uint64_t i = 0; i < count; i++) {
+        const uint64_t key = __builtin_bswap64(i);
+        assert_int_equal(store_by(sim, BY_PUT, (struct goblin_slice){&key, sizeof(key)},
+                                  i < expired ? sim->now_ms + 1 : 0),
+                         GOBLIN_OK);
+    }
+    sim->now_ms++;
+}
+
+static void many_expired_keys__are_removed_in_few_rounds(void **state)
+{
+    struct gb_simstore *sim = *state;
+    store_and_expire(sim, 60000, 60000);
+    gb_keeper_round(sim->store);
+    assert_in_range(gb_simstore_stats(sim).left_expired, 20000, 50000);
+}
+
+static int count_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    (void)key;
+    (void)info;
+    ++*(unsigned *)arg;
+    return 0;
+}
+
+static void seek_over_expired_keys__has_them_removed_for_the_next(void **state)
+{
+    struct gb_simstore *sim = *state;
+    store_and_expire(sim, 60000, 3000);
+    unsigned count = 0;
+    assert_int_equal(
+        goblin_scan(sim->store, &(struct goblin_range){.limit = 2}, count_object, &count),
+        GOBLIN_OK);
+    assert_int_equal(count, 2);
+    for (unsigned i = 0; i < 4; i++) {
+        gb_keeper_round(sim->store);
+    }
+    assert_int_equal(gb_simstore_stats(sim).left_expired, 3000);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_A_SIMULATED_DISK(expiry__is_clamped_at_both_ends),
         GB_ON_A_SIMULATED_DISK(expired_keys__make_room_for_new_ones),
+        GB_ON_A_SIMULATED_DISK(many_expired_keys__are_removed_in_few_rounds),
+        GB_ON_A_SIMULATED_DISK(seek_over_expired_keys__has_them_removed_for_the_next),
     };
     return cmocka_run_group_tests_name("expiry", tests, NULL, NULL);
 }
