@@ -118,6 +118,7 @@ static int change(struct gb_backend *backend, struct gb_loop *loop, struct gb_ch
         }
     }
     gb_metrics_add(loop->metrics, GB_METRICS_to_workers, 1);
+    change->job.kind = GB_JOB_SHORT;
     change->job.run = run_change;
     change->job.done = end_change;
     gb_work_submit(local->work, loop, &change->job);

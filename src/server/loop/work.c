@@ -10,12 +10,20 @@
 #include "base/thread.h"
 #include "server/loop/loop_internal.h"
 
+#define WALK_SHARE 4u /* walks may take a quarter of the workers */
+
+struct queue {
+    struct gb_post *first;
+    struct gb_post **last;
+    unsigned count;
+};
+
 struct gb_work {
     pthread_mutex_t lock; /* guards the fields below; a leaf lock */
     pthread_cond_t job_ready;
-    struct gb_post *first;
-    struct gb_post **last;
-    unsigned waiting;
+    struct queue ready;
+    struct queue held; /* walks beyond their share */
+    unsigned walks;    /* that are ready or running */
     unsigned idle;
     unsigned threads;
     unsigned max_threads;
@@ -37,16 +45,22 @@ static void on_job_done(struct gb_post *post)
     job->done(job);
 }
 
-static struct gb_job *pop_job_locked(struct gb_work *work)
+static void push(struct queue *queue, struct gb_job *job)
 {
-    GB_ASSERT_LOCKED(&work->lock);
-    GB_DEV_ASSERT(work->waiting > 0);
-    struct gb_post *post = work->first;
-    work->first = post->next;
-    if (work->first == NULL) {
-        work->last = &work->first;
+    job->post.next = NULL;
+    *queue->last = &job->post;
+    queue->last = &job->post.next;
+    queue->count++;
+}
+
+static struct gb_job *pop(struct queue *queue)
+{
+    GB_DEV_ASSERT(queue->count > 0);
+    struct gb_post *post = queue->first;
+    queue->first = post->next;
+    if (--queue->count == 0) {
+        queue->last = &queue->first;
     }
-    work->waiting--;
     return job_of(post);
 }
 
@@ -55,21 +69,27 @@ static void *run_worker(void *arg)
     struct gb_work *work = arg;
     (void)pthread_mutex_lock(&work->lock);
     for (;;) {
-        while (work->first == NULL && !work->ending) {
+        while (work->ready.count == 0 && !work->ending) {
             work->idle++;
             (void)pthread_cond_wait(&work->job_ready, &work->lock);
             work->idle--;
         }
-        if (work->first == NULL) {
+        if (work->ready.count == 0) {
             break;
         }
-        struct gb_job *job = pop_job_locked(work);
+        struct gb_job *job = pop(&work->ready);
+        enum gb_job_kind kind = job->kind;
         (void)pthread_mutex_unlock(&work->lock);
         job->run(job);
         job->post.run = on_job_done;
         gb_loop_post(job->loop, &job->post);
         (void)pthread_mutex_lock(&work->lock);
         work->done++;
+        if (kind == GB_JOB_WALK && work->held.count > 0) {
+            push(&work->ready, pop(&work->held));
+        } else if (kind == GB_JOB_WALK) {
+            work->walks--;
+        }
     }
     (void)pthread_mutex_unlock(&work->lock);
     return NULL;
@@ -90,7 +110,8 @@ int gb_work_create(struct gb_work **out, unsigned max_threads)
     if (work == NULL) {
         return -ENOMEM;
     }
-    work->last = &work->first;
+    work->ready.last = &work->ready.first;
+    work->held.last = &work->held.first;
     work->max_threads = max_threads;
     (void)pthread_mutex_init(&work->lock, NULL);
     (void)pthread_cond_init(&work->job_ready, NULL);
@@ -118,7 +139,7 @@ void gb_work_destroy(struct gb_work *work)
     for (unsigned i = 0; i < work->threads; i++) {
         (void)pthread_join(work->ids[i], NULL);
     }
-    GB_DEV_ASSERT(work->first == NULL && work->waiting == 0);
+    GB_DEV_ASSERT(work->ready.count == 0 && work->walks == 0);
     (void)pthread_cond_destroy(&work->job_ready);
     (void)pthread_mutex_destroy(&work->lock);
     free(work);
@@ -127,14 +148,16 @@ void gb_work_destroy(struct gb_work *work)
 void gb_work_submit(struct gb_work *work, struct gb_loop *loop, struct gb_job *job)
 {
     job->loop = loop;
-    job->post.next = NULL;
     gb_loop_hold(loop); /* until on_job_done */
     (void)pthread_mutex_lock(&work->lock);
     GB_ASSERT(!work->ending);
-    *work->last = &job->post;
-    work->last = &job->post.next;
-    work->waiting++;
-    if (work->waiting > work->idle && work->threads < work->max_threads) {
+    if (job->kind == GB_JOB_WALK && work->walks * WALK_SHARE >= work->max_threads) {
+        push(&work->held, job);
+    } else {
+        work->walks += job->kind == GB_JOB_WALK;
+        push(&work->ready, job);
+    }
+    if (work->ready.count > work->idle && work->threads < work->max_threads) {
         (void)start_worker_locked(work); /* on failure an existing thread runs the job later */
     }
     (void)pthread_cond_signal(&work->job_ready);
@@ -147,7 +170,7 @@ struct gb_work_counts gb_work_counts(struct gb_work *work)
     const struct gb_work_counts counts = {
         .threads = work->threads,
         .idle = work->idle,
-        .waiting = work->waiting,
+        .waiting = work->ready.count + work->held.count,
         .done = work->done,
     };
     (void)pthread_mutex_unlock(&work->lock);

@@ -16,9 +16,17 @@
 
 struct gb_work;
 
+enum gb_job_kind {
+    GB_JOB_SHORT,
+    /* It may pass millions of keys. Such jobs take turns on a quarter of the workers, and the others
+     * overtake them. */
+    GB_JOB_WALK,
+};
+
 struct gb_job {
     struct gb_post post; /* links the job into the pool's queue, then posts it to its loop */
     struct gb_loop *loop;
+    enum gb_job_kind kind;
     void (*run)(struct gb_job *job);
     void (*done)(struct gb_job *job);
 };

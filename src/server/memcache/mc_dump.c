@@ -154,7 +154,7 @@ void gb_mc_dump_begin(struct gb_mc_session *session, enum gb_mc_dump_form form, 
         return;
     }
     *dump = (struct gb_mc_dump){
-        .job = {.run = run_slice, .done = on_slice_done},
+        .job = {.kind = GB_JOB_WALK, .run = run_slice, .done = on_slice_done},
         .session = session,
         .form = form,
         .left = limit == 0 ? UINT64_MAX : limit,

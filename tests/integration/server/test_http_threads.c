@@ -7,6 +7,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "engine/core/store.h"
 #include "lib/pattern.h"
 #include "lib/serve.h"
 #include "server/conn/conn.h"
@@ -532,6 +533,29 @@ static void a_value_that_is_too_long__is_refused(void **state)
     expect_nothing_left(serve);
 }
 
+static void listings_that_wait_for_the_first_sort__leave_workers_to_puts(void **state)
+{
+    struct gb_serve *serve = *state;
+    serve->options.limits.workers = 2;
+    gb_serve_start(serve);
+    pthread_mutex_t *sort = &serve->server->store->ordered.building;
+    int listers[3];
+    (void)pthread_mutex_lock(sort);
+    for (unsigned i = 0; i < 3; i++) {
+        listers[i] = gb_client_open(serve);
+        say_line(listers[i], "GET", "/?prefix=none", "");
+    }
+    gb_await(gb_work_counts(serve->server->work).waiting >= 2);
+    int fd = gb_client_open(serve);
+    put(fd, "/large", 3 * GB_MIB, 1, 201);
+    (void)pthread_mutex_unlock(sort);
+    for (unsigned i = 0; i < 3; i++) {
+        expect_status(listers[i], 200);
+        (void)close(listers[i]);
+    }
+    (void)close(fd);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -552,6 +576,7 @@ int main(void)
         GB_TEST(a_server_that_stops__lets_go_of_everything),
         GB_TEST(uploads__share_the_smallest_budget),
         GB_TEST(a_listing__fits_the_smallest_budget),
+        GB_TEST(listings_that_wait_for_the_first_sort__leave_workers_to_puts),
         GB_TEST(a_value_that_is_too_long__is_refused),
 #undef GB_TEST
     };

@@ -80,10 +80,12 @@ static void on_job_done(struct gb_job *job)
 }
 
 /* Passes `run` to a worker, and suspends the request until the job has finished. */
-static void submit_job(struct gb_http_backup *backup, void (*run)(struct gb_job *job))
+static void submit_job(struct gb_http_backup *backup, enum gb_job_kind kind,
+                       void (*run)(struct gb_job *job))
 {
     struct gb_loop *loop = backup->conn->http->loop;
     backup->running = true;
+    backup->job.kind = kind;
     backup->job.run = run;
     backup->job.done = on_job_done;
     gb_http_ref(backup->conn);
@@ -128,7 +130,7 @@ static bool produce_backup(struct gb_http_conn *conn)
     if (backup->ended) {
         return true;
     }
-    submit_job(backup, make_page);
+    submit_job(backup, GB_JOB_SHORT, make_page);
     return false;
 }
 
@@ -139,7 +141,7 @@ static enum gb_http_outcome step_backup(struct gb_http_backup *backup)
         return gb_http_respond_read_error(backup->conn, backup->result);
     }
     if (backup->dump == NULL) {
-        submit_job(backup, make_page);
+        submit_job(backup, GB_JOB_WALK, make_page); /* the first page counts the objects */
         return GB_HTTP_PENDING;
     }
     struct gb_http_response *response =
@@ -201,7 +203,7 @@ static enum gb_http_outcome step_restore(struct gb_http_backup *backup, struct g
 {
     if (backup->job.run == NULL) {
         /* First call: no job has run yet. */
-        submit_job(backup, begin_restore);
+        submit_job(backup, GB_JOB_WALK, begin_restore);
     } else if (input->len == 0 && (backup->result < 0 || backup->ended)) {
         return respond_restore(backup);
     } else if (!backup->body_begun) {
@@ -214,7 +216,7 @@ static enum gb_http_outcome step_restore(struct gb_http_backup *backup, struct g
     } else if (input->len == 0 || backup->received.len >= backup->page_bytes) {
         /* A page is full, or the body has ended. Any input is offered again after the job. */
         backup->ended = input->len == 0;
-        submit_job(backup, apply_received);
+        submit_job(backup, GB_JOB_SHORT, apply_received);
     } else {
         gb_codec_put_raw(&backup->received, (struct goblin_slice){input->data, input->len});
         backup->result = backup->received.failed ? -ENOMEM : 0;

@@ -175,6 +175,7 @@ static bool submit_job(struct gb_http_list *list)
     gb_wheel_drop(&loop->wheel, &conn->session.pause);
     list->charge = charge;
     list->running = true;
+    list->job.kind = list->hot ? GB_JOB_SHORT : GB_JOB_WALK;
     list->job.run = build_page;
     list->job.done = on_job_done;
     gb_http_ref(conn);

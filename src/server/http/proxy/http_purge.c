@@ -172,7 +172,8 @@ static void continue_purge(struct gb_http_purge *purge)
         record_result(purge, purge->change.key, result);
     }
     if (purge->result >= 0 && !conn->request.abandoned && purge->more) {
-        purge->job = (struct gb_job){.run = collect_batch, .done = on_collected};
+        purge->job =
+            (struct gb_job){.kind = GB_JOB_WALK, .run = collect_batch, .done = on_collected};
         gb_work_submit(loop->work, loop, &purge->job);
         return;
     }
