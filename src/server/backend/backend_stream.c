@@ -365,6 +365,7 @@ void gb_local_stream_begin(struct gb_backend *backend, struct gb_loop *loop,
     stream->usage = USAGE_NONE;
     stream->resume_state = STATE_NONE;
     stream->begun = false;
+    stream->job.kind = GB_JOB_SHORT;
     (void)pthread_mutex_lock(&local->lock);
     bool must_wait = !may_start_locked(local, stream) || local->queue.next != &local->queue;
     if (!must_wait) {
