@@ -287,7 +287,8 @@ void gb_expire_count_at_open(struct goblin *store)
         .objects = gb_tally_get(&store->tally, GB_COUNT_left_expired), /* removed during recovery */
     };
     struct gb_catalog_cursor cursor = {0};
-    while (gb_catalog_step_expired(store, &cursor, count.now_ms, count_if_expired, &count)) {
+    while (gb_earliest_is_due(&store->expiry.earliest, count.now_ms) &&
+           gb_catalog_step_expired(store, &cursor, count.now_ms, count_if_expired, &count)) {
     }
     gb_tally_add_shared(&store->tally, GB_COUNT_expired_at_open, count.objects);
 }

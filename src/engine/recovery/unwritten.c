@@ -86,16 +86,35 @@ static struct change *find_slot(struct change *table, size_t slots, uint64_t has
     return &table[at];
 }
 
+/* Every object is looked up, and the table exceeds the processor's caches. So it is followed by a
+ * filter of one byte for each slot, in which each hash sets one bit. */
+static uint8_t *filter_byte(struct change *table, size_t slots, uint64_t hash)
+{
+    return (uint8_t *)(table + slots) + (hash & (slots - 1));
+}
+
+static uint8_t filter_bit(uint64_t hash)
+{
+    return (uint8_t)(1u << (hash >> 61));
+}
+
+/* Like find_slot, for a hash that the caller then stores. */
+static struct change *take_slot(struct change *table, size_t slots, uint64_t hash)
+{
+    *filter_byte(table, slots, hash) |= filter_bit(hash);
+    return find_slot(table, slots, hash);
+}
+
 static int grow_table(struct gb_unwritten *list)
 {
     size_t slots = gb_max(2 * list->slots, 256);
-    struct change *table = calloc(slots, sizeof(*table));
+    struct change *table = calloc(slots, sizeof(*table) + 1);
     if (table == NULL) {
         return -ENOMEM;
     }
     for (size_t i = 0; i < list->slots; i++) {
         if (list->table[i].sequence != 0) {
-            *find_slot(table, slots, list->table[i].hash) = list->table[i];
+            *take_slot(table, slots, list->table[i].hash) = list->table[i];
         }
     }
     free(list->table);
@@ -110,7 +129,7 @@ static int add_change(struct gb_unwritten *list, uint64_t hash, uint64_t sequenc
     if (list->count >= list->slots / 4 * 3 && grow_table(list) < 0) {
         return -ENOMEM;
     }
-    struct change *slot = find_slot(list->table, list->slots, hash);
+    struct change *slot = take_slot(list->table, list->slots, hash);
     list->count += slot->sequence == 0;
     *slot = (struct change){hash, gb_max(slot->sequence, sequence)};
     GB_DEV_ASSERT(list->count <= list->slots / 4 * 3);
@@ -124,8 +143,11 @@ static struct change *find_change(const struct goblin *store, const void *key, s
     if (list == NULL || list->count == 0) {
         return NULL;
     }
-    struct change *slot = find_slot(list->table, list->slots,
-                                    gb_pending_hash(store->segments.store_id, key, key_len));
+    uint64_t hash = gb_pending_hash(store->segments.store_id, key, key_len);
+    if ((*filter_byte(list->table, list->slots, hash) & filter_bit(hash)) == 0) {
+        return NULL;
+    }
+    struct change *slot = find_slot(list->table, list->slots, hash);
     return slot->sequence != 0 ? slot : NULL;
 }
 
