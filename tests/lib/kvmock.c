@@ -90,6 +90,19 @@ static void status(struct gb_backend *backend, struct gb_kv_status *out)
     };
 }
 
+static _Atomic uint64_t space_bytes;
+
+void gb_kvmock_set_space(uint64_t bytes)
+{
+    space_bytes = bytes;
+}
+
+static bool has_space(struct gb_backend *backend, uint64_t bytes)
+{
+    (void)backend;
+    return bytes <= space_bytes;
+}
+
 static void nothing(struct gb_backend *backend)
 {
     (void)backend;
@@ -110,6 +123,7 @@ static int create(struct gb_backend **out, void *arg, struct goblin *store, stru
         .unwatch = unwatch,
         .admin = admin,
         .route_version = route_version,
+        .has_space = has_space,
         .status = status,
         .drain = nothing,
         .stop = nothing,
@@ -129,6 +143,7 @@ static int create(struct gb_backend **out, void *arg, struct goblin *store, stru
 void gb_kvmock_use(struct gb_serve *serve)
 {
     static const struct gb_grpc_options options = {0};
+    space_bytes = UINT64_MAX;
     serve->options.threads = 1;
     serve->options.create_backend = create;
     serve->options.listen[0].protocol = &gb_grpc_protocol;

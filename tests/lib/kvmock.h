@@ -9,6 +9,8 @@
 
 /* Makes the next start of `serve` a gRPC server over the mock, with one loop. */
 void gb_kvmock_use(struct gb_serve *serve);
+/* Sets the longest request for which the mock reports space. It accepts the others too. */
+void gb_kvmock_set_space(uint64_t bytes);
 
 /* ---- a client that writes frames by hand --------------------------------------------------- */
 

@@ -31,10 +31,22 @@ bool gb_grpc_take_reserve(struct gb_loop *loop, size_t bytes)
            gb_limits_take(loop->limits, bytes);
 }
 
-bool gb_grpc_take_for_message(struct gb_loop *loop, size_t bytes)
+static bool take_with_margin(struct gb_loop *loop, size_t bytes, uint64_t margin_bytes)
+{
+    if (gb_limits_spare(loop->limits, GB_LIMITS_FOR_LINE) >= bytes + margin_bytes) {
+        margin_bytes = 0; /* taking it for a moment could refuse another loop */
+    }
+    bool taken = gb_loop_take_or_borrow(loop, bytes + margin_bytes);
+    if (taken && margin_bytes > 0) {
+        gb_limits_give(loop->limits, margin_bytes);
+    }
+    return taken;
+}
+
+bool gb_grpc_take_for_message(struct gb_loop *loop, size_t bytes, uint64_t margin_bytes)
 {
     const struct gb_limits *limits = loop->limits;
-    while (!gb_loop_take_or_borrow(loop, bytes)) {
+    while (!take_with_margin(loop, bytes, margin_bytes)) {
         uint64_t usable = gb_limits_budget(limits) / 32 * GB_LIMITS_LEVEL_WATCH;
         if (bytes <= SHORT_MESSAGE_BYTES || limits->connection_bytes + bytes <= usable ||
             !gb_loop_close_idle(loop)) {
@@ -49,13 +61,7 @@ static bool take_for_watch(struct gb_loop *loop, size_t bytes)
 {
     bool holds_little = loop->limits->watch_bytes[GB_LIMITS_WATCH_OUTPUT] + bytes <=
                         gb_limits_budget(loop->limits) / 32;
-    uint64_t margin = holds_little ? 0 : gb_limits_writer_bytes(loop->limits);
-    if (gb_limits_spare(loop->limits, GB_LIMITS_FOR_LINE) >= bytes + margin) {
-        margin = 0;
-    }
-    bool taken = gb_loop_take_or_borrow(loop, bytes + margin);
-    gb_limits_give(loop->limits, taken ? margin : 0);
-    return taken;
+    return take_with_margin(loop, bytes, holds_little ? 0 : gb_limits_writer_bytes(loop->limits));
 }
 
 bool gb_grpc_watch_has_space(struct gb_grpc_call *call, size_t bytes)
@@ -71,14 +77,14 @@ bool gb_grpc_call_take_bytes(struct gb_grpc_call *call, size_t bytes)
         return take_for_watch(call->loop, bytes);
     }
     /* The last eighth of the pool is for short messages. */
-    return gb_grpc_take_for_message(call->loop, bytes) ||
+    return gb_grpc_take_for_message(call->loop, bytes, 0) ||
            (bytes <= SHORT_MESSAGE_BYTES && gb_grpc_take_reserve(call->loop, bytes));
 }
 
 struct gb_grpc_buffer *gb_grpc_buffer_create(struct gb_loop *loop, size_t size)
 {
     size_t bytes = sizeof(struct gb_grpc_buffer) + size;
-    if (!gb_grpc_take_for_message(loop, bytes) &&
+    if (!gb_grpc_take_for_message(loop, bytes, 0) &&
         (bytes > SHORT_MESSAGE_BYTES || !gb_grpc_take_reserve(loop, bytes))) {
         return NULL;
     }

@@ -17,7 +17,7 @@
  *     grpc_input.c       request messages, and flow control by the network budget
  *     grpc_gzip.c        inflates compressed requests
  *     grpc_call.c        responses, deadlines, the lifetime of a call
- *     grpc_reserve.c     the memory for a unary response, reserved before the request runs
+ *     grpc_reserve.c     admits unary calls, and reserves the memory for their responses
  *     grpc_output.c      the queue of responses, and the payloads of DATA frames
  *     grpc_kv.c          KVStore's unary calls, with grpc_translate.c
  *     grpc_watch.c       KVStore.Watch
@@ -74,13 +74,24 @@ struct gb_grpc_buffer {
  * compressed. */
 enum gb_grpc_encoding { GB_GRPC_IDENTITY, GB_GRPC_GZIP, GB_GRPC_UNKNOWN_ENCODING };
 
+enum gb_grpc_effect { GB_GRPC_ONLY_READS, GB_GRPC_WRITES, GB_GRPC_RENEWS, GB_GRPC_EFFECTS };
+
+/* A call also awaits whatever the calls before it in its connection's queue do. */
+enum gb_grpc_admission {
+    GB_GRPC_NEW,
+    GB_GRPC_AWAITS_BACKEND,
+    GB_GRPC_AWAITS_POOL,
+    GB_GRPC_ADMITTED
+};
+
 /* The memory for the response of a unary call. */
 struct gb_grpc_reservation {
     size_t bytes;
     /* A kept request that is destroyed right after the response is encoded, or NULL. The response
      * may take over its charge. */
     struct gb_grpc_buffer *request;
-    size_t wanted_bytes; /* 0: the call is not waiting */
+    size_t wanted_bytes;
+    enum gb_grpc_admission state;
     int64_t since_ms;
     TAILQ_ENTRY(gb_grpc_call) link;
 };
@@ -112,8 +123,8 @@ struct gb_grpc_call {
     };
     void *state;
     uint64_t tag;
-    enum { GB_GRPC_ONLY_READS, GB_GRPC_WRITES } effect; /* of the submitted transaction */
-    enum gb_metrics_tier tier; /* for the metrics and the access log; initially `none` */
+    enum gb_grpc_effect effect; /* set before gb_grpc_reserve_response */
+    enum gb_metrics_tier tier;  /* for the metrics and the access log; initially `none` */
     void (*on_tick)(struct gb_grpc_call *call); /* see gb_grpc_tick_in */
     /* Called when the client has sent its last request. */
     void (*on_end)(struct gb_grpc_call *call);
@@ -163,9 +174,11 @@ struct gb_grpc_call {
 #define GB_GRPC_CALL_OF(pointer, member)                                                           \
     ((struct gb_grpc_call *)(void *)((char *)(pointer)-offsetof(struct gb_grpc_call, member)))
 
-/* Reserves memory for the response to `request`. If it returns false, the handler must return
- * without any effect; unless the call has failed, it is called again when there is memory. */
-bool gb_grpc_reserve_response(struct gb_grpc_call *call, const struct gb_kv_request *request);
+/* Admits `request`, and reserves memory for its response, less the `kept_bytes` of a kept request.
+ * If it returns false, the handler must return without any effect; unless the call has failed, it
+ * is called again when it may run. */
+bool gb_grpc_reserve_response(struct gb_grpc_call *call, const struct gb_kv_request *request,
+                              size_t kept_bytes);
 
 /* Encodes and queues a response. If the network budget has no space, or the client has too many
  * unread responses, finishes the call with UNAVAILABLE instead. */

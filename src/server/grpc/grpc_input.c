@@ -19,7 +19,6 @@
 #include <stdlib.h>
 
 #include "base/bits.h"
-#include "base/clock.h"
 #include "server/grpc/grpc_gzip.h"
 #include "server/grpc/grpc_session.h"
 
@@ -27,12 +26,6 @@
  * slightly longer. */
 #define COMPRESSED_MAX (GB_RPC_REQUEST_MAX + GB_RPC_REQUEST_MAX / 64)
 #define GZIP_RATIO_MAX 1000u
-#define LONG_BYTES     (256 * GB_KIB)
-/* A request above SHORT_BYTES waits up to WAIT_MS for space in the backend. There it may take
- * GROWTH_BYTES more, and another loop may add one below LONG_BYTES meanwhile. */
-#define SHORT_BYTES    (8 * GB_KIB)
-#define GROWTH_BYTES   (160 * GB_KIB)
-#define WAIT_MS        5000
 
 void gb_grpc_input_drop(struct gb_grpc_call *call)
 {
@@ -208,30 +201,9 @@ static bool inflate_input(struct gb_grpc_call *call)
     return !call->finished;
 }
 
-static void dispatch_message(struct gb_grpc_call *call);
-
-/* Returns whether the request is dispatched again later. Older ones check more often, and so tend
- * to go first. */
-static bool waits_for_backend(struct gb_grpc_call *call)
+void gb_grpc_input_handle_locked(struct gb_grpc_call *call)
 {
-    const struct gb_replicated_ops *ops = gb_grpc_backend(call);
-    if (call->method->streams || call->input->len <= SHORT_BYTES || ops->has_space == NULL) {
-        return false;
-    }
-    int64_t left_ms = WAIT_MS - (int64_t)((gb_clock_ns() - call->begun_ns) / 1000000);
-    bool waits = left_ms > 0 &&
-                 !ops->has_space(call->loop->backend, call->input->len + GROWTH_BYTES + LONG_BYTES);
-    call->on_tick = waits ? dispatch_message : NULL;
-    if (waits) {
-        gb_grpc_tick_in(call, 1 + left_ms / 500);
-    }
-    return waits;
-}
-
-/* Decodes a complete message, calls the method's handler, and prepares for the next message. */
-static void handle_message(struct gb_grpc_call *call)
-{
-    if ((is_compressed(call) && !inflate_input(call)) || waits_for_backend(call)) {
+    if (is_compressed(call) && !inflate_input(call)) {
         return;
     }
     struct gb_rpc_arena arena;
@@ -262,14 +234,14 @@ static void handle_message(struct gb_grpc_call *call)
 
 void gb_grpc_begin_decoding(struct gb_loop *loop, size_t len)
 {
-    if (len >= LONG_BYTES) {
+    if (len >= GB_GRPC_LOCKED_BYTES) {
         (void)pthread_mutex_lock(&loop->limits->decode_lock);
     }
 }
 
 void gb_grpc_end_decoding(struct gb_loop *loop, size_t len)
 {
-    if (len >= LONG_BYTES) {
+    if (len >= GB_GRPC_LOCKED_BYTES) {
         (void)pthread_mutex_unlock(&loop->limits->decode_lock);
     }
 }
@@ -278,7 +250,7 @@ static void dispatch_message(struct gb_grpc_call *call)
 {
     size_t len = call->input->len * (is_compressed(call) ? GZIP_RATIO_MAX : 1);
     gb_grpc_begin_decoding(call->loop, len);
-    handle_message(call);
+    gb_grpc_input_handle_locked(call);
     gb_grpc_end_decoding(call->loop, len);
 }
 

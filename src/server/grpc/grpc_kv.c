@@ -214,12 +214,14 @@ static void submit_request(struct gb_grpc_call *call, enum kind kind,
         gb_grpc_refuse(call, error_text);
         return;
     }
-    if (!gb_grpc_reserve_response(call, request)) {
+    bool keeps_request = kind == BATCH || kind == TRANSACTION;
+    call->effect = gb_kv_is_read_only(request) ? GB_GRPC_ONLY_READS : GB_GRPC_WRITES;
+    if (!gb_grpc_reserve_response(call, request, keeps_request ? call->input->len : 0)) {
         return;
     }
     call->tag = kind;
     call->transaction = (struct gb_transaction){.request = *request, .done = on_transaction_done};
-    if (gb_grpc_submit(call, header) && (kind == BATCH || kind == TRANSACTION)) {
+    if (gb_grpc_submit(call, header) && keeps_request) {
         call->state = gb_grpc_keep_request(call);
     }
 }

@@ -89,7 +89,9 @@ static void handle_range(struct gb_grpc_call *call, const void *arg, struct gb_r
     };
     call->transaction = (struct gb_transaction){
         .request = {.range = &range, .allow_stale = message->allow_stale}, .done = range_done};
-    (void)gb_grpc_submit(call, message->header);
+    if (gb_grpc_reserve_response(call, &call->transaction.request, 0)) {
+        (void)gb_grpc_submit(call, message->header);
+    }
 }
 
 /* ---- Renew --------------------------------------------------------------------------------- */
@@ -169,7 +171,10 @@ static void handle_renew(struct gb_grpc_call *call, const void *arg, struct gb_r
     }
     call->transaction = (struct gb_transaction){
         .request = {.ops = ops, .op_count = message->n_renewals}, .done = renew_done};
-    (void)gb_grpc_submit(call, message->header);
+    call->effect = GB_GRPC_RENEWS;
+    if (gb_grpc_reserve_response(call, &call->transaction.request, 0)) {
+        (void)gb_grpc_submit(call, message->header);
+    }
 }
 
 const struct gb_grpc_method gb_grpc_range_methods[] = {

@@ -1,25 +1,35 @@
 /*
- * Reserves the memory for the response of a unary call.
+ * Admits unary calls, and reserves the memory for their responses.
  *
  * Problem: A short request can have a response of megabytes. Once a write has committed, it is too
  * late to refuse it. And a client that stops reading must not hold the whole pool.
  *
  * Method: Before a request is submitted, it reserves the present size of the values that it
  * returns, less its own size: the response takes over the memory of a kept request. The call waits
- * in its connection's queue while the pool lacks that much and a margin, or while the connection
- * holds its share. Short reservations have a share of their own, and overtake the queue. A response
- * that is longer than expected, as that of any range is, takes the rest when it is encoded.
+ * in its connection's queue while the backend has no space for it, while the pool lacks that much
+ * and a margin, or while the connection holds its share. Short reservations have a share of their
+ * own, and overtake the queue. A response that is longer than expected, as that of any range is,
+ * takes the rest when it is encoded.
  *
  * Invariants: A call keeps its reservation until it is freed. A waiting call has none, and has had
  * no effect. No write overtakes a waiting write.
  */
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
 #include "base/bits.h"
+#include "base/codec.h"
 #include "server/grpc/grpc_session.h"
 
-#define RESULT_BYTES 32u /* of an operation, without its value and metadata */
-#define SHORT_BYTES  (32 * GB_KIB)
-#define POLL_MS      5
-#define POOL_WAIT_MS 5000
+#define RESULT_BYTES        32u /* of an operation, without its value and metadata */
+#define SHORT_BYTES         (32 * GB_KIB)
+#define POLL_MS             5
+#define WAIT_MS             5000
+#define VALUES_MAX          (GB_KV_BYTES_MAX + GOBLIN_META_MAX) /* in one response */
+/* The backend has a reserve for short requests. Any request may take GROWTH_BYTES more there. */
+#define SHORT_REQUEST_BYTES (8 * GB_KIB)
+#define GROWTH_BYTES        (160 * GB_KIB)
 
 static enum gb_grpc_length length_of(size_t bytes)
 {
@@ -51,71 +61,138 @@ static void set_bytes(struct gb_grpc_call *call, size_t bytes)
     }
 }
 
-/* Leaves `min_bytes`, and at least an eighth of the pool for new connections and calls. */
-static bool take_with_margin(struct gb_loop *loop, size_t bytes, uint64_t min_bytes)
+/* Returns the margin for new connections and calls. */
+static uint64_t base_margin(const struct gb_loop *loop)
 {
-    uint64_t margin_bytes = gb_max(min_bytes, gb_limits_budget(loop->limits) / 8);
-    bool taken = gb_loop_take_or_borrow(loop, bytes + margin_bytes);
-    gb_limits_give(loop->limits, taken ? margin_bytes : 0);
-    return taken;
+    return gb_limits_budget(loop->limits) / 8;
 }
 
 /* Takes memory also where long requests cannot, so it works in a pool that they have filled. */
 static bool take_urgently(struct gb_loop *loop, size_t bytes)
 {
-    return gb_grpc_take_for_message(loop, bytes) || gb_grpc_take_reserve(loop, bytes);
+    return gb_grpc_take_for_message(loop, bytes, 0) || gb_grpc_take_reserve(loop, bytes);
 }
 
 /* ---- before the request --------------------------------------------------------------------- */
 
-static size_t needed_bytes(const struct gb_grpc_call *call, const struct gb_kv_request *request)
+/* Groups operations by key, and keeps the order of each key's. */
+static int compare_ops(const void *left, const void *right)
 {
-    uint64_t values = 0;
-    for (size_t i = 0; i < request->op_count; i++) {
-        const struct gb_kv_op *op = &request->ops[i];
-        struct goblin_info info;
-        if ((op->options & GB_KV_WANT_VALUE) != 0 &&
-            goblin_stat(call->loop->store, op->key, &info) == GOBLIN_OK) {
-            values += info.size + info.meta_len;
-        }
+    const struct gb_kv_op *a = *(const struct gb_kv_op *const *)left;
+    const struct gb_kv_op *b = *(const struct gb_kv_op *const *)right;
+    if (a->key.len != b->key.len) {
+        return a->key.len < b->key.len ? -1 : 1;
     }
-    bool is_too_long = values > GB_KV_BYTES_MAX + GOBLIN_META_MAX; /* the backend will refuse it */
-    size_t bytes = (is_too_long ? 0 : values) + request->op_count * RESULT_BYTES;
-    return GB_GRPC_SHORT_BYTES + bytes - gb_min(bytes, call->input->len);
+    int order = a->key.len > 0 ? memcmp(a->key.data, b->key.data, a->key.len) : 0;
+    return order != 0 ? order : (a > b) - (a < b);
 }
 
-/* For the first half of its wait, a call also leaves space for long requests. A connection that
- * holds nothing needs no margin for a short response, or if no other response will free memory. */
+/* Returns the most that the values in the response can take. A put may be skipped, so a read
+ * returns the stored value or that of any earlier put. */
+static uint64_t value_bytes(const struct gb_grpc_call *call, const struct gb_kv_request *request)
+{
+    const struct gb_kv_op *ops[GB_KV_ITEMS_MAX];
+    size_t count = 0; /* up to the last that returns a value */
+    GB_ASSERT(request->op_count <= GB_KV_ITEMS_MAX);
+    for (size_t i = 0; i < request->op_count; i++) {
+        ops[i] = &request->ops[i];
+        count = (ops[i]->options & GB_KV_WANT_VALUE) != 0 ? i + 1 : count;
+    }
+    if (count > 1 && call->effect != GB_GRPC_ONLY_READS) {
+        qsort((void *)ops, count, sizeof(void *), compare_ops);
+    }
+    uint64_t bytes = 0;
+    uint64_t put_bytes = 0;
+    for (size_t i = 0; i < count; i++) {
+        const struct gb_kv_op *op = ops[i];
+        put_bytes = put_bytes > 0 && gb_codec_equal(op->key, ops[i - 1]->key) ? put_bytes : 0;
+        put_bytes = gb_max(put_bytes, op->value.len + op->meta.len);
+        if ((op->options & GB_KV_WANT_VALUE) != 0) {
+            struct goblin_info info;
+            bool exists = goblin_stat(call->loop->store, op->key, &info) == GOBLIN_OK;
+            bytes += gb_max(put_bytes, exists ? info.size + info.meta_len : 0);
+        }
+    }
+    /* The backend refuses more. A write may pass all the same, if it shortens its values. */
+    return bytes > VALUES_MAX && call->effect == GB_GRPC_ONLY_READS ? 0 : gb_min(bytes, VALUES_MAX);
+}
+
+static size_t response_bytes(const struct gb_grpc_call *call, const struct gb_kv_request *request)
+{
+    size_t bytes = value_bytes(call, request);
+    for (size_t i = 0; i < request->op_count; i++) {
+        /* A transaction lists the keys of the puts that its conditions skip. */
+        bool is_listed = request->condition_count > 0 && request->ops[i].kind == GB_KV_PUT;
+        bytes += RESULT_BYTES + (is_listed ? request->ops[i].key.len : 0);
+    }
+    return bytes;
+}
+
+static int64_t waited_ms(const struct gb_grpc_call *call)
+{
+    return call->loop->now_ms - call->reservation.since_ms;
+}
+
+/* For the first half of its wait, a call also leaves space for long requests. A connection's only
+ * response needs no margin if it is short. If it is long, its margin grows with the other long
+ * ones, so that a few stalled clients cannot keep it out and a crowd cannot fill the pool. */
+static uint64_t margin_bytes(const struct gb_grpc_call *call, size_t bytes)
+{
+    const struct gb_limits *limits = call->loop->limits;
+    bool is_late = waited_ms(call) >= WAIT_MS / 2;
+    uint64_t for_requests = is_late ? 0 : gb_min(4 * bytes, gb_limits_writer_bytes(limits));
+    uint64_t margin = gb_max(for_requests, base_margin(call->loop));
+    if (held_bytes(call, bytes) > 0) {
+        return margin;
+    }
+    uint64_t others = length_of(bytes) == GB_GRPC_LONG ? limits->long_response_bytes : 0;
+    return gb_min(margin, is_late ? others / 8 : others);
+}
+
 static bool try_reserve(struct gb_grpc_call *call, size_t bytes)
 {
-    struct gb_loop *loop = call->loop;
-    bool is_late = loop->now_ms - call->reservation.since_ms >= POOL_WAIT_MS / 2;
-    uint64_t for_requests = is_late ? 0 : gb_min(4 * bytes, gb_limits_writer_bytes(loop->limits));
-    bool is_urgent = held_bytes(call, bytes) == 0 &&
-                     (length_of(bytes) == GB_GRPC_SHORT || loop->limits->long_response_bytes == 0);
-    bool taken = is_urgent
-                     ? take_urgently(loop, bytes)
-                     : !holds_share(call, bytes) && take_with_margin(loop, bytes, for_requests);
+    uint64_t margin = margin_bytes(call, bytes);
+    bool taken = margin == 0 ? take_urgently(call->loop, bytes)
+                             : !holds_share(call, bytes) &&
+                                   gb_grpc_take_for_message(call->loop, bytes, margin);
     set_bytes(call, taken ? bytes : 0);
     return taken;
 }
 
-/* A call that only other connections can help gives up early. */
-static bool has_waited_enough(const struct gb_grpc_call *call)
+/* Returns GB_GRPC_ADMITTED, or the reason to wait. After WAIT_MS, a full backend refuses the call
+ * itself. The caller has begun decoding, so another loop can add only a shorter request
+ * meanwhile. */
+static enum gb_grpc_admission try_admit(struct gb_grpc_call *call)
 {
-    int64_t waited_ms = call->loop->now_ms - call->reservation.since_ms;
-    int64_t limit_ms = held_bytes(call, call->reservation.wanted_bytes) == 0
-                           ? POOL_WAIT_MS
-                           : call->loop->limits->set.request_ms;
-    return limit_ms > 0 && waited_ms >= limit_ms;
+    const struct gb_replicated_ops *ops = gb_grpc_backend(call);
+    size_t len = call->input->len;
+    if (len > SHORT_REQUEST_BYTES && ops->has_space != NULL && waited_ms(call) < WAIT_MS &&
+        !ops->has_space(call->loop->backend, len + GROWTH_BYTES + GB_GRPC_LOCKED_BYTES)) {
+        return GB_GRPC_AWAITS_BACKEND;
+    }
+    size_t bytes = call->reservation.wanted_bytes;
+    return bytes <= GB_GRPC_CALL_BYTES || try_reserve(call, bytes) ? GB_GRPC_ADMITTED
+                                                                   : GB_GRPC_AWAITS_POOL;
 }
 
-/* Only the first call in a queue polls. */
+/* A call gives up early if only other connections can help it, or if it delays a renewal. */
+static bool has_waited_enough(const struct gb_grpc_call *call)
+{
+    bool is_early = held_bytes(call, call->reservation.wanted_bytes) == 0 ||
+                    call->session->reservations.waiting_count[GB_GRPC_RENEWS] > 0;
+    int64_t limit_ms = is_early ? WAIT_MS : call->loop->limits->set.request_ms;
+    return limit_ms > 0 && waited_ms(call) >= limit_ms;
+}
+
+/* Only the first call in a queue polls. Older ones ask the backend more often, and so tend to go
+ * first. */
 static void poll_later(struct gb_grpc_reservations *all)
 {
     struct gb_grpc_call *first = TAILQ_FIRST(&all->waiting);
     if (first != NULL && first->tick_ms == INT64_MAX) {
-        gb_grpc_tick_in(first, POLL_MS);
+        int64_t left_ms = WAIT_MS - waited_ms(first);
+        bool asks_backend = first->reservation.state == GB_GRPC_AWAITS_BACKEND && left_ms > 0;
+        gb_grpc_tick_in(first, asks_backend ? 1 + left_ms / 500 : POLL_MS);
     }
 }
 
@@ -124,72 +201,115 @@ static void on_poll(struct gb_grpc_call *first)
     gb_grpc_reserve_admit(first->session);
 }
 
-/* Waiting calls keep their requests, which must not fill the memory that they all wait for. */
-static void wait_or_refuse(struct gb_grpc_call *call, size_t bytes)
+static void enqueue(struct gb_grpc_call *call)
 {
     struct gb_grpc_reservations *all = &call->session->reservations;
-    struct gb_limits *limits = call->loop->limits;
-    if (limits->waiting_request_bytes + call->input->len > gb_limits_budget(limits) / 2) {
-        gb_grpc_finish_no_memory(call);
-        return;
-    }
     gb_metrics_add(call->loop->metrics, GB_METRICS_waits_bytes, 1);
-    limits->waiting_request_bytes += call->input->len;
-    all->waiting_writes += call->effect == GB_GRPC_WRITES;
-    call->reservation.wanted_bytes = bytes;
+    all->waiting_count[call->effect]++;
+    call->reservation.state = GB_GRPC_AWAITS_BACKEND;
     call->on_tick = on_poll;
     TAILQ_INSERT_TAIL(&all->waiting, call, reservation.link);
-    poll_later(all);
 }
 
 void gb_grpc_reserve_end_wait(struct gb_grpc_call *call)
 {
     struct gb_grpc_reservations *all = &call->session->reservations;
+    if (call->reservation.state == GB_GRPC_AWAITS_POOL) {
+        call->loop->limits->waiting_request_bytes -= call->input->len;
+    }
     if (gb_grpc_reserve_is_waiting(call)) {
         TAILQ_REMOVE(&all->waiting, call, reservation.link);
-        call->loop->limits->waiting_request_bytes -= call->input->len;
-        all->waiting_writes -= call->effect == GB_GRPC_WRITES;
-        call->reservation.wanted_bytes = 0;
+        all->waiting_count[call->effect]--;
+        call->reservation.state = GB_GRPC_NEW;
         call->on_tick = NULL;
         call->tick_ms = INT64_MAX;
         poll_later(all);
     }
 }
 
+static void refuse(struct gb_grpc_call *call)
+{
+    gb_grpc_reserve_end_wait(call);
+    gb_grpc_finish_no_memory(call);
+}
+
+/* Makes a queued call wait for the pool, or refuses it. Such calls keep their requests, which must
+ * not fill the memory that they all wait for. */
+static void await_pool(struct gb_grpc_call *call)
+{
+    struct gb_limits *limits = call->loop->limits;
+    if (call->reservation.state == GB_GRPC_AWAITS_POOL) {
+        return;
+    }
+    if (limits->waiting_request_bytes + call->input->len > gb_limits_budget(limits) / 2) {
+        refuse(call);
+    } else {
+        limits->waiting_request_bytes += call->input->len;
+        call->reservation.state = GB_GRPC_AWAITS_POOL;
+    }
+}
+
+static enum gb_grpc_admission try_resume(struct gb_grpc_call *call)
+{
+    size_t len = call->input->len;
+    gb_grpc_begin_decoding(call->loop, len);
+    enum gb_grpc_admission state = try_admit(call);
+    if (state == GB_GRPC_ADMITTED) {
+        gb_grpc_reserve_end_wait(call);
+        call->reservation.state = state;
+        gb_grpc_input_handle_locked(call);
+    }
+    gb_grpc_end_decoding(call->loop, len);
+    return state;
+}
+
 void gb_grpc_reserve_admit(struct gb_grpc_session *session)
 {
     struct gb_grpc_reservations *all = &session->reservations;
-    for (struct gb_grpc_call *call = NULL; (call = TAILQ_FIRST(&all->waiting)) != NULL;) {
-        if (try_reserve(call, call->reservation.wanted_bytes)) {
-            gb_grpc_reserve_end_wait(call);
-            gb_grpc_input_end(call);
-        } else if (has_waited_enough(call)) {
-            gb_grpc_reserve_end_wait(call);
-            gb_grpc_finish_no_memory(call);
-        } else {
+    struct gb_grpc_call *call = NULL;
+    enum gb_grpc_admission state = GB_GRPC_ADMITTED;
+    while ((call = TAILQ_FIRST(&all->waiting)) != NULL) {
+        state = try_resume(call);
+        if (state == GB_GRPC_AWAITS_POOL && has_waited_enough(call)) {
+            refuse(call);
+        } else if (state != GB_GRPC_ADMITTED) {
             break;
         }
+    }
+    for (struct gb_grpc_call *next = NULL; call != NULL && state == GB_GRPC_AWAITS_POOL;
+         call = next) {
+        next = TAILQ_NEXT(call, reservation.link);
+        await_pool(call);
     }
     poll_later(all);
 }
 
-bool gb_grpc_reserve_response(struct gb_grpc_call *call, const struct gb_kv_request *request)
+bool gb_grpc_reserve_response(struct gb_grpc_call *call, const struct gb_kv_request *request,
+                              size_t kept_bytes)
 {
-    const struct gb_grpc_reservations *all = &call->session->reservations;
-    if (call->reservation.bytes > 0) {
+    struct gb_grpc_reservations *all = &call->session->reservations;
+    if (call->reservation.state == GB_GRPC_ADMITTED) {
         return true;
     }
-    size_t bytes = needed_bytes(call, request);
-    call->effect = gb_kv_is_read_only(request) ? GB_GRPC_ONLY_READS : GB_GRPC_WRITES;
+    size_t bytes = response_bytes(call, request);
+    call->reservation.wanted_bytes = GB_GRPC_SHORT_BYTES + bytes - gb_min(bytes, kept_bytes);
     call->reservation.since_ms = call->loop->now_ms;
-    bool overtakes = length_of(bytes) == GB_GRPC_SHORT &&
-                     (call->effect == GB_GRPC_ONLY_READS || all->waiting_writes == 0);
-    bool runs = (overtakes || TAILQ_EMPTY(&all->waiting)) &&
-                (bytes <= GB_GRPC_CALL_BYTES || try_reserve(call, bytes));
-    if (!runs) {
-        wait_or_refuse(call, bytes);
+    unsigned writes = all->waiting_count[GB_GRPC_WRITES] + all->waiting_count[GB_GRPC_RENEWS];
+    bool overtakes = length_of(call->reservation.wanted_bytes) == GB_GRPC_SHORT &&
+                     (call->effect == GB_GRPC_ONLY_READS || writes == 0);
+    const struct gb_grpc_call *first = TAILQ_FIRST(&all->waiting);
+    enum gb_grpc_admission state =
+        overtakes || first == NULL ? try_admit(call) : first->reservation.state;
+    if (state == GB_GRPC_ADMITTED) {
+        call->reservation.state = state;
+        return true;
     }
-    return runs;
+    enqueue(call);
+    if (state == GB_GRPC_AWAITS_POOL) {
+        await_pool(call);
+    }
+    poll_later(all);
+    return false;
 }
 
 /* ---- at the response ------------------------------------------------------------------------ */
@@ -203,7 +323,7 @@ static bool take_excess(struct gb_grpc_call *call, size_t bytes)
     if (bytes <= GB_GRPC_CALL_BYTES || !holds_share(call, bytes)) {
         return gb_grpc_call_take_bytes(call, bytes);
     }
-    return take_with_margin(call->loop, bytes, 0);
+    return gb_grpc_take_for_message(call->loop, bytes, base_margin(call->loop));
 }
 
 bool gb_grpc_reserve_extend(struct gb_grpc_call *call, size_t bytes)

@@ -211,7 +211,6 @@ bool gb_grpc_try_submit(struct gb_grpc_call *call, const Goblin__Proto__RequestH
     request->slot = call->slot;
     request->serial = call->serial;
     call->transaction.arg = call;
-    call->effect = reads ? GB_GRPC_ONLY_READS : GB_GRPC_WRITES;
     int rc = gb_grpc_backend(call)->transact(call->loop, &call->transaction);
     if (rc == GB_PENDING) {
         gb_grpc_hold(call);

@@ -20,7 +20,8 @@
 #define GB_GRPC_HEADERS_MAX  16384u /* size of a request's headers, as HTTP/2 counts it */
 /* HTTP/2's initial stream window: a client may send this much before its request has a buffer. */
 #define GB_GRPC_WINDOW_BYTES 65535u
-#define GB_GRPC_COPIED_BYTES 512u /* a longer payload may be written in place */
+#define GB_GRPC_LOCKED_BYTES (256u << 10) /* one loop at a time decodes a message this long */
+#define GB_GRPC_COPIED_BYTES 512u         /* a longer payload may be written in place */
 
 /* The gRPC state of one event loop. */
 struct gb_grpc_loop {
@@ -60,11 +61,11 @@ struct gb_grpc_payload {
 
 enum gb_grpc_length { GB_GRPC_SHORT, GB_GRPC_LONG, GB_GRPC_LENGTHS };
 
-/* The memory that a connection's unary responses hold, and the calls that wait for theirs. */
+/* The memory that a connection's unary responses hold, and the calls that wait to run. */
 struct gb_grpc_reservations {
     size_t bytes[GB_GRPC_LENGTHS];
     TAILQ_HEAD(, gb_grpc_call) waiting;
-    unsigned waiting_writes;
+    unsigned waiting_count[GB_GRPC_EFFECTS];
 };
 
 struct gb_grpc_session {
@@ -122,6 +123,9 @@ void gb_grpc_headers_end(struct gb_grpc_call *call);
 void gb_grpc_input_add(struct gb_grpc_call *call, const unsigned char *data, size_t len);
 /* Handles the end of the client's side of the stream, which dispatches a unary request. */
 void gb_grpc_input_end(struct gb_grpc_call *call);
+/* Decodes a complete message, calls the method's handler, and prepares for the next message. Call
+ * it after gb_grpc_begin_decoding. */
+void gb_grpc_input_handle_locked(struct gb_grpc_call *call);
 /* Frees the input buffer, and ends any wait for the budget. */
 void gb_grpc_input_drop(struct gb_grpc_call *call);
 
@@ -145,7 +149,8 @@ void gb_grpc_output_end_payload(struct gb_grpc_session *session);
 
 static inline bool gb_grpc_reserve_is_waiting(const struct gb_grpc_call *call)
 {
-    return call->reservation.wanted_bytes > 0;
+    return call->reservation.state == GB_GRPC_AWAITS_BACKEND ||
+           call->reservation.state == GB_GRPC_AWAITS_POOL;
 }
 
 /* Runs the waiting calls that fit now. Must not be called from a handler. */
@@ -156,8 +161,9 @@ bool gb_grpc_reserve_extend(struct gb_grpc_call *call, size_t bytes);
 /* Returns the reservation of a call that is being freed. */
 void gb_grpc_reserve_release(struct gb_grpc_call *call);
 
-/* Takes memory for a message, and closes idle connections if they leave too little for it. */
-bool gb_grpc_take_for_message(struct gb_loop *loop, size_t bytes);
+/* Takes memory for a message if `margin_bytes` remain. Closes idle connections if they leave too
+ * little for it. */
+bool gb_grpc_take_for_message(struct gb_loop *loop, size_t bytes, uint64_t margin_bytes);
 /* Takes memory from the last eighth of the pool. Only a message that is no larger than a call may
  * use the listeners' reserves. */
 bool gb_grpc_take_reserve(struct gb_loop *loop, size_t bytes);

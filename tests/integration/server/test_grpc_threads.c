@@ -7,11 +7,16 @@
 #include <nghttp2/nghttp2.h>
 
 #include "base/bits.h"
+#include "base/macros.h"
 #include "lib/kvmock.h"
+#include "server/conn/conn.h"
+#include "server/http/http.h"
 #include "server/server_internal.h"
 
 #define GET   "/goblin.proto.KVStore/Get"
 #define PUT   "/goblin.proto.KVStore/Put"
+#define MANY  "/goblin.proto.KVStore/Transaction"
+#define RENEW "/goblin.v1.Coordination/Renew"
 #define WATCH "/goblin.proto.KVStore/Watch"
 
 enum { WINDOW_UPDATE = 8, PING = 6, REFUSED_STREAM = 7, CANCEL = 8 };
@@ -331,6 +336,181 @@ static void drain__ends_watches_and_answers_calls_that_have_begun(void **state)
     (void)close(fd);
 }
 
+static void crowd__evicts_no_new_connection_from_another_reserve(void **state)
+{
+    struct gb_serve *serve = *state;
+    static const struct gb_http_options http;
+    int crowd[80];
+    serve->options.listen[1] = (struct gb_server_listen){
+        .protocol = &gb_http_protocol, .options = &http, .address = "127.0.0.1:0"};
+    serve->options.listen_count = 2;
+    serve->options.limits.connections = 64;
+    int fd = start(serve);
+    start_watch(fd, 1);
+    int reserved = gb_client_open_at(gb_server_listener(serve->server, 1)->address);
+    gb_await(gb_serve_gauges(serve).connections == 2);
+    gb_serve_advance(serve, 2000);
+    for (size_t i = 0; i < GB_ARRAY_LEN(crowd); i++) {
+        crowd[i] = gb_client_open(serve);
+        assert_true(gb_h2_greet(crowd[i]));
+        if (i == 0) {
+            expect_served(crowd[i], 1);
+        }
+    }
+    /* The first of the crowd has had its call. It is evicted after any older connection. */
+    gb_await(gb_serve_ended(serve, GB_CONN_END_evicted) > 0);
+    gb_client_say(reserved, "GET /healthz HTTP/1.1\r\nHost: goblin\r\n\r\n");
+    gb_client_expect(reserved, "HTTP/1.1 200");
+    for (size_t i = 0; i < GB_ARRAY_LEN(crowd); i++) {
+        (void)close(crowd[i]);
+    }
+    (void)close(reserved);
+    (void)close(fd);
+}
+
+/* ---- calls that wait ------------------------------------------------------------------------ */
+
+/* Requests without their prefix, and entries of a transaction. A long put needs LONG_BYTES more. */
+#define LONG_BYTES       15000u
+#define ONLY_K           "\x12\x03\x0a\x01k"
+#define RENEW_K          "\x12\x05\x0a\x01k\x18\x09"
+#define LONG_PUT_P       "\x12\x9e\x75\x0a\x01p\x12\x98\x75"
+#define ENTRY_GET(key)   "\x1a\x05\x12\x03\x0a\x01" key
+#define ENTRY_LONG_PUT_P "\x1a\xa1\x75\x0a\x9e\x75\x0a\x01p\x12\x98\x75"
+
+/* Sends `head` as a request. Unless `tail` is NULL, a long value and `tail` follow. */
+static void send_call(int fd, uint32_t stream, const char *path, const char *head, const char *tail)
+{
+    unsigned char message[GB_H2_PAYLOAD_MAX] = {0};
+    int len = snprintf((char *)message + 5, sizeof(message) - 5, "%s%*s%s", head,
+                       tail != NULL ? (int)LONG_BYTES : 0, "", tail != NULL ? tail : "");
+    gb_store_le32(message + 1, __builtin_bswap32((uint32_t)len));
+    assert_true(gb_h2_begin_call(fd, stream, path));
+    send_data(fd, stream, message, 5 + (size_t)len, GB_H2_END_STREAM);
+}
+
+enum outcome { RUNS = 0, FAILS = GB_H2_END_STREAM };
+
+/* Expects the next response on a connection of open_stalled. */
+static void expect_next(int fd, uint32_t stream, enum outcome outcome)
+{
+    struct gb_h2_frame frame;
+    do {
+        assert_true(gb_h2_receive(fd, &frame));
+    } while (frame.type != GB_H2_HEADERS);
+    assert_int_equal(frame.stream, stream);
+    assert_int_equal(frame.flags & GB_H2_END_STREAM, outcome);
+}
+
+/* Returns a connection that gets only the headers of responses. */
+static int open_stalled(struct gb_serve *serve)
+{
+    static const unsigned char no_window[] = {0, 4, 0, 0, 0, 0};
+    int fd = gb_client_open(serve);
+    assert_true(gb_h2_greet(fd));
+    assert_true(gb_h2_send(fd, &(struct gb_h2_frame){GB_H2_SETTINGS, 0, 0, 6, no_window}));
+    ping(fd);
+    return fd;
+}
+
+/* Starts with a fixed pool of 1 MiB, and a value for "k". Returns a stalled connection. */
+static int start_with_value(struct gb_serve *serve, size_t len)
+{
+    static const char value[300 * GB_KIB];
+    serve->options.limits.network_bytes = GB_MIB;
+    gb_kvmock_use(serve);
+    gb_serve_start(serve);
+    assert_int_equal(goblin_put(serve->server->store, GOBLIN_LITERAL("k"),
+                                (struct goblin_slice){value, len}, NULL, NULL),
+                     GOBLIN_OK);
+    return open_stalled(serve);
+}
+
+static void writes__stay_behind_one_that_waits_for_the_backend(void **state)
+{
+    struct gb_serve *serve = *state;
+    int fd = start_with_value(serve, 1);
+    gb_kvmock_set_space(0);
+    send_call(fd, 1, PUT, LONG_PUT_P, "");
+    send_call(fd, 3, PUT, ONLY_K, NULL);
+    send_call(fd, 5, RENEW, RENEW_K, NULL);
+    send_call(fd, 7, GET, ONLY_K, NULL);
+    expect_next(fd, 7, RUNS);
+    gb_kvmock_set_space(UINT64_MAX);
+    gb_serve_advance(serve, 100);
+    for (uint32_t stream = 1; stream <= 5; stream += 2) {
+        expect_next(fd, stream, RUNS);
+    }
+    expect_memory_returned(serve, fd);
+}
+
+static void requests__may_fill_the_pool_only_while_they_wait_for_the_backend(void **state)
+{
+    struct gb_serve *serve = *state;
+    int fd = start_with_value(serve, 260 * GB_KIB);
+    send_call(fd, 1, GET, ONLY_K, NULL);
+    expect_next(fd, 1, RUNS);
+    gb_kvmock_set_space(0);
+    const uint32_t last = 3 + 2 * (GB_MIB / 2 / LONG_BYTES);
+    for (uint32_t stream = 3; stream <= last; stream += 2) {
+        send_call(fd, stream, MANY, ENTRY_LONG_PUT_P, ENTRY_GET("k"));
+    }
+    send_call(fd, last + 2, MANY, ENTRY_GET("p"), NULL);
+    expect_next(fd, last + 2, RUNS);
+    gb_kvmock_set_space(UINT64_MAX);
+    gb_serve_advance(serve, 100);
+    expect_next(fd, last, FAILS);
+    expect_memory_returned(serve, fd);
+}
+
+static void renewal__waits_behind_a_write_for_five_seconds_at_most(void **state)
+{
+    struct gb_serve *serve = *state;
+    int fd = start_with_value(serve, 300 * GB_KIB);
+    send_call(fd, 1, GET, ONLY_K, NULL);
+    expect_next(fd, 1, RUNS);
+    send_call(fd, 3, MANY, ENTRY_LONG_PUT_P, ENTRY_GET("k"));
+    send_call(fd, 5, RENEW, RENEW_K, NULL);
+    send_call(fd, 7, MANY, ENTRY_GET("p"), NULL);
+    expect_next(fd, 7, RUNS);
+    gb_serve_advance(serve, 5100);
+    expect_next(fd, 3, FAILS);
+    expect_next(fd, 5, RUNS);
+    expect_memory_returned(serve, fd);
+}
+
+static void transaction__reserves_for_the_values_that_it_puts_and_returns(void **state)
+{
+    struct gb_serve *serve = *state;
+    int fd = start_with_value(serve, 100000);
+    send_call(fd, 1, MANY, ENTRY_GET("p") ENTRY_LONG_PUT_P,
+              ENTRY_GET("p") ENTRY_GET("k") ENTRY_GET("p"));
+    expect_next(fd, 1, RUNS);
+    /* The request's own memory covers one copy of "p". */
+    assert_in_range(serve->server->limits.long_response_bytes, 100000 + LONG_BYTES,
+                    101000 + LONG_BYTES);
+    expect_memory_returned(serve, fd);
+}
+
+static void stalled_response__keeps_no_other_out_of_a_nearly_full_pool(void **state)
+{
+    struct gb_serve *serve = *state;
+    int stalled = start_with_value(serve, 100000);
+    int fd = open_stalled(serve);
+    struct gb_limits *limits = &serve->server->limits;
+    send_call(stalled, 1, GET, ONLY_K, NULL);
+    expect_next(stalled, 1, RUNS);
+    uint64_t taken = gb_limits_spare(limits, GB_LIMITS_FOR_LINE) - 150000;
+    assert_true(gb_limits_take(limits, taken));
+    send_call(fd, 1, GET, ONLY_K, NULL);
+    gb_await(gb_serve_counter(serve, GB_METRICS_waits_bytes) == 1);
+    gb_serve_advance(serve, 5100);
+    expect_next(fd, 1, RUNS);
+    gb_limits_give(limits, taken);
+    (void)close(stalled);
+    expect_memory_returned(serve, fd);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, gb_serve_setup, gb_serve_teardown)
 
 int main(void)
@@ -349,6 +529,12 @@ int main(void)
         TEST(session__pays_for_a_header_field_that_has_begun),
         TEST(session__closes_if_it_has_no_memory_to_report_an_error),
         TEST(drain__ends_watches_and_answers_calls_that_have_begun),
+        TEST(crowd__evicts_no_new_connection_from_another_reserve),
+        TEST(writes__stay_behind_one_that_waits_for_the_backend),
+        TEST(requests__may_fill_the_pool_only_while_they_wait_for_the_backend),
+        TEST(renewal__waits_behind_a_write_for_five_seconds_at_most),
+        TEST(transaction__reserves_for_the_values_that_it_puts_and_returns),
+        TEST(stalled_response__keeps_no_other_out_of_a_nearly_full_pool),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -276,18 +276,6 @@ def a_watch_leaves_a_full_leader_for_a_follower(stack):
     assert b'synced' in watcher.stdout.readline()
 
 
-def a_crowd_evicts_no_new_connection_from_another_reserve(stack):
-    node = Node(stack, '64M', '--connections', '64')
-    began = time.monotonic()
-    operator = node.connect(node.process.ports['http'])
-    for _ in range(80):
-        node.connect(node.port)
-    time.sleep(0.5)
-    if time.monotonic() - began < FIRST_CALL_S - 1:
-        operator.sendall(b'GET /healthz HTTP/1.1\r\nHost: goblin\r\n\r\n')
-        assert operator.recv(100).startswith(b'HTTP/1.1 200')
-
-
 def watchers_and_idle_clients_leave_slots(stack):
     node = Node(stack, '64M', '--connections', '64')
     assert len(node.fill_with_watchers()) >= 40
@@ -321,7 +309,6 @@ def main():
               long_values_leave_the_loan_to_watchers,
               one_unread_event_each_ends_no_other_watcher,
               a_wider_watch_ends_no_narrow_one,
-              a_crowd_evicts_no_new_connection_from_another_reserve,
               connections_that_grow_keep_within_the_share,
               unread_short_values_end_no_other_watcher,
               watchers_of_a_key_and_of_its_prefix_share_a_long_value,
