@@ -24,7 +24,7 @@ void gb_margin_tick(struct gb_cluster *cluster, int64_t now_ms)
                         status->key_bytes + TICK_BYTES;
     uint64_t unused = cluster->plan.key_bytes - gb_min(cluster->plan.key_bytes, for_keys);
     /* A larger node has planned for those copies, and its watchers need the same loan. */
-    bool is_small = cluster->plan.window_bytes < GB_KV_BYTES_MAX;
+    bool is_small = gb_layout_is_small(&cluster->plan);
     uint64_t wanted =
         is_small && now_ms < margin->needed_until_ms ? gb_min(unused, LOAN_BYTES_MAX) : 0;
     wanted = gb_align_down(wanted, STEP_BYTES);

@@ -458,6 +458,7 @@ static int create_peers(struct gb_cluster *cluster, struct goblin_error *error)
         .is_only_copy = cluster->presence_fd >= 0,
         .cluster_id = cluster->status.cluster_id,
         .id = cluster->status.id,
+        .spill_dir = gb_layout_is_small(&cluster->plan) ? cluster->options.dir : NULL,
         .arg = cluster,
         .fill_greeting = fill_greeting,
         .on_dial_result = on_dial_result,

@@ -5,9 +5,10 @@
  * may forward a long call to it. It cannot stop reading a link, because the acknowledgements that
  * would free its memory follow in the same stream.
  *
- * Method: Links share equal long bodies. While one link buffers a long forwarded call, the others
- * *cut* theirs: they verify the frame but keep only its header, so that the node can ask for it
- * again. A link whose sender has stopped loses its place to the next.
+ * Method: Links share equal long bodies, or on a small node *spill* them to a file. While one link
+ * buffers a long forwarded call, the others *cut* theirs: they verify the frame but keep only its
+ * header, so that the node can ask for it again. A link whose sender has stopped loses its place to
+ * the next.
  *
  * Invariants: Only a frame with the right checksum is delivered, whether whole or cut.
  */
@@ -37,6 +38,8 @@
 #define PRIORITIES   "NORMAL:-VERS-ALL:+VERS-TLS1.3"
 
 #define SHARED_MIN_BYTES    (384 * GB_KIB)
+#define SPILLED_MIN_BYTES   GB_MIB
+#define UNSPILL_BYTES       (128 * GB_KIB)
 #define CUT_MIN_BYTES       (640 * GB_KIB) /* more than a part of a long value */
 #define KEPT_BYTES          (FRAME_HEADER + GB_MESSAGE_HEADER) /* of a frame that is cut */
 #define KERNEL_UNSENT_BYTES (512 << 10)
@@ -183,6 +186,7 @@ static void end_frame(struct gb_link *link)
 void gb_link_close(struct gb_link *link)
 {
     release_body(link);
+    gb_spill_clear(&link->spill);
     end_frame(link);
     if (link->session != NULL) {
         gnutls_deinit(link->session);
@@ -460,29 +464,71 @@ static struct gb_link_body *acquire_body(struct gb_link_group *group, struct gob
     return body;
 }
 
+/* Returns the checksum of a payload in two parts. Breaks the link if there is no memory. */
+static uint64_t checksum_of(struct gb_link *link, struct goblin_slice header,
+                            struct goblin_slice body)
+{
+    XXH3_state_t *state = XXH3_createState();
+    if (state == NULL) {
+        link->broken = true;
+        return 0;
+    }
+    (void)XXH3_64bits_reset(state);
+    (void)XXH3_64bits_update(state, header.data, header.len);
+    (void)XXH3_64bits_update(state, body.data, body.len);
+    uint64_t checksum = XXH3_64bits_digest(state);
+    (void)XXH3_freeState(state);
+    return checksum;
+}
+
 /* Queues the body of a frame as a shared one. Returns the frame's checksum. */
 static uint64_t queue_shared(struct gb_link *link, struct goblin_slice header,
                              struct goblin_slice body)
 {
-    XXH3_state_t *state = XXH3_createState();
-    uint64_t checksum = 0;
-    link->shared.body = state != NULL ? acquire_body(link->group, body) : NULL;
+    link->shared.body = acquire_body(link->group, body);
     link->broken |= link->shared.body == NULL;
     if (link->shared.body != NULL) {
         link->shared.before_bytes = link->out.len - link->out_at;
         link->shared.left_bytes = body.len;
-        (void)XXH3_64bits_reset(state);
-        (void)XXH3_64bits_update(state, header.data, header.len);
-        (void)XXH3_64bits_update(state, body.data, body.len);
-        checksum = XXH3_64bits_digest(state);
     }
-    (void)XXH3_freeState(state);
-    return checksum;
+    return checksum_of(link, header, body);
+}
+
+/* Moves spilled bytes to the output buffer. */
+static void unspill(struct gb_link *link, size_t max_len)
+{
+    int rc = link->spill.len > 0 ? gb_spill_take(&link->spill, &link->out, max_len) : 0;
+    if (rc < 0) {
+        link->broken = true;
+        link->error = -rc;
+    }
+}
+
+/* Queues a frame in the spill if it is long or must follow one there. If that fails, as on a full
+ * disk, all output returns to memory. */
+static bool try_spill(struct gb_link *link, struct goblin_slice header, struct goblin_slice body)
+{
+    const char *dir = link->group->spill_dir;
+    if (dir == NULL || (body.len < SPILLED_MIN_BYTES && link->spill.len == 0)) {
+        return false;
+    }
+    unsigned char start[FRAME_HEADER];
+    gb_store_le32(start, (uint32_t)(header.len + body.len));
+    gb_store_le64(start + 4, checksum_of(link, header, body));
+    const struct goblin_slice parts[] = {{start, sizeof(start)}, header, body};
+    if (gb_spill_append(&link->spill, dir, parts, GB_ARRAY_LEN(parts)) == 0) {
+        return true;
+    }
+    unspill(link, SIZE_MAX);
+    return false;
 }
 
 void gb_link_queue(struct gb_link *link, struct goblin_slice header, struct goblin_slice body)
 {
     GB_DEV_ASSERT(link->fd >= 0);
+    if (try_spill(link, header, body)) {
+        return;
+    }
     size_t start = link->out.len;
     size_t len = header.len + body.len;
     bool shares = body.len >= SHARED_MIN_BYTES && link->shared.body == NULL;
@@ -508,8 +554,9 @@ static struct goblin_slice next_output(const struct gb_link *link)
         return (struct goblin_slice){body->bytes + body->len - link->shared.left_bytes,
                                      link->shared.left_bytes};
     }
-    return (struct goblin_slice){link->out.data + link->out_at,
-                                 body != NULL ? link->shared.before_bytes : gb_link_unsent(link)};
+    return (struct goblin_slice){link->out.data + link->out_at, body != NULL
+                                                                    ? link->shared.before_bytes
+                                                                    : link->out.len - link->out_at};
 }
 
 static void consume_output(struct gb_link *link, size_t len)
@@ -529,6 +576,11 @@ void gb_link_flush(struct gb_link *link)
 {
     size_t transferred = 1;
     while (transferred > 0 && advance_handshake(link) && gb_link_unsent(link) > 0) {
+        if (gb_link_unsent(link) == link->spill.len) {
+            compact_buffer(&link->out, &link->out_at);
+            unspill(link, UNSPILL_BYTES);
+            continue;
+        }
         const struct goblin_slice next = next_output(link);
         if (link->session == NULL) {
             transferred = check_io_result(link, send(link->fd, next.data, next.len, MSG_NOSIGNAL));

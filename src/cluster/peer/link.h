@@ -14,6 +14,9 @@
 #include <goblin/error.h>
 
 #include "base/codec.h"
+#include "cluster/peer/spill.h"
+
+#define GB_LINK_BULK_BYTES (512u << 10) /* unsent bytes at which bulk data pauses */
 
 /* Reference-counted TLS credentials: this node's certificate and key, and the authority that must
  * have signed the certificates of peers. */
@@ -38,6 +41,7 @@ struct gb_link_expiry gb_link_expiry(const struct gb_link_identity *identity);
 
 /* The links of one node. Through it they limit the memory of long frames, however many they are. */
 struct gb_link_group {
+    const char *spill_dir;     /* for long output; NULL: it stays in memory */
     struct gb_link_body *body; /* the long body that was queued last, while any link has it */
     struct gb_link *receiver;  /* the link that is buffering a long forwarded call, or NULL */
     size_t receiver_bytes;     /* how much it had when another link last wanted its place */
@@ -74,6 +78,7 @@ struct gb_link {
         size_t before_bytes;
         size_t left_bytes;
     } shared;
+    struct gb_spill spill; /* follows `out` and `shared` */
 };
 
 /* Opens a link over a non-blocking socket, which may still be connecting. For an outgoing
@@ -106,7 +111,13 @@ static inline size_t gb_link_progress(const struct gb_link *link)
 
 static inline size_t gb_link_unsent(const struct gb_link *link)
 {
-    return link->out.len - link->out_at + link->shared.left_bytes;
+    return link->out.len - link->out_at + link->shared.left_bytes + link->spill.len;
+}
+
+/* Returns whether bulk data must wait. A spill's file shrinks only when it is empty. */
+static inline bool gb_link_is_congested(const struct gb_link *link)
+{
+    return gb_link_unsent(link) >= GB_LINK_BULK_BYTES || link->spill.len > 0;
 }
 
 #endif

@@ -16,11 +16,10 @@
 #include "cluster/peer/link.h"
 #include "cluster/peer/warning.h"
 
-#define BULK_LIMIT_BYTES (512 * GB_KIB) /* unsent bytes at which bulk data pauses */
-#define UNSENT_MAX       (8 * GB_MIB)   /* unsent bytes at which every message is dropped */
+#define UNSENT_MAX     (8 * GB_MIB) /* unsent bytes at which every message is dropped */
 /* Election timeouts without a TCP ACK, or without a greeting, until a connection is closed. */
-#define DEAD_ELECTIONS   3
-#define LINE_BYTES       1024u
+#define DEAD_ELECTIONS 3
+#define LINE_BYTES     1024u
 
 #define ELECTION_MS_MIN     100u
 #define ELECTION_MS_DEFAULT 1000u
@@ -561,6 +560,7 @@ int gb_peers_create(struct gb_peers **out, const struct gb_peers_options *option
         return gb_explain_fail(error, -ENOMEM, "%s", goblin_strerror(-ENOMEM));
     }
     peers->options = *options;
+    peers->group.spill_dir = options->spill_dir;
     peers->listen_fd = -1;
     for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
         peers->connections[i].link.fd = -1;
@@ -710,9 +710,9 @@ bool gb_peers_flush(struct gb_peers *peers)
         if (link->fd < 0) {
             continue;
         }
-        bool full = gb_link_unsent(link) >= BULK_LIMIT_BYTES;
+        bool full = gb_link_is_congested(link);
         gb_link_flush(link);
-        has_space_again |= full && gb_link_unsent(link) < BULK_LIMIT_BYTES;
+        has_space_again |= full && !gb_link_is_congested(link);
         if (link->broken || link->why != NULL) {
             report_broken(peers, &peers->connections[i]);
             gb_link_close(link);
@@ -787,7 +787,7 @@ bool gb_peers_is_dialled_by_any(const struct gb_peers *peers)
 bool gb_peers_can_send(struct gb_peers *peers, uint64_t to)
 {
     const struct gb_link *link = find_link(peers, to);
-    return link != NULL && gb_link_unsent(link) < BULK_LIMIT_BYTES;
+    return link != NULL && !gb_link_is_congested(link);
 }
 
 void gb_peers_send(struct gb_peers *peers, uint64_t to, struct goblin_slice header,

@@ -38,6 +38,7 @@ struct gb_peers_options {
     bool is_only_copy;
     uint64_t cluster_id; /* 0: every peer is refused after its greeting */
     uint64_t id;
+    const char *spill_dir; /* as in gb_link_group */
     void *arg;
     /* Fills in this side's greeting, except for the fields taken from `settings`. */
     void (*fill_greeting)(void *arg, struct gb_greeting *greeting);

@@ -72,4 +72,10 @@ struct gb_quota gb_layout_offered_quota(const struct gb_layout_plan *plan);
 /* Writes the text of the size file to `fd` and syncs it. Returns 0 or a negative errno. */
 int gb_layout_write(const struct gb_layout_plan *plan, int fd);
 
+/* Returns whether the plan lacks the memory for the copies of the longest values. */
+static inline bool gb_layout_is_small(const struct gb_layout_plan *plan)
+{
+    return plan->window_bytes < GB_KV_BYTES_MAX;
+}
+
 #endif

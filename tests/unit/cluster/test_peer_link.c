@@ -1,9 +1,11 @@
 /* Long frames between nodes: bodies that links share, and forwarded calls that they cut. */
 #include <setjmp.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 
 #include <cmocka.h>
@@ -23,6 +25,7 @@ static unsigned char body[BODY_BYTES];
 static int open_links(void **state)
 {
     (void)state;
+    groups[0].spill_dir = NULL;
     for (size_t i = 0; i < BODY_BYTES; i++) {
         body[i] = (unsigned char)(i % 251);
     }
@@ -89,6 +92,43 @@ static void link__shares_a_long_body_and_keeps_the_order(void **state)
     }
 }
 
+/* Sends long and short frames, with files of at most `file_bytes`. Returns the memory they took. */
+static size_t send_with_spill(const char *dir, rlim_t file_bytes)
+{
+    const size_t lens[] = {5, BODY_BYTES, 0, BODY_BYTES - 1, 7};
+    struct rlimit limit;
+    groups[0].spill_dir = dir;
+    (void)signal(SIGXFSZ, SIG_IGN);
+    assert_int_equal(getrlimit(RLIMIT_FSIZE, &limit), 0);
+    assert_int_equal(setrlimit(RLIMIT_FSIZE, &(struct rlimit){file_bytes, limit.rlim_max}), 0);
+    for (unsigned i = 0; i < 5; i++) {
+        queue(0, GB_MESSAGE_APPEND, lens[i]);
+        gb_link_flush(&senders[0]);
+    }
+    assert_int_equal(setrlimit(RLIMIT_FSIZE, &limit), 0);
+    size_t bytes = senders[0].out.capacity + senders[0].shared.left_bytes;
+    for (unsigned i = 0; i < 5; i++) {
+        assert_int_equal(receive(0), GB_MESSAGE_HEADER + lens[i]);
+    }
+    assert_false(gb_link_is_congested(&senders[0]));
+    return bytes;
+}
+
+static void link__spills_long_frames_and_keeps_the_order(void **state)
+{
+    (void)state;
+    assert_true(send_with_spill("/tmp", (rlim_t)3 * BODY_BYTES) < BODY_BYTES / 8);
+}
+
+static void link__uses_memory_if_it_cannot_spill(void **state)
+{
+    (void)state;
+    assert_true(send_with_spill("", BODY_BYTES) > BODY_BYTES);
+    for (rlim_t halves = 0; halves < 4; halves++) {
+        assert_true(send_with_spill("/tmp", halves * BODY_BYTES / 2) > BODY_BYTES);
+    }
+}
+
 static void link__cuts_a_second_forwarded_call_and_then_a_stalled_one(void **state)
 {
     (void)state;
@@ -123,6 +163,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(link__shares_a_long_body_and_keeps_the_order),
+        TEST(link__spills_long_frames_and_keeps_the_order),
+        TEST(link__uses_memory_if_it_cannot_spill),
         TEST(link__cuts_a_second_forwarded_call_and_then_a_stalled_one),
         TEST(link__verifies_a_frame_that_it_cuts),
     };
