@@ -90,7 +90,7 @@ struct gb_grpc_reservation {
     /* A kept request that is destroyed right after the response is encoded, or NULL. The response
      * may take over its charge. */
     struct gb_grpc_buffer *request;
-    size_t wanted_bytes;
+    size_t wanted_bytes; /* 0: the request has not been decoded */
     enum gb_grpc_admission state;
     int64_t since_ms;
     TAILQ_ENTRY(gb_grpc_call) link;

@@ -203,7 +203,7 @@ static bool inflate_input(struct gb_grpc_call *call)
 
 void gb_grpc_input_handle_locked(struct gb_grpc_call *call)
 {
-    if (is_compressed(call) && !inflate_input(call)) {
+    if ((is_compressed(call) && !inflate_input(call)) || !gb_grpc_reserve_may_decode(call)) {
         return;
     }
     struct gb_rpc_arena arena;

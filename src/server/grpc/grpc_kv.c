@@ -219,6 +219,9 @@ static void submit_request(struct gb_grpc_call *call, enum kind kind,
     if (!gb_grpc_reserve_response(call, request, keeps_request ? call->input->len : 0)) {
         return;
     }
+    if (!keeps_request) { /* free it before the backend makes its copy */
+        gb_grpc_buffer_destroy(call->loop, gb_grpc_keep_request(call));
+    }
     call->tag = kind;
     call->transaction = (struct gb_transaction){.request = *request, .done = on_transaction_done};
     if (gb_grpc_submit(call, header) && keeps_request) {

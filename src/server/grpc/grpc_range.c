@@ -89,6 +89,7 @@ static void handle_range(struct gb_grpc_call *call, const void *arg, struct gb_r
     };
     call->transaction = (struct gb_transaction){
         .request = {.range = &range, .allow_stale = message->allow_stale}, .done = range_done};
+    call->effect = GB_GRPC_ONLY_READS;
     if (gb_grpc_reserve_response(call, &call->transaction.request, 0)) {
         (void)gb_grpc_submit(call, message->header);
     }

@@ -87,7 +87,7 @@ static int compare_ops(const void *left, const void *right)
     return order != 0 ? order : (a > b) - (a < b);
 }
 
-/* Returns the most that the values in the response can take. A put may be skipped, so a read
+/* Returns the maximum size of the values in the response. A put may be skipped, so a read
  * returns the stored value or that of any earlier put. */
 static uint64_t value_bytes(const struct gb_grpc_call *call, const struct gb_kv_request *request)
 {
@@ -159,15 +159,20 @@ static bool try_reserve(struct gb_grpc_call *call, size_t bytes)
     return taken;
 }
 
-/* Returns GB_GRPC_ADMITTED, or the reason to wait. After WAIT_MS, a full backend refuses the call
- * itself. The caller has begun decoding, so another loop can add only a shorter request
- * meanwhile. */
-static enum gb_grpc_admission try_admit(struct gb_grpc_call *call)
+/* After WAIT_MS, a full backend refuses the call itself. The caller has begun decoding, so another
+ * loop can add only a shorter request meanwhile. */
+static bool awaits_backend(const struct gb_grpc_call *call)
 {
     const struct gb_replicated_ops *ops = gb_grpc_backend(call);
     size_t len = call->input->len;
-    if (len > SHORT_REQUEST_BYTES && ops->has_space != NULL && waited_ms(call) < WAIT_MS &&
-        !ops->has_space(call->loop->backend, len + GROWTH_BYTES + GB_GRPC_LOCKED_BYTES)) {
+    return len > SHORT_REQUEST_BYTES && ops->has_space != NULL && waited_ms(call) < WAIT_MS &&
+           !ops->has_space(call->loop->backend, len + GROWTH_BYTES + GB_GRPC_LOCKED_BYTES);
+}
+
+/* Returns GB_GRPC_ADMITTED, or the reason to wait. */
+static enum gb_grpc_admission try_admit(struct gb_grpc_call *call)
+{
+    if (awaits_backend(call)) {
         return GB_GRPC_AWAITS_BACKEND;
     }
     size_t bytes = call->reservation.wanted_bytes;
@@ -206,9 +211,13 @@ static void enqueue(struct gb_grpc_call *call)
     struct gb_grpc_reservations *all = &call->session->reservations;
     gb_metrics_add(call->loop->metrics, GB_METRICS_waits_bytes, 1);
     all->waiting_count[call->effect]++;
+    if (call->reservation.state == GB_GRPC_ADMITTED) { /* it has left only to be decoded */
+        TAILQ_INSERT_HEAD(&all->waiting, call, reservation.link);
+    } else {
+        TAILQ_INSERT_TAIL(&all->waiting, call, reservation.link);
+    }
     call->reservation.state = GB_GRPC_AWAITS_BACKEND;
     call->on_tick = on_poll;
-    TAILQ_INSERT_TAIL(&all->waiting, call, reservation.link);
 }
 
 void gb_grpc_reserve_end_wait(struct gb_grpc_call *call)
@@ -284,22 +293,37 @@ void gb_grpc_reserve_admit(struct gb_grpc_session *session)
     poll_later(all);
 }
 
+bool gb_grpc_reserve_may_decode(struct gb_grpc_call *call)
+{
+    if (call->method->streams || call->reservation.state == GB_GRPC_ADMITTED) {
+        return true;
+    }
+    call->reservation.since_ms = call->loop->now_ms;
+    if (!awaits_backend(call)) {
+        return true;
+    }
+    call->effect = GB_GRPC_WRITES; /* until its handler knows */
+    enqueue(call);
+    poll_later(&call->session->reservations);
+    return false;
+}
+
 bool gb_grpc_reserve_response(struct gb_grpc_call *call, const struct gb_kv_request *request,
                               size_t kept_bytes)
 {
     struct gb_grpc_reservations *all = &call->session->reservations;
-    if (call->reservation.state == GB_GRPC_ADMITTED) {
+    bool has_turn = call->reservation.state == GB_GRPC_ADMITTED;
+    if (has_turn && call->reservation.wanted_bytes > 0) {
         return true;
     }
     size_t bytes = response_bytes(call, request);
     call->reservation.wanted_bytes = GB_GRPC_SHORT_BYTES + bytes - gb_min(bytes, kept_bytes);
-    call->reservation.since_ms = call->loop->now_ms;
     unsigned writes = all->waiting_count[GB_GRPC_WRITES] + all->waiting_count[GB_GRPC_RENEWS];
     bool overtakes = length_of(call->reservation.wanted_bytes) == GB_GRPC_SHORT &&
                      (call->effect == GB_GRPC_ONLY_READS || writes == 0);
     const struct gb_grpc_call *first = TAILQ_FIRST(&all->waiting);
     enum gb_grpc_admission state =
-        overtakes || first == NULL ? try_admit(call) : first->reservation.state;
+        has_turn || overtakes || first == NULL ? try_admit(call) : first->reservation.state;
     if (state == GB_GRPC_ADMITTED) {
         call->reservation.state = state;
         return true;

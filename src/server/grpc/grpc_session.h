@@ -153,6 +153,8 @@ static inline bool gb_grpc_reserve_is_waiting(const struct gb_grpc_call *call)
            call->reservation.state == GB_GRPC_AWAITS_POOL;
 }
 
+/* Returns false if it has queued the call, because the backend has no space for its request. */
+bool gb_grpc_reserve_may_decode(struct gb_grpc_call *call);
 /* Runs the waiting calls that fit now. Must not be called from a handler. */
 void gb_grpc_reserve_admit(struct gb_grpc_session *session);
 void gb_grpc_reserve_end_wait(struct gb_grpc_call *call);
