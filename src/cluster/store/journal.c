@@ -450,9 +450,12 @@ int gb_journal_read(struct gb_journal *journal, uint64_t index, struct gb_messag
 }
 
 /* Evicts the oldest payloads until that of the last entry fits the cache, or is alone in it. Then
- * caches it if memory allows. */
+ * caches it if memory allows. A payload far above the limit is read again for each use instead. */
 static void cache_last_entry(struct gb_journal *journal, struct goblin_slice payload)
 {
+    if (payload.len > gb_max(2 * journal->cache_limit_bytes, GB_MIB)) {
+        return;
+    }
     journal->cached_from = gb_max(gb_min(journal->cached_from, journal->last), journal->first);
     while (journal->cached_bytes + payload.len > journal->cache_limit_bytes &&
            journal->cached_from < journal->last) {

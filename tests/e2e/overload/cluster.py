@@ -1,7 +1,8 @@
 """The promises of overload.py for each node of a cluster.
 
 In a round, writers put values of every size at all nodes and through all protocols, while a follower is
-well, slow or absent. Meanwhile one node also has a crowd. The variables are those of overload.py.
+well, slow or absent. Meanwhile one node also has a crowd. In a mixed round, the smallest leader
+with a full quota does every kind of work on the longest values at once. The variables are those of overload.py.
 """
 import collections
 import concurrent.futures
@@ -17,7 +18,7 @@ import threading
 sys.path.append(os.path.join(os.path.dirname(__file__), "../lib"))
 from clients import CONTENT_BYTES, TIMEOUT_S, Client, Memcached, content
 from container import MIB, Container
-from grpc_client import KV, Grpc, entry, field, is_ok, unary, watch_of
+from grpc_client import KV, Call, Grpc, entry, field, is_ok, unary, watch_of
 from launch import reserved_port, scratch, until
 from overload import (ANY_PORT, FAST, STILL, Deployment, check_memory, check_service, describe, draw_mix, idle, main,
                       overload, print_peaks, run_rounds, slow_download)
@@ -25,6 +26,8 @@ from overload import (ANY_PORT, FAST, STILL, Deployment, check_memory, check_ser
 WRITERS, KEYS, WRITES_MIN = 16, 12, 60
 LONGEST = CONTENT_BYTES - 200  # of one request
 SIZES = 100, 20_000, 250_000, 1_000_000, LONGEST, LONGEST, 2 * CONTENT_BYTES
+UPLOADS, CALLS = ("http", "memcache"), ("put", "gzip", "swap")
+MIXED_MIB = 128
 STORES = "full of values", "full of keys"
 FOLLOWERS = "slow", "well", "absent"
 
@@ -80,10 +83,10 @@ def start_cluster(stack, mib, count=3):
     return sorted(nodes, key=lambda node: node.status()["role"] != "leader")
 
 
-def write(rng, node):
+def write(rng, node, sizes, kinds):
     """Returns whether the value was stored. Crowds and faults make all kinds of refusal right."""
-    key, size, ports = f"key{rng.randrange(KEYS):02}", rng.choice(SIZES), node.process.ports
-    kind = rng.choice(("http", "memcache") + (("put", "gzip", "swap") if size <= LONGEST else ()))
+    key, size, ports = f"key{rng.randrange(KEYS):02}", rng.choice(sizes), node.process.ports
+    kind = rng.choice(kinds if size <= LONGEST else UPLOADS)
     if kind == "swap":  # a short request with a long response
         return is_ok(unary(ports["grpc"], KV + "Transaction", field(3, field(2, entry(key))) + field(3, field(1, entry(key, 1)))))
     if kind in ("put", "gzip"):
@@ -98,24 +101,25 @@ def write(rng, node):
 
 
 @contextlib.contextmanager
-def writers(rng, nodes, slow_node):
-    """Yields the counts of stored and of refused values."""
-    ended, stored = threading.Event(), collections.Counter()
+def repeating(rng, actions, slow_nodes):
+    """Repeats each action on a thread of its own. Yields the counts of their results."""
+    ended, results = threading.Event(), collections.Counter()
 
-    def keep_writing(own_rng):
+    def repeat(action, own_rng):
         while not ended.wait(0.02):
             with contextlib.suppress(ConnectionError):
-                stored[write(own_rng, own_rng.choice(nodes))] += 1
+                results[action(own_rng)] += 1
 
-    def keep_pausing():
-        while slow_node and not ended.wait(0.2):
+    def keep_pausing(slow_node):
+        while not ended.wait(0.2):
             slow_node.process.send_signal(signal.SIGSTOP)
             ended.wait(1)
             slow_node.process.send_signal(signal.SIGCONT)
-    with concurrent.futures.ThreadPoolExecutor(WRITERS + 1) as pool:
-        tasks = [pool.submit(keep_writing, random.Random(rng.random())) for _ in range(WRITERS)] + [pool.submit(keep_pausing)]
+    with concurrent.futures.ThreadPoolExecutor(len(actions) + len(slow_nodes)) as pool:
+        tasks = [pool.submit(repeat, action, random.Random(rng.random())) for action in actions]
+        tasks += [pool.submit(keep_pausing, node) for node in slow_nodes]
         try:
-            yield stored
+            yield results
         finally:
             ended.set()
         for task in tasks:
@@ -129,6 +133,55 @@ def unread_values(node):
         for number in range(8 * KEYS):
             stack.enter_context(contextlib.closing(unread_watch(node, node.protocols()[-1], number))).step()
         yield
+
+
+def writers(nodes, sizes, kinds):
+    return [lambda rng: write(rng, rng.choice(nodes), sizes, kinds)] * WRITERS
+
+
+def check_peaks(nodes):
+    for node in nodes:
+        print_peaks(node)
+    for node in nodes:
+        check_memory(node)
+
+
+def readers(node):
+    """Returns actions that get, watch and back up long values."""
+    port = node.process.ports["grpc"]
+
+    def get(rng):
+        return is_ok(unary(port, KV + "Get", field(2, entry(f"key{rng.randrange(KEYS):02}")))) and "get"
+
+    def watch(rng):
+        with contextlib.closing(Call(port, *watch_of(f"key{rng.randrange(KEYS):02}", rng.random() < 0.3))) as call:
+            call.socket.settimeout(2)
+            with contextlib.suppress(TimeoutError):
+                return call.receive() is not None and len(call.receive() or b"") > LONGEST and "event"
+        return False
+
+    def back_up(_rng):
+        command = [os.environ["GOBLIN"], "cluster", "backup", "-", "--server", f"127.0.0.1:{node.protocols()[0].port}"]
+        subprocess.run(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, timeout=TIMEOUT_S, check=False)
+        return "backup"  # it may fall behind the writes
+    return [get] * 3 + [watch] * 8 + [back_up]
+
+
+def run_mixed_round(seed, number):
+    rng = random.Random(f"{seed}/mixed/{number}")
+    count, slow = ((3, 0), (5, 2))[number % 2]
+    print(f"mixed round {number}: {count} nodes, of which {slow} are slow", flush=True)
+    with contextlib.ExitStack() as stack:
+        nodes = start_cluster(stack, MIXED_MIB, count)
+        nodes[0].fill_store("full of keys")
+        actions = writers(nodes + nodes[:1] * 2, [LONGEST], UPLOADS + CALLS + ("put",) * 8) + readers(nodes[0])
+        wanted = collections.Counter({True: 3 * WRITES_MIN, "get": 10, "event": 3, "backup": 1})
+        try:
+            with repeating(rng, actions, nodes[count - slow:]) as results:
+                until(lambda: all(results[kind] >= wanted[kind] for kind in wanted), "every kind of work", TIMEOUT_S)
+        finally:
+            check_peaks(nodes)
+        print("   ", dict(results), flush=True)
 
 
 def run_round(seed, number):
@@ -145,19 +198,22 @@ def run_round(seed, number):
         print(f"round {number}: {mib} MiB, {store}, a follower is {follower}; at the {site.status()['role']}:",
               describe(mix), flush=True)
         try:
-            with writers(rng, nodes, nodes[2] if follower == "slow" else None) as stored:
+            with repeating(rng, writers(nodes, SIZES, UPLOADS + CALLS), nodes[2:] if follower == "slow" else []) as stored:
                 with unread_values(nodes[0]):
                     until(lambda: stored[True] >= WRITES_MIN, "long writes", TIMEOUT_S)
                 outcomes = overload(rng, site, mix)
             until(lambda: site.metric("connections") == 1, "all connections to close", TIMEOUT_S, 0.1)
             check_service(site, True)
         finally:
-            for node in nodes:
-                print_peaks(node)
-            for node in nodes:
-                check_memory(node)
+            check_peaks(nodes)
         print("   ", dict(outcomes), f"{stored[True]} values stored, {stored[False]} refused", flush=True)
 
 
+def run_any_round(seed, number):
+    run_round(seed, number)
+    if number % 3 == 2:
+        run_mixed_round(seed, number)
+
+
 if __name__ == "__main__":
-    sys.exit(main(lambda: run_rounds(run_round, 2)))
+    sys.exit(main(lambda: run_rounds(run_any_round, 2)))
