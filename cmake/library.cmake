@@ -6,6 +6,11 @@ pkg_check_modules(GOBLIN_XXHASH REQUIRED IMPORTED_TARGET libxxhash>=0.8)
 set(dependencies PkgConfig::GOBLIN_URING PkgConfig::GOBLIN_URCU PkgConfig::GOBLIN_XXHASH
     Threads::Threads)
 
+if(CMAKE_SYSTEM_PROCESSOR MATCHES "^(x86_64|amd64|AMD64)$")
+    set_source_files_properties(${PROJECT_SOURCE_DIR}/src/engine/format/xxh3.c
+        PROPERTIES COMPILE_OPTIONS "-mavx2;-mno-avx512f")
+endif()
+
 goblin_room(base)
 goblin_room(engine base ${dependencies})
 goblin_room(backup goblin_engine)

@@ -1,6 +1,6 @@
 /*
  * Computes the checksums of payload units. Only here does hashing throughput matter, so this file
- * uses the widest vector instructions of the processor, which libxxhash selects at run time.
+ * uses the fastest vector instructions of the processor, which are selected at run time.
  */
 #include "engine/format/format.h"
 
@@ -11,6 +11,7 @@
 #endif
 
 #include "base/bits.h"
+#include "engine/format/xxh3.h"
 
 /* Odd, so that different offsets give different seeds. It differs from the multiplier for record
  * headers, so that a unit never verifies as a header. */
@@ -21,9 +22,25 @@ static uint64_t unit_seed(uint64_t salt, uint64_t offset)
     return salt + offset * UNIT_SEED_STEP;
 }
 
+static inline uint64_t hash_unit(struct goblin_slice first, struct goblin_slice rest, uint64_t seed)
+{
+#if defined(__x86_64__)
+    if (__builtin_cpu_supports("avx2")) {
+        /* AVX-512 lowers the clock of the processors before VBMI2, such as Skylake. That costs the
+         * rest of a download more than the hash gains. */
+        uint64_t hash = __builtin_cpu_supports("avx512vbmi2") ? gb_xxh3(first, rest, seed)
+                                                              : gb_xxh3_avx2(first, rest, seed);
+        gb_xxh3_end_avx();
+        return hash;
+    }
+#endif
+    return gb_xxh3(first, rest, seed);
+}
+
 uint64_t gb_unit_sum(const void *unit, size_t len, uint64_t salt, uint64_t offset)
 {
-    return XXH3_64bits_withSeed(unit, len, unit_seed(salt, offset));
+    return hash_unit((struct goblin_slice){unit, len}, (struct goblin_slice){NULL, 0},
+                     unit_seed(salt, offset));
 }
 
 uint64_t gb_unit_sum2(const void *first, size_t first_len, const void *rest, size_t rest_len,
@@ -32,15 +49,8 @@ uint64_t gb_unit_sum2(const void *first, size_t first_len, const void *rest, siz
     if (first_len == 0) {
         return gb_unit_sum(rest, rest_len, salt, offset);
     }
-    if (rest_len == 0) {
-        return gb_unit_sum(first, first_len, salt, offset);
-    }
-    XXH3_state_t state;
-    XXH3_INITSTATE(&state);
-    (void)XXH3_64bits_reset_withSeed(&state, unit_seed(salt, offset));
-    (void)XXH3_64bits_update(&state, first, first_len);
-    (void)XXH3_64bits_update(&state, rest, rest_len);
-    return XXH3_64bits_digest(&state);
+    return hash_unit((struct goblin_slice){first, first_len}, (struct goblin_slice){rest, rest_len},
+                     unit_seed(salt, offset));
 }
 
 void gb_table_encode(const void *payload, size_t len, uint64_t salt, uint64_t payload_offset,

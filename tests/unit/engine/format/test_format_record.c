@@ -15,6 +15,7 @@
 #include "base/bits.h"
 #include "base/rng.h"
 #include "engine/format/format.h"
+#include "engine/format/xxh3.h"
 #include "lib/reseal.h"
 
 #define SALT   UINT64_C(0xfedcba9876543210)
@@ -417,9 +418,31 @@ static void extent__comes_back_or_is_refused(void **state)
     assert_int_equal(gb_extent_decode(&back, bytes), GOBLIN_ECORRUPT);
 }
 
+static void unit_checksum__is_the_same_with_avx2(void **state)
+{
+    (void)state;
+#if defined(__x86_64__)
+    if (!__builtin_cpu_supports("avx2")) {
+        skip();
+    }
+#endif
+    static unsigned char unit[GB_UNIT];
+    for (size_t i = 0; i < GB_UNIT; i++) {
+        unit[i] = (unsigned char)(i * 31 + i / 251);
+    }
+    for (size_t len = 1; len <= GB_UNIT; len += 1 + len / 16) {
+        for (size_t cut = len; cut > 0; cut /= 3) {
+            assert_int_equal(gb_xxh3_avx2((struct goblin_slice){unit, cut},
+                                          (struct goblin_slice){unit + cut, len - cut}, SALT),
+                             gb_unit_sum(unit, len, SALT, 0));
+        }
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(unit_checksum__is_the_same_with_avx2),
         cmocka_unit_test(record__comes_back_whatever_its_type),
         cmocka_unit_test(record__has_the_bytes_of_format_2),
         cmocka_unit_test(record__does_not_verify_elsewhere_or_under_another_salt),
