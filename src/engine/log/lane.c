@@ -19,6 +19,7 @@
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"
 #include "engine/util/error_kinds.h"
+#include "engine/util/prefetch.h"
 
 #define LANE_UNITS_MAX  512u /* most units in a record: those of the largest write block */
 #define SUMMARY_PIECES  512u /* a segment's size divided by this is the size of a SUMMARY record */
@@ -640,6 +641,10 @@ uint64_t gb_lane_commit(struct gb_lane *lane, struct gb_append *append, uint64_t
     stamp_header(lane, append, sequence);
     write_early(lane, append);
     gb_segment_count_appended(lane->segment, &append->record);
+    if (lane->current != NULL) {
+        gb_prefetch_for_write(lane->current->data + lane->current->fill,
+                              gb_span(append->record.key_len, append->layout.payload_len));
+    }
     uint64_t serial = lane->current != NULL ? lane->current->serial : lane->next_serial - 1;
     /* gb_lane_begin made space for the summary, so an error here comes from the device or from a
      * lack of memory. The segment then gets no footer, and recovery scans it. */

@@ -11,6 +11,7 @@
 #include "engine/core/catalog_inline.h"
 #include "engine/log/pending.h"
 #include "engine/log/throttle.h"
+#include "engine/util/prefetch.h"
 #include "engine/util/rcu.h"
 #include "engine/write/admission.h"
 
@@ -159,6 +160,7 @@ struct gb_item *gb_publish_alloc_item(struct goblin *store, struct gb_publicatio
         to += n;
         resident -= n;
     }
+    gb_prefetch_for_write(to, gb_shape_footprint(&shape));
     return item;
 }
 
