@@ -12,8 +12,9 @@
  * keeps its file's descriptor acquired from prepare until its event is reaped.
  *
  * The rings do not use SINGLE_ISSUER or DEFER_TASKRUN, because a queue may be passed to another
- * thread. They do not use COOP_TASKRUN either: it gained nothing measurable, and would make a
- * queue's new owner wait for the next scheduler tick of the thread that submitted.
+ * thread. Only a queue with an eventfd uses COOP_TASKRUN, so that a completion does not interrupt
+ * the thread that submitted it. An event loop enters the kernel soon enough. A lane's next writer
+ * would have to wait for a scheduler tick of the previous one.
  */
 #include <errno.h>
 #include <liburing.h>
@@ -44,8 +45,9 @@
  * the attempts, queue_submit returns -EAGAIN. */
 #define SUBMIT_TRIES_MAX 64u
 
-#define FLAGS_WANTED (IORING_SETUP_CQSIZE | IORING_SETUP_SUBMIT_ALL)
-#define FLAGS_NEEDED IORING_SETUP_CQSIZE
+#define FLAGS_WANTED   (IORING_SETUP_CQSIZE | IORING_SETUP_SUBMIT_ALL)
+#define FLAGS_NEEDED   IORING_SETUP_CQSIZE
+#define FLAGS_FOR_LOOP (FLAGS_WANTED | IORING_SETUP_COOP_TASKRUN)
 
 #define PROBE_BYTES 8192u
 
@@ -72,6 +74,7 @@ struct uring_queue {
     struct io_uring ring;
     struct gb_close_on_fork close_on_fork; /* because the ring holds the store's file locks */
     int event_fd;                          /* -1 until queue_eventfd creates it */
+    unsigned depth;
     unsigned in_flight;
     struct slot *free;
     struct slot *waiting; /* operations not yet in the submission ring, oldest first */
@@ -86,18 +89,17 @@ static struct uring_queue *uring_of(struct gb_queue *queue)
 
 /* ---- creation ------------------------------------------------------------------------------ */
 
-/* Creates a ring for `depth` operations. Old kernels do not know all flags, and count rings against
- * RLIMIT_MEMLOCK; retries with fewer flags or a smaller submission ring then. */
-static int ring_init(struct io_uring *ring, unsigned depth)
+/* Creates a ring for `depth` operations. Old kernels do not know all of FLAGS_WANTED, and count
+ * rings against RLIMIT_MEMLOCK; retries with fewer flags or a smaller submission ring then. */
+static int ring_init(struct io_uring *ring, unsigned depth, unsigned flags)
 {
     unsigned entries = (unsigned)gb_min(depth, SUBMISSIONS_MAX);
-    unsigned flags = FLAGS_WANTED;
     for (;;) {
         struct io_uring_params params = {.flags = flags, .cq_entries = depth};
         bool acquired = gb_low_fds_acquire();
         int rc = io_uring_queue_init_params(entries, ring, &params);
         gb_low_fds_release(acquired);
-        if (rc == -EINVAL && flags != FLAGS_NEEDED) {
+        if (rc == -EINVAL && flags == FLAGS_WANTED) {
             flags = FLAGS_NEEDED;
         } else if (rc == -ENOMEM && entries > 1) {
             entries /= 2;
@@ -145,6 +147,51 @@ static int hold_locks(struct uring_io *io, struct io_uring *ring)
     return rc;
 }
 
+static int open_ring(struct uring_io *io, struct io_uring *ring,
+                     struct gb_close_on_fork *close_on_fork, unsigned depth, unsigned flags)
+{
+    int rc = ring_init(ring, depth, flags);
+    if (rc != 0) {
+        return rc;
+    }
+    gb_forks_register(close_on_fork, ring->ring_fd);
+    (void)io_uring_ring_dontfork(ring); /* a child's mapping would also keep it alive */
+    rc = hold_locks(io, ring);
+    if (rc != 0) {
+        gb_forks_unregister(close_on_fork);
+        io_uring_queue_exit(ring);
+        return rc;
+    }
+    /* Acquire: pairs with the release in close_ring. The kernel may give this ring the addresses of
+     * one that another thread has just unmapped. */
+    (void)atomic_fetch_add_explicit(&io->queues, 1, memory_order_acquire);
+    return 0;
+}
+
+static void close_ring(struct uring_queue *queue)
+{
+    /* Without this, the kernel would release the file locks only some time after the ring is
+     * closed. */
+    (void)io_uring_unregister_files(&queue->ring);
+    (void)atomic_fetch_sub_explicit(&io_of(queue->base.io)->queues, 1, memory_order_release);
+    gb_forks_unregister(&queue->close_on_fork);
+    io_uring_queue_exit(&queue->ring);
+}
+
+/* Gives an idle queue a ring for an event loop, if the kernel has one (Linux 5.19). */
+static void replace_ring(struct uring_queue *queue)
+{
+    struct io_uring ring;
+    struct gb_close_on_fork close_on_fork;
+    if (queue->in_flight == 0 && open_ring(io_of(queue->base.io), &ring, &close_on_fork,
+                                           queue->depth, FLAGS_FOR_LOOP) == 0) {
+        close_ring(queue);
+        queue->ring = ring;
+        gb_forks_register(&queue->close_on_fork, ring.ring_fd);
+        gb_forks_unregister(&close_on_fork);
+    }
+}
+
 static int queue_create(struct gb_io *io, unsigned depth, struct gb_queue **out)
 {
     if (depth == 0 || depth > GB_QUEUE_DEPTH_MAX) {
@@ -154,25 +201,14 @@ static int queue_create(struct gb_io *io, unsigned depth, struct gb_queue **out)
     if (queue == NULL) {
         return -ENOMEM;
     }
-    int rc = ring_init(&queue->ring, depth);
-    if (rc == 0) {
-        gb_forks_register(&queue->close_on_fork, queue->ring.ring_fd);
-        (void)io_uring_ring_dontfork(&queue->ring); /* a child's mapping would also keep it alive */
-        rc = hold_locks(io_of(io), &queue->ring);
-        if (rc != 0) {
-            gb_forks_unregister(&queue->close_on_fork);
-            io_uring_queue_exit(&queue->ring);
-        }
-    }
+    int rc = open_ring(io_of(io), &queue->ring, &queue->close_on_fork, depth, FLAGS_WANTED);
     if (rc != 0) {
         free(queue);
         return create_fallback_queue(io_of(io), depth, rc, out);
     }
-    /* Acquire: pairs with the release in queue_destroy. The kernel may give this ring the
-     * addresses of one that another thread has just unmapped. */
-    (void)atomic_fetch_add_explicit(&io_of(io)->queues, 1, memory_order_acquire);
     queue->base.io = io;
     queue->event_fd = -1;
+    queue->depth = depth;
     queue->waiting_end = &queue->waiting;
     for (unsigned i = depth; i > 0; i--) {
         queue->slots[i - 1].next = queue->free;
@@ -473,6 +509,7 @@ static int queue_eventfd(struct gb_queue *base)
     if (queue->event_fd >= 0) {
         return queue->event_fd;
     }
+    replace_ring(queue);
     /* The eventfd starts out readable, because the kernel signals it only for later completions,
      * and some may have arrived already. */
     int fd = gb_low_fds_eventfd(1, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -505,12 +542,7 @@ static void queue_destroy(struct gb_queue *base)
     struct gb_event event; /* discarded */
     while (queue->in_flight > 0 && queue_reap(base, &event, 1, -1) >= 0) {
     }
-    /* Without this, the kernel would release the file locks only some time after the ring is
-     * closed. */
-    (void)io_uring_unregister_files(&queue->ring);
-    (void)atomic_fetch_sub_explicit(&io_of(base->io)->queues, 1, memory_order_release);
-    gb_forks_unregister(&queue->close_on_fork);
-    io_uring_queue_exit(&queue->ring);
+    close_ring(queue);
     if (queue->event_fd >= 0) {
         close(queue->event_fd);
     }
