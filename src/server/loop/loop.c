@@ -171,6 +171,11 @@ void gb_loop_set_read_ahead(const struct gb_loop *loop, struct goblin_request *r
     request->flags |= is_crowded ? 0 : (unsigned)GOBLIN_GET_ADAPTIVE;
 }
 
+bool gb_loop_has_reads(const struct gb_loop *loop)
+{
+    return loop->internal->reads > 0 || loop->internal->poll_due;
+}
+
 bool gb_loop_begin_reread(struct gb_loop *loop, struct gb_waiter *waiter)
 {
     bool others_wait = loop->reread_queue.head.next != &loop->reread_queue.head;
@@ -314,6 +319,7 @@ static void poll_reader(struct gb_loop *loop)
     struct gb_loop_internal *internal = loop->internal;
     internal->poll_due = false;
     int n = goblin_poll(loop->reader, 0);
+    internal->reads = n;
     if (n < 0) {
         const struct gb_log_field field[] = {GB_LOG_TEXT("error", goblin_strerror(n))};
         gb_log_event(loop->log, GOBLIN_LOG_ERROR, "reader failed", field, 1);

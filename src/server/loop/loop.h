@@ -149,6 +149,10 @@ void gb_loop_add_hook(struct gb_loop *loop, struct gb_hook *hook);
 /* Arms a deadline in the loop's timer wheel. Cancel it with gb_wheel_drop(&loop->wheel, …). */
 void gb_loop_arm(struct gb_loop *loop, struct gb_deadline *deadline, int64_t at_ms);
 
+/* Returns whether a new read may share its submission with others. If not, it should be submitted
+ * before its head is sent, so that the drive works meanwhile. */
+bool gb_loop_has_reads(const struct gb_loop *loop);
+
 /* Schedules a poll of the reader before the loop sleeps. Call after goblin_release. */
 void gb_loop_schedule_poll(struct gb_loop *loop);
 

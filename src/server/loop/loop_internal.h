@@ -88,6 +88,7 @@ struct gb_loop_internal {
     uv_timer_t tick; /* advances the timer wheel while a deadline is armed */
     uv_poll_t completions;
     bool has_completions;
+    int reads;     /* requests that the reader had in flight after the last poll */
     bool poll_due; /* poll the reader before sleeping */
 
     pthread_mutex_t posts_lock; /* guards the next three fields; a leaf lock */

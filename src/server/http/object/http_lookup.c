@@ -177,7 +177,7 @@ static void submit_lookup(struct gb_http_conn *conn)
         .key = {conn->request.key, conn->request.key_len},
         /* An offset past the end of every value reads the metadata alone. */
         .offset = lookup->with_body ? 0 : UINT64_MAX,
-        .flags = GOBLIN_GET_META | GOBLIN_GET_LATER | counting,
+        .flags = GOBLIN_GET_META | counting | (gb_loop_has_reads(loop) ? GOBLIN_GET_LATER : 0u),
         .on_chunk = on_chunk,
         .on_done = on_done,
         .arg = conn,
