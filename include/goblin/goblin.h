@@ -225,7 +225,9 @@ GOBLIN_NODISCARD int goblin_sync(struct goblin *store);
 GOBLIN_NODISCARD int goblin_list_changes(struct goblin *store, bool nowait);
 
 /* Durably deletes every object: whatever was stored before the call is gone, also after a crash. A
- * concurrent operation takes effect either before the clear or after it. */
+ * concurrent operation takes effect either before the clear or after it. The call does not visit
+ * the objects. Their space and memory are available at once, although the gauges `resident_bytes`
+ * and `arena_live_bytes` of a large store take a moment to fall. */
 GOBLIN_NODISCARD int goblin_clear(struct goblin *store);
 
 /* Writes the index to disk, so that the next open reads it instead of the segments' summaries. */

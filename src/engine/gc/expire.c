@@ -31,7 +31,7 @@
 #define SHORT_SEARCH_SHARE 8u /* of those steps, for each further search of a write */
 /* A write stops once it has removed these bytes of keys: each removal may merge two leaves. */
 #define WRITE_KEY_BYTES    (32 * GB_KIB)
-/* The cleaner repeats its steps within these limits, while it is hurried or each finds an object. */
+/* The cleaner repeats its steps up to these limits, while hurried or each finds an object. */
 #define TIMES_MAX          16u
 #define REMOVALS_MAX       24000
 /* Buffer for a round's keys; exceeds the longest keys of one step. */

@@ -1,5 +1,5 @@
 /*
- * Writes checkpoints; checkpoint_load.c reads them. A checkpoint is a copy of the index on disk, and
+ * Writes checkpoints; checkpoint_load.c reads them. A checkpoint is a copy of the index on disk;
  * docs/internals/format.md defines its bytes.
  *
  * Problem: Rebuilding the index from the log means reading the summaries of every segment. After

@@ -4,7 +4,7 @@
  * Problem: Lanes are replayed one segment at a time, so a CLEAR applies to its own lane only, and
  * needs a walk of the catalog. A log may hold thousands of them after millions of keys.
  *
- * Method: A CLEAR is only noted. One walk applies all that have been noted: once a lane with one has
+ * Method: A CLEAR is only noted. One walk applies all noted ones: once a lane with one has
  * gained enough objects to pay for the walk, when memory is short, and at the end of the log.
  *
  * Invariants: Until then, a cleared object only takes memory: any later record of its key wins.

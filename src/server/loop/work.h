@@ -18,7 +18,7 @@ struct gb_work;
 
 enum gb_job_kind {
     GB_JOB_SHORT,
-    /* It may pass millions of keys. Such jobs take turns on a quarter of the workers, and the others
+    /* It may pass millions of keys. Such jobs take turns on a quarter of the workers, and others
      * overtake them. */
     GB_JOB_WALK,
 };
