@@ -268,10 +268,11 @@ static void record_removal(struct goblin *store, const struct gb_item *item)
     count_key_bytes(store, item, NULL);
 }
 
-void gb_catalog_remove_locked(struct goblin *store, struct gb_locked *locked,
+bool gb_catalog_remove_locked(struct goblin *store, struct gb_locked *locked,
                               const struct gb_item *item)
 {
-    if (gb_cleared_block(&store->cleared, item)) {
+    bool existed = gb_cleared_block(&store->cleared, item);
+    if (existed) {
         record_removal(store, item);
     }
     gb_cleared_unblock(&store->cleared);
@@ -279,6 +280,7 @@ void gb_catalog_remove_locked(struct goblin *store, struct gb_locked *locked,
         gb_index_remove_locked(locked);
         gb_arena_remove_live(&store->arena, item);
     }
+    return existed;
 }
 
 void gb_catalog_update_locked(struct goblin *store, const struct gb_item *item)
@@ -295,7 +297,9 @@ bool gb_catalog_replace_item_locked(struct goblin *store, struct gb_locked *lock
 {
     uint64_t place = gb_arena_place(&store->arena, copy);
     bool in_arena = gb_arena_contains(&store->arena, item);
-    if (!in_arena && gb_index_insert_locked(locked, place) < 0) {
+    /* A cleared stub can be found until its tree is replaced, when the sweep may have begun. */
+    if (!in_arena &&
+        (gb_cleared_has(&store->cleared, item) || gb_index_insert_locked(locked, place) < 0)) {
         return false;
     }
     gb_arena_add_live(&store->arena, copy);

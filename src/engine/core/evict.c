@@ -276,7 +276,7 @@ bool gb_evict_spare(const struct goblin *store, struct gb_item *item)
     return count > 0;
 }
 
-void gb_evict_forget_locked(struct goblin *store, struct gb_locked *locked,
+bool gb_evict_forget_locked(struct goblin *store, struct gb_locked *locked,
                             const struct gb_item *item, enum gb_absence cause)
 {
     uint64_t hash = gb_index_hash(store->index, gb_item_key(item), gb_item_key_len(item));
@@ -290,7 +290,7 @@ void gb_evict_forget_locked(struct goblin *store, struct gb_locked *locked,
         gb_miss_causes_record(&store->evictions.miss_causes, hash, GB_MISS_CAUSE_DELETED);
     }
     gb_key_sample_leave(&store->evictions.sample, hash, &departure);
-    gb_catalog_remove_locked(store, locked, item);
+    return gb_catalog_remove_locked(store, locked, item);
 }
 
 void gb_evict_locked(struct goblin *store, struct gb_locked *locked, const struct gb_item *item,
@@ -306,7 +306,9 @@ void gb_evict_locked(struct goblin *store, struct gb_locked *locked, const struc
         [GOBLIN_EVICTION_RAM] = GB_ABSENCE_MEMORY,
         [GOBLIN_EVICTION_ADMISSION] = GB_ABSENCE_ADMISSION,
     };
-    gb_evict_forget_locked(store, locked, item, absences[cause]);
+    if (!gb_evict_forget_locked(store, locked, item, absences[cause])) {
+        return;
+    }
     gb_tally_add_shared(&store->tally, counters[cause], 1);
     if (atomic_load_explicit(&store->evictions.watched, memory_order_relaxed)) {
         /* The item is still readable: the clock hand cannot finish walking its block while the

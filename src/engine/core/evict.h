@@ -83,7 +83,7 @@ static inline void gb_evict_note_put(struct gb_evictions *evictions, uint64_t ha
 
 /* Like gb_store_forget_locked, for an object that was not deleted. If it has expired, that counts
  * as the cause. */
-void gb_evict_forget_locked(struct goblin *store, struct gb_locked *locked,
+bool gb_evict_forget_locked(struct goblin *store, struct gb_locked *locked,
                             const struct gb_item *item, enum gb_absence cause);
 
 /* Removes the item from the index as gb_store_forget_locked does, counts the eviction and calls the

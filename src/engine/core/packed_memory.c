@@ -304,8 +304,8 @@ static void evict_if_due(void *arg, struct gb_locked *locked, struct gb_item *it
     uint64_t sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
     if (gb_store_expired(store, gb_item_expiry(item))) {
         gb_store_note_unindexed(store, item);
-        gb_store_forget_locked(store, locked, item);
-        gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, 1);
+        bool removed = gb_store_forget_locked(store, locked, item);
+        gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, removed);
         sweep->evicted++;
     } else if (sequence <= sweep->reach && !spare_if_read(store, item) &&
                sequence <= sweep->horizon) {

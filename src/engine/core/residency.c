@@ -274,8 +274,8 @@ static uint32_t move_or_remove_item(struct goblin *store, struct gb_locked *lock
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
     if (cache && gb_store_expired(store, expires)) {
         gb_store_note_unindexed(store, item);
-        gb_store_forget_locked(store, locked, item);
-        gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, 1);
+        bool removed = gb_store_forget_locked(store, locked, item);
+        gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, removed);
         return 0;
     }
     /* A RAM-only value has no copy on disk, so it is evicted instead of being cut. */

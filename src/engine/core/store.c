@@ -185,8 +185,8 @@ void gb_store_disk_replace_live(struct goblin *store, const struct gb_item *old,
     }
 }
 
-void gb_store_forget_locked(struct goblin *store, struct gb_locked *locked,
+bool gb_store_forget_locked(struct goblin *store, struct gb_locked *locked,
                             const struct gb_item *item)
 {
-    gb_evict_forget_locked(store, locked, item, GB_ABSENCE_DELETED);
+    return gb_evict_forget_locked(store, locked, item, GB_ABSENCE_DELETED);
 }

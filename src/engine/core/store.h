@@ -259,9 +259,9 @@ static inline void gb_store_report_loss(const struct goblin *store, const void *
     }
 }
 
-/* Removes the object from the catalog and all accounts, without writing a record. The
- * bucket must be locked, and `locked` must have found the item. */
-void gb_store_forget_locked(struct goblin *store, struct gb_locked *locked,
+/* Removes a found object (catalog.h) from the catalog and all accounts, without writing a record.
+ * Returns as gb_catalog_remove_locked does, which is true under the lock of the key's lane. */
+bool gb_store_forget_locked(struct goblin *store, struct gb_locked *locked,
                             const struct gb_item *item);
 
 /* Sets `expiring` for a new expiry (0: never). */

@@ -37,8 +37,8 @@ void gb_drop_item_locked(struct goblin *store, struct gb_locked *locked, const s
     if (reason == GB_COUNT_left_disk) {
         gb_evict_locked(store, locked, item, GOBLIN_EVICTION_DISK);
     } else {
-        gb_evict_forget_locked(store, locked, item, GB_ABSENCE_LOST);
-        gb_tally_add_shared(&store->tally, reason, 1);
+        bool removed = gb_evict_forget_locked(store, locked, item, GB_ABSENCE_LOST);
+        gb_tally_add_shared(&store->tally, reason, removed);
     }
 }
 

@@ -154,8 +154,8 @@ static void expire_without_record(struct goblin *store, const unsigned char *key
     const struct gb_item *item = gb_catalog_lock(store, key, key_len, &lookup);
     if (item != NULL && is_expired(store, item)) {
         gb_store_note_unindexed(store, item);
-        gb_store_forget_locked(store, &lookup.locked, item);
-        gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, 1);
+        bool removed = gb_store_forget_locked(store, &lookup.locked, item);
+        gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, removed);
     } else {
         note_remaining(store, item);
     }

@@ -210,9 +210,9 @@ static void drop_damaged(struct gb_get *get)
     const struct gb_item *item = gb_catalog_lock(store, get->key.data, get->key.len, &lookup);
     if (item != NULL &&
         atomic_load_explicit(&item->sequence, memory_order_relaxed) == get->sequence) {
-        gb_evict_forget_locked(store, &lookup.locked, item, GB_ABSENCE_LOST);
+        bool removed = gb_evict_forget_locked(store, &lookup.locked, item, GB_ABSENCE_LOST);
         atomic_store_explicit(&store->log_has_unindexed, true, memory_order_relaxed);
-        gb_tally_add_shared(&store->tally, GB_COUNT_left_bad, 1);
+        gb_tally_add_shared(&store->tally, GB_COUNT_left_bad, removed);
     }
     gb_catalog_unlock(&lookup);
 }

@@ -12,6 +12,7 @@
 #include "engine/keeper.h"
 #include "engine/util/steps.h"
 #include "lib/simstore.h"
+#include "lib/stubs.h"
 
 #define KINDS     4u
 #define KEYS      30000u
@@ -238,6 +239,45 @@ static void recovery__does_not_walk_the_index_for_every_clear(void **state)
     }
 }
 
+/* Finds the object of key 0, as a thread without the lane's lock does, and then clears. */
+static struct gb_item *find_and_clear(struct gb_simstore *sim, struct gb_lookup *lookup)
+{
+    struct key key;
+    struct gb_item *item = gb_catalog_lock(sim->store, key_at(&key, 0).data, sizeof(key), lookup);
+    assert_non_null(item);
+    clear(sim);
+    return item;
+}
+
+static void eviction_that_a_clear_overtakes__is_not_counted(void **state)
+{
+    for (unsigned kind = 1; kind < KINDS; kind += 2) {
+        struct gb_simstore *sim = open_kind(state, kind, 32, 64);
+        put_many(sim, 0, 1, 4);
+        struct gb_lookup lookup;
+        const struct gb_item *item = find_and_clear(sim, &lookup);
+        gb_evict_locked(sim->store, &lookup.locked, item, GOBLIN_EVICTION_RAM);
+        gb_catalog_unlock(&lookup);
+        assert_int_equal(gb_simstore_stats(sim).left_cleared + evictions(sim), 1);
+        expect_objects(sim, 0);
+    }
+}
+
+/* The sweep may have passed the bucket already, and would never remove the copy. */
+static void promotion_that_a_clear_overtakes__adds_no_item(void **state)
+{
+    struct gb_simstore *sim = open_kind(state, KINDS - 1, 32, 64);
+    put_many(sim, 0, 1, 4);
+    struct gb_lookup lookup;
+    const struct gb_item *copy = gb_catalog_lock(sim->store, KEY(0).data, KEY(0).len, &lookup);
+    gb_catalog_unlock(&lookup);
+    gb_stubs_drop_items(sim->store);
+    const struct gb_item *stub = find_and_clear(sim, &lookup);
+    bool replaced = gb_catalog_replace_item_locked(sim->store, &lookup.locked, stub, copy);
+    gb_catalog_unlock(&lookup);
+    assert_false(replaced);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -247,6 +287,8 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(puts__get_the_cleared_memory),
         GB_ON_A_SIMULATED_DISK(puts__get_the_cleared_disk_space),
         GB_ON_A_SIMULATED_DISK(recovery__does_not_walk_the_index_for_every_clear),
+        GB_ON_A_SIMULATED_DISK(eviction_that_a_clear_overtakes__is_not_counted),
+        GB_ON_A_SIMULATED_DISK(promotion_that_a_clear_overtakes__adds_no_item),
     };
     return cmocka_run_group_tests_name("clear", tests, NULL, NULL);
 }
