@@ -203,6 +203,11 @@ static bool inflate_input(struct gb_grpc_call *call)
 
 void gb_grpc_input_handle_locked(struct gb_grpc_call *call)
 {
+    /* The client owes no more bytes. Cancel the stall timeout, unless it is timing queued
+     * output. */
+    if (call->output == NULL) {
+        gb_grpc_call_set_stall_timeout(call, 0);
+    }
     if ((is_compressed(call) && !inflate_input(call)) || !gb_grpc_reserve_may_decode(call)) {
         return;
     }
@@ -212,11 +217,6 @@ void gb_grpc_input_handle_locked(struct gb_grpc_call *call)
         &arena, call->method->request, (struct goblin_slice){call->input->bytes, call->input->len});
     call->requests++;
     call->prefix_len = 0;
-    /* The client owes no more bytes. Cancel the stall timeout, unless it is timing queued
-     * output. */
-    if (call->output == NULL) {
-        gb_grpc_call_set_stall_timeout(call, 0);
-    }
     if (request == NULL && arena.exhausted) {
         gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED, "the request has too many fields");
     } else if (request == NULL) {

@@ -105,7 +105,8 @@ void gb_grpc_session_revoke(struct gb_grpc_session *session)
 {
     for (struct gb_grpc_call *call = session->calls; call != NULL; call = call->next) {
         bool needs_token = call->method != NULL && call->method->role != GB_ROLE_NONE;
-        if (needs_token && (gb_grpc_call_is_endless(call) || call->requests == 0)) {
+        bool has_run = call->requests > 0 && !gb_grpc_reserve_is_waiting(call);
+        if (needs_token && (gb_grpc_call_is_endless(call) || !has_run)) {
             gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "the tokens have changed; call again");
         }
     }

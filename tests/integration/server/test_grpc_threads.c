@@ -444,6 +444,24 @@ static void writes__stay_behind_one_that_waits_for_the_backend(void **state)
     expect_memory_returned(serve, fd);
 }
 
+static void request_timeout__spares_a_complete_request_that_waits(void **state)
+{
+    struct gb_serve *serve = *state;
+    serve->options.limits.request_ms = 1000;
+    int fd = start_with_value(serve, 1);
+    gb_kvmock_set_space(0);
+    send_call(fd, 1, PUT, LONG_PUT_P, "");
+    for (uint32_t stream = 3; stream <= 7; stream += 2) {
+        send_call(fd, stream, GET, ONLY_K, NULL);
+        expect_next(fd, stream, RUNS);
+        gb_serve_advance(serve, 1100);
+    }
+    gb_kvmock_set_space(UINT64_MAX);
+    gb_serve_advance(serve, 100);
+    expect_next(fd, 1, RUNS);
+    expect_memory_returned(serve, fd);
+}
+
 static void requests__may_fill_the_pool_only_while_they_wait_for_the_backend(void **state)
 {
     struct gb_serve *serve = *state;
@@ -530,6 +548,7 @@ int main(void)
         TEST(session__closes_if_it_has_no_memory_to_report_an_error),
         TEST(drain__ends_watches_and_answers_calls_that_have_begun),
         TEST(crowd__evicts_no_new_connection_from_another_reserve),
+        TEST(request_timeout__spares_a_complete_request_that_waits),
         TEST(writes__stay_behind_one_that_waits_for_the_backend),
         TEST(requests__may_fill_the_pool_only_while_they_wait_for_the_backend),
         TEST(renewal__waits_behind_a_write_for_five_seconds_at_most),

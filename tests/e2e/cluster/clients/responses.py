@@ -1,5 +1,7 @@
 """A node whose responses together exceed its memory: responses.py GOBLIN SCRATCH [TEST...]"""
 import os
+import pathlib
+import signal
 import struct
 import sys
 
@@ -7,7 +9,7 @@ sys.path += [os.path.join(os.path.dirname(__file__), '../..', name) for name in 
 from clients import TIMEOUT_S, content
 from grpc_client import COORDINATION, END_HEADERS, END_STREAM, KV, entry, field, is_ok, unary
 from http2 import DATA, HEADERS, PING, SETTINGS, frame, frames, header_block
-from single_node import Node, run_tests
+from single_node import WORK, Node, run_tests
 
 SIZES = {'long': 100_000, 'short': 2_000}
 
@@ -116,7 +118,20 @@ def short_reads_overtake_a_waiting_write_and_writes_do_not(stack):
     assert unary(node.port, *get('written')) == unary(node.port, *get('absent'))
 
 
+def a_waiting_write_ends_when_its_right_is_revoked(stack):
+    tokens = pathlib.Path(WORK, 'tokens')
+    tokens.touch(0o600)
+    tokens.write_text('write anonymous\n')
+    node = Node(stack, '64M', '--grpc-tokens', str(tokens))
+    node.put('long', 4_000_000)
+    connection = call_without_reading(node, [get('long'), get_and_put('long')])
+    tokens.write_text('read anonymous\n')
+    node.process.send_signal(signal.SIGHUP)
+    assert any(kind == HEADERS and stream == 3 for kind, _, stream, *_ in frames(connection))
+    assert unary(node.port, *get('written')) == unary(node.port, *get('absent'))
+
+
 run_tests(a_response_takes_over_the_memory_of_its_request, many_readers_leave_memory_for_new_calls,
-          short_reads_overtake_a_waiting_write_and_writes_do_not,
+          short_reads_overtake_a_waiting_write_and_writes_do_not, a_waiting_write_ends_when_its_right_is_revoked,
           a_client_that_does_not_read_leaves_memory_for_others, a_burst_of_calls_gets_every_value,
           cancelled_calls_leave_their_turn_to_the_next)
