@@ -104,6 +104,12 @@ static bool can_send(void *arg, uint64_t to)
     return network_has_room(arg, to) && (!world->rough || !world_one_in(world, 20));
 }
 
+static bool is_backlogged(void *arg, uint64_t to)
+{
+    (void)to;
+    return ((struct machine *)arg)->backlogged;
+}
+
 static void send_message(void *arg, uint64_t to, struct goblin_slice header,
                          struct goblin_slice body)
 {
@@ -236,9 +242,10 @@ void machine_start(struct machine *machine)
     rc = rc < 0 ? rc : machine_open(machine, GB_NODE_DATA);
     struct gb_node_options options = world->node;
     options.election_ms = machine->election_ms != 0 ? machine->election_ms : options.election_ms;
-    options.host = (struct gb_node_host){
-        machine, is_connected, can_send, send_message, begin_sync, answer, is_busy,  changed,
-        passed,  set_members,  log_line, NULL,         now_us,     NULL,   start_job};
+    options.host =
+        (struct gb_node_host){machine, is_connected, can_send,  send_message, begin_sync, answer,
+                              is_busy, changed,      passed,    set_members,  log_line,   NULL,
+                              now_us,  NULL,         start_job, is_backlogged};
     if (machine->resized.bytes != 0) {
         options.capacity = options.offered = machine->resized;
     }

@@ -46,6 +46,7 @@ struct machine {
     bool scripted;     /* a test speaks for it, so it counts as connected */
     bool empty;        /* when it last ran, it was in the middle of a copy */
     bool unordered;    /* a test has dropped its ordered keys */
+    bool backlogged;   /* a test claims that of all its links */
     bool has_events;
     int64_t heard_ms; /* its last message */
     int64_t up_at_ms; /* of one that is down or paused */

@@ -118,7 +118,13 @@ static bool is_connected(void *arg, uint64_t to)
 static bool can_send(void *arg, uint64_t to)
 {
     const struct gb_cluster *cluster = arg;
-    return cluster->peers != NULL && gb_peers_can_send(cluster->peers, to);
+    return cluster->peers != NULL && gb_peers_load(cluster->peers, to) == GB_LINK_FREE;
+}
+
+static bool is_backlogged(void *arg, uint64_t to)
+{
+    const struct gb_cluster *cluster = arg;
+    return cluster->peers != NULL && gb_peers_load(cluster->peers, to) == GB_LINK_BACKLOGGED;
 }
 
 static void send_message(void *arg, uint64_t to, struct goblin_slice header,
@@ -399,7 +405,7 @@ static int create_node(struct gb_cluster *cluster, struct goblin_error *error)
     struct gb_node_options options = {
         .host = {cluster, is_connected, can_send, send_message, begin_sync, gb_local_call_complete,
                  gb_run_is_busy, on_changed, on_entry_applied, set_members, log_node_message,
-                 wait_for_disk, now_us, flush_peers, start_job},
+                 wait_for_disk, now_us, flush_peers, start_job, is_backlogged},
         .journal = cluster->journal,
         .data = cluster->data,
         .data_origin = cluster->data_origin,

@@ -72,6 +72,8 @@ struct gb_node_host {
     /* Starts gb_node_run_job in the background; the host calls gb_node_end_job when it has
      * returned. The node starts one job of each kind at a time. */
     void (*start_job)(void *arg, enum gb_node_job kind);
+    /* Returns whether more output is queued for the peer than bulk data alone can cause. */
+    bool (*is_backlogged)(void *arg, uint64_t to);
 };
 
 /* The workarounds for defects of libraft 0.22.1. Each is explained where consensus.c or

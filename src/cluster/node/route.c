@@ -290,10 +290,13 @@ static bool can_evaluate(struct gb_node *node, const struct gb_call *call)
 }
 
 /* A forwarded write is valid only in the term in which it was sent. After that its sender may have
- * given it up, and its client may have written again. Before format 4, the term is 0. */
+ * given it up, and its client may have written again. Before format 4, the term is 0. Its sender
+ * also retries it if the link could not take a long response. */
 static void evaluate_write(struct gb_node *node, struct gb_call *call)
 {
-    if (call->from != 0 && call->term != 0 && call->term != node->leading.term) {
+    const struct gb_node_host *host = &node->options.host;
+    bool is_outdated = call->term != 0 && call->term != node->leading.term;
+    if (call->from != 0 && (is_outdated || host->is_backlogged(host->arg, call->from))) {
         gb_route_respond_status(node, call, GB_KV_ENOTLEADER);
     } else {
         gb_propose_call(node, call);

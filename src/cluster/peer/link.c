@@ -37,6 +37,11 @@
 #define RECORD_BYTES (16 * GB_KIB) /* the maximum payload of a TLS record */
 #define PRIORITIES   "NORMAL:-VERS-ALL:+VERS-TLS1.3"
 
+/* Limits of the unsent bytes. One long entry on a free link is no backlog. */
+#define CONGESTED_BYTES  (512 * GB_KIB)
+#define BACKLOGGED_BYTES (5 * GB_MIB)
+#define UNSENT_MAX       (8 * GB_MIB)
+
 #define SHARED_MIN_BYTES    (384 * GB_KIB)
 #define SPILLED_MIN_BYTES   GB_MIB
 #define UNSPILL_BYTES       (128 * GB_KIB)
@@ -521,6 +526,24 @@ static bool try_spill(struct gb_link *link, struct goblin_slice header, struct g
     }
     unspill(link, SIZE_MAX);
     return false;
+}
+
+/* A spill's file shrinks only when it is empty, so bulk data waits for that. */
+enum gb_link_load gb_link_load(const struct gb_link *link)
+{
+    size_t unsent = gb_link_unsent(link);
+    if (unsent >= BACKLOGGED_BYTES) {
+        return GB_LINK_BACKLOGGED;
+    }
+    return unsent >= CONGESTED_BYTES || link->spill.len > 0 ? GB_LINK_CONGESTED : GB_LINK_FREE;
+}
+
+/* The response to a forwarded call is never repeated. Those that follow a backlog are at most the
+ * leader's window and one more, which is below another UNSENT_MAX. */
+bool gb_link_accepts(const struct gb_link *link, struct goblin_slice header)
+{
+    bool is_response = *(const unsigned char *)header.data == GB_MESSAGE_FORWARDED;
+    return gb_link_unsent(link) < (is_response ? 2 : 1) * UNSENT_MAX;
 }
 
 void gb_link_queue(struct gb_link *link, struct goblin_slice header, struct goblin_slice body)

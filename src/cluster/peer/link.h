@@ -16,8 +16,6 @@
 #include "base/codec.h"
 #include "cluster/peer/spill.h"
 
-#define GB_LINK_BULK_BYTES (512u << 10) /* unsent bytes at which bulk data pauses */
-
 /* Reference-counted TLS credentials: this node's certificate and key, and the authority that must
  * have signed the certificates of peers. */
 struct gb_link_identity;
@@ -114,10 +112,14 @@ static inline size_t gb_link_unsent(const struct gb_link *link)
     return link->out.len - link->out_at + link->shared.left_bytes + link->spill.len;
 }
 
-/* Returns whether bulk data must wait. A spill's file shrinks only when it is empty. */
-static inline bool gb_link_is_congested(const struct gb_link *link)
-{
-    return gb_link_unsent(link) >= GB_LINK_BULK_BYTES || link->spill.len > 0;
-}
+enum gb_link_load {
+    GB_LINK_FREE,
+    GB_LINK_CONGESTED,  /* bulk data must wait */
+    GB_LINK_BACKLOGGED, /* so must the peer's forwarded writes, whose responses may be long */
+};
+
+enum gb_link_load gb_link_load(const struct gb_link *link);
+/* Returns false if the message must be dropped, because too much is unsent. */
+bool gb_link_accepts(const struct gb_link *link, struct goblin_slice header);
 
 #endif

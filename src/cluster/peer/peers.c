@@ -16,7 +16,6 @@
 #include "cluster/peer/link.h"
 #include "cluster/peer/warning.h"
 
-#define UNSENT_MAX     (8 * GB_MIB) /* unsent bytes at which every message is dropped */
 /* Election timeouts without a TCP ACK, or without a greeting, until a connection is closed. */
 #define DEAD_ELECTIONS 3
 #define LINE_BYTES     1024u
@@ -710,9 +709,9 @@ bool gb_peers_flush(struct gb_peers *peers)
         if (link->fd < 0) {
             continue;
         }
-        bool full = gb_link_is_congested(link);
+        bool full = gb_link_load(link) != GB_LINK_FREE;
         gb_link_flush(link);
-        has_space_again |= full && !gb_link_is_congested(link);
+        has_space_again |= full && gb_link_load(link) == GB_LINK_FREE;
         if (link->broken || link->why != NULL) {
             report_broken(peers, &peers->connections[i]);
             gb_link_close(link);
@@ -784,17 +783,17 @@ bool gb_peers_is_dialled_by_any(const struct gb_peers *peers)
     return false;
 }
 
-bool gb_peers_can_send(struct gb_peers *peers, uint64_t to)
+enum gb_link_load gb_peers_load(struct gb_peers *peers, uint64_t to)
 {
     const struct gb_link *link = find_link(peers, to);
-    return link != NULL && !gb_link_is_congested(link);
+    return link != NULL ? gb_link_load(link) : GB_LINK_CONGESTED;
 }
 
 void gb_peers_send(struct gb_peers *peers, uint64_t to, struct goblin_slice header,
                    struct goblin_slice body)
 {
     struct gb_link *link = find_link(peers, to);
-    if (link != NULL && gb_link_unsent(link) < UNSENT_MAX) {
+    if (link != NULL && gb_link_accepts(link, header)) {
         gb_link_queue(link, header, body);
     }
 }

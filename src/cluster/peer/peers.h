@@ -95,7 +95,7 @@ void gb_peers_fill_pollfds(struct gb_peers *peers, struct pollfd fds[GB_PEERS_FD
 void gb_peers_read(struct gb_peers *peers, const struct pollfd fds[GB_PEERS_FDS], int64_t now_ms);
 void gb_peers_deliver(struct gb_peers *peers);
 /* Sends queued bytes and closes broken connections. Returns true if a connection that was too
- * congested for gb_peers_can_send has space again. */
+ * congested has space again. */
 bool gb_peers_flush(struct gb_peers *peers);
 
 /* Returns whether a connection in either direction can carry messages to node `id`. */
@@ -107,10 +107,9 @@ bool gb_peers_reaches(const struct gb_peers *peers, uint64_t id);
 bool gb_peers_any_remote(const struct gb_peers *peers);
 /* Returns whether any peer has an established connection to this node's listener. */
 bool gb_peers_is_dialled_by_any(const struct gb_peers *peers);
-/* Returns whether node `to` is connected and has few enough unsent bytes to be sent bulk data. */
-bool gb_peers_can_send(struct gb_peers *peers, uint64_t to);
-/* Queues a message of two parts. Drops it if node `to` is not connected or has too many unsent
- * bytes. */
+/* Returns the load of the link to node `to`. Without one, it is GB_LINK_CONGESTED. */
+enum gb_link_load gb_peers_load(struct gb_peers *peers, uint64_t to);
+/* Queues a message of two parts. Drops it unless node `to` has a link that accepts it. */
 void gb_peers_send(struct gb_peers *peers, uint64_t to, struct goblin_slice header,
                    struct goblin_slice body);
 

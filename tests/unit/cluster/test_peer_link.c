@@ -110,7 +110,7 @@ static size_t send_with_spill(const char *dir, rlim_t file_bytes)
     for (unsigned i = 0; i < 5; i++) {
         assert_int_equal(receive(0), GB_MESSAGE_HEADER + lens[i]);
     }
-    assert_false(gb_link_is_congested(&senders[0]));
+    assert_int_equal(gb_link_load(&senders[0]), GB_LINK_FREE);
     return bytes;
 }
 

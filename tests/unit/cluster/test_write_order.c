@@ -60,12 +60,26 @@ static void short_forwarded_write__passes_when_long_ones_fill_the_window(void **
     assert_int_equal(status, GOBLIN_OK);
 }
 
+static void forwarded_write__waits_while_its_response_could_not_be_sent(void **state)
+{
+    struct scene *scene = *state;
+    (void)expect_ok(scene, begin_put(scene, scene->leader, OLD));
+    scene->leader->backlogged = true;
+    struct client *forwarded = begin_put(scene, scene->follower, NEW);
+    pass_time(scene, WORLD_ELECTION_MS / 2);
+    expect_read(scene, begin_get(scene, scene->leader), OLD);
+    scene->leader->backlogged = false;
+    (void)expect_ok(scene, forwarded);
+    expect_read(scene, begin_get(scene, scene->leader), NEW);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(batch__has_a_version_for_each_write_and_ends_at_a_declined_edit, of_three),
         TEST(batch__is_not_sent_to_an_earlier_release, of_three_in_format_1),
         TEST(forwarded_write__takes_no_effect_in_a_later_term, of_three),
+        TEST(forwarded_write__waits_while_its_response_could_not_be_sent, of_three),
         TEST(short_forwarded_write__passes_when_long_ones_fill_the_window, of_three),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
