@@ -30,6 +30,31 @@ static void answer(struct gb_post *post)
     free(pending);
 }
 
+static const struct goblin_slice *_Atomic next_value;
+static _Atomic uint64_t lent_bytes;
+
+void gb_kvmock_return_once(const struct goblin_slice *value)
+{
+    next_value = value;
+}
+
+uint64_t gb_kvmock_lent_bytes(void)
+{
+    return lent_bytes;
+}
+
+static bool lend(struct gb_backend *backend, uint64_t bytes)
+{
+    (void)backend;
+    return atomic_compare_exchange_strong(&lent_bytes, &(uint64_t){0}, bytes);
+}
+
+static void take_back(struct gb_backend *backend, uint64_t bytes)
+{
+    (void)backend;
+    lent_bytes -= bytes;
+}
+
 static int transact(struct gb_loop *loop, struct gb_transaction *transaction)
 {
     const struct gb_kv_request *request = &transaction->request;
@@ -54,6 +79,10 @@ static int transact(struct gb_loop *loop, struct gb_transaction *transaction)
                                   .info.version = 7,
                                   .value = {memcpy(keys, key.data, key.len), key.len}};
         keys += key.len;
+    }
+    const struct goblin_slice *value = atomic_exchange(&next_value, NULL);
+    if (value != NULL) {
+        pending->results[0].value = *value;
     }
     gb_loop_post(loop, &pending->post);
     return GB_PENDING;
@@ -124,6 +153,8 @@ static int create(struct gb_backend **out, void *arg, struct goblin *store, stru
         .admin = admin,
         .route_version = route_version,
         .has_space = has_space,
+        .lend = lend,
+        .take_back = take_back,
         .status = status,
         .drain = nothing,
         .stop = nothing,

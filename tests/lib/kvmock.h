@@ -11,6 +11,9 @@
 void gb_kvmock_use(struct gb_serve *serve);
 /* Sets the longest request for which the mock reports space. It accepts the others too. */
 void gb_kvmock_set_space(uint64_t bytes);
+/* Makes the next transaction return this value for its first operation, and lends for it. */
+void gb_kvmock_return_once(const struct goblin_slice *value);
+uint64_t gb_kvmock_lent_bytes(void);
 
 /* ---- a client that writes frames by hand --------------------------------------------------- */
 

@@ -113,6 +113,25 @@ static bool has_space(struct gb_backend *backend, uint64_t bytes)
     return cluster->call_bytes + bytes <= gb_run_call_limit(cluster, bytes);
 }
 
+/* Clients that do not read can hold what long calls may, and so leave the margin of the others. */
+static bool lend(struct gb_backend *backend, uint64_t bytes)
+{
+    struct gb_cluster *cluster = gb_run_cluster_of(backend);
+    if ((cluster->lent_call_bytes += bytes) > gb_run_call_limit(cluster, GB_KV_BYTES_MAX)) {
+        cluster->lent_call_bytes -= bytes;
+        return false;
+    }
+    cluster->call_bytes += bytes;
+    return true;
+}
+
+static void take_back(struct gb_backend *backend, uint64_t bytes)
+{
+    struct gb_cluster *cluster = gb_run_cluster_of(backend);
+    cluster->lent_call_bytes -= bytes;
+    cluster->call_bytes -= bytes;
+}
+
 static uint64_t route_version(struct gb_backend *backend)
 {
     return gb_run_cluster_of(backend)->view.route_version;
@@ -188,6 +207,8 @@ static const struct gb_replicated_ops replicated_ops = {
     .hold_event = gb_watch_hold_event,
     .release_event = gb_watch_release_event,
     .has_space = has_space,
+    .lend = lend,
+    .take_back = take_back,
     .unwatch = unwatch,
     .fence = gb_backend_cluster_fence,
     .admin = begin_admin,

@@ -89,6 +89,7 @@ struct gb_cluster {
     /* The memory used by local calls and spools. Its limit, `plan.call_bytes`, is the
      * call budget. */
     _Atomic uint64_t call_bytes;
+    _Atomic uint64_t lent_call_bytes; /* the part of it that unsent responses hold */
     /* The memory of watch events, until the last watcher has sent them. It has the same limit, but
      * is counted apart so that watchers cannot keep writers out. */
     _Atomic uint64_t event_bytes;

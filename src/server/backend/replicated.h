@@ -138,6 +138,10 @@ struct gb_replicated_ops {
     uint64_t (*route_version)(struct gb_backend *backend);
     /* Returns whether a request of about `bytes` would be admitted now. May be NULL. */
     bool (*has_space)(struct gb_backend *backend, uint64_t bytes);
+    /* In a transaction's `done`, lends the memory of its response, which is about to be freed, to a
+     * copy. Returns false if too much is lent already. Both may be NULL. */
+    bool (*lend)(struct gb_backend *backend, uint64_t bytes);
+    void (*take_back)(struct gb_backend *backend, uint64_t bytes);
     /* Copies the node's status, which is at most a few milliseconds old. Threads: any. */
     void (*status)(struct gb_backend *backend, struct gb_kv_status *status);
 

@@ -87,6 +87,7 @@ enum gb_grpc_admission {
 /* The memory for the response of a unary call. */
 struct gb_grpc_reservation {
     size_t bytes;
+    size_t lent_bytes; /* the part of them that is charged to the backend, and not to the pool */
     /* A kept request that is destroyed right after the response is encoded, or NULL. The response
      * may take over its charge. */
     struct gb_grpc_buffer *request;

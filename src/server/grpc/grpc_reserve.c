@@ -9,7 +9,7 @@
  * in its connection's queue while the backend has no space for it, while the pool lacks that much
  * and a margin, or while the connection holds its share. Short reservations have a share of their
  * own, and overtake the queue. A response that is longer than expected, as that of any range is,
- * takes the rest when it is encoded.
+ * takes the rest when it is encoded. If the pool is full, that of a write borrows from the backend.
  *
  * Invariants: A call keeps its reservation until it is freed. A waiting call has none, and has had
  * no effect. No write overtakes a waiting write.
@@ -338,11 +338,19 @@ bool gb_grpc_reserve_response(struct gb_grpc_call *call, const struct gb_kv_requ
 
 /* ---- at the response ------------------------------------------------------------------------ */
 
+static bool borrow_from_backend(struct gb_grpc_call *call, size_t bytes)
+{
+    const struct gb_replicated_ops *ops = gb_grpc_backend(call);
+    bool is_lent = ops->lend != NULL && ops->lend(call->loop->backend, bytes);
+    call->reservation.lent_bytes += is_lent ? bytes : 0;
+    return is_lent;
+}
+
 /* Takes memory that was not reserved. A read beyond its connection's share leaves a margin. */
 static bool take_excess(struct gb_grpc_call *call, size_t bytes)
 {
-    if (call->effect == GB_GRPC_WRITES) {
-        return take_urgently(call->loop, bytes);
+    if (call->effect != GB_GRPC_ONLY_READS) {
+        return take_urgently(call->loop, bytes) || borrow_from_backend(call, bytes);
     }
     if (bytes <= GB_GRPC_CALL_BYTES || !holds_share(call, bytes)) {
         return gb_grpc_call_take_bytes(call, bytes);
@@ -371,7 +379,10 @@ void gb_grpc_reserve_release(struct gb_grpc_call *call)
     if (call->reservation.bytes == 0) {
         return;
     }
-    gb_loop_give_bytes(call->loop, call->reservation.bytes);
+    gb_loop_give_bytes(call->loop, call->reservation.bytes - call->reservation.lent_bytes);
+    if (call->reservation.lent_bytes > 0) {
+        gb_grpc_backend(call)->take_back(call->loop->backend, call->reservation.lent_bytes);
+    }
     set_bytes(call, 0);
     if (session->h2 != NULL && !TAILQ_EMPTY(&session->reservations.waiting)) {
         gb_grpc_session_flush_soon(session);

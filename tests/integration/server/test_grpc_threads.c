@@ -462,6 +462,21 @@ static void request_timeout__spares_a_complete_request_that_waits(void **state)
     expect_memory_returned(serve, fd);
 }
 
+/* A follower may not have the value yet when it reserves the response. */
+static void committed_write__gets_a_response_that_is_longer_than_reserved(void **state)
+{
+    static char bytes[2 * GB_MIB];
+    static const struct goblin_slice value = {bytes, sizeof(bytes)};
+    struct gb_serve *serve = *state;
+    int fd = start_with_value(serve, 1);
+    gb_kvmock_return_once(&value);
+    send_call(fd, 1, MANY, ENTRY_GET("k") ENTRY_LONG_PUT_P, "");
+    expect_next(fd, 1, RUNS);
+    assert_true(gb_kvmock_lent_bytes() > GB_MIB);
+    expect_memory_returned(serve, fd);
+    gb_await(gb_kvmock_lent_bytes() == 0);
+}
+
 static void requests__may_fill_the_pool_only_while_they_wait_for_the_backend(void **state)
 {
     struct gb_serve *serve = *state;
@@ -549,6 +564,7 @@ int main(void)
         TEST(drain__ends_watches_and_answers_calls_that_have_begun),
         TEST(crowd__evicts_no_new_connection_from_another_reserve),
         TEST(request_timeout__spares_a_complete_request_that_waits),
+        TEST(committed_write__gets_a_response_that_is_longer_than_reserved),
         TEST(writes__stay_behind_one_that_waits_for_the_backend),
         TEST(requests__may_fill_the_pool_only_while_they_wait_for_the_backend),
         TEST(renewal__waits_behind_a_write_for_five_seconds_at_most),
