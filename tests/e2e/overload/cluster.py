@@ -11,6 +11,7 @@ import json
 import os
 import random
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -27,7 +28,9 @@ WRITERS, KEYS, WRITES_MIN = 16, 12, 60
 LONGEST = CONTENT_BYTES - 200  # of one request
 SIZES = 100, 20_000, 250_000, 1_000_000, LONGEST, LONGEST, 2 * CONTENT_BYTES
 UPLOADS, CALLS = ("http", "memcache"), ("put", "gzip", "swap")
-MIXED_MIB = 128
+EDITS = "append", "exchange", "exchange"
+# The container, the size of the values, and further kinds of write.
+PLAIN_MIX, EDITING_MIXES = (128, LONGEST, ()), ((256, LONGEST - 1000, EDITS), (128, MIB, EDITS))
 STORES = "full of values", "full of keys"
 FOLLOWERS = "slow", "well", "absent"
 
@@ -89,6 +92,12 @@ def write(rng, node, sizes, kinds):
     kind = rng.choice(kinds if size <= LONGEST else UPLOADS)
     if kind == "swap":  # a short request with a long response
         return is_ok(unary(ports["grpc"], KV + "Transaction", field(3, field(2, entry(key))) + field(3, field(1, entry(key, 1)))))
+    if kind == "exchange":
+        return is_ok(unary(ports["grpc"], KV + "Transaction", field(3, field(2, entry(key))) + field(3, field(1, entry(key, size)))))
+    if kind == "append":
+        with socket.create_connection(("127.0.0.1", ports["memcache"]), TIMEOUT_S) as connection:
+            connection.sendall(f"append {key} 0 0 1\r\nx\r\n".encode())
+            return connection.recv(100).startswith(b"STORED")
     if kind in ("put", "gzip"):
         return is_ok(unary(ports["grpc"], KV + "Put", field(2, entry(key, size)), kind == "gzip"))
     protocol = node.protocols()[0] if kind == "http" else Memcached(ports["memcache"])
@@ -146,7 +155,7 @@ def check_peaks(nodes):
         check_memory(node)
 
 
-def readers(node):
+def readers(node, size):
     """Returns actions that get, watch and back up long values."""
     port = node.process.ports["grpc"]
 
@@ -157,7 +166,7 @@ def readers(node):
         with contextlib.closing(Call(port, *watch_of(f"key{rng.randrange(KEYS):02}", rng.random() < 0.3))) as call:
             call.socket.settimeout(2)
             with contextlib.suppress(TimeoutError):
-                return call.receive() is not None and len(call.receive() or b"") > LONGEST and "event"
+                return call.receive() is not None and len(call.receive() or b"") > size and "event"
         return False
 
     def back_up(_rng):
@@ -167,14 +176,14 @@ def readers(node):
     return [get] * 3 + [watch] * 8 + [back_up]
 
 
-def run_mixed_round(seed, number):
+def run_mixed_round(seed, number, mib, size, edits):
     rng = random.Random(f"{seed}/mixed/{number}")
     count, slow = ((3, 0), (5, 2))[number % 2]
-    print(f"mixed round {number}: {count} nodes, of which {slow} are slow", flush=True)
+    print(f"mixed round {number}: {count} nodes of {mib} MiB, of which {slow} are slow; {size} bytes", flush=True)
     with contextlib.ExitStack() as stack:
-        nodes = start_cluster(stack, MIXED_MIB, count)
+        nodes = start_cluster(stack, mib, count)
         nodes[0].fill_store("full of keys")
-        actions = writers(nodes + nodes[:1] * 2, [LONGEST], UPLOADS + CALLS + ("put",) * 8) + readers(nodes[0])
+        actions = writers(nodes + nodes[:1] * 2, [size], UPLOADS + CALLS + edits + ("put",) * 8) + readers(nodes[0], size)
         wanted = collections.Counter({True: 3 * WRITES_MIN, "get": 10, "event": 3, "backup": 1})
         try:
             with repeating(rng, actions, nodes[count - slow:]) as results:
@@ -212,7 +221,8 @@ def run_round(seed, number):
 def run_any_round(seed, number):
     run_round(seed, number)
     if number % 3 == 2:
-        run_mixed_round(seed, number)
+        run_mixed_round(seed, number, *PLAIN_MIX)
+        run_mixed_round(seed, number, *EDITING_MIXES[number // 6 % 2])
 
 
 if __name__ == "__main__":
