@@ -220,8 +220,8 @@ static void prepare_segments(struct goblin *store)
     }
 }
 
-/* Does the cleaner's small writes: shortened expiries, removal of expired objects, settled batches
- * and the file list. Backs off after an error, or each would be retried in every round. */
+/* Does the cleaner's small writes: shortened expiries, a torn clear, removal of expired objects,
+ * settled batches and the file list. Backs off after an error, or each round would retry them. */
 static void write_housekeeping(struct goblin *store)
 {
     struct gb_backoff *backoff = &store->cleaning.records;
@@ -229,10 +229,11 @@ static void write_housekeeping(struct goblin *store)
         return;
     }
     gb_catch_up_round(store);
+    int cleared = gb_clears_persist(store);
     int expired = gb_expire_some(store);
     int settled = gb_batches_settle_if_due(store);
     int listed = gb_file_list_update(&store->segments);
-    if (expired < 0 || settled < 0 || listed < 0) {
+    if (cleared < 0 || expired < 0 || settled < 0 || listed < 0) {
         gb_backoff_extend(backoff, gb_device_now_ms(store));
     } else {
         *backoff = (struct gb_backoff){0};

@@ -274,6 +274,7 @@ static int apply_repairs(struct goblin *store, struct goblin_error *error)
         return gb_explain_fail(error, rc, "wiping a segment header: %s", goblin_strerror(rc));
     }
     gb_resume_if_stalled(store);
+    (void)gb_clears_persist(store);
     gb_unwritten_persist_drops(store);
     return 0;
 }

@@ -123,8 +123,8 @@ int gb_catalog_set_locked(struct goblin *store, struct gb_locked *locked,
  * That is the only step that can fail. Returns whether the item replaced an object. */
 bool gb_catalog_adopt_locked(struct goblin *store, const struct gb_item *item);
 
-/* Removes a found object, and updates the live bytes of the arena and the segments. Returns false if
- * a clear has removed and counted it since it was found. */
+/* Removes a found object, and updates the live bytes of the arena and the segments. Returns false
+ * if a clear has removed and counted it since it was found. */
 bool gb_catalog_remove_locked(struct goblin *store, struct gb_locked *locked,
                               const struct gb_item *item);
 
@@ -132,7 +132,7 @@ bool gb_catalog_remove_locked(struct goblin *store, struct gb_locked *locked,
 void gb_catalog_update_locked(struct goblin *store, const struct gb_item *item);
 
 /* Replaces a found item by `copy`, an item of the same object in the arena. Returns false, with
- * nothing changed, if the item is unpacked, and is cleared or the hash table is full. */
+ * nothing changed, if the item is unpacked, and is cleared or finds no slot. */
 bool gb_catalog_replace_item_locked(struct goblin *store, struct gb_locked *locked,
                                     const struct gb_item *item, const struct gb_item *copy);
 

@@ -33,6 +33,12 @@ struct gb_cleared_sweep {
     uint64_t cursor;
 };
 
+/* A clear that a crash has kept from reaching all lanes; see recovery/clears.h. */
+struct gb_torn_clear {
+    uint64_t sequence;
+    uint32_t lanes; /* a bit for each that needs its CLEAR record */
+};
+
 struct gb_cleared {
     /* Items with a lower sequence are cleared. Relaxed loads suffice: a thread that must see a
      * clear is ordered after it by a lane, a bucket, `lock` or the application. */
@@ -40,6 +46,9 @@ struct gb_cleared {
     _Atomic uint64_t swept_before;   /* no item has a lower sequence */
     _Atomic uint64_t block_stamp;    /* arena blocks that were sealed by then have no live item */
     _Atomic uint64_t old_tree_bytes; /* of replaced trees that are being freed */
+    /* A later CLEAR is durable in every lane, so those up to this sequence are garbage. */
+    _Atomic uint64_t superseded;
+    struct gb_torn_clear torn; /* owned by the open, and then by the cleaner */
     struct gb_cleared_sweep sweep;
     pthread_rwlock_t lock; /* a clear holds it exclusively; between the buckets and the trees */
 };

@@ -66,6 +66,7 @@ enum gb_segment_wait {
 struct gb_segment_cleaning {
     enum gb_segment_phase phase;
     enum gb_segment_wait wait;
+    uint64_t clear_sequence;   /* of the record that causes GB_WAIT_FOR_OLDER */
     bool replacements_synced;  /* the records that replaced all of its contents are durable */
     unsigned failures;         /* failed attempts to collect the segment */
     struct gb_backoff collect; /* delays collection, from the second failure on */

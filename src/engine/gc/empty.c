@@ -245,6 +245,10 @@ static int collect_record(struct emptying *emptying, const struct gb_entry *entr
     case GB_RECORD_META:
         return oldest ? 0 : gb_relocate_delete_or_meta(&emptying->mover, entry);
     case GB_RECORD_CLEAR:
+        if (entry->record.sequence <= atomic_load(&emptying->store->cleared.superseded)) {
+            return 0;
+        }
+        emptying->victim.segment->cleaning.clear_sequence = entry->record.sequence;
         /* A CLEAR keeps its segment in the log as long as the older segments that it clears. A copy
          * would keep its old sequence, out of order in the lane, and would hold a newer segment for
          * even longer. So it moves only out of a failing segment, where it could be lost. */

@@ -132,9 +132,11 @@ static bool is_urgent(const struct goblin *store, const struct gb_segment *segme
 static bool can_be_emptied(const struct overview *overview, const struct gb_segment *segment)
 {
     bool failing = atomic_load(&segment->health.failing);
+    uint64_t superseded = atomic_load(&overview->store->cleared.superseded);
     return segment->status == GB_SEGMENT_SEALED && segment->generation <= overview->newest &&
            (atomic_load(&segment->pending) == 0 || is_urgent(overview->store, segment)) &&
-           (segment->cleaning.wait != GB_WAIT_FOR_OLDER || failing || is_oldest(overview, segment));
+           (segment->cleaning.wait != GB_WAIT_FOR_OLDER || failing ||
+            is_oldest(overview, segment) || segment->cleaning.clear_sequence <= superseded);
 }
 
 static struct gb_victim victim_of(const struct overview *overview, struct gb_segment *segment,

@@ -1,6 +1,8 @@
 /* Applies the CLEAR records of the log in few walks. clears.h describes the method. */
 #include "engine/recovery/clears.h"
 
+#include "engine/log/lane.h"
+
 #define STEPS_PER_OBJECT 128u /* of a walk, for which each added object pays */
 #define BUCKET_BYTES     64u
 
@@ -20,6 +22,7 @@ static void remove_if_cleared(void *arg, struct gb_locked *locked, struct gb_ite
 
 void gb_clears_init(struct gb_clears *clears, const struct goblin *store)
 {
+    *clears = (struct gb_clears){.last = 0};
     for (unsigned i = 0; i < GB_LANES_MAX; i++) {
         clears->lanes[i] = (struct gb_lane_clear){.objects = gb_catalog_count(store)};
     }
@@ -51,10 +54,62 @@ void gb_clears_note(struct gb_clears *clears, struct goblin *store, unsigned lan
 {
     struct gb_lane_clear *clear = &clears->lanes[lane];
     clear->objects += record->type == GB_RECORD_PUT;
+    clears->ends[lane] = gb_max(clears->ends[lane], record->sequence);
     if (record->type == GB_RECORD_CLEAR) {
+        clears->last = gb_max(clears->last, record->sequence);
         clear->before = gb_max(clear->before, record->sequence);
     }
     if (clear->before != 0 && clear->objects * STEPS_PER_OBJECT >= walk_steps(store)) {
         (void)gb_clears_apply(clears, store);
     }
+}
+
+static void remove_if_torn(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    const struct walk *walk = arg;
+    unsigned lane = gb_store_lane(walk->store, gb_item_key(item), gb_item_key_len(item))->number;
+    if (gb_max(walk->clears->ends[lane], atomic_load(&item->sequence)) < walk->clears->last) {
+        gb_store_forget_locked(walk->store, locked, item);
+        walk->store->cleared.torn.lanes |= UINT32_C(1) << lane;
+    }
+}
+
+void gb_clears_finish(struct gb_clears *clears, struct goblin *store)
+{
+    (void)gb_clears_apply(clears, store);
+    bool may_be_torn = false;
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        may_be_torn |= gb_max(clears->ends[i], store->checkpoint_sequence) < clears->last;
+    }
+    if (may_be_torn && gb_catalog_count(store) > 0) {
+        store->cleared.torn.sequence = clears->last;
+        gb_catalog_walk(store, remove_if_torn, &(struct walk){store, clears});
+    }
+}
+
+static int append_clear(struct gb_lane *lane, uint64_t sequence)
+{
+    struct gb_append append = {.record = {.type = GB_RECORD_CLEAR}, .claim = GB_CLAIM_MOVE};
+    gb_lane_lock(lane);
+    int rc = gb_lane_begin(lane, &append);
+    uint64_t serial = rc == 0 ? gb_lane_commit(lane, &append, sequence) : 0;
+    gb_lane_unlock(lane);
+    return rc < 0 ? rc : gb_lane_synced(lane, serial);
+}
+
+int gb_clears_persist(struct goblin *store)
+{
+    struct gb_torn_clear *torn = &store->cleared.torn;
+    int error = 0;
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        uint32_t bit = UINT32_C(1) << i;
+        int rc = (torn->lanes & bit) != 0 ? append_clear(&store->lanes[i], torn->sequence) : 0;
+        if (rc < 0) {
+            atomic_store(&store->log_has_unindexed, true);
+            error = rc;
+        } else if ((torn->lanes & bit) != 0) {
+            torn->lanes &= ~bit;
+        }
+    }
+    return error;
 }

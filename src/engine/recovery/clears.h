@@ -7,7 +7,9 @@
  * Method: A CLEAR is only noted. One walk applies all noted ones: once a lane with one has
  * gained enough objects to pay for the walk, when memory is short, and at the end of the log.
  *
- * Invariants: Until then, a cleared object only takes memory: any later record of its key wins.
+ * A crash can leave a clear in some lanes only. It is then completed in those that end before it.
+ *
+ * Invariants: Until its walk, a cleared object only takes memory: later records of its key win.
  */
 #ifndef GB_ENGINE_CLEARS_H
 #define GB_ENGINE_CLEARS_H
@@ -21,6 +23,8 @@ struct gb_lane_clear {
 
 struct gb_clears {
     struct gb_lane_clear lanes[GB_LANES_MAX];
+    uint64_t ends[GB_LANES_MAX]; /* the highest sequence in each lane */
+    uint64_t last;               /* the highest sequence of a CLEAR */
 };
 
 /* Begins a replay on top of the objects that the catalog has. */
@@ -30,5 +34,10 @@ void gb_clears_note(struct gb_clears *clears, struct goblin *store, unsigned lan
                     const struct gb_record *record);
 /* Applies the noted records. Returns whether there were any. */
 bool gb_clears_apply(struct gb_clears *clears, struct goblin *store);
+/* Applies them at the end of the log, and completes a torn clear in the catalog. */
+void gb_clears_finish(struct gb_clears *clears, struct goblin *store);
+/* Writes the records that a torn clear lacks. Returns 0 or an error.
+ * Threads: the open, as soon as the store is writable; then the cleaner, which retries. */
+int gb_clears_persist(struct goblin *store);
 
 #endif

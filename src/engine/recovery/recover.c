@@ -545,7 +545,7 @@ static int replay_uncovered(struct goblin *store, const bool *covered, uint64_t 
             rc = replay_segment(store, order[i], log, discards, &bad_blocks);
         }
     }
-    (void)gb_clears_apply(&clears, store);
+    gb_clears_finish(&clears, store);
     free(order);
     return rc;
 }

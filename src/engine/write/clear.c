@@ -88,6 +88,7 @@ int goblin_clear(struct goblin *store)
         return -EROFS;
     }
     uint64_t serials[GB_LANES_MAX] = {0};
+    uint64_t earlier = atomic_load(&store->sequence);
     prepare_lanes(store);
     /* While all lanes are locked, no object can be published between the CLEAR records and
      * gb_cleared_publish. */
@@ -115,5 +116,9 @@ int goblin_clear(struct goblin *store)
     for (unsigned i = 0; rc == 0 && i < store->lane_count; i++) {
         rc = gb_lane_synced(&store->lanes[i], serials[i]);
     }
-    return rc < 0 ? rc : goblin_mark_restoring(store, false);
+    if (rc < 0) {
+        return rc;
+    }
+    atomic_store(&store->cleared.superseded, earlier);
+    return goblin_mark_restoring(store, false);
 }

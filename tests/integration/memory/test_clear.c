@@ -239,6 +239,47 @@ static void recovery__does_not_walk_the_index_for_every_clear(void **state)
     }
 }
 
+static void clears_during_an_upload__do_not_fill_the_disk(void **state)
+{
+    static const char part[300000];
+    for (unsigned kind = 0; kind < 2; kind++) {
+        struct gb_simstore *sim = open_kind(state, kind, 32, 32);
+        struct goblin_writer *writer = NULL;
+        assert_int_equal(goblin_writer_begin(&writer, sim->store, KEY(0), 2 * sizeof(part), NULL),
+                         GOBLIN_OK);
+        assert_int_equal(goblin_writer_write(writer, part, sizeof(part)), GOBLIN_OK);
+        for (unsigned i = 0; i < 60; i++) {
+            put_many(sim, 1, 400, 4000);
+            assert_int_equal(goblin_clear(sim->store), GOBLIN_OK);
+        }
+        assert_int_equal(goblin_writer_write(writer, part, sizeof(part)), GOBLIN_OK);
+        assert_int_equal(goblin_writer_commit(writer, NULL), GOBLIN_OK);
+        assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+        gb_simstore_crash(sim);
+        expect_objects(sim, 1);
+    }
+}
+
+static void clear_that_a_crash_interrupts__removes_all_objects_or_none(void **state)
+{
+    int rc = 0;
+    for (unsigned nth = 1; rc != GOBLIN_OK; nth++) {
+        struct gb_simstore *sim = open_kind(state, 0, 32, 32);
+        put_many(sim, 0, 100, 4);
+        assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+        simdisk_cut_at_nth(sim->disk, SIMDISK_ANY, nth);
+        rc = goblin_clear(sim->store);
+        simdisk_cut_at_nth(sim->disk, SIMDISK_ANY, 0);
+        gb_simstore_crash(sim);
+        uint64_t left = gb_simstore_stats(sim).objects > 0 && rc != GOBLIN_OK ? 100 : 0;
+        expect_objects(sim, left);
+        put_many(sim, 100, 20, 4);
+        assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+        gb_simstore_crash(sim);
+        expect_objects(sim, left + 20);
+    }
+}
+
 /* Finds the object of key 0, as a thread without the lane's lock does, and then clears. */
 static struct gb_item *find_and_clear(struct gb_simstore *sim, struct gb_lookup *lookup)
 {
@@ -287,6 +328,8 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(puts__get_the_cleared_memory),
         GB_ON_A_SIMULATED_DISK(puts__get_the_cleared_disk_space),
         GB_ON_A_SIMULATED_DISK(recovery__does_not_walk_the_index_for_every_clear),
+        GB_ON_A_SIMULATED_DISK(clears_during_an_upload__do_not_fill_the_disk),
+        GB_ON_A_SIMULATED_DISK(clear_that_a_crash_interrupts__removes_all_objects_or_none),
         GB_ON_A_SIMULATED_DISK(eviction_that_a_clear_overtakes__is_not_counted),
         GB_ON_A_SIMULATED_DISK(promotion_that_a_clear_overtakes__adds_no_item),
     };
