@@ -117,7 +117,8 @@ static bool has_space(struct gb_backend *backend, uint64_t bytes)
 static bool lend(struct gb_backend *backend, uint64_t bytes)
 {
     struct gb_cluster *cluster = gb_run_cluster_of(backend);
-    if ((cluster->lent_call_bytes += bytes) > gb_run_call_limit(cluster, GB_KV_BYTES_MAX)) {
+    uint64_t lent_bytes = atomic_fetch_add(&cluster->lent_call_bytes, bytes) + bytes;
+    if (lent_bytes > gb_run_call_limit(cluster, GB_KV_BYTES_MAX)) {
         cluster->lent_call_bytes -= bytes;
         return false;
     }
