@@ -45,7 +45,8 @@ class Node(Deployment):
     def create(self, number, peers):
         d = self.directory
         memory = ["--memory", f"{self.memory_mib}M"]
-        subprocess.run([os.environ["GOBLIN"], "cluster", "init", d + "/node", f"--id={number}", "--size", "1G", *memory,
+        size = "2G" if self.memory_mib > 128 else "1G"  # its quota of bytes must hold what fill_store puts
+        subprocess.run([os.environ["GOBLIN"], "cluster", "init", d + "/node", f"--id={number}", "--size", size, *memory,
                         *(f"--member={i}=127.0.0.1:{port}" for i, port in enumerate(peers, 1))],
                        check=True, stdout=subprocess.DEVNULL)
         self.launch("--cluster", d + "/node", *memory, "--grpc", ANY_PORT, "--election-timeout", "3s", *self.options())
