@@ -64,6 +64,13 @@ GOBLIN_NODISCARD int goblin_writer_read(struct goblin_writer *writer, uint64_t o
 GOBLIN_NODISCARD int goblin_writer_amend(struct goblin_writer *writer, uint64_t version,
                                          int64_t expires_ms, uint32_t flags, uint8_t marks);
 
+/* Replaces the condition given to goblin_writer_begin. Since 0.5.
+ * Returns: GOBLIN_OK.
+ * Errors:  -EINVAL for an unknown condition; the writer is unchanged. */
+GOBLIN_NODISCARD int goblin_writer_set_condition(struct goblin_writer *writer,
+                                                 enum goblin_condition condition,
+                                                 uint64_t if_version);
+
 /* For a replica of an object that is damaged at its source: the bytes of this writer, its metadata
  * included, will fail every read as damaged ones do. Since 0.4.
  * Returns: GOBLIN_OK.

@@ -216,6 +216,8 @@ static bool record_new_item(struct goblin *store, const struct gb_item *old_item
     }
     GB_DEV_ASSERT(old == NULL || !gb_cleared_has(&store->cleared, old));
     count_key_bytes(store, old_item, item);
+    gb_groups_add(&store->groups, item, old == NULL,
+                  (gb_item_expiry(item) != 0) - (old != NULL && gb_item_expiry(old) != 0));
     note_expiry(store, item);
     if (gb_arena_contains(&store->arena, item)) {
         gb_arena_add_live(&store->arena, item);
@@ -266,6 +268,7 @@ static void record_removal(struct goblin *store, const struct gb_item *item)
     }
     gb_store_disk_remove_live(store, item);
     count_key_bytes(store, item, NULL);
+    gb_groups_add(&store->groups, item, -1, -(gb_item_expiry(item) != 0));
 }
 
 bool gb_catalog_remove_locked(struct goblin *store, struct gb_locked *locked,

@@ -20,6 +20,7 @@
 #include <goblin/goblin.h>
 
 #include "engine/core/cleared.h"
+#include "engine/core/groups.h"
 #include "engine/core/ordered.h"
 #include "engine/index/arena.h"
 #include "engine/index/index.h"

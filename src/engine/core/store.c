@@ -131,10 +131,12 @@ void gb_store_move_locked(struct goblin *store, struct gb_item *item, uint64_t p
     gb_catalog_update_locked(store, item);
 }
 
-/* Notes the item's new expiry in its segments, unless they will be measured before it anyway. */
-static void note_earlier_expiry(struct goblin *store, const struct gb_item *item,
-                                int64_t old_expires_ms)
+/* Notes the item's new expiry in its group, and in its segments unless they will be measured before
+ * it anyway. */
+static void note_new_expiry(struct goblin *store, const struct gb_item *item,
+                            int64_t old_expires_ms)
 {
+    gb_groups_add(&store->groups, item, 0, (gb_item_expiry(item) != 0) - (old_expires_ms != 0));
     if (!gb_item_ram_only(item) && (old_expires_ms == 0 || gb_item_expiry(item) < old_expires_ms)) {
         for_each_disk_range(store, item, gb_segments_note_expiry);
     }
@@ -148,7 +150,7 @@ bool gb_store_amend_locked(struct goblin *store, struct gb_locked *locked, struc
     int64_t old_expires_ms = gb_item_expiry(item);
     if (gb_item_can_hold(item, record)) {
         gb_item_amend(item, record);
-        note_earlier_expiry(store, item, old_expires_ms);
+        note_new_expiry(store, item, old_expires_ms);
         gb_catalog_update_locked(store, item);
         return true;
     }
@@ -162,7 +164,7 @@ bool gb_store_amend_locked(struct goblin *store, struct gb_locked *locked, struc
     struct gb_item *wide = gb_arena_item(arena, place);
     gb_item_copy(wide, item, &shape);
     gb_item_amend(wide, record);
-    note_earlier_expiry(store, wide, old_expires_ms);
+    note_new_expiry(store, wide, old_expires_ms);
     (void)gb_catalog_replace_item_locked(store, locked, item, wide); /* unpacked items are wide */
     gb_catalog_update_locked(store, wide);
     return true;

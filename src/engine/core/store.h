@@ -89,7 +89,7 @@ struct goblin {
     uint64_t epoch_start_sequence; /* the last sequence number before those of this epoch */
 
     struct gb_tally tally; /* shared counters, including those of destroyed readers */
-
+    struct gb_groups groups;
     pthread_mutex_t readers_lock;
     struct goblin_reader *readers;
 

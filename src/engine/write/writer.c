@@ -345,6 +345,17 @@ static int publish_value(struct goblin_writer *writer, bool extents, uint64_t *v
     return rc < 0 ? rc : result;
 }
 
+static int replace_options(struct goblin_writer *writer, const struct goblin_put_options *options)
+{
+    int rc = gb_check_put(writer->store, (struct goblin_slice){writer->key, writer->key_len}, 0,
+                          options);
+    if (rc < 0) {
+        return rc;
+    }
+    writer->options = *options;
+    return GOBLIN_OK;
+}
+
 int goblin_writer_amend(struct goblin_writer *writer, uint64_t version, int64_t expires_ms,
                         uint32_t flags, uint8_t marks)
 {
@@ -353,13 +364,16 @@ int goblin_writer_amend(struct goblin_writer *writer, uint64_t version, int64_t 
     options.expires_ms = expires_ms;
     options.flags = flags;
     options.marks = marks;
-    int rc = gb_check_put(writer->store, (struct goblin_slice){writer->key, writer->key_len}, 0,
-                          &options);
-    if (rc < 0) {
-        return rc;
-    }
-    writer->options = options;
-    return GOBLIN_OK;
+    return replace_options(writer, &options);
+}
+
+int goblin_writer_set_condition(struct goblin_writer *writer, enum goblin_condition condition,
+                                uint64_t if_version)
+{
+    struct goblin_put_options options = writer->options;
+    options.condition = condition;
+    options.if_version = if_version;
+    return replace_options(writer, &options);
 }
 
 int goblin_writer_mark_damaged(struct goblin_writer *writer)
