@@ -8,7 +8,7 @@
 #include "cli/access/verbs.h"
 #include "cli/config/config.h"
 #include "lib/memfile.h"
-#include "server/memcache/mc_auth.h"
+#include "server/conn/passwords.h"
 #include "server/util/tokens.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -46,10 +46,10 @@ static void read_credentials(const char *path)
     check(gb_tokens_load(&tokens, path, &error), &error, path);
     gb_tokens_free(tokens);
 
-    struct gb_mc_auth *auth = NULL;
-    check(gb_mc_auth_load(&auth, path, &error), &error, path);
-    GB_ASSERT(auth == NULL || !gb_mc_auth_check(auth, GB_MC_LITERAL("#a"), GB_MC_LITERAL("b")));
-    gb_mc_auth_free(auth);
+    struct gb_passwords *auth = NULL;
+    check(gb_passwords_load(&auth, path, &error), &error, path);
+    GB_ASSERT(auth == NULL || !gb_passwords_check(auth, GOBLIN_LITERAL("#a"), GOBLIN_LITERAL("b")));
+    gb_passwords_free(auth);
 
     struct gb_client client;
     const struct gb_client_server server = {.address = "127.0.0.1:1", .token_file = path};

@@ -44,7 +44,7 @@
 #define GB_MC_STALE      0x01u /* invalidated, but still served */
 #define GB_MC_TOKEN_SENT 0x02u /* a client has already won */
 
-struct gb_mc_auth;
+struct gb_passwords;
 struct gb_mc_batch;
 struct gb_mc_dump;
 struct gb_mc_gather;
@@ -73,7 +73,7 @@ struct gb_mc_loop {
     struct gb_mc_loop *next; /* under memcache->lock */
     struct gb_mc_counts counts;
     struct gb_mc_answer *spare_response; /* owned, or NULL; saves a malloc for each hit in RAM */
-    struct gb_mc_auth *auth;             /* NULL: no login is required */
+    struct gb_passwords *auth;           /* NULL: no login is required */
     struct gb_tls *tls;                  /* NULL: no listener uses TLS */
     struct gb_mc_watcher *watchers;
     /* The topics of these watchers. Written under memcache->lock; read under it, or as a hint. */

@@ -12,11 +12,12 @@
 #include "server/memcache/mc_session.h"
 
 /* Loads the authentication file. Sets *out to NULL if the options name none. */
-static int load_auth(struct gb_mc_auth **out, const struct gb_memcache_options *options,
+static int load_auth(struct gb_passwords **out, const struct gb_memcache_options *options,
                      struct goblin_error *error)
 {
     *out = NULL;
-    return options->auth_file != NULL ? gb_mc_auth_load(out, options->auth_file, error) : GOBLIN_OK;
+    return options->auth_file != NULL ? gb_passwords_load(out, options->auth_file, error)
+                                      : GOBLIN_OK;
 }
 
 static int load_tls(struct gb_tls **out, const struct gb_memcache_options *options,
@@ -30,13 +31,13 @@ static int load_tls(struct gb_tls **out, const struct gb_memcache_options *optio
  * own copy. */
 static int check_files(const struct gb_memcache_options *options, struct goblin_error *error)
 {
-    struct gb_mc_auth *auth = NULL;
+    struct gb_passwords *auth = NULL;
     struct gb_tls *tls = NULL;
     int result = load_auth(&auth, options, error);
     if (result >= 0) {
         result = load_tls(&tls, options, error);
     }
-    gb_mc_auth_free(auth);
+    gb_passwords_free(auth);
     gb_tls_unref(tls);
     return result;
 }
@@ -121,7 +122,7 @@ static int start_loop(struct gb_loop *loop, const void *options, void **state,
         result = load_tls(&mc_loop->tls, &memcache->options, error);
     }
     if (result < 0) {
-        gb_mc_auth_free(mc_loop->auth);
+        gb_passwords_free(mc_loop->auth);
         free(mc_loop);
         return result;
     }
@@ -160,7 +161,7 @@ static void reload_files(struct gb_loop *loop, void *state)
     struct gb_mc_loop *mc_loop = state;
     struct gb_tls *tls = NULL;
     struct goblin_error error = {{0}};
-    gb_mc_auth_reload(mc_loop, GB_MC_AUTH_AT_SIGNAL);
+    gb_mc_auth_reload(mc_loop, GB_PASSWORDS_AT_SIGNAL);
     if (load_tls(&tls, &mc_loop->memcache->options, &error) < 0) {
         log_reload_error(loop, "certificates kept as they were", &error);
     } else {
@@ -183,7 +184,7 @@ static void stop_loop(struct gb_loop *loop, void *state)
     *at = mc_loop->next;
     (void)pthread_mutex_unlock(&memcache->lock);
     free(mc_loop->spare_response);
-    gb_mc_auth_free(mc_loop->auth);
+    gb_passwords_free(mc_loop->auth);
     gb_tls_unref(mc_loop->tls);
     free(mc_loop);
 }

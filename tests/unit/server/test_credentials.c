@@ -11,7 +11,7 @@
 #include <cmocka.h>
 
 #include "lib/memfile.h"
-#include "server/memcache/mc_auth.h"
+#include "server/conn/passwords.h"
 #include "server/util/tokens.h"
 
 #define TOKEN "0123456789abcdef"
@@ -25,11 +25,11 @@ static int load_tokens(struct gb_tokens **tokens, const char *text, struct gobli
     return result;
 }
 
-static int load_auth(struct gb_mc_auth **auth, const char *text, struct goblin_error *error)
+static int load_auth(struct gb_passwords **auth, const char *text, struct goblin_error *error)
 {
     struct gb_memfile file;
     gb_memfile_open(&file, text, strlen(text));
-    int result = gb_mc_auth_load(auth, file.path, error);
+    int result = gb_passwords_load(auth, file.path, error);
     gb_memfile_close(&file);
     return result;
 }
@@ -98,16 +98,16 @@ static void a_bad_token_line__is_named_but_not_shown(void **state)
     }
 }
 
-static bool admits(const struct gb_mc_auth *auth, const char *name, const char *password)
+static bool admits(const struct gb_passwords *auth, const char *name, const char *password)
 {
-    return gb_mc_auth_check(auth, (struct gb_mc_text){name, strlen(name)},
-                            (struct gb_mc_text){password, strlen(password)});
+    return gb_passwords_check(auth, (struct goblin_slice){name, strlen(name)},
+                              (struct goblin_slice){password, strlen(password)});
 }
 
 static void a_password__stays_literal(void **state)
 {
     (void)state;
-    struct gb_mc_auth *auth = NULL;
+    struct gb_passwords *auth = NULL;
     assert_int_equal(load_auth(&auth,
                                "\ufeffanna:one\r\n# users\n \t\n#carl:old\n  bert : \"a:b\" # c \r"
                                "anna:~two\u00a0",
@@ -121,14 +121,14 @@ static void a_password__stays_literal(void **state)
     assert_false(admits(auth, "bert", "a:b"));
     assert_false(admits(auth, "#carl", "old"));
     assert_false(admits(auth, "carl", "old"));
-    gb_mc_auth_free(auth);
+    gb_passwords_free(auth);
 }
 
 static void a_bad_password_line__is_named_but_not_shown(void **state)
 {
     (void)state;
     static char text[70 * 1024];
-    struct gb_mc_auth *auth = NULL;
+    struct gb_passwords *auth = NULL;
     struct goblin_error error;
     assert_int_equal(load_auth(&auth, "a:b\nanna " TOKEN, &error), -EINVAL);
     expect_cause(&error, ":2: expected NAME:PASSWORD");
