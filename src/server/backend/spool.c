@@ -113,6 +113,14 @@ int gb_spool_read(const struct gb_spool *spool, const struct gb_spooled *bytes, 
     return 0;
 }
 
+void gb_spool_truncate(struct gb_spool *spool, struct gb_spooled *bytes, uint64_t len)
+{
+    (void)pthread_mutex_lock(&spool->lock);
+    spool->used_bytes -= bytes->len - len;
+    (void)pthread_mutex_unlock(&spool->lock);
+    bytes->len = len;
+}
+
 void gb_spool_drop(struct gb_spool *spool, struct gb_spooled *bytes)
 {
     if (bytes->slots == NULL) {

@@ -1,6 +1,6 @@
 /*
  * The spool is an unnamed temporary file that holds the bytes of uploads while they have no
- * goblin_writer (see backend_stream.c).
+ * goblin_writer (see backend_stream.c), and those of long buffers (spoolbuf.h).
  *
  * The file is divided into slots of equal size, and each upload has a list of slots, so any number
  * of uploads share one descriptor. A freed slot becomes a hole in the file again.
@@ -47,6 +47,8 @@ bool gb_spool_append(struct gb_spool *spool, struct gb_spooled *bytes, const voi
  * upload. */
 int gb_spool_read(const struct gb_spool *spool, const struct gb_spooled *bytes, uint64_t offset,
                   void *to, size_t len);
+/* Shortens an upload to `len` bytes, and keeps its slots. Does not block. */
+void gb_spool_truncate(struct gb_spool *spool, struct gb_spooled *bytes, uint64_t len);
 /* Frees the slots of an upload and makes it empty. */
 void gb_spool_drop(struct gb_spool *spool, struct gb_spooled *bytes);
 

@@ -83,14 +83,23 @@ static void destroy_pools(struct gb_loop *loop)
 
 /* ---- scheduling ----------------------------------------------------------------------------- */
 
+/* Returns whether input has left the socket, but has not reached the input buffer. */
+static bool has_queued_input(const struct gb_conn *conn)
+{
+    return gb_conn_tls_has_more(conn) || gb_conn_backlog_has_input(conn);
+}
+
 /* Does the connection's next step: the handshake, a read, or an iteration over buffered input. */
 static void run_conn(struct gb_conn *conn, bool readable)
 {
     gb_loop_idle_end(conn->loop, &conn->idle_entry);
     if (conn->handshaking) {
         gb_conn_tls_handshake(conn);
-    } else if ((readable || gb_conn_tls_has_more(conn)) && gb_conn_wants_input(conn)) {
+    } else if ((readable || has_queued_input(conn)) && gb_conn_wants_input(conn)) {
         gb_conn_read(conn);
+    } else if (readable && gb_conn_backlog_wants(conn)) {
+        gb_conn_backlog_receive(conn);
+        gb_conn_update_state(conn);
     } else {
         gb_conn_run_iteration(conn);
     }
@@ -370,6 +379,7 @@ void gb_conn_unref(struct gb_conn *conn)
         conn->ops->on_free(conn);
     }
     gb_conn_free_input(conn);
+    gb_conn_backlog_free(conn);
     gb_conn_tls_close(conn);
     GB_DEV_ASSERT(conn->account.spent_bytes == 0);
     gb_conn_price_fini(conn);
@@ -528,7 +538,8 @@ static bool should_close(const struct gb_conn *conn)
     bool stuck = !conn->is_ready && conn->memory_queue == NULL && !gb_conn_can_dispatch(conn);
     return (conn->input_ended && stuck) ||
            (conn->loop->draining && stuck && conn->len == 0 && conn->swallow == 0 &&
-            conn->stage == GB_CONN_BETWEEN && !gb_conn_is_busy(conn));
+            conn->stage == GB_CONN_BETWEEN && !gb_conn_is_busy(conn) &&
+            !gb_conn_backlog_has_input(conn));
 }
 
 /* Discards the input of a lingering connection, and closes it at end of file or on an error. */
@@ -629,7 +640,8 @@ static int input_events(const struct gb_conn *conn)
 {
     int readable = UV_READABLE | (conn->ops->on_hangup != NULL ? UV_DISCONNECT : 0);
     if (conn->stage != GB_CONN_WORKING) {
-        return gb_conn_wants_input(conn) || conn->is_ready ? readable : 0;
+        return gb_conn_wants_input(conn) || conn->is_ready || gb_conn_backlog_wants(conn) ? readable
+                                                                                          : 0;
     }
     if (conn->seen == GB_CONN_SEEN_NOTHING) {
         return readable;
@@ -663,7 +675,7 @@ void gb_conn_update_state(struct gb_conn *conn)
         return;
     }
     /* Input that is already buffered raises no socket event. */
-    if (gb_conn_can_dispatch(conn) || (gb_conn_tls_has_more(conn) && gb_conn_wants_input(conn))) {
+    if (gb_conn_can_dispatch(conn) || (has_queued_input(conn) && gb_conn_wants_input(conn))) {
         gb_conn_mark_ready(conn);
     }
     mark_if_idle(conn);

@@ -66,6 +66,7 @@ enum gb_conn_end {
 };
 
 #define GB_CONN_CLOSE (-1)
+#define GB_CONN_AGAIN (-2) /* part of a response was produced; pass the same bytes again */
 
 /* Every request has paid for this much unsent output. */
 #define GB_CONN_REPLY_BYTES         512u
@@ -88,6 +89,7 @@ struct gb_conn_ops {
     unsigned iteration_commands; /* commands per iteration; 0: the value in the limits */
     bool lingers;                /* delay the close so that late input cannot reset unsent output */
     bool evictable;              /* an idle connection may be closed to admit another */
+    bool has_backlog;            /* see conn_backlog.h; library_bytes must cover it */
 
     /* Starts the session, and may append a greeting. Returns GOBLIN_OK, or an error, which closes
      * the connection. */
@@ -95,7 +97,7 @@ struct gb_conn_ops {
 
     /* Processes one command, or one self-contained part of a command. `data` is all unconsumed
      * input, at least one byte. Returns the number of bytes consumed, 0 to wait for more input (see
-     * gb_conn_want), or GB_CONN_CLOSE. The bytes, consumed or not, stay in place until the next
+     * gb_conn_want), GB_CONN_AGAIN or GB_CONN_CLOSE. The bytes, consumed or not, stay in place until the next
      * on_bytes call or until gb_conn_resume returns, so a paused session may keep pointers to keys
      * and values in them. */
     ptrdiff_t (*on_bytes)(struct gb_conn *conn, const unsigned char *data, size_t len);

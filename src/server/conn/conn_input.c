@@ -75,7 +75,8 @@ bool gb_conn_can_dispatch(const struct gb_conn *conn)
 
 bool gb_conn_wants_input(const struct gb_conn *conn)
 {
-    if (conn->closed || conn->input_ended || conn->memory_queue != NULL) {
+    if (conn->closed || conn->input_ended || conn->memory_queue != NULL ||
+        gb_conn_backlog_is_busy(conn)) {
         return false;
     }
     if (conn->upload != NULL) {
@@ -384,9 +385,7 @@ static void on_memory_available(struct gb_waiter *waiter)
 
 /* ---- reading ------------------------------------------------------------------------------- */
 
-/* Receives up to `space` bytes and returns their number. Returns 0 if none are available, at the
- * end of the input (sets input_ended), or after an error (aborts the connection). */
-static size_t receive(struct gb_conn *conn, unsigned char *to, size_t space)
+ssize_t gb_conn_receive(struct gb_conn *conn, unsigned char *to, size_t space)
 {
     ssize_t n =
         conn->tls == NULL ? recv(conn->fd, to, space, 0) : gb_tls_receive(conn->tls, to, space);
@@ -397,14 +396,22 @@ static size_t receive(struct gb_conn *conn, unsigned char *to, size_t space)
         if (!conn->listener->is_unix) { /* whose input is charged to the sender */
             gb_allowance_received(&conn->socket);
         }
-        return (size_t)n;
-    }
-    if (n == 0) {
-        conn->input_ended = true;
-    } else if (errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR) {
+    } else if (n < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR) {
         gb_conn_abort(conn, GB_CONN_END_client);
     }
-    return 0;
+    return n;
+}
+
+/* Receives up to `space` bytes and returns their number. Returns 0 if none are available, at the
+ * end of the input (sets input_ended), or after an error (aborts the connection). */
+static size_t receive(struct gb_conn *conn, unsigned char *to, size_t space)
+{
+    if (gb_conn_backlog_has_input(conn)) {
+        return gb_conn_backlog_take(conn, to, space);
+    }
+    ssize_t n = gb_conn_receive(conn, to, space);
+    conn->input_ended = conn->input_ended || n == 0;
+    return n > 0 ? (size_t)n : 0;
 }
 
 /* Pays for new input and gives the connection a buffer for it: the scratch buffer or, while memory
@@ -484,6 +491,9 @@ static bool dispatch_command(struct gb_conn *conn)
     ptrdiff_t n = conn->ops->on_bytes(conn, conn->in + conn->start, conn->len);
     if (conn->closed) {
         return false;
+    }
+    if (n == GB_CONN_AGAIN) {
+        return true;
     }
     /* The session wants to close, but earlier responses are still waiting for the change list. */
     if (n < 0 && gb_conn_is_awaiting_listing(conn)) {

@@ -7,7 +7,7 @@
 #ifndef GB_SERVER_CONN_INTERNAL_H
 #define GB_SERVER_CONN_INTERNAL_H
 
-#include "server/conn/conn.h"
+#include "server/conn/conn_backlog.h"
 #include "server/conn/conn_pieces.h"
 #include "server/loop/allowance.h"
 #include "server/tls/tls.h"
@@ -101,6 +101,7 @@ struct gb_conn {
     /* Input bytes still to discard. */
     uint64_t swallow;
     struct gb_upload *upload;
+    struct gb_backlog *backlog;
     struct gb_wait_queue *memory_queue; /* in which it waits for memory; NULL: none */
     struct gb_waiter memory_waiter;
     struct gb_deadline memory_deadline; /* limits that wait, over all its turns */

@@ -398,6 +398,7 @@ static void watch_blocked(struct gb_conn *conn)
 {
     struct gb_loop *loop = conn->loop;
     gb_conn_deadline_watch_output(conn);
+    gb_conn_backlog_watch(conn);
     arm_hold(conn);
     if (has_held(conn) && gb_loop_has_slow_clients(loop)) {
         gb_conn_mark_dirty(conn); /* to release the holds outside the reader's callbacks */

@@ -196,16 +196,14 @@ static bool copy_key(struct gb_send *send)
 
 void gb_conn_send(struct gb_conn *conn, const struct gb_send_request *request)
 {
-    if (conn->closed) {
-        return;
-    }
-    struct gb_send *send = new_send(conn);
+    struct gb_send *send = conn->closed ? NULL : new_send(conn);
     if (send == NULL) {
+        goblin_unpin(conn->loop->reader, request->pin);
         gb_conn_abort(conn, GB_CONN_END_session);
         return;
     }
     /* The send holds one reference to the connection. The second one below covers this call. */
-    *send = (struct gb_send){.conn = conn, .params = *request};
+    *send = (struct gb_send){.conn = conn, .params = *request, .pin = request->pin};
     gb_conn_ref(conn);
     if (conn->sends_last == NULL) {
         conn->sends = send;
@@ -254,7 +252,7 @@ static bool begin_body(struct gb_send *send, const struct goblin_chunk *chunk, b
         send->end_offset = send->next_offset;
         return false;
     }
-    if (!send->conn->closed && (!chunk->last || !copies) &&
+    if (!send->conn->closed && send->pin == NULL && (!chunk->last || !copies) &&
         goblin_pin(send->conn->loop->reader, &send->request, &send->pin) < 0) {
         send->pin = NULL; /* reread by key, which works unless the value changes */
     }
@@ -557,6 +555,11 @@ struct gb_send *gb_conn_last_send(const struct gb_conn *conn)
 struct gb_conn *gb_send_conn(const struct gb_send *send)
 {
     return send->conn;
+}
+
+struct goblin_slice gb_send_key(const struct gb_send *send)
+{
+    return send->params.key;
 }
 
 uint64_t *gb_send_tag(struct gb_send *send)

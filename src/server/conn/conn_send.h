@@ -29,6 +29,7 @@ enum gb_send_answer {
 
 struct gb_send_request {
     struct goblin_slice key; /* needs to be valid only during gb_conn_send */
+    struct goblin_pin *pin; /* the value to send, which the send then owns; NULL: the current one */
     uint64_t offset;
     uint64_t length; /* 0: to the end */
     unsigned flags;  /* enum goblin_get_flags */
@@ -54,7 +55,7 @@ struct gb_send_request {
      * May be NULL. */
     void (*on_sent)(struct gb_send *send);
 
-    uint64_t tag[4]; /* the session's data for these callbacks; see gb_send_tag */
+    uint64_t tag[5]; /* the session's data for these callbacks; see gb_send_tag */
 };
 
 /* Reserves the next position in the output for an object, and starts reading the object. A session
@@ -71,6 +72,7 @@ bool gb_conn_is_sending(const struct gb_conn *conn, struct goblin_slice key);
 
 struct gb_send *gb_conn_last_send(const struct gb_conn *conn); /* NULL: none is in progress */
 struct gb_conn *gb_send_conn(const struct gb_send *send);
+struct goblin_slice gb_send_key(const struct gb_send *send); /* valid in on_head and on_body */
 uint64_t *gb_send_tag(struct gb_send *send);
 /* Appends bytes at the send's position in the output. Call from the send's callbacks. */
 void gb_send_append(struct gb_send *send, const void *data, size_t len);

@@ -160,7 +160,8 @@ void gb_loop_schedule_poll(struct gb_loop *loop);
  * user of gb_backend_read must call this from on_done. */
 void gb_loop_request_ended(struct gb_loop *loop);
 
-/* Returns bytes to the network budget, and wakes the waiters for memory on all loops. */
+/* Returns bytes to the network budget, and wakes the waiters for memory on all loops. A job of the
+ * loop may call this function and the next. */
 void gb_loop_give_bytes(struct gb_loop *loop, uint64_t bytes);
 
 /* Takes bytes for a long command line, like gb_limits_take_spare with GB_LIMITS_FOR_LINE, but

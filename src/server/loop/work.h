@@ -47,7 +47,7 @@ void gb_work_destroy(struct gb_work *work);
 
 /* Queues a job. Never fails: if no further thread can be started, an existing one runs the job.
  * Owns: the pool owns the job until `done` is called.
- * Threads: the thread of `loop`. */
+ * Threads: the thread of `loop`, or a job of that loop. */
 void gb_work_submit(struct gb_work *work, struct gb_loop *loop, struct gb_job *job);
 
 /* Threads: any. */
