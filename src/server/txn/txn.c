@@ -1,0 +1,213 @@
+/* Runs the attempts of a transaction. txn.h describes the method. */
+#include "base/assert.h"
+#include "base/clock.h"
+#include "base/macros.h"
+#include "server/txn/txn_internal.h"
+
+#define WRITERS        4u
+#define LOCK_WAITS_MAX 4u /* a body that keeps finding further keys then gets all locks */
+
+void gb_txns_init(struct gb_txns *txns)
+{
+    gb_locks_init(&txns->locks);
+    (void)sem_init(&txns->writers, 0, WRITERS);
+}
+
+void gb_txns_fini(struct gb_txns *txns)
+{
+    gb_locks_fini(&txns->locks);
+    (void)sem_destroy(&txns->writers);
+}
+
+bool gb_txn_stop(struct gb_txn *txn, enum gb_txn_status status)
+{
+    txn->status = gb_txn_is_running(txn) ? status : txn->status;
+    return false;
+}
+
+bool gb_txn_fail(struct gb_txn *txn, int error)
+{
+    txn->error = gb_txn_is_running(txn) ? error : txn->error;
+    return gb_txn_stop(txn, GB_TXN_FAILED);
+}
+
+bool gb_txn_require(struct gb_txn *txn, enum gb_txn_place place)
+{
+    if (gb_txn_is_running(txn) && txn->place < place && txn->mode != GB_TXN_IN_PIECES) {
+        txn->place = place;
+        txn->status = GB_TXN_NEEDS_WORKER;
+    }
+    return gb_txn_is_running(txn);
+}
+
+void gb_txn_expect_single_read(struct gb_txn *txn)
+{
+    txn->attempt.pieces_ended = atomic_load(&txn->txns->pieces_ended);
+    if (txn->deadline_ms == 0 &&
+        atomic_load(&txn->txns->pieces_begun) == txn->attempt.pieces_ended) {
+        txn->mode = GB_TXN_SINGLE_READ;
+    }
+}
+
+bool gb_txn_lock_all(struct gb_txn *txn)
+{
+    gb_locks_want_all(&txn->locks);
+    return gb_txn_is_running(txn) &&
+           (gb_locks_try(&txn->txns->locks, &txn->locks) || gb_txn_stop(txn, GB_TXN_NEEDS_LOCKS));
+}
+
+bool gb_txn_resume(struct gb_txn *txn)
+{
+    if (txn->status != GB_TXN_CONFLICT || txn->mode != GB_TXN_IN_PIECES) {
+        return false;
+    }
+    txn->status = GB_TXN_RUNNING;
+    return true;
+}
+
+/* ---- attempts ------------------------------------------------------------------------------- */
+
+int64_t gb_txn_clock_ms(const struct gb_txn *txn)
+{
+    return txn->place == GB_TXN_ON_LOOP
+               ? txn->loop->wall_ms
+               : (gb_now_ns() - txn->submitted.monotonic_ns) / 1000000 + txn->submitted.wall_ms;
+}
+
+static void run_body(struct gb_txn *txn)
+{
+    txn->now_ms = gb_txn_clock_ms(txn);
+    txn->status = GB_TXN_RUNNING;
+    txn->mode = GB_TXN_LOCKING;
+    txn->body(txn);
+    if (txn->mode >= GB_TXN_FIRST_PIECE) {
+        atomic_fetch_add(&txn->txns->pieces_ended, 1);
+    }
+    if (gb_txn_resume(txn)) {
+        gb_txn_fail(txn, GB_TXN_EBUSY);
+    }
+    if (gb_txn_is_running(txn)) {
+        gb_locks_release(&txn->txns->locks, &txn->locks);
+    }
+    gb_txn_free_attempt(txn);
+}
+
+static void run_job(struct gb_job *job)
+{
+    struct gb_txn *txn = GB_CONTAINER_OF(job, struct gb_txn, job);
+    run_body(txn);
+    /* The result may depend on a change that is not on the change list yet. */
+    int rc = txn->mode != GB_TXN_SINGLE_READ ? goblin_list_changes(txn->loop->store, false) : 0;
+    GB_ASSERT(rc >= 0);
+}
+
+static bool has_timed_out(struct gb_txn *txn)
+{
+    if (txn->deadline_ms == 0) {
+        txn->deadline_ms = txn->loop->now_ms + GB_TXN_TIMEOUT_MS;
+    }
+    return txn->loop->now_ms > txn->deadline_ms;
+}
+
+static bool attempt(struct gb_txn *txn);
+
+/* Acts on the status of an attempt. Returns whether the transaction has ended. */
+static bool conclude(struct gb_txn *txn)
+{
+    struct gb_loop *loop = txn->loop;
+    if (gb_txn_is_running(txn)) {
+        return true;
+    }
+    txn->undo(txn);
+    if (txn->status == GB_TXN_CONFLICT && txn->deadline_ms != 0 && txn->place == GB_TXN_ON_LOOP) {
+        txn->place = GB_TXN_ON_WORKER;
+    }
+    if ((txn->status == GB_TXN_CONFLICT || txn->status == GB_TXN_NEEDS_MEMORY) &&
+        has_timed_out(txn)) {
+        txn->status = GB_TXN_FAILED;
+        txn->error = GB_TXN_EBUSY;
+    }
+    switch (txn->status) {
+    case GB_TXN_NEEDS_LOCKS:
+        if (++txn->lock_waits > LOCK_WAITS_MAX) {
+            gb_locks_want_all(&txn->locks);
+        }
+        gb_locks_wait(&txn->txns->locks, &txn->locks);
+        return false;
+    case GB_TXN_NEEDS_READER:
+        gb_metrics_add(loop->metrics, GB_METRICS_waits_request, 1);
+        gb_loop_wait(&loop->reader_queue, &txn->reader_waiter);
+        return false;
+    case GB_TXN_NEEDS_MEMORY:
+        gb_loop_report_limit(loop, GB_LIMITS_MEMORY);
+        gb_loop_arm(loop, &txn->retry_timer, loop->now_ms + GB_TXN_RETRY_MS);
+        return false;
+    case GB_TXN_FAILED:
+        gb_locks_release(&txn->txns->locks, &txn->locks);
+        return true;
+    default:
+        return attempt(txn);
+    }
+}
+
+static bool attempt(struct gb_txn *txn)
+{
+    if (txn->place == GB_TXN_ON_LOOP) {
+        run_body(txn);
+        return conclude(txn);
+    }
+    gb_metrics_add(txn->loop->metrics, GB_METRICS_to_workers, 1);
+    txn->submitted.wall_ms = txn->loop->wall_ms;
+    txn->submitted.monotonic_ns = gb_now_ns();
+    txn->job.kind = txn->place == GB_TXN_ON_LONG_WORKER ? GB_JOB_WALK : GB_JOB_SHORT;
+    gb_work_submit(txn->loop->work, txn->loop, &txn->job);
+    return false;
+}
+
+static void continue_with(struct gb_txn *txn, bool (*step)(struct gb_txn *txn))
+{
+    struct gb_loop *loop = txn->loop;
+    if (step(txn)) {
+        txn->done(txn);
+        gb_loop_release(loop);
+    }
+}
+
+static void end_job(struct gb_job *job)
+{
+    continue_with(GB_CONTAINER_OF(job, struct gb_txn, job), conclude);
+}
+
+static void on_granted(struct gb_post *post)
+{
+    continue_with(GB_CONTAINER_OF(post, struct gb_txn, locks.granted), attempt);
+}
+
+static void on_reader_available(struct gb_waiter *waiter)
+{
+    continue_with(GB_CONTAINER_OF(waiter, struct gb_txn, reader_waiter), attempt);
+}
+
+static void on_retry_timer(struct gb_deadline *timer)
+{
+    continue_with(GB_CONTAINER_OF(timer, struct gb_txn, retry_timer), attempt);
+}
+
+bool gb_txn_start(struct gb_txn *txn)
+{
+    txn->place = GB_TXN_ON_LOOP;
+    txn->lock_waits = 0;
+    txn->deadline_ms = 0;
+    txn->scratch.loop = txn->locks.loop = txn->loop;
+    txn->locks.wanted = (struct gb_lock_set){{0}};
+    txn->locks.granted.run = on_granted;
+    txn->job.run = run_job;
+    txn->job.done = end_job;
+    txn->reader_waiter.wake = on_reader_available;
+    txn->retry_timer.fire = on_retry_timer;
+    if (attempt(txn)) {
+        return true;
+    }
+    gb_loop_hold(txn->loop);
+    return false;
+}

@@ -1,0 +1,243 @@
+/*
+ * Commits the writes of a transaction.
+ *
+ * Problem: Only a batch is atomic. It has a limited size, no streamed values, and no members that
+ * only check a version or set an expiry.
+ *
+ * Method: Check all versions first; the locks keep other transactions from changing them. Then fill
+ * batches with the writes, and make any write that fits in none on its own. A new expiry joins a
+ * batch as a copy of its value, if that is short. If the first step leaves writes over, the
+ * transaction is in pieces.
+ *
+ * Invariants: Deletes come last, so that a RENAME in pieces cannot lose its value. Only the first
+ * piece has conditions.
+ */
+#include <goblin/batch.h>
+
+#include "server/backend/backend_local.h"
+#include "server/txn/txn_internal.h"
+
+#define REWRITE_MAX_BYTES (64 * GB_KIB)
+#define KEYS_MAX          4096u /* reads that an attempt remembers, and writes that it keeps aside */
+#define VALUES_MAX_BYTES  (2 * GB_TXN_BATCH_BYTES)
+
+/* The writes that remain. */
+struct plan {
+    struct gb_txn_key **keys;
+    size_t count;
+    uint64_t member_max; /* the highest cost of a member of a batch */
+};
+
+/* Returns whether the key is as the attempt saw it. One that has expired since then counts as
+ * unchanged, or a long transaction might never find all its keys alive. */
+static bool is_unchanged(struct gb_txn *txn, struct gb_txn_key *key)
+{
+    struct goblin_info now;
+    if (key->seen == GB_TXN_UNSEEN) {
+        return true;
+    }
+    if (goblin_stat(txn->loop->store, gb_txn_name(key), &now) == GOBLIN_OK) {
+        return key->seen == GB_TXN_PRESENT && now.version == key->info.version &&
+               now.size == key->info.size && now.expires_ms == key->info.expires_ms;
+    }
+    bool has_expired =
+        key->info.expires_ms != 0 && key->info.expires_ms <= gb_txn_clock_ms(txn) + 1;
+    if (has_expired && key->write != GB_TXN_EXPIRY) {
+        key->seen = GB_TXN_ABSENT;
+    }
+    return key->seen == GB_TXN_ABSENT;
+}
+
+static bool validate(struct gb_txn *txn)
+{
+    for (struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+        if (txn->mode != GB_TXN_IN_PIECES && !is_unchanged(txn, key)) {
+            return gb_txn_stop(txn, GB_TXN_CONFLICT);
+        }
+    }
+    return true;
+}
+
+static void begin_pieces(struct gb_txn *txn)
+{
+    if (txn->mode == GB_TXN_LOCKING) {
+        atomic_fetch_add(&txn->txns->pieces_begun, 1);
+        txn->mode = GB_TXN_FIRST_PIECE;
+    }
+}
+
+/* Acts on the result of writing the first `count` keys of the plan. */
+static void finish_step(struct gb_txn *txn, struct plan *plan, size_t count, int result)
+{
+    if (result == GOBLIN_OK) {
+        for (size_t i = 0; i < count; i++) {
+            gb_txn_set_write(txn, plan->keys[i], GB_TXN_NO_WRITE);
+        }
+        plan->keys += count;
+        plan->count -= count;
+        txn->mode = txn->mode == GB_TXN_FIRST_PIECE ? GB_TXN_IN_PIECES : txn->mode;
+    } else if (result >= 0) {
+        gb_txn_stop(txn, GB_TXN_CONFLICT);
+    } else if (result != -EAGAIN || gb_txn_require(txn, GB_TXN_ON_WORKER)) {
+        gb_txn_fail(txn, result);
+    }
+}
+
+/* ---- batches -------------------------------------------------------------------------------- */
+
+/* Returns what a write counts against goblin_batch_room; UINT64_MAX if it must be made alone. */
+static uint64_t cost_of(const struct gb_txn *txn, const struct gb_txn_key *key)
+{
+    uint64_t size = key->object.size;
+    if (key->write == GB_TXN_EXPIRY &&
+        (size > REWRITE_MAX_BYTES || key->info.meta_len > 0 || txn->mode != GB_TXN_LOCKING)) {
+        return UINT64_MAX;
+    }
+    return 2 * key->name_len + size + 512 + (size > 16 * GB_KIB ? 4096 : 0);
+}
+
+/* Returns how many keys the next step writes. */
+static size_t step_len(const struct gb_txn *txn, const struct plan *plan)
+{
+    uint64_t space = gb_min(goblin_batch_room(txn->loop->store), GB_TXN_BATCH_BYTES);
+    size_t count = 0;
+    for (; count < plan->count; count++) {
+        uint64_t cost = cost_of(txn, plan->keys[count]);
+        if (cost > gb_min(space, plan->member_max)) {
+            break;
+        }
+        space -= cost;
+    }
+    return gb_max(count, 1);
+}
+
+static struct goblin_slice load_value(struct gb_txn *txn, struct gb_txn_heap *heap,
+                                      struct gb_txn_key *key)
+{
+    uint64_t size = key->object.size;
+    if (size == 0 || (key->write == GB_TXN_PUT && key->value.kind < GB_BYTES_SPOOLED)) {
+        return (struct goblin_slice){size > 0 ? key->value.data : "", size};
+    }
+    void *copy = gb_txn_alloc(txn, heap, size);
+    gb_txn_read(txn, key, (struct gb_txn_range){0, size, GOBLIN_GET_QUIET}, copy);
+    return (struct goblin_slice){copy, size};
+}
+
+static void write_batch(struct gb_txn *txn, struct plan *plan, size_t count)
+{
+    struct gb_txn_heap heap = {0};
+    struct goblin_change *changes = gb_txn_alloc(txn, &heap, count * sizeof(*changes));
+    struct goblin_put_options *options = gb_txn_alloc(txn, &heap, count * sizeof(*options));
+    bool has_put = false;
+    for (size_t i = 0; i < count && gb_txn_is_running(txn); i++) {
+        struct gb_txn_key *key = plan->keys[i];
+        has_put |= key->write == GB_TXN_PUT;
+        options[i] = gb_txn_options(txn, key);
+        changes[i] = (struct goblin_change){.key = gb_txn_name(key),
+                                            .value = load_value(txn, &heap, key),
+                                            .options = &options[i],
+                                            .remove = key->write == GB_TXN_DELETE};
+    }
+    if (gb_txn_is_running(txn)) {
+        size_t which = SIZE_MAX;
+        int rc = goblin_batch_commit(txn->loop->store, changes, count, GOBLIN_DURABILITY_DEFAULT,
+                                     &which);
+        /* Single writes can use the last space, and in a cache evict for their keys one by one. */
+        bool is_short = (rc == -ENOSPC || rc == -ENOMEM) &&
+                        (!has_put || txn->loop->context->mode == GOBLIN_MODE_CACHE);
+        if (rc == GOBLIN_ETOOBIG && which < count) {
+            plan->member_max = cost_of(txn, plan->keys[which]) - 1;
+        } else if (rc == GOBLIN_ETOOBIG || is_short) {
+            plan->member_max = 0;
+        } else {
+            finish_step(txn, plan, count, rc);
+        }
+    }
+    gb_txn_free_heap(txn, &heap);
+}
+
+/* ---- all writes ----------------------------------------------------------------------------- */
+
+static void list_writes(const struct gb_txn *txn, struct plan *plan)
+{
+    static const enum gb_txn_write order[] = {GB_TXN_PUT, GB_TXN_EXPIRY, GB_TXN_DELETE};
+    for (unsigned i = 0; plan->count < txn->attempt.write_count && i < 3; i++) {
+        for (struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+            if (key->write == order[i]) {
+                plan->keys[plan->count++] = key;
+            }
+        }
+    }
+}
+
+static bool write_all(struct gb_txn *txn)
+{
+    size_t writes = txn->attempt.write_count;
+    bool blocks =
+        writes > 1 || gb_local_of(txn->loop->backend)->durability > GOBLIN_DURABILITY_NONE;
+    if ((blocks && !gb_txn_require(txn, GB_TXN_ON_WORKER)) ||
+        (txn->attempt.key_count > 1 && !validate(txn))) {
+        return false;
+    }
+    struct gb_txn_key *one = NULL;
+    void *list = writes > 1 ? gb_txn_alloc(txn, NULL, writes * sizeof(struct gb_txn_key *)) : NULL;
+    struct plan plan = {.keys = writes > 1 ? list : &one, .member_max = GB_TXN_BATCH_BYTES};
+    if (plan.keys != NULL) {
+        list_writes(txn, &plan);
+    }
+    while (plan.count > 0 && gb_txn_is_running(txn)) {
+        size_t count = plan.count > 1 ? step_len(txn, &plan) : 1;
+        if (count < plan.count && txn->mode == GB_TXN_LOCKING) {
+            begin_pieces(txn);
+        } else if (count > 1) {
+            write_batch(txn, &plan, count);
+        } else {
+            finish_step(txn, &plan, 1, gb_txn_write_key(txn, plan.keys[0]));
+        }
+    }
+    gb_txn_free(txn, list);
+    return gb_txn_is_running(txn);
+}
+
+bool gb_txn_commit(struct gb_txn *txn)
+{
+    if (txn->mode == GB_TXN_SINGLE_READ &&
+        atomic_load(&txn->txns->pieces_begun) != txn->attempt.pieces_ended) {
+        return gb_txn_stop(txn, GB_TXN_CONFLICT);
+    }
+    return gb_txn_is_running(txn) && (txn->attempt.write_count == 0 || write_all(txn));
+}
+
+bool gb_txn_publish(struct gb_txn *txn)
+{
+    if (gb_txn_lock_all(txn) && txn->attempt.write_count > 0 &&
+        gb_txn_require(txn, GB_TXN_ON_WORKER)) {
+        begin_pieces(txn);
+        if (write_all(txn)) {
+            gb_txn_forget_reads(txn);
+            gb_spoolbuf_truncate(&txn->scratch, 0);
+        }
+    }
+    return gb_txn_is_running(txn);
+}
+
+bool gb_txn_write_through(struct gb_txn *txn)
+{
+    if (gb_txn_require(txn, GB_TXN_ON_WORKER) && gb_txn_publish(txn)) {
+        begin_pieces(txn);
+        txn->mode = GB_TXN_IN_PIECES;
+        gb_txn_forget_reads(txn);
+    }
+    return gb_txn_is_running(txn);
+}
+
+bool gb_txn_trim(struct gb_txn *txn)
+{
+    const struct gb_txn_attempt *attempt = &txn->attempt;
+    if (attempt->key_count - attempt->write_count > KEYS_MAX) {
+        gb_txn_forget_reads(txn);
+    }
+    bool is_large = attempt->write_count > KEYS_MAX ||
+                    (attempt->write_count > 1 && attempt->value_bytes > VALUES_MAX_BYTES);
+    return is_large ? gb_txn_publish(txn) : gb_txn_is_running(txn);
+}

@@ -1,0 +1,44 @@
+/* The keys of a transaction, and the functions that the files of this folder share. */
+#ifndef GB_SERVER_TXN_INTERNAL_H
+#define GB_SERVER_TXN_INTERNAL_H
+
+#include "base/bits.h"
+#include "server/txn/txn.h"
+
+#define GB_TXN_TIMEOUT_MS   10000
+#define GB_TXN_RETRY_MS     5
+#define GB_TXN_WINDOW_BYTES (256 * GB_KIB) /* for copying a long value */
+#define GB_TXN_BATCH_BYTES  GB_MIB         /* unless the store's batches are smaller */
+
+enum gb_txn_write { GB_TXN_NO_WRITE, GB_TXN_EXPIRY, GB_TXN_PUT, GB_TXN_DELETE };
+
+struct gb_txn_key {
+    struct gb_txn_key *next;
+    struct gb_txn_key *next_in_bucket;
+    uint64_t hash;
+    enum { GB_TXN_UNSEEN, GB_TXN_ABSENT, GB_TXN_PRESENT } seen;
+    struct goblin_info info; /* with GB_TXN_PRESENT */
+    enum gb_txn_write write;
+    struct gb_txn_object object; /* valid once the key is seen or written */
+    struct gb_bytes value;       /* with GB_TXN_PUT */
+    size_t name_len;
+    unsigned char name[];
+};
+
+/* Returns the store's clock now. */
+int64_t gb_txn_clock_ms(const struct gb_txn *txn);
+
+/* Looks the key up again, and keeps a new expiry if the object still exists. */
+void gb_txn_look_up(struct gb_txn *txn, struct gb_txn_key *key);
+/* Changes the key's pending write, and frees the value of an earlier one. */
+void gb_txn_set_write(struct gb_txn *txn, struct gb_txn_key *key, enum gb_txn_write write);
+/* Frees the keys that have no pending write. Their locks stay. */
+void gb_txn_forget_reads(struct gb_txn *txn);
+void gb_txn_free_attempt(struct gb_txn *txn);
+
+/* Returns the options of a key's write, with the condition that the transaction's mode needs. */
+struct goblin_put_options gb_txn_options(const struct gb_txn *txn, const struct gb_txn_key *key);
+/* Makes one key's write. Returns the result of the store. */
+int gb_txn_write_key(struct gb_txn *txn, struct gb_txn_key *key);
+
+#endif

@@ -1,0 +1,180 @@
+/* The keys that an attempt has opened, with the versions that it saw and its pending writes. */
+#include <string.h>
+
+#include "base/hash.h"
+#include "server/txn/txn_internal.h"
+
+#define FEW_KEYS 16u /* are searched in their list */
+#define BUCKETS  1024u
+
+struct goblin_slice gb_txn_name(const struct gb_txn_key *key)
+{
+    return (struct goblin_slice){key->name, key->name_len};
+}
+
+static struct gb_txn_key *find_key(const struct gb_txn_attempt *attempt, struct goblin_slice name,
+                                   uint64_t hash)
+{
+    bool has_table = attempt->buckets != NULL;
+    struct gb_txn_key *key = has_table ? attempt->buckets[hash % BUCKETS] : attempt->keys;
+    while (key != NULL && (key->hash != hash || key->name_len != name.len ||
+                           memcmp(key->name, name.data, name.len) != 0)) {
+        key = has_table ? key->next_in_bucket : key->next;
+    }
+    return key;
+}
+
+static void add_to_table(struct gb_txn_attempt *attempt, struct gb_txn_key *key)
+{
+    key->next_in_bucket = attempt->buckets[key->hash % BUCKETS];
+    attempt->buckets[key->hash % BUCKETS] = key;
+}
+
+static void rebuild_table(struct gb_txn_attempt *attempt)
+{
+    if (attempt->buckets != NULL) {
+        memset(attempt->buckets, 0, BUCKETS * sizeof(struct gb_txn_key *));
+        for (struct gb_txn_key *key = attempt->keys; key != NULL; key = key->next) {
+            add_to_table(attempt, key);
+        }
+    }
+}
+
+void gb_txn_expect_key(struct gb_txn *txn, struct goblin_slice name)
+{
+    (void)gb_locks_want(&txn->locks, gb_hash_bytes(name, 0));
+}
+
+struct gb_txn_key *gb_txn_open(struct gb_txn *txn, struct goblin_slice name)
+{
+    struct gb_txn_attempt *attempt = &txn->attempt;
+    if (!gb_txn_is_running(txn) || name.len == 0) {
+        return NULL;
+    }
+    uint64_t hash = gb_hash_bytes(name, 0);
+    struct gb_txn_key *key = find_key(attempt, name, hash);
+    if (key != NULL) {
+        return key;
+    }
+    if (txn->mode != GB_TXN_SINGLE_READ && !gb_locks_want(&txn->locks, hash) &&
+        !gb_locks_try(&txn->txns->locks, &txn->locks)) {
+        gb_txn_stop(txn, GB_TXN_NEEDS_LOCKS);
+    }
+    key = gb_txn_alloc(txn, NULL, sizeof(*key) + name.len);
+    if (key == NULL) {
+        return NULL;
+    }
+    *key = (struct gb_txn_key){.next = attempt->keys, .hash = hash, .name_len = name.len};
+    memcpy(key->name, name.data, name.len);
+    attempt->keys = key;
+    attempt->key_count++;
+    if (attempt->buckets != NULL) {
+        add_to_table(attempt, key);
+    } else if (attempt->key_count > FEW_KEYS) {
+        attempt->buckets = gb_txn_alloc(txn, NULL, BUCKETS * sizeof(struct gb_txn_key *));
+        rebuild_table(attempt);
+    }
+    return key;
+}
+
+void gb_txn_forget_reads(struct gb_txn *txn)
+{
+    for (struct gb_txn_key **link = &txn->attempt.keys; *link != NULL;) {
+        struct gb_txn_key *key = *link;
+        if (key->write != GB_TXN_NO_WRITE) {
+            link = &key->next;
+        } else {
+            *link = key->next;
+            txn->attempt.key_count--;
+            gb_txn_free(txn, key);
+        }
+    }
+    rebuild_table(&txn->attempt);
+}
+
+void gb_txn_look_up(struct gb_txn *txn, struct gb_txn_key *key)
+{
+    const struct goblin_info *info = &key->info;
+    if (goblin_stat(txn->loop->store, gb_txn_name(key), &key->info) != GOBLIN_OK) {
+        key->seen = GB_TXN_ABSENT;
+        key->object = (struct gb_txn_object){0};
+        gb_txn_set_write(txn, key, GB_TXN_NO_WRITE);
+        return;
+    }
+    key->seen = GB_TXN_PRESENT;
+    key->object = (struct gb_txn_object){
+        .exists = true,
+        .is_stored = true,
+        .marks = info->marks,
+        .flags = info->flags,
+        .size = info->size,
+        .resident = info->resident,
+        .version = info->version,
+        .expires_ms = key->write == GB_TXN_EXPIRY ? key->object.expires_ms : info->expires_ms,
+    };
+}
+
+struct gb_txn_object gb_txn_stat(struct gb_txn *txn, struct gb_txn_key *key)
+{
+    if (key == NULL || !gb_txn_is_running(txn)) {
+        return (struct gb_txn_object){0};
+    }
+    if (key->seen == GB_TXN_UNSEEN && key->write == GB_TXN_NO_WRITE) {
+        gb_txn_look_up(txn, key);
+    }
+    return key->object;
+}
+
+void gb_txn_set_write(struct gb_txn *txn, struct gb_txn_key *key, enum gb_txn_write write)
+{
+    if (key->write == GB_TXN_PUT && key->value.kind == GB_BYTES_OWNED) {
+        txn->attempt.value_bytes -= key->value.len;
+        gb_txn_free(txn, key->value.data);
+    }
+    txn->attempt.write_count -= key->write != GB_TXN_NO_WRITE;
+    txn->attempt.write_count += write != GB_TXN_NO_WRITE;
+    key->write = write;
+}
+
+void gb_txn_put(struct gb_txn *txn, struct gb_txn_key *key, struct gb_bytes value,
+                const struct gb_txn_object *like)
+{
+    if (value.kind == GB_BYTES_TEMPORARY) {
+        void *copy = gb_txn_alloc(txn, NULL, value.len);
+        gb_txn_copy(txn, &value, 0, copy, value.len);
+        value = (struct gb_bytes){.kind = GB_BYTES_OWNED, .data = copy, .len = value.len};
+    }
+    if (key == NULL || !gb_txn_is_running(txn)) {
+        gb_txn_fail(txn, GOBLIN_EKEY);
+        return;
+    }
+    gb_txn_set_write(txn, key, GB_TXN_PUT);
+    txn->attempt.value_bytes += value.kind == GB_BYTES_OWNED ? value.len : 0;
+    key->value = value;
+    key->object = (struct gb_txn_object){.exists = true,
+                                         .marks = like->marks,
+                                         .flags = like->flags,
+                                         .size = value.len,
+                                         .expires_ms = like->expires_ms};
+}
+
+void gb_txn_delete(struct gb_txn *txn, struct gb_txn_key *key)
+{
+    if (key != NULL && gb_txn_is_running(txn)) {
+        /* A cache's log may still hold an evicted value, which a crash must not bring back. */
+        bool is_needed =
+            key->seen != GB_TXN_ABSENT || txn->loop->context->mode == GOBLIN_MODE_CACHE;
+        gb_txn_set_write(txn, key, is_needed ? GB_TXN_DELETE : GB_TXN_NO_WRITE);
+        key->object = (struct gb_txn_object){0};
+    }
+}
+
+void gb_txn_set_expiry(struct gb_txn *txn, struct gb_txn_key *key, int64_t expires_ms)
+{
+    if (gb_txn_stat(txn, key).exists) {
+        if (key->write == GB_TXN_NO_WRITE) {
+            gb_txn_set_write(txn, key, GB_TXN_EXPIRY);
+        }
+        key->object.expires_ms = expires_ms;
+    }
+}

@@ -1,0 +1,171 @@
+/*
+ * The memory of a transaction's attempt.
+ *
+ * Problem: An attempt learns what it needs as it runs. Several that each hold a part of the pool
+ * must not wait for each other.
+ *
+ * Method: An attempt on the loop frees its memory before anything else runs there, so it is only
+ * bounded. One on a worker takes memory from the pool. If that has none to spare, one *privileged*
+ * attempt may use the rest of it and wait for more. The others free theirs and start again later.
+ */
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/assert.h"
+#include "base/macros.h"
+#include "server/backend/backend_local.h"
+#include "server/txn/txn_internal.h"
+
+#define WORKER_BYTES    (16 * GB_KIB) /* covered like the worker's stack */
+#define STEP_BYTES      (32 * GB_KIB)
+#define LIMIT_MIN_BYTES (8 * GB_MIB)
+
+struct gb_txn_block {
+    struct gb_txn_block *next;
+    struct gb_txn_block **link;
+    size_t bytes;
+    _Alignas(max_align_t) unsigned char data[];
+};
+
+static uint64_t limit_of(const struct gb_loop *loop)
+{
+    const struct gb_limits_options *set = &loop->limits->set;
+    return gb_min(gb_max(loop->context->memory_bytes / 4, LIMIT_MIN_BYTES),
+                  (set->network_bytes + set->loan_bytes) / 4 * 3);
+}
+
+static bool take_from_pool(struct gb_txn *txn, uint64_t bytes)
+{
+    if (gb_loop_take_or_borrow(txn->loop, bytes)) {
+        return true;
+    }
+    struct gb_txn *holder = NULL;
+    if (!atomic_compare_exchange_strong(&txn->txns->privileged, &holder, txn) && holder != txn &&
+        txn->mode != GB_TXN_IN_PIECES) {
+        return gb_txn_stop(txn, GB_TXN_NEEDS_MEMORY);
+    }
+    for (unsigned waited_ms = 0; waited_ms < GB_TXN_TIMEOUT_MS; waited_ms += GB_TXN_RETRY_MS) {
+        if (gb_loop_take_price(txn->loop, bytes, GB_LIMITS_LEVEL_RESERVE)) {
+            gb_limits_unfix(txn->loop->limits, bytes);
+            return true;
+        }
+        (void)usleep(GB_TXN_RETRY_MS * 1000);
+    }
+    return gb_txn_fail(txn, GB_TXN_EBUSY);
+}
+
+bool gb_txn_charge(struct gb_txn *txn, uint64_t bytes)
+{
+    struct gb_txn_attempt *attempt = &txn->attempt;
+    uint64_t needed = attempt->used_bytes + bytes;
+    if (!gb_txn_is_running(txn)) {
+        return false;
+    }
+    if (txn->place == GB_TXN_ON_LOOP) {
+        if (needed > txn->loop->limits->set.whole_bytes) {
+            return gb_txn_require(txn, GB_TXN_ON_WORKER);
+        }
+    } else if (needed > attempt->charged_bytes + WORKER_BYTES) {
+        uint64_t more = gb_align_up(needed - attempt->charged_bytes, STEP_BYTES);
+        if (needed > limit_of(txn->loop)) {
+            return gb_txn_fail(txn, GB_TXN_ETOOLARGE);
+        }
+        if (!take_from_pool(txn, more)) {
+            return false;
+        }
+        attempt->charged_bytes += more;
+    }
+    attempt->used_bytes = needed;
+    return true;
+}
+
+void gb_txn_refund(struct gb_txn *txn, uint64_t bytes)
+{
+    GB_DEV_ASSERT(bytes <= txn->attempt.used_bytes);
+    txn->attempt.used_bytes -= txn->place != GB_TXN_ON_LOOP ? bytes : 0;
+}
+
+void *gb_txn_alloc(struct gb_txn *txn, struct gb_txn_heap *heap, size_t bytes)
+{
+    bytes += sizeof(struct gb_txn_block);
+    struct gb_txn_block *block = gb_txn_charge(txn, bytes) ? malloc(bytes) : NULL;
+    if (block == NULL) {
+        gb_txn_fail(txn, -ENOMEM);
+        return NULL;
+    }
+    heap = heap != NULL ? heap : &txn->attempt.heap;
+    *block = (struct gb_txn_block){.next = heap->first, .link = &heap->first, .bytes = bytes};
+    if (block->next != NULL) {
+        block->next->link = &block->next;
+    }
+    heap->first = block;
+    return block->data;
+}
+
+void gb_txn_free(struct gb_txn *txn, const void *memory)
+{
+    if (memory == NULL) {
+        return;
+    }
+    struct gb_txn_block *block = GB_CONTAINER_OF((uintptr_t)memory, struct gb_txn_block, data);
+    *block->link = block->next;
+    if (block->next != NULL) {
+        block->next->link = block->link;
+    }
+    gb_txn_refund(txn, block->bytes);
+    free(block);
+}
+
+void gb_txn_free_heap(struct gb_txn *txn, struct gb_txn_heap *heap)
+{
+    while (heap->first != NULL) {
+        struct gb_txn_block *block = heap->first;
+        heap->first = block->next;
+        gb_txn_refund(txn, block->bytes);
+        free(block);
+    }
+}
+
+void gb_txn_free_attempt(struct gb_txn *txn)
+{
+    gb_txn_free_heap(txn, &txn->attempt.heap);
+    if (txn->place != GB_TXN_ON_LOOP) {
+        gb_spoolbuf_clear(&txn->scratch);
+        gb_loop_give_bytes(txn->loop, txn->attempt.charged_bytes);
+        struct gb_txn *holder = txn;
+        (void)atomic_compare_exchange_strong(&txn->txns->privileged, &holder, NULL);
+    }
+    txn->attempt = (struct gb_txn_attempt){0};
+}
+
+/* ---- bytes that may be in the spool --------------------------------------------------------- */
+
+bool gb_txn_append(struct gb_txn *txn, struct gb_spoolbuf *buffer, const void *data, size_t len)
+{
+    if (gb_txn_is_running(txn) && !gb_spoolbuf_try_append(buffer, data, len) &&
+        gb_txn_require(txn, GB_TXN_ON_WORKER) && gb_spoolbuf_append(buffer, data, len) < 0) {
+        gb_txn_fail(txn, GB_SPOOLBUF_EFULL);
+    }
+    return gb_txn_is_running(txn);
+}
+
+bool gb_txn_copy(struct gb_txn *txn, const struct gb_bytes *bytes, uint64_t offset, void *to,
+                 size_t len)
+{
+    int rc = 0;
+    if (!gb_txn_is_running(txn) || len == 0) {
+        return gb_txn_is_running(txn);
+    }
+    offset += bytes->offset;
+    if (bytes->kind < GB_BYTES_SPOOLED) {
+        memcpy(to, (const char *)bytes->data + offset, len);
+    } else if (bytes->kind == GB_BYTES_UPLOADED) {
+        rc = gb_spool_read(&gb_local_of(txn->loop->backend)->spool, &bytes->stream->spooled, offset,
+                           to, len);
+    } else if (gb_spoolbuf_peek(bytes->buffer, offset) != NULL ||
+               gb_txn_require(txn, GB_TXN_ON_WORKER)) {
+        rc = gb_spoolbuf_read(bytes->buffer, offset, to, len);
+    }
+    return rc < 0 ? gb_txn_fail(txn, rc) : gb_txn_is_running(txn);
+}

@@ -1,0 +1,211 @@
+/*
+ * Reads values for a transaction, always through the reader of its loop. An attempt on the loop
+ * reads only from RAM. One on a worker posts each read to the loop, and waits for it.
+ */
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/macros.h"
+#include "server/txn/txn_internal.h"
+
+struct read {
+    struct gb_loop *loop;
+    const struct goblin_info *expected;
+    struct goblin_request request;
+    unsigned char *to;
+    size_t received;
+    struct goblin_pin *pin;
+    int result;
+    sem_t *ended; /* NULL: the attempt is on the loop */
+    struct gb_post post;
+    struct gb_waiter waiter;
+};
+
+static bool is_same_value(const struct goblin_info *a, const struct goblin_info *b)
+{
+    return a->version == b->version && a->size == b->size;
+}
+
+static int on_chunk(void *arg, const struct goblin_chunk *chunk)
+{
+    struct read *read = arg;
+    if (!is_same_value(chunk->info, read->expected) ||
+        ((read->request.flags & GOBLIN_GET_PIN) != 0 &&
+         goblin_pin(read->loop->reader, &read->request, &read->pin) < 0)) {
+        return GOBLIN_CHUNK_STOP;
+    }
+    if (chunk->len > 0) {
+        memcpy(read->to + read->received, chunk->data, chunk->len);
+        read->received += chunk->len;
+    }
+    return GOBLIN_CHUNK_DONE;
+}
+
+static void wake_worker(struct gb_post *post)
+{
+    (void)sem_post(GB_CONTAINER_OF(post, struct read, post)->ended);
+}
+
+static void on_done(void *arg, int result, const struct goblin_info *info)
+{
+    (void)info;
+    struct read *read = arg;
+    read->result = result;
+    gb_loop_request_ended(read->loop);
+    /* The read is on the worker's stack, so the calls that use it must return first. */
+    if (read->ended != NULL) {
+        read->post.run = wake_worker;
+        gb_loop_defer(read->loop, &read->post);
+    }
+}
+
+static void submit_for_worker(struct gb_waiter *waiter)
+{
+    struct read *read = GB_CONTAINER_OF(waiter, struct read, waiter);
+    int rc = gb_backend_read(read->loop, &read->request);
+    if (rc == -EAGAIN) {
+        waiter->wake = submit_for_worker;
+        gb_loop_wait(&read->loop->reader_queue, waiter);
+    } else if (rc < 0) {
+        on_done(read, rc, NULL);
+    }
+    gb_loop_schedule_poll(read->loop);
+}
+
+static void on_posted(struct gb_post *post)
+{
+    submit_for_worker(&GB_CONTAINER_OF(post, struct read, post)->waiter);
+}
+
+/* On the loop, the request must need no device. */
+static void run_read(struct gb_txn *txn, const struct gb_txn_key *key, struct read *read)
+{
+    read->loop = txn->loop;
+    read->expected = &key->info;
+    read->result = GB_PENDING;
+    read->request.key = gb_txn_name(key);
+    read->request.on_chunk = on_chunk;
+    read->request.on_done = on_done;
+    read->request.arg = read;
+    if (txn->place == GB_TXN_ON_LOOP) {
+        int rc = gb_backend_read(txn->loop, &read->request);
+        read->result = rc < 0 ? rc : read->result;
+        GB_ASSERT(read->result != GB_PENDING);
+        return;
+    }
+    sem_t ended;
+    (void)sem_init(&ended, 0, 0);
+    read->ended = &ended;
+    read->post.run = on_posted;
+    gb_loop_post(txn->loop, &read->post);
+    while (sem_wait(&ended) != 0) {
+    }
+    read->ended = NULL;
+    (void)sem_destroy(&ended);
+}
+
+/* Ends the attempt after a read that has not delivered its range. */
+static bool stop_after(struct gb_txn *txn, struct gb_txn_key *key, int result)
+{
+    if (result == -EAGAIN && txn->place == GB_TXN_ON_LOOP) {
+        return gb_txn_stop(txn, GB_TXN_NEEDS_READER);
+    }
+    const struct goblin_info before = key->info;
+    gb_txn_look_up(txn, key);
+    if (key->seen == GB_TXN_ABSENT || !is_same_value(&before, &key->info)) {
+        return gb_txn_stop(txn, GB_TXN_CONFLICT);
+    }
+    /* A cache reports an unreadable value as a miss. */
+    return gb_txn_require(txn, GB_TXN_ON_WORKER) && gb_txn_fail(txn, result < 0 ? result : -EIO);
+}
+
+bool gb_txn_read(struct gb_txn *txn, struct gb_txn_key *key, struct gb_txn_range range, void *to)
+{
+    if (!gb_txn_is_running(txn) || range.len == 0) {
+        return gb_txn_is_running(txn);
+    }
+    if (key->write == GB_TXN_PUT) {
+        return gb_txn_copy(txn, &key->value, range.offset, to, range.len);
+    }
+    if (range.offset + range.len > key->info.resident && !gb_txn_require(txn, GB_TXN_ON_WORKER)) {
+        return false;
+    }
+    unsigned flags = range.flags | (txn->place == GB_TXN_ON_LOOP ? GOBLIN_GET_RESIDENT : 0);
+    struct read read = {.request = {.offset = range.offset, .length = range.len, .flags = flags},
+                        .to = to};
+    run_read(txn, key, &read);
+    return (read.result == GOBLIN_OK && read.received == range.len) ||
+           stop_after(txn, key, read.result);
+}
+
+struct goblin_pin *gb_txn_pin(struct gb_txn *txn, struct gb_txn_key *key)
+{
+    struct read read = {
+        .request = {.offset = UINT64_MAX, .flags = GOBLIN_GET_PIN | GOBLIN_GET_QUIET}};
+    if (gb_txn_is_running(txn)) {
+        run_read(txn, key, &read);
+        if (read.pin == NULL) {
+            stop_after(txn, key, read.result);
+        }
+    }
+    return read.pin;
+}
+
+void gb_txn_count_get(struct gb_txn *txn, struct gb_txn_key *key)
+{
+    struct read read = {.request = {.offset = UINT64_MAX, .flags = GOBLIN_GET_RESIDENT}};
+    if (key != NULL && gb_txn_is_running(txn)) {
+        run_read(txn, key, &read);
+    }
+}
+
+/* ---- patched copies ------------------------------------------------------------------------- */
+
+struct patching {
+    struct gb_txn_key *key;
+    uint64_t old_size;
+    uint64_t offset;
+    const struct gb_bytes *patch;
+};
+
+static bool fill_window(struct gb_txn *txn, const struct patching *patching, uint64_t start,
+                        unsigned char *window, size_t len)
+{
+    size_t old_len = gb_min(len, patching->old_size - gb_min(start, patching->old_size));
+    unsigned flags = start == 0 ? GOBLIN_GET_AUXILIARY : GOBLIN_GET_QUIET;
+    if (!gb_txn_read(txn, patching->key, (struct gb_txn_range){start, old_len, flags}, window)) {
+        return false;
+    }
+    memset(window + old_len, 0, len - old_len);
+    uint64_t from = gb_max(start, patching->offset);
+    uint64_t to = gb_min(start + len, patching->offset + patching->patch->len);
+    return from >= to || gb_txn_copy(txn, patching->patch, from - patching->offset,
+                                     window + (from - start), to - from);
+}
+
+struct gb_bytes gb_txn_patch(struct gb_txn *txn, struct gb_txn_key *key, uint64_t offset,
+                             const struct gb_bytes *patch)
+{
+    const struct patching patching = {key, gb_txn_stat(txn, key).size, offset, patch};
+    uint64_t size = gb_max(patching.old_size, offset + patch->len);
+    bool is_short = size <= GB_TXN_WINDOW_BYTES;
+    unsigned char *window = gb_txn_alloc(txn, NULL, gb_min(size, GB_TXN_WINDOW_BYTES));
+    if (window == NULL || (!is_short && !gb_txn_require(txn, GB_TXN_ON_WORKER))) {
+        return (struct gb_bytes){0};
+    }
+    if (is_short) {
+        fill_window(txn, &patching, 0, window, size);
+        return (struct gb_bytes){.kind = GB_BYTES_OWNED, .data = window, .len = size};
+    }
+    const struct gb_bytes result = {.kind = GB_BYTES_SPOOLED,
+                                    .buffer = &txn->scratch,
+                                    .offset = gb_spoolbuf_len(&txn->scratch),
+                                    .len = size};
+    for (uint64_t at = 0; at < size && gb_txn_is_running(txn); at += GB_TXN_WINDOW_BYTES) {
+        size_t len = gb_min(size - at, GB_TXN_WINDOW_BYTES);
+        fill_window(txn, &patching, at, window, len);
+        gb_txn_append(txn, &txn->scratch, window, len);
+    }
+    gb_txn_free(txn, window);
+    return result;
+}

@@ -1,0 +1,118 @@
+/* Makes the write of one key of a transaction, wherever its value is. */
+#include <unistd.h>
+
+#include "server/txn/txn_internal.h"
+
+struct goblin_put_options gb_txn_options(const struct gb_txn *txn, const struct gb_txn_key *key)
+{
+    struct goblin_put_options options = {.expires_ms = key->object.expires_ms,
+                                         .flags = key->object.flags,
+                                         .marks = key->object.marks,
+                                         .nowait = txn->place == GB_TXN_ON_LOOP};
+    if (txn->mode == GB_TXN_IN_PIECES) {
+        return options;
+    }
+    if (key->seen == GB_TXN_PRESENT) {
+        options.condition = GOBLIN_IF_VERSION;
+        options.if_version = key->info.version;
+    } else if (key->seen == GB_TXN_ABSENT && key->write == GB_TXN_PUT) {
+        options.condition = GOBLIN_IF_ABSENT;
+    }
+    return options;
+}
+
+/* Commits an upload that has its writer. That cannot be repeated after a conflict. */
+static int commit_upload(struct gb_stream *stream, const struct goblin_put_options *options)
+{
+    struct goblin_writer *writer = stream->writer;
+    int rc = goblin_writer_amend(writer, 0, options->expires_ms, options->flags, options->marks);
+    rc = rc < 0 ? rc : goblin_writer_set_condition(writer, options->condition, options->if_version);
+    if (rc < 0) {
+        return rc;
+    }
+    stream->writer = NULL;
+    rc = goblin_writer_commit(writer, NULL);
+    return rc < 0 || rc == GOBLIN_OK ? rc : GB_TXN_EBUSY;
+}
+
+static int stream_value(struct gb_txn *txn, const struct gb_txn_key *key,
+                        const struct goblin_put_options *options, unsigned char *window)
+{
+    const uint64_t size = key->value.len;
+    struct goblin_writer *writer = NULL;
+    int rc = 0;
+    for (unsigned waited_ms = 0; waited_ms < GB_TXN_TIMEOUT_MS; waited_ms += GB_TXN_RETRY_MS) {
+        rc = goblin_writer_begin(&writer, txn->loop->store, gb_txn_name(key), size, options);
+        if (rc != -ENOMEM) {
+            break;
+        }
+        (void)usleep(GB_TXN_RETRY_MS * 1000); /* uploads have the write blocks */
+    }
+    for (uint64_t at = 0; rc >= 0 && at < size; at += GB_TXN_WINDOW_BYTES) {
+        size_t len = gb_min(size - at, GB_TXN_WINDOW_BYTES);
+        rc = gb_txn_copy(txn, &key->value, at, window, len)
+                 ? goblin_writer_write(writer, window, len)
+                 : -EIO;
+    }
+    if (rc < 0) {
+        goblin_writer_abort(writer);
+        return rc;
+    }
+    return goblin_writer_commit(writer, NULL);
+}
+
+static int put_spooled(struct gb_txn *txn, const struct gb_txn_key *key,
+                       const struct goblin_put_options *options)
+{
+    const uint64_t size = key->value.len;
+    unsigned char *window = gb_txn_alloc(txn, NULL, gb_min(size, GB_TXN_WINDOW_BYTES));
+    int rc = -ENOMEM;
+    if (window != NULL && size > GB_TXN_WINDOW_BYTES) {
+        while (sem_wait(&txn->txns->writers) != 0) {
+        }
+        rc = stream_value(txn, key, options, window);
+        (void)sem_post(&txn->txns->writers);
+    } else if (gb_txn_copy(txn, &key->value, 0, window, size)) {
+        rc = goblin_put(txn->loop->store, gb_txn_name(key), (struct goblin_slice){window, size},
+                        options, NULL);
+    }
+    gb_txn_free(txn, window);
+    return rc;
+}
+
+static int put_value(struct gb_txn *txn, const struct gb_txn_key *key,
+                     struct goblin_put_options *options)
+{
+    const struct gb_bytes *value = &key->value;
+    /* memcached's touch keeps the version, and must not be undone. */
+    if (options->condition == GOBLIN_IF_VERSION && options->expires_ms == key->info.expires_ms) {
+        options->condition |= GOBLIN_KEEP_EXPIRY;
+    }
+    if (value->kind < GB_BYTES_SPOOLED) {
+        return goblin_put(txn->loop->store, gb_txn_name(key),
+                          (struct goblin_slice){value->data, value->len}, options, NULL);
+    }
+    if (options->nowait) {
+        return -EAGAIN;
+    }
+    return value->kind == GB_BYTES_UPLOADED && value->stream->writer != NULL
+               ? commit_upload(value->stream, options)
+               : put_spooled(txn, key, options);
+}
+
+int gb_txn_write_key(struct gb_txn *txn, struct gb_txn_key *key)
+{
+    struct goblin_put_options options = gb_txn_options(txn, key);
+    if (key->write == GB_TXN_PUT) {
+        return put_value(txn, key, &options);
+    }
+    const struct goblin_amendment amendment = {.what = GOBLIN_AMEND_EXPIRES | GOBLIN_AMEND_VERSION,
+                                               .expires_ms = options.expires_ms,
+                                               .condition = options.condition,
+                                               .if_version = options.if_version,
+                                               .nowait = options.nowait};
+    int rc = key->write == GB_TXN_DELETE
+                 ? goblin_delete(txn->loop->store, gb_txn_name(key), &options)
+                 : goblin_amend(txn->loop->store, gb_txn_name(key), &amendment, NULL);
+    return rc == GOBLIN_MISS && options.condition == GOBLIN_ALWAYS ? GOBLIN_OK : rc;
+}
