@@ -1,0 +1,14 @@
+/* The patterns of KEYS and SCAN: ?, *, sets such as [^a-c], and a backslash that escapes. */
+#ifndef GB_PROTO_GLOB_H
+#define GB_PROTO_GLOB_H
+
+#include <stdbool.h>
+
+#include <goblin/slice.h>
+
+/* Takes at most the product of the two lengths in steps. */
+bool gb_glob_match(struct goblin_slice pattern, struct goblin_slice text);
+/* Returns the length of the pattern's start that every match starts with too. */
+size_t gb_glob_prefix_len(struct goblin_slice pattern);
+
+#endif
